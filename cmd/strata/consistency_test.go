@@ -18,7 +18,7 @@ import (
 // commandsWithoutData run a process or print only a confirmation, and so have no -o flag.
 var commandsWithoutData = []string{
 	"", "acl", "agent", "ca", "config", "config release", "config rule", "config sync",
-	"leave", "man", "members demote", "members promote", "members remove", "serve",
+	"leave", "lock", "man", "members demote", "members promote", "members remove", "serve",
 	"services drain", "services register", "services remove",
 }
 
