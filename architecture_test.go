@@ -194,9 +194,10 @@ var (
 		{
 			folder: "internal/httpapi",
 			own: []string{"admin!", "coord", "tiers!", "traffic", "zkcompat", "internal/bytesize",
-				"internal/certs", "internal/httpjson"},
+				"internal/certs", "internal/httpjson", "internal/strongops"},
 			foreign: []string{"github.com/prometheus/client_golang"},
 		},
+		{folder: "internal/strongops", own: []string{"tiers!", "traffic!"}, foreign: []string{}},
 		{folder: "internal/routespec", own: []string{"admin!", "coord!"}, foreign: []string{}},
 		{folder: "internal/authfile", own: []string{"internal/yamlnode", "zkcompat/reload"}},
 		{folder: "internal", own: []string{"internal"}},
@@ -309,7 +310,8 @@ var (
 		{
 			folder: "coord/internal/routing",
 			own: []string{"tiers!", "tiers/strong!", "tiers/eventual!", "tiers/readonly!",
-				"coord/internal/peerrpc", "coord/internal/sessions", "internal/peernet"},
+				"tiers/eventual/crdt", "coord/internal/peerrpc", "coord/internal/sessions",
+				"internal/manifest", "internal/peernet", "internal/strongops"},
 			foreign: []string{},
 		},
 		{

@@ -16,6 +16,35 @@ type RoutesAnswer struct {
 	// Effects lists the prefixes that the change moves between the replicated and the eventual
 	// tree.
 	Effects []RouteEffect `json:"effects,omitempty"`
+	// Move is set if the change moves znodes to the eventual tier instead of hiding them.
+	Move *MovePlan `json:"move,omitempty"`
+}
+
+// MovePlan describes the znodes that a route change moves to the eventual tier.
+type MovePlan struct {
+	Znodes     int `json:"znodes"`
+	Ephemerals int `json:"ephemerals"` // how many of the znodes are ephemeral
+	Sessions   int `json:"sessions"`   // the number of sessions that own them
+	Bytes      int `json:"bytes"`      // the size of the znodes' paths, data and ACLs
+	Discarded  int `json:"discarded"`  // hidden znodes in the eventual tier that are deleted
+	// Obstacles lists the reasons why the move would be refused.
+	Obstacles []string `json:"obstacles"`
+	// Clients lists the clients that recently relied on the strong tier at these paths, and Gaps
+	// describes the known omissions of that list.
+	Clients []AffectedClient `json:"clients"`
+	Gaps    []string         `json:"gaps"`
+}
+
+// AffectedClient summarizes one client's requests of a kind that the eventual tier rejects or, for
+// sequential creates, does not order across members.
+type AffectedClient struct {
+	Client    string    `json:"client,omitempty"` // the IP address of the client or of its agent
+	Identity  string    `json:"identity,omitempty"`
+	Tag       string    `json:"tag,omitempty"`
+	Operation string    `json:"operation"` // for example, "multi" or "conditional setData"
+	Path      string    `json:"path"`      // the closest common ancestor of the requests' paths
+	Requests  int64     `json:"requests"`  // estimated from a sample
+	Last      time.Time `json:"last"`      // the time of the last recorded request
 }
 
 // RouteEffect describes how a route change affects the paths under a prefix, excluding those that a
@@ -36,6 +65,7 @@ type RouteChange struct {
 	Set    []string // routes to add or replace, such as "/services=eventual"
 	Remove []string // prefixes whose routes are removed
 	Hide   bool     // allow the change even if it hides existing znodes
+	Move   bool     // carry znodes from the strong to the eventual tier
 	Dry    bool     // report the effects without applying the change
 }
 
@@ -55,7 +85,7 @@ func (h handler) routes(w http.ResponseWriter, _ *http.Request) {
 func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: q.Get("hide") == "true",
-		Dry: q.Get("dry") == "true"}
+		Move: q.Get("move") == "true", Dry: q.Get("dry") == "true"}
 	switch {
 	case h.cfg.ChangeRoutes == nil:
 		h.notImplemented(w, "route changes are not supported by this server")

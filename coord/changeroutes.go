@@ -18,6 +18,10 @@ type RouteChange struct {
 	// Hide allows a prefix to move to another tree even if it has znodes. Those znodes stay in the
 	// old tree and become inaccessible.
 	Hide bool `json:"hide,omitempty"`
+	// Move carries the znodes along when a prefix changes from strong or readonly to eventual. It
+	// requires feature level 2 and excludes Hide. The caller must know that no client uses these
+	// znodes for mutual exclusion: only the well-known lock recipes are detected.
+	Move bool `json:"move,omitempty"`
 	// Dry requests a dry run, which returns the plan without changing anything.
 	Dry bool `json:"dry,omitempty"`
 }
@@ -28,6 +32,8 @@ type RoutePlan struct {
 	// Effects has an entry for each prefix that moves to another tree. If it is empty, every path
 	// exposes the same znodes as before.
 	Effects []RouteEffect `json:"effects"`
+	// Move is set if the change moves znodes, in which case Effects reports none as hidden.
+	Move *MovePlan `json:"move,omitempty"`
 }
 
 // ChangeRoutes changes the cluster's routes. It may be called on any member, and all members switch
@@ -39,10 +45,15 @@ type RoutePlan struct {
 // Requests for a closed prefix fail with [tiers.ErrUnavailable], typically for tens of
 // milliseconds. Znodes are not migrated: watchers receive deletion events, and clients reconnect.
 //
+// With [RouteChange.Move], the znodes are copied instead, with their ACLs and owners. Reads
+// continue, and writes fail with [tiers.ErrUnavailable] until every member has stored the copy.
+// Watchers are then notified that their znodes have changed.
+//
 // After the following errors, the routes are unchanged:
 //
 //   - [tiers.ErrBadArguments]: a route is invalid, the cluster is at feature level 0, or the change
 //     would hide ephemeral znodes of the replicated tree or, unless Hide is set, any other znodes.
+//     It is also returned for a move that has [MovePlan.Obstacles].
 //   - [tiers.ErrUnavailable]: a member or the leader did not respond.
 //   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
 //
@@ -52,8 +63,12 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	fail := func(err error) (RoutePlan, error) {
 		return RoutePlan{}, fmt.Errorf("coord: change the routes: %w", err)
 	}
+	if c.Move && c.Hide { // an older leader would ignore Move and hide the znodes
+		return fail(fmt.Errorf("%w: znodes can be either moved or hidden, not both",
+			tiers.ErrBadArguments))
+	}
 	b, err := json.Marshal(routing.Change{
-		Set: internalRoutes(c.Set), Remove: c.Remove, Hide: c.Hide, Dry: c.Dry,
+		Set: internalRoutes(c.Set), Remove: c.Remove, Hide: c.Hide, Move: c.Move, Dry: c.Dry,
 	})
 	if err != nil {
 		return fail(err)
@@ -76,7 +91,9 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	}
 	m.catchUp(ctx)
 	effects := convertAll(t.Effects, func(e routing.Effect) RouteEffect { return RouteEffect(e) })
-	return RoutePlan{Routes: publicRoutes(t.Settings.Routes), Effects: effects}, nil
+	return RoutePlan{
+		Routes: publicRoutes(t.Settings.Routes), Effects: effects, Move: publicMovePlan(t.Move),
+	}, nil
 }
 
 // catchUp waits briefly until this member has applied the entries that the leader has committed, so

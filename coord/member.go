@@ -304,7 +304,7 @@ func (m *member) start() {
 	}
 	routes := routing.LeaderConfig{
 		Agreement: m.agreement, Table: m.table, Raft: m.strong, Resolve: m.roster.Address,
-		Lock: m.changeLock, Logger: m.log,
+		Lock: m.changeLock, Traffic: strongOps(&m.cfg), Logger: m.log,
 	}
 	m.committer = routing.NewCommitter(routes)
 	m.rerouter = routing.NewRerouter(routes, m.committer)
@@ -317,6 +317,7 @@ func (m *member) start() {
 		peerrpc.MethodNotice:   {Handle: m.removal.HandleNotice},
 		peerrpc.MethodSettings: {Handle: m.agreement.HandleOffer},
 		peerrpc.MethodSurvey:   {Handle: m.rerouter.HandleSurvey},
+		peerrpc.MethodMove:     {Handle: m.rerouter.HandleMove},
 		peerrpc.MethodReconfig: peerrpc.LeaderMethod(m.running, m.membership.Reconfigure),
 		peerrpc.MethodMember:   peerrpc.LeaderMethod(m.running, m.membership.ChangeMember),
 		peerrpc.MethodRoutes:   peerrpc.LeaderMethod(m.running, m.rerouter.Change),

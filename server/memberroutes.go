@@ -17,7 +17,7 @@ func (v *memberBackend) changeRoutes(
 	if err != nil {
 		return a, err
 	}
-	change := coord.RouteChange{Remove: c.Remove, Hide: c.Hide, Dry: c.Dry}
+	change := coord.RouteChange{Remove: c.Remove, Hide: c.Hide, Move: c.Move, Dry: c.Dry}
 	for _, spec := range c.Set {
 		r, err := routespec.Parse(spec)
 		if err != nil {
@@ -41,6 +41,16 @@ func (v *memberBackend) changeRoutes(
 			x.Sessions = append(x.Sessions, id.String())
 		}
 		a.Effects = append(a.Effects, x)
+	}
+	if m := plan.Move; m != nil {
+		a.Move = &admin.MovePlan{
+			Znodes: m.Znodes, Ephemerals: m.Ephemerals, Sessions: m.Sessions, Bytes: m.Bytes,
+			Discarded: m.Discarded, Obstacles: append([]string{}, m.Obstacles...),
+			Clients: []admin.AffectedClient{}, Gaps: append([]string{}, m.Gaps...),
+		}
+		for _, c := range m.Clients {
+			a.Move.Clients = append(a.Move.Clients, admin.AffectedClient(c))
+		}
 	}
 	return a, nil
 }

@@ -68,6 +68,13 @@ func (r *Router) Reroute(root Tier, routes ...Route) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	t.guard = r.table.Load().guard
+	r.install(t)
+	return nil
+}
+
+// install replaces the current table with t. The caller holds r.mu.
+func (r *Router) install(t *table) {
 	old := r.table.Load()
 	t.previousTrees = old.previousTrees
 	for _, tree := range old.trees {
@@ -77,7 +84,6 @@ func (r *Router) Reroute(root Tier, routes ...Route) error {
 	}
 	r.table.Store(t)
 	r.retiredTables = append(slices.DeleteFunc(r.retiredTables, (*table).idle), old)
-	return nil
 }
 
 // Settle blocks until every transaction that was routed before the last Reroute has reached its

@@ -23,6 +23,8 @@ type table struct {
 	// mountNames maps a parent path to the sorted names of the mount points directly below it.
 	mountNames        map[string][]string
 	maxMountParentLen int // length of the longest key in mountNames
+
+	guard func(path string) error // see Router.GuardWrites; usually nil
 }
 
 func (r *table) idle() bool { return r.inFlight.Load() == 0 }
@@ -139,6 +141,11 @@ func (r *table) mounts(path string) []string {
 // txn spans trees or deletes the parent of a mount point. If the operations use several tiers that
 // share a tree, it returns the tier that stores the tree.
 func (r *table) tierOf(txn *Txn) (t Tier, refused *Pending) {
+	if r.guard != nil {
+		if refused = r.guarded(txn); refused != nil {
+			return nil, refused
+		}
+	}
 	_, t = r.route(firstPath(txn))
 	for i := range txn.Ops {
 		op := &txn.Ops[i]

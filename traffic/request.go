@@ -27,6 +27,8 @@ type Request struct {
 	Value    uint64 // a hash of the data that a write stores, or 0 if unknown
 	// Ephemeral and Sequential are the flags of a create request.
 	Ephemeral, Sequential bool
+	// Conditional is set for a setData, setACL or delete request that expects a version.
+	Conditional bool
 	// Whole is true if every request of this connection is currently reported, not just a sample.
 	Whole bool
 }

@@ -26,7 +26,7 @@ func (s *slot) sample(d jute.Decoder) {
 		For: stands, At: c.receivedAt, Op: s.op.String(), Path: f.Path, Watch: f.Watch,
 		In:     4 + s.cost,
 		Client: c.address(), Session: int64(c.session()), Whole: whole, Ephemeral: f.Ephemeral,
-		Sequential: f.Sequential,
+		Sequential: f.Sequential, Conditional: f.Conditional,
 	}
 	if whole {
 		s.trafficRecord.Value = traffic.ValueOf(f.Data)

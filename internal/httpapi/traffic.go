@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/book"
@@ -42,6 +43,7 @@ func NewTraffic(slower time.Duration, log *slog.Logger) *Traffic {
 	if s.Sink = s.Advice; slower > 0 {
 		s.Sink = slowlog.Beside(s.Advice, slower, log)
 	}
+	s.Sink = strongops.Beside(s.Sink) // must be outermost, so that a member finds it
 	return s
 }
 

@@ -7,6 +7,8 @@ type Facts struct {
 	Data  []byte // the value that the request writes; aliases the input
 	// Ephemeral and Sequential describe the znode that a create request creates.
 	Ephemeral, Sequential bool
+	// Conditional is set for a setData, setACL or delete request that expects a version.
+	Conditional bool
 }
 
 // Describe decodes the Facts of a request with opcode o. The input may be truncated after the
@@ -27,13 +29,17 @@ func (d *Decoder) Describe(o Opcode) (f Facts) {
 		f.Path, f.Watch = d.NullString().S, d.Bool()
 	case OpSetData:
 		f.Path, f.Data = d.NullString().S, d.Buffer()
+		f.Conditional = d.expectsVersion()
+	case OpDelete:
+		f.Path = d.NullString().S
+		f.Conditional = d.expectsVersion()
+	case OpSetACL:
+		f.Path = d.NullString().S
+		d.skipACL()
+		f.Conditional = d.expectsVersion()
 	case OpCreate, OpCreate2, OpCreateContainer, OpCreateTTL:
 		f.Path, f.Data = d.NullString().S, d.Buffer()
-		for range max(0, d.count(aclLen)) {
-			d.Int()
-			d.Buffer() // skip the ACL entry's scheme and ID
-			d.Buffer()
-		}
+		d.skipACL()
 		mode := d.Int()
 		f.Ephemeral, f.Sequential = mode == 1 || mode == 3, mode == 2 || mode == 3 || mode == 6
 	default:
@@ -41,3 +47,14 @@ func (d *Decoder) Describe(o Opcode) (f Facts) {
 	}
 	return f
 }
+
+func (d *Decoder) skipACL() {
+	for range max(0, d.count(aclLen)) {
+		d.Int()
+		d.Buffer() // the entry's scheme and ID
+		d.Buffer()
+	}
+}
+
+// expectsVersion decodes a version, and reports whether it is present and not the wildcard -1.
+func (d *Decoder) expectsVersion() bool { return d.Int() != -1 && d.Err() == nil }

@@ -62,7 +62,9 @@ type journal struct {
 	stop        chan struct{}
 	done        chan struct{}
 	own         notify.Signal // signals that a local write has been queued
-	space       *freespace.Watch
+	// syncs receives requests to flush immediately. The reply is whether the journal is healthy.
+	syncs chan chan<- bool
+	space *freespace.Watch
 	// all returns every record to persist, and known returns the version vectors. Both are set by
 	// start. known must be called first, so that every record it covers is either already queued or
 	// included in the result of all.
@@ -96,7 +98,8 @@ func openJournal(
 		return nil, fmt.Errorf("eventual: make directory %s: %w", dir, err)
 	}
 	j := &journal{path: filepath.Join(dir, journalFile), space: space, log: log, clocks: clocks,
-		stop: make(chan struct{}), done: make(chan struct{}), own: notify.NewSignal()}
+		stop: make(chan struct{}), done: make(chan struct{}), own: notify.NewSignal(),
+		syncs: make(chan chan<- bool)}
 	space.Holds = func() uint64 { return uint64(j.size) }
 	size, err := j.replay(into)
 	if err != nil {
@@ -291,7 +294,9 @@ func (j *journal) run() {
 	defer tick.Stop()
 	var soon <-chan time.Time
 	for stopping := false; !stopping; {
+		var healthy chan<- bool
 		select {
+		case healthy = <-j.syncs:
 		case <-j.own:
 			if soon == nil {
 				soon = time.After(flushOwn)
@@ -305,6 +310,9 @@ func (j *journal) run() {
 		}
 		was := j.failed
 		err := j.flush(stopping)
+		if healthy != nil {
+			healthy <- j.failed.IsZero()
+		}
 		if err != nil && was.IsZero() {
 			j.log.Error("failed to write eventual tier records to disk; retrying (other members "+
 				"still have them)", "file", j.path, "err", err)

@@ -240,6 +240,9 @@ func (m *Meter) wrote(
 		r.Sequential = mode == tiers.EphemeralSequential || mode == tiers.PersistentSequential
 		r.Ephemeral = mode == tiers.EphemeralSequential || mode == tiers.Ephemeral
 	}
+	if k := first.Kind; k == tiers.OpSetData || k == tiers.OpSetACL || k == tiers.OpDelete {
+		r.Conditional = first.Version != tiers.AnyVersion
+	}
 	if x.whole {
 		r.Value = traffic.ValueOf(first.Data)
 	}

@@ -14,6 +14,7 @@ type Change struct {
 	Set    []Route  `json:"set,omitempty"`
 	Remove []string `json:"remove,omitempty"`
 	Hide   bool     `json:"hide,omitempty"`
+	Move   bool     `json:"move,omitempty"`
 	Dry    bool     `json:"dry,omitempty"`
 }
 
@@ -36,8 +37,9 @@ type ChangeRequest struct {
 
 // ChangeResult is the JSON payload of the reply to a ChangeRequest.
 type ChangeResult struct {
-	Settings Settings `json:"settings"`
-	Effects  []Effect `json:"effects"`
+	Settings Settings  `json:"settings"`
+	Effects  []Effect  `json:"effects"`
+	Move     *MovePlan `json:"move,omitempty"`
 }
 
 // apply returns the routes that result from the change, or tiers.ErrBadArguments.
@@ -81,6 +83,10 @@ func (r *Table) checkEffects(effects []Effect, hide bool) error {
 	for _, e := range effects {
 		// In a linearizable tree, an ephemeral znode may be a lock.
 		exclusive := r.treeOf(Route{Tier: e.From}).Tier.Contract(e.Prefix).Linearizable
+		orMove := ""
+		if (Route{Tier: e.From}).tree() == TierStrong && e.To == TierEventual {
+			orMove = "; to keep znodes that are not locks, request a move (--move)"
+		}
 		switch {
 		case e.Ephemerals > 0 && exclusive:
 			var ids []string
@@ -89,13 +95,13 @@ func (r *Table) checkEffects(effects []Effect, hide bool) error {
 			}
 			return fmt.Errorf("%w: %s has %d ephemeral znodes, owned by sessions %s, which may "+
 				"be locks: stop those clients first, or other clients could acquire the same "+
-				"locks in the new tier",
-				tiers.ErrBadArguments, e.Prefix, e.Ephemerals, strings.Join(ids, ", "))
+				"locks in the new tier%s",
+				tiers.ErrBadArguments, e.Prefix, e.Ephemerals, strings.Join(ids, ", "), orMove)
 		case e.Hidden > 0 && !hide:
 			return fmt.Errorf("%w: %s has %d znodes (%d ephemeral) that would stay in the %s "+
 				"tier and become inaccessible: copy and delete them first, or allow the change "+
-				"to hide them",
-				tiers.ErrBadArguments, e.Prefix, e.Hidden, e.Ephemerals, e.From)
+				"to hide them%s",
+				tiers.ErrBadArguments, e.Prefix, e.Hidden, e.Ephemerals, e.From, orMove)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -17,6 +18,8 @@ const (
 	pollInterval = 200 * time.Millisecond
 	// compareInterval is how often the leader compares the members' explicit settings.
 	compareInterval = 10 * time.Second
+	// finishInterval is how often the leader tries to finish a move.
+	finishInterval = time.Second
 )
 
 // ChangeLock excludes concurrent changes to the cluster's members, routes and feature level.
@@ -32,8 +35,10 @@ type LeaderConfig struct {
 	// Resolve returns a member's current address.
 	Resolve func(name string) (addr string, ok bool)
 	// Lock is acquired before the Committer's own lock.
-	Lock   ChangeLock
-	Logger *slog.Logger
+	Lock ChangeLock
+	// Traffic has the member's statistics for the preview of a move. It may be nil.
+	Traffic *strongops.Recorder
+	Logger  *slog.Logger
 }
 
 // Committer writes the cluster-wide settings to the log while this member is the leader.
@@ -43,6 +48,8 @@ type Committer struct {
 	raft      *strong.Tier
 	resolve   func(name string) (addr string, ok bool)
 	changing  chan struct{} // capacity 1; full while the settings are being changed
+	// finishMove is set by NewRerouter.
+	finishMove func(context.Context) error
 }
 
 // NewCommitter returns a Committer. The caller must start Run.
@@ -84,8 +91,11 @@ func (c *Committer) Run(ctx context.Context) {
 			checked = time.Time{}
 			continue
 		}
-		if s := c.agreement.Current(); s.Revision > 0 && len(s.Closed) == 0 &&
-			now.Sub(checked) < compareInterval {
+		s, interval := c.agreement.Current(), compareInterval
+		if s.Move != nil {
+			interval = finishInterval
+		}
+		if s.Revision > 0 && len(s.Closed) == 0 && now.Sub(checked) < interval {
 			continue
 		}
 		checked = now
@@ -111,6 +121,9 @@ func (c *Committer) reconcile(ctx context.Context) error {
 	if len(now.Closed) > 0 || err == nil && (last.Revision < now.Revision ||
 		len(differences(last.Routes, now.Routes, sameReads)) > 0) {
 		return c.reopen()
+	}
+	if now.Move != nil {
+		return c.finishMove(ctx)
 	}
 	s, err := c.Propose(ctx)
 	if err != nil || s.Revision == now.Revision {

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -29,14 +31,19 @@ type Rerouter struct {
 	agreement *Agreement
 	committer *Committer
 	lock      ChangeLock
+	traffic   *strongops.Recorder // may be nil
+	fence     sync.Mutex          // see fenced
 }
 
 // NewRerouter returns a Rerouter that commits its changes through committer.
 func NewRerouter(c LeaderConfig, committer *Committer) *Rerouter {
-	return &Rerouter{
+	r := &Rerouter{
 		self: c.Agreement.self, log: c.Logger, raft: c.Raft, table: c.Table, resolve: c.Resolve,
 		peers: c.Agreement.peers, agreement: c.Agreement, committer: committer, lock: c.Lock,
+		traffic: c.Traffic,
 	}
+	committer.finishMove = r.finishMove
+	return r
 }
 
 // Change executes a ChangeRequest on the leader. It holds the ChangeLock, so no member is added in
@@ -74,6 +81,10 @@ func (r *Rerouter) Change(ctx context.Context, call *ChangeRequest) *peerrpc.Rep
 // them, and the second, after every member has confirmed the closure, opens them in the new tree.
 // No client can therefore see both trees. The caller holds the committer's lock.
 func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error) {
+	var unfinished error
+	if !c.Dry {
+		unfinished = r.finishMove(ctx)
+	}
 	was := r.agreement.Current()
 	switch {
 	case was.Revision == 0:
@@ -94,6 +105,13 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 	now.Since = time.Now().Round(time.Millisecond).UTC()
 	call := &surveyRequest{From: was.Routes, To: now.Routes}
 	ds := differences(was.Routes, now.Routes, sameTree)
+	if len(ds) > 0 && was.Move != nil {
+		return nil, errors.Join(fmt.Errorf("%w: the leftover znodes of an earlier move are still "+
+			"being deleted, which requires all members", tiers.ErrReconfigInProgress), unfinished)
+	}
+	if m := (Move{From: was.Routes, To: now.Routes}); c.Move && len(m.prefixes()) > 0 {
+		return r.move(ctx, c, &was, &now)
+	}
 	var effects []Effect
 	if len(ds) > 0 {
 		if effects, err = r.survey(ctx, call); err != nil {
@@ -101,7 +119,7 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 		}
 	}
 	if c.Dry {
-		return &ChangeResult{now, effects}, nil
+		return &ChangeResult{Settings: now, Effects: effects}, nil
 	}
 	if err := r.table.checkEffects(effects, c.Hide); err != nil {
 		return nil, err
@@ -126,15 +144,14 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 		}
 	}
 	if r.raft.Status().Term != term {
-		return nil, errors.New("the leader changed during the route change: check the routes, " +
-			"and retry if necessary")
+		return nil, errSuperseded
 	}
 	now.Revision++
 	if err := r.committer.Commit(&now); err != nil {
 		return nil, err
 	}
 	r.log.Info("changed the routes of the cluster", "routes", now.Routes)
-	return &ChangeResult{now, effects}, nil
+	return &ChangeResult{Settings: now, Effects: effects}, nil
 }
 
 // surveyClosed repeats the survey until all members have closed the paths, leadership is lost, or
@@ -142,11 +159,15 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 func (r *Rerouter) surveyClosed(ctx context.Context, call *surveyRequest) ([]Effect, error) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
+	return repeat(ctx, r, func() ([]Effect, error) { return r.survey(ctx, call) })
+}
+
+// repeat calls try until it succeeds, leadership is lost or ctx is done.
+func repeat[T any](ctx context.Context, r *Rerouter, try func() (T, error)) (T, error) {
 	for {
-		effects, err := r.survey(ctx, call)
-		if err == nil || ctx.Err() != nil || !r.raft.Leads() {
-			return effects, err
+		result, err := try()
+		if err == nil || !r.raft.Leads() || retry.Sleep(ctx, 50*time.Millisecond) != nil {
+			return result, err
 		}
-		_ = retry.Sleep(ctx, 50*time.Millisecond) // the next survey reports a canceled ctx
 	}
 }

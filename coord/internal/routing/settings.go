@@ -17,6 +17,9 @@ type Settings struct {
 	Revision                                   uint64
 	Since                                      time.Time
 	Closed                                     []string
+	// Move is set from the start of a move until its leftover znodes are deleted. The Closed paths
+	// of a move reject only writes.
+	Move *Move
 }
 
 // timeouts are the session settings. The zero value means that they are not configured.
@@ -62,6 +65,7 @@ type settingsJSON struct {
 	Revision uint64      `json:"revision,omitempty"`
 	Since    time.Time   `json:"since,omitzero"`
 	Closed   []string    `json:"closed,omitempty"`
+	Move     *Move       `json:"move,omitempty"`
 	Routes   []routeJSON `json:"routes,omitempty"`
 	Tick     duration    `json:"tick,omitempty"`
 	Min      duration    `json:"min_session_timeout,omitempty"`
@@ -90,7 +94,7 @@ func (s *duration) UnmarshalText(b []byte) error {
 func (s *Settings) toJSON() settingsJSON {
 	t := settingsJSON{
 		Revision: s.Revision, Since: s.Since, Closed: s.Closed, Tick: duration(s.Tick),
-		Min: duration(s.MinSessionTimeout), Max: duration(s.MaxSessionTimeout),
+		Min: duration(s.MinSessionTimeout), Max: duration(s.MaxSessionTimeout), Move: s.Move,
 	}
 	for _, r := range s.Routes {
 		t.Routes = append(t.Routes, routeJSON{
@@ -102,7 +106,7 @@ func (s *Settings) toJSON() settingsJSON {
 
 func (t *settingsJSON) settings() Settings {
 	s := Settings{
-		Revision: t.Revision, Since: t.Since, Closed: t.Closed,
+		Revision: t.Revision, Since: t.Since, Closed: t.Closed, Move: t.Move,
 		Tick: time.Duration(t.Tick), MinSessionTimeout: time.Duration(t.Min),
 		MaxSessionTimeout: time.Duration(t.Max),
 	}

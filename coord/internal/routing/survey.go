@@ -39,28 +39,31 @@ func (r *Rerouter) HandleSurvey(ctx context.Context, _ net.Addr, body []byte) ([
 	return json.Marshal(effects)
 }
 
-// survey merges the surveys of all members. It returns tiers.ErrUnavailable unless every member
-// responds.
-func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, error) {
+// callAll executes call on all members, and returns their replies with the local one first. It
+// returns tiers.ErrUnavailable unless every member responds.
+func callAll[Call, Reply any](
+	ctx context.Context, r *Rerouter, method byte, call *Call,
+	local func(context.Context, *Call) (Reply, error),
+) ([]Reply, error) {
 	body, err := json.Marshal(call)
 	if err != nil {
-		return nil, fmt.Errorf("encode a survey: %w", err)
+		return nil, fmt.Errorf("encode a request for all members: %w", err)
 	}
 	var mu sync.Mutex
 	var work sync.WaitGroup
 	var errs []error
-	var others [][]Effect
+	var others []Reply
 	for _, s := range r.raft.Servers() {
 		if s.Name == r.self {
 			continue
 		}
 		work.Go(func() {
-			var x []Effect
+			var x Reply
 			addr, known := r.resolve(s.Name)
 			err := errors.New("the member is unreachable")
 			if known {
 				var b []byte
-				b, err = r.peers.CallMember(ctx, peerrpc.MethodSurvey, s.Name, addr, body)
+				b, err = r.peers.CallMember(ctx, method, s.Name, addr, body)
 				if err == nil {
 					err = json.Unmarshal(b, &x)
 				}
@@ -78,12 +81,22 @@ func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, e
 			others = append(others, x)
 		})
 	}
-	effects, err := r.surveyLocal(ctx, call)
+	own, err := local(ctx, call)
 	work.Wait()
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return nil, fmt.Errorf("%w: a route change requires all members: %w",
 			tiers.ErrUnavailable, err)
 	}
+	return append([]Reply{own}, others...), nil
+}
+
+// survey merges the surveys of all members.
+func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, error) {
+	all, err := callAll(ctx, r, peerrpc.MethodSurvey, call, r.surveyLocal)
+	if err != nil {
+		return nil, err
+	}
+	effects, others := all[0], all[1:]
 	for _, other := range others {
 		// Take the maximum, because a member may not have received every eventual znode.
 		for i := range min(len(effects), len(other)) {
@@ -138,7 +151,11 @@ func (r *Rerouter) awaitClosed(ctx context.Context, revision uint64) error {
 		case <-tick.C:
 		}
 	}
-	if err := r.table.Router.Settle(ctx); err != nil {
+	// Wait for a write that this member began as the leader of an earlier revision; see fenced.
+	r.fence.Lock()
+	err := r.table.Router.Settle(ctx)
+	r.fence.Unlock()
+	if err != nil {
 		return err
 	}
 	return r.raft.Drain(ctx)

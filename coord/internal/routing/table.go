@@ -35,6 +35,7 @@ type CustomTier interface {
 type Sessions interface {
 	Each(f func(id tiers.SessionID, timeout time.Duration, heard time.Time))
 	SetTimeouts(shortest, longest time.Duration)
+	OpenRegistered(ctx context.Context)
 }
 
 // Tree is a store of znodes that routes can lead to.
@@ -72,6 +73,9 @@ type Table struct {
 	// readonly has one tier per staleness bound, so that a route keeps its tier across changes.
 	readonly map[time.Duration]*readonly.Tier
 	changed  broadcast
+
+	importer     eventual.Importer
+	transferring sync.Mutex // serializes transferWatches
 }
 
 // NewTable returns a table with the routes of s. It returns ErrNoTier if a tier is missing. Call
@@ -79,6 +83,7 @@ type Table struct {
 func NewTable(c TableConfig, s *Settings) (*Table, error) {
 	r := &Table{
 		strong: c.Strong, eventual: c.Eventual, zxid: c.Zxid,
+		importer: eventual.NewImporter(c.Eventual),
 		readonly: make(map[time.Duration]*readonly.Tier),
 	}
 	r.addTrees(c.Custom)
@@ -168,13 +173,21 @@ func (r *Table) Apply(was, now *Settings) error {
 		err = r.eventual.SetMounts(EventualMounts(now.Routes))
 	}
 	if err == nil {
+		r.prepareMove(was, now)
 		err = r.Router.Reroute(root, routes...)
 	}
 	if err != nil {
 		return fmt.Errorf("coord: change the routes: %w", err)
 	}
 	r.sessions.SetTimeouts(now.MinSessionTimeout, now.MaxSessionTimeout)
-	if !SameTrees(was.Routes, now.Routes) {
+	if was.Move != nil && (now.Move == nil || len(now.Closed) == 0) {
+		r.Router.GuardWrites(nil)
+	}
+	switch {
+	case SameTrees(was.Routes, now.Routes):
+	case now.switched():
+		r.transferWatches(now.Move, true)
+	default:
 		r.moveWatches(was.Routes, now.Routes)
 	}
 	if len(differences(was.Routes, now.Routes, sameReads)) > 0 ||
@@ -192,13 +205,16 @@ func (r *Table) RejectAll(why error) {
 
 // buildRoutes resolves the routes of s to tiers. It returns ErrNoTier if one is missing.
 func (r *Table) buildRoutes(s *Settings) (root tiers.Tier, routes []tiers.Route, err error) {
-	closed := &unavailableTier{errRouteChanging}
+	closed, closedPaths := &unavailableTier{errRouteChanging}, s.Closed
+	if s.Move != nil {
+		closedPaths = nil // prepareMove rejects their writes
+	}
 	for _, x := range s.Routes {
 		t, err := r.tierOf(x)
 		if err != nil {
 			return nil, nil, err
 		}
-		if slices.Contains(s.Closed, x.Prefix) {
+		if slices.Contains(closedPaths, x.Prefix) {
 			t = closed
 		}
 		if x.Prefix == "/" {
@@ -214,7 +230,7 @@ func (r *Table) buildRoutes(s *Settings) (root tiers.Tier, routes []tiers.Route,
 		}
 		routes = append(routes, tiers.Route{Prefix: tiers.OwnPath, Tier: own})
 	}
-	for _, p := range s.Closed { // prefixes that only the pending routes have
+	for _, p := range closedPaths { // prefixes that only the pending routes have
 		if !slices.ContainsFunc(s.Routes, func(r Route) bool { return r.Prefix == p }) {
 			routes = append(routes, tiers.Route{Prefix: p, Tier: closed})
 		}

@@ -144,6 +144,9 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 	})
 	if listed {
 		m.cfg.Replicated.Touch(s.id)
+		if err := m.checkRerouted(s, path, before); err != nil {
+			return err
+		}
 	} else {
 		m.register(s)
 	}

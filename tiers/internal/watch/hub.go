@@ -28,6 +28,7 @@ type Hub struct {
 	survey  survey // guarded by mu
 	// spare is an empty slice that the next Fire reuses. It is guarded by mu.
 	spare []tiers.Watcher
+	muted func(path string) bool // see Mute; guarded by mu
 }
 
 // maxSpare is the largest capacity of a watcher slice that is reused between events.
@@ -132,7 +133,7 @@ func (h *Hub) match(ev tiers.Event) []tiers.Watcher {
 	oneShot, matching := matched(ev.Type)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.watches == 0 {
+	if h.watches == 0 || h.muted != nil && h.muted(ev.Path) {
 		return nil
 	}
 	h.fires++

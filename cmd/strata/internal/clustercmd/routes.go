@@ -24,14 +24,14 @@ func NewRoutes() *cobra.Command {
 		Long: `Show the routes, which assign each path prefix to a consistency tier, and when they
 last changed. All members share the same routes, and a change applies to all of them together.
 
-Switching between strong and readonly changes only how reads are served. Switching to or from
-another tier does not migrate znodes: the existing ones become hidden. The set and remove commands
-therefore preview the affected znodes. They change nothing without --yes, and hide no znodes without
---hide. They always refuse to hide an ephemeral znode in the strong tier, because it may be a lock.
-All members must be running.`,
+Switching between strong and readonly changes only how reads are served. With --move, a switch from
+either of them to eventual keeps the znodes, their owners and their watches. Any other switch hides
+the existing znodes. The set and remove commands therefore preview the affected znodes. They change
+nothing without --yes, and hide no znodes without --hide. They always refuse to hide an ephemeral
+znode in the strong tier, because it may be a lock. All members must be running.`,
 		Example: `  strata routes
-  strata routes set /jobs=eventual            # preview the change
-  strata routes set /jobs=eventual --yes
+  strata routes set /jobs=eventual --dry-run  # preview the change and the affected clients
+  strata routes set /jobs=eventual --move --yes
   strata routes remove /jobs --yes            # fall back to the parent prefix's route`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -74,7 +74,8 @@ All members must be running.`,
 func newRouteChange(
 	c *cli.AdminClient, use, short, key string, check func(string) error,
 ) *cobra.Command {
-	hide, yes, output := false, false, ""
+	var hide, move, dryRun, yes bool
+	output := ""
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: short + ".\n\nWithout --yes, the command only previews the " +
 			"change.", Args: cli.Args(1, math.MaxInt),
@@ -90,20 +91,33 @@ func newRouteChange(
 			query := url.Values{key: args, "dry": {"true"}}
 			if hide {
 				query.Set("hide", "true")
+			} else if move || dryRun {
+				query.Set("move", "true")
 			}
 			plan, err := c.ChangeRoutes(cmd.Context(), query)
 			if err != nil {
 				return err
 			}
-			if output == "text" {
+			switch {
+			case output == "text" && plan.Move != nil:
+				err = printMove(cmd.OutOrStdout(), plan.Effects, plan.Move)
+			case output == "text":
 				err = printEffects(cmd.OutOrStdout(), plan.Effects)
-			} else if !yes {
+			case !yes:
 				err = cli.PrintJSON(cmd.OutOrStdout(), plan)
 			}
-			if err != nil {
+			switch {
+			case err != nil:
 				return err
-			}
-			if !yes {
+			case !yes && plan.Move != nil && len(plan.Move.Obstacles) > 0:
+				return errors.New("no routes were changed: the znodes cannot be moved")
+			case dryRun && plan.Move != nil:
+				_, err = fmt.Fprintln(cmd.ErrOrStderr(),
+					"no routes were changed: replace --dry-run with --move --yes to confirm")
+				return err
+			case dryRun:
+				return nil
+			case !yes:
 				return fmt.Errorf("no routes were changed: pass %s to confirm",
 					confirmationFlags(plan.Effects, hide))
 			}
@@ -124,7 +138,13 @@ func newRouteChange(
 	}
 	cli.OutputFlag(cmd.Flags(), &output)
 	cmd.Flags().BoolVar(&hide, "hide", false, "allow the change even if it hides existing znodes")
+	cmd.Flags().BoolVar(&move, "move", false,
+		"carry the znodes along when a prefix changes to the eventual tier")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false,
+		"only report what would move and which clients it would affect")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the change")
+	cmd.MarkFlagsMutuallyExclusive("hide", "move")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "yes")
 	return cmd
 }
 
@@ -133,6 +153,11 @@ func confirmationFlags(effects []admin.RouteEffect, hide bool) string {
 	if !hide && slices.ContainsFunc(effects, func(e admin.RouteEffect) bool {
 		return e.Hidden > 0
 	}) {
+		if slices.ContainsFunc(effects, func(e admin.RouteEffect) bool {
+			return e.To == "eventual" && (e.From == "strong" || e.From == "readonly")
+		}) {
+			return "--yes --move (keeps the znodes) or --yes --hide"
+		}
 		return "--yes --hide"
 	}
 	return "--yes"

@@ -1,0 +1,74 @@
+package clustercmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+)
+
+// statisticsLimits tells the operator what the list of affected clients can miss.
+const statisticsLimits = `
+The traffic statistics cannot see:
+  - requests from more than an hour ago, or from before a member's last start
+  - most requests while a member samples, which it does above 1,000 requests per second
+  - the paths of a multi after its first operation
+  - the addresses of clients behind an agent, which appear under the agent's address
+  - clients that rely on linearizable reads, on zxids, or on an exclusive create as a lock
+`
+
+// printMove describes a move to the eventual tier, its obstacles and the clients that it affects.
+func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) error {
+	var b strings.Builder
+	for _, e := range effects {
+		fmt.Fprintf(&b, "%s: from the %s to the %s tier\n", e.Prefix, e.From, e.To)
+	}
+	fmt.Fprintf(&b, "moves %d znodes (%d ephemeral, owned by %d sessions) with %d bytes\n",
+		m.Znodes, m.Ephemerals, m.Sessions, m.Bytes)
+	if m.Discarded > 0 {
+		fmt.Fprintf(&b, "deletes %d znodes that are hidden in the eventual tier\n", m.Discarded)
+	}
+	if len(m.Obstacles) > 0 {
+		fmt.Fprintf(&b, "\nThe move is not possible:\n  - %s\n", strings.Join(m.Obstacles, "\n  - "))
+	}
+	if len(m.Clients) == 0 {
+		b.WriteString("\nNo recorded request needs the strong tier.\n")
+	} else {
+		b.WriteString("\nThe eventual tier rejects these recent operations, except sequential " +
+			"creates,\nwhose numbers it does not order across members:\n")
+		if err := printAffected(&b, m.Clients); err != nil {
+			return err
+		}
+	}
+	b.WriteString(statisticsLimits)
+	for _, gap := range m.Gaps {
+		fmt.Fprintf(&b, "Note: %s.\n", gap)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+func printAffected(w io.Writer, clients []admin.AffectedClient) error {
+	cell := func(text string) string { // clients choose their tags and paths
+		if quoted := strconv.Quote(text); quoted[1:len(quoted)-1] != text {
+			return quoted
+		}
+		return cmp.Or(text, "-")
+	}
+	rows := []string{"CLIENT\tIDENTITY\tTAG\tOPERATION\tPATH\tREQUESTS\tLAST\n"}
+	for _, c := range clients {
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%d\t%s\n", cell(c.Client),
+			cell(c.Identity), cell(c.Tag), c.Operation, cell(c.Path), c.Requests,
+			c.Last.Local().Format(time.TimeOnly)))
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	if _, err := io.WriteString(table, strings.Join(rows, "")); err != nil {
+		return err
+	}
+	return table.Flush()
+}

@@ -1,0 +1,250 @@
+package routing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+const (
+	// moveLevel is the feature level at which all members understand Settings.Move.
+	moveLevel = 2
+	// moveBatch is the number of znodes that are copied or purged at a time.
+	moveBatch = 500
+	// purgeTimeout limits one attempt to finish a move. The next attempt continues its work.
+	purgeTimeout = 20 * time.Second
+)
+
+var errSuperseded = errors.New("the leader changed during the route change: check the routes, " +
+	"and retry if necessary")
+
+// Move describes a route change that carries znodes from the strong to the eventual tree. ADR 53
+// lists its steps and invariants. A Move is immutable.
+type Move struct {
+	From []Route `json:"from"` // the complete routes before the change
+	To   []Route `json:"to"`
+}
+
+// has reports whether path moves.
+func (m *Move) has(path string) bool {
+	return Lookup(m.To, path).tree() == TierEventual && Lookup(m.From, path).tree() == TierStrong &&
+		!isAtOrBelow(path, "/zookeeper")
+}
+
+// prefixes returns the route prefixes that move, parents first.
+func (m *Move) prefixes() (all []string) {
+	for _, d := range differences(m.From, m.To, sameTree) {
+		if m.has(d.prefix) {
+			all = append(all, d.prefix)
+		}
+	}
+	return all
+}
+
+// touches reports whether path or any path below it moves.
+func (m *Move) touches(path string) bool {
+	return m.has(path) ||
+		slices.ContainsFunc(m.prefixes(), func(p string) bool { return isAtOrBelow(p, path) })
+}
+
+// staysAbove reports whether a route below path stays in the strong tree.
+func (m *Move) staysAbove(path string) bool {
+	return slices.ContainsFunc(m.To, func(r Route) bool {
+		return r.tree() == TierStrong && isAtOrBelow(r.Prefix, path)
+	})
+}
+
+// walk visits the moving znodes of the local strong tree, parents first, until visit returns false.
+func (m *Move) walk(t *strong.Tier, visit func(*strong.Znode) bool) {
+	prefixes, more := m.prefixes(), true
+	for _, root := range prefixes {
+		strong.Walk(t, root, func(z *strong.Znode) bool {
+			if !more || !m.has(z.Path) || z.Path != root && slices.Contains(prefixes, z.Path) {
+				return false
+			}
+			more = visit(z)
+			return more
+		})
+	}
+}
+
+// switched reports whether s has a move whose routes are in effect. Otherwise, a move is either
+// being copied, if paths are closed, or has been aborted.
+func (s *Settings) switched() bool { return s.Move != nil && SameTrees(s.Routes, s.Move.To) }
+
+// move changes the settings from was to now, and carries the znodes along. The caller holds the
+// committer's lock.
+func (r *Rerouter) move(ctx context.Context, c *Change, was, now *Settings) (*ChangeResult, error) {
+	m := &Move{From: was.Routes, To: now.Routes}
+	result, err := r.planMove(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	if result.Settings = *now; c.Dry {
+		return result, nil
+	}
+	if err := result.Move.refusal(); err != nil {
+		return nil, err
+	}
+	term := r.raft.Status().Term
+	paused := was.clone()
+	paused.Revision, paused.Closed, paused.Move = was.Revision+1, m.prefixes(), m
+	if err := r.committer.Commit(&paused); err != nil {
+		return nil, err
+	}
+	err = r.copyZnodes(ctx, &paused, result.Move)
+	if r.raft.Status().Term != term || r.agreement.Current().Revision != paused.Revision {
+		return nil, errSuperseded // the next leader resumes the old routes
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.committer.reopen())
+	}
+	now.Revision, now.Move = paused.Revision+1, m
+	if err := r.committer.Commit(now); err != nil {
+		return nil, &tiers.UnknownOutcomeError{Cause: err}
+	}
+	r.log.Info("moved znodes to the eventual tier", "routes", now.Routes,
+		"znodes", result.Move.Znodes)
+	if err := r.finishMove(ctx); err != nil {
+		r.log.Warn("failed to delete the moved znodes from the strong tier; will retry", "err", err)
+	}
+	result.Settings = *now
+	return result, nil
+}
+
+// copyZnodes gives every member a durable copy of the paused znodes, and updates plan to match.
+func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MovePlan) error {
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+	if err := r.clearEventual(ctx, paused, r.confirmPatiently); err != nil {
+		return err
+	}
+	// All members have drained their writes. Make sure that the local tree has them.
+	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
+		return err
+	}
+	znodes := r.collect(paused.Move, plan)
+	if err := plan.refusal(); err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(znodes, moveBatch) {
+		err := r.fenced(paused, func() error { return r.table.importer.Write(batch) })
+		if err != nil {
+			return err
+		}
+	}
+	_, err := r.confirmPatiently(ctx, &moveRequest{
+		Revision: paused.Revision, Await: encodeVector(r.table.importer.Known()), Adopt: true,
+	})
+	return err
+}
+
+// fenced runs write unless the settings have changed since s. A member that has confirmed a later
+// revision therefore no longer writes for an earlier one.
+func (r *Rerouter) fenced(s *Settings, write func() error) error {
+	r.fence.Lock()
+	defer r.fence.Unlock()
+	if r.agreement.Current().Revision != s.Revision {
+		return errSuperseded
+	}
+	return write()
+}
+
+// clearEventual deletes the moving paths from the eventual tree. When it returns nil, no member has
+// a live record there, in memory or on disk, and this member has merged all their tombstones.
+func (r *Rerouter) clearEventual(
+	ctx context.Context, s *Settings,
+	confirm func(context.Context, *moveRequest) ([]moveReply, error),
+) error {
+	importer := r.table.importer
+	for ctx.Err() == nil {
+		replies, err := confirm(ctx,
+			&moveRequest{Revision: s.Revision, Await: encodeVector(importer.Known())})
+		if err != nil {
+			return err
+		}
+		live := 0
+		for _, x := range replies {
+			live += x.Live
+			if err := importer.Await(ctx, decodeVector(x.Known)); err != nil {
+				return fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
+			}
+		}
+		if live == 0 {
+			return nil
+		}
+		if err := r.fenced(s, func() error {
+			importer.Clear(s.Move.has)
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("%w: delete hidden znodes from the eventual tier: %w", tiers.ErrUnavailable,
+		context.Cause(ctx))
+}
+
+// finishMove deletes the znodes of a switched or aborted move from the tree that does not serve
+// them, and removes the move from the settings. The caller holds the committer's lock.
+func (r *Rerouter) finishMove(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, purgeTimeout)
+	defer cancel()
+	s := r.agreement.Current()
+	switch {
+	case s.Move == nil || len(s.Closed) > 0:
+		return nil
+	case s.switched():
+		if _, err = r.confirm(ctx, &moveRequest{Revision: s.Revision}); err == nil {
+			err = r.purgeStrong(ctx, &s)
+		}
+	default:
+		err = r.clearEventual(ctx, &s, r.confirm)
+	}
+	if err != nil {
+		return fmt.Errorf("finish moving %v: %w", s.Move.prefixes(), err)
+	}
+	s.Revision, s.Move = s.Revision+1, nil
+	return r.committer.Commit(&s)
+}
+
+// purgeStrong deletes the moved znodes from the strong tree. It only empties the ancestors of
+// routes that stay there.
+func (r *Rerouter) purgeStrong(ctx context.Context, s *Settings) error {
+	var ops []tiers.Op
+	s.Move.walk(r.raft, func(z *strong.Znode) bool {
+		op := tiers.Op{Kind: tiers.OpDelete, Path: z.Path, Version: tiers.AnyVersion}
+		if z.Stat.EphemeralOwner == 0 && s.Move.staysAbove(z.Path) {
+			op.Kind = tiers.OpSetData
+		}
+		if op.Kind == tiers.OpDelete || len(z.Data) > 0 {
+			ops = append(ops, op)
+		}
+		return true
+	})
+	slices.Reverse(ops) // children first
+	for batch := range slices.Chunk(ops, moveBatch) {
+		var pending []*tiers.Pending
+		if err := r.fenced(s, func() error {
+			for _, op := range batch {
+				_, rules := strong.RulesOf(r.raft, op.Path)
+				pending = append(pending, r.raft.Submit(ctx, tiers.Txn{
+					Caller: []tiers.Identity{{Scheme: "super"}}, Ops: []tiers.Op{op}, Checked: rules,
+				}))
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+		for _, p := range pending {
+			if _, err := p.Wait(ctx); err != nil && !errors.Is(err, tiers.ErrNoNode) {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+package routing
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/strongops"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
+)
+
+// moveRequest is the JSON request of peerrpc.MethodMove. It is idempotent, and harmless if it
+// arrives late.
+type moveRequest struct {
+	// Preview requests a report on a move that has not begun, and that would write Bytes to disk.
+	// The other fields are then unused.
+	Preview *Move  `json:"preview,omitempty"`
+	Bytes   uint64 `json:"bytes,omitempty"`
+
+	// Revision is the revision of the settings that the member must have applied and persisted.
+	Revision uint64 `json:"revision,omitempty"`
+	// Await covers the eventual records that the member must have on disk.
+	Await []vectorEntry `json:"await,omitempty"`
+	// Adopt makes the member's sessions take over their copied ephemeral znodes.
+	Adopt bool `json:"adopt,omitempty"`
+}
+
+// moveReply is the JSON response to a moveRequest.
+type moveReply struct {
+	Member string        `json:"member"`
+	Live   int           `json:"live"` // the number of eventual records at the moving paths
+	Known  []vectorEntry `json:"known,omitempty"`
+	// Obstacle and Traffic are set for a preview. Traffic is nil if the member records none.
+	Obstacle string            `json:"obstacle,omitempty"`
+	Traffic  *strongops.Report `json:"traffic,omitempty"`
+}
+
+type vectorEntry struct {
+	Member      string `json:"member"`
+	Incarnation uint64 `json:"incarnation"`
+	Seq         uint64 `json:"seq"`
+}
+
+func encodeVector(v crdt.Vector) (entries []vectorEntry) {
+	for o, seq := range v {
+		entries = append(entries, vectorEntry{o.Name, o.Incarnation, seq})
+	}
+	return entries
+}
+
+func decodeVector(entries []vectorEntry) crdt.Vector {
+	v := make(crdt.Vector, len(entries))
+	for _, e := range entries {
+		v[crdt.Origin{Name: e.Member, Incarnation: e.Incarnation}] = e.Seq
+	}
+	return v
+}
+
+// HandleMove serves peerrpc.MethodMove.
+func (r *Rerouter) HandleMove(ctx context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	var call moveRequest
+	if err := json.Unmarshal(body, &call); err != nil {
+		return nil, fmt.Errorf("malformed move request: %w", err)
+	}
+	reply, err := r.confirmLocal(ctx, &call)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(reply)
+}
+
+// confirm executes call on all members. It returns tiers.ErrUnavailable unless all succeed.
+func (r *Rerouter) confirm(ctx context.Context, call *moveRequest) ([]moveReply, error) {
+	return callAll(ctx, r, peerrpc.MethodMove, call, r.confirmLocal)
+}
+
+// confirmPatiently repeats confirm until it succeeds, leadership is lost or ctx is done.
+func (r *Rerouter) confirmPatiently(ctx context.Context, call *moveRequest) ([]moveReply, error) {
+	return repeat(ctx, r, func() ([]moveReply, error) { return r.confirm(ctx, call) })
+}
+
+func (r *Rerouter) confirmLocal(ctx context.Context, call *moveRequest) (moveReply, error) {
+	reply, importer := moveReply{Member: r.self}, r.table.importer
+	if m := call.Preview; m != nil {
+		reply.Live = importer.Count(m.has)
+		if err := importer.CheckSpace(call.Bytes); err != nil {
+			reply.Obstacle = err.Error()
+		}
+		if r.traffic != nil {
+			reply.Traffic = r.traffic.Report(m.touches)
+		}
+		return reply, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+	if err := r.awaitClosed(ctx, call.Revision); err != nil {
+		return reply, err
+	}
+	// Let the reads that were routed under earlier settings complete and set their watches.
+	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
+		return reply, err
+	}
+	s := r.agreement.Current()
+	if s.Revision != call.Revision || s.Move == nil {
+		return reply, errSuperseded
+	}
+	if s.switched() {
+		r.table.transferWatches(s.Move, false)
+		return reply, nil
+	}
+	if err := importer.Await(ctx, decodeVector(call.Await)); err != nil {
+		return reply, err
+	}
+	if call.Adopt {
+		r.table.sessions.OpenRegistered(ctx)
+	}
+	// Count first, so that Known covers every tombstone that the count reflects.
+	reply.Live = importer.Count(s.Move.has)
+	reply.Known = encodeVector(importer.Known())
+	return reply, nil
+}

@@ -1,0 +1,214 @@
+package routing
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/strongops"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+const (
+	// maxMoveZnodes and maxMoveBytes keep the write pause of a move below closeTimeout.
+	maxMoveZnodes = 50_000
+	maxMoveBytes  = 32 << 20
+	// recordOverhead is the approximate size of an empty eventual record, in bytes.
+	recordOverhead = 160
+	// maxObstacles and maxClients limit the lists of a MovePlan.
+	maxObstacles = 20
+	maxClients   = 1000
+)
+
+// MovePlan has the fields of coord.MovePlan, which documents them.
+type MovePlan struct {
+	Znodes     int             `json:"znodes"`
+	Ephemerals int             `json:"ephemerals"`
+	Sessions   int             `json:"sessions"`
+	Bytes      int             `json:"bytes"`
+	Discarded  int             `json:"discarded"`
+	Obstacles  []string        `json:"obstacles"`
+	Clients    []strongops.Use `json:"clients"`
+	Gaps       []string        `json:"gaps"`
+}
+
+func (p *MovePlan) addObstacle(format string, args ...any) {
+	switch n := len(p.Obstacles); {
+	case n < maxObstacles:
+		p.Obstacles = append(p.Obstacles, fmt.Sprintf(format, args...))
+	case n == maxObstacles:
+		p.Obstacles = append(p.Obstacles, "further obstacles are omitted")
+	}
+}
+
+// refusal returns tiers.ErrBadArguments if the plan has obstacles.
+func (p *MovePlan) refusal() error {
+	if len(p.Obstacles) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the znodes cannot move to the eventual tier: %s", tiers.ErrBadArguments,
+		strings.Join(p.Obstacles, "; "))
+}
+
+// planMove reports what m would move, and what prevents it.
+func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error) {
+	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
+		return nil, err
+	}
+	plan := new(MovePlan)
+	result := &ChangeResult{Move: plan}
+	for _, d := range differences(m.From, m.To, sameTree) {
+		result.Effects = append(result.Effects, Effect{Prefix: d.prefix, From: d.a.Tier, To: d.b.Tier})
+		if !m.has(d.prefix) {
+			plan.addObstacle("%s changes from the %s to the %s tier, which cannot move znodes: "+
+				"change that route separately", d.prefix, d.a.Tier, d.b.Tier)
+		}
+	}
+	if m.has("/") {
+		plan.addObstacle("the root cannot move: move the prefixes below it")
+		return result, nil
+	}
+	r.collect(m, plan)
+	if level := r.raft.Level(); level < moveLevel {
+		plan.addObstacle("the cluster is at feature level %d, so members may be too old to move "+
+			"znodes: upgrade all members, then run \"strata upgrade\"", level)
+		return result, nil
+	}
+	replies, err := r.confirm(ctx,
+		&moveRequest{Preview: m, Bytes: uint64(plan.Bytes + plan.Znodes*recordOverhead)})
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(replies, func(a, b moveReply) int { return cmp.Compare(a.Member, b.Member) })
+	for _, x := range replies {
+		if plan.Discarded = max(plan.Discarded, x.Live); x.Obstacle != "" {
+			plan.addObstacle("%s", x.Obstacle)
+		}
+		plan.addTraffic(x.Member, x.Traffic)
+	}
+	plan.mergeClients()
+	return result, nil
+}
+
+// collect reads the moving znodes from the local tree. It sets the totals of plan, and adds an
+// obstacle for each znode that cannot move.
+func (r *Rerouter) collect(m *Move, plan *MovePlan) (znodes []eventual.Imported) {
+	plan.Ephemerals, plan.Bytes = 0, 0
+	owners, mounts := make(map[tiers.SessionID]bool), EventualMounts(m.To)
+	m.walk(r.raft, func(z *strong.Znode) bool {
+		x := eventual.Imported{Path: z.Path, Data: z.Data, ACL: z.ACL, Stat: z.Stat}
+		mount := slices.Contains(mounts, z.Path)
+		if !mount { // a mount point is never deleted, and must not lose its ACL
+			if x.Container, x.TTL = z.Container, z.TTL; z.Due {
+				return true
+			}
+		}
+		if id := z.Stat.EphemeralOwner; id != 0 {
+			owner, state := r.raft.Lookup(id)
+			if state != strong.SessionLive {
+				return true
+			}
+			x.Timeout, owners[id] = owner.Timeout, true
+			plan.Ephemerals++
+		}
+		if why := r.obstacleOf(&x, mount); why != "" {
+			plan.addObstacle("%q %s", z.Path, why)
+		}
+		znodes = append(znodes, x)
+		plan.Bytes += len(z.Path) + len(z.Data)
+		for _, a := range z.ACL {
+			plan.Bytes += len(a.Who.Scheme) + len(a.Who.ID)
+		}
+		return len(znodes) <= maxMoveZnodes
+	})
+	plan.Znodes, plan.Sessions = len(znodes), len(owners)
+	if plan.Znodes > maxMoveZnodes || plan.Bytes > maxMoveBytes {
+		plan.addObstacle("a move is limited to %d znodes and %d MiB: move longer prefixes one at "+
+			"a time", maxMoveZnodes, maxMoveBytes>>20)
+	}
+	return znodes
+}
+
+// obstacleOf returns the reason why z cannot move, or "".
+func (r *Rerouter) obstacleOf(z *eventual.Imported, mount bool) string {
+	owner := z.Stat.EphemeralOwner
+	switch err := z.Check(); {
+	case err != nil:
+		return "does not fit in the eventual tier: " + err.Error()
+	case manifest.Is(z.Path, z.Data):
+		return "holds a large value, which the eventual tier cannot store"
+	case owner != 0 && mount:
+		return "is ephemeral, but the prefix of an eventual route cannot be deleted"
+	case owner != 0 && r.isLock(z.Path):
+		return fmt.Sprintf("is a lock or election znode of session %v: stop that client, or keep "+
+			"the lock's path on a strong route", owner)
+	}
+	return ""
+}
+
+// lockMarkers precede the sequence number in the znodes of the lock, election and semaphore recipes
+// of Strata, Curator, kazoo and go-zookeeper.
+var lockMarkers = []string{
+	"lock-", "latch-", "lease-", "__READ__", "__WRIT__", "__lock__", "__rlock__",
+}
+
+// isLock reports whether the ephemeral znode at path belongs to a well-known recipe that needs
+// mutual exclusion.
+func (r *Rerouter) isLock(path string) bool {
+	const sequenceDigits = 10
+	marker := strings.TrimRight(path, "0123456789")
+	if len(path)-len(marker) == sequenceDigits && slices.ContainsFunc(lockMarkers,
+		func(m string) bool { return strings.HasSuffix(marker, m) }) {
+		return true
+	}
+	// The permits of kazoo's semaphore have plain names, but its mutex is next to their parent.
+	_, err := r.raft.ReadLocal(tiers.Query{Path: tiers.ParentPath(path) + "-__lock__",
+		Caller: []tiers.Identity{{Scheme: "super"}}})
+	return err == nil
+}
+
+// addTraffic adds one member's traffic report, which is nil if it records no traffic.
+func (p *MovePlan) addTraffic(member string, report *strongops.Report) {
+	if report == nil {
+		p.Gaps = append(p.Gaps, fmt.Sprintf("member %s keeps no traffic statistics", member))
+		return
+	}
+	p.Clients = append(p.Clients, report.Uses...)
+	if report.Covers < strongops.Window {
+		p.Gaps = append(p.Gaps, fmt.Sprintf("member %s has recorded only the last %v", member,
+			report.Covers.Round(time.Second)))
+	}
+	if report.Truncated {
+		p.Gaps = append(p.Gaps, fmt.Sprintf("member %s had too many clients to record", member))
+	}
+}
+
+// mergeClients sorts the clients, and combines the entries that several members have reported.
+func (p *MovePlan) mergeClients() {
+	compare := func(a, b strongops.Use) int {
+		return cmp.Or(cmp.Compare(a.Client, b.Client), cmp.Compare(a.Identity, b.Identity),
+			cmp.Compare(a.Tag, b.Tag), cmp.Compare(a.Operation, b.Operation),
+			cmp.Compare(a.Path, b.Path))
+	}
+	var merged []strongops.Use
+	for _, u := range slices.SortedFunc(slices.Values(p.Clients), compare) {
+		if len(merged) == 0 || compare(merged[len(merged)-1], u) != 0 {
+			merged = append(merged, u)
+			continue
+		}
+		last := &merged[len(merged)-1]
+		if last.Requests += u.Requests; u.Last.After(last.Last) {
+			last.Last = u.Last
+		}
+	}
+	if len(merged) > maxClients {
+		p.Gaps = append(p.Gaps, fmt.Sprintf("%d further entries are omitted", len(merged)-maxClients))
+	}
+	p.Clients = merged[:min(len(merged), maxClients)]
+}

@@ -1,0 +1,57 @@
+package sessions
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// OpenRegistered opens each hosted, registered session in the Required trees. The session then
+// takes over the ephemeral znodes that a route change has copied there, and deletes them as soon as
+// it ends.
+func (m *Manager) OpenRegistered(ctx context.Context) {
+	m.mu.Lock()
+	all := slices.Collect(maps.Values(m.sessions))
+	m.mu.Unlock()
+	for _, s := range all {
+		m.openRequired(ctx, s)
+	}
+}
+
+func (m *Manager) openRequired(ctx context.Context, s *session) {
+	s.order.Lock()
+	defer s.order.Unlock()
+	m.mu.Lock()
+	wanted := m.sessions[s.id] == s && !s.closing && s.opened.has(replicated)
+	if wanted {
+		s.opened |= m.required
+	}
+	timeout := s.timeout
+	m.mu.Unlock()
+	if !wanted {
+		return
+	}
+	for t := range m.others(m.required) {
+		// A Required tree rejects only sessions that have ended, and removes their znodes itself.
+		t.Tier.Submit(ctx, openTxn(s.id, timeout, 0))
+	}
+}
+
+// checkRerouted fails if path has left the replicated tree while the session was being opened
+// there. The open may then have reached either tree, so both must be repeated. loggedAt is the
+// session's value from before the open.
+func (m *Manager) checkRerouted(s *session, path string, loggedAt time.Time) error {
+	if _, at := m.cfg.Router.Route(path); m.bitOf(at) == replicated {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s.loggedAt, s.needsRegistration = loggedAt, true
+	s.needsReopen |= m.required
+	s.opened |= m.required
+	return fmt.Errorf("%w: the route for this path has changed: retry", tiers.ErrUnavailable)
+}

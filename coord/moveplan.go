@@ -1,0 +1,61 @@
+package coord
+
+import (
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/strongops"
+)
+
+// MovePlan describes the znodes that a route change moves to the eventual tier. See
+// [RouteChange.Move].
+type MovePlan struct {
+	Znodes     int `json:"znodes"`
+	Ephemerals int `json:"ephemerals"` // how many of the znodes are ephemeral
+	Sessions   int `json:"sessions"`   // the number of sessions that own them
+	Bytes      int `json:"bytes"`      // the size of the znodes' paths, data and ACLs
+	// Discarded is the number of znodes that an earlier route change left hidden at these paths in
+	// the eventual tier. The move deletes them.
+	Discarded int `json:"discarded"`
+	// Obstacles lists the reasons why the move would be refused. Only a dry run returns any.
+	Obstacles []string `json:"obstacles"`
+	// Clients lists the clients that relied on the strong tier at these paths in the last hour. It
+	// is based on the sampled traffic statistics of all members that run in a server.Server, so it
+	// may be incomplete.
+	Clients []AffectedClient `json:"clients"`
+	// Gaps describes the known omissions of Clients, such as members without statistics.
+	Gaps []string `json:"gaps"`
+}
+
+// AffectedClient summarizes one client's requests of a kind that the eventual tier rejects or, for
+// sequential creates, does not order across members.
+type AffectedClient struct {
+	Client   string `json:"client,omitempty"` // the IP address of the client or of its agent
+	Identity string `json:"identity,omitempty"`
+	Tag      string `json:"tag,omitempty"`
+	// Operation is, for example, "multi", "conditional setData" or "sequential create".
+	Operation string `json:"operation"`
+	// Path is the closest common ancestor of the requests' paths. If it is above the moving prefix,
+	// the requests may not be affected.
+	Path     string    `json:"path"`
+	Requests int64     `json:"requests"` // estimated from a sample
+	Last     time.Time `json:"last"`     // the time of the last recorded request
+}
+
+func publicMovePlan(p *routing.MovePlan) *MovePlan {
+	if p == nil {
+		return nil
+	}
+	return &MovePlan{
+		Znodes: p.Znodes, Ephemerals: p.Ephemerals, Sessions: p.Sessions, Bytes: p.Bytes,
+		Discarded: p.Discarded, Obstacles: p.Obstacles, Gaps: p.Gaps,
+		Clients: convertAll(p.Clients,
+			func(u strongops.Use) AffectedClient { return AffectedClient(u) }),
+	}
+}
+
+// strongOps returns the statistics that a server keeps for this member, or nil.
+func strongOps(c *Config) *strongops.Recorder {
+	r, _ := c.Traffic.(*strongops.Recorder)
+	return r
+}

@@ -1,0 +1,160 @@
+// Package strongops records which clients send requests that need the strong tier, so that the
+// preview of a route change can list them.
+package strongops
+
+import (
+	"maps"
+	"net/netip"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
+)
+
+const (
+	// Window is how long a Use is kept after its last request.
+	Window = time.Hour
+	// maxUses limits the recorded uses. Once half of them are taken, new paths are grouped by their
+	// first component instead of their first two.
+	maxUses = 4096
+	// maxText limits the length of a recorded path, identity or tag, in bytes.
+	maxText = 256
+	// SequentialCreate is the only Use.Operation that the eventual tier accepts, with weaker
+	// guarantees.
+	SequentialCreate = "sequential create"
+)
+
+// Use summarizes one client's requests of one kind in one part of the tree.
+type Use struct {
+	Client    string    `json:"client,omitempty"` // IP address
+	Identity  string    `json:"identity,omitempty"`
+	Tag       string    `json:"tag,omitempty"`
+	Operation string    `json:"operation"`
+	Path      string    `json:"path"` // the closest common ancestor of the requests' paths
+	Requests  int64     `json:"requests"`
+	Last      time.Time `json:"last"`
+}
+
+type key struct {
+	client                         netip.Addr
+	identity, tag, operation, area string
+}
+
+// Recorder is a traffic.Sink that records uses and passes all records on to another sink. It is
+// safe for concurrent use.
+type Recorder struct {
+	traffic.Sink
+	started time.Time
+
+	mu      sync.Mutex // guards the fields below
+	uses    map[key]*Use
+	pruned  time.Time // when old uses were last removed
+	dropped time.Time // when a use was last omitted because of maxUses
+}
+
+// Beside returns a Recorder that forwards to next, which also decides on sampling.
+func Beside(next traffic.Sink) *Recorder {
+	return &Recorder{Sink: next, started: time.Now(), uses: make(map[key]*Use)}
+}
+
+// operationOf names the feature of the strong tier that x needs, or returns "".
+func operationOf(x *traffic.Request) string {
+	switch {
+	case x.Op == "multi", x.Op == "check", x.Op == "getHistory", x.Op == "getVersion":
+		return x.Op
+	case x.Conditional:
+		return "conditional " + x.Op
+	case x.Sequential:
+		return SequentialCreate
+	}
+	return ""
+}
+
+// Record implements traffic.Sink.
+func (r *Recorder) Record(x *traffic.Request) {
+	r.Sink.Record(x)
+	operation := operationOf(x)
+	if operation == "" || !strings.HasPrefix(x.Path, "/") {
+		return
+	}
+	path := x.Path
+	if len(path) > maxText {
+		path = tiers.ParentPath(path[:maxText])
+	}
+	k := key{x.Client.Addr(), clip(x.Identity), clip(x.Tag), operation, ancestor(path, 2)}
+	now := time.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now.Sub(r.pruned) > time.Minute {
+		r.prune(now)
+	}
+	if r.uses[k] == nil && len(r.uses) >= maxUses/2 {
+		k.area = ancestor(path, 1)
+	}
+	u := r.uses[k]
+	if u == nil {
+		if len(r.uses) >= maxUses {
+			r.dropped = now
+			return
+		}
+		// Clone the strings, which may point into a larger request.
+		u = &Use{Identity: strings.Clone(k.identity), Tag: strings.Clone(k.tag),
+			Operation: operation, Path: strings.Clone(path)}
+		if k.client.IsValid() {
+			u.Client = k.client.String()
+		}
+		r.uses[key{k.client, u.Identity, u.Tag, operation, strings.Clone(k.area)}] = u
+	}
+	for u.Path != "/" && !tiers.AtOrBelow(path, u.Path) {
+		u.Path = tiers.ParentPath(u.Path)
+	}
+	u.Requests, u.Last = u.Requests+int64(x.For), now
+}
+
+func clip(text string) string { return text[:min(len(text), maxText)] }
+
+// ancestor returns the first depth components of path.
+func ancestor(path string, depth int) string {
+	for i := 1; i < len(path); i++ {
+		if path[i] == '/' {
+			if depth--; depth == 0 {
+				return path[:i]
+			}
+		}
+	}
+	return path
+}
+
+// prune removes the uses that are older than Window. The caller holds mu.
+func (r *Recorder) prune(now time.Time) {
+	r.pruned = now
+	maps.DeleteFunc(r.uses, func(_ key, u *Use) bool { return now.Sub(u.Last) > Window })
+}
+
+// Report is the content of a Recorder.
+type Report struct {
+	Uses []Use `json:"uses,omitempty"` // in no particular order
+	// Covers is the length of the recorded period: Window, or less after a start.
+	Covers time.Duration `json:"covers"`
+	// Truncated is set if uses were omitted because there were too many.
+	Truncated bool `json:"truncated,omitempty"`
+}
+
+// Report returns the uses whose path is selected by wanted.
+func (r *Recorder) Report(wanted func(path string) bool) *Report {
+	now := time.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.prune(now)
+	report := &Report{Covers: min(now.Sub(r.started), Window), Truncated: now.Sub(r.dropped) < Window}
+	for _, u := range r.uses {
+		if wanted(u.Path) {
+			x := *u
+			x.Requests = max(x.Requests, 1) // a request outside the sample has no weight
+			report.Uses = append(report.Uses, x)
+		}
+	}
+	return report
+}

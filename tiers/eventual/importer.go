@@ -1,0 +1,199 @@
+package eventual
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
+)
+
+// Importer takes over znodes and watches from another tier. Strata members use it to change a
+// route; applications do not need it. Its methods bypass ACLs.
+type Importer struct{ t *Tier }
+
+// NewImporter returns an Importer for t.
+func NewImporter(t *Tier) Importer { return Importer{t} }
+
+// Imported is a znode of another tier.
+type Imported struct {
+	Path string
+	Data []byte // retained, so it must not be modified
+	ACL  []tiers.ACL
+	// Stat supplies the times, the data and ACL versions, and the owner.
+	Stat      tiers.Stat
+	Container bool
+	TTL       time.Duration
+	Timeout   time.Duration // the owner's session timeout
+}
+
+// Check returns an error if the tier cannot store z.
+func (z *Imported) Check() error {
+	switch {
+	case !tiers.ValidPath(z.Path):
+		return fmt.Errorf("%w: invalid path", tiers.ErrBadArguments)
+	case len(z.Data) > maxData:
+		return &tiers.TooLargeError{Size: len(z.Data), Limit: maxData}
+	case len(z.ACL) == 0 || len(z.ACL) > tiers.MaxACL:
+		return fmt.Errorf("%w: %d entries, want 1 to %d", tiers.ErrInvalidACL, len(z.ACL),
+			tiers.MaxACL)
+	case z.TTL < 0 || z.TTL > tiers.MaxTTL || z.Timeout < 0 || z.Timeout.Milliseconds() > maxTimeout:
+		return fmt.Errorf("%w: invalid TTL or session timeout", tiers.ErrBadArguments)
+	}
+	return nil
+}
+
+// CheckSpace returns tiers.ErrNoSpace if the disk cannot take size more bytes.
+func (m Importer) CheckSpace(size uint64) error {
+	if m.t.disk == nil {
+		return nil
+	}
+	if room := m.t.disk.room(); room.Less(size).Short() {
+		return fmt.Errorf("%w: member %s needs %d bytes, but has %v", tiers.ErrNoSpace,
+			m.t.cfg.Name, size, room)
+	}
+	return nil
+}
+
+// Write stores and replicates znodes, whose parents must come first. It writes nothing if one of
+// them fails [Imported.Check].
+//
+// Ephemeral znodes get a host that never ran. Like those of a crashed member, they remain until the
+// Register ends their session, or until a member opens the session and takes them over.
+func (m Importer) Write(znodes []Imported) error {
+	for i := range znodes {
+		if err := znodes[i].Check(); err != nil {
+			return fmt.Errorf("eventual: import %s: %w", znodes[i].Path, err)
+		}
+	}
+	t, now := m.t, time.Now()
+	t.view.mu.Lock()
+	defer t.view.mu.Unlock()
+	wrote := make([]*crdt.Record, len(znodes))
+	for i := range znodes {
+		z := &znodes[i]
+		r := t.writer.next(z.Path, now)
+		r.Data, r.Ctime, r.Mtime = z.Data, z.Stat.Ctime, z.Stat.Mtime
+		r.Version, r.Aversion = max(z.Stat.Version, 0), max(z.Stat.Aversion, 0)
+		r.Container, r.TTL = z.Container, z.TTL.Milliseconds()
+		if !slices.Equal(z.ACL, tiers.OpenACL) {
+			r.ACL = z.ACL
+		}
+		if r.Session = int64(z.Stat.EphemeralOwner); r.Session != 0 {
+			r.Timeout = z.Timeout.Milliseconds()
+			r.Host = crdt.Origin{Name: t.cfg.Name, Incarnation: 1}
+		}
+		t.writer.commit(r)
+		wrote[i] = r
+	}
+	t.publish(wrote)
+	return nil
+}
+
+// Count returns the number of records that Clear would delete.
+func (m Importer) Count(within func(path string) bool) int {
+	m.t.view.mu.RLock()
+	defer m.t.view.mu.RUnlock()
+	return len(m.t.view.liveRecords(within))
+}
+
+// Clear deletes the znodes at the selected paths, including hidden and suspended ones.
+func (m Importer) Clear(within func(path string) bool) {
+	t, now := m.t, time.Now()
+	t.view.mu.Lock()
+	defer t.view.mu.Unlock()
+	wrote := t.view.liveRecords(within)
+	for i, old := range wrote {
+		r := t.writer.next(old.Path, now)
+		r.Deleted, r.Ended, r.Version = true, old.Session, old.Version
+		r.Created, r.Changed = old.Clocks()
+		t.writer.commit(r)
+		wrote[i] = r
+	}
+	t.publish(wrote)
+}
+
+// liveRecords returns the records at the selected paths that are or may become visible. The caller
+// must hold v.mu.
+func (v *view) liveRecords(within func(path string) bool) (rs []*crdt.Record) {
+	v.records.All(func(r *crdt.Record) bool {
+		if (!r.Deleted || suspended(r)) && within(r.Path) {
+			rs = append(rs, r)
+		}
+		return true
+	})
+	return rs
+}
+
+// Known returns the version vector of the records that this member has merged.
+func (m Importer) Known() crdt.Vector { return m.t.known().known }
+
+// Await blocks until this member has merged the records that v covers, and synced them to disk.
+func (m Importer) Await(ctx context.Context, v crdt.Vector) error {
+	const pollInterval, pollsPerSync = 5 * time.Millisecond, 20
+	for polls := 1; !covers(m.Known(), v); polls++ {
+		if polls%pollsPerSync == 0 {
+			m.t.replicator.syncNextPeers()
+		}
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
+			return fmt.Errorf("eventual: wait for the records of other members: %w", err)
+		}
+	}
+	return m.t.disk.sync(ctx)
+}
+
+func covers(known, v crdt.Vector) bool {
+	for o, seq := range v {
+		if o.Incarnation != 0 && !known.Covers(o, seq) { // incarnation 0 has no records
+			return false
+		}
+	}
+	return true
+}
+
+// Mute suppresses the watch events of the paths for which muted returns true, until the next call.
+// If muted is nil, all events are delivered. muted must not block or call the tier.
+func (m Importer) Mute(muted func(path string) bool) { m.t.view.hub.Mute(muted) }
+
+// HideEnded hides the ephemeral znodes of ended sessions now, rather than at the next periodic
+// check.
+func (m Importer) HideEnded() { m.t.hideEnded() }
+
+// AdoptWatch takes over a watch from another tier, in which the znode existed or not. The watcher
+// is notified of a creation or deletion if that differs here. Otherwise, an existing znode is
+// reported as changed, because its zxids are new and its content may be. A one-shot watch that has
+// fired is not set.
+func (m Importer) AdoptWatch(w tiers.Watcher, path string, scope tiers.Scope, existed bool) {
+	v := m.t.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	z, fired := v.znodes[path], false
+	notify := func(what tiers.EventType) {
+		e := tiers.Event{Type: what, Path: path, Zxid: v.zxid(), ACL: tiers.OpenACL}
+		if z != nil {
+			if e.ACL = z.list().Entries; what != tiers.NodeChildrenChanged {
+				e.Data = z.data()
+			}
+		}
+		w.Notify(e)
+		fired = true
+	}
+	switch {
+	case z == nil && existed:
+		notify(tiers.NodeDeleted)
+	case z == nil, scope == tiers.ScopeChildren:
+	case existed:
+		notify(tiers.NodeDataChanged)
+	default:
+		notify(tiers.NodeCreated)
+	}
+	if z != nil && (scope == tiers.ScopeChildren || scope == tiers.ScopePersistent) {
+		notify(tiers.NodeChildrenChanged)
+	}
+	if !fired || scope == tiers.ScopePersistent || scope == tiers.ScopeRecursive {
+		v.hub.Add(path, scope, w)
+	}
+}

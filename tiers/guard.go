@@ -1,0 +1,25 @@
+package tiers
+
+// GuardWrites makes subsequent transactions fail if check returns an error for any of their paths.
+// Reads and watches are not affected. The guard stays in effect across calls to Reroute, and nil
+// removes it. Use [Router.Settle] to wait for the transactions that were routed before the call.
+// check must not block.
+func (r *Router) GuardWrites(check func(path string) error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	old := r.table.Load()
+	t, _ := newTable(old.root, old.longestFirst) // these routes have already been validated
+	t.guard = check
+	r.install(t)
+}
+
+// guarded returns a failed Pending if the table's guard rejects txn, and nil otherwise.
+func (r *table) guarded(txn *Txn) *Pending {
+	for i := range txn.Ops {
+		op := &txn.Ops[i]
+		if err := r.guard(op.Path); err != nil {
+			return rejectTxn(txn, i, &OpError{Op: op.Kind.String(), Path: op.Path, Err: err})
+		}
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+package tree
+
+import (
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Znode is the complete state of a znode. Data and ACL are shared and must not be modified.
+type Znode struct {
+	Path      string
+	Data      []byte
+	ACL       []tiers.ACL
+	Stat      tiers.Stat
+	Container bool
+	TTL       time.Duration
+	Due       bool // the znode is an empty container or has outlived its TTL
+}
+
+// Walk visits root and its descendants, parents first. It skips the descendants of a znode for
+// which visit returns false. Due is evaluated at the time at, in Unix milliseconds. The tree is not
+// locked between visits, so the result is not a snapshot.
+func (t *Tree) Walk(root string, at int64, visit func(*Znode) bool) {
+	z, names := t.describe(root, at)
+	if z == nil || !visit(z) {
+		return
+	}
+	if root == "/" {
+		root = ""
+	}
+	for _, name := range names {
+		t.Walk(root+"/"+name, at, visit)
+	}
+}
+
+// describe returns the znode at path and the names of its children, or nil if it does not exist.
+func (t *Tree) describe(path string, at int64) (_ *Znode, names []string) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	z := t.znode(path)
+	if z == nil {
+		return nil, nil
+	}
+	if z.kids.len() > 0 {
+		names = z.kids.list()
+	}
+	return &Znode{Path: path, Data: z.data, ACL: z.acl.Entries, Stat: z.stat(),
+		Container: z.kind == container, TTL: z.ttl, Due: z.due(at)}, names
+}
