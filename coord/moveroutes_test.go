@@ -141,7 +141,7 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 			}
 		}
 		do(t, n.Tier(), s.ID(), create("/x/later", tiers.Ephemeral))
-		if err := errors.Join(s.Close(), holder.Close()); err != nil {
+		if err := errors.Join(s.Close(t.Context()), holder.Close(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		if !isMissing(t, n.Tier(), "/x/box/e") {
@@ -191,7 +191,7 @@ func TestMoveIsRefused(t *testing.T) {
 		do(t, n.Tier(), 0, big)
 		value := strings.Repeat("v", 6<<20)
 		if _, err := large.Put(t.Context(), n.Tier(), large.Write{
-			Path: "/large", Version: tiers.AnyVersion, From: strings.NewReader(value),
+			Path: "/large", Version: tiers.AnyVersion, Value: []byte(value),
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -224,7 +224,7 @@ func TestMoveNeedsLevelTwo(t *testing.T) {
 	t.Parallel()
 	inWorld(t, 1, func(t *testing.T, w *world) {
 		old := membership.CurrentRelease()
-		old.Level = 1
+		old.Newest = 1
 		n := w.mustAs(&old, "one", "10.0.0.1", t.TempDir(), 1)
 		ready(t, n)
 		decidedBy(t, n)
@@ -396,7 +396,7 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 		}
 	}
 	<-time.After(time.Duration(dice.IntN(4000)) * time.Microsecond)
-	work.Go(func() { _ = closer.Close() }) // if the close is lost, the session expires
+	work.Go(func() { _ = closer.Close(t.Context()) }) // if the close is lost, the session expires
 	down := []string{victim.Name()}
 	switch fault {
 	case "partition":
@@ -418,7 +418,7 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 	}
 	c.starts.Wait()
 	work.Wait()
-	_ = orphan.Close() // it has expired, unless its member was only briefly partitioned
+	_ = orphan.Close(t.Context()) // it has expired, unless its member was only briefly partitioned
 	everywhere := func(what string, ok func(n *Node) bool) {
 		t.Helper()
 		for begun := time.Now(); slices.ContainsFunc(c.members,

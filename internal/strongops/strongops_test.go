@@ -1,0 +1,48 @@
+package strongops
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/book"
+)
+
+func all(string) bool { return true }
+
+func TestRecorderGroupsAndExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := Beside(book.NewRecorder())
+		for _, path := range []string{"/a/b/c/1", "/a/b/c/2"} {
+			r.Record(&traffic.Request{For: 2, Op: "setData", Path: path, Conditional: true})
+			r.Record(&traffic.Request{For: 1, Op: "setData", Path: path})
+		}
+		uses := r.Report(all).Uses
+		if len(uses) != 1 || uses[0].Path != "/a/b/c" || uses[0].Requests != 4 ||
+			uses[0].Operation != "conditional setData" {
+			t.Errorf("%+v", uses)
+		}
+		<-time.After(Window + time.Second)
+		if got := r.Report(all); len(got.Uses) > 0 || got.Covers != Window || got.Truncated {
+			t.Errorf("after the window: %+v", got)
+		}
+	})
+}
+
+func TestRecorderIsBounded(t *testing.T) {
+	r := Beside(book.NewRecorder())
+	for i := range 2 * maxUses {
+		r.Record(&traffic.Request{Op: "multi", Path: fmt.Sprint("/a/", i)})
+	}
+	if got := r.Report(all); len(got.Uses) != maxUses/2+1 || got.Truncated {
+		t.Errorf("many paths: %d uses, truncated %v", len(got.Uses), got.Truncated)
+	}
+	for i := range maxUses {
+		r.Record(&traffic.Request{Op: "multi", Path: "/a", Tag: fmt.Sprint(i)})
+	}
+	if got := r.Report(all); len(got.Uses) != maxUses || !got.Truncated {
+		t.Errorf("many clients: %d uses, truncated %v", len(got.Uses), got.Truncated)
+	}
+}
