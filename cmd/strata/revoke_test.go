@@ -108,14 +108,14 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	if _, err := io.Copy(io.Discard, stream); os.IsTimeout(err) {
 		t.Error("the admin client is still connected")
 	}
-	tokenWatch("refuses this agent")
+	tokenWatch("rejected this agent")
 	certWatch("may be revoked")
 	_, _, stderr := command("", strings.Fields("ls /"+direct+" --member-tls-cert "+web.Cert)...)
 	if strings.Count(stderr, "may be revoked") != 1 {
 		t.Errorf("stderr = %q, want revocation named once", stderr)
 	}
 	ls := "ls / --members " + relay["agents"] + " --member-tls-ca " + roots
-	expectCommand(t, ls+" --member-token-file "+file("token"), 1, "refuse")
+	expectCommand(t, ls+" --member-token-file "+file("token"), 1, "rejected")
 	expectCommand(t, ls+" --member-tls-cert "+web.Cert, 1, "")
 
 	expectCommand(t, ca+" --agent web", 1, "revoked")

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -145,7 +146,7 @@ func (r *readRounds) take() (ws []roundWaiter, c *readGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ws, c = r.waiting, r.next
-	r.waiting, r.next = nil, nil
+	r.waiting, r.next = make([]roundWaiter, 0, len(ws)), nil // the next round is likely as large
 	r.lastShared = c != nil && c.size > 1
 	r.inFlight++
 	return ws, c
@@ -276,7 +277,7 @@ func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, beg
 	if !r.steady.Swap(true) {
 		r.mode.resetLeaderless()
 	}
-	var placed []*order.Read
+	placed := make([]*order.Read, 0, len(ws))
 	for _, w := range ws {
 		if w.placed != nil {
 			placed = append(placed, w.placed)
@@ -372,7 +373,7 @@ func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 // It also accounts for system suspend. That check happens here rather than on every read, because
 // reading the clock costs as much as a read.
 func (r *readRounds) stayFresh(ctx context.Context) {
-	tick := time.NewTicker(r.cfg.FreshInterval)
+	tick := align.NewTicker(r.cfg.FreshInterval)
 	defer tick.Stop()
 	slept := r.cfg.sleepClock.Slept()
 	for {

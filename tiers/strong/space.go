@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/freespace"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
@@ -154,7 +155,7 @@ func (s *spaceMonitor) evaluate(
 	enough, unheard, need, names := 0, 0, (len(others)+1)/2+1, ""
 	short := s.own.short()
 	if short {
-		names = ", " + s.own.String()
+		names = "; " + s.own.String()
 	} else {
 		enough++
 	}
@@ -167,9 +168,9 @@ func (s *spaceMonitor) evaluate(
 			unheard++
 		case known && now.Sub(r.at) < timeout:
 			short = true
-			names += ", " + r.String()
+			names += "; " + r.String()
 		case settled:
-			names += ", " + name + " is unreachable"
+			names += "; " + name + " is unreachable"
 		}
 	}
 	roomier = s.own.short() && enough >= need
@@ -192,7 +193,7 @@ func (s *spaceMonitor) evaluate(
 // run measures this member's free disk space every heartbeat. On the leader, it also decides
 // whether to reject writes or to transfer leadership.
 func (s *spaceMonitor) run(ctx context.Context) {
-	tick := time.NewTicker(s.cfg.Heartbeat)
+	tick := align.NewTicker(s.cfg.Heartbeat)
 	defer tick.Stop()
 	var next time.Time  // earliest time for the next leadership transfer
 	var hurry time.Time // when a transfer became advisable; zero if it is not

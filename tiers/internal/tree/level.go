@@ -25,18 +25,15 @@ const (
 	NewestLevel Level = 2
 )
 
-// Level returns the cluster's feature level.
-func (t *Tree) Level() Level {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.level
-}
+// Level returns the cluster's feature level. It takes no lock.
+func (t *Tree) Level() Level { return Level(t.summary.level.Load()) }
 
 // Raise raises the feature level. It ignores a level that is lower than the current one.
 func (t *Tree) Raise(to Level) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.level = max(t.level, to)
+	t.summary.update(&t.content)
 }
 
 // Settings returns the cluster settings, which are opaque to the tree, or nil if none have been
