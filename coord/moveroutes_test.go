@@ -435,7 +435,9 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 	})
 	n := c.members[0].now()
 	if n.Tier().Contract("/x").Tier != TierEventual {
-		everywhere("the aborted copy is deleted", func(n *Node) bool { return copiesOfX(n.member()) == 0 })
+		t.Log("the fault aborted the move")
+		everywhere("the aborted copy is deleted",
+			func(n *Node) bool { return copiesOfX(n.member()) == 0 })
 		everywhere("a second attempt succeeds", func(*Node) bool {
 			_, err := n.ChangeRoutes(t.Context(), moveX)
 			return err == nil

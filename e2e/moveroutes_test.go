@@ -39,7 +39,7 @@ for c in clients:
     lists.append([])
     values.append([])
     c.ChildrenWatch("/apps/api", lambda names, to=lists[-1]: to.append(sorted(names)))
-    c.DataWatch("/apps/api/i0", lambda data, stat, to=values[-1]: to.append(data))
+    c.DataWatch("/apps/api/i0", lambda data, stat, event, to=values[-1]: to.append(data))
 
 lock = clients[0].Lock("/apps/lock")
 with lock:

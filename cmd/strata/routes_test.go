@@ -33,6 +33,14 @@ func TestRoutesCommand(t *testing.T) {
 		!strings.Contains(errs, "--yes --hide") {
 		t.Errorf("with a znode in the way: %d %s", code, errs)
 	}
+	if code, out, errs := strata("set", "/tasks=eventual", "--dry-run"); code != 0 ||
+		!strings.Contains(out, "moves 2 znodes") || !strings.Contains(out, "cannot see") {
+		t.Errorf("a dry run: %d %s %s", code, out, errs)
+	}
+	if code, out, errs := strata("set", "/tasks=eventual", "--move", "--yes"); code != 0 ||
+		!strings.Contains(out, "/tasks      eventual") {
+		t.Errorf("a move: %d %s %s", code, out, errs)
+	}
 	if code, out, errs := strata("set", "/jobs=eventual", "/config=strong", "--yes"); code != 0 ||
 		!strings.Contains(out, "/jobs       eventual") {
 		t.Errorf("%d %s %s", code, out, errs)

@@ -138,9 +138,18 @@ func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MoveP
 			return err
 		}
 	}
-	_, err := r.confirmPatiently(ctx, &moveRequest{
-		Revision: paused.Revision, Await: encodeVector(r.table.importer.Known()), Adopt: true,
-	})
+	known := r.table.importer.Known()
+	replies, err := r.confirmPatiently(ctx,
+		&moveRequest{Revision: paused.Revision, Await: encodeVector(known), Adopt: true})
+	if err != nil {
+		return err
+	}
+	// Wait for the sessions' takeovers too. One that arrived after the switch could undo a delete.
+	for _, x := range replies {
+		known = known.Join(decodeVector(x.Known))
+	}
+	_, err = r.confirmPatiently(ctx,
+		&moveRequest{Revision: paused.Revision, Await: encodeVector(known)})
 	return err
 }
 
