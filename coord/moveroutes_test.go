@@ -126,7 +126,8 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 				v.Stat.Ctime != before.Stat.Ctime || v.Stat.DataLength != 1 {
 				t.Errorf("%s: /x/secret: %+v, %v", m.Name(), v, err)
 			}
-			_, err = m.Tier().Read(t.Context(), tiers.Query{Path: "/x/secret", Want: tiers.WantData})
+			_, err = m.Tier().Read(t.Context(),
+				tiers.Query{Path: "/x/secret", Want: tiers.WantData})
 			if !errors.Is(err, tiers.ErrNoAuth) || !isMissing(t, m.Tier(), "/x/stale") {
 				t.Errorf("%s: /x/secret is readable (%v), or /x/stale exists", m.Name(), err)
 			}
@@ -159,13 +160,14 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 				t.Errorf("got %v, want one event %q", e, want.event)
 			}
 		}
-		<-time.After(5 * time.Minute)
+		<-time.After(125 * time.Second) // two checks for empty containers
 		if !isMissing(t, n.Tier(), "/x/box") {
 			t.Error("the empty container was not deleted")
 		}
 
 		changeRoutes(t, n, RouteChange{Remove: []string{"/x"}, Hide: true})
-		if v, err := readMoved(t, n.Tier(), "/x", tiers.WantDescendants); err != nil || v.Count != 2 {
+		if v, err := readMoved(t, n.Tier(), "/x", tiers.WantDescendants); err != nil ||
+			v.Count != 2 {
 			t.Errorf("want only /x/a and /x/a/locks in the strong tier: %d, %v", v.Count, err)
 		}
 		if v, err := readMoved(t, n.Tier(), "/x/a", tiers.WantData); err != nil || len(v.Data) > 0 {
@@ -257,8 +259,9 @@ func TestMovePreviewListsClientsOfAllMembers(t *testing.T) {
 		for _, x := range plan.Clients {
 			got = append(got, x.Tag+": "+x.Operation)
 		}
-		if want := []string{"app-m1: conditional setData", "app-m2: sequential create"}; !slices.Equal(
-			got, want) || !slices.Contains(plan.Gaps, "member m3 keeps no traffic statistics") {
+		want := []string{"app-m1: conditional setData", "app-m2: sequential create"}
+		if !slices.Equal(got, want) ||
+			!slices.Contains(plan.Gaps, "member m3 keeps no traffic statistics") {
 			t.Errorf("clients %q, gaps %q", got, plan.Gaps)
 		}
 		if tier := m3.Tier().Contract("/x").Tier; tier != TierStrong {
@@ -316,7 +319,8 @@ func moveLoad(t *testing.T, through ...tiers.Tier) (stop func() []string) {
 					acknowledged[i] = append(acknowledged[i], path)
 				}
 				v, err := readMoved(t, tier, "/x/api", tiers.WantChildren)
-				if errors.Is(err, tiers.ErrNoNode) || err == nil && !slices.Contains(v.Children, "keeper") {
+				if errors.Is(err, tiers.ErrNoNode) ||
+					err == nil && !slices.Contains(v.Children, "keeper") {
 					t.Errorf("reader %d saw %v, %v", i, v.Children, err)
 				}
 			}
@@ -355,7 +359,8 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 	defer c.close()
 	c.net.SetDelay(time.Millisecond, 3*time.Millisecond)
 	dice := rand.New(rand.NewPCG(seed, 0))
-	leader, others := leaderOf(t, []*Node{c.members[0].now(), c.members[1].now(), c.members[2].now()})
+	leader, others := leaderOf(t,
+		[]*Node{c.members[0].now(), c.members[1].now(), c.members[2].now()})
 	decidedBy(t, leader)
 	victim, bystander := leader, others[1]
 	if fault == "follower crash" {
@@ -446,8 +451,10 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 	acknowledged := stop()
 	everywhere("only the live instance and all writes remain", func(n *Node) bool {
 		v, _ := readMoved(t, n.Tier(), "/x/api", tiers.WantChildren) // an error leaves v empty
-		return slices.Equal(v.Children, []string{"keeper"}) && isMissing(t, n.member().strong, "/x") &&
-			!slices.ContainsFunc(acknowledged, func(p string) bool { return isMissing(t, n.Tier(), p) })
+		return slices.Equal(v.Children, []string{"keeper"}) &&
+			isMissing(t, n.member().strong, "/x") &&
+			!slices.ContainsFunc(acknowledged,
+				func(p string) bool { return isMissing(t, n.Tier(), p) })
 	})
 	for i, w := range watchers {
 		if e := slices.DeleteFunc(w.matching("NodeDeleted"), func(e string) bool {
@@ -457,13 +464,15 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 		}
 	}
 	do(t, a.Tier(), keeper.ID(), create("/x/api/new", tiers.Ephemeral))
-	do(t, a.Tier(), 0, tiers.Op{Kind: tiers.OpDelete, Path: "/x/api/new", Version: tiers.AnyVersion})
+	do(t, a.Tier(), 0,
+		tiers.Op{Kind: tiers.OpDelete, Path: "/x/api/new", Version: tiers.AnyVersion})
 	seen := make([]int, len(watchers))
 	<-time.After(2 * time.Second)
 	for i, w := range watchers {
 		seen[i] = len(w.matching("NodeDataChanged /x/api/keeper"))
 	}
-	do(t, n.Tier(), 0, tiers.Op{Kind: tiers.OpSetData, Path: "/x/api/keeper", Version: tiers.AnyVersion})
+	do(t, n.Tier(), 0,
+		tiers.Op{Kind: tiers.OpSetData, Path: "/x/api/keeper", Version: tiers.AnyVersion})
 	<-time.After(2 * time.Second)
 	for i, w := range watchers {
 		if len(w.matching("NodeDataChanged /x/api/keeper")) == seen[i] {

@@ -148,7 +148,9 @@ func (r *Recorder) Report(wanted func(path string) bool) *Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.prune(now)
-	report := &Report{Covers: min(now.Sub(r.started), Window), Truncated: now.Sub(r.dropped) < Window}
+	report := &Report{
+		Covers: min(now.Sub(r.started), Window), Truncated: now.Sub(r.dropped) < Window,
+	}
 	for _, u := range r.uses {
 		if wanted(u.Path) {
 			x := *u

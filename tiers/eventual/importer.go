@@ -40,7 +40,7 @@ func (z *Imported) Check() error {
 	case len(z.ACL) == 0 || len(z.ACL) > tiers.MaxACL:
 		return fmt.Errorf("%w: %d entries, want 1 to %d", tiers.ErrInvalidACL, len(z.ACL),
 			tiers.MaxACL)
-	case z.TTL < 0 || z.TTL > tiers.MaxTTL || z.Timeout < 0 || z.Timeout.Milliseconds() > maxTimeout:
+	case z.TTL < 0, z.TTL > tiers.MaxTTL, z.Timeout < 0, z.Timeout.Milliseconds() > maxTimeout:
 		return fmt.Errorf("%w: invalid TTL or session timeout", tiers.ErrBadArguments)
 	}
 	return nil

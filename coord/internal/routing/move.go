@@ -242,7 +242,8 @@ func (r *Rerouter) purgeStrong(ctx context.Context, s *Settings) error {
 			for _, op := range batch {
 				_, rules := strong.RulesOf(r.raft, op.Path)
 				pending = append(pending, r.raft.Submit(ctx, tiers.Txn{
-					Caller: []tiers.Identity{{Scheme: "super"}}, Ops: []tiers.Op{op}, Checked: rules,
+					Caller: []tiers.Identity{{Scheme: "super"}}, Ops: []tiers.Op{op},
+					Checked: rules,
 				}))
 			}
 			return nil

@@ -64,7 +64,8 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	plan := new(MovePlan)
 	result := &ChangeResult{Move: plan}
 	for _, d := range differences(m.From, m.To, sameTree) {
-		result.Effects = append(result.Effects, Effect{Prefix: d.prefix, From: d.a.Tier, To: d.b.Tier})
+		result.Effects = append(result.Effects,
+			Effect{Prefix: d.prefix, From: d.a.Tier, To: d.b.Tier})
 		if !m.has(d.prefix) {
 			plan.addObstacle("%s changes from the %s to the %s tier, which cannot move znodes: "+
 				"change that route separately", d.prefix, d.a.Tier, d.b.Tier)
@@ -208,7 +209,8 @@ func (p *MovePlan) mergeClients() {
 		}
 	}
 	if len(merged) > maxClients {
-		p.Gaps = append(p.Gaps, fmt.Sprintf("%d further entries are omitted", len(merged)-maxClients))
+		p.Gaps = append(p.Gaps,
+			fmt.Sprintf("%d further entries are omitted", len(merged)-maxClients))
 	}
 	p.Clients = merged[:min(len(merged), maxClients)]
 }

@@ -34,7 +34,8 @@ func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) erro
 		fmt.Fprintf(&b, "deletes %d znodes that are hidden in the eventual tier\n", m.Discarded)
 	}
 	if len(m.Obstacles) > 0 {
-		fmt.Fprintf(&b, "\nThe move is not possible:\n  - %s\n", strings.Join(m.Obstacles, "\n  - "))
+		fmt.Fprintf(&b, "\nThe move is not possible:\n  - %s\n",
+			strings.Join(m.Obstacles, "\n  - "))
 	}
 	if len(m.Clients) == 0 {
 		b.WriteString("\nNo recorded request needs the strong tier.\n")
