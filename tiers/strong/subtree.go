@@ -13,7 +13,7 @@ type Znode = tree.Znode
 // It skips the descendants of a znode for which visit returns false. Concurrent changes may or may
 // not be visible.
 func Walk(t *Tier, root string, visit func(*Znode) bool) {
-	t.tree.Walk(root, time.Now().UnixMilli(), visit)
+	tree.Walk(t.tree, root, time.Now().UnixMilli(), visit)
 }
 
 // Mute suppresses the watch events of the paths for which muted returns true, until the next call.

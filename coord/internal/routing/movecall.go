@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -115,7 +116,7 @@ func (r *Rerouter) confirmLocal(ctx context.Context, call *moveRequest) (moveRep
 		return reply, err
 	}
 	if call.Adopt {
-		r.table.sessions.OpenRegistered(ctx)
+		sessions.OpenRegistered(ctx, r.table.sessions)
 	}
 	// Count first, so that Known covers every tombstone that the count reflects.
 	reply.Live = importer.Count(s.Move.has)

@@ -31,13 +31,6 @@ type CustomTier interface {
 	tiers.WatchCounter
 }
 
-// Sessions is the part of the member's session table that depends on routing.
-type Sessions interface {
-	Each(f func(id tiers.SessionID, timeout time.Duration, heard time.Time))
-	SetTimeouts(shortest, longest time.Duration)
-	OpenRegistered(ctx context.Context)
-}
-
 // Tree is a store of znodes that routes can lead to.
 type Tree struct {
 	Name string // of the tier that stores it
@@ -69,7 +62,7 @@ type Table struct {
 	eventual *eventual.Tier
 	zxid     func() tiers.Zxid
 	trees    []*Tree // constant
-	sessions Sessions
+	sessions *sessions.Manager
 	// readonly has one tier per staleness bound, so that a route keeps its tier across changes.
 	readonly map[time.Duration]*readonly.Tier
 	changed  broadcast
@@ -98,7 +91,7 @@ func NewTable(c TableConfig, s *Settings) (*Table, error) {
 }
 
 // SetSessions supplies the session table, which is built on top of the Router.
-func (r *Table) SetSessions(s Sessions) { r.sessions = s }
+func (r *Table) SetSessions(s *sessions.Manager) { r.sessions = s }
 
 // Trees returns the strong tree, the eventual tree, and then the custom trees by name. The caller
 // must not modify them.

@@ -13,16 +13,16 @@ import (
 // OpenRegistered opens each hosted, registered session in the Required trees. The session then
 // takes over the ephemeral znodes that a route change has copied there, and deletes them as soon as
 // it ends.
-func (m *Manager) OpenRegistered(ctx context.Context) {
+func OpenRegistered(ctx context.Context, m *Manager) {
 	m.mu.Lock()
 	all := slices.Collect(maps.Values(m.sessions))
 	m.mu.Unlock()
 	for _, s := range all {
-		m.openRequired(ctx, s)
+		openRequired(ctx, m, s)
 	}
 }
 
-func (m *Manager) openRequired(ctx context.Context, s *session) {
+func openRequired(ctx context.Context, m *Manager, s *session) {
 	s.order.Lock()
 	defer s.order.Unlock()
 	m.mu.Lock()
@@ -44,7 +44,7 @@ func (m *Manager) openRequired(ctx context.Context, s *session) {
 // checkRerouted fails if path has left the replicated tree while the session was being opened
 // there. The open may then have reached either tree, so both must be repeated. loggedAt is the
 // session's value from before the open.
-func (m *Manager) checkRerouted(s *session, path string, loggedAt time.Time) error {
+func checkRerouted(m *Manager, s *session, path string, loggedAt time.Time) error {
 	if _, at := m.cfg.Router.Route(path); m.bitOf(at) == replicated {
 		return nil
 	}

@@ -144,7 +144,7 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 	})
 	if listed {
 		m.cfg.Replicated.Touch(s.id)
-		if err := m.checkRerouted(s, path, before); err != nil {
+		if err := checkRerouted(m, s, path, before); err != nil {
 			return err
 		}
 	} else {

@@ -20,8 +20,8 @@ type Znode struct {
 // Walk visits root and its descendants, parents first. It skips the descendants of a znode for
 // which visit returns false. Due is evaluated at the time at, in Unix milliseconds. The tree is not
 // locked between visits, so the result is not a snapshot.
-func (t *Tree) Walk(root string, at int64, visit func(*Znode) bool) {
-	z, names := t.describe(root, at)
+func Walk(t *Tree, root string, at int64, visit func(*Znode) bool) {
+	z, names := describeZnode(t, root, at)
 	if z == nil || !visit(z) {
 		return
 	}
@@ -29,12 +29,12 @@ func (t *Tree) Walk(root string, at int64, visit func(*Znode) bool) {
 		root = ""
 	}
 	for _, name := range names {
-		t.Walk(root+"/"+name, at, visit)
+		Walk(t, root+"/"+name, at, visit)
 	}
 }
 
-// describe returns the znode at path and the names of its children, or nil if it does not exist.
-func (t *Tree) describe(path string, at int64) (_ *Znode, names []string) {
+// describeZnode returns the znode at path, or nil if it does not exist, and its children's names.
+func describeZnode(t *Tree, path string, at int64) (_ *Znode, names []string) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	z := t.znode(path)
