@@ -68,7 +68,8 @@ var endpoints = [][2]string{
 		"'Strata-Confirm: upgrade'."},
 	{"GET /v1/routes", "Lists the routes from path prefixes to tiers."},
 	{"POST /v1/routes", "Changes routes with 'set=PREFIX=TIER' and 'remove=PREFIX', which may be " +
-		"repeated. 'hide=true' permits a change that hides existing znodes. Requires the header " +
+		"repeated. 'hide=true' permits a change that hides existing znodes, and 'move=true' " +
+		"moves them to the eventual tier instead. Requires the header " +
 		"'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},
 	{"GET /v1/backup", "Streams a backup of the replicated tree. 'stale=true' uses the local " +
 		"replica without contacting a quorum."},
