@@ -31,12 +31,6 @@ type CustomTier interface {
 	tiers.WatchCounter
 }
 
-// Sessions is the part of the member's session table that depends on routing.
-type Sessions interface {
-	Each(f func(id tiers.SessionID, timeout time.Duration, heard time.Time))
-	SetTimeouts(shortest, longest time.Duration)
-}
-
 // Tree is a store of znodes that routes can lead to.
 type Tree struct {
 	Name string // of the tier that stores it
@@ -68,10 +62,13 @@ type Table struct {
 	eventual *eventual.Tier
 	zxid     func() tiers.Zxid
 	trees    []*Tree // constant
-	sessions Sessions
+	sessions *sessions.Manager
 	// readonly has one tier per staleness bound, so that a route keeps its tier across changes.
 	readonly map[time.Duration]*readonly.Tier
 	changed  broadcast
+
+	importer     eventual.Importer
+	transferring sync.Mutex // serializes transferWatches
 }
 
 // NewTable returns a table with the routes of s. It returns ErrNoTier if a tier is missing. Call
@@ -79,6 +76,7 @@ type Table struct {
 func NewTable(c TableConfig, s *Settings) (*Table, error) {
 	r := &Table{
 		strong: c.Strong, eventual: c.Eventual, zxid: c.Zxid,
+		importer: eventual.NewImporter(c.Eventual),
 		readonly: make(map[time.Duration]*readonly.Tier),
 	}
 	r.addTrees(c.Custom)
@@ -93,7 +91,7 @@ func NewTable(c TableConfig, s *Settings) (*Table, error) {
 }
 
 // SetSessions supplies the session table, which is built on top of the Router.
-func (r *Table) SetSessions(s Sessions) { r.sessions = s }
+func (r *Table) SetSessions(s *sessions.Manager) { r.sessions = s }
 
 // Trees returns the strong tree, the eventual tree, and then the custom trees by name. The caller
 // must not modify them.
@@ -168,13 +166,21 @@ func (r *Table) Apply(was, now *Settings) error {
 		err = r.eventual.SetMounts(EventualMounts(now.Routes))
 	}
 	if err == nil {
+		r.prepareMove(was, now)
 		err = r.Router.Reroute(root, routes...)
 	}
 	if err != nil {
 		return fmt.Errorf("coord: change the routes: %w", err)
 	}
 	r.sessions.SetTimeouts(now.MinSessionTimeout, now.MaxSessionTimeout)
-	if !SameTrees(was.Routes, now.Routes) {
+	if was.Move != nil && (now.Move == nil || len(now.Closed) == 0) {
+		r.Router.GuardWrites(nil)
+	}
+	switch {
+	case SameTrees(was.Routes, now.Routes):
+	case now.switched():
+		r.transferWatches(now.Move, true)
+	default:
 		r.moveWatches(was.Routes, now.Routes)
 	}
 	if len(differences(was.Routes, now.Routes, sameReads)) > 0 ||
@@ -192,13 +198,16 @@ func (r *Table) RejectAll(why error) {
 
 // buildRoutes resolves the routes of s to tiers. It returns ErrNoTier if one is missing.
 func (r *Table) buildRoutes(s *Settings) (root tiers.Tier, routes []tiers.Route, err error) {
-	closed := &unavailableTier{errRouteChanging}
+	closed, closedPaths := &unavailableTier{errRouteChanging}, s.Closed
+	if s.Move != nil {
+		closedPaths = nil // prepareMove rejects their writes
+	}
 	for _, x := range s.Routes {
 		t, err := r.tierOf(x)
 		if err != nil {
 			return nil, nil, err
 		}
-		if slices.Contains(s.Closed, x.Prefix) {
+		if slices.Contains(closedPaths, x.Prefix) {
 			t = closed
 		}
 		if x.Prefix == "/" {
@@ -214,7 +223,7 @@ func (r *Table) buildRoutes(s *Settings) (root tiers.Tier, routes []tiers.Route,
 		}
 		routes = append(routes, tiers.Route{Prefix: tiers.OwnPath, Tier: own})
 	}
-	for _, p := range s.Closed { // prefixes that only the pending routes have
+	for _, p := range closedPaths { // prefixes that only the pending routes have
 		if !slices.ContainsFunc(s.Routes, func(r Route) bool { return r.Prefix == p }) {
 			routes = append(routes, tiers.Route{Prefix: p, Tier: closed})
 		}
