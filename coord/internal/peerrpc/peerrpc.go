@@ -21,7 +21,7 @@ const (
 	MethodSettings byte = 8  // settings offer; settings offer
 	MethodRoutes   byte = 9  // route change; Reply
 	MethodSurvey   byte = 10 // survey request; route effects
-	MethodMove     byte = 20 // step of a move to the eventual tier; its result
+	MethodMove     byte = 14 // step of a move to the eventual tier; its result
 
 	// Fleet instances serve these methods even without a vote. All use JSON.
 	MethodStatus  byte = 11 // instance status; instance status
