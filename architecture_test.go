@@ -58,7 +58,7 @@ var (
 	rules = []rule{
 		{folder: "tiers/internal/watch", own: []string{"tiers!", "tiers/internal/paths"}, foreign: []string{}},
 		{
-			folder: "tiers/internal", own: []string{"tiers!", "tiers/internal", "internal/requestid"},
+			folder: "tiers/internal", own: []string{"tiers!", "tiers/internal", "internal/requestid", "internal/migration"},
 			foreign: []string{"github.com/RoaringBitmap/roaring/v2", "github.com/google/btree"},
 		},
 		{
@@ -78,7 +78,7 @@ var (
 			foreign: []string{"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog"},
 		},
 		{
-			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock"},
+			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/migration", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock"},
 			foreign: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog", "golang.org/x/sync",
 			},
@@ -131,7 +131,7 @@ var (
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
-				"internal/requestid",
+				"internal/requestid", "internal/migration",
 				"internal/lease", "internal/sleepclock", "traffic/gate"},
 			foreign: []string{},
 		},
@@ -187,6 +187,11 @@ var (
 			folder:  "internal/clustertest",
 			own:     []string{"session", "tiers!", "tiers/tiertest/memtier"},
 			foreign: []string{},
+		},
+		{folder: "internal/migration", own: []string{"tiers!"}, foreign: []string{}},
+		{
+			folder: "internal/zkdata", own: []string{"tiers!", "internal/migration", "internal/manifest"},
+			foreign: []string{"github.com/klauspost/compress/snappy"},
 		},
 		{folder: "internal/polltest", own: []string{}, foreign: []string{}},
 		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
@@ -309,7 +314,7 @@ var (
 		{
 			folder: "coord/internal/routing",
 			own: []string{"tiers!", "tiers/strong!", "tiers/eventual!", "tiers/readonly!",
-				"coord/internal/peerrpc", "coord/internal/sessions", "internal/peernet"},
+				"coord/internal/peerrpc", "coord/internal/sessions", "internal/peernet", "internal/migration"},
 			foreign: []string{},
 		},
 		{
@@ -322,7 +327,7 @@ var (
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},
 		{
-			folder: "coord/internal/sessions", own: []string{"tiers!", "internal/lease", "internal/peernet", "internal/wire"},
+			folder: "coord/internal/sessions", own: []string{"tiers!", "internal/lease", "internal/peernet", "internal/wire", "internal/migration"},
 			foreign: []string{},
 		},
 		{
@@ -345,6 +350,7 @@ var (
 			"internal/yamlnode",
 			"internal/certs", "internal/lease", "internal/plaintext", "agent",
 			"internal/buildinfo", "internal/document",
+			"internal/cutover", "internal/migration", "internal/zkdata",
 			"coord", "session", "tiers!", "zkcompat", "admin", "traffic"}},
 		{
 			folder: "examples", tests: true,

@@ -66,6 +66,8 @@ type Config struct {
 	Leave Leave
 	// Upgrade implements POST /v1/upgrade, which raises the cluster's feature level.
 	Upgrade func(context.Context) error
+	// Finalize implements POST /v1/finalize, which finalizes a migration from ZooKeeper.
+	Finalize func(context.Context) error
 	// ChangeRoutes implements POST /v1/routes.
 	ChangeRoutes func(context.Context, RouteChange) (RoutesAnswer, error)
 	// Restore implements POST /v1/restore.
@@ -234,6 +236,7 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 /v1/restore    POST a backup to replace the replicated tree
 /v1/leave      POST to remove this member from the cluster permanently
 /v1/upgrade    POST to raise the cluster's feature level
+/v1/finalize   POST to finalize a migration from ZooKeeper
 /v1/outcome    look up whether a write was applied
 /commands      ZooKeeper AdminServer commands`)
 }

@@ -85,6 +85,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		operators("POST /v1/members/{name}", always(Changes), h.changeMember),
 		operators("POST /v1/leave", always(Changes), h.leave),
 		operators("POST /v1/upgrade", always(Changes), h.upgrade),
+		operators("POST /v1/finalize", always(Changes), h.finalize),
 		operators("GET /v1/traffic", always(Reads), traffic),
 		operators("GET /v1/traffic/", always(Reads), traffic),
 		operators("/v1/limits", byMethod(Reads, Changes), limits),

@@ -64,6 +64,8 @@ var endpoints = [][2]string{
 	{"POST /v1/leave", "Permanently removes this member from the cluster and stops it. " +
 		"'force=true' skips the check that a quorum remains. Requires the header " +
 		"'Strata-Confirm: leave NAME' with the member's own name."},
+	{"POST /v1/finalize", "Finalizes a migration from ZooKeeper. Requires the header " +
+		"`Strata-Confirm: finalize`."},
 	{"POST /v1/upgrade", "Raises the cluster's feature level. Requires the header " +
 		"'Strata-Confirm: upgrade'."},
 	{"GET /v1/routes", "Lists the routes from path prefixes to tiers."},

@@ -27,6 +27,10 @@ type Status struct {
 	// Notices describe problems that keep this member from reaching others and that need an
 	// operator, such as a join address that belongs to a different cluster.
 	Notices []string `json:"notices,omitempty"`
+	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
+	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,
+	// which are guessable, are accepted unless it is empty.
+	Migration string `json:"migration,omitempty"`
 	// Warnings describe unavailable voters and certificates that expire within 30 days. The handler
 	// derives them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`

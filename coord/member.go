@@ -165,7 +165,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 func (m *member) preflight(
 	ctx context.Context,
 ) (map[string]membership.Greeting, routing.Offers, error) {
-	if f := m.cfg.fleet; f != nil && len(f.Founders) > 0 {
+	if f := m.cfg.fleet; f != nil && len(f.Founders) > 0 || startsFromImport(m) {
 		return nil, routing.Offers{}, nil // all founders are starting, and have no state
 	}
 	greetings, err := m.greeter.Preflight(ctx)
@@ -240,7 +240,7 @@ func (m *member) openTiers(
 		Replicated: m.replicated(), Trees: m.table.SessionTrees(),
 		Router: m.table.Router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.LastAlive(),
 		Guests: m.dir.Guests(), Tick: settings.Tick, Min: settings.MinSessionTimeout,
-		Max: settings.MaxSessionTimeout, Checkpoint: m.owners,
+		Max: settings.MaxSessionTimeout, Checkpoint: m.owners, Migration: m.agreement.Migration,
 	}
 	if m.cfg.sessionParts != nil {
 		m.cfg.sessionParts(&table)
@@ -249,7 +249,8 @@ func (m *member) openTiers(
 	register.table.Store(m.sessions)
 	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
-	m.tier = newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
+	validating := newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
+	validating.migration, m.tier = m.agreement.Migration, validating
 	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
 }
 
@@ -333,7 +334,7 @@ func (m *member) start() {
 		m.recordLiveness, m.trackCluster, m.collectChunks, m.driveRollouts,
 		m.greeter.ReverifyPeers,
 		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.removal) },
-		m.cleanServices,
+		m.cleanServices, func(ctx context.Context) { finishMigration(ctx, m) },
 	} {
 		m.work.Go(func() { run(m.running) })
 	}

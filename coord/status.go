@@ -21,6 +21,10 @@ type Status struct {
 	// Notices lists problems that need an operator and prevent this member from connecting to
 	// peers, such as a Join address that belongs to another cluster.
 	Notices []string `json:"notices,omitempty"`
+	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
+	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,
+	// which are guessable, are accepted unless it is empty.
+	Migration string `json:"migration,omitempty"`
 	// CertificateExpiry and CAExpiry are when the loaded certificates of Config.TLS expire. They
 	// are zero without TLS.
 	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
@@ -147,6 +151,7 @@ func (m *member) status() Status {
 		Discovery: TreeStatus{Znodes: gossip.Znodes - 1, Ephemerals: gossip.Ephemerals,
 			DataBytes: gossip.DataBytes},
 	}
+	s.Migration = string(m.agreement.Migration().Phase)
 	s.CertificateExpiry, s.CAExpiry = m.port.Certificates().Expiry()
 	for _, k := range m.eventual.Kept() {
 		s.Kept = append(s.Kept, Kept(k))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -22,6 +23,8 @@ type validatingTier struct {
 	tiers.Tier
 	strong *strong.Tier
 	custom []customCheck // from Config.CheckValues, sorted by prefix; immutable
+	// migration returns the state of a migration from ZooKeeper. It may be nil.
+	migration func() migration.State
 
 	mu sync.Mutex
 	// compiled caches the compiled validation rules by prefix. It is guarded by mu.
@@ -75,6 +78,9 @@ func (c *validatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 		op := &txn.Ops[i]
 		var known tiers.Zxid
 		err := c.authorizeServiceSettings(ctx, op, txn.Caller)
+		if err == nil && c.migration != nil {
+			err = checkReversible(c.migration(), op)
+		}
 		if err == nil && (op.Kind == tiers.OpSetData || op.Kind == tiers.OpCreate) {
 			known, err = c.validate(op)
 		}

@@ -174,6 +174,15 @@ func (v *memberBackend) upgrade(ctx context.Context) error {
 	return err
 }
 
+// finalize implements /v1/finalize.
+func (v *memberBackend) finalize(ctx context.Context) error {
+	node, err := v.opened()
+	if err != nil {
+		return err
+	}
+	return node.FinalizeMigration(ctx)
+}
+
 // upgradeStatus converts the feature level status for the admin API.
 func upgradeStatus(u coord.Upgrade) *admin.Upgrade {
 	return &admin.Upgrade{Level: u.Level, Newest: u.Newest, Waits: append([]string{}, u.Waits...)}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -118,7 +119,7 @@ func (c *conn) establishSession(q *jute.ConnectRequest, wait bool) (*tiers.Lease
 	if err := c.unservable(); err != nil {
 		return nil, err
 	}
-	ctx := c.srv.ctx
+	ctx := migration.WithZooKeeperClient(c.srv.ctx)
 	// A deadline is needed only to resume a session or to catch up with the client.
 	if q.SessionID != 0 || q.LastZxidSeen > int64(c.srv.cfg.Applied()) {
 		var cancel context.CancelFunc

@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/configcmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/daemon"
 	"github.com/strata-coord/strata/cmd/strata/internal/datacmd"
+	"github.com/strata-coord/strata/cmd/strata/internal/migratecmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/servicescmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/trafficcmd"
 )
@@ -80,6 +81,8 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 		clustercmd.NewOutcome())
 	addGroup(root, "Backup and recovery", clustercmd.NewBackup(), clustercmd.NewRestore(),
 		clustercmd.NewRecover())
+	addGroup(root, "Migration from ZooKeeper", migratecmd.NewImport(), migratecmd.NewExport(),
+		migratecmd.NewMigrate())
 	addGroup(root, "Traffic", trafficcmd.NewTop(), trafficcmd.NewTraffic(), trafficcmd.NewLimit())
 	addGroup(root, "Credentials", clustercmd.NewKey(), clustercmd.NewCA())
 	addGroup(root, "Other", newVersion(), newManual())

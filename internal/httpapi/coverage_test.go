@@ -47,7 +47,8 @@ var doors = map[string]string{
 	"GET /v1/backup": operates, "GET /v1/outcome": operates, "POST /v1/outcome": operates,
 	"POST /v1/restore": operates, "GET /v1/routes": operates, "POST /v1/routes": operates,
 	"GET /v1/members": operates, "POST /v1/members/{name}": operates, "POST /v1/leave": operates,
-	"POST /v1/upgrade": operates, "GET /v1/traffic": operates, "GET /v1/traffic/": operates,
+	"POST /v1/finalize": operates,
+	"POST /v1/upgrade":  operates, "GET /v1/traffic": operates, "GET /v1/traffic/": operates,
 	"/v1/limits": operates, "/v1/limits/": operates, "GET /commands": operates,
 	"GET /commands/{$}": operates, "/commands/{name}": operates,
 }

@@ -274,9 +274,6 @@ func resetCluster(t *tree.Tree, a Alone) error {
 func writeSingleMemberState(
 	s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64,
 ) error {
-	if err := s.Stable.SetUint64(disk.CurrentTermKey, term); err != nil {
-		return err
-	}
 	self := raft.Configuration{
 		Servers: []raft.Server{
 			{
@@ -285,13 +282,23 @@ func writeSingleMemberState(
 			},
 		},
 	}
+	return writeState(s, t, self, index, last, term)
+}
+
+// writeState is like writeSingleMemberState for a cluster with any configuration.
+func writeState(
+	s *storage.Stores, t *tree.Tree, c raft.Configuration, index, last, term uint64,
+) error {
+	if err := s.Stable.SetUint64(disk.CurrentTermKey, term); err != nil {
+		return err
+	}
 	_, nobody := raft.NewInmemTransport("")
 	snap, err := t.Snapshot()
 	if err != nil {
 		return err
 	}
 	defer snap.Release()
-	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, index, last, self, 1, nobody)
+	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, index, last, c, 1, nobody)
 	if err != nil {
 		return err
 	}

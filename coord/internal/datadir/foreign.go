@@ -50,7 +50,7 @@ func checkZooKeeper(path string) error {
 			return fmt.Errorf(
 				"coord: %s: %w: the member would start empty beside %s: "+
 					"give it a directory elsewhere (--data-dir), "+
-					"and copy the znodes with a ZooKeeper client while both servers run",
+					"or convert the data with strata import or strata migrate",
 				path,
 				ErrZooKeeperData,
 				data,

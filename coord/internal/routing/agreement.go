@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -72,8 +73,9 @@ type Agreement struct {
 	// the tiers are open.
 	established bool
 
-	changed    notify.Signal // set when current has changed
-	persisted  atomic.Uint64 // the revision in the data directory
+	changed    notify.Signal                   // set when current has changed
+	persisted  atomic.Uint64                   // the revision in the data directory
+	migration  atomic.Pointer[migration.State] // mirrors current.Migration
 	valid      context.Context
 	invalidate context.CancelCauseFunc
 
@@ -104,6 +106,7 @@ func NewAgreement(c AgreementConfig) (*Agreement, error) {
 		return nil, err
 	case stored.Revision > 0:
 		a.current = stored
+		a.migration.Store(&stored.Migration)
 		return a, nil
 	}
 	// Nothing is committed, so explicit routes apply if they expose the same znodes. Otherwise
@@ -219,6 +222,7 @@ func (a *Agreement) adopt(s *Settings) error {
 		}
 	}
 	a.current = s.clone()
+	a.migration.Store(new(s.Migration))
 	if newRevision {
 		a.warn()
 	}

@@ -15,6 +15,8 @@ type Change struct {
 	Remove []string `json:"remove,omitempty"`
 	Hide   bool     `json:"hide,omitempty"`
 	Dry    bool     `json:"dry,omitempty"`
+	// Finalize requests the finalization of a migration from ZooKeeper instead of a route change.
+	Finalize bool `json:"finalize,omitempty"`
 }
 
 // Effect has the fields of coord.RouteEffect, which documents them. Members exchange it as JSON.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -83,9 +84,16 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 		return nil, fmt.Errorf("%w: an earlier route change is being rolled back: retry in a "+
 			"moment", tiers.ErrReconfigInProgress)
 	}
+	if c.Finalize {
+		return &ChangeResult{Settings: was},
+			r.committer.advanceMigration(migration.Reversible, migration.Finalizing)
+	}
 	now := was.clone()
 	var err error
 	if now.Routes, err = c.apply(was.Routes); err != nil {
+		return nil, err
+	}
+	if err := now.checkReversible(); err != nil {
 		return nil, err
 	}
 	if err := r.agreement.checkTiers(now.Routes); err != nil {

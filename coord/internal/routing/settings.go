@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,6 +18,8 @@ type Settings struct {
 	Revision                                   uint64
 	Since                                      time.Time
 	Closed                                     []string
+	// Migration is the state of a migration from ZooKeeper. coord.Status reports its phase.
+	Migration migration.State
 }
 
 // timeouts are the session settings. The zero value means that they are not configured.
@@ -66,6 +69,8 @@ type settingsJSON struct {
 	Tick     duration    `json:"tick,omitempty"`
 	Min      duration    `json:"min_session_timeout,omitempty"`
 	Max      duration    `json:"max_session_timeout,omitempty"`
+
+	Migration migration.State `json:"migration,omitzero"`
 }
 
 type routeJSON struct {
@@ -91,6 +96,7 @@ func (s *Settings) toJSON() settingsJSON {
 	t := settingsJSON{
 		Revision: s.Revision, Since: s.Since, Closed: s.Closed, Tick: duration(s.Tick),
 		Min: duration(s.MinSessionTimeout), Max: duration(s.MaxSessionTimeout),
+		Migration: s.Migration,
 	}
 	for _, r := range s.Routes {
 		t.Routes = append(t.Routes, routeJSON{
@@ -104,7 +110,7 @@ func (t *settingsJSON) settings() Settings {
 	s := Settings{
 		Revision: t.Revision, Since: t.Since, Closed: t.Closed,
 		Tick: time.Duration(t.Tick), MinSessionTimeout: time.Duration(t.Min),
-		MaxSessionTimeout: time.Duration(t.Max),
+		MaxSessionTimeout: time.Duration(t.Max), Migration: t.Migration,
 	}
 	for _, r := range t.Routes {
 		s.Routes = append(s.Routes, Route{

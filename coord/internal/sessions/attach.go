@@ -29,18 +29,21 @@ type attachRequest struct {
 	// asOf is the zxid that this member had applied when the client arrived, or seen if that is
 	// higher. It is 0 if the member had not caught up. See moves.go.
 	asOf tiers.Zxid
+	// guessable is set if the client presented ZooKeeper's password; see migration.go.
+	guessable bool
 }
 
 func (m *Manager) authenticate(
 	id tiers.SessionID, password []byte, timeout time.Duration, cut func(error),
 ) (attachRequest, error) {
 	want, err := m.password(id)
-	if err == nil && subtle.ConstantTimeCompare(want[:], password) != 1 {
+	guessable := m.cfg.acceptsZooKeeperPassword(id, password)
+	if err == nil && !guessable && subtle.ConstantTimeCompare(want[:], password) != 1 {
 		err = tiers.ErrBadPassword
 	}
 	return attachRequest{
 		id: id, password: want, timeout: m.clamp(timeout), cut: cut, arrived: time.Now(),
-		asOf: caughtUpZxid(m.cfg.Replicated),
+		asOf: caughtUpZxid(m.cfg.Replicated), guessable: guessable,
 	}, err
 }
 
@@ -83,7 +86,7 @@ func (m *Manager) attachWith(
 	if err != nil {
 		return tiers.Lease{}, &tiers.OpError{Op: "session", Err: err}
 	}
-	return l, nil
+	return keepReversible(ctx, m, l), nil
 }
 
 // attach attaches a session from this member's table, or calls fetch to obtain it. At most one
@@ -395,6 +398,9 @@ func (m *Manager) takeUnregistered(ctx context.Context, c *attachRequest, fresh 
 	}
 	if ended {
 		return tiers.ErrSessionExpired
+	}
+	if c.guessable {
+		return unknownSessionError(fresh)
 	}
 	// No responding member holds the session or knows that it ended. Follow the forwarding records
 	// from the member that opened it to its last known host.

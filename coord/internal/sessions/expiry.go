@@ -112,6 +112,7 @@ func (m *Manager) expire(now time.Time) {
 	}
 	for id, s := range m.sessions {
 		s.releaseOwnership(m.cfg.Replicated)
+		replaceZooKeeperPassword(m, s)
 		writes := s.hasPendingWrite()
 		if s.closing || now.Sub(s.touched) < s.timeout {
 			continue

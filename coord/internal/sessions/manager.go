@@ -54,6 +54,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -117,6 +118,9 @@ type Config struct {
 	// Checkpoint identifies the sessions that own ephemeral znodes until the member has caught up.
 	// If nil, ownership is unknown until then.
 	Checkpoint *Checkpoint
+	// Migration returns the state of a migration from ZooKeeper; see migration.go. It must not
+	// block, and may be nil.
+	Migration func() migration.State
 	// Tick is the interval between expiry checks. Min and Max are the initial bounds on session
 	// timeouts; see SetTimeouts.
 	Tick, Min, Max time.Duration
@@ -168,6 +172,8 @@ type session struct {
 	touched    time.Time
 	generation uint64      // identifies the current attachment
 	cut        func(error) // disconnects the holder; nil if no client is attached
+	// zooKeeperGeneration is the last attachment that received ZooKeeper's password, or 0.
+	zooKeeperGeneration uint64
 	// opened is the set of trees in which the session has been opened or is being opened. It is
 	// empty for most sessions.
 	opened trees
@@ -341,6 +347,9 @@ func (m *Manager) newID() (tiers.SessionID, error) {
 			tiers.ErrUnavailable,
 		)
 	}
+	if m.cfg.isImported(id) {
+		return m.newID()
+	}
 	return id, nil
 }
 
@@ -349,7 +358,7 @@ var errStopped = &tiers.OpError{Op: "session", Err: tiers.ErrClosed}
 // Open creates a local session on this member. cut is called to disconnect the holder if the
 // session expires or moves.
 func (m *Manager) Open(
-	_ context.Context, timeout time.Duration, cut func(error),
+	ctx context.Context, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
 	m.mu.Lock()
 	stopped := m.closed
@@ -367,13 +376,15 @@ func (m *Manager) Open(
 	}
 	asOf := caughtUpZxid(m.cfg.Replicated)
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	if m.closed {
+		m.mu.Unlock()
 		return tiers.Lease{}, errStopped
 	}
 	s := m.setHolder(id, m.clamp(timeout), cut)
 	s.asOf = asOf
-	return tiers.Lease{ID: id, Password: p, Timeout: s.timeout, Grip: s.generation}, nil
+	l := tiers.Lease{ID: id, Password: p, Timeout: s.timeout, Grip: s.generation}
+	m.mu.Unlock()
+	return keepReversible(ctx, m, l), nil
 }
 
 // setHolder adds the session to the table if necessary, and makes cut its holder's disconnect

@@ -104,7 +104,7 @@ func (l *loader) loadPart(p *part) error {
 // add inserts a znode and adds it to its parent's child list. The parent need not have been loaded
 // yet.
 func (l *loader) add(z *decodedZnode) error {
-	if z.state == nil {
+	if z.state == nil || l.level < Level2 && z.state.overflowed() {
 		return fmt.Errorf("znode %q is invalid", z.path)
 	}
 	if !l.znodes.load(z.hash, z.mark, z.path, z.state) {

@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -75,7 +76,7 @@ func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 
 	p := &c.parent
 	if p.creates < math.MaxInt32 {
-		p.creates++
+		p.creates = cmp.Or(p.creates+1, 1) // an imported counter may be negative; 0 means no children
 	}
 	p.pzxid = a.z
 	z := state{
@@ -113,6 +114,9 @@ func checkMode(op *tiers.Op) error {
 
 // numbered appends the sequence number n to path, zero-padded to ten digits.
 func numbered(path string, n int32) string {
+	if n < 0 { // the counter overflowed in ZooKeeper before it was imported
+		return fmt.Sprintf("%s%010d", path, n)
+	}
 	b := make([]byte, 0, len(path)+10)
 	b = append(b, path...)
 	for least := int32(1e9); least > max(n, 1); least /= 10 {

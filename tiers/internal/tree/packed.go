@@ -110,7 +110,7 @@ func (p packed) valid(isACL func([]byte) bool) bool {
 	}
 	u.number(math.MaxUint32) // version
 	u.number(math.MaxUint32) // aversion
-	u.number(math.MaxInt32)  // creates
+	u.number(math.MaxUint32) // creates
 	switch p.kind() {
 	case ephemeral:
 		u.bad = u.number(math.MaxUint64) == 0 || u.bad

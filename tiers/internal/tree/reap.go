@@ -47,7 +47,7 @@ func (z *state) due(at int64) bool {
 	case z.kids.len() > 0:
 		return false
 	case z.kind == container:
-		return z.creates > 0
+		return z.creates != 0
 	case z.kind == expiring:
 		return at-z.mtime > z.ttl.Milliseconds()
 	}

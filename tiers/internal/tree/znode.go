@@ -69,7 +69,7 @@ func (c *content) exists(path string) bool {
 // unpack decodes p, the packed state of path, into z and resolves its ACL and children.
 func (c *content) unpack(path string, p packed, z *state) {
 	z.acl = c.acls.get(p.unpack(z))
-	if z.creates > 0 || isReserved(path) {
+	if z.creates != 0 || isReserved(path) {
 		z.kids = c.lists[path]
 	}
 }

@@ -23,7 +23,7 @@ func NewBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "backup FILE",
 		Short:      "Back up the replicated tree",
-		SuggestFor: []string{"snapshot", "snap", "save", "dump", "export"},
+		SuggestFor: []string{"snapshot", "snap", "save", "dump"},
 		Long: `Write a point-in-time backup of the replicated tree to FILE, or to stdout if FILE is
 "-". The cluster keeps running.
 

@@ -34,7 +34,7 @@ func NewRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "restore FILE",
 		Short:      "Restore the replicated tree from a backup",
-		SuggestFor: []string{"import", "load"},
+		SuggestFor: []string{"load"},
 		Long: `Replace the replicated tree of a running cluster with a backup or, with --data-dir,
 create a new cluster from it. If FILE is "-", read stdin.
 

@@ -87,8 +87,8 @@ func ExplainMemberError(err error, s *Member) error {
 			from = "--config " + s.ConfigFile + ": the data directory"
 		}
 		return fmt.Errorf("%s %s is %w: the member would start empty. Start it with --data-dir "+
-			"and a new directory elsewhere, and copy the znodes with a ZooKeeper client while "+
-			"both servers run", from, s.DataDir, coord.ErrZooKeeperData)
+			"and a new directory elsewhere, or convert the data with \"strata import\" or "+
+			"\"strata migrate\"", from, s.DataDir, coord.ErrZooKeeperData)
 	}
 	for _, c := range []struct {
 		is   error

@@ -1,0 +1,127 @@
+package migratecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/zkdata"
+)
+
+const (
+	// exportMarker is a file in an exported dataDir that names the snapshot. It shows an import
+	// that the snapshot needs no transaction logs.
+	exportMarker = "strata-export"
+	// defaultMaxBuffer is the default of ZooKeeper's jute.maxbuffer.
+	defaultMaxBuffer = 1<<20 - 1
+)
+
+type exportSettings struct {
+	admin       cli.AdminClient
+	to, dataDir string
+	maxBuffer   int
+	force       bool
+}
+
+// NewExport returns "strata export".
+func NewExport() *cobra.Command {
+	s := new(exportSettings)
+	cmd := &cobra.Command{
+		Use:   "export",
+		Short: "Write the replicated tree as a ZooKeeper data directory",
+		Long: `Write the replicated tree and its sessions as a snapshot from which ZooKeeper starts.
+Give a copy to each server of the ensemble, with an empty dataLogDir.
+
+The command reads a running member through its admin API or, with --data-dir, a stopped one. If
+ZooKeeper cannot represent some of the data, the command lists it and writes nothing.
+
+Clients can resume their sessions on ZooKeeper only if the cluster was imported and its migration
+has not been finalized. To roll back a running cluster, use "strata migrate rollback".`,
+		Example: `  strata export --to /var/lib/zookeeper-new
+  strata export --data-dir /var/lib/strata --to /var/lib/zookeeper-new`,
+		Args: cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd) },
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	f.StringVar(&s.to, "to", "", "ZooKeeper dataDir to write; the `DIR` must not contain data")
+	f.StringVar(&s.dataDir, "data-dir", "", "read the stopped member that owns this `DIR`")
+	f.IntVar(&s.maxBuffer, "max-buffer", defaultMaxBuffer,
+		"jute.maxbuffer of the ZooKeeper servers, in `BYTES`")
+	f.BoolVar(&s.force, "force", false, "export even if ZooKeeper cannot represent some data")
+	s.admin.Register(f)
+	return cmd
+}
+
+func (s *exportSettings) read(ctx context.Context) (*migration.Export, error) {
+	if s.dataDir != "" {
+		return coord.ExportDir(s.dataDir)
+	}
+	body, err := s.admin.Do(ctx, http.MethodGet, "/v1/backup", nil, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	return coord.ExportBackup(body)
+}
+
+func (s *exportSettings) run(cmd *cobra.Command) error {
+	if s.to == "" {
+		return errors.New("--to is required: specify a new ZooKeeper dataDir")
+	}
+	dir := filepath.Join(s.to, zkdata.Subdir)
+	if entries, err := os.ReadDir(dir); len(entries) > 0 {
+		return fmt.Errorf("%s is not empty: export into a new directory", dir)
+	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	x, err := s.read(cmd.Context())
+	if err != nil {
+		return err
+	}
+	losses := zkdata.Losses(x, s.maxBuffer)
+	for _, loss := range losses {
+		fmt.Fprintf(cmd.ErrOrStderr(), "export: cannot represent %s\n", loss)
+	}
+	if len(losses) > 0 && !s.force {
+		return fmt.Errorf("ZooKeeper cannot represent the %d listed items: remove them, or pass "+
+			"--force to export the rest", len(losses))
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := zkdata.SaveSnapshot(dir, x); err != nil {
+		return err
+	}
+	name := zkdata.SnapshotName(x.Zxid)
+	err = atomicfile.WriteFile(filepath.Join(s.to, exportMarker), []byte(name+"\n"), 0o600)
+	if err != nil {
+		return err
+	}
+	znodes, ttls := 0, 0
+	for _, z := range x.Znodes {
+		if znodes++; z.TTL > 0 {
+			ttls++
+		}
+	}
+	text := fmt.Sprintf("exported %d znodes and %d sessions to %s\n", znodes, len(x.Sessions),
+		filepath.Join(dir, name))
+	if ttls > 0 {
+		text += fmt.Sprintf("start ZooKeeper with extendedTypesEnabled=true, or it deletes the %d "+
+			"TTL znodes\n", ttls)
+	}
+	if x.State.Phase != migration.Reversible && len(x.Sessions) > 0 {
+		text += "the sessions have Strata's passwords, so they will expire on ZooKeeper\n"
+	}
+	return cli.PrintText(cmd.OutOrStdout(), text)
+}

@@ -1,0 +1,146 @@
+// Package migratecmd implements the commands that move data and running ensembles between ZooKeeper
+// and Strata.
+package migratecmd
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/zkdata"
+)
+
+type importSettings struct {
+	from, fromLog, dataDir, name, bind string
+	dry                                bool
+}
+
+// NewImport returns "strata import".
+func NewImport() *cobra.Command {
+	s := new(importSettings)
+	cmd := &cobra.Command{
+		Use:   "import",
+		Short: "Create a data directory from a ZooKeeper server's files",
+		Long: `Create the data directory of a new single-member cluster from the snapshots and
+transaction logs of a stopped ZooKeeper server, version 3.4 to 3.9. Other members can then join it.
+
+The import preserves znodes, Stat fields, ACLs, sequence counters and sessions, and routes all paths
+to the strong tier. It never changes the source. It refuses corrupt or incomplete files, and then
+leaves nothing behind. Sessions resume with ZooKeeper's passwords, which are guessable, until you
+run "strata migrate finalize".
+
+One server's files may lack writes that its ensemble has acknowledged. To move a running ensemble,
+use "strata migrate".`,
+		Example: `  strata import --from /var/lib/zookeeper --dry-run
+  strata import --from /var/lib/zookeeper --from-log /var/log/zk-txn --data-dir /var/lib/strata`,
+		Args: cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd) },
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	f.StringVar(&s.from, "from", "", "ZooKeeper's dataDir, the `DIR` that contains version-2")
+	f.StringVar(&s.fromLog, "from-log", "", "ZooKeeper's dataLogDir, if it is a separate `DIR`")
+	f.StringVar(&s.dataDir, "data-dir", "", "empty or missing `DIR` for the new member")
+	f.StringVar(&s.name, "name", "", "`NAME` of the new member (default: host name)")
+	f.StringVar(&s.bind, "bind", "127.0.0.1:7400",
+		"`HOST:PORT` that the new member will use for --bind")
+	f.BoolVar(&s.dry, "dry-run", false, "read and verify the source without writing anything")
+	return cmd
+}
+
+// filesIn returns the directory that holds the files of a dataDir or dataLogDir, which may also be
+// given directly.
+func filesIn(dir string) string {
+	if strings.HasPrefix(filepath.Base(dir), zkdata.Subdir) {
+		if _, err := os.Lstat(filepath.Join(dir, zkdata.Subdir)); err != nil {
+			return dir
+		}
+	}
+	return filepath.Join(dir, zkdata.Subdir)
+}
+
+func (s *importSettings) load(cmd *cobra.Command) (*zkdata.Server, error) {
+	d := zkdata.Dirs{Snapshots: filesIn(s.from), Logs: filesIn(s.from), Progress: func(path string) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "import: reading %s\n", path)
+	}}
+	if s.fromLog != "" {
+		d.Logs = filesIn(s.fromLog)
+	}
+	server, err := zkdata.Load(d)
+	if err != nil {
+		return nil, err
+	}
+	marker, _ := os.ReadFile(filepath.Join(s.from, exportMarker)) // most directories have none
+	exported := strings.TrimSpace(string(marker)) == zkdata.SnapshotName(server.Zxid)
+	if !d.HasLogs() && !exported && (d.Logs != d.Snapshots || s.fromLog == "" || server.Zxid == 0) {
+		return nil, fmt.Errorf("%s: %w: there are no transaction logs: set --from-log to the "+
+			"server's dataLogDir or, to import only the snapshot, to the same directory as --from",
+			d.Logs, zkdata.ErrIncomplete)
+	}
+	return server, nil
+}
+
+func (s *importSettings) run(cmd *cobra.Command) (err error) {
+	switch {
+	case s.from == "":
+		return errors.New("--from is required: specify ZooKeeper's dataDir")
+	case s.dataDir == "" && !s.dry:
+		return errors.New("--data-dir is required: specify an empty directory, or use --dry-run")
+	case s.name == "":
+		if s.name, err = os.Hostname(); err != nil {
+			return fmt.Errorf("get the host name: %w: set --name", err)
+		}
+	}
+	server, err := s.load(cmd)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "import: converting %d znodes\n", server.Znodes())
+	containers, _ := server.Features()
+	c := &migration.Cluster{
+		Key: make([]byte, 32), Zxid: server.NextZxid(), Time: time.Now(),
+		Members: []migration.Member{{Name: s.name, Address: s.bind, Voter: true}},
+		State: migration.State{
+			Phase: migration.Reversible, NoContainers: !containers, NoTTLs: !containers,
+		},
+		Tick: 2 * time.Second, MinSessionTimeout: 4 * time.Second, MaxSessionTimeout: 40 * time.Second,
+	}
+	rand.Read(c.Key)
+	admitTimeouts(c, server.Sessions)
+	importer := coord.NewImporter()
+	server.Convert(importer, c.Zxid)
+	if err := importer.Verify(server.Sessions); err != nil {
+		return fmt.Errorf("%s: %w", s.from, err)
+	}
+	digest := "ZooKeeper recorded no digest"
+	if server.Verified() {
+		digest = "ZooKeeper's digest matches"
+	}
+	summary := fmt.Sprintf("%d znodes and %d sessions as of zxid %v; %s\n",
+		server.Znodes(), len(server.Sessions), server.Zxid, digest)
+	if s.dry {
+		return cli.PrintText(cmd.OutOrStdout(), "would import "+summary)
+	}
+	if err := importer.Write(s.dataDir, s.name, c, server.Sessions); err != nil {
+		return err
+	}
+	return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("imported %sstart it: strata serve "+
+		"--name %s --data-dir %s --bind %s\n", summary, s.name, s.dataDir, s.bind))
+}
+
+// admitTimeouts widens the cluster's range of session timeouts so that no session's changes.
+func admitTimeouts(c *migration.Cluster, sessions migration.Sessions) {
+	for _, timeout := range sessions {
+		c.MinSessionTimeout = min(c.MinSessionTimeout, timeout)
+		c.MaxSessionTimeout = max(c.MaxSessionTimeout, timeout)
+	}
+}

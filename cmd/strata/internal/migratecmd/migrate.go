@@ -1,0 +1,211 @@
+package migratecmd
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/cutover"
+	"github.com/strata-coord/strata/internal/retry"
+)
+
+// NewMigrate returns "strata migrate".
+func NewMigrate() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "migrate",
+		Short: "Replace a running ZooKeeper ensemble, or roll back to it",
+		Long: `Replace a running ZooKeeper ensemble with Strata on the same servers and client ports.
+Clients keep their sessions, ephemeral znodes, locks and watches, and see one disconnection.
+
+Start "strata migrate run" beside every server. Then, on any server, run "check" and "cutover", and
+later either "rollback" or "finalize". If a cutover or rollback is interrupted, repeat the command
+to resume it, or run "abort".`,
+		Example: `  strata migrate check   --config zoo.cfg --key-file strata.key
+  strata migrate cutover --config zoo.cfg --key-file strata.key
+  strata migrate finalize --yes`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return cli.UnknownSubcommand(cmd, args[0])
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(
+		newRun(),
+		coordinating("check", "Check whether the ensemble can be switched",
+			`Convert each server's files on trial, and report unsupported settings, credentials to
+convert, the shortest session timeout and the expected pause. After a cutover, check whether a
+rollback is possible. The exit code is 1 if a problem prevents the switch.`, check),
+		switching("cutover", cutover.Strata, "Stop ZooKeeper and start Strata in its place",
+			`Run the preflight check, stop and fence all ZooKeeper servers, and start Strata from the
+most advanced state among a majority. Repeat the command to resume an interrupted cutover.`),
+		switching("rollback", cutover.ZooKeeper, "Stop Strata and start ZooKeeper from its state",
+			`Stop and fence all Strata members, and start ZooKeeper from the most advanced state among a
+majority, with its sessions. Repeat the command to resume an interrupted rollback.`),
+		coordinating("abort", "Abort an interrupted cutover or rollback",
+			`Restart the system that served before an interrupted cutover or rollback. If the switch
+may already have been decided, complete it instead and exit with 1; it can then be reversed.`,
+			func(cmd *cobra.Command, c *cutover.Coordinator) error {
+				done, err := c.Abort(cmd.Context())
+				return printOutcome(cmd, &done, err)
+			}),
+		coordinating("status", "Show the migration state of each server",
+			`Show which system each server runs, and whether a switch is in progress.`, status),
+		newFinalize(),
+	)
+	return cmd
+}
+
+// coordinating returns a command that sends requests to the agents.
+func coordinating(
+	name, short, long string, run func(*cobra.Command, *cutover.Coordinator) error,
+) *cobra.Command {
+	s := new(site)
+	cmd := &cobra.Command{
+		Use: name, Short: short, Long: long, Args: cli.Args(0, 0),
+		Example: "  strata migrate " + name + " --config zoo.cfg --key-file strata.key",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			network, err := s.open()
+			if err != nil {
+				return err
+			}
+			defer network.Close()
+			return run(cmd, &cutover.Coordinator{
+				Peers: s.peers, Transport: network, Progress: func(step cutover.Step) {
+					fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s %s done\n", name,
+						time.Now().Format("15:04:05.000"), step)
+				},
+			})
+		},
+	}
+	s.register(cmd.Flags())
+	return cmd
+}
+
+func switching(name string, to cutover.System, short, long string) *cobra.Command {
+	partial := false
+	cmd := coordinating(name, short, long, func(cmd *cobra.Command, c *cutover.Coordinator) error {
+		done, err := c.Switch(cmd.Context(), to, partial)
+		return printOutcome(cmd, &done, err)
+	})
+	cmd.Flags().BoolVar(&partial, "allow-missing", false,
+		"proceed even if a minority of the servers does not respond")
+	return cmd
+}
+
+func printOutcome(cmd *cobra.Command, done *cutover.Outcome, err error) error {
+	switch {
+	case errors.Is(err, cutover.ErrNoMajority):
+		return fmt.Errorf("%w: servers may be stopped: fix the cause, and then repeat the command "+
+			"or run \"strata migrate abort\"", err)
+	case err != nil:
+		return err
+	case done.Pause == 0:
+		return cli.PrintText(cmd.OutOrStdout(),
+			fmt.Sprintf("%s is serving; no switch is in progress\n", done.Plan.System))
+	}
+	return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%s is serving after a pause of %v\n",
+		done.Plan.System, done.Pause.Round(time.Millisecond)))
+}
+
+func check(cmd *cobra.Command, c *cutover.Coordinator) error {
+	results, failed := c.Preflight(cmd.Context())
+	var b strings.Builder
+	for _, r := range results {
+		if r.Err != nil {
+			continue
+		}
+		fmt.Fprintf(&b, "%s: %d znodes, %d sessions", r.Name, r.Report.Znodes, r.Report.Sessions)
+		if t := r.Report.ShortestTimeout; t > 0 {
+			fmt.Fprintf(&b, ", shortest session timeout %v", t)
+		}
+		if t := r.Report.Pause; t > 0 {
+			fmt.Fprintf(&b, ", expected pause %v plus the stop command", t)
+		}
+		b.WriteString("\n")
+		for _, text := range r.Report.Problems {
+			fmt.Fprintf(&b, "  problem: %s\n", text)
+		}
+		for _, text := range r.Report.Warnings {
+			fmt.Fprintf(&b, "  warning: %s\n", text)
+		}
+	}
+	return errors.Join(cli.PrintText(cmd.OutOrStdout(), b.String()), failed)
+}
+
+func status(cmd *cobra.Command, c *cutover.Coordinator) error {
+	rows := [][]string{{"SERVER", "SYSTEM", "GENERATION", "STATE"}}
+	var failed error
+	for _, r := range c.Status(cmd.Context()) {
+		if r.Err != nil {
+			rows = append(rows, []string{r.Name, "-", "-", "unreachable"})
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", r.Name, r.Err))
+			continue
+		}
+		state := "started"
+		switch {
+		case r.Record.Accepted != nil:
+			state = "switch in progress, ready to start " + string(r.Record.Accepted.System)
+		case r.Record.Promised != 0:
+			state = "switch in progress"
+		case !r.Record.Started:
+			state = "starting"
+		}
+		rows = append(rows, []string{
+			r.Name, string(r.Record.Plan.System), strconv.FormatUint(r.Record.Generation, 10), state,
+		})
+	}
+	return errors.Join(cli.PrintTable(cmd.OutOrStdout(), rows), failed)
+}
+
+func newFinalize() *cobra.Command {
+	c, yes := new(cli.AdminClient), false
+	cmd := &cobra.Command{
+		Use:   "finalize",
+		Short: "End the period in which a migration can be rolled back",
+		Long: `Irreversibly end the migration of a cluster that "strata migrate cutover" or "strata
+import" created. This enables eventual routes, large values and all kinds of znodes.
+
+ZooKeeper clients are disconnected once, and receive secret session passwords when they reconnect.
+The command then waits for the longest session timeout, after which ZooKeeper's guessable passwords
+are rejected. The cluster completes the finalization even if the command is interrupted.`,
+		Example: `  strata migrate finalize --yes`,
+		Args:    cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !yes {
+				return errors.New("a finalized migration cannot be rolled back: pass --yes to confirm")
+			}
+			ctx := cmd.Context()
+			body, err := c.Do(ctx, http.MethodPost, "/v1/finalize", nil,
+				http.Header{"Strata-Confirm": {"finalize"}}, nil)
+			if err != nil {
+				return err
+			}
+			defer body.Close()
+			fmt.Fprintln(cmd.ErrOrStderr(), "finalize: waiting for the longest session timeout")
+			for {
+				var s admin.Status
+				if err := c.Get(ctx, "/v1/status", &s); err != nil {
+					return err
+				}
+				if s.Ready && s.Migration == "" {
+					return cli.PrintText(cmd.OutOrStdout(), "the migration is finalized\n")
+				}
+				if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
+					return err
+				}
+			}
+		},
+	}
+	c.Register(cmd.Flags())
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the migration cannot be rolled back")
+	return cmd
+}

@@ -1,0 +1,110 @@
+package migratecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/internal/cutover"
+	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/routespec"
+)
+
+// recordFile is the name of the agent's record in ZooKeeper's dataDir.
+const recordFile = "strata-migrate.json"
+
+func newRun() *cobra.Command {
+	h := &host{site: new(site), member: new(settings.Member)}
+	cmd := &cobra.Command{
+		Use:   "run",
+		Short: "Run the migration process beside a ZooKeeper server",
+		Long: `Run beside one ZooKeeper server until SIGTERM or SIGINT, and execute the steps that the
+other migrate commands request. Start it on every server, including observers, under a supervisor.
+
+It changes nothing until the cutover. From then on, it is the server's Strata member, on ZooKeeper's
+client and quorum ports. It accepts the flags of "strata serve", except those for file sync. After
+finalization, replace it with "strata serve" and the same flags, one server at a time.`,
+		Example: `  strata migrate run --config /etc/zookeeper/conf/zoo.cfg --key-file strata.key \
+    --stop-command 'systemctl stop zookeeper' --start-command 'systemctl start zookeeper'`,
+		Args: cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error { return h.run(cmd) },
+	}
+	f := cmd.Flags()
+	f.StringVar(&h.stopCommand, "stop-command", "", "shell `COMMAND` that stops this ZooKeeper server")
+	f.StringVar(&h.startCommand, "start-command", "",
+		"shell `COMMAND` that starts this ZooKeeper server in the background")
+	h.registerPeers(f)
+	h.member.Register(f)
+	return cmd
+}
+
+// configure completes the member's settings from zoo.cfg, and rejects those that a cutover cannot
+// honor.
+func (h *host) configure(cmd *cobra.Command) (err error) {
+	if len(h.zoo.Servers) == 0 {
+		h.member.Name = h.name
+	}
+	if h.routes, err = h.member.Read(cmd.Flags()); err != nil {
+		return err
+	}
+	switch {
+	case h.stopCommand == "" || h.startCommand == "":
+		return errors.New("--stop-command and --start-command are required: specify how to stop " +
+			"and start this ZooKeeper server")
+	case h.member.Name != h.name:
+		return fmt.Errorf("--name: the member of a migrated server must be named %s", h.name)
+	case slices.ContainsFunc(h.routes, func(r routespec.Route) bool { return r.Tier != "strong" }):
+		return errors.New(`--route: a migration routes all paths to the strong tier: change the ` +
+			`routes afterwards with "strata routes"`)
+	case len(h.member.Sync) > 0:
+		return errors.New(`--sync is not supported during a migration: use "strata agent"`)
+	}
+	return h.member.CheckFiles()
+}
+
+func (h *host) run(cmd *cobra.Command) (err error) {
+	h.config, h.keyFile = h.member.ConfigFile, cmd.Flag("key-file").Value.String()
+	network, err := h.open()
+	if err != nil {
+		return err
+	}
+	defer network.Close()
+	if err := h.configure(cmd); err != nil {
+		return err
+	}
+	h.log = h.member.Logger(cmd.ErrOrStderr())
+	// The port also keeps a second agent from using the same record.
+	listener, err := netlisten.TCP("--peers", h.addrs[h.name])
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	agent, err := cutover.NewAgent(cutover.AgentConfig{
+		Name: h.name, Peers: h.peers, File: filepath.Join(h.zoo.DataDir, recordFile), Host: h,
+		Transport: network, Logger: h.log,
+	})
+	if err != nil {
+		return err
+	}
+	ready := fmt.Sprintf("ready server=%s migrate=%s\n", h.name, listener.Addr())
+	if err := cli.PrintText(cmd.OutOrStdout(), ready); err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+	var work sync.WaitGroup
+	work.Go(func() { agent.Run(ctx) })
+	err = network.Serve(ctx, listener, agent)
+	stop()
+	work.Wait()
+	return errors.Join(err, h.stopStrata())
+}

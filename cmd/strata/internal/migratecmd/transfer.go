@@ -1,0 +1,227 @@
+package migratecmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/cutover"
+	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/zkdata"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// preload is ZooKeeper's state and its conversion, which the preflight check loads ahead of the
+// pause. Only the tail of the log then remains to be converted.
+type preload struct {
+	server   *zkdata.Server
+	importer migration.Importer
+}
+
+// frozen is the final state of a fenced plan. Its znodes never change.
+type frozen struct {
+	plan   string
+	export *migration.Export
+}
+
+func (h *host) parkedZooKeeper(plan string) zkdata.Dirs {
+	data, logs := h.zooDirs()
+	return zkdata.Dirs{Snapshots: data.Parked(plan), Logs: logs.Parked(plan)}
+}
+
+// catchUp brings h.preload to the end of the fenced log, reloading it if necessary.
+func (h *host) catchUp(plan string) error {
+	d := h.parkedZooKeeper(plan)
+	if h.preload != nil && h.preload.server.CatchUp(d) == nil {
+		return nil
+	}
+	h.preload = nil
+	server, err := zkdata.Load(d)
+	if err == nil {
+		h.preload = &preload{server, coord.NewImporter()}
+	}
+	return err
+}
+
+// finalState returns the state of a fenced plan that ran the system s.
+func (h *host) finalState(s cutover.System, plan string) (*migration.Export, error) {
+	if f := h.frozen.Load(); f != nil && f.plan == plan {
+		return f.export, nil
+	}
+	if s == cutover.Strata {
+		return coord.ExportDir(h.dirs(s)[0].Parked(plan))
+	}
+	server, err := zkdata.Load(h.parkedZooKeeper(plan))
+	if err != nil {
+		return nil, err
+	}
+	return server.Export(), nil
+}
+
+func (h *host) Position(current *cutover.Plan) (cutover.Position, error) {
+	if current.System == cutover.ZooKeeper {
+		if err := h.catchUp(current.ID); err != nil {
+			return cutover.Position{}, err
+		}
+		s := h.preload.server
+		return cutover.Position{
+			Epoch: s.Epoch, Index: uint64(s.Zxid), Zxid: s.Zxid, NextZxid: s.NextZxid(),
+			Digest: s.Digest(), Obstacle: h.checkUnchanged(),
+		}, nil
+	}
+	x, err := h.finalState(cutover.Strata, current.ID)
+	if err != nil {
+		return cutover.Position{}, err
+	}
+	h.frozen.Store(&frozen{current.ID, x})
+	p := cutover.Position{Epoch: x.Term, Index: x.Index, Zxid: x.Zxid, NextZxid: x.Zxid}
+	if problems := h.rollbackProblems(x.State.Phase, x.Voters); len(problems) > 0 {
+		p.Obstacle = strings.Join(problems, "; ")
+	} else if losses := zkdata.Losses(x, h.maxBuffer()); len(losses) > 0 {
+		p.Obstacle = fmt.Sprintf("ZooKeeper cannot represent %d items, such as %.300s",
+			len(losses), losses[0])
+	}
+	return p, nil
+}
+
+func (h *host) maxBuffer() int {
+	return int(cmp.Or(h.member.MemberServerConfig().ZK.MaxFrame, defaultMaxBuffer))
+}
+
+// rollbackProblems checks a Strata cluster's phase and voters. Fencing a majority of the original
+// voters must deprive the cluster of its quorum.
+func (h *host) rollbackProblems(phase migration.Phase, voters []string) (problems []string) {
+	if phase != migration.Reversible {
+		problems = append(problems, "the migration has been finalized")
+	}
+	var original []string
+	for _, p := range h.peers {
+		if p.Voter {
+			original = append(original, p.Name)
+		}
+	}
+	foreign := slices.ContainsFunc(voters, func(v string) bool { return !slices.Contains(original, v) })
+	if foreign || len(voters)/2+1+len(original)/2+1 <= len(original) {
+		problems = append(problems, fmt.Sprintf("the voters are %v, but zoo.cfg lists %v: undo "+
+			"the membership change", voters, original))
+	}
+	return problems
+}
+
+func (h *host) Send(w io.Writer, next *cutover.Plan, after tiers.Zxid) error {
+	source := next.Source == h.name
+	var x *migration.Export
+	var err error
+	switch {
+	case after != 0 && source && next.System == cutover.Strata:
+		return zkdata.WriteTail(w, h.parkedZooKeeper(next.Previous), after)
+	case after != 0:
+		return errors.New("this server does not have the log")
+	case source && next.System == cutover.Strata:
+		x, err = h.finalState(cutover.ZooKeeper, next.Previous)
+	case source:
+		x, err = h.finalState(cutover.Strata, next.Previous)
+	case !h.dirs(next.System)[0].Staged(next.ID):
+		return errors.New("this server has no copy of the state")
+	default:
+		x, err = h.finalState(next.System, next.ID)
+	}
+	if err != nil {
+		return err
+	}
+	if x.Zxid != next.Position.Zxid && x.Zxid != next.Position.NextZxid {
+		return fmt.Errorf("the state is at zxid %v, not %v", x.Zxid, next.Position.Zxid)
+	}
+	return zkdata.WriteSnapshot(w, x)
+}
+
+func (h *host) Stage(next *cutover.Plan, fetch cutover.Fetch) error {
+	return h.dirs(next.System)[0].Stage(next.ID, func(dir string) error {
+		if next.System == cutover.Strata {
+			return h.stageStrata(dir, next, fetch)
+		}
+		// Logs that end in the same entry are identical, so most servers need no transfer.
+		if f := h.frozen.Load(); f != nil && f.plan == next.Previous &&
+			f.export.Term == next.Position.Epoch && f.export.Index == next.Position.Index {
+			return zkdata.SaveSnapshot(dir, f.export)
+		}
+		tree, err := fetchTree(next, fetch)
+		if err != nil {
+			return err
+		}
+		return zkdata.SaveSnapshot(dir, tree.Export())
+	})
+}
+
+func fetchTree(next *cutover.Plan, fetch cutover.Fetch) (tree *zkdata.Tree, err error) {
+	err = fetch(0, func(r io.Reader) (err error) {
+		tree, err = zkdata.ReadSnapshot(r, next.Position.NextZxid)
+		return err
+	})
+	return tree, err
+}
+
+// stageStrata converts the source's state. It extends the local state with the tail of the source's
+// log, and transfers the whole tree only if the result differs from the source's.
+func (h *host) stageStrata(dir string, next *cutover.Plan, fetch cutover.Fetch) error {
+	var tree *zkdata.Tree
+	var importer migration.Importer
+	var err error
+	if h.preload == nil {
+		err = h.catchUp(next.Previous)
+	}
+	if err == nil {
+		tree, importer = h.preload.server.Tree, h.preload.importer
+		h.preload = nil // it is about to diverge from the local log
+		if tree.Zxid != 0 && tree.Zxid < next.Position.Zxid {
+			err = fetch(tree.Zxid, tree.ApplyTail)
+		}
+	}
+	if err != nil || tree.Zxid != next.Position.Zxid || tree.Digest() != next.Position.Digest {
+		h.log.Info("transferring the whole tree", "source", next.Source, "err", err)
+		if tree, err = fetchTree(next, fetch); err != nil {
+			return err
+		}
+		importer = coord.NewImporter()
+	}
+	tree.Convert(importer, next.Position.NextZxid)
+	return importer.Write(dir, h.name, h.cluster(next, tree), tree.Sessions)
+}
+
+// cluster describes the Strata cluster of a plan. It must be the same on all servers, so the
+// preflight check compares the settings that it uses.
+func (h *host) cluster(p *cutover.Plan, tree *zkdata.Tree) *migration.Cluster {
+	c := &migration.Cluster{Key: p.Key, Zxid: p.Position.NextZxid, Time: p.Time, Members: h.members}
+	if len(h.zoo.Servers) == 0 {
+		c.Members = []migration.Member{{Name: h.name, Address: h.member.Bind, Voter: true}}
+	}
+	shared := h.sharedSettings()
+	containers, ttls := tree.Features()
+	c.State = migration.State{
+		Phase: migration.Reversible, NoContainers: !containers,
+		NoTTLs: !containers || !ttls && !shared.ttls,
+	}
+	c.Tick, c.MinSessionTimeout, c.MaxSessionTimeout = shared.tick, shared.shortest, shared.longest
+	admitTimeouts(c, tree.Sessions)
+	return c
+}
+
+// sharedSettings are the local settings that become part of the replicated state.
+type sharedSettings struct {
+	tick, shortest, longest time.Duration
+	ttls                    bool
+}
+
+func (h *host) sharedSettings() sharedSettings {
+	c := h.member.NodeConfig(nil)
+	tick := cmp.Or(c.Tick, 2*time.Second)
+	return sharedSettings{
+		tick, cmp.Or(c.MinSessionTimeout, 2*tick), cmp.Or(c.MaxSessionTimeout, 20*tick),
+		strings.EqualFold(h.zoo.Keys["extendedTypesEnabled"], "true"),
+	}
+}

@@ -1,0 +1,102 @@
+package coord
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// FinalizeMigration irreversibly ends the period in which a cluster that was imported from
+// ZooKeeper can be rolled back. It may be called on any member, and does nothing if the cluster has
+// no such migration.
+//
+// Members then disconnect their ZooKeeper clients once, which gives the sessions new passwords.
+// ZooKeeper's passwords are rejected after the longest session timeout, when [Status.Migration]
+// becomes empty. FinalizeMigration does not wait for that. Its errors are those of
+// [Node.ChangeRoutes], and it is safe to retry.
+func (n *Node) FinalizeMigration(ctx context.Context) error {
+	m, err := n.asMember("finalize the migration")
+	if err != nil {
+		return err
+	}
+	b, err := json.Marshal(routing.Change{Finalize: true})
+	if err == nil {
+		call := &routing.ChangeRequest{Change: b}
+		_, err = m.leader.Do(ctx, &peerrpc.LeaderCall{
+			Method: peerrpc.MethodRoutes, Request: call,
+			Local: func(ctx context.Context) *peerrpc.Reply { return m.rerouter.Change(ctx, call) },
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("coord: finalize the migration: %w", err)
+	}
+	m.catchUp(ctx)
+	return nil
+}
+
+// startsFromImport reports whether this is the first start of an imported data directory. Its peers
+// are starting at the same time with the same state, so there is nothing to ask them.
+func startsFromImport(m *member) bool {
+	return m.dir.LastAlive().IsZero() && m.agreement.Migration().Phase == migration.Reversible
+}
+
+// finalizeInterval is how often the leader checks whether a finalization is complete.
+const finalizeInterval = 500 * time.Millisecond
+
+// finishMigration returns once the cluster has no migration, or ctx is canceled. As the leader, it
+// completes a finalization when every client has either reconnected or lost its session.
+func finishMigration(ctx context.Context, m *member) {
+	if m.agreement.Migration().Phase == migration.None && m.agreement.Current().Revision > 0 {
+		return
+	}
+	ctx, done := context.WithCancel(ctx)
+	defer done()
+	var deadline time.Time
+	m.whileLeading(ctx, finalizeInterval, func(ctx context.Context) {
+		switch phase := m.agreement.Migration().Phase; {
+		case phase == migration.None:
+			done()
+		case phase == migration.Reversible:
+		case deadline.IsZero():
+			var longest time.Duration
+			m.strong.EachSession(func(s strong.Session, _ time.Time) {
+				longest = max(longest, s.Timeout)
+			})
+			// Members disconnect their clients at the next tick.
+			deadline = time.Now().Add(longest + m.settings().Tick)
+		case time.Now().After(deadline):
+			if err := m.committer.EndMigration(ctx); err != nil {
+				m.log.Warn("failed to complete the migration; will retry", "err", err)
+			}
+		}
+	}, func() { deadline = time.Time{} })
+}
+
+// checkReversible rejects an op whose result ZooKeeper could not take back during a migration.
+func checkReversible(s migration.State, op *tiers.Op) error {
+	if s.Phase != migration.Reversible || op.Kind != tiers.OpCreate {
+		return nil
+	}
+	var what string
+	switch {
+	case s.NoContainers && op.Mode.IsContainer():
+		what = "a container znode"
+	case s.NoTTLs && op.Mode.IsTTL():
+		what = "a TTL znode"
+	case tiers.AtOrBelow(op.Path, tiers.PiecesPath):
+		what = "a large value"
+	default:
+		return nil
+	}
+	return &tiers.ContractError{
+		Tier: "cluster that can be rolled back", Path: op.Path, What: what,
+		Hint: `the original ZooKeeper ensemble cannot store it: run "strata migrate finalize"`,
+	}
+}

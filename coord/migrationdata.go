@@ -1,0 +1,93 @@
+package coord
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// importLevel is the feature level of an imported cluster. Earlier releases would ignore the
+// restrictions of a migration.
+const importLevel strong.Level = 2
+
+// NewImporter returns a builder for the data directory of an imported cluster, which routes all
+// paths to the strong tier. It supports "strata import" and is not intended for applications.
+func NewImporter() migration.Importer { return importer{strong.NewImporter()} }
+
+type importer struct{ strong.Importer }
+
+func (im importer) Write(
+	dir, name string, c *migration.Cluster, sessions migration.Sessions,
+) error {
+	i := slices.IndexFunc(c.Members, func(m migration.Member) bool { return m.Name == name })
+	if i < 0 {
+		return fmt.Errorf("coord: import: %w: %q is not a founding member",
+			tiers.ErrBadArguments, name)
+	}
+	settings, err := json.Marshal(routing.Settings{
+		Routes: []routing.Route{{Prefix: "/", Tier: routing.TierStrong}}, Tick: c.Tick,
+		MinSessionTimeout: c.MinSessionTimeout, MaxSessionTimeout: c.MaxSessionTimeout,
+		Revision: 1, Since: c.Time.UTC(), Migration: c.State,
+	})
+	if err != nil {
+		return fmt.Errorf("coord: encode the cluster's settings: %w", err)
+	}
+	identity := &datadir.ClusterIdentity{
+		Cluster: datadir.ClusterID(c.Key), Key: c.Key, Number: uint32(i + 1), Settings: settings,
+	}
+	return datadir.Create(dir, name, c.Identity(name), importLevel, identity,
+		func(dir string) error { return im.Plant(dir, c, sessions, settings) })
+}
+
+// ExportDir reads the replicated state of the stopped member whose data directory is dir. It
+// returns [ErrNoState] if there is none. It supports "strata export" and is not intended for
+// applications.
+func ExportDir(dir string) (_ *migration.Export, err error) {
+	d, err := datadir.Open(dir, "")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	if d.IsNew() {
+		return nil, fmt.Errorf("coord: %s: %w", dir, ErrNoState)
+	}
+	x, err := strong.ExportDir(filepath.Join(dir, datadir.StrongDir))
+	if err != nil {
+		return nil, fmt.Errorf("coord: %s: %w", dir, err)
+	}
+	if len(x.Settings) == 0 {
+		x.Settings = d.Settings()
+	}
+	return withSettings(x)
+}
+
+// ExportBackup is like [ExportDir] for a backup.
+func ExportBackup(r io.Reader) (*migration.Export, error) {
+	x, err := strong.ExportBackup(r)
+	if err != nil {
+		return nil, fmt.Errorf("coord: %w", err)
+	}
+	return withSettings(x)
+}
+
+// withSettings sets the fields of x that derive from x.Settings. A cluster that has not committed
+// its settings is assumed to use the default routes.
+func withSettings(x *migration.Export) (*migration.Export, error) {
+	s := routing.Settings{Routes: routing.Defaults()}
+	if len(x.Settings) > 0 {
+		if err := json.Unmarshal(x.Settings, &s); err != nil {
+			return nil, fmt.Errorf("coord: invalid cluster settings: %w", err)
+		}
+	}
+	x.State, x.Unreplicated = s.Migration, s.Unreplicated()
+	return x, nil
+}

@@ -1,0 +1,247 @@
+package cutover
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// syncInterval is how often an agent looks for a newer generation, and retries a failed start.
+	syncInterval = time.Second
+	// statusTimeout limits the wait for an agent's record.
+	statusTimeout = 3 * time.Second
+	// stepTimeout limits a step on one server, including the operator's commands.
+	stepTimeout = 5 * time.Minute
+)
+
+// AgentConfig configures an Agent.
+type AgentConfig struct {
+	Name      string
+	Peers     []Peer // all servers, including this one, in the same order everywhere
+	File      string // stores the Record
+	Host      Host
+	Transport Transport
+	Logger    *slog.Logger
+}
+
+// Agent executes the protocol on one server. It is safe for concurrent use.
+type Agent struct {
+	cfg    AgentConfig
+	record atomic.Pointer[Record] // immutable; replaced only while mu is held
+
+	mu      sync.Mutex // serializes the steps
+	running bool       // the record's system has been started; guarded by mu
+}
+
+// NewAgent loads the agent's record. The caller must start Run.
+func NewAgent(cfg AgentConfig) (*Agent, error) {
+	r := &Record{Plan: original(), Started: true}
+	b, err := os.ReadFile(cfg.File)
+	if err == nil {
+		err = json.Unmarshal(b, r)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read the migration record %s: %w", cfg.File, err)
+	}
+	// ZooKeeper has its own supervisor, whereas Strata runs only while the agent does.
+	a := &Agent{cfg: cfg, running: r.Started && r.Plan.System == ZooKeeper}
+	a.record.Store(r)
+	return a, nil
+}
+
+func (a *Agent) save(r Record) error {
+	b, err := json.MarshalIndent(r, "", "  ")
+	if err == nil {
+		err = atomicfile.WriteFile(a.cfg.File, b, 0o600)
+	}
+	if err != nil {
+		return fmt.Errorf("write the migration record: %w", err)
+	}
+	a.record.Store(&r)
+	return nil
+}
+
+// Run starts the current system and follows the peers' generation until ctx is canceled.
+func (a *Agent) Run(ctx context.Context) {
+	c := Coordinator{Peers: a.cfg.Peers, Transport: a.cfg.Transport}
+	for {
+		r := *a.record.Load()
+		if newest, ok := newestRecord(c.Status(ctx)); ok && newest.Generation > r.Generation {
+			r = newest
+		}
+		_, err := a.Handle(ctx, &Request{
+			Step: StepCommit, Peers: a.cfg.Peers, Generation: r.Generation, Plan: r.Plan,
+		})
+		if err != nil && ctx.Err() == nil {
+			a.cfg.Logger.Warn("failed to start the server; will retry",
+				"system", r.Plan.System, "err", err)
+		}
+		if retry.Sleep(ctx, syncInterval) != nil {
+			return
+		}
+	}
+}
+
+// Handle executes a request. ctx should outlive the coordinator's connection, so that a step that
+// has begun is completed.
+func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
+	if !slices.Equal(q.Peers, a.cfg.Peers) {
+		return nil, fmt.Errorf("the server lists differ: %v here, %v in the request: give all "+
+			"servers the same list, and restart \"strata migrate run\"", a.cfg.Peers, q.Peers)
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	var err error
+	p := new(Response)
+	switch q.Step {
+	case StepStatus:
+	case StepReady:
+		err = a.cfg.Host.Ready(ctx, &q.Plan)
+	default:
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		err = a.step(ctx, q, p)
+	}
+	p.Record = *a.record.Load()
+	return p, err
+}
+
+// step executes a request that needs mu.
+func (a *Agent) step(ctx context.Context, q *Request, p *Response) error {
+	r := *a.record.Load()
+	switch {
+	case q.Step == StepCommit:
+		return a.commit(ctx, r, q)
+	case q.Generation != r.Generation:
+		return fmt.Errorf("the server is in generation %d, not %d", r.Generation, q.Generation)
+	case q.Step == StepPreflight:
+		p.Report = a.cfg.Host.Preflight(ctx, &r.Plan)
+		return nil
+	case q.Ballot < r.Promised, q.Ballot == 0:
+		return errSuperseded
+	case q.Step == StepPrepare:
+		return a.prepare(ctx, r, q, p)
+	case q.Step == StepAccept:
+		return a.accept(ctx, r, q)
+	}
+	return fmt.Errorf("unknown step %.40q: run the same version of strata on all servers", q.Step)
+}
+
+// prepare promises the ballot even if the server cannot be fenced, so that an abort can proceed.
+func (a *Agent) prepare(ctx context.Context, r Record, q *Request, p *Response) error {
+	if q.Ballot == r.Promised {
+		return errSuperseded // two coordinators must not share a ballot
+	}
+	r.Promised = q.Ballot
+	if err := a.save(r); err != nil {
+		return err
+	}
+	var at Position
+	err := a.fence(ctx, &r.Plan)
+	if err == nil {
+		at, err = a.cfg.Host.Position(&r.Plan)
+	}
+	if err != nil {
+		p.Failure = err.Error()
+	} else {
+		p.Position = &at
+	}
+	return nil
+}
+
+func (a *Agent) fence(ctx context.Context, current *Plan) error {
+	a.running = false
+	return a.cfg.Host.Fence(ctx, current)
+}
+
+func (a *Agent) accept(ctx context.Context, r Record, q *Request) error {
+	if r.Promised < q.Ballot { // the agent missed the prepare step
+		r.Promised = q.Ballot
+		if err := a.save(r); err != nil {
+			return err
+		}
+	}
+	if q.Plan.ID != r.Plan.ID {
+		if err := a.fence(ctx, &r.Plan); err != nil {
+			return err
+		}
+		if err := a.stage(ctx, &q.Plan); err != nil {
+			return err
+		}
+	}
+	r.Accepted, r.AcceptedBallot = &q.Plan, q.Ballot
+	return a.save(r)
+}
+
+// commit enters the generation of q if it is newer, and starts the system unless a switch is in
+// progress.
+func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
+	if q.Generation > r.Generation {
+		if q.Plan.ID != r.Plan.ID {
+			if err := a.fence(ctx, &r.Plan); err != nil {
+				return err
+			}
+			// Without a promise, the agent may have lost its disk after it ran this plan. It must
+			// then not return as the same Raft voter.
+			if r.Promised != 0 && q.Plan.Previous == r.Plan.ID {
+				if err := a.stage(ctx, &q.Plan); err != nil {
+					a.cfg.Logger.Warn("the initial state is unavailable; this server will "+
+						"replicate from the others", "err", err)
+				}
+			}
+		}
+		r, a.running = Record{Generation: q.Generation, Plan: q.Plan}, false
+		if err := a.save(r); err != nil {
+			return err
+		}
+	}
+	if a.running || r.Promised != 0 {
+		return nil
+	}
+	a.cfg.Logger.Info("starting the server", "system", r.Plan.System, "generation", r.Generation)
+	if err := a.cfg.Host.Start(ctx, &r.Plan); err != nil {
+		return err
+	}
+	a.running, r.Started = true, true
+	return a.save(r)
+}
+
+func (a *Agent) stage(ctx context.Context, next *Plan) error {
+	return a.cfg.Host.Stage(next, func(after tiers.Zxid, read func(io.Reader) error) error {
+		from := []string{next.Source}
+		for _, p := range a.cfg.Peers {
+			if after == 0 && p.Name != next.Source && p.Name != a.cfg.Name {
+				from = append(from, p.Name)
+			}
+		}
+		var errs error
+		for _, name := range from {
+			body, err := a.cfg.Transport.Fetch(ctx, name, &Request{Plan: *next, After: after})
+			if err == nil {
+				err = errors.Join(read(body), body.Close())
+			}
+			if err == nil {
+				return nil
+			}
+			errs = errors.Join(errs, fmt.Errorf("fetch the state from %s: %w", name, err))
+		}
+		return errs
+	})
+}
+
+// Send serves Transport.Fetch.
+func (a *Agent) Send(w io.Writer, q *Request) error { return a.cfg.Host.Send(w, &q.Plan, q.After) }

@@ -1,0 +1,119 @@
+package cutover
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/strata-coord/strata/internal/atomicfile"
+)
+
+// fenceTarget is the target of a fence, which can never exist. A missing directory would not do:
+// ZooKeeper would create it, and serve an empty tree.
+const fenceTarget = "/dev/null/fenced-by-strata-migrate"
+
+// Dir is the path of a directory that a server uses. While it is fenced, the path is a dangling
+// symbolic link. The data of a plan that is not running is beside it, at Parked.
+type Dir string
+
+// Parked returns the location of a plan's data while that plan is not running.
+func (d Dir) Parked(plan string) string { return string(d) + "." + plan }
+
+func isFence(path string) bool {
+	target, err := os.Readlink(path)
+	return err == nil && target == fenceTarget
+}
+
+func isMissing(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// Fenced reports whether the directory is fenced.
+func (d Dir) Fenced() bool { return isFence(string(d)) }
+
+// InUse reports whether the path exists and is not fenced.
+func (d Dir) InUse() bool { return !d.Fenced() && !isMissing(string(d)) }
+
+// Staged reports whether the plan's data is parked.
+func (d Dir) Staged(plan string) bool { return Dir(d.Parked(plan)).InUse() }
+
+// Fence atomically replaces the running plan's directory with a fence, and parks it.
+func (d Dir) Fence(plan string) (err error) {
+	switch parked := d.Parked(plan); {
+	case d.Fenced():
+	case isMissing(string(d)):
+		err = os.Symlink(fenceTarget, string(d))
+	default:
+		if !isFence(parked) {
+			err = os.Symlink(fenceTarget, parked)
+		}
+		if err == nil {
+			err = exchange(string(d), parked)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("fence %s: %w", d, err)
+	}
+	return atomicfile.SyncDir(filepath.Dir(string(d)))
+}
+
+// Unfence atomically replaces the fence with the plan's parked data, or with an empty directory if
+// there is none. It does nothing if the directory is in use.
+func (d Dir) Unfence(plan string) error {
+	if !d.InUse() {
+		err := d.Stage(plan, func(string) error { return nil })
+		if err == nil {
+			err = d.Fence(plan)
+		}
+		if err == nil {
+			err = exchange(string(d), d.Parked(plan))
+		}
+		if err != nil {
+			return fmt.Errorf("lift the fence of %s: %w", d, err)
+		}
+	}
+	if isFence(d.Parked(plan)) {
+		if err := os.Remove(d.Parked(plan)); err != nil {
+			return err
+		}
+	}
+	return atomicfile.SyncDir(filepath.Dir(string(d)))
+}
+
+// Stage atomically parks a directory for the plan, which fill populates, unless there already is
+// one. The files get the owner of the parent directory.
+func (d Dir) Stage(plan string, fill func(dir string) error) error {
+	if d.Staged(plan) {
+		return nil
+	}
+	temp := d.Parked("tmp")
+	err := os.RemoveAll(temp)
+	if err == nil {
+		err = os.Mkdir(temp, 0o700)
+	}
+	if err == nil {
+		err = fill(temp)
+	}
+	if err == nil {
+		err = inheritOwner(temp)
+	}
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(temp))
+	}
+	return atomicfile.Rename(temp, d.Parked(plan))
+}
+
+// Probe verifies that the directory can be fenced, without touching it.
+func (d Dir) Probe() error {
+	trial := Dir(d.Parked("probe"))
+	clean := func() error {
+		return errors.Join(os.RemoveAll(string(trial)), os.RemoveAll(trial.Parked("probe")))
+	}
+	if err := errors.Join(clean(), os.Mkdir(string(trial), 0o700)); err != nil {
+		return err
+	}
+	return errors.Join(trial.Fence("probe"), clean(), checkNotMounted(string(d)))
+}

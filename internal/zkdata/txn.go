@@ -1,0 +1,176 @@
+package zkdata
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Transaction types.
+const (
+	txnCloseSession    = -11
+	txnCreateSession   = -10
+	txnError           = -1
+	txnCreate          = 1
+	txnDelete          = 2
+	txnSetData         = 5
+	txnSetACL          = 7
+	txnCheck           = 13
+	txnMulti           = 14
+	txnCreate2         = 15
+	txnReconfig        = 16
+	txnCreateContainer = 19
+	txnDeleteContainer = 20
+	txnCreateTTL       = 21
+)
+
+const (
+	txnHeaderSize = 32 // session, cxid, zxid, time and type
+	digestSize    = 12 // version and value
+	digestVersion = 2
+)
+
+// zxidOf returns the zxid of an encoded transaction of at least txnHeaderSize bytes.
+func zxidOf(txn []byte) tiers.Zxid { return tiers.Zxid(binary.BigEndian.Uint64(txn[12:])) }
+
+// follows reports whether next can be the transaction after last.
+func follows(last, next tiers.Zxid) bool {
+	return next == last+1 || next>>32 > last>>32 && uint32(next) == 1
+}
+
+// replay applies the parts of one transaction. It is idempotent where a fuzzy snapshot requires it.
+type replay struct {
+	*Tree
+	session tiers.SessionID
+	zxid    tiers.Zxid
+	time    int64
+}
+
+// apply applies an encoded transaction. After an error, the tree must be discarded.
+func (t *Tree) apply(txn []byte) error {
+	body := bytes.NewReader(txn)
+	d := &decoder{r: body}
+	r := replay{Tree: t, session: tiers.SessionID(d.int64())}
+	d.int32() // the client's request number
+	r.zxid, r.time = d.zxid(), d.int64()
+	switch kind := d.int32(); kind {
+	case txnCreateSession:
+		t.Sessions[r.session] = time.Duration(d.int32()) * time.Millisecond
+	case txnCloseSession:
+		if body.Len() > 0 { // from 3.6, the transaction lists the ephemeral znodes
+			r.closeSession(d, txn[txnHeaderSize:])
+		}
+		for path := range t.owned[r.session] {
+			r.delete(path)
+		}
+		delete(t.Sessions, r.session)
+	case txnMulti:
+		r.multi(d)
+	default:
+		r.op(kind, d)
+	}
+	t.Zxid, t.mismatch, t.verified = r.zxid, false, false
+	if body.Len() == digestSize && d.int32() == digestVersion {
+		t.compareDigest(uint64(d.int64()))
+	}
+	if d.err != nil {
+		return corruptf("transaction %v: %v", r.zxid, d.err)
+	}
+	return nil
+}
+
+// closeSession deletes the listed znodes. With closeSessionTxn.enabled=false, the body has only a
+// digest, which is too short to be a list of two paths.
+func (r *replay) closeSession(d *decoder, body []byte) {
+	if len(body) != digestSize || binary.BigEndian.Uint32(body) != digestVersion {
+		d.list(func() { r.delete(path(d)) })
+	}
+}
+
+// multi applies all parts of a multi, or none if one of them is an error.
+func (r *replay) multi(d *decoder) {
+	type part struct {
+		kind int32
+		body []byte
+	}
+	var parts []part
+	d.list(func() { parts = append(parts, part{d.int32(), d.buffer()}) })
+	if slices.ContainsFunc(parts, func(p part) bool { return p.kind == txnError }) {
+		return
+	}
+	for _, p := range parts {
+		inner := &decoder{r: bytes.NewReader(p.body)}
+		r.op(p.kind, inner)
+		d.fail(inner.err)
+	}
+}
+
+// path reads and validates a path. After an error it returns "", which no znode has.
+func path(d *decoder) string {
+	p := d.string()
+	if !tiers.ValidPath(p) {
+		d.fail(corruptf("invalid path %.200q", p))
+		return ""
+	}
+	return p
+}
+
+func (r *replay) op(kind int32, d *decoder) {
+	switch kind {
+	case txnCreate, txnCreate2, txnCreateContainer, txnCreateTTL:
+		r.create(kind, d)
+	case txnDelete, txnDeleteContainer:
+		r.delete(path(d))
+	case txnSetData, txnReconfig:
+		p, data, version := path(d), d.buffer(), d.int32()
+		r.update(p, func(n *node) { n.data, n.version, n.mzxid, n.mtime = data, version, r.zxid, r.time })
+	case txnSetACL:
+		p, acl, version := path(d), d.acl(), d.int32()
+		r.update(p, func(n *node) { n.acl, n.aversion = acl, version })
+	case txnCheck:
+		d.string()
+		d.int32()
+	case txnError:
+		d.int32()
+	default:
+		d.fail(corruptf("unknown type %d", kind))
+	}
+}
+
+func (r *replay) create(kind int32, d *decoder) {
+	p := path(d)
+	n := &node{
+		data: d.buffer(), acl: d.acl(),
+		czxid: r.zxid, mzxid: r.zxid, pzxid: r.zxid, ctime: r.time, mtime: r.time,
+	}
+	if (kind == txnCreate || kind == txnCreate2) && d.bool() {
+		n.owner = r.session
+	}
+	creates := d.int32()
+	switch kind {
+	case txnCreateContainer:
+		n.owner = containerOwner
+	case txnCreateTTL:
+		n.owner = ttlOwner | tiers.SessionID(d.int64()&ttlMask)
+	}
+	if d.err != nil || p == "/" || r.nodes[tiers.ParentPath(p)] == nil {
+		return
+	}
+	r.update(tiers.ParentPath(p), func(parent *node) {
+		if creates-parent.creates > 0 { // the subtraction allows for counters that overflow
+			parent.creates = creates
+		}
+		parent.pzxid = max(parent.pzxid, r.zxid)
+	})
+	r.set(p, n)
+}
+
+func (r *replay) delete(p string) {
+	if len(p) > 1 {
+		r.update(tiers.ParentPath(p), func(parent *node) { parent.pzxid = max(parent.pzxid, r.zxid) })
+		r.set(p, nil)
+	}
+}

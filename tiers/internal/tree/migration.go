@@ -1,0 +1,117 @@
+package tree
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Builder assembles the first snapshot of an imported cluster. It maintains no indexes, because
+// they are rebuilt and checked when the snapshot is loaded. It is not safe for concurrent use.
+type Builder struct{ t *Tree }
+
+// NewBuilder returns a Builder that contains the built-in znodes.
+func NewBuilder() *Builder { return &Builder{New()} }
+
+// Put implements migration.Builder.
+func (b *Builder) Put(path string, z *migration.Znode) {
+	s := state{
+		data: z.Data, czxid: z.Czxid, mzxid: z.Mzxid, pzxid: z.Pzxid, ctime: z.Ctime,
+		mtime: z.Mtime, version: z.Version, aversion: z.Aversion, creates: z.Creates,
+	}
+	switch {
+	case z.Owner != 0:
+		s.kind, s.owner = ephemeral, z.Owner
+	case z.Container:
+		s.kind = container
+	case z.TTL != 0:
+		s.kind, s.ttl = expiring, z.TTL
+	}
+	b.t.znodes.put(path, s.pack(b.t.acls.keyOf(b.t.acls.intern(z.ACL))))
+}
+
+// Remove implements migration.Builder.
+func (b *Builder) Remove(path string) { b.t.znodes.remove(path) }
+
+// Tree returns the initial state of cluster c, which is usable only for taking a snapshot.
+// Members are numbered from 1 in the order of c.Members. The sessions have no host yet.
+func (b *Builder) Tree(c *migration.Cluster, live migration.Sessions, settings []byte) *Tree {
+	t := b.t
+	t.zxid, t.at, t.key = c.Zxid, c.Time.UnixMilli(), c.Key
+	t.level, t.settings = Level2, settings
+	clear(t.members)
+	for _, m := range c.Members {
+		t.Register(m.Name, c.Identity(m.Name))
+	}
+	t.sessions = newSessions()
+	for id, timeout := range live {
+		t.sessions.put(id, &session{timeout: timeout, since: c.Zxid})
+	}
+	return t
+}
+
+// Verify returns an error if a snapshot of the znodes and the given sessions cannot be loaded.
+func (b *Builder) Verify(live migration.Sessions) error {
+	s, err := b.Tree(new(migration.Cluster), live, nil).Snapshot()
+	if err != nil {
+		return err
+	}
+	defer s.Release()
+	r, w := io.Pipe()
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		_, err := s.WriteTo(w)
+		w.CloseWithError(err)
+	})
+	_, err = ReadImage(r)
+	return errors.Join(err, r.Close())
+}
+
+// Export returns a view of a tree that no longer changes. It omits the ephemeral znodes of ended
+// sessions that have not been deleted yet.
+func Export(t *Tree) *migration.Export {
+	x := &migration.Export{Zxid: t.zxid, Settings: t.settings, Sessions: make(migration.Sessions)}
+	t.sessions.live.each(func(id tiers.SessionID, s *session) bool {
+		x.Sessions[id] = s.timeout
+		return true
+	})
+	x.Znodes = func(yield func(string, *migration.Znode) bool) {
+		var z migration.Znode
+		for stack := []string{"/"}; len(stack) > 0; {
+			path := stack[len(stack)-1]
+			stack = stack[:len(stack)-1]
+			s := t.znode(path)
+			if s.kind == ephemeral && x.Sessions[s.owner] == 0 {
+				continue
+			}
+			z = migration.Znode{
+				Data: s.data, ACL: s.acl.Entries, Czxid: s.czxid, Mzxid: s.mzxid, Pzxid: s.pzxid,
+				Ctime: s.ctime, Mtime: s.mtime, Version: s.version, Aversion: s.aversion,
+				Creates: s.creates, Owner: s.owner, Container: s.kind == container, TTL: s.ttl,
+			}
+			if !yield(path, &z) {
+				return
+			}
+			if path != "/" {
+				path += "/"
+			}
+			for _, name := range slices.Backward(s.kids.list()) {
+				stack = append(stack, path+name)
+			}
+		}
+	}
+	return x
+}
+
+// overflowed reports whether the znode's sequence counter is negative. Only an import, and so only
+// Level2, can produce such a counter.
+func (p packed) overflowed() bool {
+	var z state
+	p.unpack(&z)
+	return z.creates < 0
+}
