@@ -136,7 +136,12 @@ func (n *Network) Serve(ctx context.Context, l net.Listener, a *Agent) error {
 		case "/" + a.cfg.Name + "/state":
 			return a.Send(w, &q) // the text of a late error makes the stream invalid
 		case "/" + a.cfg.Name + "/step":
-			response, err := a.Handle(ctx, &q)
+			stepCtx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			if q.Step == StepReady { // it only waits, so it ends with the request
+				defer context.AfterFunc(r.Context(), cancel)()
+			}
+			response, err := a.Handle(stepCtx, &q)
 			if err != nil {
 				return err
 			}

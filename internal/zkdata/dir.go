@@ -21,8 +21,8 @@ const Subdir = "version-2"
 // Dirs locates a server's files.
 type Dirs struct {
 	Snapshots, Logs string // the directories that contain the files, normally named Subdir
-	// Live indicates that the server may be writing. Reading then stops at the first problem in the
-	// log, and the result must be completed with Server.CatchUp after the server has stopped.
+	// Live indicates that the server may be writing. The result is then unverified, and must be
+	// completed with Server.CatchUp after the server has stopped.
 	Live bool
 	// Progress, if not nil, is called with the path of each file before it is read.
 	Progress func(path string)
@@ -150,11 +150,9 @@ func (s *Server) CatchUp(d Dirs) error {
 	if err != nil {
 		return err
 	}
-	for _, f := range logs {
+	for i, f := range logs {
 		d.report(f.path)
-		if err := s.replayLog(f); d.Live && err != nil {
-			return nil // CatchUp reports the error later, unless it was a write in progress
-		} else if err != nil {
+		if err := s.replayLog(f, d.Live && i == len(logs)-1); err != nil {
 			return fmt.Errorf("%s: %w", f.path, err)
 		}
 	}
@@ -180,7 +178,9 @@ func logsFrom(d Dirs, zxid, first tiers.Zxid) ([]file, error) {
 	return logs, nil
 }
 
-func (s *Server) replayLog(f file) error {
+// replayLog applies the new transactions of a log. If the log is live, an invalid record may be a
+// write in progress, and ends it.
+func (s *Server) replayLog(f file, live bool) error {
 	in, err := os.Open(f.path)
 	if err != nil {
 		return err
@@ -196,7 +196,7 @@ func (s *Server) replayLog(f file) error {
 	for {
 		txn, err := l.next()
 		switch {
-		case errors.Is(err, io.EOF):
+		case errors.Is(err, io.EOF), live && errors.Is(err, ErrCorrupt):
 			return nil
 		case err != nil:
 			return err
@@ -207,7 +207,6 @@ func (s *Server) replayLog(f file) error {
 				"an earlier log is missing", ErrIncomplete, s.Zxid, zxidOf(txn))
 		}
 		if err := s.apply(txn); err != nil {
-			s.mismatch = true // the tree is unusable, even if a live read ignores the error
 			return err
 		}
 		s.source, s.log, s.offset = f.path, f.zxid, l.offset-int64(recordHeadSize+len(txn)+1)

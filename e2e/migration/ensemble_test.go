@@ -1,0 +1,224 @@
+//go:build foreign && linux
+
+package migration
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/e2e/ports"
+)
+
+const patience = 2 * time.Minute
+
+var jvm = []string{
+	"-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+	"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func until(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+func run(t *testing.T, name string, args ...string) string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
+	}
+	return string(out)
+}
+
+func freeAddr(t *testing.T) string {
+	addr, err := ports.Free()
+	check(t, err)
+	return addr
+}
+
+func portOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
+
+// process is a child process whose output is collected by line.
+type process struct {
+	cmd   *exec.Cmd
+	stdin io.Closer
+	done  chan struct{}
+
+	mu    sync.Mutex
+	lines []string
+}
+
+func start(t *testing.T, name string, args ...string) *process {
+	t.Helper()
+	p := &process{cmd: exec.Command(name, args...), done: make(chan struct{})}
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, err := p.cmd.StdoutPipe()
+	check(t, err)
+	p.cmd.Stderr = p.cmd.Stdout
+	p.stdin, err = p.cmd.StdinPipe()
+	check(t, err)
+	check(t, p.cmd.Start())
+	go func() {
+		defer close(p.done)
+		for lines := bufio.NewScanner(out); lines.Scan(); {
+			p.mu.Lock()
+			p.lines = append(p.lines, lines.Text())
+			p.mu.Unlock()
+		}
+		p.cmd.Wait()
+	}()
+	t.Cleanup(func() {
+		if p.kill(); t.Failed() {
+			lines := slices.DeleteFunc(p.lines, func(l string) bool {
+				return l == "locked" || strings.HasPrefix(l, "acked ") || strings.HasPrefix(l, "\tat ")
+			})
+			t.Logf("%s:\n%s", name, strings.Join(lines[max(0, len(lines)-25):], "\n"))
+		}
+	})
+	return p
+}
+
+func (p *process) kill() {
+	p.cmd.Process.Kill()
+	<-p.done
+}
+
+// printed returns the rest of each line that starts with prefix.
+func (p *process) printed(prefix string) (rests []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, line := range p.lines {
+		if rest, ok := strings.CutPrefix(line, prefix); ok {
+			rests = append(rests, rest)
+		}
+	}
+	return rests
+}
+
+// server is a ZooKeeper server and the "strata migrate run" beside it.
+type server struct {
+	dir, client, admin string
+	agent              *process
+}
+
+func (s *server) file(name string) string { return filepath.Join(s.dir, name) }
+
+func (s *server) serves() bool {
+	conn, err := net.DialTimeout("tcp", s.client, time.Second)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(time.Second))
+	io.WriteString(conn, "srvr")
+	text, _ := io.ReadAll(conn)
+	return strings.Contains(string(text), "Mode: ")
+}
+
+// newServer writes the configuration and the scripts of a server. peers are its server.N lines.
+func newServer(t *testing.T, jars string, id int, peers string) *server {
+	s := &server{dir: t.TempDir(), client: freeAddr(t), admin: freeAddr(t)}
+	for name, text := range map[string]string{
+		"myid": fmt.Sprintln(id),
+		"zoo.cfg": fmt.Sprintf("tickTime=2000\ninitLimit=30\nsyncLimit=10\ndataDir=%s\n"+
+			"dataLogDir=%[1]s/log\nclientPortAddress=127.0.0.1\nclientPort=%s\n"+
+			"admin.enableServer=false\n%s", s.dir, portOf(s.client), peers),
+		"start": fmt.Sprintf("cd %s\njava %s -cp '%s/*' "+
+			"org.apache.zookeeper.server.quorum.QuorumPeerMain %[1]s/zoo.cfg >>out 2>&1 &\necho $! >pid\n",
+			s.dir, strings.Join(jvm, " "), jars),
+		// The check of the command line keeps a reused process ID from being killed.
+		"stop": fmt.Sprintf("cd %s\npid=$(cat pid)\n"+
+			"if grep -qs %[1]s/zoo.cfg /proc/$pid/cmdline; then kill -9 $pid; fi\n", s.dir),
+	} {
+		check(t, os.WriteFile(s.file(name), []byte(text), 0o600))
+	}
+	check(t, os.Mkdir(s.file("log"), 0o700))
+	t.Cleanup(func() {
+		exec.Command("sh", s.file("stop")).Run()
+		if out, _ := os.ReadFile(s.file("out")); t.Failed() {
+			t.Logf("ZooKeeper %d:\n%s", id, out[max(0, len(out)-1500):])
+		}
+	})
+	return s
+}
+
+// ensemble is three servers.
+type ensemble struct {
+	binary, hosts string
+	servers       []*server
+	flags         []string // of all migrate commands, apart from --config
+}
+
+func newEnsemble(t *testing.T, binary, jars string) *ensemble {
+	e := &ensemble{binary: binary}
+	var peers string
+	var agents, clients []string
+	for id := 1; id <= 3; id++ {
+		peers += fmt.Sprintf("server.%d=%s:%s\n", id, freeAddr(t), portOf(freeAddr(t)))
+		agents = append(agents, fmt.Sprintf("%d=%s", id, freeAddr(t)))
+	}
+	key := filepath.Join(t.TempDir(), "key")
+	check(t, os.WriteFile(key, []byte(run(t, binary, "key")), 0o600))
+	e.flags = []string{"--key-file", key, "--peers", strings.Join(agents, ",")}
+	for id := 1; id <= 3; id++ {
+		s := newServer(t, jars, id, peers)
+		e.servers, clients = append(e.servers, s), append(clients, s.client)
+		run(t, "sh", s.file("start"))
+		e.startAgent(t, s)
+	}
+	e.hosts = strings.Join(clients, ",")
+	e.awaitAll(t)
+	return e
+}
+
+func (e *ensemble) awaitAll(t *testing.T) {
+	t.Helper()
+	for _, s := range e.servers {
+		until(t, s.client+" serves", s.serves)
+	}
+}
+
+func (e *ensemble) args(s *server, command string, more ...string) []string {
+	return slices.Concat([]string{"migrate", command, "--config", s.file("zoo.cfg")}, e.flags, more)
+}
+
+func (e *ensemble) startAgent(t *testing.T, s *server) {
+	s.agent = start(t, e.binary, e.args(s, "run", "--admin-listen", s.admin,
+		"--stop-command", "sh "+s.file("stop"), "--start-command", "sh "+s.file("start"))...)
+	until(t, "the agent is ready", func() bool { return len(s.agent.printed("ready ")) > 0 })
+}
+
+func connect(t *testing.T, hosts string) *zk.Conn {
+	t.Helper()
+	conn, _, err := zk.Connect(strings.Split(hosts, ","), 30*time.Second,
+		zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)))
+	check(t, err)
+	t.Cleanup(conn.Close)
+	until(t, "the client has a session", func() bool { return conn.State() == zk.StateHasSession })
+	return conn
+}
