@@ -113,6 +113,8 @@ func check(f *source) (violations []string) {
 		case !own:
 		case in(f.dir, allTiers...) && in(dir, allTiers...) && !in(dir, tierOf(f.dir)):
 			bad("imports %s: tiers never import each other", p)
+		case in(dir, "internal/zkdata", "internal/cutover") && !in(f.dir, programs...):
+			bad("imports %s: only the strata command links the migration tools", p)
 		case in(f.dir, serverInternals...) && !in(dir, programs...):
 		case in(f.dir, "internal", "tiers", "session") && in(dir, "coord", "zkcompat", "admin"),
 			in(f.dir, "traffic") && in(dir, "zkcompat"):

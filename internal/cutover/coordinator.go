@@ -69,7 +69,8 @@ func hasPosition(r *Result) bool { return r.Position != nil }
 // broadcast sends q to all servers. Once the results satisfy enough, which may be nil, it waits for
 // the others only for the duration that grace returns.
 func (c *Coordinator) broadcast(
-	ctx context.Context, q Request, enough func(*Result) bool, grace func(took time.Duration) time.Duration,
+	ctx context.Context, q Request, enough func(*Result) bool,
+	grace func(took time.Duration) time.Duration,
 ) []Result {
 	q.Peers = c.Peers
 	ctx, cancel := context.WithCancel(ctx)
@@ -99,7 +100,9 @@ func (c *Coordinator) broadcast(
 }
 
 // step broadcasts q, and returns ErrNoMajority unless a majority responded.
-func (c *Coordinator) step(ctx context.Context, q Request, enough func(*Result) bool) ([]Result, error) {
+func (c *Coordinator) step(
+	ctx context.Context, q Request, enough func(*Result) bool,
+) ([]Result, error) {
 	results := c.broadcast(ctx, q, enough, func(took time.Duration) time.Duration {
 		if q.Step == StepReady {
 			return 0

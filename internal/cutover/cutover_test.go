@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) {
 	ramdisk.Use()
-	m.Run()
+	os.Exit(m.Run())
 }
 
 var (

@@ -20,7 +20,9 @@ const (
 
 // kindOf decodes an ephemeralOwner. Live sessions take precedence, because the IDs that servers 128
 // and 255 issue can resemble TTLs.
-func (t *Tree) kindOf(owner tiers.SessionID) (session tiers.SessionID, container bool, ttl time.Duration) {
+func (t *Tree) kindOf(
+	owner tiers.SessionID,
+) (session tiers.SessionID, container bool, ttl time.Duration) {
 	switch _, live := t.Sessions[owner]; {
 	case live:
 	case owner == containerOwner:

@@ -98,7 +98,8 @@ func (d *decoder) acl() []tiers.ACL {
 	acl := []tiers.ACL{}
 	d.list(func() {
 		perms := tiers.Perm(d.int32())
-		acl = append(acl, tiers.ACL{Perms: perms, Who: tiers.Identity{Scheme: d.string(), ID: d.string()}})
+		who := tiers.Identity{Scheme: d.string(), ID: d.string()}
+		acl = append(acl, tiers.ACL{Perms: perms, Who: who})
 	})
 	return acl
 }

@@ -107,10 +107,11 @@ func hasRecord(b []byte, sum uint64) bool {
 		if i < 0 {
 			return false
 		}
-		if h.Write(b[:i]); uint64(h.Sum32()) == sum {
+		_, _ = h.Write(b[:i]) // hash.Hash.Write never returns an error
+		if uint64(h.Sum32()) == sum {
 			return true
 		}
-		h.Write(b[i : i+1])
+		_, _ = h.Write(b[i : i+1])
 		b = b[i+1:]
 	}
 }

@@ -93,7 +93,7 @@ func readSnapshot(r io.Reader, zxid tiers.Zxid) (_ *Tree, latest tiers.Zxid, err
 		!bytes.HasSuffix(trailers, []byte(terminator)) {
 		return t, latest, nil // the trailers are optional, so truncated ones are ignored
 	}
-	sum.Write(trailers[:n-sealSize])
+	_, _ = sum.Write(trailers[:n-sealSize]) // hash.Hash.Write never returns an error
 	if binary.BigEndian.Uint64(trailers[n-sealSize:]) != uint64(sum.Sum32()) {
 		return nil, 0, corruptf("wrong checksum in the trailer")
 	}

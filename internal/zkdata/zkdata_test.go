@@ -61,10 +61,12 @@ func TestLoadMatchesZooKeepersDigest(t *testing.T) {
 }
 
 func TestTruncatedSnapshotIsSkipped(t *testing.T) {
-	dir, want := copyOf(t, snappyFuzzy), must(Load(in(snappyFuzzy)))
+	dir, want := copyOf(t, snappyFuzzy), collector{}
+	must(Load(in(snappyFuzzy))).Convert(want, 1)
 	for _, size := range []int64{5000, 10, 0} {
 		must(0, os.Truncate(filepath.Join(dir, "snapshot.a44.snappy"), size))
-		if got := must(Load(in(dir))); !bytes.Equal(snapshotOf(got.Tree), snapshotOf(want.Tree)) {
+		got := collector{}
+		if must(Load(in(dir))).Convert(got, 1); !reflect.DeepEqual(got, want) {
 			t.Errorf("size %d: the previous snapshot yields a different tree", size)
 		}
 	}

@@ -43,7 +43,7 @@ to resume it, or run "abort".`,
 		coordinating("check", "Check whether the ensemble can be switched",
 			`Convert each server's files on trial, and report unsupported settings, credentials to
 convert, the shortest session timeout and the expected pause. After a cutover, check whether a
-rollback is possible. The exit code is 1 if a problem prevents the switch.`, check),
+rollback is possible. The exit code is 1 if a problem prevents the switch.`, printPreflight),
 		switching("cutover", cutover.Strata, "Stop ZooKeeper and start Strata in its place",
 			`Run the preflight check, stop and fence all ZooKeeper servers, and start Strata from the
 most advanced state among a majority. Repeat the command to resume an interrupted cutover.`),
@@ -58,7 +58,7 @@ may already have been decided, complete it instead and exit with 1; it can then 
 				return printOutcome(cmd, &done, err)
 			}),
 		coordinating("status", "Show the migration state of each server",
-			`Show which system each server runs, and whether a switch is in progress.`, status),
+			`Show which system each server runs, and whether a switch is in progress.`, printStatus),
 		newFinalize(),
 	)
 	return cmd
@@ -116,7 +116,7 @@ func printOutcome(cmd *cobra.Command, done *cutover.Outcome, err error) error {
 		done.Plan.System, done.Pause.Round(time.Millisecond)))
 }
 
-func check(cmd *cobra.Command, c *cutover.Coordinator) error {
+func printPreflight(cmd *cobra.Command, c *cutover.Coordinator) error {
 	results, failed := c.Preflight(cmd.Context())
 	var b strings.Builder
 	for _, r := range results {
@@ -141,7 +141,7 @@ func check(cmd *cobra.Command, c *cutover.Coordinator) error {
 	return errors.Join(cli.PrintText(cmd.OutOrStdout(), b.String()), failed)
 }
 
-func status(cmd *cobra.Command, c *cutover.Coordinator) error {
+func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
 	rows := [][]string{{"SERVER", "SYSTEM", "GENERATION", "STATE"}}
 	var failed error
 	for _, r := range c.Status(cmd.Context()) {

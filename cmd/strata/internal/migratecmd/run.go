@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -101,6 +102,9 @@ func (h *host) run(cmd *cobra.Command) (err error) {
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+	hangup := make(chan os.Signal, 1) // SIGHUP must not terminate the member
+	signal.Notify(hangup, syscall.SIGHUP)
+	defer signal.Stop(hangup)
 	var work sync.WaitGroup
 	work.Go(func() { agent.Run(ctx) })
 	err = network.Serve(ctx, listener, agent)
