@@ -10,6 +10,8 @@ import (
 
 const module = "github.com/strata-coord/strata"
 
+const kerberosLibrary = "github.com/oiweiwei/gokrb5.fork/v9"
+
 // TestArchitecture enforces which packages may import which, and the rules for library code.
 func TestArchitecture(t *testing.T) {
 	files, err := sources(os.DirFS("."))
@@ -78,7 +80,7 @@ var (
 			foreign: []string{"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog"},
 		},
 		{
-			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/migration", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock"},
+			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock", "internal/requestid", "internal/migration"},
 			foreign: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog", "golang.org/x/sync",
 			},
@@ -129,6 +131,10 @@ var (
 		},
 		{folder: "internal/jute", own: []string{}, foreign: []string{}},
 		{
+			folder: "zkcompat/kerberos", own: []string{"zkcompat!", "internal/reload"},
+			foreign: []string{kerberosLibrary},
+		},
+		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
 				"internal/requestid", "internal/migration",
@@ -170,13 +176,15 @@ var (
 		{folder: "admin", own: []string{"admin"}, foreign: []string{"github.com/prometheus"}},
 		{
 			folder: "agent", own: []string{"session", "tiers!", "tiers/mirror", "tiers/remote",
-				"internal/agentconn", "internal/peernet", "internal/certs", "traffic!", "traffic/tally"},
+				"internal/agentconn", "internal/peernet", "internal/certs", "internal/simhook",
+				"traffic!", "traffic/tally"},
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
 		{folder: "internal/atomicfile", own: []string{}, foreign: []string{}},
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/align", own: []string{}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
 		{
 			folder:  "internal/agentconn",
@@ -184,8 +192,9 @@ var (
 			foreign: []string{},
 		},
 		{
-			folder:  "internal/clustertest",
-			own:     []string{"session", "tiers!", "tiers/tiertest/memtier"},
+			folder: "internal/clustertest",
+			own: []string{"session", "tiers!", "tiers/tiertest/memtier", "tiers/strong!",
+				"internal/peernet", "internal/simdisk", "internal/simhook", "internal/simnet"},
 			foreign: []string{},
 		},
 		{folder: "internal/migration", own: []string{"tiers!"}, foreign: []string{}},
@@ -193,6 +202,7 @@ var (
 			folder: "internal/zkdata", own: []string{"tiers!", "internal/migration", "internal/manifest"},
 			foreign: []string{"github.com/klauspost/compress/snappy"},
 		},
+		{folder: "internal/simhook", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/polltest", own: []string{}, foreign: []string{}},
 		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
@@ -285,7 +295,7 @@ var (
 			},
 		},
 		{
-			folder: "coord/data", own: []string{"tiers!", "coord/internal/steps", "coord/data/large"},
+			folder: "coord/data", own: append([]string{"coord/data/large"}, recipes...),
 			foreign: []string{},
 		},
 		{
@@ -322,6 +332,11 @@ var (
 			own: []string{"tiers/strong!", "coord/internal/datadir", "coord/internal/membership",
 				"coord/internal/peerrpc", "internal/peernet"},
 			foreign: []string{"github.com/gofrs/flock"},
+		},
+		{
+			folder: "coord/coordtest", foreign: []string{},
+			own: []string{"agent", "coord!", "tiers!", "internal/clustertest", "internal/ramdisk",
+				"internal/simnet"},
 		},
 		{folder: "coord/ensemble", own: []string{}, foreign: []string{}},
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
@@ -388,6 +403,31 @@ func TestArchitectureOfRecipes(t *testing.T) {
 	}
 }
 
+func TestApplicationsDoNotLinkTheSimulator(t *testing.T) {
+	linked := strings.Fields(runGo(t, ".", "list", "-deps", "./agent", "./coord", "./cmd/strata"))
+	for _, dir := range []string{"internal/clustertest", "internal/simdisk", "internal/simnet"} {
+		if slices.Contains(linked, module+"/"+dir) {
+			t.Errorf("applications link %s", dir)
+		}
+	}
+}
+
+// TestOnlyKerberosUsersLinkKerberos checks that no library package depends on the Kerberos library,
+// directly or indirectly, except the one that applications import to enable Kerberos.
+func TestOnlyKerberosUsersLinkKerberos(t *testing.T) {
+	var linking []string
+	for line := range strings.Lines(runGo(t, ".", "list", "-f",
+		`{{.ImportPath}} {{join .Deps " "}}`, "./...")) {
+		name, deps, _ := strings.Cut(strings.TrimPrefix(line, module+"/"), " ")
+		if !in(name, programs...) && strings.Contains(deps, kerberosLibrary) {
+			linking = append(linking, name)
+		}
+	}
+	if want := []string{"zkcompat/kerberos"}; !slices.Equal(linking, want) {
+		t.Errorf("packages that link the Kerberos library: %v, want %v", linking, want)
+	}
+}
+
 // TestArchitectureIsHeld shows the checker what it must refuse, and what it must not.
 func TestArchitectureIsHeld(t *testing.T) {
 	file := func(name, pkg string, imports ...string) (string, string) {
@@ -449,7 +489,7 @@ func TestArchitectureIsHeld(t *testing.T) {
 		importing("", "coord/x.go", "strata/tiers/strong", "strata/tiers/eventual", "strata/coord/internal/sessions"),
 		importing("", "coord/lock/x.go", "strata/session", "strata/tiers", "strata/coord/internal/steps"),
 		importing("of this module", "coord/lock/x.go", "strata/coord"),
-		importing("of this module", "coord/data/x.go", "strata/session"),
+		importing("of this module", "coord/data/x.go", "strata/coord/lock"),
 		importing("use internal/wire", "coord/x.go", "github.com/vmihailenco/msgpack/v5"),
 		importing("of this module", "coord/x.go", "strata/zkcompat"),
 		importing("of this module", "coord/x.go", "strata/tiers/internal/tree"),

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 )
@@ -145,7 +146,7 @@ func (i *Instance) MemberAddresses() []string { return i.peers.members() }
 func (i *Instance) Status() Status { return i.peers.status() }
 
 // WaitingFor describes what prevents the bootstrap of the first cluster. It returns "" if a cluster
-// exists or the reason is unknown.
+// exists.
 func (i *Instance) WaitingFor() string { return i.peers.waitingFor() }
 
 func (i *Instance) listen() error {
@@ -246,7 +247,7 @@ const memberCheckInterval = 200 * time.Millisecond
 
 // run starts and stops the member as votes are assigned and removed, until ctx is canceled.
 func (i *Instance) run(ctx context.Context) {
-	tick := time.NewTicker(memberCheckInterval)
+	tick := align.NewTicker(memberCheckInterval)
 	defer tick.Stop()
 	for {
 		v := i.current()
