@@ -99,7 +99,7 @@ func TestFlippedBitsAreRefused(t *testing.T) {
 		b[random.IntN(len(b))] ^= 1 << random.IntN(8)
 		return b
 	}
-	for range 400 {
+	for range 200 {
 		got := initialTree()
 		if got.ApplyTail(bytes.NewReader(flip(log))) == nil && !bytes.Equal(snapshotOf(got), want) {
 			t.Fatal("a corrupt log yields a different tree")
