@@ -13,9 +13,10 @@ final class Load {
         void run(long n) throws Exception;
     }
 
-    private static CuratorFramework connect(String hosts) throws Exception {
-        CuratorFramework client = CuratorFrameworkFactory.builder().connectString(hosts).sessionTimeoutMs(30_000)
-            .retryPolicy(new RetryForever(100)).build();
+    private static CuratorFramework connect(String hosts, String parents) throws Exception {
+        CuratorFrameworkFactory.Builder builder = CuratorFrameworkFactory.builder().connectString(hosts).sessionTimeoutMs(30_000)
+            .retryPolicy(new RetryForever(100));
+        CuratorFramework client = (parents.equals("containers") ? builder : builder.dontUseContainerParents()).build();
         client.getConnectionStateListenable().addListener((c, state) -> {
             if (state == ConnectionState.LOST) {
                 System.out.println("lost");
@@ -53,7 +54,7 @@ final class Load {
     }
 
     public static void main(String[] args) throws Exception {
-        CuratorFramework first = connect(args[0]), second = connect(args[0]);
+        CuratorFramework first = connect(args[0], args[1]), second = connect(args[0], args[1]);
         first.create().forPath("/curator");
         new InterProcessMutex(first, "/curator-held").acquire();
         repeat(n -> {

@@ -28,7 +28,6 @@ const patience = 2 * time.Minute
 var jvm = []string{
 	"-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 	"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-	"-Dzookeeper.sasl.client=false", // the 3.4 client cannot otherwise connect on Java 14 and later
 }
 
 func check(t *testing.T, err error) {

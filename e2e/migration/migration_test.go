@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -51,16 +52,18 @@ func java(t *testing.T, jars string, args ...string) *process {
 // lock, "violation" if a lock has two holders, and "lost" if a session expires. Each also holds one
 // lock throughout, for which another session waits.
 func TestRoundTrips(t *testing.T) {
-	curator := "5.9.0"
+	jars := fetch(t, "pom.xml", "Load.java", "-Dzookeeper="+*version, "-Dcurator=5.9.0")
+	clientJars, parents := jars, "containers"
 	if strings.HasPrefix(*version, "3.4.") {
-		curator = "4.2.0"
+		// Curator 5 needs a newer server, and the 3.4 client does not work on Java 14 and later.
+		clientJars = fetch(t, "pom.xml", "Load.java", "-Dzookeeper=3.5.10", "-Dcurator=2.13.0")
+		parents = "persistent"
 	}
-	jars := fetch(t, "pom.xml", "Load.java", "-Dzookeeper="+*version, "-Dcurator="+curator)
 	e := newEnsemble(t, strataBinary(t), jars)
 	fill(t, e, *znodes)
 	loads := map[string]*process{
 		"/kazoo":   start(t, "/usr/bin/python3", "load.py", e.hosts),
-		"/curator": java(t, jars, "Load", e.hosts),
+		"/curator": java(t, clientJars, "Load", e.hosts, parents),
 	}
 	var broker, producer *process
 	if *kafka {
@@ -206,13 +209,15 @@ func startKafka(t *testing.T, e *ensemble) (broker, producer *process) {
 	return broker, java(t, jars, "Records", "produce", addr, "numbers", "1")
 }
 
+var sessionExpired = regexp.MustCompile(`(?i)session.*\bexpired\b`)
+
 func checkKafka(t *testing.T, broker, producer *process) {
 	t.Helper()
 	if lost := producer.printed("lost "); len(lost) > 0 {
 		t.Fatalf("Kafka lost records: %v", lost)
 	}
 	for _, line := range broker.printed("") {
-		if text := strings.ToLower(line); strings.Contains(text, "session") && strings.Contains(text, "expired") {
+		if sessionExpired.MatchString(line) {
 			t.Fatalf("the broker lost its session: %s", line)
 		}
 	}
