@@ -199,6 +199,10 @@ var (
 		},
 		{folder: "internal/migration", own: []string{"tiers!"}, foreign: []string{}},
 		{
+			folder: "internal/cutover", own: []string{"tiers!", "internal/peernet"},
+			foreign: []string{"golang.org/x/sys"},
+		},
+		{
 			folder: "internal/zkdata", own: []string{"tiers!", "internal/migration", "internal/manifest"},
 			foreign: []string{"github.com/klauspost/compress/snappy"},
 		},
