@@ -262,7 +262,8 @@ func (m *member) openTiers(
 	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
 	validating := newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
-	validating.migration, m.tier = m.agreement.Migration, validating
+	validating.migration = m.agreement.Migration
+	m.tier = &feedingTier{validating, (&agentFeeder{m}).Feed}
 	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
 }
 

@@ -14,6 +14,14 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 		HidesFeed:     "it wraps only a member's router, which has no feeds",
 		HidesUncopied: "it wraps only a member's router, which has no cache",
 	}, wrappertest.Wrapper{
+		Type: "feedingTier",
+		Wrap: func(inner tiers.Tier) tiers.Tier {
+			return &feedingTier{inner, func(q tiers.FeedQuery) (tiers.Feed, error) {
+				return tiers.FeedOf(inner, q)
+			}}
+		},
+		HidesUncopied: "it wraps only a member's router, which has no cache",
+	}, wrappertest.Wrapper{
 		Type:          "customTier",
 		Wrap:          func(inner tiers.Tier) tiers.Tier { return &customTier{Tier: inner} },
 		Routable:      true,

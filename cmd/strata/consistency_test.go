@@ -20,6 +20,8 @@ var commandsWithoutData = []string{
 	"", "acl", "agent", "ca", "config", "config release", "config rule", "config sync",
 	"leave", "man", "members demote", "members promote", "members remove", "serve",
 	"services drain", "services register", "services remove",
+	"export", "import", "migrate", "migrate abort", "migrate check", "migrate cutover",
+	"migrate finalize", "migrate rollback", "migrate run", "migrate status",
 }
 
 func TestCommandTreeIsConsistent(t *testing.T) {
