@@ -38,7 +38,8 @@ func fetch(t *testing.T, pom, source string, properties ...string) string {
 	dir := t.TempDir()
 	run(t, "mvn", append(properties, "-q", "-B", "-f", pom, "-Dlib="+dir,
 		"dependency:copy-dependencies")...)
-	run(t, "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", dir, "-cp", dir+"/*", source)
+	run(t, "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none",
+		"-Xlint:all,-path,-options,-classfile", "-Werror", "-d", dir, "-cp", dir+"/*", source)
 	return dir
 }
 
