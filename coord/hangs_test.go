@@ -54,7 +54,7 @@ func TestHangs(t *testing.T) {
 		p := n.Tier().Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{create("/b",
 			tiers.Persistent)}})
 		<-time.After(2 * time.Second)
-		told("a write to the log hangs", time.Second)
+		told("a write to the log is stalled", time.Second)
 		if d := n.Disk(); d.Trouble == "" || d.Fsync.Count == 0 {
 			t.Errorf("the disk: %+v", d)
 		}
