@@ -219,7 +219,8 @@ var (
 		{folder: "coord/lock", own: append([]string{"coord/internal/sharding"}, recipes...), foreign: []string{}},
 		{folder: "coord/internal/sharding", own: recipes, foreign: []string{}},
 		{
-			folder: "coord/shard/shardgrpc", own: []string{"coord/shard!", "coord/lock/fence"},
+			folder:  "coord/shard/shardgrpc",
+			own:     []string{"coord/shard!", "coord/lock/fence", "coord/internal/sharding"},
 			foreign: []string{"google.golang.org/grpc"},
 		},
 		{

@@ -12,7 +12,19 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// BackupInfo describes the contents of a backup.
+// BackupInfo describes the contents of a backup. [Node.Backup] and [ReadBackup] set these fields:
+//
+//   - Cluster and Member are the names of the cluster and of the member that wrote the backup.
+//   - Zxid is the last transaction in the backup.
+//   - Time is the start of the backup, by the member's clock.
+//   - Bytes is the size of the backup.
+//
+// The other fields require decoding the backup, so ReadBackup sets them and Node.Backup leaves them
+// zero:
+//
+//   - Level is the cluster's feature level.
+//   - Tree counts the Znodes, Ephemerals, Sessions and DataBytes.
+//   - LastEntry is the leader's timestamp of the last change, or zero if there is none.
 type BackupInfo = strong.BackupInfo
 
 // ErrBackup indicates that a backup is truncated, corrupt, or in a format that this release cannot

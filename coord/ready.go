@@ -14,6 +14,9 @@ import (
 // Ready blocks until the member has joined a cluster, has caught up, and can open sessions. On an
 // agent, it blocks until a member serves the agent. If ctx is done first, Ready returns ctx's error
 // together with the reason why the node is not ready.
+//
+// Ready does not check the quorum: a member that has been ready stays ready after losing it. Use
+// [Node.QuorumErr] to find out whether the member has a quorum.
 func (n *Node) Ready(ctx context.Context) error { return n.backend.ready(ctx) }
 
 // ReadyErr returns the reason why the node is not ready, or nil if it is. A member stays ready

@@ -6,7 +6,7 @@ import {finder, h, more, nothing, panel, soft, state} from "./parts.js";
 export const title = "Shards";
 
 const maxRows = 100;
-const kinds = {active: "good", draining: "warn", drained: "warn", unhealthy: "bad"};
+const kinds = {active: "good", draining: "warn", drained: "warn", unhealthy: "bad", stalled: "bad"};
 
 let groups; // the paths from /v1/shards
 let loaded; // the path and status of the group that was read last

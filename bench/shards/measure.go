@@ -109,7 +109,7 @@ func (b *bench) assign(ctx context.Context) (err error) {
 	for i := range b.instances {
 		joins.Go(func() (err error) {
 			b.joined[i], err = shard.Join(ctx, b.agents[i], path, shard.Config{
-				Spec: shard.Spec{Shards: b.shards}, Addr: fmt.Sprint("instance-", i),
+				Spec: shard.Spec{Shards: b.shards}, Addr: fmt.Sprint("instance-", i, ":9090"),
 				Primary: func(ctx context.Context, _ int, _ int64, ready func()) {
 					b.starts.Add(1)
 					b.primaries[i].Add(1)

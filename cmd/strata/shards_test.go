@@ -44,4 +44,5 @@ func TestShardsCommand(t *testing.T) {
 	prints(`"reason": "rebalance"`, "/locks/users", "-o", "json")
 	prints(`^/locks/users\n$`)
 	strataFails(t, []string{"not a shard group"}, "shards", "/locks/other")
+	strataFails(t, []string{"want a path like /locks/users"}, "shards", "users")
 }

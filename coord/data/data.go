@@ -168,20 +168,24 @@ func opError(what, path string, err error) error {
 	if errors.As(err, &inner) && inner.Path == path {
 		err = inner.Err
 	}
-	for _, h := range hints {
-		if errors.Is(err, h.of) {
-			err = fmt.Errorf("%w: %s", err, h.do)
-			break
-		}
+	if do := remedy(err); do != "" {
+		err = fmt.Errorf("%w: %s", err, do)
 	}
 	return &tiers.OpError{Op: what, Path: path, Err: err}
 }
 
-// hints lists the remedies that opError appends to specific errors.
-var hints = []struct {
-	of error
-	do string
-}{
-	{tiers.ErrBadVersion, "another client modified the znode: read it again and retry"},
-	{tiers.ErrUnknownOutcome, "read the znode to check whether the write was applied"},
+// remedy returns the advice that opError appends to err, or "".
+func remedy(err error) string {
+	var unknown *tiers.UnknownOutcomeError
+	switch {
+	case errors.As(err, &unknown) && unknown.Write != (tiers.WriteID{}):
+		return `before you retry, look up the write's ID with "strata outcome", or with ` +
+			"Node.Outcome on a member"
+	case errors.Is(err, tiers.ErrUnknownOutcome):
+		return "the write has no ID to look up and may still be applied: retry only if applying " +
+			"it twice is harmless"
+	case errors.Is(err, tiers.ErrBadVersion):
+		return "another client modified the znode: read it again and retry"
+	}
+	return ""
 }

@@ -29,6 +29,11 @@ var ErrRecreated = errors.New("another client recreated the znode during the upd
 // done. modify should therefore have no side effects. At most one of its results is written: Update
 // returns tiers.ErrUnknownOutcome instead of retrying a write that may have been applied.
 //
+// Reading the znode does not settle such a write if other clients also update it, as with a shared
+// counter. If the [tiers.UnknownOutcomeError] has a write ID, pass it to Node.Outcome on a member.
+// An agent cannot look up outcomes, and has no ID if it lost the member's response. To make a retry
+// safe in every case, store a unique request ID in the value, and let modify check for it.
+//
 // The cluster compares only versions, and a recreated znode starts again at version 0. Update
 // checks that the znode is still the same after modify has returned, but a znode can be deleted and
 // brought back to the same version between that check and the write. Update then returns the new

@@ -3,6 +3,7 @@ package data_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,4 +87,32 @@ func TestUpdateStops(t *testing.T) {
 			t.Errorf("%v after %d calls", err, calls)
 		}
 	})
+}
+
+func TestUpdateAdviceAfterLostResponse(t *testing.T) {
+	for want, id := range map[string]tiers.WriteID{
+		"Node.Outcome on a member": mustParseWriteID(t, "1-3-4711"), "no ID to look up": {},
+	} {
+		t.Run(want, func(t *testing.T) {
+			onStrong(t, func(t *testing.T, tr *tree) {
+				tr.put("/t", "")
+				lossy := &interceptor{tr.memory, func(context.Context, tiers.Txn) *tiers.Pending {
+					return tiers.Completed(tiers.Receipt{},
+						&tiers.UnknownOutcomeError{Cause: context.DeadlineExceeded, Write: id})
+				}}
+				_, err := data.Update(t.Context(), memNode{lossy}, "/t", appendX)
+				if err == nil || !strings.Contains(err.Error(), want) {
+					t.Errorf("%v, want %q", err, want)
+				}
+			})
+		})
+	}
+}
+
+func mustParseWriteID(t *testing.T, text string) tiers.WriteID {
+	id, err := tiers.ParseWriteID(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id
 }

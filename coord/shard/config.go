@@ -6,7 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
@@ -22,6 +27,9 @@ var (
 	// ErrLost is wrapped by the cause of a callback's or request's context after a failure, such as
 	// an expired session or a failed health check. Another primary may start at any moment.
 	ErrLost = lock.ErrLost
+	// ErrStalled is wrapped, together with [ErrLost], by the cause of the context of a
+	// Config.Primary that did not call ready within Config.PrepareTimeout.
+	ErrStalled = errors.New("the Primary function did not call ready within the PrepareTimeout")
 	// ErrMismatch indicates that the group has another [Spec] or key hash, or that lock.Shards uses
 	// its path.
 	ErrMismatch = sharding.ErrMismatch
@@ -42,8 +50,9 @@ type Config struct {
 	Spec Spec
 
 	// Name identifies the instance to operators, and defaults to Addr. Addr is the HOST:PORT at
-	// which callers reach it. The replicas of a shard are in different zones; an instance without a
-	// Zone is a zone of its own. Each string has at most 255 bytes.
+	// which callers reach it, so it cannot be a URL, a wildcard address or port 0. It may be empty
+	// if no requests are routed. The replicas of a shard are in different zones; an instance
+	// without a Zone is a zone of its own. Each string has at most 255 bytes.
 	Name, Addr, Zone string
 	// Weight is the instance's relative share of the shards, up to 1,000,000. The default is 1.
 	Weight int
@@ -72,7 +81,8 @@ type Config struct {
 	// limited.
 	MaxMoves int
 	// PrepareTimeout is how long the instance may take to prepare a shard before the move is
-	// abandoned. The default is one minute, and the maximum 24 hours.
+	// abandoned, and how long Primary may take to call ready before it is canceled with
+	// [ErrStalled] and the shard moves. The default is one minute, and the maximum 24 hours.
 	PrepareTimeout time.Duration
 	// HandoverTimeout is how long a planned move waits for the old primary's requests, and then for
 	// its Primary function to return. The default is five seconds, and the maximum 24 hours.
@@ -118,5 +128,26 @@ func (c *Config) layout(path string) (*sharding.Records, error) {
 				tiers.ErrBadArguments, maxLabel)
 		}
 	}
+	if c.Addr != "" && !isDialable(c.Addr) {
+		return nil, fmt.Errorf("%w: Addr is %q: want the HOST:PORT at which callers reach this "+
+			"instance, such as 10.0.0.5:9090", tiers.ErrBadArguments, c.Addr)
+	}
 	return r, nil
+}
+
+// isDialable reports whether addr names one host and one port.
+func isDialable(addr string) bool {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return false
+	}
+	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
+		return false
+	}
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return !ip.Unmap().IsUnspecified()
+	}
+	return host != "" && !strings.ContainsFunc(host, func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-._", r)
+	})
 }

@@ -1,13 +1,17 @@
 package shard
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"strconv"
+	"sync/atomic"
 
+	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/lock/fence"
 )
 
@@ -47,6 +51,10 @@ func (i *Instance) Middleware(key func(*http.Request) string, next http.Handler)
 // requests as net/http defines them: GET, HEAD, OPTIONS, TRACE, and those with an Idempotency-Key
 // header. A request with a body is retried only if it has GetBody, which http.NewRequest sets for
 // in-memory bodies.
+//
+// An attempt that is still waiting for its response after the shard has moved is canceled (see
+// [Router.Guard]) and counts as a network error. If the request has no deadline, the response's
+// header must arrive within 30 seconds. Neither limit applies to reading the response's body.
 type Transport struct {
 	Router *Router
 	Key    func(*http.Request) string // must not read the body
@@ -63,15 +71,20 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		final     error // an error that cannot be retried because of the body
 		uncertain error // the last error after which the request may have been executed
 	)
-	err := t.Router.Do(r.Context(), t.Key(r), func(route Route) (err error) {
-		attempt := r.Clone(r.Context())
+	limit, cancel := sharding.LimitRequest(r.Context())
+	defer cancel()
+	err := t.Router.Do(limit, t.Key(r), func(route Route) (err error) {
+		if route.Primary.Addr == "" {
+			return sharding.NoAddressError(route.Shard, route.Primary.Name)
+		}
+		body := r.Body
 		if sent && hasBody {
-			if attempt.Body, err = r.GetBody(); err != nil {
+			if body, err = r.GetBody(); err != nil {
 				return fmt.Errorf("rewind the request body: %w", err)
 			}
 		}
 		sent = true
-		response, err = t.send(attempt, &route)
+		response, err = t.attempt(limit, r, body, &route) //nolint:bodyclose // the caller closes it
 		switch {
 		case err == nil:
 		case hasBody && r.GetBody == nil:
@@ -87,13 +100,50 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case final != nil:
 		return nil, final
-	case err != nil && uncertain != nil:
-		return nil, errors.Join(uncertain, r.Context().Err())
+	case uncertain != nil && errors.Is(err, ErrNotPrimary):
+		return nil, withCause(limit, uncertain)
 	}
 	return response, err
 }
 
-// send makes one attempt. It returns ErrNotPrimary if the request was certainly not executed.
+// attempt sends a copy of r with the given body, and waits for the response until limit is done or
+// the shard has moved. It returns ErrNotPrimary if the request was certainly not executed.
+func (t *Transport) attempt(
+	limit context.Context, r *http.Request, body io.ReadCloser, route *Route,
+) (*http.Response, error) {
+	// A Base that reports neither event may have sent the request.
+	var connecting, connected atomic.Bool
+	ctx, cancel := context.WithCancelCause(httptrace.WithClientTrace(r.Context(),
+		&httptrace.ClientTrace{
+			GetConn: func(string) { connecting.Store(true) },
+			GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+		}))
+	r = r.Clone(ctx)
+	r.Body = body
+	stop := t.Router.Guard(limit, *route, cancel)
+	defer stop() // in case Base panics
+	response, err := t.send(r, route)
+	stop()
+	cause := context.Cause(ctx)
+	if err == nil && cause == nil {
+		response.Body = releaseOnClose(response.Body, cancel)
+		return response, nil
+	}
+	cancel(nil)
+	if err == nil && response.Body != nil {
+		_ = response.Body.Close() // the cancellation has made it unreadable
+	}
+	switch {
+	case cause == nil || errors.Is(err, ErrNotPrimary):
+		return nil, err
+	case connecting.Load() && !connected.Load():
+		return nil, fmt.Errorf("%w: connect to %s: %w", ErrNotPrimary, route.Primary.Addr, cause)
+	}
+	return nil, fmt.Errorf("request to shard %d at %s may have been executed: %w", route.Shard,
+		route.Primary.Addr, cause)
+}
+
+// send passes r to Base. It returns ErrNotPrimary if the dial failed or r was rejected.
 func (t *Transport) send(r *http.Request, route *Route) (*http.Response, error) {
 	token := strconv.FormatInt(route.Token, 10)
 	if r.Header == nil {
@@ -119,6 +169,32 @@ func (t *Transport) send(r *http.Request, route *Route) (*http.Response, error) 
 	_, _ = io.CopyN(io.Discard, response.Body, 4<<10)
 	_ = response.Body.Close()
 	return nil, fmt.Errorf("%w: %s rejected it", ErrNotPrimary, route.Primary.Addr)
+}
+
+// releasingBody releases the context of an attempt when the response is closed.
+type releasingBody struct {
+	io.ReadCloser
+	release context.CancelCauseFunc
+}
+
+func (b releasingBody) Close() error {
+	defer b.release(nil)
+	return b.ReadCloser.Close()
+}
+
+// releaseOnClose returns a body that calls release when it is closed.
+func releaseOnClose(body io.ReadCloser, release context.CancelCauseFunc) io.ReadCloser {
+	if body == nil || body == http.NoBody {
+		release(nil)
+		return body
+	}
+	if w, ok := body.(io.Writer); ok { // the connection has switched protocols
+		return struct {
+			releasingBody
+			io.Writer
+		}{releasingBody{body, release}, w}
+	}
+	return releasingBody{body, release}
 }
 
 func isIdempotent(r *http.Request) bool {

@@ -1,13 +1,17 @@
 package shard_test
 
 import (
+	"bufio"
+	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/coord/shard"
 )
@@ -28,7 +32,7 @@ func TestTransportRetriesOnlyWhenSafe(t *testing.T) {
 				in.Middleware(key, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					grant, _ := shard.FromContext(r.Context())
 					if body, _ := io.ReadAll(r.Body); string(body) != "body" ||
-						r.URL.Host != "a" || grant.Token != router.Shard(0).Token {
+						r.URL.Host != "a:1" || grant.Token != router.Shard(0).Token {
 						t.Errorf("request to %s with body %q and %+v", r.URL, body, grant)
 					}
 				})).ServeHTTP(w, r)
@@ -83,6 +87,130 @@ func TestTransportRetriesOnlyWhenSafe(t *testing.T) {
 		g.expect(router, ":1")
 		if err := router.Do(t.Context(), "key", nil); !errors.Is(err, shard.ErrNotPrimary) {
 			t.Errorf("Do without a primary = %v", err)
+		}
+	})
+}
+
+// pipeTransport returns a transport to in-memory servers. The instance b responds to everything.
+// The instance a is silent, except that it sends a late response for /late, and a late body for
+// /body. If reachable is false, dials to a hang.
+func pipeTransport(t *testing.T, router *shard.Router, reachable bool) *shard.Transport {
+	serve := func(conn net.Conn, addr string) {
+		defer conn.Close()
+		r, err := http.ReadRequest(bufio.NewReader(conn))
+		if err != nil {
+			return
+		}
+		io.ReadAll(r.Body)
+		const header = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n"
+		switch {
+		case addr == "b:1":
+			io.WriteString(conn, header+"b")
+		case r.URL.Path == "/late":
+			for router.Shard(0).Primary.Name == "a" {
+				<-time.After(100 * time.Millisecond)
+			}
+			io.WriteString(conn, header+"a")
+		case r.URL.Path == "/body":
+			io.WriteString(conn, header)
+			<-time.After(time.Minute)
+			io.WriteString(conn, "a")
+		}
+		io.ReadAll(conn)
+	}
+	dial := func(_ context.Context, _, addr string) (net.Conn, error) {
+		if addr == "a:1" && !reachable {
+			<-t.Context().Done()
+			return nil, net.ErrClosed
+		}
+		client, server := net.Pipe()
+		go serve(server, addr)
+		return client, nil
+	}
+	return &shard.Transport{Router: router, Key: func(*http.Request) string { return "" },
+		Base: &http.Transport{DialContext: dial}}
+}
+
+func fetch(ctx context.Context, transport *shard.Transport, method, path string) (string, error) {
+	r, _ := http.NewRequestWithContext(ctx, method, "http://users"+path, strings.NewReader("x"))
+	response, err := transport.RoundTrip(r)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	return string(body), err
+}
+
+func TestTransportLeavesSilentPrimary(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
+		a, router := g.join("a", shard.Config{}), g.router()
+		g.expect(router, "a:1")
+		g.join("b", shard.Config{})
+		var requests sync.WaitGroup
+		for _, tc := range []struct {
+			method, path string
+			reachable    bool
+			want         string
+		}{
+			{"GET", "/", true, "b"},
+			{"POST", "/", false, "b"},
+			{"POST", "/", true, ""},
+			{"POST", "/late", true, "a"},
+			{"GET", "/body", true, "a"},
+		} {
+			requests.Go(func() {
+				got, err := fetch(t.Context(), pipeTransport(t, router, tc.reachable), tc.method,
+					tc.path)
+				if got != tc.want || (err == nil) != (got != "") ||
+					errors.Is(err, shard.ErrNotPrimary) || errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("%+v: got %q, %v", tc, got, err)
+				}
+			})
+		}
+		g.expect(router, "a:1")
+		a.Close()
+		requests.Wait()
+	})
+}
+
+func TestTransportLimit(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
+		g.join("a", shard.Config{})
+		router := g.router()
+		g.expect(router, "a:1")
+		for _, reachable := range []bool{true, false} {
+			for _, limit := range []time.Duration{30 * time.Second, time.Minute} {
+				ctx, cancel := t.Context(), func() {}
+				if limit == time.Minute {
+					ctx, cancel = context.WithTimeout(ctx, limit)
+				}
+				start := time.Now()
+				_, err := fetch(ctx, pipeTransport(t, router, reachable), "GET", "/")
+				cancel()
+				if !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != limit ||
+					errors.Is(err, shard.ErrNotPrimary) == reachable ||
+					strings.Count(err.Error(), "exceeded") != 1 || strings.Contains(err.Error(), "\n") {
+					t.Errorf("reachable %v, limit %v: after %v: %v", reachable, limit,
+						time.Since(start), err)
+				}
+			}
+		}
+	})
+}
+
+func TestTransportWithoutAddr(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
+		node := g.node("a")
+		defer node.Leave()
+		instance, err := shard.Join(t.Context(), node, path, shard.Config{Spec: g.spec})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer instance.Close()
+		_, err = fetch(t.Context(), pipeTransport(t, g.router(), true), "GET", "/")
+		if err == nil || !strings.Contains(err.Error(), "set shard.Config.Addr") {
+			t.Errorf("error = %v", err)
 		}
 	})
 }

@@ -77,20 +77,6 @@ func (i *Instance) SetWeight(ctx context.Context, weight int) error {
 	return nil
 }
 
-// Drain sets the weight to 0 and waits until all of the instance's shards have moved. The instance
-// serves each shard until its successor is ready, so the last instance of a group waits until ctx
-// is done. The drain then continues; call SetWeight to end it.
-func (i *Instance) Drain(ctx context.Context) error {
-	err := i.member.SetWeight(ctx, 0)
-	if err == nil {
-		err = i.member.AwaitIdle(ctx)
-	}
-	if err != nil {
-		return fmt.Errorf("drain %s: %w", i.path, err)
-	}
-	return nil
-}
-
 // Close leaves the group, and returns when all callbacks have returned. Remaining shards are handed
 // over without waiting for a successor to prepare, so call Drain first. Without a quorum, Close can
 // take up to a session timeout. It returns the error that had ended the membership, if any.

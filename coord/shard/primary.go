@@ -22,6 +22,7 @@ type tenure struct {
 
 	// Instance.mu guards these fields.
 	requests int
+	opened   bool
 	closed   bool
 }
 
@@ -45,11 +46,11 @@ func (i *Instance) own(assigned context.Context, id string, shard int) error {
 			cancel(lostError(errPrimaryReturned))
 		}()
 	}
-	select {
-	case <-assigned.Done():
-	case <-ctx.Done():
+	if i.awaitEnd(assigned, shard, t) {
+		cancel(lostError(fmt.Errorf("%w of %v", ErrStalled, i.cfg.PrepareTimeout)))
+		callbackReturned := i.member.Stalled(shard, i.cfg.PrepareTimeout)
+		defer callbackReturned()
 	}
-	i.close(shard, t)
 	if errors.Is(context.Cause(assigned), ErrMoved) {
 		awaitAll(ctx, i.cfg.HandoverTimeout, t.idle)
 	}
@@ -59,6 +60,30 @@ func (i *Instance) own(assigned context.Context, id string, shard int) error {
 	_ = held.Release(context.WithoutCancel(ctx))
 	<-returned
 	return nil
+}
+
+// awaitEnd waits until the tenure must end, and closes it. It reports whether the reason is that
+// Primary did not call ready in time.
+func (i *Instance) awaitEnd(assigned context.Context, shard int, t *tenure) (stalled bool) {
+	deadline := time.NewTimer(i.cfg.PrepareTimeout)
+	defer deadline.Stop()
+	defer i.close(shard, t)
+	for {
+		select {
+		case <-assigned.Done():
+			return false
+		case <-t.ctx.Done():
+			return false
+		case <-deadline.C:
+		}
+		i.mu.Lock()
+		stalled = !t.opened
+		t.closed = stalled // a later call to ready must have no effect
+		i.mu.Unlock()
+		if stalled {
+			return true
+		}
+	}
 }
 
 // awaitAll waits until all channels are closed, ctx is done or the timeout has passed.
@@ -78,7 +103,8 @@ func (i *Instance) open(shard int, t *tenure) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if !t.closed {
-		i.serving[shard] = t
+		i.serving[shard], t.opened = t, true
+		i.member.Started(shard)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,8 +14,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// defaultRetryTime limits the retries of a request whose context has no deadline.
-const defaultRetryTime = 30 * time.Second
+// moveGrace is how long an attempt may continue after its shard has lost the primary. In a planned
+// move, the last responses and rejections can arrive after the new route.
+const moveGrace = time.Second
 
 // Endpoint describes an instance, with the values from its [Config].
 type Endpoint struct {
@@ -167,32 +169,69 @@ func (r *Router) Age() time.Duration { return time.Since(*r.fresh.Load()) }
 
 // Do passes the route of key to call, and retries with the latest route while the shard has no
 // primary or call returns [ErrNotPrimary]. call must return that error only if the request had no
-// effect. Do gives up when ctx is done, or after 30 seconds if ctx has no deadline.
+// effect. Do stops retrying when ctx is done, or after 30 seconds if ctx has no deadline. It does
+// not interrupt call; use [Router.Guard] for that.
 func (r *Router) Do(ctx context.Context, key string, call func(Route) error) error {
+	ctx, cancel := sharding.LimitRequest(ctx)
+	defer cancel()
 	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond}
 	for {
-		route, err := r.Lookup(key), ErrNotPrimary
+		route, err := r.Lookup(key), errNoPrimary
 		if route.Token != 0 {
 			if err = call(route); !errors.Is(err, ErrNotPrimary) {
 				return err
 			}
 		}
-		if _, limited := ctx.Deadline(); !limited {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, defaultRetryTime)
-			defer cancel() // runs once, because ctx now has a deadline
-		}
-		if r.awaitChange(ctx, &route, backoff.Next()); ctx.Err() != nil {
-			return fmt.Errorf("route to shard %d of %s: %w: %w", route.Shard, r.path, err,
-				context.Cause(ctx))
+		pause, stop := context.WithTimeout(ctx, backoff.Next())
+		r.awaitChange(pause, &route)
+		stop()
+		if ctx.Err() != nil {
+			return fmt.Errorf("route to shard %d of %s: %w", route.Shard, r.path, withCause(ctx, err))
 		}
 	}
 }
 
-// awaitChange waits until a shard has another primary, ctx is done or the timeout has passed.
-func (r *Router) awaitChange(ctx context.Context, old *Route, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+var errNoPrimary = fmt.Errorf("%w: the shard has none", ErrNotPrimary)
+
+// withCause adds the cause of ctx to err, unless err already includes it.
+func withCause(ctx context.Context, err error) error {
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
+		return fmt.Errorf("%w: %w", err, cause)
+	}
+	return err
+}
+
+// Guard keeps an attempt from waiting for a primary that has been replaced. It calls cancel one
+// second after the shard's token has ceased to be that of route, or when ctx is done. The second
+// lets a response that is already on its way arrive.
+//
+// The caller must call stop, typically when the response arrives. After stop has returned, cancel
+// is not called.
+func (r *Router) Guard(
+	ctx context.Context, route Route, cancel context.CancelCauseFunc,
+) (stop func()) {
+	guarding, end := context.WithCancel(ctx)
+	var guard sync.WaitGroup
+	guard.Go(func() {
+		if r.awaitChange(guarding, &route); guarding.Err() == nil {
+			grace := time.NewTimer(moveGrace)
+			defer grace.Stop()
+			select {
+			case <-grace.C:
+				cancel(fmt.Errorf("%q did not respond and is no longer the primary",
+					route.Primary.Name))
+			case <-guarding.Done():
+			}
+		}
+		if ctx.Err() != nil {
+			cancel(context.Cause(ctx))
+		}
+	})
+	return func() { end(); guard.Wait() }
+}
+
+// awaitChange waits until a shard has another token or ctx is done.
+func (r *Router) awaitChange(ctx context.Context, old *Route) {
 	for ctx.Err() == nil {
 		changed := *r.changed.Load()
 		if r.Shard(old.Shard).Token != old.Token {

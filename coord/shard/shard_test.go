@@ -90,7 +90,7 @@ type withFeed struct {
 func (g *group) join(name string, cfg shard.Config) *shard.Instance {
 	g.t.Helper()
 	node := g.node(name)
-	cfg.Spec, cfg.Addr = g.spec, name
+	cfg.Spec, cfg.Name, cfg.Addr = g.spec, name, name+":1"
 	if cfg.Primary == nil {
 		cfg.Primary = g.primary(name)
 	}
@@ -295,6 +295,28 @@ func TestJoinRefusals(t *testing.T) {
 		err := lock.NewShards(node, path, 4).Join(t.Context(), 1, nil)
 		if !errors.Is(err, lock.ErrShardMismatch) {
 			t.Errorf("lock.Shards at the group's path: %v", err)
+		}
+	})
+}
+
+func TestJoinChecksAddr(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
+		node := g.node("a")
+		defer node.Leave()
+		for want, addrs := range map[error][]string{
+			nil: {"", "db-1.example.com:80", "10.0.0.5:9090", "[fe80::1%eth0]:1"},
+			tiers.ErrBadArguments: {"http://a:1", "http://a", ":9090", "a", "a:", "a:0", "a:65536",
+				"a:1/x", "0.0.0.0:1", "[::]:1", " a:1", "u@a:1"},
+		} {
+			for _, addr := range addrs {
+				in, err := shard.Join(t.Context(), node, path, shard.Config{Spec: g.spec, Addr: addr})
+				if !errors.Is(err, want) {
+					t.Errorf("Join with %q = %v, want %v", addr, err, want)
+				}
+				if err == nil {
+					in.Close()
+				}
+			}
 		}
 	})
 }

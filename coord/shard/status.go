@@ -23,8 +23,10 @@ type Status struct {
 // InstanceStatus describes an instance and counts its assignments.
 type InstanceStatus struct {
 	Endpoint
-	Weight      int    `json:"weight"`
-	State       string `json:"state"` // "active", "draining", "drained" or "unhealthy"
+	Weight int `json:"weight"`
+	// State is "active", "draining", "drained", "unhealthy", or "stalled" while the instance is
+	// avoided because its Primary function was not ready in time.
+	State       string `json:"state"`
 	Primaries   int    `json:"primaries"`
 	Secondaries int    `json:"secondaries"`
 }
@@ -35,8 +37,8 @@ type Move struct {
 	Role  string `json:"role"`           // "primary" or "secondary"
 	From  string `json:"from,omitempty"` // the name of the instance that still has the role
 	To    string `json:"to"`
-	// Step is "preparing" while the target loads the shard, and "handover" while it waits for the
-	// previous primary.
+	// Step is "preparing" while the target loads the shard, "handover" while it waits for the
+	// previous primary, and "starting" after its Primary function was not ready in time.
 	Step string `json:"step"`
 	// Reason is "unassigned", "failover", "rebalance", "drain", "stalled" or "replicate".
 	Reason string `json:"reason"`
@@ -103,6 +105,9 @@ func (s *Status) addInstance(state *sharding.State, id string) {
 			if pending = holder.ID != id; holder.ID != "" {
 				move.From, move.Step = holder.Name, "handover"
 			}
+			if record.StalledOn(shard) && (holder.ID == "" || holder.ID == id) {
+				move.From, move.Step, move.Reason, pending = "", "starting", "stalled", true
+			}
 		case sharding.Secondary:
 			in.Secondaries++
 			if a.Becomes != "" {
@@ -118,6 +123,8 @@ func (s *Status) addInstance(state *sharding.State, id string) {
 	switch {
 	case record.Unhealthy:
 		in.State = "unhealthy"
+	case record.Weight > 0 && len(record.Stalled) > 0:
+		in.State = "stalled"
 	case record.Weight > 0:
 		in.State = "active"
 	case in.Primaries+in.Secondaries > 0:

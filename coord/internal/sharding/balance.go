@@ -198,7 +198,7 @@ func (p *planner) balanceSecondaries() {
 // omits those that are never the best choice: a shard excludes at most Secondaries zones.
 func (p *planner) secondaryTargets() []*instance {
 	all := slices.DeleteFunc(slices.Clone(p.order),
-		func(in *instance) bool { return !in.eligible() || !in.canMove() || p.avoided(in) })
+		func(in *instance) bool { return !in.eligible() || !in.canMove() || p.wasLate(in) })
 	slices.SortStableFunc(all,
 		func(a, b *instance) int { return cmp.Compare(a.secondaryCost(1), b.secondaryCost(1)) })
 	var targets []*instance

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/notify"
@@ -21,7 +24,7 @@ type Layout interface {
 	// caller must call release after leaving the group.
 	verify(ctx context.Context, s *session.Session) (release func(), err error)
 	// registration returns the ephemeral znode that represents a member.
-	registration(id string, weight int, unhealthy bool) (path string, data []byte)
+	registration(id string, weight int, unhealthy bool, stalled []int) (path string, data []byte)
 	// follow passes a member's assignments to its worker, until ctx is done or an error occurs.
 	follow(ctx context.Context, w *worker) error
 	electionPath() string
@@ -58,13 +61,14 @@ type Config struct {
 // Member is one participant in a group. Its methods are safe for concurrent use.
 type Member struct {
 	cfg  Config
-	wake notify.Signal // the weight or the registration has changed
+	wake notify.Signal // the weight, the stalls or the registration have changed
 
 	mu        sync.Mutex    // guards the fields below
 	changed   chan struct{} // closed and replaced by each update
 	weight    int
 	published int         // the weight in the registration, or unpublished
-	replicas  int         // shards for which a callback may be running
+	replicas  map[int]int // the number of goroutines, by shard, that may be running a callback
+	stalls    stalls
 	illness   error       // nil while the member is healthy
 	rejoin    func(error) // ends the current registration; nil before the first one
 	exited    error       // why Run returned; nil until then
@@ -83,7 +87,7 @@ func NewMember(cfg Config) *Member {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return &Member{cfg: cfg, wake: notify.NewSignal(), changed: make(chan struct{}),
-		weight: cfg.Weight, published: unpublished}
+		weight: cfg.Weight, published: unpublished, replicas: make(map[int]int)}
 }
 
 // Run keeps the member in its group, across session losses, until ctx is done or a permanent error
@@ -159,7 +163,7 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	defer stop()
 
 	id := rand.Text()
-	path, data := m.cfg.Layout.registration(id, weight, unhealthy)
+	path, data := m.cfg.Layout.registration(id, weight, unhealthy, nil)
 	znode := &ephemeral{session: s, path: path}
 	defer znode.remove()
 	err := znode.create(active, data)
@@ -194,13 +198,16 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	return context.Cause(active)
 }
 
-// maintain writes changes of the weight to the registration. It returns errDeregistered if the
-// registration is deleted.
+// maintain writes changes of the weight and the stalls to the registration. It returns
+// errDeregistered if the registration is deleted.
 func (m *Member) maintain(
 	ctx context.Context, znode *ephemeral, id string, written int, unhealthy bool,
 ) error {
 	t := znode.session.Tier()
 	defer t.Unwatch(m.wake, "", tiers.ScopeAny)
+	expiry := time.AfterFunc(MaxTimeout, m.wake.Set)
+	defer expiry.Stop()
+	var writtenStalls []int
 	loop := notify.Loop{Wake: m.wake, Retryable: steps.Retryable}
 	err := loop.Run(ctx, func() (bool, error) {
 		_, err := t.Read(ctx, tiers.Query{Path: znode.path, Want: tiers.WantStat,
@@ -209,17 +216,24 @@ func (m *Member) maintain(
 			return false, err
 		}
 		var weight int
+		var stalled []int
+		var next time.Time
 		m.update(func() {
+			stalled, next = m.stalls.current(time.Now())
 			if weight = m.weight; weight != written {
 				m.published, written = unpublished, unpublished
 			}
 		})
-		if written == unpublished {
-			_, data := m.cfg.Layout.registration(id, weight, unhealthy)
+		if !next.IsZero() {
+			expiry.Reset(time.Until(next))
+		}
+		if written == unpublished || !slices.Equal(stalled, writtenStalls) {
+			written = unpublished // a failed write may have been applied
+			_, data := m.cfg.Layout.registration(id, weight, unhealthy, stalled)
 			if err := znode.submit(ctx, setOp(znode.path, data)); err != nil {
 				return false, err
 			}
-			written = weight
+			written, writtenStalls = weight, stalled
 		}
 		m.update(func() { m.published = written })
 		return false, nil
@@ -264,7 +278,23 @@ func (m *Member) AwaitRegistered(ctx context.Context) error {
 
 // AwaitIdle blocks until the member runs no shard.
 func (m *Member) AwaitIdle(ctx context.Context) error {
-	return m.await(ctx, func() bool { return m.replicas == 0 })
+	return m.await(ctx, func() bool { return len(m.replicas) == 0 })
+}
+
+// Running returns the shards that the member runs, in order.
+func (m *Member) Running() []int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Sorted(maps.Keys(m.replicas))
+}
+
+// countReplica records the start (1) or the end (-1) of a shard's goroutine.
+func (m *Member) countReplica(shard, change int) {
+	m.update(func() {
+		if m.replicas[shard] += change; m.replicas[shard] == 0 {
+			delete(m.replicas, shard)
+		}
+	})
 }
 
 // update calls change with m.mu held, and wakes the callers of await.

@@ -33,6 +33,18 @@ func (m *move) account(sign int) {
 	}
 }
 
+// viable reports whether the target may still receive the role for shard n. An instance with stalls
+// receives only shards that are not being served anyway.
+func (m *move) viable(n int) bool {
+	return m.to.eligible() && (m.role != Primary || len(m.to.stalled) == 0 ||
+		m.reason == reasonStalled && !m.to.stalledOn(n))
+}
+
+func (in *instance) stalledOn(n int) bool {
+	_, found := slices.BinarySearch(in.stalled, n)
+	return found
+}
+
 // prepare starts the first step of a move.
 func (p *planner) prepare(n int, m *move) {
 	m.preparing = true
@@ -64,10 +76,10 @@ func (p *planner) advance(n int) {
 	for m := p.shards[n].move; m != nil; m = p.shards[n].move {
 		late := p.now.After(m.deadline)
 		switch {
-		case m.preparing && m.to.eligible() && p.observed.Warm(n, m.to.id):
+		case m.preparing && m.viable(n) && p.observed.Warm(n, m.to.id):
 			p.endMove(n)
 			p.commit(n, m)
-		case m.preparing && (late || !m.to.eligible()):
+		case m.preparing && (late || !m.viable(n)):
 			p.endMove(n)
 			if late {
 				p.avoid(m.to)
@@ -106,13 +118,37 @@ func (p *planner) replaceStalled(n int) {
 		return // the previous holder is at fault
 	}
 	p.avoid(s.primary)
-	usable := func(in *instance) bool { return in.eligible() && !p.avoided(in) }
-	to := p.neediest(n, s.secondaries, usable)
-	if to == nil {
-		to = p.neediest(n, p.order, usable)
+	p.replacePrimary(n)
+}
+
+// replacePrimary starts to move a shard away from a primary that does not serve it, if another
+// instance can take it. The shard must have no move in preparation.
+func (p *planner) replacePrimary(n int) {
+	s := &p.shards[n]
+	usable := func(in *instance) bool {
+		return in != s.primary && in.eligible() && !p.wasLate(in) && !in.stalledOn(n)
 	}
-	if to != nil {
-		p.prepare(n, &move{from: s.primary, to: to, role: Primary, reason: reasonStalled})
+	to := p.successor(n, func(in *instance) bool { return usable(in) && !p.avoided(in) })
+	if to == nil {
+		to = p.successor(n, usable)
+	}
+	if to == nil {
+		return
+	}
+	if s.move != nil {
+		p.endMove(n)
+	}
+	p.prepare(n, &move{from: s.primary, to: to, role: Primary, reason: reasonStalled})
+}
+
+// revisitStalled schedules a review of the shards whose primary has reported a stall.
+func (p *planner) revisitStalled() {
+	for _, in := range p.order {
+		for _, n := range in.stalled {
+			if n >= 0 && n < len(p.shards) && p.shards[n].primary == in {
+				p.dirty.add(n)
+			}
+		}
 	}
 }
 
@@ -122,7 +158,10 @@ func (p *planner) avoid(in *instance) {
 	p.setAlarm(in.avoidUntil)
 }
 
-func (p *planner) avoided(in *instance) bool {
+func (p *planner) avoided(in *instance) bool { return len(in.stalled) > 0 || p.wasLate(in) }
+
+// wasLate reports whether the period that avoid started is still running.
+func (p *planner) wasLate(in *instance) bool {
 	return !in.avoidUntil.IsZero() && !p.now.After(in.avoidUntil)
 }
 
@@ -143,7 +182,7 @@ func (p *planner) checkDeadlines() {
 		}
 	}
 	for _, in := range p.order {
-		if p.avoided(in) {
+		if p.wasLate(in) {
 			p.setAlarm(in.avoidUntil)
 		}
 	}

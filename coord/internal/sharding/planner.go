@@ -72,6 +72,7 @@ type instance struct {
 	quota             int       // the fair number of primaries
 	moves             int       // throttled moves in which it takes part
 	avoidUntil        time.Time // set after a missed deadline
+	stalled           []int     // see Record.Stalled
 }
 
 func newPlanner(spec Spec, observed observer) *planner {
@@ -96,6 +97,10 @@ func (p *planner) setInstance(id string, r Record) {
 		p.order = slices.Insert(p.order, at, in)
 	}
 	in.maxMoves, in.prepare, in.handover = r.MaxMoves, r.Prepare, r.Handover
+	if !slices.Equal(in.stalled, r.Stalled) {
+		in.stalled = r.Stalled
+		p.dirty.addAll(&p.moving) // cancels the moves to this instance
+	}
 	if r.Unhealthy {
 		r.Weight = 0
 	}
@@ -180,6 +185,9 @@ func (p *planner) plan(now time.Time) {
 	if !p.alarm.IsZero() && now.After(p.alarm) {
 		p.checkDeadlines()
 	}
+	if p.unbalanced {
+		p.revisitStalled()
+	}
 	if dirty := p.dirty.list; len(dirty) > 0 {
 		p.dirty = shardSet{}
 		p.computeQuotas()
@@ -202,6 +210,10 @@ func (p *planner) review(n int) {
 	if s.primary == nil {
 		p.failOver(n)
 	}
+	if s.primary != nil && s.primary.stalledOn(n) && (s.move == nil || !s.move.preparing) {
+		p.replacePrimary(n)
+		p.advance(n)
+	}
 	if s.move == nil || !s.move.preparing {
 		p.trim(n)
 	}
@@ -221,16 +233,27 @@ func (p *planner) failOver(n int) {
 	if s.move != nil {
 		p.endMove(n)
 	}
-	to := p.neediest(n, s.secondaries, func(in *instance) bool { return p.observed.Warm(n, in.id) })
+	to := p.successor(n, func(in *instance) bool { return len(in.stalled) == 0 })
 	if to == nil {
-		to = p.neediest(n, s.secondaries, (*instance).eligible)
-	}
-	if to == nil {
-		to = p.neediest(n, p.order, (*instance).eligible)
+		to = p.successor(n, func(*instance) bool { return true })
 	}
 	if to != nil {
 		p.promote(n, to, s.reason)
 	}
+}
+
+// successor returns the acceptable instance that can take over a shard soonest, or nil.
+func (p *planner) successor(n int, acceptable func(*instance) bool) *instance {
+	warm := func(in *instance) bool { return acceptable(in) && p.observed.Warm(n, in.id) }
+	eligible := func(in *instance) bool { return acceptable(in) && in.eligible() }
+	to := p.neediest(n, p.shards[n].secondaries, warm)
+	if to == nil {
+		to = p.neediest(n, p.shards[n].secondaries, eligible)
+	}
+	if to == nil {
+		to = p.neediest(n, p.order, eligible)
+	}
+	return to
 }
 
 // trim drops the secondaries that are surplus or share a zone with another replica.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -54,6 +55,14 @@ type Record struct {
 	MaxMoves  int           `json:"max_moves"`
 	Prepare   time.Duration `json:"prepare_ns"`
 	Handover  time.Duration `json:"handover_ns"`
+	// Stalled lists, in order, the shards whose primary recently missed the deadline Prepare.
+	Stalled []int `json:"stalled,omitempty"`
+}
+
+// StalledOn reports whether r.Stalled contains the shard.
+func (r *Record) StalledOn(shard int) bool {
+	_, found := slices.BinarySearch(r.Stalled, shard)
+	return found
 }
 
 // MaxTimeout limits the timeouts in a [Record].
@@ -93,9 +102,11 @@ func markerPath(path string, shard int, id string) string {
 func (r *Records) electionPath() string    { return r.Path + "/" + ElectionName }
 func (r *Records) assignmentsPath() string { return r.Path + "/assignments" }
 
-func (r *Records) registration(id string, weight int, unhealthy bool) (path string, data []byte) {
+func (r *Records) registration(
+	id string, weight int, unhealthy bool, stalled []int,
+) (path string, data []byte) {
 	self := r.Self
-	self.Weight, self.Unhealthy = weight, unhealthy
+	self.Weight, self.Unhealthy, self.Stalled = weight, unhealthy, stalled
 	return r.Path + "/instances/" + id, encode(self)
 }
 

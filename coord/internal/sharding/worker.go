@@ -83,7 +83,7 @@ func (w *worker) setRole(shard int, role Role) {
 	case running:
 		d.cancel(w.member.cfg.Moved)
 	default:
-		w.member.update(func() { w.member.replicas++ })
+		w.member.countReplica(shard, 1)
 		w.running.Go(func() { w.run(shard) })
 	}
 	d.role = role
@@ -99,7 +99,7 @@ func (w *worker) duty(shard int) duty {
 
 // run hosts a shard until the member has no role for it, and restarts a replica that fails.
 func (w *worker) run(shard int) {
-	defer w.member.update(func() { w.member.replicas-- })
+	defer w.member.countReplica(shard, -1)
 	var backoff retry.Backoff
 	for !w.retire(shard) {
 		w.host(shard)

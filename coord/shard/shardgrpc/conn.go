@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/lock/fence/fencegrpc"
 	"github.com/strata-coord/strata/coord/shard"
 )
@@ -29,6 +30,11 @@ const unusedTime = time.Minute
 // Under the limits of [shard.Router.Do], it retries unary calls that the server interceptor
 // rejected or that were never sent, and no others. A stream is retried only until it is open; if
 // the server rejects it, receiving fails with Unavailable.
+//
+// A call that is still waiting after the shard has moved is canceled (see [shard.Router.Guard]).
+// It is retried if it was never sent, and otherwise fails with Unavailable. The same error ends a
+// stream that waits for a replaced primary. Without a deadline, a unary call must finish and a
+// stream must open within 30 seconds.
 type Conn struct {
 	router  *shard.Router
 	key     KeyFunc
@@ -53,14 +59,12 @@ func NewConn(router *shard.Router, key KeyFunc, options ...grpc.DialOption) *Con
 func (c *Conn) Invoke(
 	ctx context.Context, method string, req, reply any, options ...grpc.CallOption,
 ) error {
-	return c.route(ctx, method, req, func(
-		ctx context.Context, conn *grpc.ClientConn, token string,
-	) (executed bool, err error) {
+	return c.route(ctx, method, req, func(ctx context.Context, a *attempt) (bool, error) {
 		var trailer metadata.MD
 		var server peer.Peer // stays empty unless the call was given to a connection
-		err = conn.Invoke(ctx, method, req, reply,
+		err := a.conn.Invoke(ctx, method, req, reply,
 			append(slices.Clip(options), grpc.Trailer(&trailer), grpc.Peer(&server))...)
-		return server.Addr != nil && !slices.Contains(trailer[RejectedTrailer], token), err
+		return server.Addr != nil && !slices.Contains(trailer[RejectedTrailer], a.token), err
 	})
 }
 
@@ -68,25 +72,48 @@ func (c *Conn) Invoke(
 func (c *Conn) NewStream(
 	ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption,
 ) (stream grpc.ClientStream, err error) {
-	err = c.route(ctx, method, nil, func(
-		ctx context.Context, conn *grpc.ClientConn, _ string,
-	) (executed bool, err error) {
-		stream, err = conn.NewStream(ctx, desc, method, options...)
-		return err == nil, err
+	err = c.route(ctx, method, nil, func(ctx context.Context, a *attempt) (bool, error) {
+		opened, err := a.conn.NewStream(ctx, desc, method,
+			append(slices.Clip(options), grpc.OnFinish(func(error) { a.cancel(errFinished) }))...)
+		if err != nil {
+			return false, err
+		}
+		a.streaming = true
+		stream = &guardedStream{ClientStream: opened, ctx: ctx, router: c.router, attempt: a}
+		return true, nil
 	})
 	return stream, err
 }
 
-// route repeats attempt while it fails with Unavailable and was certainly not executed.
+// errFinished is the cause of an attempt's context if the call ended without being interrupted.
+var errFinished = errors.New("the call has finished")
+
+// attempt is one try of a call.
+type attempt struct {
+	caller    context.Context
+	route     shard.Route
+	token     string
+	conn      *grpc.ClientConn
+	cancel    context.CancelCauseFunc
+	streaming bool // a stream has taken over the duty to call cancel
+}
+
+// route repeats send while it fails with Unavailable and was certainly not executed.
 func (c *Conn) route(
 	ctx context.Context, method string, req any,
-	attempt func(ctx context.Context, conn *grpc.ClientConn, token string) (executed bool, _ error),
+	send func(context.Context, *attempt) (executed bool, _ error),
 ) error {
 	key, sharded := c.key(ctx, method, req)
 	if !sharded {
 		return status.Errorf(codes.InvalidArgument, "call %s has no shard key", method)
 	}
-	err := c.router.Do(ctx, key, func(route shard.Route) error {
+	limit, release := sharding.LimitRequest(ctx)
+	defer release()
+	err := c.router.Do(limit, key, func(route shard.Route) error {
+		if route.Primary.Addr == "" {
+			return status.Error(codes.FailedPrecondition,
+				sharding.NoAddressError(route.Shard, route.Primary.Name).Error())
+		}
 		conn, err := c.connect(route.Primary.Addr)
 		if err != nil {
 			return err
@@ -95,7 +122,16 @@ func (c *Conn) route(
 		md, _ := metadata.FromOutgoingContext(ctx)
 		md = md.Copy()
 		md.Set(fencegrpc.Key, token)
-		executed, err := attempt(metadata.NewOutgoingContext(ctx, md), conn, token)
+		sending, cancel := context.WithCancelCause(metadata.NewOutgoingContext(ctx, md))
+		a := &attempt{caller: ctx, route: route, token: token, conn: conn, cancel: cancel}
+		stop := c.router.Guard(limit, route, cancel)
+		defer stop() // in case an interceptor panics
+		executed, err := send(sending, a)
+		stop()
+		if !a.streaming {
+			cancel(errFinished)
+		}
+		err = a.explain(sending, err)
 		if executed || status.Code(err) != codes.Unavailable {
 			return err
 		}
@@ -106,6 +142,20 @@ func (c *Conn) route(
 		return status.Error(codes.Unavailable, err.Error())
 	}
 	return err
+}
+
+// explain replaces the error of an attempt that its guard has canceled. ctx is the attempt's
+// context.
+func (a *attempt) explain(ctx context.Context, err error) error {
+	switch cause := context.Cause(ctx); {
+	case status.Code(err) != codes.Canceled || a.caller.Err() != nil || cause == nil ||
+		errors.Is(cause, errFinished):
+		return err
+	case errors.Is(cause, context.DeadlineExceeded):
+		return status.Error(codes.DeadlineExceeded, cause.Error())
+	default:
+		return status.Error(codes.Unavailable, cause.Error())
+	}
 }
 
 // connect returns the connection to addr. When it adds one, it closes those to departed instances.

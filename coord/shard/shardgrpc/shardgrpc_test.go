@@ -3,6 +3,7 @@ package shardgrpc_test
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -101,6 +102,104 @@ func TestCallsAreRetriedUntilExecutedOnce(t *testing.T) {
 		}
 		if err != nil {
 			t.Errorf("stream: %v", err)
+		}
+	})
+}
+
+// silent responds to no call, apart from the first message of a stream.
+type silent struct {
+	health.UnimplementedHealthServer
+}
+
+func (silent) Check(
+	ctx context.Context, _ *health.HealthCheckRequest,
+) (*health.HealthCheckResponse, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func (silent) Watch(_ *health.HealthCheckRequest, stream health.Health_WatchServer) error {
+	err := stream.Send(&health.HealthCheckResponse{})
+	<-stream.Context().Done()
+	return err
+}
+
+func TestCallsLeaveSilentPrimary(t *testing.T) {
+	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
+		ctx, node := t.Context(), c.NewNode()
+		defer node.Leave()
+		node.Backend = struct {
+			tiers.Tier
+			tiers.Feeder
+		}{node.Backend, c.Tier}
+		join := func(addr string) *shard.Instance {
+			instance, err := shard.Join(ctx, node, "/users",
+				shard.Config{Spec: shard.Spec{Shards: 1}, Addr: addr})
+			if err != nil {
+				t.Fatal(err)
+			}
+			clustertest.Advance(5 * time.Second)
+			return instance
+		}
+		a, b := join("a:1"), join("b:1")
+		defer a.Close()
+		defer b.Close()
+		key := func(context.Context, string, any) (string, bool) { return "key", true }
+		listeners := make(map[string]*bufconn.Listener)
+		for addr, handler := range map[string]health.HealthServer{"a:1": silent{}, "b:1": &service{}} {
+			var options []grpc.ServerOption
+			if addr == "b:1" {
+				options = append(options, grpc.UnaryInterceptor(shardgrpc.UnaryServerInterceptor(b, key)))
+			}
+			server := grpc.NewServer(options...)
+			health.RegisterHealthServer(server, handler)
+			listeners[addr] = bufconn.Listen(1 << 16)
+			go server.Serve(listeners[addr])
+			defer server.Stop()
+		}
+		router, err := shard.Follow(ctx, node, "/users")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer router.Close()
+		connect := func(reachable bool) *shardgrpc.Conn {
+			return shardgrpc.NewConn(router, key,
+				grpc.WithTransportCredentials(insecure.NewCredentials()),
+				grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+					if addr == "a:1" && !reachable {
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}
+					return listeners[addr].DialContext(ctx)
+				}))
+		}
+		warm, cold := connect(true), connect(false)
+		defer warm.Close()
+		defer cold.Close()
+		check := func(conn *shardgrpc.Conn, want codes.Code, within time.Duration) {
+			start := time.Now()
+			_, err := health.NewHealthClient(conn).Check(ctx, &health.HealthCheckRequest{})
+			if status.Code(err) != want || time.Since(start) > within {
+				t.Errorf("after %v: %v, want %v", time.Since(start), err, want)
+			}
+		}
+		stream, err := health.NewHealthClient(warm).Watch(ctx, &health.HealthCheckRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		check(warm, codes.DeadlineExceeded, 30*time.Second)
+
+		var calls sync.WaitGroup
+		calls.Go(func() { check(warm, codes.Unavailable, 5*time.Second) })
+		calls.Go(func() { check(cold, codes.OK, 5*time.Second) })
+		clustertest.Advance(time.Second)
+		a.Close()
+		calls.Wait()
+		if _, err := stream.Recv(); err != nil {
+			t.Errorf("message that arrived before the move: %v", err)
+		}
+		if _, err := stream.Recv(); status.Code(err) != codes.Unavailable {
+			t.Errorf("waiting for the old primary: %v", err)
 		}
 	})
 }

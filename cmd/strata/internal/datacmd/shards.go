@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // NewShards returns the command "strata shards".
@@ -31,6 +32,10 @@ Without PATH, list the groups that have running instances. An agent lists those 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cli.CheckOutput(output); err != nil {
 				return err
+			}
+			if len(args) == 1 && (!tiers.ValidPath(args[0]) || args[0] == "/") {
+				return fmt.Errorf("invalid group path %q: want a path like /locks/users; run "+
+					`"strata shards" to list the groups`, args[0])
 			}
 			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/shards",
 				url.Values{"path": args}, nil, nil)

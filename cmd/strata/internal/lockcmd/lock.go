@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/procgroup"
 	"github.com/strata-coord/strata/coord/lock"
@@ -36,6 +38,9 @@ const (
 // releaseTimeout bounds the attempt to release the lock. After that, it ends with the session.
 const releaseTimeout = 3 * time.Second
 
+// outageInterval is how often a waiter checks its connection.
+const outageInterval = 250 * time.Millisecond
+
 // options holds the flags of the command.
 type options struct {
 	cluster        cli.ClusterClient
@@ -43,6 +48,7 @@ type options struct {
 	wait           time.Duration
 	noWait         bool
 	sessionTimeout time.Duration
+	timeoutGiven   bool // --session-timeout was set
 	watchdog       bool // this process is the watchdog of another "strata lock"
 }
 
@@ -79,6 +85,7 @@ COMMAND was not found, and 1 on any other failure.`,
 			if err := o.validate(args[0], cmd.Flags().Changed("wait")); err != nil {
 				return err
 			}
+			o.timeoutGiven = cmd.Flags().Changed("session-timeout")
 			return o.run(cmd.Context(), args[0], args[1:], cmd.ErrOrStderr())
 		},
 	}
@@ -127,7 +134,7 @@ func (o *options) run(ctx context.Context, path string, argv []string, stderr io
 		return err
 	}
 	defer watchdog.Close()
-	node, err := o.connect(ctx)
+	node, err := o.connect(ctx, stderr)
 	if err != nil {
 		return err
 	}
@@ -170,7 +177,7 @@ var errWaitOver = errors.New("the lock was not acquired within the --wait time")
 // acquire waits for the lock as the flags specify. If a signal requests termination, the error is
 // the corresponding cli.ExitCode.
 func (o *options) acquire(
-	ctx context.Context, node lock.Node, path string, signals <-chan os.Signal,
+	ctx context.Context, node *connection, path string, signals <-chan os.Signal,
 ) (*lock.Held, error) {
 	host, _ := os.Hostname() // the name is only displayed
 	mutex := lock.New(node, path, lock.Identifier(fmt.Sprintf("%s pid %d", host, os.Getpid())))
@@ -196,6 +203,7 @@ func (o *options) acquire(
 			}
 		}
 	})
+	listening.Go(func() { node.reportOutages(ctx, path) })
 	held, err := take(ctx)
 	cancel(nil)
 	listening.Wait()
@@ -207,33 +215,64 @@ func (o *options) acquire(
 
 // connection is a lock.Node whose sessions use the identity of --login.
 type connection struct {
-	agent    io.Closer
+	agent    *agent.Agent
+	notices  *log.Logger // writes to stderr
 	sessions *session.Keeper
 	timeout  time.Duration
 	last     *session.Session // the latest result of Session
+	// checkTimeout is set until a session's timeout has been compared with the one the user gave.
+	checkTimeout bool
 }
 
-func (o *options) connect(ctx context.Context) (*connection, error) {
+func (o *options) connect(ctx context.Context, stderr io.Writer) (*connection, error) {
 	a, err := o.cluster.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	log := slog.New(slog.DiscardHandler)
-	tree, _, err := cli.LogIn(a, o.login, log)
+	discard := slog.New(slog.DiscardHandler)
+	tree, _, err := cli.LogIn(a, o.login, discard)
 	if err != nil {
 		return nil, errors.Join(err, a.Close())
 	}
-	return &connection{agent: a, timeout: o.sessionTimeout,
-		sessions: session.NewKeeper("strata lock", tree.Tier(), a.Sessions(), log)}, nil
+	return &connection{agent: a, timeout: o.sessionTimeout, checkTimeout: o.timeoutGiven,
+		notices:  log.New(stderr, "strata: ", 0),
+		sessions: session.NewKeeper("strata lock", tree.Tier(), a.Sessions(), discard)}, nil
 }
 
 // Session implements lock.Node. It must not be called concurrently.
 func (c *connection) Session(ctx context.Context) (*session.Session, error) {
 	s, err := c.sessions.Shared(ctx, c.timeout)
-	if err == nil {
-		c.last = s
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+	if c.checkTimeout && (s.Timeout()-c.timeout).Abs() >= time.Millisecond {
+		c.notices.Printf("--session-timeout %v is outside the cluster's limits; using %v", c.timeout,
+			s.Timeout())
+	}
+	c.last, c.checkTimeout = s, false
+	return s, nil
+}
+
+// reportOutages prints a notice when the connection is lost or restored, until ctx is done.
+func (c *connection) reportOutages(ctx context.Context, path string) {
+	tick := time.NewTicker(outageInterval)
+	defer tick.Stop()
+	for connected := true; ; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		err := c.agent.ReadyErr()
+		switch {
+		case connected && err != nil:
+			c.notices.Printf("lost the connection to the cluster while waiting for %s; "+
+				"reconnecting: %v", cli.Quote(path), err)
+		case !connected && err == nil:
+			c.notices.Printf("reconnected; still waiting for %s", cli.Quote(path))
+		}
+		connected = err == nil
+	}
 }
 
 // close ends the session, which releases the lock or leaves its queue, and disconnects.

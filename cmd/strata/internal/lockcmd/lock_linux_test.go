@@ -293,3 +293,27 @@ func TestTerminal(t *testing.T) {
 	}
 	f.must(cmd.Wait())
 }
+
+func TestNotices(t *testing.T) {
+	f := newFixture(t)
+	f.run(0, "--session-timeout 1s is outside the cluster's limits; using 4s", lockPath,
+		"--session-timeout", "1s", "--", "true")
+
+	// The holder is another process, so that closing the member does not release the lock.
+	holder := f.startJob()
+	defer holder.cmd.Wait()
+	defer holder.cmd.Process.Kill()
+	waiter := f.lock(lockPath, "--", "true")
+	stderr, err := waiter.StderrPipe()
+	f.must(err)
+	f.must(waiter.Start())
+	defer waiter.Wait()
+	defer waiter.Process.Kill()
+	polltest.Until(t, "the command to queue", 10*time.Millisecond, testTimeout,
+		func() bool { return len(f.contenders()) == 2 })
+	f.must(f.node.Close())
+	line, err := bufio.NewReader(stderr).ReadString('\n')
+	if !strings.Contains(line, "lost the connection") {
+		t.Errorf("the waiter printed %q, %v", line, err)
+	}
+}

@@ -1,0 +1,76 @@
+package shard
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	explainTimeout = 500 * time.Millisecond // limits the search for the reason of a failed drain
+	maxListed      = 10                     // the number of shards that an error lists
+)
+
+// Drain sets the weight to 0 and waits until all of the instance's shards have moved. The instance
+// serves each shard until its successor is ready, so the last instance of a group waits until ctx
+// is done. Drain then takes up to half a second more to report which shards remain and why. The
+// drain continues; call SetWeight to end it.
+func (i *Instance) Drain(ctx context.Context) error {
+	why := "the cluster has not confirmed the new weight"
+	err := i.member.SetWeight(ctx, 0)
+	confirmed := err == nil
+	if confirmed {
+		err = i.member.AwaitIdle(ctx)
+	}
+	if err == nil {
+		return nil
+	}
+	remaining := i.member.Running()
+	if ctx.Err() == nil || len(remaining) == 0 {
+		return fmt.Errorf("drain %s: %w", i.path, err)
+	}
+	if confirmed {
+		why = i.explainDrain(ctx, remaining)
+	}
+	list := fmt.Sprint(remaining[:min(len(remaining), maxListed)])
+	if more := len(remaining) - maxListed; more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	return fmt.Errorf("drain %s: shards %s remain: %s: %w", i.path, list, why, err)
+}
+
+// explainDrain returns the reason why the instance still runs the given shards.
+func (i *Instance) explainDrain(ctx context.Context, remaining []int) string {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
+	defer cancel()
+	s, err := i.status(ctx)
+	if err != nil {
+		return "the group's status is unavailable"
+	}
+	for _, m := range s.Moves {
+		if _, found := slices.BinarySearch(remaining, m.Shard); found && m.From == i.cfg.Name {
+			return fmt.Sprintf("the move of shard %d to %q is in the step %q", m.Shard, m.To, m.Step)
+		}
+	}
+	switch {
+	case !slices.ContainsFunc(s.Instances, func(in InstanceStatus) bool {
+		return in.State == "active"
+	}):
+		return "no other instance is active, so start one to take them over"
+	case slices.ContainsFunc(s.Instances, func(in InstanceStatus) bool {
+		return in.Endpoint == endpointOf(i.endpoint) && in.State == "drained"
+	}):
+		return "they have moved, but their callbacks have not returned"
+	}
+	return "no move has started, because the other instances are busy or have missed a deadline"
+}
+
+// status inspects the instance's group.
+func (i *Instance) status(ctx context.Context) (*Status, error) {
+	s, err := i.node.Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return inspect(ctx, s.Tier(), i.path)
+}
