@@ -60,7 +60,7 @@ var (
 	rules = []rule{
 		{folder: "tiers/internal/watch", own: []string{"tiers!", "tiers/internal/paths"}, foreign: []string{}},
 		{
-			folder: "tiers/internal", own: []string{"tiers!", "tiers/internal", "internal/requestid"},
+			folder: "tiers/internal", own: []string{"tiers!", "tiers/internal", "internal/requestid", "internal/migration"},
 			foreign: []string{"github.com/RoaringBitmap/roaring/v2", "github.com/google/btree"},
 		},
 		{
@@ -80,7 +80,7 @@ var (
 			foreign: []string{"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog"},
 		},
 		{
-			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock", "internal/requestid"},
+			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock", "internal/requestid", "internal/migration"},
 			foreign: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog", "golang.org/x/sync",
 			},
@@ -137,7 +137,7 @@ var (
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
-				"internal/requestid",
+				"internal/requestid", "internal/migration",
 				"internal/lease", "internal/sleepclock", "traffic/gate"},
 			foreign: []string{},
 		},
@@ -196,6 +196,15 @@ var (
 			own: []string{"session", "tiers!", "tiers/tiertest/memtier", "tiers/strong!",
 				"internal/peernet", "internal/simdisk", "internal/simhook", "internal/simnet"},
 			foreign: []string{},
+		},
+		{folder: "internal/migration", own: []string{"tiers!"}, foreign: []string{}},
+		{
+			folder: "internal/cutover", own: []string{"tiers!", "internal/peernet"},
+			foreign: []string{"golang.org/x/sys"},
+		},
+		{
+			folder: "internal/zkdata", own: []string{"tiers!", "internal/migration", "internal/manifest"},
+			foreign: []string{"github.com/klauspost/compress/snappy"},
 		},
 		{folder: "internal/simhook", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/polltest", own: []string{}, foreign: []string{}},
@@ -332,7 +341,7 @@ var (
 			folder: "coord/internal/routing",
 			own: []string{"tiers!", "tiers/strong!", "tiers/eventual!", "tiers/readonly!",
 				"tiers/eventual/crdt", "coord/internal/peerrpc", "coord/internal/sessions",
-				"internal/manifest", "internal/peernet", "internal/strongops"},
+				"internal/manifest", "internal/peernet", "internal/strongops", "internal/migration"},
 			foreign: []string{},
 		},
 		{
@@ -350,7 +359,7 @@ var (
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},
 		{
-			folder: "coord/internal/sessions", own: []string{"tiers!", "internal/lease", "internal/peernet", "internal/wire"},
+			folder: "coord/internal/sessions", own: []string{"tiers!", "internal/lease", "internal/peernet", "internal/wire", "internal/migration"},
 			foreign: []string{},
 		},
 		{
@@ -373,6 +382,7 @@ var (
 			"internal/yamlnode",
 			"internal/certs", "internal/lease", "internal/plaintext", "agent",
 			"internal/buildinfo", "internal/document",
+			"internal/cutover", "internal/migration", "internal/zkdata",
 			"coord", "session", "tiers!", "zkcompat", "admin", "traffic"}},
 		{
 			folder: "examples", tests: true,

@@ -16,6 +16,8 @@ type Change struct {
 	Hide   bool     `json:"hide,omitempty"`
 	Move   bool     `json:"move,omitempty"`
 	Dry    bool     `json:"dry,omitempty"`
+	// Finalize requests the finalization of a migration from ZooKeeper instead of a route change.
+	Finalize bool `json:"finalize,omitempty"`
 }
 
 // Effect has the fields of coord.RouteEffect, which documents them. Members exchange it as JSON.
