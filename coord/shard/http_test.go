@@ -190,7 +190,8 @@ func TestTransportLimit(t *testing.T) {
 				cancel()
 				if !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != limit ||
 					errors.Is(err, shard.ErrNotPrimary) == reachable ||
-					strings.Count(err.Error(), "exceeded") != 1 || strings.Contains(err.Error(), "\n") {
+					strings.Count(err.Error(), "exceeded") != 1 ||
+					strings.Contains(err.Error(), "\n") {
 					t.Errorf("reachable %v, limit %v: after %v: %v", reachable, limit,
 						time.Since(start), err)
 				}

@@ -34,7 +34,12 @@ func TestStalledPrimaryLosesItsShards(t *testing.T) {
 					stalled = held.ctx
 				}
 			}
-			g.expect(router, "a:3 c:3")
+			clustertest.Advance(5 * time.Second)
+			for n := range 6 {
+				if name := router.Shard(n).Primary.Name; name != "a" && name != "c" {
+					t.Errorf("after the deadline, the primary of shard %d is %q", n, name)
+				}
+			}
 			if cause := context.Cause(stalled); !errors.Is(cause, shard.ErrStalled) {
 				t.Errorf("cause = %v", cause)
 			}

@@ -31,7 +31,9 @@ type Lists struct {
 func (l *Lists) membersPath() string  { return l.Path + "/members" }
 func (l *Lists) electionPath() string { return l.Path + "/leader" }
 
-func (l *Lists) registration(id string, weight int, unhealthy bool, _ []int) (path string, data []byte) {
+func (l *Lists) registration(
+	id string, weight int, unhealthy bool, _ []int,
+) (path string, data []byte) {
 	if unhealthy {
 		weight = 0
 	}

@@ -146,10 +146,12 @@ func TestCallsLeaveSilentPrimary(t *testing.T) {
 		defer b.Close()
 		key := func(context.Context, string, any) (string, bool) { return "key", true }
 		listeners := make(map[string]*bufconn.Listener)
-		for addr, handler := range map[string]health.HealthServer{"a:1": silent{}, "b:1": &service{}} {
+		handlers := map[string]health.HealthServer{"a:1": silent{}, "b:1": &service{}}
+		for addr, handler := range handlers {
 			var options []grpc.ServerOption
 			if addr == "b:1" {
-				options = append(options, grpc.UnaryInterceptor(shardgrpc.UnaryServerInterceptor(b, key)))
+				options = append(options,
+					grpc.UnaryInterceptor(shardgrpc.UnaryServerInterceptor(b, key)))
 			}
 			server := grpc.NewServer(options...)
 			health.RegisterHealthServer(server, handler)
