@@ -22,10 +22,10 @@ import (
 type Replica interface {
 	// ReadLocal reads the replica's current state immediately.
 	ReadLocal(q tiers.Query) (tiers.View, error)
-	// ReadPlaced is the non-blocking form of FollowLocal. If the read would have to wait, it does
-	// nothing and ok is false.
+	// ReadPlaced is like FollowLocal but returns the result directly. If the read would have to
+	// wait for an earlier request, it does nothing and ok is false.
 	ReadPlaced(q tiers.Query, after *tiers.Pending) (v tiers.View, ok bool, err error)
-	// FollowLocal reads the replica once the request after has been applied, and before any
+	// FollowLocal reads the replica once the given earlier request has been applied, and before any
 	// transaction that this member submits later.
 	FollowLocal(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending
 	// CaughtUp returns the latest known time such that the replica contains every write committed
@@ -63,8 +63,8 @@ var (
 	_ tiers.Feeder     = (*Tier)(nil)
 )
 
-// New returns a tier that reads from replica and forwards writes to writes, the tier that owns the
-// replicated tree.
+// New returns a tier that reads from replica and forwards writes to the given tier, which must own
+// the replicated tree.
 func New(replica Replica, writes tiers.Tier, opts Options) *Tier {
 	return &Tier{replica: replica, writes: writes, opts: opts}
 }
@@ -113,9 +113,10 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 	}
-	at, err := t.caughtUp(q.Path) // read first, so that the bound holds for the data read
+	at, err := t.caughtUp(q.Path) // before the data, so that the data is at least this fresh
 	if w := q.Watch; w != nil && w.Rearm && q.Prefix {
-		// The watch reports later changes, so the replica's position matters instead of its age.
+		// The client is restoring a watch, which will report later changes. The replica may be
+		// stale, but must have reached the zxid that the client last saw.
 		err = t.reached(q.Path, w.Since)
 	}
 	if err != nil {
@@ -141,9 +142,9 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return t.writes.Submit(ctx, txn)
 }
 
-// Follow serves q from the local replica, ordered after the request after. If q.Fresh is set or the
-// replica has not reached q.AtLeast, it performs a linearizable read through the underlying tier,
-// whose result is at least as new as anything that the caller has seen.
+// Follow serves q from the local replica once the given earlier request has been applied. If
+// q.Fresh is set or the replica has not reached q.AtLeast, it performs a linearizable read through
+// the underlying tier, whose result is at least as new as anything that the caller has seen.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	after = after.Below()
 	if q.Fresh {

@@ -28,8 +28,9 @@ func newAdmission(open bool) *admission {
 	return a
 }
 
-// guard makes h fail until the member is admitted, so that the responses of a wiped voter do not
-// count toward the quorum of a ReadIndex round, a session heartbeat or a pre-vote.
+// guard makes the RPC handler h fail while this member has an empty data directory and an
+// unverified identity. A voter that lost its disk must not count toward the quorum for a read, a
+// session heartbeat or a pre-vote.
 func (a *admission) guard(h peernet.Handler) peernet.Handler {
 	return func(ctx context.Context, from net.Addr, body []byte) ([]byte, error) {
 		if !a.open.Load() {
@@ -39,8 +40,9 @@ func (a *admission) guard(h peernet.Handler) peernet.Handler {
 	}
 }
 
-// admits reports whether rpc may be delivered to Raft. If not, it records the sender so that
-// seekAdmission can ask that member for admission.
+// admits reports whether rpc may be delivered to Raft, which is false while this member has no
+// state and its identity is unverified. It then records the sender, so that seekAdmission can ask
+// that member for verification.
 func (a *admission) admits(rpc raft.RPC) bool {
 	if a.open.Load() {
 		return true

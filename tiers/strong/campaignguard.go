@@ -44,8 +44,8 @@ func newCampaignGuard(e *engine, stable raft.StableStore) (*campaignGuard, error
 	return g, nil
 }
 
-// setJoinIndex persists the join index. It must succeed before the member accepts its first log
-// entry.
+// setJoinIndex persists the log index that this member must reach before it may campaign. It must
+// succeed before the member accepts its first log entry.
 func (g *campaignGuard) setJoinIndex(index uint64) error {
 	if err := g.Set(storage.JoinIndexKey, binary.BigEndian.AppendUint64(nil, index)); err != nil {
 		return fmt.Errorf("store the log index at which this member joined: %w", err)
@@ -54,7 +54,8 @@ func (g *campaignGuard) setJoinIndex(index uint64) error {
 	return nil
 }
 
-// replaying reports whether Raft's configuration may predate this member.
+// replaying reports whether this member is still replaying log entries from before it joined, so
+// that Raft's configuration may be outdated.
 func (g *campaignGuard) replaying() bool { return g.engine.lastIndex() < g.joinIndex.Load() }
 
 // SetUint64 implements raft.StableStore.

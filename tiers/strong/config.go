@@ -81,9 +81,9 @@ type Config struct {
 	// system of Dir. If Dir is empty too, free space is not monitored.
 	Space func() (free, total uint64, err error)
 
-	// Guard keeps a member without state out of Raft until Bootstrap or Admit is called, or until
-	// the leader has verified its Identity. Without Guard, a member that lost its disk could count
-	// as the voter that it used to be, and committed writes could be lost.
+	// Guard keeps a member with an empty data directory out of Raft until Bootstrap or Admit is
+	// called, or until the leader has verified its Identity. Without Guard, a member that lost its
+	// disk could count as the voter that it used to be, and committed writes could be lost.
 	Guard bool
 
 	// Trace receives the spans that this member records, as the leader, for traced transactions

@@ -25,8 +25,9 @@ type detector struct {
 	maxTimeout time.Duration
 	mu         sync.Mutex
 	watched    epoch // the monitored leader; mu guards this and all following fields
-	// lastAck is the latest of the send time of the last probe that the leader confirmed, Raft's
-	// last contact during a rest, and the time at which monitoring of this leader began.
+	// lastAck is when the leader was last known to be alive: the send time of the last probe that
+	// it confirmed, or Raft's last contact while probes were paused. It starts as the time at which
+	// monitoring of this leader began.
 	lastAck   time.Time
 	resumedAt time.Time // when this process last resumed after a pause
 	// leaderlessSince is when this member lost its last leader, however many terms have passed
@@ -38,7 +39,7 @@ type detector struct {
 	rtts            [2]time.Duration // longest round trip in the current and previous window
 	windowStart     time.Time        // start of the window of rtts[0]
 	prompt          bool             // the leader confirmed the last probe within one interval
-	restUntil       time.Time        // end of the current rest; zero if there is none
+	restUntil       time.Time        // when probing resumes; zero if it is not paused
 }
 
 const rttWindow = 15 * time.Second
@@ -54,9 +55,9 @@ func newDetector(heartbeat, high time.Duration, now time.Time) *detector {
 	}
 }
 
-// tick advances the detector's clock and sets the leader to monitor. It must be called at least
-// once per d.interval, except during a rest. If it returns true, the caller must probe the leader
-// and pass the result to recordProbe.
+// tick advances the failure detector's clock and sets the leader to monitor. It must be called at
+// least once per d.interval, except while rest has paused probing. If it returns true, the caller
+// must probe the leader and pass the result to recordProbe.
 func (d *detector) tick(e epoch, now time.Time) (ask bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -87,9 +88,9 @@ func (d *detector) tick(e epoch, now time.Time) (ask bool) {
 	return true
 }
 
-// recordProbe records the result of a probe that was sent to the leader of e. current is the leader
-// that this member follows now, and dead means that the connection was refused. Any other error is
-// inconclusive and is ignored.
+// recordProbe updates the failure detector with the result of a probe of the leader. The leader has
+// failed if it refused the connection or replied that it no longer leads. Other errors are
+// inconclusive and are ignored, as are probes of a previous leader.
 func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dead bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,8 +99,9 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 		return // ignore the round trip too: the old leader may have been stalled
 	}
 	d.prompt = err == nil && leads && now.Sub(sent) <= d.interval
-	// Record the round trip only if this process was not paused during it. A rest could hide a
-	// pause, so a long round trip is not recorded then. It prevents the next rest instead.
+	// Record the round trip only if this process was not suspended during it. While ticks are
+	// infrequent, a suspension cannot be detected, so a long round trip only restores frequent
+	// probing.
 	if err == nil && sent.After(d.resumedAt) && now.Sub(d.lastTick) <= 2*d.interval {
 		d.rtts[0] = max(d.rtts[0], now.Sub(sent))
 	}
@@ -116,18 +118,19 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 	}
 }
 
-// rest ends the current rest, if any, and reports whether the next tick can wait for pause, which
-// must not exceed 4 intervals. A pause of 0 requests no rest. rest must be called after a tick and
-// its probe. contact is when Raft last heard from the leader.
+// rest reports whether the failure detector may skip probing for the given duration, which saves
+// CPU in an idle cluster. The duration must not exceed 4 probe intervals, and 0 resumes normal
+// probing. rest must be called after a tick and its probe, with the time at which Raft last heard
+// from the leader.
 //
-// A rest starts only if the leader was heard within the last interval. It therefore ends at least
-// one interval before the timeout, and cannot delay the detection of a failure.
+// Probing is paused only if the leader was heard within the last interval. The pause therefore ends
+// at least one interval before the timeout, and cannot delay the detection of a failure.
 func (d *detector) rest(contact, now time.Time, pause time.Duration) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	healthy := d.prompt && d.inFlight <= 1 // only the probe of this tick may be unanswered
-	// Raft's heartbeats do not show that the leader can hear this member, so they only stand in for
-	// the probes that a rest has skipped.
+	// Count Raft's heartbeats as signs of life only while probing is paused. Unlike probes, they do
+	// not show that the leader can hear this member.
 	if healthy && !d.restUntil.IsZero() && contact.After(d.lastAck) {
 		d.lastAck = contact
 	}

@@ -73,9 +73,9 @@ func (el *elections) run(ctx context.Context) {
 	var failed int
 	outcome := make(chan bool, 1)
 	broken := notify.NewSignal() // set when the long poll to the leader returns
-	var held epoch               // the leader that has this member's long poll
-	var rested <-chan time.Time  // fires when the detector's rest ends; nil if it is not resting
-	var moved <-chan struct{}    // ends a rest early
+	var held epoch               // the leader to which a long poll is pending
+	var rested <-chan time.Time  // fires when probing should resume; nil if it is not paused
+	var moved <-chan struct{}    // resumes probing early
 	var lastIndex uint64
 	for {
 		due := tick.C
@@ -146,11 +146,12 @@ func (el *elections) run(ctx context.Context) {
 	}
 }
 
-// rest lets the detector rest until the next multiple of Heartbeat, when other loops wake up too.
-// It returns a channel that fires then, or nil if the detector must keep ticking.
+// rest pauses the probing of the leader until the next multiple of Heartbeat, when other loops wake
+// up too. It returns a channel that fires then, or nil if probing must continue.
 //
-// A follower rests only if the leader holds its long poll, which reports a crash, and if its log is
-// idle. Under load, frequent probes are needed to adapt the timeout and to report disk space.
+// A follower pauses only if its log is idle and it has a long poll pending at the leader, which
+// reports a crash. Under load, frequent probes are needed to adapt the timeout and to report disk
+// space.
 func (el *elections) rest(held epoch, idle bool) <-chan time.Time {
 	var pause time.Duration
 	if el.raft.State() == raft.Leader || idle && held == el.epoch() {
@@ -201,8 +202,8 @@ func (el *elections) checkLeader() {
 	el.probeLeader(e, sent, func() {})
 }
 
-// probeLeader asynchronously asks the leader of e whether it still leads. It records the result in
-// the detector and then calls the function then.
+// probeLeader asynchronously asks the leader whether it still leads. It records the result in the
+// failure detector and then runs the callback.
 func (el *elections) probeLeader(e epoch, sent time.Time, then func()) {
 	el.peers.Get(e.leader).Go(methodProbe, el.space.report(), func(b []byte, err error) {
 		leads := len(b) >= 8 && binary.BigEndian.Uint64(b) == e.term
@@ -216,9 +217,9 @@ func (el *elections) probeLeader(e epoch, sent time.Time, then func()) {
 	})
 }
 
-// startLongPoll sends the current leader a request that blocks for as long as it leads, unless held
-// shows that one is already pending. The return of that request is the earliest sign of a leader
-// failure, and sets broken. startLongPoll returns the leader that now has the request.
+// startLongPoll sends the current leader a request that blocks for as long as it leads, unless one
+// is already pending there. The return of that request is the earliest sign of a leader failure,
+// and sets the given signal. startLongPoll returns the leader that now has the request.
 func (el *elections) startLongPoll(held epoch, broken notify.Signal) epoch {
 	e := el.epoch()
 	if e == held || e.leader == "" || e.leader == el.cfg.Name {
@@ -256,9 +257,9 @@ func (el *elections) handleLongPoll(ctx context.Context, _ []byte) ([]byte, erro
 	}
 }
 
-// handleProbe serves probeLeader. The request is the follower's disk space report. The response is
-// the term in which this member leads, or 0, in 8 bytes, followed by the reason, if any, for which
-// writes are rejected for lack of disk space.
+// handleProbe answers a follower's liveness probe, which carries the follower's free disk space.
+// The response is the term in which this member leads, or 0, in 8 bytes. If writes are being
+// rejected for lack of disk space, the reason follows.
 func (el *elections) handleProbe(report []byte) ([]byte, error) {
 	if err := el.space.handleReport(report); err != nil {
 		return nil, err
@@ -271,7 +272,7 @@ func (el *elections) handleProbe(report []byte) ([]byte, error) {
 }
 
 // runPreVote asks all other voters except the leader whether the leader has failed. If a quorum
-// agrees, it tells the best candidate to campaign. elected reports whether a member is campaigning.
+// agrees, it tells the best candidate to campaign. It reports whether a member is campaigning.
 func (el *elections) runPreVote(
 	ctx context.Context, others []string, why string,
 ) (elected bool, err error) {

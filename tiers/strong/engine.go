@@ -104,8 +104,8 @@ func (e *engine) epoch() epoch {
 	return epoch{string(id), e.raft.CurrentTerm()}
 }
 
-// leaderTerm returns the current term if this member is the leader and has applied its term-start
-// entry. Otherwise it returns 0.
+// leaderTerm returns the current term if this member is the leader and has applied the first entry
+// of that term. Otherwise it returns 0.
 func (e *engine) leaderTerm() uint64 {
 	term := e.lead.startedTerm.Load()
 	if term == 0 || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
@@ -153,7 +153,7 @@ func (e *engine) commit(x *tree.Entry) error {
 // because the entry may still be committed.
 func (e *engine) await(f raft.Future) error { return e.awaitFor(f, 0) }
 
-// awaitFor is like await but extends the timeout by longer.
+// awaitFor waits for a Raft future like await, but adds the given duration to the timeout.
 func (e *engine) awaitFor(f raft.Future, longer time.Duration) error {
 	done := make(chan error, 1)
 	e.bindToShutdown(f)
@@ -195,7 +195,8 @@ func (e *engine) bindToShutdown(f raft.Future) {
 	}
 }
 
-// reload applies change to Raft's reloadable configuration, and logs a failure.
+// reload lets a callback modify Raft's reloadable configuration, and logs a failure to apply the
+// result.
 func (e *engine) reload(change func(*raft.ReloadableConfig)) {
 	e.reloading.Lock()
 	defer e.reloading.Unlock()
@@ -268,7 +269,8 @@ func (e *engine) unavailableAfter(last error) error {
 	return fmt.Errorf("%w (%w)", e.unavailable(), last)
 }
 
-// replicatesTo reports whether this member is the leader of term and id is in its configuration.
+// replicatesTo reports whether this member is the leader in the given term and the member id is in
+// its Raft configuration.
 func (e *engine) replicatesTo(id raft.ServerID, term uint64) bool {
 	<-e.started
 	if e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {

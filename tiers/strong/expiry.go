@@ -102,8 +102,8 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 	return more && err == nil
 }
 
-// candidates returns sessions that have timed out according to this member's own records, up to the
-// limits of one log entry. more reports whether a limit was reached.
+// candidates returns sessions that have timed out according to this member's own records, as many
+// as one log entry may expire. The boolean reports whether there may be more.
 func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 	now, ephemerals := x.clock(), 0
 	x.tree.EachSession(func(s tree.SessionInfo) bool {
@@ -133,7 +133,8 @@ type lastSeenTally struct {
 	n        int           // number of voters that have replied
 }
 
-// add records one voter's reply. heard returns that voter's last heartbeat time for session i.
+// add records one voter's reply. The callback returns that voter's last heartbeat time for session
+// i.
 func (h *lastSeenTally) add(heard func(i int) time.Time) {
 	if h.lastSeen == nil {
 		h.lastSeen = make([][]time.Time, len(h.sessions))
@@ -229,7 +230,8 @@ func (x *expiry) addReply(h *lastSeenTally, from *reply, term uint64) bool {
 	return true
 }
 
-// handleLastSeen responds to the leader's queryVoters request.
+// handleLastSeen tells the leader how long ago this voter last saw a heartbeat for each session
+// that the leader is about to expire.
 func (x *expiry) handleLastSeen(body []byte) ([]byte, error) {
 	if len(body)%8 != 0 {
 		return nil, errors.New("received a malformed list of sessions from another member")

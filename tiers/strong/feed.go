@@ -17,9 +17,9 @@ type feeds struct {
 	feeder *feed.Feeder
 }
 
-// Feed opens a feed of the changes that this member applies. Feed positions are zxids, so a reader
-// can resume at any other member. The feed delivers nothing until the member has caught up with the
-// leader after startup.
+// Feed opens a stream of the changes that this member applies to a subtree, from which an agent
+// updates its cache. A reader resumes from a zxid, so it can continue at any other member. The feed
+// delivers nothing until the member has caught up with the leader after startup.
 func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	if f.e.removed.Load() {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: f.e.unavailable()}

@@ -11,11 +11,11 @@ type freshness struct {
 	// at is the start time of the latest ReadIndex round whose index this member has applied, or
 	// nil if there is none.
 	at        atomic.Pointer[time.Time]
-	onAdvance func() // called when a ReadIndex round advances at
+	onAdvance func() // called whenever the tree is confirmed to be more up to date
 }
 
-// caughtUp records that this member has applied the index of a ReadIndex round that started at
-// begun.
+// caughtUp records that this member has applied every write that was committed before the given
+// time, the start of a ReadIndex round.
 func (f *freshness) caughtUp(begun time.Time) {
 	for {
 		old := f.at.Load()

@@ -130,7 +130,7 @@ func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
 	f.snapshotter.unsaved.add(d.e, len(l.Data))
 	f.publish(l.Index)
 	if d.e.TermStart != nil {
-		f.announceCommit(l) // the first call did nothing before the term started
+		f.announceCommit(l) // retry: the call above does nothing for a term's first entry
 	}
 }
 
@@ -209,8 +209,8 @@ func applyPreamble(t *tree.Tree, e *tree.Entry) {
 	t.EnforceQuota(e.EnforceQuota)
 }
 
-// applyCommands applies the administrative commands of e, such as settings, session expiries and
-// seals.
+// applyCommands applies the parts of a log entry other than client transactions, such as settings
+// changes and session expiries.
 func applyCommands(t *tree.Tree, e *tree.Entry) {
 	if len(e.Settings) > 0 {
 		t.SetSettings(e.Settings)
@@ -238,7 +238,8 @@ func applyCommands(t *tree.Tree, e *tree.Entry) {
 	}
 }
 
-// sequence classifies a transaction number relative to the last applied number of its member.
+// sequence says whether a transaction is the next one expected from its member, a duplicate, or out
+// of order.
 type sequence uint8
 
 const (
@@ -247,8 +248,9 @@ const (
 	isGap             // earlier transactions were lost in a leader change
 )
 
-// sequenceOf classifies transaction number n, given the last applied number. same reports whether
-// last belongs to the same incarnation as n.
+// sequenceOf determines whether transaction number n is the next one expected from its member, a
+// duplicate, or out of order. The boolean reports whether the last applied number is from the same
+// start of that member.
 func sequenceOf(n, last uint64, same bool) sequence {
 	switch {
 	case n <= last && same:
@@ -259,8 +261,8 @@ func sequenceOf(n, last uint64, same bool) sequence {
 	return inOrder
 }
 
-// applyOwn applies a batch of this member's own transactions, runs the reads that are ordered
-// between them, and delivers the results of both.
+// applyOwn applies a batch of transactions that this member submitted, runs the reads that are
+// ordered between them, and delivers the results of both to the waiting clients.
 func (f *fsm) applyOwn(at int64, b *tree.Batch) {
 	for i := 0; i < len(b.Txns); {
 		n := b.First + uint64(i)
@@ -281,8 +283,8 @@ func (f *fsm) applyOwn(at int64, b *tree.Batch) {
 	f.backlog.Answered()
 }
 
-// applyRun applies a run of leading transactions of txns and returns its length. Delivering the
-// results back to back lets a connection send them in one system call.
+// applyRun applies one or more leading transactions of txns together and returns how many.
+// Delivering their results back to back lets a connection send them in one system call.
 func (f *fsm) applyRun(at int64, from tree.Origin, first uint64, txns []tiers.Txn) int {
 	f.outbox.Applying.Lock()
 	before := f.outbox.PlacedBefore(first)

@@ -37,8 +37,9 @@ func (l *fsyncLatency) histogram() map[float64]uint64 {
 	return counts
 }
 
-// FsyncLatency returns a moving average of the latest log fsyncs, and a histogram of all since the
-// start: cumulative counts by upper bound in seconds. It does not wait for the disk.
+// FsyncLatency returns a moving average of the duration of recent log fsyncs, and a histogram of
+// all fsyncs since startup. The histogram holds cumulative counts by upper bound in seconds.
+// FsyncLatency does not wait for the disk.
 func FsyncLatency(t *Tier) (recent time.Duration, histogram map[float64]uint64) {
 	t.metrics.mu.Lock()
 	l := t.metrics.fsyncs

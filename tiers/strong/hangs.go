@@ -35,16 +35,16 @@ func HangsOf(t *Tier) (list []Hang) {
 	return list
 }
 
-// ApplyingAt returns the index of the entry that the state machine is applying, to within a few
-// entries, and how long it has been there. since is 0 if the state machine is idle. ApplyingAt
-// takes no locks.
+// ApplyingAt returns the index of the log entry that the state machine is applying, to within a few
+// entries, and how long it has been there. The duration is 0 if the state machine is idle.
+// ApplyingAt takes no locks.
 func ApplyingAt(t *Tier) (entry uint64, since time.Duration) { return t.fsm.progress.current() }
 
 // DiskRoom returns the free disk space in bytes at the last measurement, or 0 if it is unknown.
 func DiskRoom(t *Tier) uint64 { return t.space.free.Now().Free }
 
-// DiskReserve returns the free space in bytes below which the member is short of space, or 0 if the
-// disk has not been measured.
+// DiskReserve returns how many bytes this member tries to keep free on its disk (see
+// Config.DiskReserve), or 0 if the disk has not been measured.
 func DiskReserve(t *Tier) uint64 { return t.space.free.Now().Reserve }
 
 // applyProgress tracks the position of the state machine for stall detection.

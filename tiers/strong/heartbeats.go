@@ -46,9 +46,11 @@ type heartbeats struct {
 }
 
 const (
-	// maxIdleQueue limits heartbeats.idle. Further heartbeats wait for the next batch.
+	// maxIdleQueue limits the heartbeats from idle sessions that are queued to be sent early.
+	// Further ones wait for the next regular batch.
 	maxIdleQueue = 4096
-	// urgentInterval is the minimum time between two checks for urgent heartbeats.
+	// urgentInterval is the minimum time between two checks for session heartbeats that must be
+	// sent ahead of the regular batch.
 	urgentInterval = 10 * time.Millisecond
 )
 
@@ -75,9 +77,10 @@ func (h *heartbeats) touch(id tiers.SessionID) {
 	}
 }
 
-// urgent reports whether a session's heartbeat should not wait for the regular batch. Output to a
-// ZooKeeper client that owns ephemeral znodes is held once its renewal is a third of the timeout
-// old, which is also when an idle client pings.
+// urgent reports whether a session's heartbeat should be sent to the voters now rather than with
+// the regular batch. That applies to a session that owns ephemeral znodes and was not renewed
+// recently. The server withholds responses from such a client once its last renewal is a third of
+// the timeout old, which is also when an idle client pings.
 func (h *heartbeats) urgent(id tiers.SessionID) bool {
 	info, status := h.tree.Session(id)
 	return status == tree.SessionLive && info.Ephemerals > 0 &&
@@ -174,9 +177,8 @@ func (h *heartbeats) handle(body []byte) ([]byte, error) {
 func (h *heartbeats) acknowledge(batch []heartbeat, now time.Time) heartbeatReply {
 	term := h.leaderTerm()
 	refused := h.record(batch, now, term)
-	// This check must come after record. A session that is being expired is rejected by record
-	// until this tree has applied the expiry, and by this check afterwards. The host may not have
-	// applied the expiry yet.
+	// Refuse ended sessions, which their member may not know about yet. This must come after
+	// record, which refuses an expiring session only until this tree has applied the expiry.
 	for _, x := range batch {
 		if _, status := h.tree.Session(x.Session); status == tree.SessionEnded {
 			h.times.forget(x.Session)
@@ -199,8 +201,9 @@ type renewal struct {
 	answers  []heartbeatReply
 }
 
-// add records a response. ok is true once a quorum in one term, including its leader, has
-// responded. All sessions in the batch except the refused ones are then renewed.
+// add records a voter's response to a batch of session heartbeats. ok is true once a quorum in one
+// term, including its leader, has responded. All sessions in the batch are then renewed, except
+// those that the leader refused.
 func (r *renewal) add(a heartbeatReply) (refused []tiers.SessionID, ok bool) {
 	r.answers = append(r.answers, a)
 	for _, leader := range r.answers {
@@ -218,8 +221,9 @@ func (r *renewal) add(a heartbeatReply) (refused []tiers.SessionID, ok bool) {
 	return nil, false
 }
 
-// renew sends a batch to the other voters and waits until a quorum that includes the leader has
-// acknowledged it. own is this member's response. It returns the sessions that the leader refused.
+// renew sends a batch of session heartbeats to the other voters and waits until a quorum that
+// includes the leader has acknowledged it. The caller supplies this member's own response. renew
+// returns the sessions that the leader refused to renew.
 func (h *heartbeats) renew(
 	ctx context.Context, body []byte, own heartbeatReply,
 ) (refused []tiers.SessionID, err error) {

@@ -44,7 +44,8 @@ func (l *leadership) broadcast() {
 	l.mu.Unlock()
 }
 
-// drain forwards values from notify to gained, keeping only the latest, until ctx is canceled.
+// drain receives Raft's leadership notifications so that Raft never blocks on them, and passes on
+// only the latest. It runs until ctx is canceled.
 func (l *leadership) drain(ctx context.Context) {
 	for {
 		select {

@@ -12,17 +12,20 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// maxLeaseWait is the longest session timeout that a restore waits for. Writes can stall during the
-// wait, so one session with a timeout of hours must not be able to block the cluster.
+// maxLeaseWait limits how long a backup restore waits for lock holders' sessions to time out.
+// Writes can stall during the wait, so one session with a timeout of hours must not be able to
+// block the cluster.
 const maxLeaseWait = time.Minute
 
-// leaseGate lets the leader end all sessions without cutting a lease short (ADR 35).
+// leaseGate lets a backup restore end all sessions without taking a lock from a client that still
+// believes it holds it (ADR 35). A client believes that during its lease: the period for which a
+// quorum has confirmed its session.
 //
 // A lease starts or grows in three ways: by a heartbeat that the leader acknowledges, by an entry
 // that opens or moves a session, and by an ephemeral create. While the gate is closed, the leader
 // permits none of them, so every lease is over one session timeout later. The gate is not
-// replicated: a later leader can only renew leases after the start of its term, which drops the
-// staged restore.
+// replicated: a later leader can only renew leases after the start of its term, which aborts the
+// restore.
 type leaseGate struct {
 	engine *engine
 	tree   *tree.Tree
@@ -32,8 +35,9 @@ type leaseGate struct {
 	turn chan struct{}
 }
 
-// admit blocks while the gate is closed, if x can grant a lease. Unless it fails, the caller must
-// call release after proposing x.
+// admit delays a log entry that opens a session or creates an ephemeral znode while a backup
+// restore is waiting for sessions to time out. Unless it fails, the caller must call release after
+// proposing x.
 func (g *leaseGate) admit(ctx context.Context, x *tree.Entry) (release func(), err error) {
 	if !grantsLease(x) {
 		return func() {}, nil
@@ -64,8 +68,8 @@ func grantsLease(x *tree.Entry) bool {
 	return false
 }
 
-// commitRestore commits the last step of a restore once no lease is left. It must be called on the
-// leader.
+// commitRestore stops renewing sessions, waits until no client can still believe that it holds a
+// lock, and then commits the last step of a backup restore. It must be called on the leader.
 func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 	e := g.engine
 	release, err := g.acquire(ctx)
@@ -81,15 +85,16 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 	defer g.times.suspendRenewals(false)
 	if err := g.awaitLeases(ctx, term); err != nil {
 		if e.leaderTerm() == term {
-			// The requesting member may be down, and a staged restore prevents snapshots.
+			// Abort the restore here, because the member that started it may be down, and an
+			// unfinished restore prevents snapshots.
 			drop := &tree.Stage{ID: last.ID, Drop: true}
 			err = errors.Join(err, e.commit(&tree.Entry{Stage: drop}))
 		}
 		return err
 	}
 	err = e.commit(&tree.Entry{Stage: last})
-	// After an error the step may still take effect. The gate stays closed until a later entry or
-	// the end of the term has decided that.
+	// After an error, the last step may still be committed. Keep refusing session renewals until a
+	// later entry commits or the term ends, which settles that.
 	for undecided := err != nil; undecided && e.leaderTerm() == term; {
 		_ = retry.Sleep(context.WithoutCancel(ctx), e.cfg.Heartbeat) // cannot fail
 		undecided = e.commit(&tree.Entry{}) != nil
@@ -97,12 +102,12 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 	return err
 }
 
-// awaitLeases waits until every lease granted before the call is over or was given up. It returns
-// early if the staged restore was dropped, because the last step then has no effect.
+// awaitLeases waits until every session that owns ephemeral znodes has given them up or gone a full
+// timeout without renewal. It returns early if the backup restore that needs this was aborted.
 func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	e, closed := g.engine, time.Now()
 	// Commit an empty entry as a barrier. Once it is applied, the tree contains every session and
-	// ephemeral znode that passed the gate before it closed.
+	// ephemeral znode that was proposed before the restore blocked new ones.
 	if err := e.commit(&tree.Entry{}); err != nil {
 		return fmt.Errorf("wait for pending writes: %w", err)
 	}

@@ -74,8 +74,9 @@ func (m *members) retryRecommit(ctx context.Context) {
 	}
 }
 
-// releaseAddress frees s.Address for s if the configuration lists it for another member, because
-// Raft rejects duplicate addresses. That member keeps its suffrage under a qualified address.
+// releaseAddress lets the member s take over an address that the Raft configuration lists for
+// another member. Raft rejects duplicate addresses, so the other member's entry is changed to
+// "name@host:port". Its voting status stays the same.
 func (m *members) releaseAddress(s Server) error {
 	for _, old := range m.configuration().Servers {
 		if string(old.ID) == s.Name || string(old.Address) != s.Address {

@@ -86,8 +86,8 @@ func (t *Tier) Add(ctx context.Context, s Server) error {
 	return nil
 }
 
-// Without returns how many voters other than the named member are reachable (there), and how many
-// exist (of). Before removing or demoting that member, the caller must check that the reachable
+// Without returns the number of reachable voters and the total number of voters, both excluding the
+// named member. Before removing or demoting that member, the caller must check that the reachable
 // voters form a quorum; otherwise the cluster could not commit anything afterwards.
 func (t *Tier) Without(ctx context.Context, name string) (there, of int) {
 	rest := slices.DeleteFunc(votersOf(t.configuration()), func(v string) bool { return v == name })
@@ -232,6 +232,7 @@ func (t *Tier) Progress(ctx context.Context, names []string) map[string]uint64 {
 	return applied
 }
 
-// Admit lets a member without state take part in Raft despite Config.Guard. Call it only on members
-// that are forming a new cluster, which cannot be mistaken for a previous member.
+// Admit lets a member with an empty data directory take part in Raft without the identity check of
+// Config.Guard. Call it only on members that are forming a new cluster, which cannot be mistaken
+// for a previous member.
 func (t *Tier) Admit() { t.self.admission.open.Store(true) }

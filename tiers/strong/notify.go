@@ -125,8 +125,8 @@ func (n *notifier) handle(body []byte) error {
 	return nil
 }
 
-// entryStored delivers a held notification. It runs on Raft's goroutine once the entry that the
-// notification waited for is stored.
+// entryStored delivers a commit notification that arrived before its log entry. It runs on Raft's
+// goroutine once that entry is stored.
 func (n *notifier) entryStored() {
 	n.mu.Lock()
 	b := n.early

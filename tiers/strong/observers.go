@@ -36,8 +36,8 @@ type observers struct {
 	onMove []func(Session)         // guarded by mu
 }
 
-// observe subscribes to the session changes of t. It keeps times up to date and forwards the
-// changes to the returned observers.
+// observe subscribes to the session changes of the tree t. It updates the recorded heartbeat times
+// and calls the callbacks that are registered with the result.
 func observe(t *tree.Tree, times *sessionTimes) *observers {
 	o := new(observers)
 	t.OnSessionEnd(func(id tiers.SessionID) {

@@ -22,10 +22,10 @@ func (t *Tier) Outcome(ctx context.Context, id tiers.WriteID, settle bool) (tier
 	})
 }
 
-// OutcomeOf is like Outcome but identifies the write by session and request ID. If not zero, sent
-// is a lower bound on the time at which the write was submitted, which helps to distinguish
-// FateNever from FateForgotten. The result is FateAmbiguous if the session may have reused the
-// request ID.
+// OutcomeOf is like Outcome but identifies the write by session and request ID. The time argument,
+// if not zero, is the earliest that the write can have been submitted. It helps to distinguish a
+// write that never arrived from one that is too old to be remembered. The result is FateAmbiguous
+// if the session may have reused the request ID.
 func (t *Tier) OutcomeOf(
 	ctx context.Context, session tiers.SessionID, request tiers.RequestID, sent time.Time,
 	settle bool,

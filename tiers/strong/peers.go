@@ -31,7 +31,8 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		m.Handle = t.self.admission.guard(m.Handle)
 		methods[id] = m
 	}
-	// Status requests bypass admission, because the leader polls a member before adding it.
+	// Answer status requests even before this member's identity is verified, because the leader
+	// polls a member before adding it.
 	methods[methodStatus] = peernet.Method{Handle: replyHandler(t.handleStatus)}
 	return methods
 }

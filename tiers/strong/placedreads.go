@@ -8,8 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// placedReads executes the reads queued in the outbox, each at its position among this member's
-// transactions.
+// placedReads executes reads that must run at a specific point between this member's transactions,
+// so that each client sees its requests take effect in order.
 type placedReads struct {
 	tree   *tree.Tree
 	outbox *order.Outbox
@@ -28,7 +28,7 @@ func (p *placedReads) readAll(fs []*order.Read) []answer {
 	return p.readEach(make([]answer, 0, len(fs)), fs)
 }
 
-// readEach executes the reads in fs and appends their results to as.
+// readEach executes the given reads on the local tree and appends their results to a slice.
 func (p *placedReads) readEach(as []answer, fs []*order.Read) []answer {
 	var paths [tree.MaxPrefetch]string
 	for chunk := range slices.Chunk(fs, len(paths)) {
@@ -52,7 +52,7 @@ func (p *placedReads) read(f *order.Read) (a answer) {
 		a.view, a.err = p.tree.Read(f.Query)
 		return a
 	}
-	age, _ := p.fresh.age() // measured first, so that the bound holds for the data read
+	age, _ := p.fresh.age() // before the data, so that the data is at least this fresh
 	a.view, a.err = p.tree.Read(f.Query)
 	a.view.Staleness = age
 	return a

@@ -16,10 +16,12 @@ import (
 )
 
 const (
-	// busyOutbox is the number of transactions in flight from which a failing write only shares a
-	// log entry with others, so that a prediction for every write would cost more than it saves.
+	// busyOutbox is the number of pending transactions from which writes are no longer all checked
+	// for certain failure before they are submitted. At that load a failing write shares its log
+	// entry with others, so the check costs more than it saves.
 	busyOutbox = 64
-	// maxLoggedEpochs limits prechecker.logged. Forgetting a session costs it one log entry.
+	// maxLoggedEpochs limits the sessions in prechecker.logged. If a session is forgotten, its next
+	// failing write goes through the log instead of being rejected early.
 	maxLoggedEpochs = 1 << 16
 )
 
@@ -45,11 +47,13 @@ type prechecker struct {
 
 	mu   sync.Mutex
 	held map[tiers.SessionID][]*heldWrite // oldest first, never empty
-	// logged holds, for sessions that restarted their xids, the epoch of the last write in the log.
+	// logged holds, for each session whose client restarted its xids on reconnecting, the
+	// connection that last had a write recorded in the log.
 	logged map[tiers.SessionID]requestid.Epoch
 }
 
-// heldWrite is a write whose predicted failure awaits confirmation.
+// heldWrite is a write that is expected to fail, and is kept out of the log until a linearizable
+// read confirms or refutes that.
 type heldWrite struct {
 	checker *prechecker
 	ctx     context.Context
@@ -72,16 +76,17 @@ func (w *heldWrite) WriteID() tiers.WriteID {
 	return tiers.WriteID{}
 }
 
-// Flush submits the write if it is still held. tiers.Pending calls it when the caller stops
-// waiting, so that ErrUnknownOutcome carries an ID whose outcome can be queried.
+// Flush submits the write to the log if it is still awaiting confirmation that it would fail.
+// tiers.Pending calls it when the caller stops waiting, so that ErrUnknownOutcome carries an ID
+// whose outcome can be queried.
 func (w *heldWrite) Flush() {
 	if w.next.Load() == nil {
 		w.checker.flush(w.txn.Session)
 	}
 }
 
-// Withdraw rejects the write if it has moved to the backlog and still waits there. tiers.Pending
-// calls it.
+// Withdraw rejects the write if it is being delayed by overload and has not been sent yet.
+// tiers.Pending calls it.
 func (w *heldWrite) Withdraw(cause error) bool {
 	w.Flush()
 	next, ok := w.next.Load().Place().Order.(interface{ Withdraw(error) bool })
@@ -92,8 +97,8 @@ func (w *heldWrite) Withdraw(cause error) bool {
 	return true
 }
 
-// forward passes on the result. The caller must not hold checker.mu, because callbacks may submit
-// further requests.
+// forward delivers the write's result to the client that submitted it. The caller must not hold
+// checker.mu, because callbacks may submit further requests.
 func (w *heldWrite) forward() {
 	w.next.Load().Then(func(r tiers.Receipt, err error) { w.result.Complete(r, err) })
 }
@@ -107,8 +112,9 @@ func (c *prechecker) admit(
 		return c.submit(ctx, txn, size, now)
 	}
 	if epoch, _, _ := requestid.Split(txn.Request); epoch.Restarted() && !c.isLogged(&txn, epoch) {
-		// An outcome query by xid detects the restart only from a recorded write. Without one, it
-		// would report the outcome of an earlier connection's write.
+		// The client has restarted its xids, so log this write even though it will fail. Otherwise
+		// a lookup by xid would not notice the restart, and would report the outcome of an earlier
+		// connection's write.
 		c.flush(txn.Session)
 		p := c.submit(ctx, txn, size, now)
 		session := txn.Session
@@ -130,14 +136,16 @@ func (c *prechecker) predictsFailure(txn *tiers.Txn) bool {
 	return err != nil
 }
 
-// hold starts the linearizable read that decides w.
+// hold keeps a write that is expected to fail out of the log, and starts a linearizable read to
+// confirm the failure.
 func (c *prechecker) hold(w *heldWrite, now time.Time) *tiers.Pending {
 	w.result.SetPlace(tiers.Place{Order: w})
 	c.mu.Lock()
 	c.held[w.txn.Session] = append(c.held[w.txn.Session], w)
 	c.sessions.Store(int32(len(c.held)))
-	// Earlier held writes may have been submitted since the prediction. From here on, they can only
-	// be submitted together with w.
+	// Find the session's last pending write under the lock, because its earlier held-back writes
+	// may have been submitted since the prediction. From here on, they can only be submitted
+	// together with w.
 	after, overloaded := c.outbox.Last(w.txn.Session), c.backlog.Holds(w.txn.Session)
 	c.mu.Unlock()
 	if overloaded {
@@ -167,8 +175,9 @@ func (c *prechecker) hold(w *heldWrite, now time.Time) *tiers.Pending {
 	return &w.result
 }
 
-// decide rejects w once all earlier held writes of its session are rejected. A nil verdict
-// submits the session's held writes instead.
+// decide acts on the result of checking a write that was expected to fail. If the failure is
+// confirmed, it rejects w after the session's earlier held-back writes. If the verdict is nil, it
+// submits them all to the log.
 func (c *prechecker) decide(w *heldWrite, verdict *tiers.Pending) {
 	session := w.txn.Session
 	if verdict == nil {
@@ -188,7 +197,7 @@ func (c *prechecker) decide(w *heldWrite, verdict *tiers.Pending) {
 	}
 }
 
-// flush submits the held writes of a session.
+// flush submits a session's writes that were held back because they were expected to fail.
 func (c *prechecker) flush(session tiers.SessionID) {
 	if c.sessions.Load() == 0 {
 		return
@@ -205,7 +214,8 @@ func (c *prechecker) flush(session tiers.SessionID) {
 	}
 }
 
-// flushBefore submits the held writes that a read must follow. after may be nil.
+// flushBefore submits the held-back writes that a new read must not overtake: those of its session,
+// and the preceding request, which may be nil.
 func (c *prechecker) flushBefore(session tiers.SessionID, after *tiers.Pending) {
 	if c.sessions.Load() == 0 {
 		return
@@ -220,7 +230,7 @@ func (c *prechecker) flushBefore(session tiers.SessionID, after *tiers.Pending) 
 	}
 }
 
-// flushAll submits all held writes.
+// flushAll submits all writes that were held back because they were expected to fail.
 func (c *prechecker) flushAll() {
 	c.mu.Lock()
 	sessions := slices.Collect(maps.Keys(c.held))
@@ -230,7 +240,8 @@ func (c *prechecker) flushAll() {
 	}
 }
 
-// setHeld replaces the held writes of a session. The caller holds mu.
+// setHeld replaces the list of a session's writes that are held back as likely to fail. The caller
+// must hold c.mu.
 func (c *prechecker) setHeld(session tiers.SessionID, held []*heldWrite) {
 	if len(held) == 0 {
 		delete(c.held, session)

@@ -102,8 +102,9 @@ func (p *proposer) run(ctx context.Context) {
 	}
 }
 
-// passGates waits until e may be proposed. Unless it fails, the caller must call release after
-// proposing e.
+// passGates waits until the log entry e may be proposed. A backup restore can delay it (see
+// leaseGate), and so can the check for writes that must never be applied (see sealGate). Unless it
+// fails, the caller must call release after proposing e.
 func (p *proposer) passGates(ctx context.Context, e *tree.Entry) (release func(), err error) {
 	releaseLeases, err := p.leases.admit(ctx, e)
 	if err != nil {

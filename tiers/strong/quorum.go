@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// callPeer calls method on the named member. It fails after ten heartbeats, or when moved is closed
-// to signal a leader change.
+// callPeer sends an RPC to the named member. It fails after ten heartbeats, or when the given
+// channel is closed to signal a leader change.
 func (e *engine) callPeer(
 	ctx context.Context, moved <-chan struct{}, name string, method byte, body []byte,
 ) ([]byte, error) {
@@ -36,9 +36,10 @@ type reply struct {
 	err  error
 }
 
-// callQuorum calls method on all other voters and returns nil as soon as ok has accepted responses
-// from a quorum. This member counts toward the quorum if it is a voter. Calls to ok are never
-// concurrent. callQuorum fails when moved, which may be nil, is closed to signal a leader change.
+// callQuorum sends an RPC to all other voters and returns nil as soon as the callback has accepted
+// responses from a quorum. This member counts toward the quorum if it is a voter. The callback is
+// never called concurrently. callQuorum fails when the optional channel is closed to signal a
+// leader change.
 func (e *engine) callQuorum(
 	ctx context.Context, moved <-chan struct{}, method byte, body []byte,
 	ok func(from string, b []byte) bool,

@@ -46,9 +46,9 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return r.View, err
 }
 
-// Follow starts a linearizable read that is ordered after the request after. The result reflects
-// that request and every write that was acknowledged before the call, but no transaction that this
-// member submits later.
+// Follow starts a linearizable read that is ordered after the given earlier request. The result
+// reflects that request and every write that was acknowledged before the call, but no transaction
+// that this member submits later.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	t.precheck.flushBefore(q.Session, after)
 	if t.backlog.Busy() {
@@ -61,8 +61,8 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 // a prefix of the commit order, and Freshness bounds its staleness.
 func (t *Tier) ReadLocal(q tiers.Query) (tiers.View, error) { return t.tree.Read(q) }
 
-// ReadPlaced is the non-blocking form of FollowLocal. If the read would have to wait for the
-// request after, it does nothing and ok is false.
+// ReadPlaced is like FollowLocal but returns the result directly. If the read would have to wait
+// for the given earlier request, it does nothing and ok is false.
 func (t *Tier) ReadPlaced(
 	q tiers.Query, after *tiers.Pending,
 ) (v tiers.View, ok bool, err error) {
@@ -71,7 +71,8 @@ func (t *Tier) ReadPlaced(
 }
 
 // FollowLocal starts a read of this member's tree that needs no quorum. The read runs once the
-// request after has been applied here, and before any transaction that this member submits later.
+// given earlier request has been applied here, and before any transaction that this member submits
+// later.
 func (t *Tier) FollowLocal(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
@@ -90,8 +91,8 @@ func (t *Tier) WaitZxid(
 }
 
 // Freshness returns an upper bound on the staleness of this member's tree: the tree contains every
-// write that was committed more than age ago. known is false until the member has caught up with
-// the leader once.
+// write that was committed longer ago than that. The boolean is false until the member has caught
+// up with the leader once.
 func (t *Tier) Freshness() (age time.Duration, known bool) { return t.fresh.age() }
 
 // CaughtUp returns a time such that this member's tree contains every write committed before it.

@@ -42,9 +42,9 @@ func newReadIndex(
 	return x
 }
 
-// runRound obtains a read index, either by confirming this member's leadership or from the leader.
-// It fails when moved is closed to signal a leader change, so that reads do not keep waiting for an
-// unresponsive previous leader.
+// runRound obtains the commit index that linearizable reads must wait for, either by confirming
+// this member's leadership or from the leader. It fails when the given channel is closed to signal
+// a leader change, so that reads do not keep waiting for an unresponsive previous leader.
 func (x *readIndex) runRound(ctx context.Context, moved <-chan struct{}) (uint64, error) {
 	if x.raft.State() == raft.Leader {
 		return x.confirm(ctx, moved)

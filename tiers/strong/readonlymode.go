@@ -108,8 +108,8 @@ type silenceTimer struct {
 	sum   time.Duration
 }
 
-// tick returns the time since the last confirmation. It must be called once per s.every. heard
-// reports whether there was a confirmation since the previous call.
+// tick returns the time since a quorum was last confirmed. It must be called at the timer's fixed
+// interval, with whether there was a confirmation since the previous call.
 func (s *silenceTimer) tick(now time.Time, heard bool) time.Duration {
 	s.sum += min(now.Sub(s.last), 2*s.every)
 	s.last = now
@@ -155,8 +155,8 @@ func (m *readOnlyMode) caughtUp() {
 	}
 }
 
-// releaseLocal serves the reads with Query.Local set that are still waiting for a ReadIndex round,
-// using the local tree.
+// releaseLocal is called in read-only mode. It serves the reads that accept stale data
+// (Query.Local) and are still waiting for a quorum, using the local tree.
 func (m *readOnlyMode) releaseLocal() {
 	for _, f := range m.placed.outbox.Locals() {
 		if err := m.checkLocal(&f.Query); err != nil {

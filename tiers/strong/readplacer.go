@@ -22,7 +22,8 @@ type readPlacer struct {
 	mode    *readOnlyMode
 }
 
-// follow implements Tier.Follow for a read whose predecessors have left the backlog.
+// follow starts a linearizable read for Tier.Follow, once overload no longer delays the requests
+// that precede it.
 func (fo *readPlacer) follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
@@ -57,8 +58,8 @@ func (fo *readPlacer) placeLinearizable(f *order.Read, now time.Time) {
 	fo.rounds.add(roundWaiter{deadline: now.Add(fo.cfg.Patience), placed: f})
 }
 
-// followReadOnly implements follow in read-only mode for a query with Local set. The read waits for
-// the preceding transaction but not for a quorum.
+// followReadOnly serves a read that accepts stale data while the member has no quorum. The read
+// waits only for the transaction that precedes it.
 func (fo *readPlacer) followReadOnly(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
@@ -82,7 +83,8 @@ func (fo *readPlacer) placeLocal(ctx context.Context, f *order.Read) {
 	f.Pending.EndWith(ctx)
 }
 
-// followLocal implements Tier.FollowLocal for a read whose predecessors have left the backlog.
+// followLocal starts a local read for Tier.FollowLocal, once overload no longer delays the requests
+// that precede it.
 func (fo *readPlacer) followLocal(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {

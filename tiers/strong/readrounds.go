@@ -89,8 +89,8 @@ func (r *readRounds) add(w roundWaiter) {
 	r.signal()
 }
 
-// enter adds a Read call to the group for the next round. If alone is true, no other read is
-// waiting, and the caller must run the round itself and then call leave.
+// enter adds a Read call to the group that shares the next ReadIndex round. The boolean is true if
+// no other read is waiting, in which case the caller must run the round itself and then call leave.
 func (r *readRounds) enter() (c *readGroup, alone bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -139,8 +139,8 @@ func (r *readRounds) gather() {
 	}
 }
 
-// take removes and returns all waiting reads for a new round. The caller must call leave when the
-// round ends.
+// take removes and returns all reads that are waiting for a ReadIndex round. The caller must run
+// that round and then call leave.
 func (r *readRounds) take() (ws []roundWaiter, c *readGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -151,8 +151,8 @@ func (r *readRounds) take() (ws []roundWaiter, c *readGroup) {
 	return ws, c
 }
 
-// putBack requeues the waiters of a failed round whose deadline has not passed, ahead of newer
-// ones. It returns the expired waiters.
+// putBack requeues the reads of a failed ReadIndex round whose deadline has not passed, ahead of
+// newer ones. It returns the expired ones.
 func (r *readRounds) putBack(ws []roundWaiter, now time.Time) (late []roundWaiter) {
 	var keep []roundWaiter
 	for _, w := range ws {
@@ -168,8 +168,8 @@ func (r *readRounds) putBack(ws []roundWaiter, now time.Time) (late []roundWaite
 	return late
 }
 
-// markAwaitingApply records that the round of c has succeeded and that c now waits for this member
-// to apply its index.
+// markAwaitingApply records that the reads in c have obtained a commit index from their ReadIndex
+// round, and now wait for this member to apply it.
 func (r *readRounds) markAwaitingApply(c *readGroup, begun time.Time) {
 	r.mu.Lock()
 	c.begun = begun
@@ -181,8 +181,8 @@ func (r *readRounds) markAwaitingApply(c *readGroup, begun time.Time) {
 	}
 }
 
-// finishGroup wakes a group that is waiting for its index to be applied, with err as the result.
-// Later calls for the same group do nothing.
+// finishGroup wakes a group of linearizable reads that is waiting for this member to catch up, with
+// err as the result. Later calls for the same group do nothing.
 func (r *readRounds) finishGroup(c *readGroup, err error) {
 	r.mu.Lock()
 	_, waits := r.awaitingApply[c]
@@ -194,8 +194,8 @@ func (r *readRounds) finishGroup(c *readGroup, err error) {
 	}
 }
 
-// failOverdue fails the groups that are still waiting for their index to be applied and whose round
-// began before t.
+// failOverdue fails the linearizable reads whose ReadIndex round began before t and that are still
+// waiting for this member to catch up.
 func (r *readRounds) failOverdue(t time.Time, why error) {
 	r.mu.Lock()
 	var late []*readGroup
@@ -269,8 +269,9 @@ func (r *readRounds) run(ctx context.Context) {
 	}
 }
 
-// confirmed handles a successful round. It passes index to the waiting callbacks, and schedules the
-// reads to complete once this member has applied index. c may be nil.
+// confirmed handles a successful ReadIndex round. It passes the commit index to the waiting
+// callbacks, and schedules the reads to complete once this member has applied that index. c may be
+// nil.
 func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, begun time.Time) {
 	r.mode.confirmed()
 	if !r.steady.Swap(true) {
@@ -296,8 +297,8 @@ func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, beg
 	})
 }
 
-// unconfirmed handles a failed round. It wakes the Read calls in c, each of which retries if its
-// deadline allows.
+// unconfirmed handles a failed ReadIndex round. It wakes the Read calls in c, each of which retries
+// if its deadline allows.
 func (r *readRounds) unconfirmed(c *readGroup, begun time.Time, err error) {
 	r.steady.Store(false)
 	if c != nil {

@@ -47,7 +47,8 @@ func (r *reaper) run(ctx context.Context) {
 	}
 }
 
-// reapBatch proposes up to limit deletions and returns the number that were committed.
+// reapBatch proposes the deletion of a limited number of empty containers and expired TTL znodes,
+// and returns how many deletions were committed.
 func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	var due []tree.Reaping
 	for from, more := 0, true; more && len(due) < limit && ctx.Err() == nil; more = from != 0 {
@@ -62,8 +63,8 @@ func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	return proposed
 }
 
-// propose commits the deletions in due, in as many log entries as necessary, and returns the number
-// that were committed.
+// propose commits the deletion of the given containers and TTL znodes, in as many log entries as
+// necessary, and returns how many deletions were committed.
 func (r *reaper) propose(ctx context.Context, due []tree.Reaping) (proposed int, err error) {
 	for len(due) > 0 && ctx.Err() == nil && r.leaderTerm() != 0 {
 		n, size := 0, 0

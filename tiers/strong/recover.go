@@ -48,13 +48,14 @@ type Alone struct {
 	Logger   *slog.Logger
 }
 
-// Recover turns the data directory dir into a new cluster whose only member is a. It keeps all of
-// the member's state that is still readable, and also accepts a directory that Open rejects as
-// corrupt. No member may be running in dir. If dry is true, Recover only reports what it found.
+// Recover turns the data directory dir into a new cluster that consists of the one given member. It
+// keeps all of the member's state that is still readable, and also accepts a directory that Open
+// rejects as corrupt. No member may be running in dir. In a dry run, Recover only reports what it
+// found.
 //
 // All sessions are closed, and counters such as zxids and sequence numbers skip ahead of any values
-// that lost writes may have used. zxid is the zxid at which the new cluster starts. The directory
-// is replaced atomically, and is unchanged if Recover fails.
+// that lost writes may have used. The new cluster starts at the returned zxid. The directory is
+// replaced atomically, and is unchanged if Recover fails.
 //
 // Recover returns ErrNoState if there is nothing to recover, ErrCorrupt if no usable state remains,
 // and a version error if a newer release wrote the snapshot.
@@ -195,8 +196,8 @@ func (x *recovery) readLog(left *storage.Remains) error {
 	return nil
 }
 
-// lastIncarnation returns the highest incarnation that the tree has recorded for the member with
-// this identity.
+// lastIncarnation returns the highest incarnation (start counter) that the tree has recorded for
+// the member with this identity.
 func (x *recovery) lastIncarnation(identity [16]byte) (incarnation uint32) {
 	for n, m := range x.tree.Members() {
 		if m.Identity == identity {
@@ -241,8 +242,8 @@ func ReadSeed(r io.Reader) (*Seed, error) {
 	return &Seed{info, im}, nil
 }
 
-// Plant initializes the empty directory dir with the backup's state, as a new cluster whose only
-// member is a. A Seed can be planted only once.
+// Plant initializes the empty directory dir with the backup's state, as a new cluster that consists
+// of the one given member. It can be called only once per Seed.
 func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 	t := s.im.Tree()
 	if err := resetCluster(t, a); err != nil {
@@ -269,8 +270,9 @@ func resetCluster(t *tree.Tree, a Alone) error {
 	return nil
 }
 
-// writeSingleMemberState initializes the stores of a single-member cluster. It saves term as the
-// current term, and t as a snapshot that ends at the given index and at term last.
+// writeSingleMemberState initializes the Raft stores of a single-member cluster. It saves the
+// current term, and writes the tree t as a snapshot that ends at the given log index and entry
+// term.
 func writeSingleMemberState(
 	s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64,
 ) error {

@@ -98,8 +98,9 @@ func (r *registration) run(ctx context.Context) {
 	}
 }
 
-// seekAdmission runs until this member is admitted to Raft (see admission). Whenever a member sends
-// it a Raft RPC, it asks that member, which is normally the leader, to verify its identity.
+// seekAdmission runs on a member with an empty data directory until it may take part in Raft (see
+// admission). Whenever another member, normally the leader, sends it a Raft RPC, it asks that
+// member to verify its identity.
 func (r *registration) seekAdmission(ctx context.Context) {
 	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
@@ -129,7 +130,8 @@ func (r *registration) seekAdmission(ctx context.Context) {
 	}
 }
 
-// requestAdmission has the leader verify this member's identity, and records the join index.
+// requestAdmission has the leader verify this member's identity, and records the log index that
+// this member must reach before it may campaign.
 func (r *registration) requestAdmission(ctx context.Context, leader string, identity []byte) error {
 	if _, err := r.peers.Get(leader).Call(ctx, methodVerifyIdentity, identity); err != nil {
 		return err

@@ -27,8 +27,8 @@ func (t *Tier) Registered() (rs []Registered) {
 	return rs
 }
 
-// Enroll assigns a member its number before that member requests one. It must be called on the
-// leader.
+// Enroll assigns a permanent member number to another member, without waiting for that member to
+// request one. It must be called on the leader.
 func (t *Tier) Enroll(name string, identity [16]byte) error {
 	e := &tree.Entry{Register: &tree.Registration{Name: name, Identity: identity}}
 	if err := t.commit(e); err != nil {
@@ -37,7 +37,8 @@ func (t *Tier) Enroll(name string, identity [16]byte) error {
 	return nil
 }
 
-// SetRank commits a new rank for the member with the given number. It must be called on the leader.
+// SetRank commits a role override, such as a demotion or removal, for the member with the given
+// number. It must be called on the leader.
 func (t *Tier) SetRank(number uint32, r Rank) error {
 	e := &tree.Entry{Standings: []tree.Standing{{Member: number, Rank: r}}}
 	if err := t.commit(e); err != nil {

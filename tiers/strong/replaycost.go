@@ -14,7 +14,7 @@ import (
 type replayTracker struct {
 	mu    sync.Mutex
 	all   replayCost // all entries applied since startup; guarded by mu
-	saved replayCost // the part of all that a snapshot covers; guarded by mu
+	saved replayCost // the part of the total that a snapshot covers; guarded by mu
 }
 
 // replayCost measures the cost of applying a sequence of log entries.
@@ -34,14 +34,15 @@ const (
 	minReplayWork = 400_000
 	// minIdleReplayWork is the replay cost below which even an idle member takes no snapshot.
 	minIdleReplayWork = 20_000
-	// maxIdleWork is the most work that a member may apply per idlePeriod and still count as idle.
+	// maxIdleWork is the highest replay cost of the entries that a member may apply per idlePeriod
+	// and still count as idle.
 	maxIdleWork = 200
 	idlePeriod  = time.Second
 	// minTrailing is the minimum number of entries that log compaction retains for lagging members.
 	minTrailing = 64
 )
 
-// add adds the replay cost of an applied entry whose encoded size is size.
+// add adds an applied log entry to the estimated cost of replaying the log after a restart.
 func (r *replayTracker) add(e *tree.Entry, size int) {
 	work := entryWork + size/workBytes
 	for i := range e.Batches {
@@ -56,22 +57,23 @@ func (r *replayTracker) add(e *tree.Entry, size int) {
 	r.mu.Unlock()
 }
 
-// total returns the cost of all entries applied since startup.
+// total returns the estimated cost of replaying all log entries applied since startup.
 func (r *replayTracker) total() replayCost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.all
 }
 
-// markSaved records that a snapshot covers all entries up to the point at which total returned
-// then.
+// markSaved records that a snapshot has been written, so that its entries no longer count toward
+// the replay cost. The argument is the result of total when the snapshot was taken.
 func (r *replayTracker) markSaved(then replayCost) {
 	r.mu.Lock()
 	r.saved = then
 	r.mu.Unlock()
 }
 
-// sinceSnapshot returns the cost of the entries that no snapshot covers yet.
+// sinceSnapshot returns the estimated cost of replaying the log entries that no snapshot covers
+// yet.
 func (r *replayTracker) sinceSnapshot() replayCost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -81,9 +83,10 @@ func (r *replayTracker) sinceSnapshot() replayCost {
 }
 
 // worthSnapshot reports whether replaying the log would cost more than half as much as a snapshot.
-// If the member is idle (rests), a snapshot delays no clients, so the threshold is a sixteenth; a
-// restart after a bulk load then replays nothing. The threshold grows by up to a ninth depending on
-// the member's name, so that members do not all take snapshots at the same time.
+// On an idle member, a snapshot delays no clients, so the threshold is a sixteenth.
+//
+// The threshold grows by up to a ninth depending on the member's name, so that members do not all
+// take snapshots at the same time.
 func worthSnapshot(replay replayCost, state tree.Stats, name string, rests bool) bool {
 	part, least := uint64(2), uint64(minReplayWork)
 	if rests {
@@ -101,11 +104,11 @@ func staggerSlot(name string) uint64 { return uint64(crc32.ChecksumIEEE([]byte(n
 // idleDetector detects when a member applies almost no writes.
 type idleDetector struct {
 	since time.Time
-	work  uint64 // total work that had been applied at time since
+	work  uint64 // total work that had been applied when the idle period began
 }
 
-// observe takes the total work applied so far, and reports whether the member has been idle for the
-// duration long. A true result starts a new period.
+// observe takes the total work applied so far, and reports whether the member has applied almost no
+// writes for the given duration. A true result starts a new period.
 func (r *idleDetector) observe(now time.Time, work uint64, long time.Duration) bool {
 	if r.since.IsZero() || work-r.work > maxIdleWork {
 		*r = idleDetector{now, work}

@@ -31,8 +31,8 @@ func (t *Tier) RestoreBackup(ctx context.Context, r io.ReadSeeker) (Restored, er
 	return t.restores.restore(ctx, steps, info, r)
 }
 
-// RestoreStream is like RestoreBackup for a reader that cannot seek. It copies the backup to spool,
-// which must be empty, while verifying it.
+// RestoreStream is like RestoreBackup for a reader that cannot seek. While it verifies the backup,
+// it copies it to the given temporary storage, which must be empty.
 func (t *Tier) RestoreStream(
 	ctx context.Context, r io.Reader, spool io.ReadWriteSeeker,
 ) (Restored, error) {

@@ -95,10 +95,12 @@ func (rs *restores) restore(
 		s.Step++
 	}
 	s.Data, s.Last = nil, true
-	live := rs.tree.Stats().Sessions // Holders may close their sessions when their leases run out.
+	// Count the sessions now, because lock holders may close theirs while the last step waits.
+	live := rs.tree.Stats().Sessions
 	done, err := rs.step(ctx, steps, &s)
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
-		err = errors.Join(err, rs.abort(steps)) // The leader may still be waiting for leases.
+		// Abort, because the leader may still be waiting to commit.
+		err = errors.Join(err, rs.abort(steps))
 	}
 	if err != nil {
 		return Restored{}, fmt.Errorf("strong: restore a backup: %w", err)
@@ -106,9 +108,9 @@ func (rs *restores) restore(
 	return Restored{Backup: info, Zxid: done.zxid, Ended: max(live, done.ended)}, nil
 }
 
-// step commits one step of a restore and waits until this member has applied it. The result is
-// deterministic, so it holds for all members. A failure to reach the leader is ignored if the step
-// is applied anyway.
+// step commits one log entry of a backup restore and waits until this member has applied it. The
+// result is deterministic, so it holds for all members. A failure to reach the leader is ignored if
+// the entry is applied anyway.
 func (rs *restores) step(
 	ctx context.Context, steps *restoreSteps, s *tree.Stage,
 ) (stepResult, error) {
@@ -186,7 +188,8 @@ func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 	return nil, rs.commitStep(ctx, e.Stage)
 }
 
-// commitStep commits a step on the leader. The last step waits for the leases that it would end.
+// commitStep commits one log entry of a backup restore on the leader. Before the last one, which
+// ends all sessions, it waits until no client can still believe that it holds a lock.
 func (rs *restores) commitStep(ctx context.Context, s *tree.Stage) error {
 	if s.Last {
 		return rs.leases.commitRestore(ctx, s)
@@ -219,7 +222,7 @@ type restoreSteps struct {
 type stepResult struct {
 	step  uint64
 	err   error
-	lost  bool // a new term began, which discarded the staged backup
+	lost  bool // a new term began, which discarded the partially loaded backup
 	zxid  tiers.Zxid
 	ended int
 }
@@ -241,8 +244,9 @@ func (rs *restores) end() {
 	rs.mu.Unlock()
 }
 
-// notifyStep delivers a step's result to this member's active restore. A nil id matches any
-// restore. It never blocks; the channel has room for the few steps that can be in flight.
+// notifyStep delivers the result of applying part of a backup to the restore that this member is
+// running. A nil id matches any restore. It never blocks; the channel has room for the few steps
+// that can be in flight.
 func (rs *restores) notifyStep(id *[16]byte, d stepResult) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

@@ -85,8 +85,9 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	return false
 }
 
-// candidateID returns id if this member's configuration lists it as a voter, and otherwise the ID
-// of another voter.
+// candidateID returns the candidate ID to show Raft in a vote request. If this member's
+// configuration does not list the real candidate as a voter, it substitutes the ID of another
+// voter.
 //
 // hashicorp/raft rejects candidates that are not voters in its configuration, and uses the ID for
 // nothing else. However, a member that was down while the candidate was promoted has an outdated

@@ -8,9 +8,9 @@ import (
 // Rule is a validation rule for znode data; see tiers.RulesPath.
 type Rule = tree.Rule
 
-// RulesOf returns the validation rules that apply to path according to the local tree. A caller
-// that validates a write against them must set Txn.Checked to at. Clusters at feature level 0 have
-// no rules.
+// RulesOf returns the validation rules that apply to path according to the local tree, and a zxid.
+// A caller that validates a write against them must set Txn.Checked to that zxid, so that the tree
+// can detect outdated rules. Clusters at feature level 0 have no rules.
 func RulesOf(t *Tier, path string) (rules []Rule, at tiers.Zxid) {
 	if at = tiers.Zxid(t.zxid.load()); !t.tree.HasRules() {
 		return nil, at

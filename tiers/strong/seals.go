@@ -30,15 +30,17 @@ type seals struct {
 var errNotSealed = errors.New("cannot give a final outcome for the write: too many unapplied " +
 	"writes have been looked up")
 
-// settle implements Outcome and OutcomeOf. lookup returns the recorded outcome and, if that is
-// FateOpen, the seals that would make it final.
+// settle looks up the outcome of a write with the callback, after catching up with the leader. If
+// the write could still be applied and the caller wants a final answer, it commits log entries that
+// block the write permanently.
 func (sl *seals) settle(
 	ctx context.Context, settle bool, lookup func() (tiers.Outcome, []tree.Sealing),
 ) (tiers.Outcome, error) {
 	fail := func(err error) (tiers.Outcome, error) {
 		return tiers.Outcome{}, &tiers.OpError{Op: "outcome", Err: err}
 	}
-	// Another connection of the session may appear while seals commit, and needs another round.
+	// Loop, because the session may reconnect while the write is being blocked, and it must then be
+	// blocked on the new connection too.
 	var committed []tree.Sealing
 	for {
 		if err := sl.sync(ctx); err != nil {
@@ -65,8 +67,8 @@ func (sl *seals) settle(
 	}
 }
 
-// checkIssued rejects a write ID that has not been issued yet, because sealing it would block a
-// future write. The check is skipped if the member that issues the ID is unreachable.
+// checkIssued rejects a write ID that has not been issued yet, because blocking that ID would make
+// a future write fail. The check is skipped if the member that issues the ID is unreachable.
 func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	incarnation, last := sl.self.incarnation, sl.outbox.Given()
 	if id.Member != sl.self.number.Load() {
@@ -89,7 +91,8 @@ func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	return nil
 }
 
-// sealRequest is the wire form of a tree.Sealing that a follower sends to the leader.
+// sealRequest asks the leader to block a write so that it is never applied. It is the wire form of
+// a tree.Sealing.
 type sealRequest struct {
 	_msgpack            struct{} `msgpack:",as_array"`
 	Member, Incarnation uint32
@@ -98,8 +101,8 @@ type sealRequest struct {
 	Request             uint64
 }
 
-// commitSeal has the leader commit a seal. It retries across leader changes until Config.Patience
-// has passed or ctx is canceled.
+// commitSeal has the leader commit a log entry that blocks a write so that it is never applied. It
+// retries across leader changes until Config.Patience has passed or ctx is canceled.
 func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	body, err := wire.Marshal(
 		&sealRequest{
@@ -134,7 +137,8 @@ func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	}
 }
 
-// handle commits a seal on behalf of another member. It fails unless this member is the leader.
+// handle serves another member's request to block a write so that it is never applied. It fails
+// unless this member is the leader.
 func (sl *seals) handle(body []byte) error {
 	var s sealRequest
 	if err := wire.Unmarshal(body, &s); err != nil {
@@ -149,8 +153,8 @@ func (sl *seals) handle(body []byte) error {
 	})
 }
 
-// handleLastWrite serves checkIssued. It returns this member's incarnation (4 bytes) and the number
-// of its latest write (8 bytes).
+// handleLastWrite tells another member which write IDs this member has issued. The response is its
+// incarnation (4 bytes) and the number of its latest write (8 bytes).
 func (sl *seals) handleLastWrite([]byte) ([]byte, error) {
 	b := binary.BigEndian.AppendUint32(nil, sl.self.incarnation)
 	return binary.BigEndian.AppendUint64(b, sl.outbox.Given()), nil

@@ -35,7 +35,8 @@ type sender struct {
 func (s *sender) run(ctx context.Context) {
 	tick := align.NewTicker(resendTimeout / 4)
 	defer tick.Stop()
-	// Each epoch gets new slots, so that a stalled leader cannot block forwarding to its successor.
+	// Reset the limit on batches in flight for each leader and term, so that a stalled leader
+	// cannot block forwarding to its successor.
 	var slots chan struct{}
 	var to epoch
 	var repeated time.Time // time of the last resend after a timeout
@@ -88,7 +89,8 @@ func (s *sender) run(ctx context.Context) {
 			body := tree.AppendBatch(make([]byte, 0, size+order.EncodingRoom), b)
 			s.peers.Bulk(to.leader).Go(methodForward, body, func(_ []byte, err error) {
 				<-taken
-				if err != nil && s.epoch() == sent { // a new epoch has already triggered a resend
+				// the leader or term has changed, which already triggered a resend
+				if err != nil && s.epoch() == sent {
 					s.log.Debug("failed to forward writes to the leader; retrying",
 						"leader", sent.leader, "err", err)
 					s.resendSoon()

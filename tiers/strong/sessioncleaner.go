@@ -23,17 +23,17 @@ type sessionCleaner struct {
 	wake   notify.Signal // set when an ended session has leftover ephemeral znodes
 }
 
-// wakeIfPending wakes run if an ended session has leftover ephemeral znodes. It is called after
-// each log entry is applied and after a snapshot is restored.
+// wakeIfPending wakes the cleanup loop if an ended session still has ephemeral znodes to delete. It
+// is called after each log entry is applied and after a snapshot is restored.
 func (en *sessionCleaner) wakeIfPending() {
 	if len(en.tree.Ending()) > 0 {
 		en.wake.Set()
 	}
 }
 
-// fewSiblings is the largest number of a session's ephemeral znodes under one parent for which
-// those znodes are deleted first. Such small groups are typically locks that other clients are
-// waiting for.
+// fewSiblings decides which ephemeral znodes of a very large session are deleted first: those in
+// groups of at most this many under one parent. Such small groups are typically locks that other
+// clients are waiting for.
 const fewSiblings = 16
 
 // run proposes the deletion of the leftover ephemeral znodes of ended sessions while this member is

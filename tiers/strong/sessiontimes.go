@@ -24,7 +24,8 @@ type sessionTimes struct {
 	// seen holds the latest known heartbeat of each session, wherever it is attached.
 	seen map[tiers.SessionID]time.Time
 	// expiring holds the sessions that this member has decided to expire. The value is the last
-	// term in which the expiry entry can be in the log, or undecided while it is being proposed.
+	// term in which the expiry entry can be in the log, or a special value while that entry is
+	// being proposed.
 	expiring map[tiers.SessionID]uint64
 	// since is when this member started or last learned of a change of voters. It may have missed
 	// earlier heartbeats, so every session counts as seen at that time.
@@ -118,9 +119,9 @@ func (s *sessionTimes) markExpiring(id tiers.SessionID, timeout time.Duration, n
 	return true
 }
 
-// resolveExpiry records the result of proposing the expiries xs. If last is 0, the entry was
-// applied or never appended, and the marks are cleared. Otherwise the entry may be in the log with
-// a term up to last, and renewals stay blocked through that term.
+// resolveExpiry records the result of proposing that the sessions xs expire. A term of 0 means that
+// the entry was applied or never appended, so their renewals need no longer be refused. Otherwise
+// the entry may still commit, and renewals stay blocked through the given term.
 func (s *sessionTimes) resolveExpiry(xs []tree.Expiry, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,9 +160,11 @@ func (s *sessionTimes) start(c raft.Configuration) {
 }
 
 // configured must be called with every Raft configuration, in log order, before Raft uses it. If
-// the voters changed, all sessions count as seen now. Two membership changes after a renewal, a
-// quorum may contain no voter that recorded the renewal. But that quorum's leader has learned of
-// the second change, which happened after the renewal, so it cannot expire the session early.
+// the voters changed, it restarts the timeout of every session.
+//
+// This prevents early expiry. After two membership changes, a quorum may contain no voter that
+// recorded a session's last renewal. Its leader has, however, seen the second change, which
+// happened after that renewal.
 func (s *sessionTimes) configured(c raft.Configuration) {
 	e := voterSetHash(votersOf(c))
 	s.mu.Lock()
@@ -181,8 +184,8 @@ func (s *sessionTimes) forget(id tiers.SessionID) {
 	s.mu.Unlock()
 }
 
-// takeQueued removes and returns the queued heartbeats, omitting sessions for which hosted returns
-// false. hosted is called without s.mu held.
+// takeQueued removes and returns the queued heartbeats, omitting sessions that are not attached to
+// this member according to the callback. The callback runs without s.mu held.
 func (s *sessionTimes) takeQueued(hosted func(tiers.SessionID) bool) map[tiers.SessionID]time.Time {
 	s.mu.Lock()
 	batch := s.queued

@@ -19,7 +19,7 @@ func (t *Tier) BeginAt(l Level, h *History) {
 
 // RaiseLevel raises the cluster's feature level. Members that do not support the new level can no
 // longer apply the log, so the caller must ensure that there are none. RaiseLevel must be called on
-// the leader, and fails if to exceeds NewestLevel.
+// the leader, and fails if the new level exceeds NewestLevel.
 func (t *Tier) RaiseLevel(to Level) error {
 	if to > NewestLevel {
 		return fmt.Errorf(

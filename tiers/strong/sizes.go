@@ -18,8 +18,8 @@ const (
 	MaxTxnLimit = 63 << 20
 )
 
-// encode encodes a log entry whose estimated size is size. It rejects entries larger than maxEntry,
-// which the log could not read back.
+// encode encodes a log entry, given an estimate of its size. It rejects entries larger than
+// maxEntry, which the log could not read back.
 func encode(e *tree.Entry, size int) ([]byte, error) {
 	b := tree.AppendEntry(make([]byte, 0, size+order.EncodingRoom), e)
 	if len(b) > maxEntry {
@@ -29,8 +29,8 @@ func encode(e *tree.Entry, size int) ([]byte, error) {
 	return b, nil
 }
 
-// tooLarge returns a *tiers.TooLargeError if txn, whose estimated size is size, exceeds limit or
-// might not fit in a log entry.
+// tooLarge returns a *tiers.TooLargeError if the estimated size of txn exceeds the given limit, or
+// if txn might not fit in a log entry.
 func tooLarge(txn *tiers.Txn, size, limit int) error {
 	// The estimate can be too low for many small ops, so check large transactions against the upper
 	// bound too.

@@ -42,7 +42,8 @@ type snapshotter struct {
 // reclaimSpace frees space on a nearly full disk. Deleting znodes frees nothing until a new
 // snapshot is written and the log is compacted. To make space for that snapshot, reclaimSpace first
 // removes older snapshots and the log entries that the latest snapshot covers; lagging members then
-// receive the snapshot instead. left describes the entries applied since the latest snapshot.
+// receive the snapshot instead. The argument describes the entries applied since the latest
+// snapshot.
 func (s *snapshotter) reclaimSpace(left replayCost) {
 	all, err := s.store.List()
 	if err != nil {
@@ -85,8 +86,8 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 // stateBytes estimates the size in bytes of a snapshot of the tree.
 func stateBytes(s tree.Stats) uint64 { return uint64(s.DataBytes) + znodeBytes*uint64(s.Znodes) }
 
-// checkSpace returns ErrNoSpace if a snapshot would use the disk reserve. Only a snapshot that is
-// taken to reclaim space may use the reserve.
+// checkSpace returns ErrNoSpace if a snapshot would leave less than Config.DiskReserve free. A
+// snapshot that is taken to reclaim disk space is exempt.
 func (s *snapshotter) checkSpace() error {
 	room, state := s.space.free.Now(), stateBytes(s.tree.Stats())
 	if room.Reserve == 0 || s.space.reclaiming.Load() || room.Free >= state+room.Reserve {

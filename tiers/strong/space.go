@@ -63,7 +63,8 @@ type diskSpace struct {
 
 func (r diskSpace) of() freespace.Room { return freespace.Room{Free: r.Free, Reserve: r.Reserve} }
 
-// short reports whether free space has fallen to the reserve or below.
+// short reports whether a member's free disk space is at or below the amount that it must keep
+// free.
 func (r diskSpace) short() bool { return r.of().Short() }
 
 func (r diskSpace) String() string { return r.Member + " has " + r.of().String() }
@@ -86,9 +87,9 @@ func (s *spaceMonitor) measure(member string) error {
 	return nil
 }
 
-// wrote records that n bytes are being appended to the log. It triggers an early measurement once
-// an eighth of the reserve has been written, so that a burst of writes cannot exhaust the reserve
-// unnoticed.
+// wrote records that n bytes are being appended to the log. It triggers an early measurement of
+// free space once an eighth of Config.DiskReserve has been written, so that a burst of writes
+// cannot fill the disk unnoticed.
 func (s *spaceMonitor) wrote(n int) {
 	s.mu.Lock()
 	s.written += uint64(n)
@@ -142,11 +143,13 @@ func (s *spaceMonitor) refusalReason() string {
 	return s.refusal
 }
 
-// evaluate decides on the leader whether to reject writes, and returns the reason if so. settled
-// means that this member has led for long enough to have reports from all live voters. Until then,
-// the previous leader's decision stands unless the available reports contradict it. roomier is true
-// if leadership should move, because the leader is low on space but a quorum of other voters is
-// not.
+// evaluate decides on the leader whether to reject writes for lack of disk space, and returns the
+// reason if so. It also reports whether leadership should move, because the leader is low on space
+// but a quorum of other voters is not.
+//
+// The boolean argument is true once this member has led for long enough to have reports from all
+// live voters. Until then, the previous leader's decision stands unless the available reports
+// contradict it.
 func (s *spaceMonitor) evaluate(
 	others []string, now time.Time, timeout time.Duration, settled bool,
 ) (refusal string, roomier bool) {

@@ -50,8 +50,8 @@ func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return t.precheck.admit(ctx, txn, size, now)
 }
 
-// submitChecked passes a validated transaction to the outbox, through the backlog if the log is
-// saturated.
+// submitChecked queues a validated transaction to be sent to the leader. It may be delayed first if
+// the log is overloaded.
 func (t *Tier) submitChecked(
 	ctx context.Context, txn tiers.Txn, size int, now time.Time,
 ) *tiers.Pending {
@@ -71,8 +71,8 @@ func (t *Tier) enter(
 	return p
 }
 
-// submitInTurn submits txn through the backlog, which delays it while the log is saturated (see
-// order.Backlog).
+// submitInTurn queues txn to be sent to the leader, after waiting for its session's turn while the
+// log is overloaded (see order.Backlog).
 func (t *Tier) submitInTurn(ctx context.Context, txn tiers.Txn, size int) *tiers.Pending {
 	enter := func() *tiers.Pending {
 		t.backlog.Count(size)
@@ -88,7 +88,8 @@ func (t *Tier) submitInTurn(ctx context.Context, txn tiers.Txn, size int) *tiers
 	return p
 }
 
-// urgentBytes is the maximum amount of data in a transaction that may bypass the backlog.
+// urgentBytes is the maximum amount of data in a transaction that may skip the queue of delayed
+// writes under overload.
 const urgentBytes = 16 << 10
 
 // urgent reports whether txn may bypass the backlog under overload. Apart from version checks, it

@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// terms commits the term-start entry whenever this member wins an election, and broadcasts leader
-// changes.
+// terms commits the first log entry of a new term whenever this member wins an election, and
+// broadcasts leader changes.
 type terms struct {
 	*engine
 	tree         *tree.Tree

@@ -33,8 +33,8 @@ func (to *timeouts) run(ctx context.Context) {
 	}
 }
 
-// failOverdue fails the requests that were queued earlier than before. Transactions that were
-// already forwarded fail with an unknown outcome.
+// failOverdue fails the requests that were queued before the given time. Transactions that were
+// already forwarded to the leader fail with an unknown outcome.
 func (to *timeouts) failOverdue(before time.Time) {
 	refused, unknown, reads, orphans := to.outbox.Overdue(before)
 	why := to.unavailable()

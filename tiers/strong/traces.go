@@ -55,14 +55,14 @@ type tracedEntry struct {
 	txns       int
 }
 
-// tracedBatch identifies count consecutive transactions of one origin, starting at number first.
+// tracedBatch identifies a range of consecutively numbered transactions from one start of a member.
 type tracedBatch struct {
 	from  tree.Origin
 	first uint64
 	count int
 }
 
-// tracedWrite records the timing of a disk write that stored the log up to index last.
+// tracedWrite records the timing of a disk write and the last log index that it stored.
 type tracedWrite struct {
 	last       uint64
 	begin, end time.Time
@@ -206,7 +206,8 @@ func (t *traces) spanEmitter(parent string, e *tracedEntry) (tell func()) {
 	}
 }
 
-// wrote records the duration of a log write for the following call to stored.
+// wrote remembers the duration of a log write, which the method stored then uses for its tracing
+// span.
 func (t *traces) wrote(took time.Duration) {
 	if t != nil {
 		t.mu.Lock()
@@ -215,7 +216,8 @@ func (t *traces) wrote(took time.Duration) {
 	}
 }
 
-// stored records the timing of the disk write that stored the log up to index last.
+// stored records the timing of the disk write that stored the log up to the given index, for use in
+// tracing spans.
 func (t *traces) stored(last uint64) {
 	if t == nil {
 		return

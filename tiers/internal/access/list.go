@@ -76,7 +76,7 @@ func (a *List) admitsName(perms tiers.Perm, caller []tiers.Identity) bool {
 	})
 }
 
-// saslSuper is the identity that matches every sasl entry; see tiers.Identity.Admits.
+// saslSuper is the SASL superuser, an identity that matches every ACL entry of the sasl scheme.
 var saslSuper = tiers.Identity{Scheme: "sasl", ID: "super"}
 
 // admitsAddress implements Allows for the entries of the ip scheme.

@@ -2,17 +2,19 @@ package control
 
 import "github.com/strata-coord/strata/tiers"
 
-// turnName is the child of a chunk store whose version fences the garbage collector.
+// turnName names the fence znode among the chunks of a large value. Writing it changes its version,
+// which makes concurrent chunk deletions by the garbage collector fail.
 const turnName = "turn"
 
-// authorizeChunk authorizes changes to a chunk store, pieces/STORE, and its children. A store's
-// data is the path of the large value that it belongs to. Chunks are immutable, and only the
-// garbage collector deletes them.
+// authorizeChunk authorizes changes at and below pieces/STORE, the znode whose children are the
+// chunks of one large value. The caller must be allowed to write that value, whose path is the data
+// of pieces/STORE. Chunks are immutable, and only the garbage collector deletes them.
 func (r *request) authorizeChunk(op *tiers.Op, name, child string) error {
 	store := tiers.PiecesPath + "/" + name
 	switch {
 	case op.Kind == tiers.OpCreate && child == "" && r.isNew(store+"/"+turnName):
-		// Require the fence znode, because the garbage collector never removes a store without one.
+		// A new store must include its fence znode (turnName). The garbage collector could never
+		// remove a store without one.
 	case op.Kind == tiers.OpCreate && child != "":
 	case op.Kind == tiers.OpSetData && child == turnName && len(op.Data) == 0:
 	default:

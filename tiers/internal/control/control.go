@@ -29,7 +29,8 @@ const (
 	reportsPath  = tiers.OwnPath + "/reports"
 	servicesPath = tiers.OwnPath + "/services"
 
-	// systemPath holds no values: rules, staged releases and chunks never apply below it.
+	// systemPath is the root of the system znodes. Validation rules, configuration rollouts and
+	// large values never apply below it.
 	systemPath = "/zookeeper"
 )
 
@@ -40,7 +41,8 @@ type Znode struct {
 	Stat tiers.Stat
 }
 
-// State is the tree before the transaction. It must not change during [Authorize].
+// State is a read-only view of the znodes as they are before the transaction that is being
+// authorized. It must not change during [Authorize].
 type State interface {
 	// Lookup returns the znode at path. The root always exists.
 	Lookup(path string) (Znode, bool)
@@ -51,7 +53,8 @@ type State interface {
 	Ordered() bool
 }
 
-// Applies reports whether txn needs authorization. It does not allocate.
+// Applies reports whether txn must be checked with Authorize, because it changes Strata's own
+// znodes and its caller is not a superuser. It does not allocate.
 func Applies(txn *tiers.Txn) bool {
 	for i := range txn.Ops {
 		if changesControlPlane(&txn.Ops[i]) {
@@ -65,10 +68,12 @@ func changesControlPlane(op *tiers.Op) bool {
 	return tiers.AtOrBelow(op.Path, tiers.OwnPath) && op.Kind != tiers.OpCheck
 }
 
-// Authorize returns a nil error if the caller may make all control-plane changes of txn. Otherwise
-// it returns the index of the failing op and an error that wraps tiers.ErrNoAuth or, if txn
-// conflicts with the state anyway, ErrNoNode, ErrNodeExists or ErrBadVersion. A health report that
-// arrives before its host has registered fails with ErrUnavailable.
+// Authorize checks that the caller may make every change of txn to Strata's own znodes. If not, it
+// returns the index of the failing op and an error that wraps tiers.ErrNoAuth.
+//
+// If txn would fail regardless of permissions, the error wraps ErrNoNode, ErrNodeExists or
+// ErrBadVersion instead. A rollout health report from a host that has not registered yet fails with
+// ErrUnavailable.
 func Authorize(state State, txn *tiers.Txn) (failed int, err error) {
 	if !Applies(txn) {
 		return 0, nil
@@ -127,11 +132,13 @@ func (r *request) authorize(op *tiers.Op) error {
 	case dir == servicesPath && child == "":
 		return r.authorizeServiceSettings(op, name)
 	}
-	return errOperatorOnly // including rate limits
+	// all other control-plane znodes, including rate limits, require a superuser
+	return errOperatorOnly
 }
 
-// createsDirectory reports whether op creates a shared znode in its initial state. Clients create
-// these on first use, and the result does not depend on which client is first.
+// createsDirectory reports whether op creates one of the control plane's fixed znodes, such as the
+// parent of all rules, with no data and the standard ACL. Any client may do that, because the
+// result is the same whoever is first.
 func createsDirectory(op *tiers.Op) bool {
 	if op.Kind != tiers.OpCreate || len(op.Data) > 0 {
 		return false

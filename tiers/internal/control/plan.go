@@ -10,7 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// planDocument is the data of planPath: one entry per staged release.
+// planDocument is the JSON form of the rollout plan, the znode that lists all configuration
+// rollouts in progress.
 type planDocument struct {
 	Releases []json.RawMessage `json:"releases,omitempty"`
 }
@@ -23,8 +24,9 @@ type planEntry struct {
 
 var errMalformedPlan = errors.New("the rollout plan is malformed or not in canonical form")
 
-// storedPlan returns the entries of the current plan. Malformed data from earlier releases has no
-// effect on hosts, so it is omitted and any caller may drop it.
+// storedPlan returns the configuration rollouts in progress, as listed in the plan znode. It omits
+// malformed entries that earlier Strata versions accepted: they have no effect, so any caller may
+// drop them.
 func (r *request) storedPlan() map[string]planEntry {
 	if r.plan != nil {
 		return r.plan
@@ -43,16 +45,18 @@ func (r *request) storedPlan() map[string]planEntry {
 	return r.plan
 }
 
-// authorizePlan authorizes a write to the rollout plan, which all staged releases share. The caller
-// needs permission for each entry that it adds, modifies, reorders or removes.
+// authorizePlan authorizes a write to the plan znode, which lists all configuration rollouts in
+// progress. The caller needs permission for each rollout that it adds, modifies, reorders or
+// removes.
 func (r *request) authorizePlan(op *tiers.Op) error {
-	// The comparison is meaningful only against the version that op replaces.
+	// The new plan is compared with the stored one below, so op must replace exactly that version.
 	z, ok := r.state.Lookup(planPath)
 	if op.Kind != tiers.OpSetData || !ok || !versionMatches(op, &z) || r.repeated("plan", "") {
 		return errOperatorOnly
 	}
-	// An identical plan has no entry to authorize, but its new version would fail concurrent
-	// compare-and-sets. Clients write one only with a rollout record, as when pausing.
+	// Reject a write that leaves the plan unchanged: it needs no permission, but would make other
+	// clients' compare-and-sets fail. The exception is a write that accompanies the update of a
+	// rollout, as when pausing it.
 	if bytes.Equal(op.Data, z.Data) && !r.updatesRollout() {
 		return errOperatorOnly
 	}
@@ -86,8 +90,8 @@ func (r *request) authorizePlan(op *tiers.Op) error {
 	return nil
 }
 
-// updatesRollout reports whether the transaction updates a rollout record. That op is authorized
-// separately.
+// updatesRollout reports whether the transaction updates the znode that describes a configuration
+// rollout. That op is authorized separately.
 func (r *request) updatesRollout() bool {
 	for path, kind := range r.written {
 		if kind == tiers.OpSetData && tiers.AtOrBelow(path, rolloutsPath) {

@@ -11,15 +11,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Clients prune old records. Any caller may delete a record that has this many newer ones.
+// These are the numbers of past configuration releases and rollouts whose records are protected.
+// Any caller may delete older records.
 const (
 	retainedReleases = 1000
 	retainedRollouts = 200
 )
 
-// record holds the fields that authorization needs from a release record, a rollout record or a
-// plan entry. It must be decoded with encoding/json, like the full types in coord, so that both
-// resolve duplicate and differently cased keys identically.
+// record holds the fields that authorization needs from the JSON description of a configuration
+// release or rollout. It must be decoded with encoding/json, like the full types in coord, so that
+// both resolve duplicate and differently cased keys identically.
 type record struct {
 	Name    string   `json:"name"`
 	Undid   string   `json:"undid"`
@@ -35,8 +36,9 @@ type change struct {
 
 var errMalformed = errors.New("the release record is missing or malformed")
 
-// parseRecord returns nil unless data is a record of the named release. A record without changes
-// is invalid because no ACL would protect it.
+// parseRecord decodes the JSON description of the named configuration release. It returns nil if
+// data is malformed, names another release, or lists no changed paths, in which case no ACL would
+// protect it.
 func parseRecord(name string, data []byte) *record {
 	var rec record
 	if json.Unmarshal(data, &rec) != nil || rec.Name != name || len(rec.Changes) == 0 {
@@ -45,7 +47,8 @@ func parseRecord(name string, data []byte) *record {
 	return &rec
 }
 
-// hasValue reports whether name is the znode name of one of the record's staged values.
+// hasValue reports whether name is the name of a znode that holds one of the new values being
+// rolled out.
 func (rec *record) hasValue(name string) bool {
 	if rec.valueNames == nil {
 		rec.valueNames = make(map[string]bool, len(rec.Changes))
@@ -56,7 +59,8 @@ func (rec *record) hasValue(name string) bool {
 	return rec.valueNames[name]
 }
 
-// loadRecord returns a stored or newly created record, or nil if it is missing or malformed.
+// loadRecord decodes the release or rollout description in the znode dir/name, which may be one
+// that this transaction creates. It returns nil if the znode is missing or malformed.
 func (r *request) loadRecord(dir, name string) *record {
 	path := dir + "/" + name
 	rec, cached := r.records[path]
@@ -67,9 +71,9 @@ func (r *request) loadRecord(dir, name string) *record {
 	return rec
 }
 
-// authorizeRelease authorizes changes to the release record releases/NAME. A record is immutable.
-// It may be created only by the transaction that makes the release's changes, which the ACLs of the
-// changed paths authorize.
+// authorizeRelease authorizes changes to releases/NAME, the immutable record of an applied
+// configuration release. Only the transaction that writes the release's values may create it, so
+// the ACLs of those values decide.
 func (r *request) authorizeRelease(op *tiers.Op, name string) error {
 	switch {
 	case op.Kind == tiers.OpDelete && r.isExpired(op.Path, retainedReleases):
@@ -106,7 +110,8 @@ func (r *request) authorizeRelease(op *tiers.Op, name string) error {
 	return nil
 }
 
-// authorizeRollout authorizes changes to rollouts/NAME, the record of a staged release.
+// authorizeRollout authorizes changes to rollouts/NAME, the znode that describes the gradual
+// rollout of a configuration release.
 func (r *request) authorizeRollout(op *tiers.Op, name string) error {
 	switch {
 	case op.Kind == tiers.OpDelete:
@@ -117,13 +122,15 @@ func (r *request) authorizeRollout(op *tiers.Op, name string) error {
 	case op.Kind == tiers.OpCreate && !createsOpen(op):
 		return errOperatorOnly
 	case op.Kind == tiers.OpCreate && r.exists(releasesPath+"/"+name):
-		// The new record would intercept the rollback of the applied release.
+		// Reject the name of an applied release. A rollback of that release would act on the new
+		// rollout instead.
 		return errors.New("a release with this name has already been applied")
 	}
 	return r.requireRolloutUpdate(parseRecord(name, op.Data))
 }
 
-// requireRolloutUpdate checks a new version of a rollout record or plan entry.
+// requireRolloutUpdate checks that the caller may replace the description of a configuration
+// rollout with next. The rollout's list of changed paths must stay the same.
 func (r *request) requireRolloutUpdate(next *record) error {
 	if next == nil {
 		return errMalformed
@@ -137,7 +144,8 @@ func (r *request) requireRolloutUpdate(next *record) error {
 	return nil
 }
 
-// requireRollout checks that the caller may make every change of a staged release.
+// requireRollout checks that the caller has permission to write every value that the named
+// configuration rollout changes.
 func (r *request) requireRollout(name string) error {
 	rec := r.loadRecord(rolloutsPath, name)
 	if rec == nil {
@@ -152,9 +160,9 @@ func (r *request) requireRollout(name string) error {
 	return nil
 }
 
-// authorizeStaged authorizes changes to staged/NAME, its values, and reports/NAME. They are created
-// together with the rollout record and never modified, so the promoted values are the ones that
-// hosts tested.
+// authorizeStaged authorizes changes to the znodes that hold a rollout's new values (staged/NAME)
+// and to the parent of its health reports (reports/NAME). They are created with the rollout and
+// never modified, so the values that finally take effect are the ones that hosts tested.
 func (r *request) authorizeStaged(op *tiers.Op, name, value string) error {
 	if err := r.requireRollout(name); err != nil {
 		return err
@@ -169,8 +177,8 @@ func (r *request) authorizeStaged(op *tiers.Op, name, value string) error {
 	return errOperatorOnly
 }
 
-// creation orders records by age. The time comes first because a restore gives all znodes that it
-// recreates the same zxid.
+// creation is the sort key that orders znodes by age. The time comes first because restoring a
+// backup gives all znodes that it recreates the same zxid.
 type creation struct {
 	time int64
 	zxid tiers.Zxid
@@ -182,7 +190,8 @@ func (c creation) compare(other creation) int {
 	return cmp.Or(cmp.Compare(c.time, other.time), cmp.Compare(c.zxid, other.zxid))
 }
 
-// isExpired reports whether the znode at path has at least the retained number of newer siblings.
+// isExpired reports whether the znode at path is old enough to be pruned, which means that it is
+// not among the newest children of its parent. retained is how many children are kept.
 func (r *request) isExpired(path string, retained int) bool {
 	dir := tiers.ParentPath(path)
 	cutoff, cached := r.cutoffs[dir]

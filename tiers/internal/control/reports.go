@@ -37,7 +37,7 @@ func senderOf(caller []tiers.Identity) (s sender) {
 	return s
 }
 
-// ownerOf returns the sender that is recorded in a report's ACL.
+// ownerOf returns the client that created a rollout health report, as recorded in the report's ACL.
 func ownerOf(report *Znode) (s sender) {
 	for _, entry := range report.ACL.Entries {
 		s.add(entry.Who)
@@ -45,7 +45,8 @@ func ownerOf(report *Znode) (s sender) {
 	return s
 }
 
-// reportACL returns the open ACL, followed by entries that record s.
+// reportACL returns the ACL for a new rollout health report: the open ACL, followed by entries that
+// identify the sender s.
 func (s sender) reportACL() []tiers.ACL {
 	acl := slices.Clone(tiers.OpenACL)
 	for _, id := range []tiers.Identity{
@@ -58,8 +59,8 @@ func (s sender) reportACL() []tiers.ACL {
 	return acl
 }
 
-// is reports whether s and other are the same sender. An authenticated sender may change its
-// address.
+// is reports whether s and other identify the same client. Authenticated clients are compared by
+// subject only, because their address may change.
 func (s sender) is(other sender) bool {
 	return s == other || s.subject != "" && s.subject == other.subject
 }
@@ -70,8 +71,9 @@ func (s sender) sharesHost(owner sender) bool {
 	return s.is(owner) || s.subject != "" && s.address != "" && s.address == owner.address
 }
 
-// RecordSender returns the ops of txn with the sender added to the ACL of each new health report,
-// as Authorize requires. It does not modify txn.
+// RecordSender returns a copy of the ops of txn in which the ACL of each new rollout health report
+// identifies the client that sent it. Authorize requires this, so that only that client can update
+// the report. txn is not modified.
 func RecordSender(txn *tiers.Txn) []tiers.Op {
 	ops := slices.Clone(txn.Ops)
 	for i := range ops {
@@ -112,10 +114,13 @@ func (r *request) authorizeReport(op *tiers.Op, release, name string) error {
 	return r.requireUsedValues(release, previous.Data, op.Data)
 }
 
-// requireReporter checks that an untrusted sender may take part in a staged release.
+// requireReporter checks that a client may send health reports for a configuration rollout. An
+// authenticated client must be able to read one of the rollout's values, and any other client must
+// be able to write all of them.
 func (r *request) requireReporter(from sender, release string) error {
 	if from.subject == "" {
-		// A report can promote or withdraw the release, and this sender is not a known host.
+		// Health reports can complete or roll back the rollout, so an unauthenticated sender needs
+		// the same permissions as the rollout's author.
 		return r.requireRollout(release)
 	}
 	// Applications of release 0.2.0 report without their login, so read permission is not required
@@ -140,8 +145,9 @@ func (r *request) mayRead(c change) bool {
 	return !exists || z.ACL.Allows(tiers.PermRead, r.caller)
 }
 
-// requireHost checks that the sender may use the host name of a new health report. The report named
-// just HOST, without a ",MARK" suffix, claims that name for its sender.
+// requireHost checks that no other client already reports rollout health under the same host name.
+// A client claims a host name by creating the report named HOST, which must precede its reports
+// named "HOST,MARK".
 func (r *request) requireHost(from sender, release, name string) error {
 	host, _, _ := strings.Cut(name, ",")
 	path := reportsPath + "/" + release + "/" + host
@@ -150,15 +156,17 @@ func (r *request) requireHost(from sender, release, name string) error {
 		return fmt.Errorf("another client already reports rollout health as host %s: set a "+
 			"distinct STRATA_HOST", host)
 	case !claimed && !r.isNew(path) && r.state.Ordered():
-		// The claim may have been lost in a failover, so the sender should retry both reports.
+		// The report that claims the host name may have been lost in a failover. Return a retryable
+		// error, so that the client sends that report and this one again.
 		return fmt.Errorf("%w: host %s has not registered for staged release %s yet",
 			tiers.ErrUnavailable, host, release)
 	}
 	return nil
 }
 
-// isUnowned reports whether a host's claim dates from release 0.2.0, which recorded no sender. The
-// host must be able to continue its staged release after an upgrade.
+// isUnowned reports whether a health report was created by Strata 0.2.0, which did not record the
+// sender. Such a report does not reserve its host name, so that the host can keep reporting after
+// an upgrade.
 func isUnowned(claim *Znode) bool {
 	var report struct {
 		Heartbeats bool `json:"heartbeats"`
@@ -167,8 +175,9 @@ func isUnowned(claim *Znode) bool {
 		!report.Heartbeats
 }
 
-// requireUsedValues checks read permission on the values that a heartbeat provides evidence for.
-// Heartbeats are frequent, so the record is decoded only when that list changes.
+// requireUsedValues checks that the caller may read each rolled-out value that its heartbeat report
+// claims to be using. Heartbeats are frequent, so the check runs only when that list of values
+// changes.
 func (r *request) requireUsedValues(release string, previous, next []byte) error {
 	used := parseUsedValues(next)
 	if len(used) == 0 || slices.Equal(used, parseUsedValues(previous)) {
@@ -187,8 +196,9 @@ func (r *request) requireUsedValues(release string, previous, next []byte) error
 	return nil
 }
 
-// parseUsedValues returns the indexes of the changes that a heartbeat lists. Other reports, and
-// malformed heartbeats, which the controller ignores, list none.
+// parseUsedValues returns the rolled-out values that a host's heartbeat report claims to be using,
+// as indexes into the rollout's changes. It returns none for other kinds of reports and for
+// malformed ones.
 func parseUsedValues(data []byte) []int64 {
 	var heartbeat struct {
 		Uses []int64 `json:"uses"`

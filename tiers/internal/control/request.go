@@ -16,7 +16,7 @@ type request struct {
 	written map[string]tiers.OpKind // last create, setData or delete of each path
 
 	records map[string]*record   // by znode path; nil if missing or malformed
-	cutoffs map[string]creation  // by directory: the oldest retained record
+	cutoffs map[string]creation  // by parent path: age of the oldest child that may not be pruned
 	plan    map[string]planEntry // the stored plan by release name; nil until needed
 	checked map[check]bool
 }
@@ -42,8 +42,9 @@ func newRequest(state State, txn *tiers.Txn) *request {
 	return r
 }
 
-// repeated marks a check as evaluated and reports whether it already was. The first denial ends
-// the request, so a repeated check has passed.
+// repeated reports whether this permission check has already run for the transaction, and records
+// that it has now. The caller can skip a repeated check, because a failure would have ended the
+// authorization.
 func (r *request) repeated(kind, subject string) bool {
 	c := check{kind, subject}
 	seen := r.checked[c]
@@ -99,7 +100,8 @@ func (r *request) require(perm tiers.Perm, permName, path string) error {
 	return nil
 }
 
-// requireChanges checks that the caller could make the changes directly.
+// requireChanges checks that the ACLs of the changed paths would allow the caller to make these
+// changes with ordinary writes.
 func (r *request) requireChanges(changes ...change) error {
 	for _, c := range changes {
 		var err error

@@ -7,8 +7,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// authorizeRule authorizes changes to the validation rule rules/NAME and to the transient child
-// that activates it.
+// authorizeRule authorizes changes to the validation rule rules/NAME, which require admin
+// permission on the paths that the rule covers. It also authorizes the child znode that a client
+// creates and immediately deletes to activate the rule.
 func (r *request) authorizeRule(op *tiers.Op, name, child string) error {
 	prefix, ok := tiers.RulePrefix(tiers.RulesPath + "/" + name)
 	switch {

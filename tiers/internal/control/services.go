@@ -9,12 +9,13 @@ import (
 
 const maxServiceSettingsBytes = 256 << 10
 
-// authorizeServiceSettings authorizes changes to services/NAME, which holds the policy and drains
-// of the service whose escaped path is NAME.
+// authorizeServiceSettings authorizes changes to services/NAME, which holds the discovery policy
+// and the drained instances of the service whose escaped path is NAME.
 //
-// Most services are on an eventual route, whose ACLs are not part of the replicated state. The
-// receiving member therefore checks the ACL of the service or its nearest ancestor, on any route.
-// If the service's znode is replicated, the check is repeated here, atomically with the write.
+// Most services are stored in the gossip-based eventual tier, whose ACLs this package cannot see.
+// The member that receives the write therefore checks the ACL of the service or its nearest
+// ancestor. If the service's znode is replicated with Raft, the check is repeated here, atomically
+// with the write.
 func (r *request) authorizeServiceSettings(op *tiers.Op, name string) error {
 	service, err := url.PathUnescape(name)
 	switch {

@@ -11,8 +11,8 @@ import (
 // batchBytes is the approximate size limit of a batch. A larger znode is sent in a batch by itself.
 const batchBytes = 256 << 10
 
-// checkpoint holds the position, checksum and freshness that a Complete batch reports for the
-// reader's cache.
+// checkpoint describes the state that a reader's cache has after a Complete batch: its position in
+// the commit order, its expected checksum and how fresh it is.
 type checkpoint struct {
 	at    tiers.Position
 	sum   uint64
@@ -45,8 +45,8 @@ func splitBatches(changes []tiers.Change, end *checkpoint) (bs []*tiers.Batch) {
 // sizeOf estimates the memory used by a change.
 func sizeOf(c *tiers.Change) int { return len(c.Path) + len(c.Data) + 150 }
 
-// step holds the changes that advance a stream from one position to a later one. Once published, it
-// is immutable except for its cache.
+// step is one update that is published to the readers of a subtree: all changes since the previous
+// update. Once published, it is immutable except for its cache.
 type step struct {
 	changes []tiers.Change
 	was, is []*aclClass // ACL class before and after each change; nil if absent
@@ -62,8 +62,8 @@ type step struct {
 	cache map[string][]*tiers.Batch // batches by visibility pattern; guarded by mu
 }
 
-// batches returns the step's batches as filtered for the viewer e. Viewers with the same visibility
-// share the result. It returns nil if e can see none of the step's changes.
+// batches returns the changes in this update that the readers e have permission to see, split into
+// batches, or nil if there are none. Readers who see the same changes share the result.
 func (st *step) batches(e *viewer) []*tiers.Batch {
 	end, key := st.end, ""
 	end.whole = true
@@ -98,8 +98,8 @@ func (st *step) batches(e *viewer) []*tiers.Batch {
 	return st.cache[key]
 }
 
-// visibleChanges returns the step's changes that e may see. A znode that is no longer visible to e
-// is reported as deleted.
+// visibleChanges returns the changes in this update that the readers e have permission to see. A
+// znode that they may no longer read is reported as deleted.
 func (st *step) visibleChanges(e *viewer) (changes []tiers.Change) {
 	for i := range st.changes {
 		c := &st.changes[i]

@@ -32,12 +32,12 @@ const (
 	// tickSuppression is how long after a change the periodic empty batch is skipped, so that it
 	// does not delay a burst of changes.
 	tickSuppression = tickInterval / 4
-	// idleTicks is the number of ticks for which a stream without readers is kept, in case they
-	// reconnect.
+	// idleTicks is how long, in units of tickInterval, the Feeder keeps tracking a subtree without
+	// readers, in case they reconnect.
 	idleTicks = 120
-	// After each step, the feeder pauses for stepPause plus wakePause per woken reader, up to
-	// maxPause. Changes during the pause are coalesced, which bounds the load on the tree and the
-	// CPU.
+	// After publishing changes, the Feeder pauses for stepPause plus wakePause per woken reader, up
+	// to maxPause. Changes during the pause are coalesced, which bounds the load on the tree and
+	// the CPU.
 	stepPause, wakePause, maxPause = time.Millisecond, 10 * time.Microsecond, 50 * time.Millisecond
 )
 
@@ -67,12 +67,13 @@ type Options struct {
 	// Fresh returns a time such that the tree contains every write acknowledged before it. known is
 	// false if there is no such time yet.
 	Fresh func() (at time.Time, known bool)
-	// Order identifies the commit history to which positions refer. Two trees with the same Order
-	// have the same state at the same position.
+	// Order identifies the commit history, so that a reader cannot resume with a position from an
+	// unrelated tree. Two trees with the same Order have the same state at the same position.
 	Order func() uint64
 }
 
-// Feeder serves the change feeds of one tree. It is safe for concurrent use.
+// Feeder streams the changes to a tree of znodes to readers that subscribe to subtrees. It is safe
+// for concurrent use.
 type Feeder struct {
 	tree    Tree
 	fresh   func() (time.Time, bool)
@@ -97,7 +98,7 @@ type Feeder struct {
 	changed []*stream
 }
 
-// New returns a Feeder. Callers must call Close.
+// New returns a Feeder that serves change feeds for a tree of znodes. The caller must call Close.
 func New(o Options) *Feeder {
 	f := &Feeder{
 		tree: o.Tree, fresh: o.Fresh, order: o.Order, classes: newClasses(),
@@ -118,7 +119,7 @@ func (f *Feeder) Close() {
 	f.work.Wait()
 }
 
-// End terminates all current feeds with the error why. New feeds can still be opened.
+// End terminates all open change feeds with the given error. New feeds can still be opened.
 func (f *Feeder) End(why error) {
 	f.mu.Lock()
 	f.endAll(why)
@@ -152,8 +153,8 @@ func (f *Feeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	return r, nil
 }
 
-// open creates the stream for path and starts to build it in the background. The caller must hold
-// f.mu.
+// open starts tracking the subtree at path, and loads the checksums of its znodes in the
+// background. The caller must hold f.mu.
 func (f *Feeder) open(path string) *stream {
 	f.tree.View(func(m Moment) {
 		h := m.History()
@@ -173,7 +174,8 @@ func (f *Feeder) open(path string) *stream {
 	return s
 }
 
-// drop terminates a stream with the error why and removes it. The caller must hold f.mu.
+// drop stops tracking a subtree and fails its readers with the given error. The caller must hold
+// f.mu.
 func (f *Feeder) drop(s *stream, why error) {
 	s.end(why)
 	for _, m := range s.znodes {
@@ -189,13 +191,14 @@ func (f *Feeder) endAll(why error) {
 	}
 }
 
-// position encodes the current position for readers. The caller must hold f.mu.
+// position encodes the Feeder's current point in the commit order as a token from which a reader
+// can resume. The caller must hold f.mu.
 func (f *Feeder) position() tiers.Position {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, f.order()), f.at)
 }
 
-// parsePosition decodes a reader's position. ours is false if the position is malformed or belongs
-// to a different commit history.
+// parsePosition decodes the token from which a reader wants to resume. The boolean is false if the
+// token is malformed or belongs to a different commit history.
 func (f *Feeder) parsePosition(p tiers.Position) (at uint64, ours bool) {
 	if len(p) != 16 || binary.BigEndian.Uint64(p) != f.order() {
 		return 0, false
@@ -203,8 +206,8 @@ func (f *Feeder) parsePosition(p tiers.Position) (at uint64, ours bool) {
 	return binary.BigEndian.Uint64(p[8:]), true
 }
 
-// reached returns nil if the tree has reached the position at. Otherwise it returns a channel that
-// is closed when the tree next advances.
+// reached returns nil if the tree has applied all commits up to the given position. Otherwise it
+// returns a channel that is closed when the tree next advances.
 func (f *Feeder) reached(at uint64) (moved <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -220,17 +223,18 @@ func (f *Feeder) reached(at uint64) (moved <-chan struct{}) {
 	return f.moved
 }
 
-// historyCovers reports whether the tree's History contains all changes after the position at.
+// historyCovers reports whether the tree's bounded change log still holds every change after the
+// given position.
 func (f *Feeder) historyCovers(at uint64) (yes bool) {
 	f.tree.View(func(m Moment) { yes = at >= m.History().floor })
 	return yes
 }
 
-// advance brings all streams up to the tree's current position and returns the number of readers
-// that have new changes. If also is not nil, it is called with the same view of the tree. The
-// caller must hold f.mu.
+// advance reads the tree's latest changes into every subscribed subtree's stream, and returns the
+// number of readers that have new changes. It calls the optional callback with the same view of the
+// tree. The caller must hold f.mu.
 func (f *Feeder) advance(also func(Moment)) (readers int) {
-	fresh, _ := f.fresh() // read first, so that the bound holds for the data read
+	fresh, _ := f.fresh() // before the data, so that the data is at least this fresh
 	now, known := uint64(0), false
 	f.tree.View(func(m Moment) {
 		now, known = m.History().at, f.collectChanges(m)

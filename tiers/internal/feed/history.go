@@ -28,7 +28,7 @@ type History struct {
 	wake    notify.Signal // signaled at each commit; nil if there are no feeds
 }
 
-// entry records that path changed in the commit at position at.
+// entry records that a commit changed the znode at path.
 type entry struct {
 	path string
 	at   uint64
@@ -39,11 +39,11 @@ type entry struct {
 // znode.
 var nobody = access.New([]tiers.ACL{{}})
 
-// Created records that the commit at position at created the znode at path.
+// Created records that the commit at the given position created the znode at path.
 func (h *History) Created(at uint64, path string) { h.Changed(at, path, nobody) }
 
-// Changed records that the commit at position at modified or deleted the znode at path. was is the
-// znode's previous ACL, or nil for the open ACL.
+// Changed records that the commit at the given position modified or deleted the znode at path. The
+// ACL argument is the znode's previous ACL, or nil for the open ACL.
 func (h *History) Changed(at uint64, path string, was *access.List) {
 	for h.n == maxHistoryEntries || h.n > 0 && h.bytes+len(path) > maxHistoryBytes {
 		h.dropOldest()
@@ -56,7 +56,8 @@ func (h *History) Changed(at uint64, path string, was *access.List) {
 	h.bytes += len(path)
 }
 
-// Commit records that the tree has reached the position at, and wakes the Feeder.
+// Commit records that the tree has applied all commits up to the given position, and wakes the
+// Feeder.
 func (h *History) Commit(at uint64) {
 	h.at = at
 	if h.wake != nil {
@@ -64,18 +65,18 @@ func (h *History) Commit(at uint64) {
 	}
 }
 
-// Reset discards all entries after the tree's state was replaced, for example by a snapshot, and
-// sets the position to at.
+// Reset discards all recorded changes and continues from the given position. The tree calls it
+// after its state was replaced, for example by a snapshot.
 func (h *History) Reset(at uint64) {
 	h.floor, h.entries, h.first, h.n, h.bytes = at, nil, 0, 0, 0
 	h.Commit(at)
 }
 
-// At returns the tree's current position.
+// At returns the position of the tree's latest commit.
 func (h *History) At() uint64 { return h.at }
 
-// since calls f for each change after the position at, newest first. ok is false if some of those
-// changes have been evicted.
+// since calls f for each change after the given position, newest first. ok is false if some of
+// those changes have been evicted.
 func (h *History) since(at uint64, f func(path string, was *access.List)) (ok bool) {
 	if at < h.floor {
 		return false

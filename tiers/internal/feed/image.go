@@ -8,18 +8,21 @@ import (
 )
 
 const (
-	// imageAge is how long new readers share the same image of a stream.
+	// imageAge is how long a listing of a subtree's paths and checksums is reused to synchronize
+	// new readers.
 	imageAge = 5 * time.Second
 	// chunkZnodes is the number of znodes that are read under one acquisition of the tree's lock.
 	chunkZnodes = 128
-	// digestShare is the approximate number of znodes in each part of a digest.
+	// digestShare is the approximate number of znodes per bucket of a digest, the list of checksums
+	// with which a reader's cache is compared.
 	digestShare = 16
 	// sharedBytes limits the size of the batches that an image caches for new readers.
 	sharedBytes = 32 << 20
 )
 
-// image lists the paths and checksums of a stream's znodes at one position, grouped by digest part.
-// It is used to synchronize new readers, and is immutable except for its cache of batches.
+// image lists the paths and checksums of all znodes in a subtree at one point in time, grouped by
+// digest bucket (see tiers.Digest). It is compared with a new reader's cache to find what to send,
+// and is immutable except for its cache of batches.
 type image struct {
 	at      uint64
 	created time.Time
@@ -28,8 +31,8 @@ type image struct {
 	begins  []int // start of each digest part in znodes, followed by len(znodes)
 	public  bool
 
-	// shared caches the batches of each chunk for readers that start with an empty cache. It is
-	// used only if the image is public.
+	// shared caches encoded chunks of the subtree for readers that start with an empty cache. It is
+	// used only if everyone may read all of the znodes.
 	shared []atomic.Pointer[[]*tiers.Batch]
 	budget atomic.Int64 // the unused part of sharedBytes
 }
@@ -40,8 +43,8 @@ type imageZnode struct {
 	znodeSum
 }
 
-// imageOf returns a recent image of s whose position the tree's History still covers. It builds a
-// new image if necessary.
+// imageOf returns a listing of the paths and checksums in the subtree of s. It reuses the previous
+// listing if that is recent and the tree's History still holds all changes since.
 func (f *Feeder) imageOf(s *stream) *image {
 	s.imageMu.Lock()
 	defer s.imageMu.Unlock()
@@ -67,8 +70,8 @@ func (f *Feeder) imageOf(s *stream) *image {
 	return im
 }
 
-// sizeChanged reports whether so many znodes were added to or removed from s since the image was
-// built that most digest parts would differ.
+// sizeChanged reports whether the subtree has grown or shrunk so much that its cached listing is no
+// longer useful for comparing with readers' caches.
 func (im *image) sizeChanged(s *stream) bool {
 	n := len(im.znodes) - len(s.znodes)
 	return max(n, -n) > digestShare+len(s.znodes)/(4*digestShare)
@@ -97,7 +100,8 @@ func (im *image) cacheChunk(piece int, bs []*tiers.Batch) {
 	}
 }
 
-// sort groups the image's znodes by digest part and computes the digest.
+// sort groups the listed znodes into buckets by path hash, and computes the checksum of each
+// bucket.
 func (im *image) sort() {
 	im.digest = tiers.NewDigest(len(im.znodes))
 	im.begins = make([]int, len(im.digest)+1)
@@ -136,9 +140,9 @@ func (im *image) digestFor(caller []tiers.Identity) tiers.Digest {
 	return d
 }
 
-// differing compares a reader's digest with the znodes that caller may see. It returns the parts
-// that differ and the paths in those parts. If all is true, more than half of the parts differ and
-// the reader should reload everything.
+// differing compares the bucket checksums of a reader's cache with those of the znodes that the
+// reader may see. It returns the buckets that differ and the paths in them. The boolean is true if
+// more than half differ, in which case the reader should reload everything.
 func (im *image) differing(
 	have tiers.Digest, caller []tiers.Identity,
 ) (parts []uint32, paths []stalePath, all bool) {

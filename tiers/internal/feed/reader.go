@@ -32,9 +32,10 @@ var (
 		"member", tiers.ErrUnavailable)
 )
 
-// reader implements [tiers.Feed]. It first sends the znodes that the client is missing, in chunks
-// and without blocking the tree. It then sends the changes made in the meantime, up to one
-// consistent position, and from there follows the steps of its stream.
+// reader implements [tiers.Feed] for one client. It first sends the znodes that the client is
+// missing, in chunks and without blocking the tree. It then sends the changes made in the meantime,
+// which makes the client's cache consistent, and from there sends new changes as they are
+// published.
 type reader struct {
 	f      *Feeder
 	s      *stream
@@ -57,7 +58,7 @@ type reader struct {
 	image    *image   // image to send, starting at chunk; nil if none
 	chunk    int
 	stale    []stalePath     // paths that remain to be sent
-	dirty    map[string]bool // paths changed since; values as in stalePath.mayHave
+	dirty    map[string]bool // paths that changed during catch-up; true if the client may have them
 	held     []tiers.Change  // changes that were read ahead and are still current
 	maxHeld  int             // current limit on held; see maxHeldZnodes
 	missed   bool            // the History lost needed changes, so the feed must fail
@@ -105,8 +106,8 @@ func (r *reader) Close() {
 	})
 }
 
-// wait blocks until c is ready or limit has passed. A limit of 0 means no timeout. It returns an
-// error only if the feed is closed or ctx is canceled.
+// wait blocks until c is ready or the time limit expires. A limit of 0 means no timeout. It returns
+// an error only if the feed is closed or ctx is canceled.
 func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duration) error {
 	var late <-chan time.Time
 	if limit > 0 {
@@ -126,8 +127,9 @@ func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duratio
 	}
 }
 
-// begin is the first stage of a feed. It determines what the client is missing, from its position
-// if possible and otherwise from its digest.
+// begin is the first stage of a feed, and determines which znodes the client is missing. It uses
+// the changes since the client's resume position if they are still known, and otherwise compares
+// checksums.
 func (r *reader) begin(ctx context.Context) error {
 	if err := r.wait(ctx, r.s.ready, 0); err != nil {
 		return err
@@ -151,7 +153,8 @@ func (r *reader) begin(ctx context.Context) error {
 	return nil
 }
 
-// awaitPosition waits until the tree has reached the position at, and fails after catchUpTimeout.
+// awaitPosition waits until this member has applied the commits that a resuming client has already
+// seen. It fails after catchUpTimeout.
 func (r *reader) awaitPosition(ctx context.Context, at uint64) error {
 	for end := time.Now().Add(catchUpTimeout); ; {
 		moved := r.f.reached(at)
@@ -168,8 +171,8 @@ func (r *reader) awaitPosition(ctx context.Context, at uint64) error {
 	}
 }
 
-// compare determines the paths to send by comparing the client's digest with an image of the
-// stream.
+// compare determines which znodes to send by comparing the checksums of the client's cache with
+// those of the subtree.
 func (r *reader) compare() {
 	im := r.f.imageOf(r.s)
 	r.at = im.at
@@ -192,7 +195,7 @@ func (r *reader) compare() {
 	}
 }
 
-// fill is the stage that sends the current state of the next chunk of missing znodes.
+// fill sends the current state of the next chunk of the znodes that the client is missing.
 func (r *reader) fill(context.Context) error {
 	if r.renewAll || len(r.renew) > 0 {
 		r.ready = []*tiers.Batch{{Renewed: r.renew, RenewAll: r.renewAll}}
@@ -247,7 +250,7 @@ func (r *reader) read(paths []stalePath) (changes []tiers.Change, public bool) {
 }
 
 // filterVisible removes the znodes that the reader may not see. A deleted or hidden znode is
-// reported as deleted only if had reports that the client may have it cached.
+// reported as deleted only if the client may have it cached, according to the callback.
 func (r *reader) filterVisible(
 	found []tiers.Change, had func(int) bool,
 ) (cs []tiers.Change, public bool) {
@@ -268,7 +271,7 @@ func (r *reader) filterVisible(
 	return cs, public
 }
 
-// scanHistory adds the paths that have changed since r.at to r.dirty.
+// scanHistory marks the paths that have changed since the reader's position as still to be sent.
 func (r *reader) scanHistory() { r.f.tree.View(func(m Moment) { r.scan(m.History()) }) }
 
 // scan is like scanHistory for a caller that already has a view of the tree.
@@ -282,8 +285,8 @@ func (r *reader) scan(h *History) {
 	r.at = h.at
 }
 
-// synchronize is the stage that brings the client to a consistent position. It sends every path in
-// r.dirty and every change since r.at, all read from one view of the tree.
+// synchronize ends a client's catch-up. It sends all znodes that have changed in the meantime, read
+// from one view of the tree, so that the client's cache is consistent afterwards.
 func (r *reader) synchronize(context.Context) error {
 	f, s := r.f, r.s
 	f.mu.Lock()
@@ -320,8 +323,8 @@ func (r *reader) synchronize(context.Context) error {
 	return nil
 }
 
-// readAhead is the stage that reads the paths in r.dirty in chunks, so that synchronize has few
-// left to read under the lock.
+// readAhead reads the znodes that changed during a client's catch-up in chunks, so that few are
+// left for synchronize, which must read the rest under one lock.
 func (r *reader) readAhead(context.Context) error {
 	r.dropOutdated()
 	lacks := make([]stalePath, 0, len(r.dirty))
@@ -353,7 +356,8 @@ func (r *reader) dropOutdated() {
 	})
 }
 
-// follow is the final stage of a feed. It sends the stream's next step, or waits for one.
+// follow sends the next published changes to a client that has caught up, or waits until there are
+// some.
 func (r *reader) follow(ctx context.Context) error {
 	st, lost, more, err := r.s.after(r.next)
 	switch {

@@ -35,16 +35,16 @@ func (f *Feeder) run() {
 	}
 }
 
-// step brings all streams up to the tree's current position and returns how long to pause before
-// the next step.
+// step publishes the tree's latest changes to all readers, and returns how long to pause before
+// doing so again.
 func (f *Feeder) step() (pause time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return min(stepPause+time.Duration(f.advance(nil))*wakePause, maxPause)
 }
 
-// tick confirms the current position to all readers and drops streams that have been idle for too
-// long. It returns false if no stream is left.
+// tick tells all readers that they are still up to date, and stops tracking subtrees that have had
+// no readers for too long. It returns false if no subtree is left.
 func (f *Feeder) tick() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// keptSteps and keptBytes limit the recent steps that a stream retains for readers that are
-	// slightly behind.
+	// keptSteps and keptBytes limit the recently published updates that are retained for readers
+	// that are slightly behind.
 	keptSteps = 64
 	keptBytes = 1 << 20
 )
@@ -104,7 +104,8 @@ func (s *stream) removeReader(e *viewer) {
 	}
 }
 
-// set replaces the stream's record for path, was, with is. The caller must hold Feeder.mu.
+// set replaces the checksum and ACL that the stream stores for path, and updates its totals. The
+// caller must hold Feeder.mu.
 func (s *stream) set(cs *classTable, path string, was, is znodeSum) {
 	s.count(cs, was, -1)
 	s.count(cs, is, 1)
@@ -115,7 +116,7 @@ func (s *stream) set(cs *classTable, path string, was, is znodeSum) {
 	}
 }
 
-// count adds a znode to the stream's totals if by is 1, or subtracts it if by is -1. The caller
+// count adds a znode to the subtree's checksum and counts (1), or subtracts it (-1). The caller
 // must hold Feeder.mu.
 func (s *stream) count(cs *classTable, m znodeSum, by int) {
 	if m.class == nil {
@@ -141,8 +142,9 @@ func (s *stream) count(cs *classTable, m znodeSum, by int) {
 	}
 }
 
-// applyChange records the new state of a path and, if it differs, adds the change to the next step.
-// It reports whether this is the step's first change. The caller must hold Feeder.mu.
+// applyChange records the new state of a znode and, if it differs from the old one, adds it to the
+// next update for readers. It reports whether this is that update's first change. The caller must
+// hold Feeder.mu.
 func (s *stream) applyChange(cs *classTable, c *tiers.Change, is znodeSum) (first bool) {
 	was := s.znodes[c.Path]
 	if was == is {
@@ -164,8 +166,8 @@ func (s *stream) applyChange(cs *classTable, c *tiers.Change, is znodeSum) (firs
 	return first
 }
 
-// publish makes the assembled step available to readers, or an empty step if nothing has changed.
-// The caller must hold Feeder.mu.
+// publish makes the collected changes available to readers as one update, which is empty if nothing
+// has changed. The caller must hold Feeder.mu.
 func (s *stream) publish(at uint64, end checkpoint) {
 	st := s.next
 	if s.next = nil; st == nil {
@@ -193,7 +195,7 @@ func (s *stream) publish(at uint64, end checkpoint) {
 	s.more = make(chan struct{})
 }
 
-// end terminates the stream with the error why, unless it has already ended. The caller must hold
+// end terminates the stream with the given error, unless it has already ended. The caller must hold
 // Feeder.mu.
 func (s *stream) end(why error) {
 	s.mu.Lock()
@@ -215,8 +217,9 @@ func (s *stream) endErr() error {
 	return s.err
 }
 
-// after returns step number n. lost is true if that step has been evicted. If the step has not been
-// published yet, st is nil and more is closed when there is a new step.
+// after returns the published update with sequence number n, or reports that it has been evicted.
+// If the update has not been published yet, it returns nil and a channel that is closed at the next
+// one.
 func (s *stream) after(n uint64) (st *step, lost bool, more <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,7 +234,7 @@ func (s *stream) after(n uint64) (st *step, lost bool, more <-chan struct{}, err
 	return st, lost, s.more, err
 }
 
-// latest returns the number of the next step to be published.
+// latest returns the sequence number that the next published update will have.
 func (s *stream) latest() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,16 +11,19 @@ import (
 )
 
 const (
-	// MaxEntries and maxBytes limit a Table. The oldest losses are evicted first.
+	// MaxEntries and maxBytes limit how many expired ephemeral znodes a Table remembers. The oldest
+	// are evicted first.
 	MaxEntries = 1 << 15
 	maxBytes   = 16 << 20
-	// window is how long before its latest loss a parent's earlier losses are retained. It exceeds
-	// the time for which discovery retains lost instances while others are live.
+	// window is how much older than its most recently expired sibling an expired znode may be
+	// before it is forgotten. It exceeds the time for which service discovery keeps using expired
+	// instances while others are live.
 	window = 11 * time.Minute
 )
 
-// Table holds recent losses by parent. It is local to a member and is not part of the replicated
-// state. The tree's lock guards it. The zero value is ready to use.
+// Table remembers the ephemeral znodes that were recently lost to session expiry, grouped by
+// parent. It is local to a member and is not replicated. The tree's lock guards it. The zero value
+// is ready to use.
 type Table struct {
 	parents map[string]*parent
 	queue   []*entry // in order of insertion, including entries that their parent has dropped
@@ -29,7 +32,7 @@ type Table struct {
 
 type parent struct {
 	path    string
-	acl     *access.List // the parent's ACL at the time of its latest loss
+	acl     *access.List // the parent's ACL when a child last expired
 	entries []*entry     // oldest first; never empty
 	byName  map[string]*entry
 }
@@ -40,10 +43,12 @@ type entry struct {
 	parent *parent
 }
 
-// Empty reports whether there are no losses, in which case Created and Deleted do nothing.
+// Empty reports whether the table holds no expired znodes, in which case callers can skip Created
+// and Deleted.
 func (t *Table) Empty() bool { return len(t.parents) == 0 }
 
-// Add records the loss of a child of dir. acl is the child's ACL and dirACL that of dir.
+// Add records that an ephemeral child of dir was removed because its session expired. acl is the
+// child's ACL and dirACL that of dir.
 func (t *Table) Add(dir string, l tiers.Loss, acl, dirACL *access.List) {
 	p := t.parents[dir]
 	if p == nil {
@@ -72,8 +77,9 @@ func (t *Table) Add(dir string, l tiers.Loss, acl, dirACL *access.List) {
 	}
 }
 
-// Created records that path was created. If it is ephemeral, siblings is the new number of its
-// parent's children; otherwise it is zero.
+// Created records that path was created, so that it is no longer reported as lost to session
+// expiry. siblings is the new number of its parent's children if the znode is ephemeral, and zero
+// otherwise.
 func (t *Table) Created(path string, siblings int) {
 	dir, name := tiers.SplitPath(path)
 	if p := t.parents[dir]; p != nil {
@@ -83,8 +89,8 @@ func (t *Table) Created(path string, siblings int) {
 	}
 }
 
-// Deleted records that a client deleted path. Neither path nor its children count as lost
-// afterwards.
+// Deleted records that a client deleted path. Afterwards, neither path nor its children are
+// reported as lost to session expiry.
 func (t *Table) Deleted(path string) {
 	t.Created(path, 0)
 	for p := t.parents[path]; p != nil && len(p.entries) > 0; {
@@ -92,8 +98,9 @@ func (t *Table) Deleted(path string) {
 	}
 }
 
-// List returns the losses below dir, oldest first. The result is never nil. dirACL is the current
-// ACL of dir, or nil if it does not exist. ok is false if caller may not read dir.
+// List returns the children of dir that were recently lost to session expiry, oldest first. The
+// result is never nil. dirACL is the current ACL of dir, or nil if it does not exist. ok is false
+// if caller may not read dir.
 func (t *Table) List(
 	dir string, dirACL *access.List, caller []tiers.Identity,
 ) (losses []tiers.Loss, ok bool) {
@@ -116,8 +123,8 @@ func (t *Table) List(
 	return losses, true
 }
 
-// clear removes the name and data of e, which may be nil. Its time and sibling count remain,
-// because they also describe the losses before it.
+// clear forgets the name and data of an expired znode. It keeps the time and sibling count, which
+// readers need to judge how many siblings expired together. e may be nil.
 func (t *Table) clear(e *entry) {
 	if e == nil || e.Name == "" {
 		return

@@ -66,14 +66,15 @@ func (s *acls) get(key []byte) *acl {
 	if a, ok := s.used[string(key)]; ok {
 		return a
 	}
-	// The ACL was released by a change that is now being rolled back.
+	// No znode uses this ACL anymore, but a rollback is about to restore one that did. Decode the
+	// ACL again from its key.
 	return newACL((&reader{b: key}).acl(), string(key))
 }
 
 // acquire increments the reference count of a.
 func (s *acls) acquire(a *acl) {
 	if a.refs++; a.refs == 1 {
-		s.used[a.key] = a // a rollback can revive an ACL that was released
+		s.used[a.key] = a // add it back if a rolled-back change had removed it
 	}
 }
 

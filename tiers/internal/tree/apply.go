@@ -7,14 +7,14 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
-// Apply applies transaction number n of the origin from. at is the leader's timestamp in Unix
-// milliseconds. A successful transaction gets the next zxid, and its watch events fire before Apply
-// returns.
+// Apply applies transaction number n from one incarnation (start) of a member, at the leader's
+// timestamp in Unix milliseconds. A successful transaction gets the next zxid, and its watch events
+// fire before Apply returns.
 //
-// Each incarnation of a member numbers its transactions from 1, and Apply neither repeats nor skips
-// a number. It returns ErrRepeat, ErrGap or ErrOldIncarnation without consuming n. If an op fails,
-// Apply rolls the transaction back but consumes n, and returns that op's *tiers.OpError with all
-// results in the receipt.
+// Each incarnation numbers its transactions from 1, and Apply neither repeats nor skips a number.
+// It returns ErrRepeat, ErrGap or ErrOldIncarnation without consuming n. If an op fails, Apply
+// rolls the transaction back but consumes n, and returns that op's *tiers.OpError with all results
+// in the receipt.
 func (t *Tree) Apply(at int64, from Origin, n uint64, txn *tiers.Txn) (tiers.Receipt, error) {
 	t.mu.Lock()
 	r, err := t.apply(at, from, n, txn, make([]tiers.Result, len(txn.Ops)))
@@ -68,8 +68,9 @@ func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
 	return 0, nil
 }
 
-// commit finalizes the pending changes with zxid z, records their versions and fires their watch
-// events. by is the transaction that made them, or nil if the tree made them itself.
+// commit finalizes the pending changes with zxid z, adds them to the version histories and fires
+// their watch events. The transaction argument is nil if no client made the changes, as in a
+// session expiry.
 func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
 	t.summary.update(&t.content)

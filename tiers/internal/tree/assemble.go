@@ -11,12 +11,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// part is a snapshot chunk that is passing through an assembly pipeline.
+// part is one chunk of a snapshot that is being decoded and loaded into a tree.
 type part struct {
 	payload bytes.Buffer
-	znodes  []decodedZnode // the decoded znodes; valid if only is true
+	znodes  []decodedZnode // the decoded records, if the chunk contains only znodes
 	only    bool           // the chunk contains only znode records
-	decoded chan struct{}  // receives a value once znodes and only are set
+	decoded chan struct{}  // receives a value once the chunk has been decoded
 }
 
 // assembly is the pipeline that loads a snapshot. Several goroutines decode znode records, which

@@ -7,12 +7,12 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
-// Preauthorize prepares a control-plane transaction at the member that receives it. It may replace
-// txn.Ops to record the sender of health reports.
+// Preauthorize prepares a transaction that changes Strata's own znodes, on the member that receives
+// it. It may replace txn.Ops to record the sender of rollout health reports.
 //
-// From Level2 on, Apply authorizes the transaction. At lower levels Apply must match earlier
-// releases, so Preauthorize evaluates the same policy against the local replica, and returns the
-// receipt and error of a denied transaction.
+// From feature level 2 on, Apply authorizes the transaction. At lower levels Apply must match
+// earlier releases, so Preauthorize evaluates the same policy against the local replica, and
+// returns the receipt and error of a denied transaction.
 func (t *Tree) Preauthorize(txn *tiers.Txn) (tiers.Receipt, error) {
 	if !control.Applies(txn) {
 		return tiers.Receipt{}, nil

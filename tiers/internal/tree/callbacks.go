@@ -47,8 +47,8 @@ func (r *callbacks) drop() {
 	r.ended, r.moved, r.excess = r.ended[:0], r.moved[:0], r.excess[:0]
 }
 
-// addSessionDiff queues notifications for the sessions that ended, were opened or moved between the
-// states old and now.
+// addSessionDiff queues notifications for the sessions that ended, were opened or moved to another
+// member when one state of the tree replaced another.
 func (r *callbacks) addSessionDiff(old, now *content) {
 	old.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
 		if now.sessions.get(id) == nil {

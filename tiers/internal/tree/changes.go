@@ -29,7 +29,8 @@ type change struct {
 	was     *session
 }
 
-// edit sets the znode at path, or deletes it if now is nil, and records the change in the undo log.
+// edit replaces the znode at path with a new state, or deletes it if that is nil, and records the
+// change in the undo log.
 func (c *changes) edit(path string, now *state) {
 	old := c.set(path, now)
 	c.undo = append(c.undo, change{path: path, old: old})
@@ -38,8 +39,8 @@ func (c *changes) edit(path string, now *state) {
 	}
 }
 
-// editSession sets the session with the given ID, or removes it if now is nil, and records the
-// change in the undo log.
+// editSession replaces the session with the given ID, or removes it if the new value is nil, and
+// records the change in the undo log.
 func (c *changes) editSession(id tiers.SessionID, now *session) {
 	old := c.sessions.put(id, now)
 	c.undo = append(c.undo, change{session: true, id: id, was: old})

@@ -28,8 +28,8 @@ type children struct {
 	// holding Tree.mu.
 	mu      sync.Mutex
 	last    []string // the most recently built sorted list
-	added   []string // names added since last; may include duplicates and removed names
-	removed bool     // a name was removed since last was built
+	added   []string // added since the last sort; may include duplicates and removed names
+	removed bool     // a name was removed since the last sort
 }
 
 func newChildren(up *children, seed maphash.Seed) *children {

@@ -23,8 +23,8 @@ type Standing struct {
 	Rank   Rank
 }
 
-// SetStandings sets the ranks of registered members. It deterministically ignores unknown members
-// and ranks that this release does not know.
+// SetStandings records which members a reconfiguration has demoted to non-voters or removed. It
+// deterministically ignores unknown members, and ranks that this release does not know.
 func (t *Tree) SetStandings(ss []Standing) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -85,7 +85,8 @@ type deltaWriter struct {
 	from   int // expected source offset of the next copy
 }
 
-// copy emits an instruction that copies n bytes from source offset from to target offset at.
+// copy emits an instruction that copies n bytes from an offset in the source to an offset in the
+// target.
 func (w *deltaWriter) copy(at, from, n int) {
 	if n < minCopy {
 		return // too short; the bytes become part of a literal
@@ -124,9 +125,9 @@ func applyDelta(delta, source []byte, size int) (target []byte, ok bool) {
 	return target, ok && n == size
 }
 
-// deltaSteps calls f for each instruction of a delta, with either the literal bytes or, if taken is
-// nil, the source offset and length to copy. It returns the size of the target. ok is false if the
-// delta is invalid for a source of the given length.
+// deltaSteps calls f for each instruction of a delta, with either the literal bytes to insert or,
+// if those are nil, the source offset and length to copy. It returns the size of the target. ok is
+// false if the delta is invalid for a source of the given length.
 func deltaSteps(
 	delta []byte, source int, f func(taken []byte, from, n int),
 ) (size int, ok bool) {

@@ -24,8 +24,8 @@ func (e *endedSet) remove(id tiers.SessionID)   { e.ids.Remove(uint64(id)) }
 // clone returns a copy-on-write copy of the set for use by one reader.
 func (e *endedSet) clone() *endedSet { return &endedSet{e.ids.Clone()} }
 
-// maxRun limits the length of a run of IDs in a snapshot, so that the memory that a restore
-// allocates is proportional to its input.
+// maxRun limits how many consecutive session IDs one snapshot record can cover, so that the memory
+// that a restore allocates is proportional to its input.
 const maxRun = 1 << 16
 
 // runs calls f for each run of n consecutive IDs, in ascending order, until f returns false.
@@ -47,8 +47,8 @@ func (e *endedSet) runs(f func(first uint64, n uint64) bool) {
 	}
 }
 
-// addRun adds n consecutive IDs. It returns false for a run that the method runs could not have
-// produced.
+// addRun adds n consecutive session IDs from a snapshot. It returns false if the range is one that
+// a valid snapshot cannot contain.
 func (e *endedSet) addRun(first, n uint64) bool {
 	if n == 0 || n > maxRun || first+(n-1) < first {
 		return false

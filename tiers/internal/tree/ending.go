@@ -17,7 +17,8 @@ import (
 // ends their session.
 const maxEphemeralsPerEnd = 2048
 
-// Ending returns the sorted IDs of ended sessions that still have leftover ephemeral znodes.
+// Ending returns the sorted IDs of sessions that have ended but whose ephemeral znodes are not all
+// deleted yet, because there were too many for one commit.
 func (t *Tree) Ending() []tiers.SessionID {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -31,9 +32,9 @@ func (t *Tree) Ending() []tiers.SessionID {
 // proceed.
 const ownedScan = 1024
 
-// Owned returns the paths of a session's ephemeral znodes, including leftovers of an ended session,
-// in no particular order. Znodes that are created or deleted during the call may or may not be
-// included.
+// Owned returns the paths of a session's ephemeral znodes in no particular order. For an ended
+// session, it returns those that still await deletion. Znodes that are created or deleted during
+// the call may or may not be included.
 func (t *Tree) Owned(id tiers.SessionID) (paths []string) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -46,9 +47,9 @@ func (t *Tree) Owned(id tiers.SessionID) (paths []string) {
 	return paths
 }
 
-// endSession permanently ends a session in the commit with zxid z, and deletes its ephemeral znodes
-// in path order. If there are more than maxEphemeralsPerEnd, they become leftovers, unless all is
-// true or the cluster is at FirstLevel. endSession does nothing if the session is not live.
+// endSession permanently ends a live session in the commit with zxid z, and deletes its ephemeral
+// znodes in path order. If there are more than maxEphemeralsPerEnd, it leaves them for the leader
+// to delete later, unless the caller asks to delete all or the cluster is at FirstLevel.
 func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	s := c.sessions.get(id)
 	if s == nil {

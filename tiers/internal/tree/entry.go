@@ -12,7 +12,7 @@ import (
 // Origin identifies one incarnation (one start) of a member. Transactions are numbered per origin.
 type Origin struct{ Member, Incarnation uint32 }
 
-// write returns the write ID of the origin's transaction number n.
+// write returns the cluster-wide ID of transaction number n from this incarnation of a member.
 func (o Origin) write(n uint64) tiers.WriteID {
 	return tiers.WriteID{Member: o.Member, Incarnation: o.Incarnation, Number: n}
 }
@@ -40,7 +40,8 @@ type Entry struct {
 	History  *History // replaces the history rules; see Tree.SetHistory
 }
 
-// Batch is a run of consecutive transactions from one origin. Txns[i] has the number First+i.
+// Batch holds consecutively numbered transactions that one incarnation of a member has submitted.
+// Txns[i] has the number First+i.
 type Batch struct {
 	Origin Origin
 	First  uint64
@@ -251,8 +252,8 @@ func (d *EntryDecoder) Release(e *Entry) {
 	d.txns, d.ops = recycle(d.txns, txns), recycle(d.ops, ops)
 }
 
-// recycle returns zeroed memory for at least used elements, up to maxRetainedCap. At most that many
-// leading elements of s are dirty.
+// recycle returns a zeroed slice for decoding the next entry, reusing s if it is large enough. The
+// count is how many elements the previous entry needed, and is capped at maxRetainedCap.
 func recycle[T any](s []T, used int) []T {
 	if used = min(used, maxRetainedCap); used > len(s) {
 		return make([]T, min(2*used, maxRetainedCap))

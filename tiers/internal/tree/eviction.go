@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// These constants determine replicated state. Changing one requires a new feature level.
+// These constants decide which previous versions of znodes are evicted when memory is short. All
+// members must evict the same ones, so changing a constant requires a new feature level.
 const (
 	// deletedShare: deleted paths are evicted first while they use more than 1/deletedShare of
 	// the history budget. The reserve keeps deletions reversible when live paths fill the rest.
@@ -31,7 +32,8 @@ func (s *historyStore) victim(level Level) string {
 	return s.live.largest()
 }
 
-// usageOf returns the usageTree that accounts for p.
+// usageOf returns the memory totals that include the version history p. Existing and deleted znodes
+// are counted separately.
 func (s *historyStore) usageOf(p *pathHistory) usageTree {
 	if p.current.deleted {
 		return s.deleted
@@ -60,7 +62,8 @@ func usageParent(key string) string {
 	return key[:end]
 }
 
-// insert adds w, whose size must be zero.
+// insert adds a path or directory to its parent directory, and creates the parent if necessary. The
+// size of w must be zero.
 func (u usageTree) insert(w *weight) {
 	key := usageParent(w.path)
 	dir := u[key]
@@ -98,7 +101,8 @@ func (u usageTree) bytes() int64 {
 	return 0
 }
 
-// largest follows the largest entry of each directory down to a path. u must not be empty.
+// largest returns the path to evict versions from, by descending into the entry of each directory
+// that uses the most memory. u must not be empty.
 func (u usageTree) largest() (path string) {
 	for dir := u[""]; dir != nil; dir = u[path] {
 		path = dir.entries[0].path

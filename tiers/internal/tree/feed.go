@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
-// recordFeedChanges adds the paths that commit z changed to the feed history. This is the only work
-// that change feeds add to a commit.
+// recordFeedChanges logs the paths that commit z changed, so that change feeds can later send them
+// to agents' caches. This is the only work that change feeds add to a commit.
 func (c *changes) recordFeedChanges(history *feed.History, z tiers.Zxid) {
 	for i := range c.undo {
 		switch x := &c.undo[i]; {

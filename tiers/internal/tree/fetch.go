@@ -15,7 +15,8 @@ const (
 	minPrefetch = 4
 )
 
-// prefetchRun loads the znodes that a run changes into the CPU cache. The caller holds mu.
+// prefetchRun loads the znodes that txns will change into the CPU cache. The caller must hold
+// Tree.mu.
 func (c *content) prefetchRun(txns []tiers.Txn) {
 	if len(txns) < minPrefetch {
 		return
@@ -68,8 +69,8 @@ func (c *content) prefetch(paths []string) {
 	runtime.KeepAlive(sum)
 }
 
-// probableEntry returns the first entry with the given mark, or nil. It compares no keys, so the
-// entry may belong to another key.
+// probableEntry returns the first hash table entry with the given partial hash, or nil. It compares
+// no keys, so the entry may belong to another key, which is good enough for prefetching.
 func (s *shard[K, V]) probableEntry(mark uint32) *entry[K, V] {
 	for i := s.home(mark); i < len(s.marks) && s.marks[i] != 0; i++ {
 		if s.marks[i] == mark {

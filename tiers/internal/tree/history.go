@@ -27,8 +27,8 @@ type HistoryRule struct {
 // ownRoot is the root of the znodes in which Strata stores its own state.
 const ownRoot = "/zookeeper/strata"
 
-// SetHistory replaces the history rules and discards the versions that they no longer retain. It
-// does nothing at FirstLevel.
+// SetHistory replaces the rules for retaining previous versions of znodes, and discards the
+// versions that the new rules do not retain. It does nothing at feature level 0.
 func (t *Tree) SetHistory(h *History) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -27,8 +27,8 @@ func (p *pathHistory) replaced(i int) int64 {
 	return p.current.at
 }
 
-// overdue returns how many of the oldest versions the rule r no longer retains at the time at, in
-// Unix milliseconds.
+// overdue returns how many of the oldest versions exceed the count or age limit of the retention
+// rule r, at the given time in Unix milliseconds.
 func (p *pathHistory) overdue(r *HistoryRule, at int64) int {
 	n := max(0, len(p.old)-r.Versions)
 	for r.Age > 0 && n < len(p.old) && p.replaced(n) < at-r.Age.Milliseconds() {
@@ -116,7 +116,8 @@ func (s *historyStore) evict(level Level) {
 	}
 }
 
-// prune discards all versions that the rules or the memory budget do not allow at the time at.
+// prune discards all previous versions of znodes that the retention rules or the memory budget do
+// not allow at the given time.
 func (s *historyStore) prune(at int64, level Level) {
 	for i := range shards {
 		s.pruneShard(i, at)
@@ -148,11 +149,12 @@ func (s *historyStore) pruneShard(i int, at int64) {
 	}
 }
 
-// pruneInterval is the time in milliseconds between the pruning of two consecutive shards. A full
-// cycle takes about an hour.
+// pruneInterval is the time in milliseconds between two passes that discard expired znode versions.
+// Each pass covers one shard of the history table, and a full cycle takes about an hour.
 const pruneInterval = 15_000
 
-// pruneDue prunes the shards that become due as the tree's clock advances from was to now.
+// pruneDue discards expired znode versions from the shards whose turn has come since the tree's
+// clock last advanced.
 func (s *historyStore) pruneDue(was, now int64) {
 	first, last := was/pruneInterval+1, now/pruneInterval
 	for i := max(first, last-shards+1); i <= last; i++ {
@@ -160,13 +162,15 @@ func (s *historyStore) pruneDue(was, now int64) {
 	}
 }
 
-// weights holds the heap entries of one path.
+// weights holds the entries of one path in the two heaps that choose which version history to
+// evict.
 type weights struct {
 	global weight // entry in historyStore.bySize
 	local  weight // entry in its directory of a usageTree
 }
 
-// weight is an element of a sizeHeap. at is its index in the heap.
+// weight is the memory used by the version histories of a path or directory, as an element of a
+// sizeHeap. It stores its own index in that heap.
 type weight struct {
 	path  string
 	bytes int64

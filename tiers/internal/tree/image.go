@@ -19,20 +19,20 @@ func ReadImage(r io.Reader) (*Image, error) {
 	return &Image{l}, nil
 }
 
-// Zxid returns the zxid of the last transaction in the image.
+// Zxid returns the zxid of the last transaction in the decoded snapshot.
 func (im *Image) Zxid() tiers.Zxid { return im.l.zxid }
 
 // Level returns the feature level of the cluster at the time of the snapshot.
 func (im *Image) Level() Level { return im.l.level }
 
-// At returns the timestamp of the last entry in the image in Unix milliseconds, or 0 if there is
-// none.
+// At returns the timestamp of the last log entry in the decoded snapshot in Unix milliseconds, or 0
+// if there is none.
 func (im *Image) At() int64 { return im.l.at }
 
-// Stats returns the size statistics of the image.
+// Stats returns the size statistics of the decoded snapshot, such as its number of znodes.
 func (im *Image) Stats() Stats { return im.l.stats() }
 
-// Tree returns a new tree that takes ownership of the image's state. The image must not be used
+// Tree returns a new tree that takes ownership of the decoded snapshot. The Image must not be used
 // afterwards.
 func (im *Image) Tree() *Tree {
 	t := New()

@@ -44,7 +44,8 @@ func (t *Tree) Settings() []byte {
 	return t.settings
 }
 
-// SetSettings replaces the cluster settings. It does nothing at FirstLevel.
+// SetSettings replaces the cluster settings. It does nothing at feature level 0, which predates
+// them.
 func (t *Tree) SetSettings(b []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,7 +15,8 @@ type lossTracker struct {
 	closed closedSessions
 }
 
-// readLosses serves a WantLosses query.
+// readLosses lists the children of a znode that were recently removed by session expiry, for a
+// WantLosses query.
 func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -32,7 +33,8 @@ func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 	return tiers.View{Zxid: t.zxid, Losses: losses}, nil
 }
 
-// recordRemoved records every ephemeral znode that the current commit has deleted as lost.
+// recordRemoved records the ephemeral znodes that the current commit has deleted as lost to session
+// expiry.
 func (l *lossTracker) recordRemoved(c *changes) {
 	for i := range c.undo {
 		if x := &c.undo[i]; !x.session && x.old != nil && !c.exists(x.path) {
@@ -43,9 +45,9 @@ func (l *lossTracker) recordRemoved(c *changes) {
 	}
 }
 
-// recordMissed records as lost the ephemeral znodes of sessions that ended between the states old
-// and now. It includes closed sessions, because a snapshot does not distinguish them from expired
-// ones.
+// recordMissed records the ephemeral znodes that disappear with their sessions when a snapshot
+// replaces the state. They all count as lost to session expiry, because a snapshot does not
+// distinguish closed sessions from expired ones.
 func (l *lossTracker) recordMissed(old, now *content) {
 	budget := loss.MaxEntries
 	old.sessions.live.each(func(id tiers.SessionID, s *session) bool {
@@ -100,8 +102,9 @@ func (t *Tree) RecentlyClosed(id tiers.SessionID) bool {
 	return t.losses.closed.current[id] || t.losses.closed.previous[id]
 }
 
-// update adjusts the loss table for the znodes that a client's transaction has created or deleted,
-// and remembers a session that it has closed.
+// update keeps the list of expired ephemeral znodes current after a client's transaction: znodes
+// that it created or deleted no longer count as expired. It also remembers a session that the
+// transaction closed.
 func (l *lossTracker) update(c *changes, txn *tiers.Txn) {
 	if len(txn.Ops) == 1 && txn.Ops[0].Kind == tiers.OpCloseSession {
 		if txn.Ops[0].Expired { // never set in the log, which expires sessions with Expire

@@ -137,7 +137,7 @@ func (r *reader) big(n uint64) (v uint64) {
 	return v
 }
 
-// array reads the length of an array whose elements take at least least bytes each. It rejects a
+// array reads the length of an array, given the minimum encoded size of an element. It rejects a
 // length that the remaining input could not hold, so malicious input can allocate only a small
 // multiple of its own size.
 func (r *reader) array(least int) int {
@@ -161,7 +161,8 @@ func (r *reader) array(least int) int {
 	return int(n)
 }
 
-// fields reads an array header and fails unless the array has exactly want elements.
+// fields reads an array header and fails unless the array has exactly the expected number of
+// elements.
 func (r *reader) fields(want int) {
 	if n := r.array(1); r.err == nil && n != want {
 		r.fail("wrong number of fields")

@@ -23,9 +23,10 @@ func (t *Tree) Outcome(id tiers.WriteID) tiers.Outcome {
 	return t.writes.outcome(id)
 }
 
-// OutcomeOf is Outcome by session and request. An xid matches writes of every connection of the
-// session and may yield FateAmbiguous; any other ID must match exactly. If not zero, sent is a
-// lower bound on the submission time, by the leaders' clocks.
+// OutcomeOf is like Outcome but identifies the write by session and request ID. A plain ZooKeeper
+// xid matches writes from every connection of the session, so the result may be FateAmbiguous. The
+// time argument, if not zero, is the earliest that the write can have been submitted, by the
+// leaders' clocks.
 func (t *Tree) OutcomeOf(
 	session tiers.SessionID, request tiers.RequestID, sent time.Time,
 ) tiers.Outcome {
@@ -33,7 +34,8 @@ func (t *Tree) OutcomeOf(
 	return o
 }
 
-// FindRequest is OutcomeOf, and also returns the seals that would turn FateOpen into FateNever.
+// FindRequest is like OutcomeOf. If the write could still be applied (FateOpen), it also returns
+// the commands that the caller can commit to guarantee that it never will be.
 func (t *Tree) FindRequest(
 	session tiers.SessionID, request tiers.RequestID, sent time.Time,
 ) (tiers.Outcome, []Sealing) {
@@ -43,7 +45,7 @@ func (t *Tree) FindRequest(
 }
 
 // Seal guarantees that each of the given transactions will never be applied, unless it already has
-// been. Seals beyond the limit of sealsKept are ignored.
+// been. At most sealsKept transactions can be blocked at once, and further ones are ignored.
 func (t *Tree) Seal(ss []Sealing) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -127,7 +127,7 @@ type checkedReader struct {
 	bad bool
 }
 
-// number reads an unsigned varint, and sets u.bad if it is malformed or exceeds most.
+// number reads an unsigned varint, and sets u.bad if it is malformed or exceeds the given maximum.
 func (u *checkedReader) number(most uint64) uint64 {
 	if b := u.b; len(b) > 0 && b[0] < 0x80 {
 		u.b = b[1:]

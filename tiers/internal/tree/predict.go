@@ -7,10 +7,11 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
-// Predict returns the receipt and error with which txn would fail if it were applied to the
-// current state. A nil error means that txn may succeed, or that only the log can decide: the
-// tree has not applied transaction number after of the origin, or the result depends on the
-// session, a seal, a quota, control-plane authorization or an earlier op of txn.
+// Predict returns the receipt and error with which txn would fail if it were applied to the current
+// state. A nil error means that txn may succeed and must go through the log. That is also the
+// result if the member's preceding transaction, whose number is given, has not been applied yet, or
+// if the failure would depend on the session, a seal (see Seal), a quota, control-plane
+// authorization or an earlier op of txn.
 //
 // The prediction is only as fresh as this replica. It may be reported to a client only if the
 // replica has applied every write that was acknowledged before the client's request.

@@ -37,8 +37,8 @@ type Excess struct {
 	Hard  bool
 }
 
-// OnExcess registers f to be called for each accepted write that exceeds a quota. The same rules
-// apply as for OnSessionEnd.
+// OnExcess registers f to be called for each accepted write that exceeds a quota. f runs on the
+// apply goroutine and must not block. OnExcess must be called before the first Apply.
 func (t *Tree) OnExcess(f func(Excess)) {
 	r := &t.changes.callbacks
 	r.onExcess = append(r.onExcess, f)

@@ -39,9 +39,9 @@ func (m *reapIndex) remove(path string) {
 
 func (k kind) reapable() bool { return k == container || k == expiring }
 
-// due reports whether the znode should be deleted at the time at (zk-protocol 6.9). It must have no
-// children, and be either a container that once had children or a TTL znode whose data is older
-// than its TTL. The caller must hold Tree.mu at least for reading.
+// due reports whether the znode should be deleted automatically at the given time (zk-protocol
+// 6.9). It must have no children, and be either a container that once had children or a TTL znode
+// whose data is older than its TTL. The caller must hold Tree.mu at least for reading.
 func (z *state) due(at int64) bool {
 	switch {
 	case z.kids.len() > 0:
@@ -58,9 +58,9 @@ func (z *state) due(at int64) bool {
 // fraction of a millisecond.
 const reapScan = 4096
 
-// Due scans part of the index for containers and TTL znodes that should be deleted at the time at,
-// in Unix milliseconds. Pass 0 as from to start a scan, and then the returned next until it is 0. A
-// znode that moves within the index during a scan may be missed until the next scan.
+// Due returns some of the empty containers and expired TTL znodes that should be deleted at the
+// given time, in Unix milliseconds. It is a paginated scan: start with cursor 0, and pass each
+// returned cursor until that is 0. Concurrent changes may hide a znode until the next scan.
 func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

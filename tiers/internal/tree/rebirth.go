@@ -71,8 +71,9 @@ func (c *changes) endAll(z tiers.Zxid) {
 	c.callbacks.ended, c.callbacks.excess = nil, nil
 }
 
-// skipSequence advances the sequence counter of a znode that can have children. It skips containers
-// that have never had a child, because a nonzero counter would make them eligible for deletion.
+// skipSequence advances a restored znode's counter for sequential children, so that numbers issued
+// after the backup are not reused. It skips containers that have never had a child, because a
+// nonzero counter would make them eligible for deletion.
 func (z *state) skipSequence(l counterGap) {
 	if z.kind != ephemeral && (z.kind != container || z.creates > 0) {
 		z.creates = l.creates(z.creates)
@@ -125,8 +126,9 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 	c.set(ConfigPath, config)
 }
 
-// inheritHistories gives c the histories of old, and adds a version for each znode that differs
-// between the two. A path that old does not know keeps its history from c.
+// inheritHistories carries the version histories of the running tree over to the restored state c,
+// and adds a version for each znode that the restore changes. A path that the running tree does not
+// know keeps its history from the backup.
 func (c *changes) inheritHistories(old *content) {
 	saved := c.pasts
 	c.pasts = newPasts()
@@ -171,9 +173,9 @@ func (c *content) updateAll(f func(path string, z *state)) {
 	})
 }
 
-// supersede adjusts the stat of the restored znode z so that it follows w, the znode that it
-// replaces, in the commit with the given zxid. w is nil if the path did not exist. same reports
-// whether the backup is from this cluster.
+// supersede raises the zxids and versions of the restored znode z above those of w, the znode that
+// it replaces, so that clients never see them decrease. w is nil if the path did not exist. The
+// boolean reports whether the backup is from this cluster.
 func (z *state) supersede(w *state, zxid tiers.Zxid, l counterGap, same bool) {
 	if w == nil {
 		z.czxid, z.mzxid, z.pzxid = zxid, zxid, zxid
@@ -217,10 +219,10 @@ func (z *state) supersede(w *state, zxid tiers.Zxid, l counterGap, same bool) {
 // identity, possibly under a new name. It ends all sessions, advances zxids, sequence numbers and
 // member numbers, marks all other members as removed, and clears ConfigPath.
 //
-// key becomes the cluster's secret, so that members and sessions of the old cluster are not
-// accepted, and must be newly generated for each call. at is the current time in Unix milliseconds.
-// Rebirth must be called before the tree is read. It fails if the tree's zxid is too large to
-// continue from.
+// The key must be newly generated for each call. It becomes the cluster's secret, so that members
+// and sessions of the old cluster are not accepted. The timestamp is the current time in Unix
+// milliseconds. Rebirth must be called before the tree is read. It fails if the tree's zxid is too
+// large to continue from.
 func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 	if t.zxid < 0 || t.zxid > maxZxid {
 		return errZxidTooLarge

@@ -9,20 +9,22 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// maxSealedEpochs limits a seal by xid to the most recent connections of a session.
+// maxSealedEpochs limits on how many of a session's most recent connections a write is blocked when
+// it is identified only by its ZooKeeper xid.
 const maxSealedEpochs = 8
 
-// requestSearch is the result of searching the outcome window for a request ID. Searches never
-// change replicated state, so their rules may differ between releases.
+// requestSearch is the result of searching the recent transaction outcomes for a request ID.
+// Searches never change replicated state, so their rules may differ between releases.
 type requestSearch struct {
 	match     *outcome // the latest record of the request, or nil
 	ambiguous bool     // the request may refer to more than one write
-	covered   bool     // the window holds a predecessor, so the write cannot have been evicted
+	covered   bool     // an earlier write's outcome is retained, so this one's was not evicted
 	// ids are the IDs under which the write may still arrive.
 	ids []tiers.RequestID
 }
 
-// outcomeOf implements Tree.OutcomeOf. For FateOpen it also returns the seals that are missing.
+// outcomeOf looks up the outcome of a write by session and request ID. If the write could still be
+// applied, it also returns the commands that would block it permanently (see Tree.Seal).
 func (w *writes) outcomeOf(
 	session tiers.SessionID, request tiers.RequestID, sent time.Time, ended bool,
 ) (x tiers.Outcome, missing []Sealing) {
@@ -57,7 +59,8 @@ func (w *writes) outcomeOf(
 	return x, missing
 }
 
-// searchID searches for the write with exactly this ID.
+// searchID searches the recent transaction outcomes for the session's write with exactly this
+// request ID.
 func (w *writes) searchID(session tiers.SessionID, id tiers.RequestID) requestSearch {
 	s := requestSearch{ids: []tiers.RequestID{id}}
 	w.outcomes.each(func(o *outcome) bool {
@@ -73,10 +76,12 @@ func (w *writes) searchID(session tiers.SessionID, id tiers.RequestID) requestSe
 	return s
 }
 
-// searchXid searches all connections of a session for an xid.
+// searchXid searches the recent transaction outcomes for a session's write with the given ZooKeeper
+// xid, on any of its connections.
 //
-// A lost write leaves no record. After a client has restarted its xids, even a single match is
-// therefore ambiguous, unless the restart happened before sent.
+// Some clients restart their xids when they reconnect, and a write that never arrived leaves no
+// record. After such a restart, even a single match may be a different write, so the result is
+// ambiguous unless the restart happened before the write was sent.
 func (w *writes) searchXid(
 	session tiers.SessionID, xid tiers.RequestID, sent time.Time, ended bool,
 ) (s requestSearch) {
@@ -90,7 +95,8 @@ func (w *writes) searchXid(
 	for _, o := range history {
 		epoch, n, qualified := requestid.Split(o.request)
 		if o.fenced() {
-			if n == xid && !qualified { // a qualified ID may be followed by another attempt
+			// a rejected write with a per-connection ID may have been retried
+			if n == xid && !qualified {
 				rejected = o
 			}
 			continue
@@ -108,12 +114,14 @@ func (w *writes) searchXid(
 	}
 	switch {
 	case s.match != nil:
-		// If a seal of the xid did not cover the match, it was meant for another write.
+		// If the xid was blocked but the matching write was not, the block was meant for another
+		// write with the same xid, so the result is ambiguous.
 		sealedOther := w.sealed(sealKey{Session: session, Request: xid}) &&
 			!w.sealed(sealKey{Session: session, Request: s.match.request})
 		s.ambiguous = restarted || s.match.before(sent) || sealedOther
 	case restarted:
-		// The current connection has yet to use the xid, so a seal could hit an unrelated write.
+		// If the current connection has yet to reach this xid, blocking the xid could reject an
+		// unrelated future write. Report the result as ambiguous instead.
 		s.ambiguous = !ended && lastXid < xid
 	default:
 		s.match = rejected
@@ -134,11 +142,13 @@ func (w *writes) xidHistory(session tiers.SessionID) (history []*outcome) {
 	return history
 }
 
-// possibleIDs returns the IDs that xid can have on the first connection of a session and on the
-// connections that appear in its history.
+// possibleIDs returns the request IDs under which a write with this ZooKeeper xid could arrive. A
+// request ID combines the xid with a connection, so the result covers the session's first
+// connection and its most recent ones.
 func possibleIDs(history []*outcome, xid tiers.RequestID) []tiers.RequestID {
 	var epochs []requestid.Epoch
-	// A session that began with plain IDs is not using qualified ones in epoch 0.
+	// Include the first connection (epoch 0), unless the session began with plain xids, which name
+	// no connection.
 	if len(history) == 0 || !requestid.IsXid(history[0].request) {
 		epochs = append(epochs, 0)
 	}
@@ -155,11 +165,13 @@ func possibleIDs(history []*outcome, xid tiers.RequestID) []tiers.RequestID {
 	return ids
 }
 
-// before reports whether o was decided before t. It is false for the zero time.
+// before reports whether the transaction with outcome o was applied or rejected before t. It is
+// false for the zero time.
 func (o *outcome) before(t time.Time) bool { return !t.IsZero() && o.at < t.UnixMilli() }
 
-// fenced reports whether the write was rejected for arriving late. Its position in the window then
-// does not reflect the order in which the client sent it.
+// fenced reports whether the write was rejected for arriving late, after it was blocked or its
+// session had moved. Its position among the outcomes then does not reflect the order in which the
+// client sent it.
 func (o *outcome) fenced() bool {
 	err := outcomeErrors[o.code]
 	return errors.Is(err, tiers.ErrSealed) || errors.Is(err, tiers.ErrSessionMoved)

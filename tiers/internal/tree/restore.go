@@ -42,7 +42,7 @@ func (t *Tree) Restore(r io.Reader) error {
 type loader struct {
 	content
 	headed    bool // the head record has been read
-	begun     bool // feed has read the magic
+	begun     bool // the snapshot's magic number has been read
 	done      bool // the end record has been read
 	tally     tally
 	buf       bytes.Buffer // buffer for the current chunk

@@ -28,9 +28,9 @@ func zxidAt(ms int64) tiers.Zxid {
 	return tiers.Zxid(min(max(ms-zxidTimeOrigin, 0), centuryMS) * zxidsPerMilli)
 }
 
-// restoredZxid returns the zxid at which a restored state continues. saved and since are the
-// state's last zxid and timestamp. present is the last zxid of the cluster that it is restored
-// into, or 0 for a new cluster. chance seeds the random offset and must differ for each restore.
+// restoredZxid returns the zxid at which a cluster continues after restoring a backup. Its inputs
+// are the backup's last zxid and timestamp, and the last zxid of the cluster that it is restored
+// into, or 0 for a new cluster. The random seed must differ for each restore.
 func restoredZxid(saved, present tiers.Zxid, since, now int64, chance []byte) tiers.Zxid {
 	// This is an upper bound on the zxids that the original cluster can have issued since the state
 	// was saved.

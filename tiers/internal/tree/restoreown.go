@@ -9,15 +9,17 @@ import (
 // This file adjusts Strata's own znodes when a backup replaces the tree.
 
 const (
-	// stagedValuesRoot has one child per unfinished staged release; see coord/internal/stage.
+	// stagedValuesRoot has one child per configuration rollout in progress, which holds the
+	// rollout's new values; see coord/internal/stage.
 	stagedValuesRoot = tiers.OwnPath + "/staged"
-	// chunkFence is the child of a chunk store whose version guards garbage collection; see
-	// coord/data/large.
+	// chunkFence names the fence znode among the chunks of a large value. The garbage collector
+	// deletes chunks only if its version is unchanged; see coord/data/large.
 	chunkFence = "turn"
 )
 
-// discardStagedValues deletes the values of all staged releases, which makes the leader end those
-// releases. A saved state cannot show whether a release was withdrawn later, so none may resume.
+// discardStagedValues deletes the new values of all configuration rollouts that were in progress in
+// a backup, which makes the leader end those rollouts. None may resume, because it may have been
+// rolled back after the backup.
 func (c *content) discardStagedValues() {
 	paths := c.subtreePaths(stagedValuesRoot)
 	if len(paths) < 2 {
@@ -31,9 +33,9 @@ func (c *content) discardStagedValues() {
 	c.set(stagedValuesRoot, root)
 }
 
-// inheritChunks adds the large-value chunks of old to c, because the histories that c inherits
-// reference them. Chunks are immutable, so the union is consistent. The garbage collector later
-// deletes the unreferenced ones.
+// inheritChunks copies the chunks of large values from the running tree to the restored state c,
+// because the version histories that survive the restore refer to them. Chunks are immutable, so
+// the two sets cannot conflict. The garbage collector later deletes the unreferenced ones.
 func (c *content) inheritChunks(old *content) {
 	paths := old.subtreePaths(tiers.PiecesPath)
 	if len(paths) == 0 {
@@ -42,11 +44,12 @@ func (c *content) inheritChunks(old *content) {
 	for _, path := range slices.Insert(paths, 0, tiers.OwnPath) {
 		from, to := old.znode(path), c.znode(path)
 		switch {
-		case from.kind == ephemeral: // Its session ends with the restore.
+		case from.kind == ephemeral: // Skip it, because the restore ends its session.
 		case to == nil:
 			p, _ := old.znodes.get(path)
 			c.put(path, p)
-		case to.creates < from.creates: // The counter must cover the inherited children.
+		// Keep the higher sequence counter, so that no name is reused.
+		case to.creates < from.creates:
 			to.creates = from.creates
 			c.set(path, to)
 		}

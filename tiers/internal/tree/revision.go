@@ -41,8 +41,8 @@ const (
 	revisionFlags
 )
 
-// pack appends the encoding of r, without a delta, to b. next is the author of the next newer
-// version.
+// pack appends the encoded metadata of version r to b. It omits the author if that equals the given
+// author of the next newer version.
 func (r *revision) pack(b []byte, next string) packedRevision {
 	flags, begin := byte(0), len(b)
 	b = append(b, 0)
@@ -73,7 +73,8 @@ func (r *revision) pack(b []byte, next string) packedRevision {
 	return b
 }
 
-// revision decodes f. next is the author of the next newer version. ok is false if f is malformed.
+// revision decodes a stored previous version of a znode, given the author of the next newer
+// version. ok is false if f is malformed.
 func (f packedRevision) revision(next string) (r revision, delta []byte, ok bool) {
 	if len(f) == 0 || f[0] >= revisionFlags {
 		return r, nil, false

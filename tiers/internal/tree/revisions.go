@@ -66,7 +66,8 @@ func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err er
 	return s, v, nil
 }
 
-// listOf returns the ACL that controls reads of version r. present is true for the current version.
+// listOf returns the ACL that controls reads of version r of a znode. The boolean is true if r is
+// the current version.
 func (s *historyView) listOf(r *revision, present bool) *access.List {
 	switch {
 	case present && s.acl != nil:
@@ -120,7 +121,7 @@ func (s *historyView) readVersion(number int64, v *tiers.View) error {
 		v.Data = s.data
 		return found(&s.now, true)
 	}
-	next, whole := s.now.author, len(s.old) // whole is the nearest version that needs no source
+	next, whole := s.now.author, len(s.old) // whole is the nearest newer version stored in full
 	for i := len(s.old) - 1; i >= 0; i-- {
 		r, delta, _ := s.old[i].revision(next)
 		next = r.author
@@ -140,7 +141,7 @@ func (s *historyView) readVersion(number int64, v *tiers.View) error {
 }
 
 // dataOf reconstructs the data of previous version i by applying deltas backward. It starts at the
-// self-contained version from, or at the current data if from is len(s.old).
+// given newer version, which must be stored in full; len(s.old) selects the current data.
 func (s *historyView) dataOf(i, from int) []byte {
 	data, null := s.data, false
 	for j := min(from, len(s.old)-1); j >= i; j-- {

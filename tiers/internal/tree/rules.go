@@ -47,8 +47,9 @@ func (c *content) hasRules(path string) bool {
 		!tiers.AtOrBelow(path, "/zookeeper")
 }
 
-// Rules returns the validation rules that apply to path. A caller that validates a write against
-// them must set Txn.Checked to at. There are no rules at FirstLevel.
+// Rules returns the validation rules that apply to path, and a zxid. A caller that validates a
+// write against them must set Txn.Checked to that zxid, so that the tree can detect outdated rules.
+// There are no rules at feature level 0.
 func (t *Tree) Rules(path string) (rules []Rule, at tiers.Zxid) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

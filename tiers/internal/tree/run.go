@@ -12,16 +12,17 @@ import (
 // under a single acquisition of the tree's lock. It bounds how long readers wait.
 const MaxRun = 64
 
-// Applied is the result of one transaction of a run, as Apply would return it.
+// Applied is the result of one transaction in a call to ApplyRun, as Apply would return it.
 type Applied struct {
 	Receipt tiers.Receipt
 	Err     error
 }
 
-// ApplyRun applies a non-empty prefix of txns, numbered from first, and appends one result per
-// applied transaction to results. The caller delivers them before it applies the next run.
+// ApplyRun applies one or more leading transactions of txns under a single acquisition of the
+// tree's lock, and appends their results to the given slice. The caller must deliver those results
+// before it calls ApplyRun for the remaining transactions.
 //
-// Only the first transaction of a run can trigger a watch or a session callback. A notification
+// Only the first transaction of each call can trigger a watch or a session callback. A notification
 // therefore never overtakes the response to an earlier transaction.
 func (t *Tree) ApplyRun(
 	at int64, from Origin, first uint64, txns []tiers.Txn, results []Applied,
@@ -65,7 +66,8 @@ func (t *Tree) ApplyBatch(at int64, b *Batch) {
 	}
 }
 
-// runLength returns how many leading transactions of txns form a run.
+// runLength returns how many leading transactions of txns can be applied under one acquisition of
+// the tree's lock; see ApplyRun.
 func runLength(hub *watch.Hub, txns []tiers.Txn) int {
 	limit := min(len(txns), MaxRun)
 	if limit == 1 || !isSimple(&txns[0]) {

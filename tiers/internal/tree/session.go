@@ -73,8 +73,9 @@ func (t *Tree) OnSessionEnd(f func(tiers.SessionID)) {
 	r.onEnd = append(r.onEnd, f)
 }
 
-// OnSessionMove registers f to be called whenever a session is opened or moves to another member.
-// The same rules apply as for OnSessionEnd.
+// OnSessionMove registers f to be called whenever a session is opened or moves to another member. f
+// runs on the apply goroutine and must not block. OnSessionMove must be called before the first
+// Apply.
 func (t *Tree) OnSessionMove(f func(SessionInfo)) {
 	r := &t.changes.callbacks
 	r.onMove = append(r.onMove, f)
@@ -97,7 +98,8 @@ func (t *Tree) Expire(at int64, xs []Expiry) {
 	t.changes.callbacks.flush()
 }
 
-// openSession creates a session, or moves an existing one to host, in the commit with zxid z.
+// openSession creates a session on the given member, or moves an existing session there, in the
+// commit with zxid z.
 func (c *changes) openSession(
 	id tiers.SessionID, op *tiers.Op, host Origin, z tiers.Zxid,
 ) error {

@@ -68,8 +68,9 @@ func (s *sessions) ids() (ids []tiers.SessionID) {
 	return ids
 }
 
-// owned returns the paths of a session's ephemeral znodes, including leftovers if it has ended. It
-// returns nil for other sessions that are not live.
+// owned returns the paths of a session's ephemeral znodes. For an ended session, these are the
+// znodes that still await deletion. It returns nil if there are none of those or the session is
+// unknown.
 func (s *sessions) owned(id tiers.SessionID) map[string]struct{} {
 	if x := s.get(id); x != nil {
 		return x.owned

@@ -21,7 +21,7 @@ func markOf[K comparable](seed maphash.Seed, k K) uint32 {
 	return uint32(maphash.Comparable(seed, k)>>32) | 1
 }
 
-// home returns the slot at which probing starts for a key with the given mark.
+// home returns the slot at which probing starts for a key with the given partial hash.
 func (s *shard[K, V]) home(mark uint32) int {
 	return int(uint64(mark) * uint64(len(s.marks)) >> 32)
 }
@@ -82,8 +82,8 @@ func (s *shard[K, V]) resize(n int) {
 	}
 }
 
-// remove frees the slot gap. It shifts later entries back to keep their probe sequences intact,
-// unless an entry's home slot lies after the gap.
+// remove frees a slot of the hash table. It shifts later entries back where necessary, so that
+// linear probing still finds them.
 func (s *shard[K, V]) remove(gap int) {
 	n := len(s.marks)
 	for i := gap; ; {

@@ -44,7 +44,7 @@ const (
 	recordEnd             // counts of members, origins, sessions, ended IDs, znodes
 	recordStanding        // member, rank; follows the member's record unless RankOwn
 	recordStart           // member, earlier incarnation, its last number; oldest first
-	recordPromise         // a seal: member, incarnation, number, session, request
+	recordPromise         // a blocked write: member, incarnation, number, session, request
 	recordWindow          // number of evicted outcomes, 1 if that number is exact
 	recordOutcome         // member, incarnation, number, session, request, zxid, at, path, code, op
 	recordZnode           // path, packed state
@@ -88,8 +88,8 @@ type Snapshot struct {
 	seals    map[sealKey]struct{}
 }
 
-// Snapshot captures the current state. It copies only small tables, such as members and seals, so
-// its cost does not depend on the number of znodes. Any goroutine may then stream the snapshot with
+// Snapshot captures the current state. It copies only small tables, such as the member list, so its
+// cost does not depend on the number of znodes. Any goroutine may then stream the snapshot with
 // WriteTo while the tree continues to change. Only one snapshot can exist at a time; Snapshot
 // returns ErrSnapshotting until the previous one is released.
 func (t *Tree) Snapshot() (*Snapshot, error) {
@@ -345,7 +345,7 @@ func (c *chunker) add(b []byte) {
 	c.flush(chunkBytes)
 }
 
-// flush writes the current chunk if it is not empty and has at least least bytes.
+// flush writes the current chunk if it is not empty and has reached the given minimum size.
 func (c *chunker) flush(least int) {
 	if c.records == 0 || len(c.buf) < least {
 		return

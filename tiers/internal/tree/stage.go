@@ -26,8 +26,8 @@ type Stage struct {
 }
 
 var (
-	// ErrNotStaged indicates that a step does not continue the restore in progress, and was not
-	// applied.
+	// ErrNotStaged indicates that a log entry with part of a backup was ignored, because it does
+	// not continue the restore in progress.
 	ErrNotStaged = errors.New("a part of the backup being restored arrived out of order")
 	// errZxidTooLarge indicates that a restored state's zxid exceeds maxZxid.
 	errZxidTooLarge = errors.New("the zxid in the backup being restored is too large")
@@ -37,8 +37,8 @@ var (
 // exhausting the zxid space.
 const maxZxid = math.MaxInt64 / 4
 
-// staging holds the state that a restore is loading. Only the apply goroutine uses it, except for
-// the field on.
+// staging holds a backup that is being loaded from the Raft log, until it is complete and replaces
+// the tree. Only the apply goroutine uses it, except for the flag that Staging reads.
 type staging struct {
 	on     atomic.Bool // a restore is in progress
 	id     [16]byte
@@ -46,15 +46,15 @@ type staging struct {
 	loader *loader // nil if no restore is in progress
 }
 
-// drop discards the staged state, if there is one.
+// drop discards the partially loaded backup, if there is one.
 func (x *staging) drop() {
 	x.loader = nil
 	x.on.Store(false)
 }
 
-// applyStep applies one step of a restore. It returns the complete state after the last step, and
-// nil after other steps. On error, it discards the state staged under the step's ID. It returns the
-// same errors as Tree.Stage.
+// applyStep loads the part of a backup that one log entry carries. It returns the complete state
+// after the last part, and nil before. On error, it discards what was loaded for that restore. It
+// returns the same errors as Tree.Stage.
 func (x *staging) applyStep(s *Stage) (*content, error) {
 	if s.Step == 0 {
 		x.id, x.next, x.loader = s.ID, 0, newLoader()
@@ -84,19 +84,19 @@ func (x *staging) applyStep(s *Stage) (*content, error) {
 	return &l.content, nil
 }
 
-// Staging reports whether a restore is in progress. No Raft snapshot may be taken during a restore,
-// because it would omit the staged state.
+// Staging reports whether a backup is being loaded from the Raft log. No Raft snapshot may be taken
+// meanwhile, because it would omit the parts loaded so far.
 func (t *Tree) Staging() bool { return t.staging.on.Load() }
 
-// StartTerm discards any staged restore when a new term begins, because the leader change may have
-// lost one of its steps.
+// StartTerm discards a partially loaded backup when a new Raft term begins, because the leader
+// change may have lost one of its parts.
 func (t *Tree) StartTerm() { t.staging.drop() }
 
-// Stage applies one step of a restore at the leader's timestamp at. The last step replaces the
-// tree's state in a single commit (see changes.supersede), and fires watches and session callbacks
-// as Restore does.
+// Stage applies one log entry of a backup restore, at the leader's timestamp. Each entry loads part
+// of the backup. The last one replaces the tree's state in a single commit (see changes.supersede),
+// and fires watches and session callbacks as Restore does.
 //
-// On error, the tree is unchanged and the state staged under the step's ID is discarded. Stage
+// On error, the tree is unchanged and the parts loaded for that restore are discarded. Stage
 // returns ErrNotStaged, ErrVersion, or ErrCorrupt, which also wraps ErrChecksum after a checksum
 // mismatch.
 func (t *Tree) Stage(at int64, s *Stage) error {
@@ -110,7 +110,7 @@ func (t *Tree) Stage(at int64, s *Stage) error {
 	return nil
 }
 
-// step loads the chunks in s. After the last step, it also verifies the complete state.
+// step loads the part of a backup in s. After the last part, it also verifies the complete state.
 func (l *loader) step(s *Stage) error {
 	if err := l.feed(s.Data); err != nil || !s.Last {
 		return err
@@ -148,13 +148,14 @@ func (l *loader) feed(data []byte) error {
 	return nil
 }
 
-// pieceBytes is the size at which Pieces ends a piece. It is far below the limit for a log entry,
-// because a lagging member receives many entries per request.
+// pieceBytes is the approximate amount of a backup that one log entry carries during a restore. It
+// is far below the limit for a log entry, because a lagging member receives many entries per
+// request.
 const pieceBytes = 128 << 10
 
-// Pieces splits the snapshot in r into the Data of consecutive Stage steps, and reads no further
-// than its end. Each piece is valid only until the next iteration. The sequence stops after
-// yielding an error, which is ErrCorrupt, ErrVersion or an error from r.
+// Pieces splits the snapshot in r into pieces that each fit in one log entry (see Stage), and reads
+// no further than its end. Each piece is valid only until the next iteration. The sequence stops
+// after yielding an error, which is ErrCorrupt, ErrVersion or an error from r.
 func Pieces(r io.Reader) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		piece, err := readMagic(r)

@@ -70,8 +70,8 @@ func (d *stateDiff) each(f func(tiers.Event)) {
 	}
 }
 
-// compareArea adds the events for the watched paths in a. Its cost is proportional to the number of
-// znodes in a.
+// compareArea compares the given watched paths in the old and new states, and adds a watch event
+// for each difference. Its cost is proportional to the number of znodes that those watches cover.
 func (d *stateDiff) compareArea(a watch.Area) {
 	was := len(d.found)
 	for _, path := range a.Paths {

@@ -18,8 +18,8 @@ type Znode struct {
 }
 
 // Walk visits root and its descendants, parents first. It skips the descendants of a znode for
-// which visit returns false. Due is evaluated at the time at, in Unix milliseconds. The tree is not
-// locked between visits, so the result is not a snapshot.
+// which visit returns false. TTL expiry is evaluated at the given time, in Unix milliseconds. The
+// tree is not locked between visits, so the result is not a snapshot.
 func Walk(t *Tree, root string, at int64, visit func(*Znode) bool) {
 	z, names := describeZnode(t, root, at)
 	if z == nil || !visit(z) {

@@ -9,7 +9,8 @@ type summary struct {
 	hasRules atomic.Bool
 }
 
-// update refreshes the summary. The caller holds Tree.mu exclusively.
+// update refreshes the lock-free copies of the feature level and of whether validation rules exist.
+// The caller must hold Tree.mu exclusively.
 func (s *summary) update(c *content) {
 	if s.level.Load() != uint32(c.level) {
 		s.level.Store(uint32(c.level))

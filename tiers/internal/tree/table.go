@@ -32,7 +32,8 @@ type table[K cmp.Ordered, V any] struct {
 	size    int
 }
 
-// oldValue is an entry's value when a walk began. there is false if the key did not exist.
+// oldValue is the value that an entry had when a snapshot of the table began, and whether the key
+// existed then.
 type oldValue[V any] struct {
 	value V
 	there bool
@@ -129,7 +130,7 @@ func (t *table[K, V]) remove(k K) (old V, was bool) {
 	return old, found
 }
 
-// saveOld saves the previous value of an entry in shard i if a walk in progress has yet to visit
+// saveOld saves the previous value of an entry in shard i if a snapshot in progress has yet to read
 // that shard.
 func (t *table[K, V]) saveOld(i int, k K, old V, there bool) {
 	if !t.walking || i < t.next || t.bugs.leakIntoSnapshots() {
@@ -175,7 +176,8 @@ func (t *table[K, V]) step(to []entry[K, V]) (_ []entry[K, V], more bool) {
 	return to, t.next < shards
 }
 
-// end finishes or abandons the walk. It needs exclusive access to the table.
+// end finishes or abandons a point-in-time walk, so that old values are no longer saved. It needs
+// exclusive access to the table.
 func (t *table[K, V]) end() {
 	t.walking = false
 	clear(t.undo[:])

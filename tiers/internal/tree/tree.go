@@ -201,8 +201,8 @@ func (c *content) stats() Stats {
 	}
 }
 
-// clock advances the tree's time to the leader's timestamp at, and returns the tree's time. That
-// time never decreases, even if a new leader's clock is behind.
+// clock advances the tree's time to the given timestamp from the leader, and returns the tree's
+// time. That time never decreases, even if a new leader's clock is behind.
 func (c *content) clock(at int64) int64 {
 	if at > c.at {
 		if c.pasts.all.size > 0 {

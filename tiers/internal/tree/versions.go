@@ -12,8 +12,8 @@ type dataChange struct {
 	was, now packed // nil if the znode is absent or ephemeral
 }
 
-// trackChange records a change to the znode at path, whose previous state is was, if the change
-// should add a version to its history.
+// trackChange notes a change to the znode at path, together with its previous state, if the commit
+// should add a version to the znode's history.
 func (c *changes) trackChange(path string, was packed) {
 	if c.pasts.rule(path) == nil {
 		return
@@ -31,8 +31,8 @@ func (c *changes) trackChange(path string, was packed) {
 	c.steps = append(c.steps, dataChange{path, was, now})
 }
 
-// recordVersions adds a history version for each tracked change of the current commit. by is the
-// transaction that made the changes, or nil.
+// recordVersions adds a history version for each tracked change of the current commit. The
+// transaction, which may be nil, supplies the author of those versions.
 func (c *changes) recordVersions(from Origin, by *tiers.Txn) {
 	if len(c.steps) == 0 {
 		return

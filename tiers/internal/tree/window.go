@@ -36,7 +36,7 @@ type outcome struct {
 type outcomes struct {
 	chunks [][]outcome // all but the last have outcomeChunk elements
 	base   uint64      // number of outcomes evicted from the window
-	whole  bool        // base counts all transactions since the tree was created
+	whole  bool        // the eviction count is exact since the tree was created
 }
 
 // outcomeCode is an index into outcomeErrors. The codes are stored in snapshots and must not

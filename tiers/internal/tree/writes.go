@@ -10,12 +10,12 @@ import (
 
 const (
 	startsKept = 16      // earlier incarnations per member whose last number is retained
-	sealsKept  = 1 << 16 // limit on active seals
+	sealsKept  = 1 << 16 // limit on transactions that are blocked by Tree.Seal at once
 )
 
 // writes holds the state for exactly-once writes: each member's last applied transaction number,
-// the outcomes of recent transactions, and the seals. It is part of content and guarded by Tree.mu.
-// Its maps are small enough to copy for each snapshot.
+// the outcomes of recent transactions, and the transactions that must never be applied. It is part
+// of content and guarded by Tree.mu. Its maps are small enough to copy for each snapshot.
 type writes struct {
 	origins  map[uint32]position   // last applied transaction of each member
 	starts   map[uint32][]position // last transactions of earlier incarnations, oldest first
@@ -29,8 +29,8 @@ type position struct {
 	number      uint64
 }
 
-// sealKey identifies a sealed transaction, which is guaranteed never to be applied. It specifies
-// either an origin and number, or a session and request ID.
+// sealKey identifies a transaction that must never be applied (see Tree.Seal), either by its
+// member's incarnation and its number, or by its session and request ID.
 type sealKey struct {
 	Origin  Origin
 	Number  uint64
@@ -85,8 +85,8 @@ func (w *writes) clone() writes {
 	}
 }
 
-// advance consumes transaction number n of an origin if it is the next expected number. Otherwise
-// it returns ErrRepeat, ErrGap or ErrOldIncarnation.
+// advance records that transaction number n of a member's incarnation is being applied, if n is the
+// next expected number. Otherwise it returns ErrRepeat, ErrGap or ErrOldIncarnation.
 func (w *writes) advance(from Origin, n uint64, bugs bugInjector) error {
 	old := w.origins[from.Member]
 	p := old
@@ -110,8 +110,9 @@ func (w *writes) advance(from Origin, n uint64, bugs bugInjector) error {
 	return nil
 }
 
-// endStart records the last transaction of a member's previous incarnation when a new incarnation
-// appears, and drops the seals that this makes redundant.
+// endStart handles the restart of a member. It records the last transaction number of the previous
+// incarnation. No later ones can be applied, so it also drops their individual blocks (see
+// Tree.Seal).
 func (w *writes) endStart(member uint32, p position) {
 	if p.incarnation == 0 {
 		return
@@ -137,7 +138,8 @@ const (
 	startForgotten                   // it has ended, and its last number is no longer known
 )
 
-// last returns the last applied transaction number of an origin and the state of its incarnation.
+// last returns the number of the last applied transaction from one incarnation of a member, and
+// whether more can follow.
 func (w *writes) last(from Origin) (last uint64, state startState) {
 	p := w.origins[from.Member]
 	switch {
@@ -152,8 +154,8 @@ func (w *writes) last(from Origin) (last uint64, state startState) {
 			return old.number, startOver
 		}
 	}
-	// An incarnation without applied transactions has no record. Its absence proves that only if no
-	// record from that time has been evicted.
+	// The incarnation has no record, so either it applied no transactions or its record was
+	// evicted. Assume the former only if no record from that time has been evicted.
 	if len(olds) > 0 && from.Incarnation > olds[0].incarnation ||
 		len(olds) < startsKept && w.outcomes.whole {
 		return 0, startOver
@@ -161,8 +163,8 @@ func (w *writes) last(from Origin) (last uint64, state startState) {
 	return 0, startForgotten
 }
 
-// recordOutcome adds the result of transaction n of an origin to the outcome window. If err is not
-// nil, failed is the index of the op that failed.
+// recordOutcome adds the result of a member's transaction number n to the recent outcomes. If err
+// is not nil, it also records the index of the op that failed.
 func (w *writes) recordOutcome(
 	at int64, from Origin, n uint64, txn *tiers.Txn, r *tiers.Receipt, failed int, err error,
 ) {
@@ -209,8 +211,8 @@ func (w *writes) outcome(id tiers.WriteID) tiers.Outcome {
 	return x
 }
 
-// seal implements Tree.Seal. When the limit on seals is reached, it first drops the seals of ended
-// sessions, whose transactions are rejected anyway.
+// seal blocks transactions so that they are never applied. When the limit is reached, it first
+// drops the blocks for ended sessions, whose transactions are rejected anyway.
 func (w *writes) seal(ss []Sealing, ended *endedSet) {
 	if len(w.seals)+len(ss) > sealsKept {
 		for s := range w.seals {
@@ -237,7 +239,8 @@ func (w *writes) sealed(s sealKey) bool {
 	return is
 }
 
-// isBarred reports whether a transaction must be rejected because it was sealed or withdrawn.
+// isBarred reports whether a transaction must be rejected because a client was told that it would
+// never be applied; see Tree.Seal and Withdrawn.
 func (w *writes) isBarred(from Origin, n uint64, txn *tiers.Txn) bool {
 	if txn.Request == Withdrawn {
 		return true
@@ -247,7 +250,7 @@ func (w *writes) isBarred(from Origin, n uint64, txn *tiers.Txn) bool {
 	}
 	byWrite := sealKey{Origin: from, Number: n}
 	if w.sealed(byWrite) {
-		delete(w.seals, byWrite) // the number is now consumed, so the seal is redundant
+		delete(w.seals, byWrite) // this number cannot be applied again, so the block can go
 		return true
 	}
 	return txn.Request != 0 && w.sealed(sealKey{Session: txn.Session, Request: txn.Request})

@@ -7,18 +7,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ByXid reports whether s identifies a write by a plain ZooKeeper xid, which is not qualified with
-// a connection.
+// ByXid reports whether s identifies the write to block only by its ZooKeeper xid, without naming
+// the connection that sent it.
 func (s Sealing) ByXid() bool { return requestid.IsXid(s.Request) }
 
-// continuedXid returns the ZooKeeper xid in a connection-qualified request ID. ok is false if the
-// ID is not qualified or the client has restarted its xids.
+// continuedXid extracts the ZooKeeper xid from a request ID that combines an xid with a connection.
+// ok is false for other IDs, and if the client restarted its xids when it reconnected.
 func continuedXid(id tiers.RequestID) (xid tiers.RequestID, ok bool) {
 	epoch, xid, qualified := requestid.Split(id)
 	return xid, qualified && !epoch.Restarted()
 }
 
-// NeedsSealCheck reports whether ExtendSeals could change e.
+// NeedsSealCheck reports whether e contains a write that an outcome lookup may have blocked by its
+// ZooKeeper xid. If so, the leader must call ExtendSeals before it proposes e.
 func (e *Entry) NeedsSealCheck() bool {
 	for _, b := range e.Batches {
 		for i := range b.Txns {
@@ -30,8 +31,10 @@ func (e *Entry) NeedsSealCheck() bool {
 	return false
 }
 
-// ExtendSeals replaces the qualified ID of each write in e whose xid is sealed with the plain xid,
-// so that members of every release reject the write. Clients that restarted their xids are exempt.
+// ExtendSeals makes sure that a write that was blocked by its ZooKeeper xid (see Seal) is rejected,
+// whichever connection it arrives on. It replaces the per-connection request ID of each such write
+// in e with the plain xid, which members of every release then reject. Clients that restarted their
+// xids are exempt.
 func (t *Tree) ExtendSeals(e *Entry) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -74,8 +74,8 @@ func (c *content) unpack(path string, p packed, z *state) {
 	}
 }
 
-// set stores the znode at path, or deletes it if now is nil, and returns the previous state.
-// Afterwards now.data aliases the tree's copy and must not be modified.
+// set stores the znode at path, or deletes it if the new state is nil, and returns the previous
+// state. Afterwards the new state's data aliases the tree's copy and must not be modified.
 func (c *content) set(path string, now *state) (old packed) {
 	if now == nil {
 		return c.put(path, nil)
@@ -83,8 +83,8 @@ func (c *content) set(path string, now *state) (old packed) {
 	return c.put(path, now.pack(c.acls.keyOf(now.acl)))
 }
 
-// put stores a packed znode at path, or deletes the znode if now is nil. It updates all derived
-// state, such as child sets, session ownership and counters.
+// put stores a packed znode at path, or deletes the znode if the new value is nil. It updates all
+// derived state, such as child sets, session ownership and counters.
 func (c *content) put(path string, now packed) (old packed) {
 	if now != nil {
 		old, _ = c.znodes.put(path, now)

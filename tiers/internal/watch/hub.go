@@ -213,8 +213,8 @@ func (h *Hub) Of(w tiers.Watcher) int {
 	return 0
 }
 
-// reuse moves the slice to into the spare buffer if that avoids an allocation when more watchers
-// are appended. The caller must hold h.mu.
+// reuse moves a list of matched watchers into the hub's spare buffer if that avoids an allocation
+// when more are appended. The caller must hold h.mu.
 func (h *Hub) reuse(to []tiers.Watcher, more int) []tiers.Watcher {
 	if more < 2 || len(to)+more <= cap(to) || cap(h.spare) <= cap(to) {
 		return to
@@ -232,7 +232,8 @@ func (h *Hub) set(x *watch, to scopes) {
 	x.owner.watches += more
 	was, is := x.has&recursive != 0, to&recursive != 0
 	x.has = to
-	if p := x.at; was != is && strings.HasPrefix(p.path, "/") { // other paths have no descendants
+	// a path without a leading slash has no descendants
+	if p := x.at; was != is && strings.HasPrefix(p.path, "/") {
 		if p.setRecursive(x, is); p.recursive == 0 {
 			h.roots.Remove(p.path)
 		} else if is && p.recursive == 1 {

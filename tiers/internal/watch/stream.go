@@ -5,27 +5,31 @@ import "github.com/strata-coord/strata/tiers"
 // Stream is the ordered stream of events and responses from a member to an agent, as the agent's
 // cache uses it. Its methods may be called concurrently and do not block.
 type Stream interface {
-	// Observe registers f, which is called before each event is delivered to a watcher. If resync
-	// is set, the event stands for unknown changes at or below its path.
+	// Observe registers f, which is called before each event is delivered to a watcher. If f
+	// receives resync=true, events were missed, and anything at or below the event's path may have
+	// changed.
 	Observe(f func(w tiers.Watcher, ev tiers.Event, resync bool))
-	// Ordered reports whether w relies on the order of the stream. While any watcher does, feeds
-	// return a change only after the stream has delivered its events.
+	// Ordered reports whether w must receive each watch event before a read can return the change.
+	// While any such watcher exists, the cache receives a change only after its events were
+	// delivered.
 	Ordered(w tiers.Watcher) bool
-	// Join arms the one-shot watch of q, whose result was s, by sharing an equal watch that has not
-	// fired. It reports whether there was one.
+	// Join registers the one-shot watch of q without a request to the member, by sharing an
+	// identical watch that has not fired yet. s is the Stat that the read returned. Join reports
+	// whether there was such a watch.
 	Join(q tiers.Query, s tiers.Stat) bool
 	// Resume adds a watch that started from cached state. As soon as a member is reachable, the
 	// watch is armed there and the watcher is notified if it has missed a change.
 	Resume(r Resumption)
-	// Invalidator returns a function to call if the cached subtree at root, which was read at zxid
-	// since, proves outdated. It makes the persistent watchers that exist now reread. The function
-	// neither blocks nor calls watchers itself.
+	// Invalidator returns a function to call if the cached subtree at root, which was read at the
+	// given zxid, proves outdated. That function tells the persistent watchers that exist now to
+	// read again. It neither blocks nor calls watchers itself.
 	Invalidator(root string, since tiers.Zxid) func()
 	// Offline reports whether the connection has been down for longer than a normal failover.
 	Offline() bool
-	// Cancel cancels a Follow. Without a connection, p fails with tiers.ErrUnavailable.
+	// Cancel abandons the pending read p. If there is no connection, p fails with
+	// tiers.ErrUnavailable.
 	Cancel(p *tiers.Pending)
-	// Paths returns the path of every watch of an ordered watcher.
+	// Paths returns the watched paths of all watchers for which Ordered is true.
 	Paths() []string
 	// EachData is like [Hub.EachData].
 	EachData(f func(w tiers.Watcher, path string))

@@ -40,8 +40,8 @@ func (h *Hub) Survey() Area {
 	return a
 }
 
-// Surveyed returns the paths on which watches were added since Survey or the previous call. If end
-// is true, it stops the recording.
+// Surveyed returns the paths on which watches were added since Survey or the previous call. Passing
+// true also ends the recording that Survey started.
 func (h *Hub) Surveyed(end bool) Area {
 	h.mu.Lock()
 	defer h.mu.Unlock()

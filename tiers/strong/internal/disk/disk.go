@@ -85,12 +85,13 @@ func New(deadline time.Duration, log *slog.Logger, leads func() bool) *Disk {
 	}
 }
 
-// Do runs write on a separate goroutine and waits for it. If bounded is true and this member is a
-// replaceable leader, Do abandons the write after the deadline. After Close, it does so for every
-// write. It then returns an *Error with Hangs set, while write keeps running in the background.
+// Do runs a disk write on a separate goroutine and waits for it. If the write exceeds the deadline,
+// Do may abandon it: it returns an *Error with Hangs set, while the write continues in the
+// background. This happens after Close, and before that only if bounded is true and this member is
+// a leader that another voter could replace.
 //
-// write can call Given before it starts, to skip work that was already abandoned, and Land when it
-// finishes, to learn whether its result will be used.
+// The write function can call Given before it starts, to skip work that was already abandoned, and
+// Land when it finishes, to learn whether its result will be used.
 func (d *Disk) Do(what string, bounded bool, write func(f *Flight) error) error {
 	return d.DoSized(what, 0, bounded, write)
 }
@@ -218,7 +219,7 @@ const StartEmpty = "restart it with an empty directory to replicate from the clu
 
 // Spoil permanently halts this member because it cannot read or apply a committed entry. The member
 // applies and stores nothing afterwards, so its state can never diverge from the other replicas.
-// remedy is appended to the error as advice for the operator.
+// The remedy text is appended to the error as advice for the operator.
 func (d *Disk) Spoil(why error, remedy string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -260,9 +261,9 @@ func (d *Disk) Trouble() error {
 	return nil
 }
 
-// Unfit returns an error if this member should not become the leader. It is like Trouble, except
-// that a failed write counts only for four deadlines, because a follower may have no further write
-// with which to clear the error.
+// Unfit returns an error if this member's disk is too unhealthy for it to become the leader. Unlike
+// Trouble, it disregards a failed write after four times the write deadline, because a follower may
+// have no further write with which to clear the error.
 func (d *Disk) Unfit() error {
 	err := d.Trouble()
 	d.mu.Lock()
@@ -280,10 +281,11 @@ func (d *Disk) Close() { d.once.Do(func() { close(d.closing) }) }
 // Closing returns a channel that is closed by Close.
 func (d *Disk) Closing() <-chan struct{} { return d.closing }
 
-// Spoiled returns a channel that is closed by the first Spoil.
+// Spoiled returns a channel that is closed when the member halts permanently because of corrupt or
+// unreadable data.
 func (d *Disk) Spoiled() <-chan struct{} { return d.spoiled }
 
-// Deadline returns how long a small write may take.
+// Deadline returns how long a small disk write may take before it counts as stalled.
 func (d *Disk) Deadline() time.Duration { return d.deadline }
 
 const (

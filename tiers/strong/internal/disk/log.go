@@ -233,8 +233,8 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 	return err
 }
 
-// DeleteRange implements raft.LogStore. Raft passes 0 as from if the log was empty when it checked.
-// Not every store accepts that, so it is raised to 1, the first valid index.
+// DeleteRange implements raft.LogStore. Raft starts the range at 0 if the log was empty when it
+// checked. Not every store accepts that, so the start is raised to 1, the first valid index.
 func (l *Log) DeleteRange(from, to uint64) error {
 	from = max(from, 1)
 	l.cache.reset()
@@ -282,8 +282,9 @@ func (l *Log) reopenIfFailed() error {
 	return nil
 }
 
-// alignEnd deletes entries so that the entry with index first can be appended to s, as Raft
-// expects. The caller must hold l.writing.
+// alignEnd prepares the log for an append at the given index. It deletes entries left by a failed
+// write, and old entries that would leave a gap after a snapshot was installed. The caller must
+// hold l.writing.
 func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	last, err := s.LastIndex()
 	if err != nil {

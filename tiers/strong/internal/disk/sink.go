@@ -113,7 +113,8 @@ func (s *sink) Cancel() error {
 	)
 }
 
-// Own marks a sink returned by Snapshots.Create as a local snapshot, which needs no verification.
+// Own marks a sink returned by Snapshots.Create as writing a snapshot that this member took itself.
+// Unlike one received from the leader, it is not verified while it is written.
 func Own(s raft.SnapshotSink) {
 	if own, ok := s.(*sink); ok {
 		own.own = true

@@ -21,7 +21,7 @@ const SnapshotsKept = 2
 type Snapshots struct {
 	raft.SnapshotStore
 	c        SnapshotsConfig
-	unusable map[string]bool // IDs returned by findDisconnected; constant
+	unusable map[string]bool // snapshots hidden from Raft because the log has a gap after them
 
 	mu         sync.Mutex
 	damaged    map[string]error // errors of corrupt snapshots by ID; guarded by mu
@@ -41,8 +41,9 @@ type SnapshotsConfig struct {
 	Check func(io.Reader) error
 }
 
-// NewSnapshots wraps c.Store, hiding older snapshots from which the log cannot reach the newest
-// one. It fails if the log or the snapshot list cannot be read.
+// NewSnapshots wraps c.Store. It hides an older snapshot if the log lacks entries between it and
+// the newest one, because falling back to it would lose those entries. It fails if the log or the
+// snapshot list cannot be read.
 func NewSnapshots(c SnapshotsConfig) (*Snapshots, error) {
 	cut, err := findDisconnected(c.Store, c.Log)
 	if err != nil {
@@ -81,7 +82,8 @@ func findDisconnected(snapshots raft.SnapshotStore, log raft.LogStore) (map[stri
 	return cut, nil
 }
 
-// List returns the snapshots, except those that the log does not connect to the newest one.
+// List returns the snapshots that are safe to restore. It omits an older snapshot if the log lacks
+// entries between it and the newest one.
 func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.SnapshotStore.List()
 	return slices.DeleteFunc(

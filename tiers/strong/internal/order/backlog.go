@@ -17,18 +17,20 @@ const (
 	// further writes wait in the backlog. It keeps the log busy while limiting the delay of urgent
 	// writes to about the same time.
 	targetDelay = 100 * time.Millisecond
-	// minWindow is the cost that may always be in flight. It is the same on all members, so their
-	// shares of the log converge.
+	// minWindow is the amount of transaction data, in bytes including overhead, that a member may
+	// always have in flight. It is the same on all members, so that they get similar shares of the
+	// log under overload.
 	minWindow = 256 << 10
-	// initialWindow is the window that applies until the commit rate has been measured.
+	// initialWindow limits the transaction data in flight until the commit rate has been measured.
 	initialWindow = 2 << 20
 	// txnCost is the fixed overhead of a transaction, expressed in bytes.
 	txnCost = 512
-	// quantum is the cost that a session earns per round-robin turn. A larger transaction needs
-	// several turns, so small writes do not wait behind the large writes of all other sessions.
+	// quantum is how many bytes a delayed session may submit per round-robin turn. A larger
+	// transaction needs several turns, so small writes do not wait behind the large writes of all
+	// other sessions.
 	quantum = 16 << 10
-	// minShare prevents starvation by urgent writes: at least 1/minShare of the committed cost goes
-	// to writes from the backlog.
+	// minShare keeps urgent writes, which bypass the backlog, from starving the delayed ones: at
+	// least 1/minShare of the committed bytes go to delayed writes.
 	minShare = 5
 
 	// maxRetryableWait is how long a transaction stays in the backlog if its caller can wait and
@@ -36,7 +38,8 @@ const (
 	maxRetryableWait = time.Second
 )
 
-// costOf returns the cost of a transaction of size bytes, in the unit of the backlog's window.
+// costOf returns how much a transaction of the given size counts toward the limit on data in
+// flight: its bytes plus a fixed overhead.
 func costOf(size int) int64 { return int64(size) + txnCost }
 
 // Backlog applies backpressure. It delays transactions while the log is saturated, so that urgent
@@ -48,9 +51,9 @@ func costOf(size int) int64 { return int64(size) + txnCost }
 // own session. A Backlog is safe for concurrent use.
 type Backlog struct {
 	outbox *Outbox
-	// stallTimeout is how long the backlog waits without any transaction completing. It then
-	// releases everything to the outbox, which reports the outage. quorumRTT returns the round-trip
-	// time to a quorum. Both fields are constant.
+	// stallTimeout is how long the backlog waits without any transaction completing. It then stops
+	// delaying requests, so that they time out and report the outage. quorumRTT returns the
+	// round-trip time to a quorum. Both fields are constant.
 	stallTimeout time.Duration
 	quorumRTT    func() time.Duration
 	narrow       bool // constant; see Narrow
@@ -68,12 +71,12 @@ type Backlog struct {
 	count  Waiting
 	closed bool
 
-	answered     int64     // total completed cost at the last check
-	lastProgress time.Time // when answered last grew or the backlog became non-empty
-	due          int64     // value of answered at which a release is due despite the window
+	answered     int64     // total cost of the completed transactions at the last check
+	lastProgress time.Time // when a transaction last completed or the backlog became non-empty
+	due          int64     // completed cost at which a delayed write goes next; see minShare
 	rate         float64   // committed cost per second; 0 if unknown
 	since        time.Time // start of the rate sample; zero if none is in progress
-	from         int64     // value of answered at the start of the sample
+	from         int64     // completed cost at the start of the sample
 }
 
 // Waiting holds backpressure statistics. Writes is the number of transactions that are currently
@@ -83,8 +86,8 @@ type Waiting struct {
 	Refused int64
 }
 
-// NewBacklog returns an empty backlog that feeds o. patience is the stall timeout, and distance
-// returns the round-trip time to a quorum.
+// NewBacklog returns an empty backlog that passes transactions on to o. It stops delaying them if
+// none completes within the given timeout. The callback returns the round-trip time to a quorum.
 func NewBacklog(o *Outbox, patience time.Duration, distance func() time.Duration) *Backlog {
 	b := &Backlog{
 		outbox: o, stallTimeout: patience, quorumRTT: distance, wake: notify.NewSignal(),
@@ -94,15 +97,16 @@ func NewBacklog(o *Outbox, patience time.Duration, distance func() time.Duration
 	return b
 }
 
-// Narrow fixes the window at its minimum, as under heavy overload: non-urgent transactions wait
-// while another one is in flight. It must be called before any transaction is submitted.
+// Narrow simulates heavy overload for tests: non-urgent transactions wait while any other
+// transaction is in flight. It must be called before any transaction is submitted.
 func (b *Backlog) Narrow() {
 	b.narrow = true
 	b.window.Store(1)
 }
 
-// Pass reports whether a transaction of size bytes may bypass the backlog, because the backlog is
-// empty and the window is open. If so, it counts the transaction as in flight.
+// Pass reports whether a transaction of the given size may be submitted without delay, because no
+// others are waiting and the data in flight is below its limit. If so, it counts the transaction as
+// in flight.
 func (b *Backlog) Pass(size int) bool {
 	if b.busy.Load() {
 		return false
@@ -114,8 +118,8 @@ func (b *Backlog) Pass(size int) bool {
 	return false
 }
 
-// Count counts a transaction of size bytes as in flight before it is added to the outbox. It
-// returns the cost that was in flight before.
+// Count adds a transaction of the given size to the total of data in flight, and returns the
+// previous total. Call it before adding the transaction to the outbox.
 func (b *Backlog) Count(size int) int64 {
 	cost := costOf(size)
 	return b.outbox.given.Add(cost) - cost - b.outbox.done.Load()
@@ -124,9 +128,9 @@ func (b *Backlog) Count(size int) int64 {
 // Busy reports whether any request is waiting in the backlog.
 func (b *Backlog) Busy() bool { return b.busy.Load() }
 
-// Submit delays a transaction. The backlog later calls run when it is the transaction's turn, or
-// refuse if it has waited too long. Submit returns nil if the transaction need not wait, in which
-// case the caller must submit it directly.
+// Submit delays a transaction while the log is overloaded. The backlog later calls one of two
+// callbacks: run when it is the transaction's turn, or refuse if it has waited too long. Submit
+// returns nil if the transaction need not wait, in which case the caller must submit it directly.
 func (b *Backlog) Submit(
 	txn *tiers.Txn, size int, urgent bool,
 	run func() *tiers.Pending, refuse func(why error) *tiers.Pending,
@@ -164,8 +168,8 @@ func (b *Backlog) Submit(
 	return b.hold(l, h)
 }
 
-// Follow calls follow once the requests that precede the read q have left the backlog. It
-// implements the backlog's part of tiers.Tier.Follow.
+// Follow keeps the read q from overtaking delayed writes. It starts the read with the callback,
+// once the earlier requests of its session and the given preceding request are no longer delayed.
 func (b *Backlog) Follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 	follow func(context.Context, tiers.Query, *tiers.Pending) *tiers.Pending,
@@ -213,15 +217,15 @@ func (b *Backlog) Holds(session tiers.SessionID) bool {
 	return b.queues[session] != nil
 }
 
-// Given returns the sequence number of the most recent call that entered the backlog, for use with
-// Passed.
+// Given returns the sequence number of the most recently delayed request. Pass it to Passed to
+// learn when all requests delayed so far have moved on.
 func (b *Backlog) Given() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.last
 }
 
-// Passed reports whether all calls with sequence numbers up to n have left the backlog.
+// Passed reports whether all delayed requests with sequence numbers up to n have left the backlog.
 func (b *Backlog) Passed(n uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -240,7 +244,7 @@ func (b *Backlog) Waiting() Waiting {
 	return b.count
 }
 
-// Close disables the backlog and releases all delayed calls to the outbox, which must already be
+// Close stops delaying requests and passes the waiting ones to the outbox, which must already be
 // closed and so rejects them. Close must be called before the context of Run is canceled.
 func (b *Backlog) Close() {
 	b.mu.Lock()
@@ -248,7 +252,8 @@ func (b *Backlog) Close() {
 	b.closed = true
 }
 
-// Run releases delayed calls in round-robin order as the window allows, until ctx is canceled.
+// Run submits delayed requests in round-robin order by session, as the limit on data in flight
+// allows, until ctx is canceled.
 func (b *Backlog) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		now := time.Now()
@@ -267,7 +272,8 @@ func (b *Backlog) Run(ctx context.Context) {
 	b.release(time.Now())
 }
 
-// Answered tells the backlog that transactions have completed, which may have opened the window.
+// Answered tells the backlog that transactions have completed, so that there may be room to submit
+// delayed ones.
 func (b *Backlog) Answered() {
 	if b.saturated.Load() || b.outbox.inFlightCost() >= minWindow {
 		b.signal()
@@ -278,8 +284,8 @@ func (b *Backlog) signal() {
 	b.wake.Set()
 }
 
-// updateWindow measures the commit rate while the log is saturated, and derives from it the cost
-// that may be in flight.
+// updateWindow measures the commit rate while the log is saturated, and derives from it how much
+// transaction data may be in flight.
 func (b *Backlog) updateWindow(now time.Time, distance time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -313,8 +319,9 @@ func (b *Backlog) canRelease(now time.Time) bool {
 		now.Sub(b.lastProgress) > b.stallTimeout
 }
 
-// release submits delayed transactions in round-robin order while the window allows. Each one is
-// followed by the reads and urgent transactions that were queued directly behind it.
+// release submits delayed transactions in round-robin order until the limit on data in flight is
+// reached. Each one is followed by the reads and urgent transactions that were queued directly
+// behind it.
 func (b *Backlog) release(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -389,12 +396,13 @@ type heldCall struct {
 
 	// The following fields are guarded by Backlog.mu.
 	queue  *sessionQueue                  // nil once later calls need not wait for this one
-	cost   int64                          // 0 if it is released with the previous call
+	cost   int64                          // 0 if it is submitted together with the previous call
 	run    func() *tiers.Pending          // nil once the call is no longer waiting
 	refuse func(why error) *tiers.Pending // like run, but always nil for a read
 }
 
-// forward completes the caller's Pending with the result of in once that is available.
+// forward passes the result of a delayed request, which has now been submitted, to the Pending that
+// its caller holds.
 func (h *heldCall) forward(in *tiers.Pending) {
 	h.in.Store(in)
 	in.Then(func(r tiers.Receipt, err error) { h.answer.Complete(r, err) })
@@ -409,9 +417,9 @@ func (h *heldCall) WriteID() (id tiers.WriteID) {
 	return id
 }
 
-// Withdraw rejects a transaction that is still in the backlog, because it timed out or because its
-// caller canceled it with cause. It returns false for reads and for transactions that have been
-// released. It is called by [tiers.Pending].
+// Withdraw rejects a transaction that is still delayed, because it timed out or its caller canceled
+// it. It returns false for reads and for transactions that have already been submitted. It is
+// called by [tiers.Pending].
 func (h *heldCall) Withdraw(cause error) bool {
 	b := h.backlog
 	b.mu.Lock()
@@ -433,5 +441,5 @@ func (h *heldCall) Withdraw(cause error) bool {
 	return true
 }
 
-// Entered implements Deferred.
+// Entered returns the Pending that provides the result, or nil while the request is delayed.
 func (h *heldCall) Entered() *tiers.Pending { return h.in.Load() }

@@ -8,8 +8,8 @@ const (
 	// gatherTime is the longest that an entry waits for more transactions while no entry is in
 	// flight.
 	gatherTime = time.Millisecond
-	// gatherMisses is the number of consecutive smaller entries after which a larger one is no
-	// longer expected.
+	// gatherMisses is the number of consecutive small log entries after which the leader stops
+	// waiting for as many transactions as an earlier, larger entry had.
 	gatherMisses = 5
 )
 
@@ -24,14 +24,15 @@ type groupCommit struct {
 	// the latency of an entry when several are in flight.
 	commitLatency time.Duration
 	round         int // transactions in the last entry, plus those that arrived during it
-	earlierRound  int // size of an earlier, larger round that may recur; 0 if none
-	misses        int // number of smaller rounds since earlierRound
+	earlierRound  int // an earlier, larger number of transactions that may recur; 0 if none
+	misses        int // number of smaller entries since then
 }
 
 // expected returns how many transactions are likely to arrive together.
 func (g *groupCommit) expected() int { return max(g.round, g.earlierRound) }
 
-// proposed records that an entry with txns transactions is being proposed.
+// proposed updates the estimate of how many transactions arrive together, given the number in the
+// log entry that is being proposed.
 func (g *groupCommit) proposed(txns int, now time.Time) {
 	if e := g.expected(); txns < e && g.misses+1 < gatherMisses {
 		g.earlierRound = e
@@ -45,11 +46,13 @@ func (g *groupCommit) proposed(txns int, now time.Time) {
 // arrivedLate records transactions that arrived while an entry was in flight.
 func (g *groupCommit) arrivedLate(txns int) { g.round += txns }
 
-// committed records that the entry in flight has committed.
+// committed measures the commit latency of the last proposed log entry, which limits how long the
+// next one may be delayed.
 func (g *groupCommit) committed(now time.Time) { g.commitLatency = now.Sub(g.lastProposal) }
 
-// wait returns how much longer to delay the next entry, which has txns transactions, the oldest of
-// which arrived at since. The total delay never exceeds the commit latency.
+// wait returns how much longer to delay the next log entry so that more transactions can join it,
+// given how many it has and when the oldest arrived. The total delay never exceeds the commit
+// latency.
 func (g *groupCommit) wait(txns int, since, now time.Time) time.Duration {
 	if txns >= min(g.expected(), gatherTxns) {
 		return 0

@@ -72,13 +72,13 @@ func NewOutbox() *Outbox {
 // Wake returns a channel that receives a value when there may be transactions to send.
 func (o *Outbox) Wake() <-chan struct{} { return o.wake }
 
-// Signal wakes the sender.
+// Signal wakes the goroutine that forwards pending transactions to the leader.
 func (o *Outbox) Signal() {
 	o.wake.Set()
 }
 
-// Add queues txn and returns a Pending for its result. The Pending has a write ID only if from has
-// a member number, which requires the member to be registered.
+// Add queues txn to be sent to the leader, and returns a Pending for its result. The Pending has no
+// write ID if this member has not been assigned its member number yet.
 func (o *Outbox) Add(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending {
 	o.mu.Lock()
 	if o.closed != nil {
@@ -119,7 +119,8 @@ func (o *Outbox) push(x Txn) {
 	o.length.Add(1)
 }
 
-// inFlightCost returns the total cost of the pending transactions.
+// inFlightCost returns the total size of the pending transactions, including a fixed overhead for
+// each.
 func (o *Outbox) inFlightCost() int64 { return o.given.Load() - o.done.Load() }
 
 // leave updates the accounting for a transaction that is removed from the outbox. The caller must
@@ -139,9 +140,9 @@ func (o *Outbox) Unanswered(id tiers.SessionID) bool {
 	return o.last[id] != 0
 }
 
-// Answer removes the transactions up to number last, after those from first to last were applied.
-// For each of these it appends the Pending to pending, or nil if the transaction was already
-// removed. It also claims and returns the reads that waited for them, which the caller must run.
+// Answer removes a range of transactions that have just been applied, and any earlier ones. It
+// appends the Pending of each transaction in the range to the given slice, or nil if that one was
+// already removed. It also returns the reads that waited for them, which the caller must run.
 func (o *Outbox) Answer(
 	first, last uint64, pending []*tiers.Pending,
 ) (_ []*tiers.Pending, reads []*Read) {
@@ -219,8 +220,8 @@ func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int)
 	return b, size
 }
 
-// Unheard reports whether the oldest pending transaction was sent more than timeout ago. The
-// timeout is extended according to the amount of data that was sent.
+// Unheard reports whether the oldest pending transaction was sent to the leader so long ago that it
+// should be resent. The given timeout is extended according to the amount of data that was sent.
 func (o *Outbox) Unheard(now time.Time, timeout time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -347,7 +348,7 @@ func (o *Outbox) Given() uint64 {
 	return o.next - 1
 }
 
-// Passed reports whether all transactions numbered up to n have left the outbox.
+// Passed reports whether all transactions numbered up to n are no longer pending.
 func (o *Outbox) Passed(n uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -78,7 +78,7 @@ func (q *Queue) Add(b *tree.Batch) error {
 // Wake returns a channel that receives a value when there may be an entry to propose.
 func (q *Queue) Wake() <-chan struct{} { return q.wake }
 
-// Signal wakes the proposer.
+// Signal wakes the goroutine that proposes the queued transactions to Raft.
 func (q *Queue) Signal() {
 	q.wake.Set()
 }

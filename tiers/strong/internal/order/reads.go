@@ -7,8 +7,9 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Read is a linearizable or local read that is ordered between this member's transactions. Exactly
-// one goroutine claims a Read, and must then complete it.
+// Read is a linearizable or local read that must run at a specific point between this member's
+// transactions. Several goroutines may find it ready, but exactly one claims it and must then
+// complete it.
 type Read struct {
 	Query    tiers.Query
 	Pending  tiers.Pending
@@ -25,10 +26,10 @@ type Read struct {
 	taken  bool   // the read has been claimed; guarded by Outbox.mu
 }
 
-// PlaceOf returns the number of the transaction that a new read must wait for in order to follow
-// the request p, or 0 if it need not wait. read is true if p is itself a pending linearizable read,
-// which the new read must not overtake. If p is nil or has already completed, the new read follows
-// the last pending transaction of session, unless session is 0.
+// PlaceOf returns the number of the transaction that a new read must wait for so that it runs after
+// the request p, or 0 if it need not wait. If p is nil or complete, that is the last pending
+// transaction of the session, if one is given. The boolean is true if p is itself a pending
+// linearizable read, which the new read must not overtake.
 func (o *Outbox) PlaceOf(p *tiers.Pending, session tiers.SessionID) (number uint64, read bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -45,8 +46,9 @@ func (o *Outbox) PlaceOf(p *tiers.Pending, session tiers.SessionID) (number uint
 	return n, false
 }
 
-// Reached reports whether a local read that follows p in the given session can run immediately (see
-// PlaceOf). After Close, it returns the error that was passed to Close.
+// Reached reports whether a local read can run immediately, because neither the preceding request p
+// nor a transaction of its session is still pending. After Close, it returns the error that was
+// passed to Close.
 func (o *Outbox) Reached(p *tiers.Pending, session tiers.SessionID) (bool, error) {
 	if p != nil && !p.Answered() {
 		return false, nil
@@ -71,8 +73,9 @@ func (o *Outbox) placeAt(number, kind uint64) tiers.Place {
 	return tiers.Place{Order: o, Number: number*placeKinds + kind}
 }
 
-// find returns the position of p in the outbox, with the same results as PlaceOf. found is false if
-// p is not pending there. The caller must hold o.mu.
+// find returns the transaction number that a read must wait for to run after the request p, and
+// whether p is a linearizable read. The last result is false if p is not pending in the outbox. The
+// caller must hold o.mu.
 func (o *Outbox) find(p *tiers.Pending) (number uint64, read, found bool) {
 	if p == nil {
 		return 0, false, false
@@ -98,7 +101,7 @@ func (o *Outbox) find(p *tiers.Pending) (number uint64, read, found bool) {
 }
 
 // FollowLocal queues a local read to run after transaction f.After. If that transaction is already
-// applied, waits is false and the caller must run the read itself.
+// applied, it queues nothing, and the caller must run the read itself.
 func (o *Outbox) FollowLocal(f *Read) (waits bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -127,17 +130,17 @@ func (o *Outbox) FollowLinear(f *Read) error {
 	return nil
 }
 
-// Take claims a linearizable read, which the caller must then run or fail. It returns false if the
-// read was already claimed.
+// Take removes a waiting linearizable read from the outbox, and the caller must then run or fail
+// it. It returns false if another goroutine has already taken the read.
 func (o *Outbox) Take(f *Read) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.claim(f)
 }
 
-// TakeDue claims the reads in fs whose preceding transaction has been applied, and appends them to
-// due for the caller to run. The other unclaimed reads are deferred until Answer is called for
-// their transaction.
+// TakeDue takes the reads in fs whose preceding transaction has been applied, and appends them to a
+// slice for the caller to run. It skips reads that were already taken. Answer returns the others
+// once their transaction is applied.
 func (o *Outbox) TakeDue(due, fs []*Read) []*Read {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -155,8 +158,8 @@ func (o *Outbox) TakeDue(due, fs []*Read) []*Read {
 	return due
 }
 
-// TakeUnlessShown is like Take but does not claim a read that is being served in read-only mode,
-// which no longer depends on a ReadIndex round.
+// TakeUnlessShown is like Take but leaves a read that is being served without a quorum, in
+// read-only mode, and so no longer waits for a ReadIndex round.
 func (o *Outbox) TakeUnlessShown(f *Read) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -173,7 +176,8 @@ func (o *Outbox) claim(f *Read) bool {
 	return true
 }
 
-// dropTaken removes claimed reads from the front of o.linear. The caller must hold o.mu.
+// dropTaken removes the reads that are no longer waiting from the front of the queue of
+// linearizable reads. The caller must hold o.mu.
 func (o *Outbox) dropTaken() {
 	i := 0
 	for i < len(o.linear) && o.linear[i].taken {
@@ -196,14 +200,15 @@ func (o *Outbox) Locals() (fs []*Read) {
 	return fs
 }
 
-// Show marks a read to be served in read-only mode, unless it has already been claimed.
+// Show marks a waiting linearizable read to be served from possibly stale local state, because the
+// member has lost its quorum. It does nothing if the read has already been taken.
 func (o *Outbox) Show(f *Read) {
 	o.mu.Lock()
 	f.Shown = f.Shown || !f.taken
 	o.mu.Unlock()
 }
 
-// PlacedBefore claims the linearizable reads that arrived before transaction n was submitted, for
+// PlacedBefore takes the linearizable reads that arrived before transaction n was submitted, for
 // the caller to run just before it applies n. These reads need no ReadIndex round: n was proposed
 // after they arrived, so every write acknowledged before them precedes n in the log.
 func (o *Outbox) PlacedBefore(n uint64) []*Read {
@@ -223,8 +228,8 @@ func (o *Outbox) PlacedBefore(n uint64) []*Read {
 	return due
 }
 
-// release claims the reads that are waiting for transaction n and appends them to the slice to. The
-// caller must hold o.mu.
+// release takes the reads that are waiting for transaction n and appends them to the given slice,
+// for the caller to run. The caller must hold o.mu.
 func (o *Outbox) release(to []*Read, n uint64) []*Read {
 	for _, f := range o.readsAfter[n] {
 		if !f.taken {
@@ -236,7 +241,8 @@ func (o *Outbox) release(to []*Read, n uint64) []*Read {
 	return to
 }
 
-// Deferred is the Order in the Place of a request that was delayed before it reached the outbox.
+// Deferred is a request that was delayed before it reached the outbox, for example by overload. It
+// is stored in the request's [tiers.Place], so that a later read can be ordered after it.
 type Deferred interface {
 	// Entered returns the Pending that provides the result, or nil while the request is delayed.
 	Entered() *tiers.Pending
@@ -254,9 +260,9 @@ func resolve(p *tiers.Pending) *tiers.Pending {
 	return p
 }
 
-// RunLength returns how many transactions from number first on, at least 1 and at most limit, can
-// be applied without a read in between. Reads that arrive later cannot be ordered before any of
-// them, because all were submitted earlier.
+// RunLength returns how many consecutive transactions, starting at the given number, can be applied
+// without a waiting read having to run between them. The result is between 1 and the given limit.
+// Reads that arrive later cannot be ordered before any of them, because all were submitted earlier.
 func (o *Outbox) RunLength(first uint64, limit int) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -91,7 +91,8 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.WritableFile.WriteAt(b, at)
 }
 
-// Sync makes the written data durable and then updates the sync mark.
+// Sync makes the written data durable, and then records its end offset so that the next startup can
+// tell corruption from a torn write (see syncMark).
 func (f *segmentFile) Sync() error {
 	flush := f.flush
 	if flush == nil || !f.flushed.Load() {

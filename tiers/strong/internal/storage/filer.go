@@ -40,7 +40,7 @@ func (f filer) Open(info types.SegmentInfo) (types.SegmentReader, error) {
 	return &frameReader{file, (&segmentIndex{info: info, file: file}).offset}, nil
 }
 
-// segmentIndex reads the index of a sealed segment, which stores a 4-byte file offset for each
+// segmentIndex reads the index of a full log segment, which stores a 4-byte file offset for each
 // entry.
 type segmentIndex struct {
 	info types.SegmentInfo

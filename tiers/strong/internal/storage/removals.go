@@ -21,7 +21,7 @@ type remover struct {
 	log hclog.Logger // constant
 	// reading counts the files opened by open. No file is truncated while it is not zero.
 	reading atomic.Int32
-	hurry   atomic.Bool // wait is blocked, so skip the gradual truncation
+	hurry   atomic.Bool // a caller is waiting, so delete without pauses
 
 	mu    sync.Mutex
 	queue []func()      // pending deletions; guarded by mu
@@ -33,8 +33,8 @@ const (
 	removalPause = 2 * time.Millisecond
 )
 
-// remove schedules the files at or below path to be truncated gradually. It then calls last, which
-// must delete path itself.
+// remove schedules the files at or below path to be truncated gradually. It then runs the callback,
+// which must delete path itself.
 func (r *remover) remove(path string, last func() error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

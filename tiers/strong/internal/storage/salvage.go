@@ -30,7 +30,8 @@ type Remains struct {
 	last     uint64 // highest index that any file refers to
 }
 
-// Snapshot is a salvaged snapshot whose contents have not been verified.
+// Snapshot is a Raft snapshot that Salvage found in a possibly damaged data directory. Its contents
+// have not been verified.
 type Snapshot struct {
 	raft.SnapshotMeta
 	path string // path of the state file
@@ -152,8 +153,8 @@ func (x *Remains) addSegment(dir string, info types.SegmentInfo, tail bool) erro
 	return nil
 }
 
-// Entries iterates over the log from index from up to the first gap. It stops after yielding an
-// error.
+// Entries iterates over the readable log entries from the given index up to the first gap. It stops
+// after yielding an error.
 func (x *Remains) Entries(from uint64) iter.Seq2[*raft.Log, error] {
 	return func(yield func(*raft.Log, error) bool) {
 		for _, s := range x.segments {

@@ -88,14 +88,15 @@ func (x *dirScan) checkSnapshots(o Options, snapshots []snapshotFile) (end uint6
 	return end, nil
 }
 
-// Leads reports whether a log with the entries first to last contains every entry after from, up to
-// and including to. For an empty log, first and last are 0.
+// Leads reports whether a log that holds the indexes [first, last] can bring a state machine from
+// one index up to another, because it contains all of (from, to]. For an empty log, both bounds are
+// 0.
 func Leads(first, last, from, to uint64) bool {
 	return from >= to || first > 0 && first <= from+1 && last >= to
 }
 
-// readMeta reads raft-wal's list of the segments in dir, which is empty if no log exists yet. If
-// began is true, the member has started before and the list must exist.
+// readMeta reads raft-wal's list of the log segments in dir, which is empty if no log exists yet. A
+// missing list is an error if the member has started before.
 func readMeta(dir string, began bool) (state types.PersistentState, err error) {
 	segments, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil {

@@ -123,8 +123,8 @@ type logScan struct {
 	tail        lastSegment
 }
 
-// scanLog verifies the log in dir without modifying it. It checks every segment if all is true, and
-// otherwise only the last. It returns file system errors, or ErrCorrupt with the name of the bad
+// scanLog verifies the log in dir without modifying it. The caller chooses whether it checks all
+// segments or only the last. It returns file system errors, or ErrCorrupt with the name of the bad
 // segment.
 func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err error) {
 	x.state = state

@@ -42,7 +42,8 @@ func Replace(dir string, o Options, f func(*Stores) error) (old string, err erro
 	return old, rename(dir+readySuffix, dir)
 }
 
-// Settle completes a Replace that was interrupted just before its final rename.
+// Settle finishes replacing a data directory if a crash interrupted Replace just before its final
+// rename.
 func Settle(dir string) error {
 	_, err := os.Stat(dir)
 	if !errors.Is(err, fs.ErrNotExist) {

@@ -30,7 +30,8 @@ const (
 	markSize = 20
 )
 
-// readMark reads the sync mark in a log directory. ok is false if the mark is missing or corrupt.
+// readMark reads the file that records how much of the last log segment is durable. ok is false if
+// that file is missing or corrupt.
 func readMark(dir string) (m syncMark, ok bool) {
 	b, err := os.ReadFile(filepath.Join(dir, markFile))
 	if err != nil || len(b) != markSize {
@@ -49,8 +50,8 @@ type markWriter struct {
 	last syncMark // guarded by mu
 }
 
-// openMarker opens the sync mark file in dir. If that fails, for example on a full disk, it returns
-// the error together with a writer that does nothing.
+// openMarker opens the file in dir that records how much of the log is durable. If that fails, for
+// example on a full disk, it returns the error together with a writer that does nothing.
 func openMarker(dir string) (*markWriter, error) {
 	f, err := os.OpenFile(filepath.Join(dir, markFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -60,8 +61,8 @@ func openMarker(dir string) (*markWriter, error) {
 	return &markWriter{file: f}, nil
 }
 
-// flushed records that a segment is durable up to offset end. Write errors are ignored, because an
-// outdated mark is harmless.
+// flushed records that a log segment is durable up to the given offset. It ignores write errors,
+// because an outdated offset only weakens the corruption check at startup.
 func (m *markWriter) flushed(segment, end uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 // members reuse each other's addresses.
 func Qualify(name, addr string) raft.ServerAddress { return raft.ServerAddress(name + "@" + addr) }
 
-// HostPort returns the network address in a qualified or plain address.
+// HostPort returns "host:port" from an address of the form "name@host:port" or "host:port".
 func HostPort(a raft.ServerAddress) string {
 	_, addr := splitAddress(a)
 	return addr
@@ -24,7 +24,8 @@ func splitAddress(a raft.ServerAddress) (name, addr string) {
 	return string(a[:max(i, 0)]), string(a[i+1:])
 }
 
-// resolve returns the current network address of a member, or fallback if that is unknown.
+// resolve returns the current network address of a member, or the given fallback if that is
+// unknown.
 func (t *Transport) resolve(id raft.ServerID, fallback raft.ServerAddress) string {
 	if t.c.Resolve != nil {
 		if addr, ok := t.c.Resolve(string(id)); ok {
@@ -34,18 +35,19 @@ func (t *Transport) resolve(id raft.ServerID, fallback raft.ServerAddress) strin
 	return HostPort(fallback)
 }
 
-// target returns the qualified current address of a member. Every outbound RPC must use it, so that
-// a pooled connection is reused only for the member that it was verified for.
+// target returns a member's current address in the form "name@host:port". Every outbound RPC must
+// use it, so that a pooled connection is reused only for the member that it was verified for.
 func (t *Transport) target(id raft.ServerID, fallback raft.ServerAddress) raft.ServerAddress {
 	return Qualify(string(id), t.resolve(id, fallback))
 }
 
-// EncodePeer implements raft.Transport. Addresses on the wire are not qualified.
+// EncodePeer implements raft.Transport. It sends addresses without the "name@" prefix that Qualify
+// adds.
 func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
 	return []byte(t.resolve(id, addr))
 }
 
-// DecodePeer implements raft.Transport. It undoes qualifyCandidate.
+// DecodePeer implements raft.Transport. It strips the "name@" prefix from an address.
 func (t *Transport) DecodePeer(b []byte) raft.ServerAddress {
 	return raft.ServerAddress(HostPort(raft.ServerAddress(b)))
 }

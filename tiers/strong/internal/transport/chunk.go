@@ -9,7 +9,8 @@ import "github.com/hashicorp/raft"
 const (
 	// chunkBytes limits the entry data in one request. A larger entry is sent by itself.
 	chunkBytes = 4 << 20
-	// chunkEntries is the number of entries up to which fill extends a request.
+	// chunkEntries is the maximum number of log entries in a request that is enlarged to help a
+	// lagging follower catch up.
 	chunkEntries = 256
 	// heldBytes is the approximate limit on log data that a member reads into memory at once, to
 	// send it to a lagging follower or to apply it.
@@ -20,8 +21,8 @@ const (
 // when transactions have up to maxTxn bytes.
 func EntriesAtOnce(maxTxn int) int { return min(max(8, heldBytes/max(maxTxn, 1)), 64) }
 
-// chunk returns how many of xs fit in the next request. The result is at least 1 unless xs is
-// empty.
+// chunk returns how many of the log entries xs fit in one AppendEntries request. The result is at
+// least 1 unless xs is empty.
 func chunk(xs []*raft.Log) int {
 	size := 0
 	for i, x := range xs {

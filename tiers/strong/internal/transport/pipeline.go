@@ -27,8 +27,8 @@ type pipeline struct {
 	commit    func() uint64           // returns the leader's commit index
 	check     func([]*raft.Log) error // rejects entries that must not be sent; may be nil
 	responses chan raft.AppendFuture  // read by Raft's response decoder
-	// ahead holds one batch of entries to send ahead. Further batches are dropped while it is full,
-	// and Raft sends them normally.
+	// ahead holds one batch of entries to send before the leader has stored them. Further batches
+	// are dropped while it is full, and Raft sends them normally.
 	ahead  chan []*raft.Log
 	more   notify.Signal // set when a future may have become ready
 	closed chan struct{}
@@ -69,8 +69,8 @@ type appendFuture struct {
 	begun time.Time
 	req   *raft.AppendEntriesRequest
 	resp  *raft.AppendEntriesResponse
-	// ahead is the request's last index if all of its entries were sent ahead. It is 0 if the
-	// request was sent and gets its own response.
+	// ahead is the request's last index if SendAhead has already sent all of its entries. It is 0
+	// if the request was sent normally and gets its own response.
 	ahead    uint64
 	answered bool // the request's own response has arrived; guarded by pipeline.mu
 }
@@ -132,7 +132,8 @@ func newPipeline(
 	}
 }
 
-// AppendEntries sends those entries of req that have not already been sent ahead.
+// AppendEntries sends the entries of req to the follower, except those that SendAhead already sent
+// while the leader was storing them.
 func (p *pipeline) AppendEntries(
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
@@ -212,8 +213,8 @@ func (p *pipeline) sendNext(xs []*raft.Log) bool {
 	return true
 }
 
-// write sends req, split into chunks if it is large. The response to the last chunk completes from,
-// which may be nil. The caller must hold p.sendLock.
+// write sends req, split into chunks if it is large. The response to the last chunk completes the
+// given future, which may be nil. The caller must hold p.sendLock.
 func (p *pipeline) write(req *raft.AppendEntriesRequest, from *appendFuture) error {
 	rest := *req
 	for n := chunk(rest.Entries); n < len(rest.Entries); n = chunk(rest.Entries) {
@@ -246,8 +247,8 @@ func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *appendFuture) 
 	return err
 }
 
-// track queues m, a request that is about to be sent, and a, a future for Raft. It skips m if
-// m.resp is nil, and a if it is nil.
+// track records a request that is about to be sent, so that its response can be matched to it, and
+// the future on which Raft awaits the result. Either may be absent.
 func (p *pipeline) track(m message, a *appendFuture) {
 	p.mu.Lock()
 	if m.resp != nil {

@@ -28,8 +28,8 @@ const (
 var (
 	// ErrClosed indicates that the transport has been closed.
 	ErrClosed = errors.New("the Raft transport is closed")
-	// ErrNotAdmitted is the response of a member without state whose identity the leader has not
-	// verified yet.
+	// ErrNotAdmitted is how a member with an empty data directory rejects Raft RPCs until the
+	// leader has verified its identity.
 	ErrNotAdmitted = errors.New(
 		"this member has no log, and the leader has not verified its identity yet",
 	)
@@ -55,7 +55,8 @@ type Config struct {
 	// never be sent.
 	Gone func(*raft.Log) bool
 
-	// Follows reports whether this member is the leader of term and replicates to the member id.
+	// Follows reports whether this member is the leader in the given term and replicates its log to
+	// the given member.
 	Follows func(id raft.ServerID, term uint64) bool
 	// Unfit returns an error if this member must not campaign in an election.
 	Unfit func() error
@@ -108,7 +109,7 @@ func New(c Config) *Transport {
 func (t *Transport) Consumer() <-chan raft.RPC { return t.merged }
 
 // SetHeartbeatHandler sets Raft's fast path for heartbeats, which bypasses the queue of other RPCs.
-// The admission check still applies.
+// Heartbeats are still rejected unless Config.Admits accepts them.
 func (t *Transport) SetHeartbeatHandler(f func(raft.RPC)) {
 	if f == nil {
 		t.NetworkTransport.SetHeartbeatHandler(nil)
@@ -194,8 +195,8 @@ func (t *Transport) Tell(ctx context.Context, command any) error {
 	}
 }
 
-// Skip discards the snapshot data that follows an InstallSnapshot RPC and then responds with
-// answer. It does so in the background.
+// Skip answers an InstallSnapshot RPC without installing the snapshot. In the background, it reads
+// and discards the snapshot data and then sends the given response.
 func (t *Transport) Skip(rpc raft.RPC, answer any) {
 	t.work.Go(func() {
 		_, err := io.Copy(io.Discard, rpc.Reader)
@@ -203,7 +204,8 @@ func (t *Transport) Skip(rpc raft.RPC, answer any) {
 	})
 }
 
-// RequestVote implements raft.Transport. It fails without sending if this member is unfit to lead.
+// RequestVote implements raft.Transport. It fails without sending if Config.Unfit reports that this
+// member must not lead.
 func (t *Transport) RequestVote(
 	id raft.ServerID,
 	target raft.ServerAddress,
@@ -219,8 +221,8 @@ func (t *Transport) RequestVote(
 	})
 }
 
-// RequestPreVote implements raft.WithPreVote. It fails without sending if this member is unfit to
-// lead.
+// RequestPreVote implements raft.WithPreVote. It fails without sending if Config.Unfit reports that
+// this member must not lead.
 func (t *Transport) RequestPreVote(
 	id raft.ServerID,
 	target raft.ServerAddress,
