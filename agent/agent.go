@@ -216,11 +216,11 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	return a, nil
 }
 
-// Tier returns the cluster's tree, covering all routes.
+// Tier returns the interface for reading, writing and watching the cluster's znodes, on all routes.
 func (a *Agent) Tier() tiers.Tier { return a.front }
 
-// Sessions returns the session table, for servers that manage sessions on behalf of their own
-// clients. Applications use [Agent.Session] instead.
+// Sessions returns the interface that opens, attaches and closes sessions, for servers that do so
+// on behalf of their own clients. Applications use [Agent.Session] instead.
 func (a *Agent) Sessions() tiers.SafeSessions { return a.conn.Sessions() }
 
 // Session returns the agent's shared session, which recipes such as locks use. It is opened on
@@ -270,7 +270,8 @@ func (a *Agent) Stats() tally.Stats {
 	return s
 }
 
-// WatchesOf returns the number of watches that w has, both in the cache and on the member.
+// WatchesOf returns the number of watches that the watcher w has set through this agent, whether
+// they are served by the agent's cache or by the connected member.
 func (a *Agent) WatchesOf(w tiers.Watcher) int {
 	return a.conn.Tier.WatchesOf(w) + remote.WatchesOf(a.conn.Client, w)
 }
@@ -281,7 +282,8 @@ func (a *Agent) EachDataWatch(f func(w tiers.Watcher, path string)) {
 	a.conn.Tier.EachDataWatch(f)
 }
 
-// Zxid returns the highest zxid of the replicated tree that the agent has seen.
+// Zxid returns the highest transaction ID (zxid) of the Raft-replicated tree that the agent has
+// seen.
 func (a *Agent) Zxid() tiers.Zxid { return a.conn.Client.Zxid() }
 
 // Close closes the agent's sessions, which deletes their ephemeral znodes, and disconnects. It

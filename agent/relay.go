@@ -27,9 +27,10 @@ var ErrCutOff = peernet.ErrNoWayUp
 // maxRelayedAgents is the maximum number of agents to which a relay serves feeds at the same time.
 const maxRelayedAgents = 10_000
 
-// relay serves other agents on Config.Listen. It authenticates them by certificate and serves
-// change feeds of the znodes that ACLs let them read. If a subtree contains znodes that the relay
-// itself may not read, it rejects feeds of that subtree, and agents get them from a member.
+// relay is the server with which this agent serves other agents on Config.Listen. It authenticates
+// them by certificate and streams changes to the znodes that ACLs let them read. If a subtree
+// contains znodes that the relay itself may not read, it refuses to stream that subtree, and agents
+// get it from a member.
 type relay struct {
 	port  *peernet.Relay
 	feeds *remote.Server
@@ -58,8 +59,8 @@ func (cfg *Config) checkListen(own *certs.Source) error {
 
 var errNoMember = fmt.Errorf("%w: the relay cannot reach any member", tiers.ErrUnavailable)
 
-// serve starts the relay. It serves change feeds to other agents from the cache, which uses the
-// disk until a member is reachable, and forwards their other streams to members.
+// serve starts the relay. The relay streams changes to other agents from its cache, which is loaded
+// from disk until a member is reachable. It forwards their other connections to members.
 func (a *Agent) serve() error {
 	client := a.conn.Client
 	port, err := peernet.OpenRelay(a.cfg.Network, a.cfg.Listen, peernet.RelayOptions{
@@ -149,8 +150,8 @@ var errNotCached = fmt.Errorf("%w: the relay's cache does not have the whole sub
 // stays well below the 4,096 feeds that a member allows per connection.
 const maxCopies = 2048
 
-// Feed opens a change feed from the cache. It returns errNotCached unless the relay has the whole
-// subtree.
+// Feed opens a stream of changes to a subtree, served from the relay's cache. It returns
+// errNotCached unless the whole subtree is cached.
 func (x cacheFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	refuse := func() (tiers.Feed, error) {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: errNotCached}

@@ -103,8 +103,9 @@ func (d *memberDialer) dial(ctx context.Context, addr string) (net.Conn, error) 
 	return c, err
 }
 
-// dialRelay returns the function that dials a relay's feed connection. It returns nil for an agent
-// that authenticates with a token, because a relay must not see the token.
+// dialRelay returns the function that opens the separate connection on which a relay serves change
+// feeds. It returns nil for an agent that authenticates with a token, because a relay must not see
+// the token.
 func (d *memberDialer) dialRelay(t *TLS) func(context.Context, string) (net.Conn, error) {
 	if t.Token != "" {
 		return nil

@@ -29,8 +29,8 @@ type Keeper struct {
 	closing bool                  // Close has been called; guarded by mu
 }
 
-// NewKeeper returns a Keeper that opens sessions in table for use with t. host names the node in
-// error messages.
+// NewKeeper returns a Keeper that opens its sessions through table, for use with the tier t. host
+// is the kind of node, such as "agent", and appears in error messages.
 func NewKeeper(
 	host string, t tiers.Tier, table tiers.SafeSessions, log *slog.Logger,
 ) *Keeper {

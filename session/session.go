@@ -114,15 +114,16 @@ func (s *Session) ID() tiers.SessionID { return s.lease.ID }
 // Timeout returns the session's timeout: the requested one, clamped to the cluster's bounds.
 func (s *Session) Timeout() time.Duration { return s.lease.Timeout }
 
-// Tier returns the tree that the session was opened for.
+// Tier returns the tier that was passed to [Open], in which the session creates its ephemeral
+// znodes.
 func (s *Session) Tier() tiers.Tier { return s.tier }
 
 // Context returns a context that is canceled when the session ends, and before any lock that it
 // holds could be granted to another client. [context.Cause] returns the reason.
 func (s *Session) Context() context.Context { return s.ctx }
 
-// Holds records that the session holds a lock until ctx is done. Lock implementations call it. The
-// lock is included in [Keeper.Count].
+// Holds counts one more lock as held by the session until ctx is done. Lock implementations call it
+// so that [Keeper.Count] can report the number of held locks.
 func (s *Session) Holds(ctx context.Context) {
 	s.locks.Add(1)
 	context.AfterFunc(ctx, func() { s.locks.Add(-1) })
@@ -155,8 +156,8 @@ func (s *Session) Abandon(ctx context.Context, why error) error {
 	return s.shutdown(ctx, why, func() error { return nil })
 }
 
-// shutdown cancels the session's context, waits for its goroutines, and then calls last. It stops
-// waiting when ctx is done.
+// shutdown cancels the session's context, waits for its goroutines, and then runs the final step
+// that the caller supplies. It stops waiting when ctx is done.
 func (s *Session) shutdown(ctx context.Context, why error, last func() error) error {
 	s.mu.Lock()
 	first := !s.closed

@@ -77,7 +77,8 @@ func (s *Session) refreshStanding() {
 	was := s.standing
 	reported := s.sessions.SafeUntil(s.lease.ID)
 	if reported.IsZero() && s.locks.Load() > 0 {
-		// A lock's znode was deleted and its holder has not noticed yet: keep the deadline.
+		// A lock's znode was deleted, but its holder may still be working. Treat the lease state as
+		// unknown, so that the previous deadline stays in force.
 		reported = lease.Unknown()
 	}
 	safe := s.tracker.Update(reported, s.lease.Timeout)
@@ -115,7 +116,7 @@ func (s *Session) finish(why error) {
 	s.end(why)
 }
 
-// terminate acquires s.standingMu and calls finish.
+// terminate ends the session locally, like finish, for callers that do not hold s.standingMu.
 func (s *Session) terminate(why error) {
 	s.standingMu.Lock()
 	defer s.standingMu.Unlock()

@@ -11,8 +11,8 @@ import (
 // scans all entries.
 const MaxACL = 1000
 
-// Admits reports whether an ACL entry that names who applies to any of the caller's identities. It
-// does not consider superusers, who need no entry; see [IsSuper].
+// Admits reports whether an ACL entry for this identity applies to a caller with the given
+// identities. It does not consider superusers, who need no entry; see [IsSuper].
 func (who Identity) Admits(caller []Identity) bool {
 	if who.Scheme == "world" {
 		return who.ID == "anyone"

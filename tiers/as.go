@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// As returns a view of t that adds ids to the callers of every read, transaction and feed. Its
-// watchers receive events for the znodes that ids may read.
+// As returns a wrapper of t that acts with the additional identities ids in the ACL checks of every
+// read, transaction and change feed. Its watchers receive events for the znodes that ids may read.
 func As(t Tier, ids ...Identity) Tier {
 	if len(ids) == 0 {
 		return t

@@ -33,7 +33,8 @@ type CacheBypasser interface {
 	Uncopied() Tier
 }
 
-// Uncopied returns a view of t that bypasses its cache, or t if it is not a [CacheBypasser].
+// Uncopied returns a tier with the same znodes as t whose reads and watches bypass the local cache.
+// It returns t itself if t is not a [CacheBypasser].
 func Uncopied(t Tier) Tier {
 	if c, ok := t.(CacheBypasser); ok {
 		return c.Uncopied()

@@ -33,8 +33,9 @@ type Contract struct {
 	// Histories means that previous versions of a znode can be read, provided that its route is
 	// configured to retain them.
 	Histories bool
-	// Generation increases when an agent adopts a rebuilt cluster. Zxids and versions of different
-	// generations are not comparable. It is local to the process, and always 0 on a member.
+	// Generation increases when an agent switches to a cluster that was re-created with a new ID.
+	// Zxids and versions from before and after the switch are not comparable. The counter is local
+	// to the process, and always 0 on a member.
 	Generation uint32 `json:"-" msgpack:"-"`
 }
 

@@ -24,7 +24,7 @@ func NewDigest(znodes int) Digest {
 // using a digest received from another process.
 func (d Digest) Valid() bool { return len(d) <= maxDigestBuckets && len(d)&(len(d)-1) == 0 }
 
-// Part returns the index of the bucket that path belongs to.
+// Part returns the index of the digest bucket whose checksum covers the znode at path.
 func (d Digest) Part(path string) uint32 {
 	h := uint32(2166136261) // FNV-1a, inlined because hash/fnv would allocate
 	for i := range len(path) {
@@ -39,8 +39,9 @@ func (d Digest) Add(c *Change) { d[d.Part(c.Path)] += c.Sum() }
 // Remove subtracts a znode from the checksum of its bucket. c must equal the Change that was added.
 func (d Digest) Remove(c *Change) { d[d.Part(c.Path)] -= c.Sum() }
 
-// Folded returns the digest reduced to the given number of buckets, which must be a power of two.
-// It returns d itself if d has no more buckets than that.
+// Folded merges buckets to produce a shorter digest of the same znodes, so that digests of
+// different lengths can be compared. The new length must be a power of two. Folded returns d itself
+// if d is no longer than that.
 func (d Digest) Folded(parts int) Digest {
 	if parts >= len(d) {
 		return d
@@ -60,8 +61,8 @@ func (d Digest) Sum() (sum uint64) {
 	return sum
 }
 
-// Differing returns the indexes of the buckets in which d and from differ. Both digests must have
-// the same length.
+// Differing compares two digests and returns the indexes of the buckets whose checksums differ. The
+// digests must have the same length.
 func (d Digest) Differing(from Digest) (parts []uint32) {
 	for i, s := range d {
 		if s != from[i] {

@@ -15,7 +15,8 @@ type Feeder interface {
 	Feed(q FeedQuery) (Feed, error)
 }
 
-// FeedOf opens a feed of t. It returns ErrContract if t does not support feeds.
+// FeedOf opens a change feed on t: a stream of the changes to one subtree. It returns ErrContract
+// if t does not implement [Feeder].
 func FeedOf(t Tier, q FeedQuery) (Feed, error) {
 	if f, ok := t.(Feeder); ok {
 		return f.Feed(q)
@@ -30,16 +31,18 @@ func FeedOf(t Tier, q FeedQuery) (Feed, error) {
 type FeedQuery struct {
 	Path   string     // root of the subtree
 	Caller []Identity // the feed omits znodes that none of these identities may read
-	// From is the Batch.At of the last complete batch that the reader applied. The feed resumes
-	// from that position if the tree can still determine what has changed since then.
+	// From is where an interrupted feed left off: the Batch.At of the last complete batch that the
+	// reader applied. The new feed resumes there if the tier can still determine what has changed
+	// since.
 	From Position
-	// Have is the digest of the reader's cache. If the feed cannot resume at From, it sends only
-	// the digest buckets that differ. An empty digest means that the cache is empty.
+	// Have holds the checksums of the reader's cache. If the feed cannot resume at From, it sends
+	// only the znodes in the buckets whose checksums differ. An empty digest means that the cache
+	// is empty.
 	Have Digest
 }
 
-// Position is an opaque position in a tree's sequence of changes. Only the tree that issued it can
-// interpret it, and possibly only on the same member.
+// Position is an opaque resume token for a change feed: it marks a point in a tree's sequence of
+// changes. Only the tree that issued it can interpret it, and possibly only on the same member.
 type Position []byte
 
 // Feed is a stream of changes to a subtree. Only one goroutine may call Next, but any goroutine may
@@ -59,9 +62,9 @@ type Feed interface {
 // with Complete set form one atomic update. Once the reader has applied them all, its cache equals
 // the subtree at position At. The intermediate states are not consistent.
 type Batch struct {
-	// Renewed lists the buckets of the reader's [Digest] that the feed resends in full. The reader
-	// must drop every znode in those buckets that does not appear in Changes by the end of this
-	// update. RenewAll means that all buckets are resent.
+	// Renewed lists the buckets of the reader's [Digest] whose znodes the feed resends in full.
+	// Once the next complete batch has arrived, the reader must drop every cached znode in those
+	// buckets that was not resent. RenewAll means that all buckets are resent.
 	Renewed  []uint32
 	RenewAll bool
 	// Changes holds the latest state of each changed path as of At. Each path appears once, in no
@@ -75,9 +78,9 @@ type Batch struct {
 	// Whole reports that ACLs hide no znode of the subtree from the reader. It is set only in
 	// complete batches.
 	Whole bool
-	// Fresh is set in complete batches: the cache then contains every write that was acknowledged
-	// before this time, which is on this process's monotonic clock. The feed sends empty batches to
-	// advance it.
+	// Fresh bounds the staleness of the reader's cache: after a complete batch, the cache contains
+	// every write that was acknowledged before this time. The time is on this process's monotonic
+	// clock. An idle feed sends empty batches to advance it.
 	Fresh time.Time
 
 	encoding sync.Once

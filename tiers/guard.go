@@ -1,9 +1,9 @@
 package tiers
 
-// GuardWrites makes subsequent transactions fail if check returns an error for any of their paths.
-// Reads and watches are not affected. The guard stays in effect across calls to Reroute, and nil
-// removes it. Use [Router.Settle] to wait for the transactions that were routed before the call.
-// check must not block.
+// GuardWrites installs a write filter: a transaction fails if the function check returns an error
+// for any of its paths. Reads and watches are not affected. The filter stays in effect across calls
+// to Reroute, and nil removes it. Use [Router.Settle] to wait for the transactions that were routed
+// before the call. The function must not block.
 func (r *Router) GuardWrites(check func(path string) error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -13,7 +13,8 @@ func (r *Router) GuardWrites(check func(path string) error) {
 	r.install(t)
 }
 
-// guarded returns a failed Pending if the table's guard rejects txn, and nil otherwise.
+// guarded runs the write filter that [Router.GuardWrites] installed. It returns a failed Pending if
+// the filter rejects txn, and nil otherwise.
 func (r *table) guarded(txn *Txn) *Pending {
 	for i := range txn.Ops {
 		op := &txn.Ops[i]

@@ -64,9 +64,9 @@ func AskAgain(ctx context.Context, err error, left *time.Duration) error {
 
 type forClientKey struct{}
 
-// ForClient marks a context for Sessions.Open and Sessions.Attach calls that a server makes on
-// behalf of a client whose rate limits the server enforces itself. Such a session is not charged to
-// the server's own rate limits, and opening it is not delayed by them.
+// ForClient marks ctx as belonging to a server that opens or attaches a session on behalf of one of
+// its clients, and that enforces that client's rate limits itself. Sessions.Open and
+// Sessions.Attach then neither charge the session to the server's own rate limits nor delay it.
 func ForClient(ctx context.Context) context.Context {
 	return context.WithValue(ctx, forClientKey{}, true)
 }

@@ -5,10 +5,11 @@ import (
 	"sync"
 )
 
-// order preserves each session's request order across the trees of a [Router]. A read that follows
-// a request to a different tree must wait for that request to complete, and the session's later
-// writes to the read's tree must not overtake the read. Such requests are queued in a lane. The
-// routing state of each in-flight request is stored in its Pending; see route.
+// order preserves each session's request order across the independent znode trees of a [Router]. A
+// read that follows a request to a different tree must wait for that request to complete, and the
+// session's later writes to the read's tree must not overtake the read. Such requests wait in a
+// lane: a FIFO queue for one session and one tree. The routing state of each in-flight request is
+// stored in its Pending; see route.
 type order struct {
 	mu sync.Mutex
 	// lanes holds the queues of requests that are waiting for results from other trees. A lane is
@@ -22,7 +23,8 @@ type route struct {
 	session SessionID // the session whose order the request is part of; 0 if none
 }
 
-// track records where the request was forwarded, unless it has already completed.
+// track records in p which tier and session its request was routed to, so that later reads can be
+// ordered after it. It does nothing if the request has completed.
 func (p *Pending) track(by route) {
 	p.mu.Lock()
 	if !p.done {
@@ -72,9 +74,9 @@ func (o *order) init() {
 	o.lanes = make(map[laneKey]*lane)
 }
 
-// submit forwards txn to t. If the session has requests queued in a lane for t's tree, txn is
-// queued after them. by is the routing table that chose t; its inFlight count is decremented once t
-// has received txn.
+// submit forwards txn to t, or queues it if earlier requests of its session are still waiting to be
+// sent to t's tree. Once t has received txn, submit decrements the inFlight count of the routing
+// table that chose t.
 func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending {
 	if txn.Session != 0 {
 		key := laneKey{txn.Session, treeOf(t)}
@@ -101,8 +103,9 @@ func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending
 	return p
 }
 
-// chainTo links p, which the router has already returned to its caller, to in, the Pending that the
-// tier returned. p takes over the Place of in and completes with its result.
+// chainTo makes p, a placeholder that the router returned for a queued request, stand for the
+// Pending that the tier later returned. p takes over that Pending's position in the request order
+// and completes with its result.
 func (p *Pending) chainTo(by route, in *Pending, merge func(*View)) {
 	at := in.Place()
 	p.mu.Lock()
@@ -118,8 +121,8 @@ func (p *Pending) chainTo(by route, in *Pending, merge func(*View)) {
 	})
 }
 
-// follow orders the read q after the request after. If merge is not nil, it is applied to the
-// resulting view.
+// follow starts the read q on t, ordered after the given earlier request. If the merge function is
+// not nil, it may modify the read's result.
 func (o *order) follow(
 	ctx context.Context, t Tier, q Query, after *Pending, merge func(*View),
 ) *Pending {
@@ -176,8 +179,9 @@ func (o *order) followWhenComplete(
 	return p
 }
 
-// advance runs the ready steps at the front of a lane, in order. It removes the lane only after the
-// last step has run, so that a new request cannot overtake that step.
+// advance forwards the requests at the front of a session's queue that no longer have to wait, in
+// order. It removes the queue only after forwarding the last one, so that a new request cannot
+// overtake it.
 func (o *order) advance(key laneKey, l *lane) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

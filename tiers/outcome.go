@@ -55,8 +55,9 @@ const (
 	FateFailed    // the transaction failed and changed nothing; see Outcome.Err
 	FateNever     // the transaction was not applied and never will be
 	FateForgotten // the transaction is older than the outcomes that members retain
-	// FateAmbiguous means that the session may have used the request ID for more than one write.
-	// Outcome.Write identifies the latest recorded candidate, if any. Nothing was sealed.
+	// FateAmbiguous means that the session may have used the request ID for more than one write, so
+	// the outcome cannot be determined. Outcome.Write identifies the latest recorded match, if any.
+	// The lookup does not prevent a delayed write from being applied.
 	FateAmbiguous
 )
 
@@ -99,7 +100,7 @@ type Outcome struct {
 	Version int32
 }
 
-// ErrSealed means that a transaction was rejected because an outcome lookup had already reported it
-// as never applied. The lookup seals the transaction so that this result stays true if the
-// transaction arrives late.
+// ErrSealed means that a transaction arrived late and was rejected, because an outcome lookup had
+// already reported it as never applied. Such a lookup seals the transaction, that is, bars it from
+// being applied, so that its answer stays true.
 var ErrSealed = errors.New("write arrived after an outcome lookup reported it as never applied")

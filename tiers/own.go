@@ -11,8 +11,9 @@ const OwnPath = "/zookeeper/strata"
 // immutable, and reveals nothing to a caller that has not read the znode of the value itself.
 const PiecesPath = OwnPath + "/pieces"
 
-// IsPiece reports whether q is a plain read of a chunk below [PiecesPath]. Because chunks are
-// immutable, the result may be cached by path, and a relay may serve it to other agents.
+// IsPiece reports whether q is a plain read of one chunk of a large value; see [PiecesPath].
+// Because chunks are immutable, the result may be cached by path, and a relay may serve it to other
+// agents.
 func (q *Query) IsPiece() bool {
 	return q.Want == WantData && !q.Fresh && q.Watch == nil &&
 		strings.HasPrefix(q.Path, PiecesPath+"/")

@@ -88,7 +88,8 @@ func SplitPath(path string) (parent, name string) {
 	return path[:i], path[i+1:]
 }
 
-// AtOrBelow reports whether path is top or a descendant of top. Both must be clean absolute paths.
+// AtOrBelow reports whether the first path equals the second or is one of its descendants. Both
+// must be clean absolute paths.
 func AtOrBelow(path, top string) bool {
 	n := len(top)
 	return len(path) >= n && (len(path) == n || path[n] == '/' || n == 1) && path[:n] == top

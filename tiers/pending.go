@@ -30,8 +30,8 @@ func Completed(r Receipt, err error) *Pending {
 // implementations.
 func NewPending(w WriteID) *Pending { return &Pending{write: w} }
 
-// queuedTxn is implemented by the Place.Order of a transaction that is, or was, queued on its
-// member by throttling.
+// queuedTxn is a handle to a transaction that throttling holds, or held, in a queue on its member.
+// The tier stores the handle in the transaction's Place.Order.
 type queuedTxn interface {
 	WriteID() WriteID          // returns the transaction's ID, or zero while it is queued
 	Withdraw(cause error) bool // rejects the transaction if it is still queued, so it never applies
@@ -58,7 +58,7 @@ func (p *Pending) withdraw(cause error) bool {
 // includes the transaction's ID.
 func (p *Pending) Unknown(cause error) error {
 	if w, ok := p.Place().Order.(interface{ Flush() }); ok {
-		w.Flush() // a write that awaits an eager check has no ID yet
+		w.Flush() // a write that is still being prechecked has no ID yet
 	}
 	return &UnknownOutcomeError{Cause: cause, Write: p.Write()}
 }

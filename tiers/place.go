@@ -12,12 +12,13 @@ type Place struct {
 	Number uint64
 }
 
-// SetPlace sets the position of the request. Only the tier that created p may call it, and only
-// before p is shared.
+// SetPlace records the request's position in its tier's request order, so that [Tier.Follow] can
+// order a read after it. Only the tier that created p may call it, and only before p is shared.
 func (p *Pending) SetPlace(at Place) { p.place = at }
 
-// Place returns the position set by SetPlace. If none was set, the returned Order is p itself, so a
-// tier can recognize the request only by pointer identity.
+// Place returns the request's position in its tier's request order, as recorded by SetPlace. If
+// none was recorded, the returned Order is p itself, so a tier can recognize the request only by
+// pointer identity.
 func (p *Pending) Place() Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,13 +33,14 @@ func (p *Pending) placeLocked() Place {
 	return p.place
 }
 
-// Relay returns a new Pending with the same Place and write ID as in. It is intended for a tier
-// that wraps another tier and modifies its results. The caller must complete the new Pending.
+// Relay returns a new Pending that has the same write ID and position in the request order as its
+// argument. It is intended for a tier that wraps another tier and modifies its results. The caller
+// must complete the new Pending.
 func Relay(in *Pending) *Pending { return &Pending{write: in.Write(), place: in.Place()} }
 
-// Below returns the Pending that a wrapping tier must pass to the underlying tier's Follow to order
-// a read after p. If p was created by [Relay] from a Pending without an explicit Place, Below
-// returns that Pending; otherwise it returns p. If p is nil, it returns nil.
+// Below unwraps a Pending, so that a wrapping tier can pass it to the underlying tier's Follow. If
+// [Relay] created p from a Pending without an explicit [Place], Below returns that original.
+// Otherwise it returns p, which may be nil.
 func (p *Pending) Below() *Pending {
 	if p == nil {
 		return nil

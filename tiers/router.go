@@ -22,8 +22,8 @@ type Route struct {
 // Place of the underlying tier or no Place; see [Relay].
 type SharedTree interface{ TreeOf() Tier }
 
-// TreeOf returns the tier that stores the tree that t exposes. That is t itself, unless t is a
-// [SharedTree].
+// TreeOf returns the tier that actually stores the znodes that t serves: the underlying tier if t
+// is a [SharedTree], and otherwise t itself.
 func TreeOf(t Tier) Tier { return treeOf(t) }
 
 // Router combines several tiers into one tree and is itself a [Tier]. Each path is served by the
@@ -73,7 +73,7 @@ func (r *Router) Reroute(root Tier, routes ...Route) error {
 	return nil
 }
 
-// install replaces the current table with t. The caller holds r.mu.
+// install makes t the routing table for subsequent requests. The caller must hold r.mu.
 func (r *Router) install(t *table) {
 	old := r.table.Load()
 	t.previousTrees = old.previousTrees
@@ -115,7 +115,7 @@ func (r *Router) Contract(path string) Contract {
 	return t.Contract(path)
 }
 
-// Touch forwards a session heartbeat to every tree.
+// Touch forwards a session heartbeat to every tier that stores its own tree of znodes.
 func (r *Router) Touch(id SessionID) {
 	for _, t := range r.table.Load().trees {
 		t.Touch(id)
@@ -191,8 +191,8 @@ func (r *Router) Follow(ctx context.Context, q Query, after *Pending) *Pending {
 	return r.order.follow(ctx, t, q, after, func(v *View) { at.addMounts(&q, v) })
 }
 
-// AddWatch sets a watch in the tier that serves path. A recursive watch is also set in every tree
-// that is mounted below path.
+// AddWatch sets a watch in the tier that serves path. A recursive watch is also set in the tiers
+// that store the routes below path, so that it covers the whole subtree.
 func (r *Router) AddWatch(path string, scope Scope, w Watcher) error {
 	armed := r.table.Load().tiersToWatch(path, scope)
 	for i, t := range armed {

@@ -13,7 +13,8 @@ type Lease struct {
 	// session is still alive.
 	Password [16]byte
 	Timeout  time.Duration // the negotiated session timeout
-	// the attachment generation, which changes each time the session is attached
+	// Grip changes each time the session is attached. It distinguishes the current holder's Lease
+	// from those of previous holders.
 	Grip uint64
 }
 
@@ -82,14 +83,15 @@ type ReadOnlySessions interface {
 		cut func(error)) (Lease, error)
 }
 
-// SeenSessions is implemented by session tables whose member can be partitioned from the cluster,
-// and may then be unaware of sessions that were opened on the other side.
+// SeenSessions is an optional interface of a session table. It lets a partitioned member avoid
+// reporting a session as expired merely because the session was opened on the other side of the
+// partition.
 type SeenSessions interface {
-	// AttachSeen is like Attach for a client that has observed the replicated tree up to zxid seen,
-	// on any member. If this member is partitioned, is behind that zxid and does not know the
-	// session, it returns ErrUnavailable so that the client tries other members. Once the client
-	// has been retrying for a whole session timeout, the session cannot still be alive anywhere,
-	// and AttachSeen returns ErrSessionExpired.
+	// AttachSeen is like Attach, but also takes the highest zxid that the client has seen on any
+	// member. A partitioned member that is behind that zxid may not know the session yet. It then
+	// returns ErrUnavailable, so that the client tries other members. Once the client has been
+	// retrying for a whole session timeout, the session cannot still be alive anywhere, and
+	// AttachSeen returns ErrSessionExpired.
 	AttachSeen(ctx context.Context, seen Zxid, id SessionID, password []byte,
 		timeout time.Duration, cut func(error)) (Lease, error)
 }

@@ -108,7 +108,8 @@ func (r *table) route(path string) (prefix string, t Tier) {
 	return "/", r.root
 }
 
-// addMounts adds the mount points directly below q.Path to the child list and child count in v.
+// addMounts makes the routes that are mounted directly below q.Path appear as its children, by
+// adding them to the child list and child count in v.
 func (r *table) addMounts(q *Query, v *View) {
 	names := r.mounts(q.Path)
 	if len(names) == 0 || q.Want == WantNothing || q.Want == WantEphemerals ||
@@ -137,9 +138,9 @@ func (r *table) mounts(path string) []string {
 	return r.mountNames[path]
 }
 
-// tierOf returns the single tier that serves all operations of txn, or an already failed Pending if
-// txn spans trees or deletes the parent of a mount point. If the operations use several tiers that
-// share a tree, it returns the tier that stores the tree.
+// tierOf returns the tier to which txn must be submitted. If the operations use several tiers that
+// share one tree, that is the tier that stores the tree. If txn spans independent trees or deletes
+// the parent of a mount point, tierOf returns a failed Pending instead.
 func (r *table) tierOf(txn *Txn) (t Tier, refused *Pending) {
 	if r.guard != nil {
 		if refused = r.guarded(txn); refused != nil {

@@ -58,8 +58,9 @@ type Op struct {
 	// moved after that zxid, the operation fails with ErrSessionMoved. Zero moves the session
 	// unconditionally. Only the replicated tree checks AsOf, from feature level 1.
 	AsOf Zxid
-	// Expired is for closeSession: the session timed out, as opposed to being closed by its client.
-	// The session table sets it for trees other than the replicated one. See [WantLosses].
+	// Expired marks a closeSession operation for a session that timed out, as opposed to one that
+	// its client closed. It is set for tiers outside the Raft-replicated tree, so that they can
+	// report the session's ephemeral znodes as expired; see [WantLosses].
 	Expired bool
 }
 
@@ -80,8 +81,9 @@ type Txn struct {
 	// bytes. On routes that retain history, it is stored with each [Revision] that the transaction
 	// creates. It is ignored on other routes and at feature level 0.
 	Note string
-	// Checked is set by the member that receives the transaction. It is the zxid of the validation
-	// rules against which that member checked the values. See [RulesPath].
+	// Checked identifies, by zxid, the version of the validation rules against which the
+	// transaction's data was checked. The member that receives the transaction sets it. See
+	// [RulesPath].
 	Checked Zxid
 	// Waits declares that the caller handles throttling itself. A rate limit or an overloaded
 	// cluster then rejects the transaction promptly with a *[LimitedError], and the caller waits
@@ -92,9 +94,9 @@ type Txn struct {
 	// delay a session's transaction that creates no znode, because other clients may be waiting for
 	// the znodes that it deletes or renews.
 	Waits bool
-	// Waited exempts the transaction from throttling, and releases any throttled transactions that
-	// precede it in its session. It is set by [Do] once its wait budget is exhausted, and by
-	// servers that enforce rate limits on their own clients.
+	// Waited exempts the transaction from throttling. Earlier transactions of its session that
+	// throttling has queued are then submitted too. [Do] sets it after retrying for [MostHeld], and
+	// so do servers that enforce rate limits on their own clients.
 	Waited bool
 }
 
@@ -157,10 +159,10 @@ const (
 	// the ACL at that time (redacted as for WantACL), and View.History contains only that version.
 	// The read fails like WantHistory, or with [ErrNoRevision].
 	WantRevision
-	// WantLosses lists the ephemeral children of the znode that were recently lost to session
-	// expiry, as opposed to deleted or closed by a client: View.Losses. The znode need not exist.
-	// Deleting it clears the list. Each member keeps its own list in bounded memory. A tier that
-	// keeps none leaves View.Losses nil, or returns an error.
+	// WantLosses returns, in View.Losses, the ephemeral children of the znode that recently
+	// disappeared because their session expired, rather than at a client's request. The znode need
+	// not exist. Deleting it clears the list. Each member keeps its own list in bounded memory. A
+	// tier that keeps none leaves View.Losses nil, or returns an error.
 	WantLosses
 )
 
@@ -186,9 +188,9 @@ type Query struct {
 	// AtLeast delays the read until this zxid has been applied locally, or until the context is
 	// done.
 	AtLeast Zxid
-	// Prefix allows the read to return any prefix of the commit order that includes AtLeast, even
-	// on a linearizable route, which saves the round trip to the leader. It is for callers that
-	// know which commit they need to observe. A tier may ignore it.
+	// Prefix allows the read to return stale state, provided that it includes all commits up to
+	// AtLeast. On a linearizable route, this saves the round trip to the leader. It is for callers
+	// that know which commit they need to observe. A tier may ignore it.
 	Prefix bool
 	// Revision is the [Revision.Number] of the version to read with WantRevision.
 	Revision int64

@@ -22,8 +22,8 @@ type subquery struct {
 	ignoreMissing bool
 }
 
-// subqueries splits q into one or more reads per tree. It returns nil if the tier that serves
-// q.Path can execute q by itself.
+// subqueries splits a read that spans several mounted trees into reads of the individual trees. It
+// returns nil if the tier that serves q.Path can execute q by itself.
 func (r *table) subqueries(q *Query) []subquery {
 	switch q.Want {
 	case WantDescendants:

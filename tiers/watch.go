@@ -66,13 +66,14 @@ type IdentifiedWatcher interface {
 	Identities() []Identity
 }
 
-// SessionWatcher is a Watcher that requires ZooKeeper's ordering through agents and relays: its
-// events arrive in commit order, each before any response that shows the same or a later commit of
-// the tree. An agent arms its watches at a member instead of in its cache.
+// SessionWatcher is a Watcher that needs ZooKeeper's ordering guarantee even through agents and
+// relays: events arrive in commit order, and before any response that reflects the same or a later
+// commit. To provide that, an agent sets such a watcher's watches on a member instead of in its own
+// cache.
 type SessionWatcher interface {
 	Watcher
-	// Session returns the Query.Session of the watcher's reads, which may be zero. After an event,
-	// these reads show the change.
+	// Session returns the session in which the watcher's client reads (its Query.Session), which
+	// may be zero. Once an event has been delivered, reads in that session reflect the change.
 	Session() SessionID
 	// WatchesLost reports that events may have been missed and that the watches were removed. The
 	// watcher must arm them again and then reread the znodes. The rules for Notify apply.

@@ -8,17 +8,18 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// Records carry a count of the changes to their parent's child list (see crdt.Map.Children), so
-// that all members report the same Cversion and Pzxid. A member can observe a change before a
-// record accounts for it. For example, the ephemeral znodes of an ended session are hidden before
-// their tombstones arrive. The member then counts the change locally and waits for the record.
+// Each replicated record carries a count of the changes to its parent's child list (see
+// crdt.Map.Children), so that all members report the same Cversion and Pzxid. A member can observe
+// a change before any record's count includes it. For example, the ephemeral znodes of an ended
+// session are hidden before their tombstones arrive. The member then counts the change locally and
+// waits for the record.
 
 const (
-	// publishChangesAfter is how long a member waits for a record that accounts for a child list
-	// change before it publishes the change itself.
+	// publishChangesAfter is how long a member that has seen a child list change waits for another
+	// member to replicate the updated change count, before it does so itself.
 	publishChangesAfter = 10 * time.Second
-	// changesName is the name of a placeholder child that never exists. Its tombstone carries the
-	// count of child list changes that no other record accounts for.
+	// changesName is the name of a placeholder child that never exists. A member writes a tombstone
+	// for it to replicate a parent's child list change count when no real record does.
 	changesName = ".changes"
 )
 
@@ -41,8 +42,8 @@ func (v *view) recount(path string, z *znode) {
 	m.listClock = max(m.listClock, now.Clock)
 }
 
-// listChanged accounts for one change to the child list of z. r is the record that caused the
-// change, or nil if there is none. The caller must hold v.mu.
+// listChanged counts one addition or removal of a child of z, for its Cversion and Pzxid. r is the
+// record that caused the change, or nil if there is none. The caller must hold v.mu.
 func (v *view) listChanged(path string, z *znode, r *crdt.Record) {
 	m := z.ensureExtra()
 	switch {
@@ -75,10 +76,11 @@ func (v *view) hides(path string) bool {
 	return false
 }
 
-// publishListChanges returns placeholder tombstones for child list changes that this member has
-// counted but that no record accounts for. This happens when a host's znodes were hidden and then
-// restored, or when a crash lost the counting records. The work is staggered by rank. The caller
-// must hold view.mu and commit the returned records.
+// publishListChanges returns placeholder tombstones that replicate the child list changes that only
+// this member has counted, so that all members agree on Cversion. Such changes arise when ephemeral
+// znodes were hidden and then restored, or when a crash lost records. Members wait in proportion to
+// their rank, so that normally only one does this. The caller must hold view.mu and commit the
+// returned records.
 func (w *writer) publishListChanges(rank int, now time.Time) (rs []*crdt.Record) {
 	v := w.t.view
 	for path, since := range v.unpublished {

@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	// maxAhead is the maximum clock skew that this member follows. A record whose clock is further
-	// ahead is still merged, but it advances the hybrid clock only for its own path.
+	// maxAhead is how far ahead of local time another member's clock may be and still advance this
+	// member's hybrid logical clock. A record from further ahead is still merged, but affects the
+	// timestamps of later writes only on its own path.
 	maxAhead = time.Minute
 	// warnEvery is the minimum interval between clock skew warnings about the same member.
 	warnEvery = time.Hour
@@ -51,7 +52,7 @@ func (c *clocks) limit() uint64 {
 	return millisToClock(c.wall(time.Now()).Add(maxAhead).UnixMilli())
 }
 
-// warnIfClockAhead logs a warning if r was written by a member whose clock is beyond limit. The
+// warnIfClockAhead logs a clock skew warning if the timestamp of r exceeds the given limit. The
 // caller must hold view.mu.
 func (t *Tier) warnIfClockAhead(r *crdt.Record, limit uint64) {
 	if r.Clock <= limit || r.Origin.Name == t.cfg.Name {

@@ -97,8 +97,8 @@ type message struct {
 	// known is a version vector. In a sync request, it is the requester's vector. In a message with
 	// records, it is the vector that the receiver may adopt once it has merged them.
 	known crdt.Vector
-	// relayed is like known, for records received through members of release 0.1.0; see
-	// [crdt.Map.Relayed].
+	// relayed is a second version vector. It covers the records that arrived through members of
+	// release 0.1.0, which drop newer fields; see [crdt.Map.Relayed].
 	relayed crdt.Vector
 	more    bool // the response is truncated, and the requester must ask for the rest
 	legacy  bool // the sender runs release 0.1.0

@@ -79,8 +79,9 @@ type Config struct {
 	// Expire makes the tier expire local sessions that have not been touched within their timeout.
 	// Leave it false if a session table handles expiry; Touch is then a no-op.
 	Expire bool
-	// Register decides when the sessions of unreachable members have ended. If nil, each member
-	// decides for itself, provided that it can reach a majority of the members that it knows.
+	// Register is the quorum-backed authority that decides when the sessions of unreachable members
+	// have ended. If nil, each member decides for itself, provided that it can reach a majority of
+	// the members that it knows.
 	Register Register
 	// Number returns this member's unique number in the cluster, starting at 1, or false if none
 	// has been assigned yet. The number makes sequential znode names unique. If Number is nil,

@@ -57,15 +57,15 @@ func sizeOf(rs []*crdt.Record) (n uint64) {
 }
 
 // fits reports whether the disk can hold a compacted journal of the given size alongside the
-// current one. This may use nearly all of the reserve, because the current file is deleted
-// afterwards.
+// current one. Compaction may use nearly all of Config.DiskReserve, because the current file is
+// deleted afterwards.
 func fits(size uint64, room freespace.Room) bool {
 	return room.Reserve == 0 || room.Free >= size+room.Reserve/16
 }
 
-// rewriteIfItFits compacts the journal if it mostly holds superseded records or, on a nearly full
-// disk, if compaction would free a useful part of the reserve. must forces a rewrite, which is
-// needed after a failed write has left the file incomplete.
+// rewriteIfItFits compacts the journal if most of its records are superseded, or if that would free
+// useful space on a nearly full disk. The caller forces a rewrite after a failed write has left the
+// file incomplete.
 func (j *journal) rewriteIfItFits(must bool) error {
 	room := j.space.Now()
 	if !must && j.size <= max(minRewrite, rewriteAt*j.base) && !room.Short() {
@@ -92,7 +92,7 @@ func (j *journal) rewriteIfItFits(must bool) error {
 }
 
 // openForAppend opens the existing journal without compacting it, and truncates it to size bytes.
-// live is the estimated size of its current records.
+// The second argument estimates the bytes of records that have not been superseded.
 func (j *journal) openForAppend(size int64, live uint64) error {
 	f, err := os.OpenFile(j.path, os.O_WRONLY, 0)
 	if err != nil {

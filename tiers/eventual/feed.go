@@ -12,10 +12,10 @@ import (
 
 var _ tiers.Feeder = (*Tier)(nil)
 
-// Feed opens a change feed of this member's local state. Feed positions are valid only for this
-// incarnation of this member; a reader that moves to another member resynchronizes by digest.
-// Batch.Fresh is derived from [tiers.View.Staleness]. The feed delivers nothing until the member
-// has finished its initial sync (see [Tier.Complete]).
+// Feed opens a stream of the changes to a subtree of this member's replica. A reader can resume the
+// stream only on this member and until it restarts; elsewhere, the reader resynchronizes by
+// comparing checksums. Batch.Fresh is derived from [tiers.View.Staleness]. The feed delivers
+// nothing until the member has finished its initial sync (see [Tier.Complete]).
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	v := t.view
 	v.mu.Lock()

@@ -42,7 +42,7 @@ type Member struct {
 	// LastAlive is the last time at which the member was known to be alive. For a live member, it
 	// is the current time.
 	LastAlive time.Time
-	// Since is the time at which the member's current incarnation was first seen.
+	// Since is the time at which the member was first seen after its latest start.
 	Since time.Time
 }
 
@@ -242,8 +242,8 @@ func (g *gossip) updateMember(n *memberlist.Node, s State) {
 	g.notifyChanged()
 }
 
-// markLeft marks an incarnation as Left. It does not wait for memberlist, whose broadcast may reach
-// no live member when many leave together.
+// markLeft records that one run (incarnation) of a member has announced its departure. It does not
+// wait for memberlist, whose broadcast may reach no live member when many leave together.
 func (g *gossip) markLeft(o crdt.Origin) {
 	if g == nil || o.Name == g.t.cfg.Name {
 		return

@@ -9,7 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// Life is the state of a session according to the [Register].
+// Life says whether a session is alive and where it is attached, as decided by a quorum; see
+// [Register].
 type Life uint8
 
 const (
@@ -35,23 +36,26 @@ type Register interface {
 }
 
 const (
-	// hostsInterval is the interval between checks for ephemeral znodes on unreachable hosts.
+	// hostsInterval is the interval between checks for ephemeral znodes whose session is attached
+	// to an unreachable member.
 	hostsInterval = 250 * time.Millisecond
-	// scanCostPerSession is the delay, per session, before an unreachable host's sessions are
-	// scanned again. It keeps scans to a small fraction of a CPU core however many sessions there
-	// are.
+	// scanCostPerSession spaces out the checks of an unreachable member's sessions: the next check
+	// waits this long for each session. That keeps the checks to a small fraction of a CPU core,
+	// however many sessions there are.
 	scanCostPerSession = 20 * time.Microsecond
 	// rankDelay staggers cleanup work that any member could do. Each member waits rankDelay times
-	// its rank, so that normally only the first member does the work.
+	// its rank, which is its position by name among the live members, so that normally only the
+	// first does the work.
 	rankDelay = 2 * time.Second
-	// tombstoneAfter is how long after their session timeout the hidden ephemeral znodes of an
-	// unreachable host are deleted. maxTombstonesPerScan is the approximate limit on deletions in
-	// one scan.
+	// tombstoneAfter is how long after their session timeout the ephemeral znodes of an unreachable
+	// member, which are already hidden from clients, are deleted. maxTombstonesPerScan is the
+	// approximate limit on such deletions in one periodic check.
 	tombstoneAfter       = time.Minute
 	maxTombstonesPerScan = 1000
 )
 
-// watchHosts periodically updates the staleness estimate and runs checkAbsentHosts.
+// watchHosts periodically updates the staleness that reads report, and checks for ephemeral znodes
+// whose session is attached to an unreachable member.
 func (t *Tier) watchHosts(ctx context.Context) {
 	tick := align.NewTicker(hostsInterval)
 	defer tick.Stop()
@@ -128,12 +132,15 @@ func (h *membership) absentFor(host crdt.Origin, now time.Time) time.Duration {
 	return max(now.Sub(since), 1)
 }
 
-// checkAbsentHosts hides, restores or deletes the ephemeral znodes whose host is unreachable.
+// checkAbsentHosts hides, restores or deletes the ephemeral znodes whose host, the member to which
+// their session is attached, is unreachable.
 //
-// With a Register, the znodes stay visible until the Register ends their session. The Register may
-// not know a session, because its host had no quorum or runs release 0.1.0. Such a session is
-// listed once the host has been absent for the session timeout. Without a Register, a member that
-// can reach a majority hides the znodes after that timeout, until the host returns.
+// If a quorum tracks sessions (Config.Register), the znodes stay visible until it ends their
+// session. The quorum may not know a session, because the host had no quorum or runs release 0.1.0.
+// It is asked to track such a session once the host has been absent for the session timeout.
+//
+// Without a Register, a member that can reach a majority hides the znodes after that timeout, until
+// the host returns.
 func (t *Tier) checkAbsentHosts(now time.Time) {
 	h := t.membership()
 	v := t.view
@@ -179,10 +186,11 @@ func (t *Tier) checkAbsentHosts(now time.Time) {
 	}
 }
 
-// applyRegisterState hides or shows the ephemeral znodes that a session has on host, according to
-// the Register. If the session has ended, it returns tombstones for them. If the session must be
-// listed in the Register, it returns the session's timeout as list. Both actions are staggered by
-// rank, so that normally one member performs them. The caller must hold view.mu.
+// applyRegisterState applies the quorum's decision about a session to the ephemeral znodes that it
+// has on an unreachable member. If the session has ended, it hides the znodes and returns
+// tombstones for them. If the quorum must be asked to track the session, it returns the session's
+// timeout. Members take turns (see rankDelay), so that normally only one does either. The caller
+// must hold view.mu.
 func (t *Tier) applyRegisterState(
 	host crdt.Origin, session int64, away time.Duration, rank int, now time.Time,
 ) (wrote []*crdt.Record, list time.Duration) {
@@ -213,8 +221,8 @@ func (t *Tier) applyRegisterState(
 	return wrote, list
 }
 
-// setHidden hides or shows the ephemeral znodes that a session has on host, and fires the resulting
-// watch events. The caller must hold view.mu.
+// setHidden hides from clients, or shows again, the ephemeral znodes that a session has on the
+// given member, and fires the resulting watch events. The caller must hold view.mu.
 func (t *Tier) setHidden(host crdt.Origin, session int64, hide bool) {
 	v := t.view
 	v.hide(host, session, hide)
@@ -240,8 +248,8 @@ func (t *Tier) hideEnded() {
 	}
 }
 
-// life returns the session's state according to the Register, or LifeUnknown if there is no
-// Register.
+// life returns the quorum's decision on whether the session is alive, or LifeUnknown if
+// Config.Register is nil.
 func (t *Tier) life(id tiers.SessionID) Life {
 	if id == 0 || t.cfg.Register == nil {
 		return LifeUnknown
@@ -261,7 +269,7 @@ func (t *Tier) attachedHere(id tiers.SessionID) bool {
 	return t.cfg.Register != nil && !t.cfg.Register.Heard(id).IsZero()
 }
 
-// sessionEnded reports whether the Register has ended the session.
+// sessionEnded reports whether a quorum has decided that the session has ended; see [Register].
 func (t *Tier) sessionEnded(session int64) bool {
 	return t.life(tiers.SessionID(session)) == LifeEnded
 }
@@ -283,13 +291,13 @@ func (t *Tier) hideEndedAt(path string) {
 	}
 }
 
-// checkAbsentSession hides or shows the ephemeral znodes that a session has on host, when there is
-// no Register.
+// checkAbsentSession hides or shows the ephemeral znodes that a session has on an unreachable
+// member. It is used when no quorum tracks sessions (Config.Register is nil).
 //
-// It returns tombstones for hidden znodes that are no longer expected to be reclaimed: those of
-// this member's previous incarnations, and those of a host that has been absent for a long time.
-// Deleting them saves newly started members from waiting for that host again. If the host does
-// return, it rewrites its records. The caller must hold view.mu.
+// It returns tombstones for hidden znodes that are unlikely to be reclaimed: those from this
+// member's previous runs, and those of a member that has been absent for a long time. Deleting them
+// saves newly started members from waiting for that member again. If it does return, it rewrites
+// its records. The caller must hold view.mu.
 func (t *Tier) checkAbsentSession(
 	host crdt.Origin, session int64, away time.Duration, h *membership, now time.Time,
 ) (wrote []*crdt.Record) {

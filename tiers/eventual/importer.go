@@ -18,7 +18,7 @@ type Importer struct{ t *Tier }
 // NewImporter returns an Importer for t.
 func NewImporter(t *Tier) Importer { return Importer{t} }
 
-// Imported is a znode of another tier.
+// Imported is a znode that an [Importer] copies from another tier into the eventual tier.
 type Imported struct {
 	Path string
 	Data []byte // retained, so it must not be modified
@@ -61,8 +61,9 @@ func (m Importer) CheckSpace(size uint64) error {
 // Write stores and replicates znodes, whose parents must come first. It writes nothing if one of
 // them fails [Imported.Check].
 //
-// Ephemeral znodes get a host that never ran. Like those of a crashed member, they remain until the
-// Register ends their session, or until a member opens the session and takes them over.
+// Ephemeral znodes are attributed to a member that does not exist. Like those of a crashed member,
+// they remain until a quorum ends their session, or until a member opens the session and takes them
+// over.
 func (m Importer) Write(znodes []Imported) error {
 	for i := range znodes {
 		if err := znodes[i].Check(); err != nil {
@@ -93,14 +94,16 @@ func (m Importer) Write(znodes []Imported) error {
 	return nil
 }
 
-// Count returns the number of records that Clear would delete.
+// Count returns the number of records that [Importer.Clear] would delete for the paths that the
+// callback selects.
 func (m Importer) Count(within func(path string) bool) int {
 	m.t.view.mu.RLock()
 	defer m.t.view.mu.RUnlock()
 	return len(m.t.view.liveRecords(within))
 }
 
-// Clear deletes the znodes at the selected paths, including hidden and suspended ones.
+// Clear deletes the znodes at the paths that the callback selects. That includes ephemeral znodes
+// that are currently invisible but could reappear if their session proves to be alive.
 func (m Importer) Clear(within func(path string) bool) {
 	t, now := m.t, time.Now()
 	t.view.mu.Lock()
@@ -154,18 +157,18 @@ func covers(known, v crdt.Vector) bool {
 	return true
 }
 
-// Mute suppresses the watch events of the paths for which muted returns true, until the next call.
-// If muted is nil, all events are delivered. muted must not block or call the tier.
+// Mute suppresses watch events for the paths that the callback selects, until the next call. A nil
+// callback restores all events. The callback must not block or call the tier.
 func (m Importer) Mute(muted func(path string) bool) { m.t.view.hub.Mute(muted) }
 
 // HideEnded hides the ephemeral znodes of ended sessions now, rather than at the next periodic
 // check.
 func (m Importer) HideEnded() { m.t.hideEnded() }
 
-// AdoptWatch takes over a watch from another tier, in which the znode existed or not. The watcher
-// is notified of a creation or deletion if that differs here. Otherwise, an existing znode is
-// reported as changed, because its zxids are new and its content may be. A one-shot watch that has
-// fired is not set.
+// AdoptWatch moves a watch here from another tier. The last argument says whether the znode existed
+// in that tier. If it now exists in only one of the two, the watcher is notified of a creation or
+// deletion. If it exists in both, it is reported as changed, because its zxids are new and its data
+// may be too. A one-shot watch that fires in this way is not set again.
 func (m Importer) AdoptWatch(w tiers.Watcher, path string, scope tiers.Scope, existed bool) {
 	v := m.t.view
 	v.mu.Lock()

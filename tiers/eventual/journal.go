@@ -32,8 +32,8 @@ const (
 	// stores them.
 	flushOwn   = 50 * time.Millisecond
 	flushEvery = time.Second
-	// The journal is compacted when it is larger than both minRewrite bytes and rewriteAt times its
-	// size after the previous compaction.
+	// The journal is compacted when it exceeds minRewrite bytes and has grown by a factor of
+	// rewriteAt since the previous compaction.
 	minRewrite = 16 << 20
 	rewriteAt  = 4
 	// retryDisk is the delay before a failed journal write is retried.
@@ -66,9 +66,9 @@ type journal struct {
 	// syncs receives requests to flush immediately. The reply is whether the journal is healthy.
 	syncs chan chan<- bool
 	space *freespace.Watch
-	// all returns every record to persist, and known returns the version vectors. Both are set by
-	// start. known must be called first, so that every record it covers is either already queued or
-	// included in the result of all.
+	// all returns every record to persist, and known returns the version vectors. The start method
+	// sets both functions. Call known before all, so that every record that the vectors cover is
+	// either already queued or included in the records.
 	all   func() []*crdt.Record
 	known func() *message
 	last  time.Time // the last time the previous incarnation is known to have run; zero if none
@@ -90,8 +90,8 @@ type journal struct {
 	bytes uint64         // bytes queued since free space was last measured; guarded by mu
 }
 
-// openJournal replays the journal in dir into the given map and advances the incarnation. The
-// caller must then call start or close.
+// openJournal loads the records stored in dir into the given map, and assigns this run of the
+// member a new incarnation number. The caller must then call start or close.
 func openJournal(
 	dir string, into *crdt.Map, space *freespace.Watch, clocks *clocks, log *slog.Logger,
 ) (*journal, error) {
@@ -248,8 +248,8 @@ func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 	}
 }
 
-// rewrite atomically replaces the journal with one that contains only rs and the version vectors in
-// known.
+// rewrite atomically replaces the journal file with one that contains only the given records and
+// version vectors.
 func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
 	fs, err := frames(rs, known)
 	if err != nil {
@@ -273,8 +273,8 @@ func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
 	return nil
 }
 
-// append queues records to be written in the background, and performs no I/O. own marks local
-// writes, which are flushed sooner.
+// append queues records to be written in the background, and performs no I/O. Records that this
+// member wrote itself (own is true) are flushed sooner.
 func (j *journal) append(rs []*crdt.Record, own bool) {
 	if j == nil || len(rs) == 0 {
 		return

@@ -21,8 +21,8 @@ type Kept struct {
 }
 
 const (
-	// keptAge is the minimum time for which the result of Tier.Kept is cached. If counting is slow,
-	// the result is instead cached for keptCost times the duration of the count.
+	// keptAge is the minimum time for which the result of Tier.Kept is cached. If computing it is
+	// slow, it is instead cached for keptCost times as long as the computation took.
 	keptAge  = 250 * time.Millisecond
 	keptCost = 50
 	// keptBatch is the number of sessions to count before releasing the view's lock to writers.
@@ -99,8 +99,8 @@ func (t *Tier) countKept(h *membership, now time.Time) (list []Kept) {
 		func(a, b Kept) int { return cmp.Compare(a.Member, b.Member) })
 }
 
-// kept counts the visible ephemeral znodes that a session has on host. It returns 0 unless the host
-// has been absent for longer than the session timeout. The caller must hold v.mu.
+// kept counts the ephemeral znodes of a session that are still visible although their member has
+// been unreachable for longer than the session timeout. The caller must hold v.mu.
 func (v *view) kept(host crdt.Origin, session int64, away time.Duration) (n int) {
 	if v.hidden[host][session] {
 		return 0

@@ -10,11 +10,12 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// maxTombstoneData is the maximum size of the data that is kept in the tombstone of a lost
-// ephemeral znode.
+// maxTombstoneData is the maximum size of the data that is kept in the tombstone of an expired
+// ephemeral znode, so that it can still be reported after a restart.
 const maxTombstoneData = 2 << 10
 
-// closeReporter is an optional interface of a [Register].
+// closeReporter is an optional interface of a [Register] that distinguishes sessions that their
+// clients closed from sessions that expired.
 type closeReporter interface {
 	// Closed reports whether a session is known to have been closed by its client.
 	Closed(id tiers.SessionID) bool
@@ -26,7 +27,8 @@ func deliberate(r *crdt.Record) bool {
 	return r.Deleted && (r.Cause == crdt.Closed || r.Session == 0 && r.Cause != crdt.Reaped)
 }
 
-// setCause sets the cause of tombstones that have not been committed yet.
+// setCause records in new tombstones why their znodes were deleted. They must not have been
+// committed yet.
 func setCause(tombstones []*crdt.Record, cause crdt.Cause) {
 	for _, r := range tombstones {
 		if r.Cause = cause; !suspended(r) {
@@ -35,10 +37,10 @@ func setCause(tombstones []*crdt.Record, cause crdt.Cause) {
 	}
 }
 
-// recordLoss records the loss of the ephemeral znode r, unless a client removed it deliberately. It
-// is called when r stops being visible and no other candidate replaces it, before the znode is
-// pruned. Either the tombstone or the Register may be first to report that the session was closed.
-// If neither has yet, put clears the loss when the tombstone arrives. The caller must hold v.mu.
+// recordLoss adds the ephemeral znode r to the list of expired znodes that tiers.WantLosses reads,
+// unless a client deleted it or closed its session. It is called when r's path stops being visible,
+// before the znode is pruned. If news of a deliberate close arrives only later, with the tombstone,
+// put removes the entry. The caller must hold v.mu.
 func (v *view) recordLoss(r *crdt.Record) {
 	if now := v.records.Of(r.Path, r.Session); now == nil || deliberate(now) {
 		return
@@ -69,9 +71,9 @@ func (v *view) restoreLosses() {
 		return true
 	})
 	slices.SortFunc(tombstones, func(a, b *crdt.Record) int { return cmp.Compare(a.Clock, b.Clock) })
-	// Every ephemeral znode that was removed later counts as a sibling. This may overstate the
-	// number of siblings, which makes discovery's mass-loss protection less likely to retain an
-	// instance.
+	// Estimate how many children the parent had by counting every ephemeral znode that was removed
+	// later. An overestimate only makes service discovery less likely to treat the expiries as a
+	// mass failure and keep listing the instances.
 	later := make(map[string]int)
 	for _, r := range tombstones {
 		if r.Owner() != 0 {
@@ -97,7 +99,8 @@ func (v *view) restoreLosses() {
 	}
 }
 
-// readLosses serves a WantLosses query. Callers hold mu.
+// readLosses returns the ephemeral children of a znode that recently expired, for a
+// tiers.WantLosses query. The caller must hold v.mu.
 func (v *view) readLosses(path string, caller []tiers.Identity) ([]tiers.Loss, error) {
 	var acl *access.List
 	if z := v.znodes[path]; z != nil {

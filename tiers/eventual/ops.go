@@ -105,8 +105,8 @@ func (w *writer) delete(txn *tiers.Txn, now time.Time) ([]*crdt.Record, error) {
 	return w.endAll(path, now), nil
 }
 
-// endAll returns tombstones for all candidates of path. The visible candidate comes last, so that
-// no other candidate becomes visible while they are committed.
+// endAll returns the tombstones that delete path for every owner that has created it. The visible
+// record comes last, so that no other owner's record becomes visible while they are committed.
 func (w *writer) endAll(path string, now time.Time) (rs []*crdt.Record) {
 	shown := w.t.view.znodes[path].record
 	end := func(old *crdt.Record) {

@@ -83,9 +83,9 @@ func (s *replicator) batchFrom(from uint64) *outboxBatch {
 	return l
 }
 
-// next returns the next batch for p's own goroutine to send. lost reports that records that p still
-// needs have been dropped from the outbox. If nothing is left to send, next marks p as up to date,
-// and broadcastLoop sends it further records.
+// next returns the next batch of local writes for a lagging peer's own goroutine to send. It also
+// reports whether records that the peer still needs were dropped from the outbox. If nothing is
+// left to send, it marks the peer as up to date, and broadcastLoop takes over.
 func (s *replicator) next(p *peer) (l *outboxBatch, lost bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,8 +173,8 @@ func (s *replicator) broadcast() {
 	}
 }
 
-// fallBehind hands the sending of outbox records back to p's own goroutine. The caller must hold
-// replicator.mu.
+// fallBehind marks the peer as lagging, so that its own goroutine sends it the queued records
+// instead of broadcastLoop. The caller must hold replicator.mu.
 func (p *peer) fallBehind() {
 	p.upToDate = false
 	p.behind.Set()

@@ -23,8 +23,8 @@ const (
 	// selfFetchGrace is how long a peer that is far behind is given to pull the missing records
 	// itself before this member starts pushing them.
 	selfFetchGrace = 10 * time.Second
-	// firstResponseBytes limits the records in the first response of a pull. A longer pull must
-	// wait for replicator.fetching.
+	// firstResponseBytes limits the size of the first response when this member fetches missing
+	// records from a peer. Fetching more requires the replicator.fetching semaphore.
 	firstResponseBytes = 32 << 10
 )
 
@@ -209,8 +209,8 @@ type recordID struct {
 }
 
 // pull fetches missing records from the peer and returns the last response, which has the peer's
-// version vector. If there is not nil, pull fetches all of the peer's records and adds their IDs to
-// it.
+// version vector. If the caller passes a non-nil set, pull instead fetches all of the peer's
+// records and adds their IDs to the set.
 //
 // Only one pull at a time may continue beyond its short first response. A joining member therefore
 // downloads most records once rather than from every peer.
@@ -256,8 +256,8 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 	}
 }
 
-// begin returns the starting cursor for a pull: after this member's version vector if behind is
-// true, or at the very beginning otherwise.
+// begin returns the starting cursor for fetching records from the peer. If the argument is true,
+// the cursor skips the records that this member already has; otherwise it covers all records.
 func (p *peer) begin(behind bool) (c *crdt.Cursor, relayed crdt.Vector) {
 	if !behind {
 		return crdt.NewCursor(nil), nil
@@ -272,9 +272,9 @@ func (p *peer) begin(behind bool) (c *crdt.Cursor, relayed crdt.Vector) {
 	return crdt.NewCursor(known), relayed
 }
 
-// reconcile deletes the local records that the peer has deleted and whose tombstones it has since
-// discarded. These are the records that the version vector in theirs covers but that the peer no
-// longer has.
+// reconcile deletes the local records whose deletion this member missed because the peer has
+// already discarded the tombstones. These are the records that the peer's version vector covers but
+// that the peer no longer has.
 func (p *peer) reconcile(theirs *message) error {
 	there := make(map[recordID]bool)
 	if _, err := p.pull(there); err != nil {

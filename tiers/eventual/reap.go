@@ -25,8 +25,9 @@ func (t *Tier) reapLoop(ctx context.Context) {
 }
 
 // reap deletes containers that have lost their last child, and childless TTL znodes whose data has
-// not changed for their TTL. The work is staggered by member rank. If another member concurrently
-// creates a child, the znode remains visible as that child's implicit parent.
+// not changed for their TTL. Members take turns (see rankDelay), so that normally only one does
+// this. If another member concurrently creates a child, the znode remains visible as that child's
+// implicit parent.
 func (t *Tier) reap(now time.Time) {
 	turn := time.Duration(t.membership().rank) * t.cfg.ReapInterval
 	v := t.view

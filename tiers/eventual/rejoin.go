@@ -49,7 +49,7 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 	}
 }
 
-// join vets the member at addr and exchanges membership state with it.
+// join checks the member at addr with Config.Vet, and then exchanges membership lists with it.
 func (g *gossip) join(ctx context.Context, addr string) error {
 	if vet := g.t.cfg.Vet; vet != nil {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)

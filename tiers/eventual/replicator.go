@@ -150,8 +150,8 @@ func (s *replicator) encode(p *message) ([]byte, error) {
 	return encode(p)
 }
 
-// receive merges a message from a peer. learn is the version vector that this member may adopt
-// afterwards.
+// receive merges the records in a peer's message, and then marks everything that the given version
+// vector covers as received.
 func (s *replicator) receive(p *message, learn crdt.Vector) {
 	if !p.legacy {
 		s.mergeAndLearn(p.records, learn)
@@ -181,9 +181,9 @@ func (s *replicator) mergeAndLearn(rs []*crdt.Record, learn crdt.Vector) {
 	v.records.Learn(learn)
 }
 
-// tombstonesLast reorders records so that tombstones follow live records. The remnant of a
-// superseded record looks like a tombstone, and merging it first would make the znode disappear
-// briefly.
+// tombstonesLast reorders records so that tombstones follow live records. A superseded record that
+// is kept only for its child list change count looks like a tombstone, and merging it first would
+// make the znode disappear briefly.
 func tombstonesLast(rs []*crdt.Record) []*crdt.Record {
 	ordered := make([]*crdt.Record, 0, len(rs))
 	for _, deleted := range []bool{false, true} {
@@ -197,7 +197,7 @@ func tombstonesLast(rs []*crdt.Record) []*crdt.Record {
 }
 
 // merge merges remote records, and commits and publishes any records that this member must write in
-// response. relayed means that the records came from a member of release 0.1.0. The caller must
+// response. The relayed flag is set for records from a member of release 0.1.0. The caller must
 // hold view.mu.
 func (s *replicator) merge(rs []*crdt.Record, relayed bool) {
 	now, limit := time.Now(), s.t.clocks.limit()
@@ -281,7 +281,8 @@ func (s *replicator) syncNextPeers() {
 	}
 }
 
-// recordSync records that a sync with p, started at began, has fetched all of that peer's records.
+// recordSync records that this member has all the records that p had when their sync started. Read
+// staleness is computed from that start time.
 func (s *replicator) recordSync(p *peer, began time.Time) {
 	s.mu.Lock()
 	s.synced[p.name] = began
@@ -300,8 +301,9 @@ func (s *replicator) needsReconcile(p *peer, now time.Time) bool {
 	return s.longAbsent
 }
 
-// reconciled records a full reconciliation with a peer. away reports that the peer had also been
-// absent for a long time, in which case this member must still reconcile with others.
+// reconciled records that this member has compared all its records with a peer's, to find deletions
+// that it missed during a long absence. If the peer had been absent too, this member must still do
+// so with another.
 func (s *replicator) reconciled(away bool) {
 	s.mu.Lock()
 	s.longAbsent = s.longAbsent && away
@@ -329,10 +331,9 @@ func (s *replicator) prune(before time.Time) {
 	})
 }
 
-// updateStaleness recomputes the staleness bound that reads report until the next call,
-// hostsInterval later. This member has every write that a live peer acknowledged earlier than that
-// bound. With no live peers, the bound is 0, because no known member can be ahead. The caller must
-// hold s.mu.
+// updateStaleness recomputes the staleness that reads report until the next call, hostsInterval
+// later. This member has every write that a live peer acknowledged longer ago than that. With no
+// live peers, the staleness is 0, because no known member can be ahead. The caller must hold s.mu.
 func (s *replicator) updateStaleness() {
 	now, stale := s.t.clock.Now(), time.Duration(0)
 	for name := range s.peers {

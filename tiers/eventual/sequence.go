@@ -77,9 +77,9 @@ func readSequences(path string) (marks map[string]uint32, err error) {
 	return marks, nil
 }
 
-// take returns the next counter value for parent. born is the parent's creation clock, which
-// reveals whether it has been recreated. take fails with ErrUnavailable if a new block cannot be
-// reserved on disk.
+// take returns the next counter value for a sequential create below parent. The counter restarts if
+// the parent's creation clock, born, shows that the parent was recreated. It fails with
+// ErrUnavailable if further values cannot be reserved on disk.
 func (s *sequences) take(parent string, born uint64) (uint32, error) {
 	if last, ok := s.parentCreated[parent]; ok && last != born || s.next[parent] > maxCount {
 		s.next[parent], s.reserved[parent] = 0, 0
@@ -110,7 +110,8 @@ func (s *sequences) save() error {
 	return replaceFile(s.path, append(b, '\n'))
 }
 
-// numbered returns path with the ten-digit sequence number for count and member appended.
+// numbered appends to path the ten-digit sequence number that combines a counter value and a
+// member's number.
 func numbered(path string, count, member uint32) string {
 	digits := strconv.FormatUint(uint64(count)*numberSpan+uint64(member), 10)
 	const zeros = "0000000000"

@@ -9,8 +9,9 @@ import (
 )
 
 // open attaches a session to this member and returns records that take over its ephemeral znodes,
-// including suspended ones. It does so even if the session is already attached here, because the
-// session may have been attached elsewhere during a partition. The caller must hold view.mu.
+// including provisionally deleted ones. It does so even if the session is already attached here,
+// because the session may have been attached elsewhere during a partition. The caller must hold
+// view.mu.
 func (w *writer) open(
 	id tiers.SessionID,
 	timeout time.Duration,
@@ -69,8 +70,8 @@ func (w *writer) touch(id tiers.SessionID, now time.Time) []*crdt.Record {
 	return w.open(id, timeout, now)
 }
 
-// timeoutOf returns the session timeout stored in the session's live or suspended records, or 0 if
-// it has none. The caller must hold view.mu.
+// timeoutOf returns the session timeout stored in the session's ephemeral records, including
+// provisionally deleted ones, or 0 if it has none. The caller must hold view.mu.
 func (w *writer) timeoutOf(id tiers.SessionID) time.Duration {
 	var r *crdt.Record
 	for path := range w.t.view.owned.by(int64(id)) {
@@ -86,9 +87,9 @@ func (w *writer) timeoutOf(id tiers.SessionID) time.Duration {
 	return time.Duration(r.Timeout) * time.Millisecond
 }
 
-// reclaimContested takes back the records that other members have claimed for sessions that,
-// according to the Register, are attached here. The caller must hold view.mu and commit the
-// returned records.
+// reclaimContested returns records that take back ephemeral znodes from other members that claim
+// their session, if the quorum says that the session is attached here. The caller must hold view.mu
+// and commit the returned records.
 func (w *writer) reclaimContested(now time.Time) (rs []*crdt.Record) {
 	for id := range w.contested {
 		if s := w.sessions[id]; s != nil && w.t.life(id) == LifeHere {
@@ -109,13 +110,13 @@ func (w *writer) rejectsSession(id tiers.SessionID) bool {
 	return ended
 }
 
-// suspended reports whether r is a suspended tombstone: one that was written without a decision
-// from the Register, because no quorum was reachable. It retains the znode's content, so that the
-// znode can be restored if the session turns out to be alive.
+// suspended reports whether r is a provisional deletion of an ephemeral znode: a tombstone written
+// while no quorum could decide whether the session had ended. It retains the znode's content, so
+// that the znode can be restored if the session turns out to be alive.
 func suspended(r *crdt.Record) bool { return r.Deleted && r.Session != 0 && r.Ctime != 0 }
 
-// endRecord returns a tombstone for an ephemeral record. The tombstone is suspended if the session
-// may still be alive. The caller must hold view.mu.
+// endRecord returns a tombstone for an ephemeral record. If the session may still be alive, the
+// deletion is provisional and can be undone; see suspended. The caller must hold view.mu.
 func (w *writer) endRecord(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.tombstone(old, now)
 	register, life := w.t.cfg.Register, w.t.life(tiers.SessionID(old.Session))
@@ -127,8 +128,8 @@ func (w *writer) endRecord(old *crdt.Record, now time.Time) *crdt.Record {
 	return r
 }
 
-// trackSuspended indexes r under its session if it is a suspended tombstone. The caller must hold
-// view.mu.
+// trackSuspended indexes r by session if it is a provisional deletion, so that the znode can be
+// restored when the session reappears. The caller must hold view.mu.
 func (w *writer) trackSuspended(r *crdt.Record) {
 	if !suspended(r) {
 		return
@@ -140,8 +141,8 @@ func (w *writer) trackSuspended(r *crdt.Record) {
 	w.suspended[id][r.Path] = struct{}{}
 }
 
-// forgetSuspended removes the index entries of suspended tombstones that can no longer be restored.
-// The caller must hold view.mu.
+// forgetSuspended stops tracking provisionally deleted ephemeral znodes that can no longer be
+// restored. The caller must hold view.mu.
 func (w *writer) forgetSuspended() {
 	for id, paths := range w.suspended {
 		for path := range paths {
@@ -156,9 +157,9 @@ func (w *writer) forgetSuspended() {
 	}
 }
 
-// end closes a session on this member and returns tombstones for the ephemeral znodes hosted here.
-// Znodes hosted elsewhere are left for their host to delete, but are hidden if the Register has
-// ended the session. The caller must hold view.mu.
+// end closes a session on this member and returns tombstones for the ephemeral znodes that this
+// member is responsible for. Those of other members are left for them to delete, but are hidden if
+// a quorum has ended the session. The caller must hold view.mu.
 func (w *writer) end(id tiers.SessionID, now time.Time) (rs []*crdt.Record) {
 	if id == 0 {
 		return nil
@@ -229,9 +230,10 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 	later := r.Attached > s.attached || (r.Attached == s.attached && r.Host.Compare(w.t.origin) > 0)
 	switch life := w.t.life(id); {
 	case r.Deleted && life == LifeEnded:
-		// The Register has ended the session, so it is about to be closed here too.
+		// A quorum has ended the session, so it is about to be closed here too.
 	case suspended(r) && w.t.attachedHere(id):
-		// Another member suspended the znode during a partition, but the client is connected here.
+		// Another member provisionally deleted the znode during a partition, but the client is
+		// still connected here.
 		s.attached = w.attach(id, now)
 		return w.claim(r, s, now)
 	case life == LifeHere && w.t.cfg.Register.Decides() &&

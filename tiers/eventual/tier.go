@@ -172,7 +172,8 @@ func (t *Tier) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 	return tiers.Completed(r, err)
 }
 
-// Follow implements [tiers.Tier]. It reads as soon as after has completed.
+// Follow implements [tiers.Tier]. It performs the read as soon as the preceding request has
+// completed.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	return tiers.FollowAnswered(ctx, t, q, after)
 }

@@ -177,9 +177,10 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.conns.Add(t.dialMember(ctx, peernet.Gossip, a.Name, a.Addr))
 }
 
-// dialMember opens a verified stream, and blocks packets to and from addr if another cluster
-// responds there. Probes carry no cluster ID, so a foreign member of the same name would otherwise
-// keep the previous owner of addr alive, and memberlist would never accept its new address.
+// dialMember opens a connection to addr and verifies the peer's cluster. If another cluster
+// responds, it blocks gossip packets to and from addr. Probes carry no cluster ID, so a foreign
+// member of the same name would otherwise answer them, and memberlist would never accept the real
+// member's new address.
 func (t *transport) dialMember(
 	ctx context.Context, proto peernet.Protocol, name, addr string,
 ) (net.Conn, error) {

@@ -35,7 +35,8 @@ type view struct {
 	hosted map[crdt.Origin]map[int64]int
 	hidden map[crdt.Origin]map[int64]bool
 	owned  owned // guarded by mu
-	// due holds the time of the next scan of each unreachable host's sessions. Guarded by mu.
+	// due holds, for each unreachable member, when its sessions are next checked for expiry.
+	// Guarded by mu.
 	due map[crdt.Origin]time.Time
 	// reapable holds the last modification time of each container and TTL znode. Guarded by mu.
 	reapable map[string]time.Time
@@ -43,11 +44,12 @@ type view struct {
 	events   []tiers.Event // unfired events of the current change; guarded by mu
 	history  *feed.History // nil until the first feed is opened; guarded by mu
 	losses   loss.Table    // guarded by mu
-	// precounted holds, by parent, the number of child list changes that records have accounted for
-	// since mu was acquired but that have not been applied to the tree yet. Guarded by mu.
+	// precounted holds, by parent, the number of child list changes that merged records have
+	// already added to Cversion but that the tree does not show yet. It keeps them from being
+	// counted twice, and is valid for one acquisition of mu. Guarded by mu.
 	precounted map[string]uint32
-	// unpublished holds the parents whose child lists have changed more often than their records
-	// account for, and the time at which that began. Guarded by mu.
+	// unpublished holds the parents with child list changes that only this member has counted, and
+	// since when; see publishListChanges. Guarded by mu.
 	unpublished map[string]time.Time
 }
 
@@ -101,9 +103,9 @@ func (v *view) isHidden(r *crdt.Record) bool {
 	return r.Session != 0 && v.hidden[r.Host][r.Session]
 }
 
-// put merges a record, updates the tree and fires the resulting events. It returns the owner's
-// previous record for the path, and whether r has replaced it. For relayed, see
-// [crdt.Map.MergeRelayed]. The caller must hold v.mu.
+// put merges a record, updates the tree and fires the resulting events. It returns the same owner's
+// previous record for the path, and whether r has replaced it. The relayed flag is set for records
+// from a member of release 0.1.0. The caller must hold v.mu.
 func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 	old = v.records.Of(r.Path, r.Owner())
 	for _, x := range v.records.Cleared(r) {
@@ -144,8 +146,8 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 	return old, true
 }
 
-// index adds a live ephemeral record to hosted and owned (by is 1), or removes it (by is -1). The
-// caller must hold v.mu.
+// index adds a live ephemeral record to the indexes by member and by session if the delta is 1, or
+// removes it if the delta is -1. The caller must hold v.mu.
 func (v *view) index(r *crdt.Record, by int) {
 	if r.Deleted || r.Session == 0 {
 		return
@@ -275,7 +277,7 @@ func (v *view) refresh(path string) {
 }
 
 // differ reports whether replacing the visible record r with s is a data change from a client's
-// point of view. changed reports whether the znode's modification clock has changed.
+// point of view. The last argument says whether the znode's modification clock has changed.
 func differ(r, s *crdt.Record, changed bool) bool {
 	switch {
 	case r == nil && s == nil:
@@ -325,8 +327,8 @@ func (v *view) ensureZnode(path string, data []byte) *znode {
 }
 
 // prune removes the znode at path if it has no record and no children and is not a mount point, and
-// then does the same for its ancestors. The caller must already have called recordFeedChange for
-// path.
+// then does the same for its ancestors. The caller must already have reported the change of path
+// with recordFeedChange.
 func (v *view) prune(path string) {
 	z := v.znodes[path]
 	if z == nil || z.record != nil || len(z.extra().kids) > 0 || v.mounts[path] || path == "/" {
@@ -348,8 +350,8 @@ func (v *view) prune(path string) {
 	v.prune(up)
 }
 
-// count adds a visible record to the totals (by is 1), or subtracts it (by is -1). The caller must
-// hold v.mu.
+// count adds a visible record to the statistics in v.totals if the delta is 1, or subtracts it if
+// the delta is -1. The caller must hold v.mu.
 func (v *view) count(r *crdt.Record, by int) {
 	if r == nil {
 		return
@@ -360,17 +362,19 @@ func (v *view) count(r *crdt.Record, by int) {
 	}
 }
 
-// setRecord makes now the visible state of z and updates the totals. The caller must hold v.mu.
+// setRecord replaces the record that clients see for z, and updates the statistics in v.totals. The
+// caller must hold v.mu.
 func (v *view) setRecord(z *znode, now crdt.Shown) {
 	v.count(z.record, -1)
 	v.count(now.Record, 1)
 	z.setRecord(now)
 }
 
-// read executes q and sets its watch atomically, storing the result in a, which must be zero. A
-// request to restore (Rearm) a watch on an existing znode is always treated as a missed event,
-// because the client's last zxid refers to the replicated tree and says nothing about this tier.
+// read executes q and sets its watch atomically. It fills in the caller's View, which must be zero.
 // This is the hot path of service lookups, so it neither copies results nor reads the clock.
+//
+// A reconnecting client that restores a watch on an existing znode is always told that it missed an
+// event, because its last zxid refers to the Raft-replicated tree and says nothing about this tier.
 func (v *view) read(q *tiers.Query, a *tiers.View) error {
 	v.mu.RLock()
 	err := v.readLocked(q, a)

@@ -23,9 +23,10 @@ type writer struct {
 	moved     map[tiers.SessionID]time.Time
 	sequences *sequences
 	warned    bool // warnOfRecipe has logged its warning
-	// suspended holds the paths of each session's suspended tombstones.
+	// suspended holds, by session, the paths of ephemeral znodes that were provisionally deleted
+	// while no quorum was reachable.
 	suspended map[tiers.SessionID]map[string]struct{}
-	// contested holds the sessions that are attached here according to the Register, but elsewhere
+	// contested holds the sessions that are attached here according to the quorum, but elsewhere
 	// according to other members' records.
 	contested map[tiers.SessionID]struct{}
 }
@@ -37,8 +38,8 @@ type hosted struct {
 	attached uint64 // hybrid clock of the attachment; see crdt.Record.Attached
 }
 
-// ended records when a session ended on this member. attached is the clock of its last attachment
-// here, or 0 if it had none.
+// ended records when a session ended on this member, and the hybrid clock of its last attachment
+// here, which is 0 if it had none.
 type ended struct {
 	at       time.Time
 	attached uint64
@@ -155,9 +156,9 @@ func (w *writer) next(path string, now time.Time) *crdt.Record {
 	r := &crdt.Record{Path: path, Clock: v.records.Tick(w.clock(millis)), Origin: w.t.origin,
 		Seq: w.seq, Mtime: millis, Whole: true}
 	if top := v.records.Get(path); top != nil {
-		// Exceed the clocks of the path's existing records, which may come from a member whose
-		// clock is ahead. The margin of 256 covers other members, where the visible clock may be a
-		// few steps higher.
+		// Make the new record's clock exceed those of the path's existing records, which may come
+		// from a member whose clock is ahead. Add a margin of 256, because other members may report
+		// a slightly higher clock for the same znode.
 		r.Epoch = top.Epoch
 		r.Clock = v.records.After(
 			max(r.Clock, top.Clock+1, v.records.Shown(path, v.isHidden).Changed+256))
@@ -166,9 +167,9 @@ func (w *writer) next(path string, now time.Time) *crdt.Record {
 	return r
 }
 
-// replace returns a successor to old with the same owner and metadata. It supersedes old but not
-// another owner's greater live record, because release 0.1.0 keeps only the greatest record of each
-// path. The caller must hold view.mu.
+// replace returns a new version of the given record, with the same owner and metadata. The new
+// version does not sort above another owner's higher live record, because release 0.1.0 keeps only
+// the highest record of each path and would lose that one. The caller must hold view.mu.
 func (w *writer) replace(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.next(old.Path, now)
 	if top := w.t.view.records.Get(old.Path); top != old && !top.Deleted {
@@ -184,8 +185,8 @@ func (w *writer) replace(old *crdt.Record, now time.Time) *crdt.Record {
 	return r
 }
 
-// tombstone returns a record that deletes old. Small data is retained for restoreLosses. The caller
-// must hold view.mu.
+// tombstone returns a record that deletes the given one. It keeps small data, so that an expired
+// ephemeral znode can still be reported after a restart. The caller must hold view.mu.
 func (w *writer) tombstone(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.replace(old, now)
 	r.Deleted = true
@@ -195,8 +196,8 @@ func (w *writer) tombstone(old *crdt.Record, now time.Time) *crdt.Record {
 	return r
 }
 
-// claim returns a copy of a session's record that names this member as its host. The caller must
-// hold view.mu.
+// claim returns a copy of an ephemeral record that names this member as the one to which its
+// session is attached. The caller must hold view.mu.
 func (w *writer) claim(old *crdt.Record, s *hosted, now time.Time) *crdt.Record {
 	r := w.replace(old, now)
 	r.Epoch = max(r.Epoch, s.attached)
@@ -210,10 +211,9 @@ func (w *writer) claim(old *crdt.Record, s *hosted, now time.Time) *crdt.Record 
 // members writing in the same millisecond get different values.
 func (w *writer) clock(millis int64) uint64 { return millisToClock(millis) + uint64(w.salt) }
 
-// endForgotten deletes the local records that a peer's version vector, known, covers but that are
-// missing from its record set, there. The peer must have deleted them and discarded the tombstones.
-// Records of sessions that are attached here are rewritten instead. It returns the number of
-// records deleted.
+// endForgotten deletes the local records that a peer's version vector covers but that the peer no
+// longer has. The peer must have deleted them and discarded the tombstones. Records of sessions
+// that are attached here are rewritten instead. It returns the number of records deleted.
 func (w *writer) endForgotten(known crdt.Vector, there map[recordID]bool) (n int) {
 	v, now := w.t.view, time.Now()
 	v.mu.Lock()

@@ -66,7 +66,7 @@ func (z *znode) clocks() (created, changed uint64) {
 	return z.record.Clocks()
 }
 
-// setRecord makes now the visible record and clocks of z, and updates its ACL.
+// setRecord replaces the record and the clocks that clients see for z, and updates its ACL.
 func (z *znode) setRecord(now crdt.Shown) {
 	old := z.record
 	z.record = now.Record

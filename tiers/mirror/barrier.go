@@ -14,9 +14,9 @@ const (
 	// writeBarrierTimeout is how long the result of a write waits for its watch events to be
 	// delivered from the cache.
 	writeBarrierTimeout = time.Second
-	// readBarrierTimeout is how long the result of a read waits for the events of the changes that
-	// it shows, which it must not overtake. It is long enough for the feed to fail over to another
-	// member.
+	// readBarrierTimeout is how long a read result from the member is held back until the cache has
+	// delivered the watch events for the changes that it shows. It is long enough for the cache's
+	// change feed to fail over to another member.
 	readBarrierTimeout = 10 * time.Second
 )
 
@@ -35,8 +35,8 @@ type barrier struct {
 	done     bool
 }
 
-// addBarrier blocks cached reads until c reflects f. If c already does, f.notify is called
-// immediately.
+// addBarrier blocks reads from the cached subtree until it reflects the change that f describes. If
+// it already does, f.notify is called immediately.
 func (c *Copy) addBarrier(f *barrier) {
 	c.mu.Lock()
 	tell := f.notify
@@ -64,9 +64,9 @@ func (c *Copy) addBarrier(f *barrier) {
 	}
 }
 
-// catchUp waits until all current barriers are satisfied, or until writeBarrierTimeout. Otherwise a
-// new watch would report changes that its caller has already seen. It returns false if ctx is done
-// first.
+// catchUp waits until the cache reflects every change that this process has already learned of from
+// a member, or until writeBarrierTimeout. Otherwise a new watch would report changes that its
+// caller has already seen. It returns false if ctx is done first.
 func (c *Copy) catchUp(ctx context.Context) bool {
 	c.mu.RLock()
 	waits := len(c.barriers) > 0
@@ -87,7 +87,8 @@ func (c *Copy) catchUp(ctx context.Context) bool {
 	}
 }
 
-// satisfies reports whether the cache reflects the barrier's change. The caller must hold c.mu.
+// satisfies reports whether the cache has caught up with the change that the barrier waits for. The
+// caller must hold c.mu.
 func (c *Copy) satisfies(f *barrier) bool {
 	if f.previous != nil && f.previous.done {
 		f.previous = nil
@@ -95,8 +96,8 @@ func (c *Copy) satisfies(f *barrier) bool {
 	return c.fresh.After(f.known.Add(c.m.clock.Slept())) || f.previous == nil && f.satisfied(c)
 }
 
-// expireBarrier releases the caller that is waiting for a barrier that has timed out. The barrier
-// itself continues to block cached reads.
+// expireBarrier stops a caller from waiting any longer for the cache to catch up with a change.
+// Cached reads remain blocked until it has caught up.
 func (c *Copy) expireBarrier(f *barrier) {
 	c.mu.Lock()
 	tell := f.notify
@@ -110,8 +111,9 @@ func (c *Copy) expireBarrier(f *barrier) {
 	}
 }
 
-// releaseBarriers removes the satisfied barriers, or all of them, and returns their callbacks. The
-// caller must hold c.mu and run the callbacks after releasing it.
+// releaseBarriers removes the barriers whose changes the cache now reflects, or all barriers if the
+// argument is true, and returns their callbacks. The caller must hold c.mu and run the callbacks
+// after unlocking it.
 func (c *Copy) releaseBarriers(all bool) (tell []func()) {
 	c.barriers = slices.DeleteFunc(c.barriers, func(f *barrier) bool {
 		if !all && !c.satisfies(f) {
@@ -128,7 +130,8 @@ func (c *Copy) releaseBarriers(all bool) (tell []func()) {
 	return tell
 }
 
-// release wakes all waiters and closes all downstream feeds after the Copy has been dropped.
+// release cleans up after a subtree has been dropped from the cache. It wakes the callers that wait
+// for it and closes the change feeds that it serves.
 func (c *Copy) release() {
 	c.mu.Lock()
 	tell, feeder := c.releaseBarriers(true), c.feeder
@@ -143,8 +146,8 @@ func (c *Copy) release() {
 	}
 }
 
-// reflectsWrite returns a barrier condition that holds once the cache is consistent with the result
-// of txn, whether it succeeded or failed.
+// reflectsWrite returns a function that reports whether the cache has caught up with the result of
+// txn, whether that succeeded or failed.
 func reflectsWrite(txn *tiers.Txn, r *tiers.Receipt, err error) func(*Copy) bool {
 	return func(c *Copy) bool {
 		if c.replicated && r.Zxid > 0 && c.zxid >= r.Zxid {
@@ -202,8 +205,8 @@ func (c *Copy) has(path string, s *tiers.Stat) bool {
 		is.Aversion >= s.Aversion && is.Pzxid >= s.Pzxid
 }
 
-// reflectsRead returns a barrier condition that holds once the cache is at least as new as the
-// result of a read from the member.
+// reflectsRead returns a function that reports whether the cache is at least as new as the result
+// of a read from the member.
 func reflectsRead(path string, v *tiers.View, err error) func(*Copy) bool {
 	stat := v.Stat
 	return func(c *Copy) bool {
@@ -214,14 +217,14 @@ func reflectsRead(path string, v *tiers.View, err error) func(*Copy) bool {
 	}
 }
 
-// reflectsSessionEnd returns a barrier condition that holds once the cache has no ephemeral znodes
-// of the session.
+// reflectsSessionEnd returns a function that reports whether the cache has dropped all ephemeral
+// znodes of the session.
 func reflectsSessionEnd(id tiers.SessionID) func(*Copy) bool {
 	return func(c *Copy) bool { return c.owners[id] == 0 }
 }
 
-// addBarriers adds a barrier to each of the cached subtrees, and calls done when all are satisfied
-// or have timed out. It does not block.
+// addBarriers blocks reads from each of the cached subtrees until it meets the given condition. It
+// returns immediately, and runs the callback once all subtrees have caught up or timed out.
 func addBarriers(copies []*Copy, shown func(*Copy) bool, last bool, done func()) {
 	var left atomic.Int64
 	left.Store(int64(len(copies)))

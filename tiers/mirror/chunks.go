@@ -98,7 +98,7 @@ func (p *chunkCache) fetch(x *cachedChunk) {
 	if data, ok := p.disk.Get(x.path); ok {
 		x.view = tiers.View{Data: data, Stat: tiers.Stat{DataLength: int32(len(data))}}
 	} else if x.view, x.err = p.readUpstream(x.path); x.err == nil {
-		// before done is closed, so a manifest is stored before its chunks
+		// store before waking readers, so that a value's chunk list precedes its chunks
 		p.disk.Keep(x.path, x.view.Data)
 	}
 	close(x.done)
@@ -154,7 +154,7 @@ func (p *chunkCache) invalidateOnFreshRead(q *tiers.Query) {
 	p.disk.Forget(q.Path)
 }
 
-// collect periodically removes from disk the large values whose manifests no longer exist in the
+// collect periodically removes from disk the chunks of large values that no longer exist in the
 // cluster.
 func (p *chunkCache) collect() {
 	look := time.NewTicker(chunkGCInterval)

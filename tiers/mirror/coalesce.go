@@ -10,11 +10,11 @@ const (
 	// coalesceAt is the number of cached subtrees below one route at which the whole route is
 	// cached instead, so that further paths share a single feed.
 	coalesceAt = 64
-	// coalescedShare limits the initial size of a whole-route cache to Config.Room divided by this
-	// value.
+	// coalescedShare limits the memory for caching a whole route in place of many small subtrees.
+	// At its first load, the route may take at most Config.Room / coalescedShare bytes.
 	coalescedShare = 4
-	// maxPrefetched is the number of cached subtrees above which pipelined reads no longer start
-	// caching new ones.
+	// maxPrefetched is the number of cached subtrees above which asynchronous reads (Follow) no
+	// longer cause further subtrees to be cached.
 	maxPrefetched = 256
 )
 
@@ -50,8 +50,9 @@ func (m *Mirror) coalesce(route, path string) {
 	}
 }
 
-// prefetch caches a path that a pipelined read watches, so that it stays readable offline. A burst
-// of such reads on a route that cannot be coalesced must not start thousands of feeds.
+// prefetch starts caching a path on which an asynchronous read sets a watch, so that the path stays
+// readable offline. It stops at maxPrefetched subtrees, so that a burst of such reads does not
+// start thousands of change feeds.
 func (t *Tier) prefetch(path string) {
 	t.mirror.mu.RLock()
 	n := len(t.mirror.all)
@@ -69,8 +70,8 @@ func (c *Copy) mayHide(path string) bool {
 	return c.nodes[path] == nil && !c.provesMissing(path)
 }
 
-// noteWanted records that path was requested while the whole-route cache c was loading, so that
-// path can be cached separately if c turns out to be too large.
+// noteWanted records that path was requested while c, a cache of a whole route, was loading. If the
+// route turns out to be too large, path is then cached by itself.
 func (c *Copy) noteWanted(path string) {
 	if !c.coalesced || c.isReady() {
 		return

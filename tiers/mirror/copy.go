@@ -37,8 +37,9 @@ type Copy struct {
 	// updateMu is held by run while it applies an update, and by other goroutines that read the
 	// fields that run owns. It must be acquired before all other locks.
 	updateMu sync.Mutex
-	// from is the position at which the feed resumes, and home identifies the cluster and identity
-	// that the cached data came from. run writes them with updateMu held.
+	// from is the token with which the change feed resumes after an interruption. home identifies
+	// the cluster and identity that the cached data came from. The run goroutine writes both with
+	// updateMu held.
 	from    tiers.Position
 	home    home
 	unsaved bool // the cache has changed since it was last saved; guarded by updateMu
@@ -67,7 +68,8 @@ type Copy struct {
 	// wanted lists the paths that were requested while a whole-route cache was loading. Guarded by
 	// mu.
 	wanted []string
-	// staleRead is nil unless a fallback read awaits confirmation. Guarded by mu.
+	// staleRead is the latest read that was served while no member was reachable, until the source
+	// shows whether its data was current. It is nil otherwise. Guarded by mu.
 	staleRead *staleRead
 
 	readers atomic.Int64  // number of open downstream feeds
@@ -296,7 +298,8 @@ func (c *Copy) digest() tiers.Digest {
 	return d
 }
 
-// steps returns the differences between the cache and the pending update, sorted by path.
+// steps returns the znode changes that applying the received update would make to the cache, sorted
+// by path.
 func (c *Copy) steps(d *pendingUpdate) (steps []step) {
 	for path, now := range d.nodes {
 		old := c.nodes[path]
@@ -380,18 +383,19 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	return true, nil
 }
 
-// isAhead reports whether the cached subtree at path may be newer than the state that steps lead
-// to, which is known to contain the writes acknowledged before fresh. The caller must be run or
-// hold Mirror.firing.
+// isAhead reports whether applying the given changes might move the cached subtree at path back in
+// time. The resulting state is known to contain the writes acknowledged before the given time. The
+// caller must be the run goroutine or hold Mirror.firing.
 func (c *Copy) isAhead(path string, steps []step, fresh time.Time) bool {
 	return c.kind != foreign && !fresh.After(c.changed) && !advances(steps) &&
-		// two states in which path is missing cannot be ordered
+		// if path exists in neither state, nothing shows which state is newer
 		(len(steps) > 0 || c.nodes[path] == nil)
 }
 
-// mustDefer reports whether an update that may be older than the cached data must wait for further
-// batches. For the replicated tree it always must. For the eventual tier it waits at most
-// readBarrierTimeout, because a partitioned member may never receive the newer writes.
+// mustDefer reports whether to hold back an update that may be older than the cached data, until
+// the source has caught up. Updates of the Raft-replicated tree are always held back. Those of the
+// eventual tier wait at most readBarrierTimeout, because a partitioned member may never receive the
+// newer writes.
 func (c *Copy) mustDefer(d *pendingUpdate) bool {
 	if d.suspectSince.IsZero() {
 		d.suspectSince = time.Now()
@@ -399,8 +403,8 @@ func (c *Copy) mustDefer(d *pendingUpdate) bool {
 	return c.replicated || time.Since(d.suspectSince) < readBarrierTimeout
 }
 
-// commitState applies steps to the cache and advances its checksum, zxid and freshness. The caller
-// must hold c.mu.
+// commitState applies the given znode changes to the cache, and updates its checksum, zxid and
+// staleness. The caller must hold c.mu.
 func (c *Copy) commitState(steps []step, sum uint64, last tiers.Zxid, fresh time.Time) {
 	first := c.state == 0
 	if first {
@@ -432,7 +436,8 @@ func (c *Copy) commitState(steps []step, sum uint64, last tiers.Zxid, fresh time
 	}
 }
 
-// countOwner adjusts the ephemeral count of n's session by 1 or -1. The caller must hold c.mu.
+// countOwner adds 1 or -1 to the number of cached ephemeral znodes of the session that owns n. The
+// caller must hold c.mu.
 func (c *Copy) countOwner(n *node, by int) {
 	if id := n.Stat.EphemeralOwner; id != 0 {
 		if c.owners[id] += by; c.owners[id] == 0 {

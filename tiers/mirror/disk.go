@@ -52,8 +52,9 @@ func (c *Copy) checkOrigin() (home, error) {
 	return home{is.Name, is.Who}, nil
 }
 
-// reset invalidates every cached subtree after the source has adopted a rebuilt cluster. A subtree
-// serves neither reads nor feeds until its next feed has replaced its contents.
+// reset invalidates every cached subtree after the agent has switched to a cluster that was
+// re-created with a new ID. A subtree serves neither reads nor change feeds until it has been
+// reloaded from that cluster.
 func (m *Mirror) reset() {
 	m.generation.Add(1)
 	m.move(m.cfg.Home().Name)
@@ -139,9 +140,9 @@ func (c *Copy) canServe() bool {
 		(c.kind == live || c.kind == fromDisk && c.m.cfg.Cut())
 }
 
-// stored returns the cache's current checkpoint and, if it has unsaved changes, its full contents.
-// ok is false if the cache holds no live data of the cluster at. In that case, unsaved reports that
-// changes remain to be saved.
+// stored returns what the disk cache saves for this subtree: its checksum, zxid and age and, if it
+// has changed, its full contents. ok is false if the subtree holds no data received from the given
+// cluster. In that case, the last result reports whether changes remain to be saved.
 func (c *Copy) stored(at *disk.Cluster) (p disk.Point, all *disk.Copy, ok, unsaved bool) {
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()

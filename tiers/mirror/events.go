@@ -30,8 +30,8 @@ func (a *rankedEvent) compare(b *rankedEvent) int {
 	return cmp.Or(cmp.Compare(a.Zxid, b.Zxid), cmp.Compare(a.rank, b.rank), byPath)
 }
 
-// events derives watch events, in commit order, from steps that have already been applied to c.
-// anew means that the previous contents came from another cluster, so that versions are not
+// events derives watch events, in commit order, from znode changes that have already been applied
+// to c. If anew is set, the previous contents came from another cluster, so versions are not
 // comparable and every znode counts as changed. The caller must hold c.mu.
 func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 	if !c.m.hub.Any() {
@@ -49,7 +49,8 @@ func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 	}
 	for i := range steps {
 		old, now := steps[i].old, steps[i].now
-		// In the eventual tier, a different Czxid means a new owner rather than a recreated znode.
+		// In the eventual tier, a different Czxid means that another session's znode has taken over
+		// the path, not that the znode was deleted and recreated.
 		again := old != nil && now != nil && old.Stat.Czxid != now.Stat.Czxid && c.replicated
 		if now == nil {
 			add(rankDeleted, tiers.NodeDeleted, old, c.deletion(old))

@@ -6,12 +6,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A fallback read is served from the cache because no member can serve it. It may lack changes that
-// precede the reader's last zxid or its persistent watches, and no member sends events for those
-// changes.
+// A fallback read is served from the cache because no member is reachable. Its result may lack
+// changes that happened before the reader set its persistent watches, or before the last zxid that
+// it saw. No member sends events for those changes, so the cache must notify the watchers itself.
 
-// staleRead records the latest fallback read of a cached subtree that the source has not confirmed
-// as current since.
+// staleRead records the latest read that was served from the cache while no member was reachable.
+// It is kept until the source shows whether the cached data was current at that time.
 type staleRead struct {
 	at         time.Time // comparable with Copy.fresh
 	invalidate func()    // makes the persistent watchers that existed at that time reread
@@ -46,8 +46,9 @@ func (t *Tier) readFallback(q *tiers.Query, need Need) (v tiers.View, ok bool, e
 	return v, true, err
 }
 
-// resolveStaleRead settles the pending fallback read after c was updated or dropped, and notifies
-// watchers if that read was outdated. The caller must hold c.mu.
+// resolveStaleRead follows up on a read that was served from c while no member was reachable. If
+// its data proved outdated, the persistent watchers are told to reread. If it proved current, the
+// read is forgotten. The caller must hold c.mu.
 func (c *Copy) resolveStaleRead(outdated bool) {
 	if r := c.staleRead; r != nil && (outdated || c.fresh.After(r.at)) {
 		if c.staleRead = nil; outdated {

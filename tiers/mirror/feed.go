@@ -15,10 +15,9 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
-// Feed implements [tiers.Feeder]. It serves a change feed from the cached subtree that contains
-// q.Path, and starts caching that path if necessary. A subtree that is not [Copy.Whole] serves no
-// feeds, because the reader may be entitled to znodes that are hidden from this process. Feed
-// returns ErrUnavailable if the cache is full.
+// Feed implements [tiers.Feeder]. It streams the changes to q.Path from the cache, and starts
+// caching that path if necessary. It refuses a subtree in which ACLs hide znodes from this process,
+// because the reader may be entitled to them. Feed returns ErrUnavailable if the cache is full.
 func (m *Mirror) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	if !tiers.ValidPath(q.Path) || !q.Have.Valid() {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: tiers.ErrBadArguments}
@@ -47,7 +46,7 @@ func isRedacted(who tiers.Identity) bool {
 	return who.Scheme == "digest" && strings.HasSuffix(who.ID, ":x")
 }
 
-// reader is a downstream change feed served from a cached subtree. It starts once the subtree has
+// reader is a change feed that this cache serves to another agent. It starts once the subtree has
 // been loaded.
 type reader struct {
 	c    *Copy
@@ -144,8 +143,9 @@ func (c *Copy) Whole() bool {
 	return c.whole && c.canServe()
 }
 
-// endFeeds terminates all downstream feeds and rejects new ones until the subtree is whole again.
-// It must be called before applying an update that downstream readers must not receive.
+// endFeeds closes the change feeds that are served from this subtree, and rejects new ones until
+// [Copy.Whole] is true again. It must be called before applying an update that their readers must
+// not receive.
 func (c *Copy) endFeeds() {
 	c.mu.Lock()
 	was, feeder := c.whole, c.feeder
@@ -156,15 +156,15 @@ func (c *Copy) endFeeds() {
 	}
 }
 
-// serve returns the feeder for downstream feeds, creating it on first use. It returns nil if the
-// Copy has been dropped.
+// serve returns the server for change feeds of this cached subtree, creating it on first use. It
+// returns nil if the subtree has been dropped.
 func (c *Copy) serve() *feed.Feeder {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.feeder == nil && c.ctx.Err() == nil {
 		c.history = new(feed.History)
 		c.history.Reset(c.state)
-		order := rand.Uint64() // makes positions from any other Copy invalid here
+		order := rand.Uint64() // a random ID, so that resume tokens from another Copy are rejected
 		c.feeder = feed.New(feed.Options{
 			Tree: c, Fresh: c.freshNow, Order: func() uint64 { return order },
 		})
@@ -172,15 +172,16 @@ func (c *Copy) serve() *feed.Feeder {
 	return c.feeder
 }
 
-// freshNow returns c.fresh converted to the monotonic clock.
+// freshNow returns the time up to which the cache has every acknowledged write, on the monotonic
+// clock.
 func (c *Copy) freshNow() (at time.Time, known bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.fresh.Add(-c.m.clock.Slept()), true
 }
 
-// record adds a change to the history from which downstream feeds are served. The caller must hold
-// c.mu.
+// record adds a change to the history from which this cache serves change feeds to other agents.
+// The caller must hold c.mu.
 func (c *Copy) record(s *step) {
 	switch {
 	case c.history == nil:

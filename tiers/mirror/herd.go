@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// herdTimeout is the maximum time for which parked reads wait for the one read that was sent to
-	// the member on their behalf.
+	// herdTimeout is the maximum time for which duplicate reads of a znode wait for the one read
+	// that was sent to the member on their behalf.
 	herdTimeout = time.Second
-	// herdCatchUp is the maximum time for which parked reads then wait for the cache to reflect
-	// that read's result.
+	// herdCatchUp is the maximum time for which duplicate reads of a znode wait for the cache to
+	// catch up, once the first of them has been answered by the member.
 	herdCatchUp = 100 * time.Millisecond
 )
 
@@ -38,15 +38,16 @@ type herd struct {
 	reads []*parkedRead // guarded by herds.mu
 }
 
-// parkedRead is a Follow that is waiting for another client's identical read. It is the Order in
-// the Place of its result.
+// parkedRead is an asynchronous read (Follow) that waits for another client's identical read
+// instead of going to the member. Its Pending refers to it through Place.Order.
 type parkedRead struct {
 	session tiers.SessionID
 	result  *tiers.Pending
 	start   func() *tiers.Pending // idempotent
 }
 
-// flush starts the parked read of a session, if any, so that its next request cannot overtake it.
+// flush starts the session's read that is waiting for another client's identical read, if there is
+// one, so that the session's next request cannot overtake it.
 func (hs *herds) flush(id tiers.SessionID) {
 	hs.mu.Lock()
 	r := hs.parked[id]
@@ -56,7 +57,8 @@ func (hs *herds) flush(id tiers.SessionID) {
 	}
 }
 
-// release starts r and returns the read that takes its place. It may be called repeatedly.
+// release stops r from waiting for another client's identical read, starts it, and returns its
+// Pending. It may be called repeatedly.
 func (hs *herds) release(r *parkedRead) *tiers.Pending {
 	p := r.start()
 	hs.mu.Lock()
@@ -68,7 +70,9 @@ func (hs *herds) release(r *parkedRead) *tiers.Pending {
 	return p
 }
 
-// resolve returns the Pending that a Follow after p must wait for. p may be nil.
+// resolve returns the Pending after which to order a read that must follow p. If p is waiting for
+// another client's identical read, resolve starts it and returns the real request. Otherwise it
+// returns p, which may be nil.
 func (hs *herds) resolve(p *tiers.Pending) *tiers.Pending {
 	if p != nil {
 		if r, ok := p.Place().Order.(*parkedRead); ok {
@@ -78,8 +82,9 @@ func (hs *herds) resolve(p *tiers.Pending) *tiers.Pending {
 	return p
 }
 
-// followInHerd serves a Follow that missed the cache and has no earlier request to wait for. If an
-// identical read is already in flight, it parks this one.
+// followInHerd serves an asynchronous read that missed the cache and has no earlier request to wait
+// for. If an identical read is already in flight to the member, this one waits for it instead of
+// being sent too.
 func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 	c, hs := t.mirror.Find(q.Path), &t.herds
 	if c == nil || t.stream == nil || q.Session == 0 || q.Fresh || ctx.Done() != nil {
@@ -124,7 +129,8 @@ func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 	return r.result
 }
 
-// releaseWhenCached starts the parked reads of h when c shows the result of the first read.
+// releaseWhenCached starts the duplicate reads that wait in h, once the cache c has caught up with
+// the result of the one read that went to the member.
 func (hs *herds) releaseWhenCached(key herdKey, h *herd, c *Copy) {
 	select {
 	case <-h.done:

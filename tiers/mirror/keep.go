@@ -25,7 +25,8 @@ func (m *Mirror) Keep(path string) *Copy {
 	return c
 }
 
-// Use is like Keep, but the subtree is evicted when it becomes idle. It returns nil if the cache is
+// Use returns the cached subtree that contains path, and starts caching path if there is none.
+// Unlike with Keep, the subtree is evicted when it becomes idle. Use returns nil if the cache is
 // full.
 func (m *Mirror) Use(path string) *Copy {
 	m.mu.RLock()
@@ -43,7 +44,8 @@ func (m *Mirror) Use(path string) *Copy {
 	return c
 }
 
-// Split is like Use, but caches path separately if the enclosing subtree has not been loaded yet.
+// Split is like [Mirror.Use], but does not rely on a larger subtree that is still loading: it then
+// starts a separate cache for path.
 func (m *Mirror) Split(path string) *Copy { return m.split(path, false) }
 
 // split implements Split. If force is set, it caches path separately even if the enclosing subtree
@@ -178,9 +180,9 @@ func (m *Mirror) Copies() []*Copy {
 	return all
 }
 
-// AddWatch sets a watch in the cache. It returns false unless path is in a subtree that is
-// [Copy.Whole], because the watcher may be entitled to events for znodes that are hidden from this
-// process.
+// AddWatch sets a watch in the cache. It returns false if path is not cached, or if ACLs hide part
+// of its subtree from this process, because the watcher may be entitled to events for the hidden
+// znodes.
 func (m *Mirror) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

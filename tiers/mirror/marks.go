@@ -22,7 +22,7 @@ type marks struct {
 	older  map[tiers.SessionID]mark // marks from the previous generation; guarded by mu
 	turned time.Time                // when the current generation began; guarded by mu
 	// anyFresh is the strictest freshness requirement of any session. It applies to sessions that
-	// have no mark. Guarded by mu.
+	// are not tracked individually. Guarded by mu.
 	anyFresh freshness
 }
 
@@ -32,8 +32,9 @@ type mark struct {
 	fresh freshness
 }
 
-// freshness holds the times after which the source must have confirmed a cached subtree as current
-// before it may serve a session.
+// freshness is a session's minimum requirement for cached reads: the cache must contain every write
+// acknowledged before these times. There is one time for the Raft-replicated tree and one for all
+// others.
 type freshness struct{ replicated, other time.Time }
 
 func (f *freshness) raise(now time.Time, replicated bool) {
@@ -43,8 +44,8 @@ func (f *freshness) raise(now time.Time, replicated bool) {
 }
 
 // requireFresh prevents a session, or all sessions if id is zero, from reading cached data that may
-// lack a change made before now. Caches of the replicated tree are affected only if replicated is
-// set.
+// lack a change made before this call. Caches of the Raft-replicated tree are affected only if the
+// replicated flag is set.
 func (m *marks) requireFresh(id tiers.SessionID, replicated bool) {
 	m.change(id, func(x *mark) {
 		now := time.Now()
@@ -56,7 +57,8 @@ func (m *marks) requireFresh(id tiers.SessionID, replicated bool) {
 	})
 }
 
-// freshAfter returns the time that requireFresh has set for a session and a kind of tree.
+// freshAfter returns the time up to which a cache must contain all writes before it may serve the
+// session; see requireFresh.
 func (m *marks) freshAfter(id tiers.SessionID, replicated bool) (at time.Time) {
 	include := func(f freshness) {
 		t := f.other
@@ -76,8 +78,8 @@ func (m *marks) freshAfter(id tiers.SessionID, replicated bool) (at time.Time) {
 	return at
 }
 
-// generation is the minimum time for which an idle session's mark is retained. A session without a
-// mark is assumed to have seen the highest zxid that any caller has seen.
+// generation is the minimum time for which the highest zxid seen by an idle session is remembered.
+// Afterwards, the session is assumed to have seen the highest zxid that any caller has seen.
 const generation = time.Minute
 
 func raise(to *atomic.Int64, z tiers.Zxid) {
@@ -146,8 +148,8 @@ func (m *marks) change(id tiers.SessionID, f func(*mark)) mark {
 	return x
 }
 
-// rotate starts a new generation. It discards the marks that have been idle for a whole generation,
-// unless they have transactions in flight. The caller must hold m.mu.
+// rotate bounds memory use by forgetting the sessions that have been idle since the previous
+// rotation, unless they have transactions in flight. The caller must hold m.mu.
 func (m *marks) rotate(now time.Time) {
 	last := m.older
 	m.older, m.recent, m.turned = m.recent, make(map[tiers.SessionID]mark), now

@@ -45,8 +45,8 @@ func (t *Tier) armsAtMember(q *tiers.Query) bool {
 	return w != nil && w.Watcher != nil && t.needsMember(w.Watcher, q.Path, w.Scope, q.Caller)
 }
 
-// keepsWatch reports whether q's watch must stay armed even if q fails, because an earlier read may
-// have armed the same watch. For a session, that read may still be in flight.
+// keepsWatch reports whether q's watch must stay set even if q fails, because an earlier read may
+// have set the same watch. If the watcher has a session, that earlier read may still be in flight.
 func (t *Tier) keepsWatch(q *tiers.Query) bool {
 	w := q.Watch
 	return w != nil && (sessionOf(w.Watcher) != 0 || t.up.HasWatch(w.Watcher, q.Path, w.Scope))
@@ -95,13 +95,14 @@ func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 	}
 }
 
-// offline reports whether reads that prefer a member should use the cache.
+// offline reports whether the member has been unreachable for long enough that reads that normally
+// go to it should use the cache.
 func (t *Tier) offline() bool {
 	return t.stream != nil && t.stream.Offline() || t.noMemberReachable()
 }
 
-// readAndJoin serves q from the cache if its one-shot watch can share a watch that the member has
-// already set on the same version of the znode.
+// readAndJoin serves q from the cache, without contacting the member, if its one-shot watch can
+// share a watch that the member already has on the same version of the znode.
 func (t *Tier) readAndJoin(q *tiers.Query, need Need) (tiers.View, bool, error) {
 	v, ok, err := t.mirror.read(q, need, time.Time{}, false)
 	ok = ok && err == nil && v.Armed && t.stream != nil && watch.OneShot(q.Watch.Scope) &&
@@ -122,8 +123,8 @@ func (t *Tier) readAndResume(q *tiers.Query, need Need) (tiers.View, bool, error
 	return v, ok, err
 }
 
-// cancelWhenOffline calls cancel if the connection is lost before done is closed and the cache can
-// serve q instead.
+// cancelWhenOffline aborts a read from the member if the connection is lost before the read
+// finishes, provided that the cache can serve q instead.
 func (t *Tier) cancelWhenOffline(q *tiers.Query, done <-chan struct{}, cancel func()) {
 	time.AfterFunc(offlinePoll, func() {
 		select {
@@ -162,7 +163,8 @@ func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, err
 	return t.up.Read(ctx, q)
 }
 
-// followUpstream is like readUpstream, for Follow.
+// followUpstream sends an asynchronous read to the member. If the connection is lost and the cache
+// can serve q, it fails early with ErrUnavailable.
 func (t *Tier) followUpstream(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
@@ -220,8 +222,8 @@ func (t *Tier) moveWatch(r watch.Resumption) {
 		t.stream.Resume(r)
 		return
 	}
-	// An upstream without a watch stream cannot determine which changes were missed, so make the
-	// watcher reread.
+	// This upstream cannot determine which changes the watch missed while it was being moved, so
+	// make the watcher reread.
 	if !watch.OneShot(r.Scope) {
 		if err := t.up.AddWatch(r.Path, r.Scope, r.Watcher); err != nil {
 			t.mirror.log.Error("failed to set a watch on the member after its path left the "+

@@ -30,9 +30,11 @@ type Config struct {
 	// Zxid returns the highest zxid of the replicated tree that this process has seen. Reads of
 	// subtrees outside the replicated tree report it as View.Zxid.
 	Zxid func() tiers.Zxid
-	// Room limits the total size of the subtrees cached by Use, in bytes. Zero means no limit.
+	// Room limits the total size, in bytes, of the subtrees that are cached on demand by
+	// [Mirror.Use]. Zero means no limit.
 	Room int64
-	// Idle is how long an unused subtree cached by Use is retained. Zero means indefinitely.
+	// Idle is how long an unused subtree that was cached on demand is retained. Zero means
+	// indefinitely.
 	Idle time.Duration
 	// Disk persists the cache across restarts. If nil, the cache is held in memory only. Home, Cut
 	// and Moved support the disk cache.
@@ -45,14 +47,15 @@ type Config struct {
 	Cut func() bool
 	// Moved is called when the source turns out to belong to a different cluster than before.
 	Moved func()
-	// Pause returns the delay before a failed feed is reopened, which must be less than most. If
-	// nil, the delay is random, so that caches that lost the same source do not all reconnect at
-	// once.
+	// Pause returns the delay before a failed change feed is reopened, which must be less than its
+	// argument. If nil, the delay is random, so that caches that lost the same source do not all
+	// reconnect at once.
 	Pause  func(most time.Duration) time.Duration
 	Logger *slog.Logger
 }
 
-// Mirror is a set of cached subtrees of one source. Its methods are safe for concurrent use.
+// Mirror is an in-memory cache of subtrees of one remote znode tree, its source. Its methods are
+// safe for concurrent use.
 type Mirror struct {
 	cfg   Config
 	log   *slog.Logger
@@ -152,12 +155,13 @@ func (m *Mirror) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return m.hub.Remove(path, scope, w)
 }
 
-// Shown records that this process has just observed zxid z of the replicated tree. Any subtree that
-// the source later confirms as current is then known to include z, even if nothing in that subtree
-// has changed.
+// Shown records that the commit with zxid z has happened by now. A cached subtree that is later
+// confirmed to be current can then serve readers that have seen z, even if that commit did not
+// change the subtree.
 func (m *Mirror) Shown(z tiers.Zxid) { m.shown.note(time.Now(), z) }
 
-// timeline records the times by which zxids of the replicated tree were known to be committed.
+// timeline records when this process first saw each zxid. It converts the time at which a cache was
+// last known to be current into the zxid that the cache must include.
 type timeline struct {
 	mu      sync.Mutex
 	moments []instant // ascending by time and by zxid; guarded by mu

@@ -86,8 +86,8 @@ func (l *list) sorted() []string {
 	return l.names
 }
 
-// step is the change to one znode in an update. old is nil for a creation, and now is nil for a
-// deletion.
+// step is the change to one znode in a cache update. The previous state (old) is nil for a
+// creation, and the new state (now) is nil for a deletion.
 type step struct{ old, now *node }
 
 func (s *step) path() string {
@@ -99,8 +99,9 @@ func (s *step) path() string {
 
 func (s *step) compare(t *step) int { return strings.Compare(s.path(), t.path()) }
 
-// advances reports whether steps certainly lead to a later state. Only znodes that exist in both
-// states are evidence, because a creation or deletion alone does not show which state came first.
+// advances reports whether the given znode changes certainly lead to a later state rather than an
+// earlier one. Only znodes that exist in both states are evidence, because a creation or deletion
+// alone does not show which state came first.
 func advances(steps []step) (on bool) {
 	for i := range steps {
 		old, now := steps[i].old, steps[i].now

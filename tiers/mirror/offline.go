@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
-// homeOf describes the cluster that up is connected to, for storing with the disk cache.
+// homeOf describes the cluster that the upstream is connected to, for storing with the disk cache.
 func homeOf(up Upstream, d *disk.Disk) (at disk.Cluster) {
 	at.Name, at.Members = up.Whereabouts()
 	at.Who = d.Who()
@@ -34,9 +34,9 @@ func (t *Tier) Staleness() (age time.Duration, known bool) {
 	return age, known
 }
 
-// noMemberReachable reports whether no member can be reached. In that case a subtree serves reads
-// even if the session has already seen a later zxid elsewhere. Subtrees lag each other by up to
-// half a second, so otherwise a client's last write could make the whole cache unreadable during an
+// noMemberReachable reports whether no member can be reached. In that case, the cache serves reads
+// even to a session that has seen a later zxid. Cached subtrees lag each other by up to half a
+// second, so otherwise a client's last write could make the whole cache unreadable during an
 // outage.
 func (t *Tier) noMemberReachable() bool { return t.up.Cut() || t.up.FeedsOnly() }
 
@@ -91,9 +91,9 @@ func (t *Tier) readOffline(ctx context.Context, q *tiers.Query) (v tiers.View, o
 	return t.read(q, &c, seen)
 }
 
-// Memory returns the cached subtree from which a relay can serve a feed of path, and starts caching
-// it if necessary. While no member is reachable, it prefers a subtree that is stored on disk. It
-// returns nil if the cache is full.
+// Memory returns the cached subtree from which a relay can stream the changes of path to other
+// agents, and starts caching it if necessary. While no member is reachable, it prefers a subtree
+// that is stored on disk. It returns nil if the cache is full.
 func (t *Tier) Memory(path string) *Copy {
 	if t.up.Cut() && t.mirror.Find(path) == nil {
 		if top, ok := t.stored(path); ok {
@@ -103,8 +103,8 @@ func (t *Tier) Memory(path string) *Copy {
 	t.coalesce(path)
 	c := t.mirror.Use(path)
 	if c != nil && c.path != path && !t.offline() {
-		// An enclosing subtree with hidden znodes cannot serve feeds, but the subtree at path alone
-		// may have none.
+		// A larger subtree cannot be served to other agents if ACLs hide part of it from this
+		// process. Try caching only path, where nothing may be hidden.
 		if c.coalesced && !c.isReady() || c.isReady() && !c.Whole() {
 			return t.mirror.split(path, true)
 		}

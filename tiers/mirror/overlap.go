@@ -40,9 +40,9 @@ func (m *Mirror) enclosing(c *Copy) (x *Copy) {
 	return x
 }
 
-// servingCopy returns the subtree that serves reads for paths in c. While c is loading, that is the
-// enclosing subtree, unless c has barriers for changes that the enclosing one may lack. The caller
-// must hold m.mu.
+// servingCopy returns the cached subtree that serves reads for paths in c. While c is loading, that
+// is the larger subtree that contains it, unless reads of c are waiting for a change that the
+// larger one may lack. The caller must hold m.mu.
 func (m *Mirror) servingCopy(c *Copy) *Copy {
 	if !m.nested || c.isReady() {
 		return c
@@ -55,9 +55,9 @@ func (m *Mirror) servingCopy(c *Copy) *Copy {
 	return c
 }
 
-// ownSteps returns the steps whose events c must deliver, leaving out those that belong to nested
-// subtrees. If this is the first load of c, before is the enclosing subtree that has delivered
-// those events until now, or nil. The caller must hold Mirror.firing.
+// ownSteps returns the znode changes for which c must deliver watch events, leaving out those that
+// a nested cached subtree reports. On the first load of c, it also returns the enclosing subtree
+// that has delivered those events until now, if any. The caller must hold Mirror.firing.
 func (c *Copy) ownSteps(steps []step) (own []step, before *Copy) {
 	m := c.m
 	m.mu.RLock()
@@ -85,8 +85,9 @@ func (c *Copy) ownSteps(steps []step) (own []step, before *Copy) {
 	return own, before
 }
 
-// since returns the differences between what the enclosing subtree, before, holds for the paths of
-// c and what c will hold after applying own. The caller must hold Mirror.firing.
+// since returns the znode changes to report when c takes over event delivery from an enclosing
+// cached subtree. They are the differences between what that subtree holds and what c will hold
+// after the given changes. The caller must hold Mirror.firing.
 func (c *Copy) since(before *Copy, own []step) (steps []step) {
 	after := maps.Clone(c.nodes)
 	for i := range own {

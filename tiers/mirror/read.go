@@ -20,9 +20,9 @@ func (m *Mirror) Read(q *tiers.Query, need Need) (v tiers.View, ok bool, err err
 	return m.read(q, need, time.Time{}, true)
 }
 
-// read implements Read. Unless freshAfter is zero, the source must have confirmed the cached data
-// as current after that time. If arm is false, the watch is not set, and View.Armed only reports
-// that it should be.
+// read implements Read. If freshAfter is not zero, the cache serves the read only if it is known to
+// contain all writes up to that time. If the arm flag is false, the watch is not set, and
+// View.Armed only reports that it should be.
 func (m *Mirror) read(
 	q *tiers.Query, need Need, freshAfter time.Time, arm bool,
 ) (v tiers.View, ok bool, err error) {
@@ -104,8 +104,9 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 	return c.checkWatch(q.Watch, path, n, v), nil
 }
 
-// checkWatch sets v.Armed if the read that found n has a watch to set. It returns false if the
-// cache cannot determine whether a restored watch would have fired. The caller must hold c.mu.
+// checkWatch decides whether a cached read must set its watch, and records that in v.Armed. It
+// returns false if a reconnecting client is restoring the watch and the cache cannot determine
+// whether it missed a change. The caller must hold c.mu.
 func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.View) bool {
 	if w == nil || w.Watcher == nil {
 		return true

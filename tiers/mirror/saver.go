@@ -96,8 +96,8 @@ func (s *saver) sleep(d time.Duration) bool {
 	}
 }
 
-// round saves the subtrees that have changed. left reports that some changes could not be saved
-// yet.
+// round writes the changed subtrees to disk. It returns the number of bytes written, and whether
+// some changes could not be saved yet.
 func (s *saver) round(last bool) (written int64, left bool) {
 	at := s.m.cfg.Home()
 	if at.Name == "" { // no member has reported the cluster ID yet

@@ -40,8 +40,8 @@ type Options struct {
 	// Room limits the size of the other subtrees, which are cached on demand, in bytes. Zero means
 	// 64 MiB, and a negative value disables on-demand caching.
 	Room int64
-	// Serves marks a relay, which serves other agents. A relay caches up to Room bytes of chunks of
-	// large values; otherwise at most 8 MiB are cached.
+	// Serves is set if this agent is a relay, which serves other agents. It raises the memory limit
+	// for cached chunks of large values from 8 MiB to Options.Room.
 	Serves bool
 	// Own declares that the upstream returns only znodes that this process may read under its own
 	// identity. The cache then serves every local reader without checking ACLs.
@@ -88,7 +88,8 @@ var (
 	_ tiers.Feeder = (*Tier)(nil)
 )
 
-// Over returns a Tier that caches up. The caller must call [Tier.Close].
+// Over returns a Tier that puts a local cache in front of the given remote tree. The caller must
+// call [Tier.Close].
 func Over(up Upstream, o Options) *Tier {
 	if o.Room == 0 {
 		o.Room = defaultRoom
@@ -142,8 +143,8 @@ func (t *Tier) Mirror() *Mirror { return t.mirror }
 // [Tier.Mirror].
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return t.up.Feed(q) }
 
-// Contract returns the upstream's contract for path, with MergedEvents set if the path may be
-// cached.
+// Contract returns the upstream's guarantees for path. If path may be cached, it also sets
+// MergedEvents, because the cache can coalesce rapid changes into one watch event.
 func (t *Tier) Contract(path string) tiers.Contract {
 	c := t.up.Contract(path)
 	c.MergedEvents = c.MergedEvents || t.copies && !c.Linearizable
@@ -197,8 +198,8 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return v, t.finishRead(&q, &c, &v, err, heard, keep)
 }
 
-// finishRead adds the time that a result has waited since it was received, at heard, to its
-// staleness. It returns err, or a StaleError if the result is now older than its route allows. If
+// finishRead adds the time since a read result arrived from the member to the result's staleness.
+// It returns a StaleError if the result is now older than its route allows, and otherwise err. If
 // the read fails, its watch is removed unless keepWatch is set.
 func (t *Tier) finishRead(
 	q *tiers.Query, c *tiers.Contract, v *tiers.View, err error, heard time.Time, keepWatch bool,
@@ -242,7 +243,8 @@ func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen tiers.Zxid) (tiers.V
 	return v, ok, err
 }
 
-// readCopy serves q from the cache. fallback indicates that no member can serve it.
+// readCopy serves q from the cache. The fallback flag is set if the cache is used only because no
+// member is reachable.
 func (t *Tier) readCopy(
 	q *tiers.Query, c *tiers.Contract, seen tiers.Zxid, fallback bool,
 ) (v tiers.View, ok bool, err error) {
@@ -381,8 +383,8 @@ func (t *Tier) followMember(
 	return p
 }
 
-// Submit forwards txn upstream. If the cache has watches, the result is delayed until the
-// transaction's events have been delivered.
+// Submit forwards txn to the member. If the cache has watches, the result is delayed until they
+// have received the transaction's events.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	t.herds.flush(txn.Session)
 	t.marks.count(txn.Session, 1)
@@ -414,9 +416,9 @@ func (t *Tier) copiesOf(txn *tiers.Txn) (all []*Copy) {
 	return all
 }
 
-// afterEvents adds a barrier to the given subtrees, which blocks their reads until they reflect a
-// change. If the cache has watches, f is called once the change's events have been delivered;
-// otherwise it is called immediately.
+// afterEvents blocks reads from the given cached subtrees until they reflect a change. If the cache
+// has watches, f is called once the change's events have been delivered; otherwise it is called
+// immediately.
 func (t *Tier) afterEvents(all []*Copy, shown func(*Copy) bool, last bool, f func()) {
 	if t.mirror.hub.Any() {
 		addBarriers(all, shown, last, f)

@@ -11,12 +11,13 @@ import (
 // maxRecentMisses is the maximum number of cache misses that are remembered.
 const maxRecentMisses = 1024
 
-// candidateRoots returns the roots at which path could be cached on demand, widest first. The first
-// is the ancestor directly below the route's prefix, such as a service's directory. It returns none
-// if path is not cached on demand, which includes chunks, because they have their own cache.
+// candidateRoots returns the roots of the subtrees that could be cached on demand to serve path,
+// largest first. The first is the ancestor directly below the route's prefix, such as a service's
+// directory. It returns none for paths that are not cached on demand, such as chunks of large
+// values, which have their own cache.
 //
 // With a disk cache, a read of a route's prefix caches the whole route. If only a relay is
-// reachable, the only candidate is path itself, because the relay may have nothing wider.
+// reachable, the only root is path itself, because the relay may have nothing larger.
 func (t *Tier) candidateRoots(path string) (all []string) {
 	if t.room < 0 || t.up.Contract(path).Linearizable || tiers.AtOrBelow(path, tiers.PiecesPath) {
 		return nil
@@ -126,7 +127,8 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 			return false
 		}
 	} else if c.coalesced && c.mayHide(path) && !t.offline() {
-		// A separate cache of path alone can prove that the znode is missing rather than hidden.
+		// Cache path by itself, which reveals whether the znode does not exist or is only hidden
+		// from this process by an ACL.
 		if c = t.mirror.split(path, true); c == nil || !c.Wait(ctx) {
 			return false
 		}

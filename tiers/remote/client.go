@@ -30,17 +30,18 @@ type Config struct {
 	// Timeout is how long requests wait while no member is reachable. After that, they fail
 	// immediately until one is. The default is 10 seconds.
 	Timeout time.Duration
-	// Contracts are the contracts, by route prefix, to assume until a member reports its routes.
+	// Contracts are the consistency guarantees, by path prefix, to assume until a member reports
+	// the cluster's routes.
 	Contracts map[string]tiers.Contract
-	// Pins persists the ID of the cluster to which the client is pinned, so that it rejects other
-	// clusters after a restart too. If nil, the pin lasts until Close.
+	// Pins persists the ID of the cluster that the client first connected to, so that it keeps
+	// rejecting other clusters after a restart. If nil, the ID is remembered only until Close.
 	Pins PinStore
 	// Logger receives connection events. If nil, logging is disabled.
 	Logger *slog.Logger
 }
 
-// PinStore persists the cluster to which a Client is pinned. LoadPin returns the stored cluster ID
-// and member addresses, or an empty ID; SavePin stores them.
+// PinStore persists the ID of the one cluster that a Client may connect to. LoadPin returns the
+// stored cluster ID and member addresses, or an empty ID; SavePin stores them.
 type PinStore = client.PinStore
 
 // ErrNotServing matches the error of a connection attempt that a member answered but declined, for
@@ -107,9 +108,9 @@ func (c *Client) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 // Contract implements [tiers.Tier].
 func (c *Client) Contract(path string) tiers.Contract { return c.impl().Contract(path) }
 
-// Feed implements [tiers.Feeder]. The feed comes from the relay if that has the whole subtree, and
-// otherwise from the member. It ends with its connection. While disconnected, it starts with the
-// next connection.
+// Feed implements [tiers.Feeder]. It opens a stream of changes to a subtree, from the relay if that
+// has the whole subtree cached, and otherwise from the member. The stream ends when its connection
+// is lost. While the client is disconnected, it starts with the next connection.
 func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return c.impl().Feed(q) }
 
 // Sessions returns the session table, which opens and attaches sessions on the connected member.
@@ -134,12 +135,12 @@ func (c *Client) Ready(ctx context.Context) error { return c.impl().Ready(ctx) }
 // tiers.ErrUnavailable and describes the last connection attempt. It does not block.
 func (c *Client) ReadyErr() error { return c.impl().ReadyErr() }
 
-// Served is like Ready, but also returns if only a relay is reachable. Requests that need a member
-// then fail immediately until one is connected, as they do after Config.Timeout.
+// Served waits until the client is connected to a member or, unlike Ready, to only a relay. In the
+// latter case, requests that need a member fail immediately until one is connected.
 func (c *Client) Served(ctx context.Context) error { return c.impl().Served(ctx) }
 
-// Try is like Ready, but fails as soon as the first connection attempt does. Requests then fail
-// immediately until a member is connected, as they do after Config.Timeout.
+// Try waits for the first connection attempt and returns its error, whereas Ready keeps waiting.
+// After a failure, requests fail immediately until a member is connected.
 func (c *Client) Try(ctx context.Context) error { return c.impl().Try(ctx) }
 
 // Member returns the name of the connected member, or "" if there is none.
@@ -153,7 +154,8 @@ func (c *Client) Address() (string, error) { return c.impl().Address() }
 // has been reachable.
 func (c *Client) Cut() bool { return c.impl().Cut() }
 
-// FeedsOnly reports whether the client has no member, but a relay serves feeds from its cache.
+// FeedsOnly reports whether no member is connected but a relay still streams changes from its
+// cache.
 func (c *Client) FeedsOnly() bool { return c.impl().FeedsOnly() }
 
 // Alone reports whether the cluster was last reported to have no quorum, either by the most
@@ -164,15 +166,17 @@ func (c *Client) Alone() bool { return c.impl().Alone() }
 // the slice.
 func (c *Client) Whereabouts() (cluster string, members []string) { return c.impl().Whereabouts() }
 
-// Prefixes returns the route prefixes, longest first, or nil if they are not known yet.
+// Prefixes returns the path prefixes of the cluster's routes, longest first, or nil if they are not
+// known yet.
 func (c *Client) Prefixes() []string { return c.impl().Prefixes() }
 
-// Rerouted returns a channel that is closed when the cluster's routes or their contracts next
-// change.
+// Rerouted returns a channel that is closed when the cluster's routes or their consistency
+// guarantees next change.
 func (c *Client) Rerouted() <-chan struct{} { return c.impl().Rerouted() }
 
-// OnClusterChange registers f to be called when the client adopts a rebuilt cluster, after its
-// sessions have expired and before it reconnects. f must not block.
+// OnClusterChange registers f to be called when the client switches to a cluster that was
+// re-created with a new ID. f runs after the client's sessions have expired and before it
+// reconnects, and must not block.
 func (c *Client) OnClusterChange(f func()) { c.impl().OnClusterChange(f) }
 
 // WatchStream returns the interface through which the cache in package mirror coordinates with the
@@ -192,6 +196,6 @@ func StatsOf(c *Client) Stats { return Stats(c.impl().Stats()) }
 // WatchesOf returns the number of watches that w has at the member.
 func WatchesOf(c *Client, w tiers.Watcher) int { return c.impl().WatchesOf(w) }
 
-// HostOf returns the address from which the last member saw c connect: that of its host or its
-// relay. It is invalid if unknown.
+// HostOf returns the client's source address as its last member saw it: the address of the client's
+// host or of its relay. The result is the zero Addr if it is unknown.
 func HostOf(c *Client) netip.Addr { return c.impl().ObservedAddr() }

@@ -25,14 +25,15 @@ type Host struct {
 	// Feeder serves change feeds, and may block briefly to open one. If nil, feed requests are
 	// rejected.
 	Feeder tiers.Feeder
-	// FeedsOnly marks a relay. It serves only change feeds and chunks of large values, and uses
-	// Tier only for its contracts.
+	// FeedsOnly is set if the host is a relay rather than a member. A relay serves only change
+	// feeds and chunks of large values, and uses Tier only to report each route's guarantees.
 	FeedsOnly bool
-	// Upstream is the client of a relay, and nil on a member. When it adopts a rebuilt cluster, the
-	// relay disconnects its agents so that they verify the cluster again.
+	// Upstream is the connection through which a relay reaches its cluster, and is nil on a member.
+	// When it switches to a re-created cluster, the relay disconnects its agents so that they
+	// verify the cluster ID again.
 	Upstream *Client
-	// Piece reads a chunk of a large value (see tiers.Query.IsPiece) if FeedsOnly is set. If nil,
-	// such reads are refused.
+	// Piece reads a chunk of a large value (see tiers.Query.IsPiece) for an agent. Only a relay
+	// uses it. If nil, a relay refuses such reads.
 	Piece func(ctx context.Context, path string) (tiers.View, error)
 	// Routes returns the route prefixes, including "/".
 	Routes func() []string
@@ -74,12 +75,14 @@ type Holder server.Throttler
 
 // Agent identifies the peer of a connection.
 type Agent struct {
-	// Identities are added to the callers of each request.
+	// Identities are the agent's authenticated identities. They are added to each of its requests
+	// for ACL checks.
 	Identities []tiers.Identity
-	// Trusted agents may assert any identity and use any session, like a member. An untrusted agent
-	// may assert only digest identities, whose password hashes are never revealed to other agents.
-	// It receives events only for znodes that it or those identities may read, and may use only the
-	// sessions that it has attached.
+	// Trusted lets the agent assert any identity and use any session, like a member.
+	//
+	// An untrusted agent may assert only digest identities, whose password hashes are never
+	// revealed to other agents. It receives events only for znodes that it or those identities may
+	// read, and may use only the sessions that it has attached.
 	Trusted bool
 	// Relayed is set if the connection passes through a relay.
 	Relayed bool

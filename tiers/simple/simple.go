@@ -171,8 +171,8 @@ func join(parent, name string) string {
 	return parent + "/" + name
 }
 
-// Follow implements [tiers.Tier]. It reads as soon as after has completed, which is immediately if
-// after came from this tier.
+// Follow implements [tiers.Tier]. It performs the read as soon as the preceding request has
+// completed, which is immediately if that request went to this tier.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	return tiers.FollowAnswered(ctx, t, q, after)
 }

@@ -13,7 +13,8 @@ var (
 	anyone = tiers.Identity{Scheme: "world", ID: "anyone"}
 )
 
-// forBob returns an ACL that grants perms to the user bob and others to everyone.
+// forBob returns an ACL that grants the first set of permissions to the user bob, and the second to
+// everyone.
 func forBob(perms, others tiers.Perm) []tiers.ACL {
 	acl := []tiers.ACL{{Perms: perms, Who: bob[1]}}
 	if others != 0 {

@@ -23,8 +23,8 @@ type Copy struct {
 	staged map[string]tiers.Change // state as of the next complete batch; nil if none is pending
 }
 
-// Query returns a feed query that resumes at the copy's position. If compare is set, the query
-// omits the position, so that the feed has to resynchronize by digest.
+// Query returns the query for a change feed that continues where the last one left off. If compare
+// is set, it omits the resume token, which forces the feed to resynchronize by comparing checksums.
 func (c *Copy) Query(path string, caller []tiers.Identity, compare bool) tiers.FeedQuery {
 	c.staged = nil // discard any incomplete update
 	q := tiers.FeedQuery{Path: path, Caller: caller, From: c.At}
@@ -47,7 +47,8 @@ func (c *Copy) Digest() tiers.Digest {
 	return d
 }
 
-// Take applies a batch. It returns an error if the batch violates the guarantees of a feed.
+// Take applies a batch from a change feed to the cached znodes. It returns an error if the batch
+// violates the guarantees of [tiers.Feed].
 func (c *Copy) Take(b *tiers.Batch) error {
 	if c.staged == nil {
 		c.staged = maps.Clone(c.Znodes)
@@ -95,8 +96,8 @@ func (c *Copy) renew(parts []uint32) {
 	maps.DeleteFunc(c.staged, func(path string, _ tiers.Change) bool { return renewed[d.Part(path)] })
 }
 
-// Follow applies batches from f until enough returns true after a complete batch. It returns any
-// error from the feed or from Take.
+// Follow applies batches from f until the stop condition, which is checked after each complete
+// batch, returns true. It returns any error from the feed or from Take.
 func (c *Copy) Follow(ctx context.Context, f tiers.Feed, enough func() bool) error {
 	for {
 		b, err := f.Next(ctx)

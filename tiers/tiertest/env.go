@@ -138,8 +138,9 @@ func (e *env) wantError(what string, err error, want ...error) {
 	}
 }
 
-// offered returns feature, which says whether the contract supports a feature. If it does not,
-// offered first checks that txn is rejected with a ContractError.
+// offered returns its first argument, which says whether the tier's contract supports a feature. If
+// it does not, offered first checks that txn, which uses the feature, is rejected with a
+// ContractError.
 func (e *env) offered(feature bool, txn tiers.Txn) bool {
 	e.Helper()
 	if !feature {

@@ -102,8 +102,8 @@ func (c *Copy) number(path string) int {
 	return n
 }
 
-// checkFeedDuringWrites follows a feed while write runs concurrently, until enough returns true. It
-// calls check after each complete batch.
+// checkFeedDuringWrites reads a change feed while a writer runs concurrently, until the stop
+// condition is true. It runs the given check after each complete batch.
 func (e *env) checkFeedDuringWrites(
 	write func(), enough func(*Copy) bool, check func(*Copy) error,
 ) {

@@ -30,8 +30,8 @@ type Harness struct {
 	// Histories enables the version history tests. Znodes below Base must then retain at least ten
 	// previous versions, although retention may start shortly after New returns.
 	Histories bool
-	// Bubble runs each subtest. Set it to synctest.Test to use fake time. If nil, subtests are
-	// called directly.
+	// Bubble wraps the execution of each subtest. Set it to synctest.Test to use fake time. If nil,
+	// subtests are called directly.
 	Bubble func(*testing.T, func(*testing.T))
 	// SessionTimeout is the timeout of the sessions that tests let expire. Zero means two seconds.
 	SessionTimeout time.Duration

@@ -11,7 +11,7 @@ import (
 // however late, and is equal on all members that have received the same changes.
 type children struct {
 	changes uint32
-	sum     uint32    // sum of the marks of the records in last
+	sum     uint32    // sum of the hashes of the records in last; see Record.mark
 	clock   uint64    // highest clock of the records in last
 	at      uint64    // arrival time of the latest change; see Map.At
 	last    []*Record // each member's record with the highest ListChange
@@ -35,7 +35,8 @@ func (m *Map) Children(path string) Changes {
 	return Changes{}
 }
 
-// mark hashes the origin name and the ListChange of r. The result is the same on every member.
+// mark returns r's contribution to Changes.Mark: a hash of its writer's name and its child list
+// change count. The result is the same on every member.
 func (r *Record) mark() uint32 {
 	h := crc32.ChecksumIEEE([]byte(r.Origin.Name)) ^ r.ListChange*0x9e3779b1
 	h ^= h >> 16
@@ -45,8 +46,8 @@ func (r *Record) mark() uint32 {
 	return h ^ h>>16
 }
 
-// LastChange returns the given member's record with the highest ListChange for parent, or nil if
-// there is none.
+// LastChange returns the record of the given member's latest change to the child list of parent, or
+// nil if there is none.
 func (m *Map) LastChange(parent, member string) *Record {
 	if last := m.lastChange(parent, member); last != nil {
 		return *last
@@ -54,8 +55,9 @@ func (m *Map) LastChange(parent, member string) *Record {
 	return nil
 }
 
-// Counts reports whether r holds its member's highest ListChange for its parent. Such a record must
-// be retained for the count even if it has been superseded.
+// Counts reports whether r carries its writer's latest count of changes to the parent's child list.
+// The parent's Cversion depends on that count, so r must be retained even if it has been
+// superseded.
 func (m *Map) Counts(r *Record) bool {
 	if r.ListChange == 0 {
 		return false
@@ -75,8 +77,8 @@ func (m *Map) lastChange(parent, member string) **Record {
 	return nil
 }
 
-// count adds r.ListChange to the parent's change counter. It returns the record that held that
-// member's previous count, if r replaces one.
+// count updates the parent's child list change counter with the count that r carries. It returns
+// the record that carried the same member's previous count, if r replaces one.
 func (m *Map) count(r *Record) (before *Record) {
 	if r.ListChange == 0 {
 		return nil

@@ -14,7 +14,7 @@ type Cursor struct {
 // NewCursor returns a cursor for a receiver whose version vector is v.
 func NewCursor(v Vector) *Cursor { return &Cursor{known: v.Join(nil), passed: make(Vector)} }
 
-// At returns the vector to pass to the next call of [Map.Delta].
+// At returns the version vector to pass to [Map.Delta] to get the next page of records.
 func (c *Cursor) At() Vector {
 	v := maps.Clone(c.known)
 	for o, n := range c.passed {
@@ -23,8 +23,9 @@ func (c *Cursor) At() Vector {
 	return v
 }
 
-// Pass advances the cursor past a delta that was computed for At. It returns the vector that the
-// receiver may pass to [Map.Learn] after merging the delta, which excludes origins with a gap.
+// Pass advances the cursor past one page of records that [Map.Delta] returned. It returns the
+// version vector that the receiver may pass to [Map.Learn] after merging that page. The vector
+// omits any origin whose earlier records the receiver may still be missing.
 func (c *Cursor) Pass(rs []*Record, upTo Vector) Vector {
 	learn := make(Vector, len(upTo))
 	for o, n := range upTo {

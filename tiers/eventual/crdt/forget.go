@@ -7,9 +7,9 @@ func (m *Map) Forget(before uint64) (dropped []string) {
 	return m.ForgetHidden(before, func(string) (*Record, bool) { return nil, false })
 }
 
-// ForgetHidden is like Forget, but retains the state that determines the Stat of an existing znode:
-// the tombstones of its predecessors and its child list change counter. shown reports whether a
-// path exists and returns its visible record, if it has one.
+// ForgetHidden is like Forget, but retains what is needed to compute the Stat of each existing
+// znode: the tombstones of earlier znodes at its path, and its child list change counter. The
+// callback reports whether a path exists and returns its visible record, if it has one.
 func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (dropped []string) {
 	for r, at := range m.tombstones {
 		if at >= before {
@@ -41,9 +41,10 @@ type latestIncarnation struct {
 	at          uint64 // when it was first seen; see Map.At
 }
 
-// forgetIncarnations removes the version vector entries of incarnations that have no records left,
-// provided that a newer incarnation of the same member was seen before the given time. Until then,
-// that member may still deliver records that it had not sent before it restarted.
+// forgetIncarnations shrinks the version vector by removing past runs (incarnations) of members
+// that have no records left. It removes a run only if a newer run of the same member was seen
+// before the given time. Until then, that member may still deliver records that it had not sent
+// before it restarted.
 func (m *Map) forgetIncarnations(before uint64) {
 	for _, v := range []Vector{m.known, m.relayed} {
 		for o := range v {

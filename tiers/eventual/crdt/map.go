@@ -21,10 +21,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Vector is a version vector: for each origin, the sequence number up to which all records have
-// been received. The entry for a member's incarnation 0 is special. Its value is an incarnation
-// number, and means that unlisted incarnations up to that one were fully received and have no
-// records left.
+// Vector is a version vector: for each origin (one run of a member), the sequence number up to
+// which all its records have been received.
+//
+// The entry for a member's incarnation 0 summarizes old runs. Its value is an incarnation number:
+// all unlisted runs up to that one were fully received and have no records left.
 type Vector map[Origin]uint64
 
 // Covers reports whether the vector includes the record with the given origin and sequence number.
@@ -41,8 +42,8 @@ func (v Vector) learn(w Vector) {
 
 // Map holds the replicated records and their version vector. It is not safe for concurrent use.
 type Map struct {
-	// records holds the greatest record of each path, and others holds the records of the path's
-	// other owners.
+	// records holds, for each path, the record that sorts highest by Record.Compare. A path can
+	// have one record per owning session, and others holds the remaining ones.
 	records   map[string]*Record
 	others    map[string][]*Record
 	numOthers int // total number of records in others
@@ -70,12 +71,12 @@ func New() *Map {
 		newest: make(map[string]latestIncarnation)}
 }
 
-// Get returns the greatest record of a path, or nil if there is none. The record must not be
-// modified.
+// Get returns the record of a path that sorts highest by [Record.Compare], among all owners, or nil
+// if there is none. The record must not be modified.
 func (m *Map) Get(path string) *Record { return m.records[path] }
 
-// Of returns the given owner's record for a path, or nil if there is none. The record must not be
-// modified.
+// Of returns the record that the given owner has for a path, or nil if there is none. The owner is
+// a session for an ephemeral znode, and otherwise 0. The record must not be modified.
 func (m *Map) Of(path string, owner int64) *Record {
 	r := m.records[path]
 	if r == nil || r.Owner() == owner {
@@ -89,7 +90,8 @@ func (m *Map) Of(path string, owner int64) *Record {
 	return nil
 }
 
-// On returns the records of all owners for a path, in unspecified order.
+// On returns all records of a path, in unspecified order. There is one for each session that has
+// created it as an ephemeral znode, and at most one for a non-ephemeral znode.
 func (m *Map) On(path string) (rs []*Record) {
 	if r := m.records[path]; r != nil {
 		rs = append(append(rs, r), m.others[path]...)
@@ -122,8 +124,9 @@ func (m *Map) All(f func(*Record) bool) {
 	}
 }
 
-// Tick returns the hybrid clock value for a new record. It is greater than every clock seen so far
-// and at least now. All members must use the same time scale for now.
+// Tick returns the hybrid logical clock value for a new record. The value exceeds every clock seen
+// so far, and is not less than the current time that the caller passes. All members must use the
+// same time scale.
 func (m *Map) Tick(now uint64) uint64 {
 	if !m.timed {
 		m.now = max(m.now, now)
@@ -132,13 +135,13 @@ func (m *Map) Tick(now uint64) uint64 {
 	return m.clock
 }
 
-// Lane restricts the clock values that this map issues to those congruent to lane modulo lanes.
-// Without lanes, two members with the same state that write concurrently while the hybrid clock is
-// ahead of wall time would issue the same value, and clients could not tell from it that a znode
-// had been replaced.
+// Lane makes the map issue only clock values v for which v % lanes == lane, so that members in
+// different lanes never issue the same value. Otherwise, two members that write concurrently while
+// the hybrid clock is ahead of wall time could do so, and clients could not tell from the value
+// that a znode had been replaced.
 func (m *Map) Lane(lane, lanes uint64) { m.lane, m.lanes = lane%lanes, lanes }
 
-// After returns the smallest clock value in this map's lane that is at least c.
+// After rounds the clock value c up to the nearest one that this map may issue; see [Map.Lane].
 func (m *Map) After(c uint64) uint64 {
 	if m.lanes == 0 {
 		return c
@@ -146,9 +149,9 @@ func (m *Map) After(c uint64) uint64 {
 	return c + (m.lane+m.lanes-c%m.lanes)%m.lanes
 }
 
-// Limit sets the highest record clock that may advance the map's own clock. Records beyond the
-// limit are still merged, but a member with a wrong clock then does not affect writes to other
-// paths.
+// Limit protects the map's clock from members whose clocks run ahead. A record with a clock above
+// the given value is still merged, but does not advance the map's clock, and so does not affect
+// writes to other paths.
 func (m *Map) Limit(clock uint64) {
 	m.limit = clock
 	if m.clock > clock {
@@ -156,8 +159,9 @@ func (m *Map) Limit(clock uint64) {
 	}
 }
 
-// At sets the arrival time of subsequently merged records, which [Map.Forget] compares with its
-// argument. If At is never called, the highest time passed to Tick is used.
+// At sets the current time, which is recorded as the arrival time of the tombstones merged from now
+// on. [Map.Forget] expires tombstones by that time. If At is never called, the highest time passed
+// to Tick is used.
 func (m *Map) At(now uint64) { m.now, m.timed = now, true }
 
 // arrivalTime returns the time to record as the arrival of r: the current time, or the record's own
@@ -219,9 +223,9 @@ func (m *Map) mergeRecord(r *Record) bool {
 	return wins
 }
 
-// Cleared returns the records of other owners that merging r would remove. This applies only to a
-// client's delete written by release 0.1.0, which keeps one record per path and therefore deletes
-// all lesser records.
+// Cleared returns the records that merging r would remove from other owners of the same path. There
+// are none unless r is a client's delete written by release 0.1.0. That release keeps one record
+// per path, so its delete removes every record that sorts lower.
 func (m *Map) Cleared(r *Record) (rs []*Record) {
 	if old := m.Of(r.Path, 0); !r.clearsPath() || old != nil && r.Compare(old) <= 0 {
 		return nil
@@ -254,7 +258,8 @@ func (m *Map) place(r, old *Record) {
 	m.promoteGreatest(r.Path)
 }
 
-// promoteGreatest restores the invariant that m.records holds the greatest record of the path.
+// promoteGreatest moves the path's highest-sorting record into m.records, where Get expects it, if
+// it is currently in m.others.
 func (m *Map) promoteGreatest(path string) {
 	others := m.others[path]
 	for i, r := range others {
@@ -286,8 +291,9 @@ func (m *Map) remove(r *Record) {
 	}
 }
 
-// reindex updates the sequence number index of r's origin to point to whatever remains of r: the
-// whole record, a remnant that carries only its child list change count, or nothing.
+// reindex updates r's entry in the index by origin and sequence number, from which deltas are
+// built. The entry keeps the whole record, only its child list change count, or nothing, depending
+// on what is still needed.
 func (m *Map) reindex(r *Record) {
 	held := m.Of(r.Path, r.Owner())
 	if held == nil || !held.same(r) {
@@ -311,8 +317,9 @@ func (m *Map) reindex(r *Record) {
 // Known returns a copy of the version vector, to send to another member.
 func (m *Map) Known() Vector { return maps.Clone(m.known) }
 
-// Relayed returns a copy of the version vector for records received through release 0.1.0. Up to
-// that vector, the map has, for each path, a record at least as great as the one those members had.
+// Relayed returns a copy of the separate version vector for records that arrived through members of
+// release 0.1.0, which drop newer fields. For each record that the vector covers, the map has that
+// record or one that supersedes it.
 func (m *Map) Relayed() Vector { return maps.Clone(m.relayed) }
 
 // Join returns a new vector with the higher sequence number of v and w for each origin.
@@ -325,23 +332,23 @@ func (v Vector) Join(w Vector) Vector {
 	return u
 }
 
-// Learn adds v to the version vector. Call it only after merging all current records that v covers,
-// such as a complete Delta from the member that sent v.
+// Learn marks all records that the version vector v covers as received. Call it only after merging
+// those records, for example a complete Delta from the member that sent v.
 func (m *Map) Learn(v Vector) { m.known.learn(v) }
 
 // LearnRelayed is like Learn for the vector of records received through release 0.1.0.
 func (m *Map) LearnRelayed(v Vector) { m.relayed.learn(v) }
 
 // Delta returns the records that a member with version vector v may be missing, ordered by origin
-// and sequence number. It returns up to about limit bytes of records, and at least one if any is
-// missing. After merging them, that member may learn upTo. more reports that the result was
-// truncated; use a [Cursor] to fetch the rest.
+// and sequence number. The result has about limit bytes at most, but at least one record if any is
+// missing. After merging it, that member may pass upTo to [Map.Learn]. If the result was truncated,
+// the last return value is true; use a [Cursor] to fetch the rest.
 func (m *Map) Delta(v Vector, limit int) (rs []*Record, upTo Vector, more bool) {
 	return m.DeltaRelayed(v, nil, limit)
 }
 
-// DeltaRelayed is like Delta for a member that has also received the vector relayed through release
-// 0.1.0. It omits the records in the 0.1.0 format that relayed covers.
+// DeltaRelayed is like Delta, but also takes the receiver's [Map.Relayed] vector. It omits the
+// records in the format of release 0.1.0 that the receiver already has according to that vector.
 func (m *Map) DeltaRelayed(v, relayed Vector, limit int) (rs []*Record, upTo Vector, more bool) {
 	upTo = m.Known()
 	origins := slices.SortedFunc(maps.Keys(m.written), Origin.Compare)

@@ -33,17 +33,17 @@ const (
 // ephemeral znode is its session, and all other znodes have the owner 0.
 type Record struct {
 	Path string
-	// Epoch is the highest Attached value seen on this path. It is the most significant key in the
-	// record order, so the member that took over a session wins over any write by a previous host
-	// that is unaware of the takeover.
+	// Epoch is the time of the latest session attachment (see Attached) seen on this path. Records
+	// are compared by Epoch first. The member that took over a session therefore wins over any
+	// write by the session's previous member, which may be unaware of the takeover.
 	Epoch  uint64
 	Clock  uint64 // hybrid logical clock, greater than any that the writer had seen
 	Origin Origin // the incarnation that wrote the record
 	Seq    uint64 // sequence number among the origin's records
 
-	// Deleted marks a tombstone. Whole means that Container, Aversion, ListChange and the fields
-	// from Ended onward are valid; release 0.1.0 neither writes nor forwards them. The small fields
-	// are adjacent to minimize padding, because there are many records.
+	// Deleted marks a tombstone. Whole is false if the record came from or through release 0.1.0,
+	// which lacks Container, Aversion, ListChange and the fields from Ended onward; those are then
+	// invalid. The small fields are adjacent to minimize padding, because there are many records.
 	Deleted, Whole bool
 	// Container marks a container znode. Like a znode with a TTL, it is deleted automatically when
 	// it has no children.
@@ -66,12 +66,12 @@ type Record struct {
 	Host     Origin // the member to which the session is attached
 	Attached uint64 // hybrid clock of that attachment
 
-	// Ended is set in the tombstone of an ephemeral znode that a client deleted, and names the
-	// session that owned it. Session is then 0, so that the host does not mistake the tombstone for
-	// a wrong expiry and restore the znode.
+	// Ended is the session that owned an ephemeral znode that a client deleted. It is set only in
+	// that znode's tombstone, whose Session is 0. Otherwise the session's member would mistake the
+	// tombstone for a wrongful expiry and restore the znode.
 	Ended int64
-	// Created is the hybrid clock of the znode's creation, and is kept in its tombstone. It
-	// determines which candidate of a path is visible.
+	// Created is the hybrid clock of the znode's creation, and is kept in its tombstone. If several
+	// owners have created the same path, clients see the most recently created record.
 	Created uint64
 	Changed uint64      // hybrid clock of the last data change
 	TTL     int64       // time to live in milliseconds; 0 means none
@@ -96,7 +96,8 @@ func (r *Record) Size() int {
 // Owner returns the session that the record belongs to, or 0 if the znode is not ephemeral.
 func (r *Record) Owner() int64 { return cmp.Or(r.Session, r.Ended) }
 
-// Outranks reports whether r takes precedence over s as the visible candidate of their path.
+// Outranks reports whether clients see r rather than s when two owners have created the same path.
+// The more recently created record wins.
 func (r *Record) Outranks(s *Record) bool {
 	return cmp.Or(cmp.Compare(r.created(), s.created()), cmp.Compare(r.Owner(), s.Owner())) > 0
 }
@@ -131,13 +132,13 @@ func (r *Record) steps() uint64 {
 // stripped, or relayed by release 0.1.0.
 func (r *Record) same(s *Record) bool { return r.Seq == s.Seq && r.Origin == s.Origin }
 
-// clearsPath reports whether r is a client's delete written by release 0.1.0, which removes all
-// lesser records of the path regardless of their owner.
+// clearsPath reports whether r is a client's delete written by release 0.1.0. Such a delete removes
+// every record of the path that sorts lower, regardless of its owner.
 func (r *Record) clearsPath() bool { return r.Deleted && !r.Whole && r.Session == 0 }
 
-// stripped returns the remnant of a superseded or forgotten record that is retained only for its
-// ListChange. To a member that lacks the superseding record, the remnant looks like an old
-// tombstone.
+// stripped returns a minimal copy of an obsolete record that preserves only its child list change
+// count, which the parent's Cversion depends on. To a member that lacks the superseding record, the
+// copy looks like an old tombstone.
 func (r *Record) stripped() *Record {
 	return &Record{Path: r.Path, Epoch: r.Epoch, Clock: r.Clock, Origin: r.Origin, Seq: r.Seq,
 		Deleted: true, Whole: true, Ended: r.Owner(), Created: r.Created, Changed: r.Changed,

@@ -2,17 +2,18 @@ package crdt
 
 import "slices"
 
-// Shown is the visible state of a path.
+// Shown is the state of a path as clients see it, chosen among the records of the path's owners.
 type Shown struct {
 	Record *Record // the visible record; nil if there is none
-	// Created and Changed are the hybrid clocks of the record's creation and last data change,
-	// raised above those of any record that was visible before. They therefore never decrease, even
-	// if another candidate was deleted or had a clock that was ahead. If Record is nil, they exceed
-	// the clocks of all earlier records of the path.
+	// Created and Changed are the hybrid clocks of the record's creation and last data change. They
+	// are raised above those of any previously visible record, so that clients never see them
+	// decrease when another owner's record takes over the path. If Record is nil, they exceed the
+	// clocks of all earlier records of the path.
 	Created, Changed uint64
 }
 
-// Shown returns the most recently created candidate of path for which hidden returns false.
+// Shown returns the state of path that clients see: the most recently created record that is not a
+// tombstone and that the callback does not report as hidden.
 func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	top, others := m.records[path], m.others[path]
 	if top == nil {
@@ -33,9 +34,9 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	if s.Record != nil && !m.preceded(s.Record) {
 		return Shown{s.Record, s.Record.created(), s.Record.changed()}
 	}
-	// A higher-ranked candidate was deleted or had a later clock, so the visible clocks must be
-	// raised above it. Adding the steps of all records distinguishes the different states that can
-	// follow the same deletion.
+	// Clients may have seen another owner's record with a later clock, so raise the reported clocks
+	// above it. Also add the number of changes to all the path's records, so that different states
+	// after the same deletion get different clocks.
 	last, steps := uint64(0), uint64(0)
 	look := func(r *Record) {
 		steps += r.steps()
@@ -44,7 +45,7 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 		case s.Record == nil || r.Outranks(s.Record):
 			last = max(last, r.changed())
 		default:
-			// the deletion of a lower-ranked candidate was never visible
+			// this record never took precedence, so clients did not see its deletion
 			last = max(last, r.Changed)
 		}
 	}
@@ -60,8 +61,8 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	return s
 }
 
-// preceded reports whether r's path has another record that outranks r or whose data changed at the
-// same clock or later.
+// preceded reports whether clients may have seen another record at r's path with clocks as late as
+// r's: one that takes precedence over r, or whose data changed no earlier.
 func (m *Map) preceded(r *Record) bool {
 	before := func(x *Record) bool {
 		return x != r && (x.Outranks(r) || x.Changed >= r.changed())

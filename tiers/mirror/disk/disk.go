@@ -56,7 +56,7 @@ type Disk struct {
 	// trusted means that the stored data matches the configuration, so it may be served before a
 	// member has been reached. It does not change after Open.
 	trusted bool
-	pin     origin // the cluster pin found by Open; immutable
+	pin     origin // the cluster that the agent was restricted to at Open; immutable
 
 	mu          sync.Mutex
 	origin      origin                // the cluster and identity of the stored data; guarded by mu
@@ -80,7 +80,8 @@ type Copy struct {
 	Point
 }
 
-// Point is the checkpoint of a cached subtree: its checksum, feed position, zxid and age.
+// Point describes the version of a cached subtree: its checksum, zxid and age, and the token with
+// which its change feed can resume.
 type Point struct {
 	Path string
 	Sum  uint64 // checksum of the znodes, as in tiers.Digest
@@ -198,7 +199,8 @@ func (d *Disk) readOrigin(name string, then func(*reader) error) (*origin, error
 	return o, cmp.Or(r.block(o), then(r))
 }
 
-// quarantine moves an unusable file to asideDir, so that it is not read again.
+// quarantine moves an unusable cache file to the subdirectory asideDir, so that it is not read
+// again.
 func (d *Disk) quarantine(name string, why error) {
 	aside, err := filepath.Join(d.dir, asideDir), error(nil)
 	if d.canWrite() {
@@ -213,8 +215,9 @@ func (d *Disk) quarantine(name string, why error) {
 		"file", name, "why", why, "err", err)
 }
 
-// Contracts returns the stored contracts of the cluster's routes, by prefix. It returns none if the
-// stored data may not be served before a member has been reached.
+// Contracts returns the stored consistency guarantees of the cluster's routes, by path prefix, for
+// use until a member is reachable. It returns none if the cache was saved under a different
+// configuration.
 func (d *Disk) Contracts() map[string]tiers.Contract {
 	if d == nil {
 		return nil
@@ -231,16 +234,17 @@ func (d *Disk) Contracts() map[string]tiers.Contract {
 	return all
 }
 
-// Vouches reports whether stored data of the given cluster may be served before any member has been
-// reached.
+// Vouches reports whether the cache holds data of the given cluster that was saved under a matching
+// configuration. Only such data may be served before a member has been reached.
 func (d *Disk) Vouches(cluster string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.trusted && cluster == d.origin.Cluster
 }
 
-// Cluster returns the ID of the cluster that the stored data belongs to, or "" if that data may not
-// be served before a member has been reached.
+// Cluster returns the ID of the cluster that the stored data belongs to. It returns "" if the cache
+// was saved under a different configuration, so that it cannot be trusted until a member has been
+// reached.
 func (d *Disk) Cluster() string {
 	if d == nil {
 		return ""
@@ -279,7 +283,7 @@ func (d *Disk) Latest(paths []string) (latest string, ok bool) {
 }
 
 // Load reads the stored subtree at path. It returns nil if there is no usable file, or if the file
-// is larger than most bytes.
+// exceeds the given size in bytes.
 func (d *Disk) Load(path string, most int64) *Copy {
 	if d == nil {
 		return nil

@@ -55,7 +55,8 @@ type header struct {
 	Znodes     int
 }
 
-// checkpoint is the stored form of a Point.
+// checkpoint is the stored form of a [Point], which describes the version and age of a cached
+// subtree.
 type checkpoint struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Path     string

@@ -19,7 +19,7 @@ func currentMoment() moment {
 	return moment{Wall: time.Now().UnixNano(), Boot: boot, Up: int64(up)}
 }
 
-// before returns the timestamp that is age earlier than m.
+// before returns m minus the given duration.
 func (m moment) before(age time.Duration) moment {
 	m.Wall -= int64(age)
 	m.Up -= int64(age)
@@ -30,8 +30,8 @@ func (m moment) before(age time.Duration) moment {
 // system clock was set back after it was saved.
 const Unknown = 100 * 365 * 24 * time.Hour
 
-// since returns the time elapsed from then to m. If the wall clock and the uptime disagree, it
-// returns the larger value, so that staleness is not understated.
+// since returns the time elapsed between an earlier timestamp and m. If the wall clock and the
+// uptime disagree, it returns the larger value, so that staleness is not understated.
 func (m moment) since(then moment) time.Duration {
 	age := time.Duration(m.Wall - then.Wall)
 	switch {

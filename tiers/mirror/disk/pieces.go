@@ -33,8 +33,8 @@ import (
 const (
 	piecesDir   = "pieces"
 	pieceFormat = "strata piece 1\n"
-	// maxChunkBytes limits the total size of the stored chunks. Beyond it, the values whose
-	// manifests were least recently read are evicted.
+	// maxChunkBytes limits the total size of the stored chunks of large values. Beyond it, the
+	// least recently read values are evicted.
 	maxChunkBytes = 1 << 30
 	// minFreeBytes is the free disk space below which no more chunks are stored. On a small disk,
 	// the threshold is a tenth of its size instead.
@@ -57,7 +57,7 @@ type Pieces struct {
 	failed bool              // the last write failed and was logged; guarded by mu
 }
 
-// value tracks the stored manifest and chunks of one large znode.
+// value tracks the stored files of one large znode: its chunks, and the manifest that lists them.
 type value struct {
 	list  string           // file name of the last manifest read; empty if none
 	read  time.Time        // when that manifest was read
@@ -138,7 +138,8 @@ func pieceOf(path string) (store, name string, ok bool) {
 	return store, name, ok
 }
 
-// Get returns the stored data of the chunk or manifest at path, or false if it is not stored.
+// Get returns the stored data of one chunk of a large value, or of the manifest that lists the
+// chunks. It returns false if nothing is stored for path.
 func (p *Pieces) Get(path string) ([]byte, bool) {
 	store, name, ok := pieceOf(path)
 	if p == nil || !ok {
@@ -175,8 +176,9 @@ func (p *Pieces) load(store, name string) ([]byte, error) {
 	return b[head:], nil
 }
 
-// Keep stores the data of the chunk or manifest at path. A chunk is skipped if the value's current
-// manifest does not list it, or if there is no space.
+// Keep stores one chunk of a large value, or the manifest that lists the chunks, under its znode
+// path. A chunk is skipped if the value's current manifest does not list it, or if there is no
+// space.
 func (p *Pieces) Keep(path string, data []byte) {
 	store, name, ok := pieceOf(path)
 	if p == nil || !ok || !p.disk.canWrite() {
@@ -237,8 +239,8 @@ func (p *Pieces) write(store, name string, v *value, data []byte) error {
 	return nil
 }
 
-// makeRoom evicts other values until n more bytes of the given value fit, and reports whether it
-// succeeded. The caller must hold p.mu.
+// makeRoom evicts other large values from disk until n more bytes of the given value fit, and
+// reports whether it succeeded. The caller must hold p.mu.
 func (p *Pieces) makeRoom(store string, n int64) bool {
 	for p.size+n > p.maxBytes {
 		oldest := ""
@@ -255,8 +257,8 @@ func (p *Pieces) makeRoom(store string, n int64) bool {
 	return true
 }
 
-// removeUnlisted deletes the files of a value that its current manifest does not list. The caller
-// must hold p.mu.
+// removeUnlisted deletes the stored chunks that are not part of a large value's current version.
+// The caller must hold p.mu.
 func (p *Pieces) removeUnlisted(store string, v *value) {
 	for name := range v.files {
 		if name != v.list && !v.needs[name] {
@@ -299,7 +301,8 @@ func (p *Pieces) Forget(path string) {
 	}
 }
 
-// Lists returns the manifest path of every stored value, least recently read first.
+// Lists returns, for every stored large value, the znode path of the manifest that lists its
+// chunks. The least recently read value comes first.
 func (p *Pieces) Lists() (paths []string) {
 	if p == nil {
 		return nil
@@ -317,8 +320,8 @@ func (p *Pieces) Lists() (paths []string) {
 	return paths
 }
 
-// Drop deletes the stored value whose current manifest has the path list. Call it when the cluster
-// has garbage-collected that manifest.
+// Drop deletes the stored chunks of a large value, given the znode path of the manifest that lists
+// them. Call it when the cluster has garbage-collected that manifest.
 func (p *Pieces) Drop(list string) {
 	store, name, ok := pieceOf(list)
 	if p == nil || !ok {

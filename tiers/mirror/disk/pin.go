@@ -7,12 +7,14 @@ import (
 	"slices"
 )
 
-// pinFile holds an origin with the cluster ID and member addresses, followed by the configured
-// addresses. It is separate from the index because an agent that caches nothing is pinned too.
+// pinFile is the file that records the one cluster that the agent may connect to. It holds the
+// cluster ID and member addresses, followed by the configured addresses. It is separate from the
+// index because an agent that caches nothing needs it too.
 const pinFile = "pin"
 
-// readPin loads the pin. It applies only if a configured address was known when it was saved:
-// changing all addresses is how an operator moves an agent to another cluster.
+// readPin loads the ID of the cluster that the agent was restricted to before it restarted. The ID
+// is ignored if none of the currently configured addresses was known then: changing all addresses
+// is how an operator moves an agent to another cluster.
 func (d *Disk) readPin() {
 	var seeds []string
 	o, err := d.readOrigin(pinFile, func(r *reader) error { return r.block(&seeds) })
@@ -26,13 +28,14 @@ func (d *Disk) readPin() {
 		return slices.Contains(o.Members, addr) || slices.Contains(seeds, addr)
 	}) {
 		d.pin = *o
-		// After a crash during an adoption, the cache may still be that of the previous cluster.
+		// If the agent crashed while switching to a re-created cluster, the cache may still hold
+		// the previous cluster's data.
 		d.trusted = d.trusted && d.origin.Cluster == o.Cluster
 	}
 }
 
-// LoadPin returns the cluster to which the agent was pinned when d was opened, and its member
-// addresses. The cluster is empty if there was none.
+// LoadPin returns the ID and member addresses of the one cluster that the agent may connect to, as
+// they were stored when d was opened. The ID is empty if none was stored.
 func (d *Disk) LoadPin() (cluster string, members []string) {
 	if d == nil {
 		return "", nil
@@ -40,8 +43,9 @@ func (d *Disk) LoadPin() (cluster string, members []string) {
 	return d.pin.Cluster, d.pin.Members
 }
 
-// SavePin atomically stores the pin for the next start. It returns ErrBusy while another process
-// owns the directory. It may run concurrently with any method except itself and Close.
+// SavePin atomically stores the ID and member addresses of the agent's cluster, so that the agent
+// rejects other clusters after a restart. It returns ErrBusy while another process owns the
+// directory. It may run concurrently with any method except itself and Close.
 func (d *Disk) SavePin(cluster string, members []string) error {
 	if d == nil {
 		return nil

@@ -28,8 +28,8 @@ type Cluster struct {
 var ErrBusy = errors.New("disk cache is locked by another process")
 
 // Meet records the cluster that the process is connected to. If the stored data belongs to a
-// different cluster or identity, it is moved aside. news reports that the cluster's description has
-// changed and must be written with Index.
+// different cluster or identity, it is moved aside. Meet returns true if the cluster's description
+// has changed, in which case the caller must save it with [Disk.Index].
 func (d *Disk) Meet(c *Cluster) (news bool, err error) {
 	if !d.canWrite() {
 		return false, ErrBusy
@@ -117,8 +117,9 @@ func (d *Disk) Save(c *Copy) (int64, error) {
 	return n, nil
 }
 
-// Index writes the current checkpoints of subtrees, which refreshes their age without rewriting
-// their files. It returns the number of bytes written.
+// Index writes the index file, which records the version and age of each cached subtree. This marks
+// unchanged subtrees as recent without rewriting their files. It returns the number of bytes
+// written.
 func (d *Disk) Index(points []Point) (int64, error) {
 	d.mu.Lock()
 	o, now := d.origin, d.now()
@@ -162,8 +163,9 @@ func (d *Disk) write(name string, o *origin, fill func(*writer)) (int64, error) 
 	return w.n, atomicfile.IgnoreDirSync(f.Commit())
 }
 
-// Prune deletes the oldest files of subtrees that are not listed in used, until the unused files
-// total at most most bytes. Of two equally old files, the larger is deleted first.
+// Prune limits the disk space of the subtrees that are not in the given list of paths in use. It
+// deletes their files, oldest first, until the rest fit in the given number of bytes. Of two
+// equally old files, the larger is deleted first.
 func (d *Disk) Prune(used []string, most int64) (err error) {
 	if !d.canWrite() {
 		return nil

@@ -6,9 +6,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// checkAuthors verifies that every change known only from reads can be attributed to an earlier
-// transaction with an unknown outcome. This detects rejected transactions that had an effect, and
-// spontaneous changes.
+// checkAuthors verifies that every change that was observed by a read, but acknowledged to no
+// writer, can be attributed to an earlier transaction with an unknown outcome. This detects
+// rejected transactions that had an effect, and spontaneous changes.
 func (h *history) checkAuthors() error {
 	for path, fs := range h.facts {
 		if !h.isTracked(path) {

@@ -93,7 +93,8 @@ func (r *Recorder) Cut() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, a := range r.arms {
-		// This watcher's later events may come from a watch that is being discarded.
+		// Stop matching this watcher's events to watches: a later event may come from a watch that
+		// is being discarded.
 		a.observer.lasting = true
 	}
 	r.ops, r.events, r.arms, r.grants, r.notes = nil, nil, nil, nil, nil

@@ -33,8 +33,9 @@ func (h *history) mayHaveMade(path string, before int64) bool {
 		h.mayHave(tiers.OpCreate, sequence(path), before) > 0
 }
 
-// checkChildren verifies that every child list contains exactly the znodes that exist at its zxid.
-// It allows for ephemeral znodes that were deleted with their sessions.
+// checkChildren verifies that every child list that a read returned contains exactly the znodes
+// that existed at the read's zxid. It allows for ephemeral znodes that were deleted with their
+// sessions.
 func (h *history) checkChildren() error {
 	family := h.children()
 	for _, o := range h.ops {

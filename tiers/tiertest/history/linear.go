@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// register is the state of a znode in porcupine's model.
+// register is the state of one znode in the model that the porcupine linearizability checker runs.
 type register struct {
 	exists  bool
 	version int32
@@ -181,7 +181,8 @@ func (p part) read(s register) bool {
 			(p.op.query.Want != tiers.WantData || s.data == string(p.op.view.Data))
 }
 
-// refused reports whether the operation's error is valid in state s.
+// refused reports whether the error that the operation returned is consistent with the znode being
+// in state s.
 func (p part) refused(op *tiers.Op, s register) bool {
 	switch {
 	case errors.Is(p.op.err, tiers.ErrNodeExists):

@@ -35,7 +35,8 @@ func (r *Recorder) GrantShared(lock, client string, token int64) (over func()) {
 	return r.grant(&grant{lock: lock, client: client, token: token, shared: true, weight: 1, of: 1})
 }
 
-// GrantPart is like Grant for a semaphore, of whose capacity the client holds weight.
+// GrantPart is like [Recorder.Grant] for a semaphore: it records that the client holds weight units
+// out of the given capacity.
 func (r *Recorder) GrantPart(lock, client string, token int64, weight, capacity int) (over func()) {
 	return r.grant(&grant{lock: lock, client: client, token: token, weight: weight, of: capacity})
 }

@@ -102,7 +102,7 @@ func (h *history) markIndeterminate(o *Op) {
 }
 
 // mayHave counts the operations of the given kind on path that have an unknown outcome and were
-// called before the given sequence stamp.
+// called before the given point in the history.
 func (h *history) mayHave(kind tiers.OpKind, path string, before int64) (n int) {
 	for _, o := range h.indeterminate[path] {
 		for i := range o.txn.Ops {
@@ -274,7 +274,8 @@ func (h *history) collectReads() error {
 	return nil
 }
 
-// checkChains verifies that each known change to a znode is a valid successor of the previous one.
+// checkChains verifies that consecutive known changes to each znode are consistent with each other,
+// for example that its version increases correctly.
 func (h *history) checkChains() error {
 	for path, fs := range h.facts {
 		if !h.isTracked(path) {

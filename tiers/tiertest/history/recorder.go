@@ -23,13 +23,15 @@ type Recorder struct {
 	sessions map[tiers.SessionID]*sessionLog
 }
 
-// stamp is a point in a history. seq gives a total order, and at is the elapsed time, for reports.
+// stamp is a point in a recorded history. It has a sequence number, which gives a total order, and
+// the elapsed time, which is shown in reports.
 type stamp struct {
 	seq int64
 	at  time.Duration // time since the recorder was created
 }
 
-// never is a sequence stamp that is later than every real one.
+// never is a sequence number that is later than every point in a history. It marks something that
+// has not happened.
 const never = int64(1<<63 - 1)
 
 type note struct {
@@ -42,7 +44,7 @@ func New() *Recorder {
 	return &Recorder{begin: time.Now(), sessions: make(map[tiers.SessionID]*sessionLog)}
 }
 
-// now returns the next stamp. The caller must hold r.mu.
+// now returns a new point in the history, later than all earlier ones. The caller must hold r.mu.
 func (r *Recorder) now() stamp {
 	r.last++
 	return stamp{r.last, time.Since(r.begin)}
@@ -113,7 +115,7 @@ type Op struct {
 	local   bool       // a read that need not be linearizable
 }
 
-// versionMatches reports whether an operation that expects version want may apply to a znode with
+// versionMatches reports whether an operation's expected version allows it to apply to a znode with
 // the given version.
 func versionMatches(want, version int32) bool { return want == tiers.AnyVersion || want == version }
 
@@ -147,7 +149,7 @@ func (o *Op) what() string {
 	return s
 }
 
-// String returns the op's line in a report.
+// String formats the call and its result as one line of a violation report.
 func (o *Op) String() string {
 	answer := o.outcome.String()
 	switch {

@@ -17,8 +17,8 @@ type sessionLog struct {
 	renewed time.Duration
 	ended   []stamp // the times at which members reported the session's end
 	closed  bool
-	// early is how long before the end of its lease the session expired, or 0 if it did not expire
-	// early.
+	// early is the time by which the session expired before its timeout allowed, or 0 if it did not
+	// expire early.
 	early time.Duration
 	late  time.Duration // how long the session outlived its last heartbeat plus its timeout
 }
@@ -47,8 +47,8 @@ func (r *Recorder) touched(id tiers.SessionID) {
 	r.log(id).touched = r.now()
 }
 
-// SessionRenewed records a confirmed renewal, which guarantees that the session stays alive until
-// at plus its timeout.
+// SessionRenewed records that a heartbeat at the given time was confirmed. The session must then
+// stay alive for its timeout after that time.
 func (r *Recorder) SessionRenewed(id tiers.SessionID, at time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -22,7 +22,7 @@ func (v *Violation) Error() string { return fmt.Sprintf("%s: %s\n%s", v.Check, v
 // reportLines is the number of history lines that a violation report shows.
 const reportLines = 60
 
-// violation builds a Violation whose report shows the history up to shortly after when.
+// violation builds a Violation whose report shows the history up to shortly after the given point.
 func (h *history) violation(check string, when stamp, about []*Op, what string, args ...any) error {
 	type line struct {
 		when stamp
@@ -51,7 +51,8 @@ func (h *history) violation(check string, when stamp, about []*Op, what string, 
 	for _, o := range about {
 		fmt.Fprintf(&b, "  about %12v  %v\n", o.called.at.Round(time.Microsecond), o)
 	}
-	// Notes describe faults, which are rare and important, so include those before the window too.
+	// Include injected faults from before the reported part of the history too, because they are
+	// rare and important.
 	from := max(0, end-reportLines)
 	for _, l := range lines[:from] {
 		if strings.HasPrefix(l.text, "*** ") {

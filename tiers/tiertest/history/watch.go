@@ -47,7 +47,8 @@ func (c *Client) observer(w tiers.Watcher) *observer {
 	return e
 }
 
-// recordScope marks the observer as lasting if s is a persistent scope.
+// recordScope notes whether the watcher has set a persistent watch. If so, its events can no longer
+// be matched to individual one-shot watches.
 func (e *observer) recordScope(s tiers.Scope) {
 	if s == tiers.ScopeData || s == tiers.ScopeChildren {
 		return
@@ -98,10 +99,10 @@ func (a *arm) armed(o *Op) {
 	}
 }
 
-// mustHaveNotified reports whether a member that exposes zxid z must already have fired the watch
-// for the change at zxid change. There is one exception: a missing znode may be created and deleted
-// again while the member is behind, and a member that catches up from a snapshot then has no change
-// to report.
+// mustHaveNotified reports whether a member that has returned zxid z to a client must already have
+// fired the watch for the given change. It normally must if z includes that change. The exception
+// is a znode that was created and deleted again: a member that catches up from a snapshot then has
+// no change to report.
 func (h *history) mustHaveNotified(a *arm, change, z tiers.Zxid) bool {
 	if z < change || a.exists || a.scope != tiers.ScopeData {
 		return z >= change
@@ -111,9 +112,10 @@ func (h *history) mustHaveNotified(a *arm, change, z tiers.Zxid) bool {
 		(!h.ephemeral[a.path] || h.livesAt(f.owner, z))
 }
 
-// exposedBefore reports whether the watch's member exposed state that includes change before it
-// sent the event, or at any time if event is nil. If not, the member may have skipped over the
-// change by installing a snapshot, in which case the event rightly carries the snapshot's zxid.
+// exposedBefore reports whether the watch's member returned state that includes the given change
+// before it sent the event, or at any time if event is nil. If not, the member may have skipped
+// over the change by installing a snapshot, in which case the event rightly carries the snapshot's
+// zxid.
 func (h *history) exposedBefore(a *arm, change tiers.Zxid, event *receivedEvent) bool {
 	between := func(member string, z tiers.Zxid, when int64) bool {
 		return member == a.client.member && when > a.from.seq &&

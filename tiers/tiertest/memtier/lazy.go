@@ -6,8 +6,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tier returns a wrapper of the table's tier that opens a session in a tree just before the session
-// creates its first ephemeral znode there.
+// Tier returns the tier through which this table's sessions must write. It wraps the underlying
+// tier, and registers a session there just before the session creates its first ephemeral znode.
 func (s *Sessions) Tier() tiers.Tier { return &lazy{s.tier, s} }
 
 type lazy struct {
@@ -49,8 +49,8 @@ func (s *Sessions) find(id tiers.SessionID) (x *session, ended bool) {
 	return nil, member == origin.Member && incarnation == origin.Incarnation && id <= past
 }
 
-// open opens x in the tree that serves path, unless it is already open there. The caller must hold
-// x.order.
+// open registers the session x with the tier that stores path, unless it is already registered
+// there. The caller must hold x.order.
 func (s *Sessions) open(ctx context.Context, x *session, path string) {
 	t := s.tierOf(path)
 	s.mu.Lock()

@@ -159,7 +159,8 @@ func (t *Tier) ReadOnly() bool {
 
 var errReadOnly = fmt.Errorf("%w: read-only mode", tiers.ErrUnavailable)
 
-// Hold queues all subsequent Submit and Follow requests, in order, until release is called.
+// Hold queues all subsequent Submit and Follow requests, in order, until the returned function is
+// called.
 func (t *Tier) Hold() (release func()) {
 	t.mu.Lock()
 	t.held++
@@ -303,8 +304,8 @@ func (t *Tier) read(q tiers.Query) (tiers.View, error) {
 	return v, err
 }
 
-// Follow executes q after all earlier requests to this tier. It fails if after is an incomplete
-// request of another tier, which it cannot order.
+// Follow executes q after all earlier requests to this tier. It fails if asked to follow an
+// incomplete request of another tier, which it cannot order.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	if after != nil && after.Place().Order != t && !after.Answered() {
 		return tiers.Completed(tiers.Receipt{},
@@ -344,7 +345,7 @@ func (t *Tier) Contract(string) tiers.Contract { return t.contract }
 func (t *Tier) Stats() tree.Stats { return t.tree.Stats() }
 
 // OutcomeOf returns the outcome of a transaction; see coord.Node.OutcomeOf. Transactions apply
-// synchronously here, so none ever needs to be sealed.
+// synchronously here, so the lookup never has to bar one that is still in flight.
 func (t *Tier) OutcomeOf(
 	session tiers.SessionID, request tiers.RequestID, sent time.Time,
 ) tiers.Outcome {

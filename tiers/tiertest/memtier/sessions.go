@@ -63,8 +63,8 @@ func NewSessions(t tiers.Tier, minTimeout, maxTimeout time.Duration) *Sessions {
 // watchEnds removes sessions that the tier ends by itself, if the tier reports them.
 func (s *Sessions) watchEnds(t tiers.Tier) {
 	if t, ok := t.(interface{ OnSessionEnd(func(tiers.SessionID)) }); ok {
-		// The callback runs while the tree is being modified, so cut must be called from another
-		// goroutine.
+		// The callback runs while the tree is being modified, so notify the session's client from
+		// another goroutine.
 		t.OnSessionEnd(func(id tiers.SessionID) {
 			s.mu.Lock()
 			x := s.live[id]
@@ -220,8 +220,8 @@ func (s *Sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	return s.closeIn(ctx, x, false)
 }
 
-// forget removes x, which may be nil, from the table, and returns its holder's callback. The caller
-// must hold s.mu.
+// forget removes the session x, which may be nil, from the table, and returns the callback that
+// notifies its client. The caller must hold s.mu.
 func (s *Sessions) forget(x *session) (cut func(error)) {
 	if x == nil {
 		return nil

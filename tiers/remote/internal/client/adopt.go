@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// adoptionDelay is how long a rebuilt cluster must continuously occupy the pinned cluster's
-	// addresses before the client switches to it.
+	// adoptionDelay is how long a cluster with a new ID must continuously answer at the addresses
+	// of the client's cluster before the client accepts it as a replacement.
 	adoptionDelay = 5 * time.Second
 	// mismatchLogInterval rate-limits warnings about peers of another cluster.
 	mismatchLogInterval = time.Minute
@@ -24,8 +24,8 @@ const (
 var errClusterReplaced = fmt.Errorf("%w: the cluster was replaced by a rebuilt one",
 	tiers.ErrUnavailable)
 
-// adoption tracks the client's switch from its pinned cluster to a rebuilt cluster with a new ID.
-// See ADR 36.
+// adoption tracks the client's switch from the cluster that it was restricted (pinned) to, to a
+// re-created cluster with a new ID. See ADR 36.
 type adoption struct {
 	c          *Client       // immutable
 	generation atomic.Uint32 // see tiers.Contract.Generation
@@ -39,20 +39,22 @@ type adoption struct {
 	logged    time.Time // time of the last cluster mismatch warning
 }
 
-// OnClusterChange registers f to be called when the client adopts a rebuilt cluster, after its
-// sessions have expired and before it reconnects. f must not block.
+// OnClusterChange registers f to be called when the client switches to a cluster that was
+// re-created with a new ID. f runs after the client's sessions have expired and before it
+// reconnects, and must not block.
 func (c *Client) OnClusterChange(f func()) {
 	c.adoption.mu.Lock()
 	defer c.adoption.mu.Unlock()
 	c.adoption.hooks = append(c.adoption.hooks, f)
 }
 
-// PreviousCluster returns the cluster that was pinned before the last adoption, if any.
+// PreviousCluster returns the ID of the cluster that the client used before it last switched to a
+// re-created one, or "" if it never did.
 func (c *Client) PreviousCluster() string { return c.pin.predecessor() }
 
-// findSuccessor decides whether a rebuilt cluster has replaced the pinned one, given a round in
-// which every known address was dialed. It returns a Welcome from that cluster, or nil. members are
-// the addresses of the pinned cluster, and seeds are the configured addresses.
+// findSuccessor decides, from the results of dialing every known address, whether a re-created
+// cluster has replaced the client's cluster. It returns a handshake response from the new cluster,
+// or nil. members are the addresses of the old cluster, and seeds are the configured addresses.
 func findSuccessor(round []dialResult, pinned string, members, seeds []string) *protocol.Welcome {
 	byCluster := make(map[string][]dialResult)
 	for _, d := range round {
@@ -77,8 +79,8 @@ func findSuccessor(round []dialResult, pinned string, members, seeds []string) *
 	return successor
 }
 
-// hasTakenOver reports whether peers, which belong to one cluster, occupy enough addresses of the
-// pinned cluster.
+// hasTakenOver reports whether the given peers, which belong to one cluster, answer at enough
+// addresses of the client's cluster to count as its replacement.
 func hasTakenOver(peers []dialResult, pinned string, members, seeds []string) bool {
 	var addrs, names []string
 	for _, d := range peers {
@@ -96,8 +98,8 @@ func hasTakenOver(peers []dialResult, pinned string, members, seeds []string) bo
 	return coversMajority(addrs, seeds) || len(members) > 1 && coversMajority(addrs, members)
 }
 
-// consider processes a dial round that reached no usable member, and reports whether a
-// rebuilt cluster was adopted.
+// consider is called when dialing all addresses has reached no usable member. It switches the
+// client to a re-created cluster if one has replaced the old one, and reports whether it did.
 func (a *adoption) consider(round []dialResult) bool {
 	c := a.c
 	pinned, members := c.pin.get()
@@ -120,9 +122,9 @@ func (a *adoption) consider(round []dialResult) bool {
 	return false
 }
 
-// queryRelays asks each relay that led to a different cluster which cluster it used before, and
-// stores the result in Welcome.Replaced. The forwarded Welcome lacks that field because a member
-// wrote it.
+// queryRelays asks each relay that now leads to a different cluster which cluster it used before,
+// and stores the answer in Welcome.Replaced. The handshake response that the relay forwarded lacks
+// that field, because a member wrote it.
 func (a *adoption) queryRelays(round []dialResult) {
 	c := a.c
 	var work sync.WaitGroup
@@ -140,8 +142,8 @@ func (a *adoption) queryRelays(round []dialResult) {
 	}
 }
 
-// adopt discards all state of the pinned cluster and pins the cluster of w. It is called by run
-// while no member is connected.
+// adopt switches the client to the cluster that sent w, and discards all state of the previous
+// cluster. It is called by run while no member is connected.
 func (a *adoption) adopt(w *protocol.Welcome) {
 	c := a.c
 	c.connector.stopFallback()

@@ -25,8 +25,8 @@ type chunkReader struct {
 	closed   bool      // guarded by mu
 }
 
-// get reads a chunk. It returns false if c must query its own member, because the chunk connection
-// is not ready or the read failed.
+// get reads a chunk of a large value over the separate chunk connection. It returns false if that
+// connection is not ready or the read failed, in which case c must use its main connection.
 func (p *chunkReader) get(ctx context.Context, c *Client, q tiers.Query) (v tiers.View, ok bool) {
 	from := p.source(c)
 	if from == nil || from.Member() == "" {
@@ -37,8 +37,8 @@ func (p *chunkReader) get(ctx context.Context, c *Client, q tiers.Query) (v tier
 	return v, err == nil
 }
 
-// source returns the client that reads chunks for c, which may still be connecting. It returns nil
-// if c uses a relay or is itself a chunk client.
+// source returns the secondary client that reads chunks of large values for c, which may still be
+// connecting. It returns nil if c uses a relay or is itself such a secondary client.
 func (p *chunkReader) source(c *Client) *Client {
 	if c.chunksOnly || c.connector.relayed() {
 		return nil
@@ -65,7 +65,8 @@ func (p *chunkReader) source(c *Client) *Client {
 	return from
 }
 
-// closeWhenIdle closes from once it is idle or c is closed.
+// closeWhenIdle closes the secondary client that reads chunks, once it is idle or the main client c
+// is closed.
 func (p *chunkReader) closeWhenIdle(c *Client, from *Client) {
 	look := time.NewTicker(chunkIdleTimeout)
 	defer look.Stop()

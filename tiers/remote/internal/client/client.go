@@ -33,8 +33,8 @@ type Config struct {
 
 const (
 	defaultTimeout = 10 * time.Second
-	// stallTimeout is how long recovery on a new member may go without progress. Its total duration
-	// is not limited.
+	// stallTimeout is how long restoring sessions, watches and writes on a new member may go
+	// without progress. The total duration is not limited.
 	stallTimeout = 10 * time.Second
 	// maxBackoff limits the delay between rounds of connection attempts.
 	maxBackoff = time.Second
@@ -69,7 +69,7 @@ type Client struct {
 	connector connector
 	chunks    chunkReader
 
-	// chunksOnly marks the secondary client of a chunkReader.
+	// chunksOnly marks a secondary client that only reads chunks of large values; see chunkReader.
 	chunksOnly bool
 
 	pin      *clusterPin
@@ -85,8 +85,8 @@ var (
 // lacks member addresses or a dial function.
 func Open(cfg Config) (*Client, error) { return open(cfg, nil) }
 
-// open starts a client. If primary is not nil, the new client only reads chunks for it, and shares
-// its cluster pin.
+// open starts a client. If primary is not nil, the new client only reads chunks of large values for
+// it, and is restricted to the same cluster.
 func open(cfg Config, primary *Client) (*Client, error) {
 	if len(cfg.Members) == 0 && cfg.Find == nil || cfg.Dial == nil {
 		return nil, fmt.Errorf("remote: %w: no members to connect to", tiers.ErrBadArguments)
@@ -140,8 +140,8 @@ func (c *Client) Touch(id tiers.SessionID) { c.sessions.Touch(id) }
 // Zxid returns the highest zxid of the replicated tree received from a member.
 func (c *Client) Zxid() tiers.Zxid { return tiers.Zxid(c.seen.Load()) }
 
-// advanceZxid raises Zxid. It runs in the inbox goroutine, before a response with zxid z is
-// delivered.
+// advanceZxid records z as the highest zxid seen, if it is higher. It runs in the inbox goroutine,
+// before a response with that zxid is delivered.
 func (c *Client) advanceZxid(z int64) {
 	c.watches.deferred.resolve(c, z)
 	for {

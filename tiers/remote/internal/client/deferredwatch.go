@@ -15,13 +15,12 @@ import (
 // deferredPoll is the interval between checks of whether a member has caught up.
 const deferredPoll = 250 * time.Millisecond
 
-// deferredWatches holds the one-shot watches on the replicated tree that a new member could not
-// restore, because it is behind the state that their watchers have seen. The agent cannot simply
-// wait or leave: such a member may lack a quorum indefinitely, and is still needed for eventual
-// routes.
+// deferredWatches holds the one-shot watches that could not be restored after a failover, because
+// the new member is behind the state that their watchers have seen. The agent cannot simply wait or
+// leave: such a member may lack a quorum indefinitely, and is still needed for eventual routes.
 //
-// A deferred watch needs no event until the agent exposes a later zxid, so every code path that
-// exposes one calls resolve first. Only the inbox goroutine uses these fields.
+// A deferred watch needs no event until the agent returns a later zxid to its callers, so every
+// code path that does so calls resolve first. Only the inbox goroutine uses these fields.
 type deferredWatches struct {
 	link    *protocol.Link
 	pending []*deferredWatch
@@ -42,7 +41,8 @@ func undetermined(err error) bool {
 	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale)
 }
 
-// add defers a watch whose rearm query q has failed on the current connection.
+// add postpones restoring a watch, because the current member failed the query q that should have
+// restored it.
 func (d *deferredWatches) add(c *Client, a *watchEntry, q *protocol.Query) {
 	if len(d.pending) == 0 || q.Watch.Since < d.oldest {
 		d.oldest = q.Watch.Since
@@ -51,7 +51,8 @@ func (d *deferredWatches) add(c *Client, a *watchEntry, q *protocol.Query) {
 	d.poll(c)
 }
 
-// poll resolves the pending watches once the member serves reads, even if the agent is idle.
+// poll retries the watches that could not be restored after a failover once the member serves
+// reads, even if the agent is idle.
 func (d *deferredWatches) poll(c *Client) {
 	if d.polling || len(d.pending) == 0 {
 		return
@@ -79,8 +80,9 @@ func (d *deferredWatches) poll(c *Client) {
 	})
 }
 
-// resolve restores or fires the deferred watches whose watchers have not seen zxid. It blocks the
-// inbox for a round trip, so that no response overtakes their events.
+// resolve retries the watches that could not be restored after a failover, if their watchers have
+// not yet seen the given zxid. Each is either restored or fired. It blocks callback delivery for a
+// round trip, so that no response overtakes their events.
 func (d *deferredWatches) resolve(c *Client, zxid int64) {
 	if len(d.pending) == 0 || zxid <= d.oldest {
 		return

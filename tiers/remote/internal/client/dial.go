@@ -30,9 +30,9 @@ type dialResult struct {
 	err     error
 }
 
-// dialAny dials the known addresses and returns a connection to one member. It settles for a member
-// without a quorum, or for the leader in the case of a chunk client, only if no better member
-// responds.
+// dialAny dials the known addresses and returns a connection to one member. It accepts a member
+// without a quorum only if no better one responds. A client that only reads chunks of large values
+// avoids the leader in the same way.
 func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 	c := cn.c
 	ctx, cancel := context.WithCancel(c.ctx)
@@ -129,8 +129,9 @@ var ErrNotServing = errors.New("the member is not serving agents")
 var errUnused = errors.New("closed a spare connection because the agent connected to " +
 	"another member")
 
-// dial connects to addr using open and performs the handshake. Every connection of a client is made
-// here, and fails unless the peer belongs to the pinned cluster.
+// dial connects to addr with the given dial function and performs the handshake. Every connection
+// of a client is made here, and fails if the peer belongs to a different cluster than the one that
+// the client is restricted to.
 func (cn *connector) dial(
 	ctx context.Context, addr string, open func(context.Context, string) (net.Conn, error),
 ) dialResult {

@@ -30,12 +30,13 @@ type dispatcher struct {
 	calls      map[uint64]*call  // unanswered requests, by number
 	ownSession tiers.SessionID   // used for writes without a session; 0 if not open
 
-	link         *protocol.Link // the active connection; nil while disconnected or recovering
-	member       string         // name of the member on link
-	memberTime   time.Time      // the member's wall-clock time, from its Welcome
-	qualifyXids  bool           // the member can look up qualified write IDs
-	relay        *feedTable     // feeds of the connected relay, or nil
-	dialingRelay bool           // the relay is being dialed, so relayable requests are held
+	link       *protocol.Link // the active connection; nil while disconnected or recovering
+	member     string         // name of the member on link
+	memberTime time.Time      // the member's wall-clock time, from its Welcome
+	// the member can find a write by its xid even if its ID includes an epoch
+	qualifyXids  bool
+	relay        *feedTable // feeds of the connected relay, or nil
+	dialingRelay bool       // the relay is being dialed, so relayable requests are held
 
 	refused error         // if set, requests fail immediately with it
 	lastErr error         // why the last connection or attempt failed
@@ -128,7 +129,8 @@ func (x *call) size() int {
 	return size
 }
 
-// roundTrip sends a request that is bound to l and decodes the response into to.
+// roundTrip sends a request on the connection l, waits for the response and decodes it into the
+// last argument. The request is not resent after a failover.
 func (d *dispatcher) roundTrip(
 	ctx context.Context, l *protocol.Link, k protocol.Kind, record, to any,
 ) (uint64, error) {
@@ -169,7 +171,7 @@ func (d *dispatcher) activate(l *protocol.Link, w *protocol.Welcome) {
 	d.notifyChanged()
 }
 
-// hasCallsOn reports whether an outstanding request is bound to l.
+// hasCallsOn reports whether an outstanding request is valid only on the connection l.
 func (d *dispatcher) hasCallsOn(l *protocol.Link) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -261,8 +263,8 @@ func (d *dispatcher) failAll(err error) {
 	}
 }
 
-// await blocks until the condition is returns true. The condition is called with d.mu held. If ctx
-// is done first, the error includes the last connection failure.
+// await blocks until the given condition, which is called with d.mu held, returns true. If ctx is
+// done first, the error includes the last connection failure.
 func (d *dispatcher) await(ctx context.Context, is func() bool) error {
 	for {
 		d.mu.Lock()
@@ -310,8 +312,8 @@ func (d *dispatcher) detachRelay(s *feedTable) {
 	}
 }
 
-// setRelay records the connected relay, or nil if the member serves feeds, and sends the requests
-// that waited for this decision.
+// setRelay records the relay that serves change feeds, or nil if the member serves them, and sends
+// the requests that were held until that was known.
 func (d *dispatcher) setRelay(s *feedTable) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -341,7 +343,7 @@ func (d *dispatcher) dispatch(n uint64, x *call) {
 	}
 }
 
-// feedTableFor returns the feed table of the peer that answered x.
+// feedTableFor returns the table of open change feeds for the member or relay that answered x.
 func (d *dispatcher) feedTableFor(x *call) *feedTable {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -351,7 +353,7 @@ func (d *dispatcher) feedTableFor(x *call) *feedTable {
 	return &d.c.feeds
 }
 
-// sendTo sends m to the peer that serves the feeds in s.
+// sendTo sends m to the member or relay that serves the change feeds in s.
 func (d *dispatcher) sendTo(s *feedTable, m protocol.Message) {
 	l := s.relayLink
 	if l == nil {

@@ -23,13 +23,14 @@ const clockInterval = 5 * time.Second
 type feedTable struct {
 	clock     *sleepclock.Clock
 	relayLink *protocol.Link // immutable; nil for the member's feeds
-	// noQuorum is set if the member that feeds the relay has no quorum.
+	// noQuorum is set if the member from which the relay gets its data has no quorum.
 	noQuorum atomic.Bool
 
 	mu   sync.Mutex
 	open map[uint64]*feed // by request number; guarded by mu
-	// sent and now are a sample of the peer's clock: it read now at local time sent or later. sent
-	// includes the time for which this host was suspended. Guarded by mu.
+	// sent and now are one sample of the peer's clock: the local time at which a request was sent,
+	// and the peer's time in the response. The local time includes periods in which this host was
+	// suspended. Guarded by mu.
 	sent time.Time
 	now  int64
 }
@@ -55,9 +56,9 @@ type feed struct {
 
 var _ tiers.Feeder = (*Client)(nil)
 
-// Feed implements [tiers.Feeder]. The feed comes from the relay if that has the whole subtree, and
-// otherwise from the member. It ends with its connection. While disconnected, it starts with the
-// next connection.
+// Feed implements [tiers.Feeder]. It opens a stream of changes to a subtree, from the relay if that
+// has the whole subtree cached, and otherwise from the member. The stream ends when its connection
+// is lost. While the client is disconnected, it starts with the next connection.
 func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	f := &feed{c: c, path: q.Path, more: notify.NewSignal()}
 	f.barrier.update = len(q.From) > 0
@@ -181,8 +182,8 @@ func (f *feed) decode(x *protocol.Frame) (*tiers.Batch, error) {
 	return b, nil
 }
 
-// recordClock records a sample of the peer's clock: now is the value in its response to a request
-// that was sent at local time sent.
+// recordClock records a sample of the peer's clock, for converting its timestamps: the local time
+// at which a request was sent, and the peer's time in the response.
 func (s *feedTable) recordClock(sent time.Time, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -278,8 +279,8 @@ func hasDigests(caller []tiers.Identity) bool {
 	})
 }
 
-// request opens the feed. It uses the relay if shared is set and a relay is connected, and the
-// member otherwise.
+// request asks a peer to open the change feed. It asks the relay if one is connected and the caller
+// allows that, and otherwise the member.
 func (f *feed) request(q *protocol.FeedQuery, shared bool) {
 	x := &call{kind: protocol.KindFeed, urgent: true, relayable: shared, record: q}
 	x.done = func(body []byte, err error) {

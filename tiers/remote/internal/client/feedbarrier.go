@@ -14,12 +14,13 @@ import (
 // corresponding watch events.
 const barrierTimeout = 5 * time.Second
 
-// feedBarrier delays a feed until the corresponding watch events have been delivered, so that the
-// cache never shows a change before ordered watchers have been notified of it. Only feed.Next uses
-// it.
+// feedBarrier delays a change feed until the member's watch events for the same changes have been
+// delivered. The cache then never shows a change before the watchers that need ZooKeeper's ordering
+// have been notified of it. Only feed.Next uses it.
 type feedBarrier struct {
 	update bool // the feed is updating a loaded cache rather than loading it
-	// covered counts the queued batches that arrived before the last round trip to the member.
+	// covered is the number of queued batches whose watch events the member is known to have sent,
+	// because the batches arrived before the last round trip to it.
 	covered int
 
 	// The following fields summarize the batches received since the last complete one.
@@ -28,7 +29,8 @@ type feedBarrier struct {
 	rootDeleted bool       // the subtree's root was deleted, so no Stat has that zxid
 }
 
-// add records the changes in a batch of the feed of root.
+// add records which changes a batch of the feed contains, so that wait can hold them back until
+// their watch events have been delivered.
 func (x *feedBarrier) add(root string, b *tiers.Batch) {
 	x.covered = max(0, x.covered-1)
 	x.changed = x.changed || !protocol.IsQuiet(b)
@@ -39,8 +41,8 @@ func (x *feedBarrier) add(root string, b *tiers.Batch) {
 	}
 }
 
-// wait blocks until the recorded changes may be applied to the cache. It fails if ctx is done or f
-// has ended.
+// wait blocks until the watch events for the received changes have been delivered, so that the
+// cache may apply them. It fails if ctx is done or the feed has ended.
 func (x *feedBarrier) wait(ctx context.Context, f *feed) error {
 	c := f.c
 	if x.changed && c.watches.ordered.Load() > 0 {
@@ -100,8 +102,8 @@ func (x *feedBarrier) syncMember(ctx context.Context, f *feed) bool {
 	return true
 }
 
-// interruptOrdered makes all ordered watchers reread, because the cache is about to show changes
-// whose events cannot be delivered. It runs in the inbox goroutine.
+// interruptOrdered tells all watchers that need ZooKeeper's ordering to reread, because the cache
+// is about to show changes whose events cannot be delivered. It runs in the inbox goroutine.
 func (ws *watchTable) interruptOrdered() {
 	events := make(map[*watchEntry]tiers.EventType)
 	ws.mu.Lock()

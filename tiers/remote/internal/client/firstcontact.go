@@ -11,11 +11,12 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// surveyTimeout is how long a client that is not yet pinned to a cluster waits for responses from
-// its other configured addresses before it chooses one.
+// surveyTimeout is how long a client that connects for the first time waits for its other
+// configured addresses to respond, before it chooses the cluster that it will stay with.
 const surveyTimeout = 500 * time.Millisecond
 
-// connect returns a connection to a member of the pinned cluster, and pins one if necessary.
+// connect returns a connection to a member of the client's cluster. On first contact, it chooses
+// that cluster, and the client rejects all others from then on.
 func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 	c := cn.c
 	l, w, err := cn.dialAny()
@@ -43,9 +44,9 @@ func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 	return l, w, nil
 }
 
-// chooseCluster picks the cluster to pin on first contact: the one that accounts for the most
-// configured addresses, by responding at them or advertising them. first is the Welcome already
-// received from addr. A tie is an error.
+// chooseCluster decides which cluster to use on first contact, in case the configured addresses
+// lead to several. It picks the one that responds at or advertises the most of them, and fails on a
+// tie. The caller passes the handshake response that it has already received from addr.
 func (cn *connector) chooseCluster(
 	addr string, first *protocol.Welcome,
 ) (*protocol.Welcome, error) {
@@ -88,7 +89,7 @@ func (cn *connector) chooseCluster(
 	return clusters[0], nil
 }
 
-// probe fetches the welcome of the peer at addr and closes the connection.
+// probe performs only the handshake with the peer at addr, and returns the peer's response.
 func (cn *connector) probe(
 	ctx context.Context, addr string, open func(context.Context, string) (net.Conn, error),
 ) dialResult {

@@ -56,7 +56,8 @@ func (t *sessionTable) delay() time.Duration {
 	return now.Truncate(grid).Add(grid).Sub(now)
 }
 
-// touchOwn queues a heartbeat for the client's own session, if it is open.
+// touchOwn queues a heartbeat for the internal session that carries sessionless writes, if it is
+// open.
 func (t *sessionTable) touchOwn() {
 	t.c.rpc.mu.Lock()
 	self := t.c.rpc.ownSession

@@ -13,8 +13,8 @@ import (
 // sessionTable.mu guards it.
 type leaseState struct {
 	deadline time.Time // the session cannot expire before this time; see package lease
-	// provisional means that deadline was assumed when an ephemeral create was sent, and that no
-	// member has confirmed it yet.
+	// provisional means that the deadline is only an assumption, made when a request to create an
+	// ephemeral znode was sent. No member has confirmed it yet.
 	provisional bool
 	// claimed is the time of the latest evidence that the session owns an ephemeral znode. Only the
 	// response to a request sent after that time can clear the lease.
@@ -99,8 +99,9 @@ func (t *sessionTable) verifyReleased(h *heldSession) {
 
 func (t *sessionTable) isReplicated(path string) bool { return t.c.Contract(path).ReplicatedZxids }
 
-// claim starts the lease when a transaction that may create an ephemeral znode in the replicated
-// tree is sent, because the response may never arrive.
+// claim starts tracking a session's expiry deadline as soon as a transaction that may create an
+// ephemeral znode in the Raft-replicated tree is sent. It cannot wait for the response, which may
+// never arrive.
 func (t *sessionTable) claim(txn *tiers.Txn) {
 	if !slices.ContainsFunc(txn.Ops, func(op tiers.Op) bool {
 		return op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() && t.isReplicated(op.Path)

@@ -7,8 +7,9 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// armForRead registers the watch of q and describes it in spec. A read arms a recursive watch in
-// only one tree, so armForRead returns nil instead of replacing a watch that covers several.
+// armForRead registers the watch of q and fills in its wire form. A recursive watch set by a read
+// covers only one tier's tree, not the routes mounted below its path. If the watcher already has
+// one that covers them all, armForRead keeps that and returns nil.
 func (ws *watchTable) armForRead(q *tiers.Query, spec *protocol.WatchSpec) *watchEntry {
 	below := func(p route) bool { return p.prefix != q.Path && tiers.AtOrBelow(p.prefix, q.Path) }
 	if q.Watch.Scope != tiers.ScopeRecursive || !slices.ContainsFunc(ws.c.routes.known(), below) {
@@ -24,7 +25,7 @@ func (ws *watchTable) armForRead(q *tiers.Query, spec *protocol.WatchSpec) *watc
 	return a
 }
 
-// covers reports whether w has that watch in all the trees that it spans.
+// covers reports whether w has the given watch, including on any routes mounted below its path.
 func (ws *watchTable) covers(w tiers.Watcher, at watchKey) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -32,9 +33,9 @@ func (ws *watchTable) covers(w tiers.Watcher, at watchKey) bool {
 	return o != nil && o.live[at] != nil && !o.live[at].partial
 }
 
-// retirePartial prepares for the watch a to replace a partial recursive watch, if there is one. The
-// caller must call done after the member has responded. Until then, the partial watch still
-// receives the earlier events.
+// retirePartial prepares to replace a recursive watch that omits the routes mounted below its path,
+// if the watcher has one, with the given complete watch. The old watch keeps receiving events until
+// the caller calls the returned function, which it must do once the member has responded.
 func (ws *watchTable) retirePartial(a *watchEntry) (done func()) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

@@ -12,10 +12,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// PinStore persists the cluster to which a Client is pinned.
+// PinStore persists the ID of the one cluster that a Client may connect to.
 type PinStore interface {
 	// LoadPin returns the cluster ID and member addresses, or an empty ID if none is stored. It is
-	// called for every connection until the client is pinned.
+	// called for every connection until the client has settled on a cluster.
 	LoadPin() (cluster string, members []string)
 	// SavePin stores the cluster ID and member addresses. It is never called concurrently.
 	SavePin(cluster string, members []string) error
@@ -41,7 +41,8 @@ func newClusterPin(store PinStore) *clusterPin {
 	return &clusterPin{store: store, dirty: notify.NewSignal()}
 }
 
-// get returns the pinned cluster, if any, and its member addresses.
+// get returns the ID of the one cluster that the client may use, and its member addresses. The ID
+// is empty until a cluster has been chosen.
 func (p *clusterPin) get() (cluster string, members []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,7 +52,8 @@ func (p *clusterPin) get() (cluster string, members []string) {
 	return p.cluster, p.members
 }
 
-// verify returns errWrongCluster if a cluster is pinned and a peer reports another ID or none.
+// verify returns errWrongCluster if the client is restricted to a cluster and a peer reports
+// another ID or none.
 func (p *clusterPin) verify(cluster string) error {
 	switch pinned, _ := p.get(); {
 	case pinned == "" || pinned == cluster:
@@ -65,8 +67,9 @@ func (p *clusterPin) verify(cluster string) error {
 	}
 }
 
-// accept verifies the cluster of a peer in use, pins it if none is pinned, and records the member
-// addresses that the peer advertises.
+// accept checks that a connected peer belongs to the client's cluster, and records the member
+// addresses that it advertises. If the client has no cluster yet, it is restricted to the peer's
+// from now on.
 func (p *clusterPin) accept(cluster string, members []string) error {
 	if err := p.verify(cluster); err != nil || cluster == "" {
 		return err
@@ -87,7 +90,7 @@ func (p *clusterPin) accept(cluster string, members []string) error {
 	return nil
 }
 
-// replace pins a different cluster and remembers the previous one.
+// replace restricts the client to a different cluster, and remembers the previous one.
 func (p *clusterPin) replace(cluster string, members []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +98,7 @@ func (p *clusterPin) replace(cluster string, members []string) {
 	p.markDirty()
 }
 
-// predecessor returns the cluster that was pinned before the last adoption, if any.
+// predecessor returns the ID of the cluster that the client used before it last switched, if any.
 func (p *clusterPin) predecessor() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,8 +109,9 @@ func (p *clusterPin) markDirty() {
 	p.dirty.Set()
 }
 
-// persist saves changes until ctx is done, so that a slow disk never delays a connection. It
-// retries failed saves and logs the first failure of a series.
+// persist saves changes of the cluster ID and member addresses in the background until ctx is done,
+// so that a slow disk never delays a connection. It retries failed saves and logs the first failure
+// of a series.
 func (p *clusterPin) persist(ctx context.Context, log *slog.Logger) {
 	var retry <-chan time.Time
 	for done := false; !done; {
@@ -149,7 +153,8 @@ func countCommon(a, b []string) (n int) {
 	return n
 }
 
-// coversMajority reports whether addrs contains more than half of the distinct elements of all.
+// coversMajority reports whether the first list contains more than half of the distinct addresses
+// in the second.
 func coversMajority(addrs, all []string) bool {
 	all = union(all)
 	return 2*countCommon(all, addrs) > len(all)

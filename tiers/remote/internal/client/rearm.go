@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// rearmTimeout is how long a member may take to determine whether a watch has missed a change.
-	// Afterwards a one-shot watch is deferred, and a persistent one assumes a change.
+	// rearmTimeout is how long a new member may take, after a failover, to determine whether a
+	// watch has missed a change. Afterwards, a one-shot watch is retried later, and a persistent
+	// watch is notified as if it had missed one.
 	rearmTimeout = 2 * time.Second
 	// rearmRetry is the interval between attempts to arm a persistent watch that a member refused.
 	rearmRetry = time.Second
@@ -54,17 +55,17 @@ func (rc *recovery) rearm(ctx context.Context) error {
 	}
 }
 
-// rearmLate restores a watch that was registered too late for recovery.rearm. It uses KindFollow,
-// which the member handles before later requests.
+// rearmLate sets a watch on the new member if it was registered just after the other watches were
+// restored there. It uses KindFollow, which the member handles before later requests.
 func (ws *watchTable) rearmLate(l *protocol.Link, a *watchEntry) {
 	if l != nil && l.Err() == nil {
 		rearmer{c: ws.c, link: l, kind: protocol.KindFollow, done: func() {}}.arm(a)
 	}
 }
 
-// repeatReports delivers the missed-change events of persistent watches a second time, once l
-// accepts requests. This is needed if the client was offline, because the rereads that the first
-// events triggered may have been served from a stale cache.
+// repeatReports tells persistent watchers a second time about changes that they may have missed,
+// once the new connection accepts requests. If the client was offline, their rereads after the
+// first notification may have been served from a stale cache.
 func (ws *watchTable) repeatReports(l *protocol.Link) {
 	ws.mu.Lock()
 	repeat := maps.Clone(ws.repeat)
@@ -75,7 +76,8 @@ func (ws *watchTable) repeatReports(l *protocol.Link) {
 	}
 }
 
-// rearmer arms existing watches on one connection. It notifies watchers from the inbox goroutine.
+// rearmer restores existing watches on a new connection after a failover. It notifies watchers from
+// the inbox goroutine.
 type rearmer struct {
 	c    *Client
 	link *protocol.Link
@@ -124,7 +126,7 @@ func (r rearmer) arm(a *watchEntry) {
 	}
 }
 
-// read sends q and passes the response to then, unless the connection is lost first.
+// read sends q and passes the response to the callback, unless the connection is lost first.
 func (r rearmer) read(q *protocol.Query, then func(v *tiers.View, err error)) {
 	begun := time.Now()
 	var send func()
@@ -173,7 +175,8 @@ func (r rearmer) armOneShot(a *watchEntry, q *protocol.Query) {
 	})
 }
 
-// finishOneShot fires a one-shot watch unless the response to q shows that it is armed again.
+// finishOneShot handles the member's response to restoring a one-shot watch. If the member did not
+// set the watch again, the watch may have missed a change, so it is fired.
 func (ws *watchTable) finishOneShot(a *watchEntry, q *protocol.Query, v *tiers.View, err error) {
 	w, isSession := a.owner.watcher.(tiers.SessionWatcher)
 	switch {
@@ -181,7 +184,8 @@ func (ws *watchTable) finishOneShot(a *watchEntry, q *protocol.Query, v *tiers.V
 	case errors.Is(err, tiers.ErrNoNode):
 		ws.notifyMissed(a, tiers.NodeDeleted, v)
 	case isSession && q.Watch.ExpectMissing && undetermined(err):
-		ws.abandonWatches(w) // barrier recipes trust NodeCreated without rereading
+		// do not guess: a client waiting at a barrier trusts NodeCreated without rereading
+		ws.abandonWatches(w)
 	default:
 		ws.notifyMissed(a, changeEvent(a.scope, q.Watch.ExpectMissing), v)
 	}

@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// noQuorumTimeout is how long a member without a quorum may take to reattach sessions. The
-	// remaining sessions are then marked as unresolved.
+	// noQuorumTimeout is how long a member without a quorum may take to reattach the client's
+	// sessions after a failover. The remaining sessions are then retried in the background.
 	noQuorumTimeout = time.Second
-	// unresolvedRetry is the interval between attempts to attach an unresolved session.
+	// unresolvedRetry is the interval between attempts to attach a session that the member could
+	// not confirm as alive.
 	unresolvedRetry = 500 * time.Millisecond
 )
 
@@ -67,7 +68,8 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 	return nil
 }
 
-// reattach attaches one session on l and passes the result to then.
+// reattach attaches one session to the member on connection l, and passes the result to the
+// callback.
 func (t *sessionTable) reattach(l *protocol.Link, h *heldSession, then func(error)) {
 	x := &call{kind: protocol.KindAttach, link: l, record: &protocol.Attach{
 		Session: int64(h.lease.ID), Password: h.lease.Password[:], Timeout: int64(h.lease.Timeout),
@@ -108,9 +110,9 @@ func (t *sessionTable) movedByOwnAttempt(h *heldSession) bool {
 		t.attaching[h.lease.ID] == 0
 }
 
-// reclaim reattaches a session that is unresolved, or that one of this client's delayed attach
-// requests has moved. The latter happens, for example, when a member executes old requests after a
-// partition heals.
+// reclaim attaches a session to the current member again. That is needed if the member could not
+// confirm the session earlier, or if one of this client's own delayed attach requests has moved it
+// elsewhere, as can happen after a partition heals.
 func (t *sessionTable) reclaim(h *heldSession) {
 	t.c.rpc.mu.Lock()
 	l := t.c.rpc.link
@@ -135,7 +137,8 @@ func (t *sessionTable) reclaim(h *heldSession) {
 	})
 }
 
-// retryUnresolved retries the unresolved sessions until the member regains a quorum or they expire.
+// retryUnresolved keeps trying to attach the sessions that the member could not confirm as alive,
+// until it regains a quorum or they expire.
 func (t *sessionTable) retryUnresolved() {
 	t.mu.Lock()
 	var away []*heldSession
@@ -184,8 +187,8 @@ func (t *sessionTable) reattachRound(
 	return left, nil
 }
 
-// recordAttachment records h's attachment at a new member, or detaches it there if the holder has
-// released the session in the meantime.
+// recordAttachment records that the session h is now attached to the new member. If its local
+// client has given it up in the meantime, it is detached there instead.
 func (t *sessionTable) recordAttachment(l *protocol.Link, h *heldSession, attachment uint64) {
 	t.mu.Lock()
 	held := t.byGrip[h.lease.Grip] == h
@@ -200,7 +203,8 @@ func (t *sessionTable) recordAttachment(l *protocol.Link, h *heldSession, attach
 	}
 }
 
-// notifyLost removes h and notifies its holder that the session has ended or moved.
+// notifyLost stops tracking the session h and tells its local client that the session has ended or
+// moved.
 func (t *sessionTable) notifyLost(h *heldSession, why error) {
 	t.mu.Lock()
 	held := t.byGrip[h.lease.Grip] == h

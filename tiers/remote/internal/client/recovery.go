@@ -19,17 +19,17 @@ type write struct {
 	txn    tiers.Txn
 	record protocol.Txn
 	answer *tiers.Pending
-	// session and request identify the latest transmission, and after is a lower bound of its time
-	// on the members' clocks. Guarded by dispatcher.mu.
+	// session and request identify the latest transmission of the write. The after field is a lower
+	// bound of its send time, on the members' clocks. Guarded by dispatcher.mu.
 	session  tiers.SessionID
 	password []byte // the password of session
 	request  tiers.RequestID
 	after    time.Time
-	// maybeApplied is set if an earlier attempt may have been applied in a tree that records no
-	// outcomes.
+	// maybeApplied is set if an earlier attempt to send the write may have been applied, in a tier
+	// that cannot look up the outcomes of transactions.
 	maybeApplied bool
-	// sealed is set once an attempt that carried the caller's request ID has been sealed, which
-	// means that the cluster guarantees never to apply that attempt.
+	// sealed is set once the cluster has guaranteed never to apply an earlier attempt that carried
+	// the caller's request ID.
 	sealed bool
 	// overtaken is set once a later write of the session has a final result. Resending this write
 	// would then reorder the two.
@@ -141,10 +141,11 @@ func (rc *recovery) settle(ctx context.Context) error {
 	})
 }
 
-// settleSession determines the outcomes of one session's unanswered writes, from last to first.
-// Writes apply in order, so this prevents a later write that is still in flight from being applied
-// after an earlier one has been sealed. Once a write is found to have been applied or to have
-// failed, all earlier ones are final too, and they are queried concurrently.
+// settleSession determines the outcomes of one session's unanswered writes. Looking up a write that
+// was not applied also bars it from being applied later. The lookups go from last to first, so that
+// a later write that is still in flight cannot be applied after an earlier one was barred. Once a
+// write is found to have been applied or to have failed, all earlier ones are final too, and are
+// queried concurrently.
 func (rc *recovery) settleSession(
 	ctx context.Context, numbers []uint64, reads map[sessionRead][]uint64,
 ) error {
@@ -168,7 +169,8 @@ func (rc *recovery) settleSession(
 	return nil
 }
 
-// runAll calls do concurrently for each element, waits for all calls, and returns the first error.
+// runAll calls the function concurrently for each element, waits for all calls, and returns the
+// first error.
 func runAll[T any](all []T, do func(T) error) error {
 	var work sync.WaitGroup
 	errs := make(chan error, len(all))
@@ -184,7 +186,8 @@ func runAll[T any](all []T, do func(T) error) error {
 	return <-errs
 }
 
-// recordsOutcome reports whether the tree that w writes to records transaction outcomes.
+// recordsOutcome reports whether w goes to a tier in which the outcome of a transaction can be
+// looked up after a failover.
 func (c *Client) recordsOutcome(w *write) bool {
 	return len(w.txn.Ops) == 0 || c.Contract(w.txn.Ops[0].Path).ReplicatedZxids
 }
@@ -401,9 +404,10 @@ func (w *write) rebuildStat(i int, z tiers.Zxid, now tiers.Stat) tiers.Stat {
 	return s
 }
 
-// confirmResent handles the failure of a transaction that was resent to a tier that records no
-// outcomes. It reports success instead if the first attempt explains the failure: a delete finds no
-// znode, or a create finds a znode with the same owner and data.
+// confirmResent handles the failure of a transaction that was resent after a failover, to a tier
+// that cannot look up the first attempt's outcome. It reports success instead if the first attempt
+// explains the failure: a delete finds no znode, or a create finds a znode with the same owner and
+// data.
 func (c *Client) confirmResent(w *write, r tiers.Receipt, err error) {
 	op := &w.txn.Ops[0]
 	switch {

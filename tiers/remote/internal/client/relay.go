@@ -39,7 +39,8 @@ type connector struct {
 	fallback    *relayFallback // nil until first used
 }
 
-// hasRelay reports whether w arrived through a relay that the client can dial for feeds.
+// hasRelay reports whether the handshake response w arrived through a relay to which the client can
+// open a second connection for change feeds.
 func (cn *connector) hasRelay(w *protocol.Welcome) bool {
 	return w.Relayed && cn.c.cfg.DialRelay != nil
 }
@@ -133,8 +134,8 @@ func (cn *connector) receiveFromRelay(s *feedTable) error {
 	}
 }
 
-// recordPath records whether the configured addresses are relays, and reports whether l bypasses
-// them.
+// recordPath learns from a new connection whether the configured addresses are relays. It returns
+// true if they are and this connection goes directly to a member instead.
 func (cn *connector) recordPath(l *protocol.Link, w *protocol.Welcome) (fled bool) {
 	c := cn.c
 	c.rpc.mu.Lock()

@@ -19,8 +19,8 @@ type relayFallback struct {
 var errRelayUninitialized = fmt.Errorf("%w: the relay has not reached a member yet",
 	tiers.ErrUnavailable)
 
-// startFallback connects to one of the relays that reached no member in the last round, unless a
-// fallback is running. Only Client.run calls it and stopFallback.
+// startFallback starts reading cached data from a relay that, like this client, cannot reach any
+// member. It does nothing if that is already happening. Only Client.run calls it and stopFallback.
 func (cn *connector) startFallback() {
 	if len(cn.partitioned) == 0 || cn.c.cfg.DialRelay == nil {
 		return
@@ -46,7 +46,8 @@ func (cn *connector) startFallback() {
 	}()
 }
 
-// stopFallback stops the fallback, if any, and waits for it.
+// stopFallback closes the connection that reads from a relay's cache during an outage, if any, and
+// waits for its goroutine.
 func (cn *connector) stopFallback() {
 	if cn.fallback != nil {
 		cn.fallback.cancel()
@@ -73,8 +74,8 @@ func (cn *connector) runFallback(ctx context.Context, addr string) {
 	d.link.Wait()
 }
 
-// acceptRelay adopts the relay's routes and cluster if the client knows none. It fails if they
-// contradict what members reported.
+// acceptRelay checks the routes and cluster ID that a relay reports, and fails if they contradict
+// what members reported. If the client knows none yet, it uses the relay's.
 func (cn *connector) acceptRelay(w *protocol.Welcome) error {
 	c := cn.c
 	paths, known := decodeRoutes(w.Paths), c.routes.known()

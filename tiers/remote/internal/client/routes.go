@@ -18,10 +18,12 @@ type route struct {
 	contract tiers.Contract
 }
 
-// unknownContract applies to all paths until a member has been reached.
+// unknownContract stands in for the guarantees of every path until a member has reported the
+// cluster's routes.
 var unknownContract = tiers.Contract{Tier: "remote"}
 
-// sortRoutes sorts paths with the longest prefix first.
+// sortRoutes sorts routes with the longest prefix first, so that the first match is the most
+// specific.
 func sortRoutes(paths []route) *[]route {
 	slices.SortFunc(paths, func(a, b route) int {
 		return cmp.Or(len(b.prefix)-len(a.prefix), strings.Compare(a.prefix, b.prefix))
@@ -38,7 +40,8 @@ func decodeRoutes(told []protocol.Contract) []route {
 	return *sortRoutes(paths)
 }
 
-// contractAt returns the contract for at. paths must be sorted.
+// contractAt returns the guarantees of the route that serves the given path. The routes must be
+// sorted by sortRoutes.
 func contractAt(paths []route, at string) tiers.Contract {
 	for i := range paths {
 		if tiers.AtOrBelow(at, paths[i].prefix) {
@@ -48,9 +51,10 @@ func contractAt(paths []route, at string) tiers.Contract {
 	return tiers.Contract{}
 }
 
-// sameTrees reports whether the route sets a and b expose the same znodes at every path. They may
-// differ in the route of tiers.OwnPath. That route appears when a cluster first stores its
-// settings, but exposes the replicated tree that already held those znodes.
+// sameTrees reports whether switching from the routes a to the routes b leaves every path in the
+// same underlying store, so that cached data and watches stay valid. The route of tiers.OwnPath may
+// differ. It appears when a cluster first stores its settings, but leaves those znodes in the
+// Raft-replicated tree.
 func sameTrees(a, b []route) bool {
 	others := func(all []route) []route {
 		return slices.DeleteFunc(slices.Clone(all), func(p route) bool {
@@ -61,7 +65,7 @@ func sameTrees(a, b []route) bool {
 		contractAt(a, tiers.OwnPath).ReplicatedZxids && contractAt(b, tiers.OwnPath).ReplicatedZxids
 }
 
-// routeTable holds the contracts of all paths.
+// routeTable holds the cluster's routes, which give the consistency guarantees of each path.
 type routeTable struct {
 	paths atomic.Pointer[[]route] // longest prefix first; never nil
 
@@ -90,7 +94,7 @@ func (r *routeTable) known() []route {
 	return nil
 }
 
-// replace installs paths. Calls must not overlap.
+// replace installs a new set of routes. Calls must not overlap.
 func (r *routeTable) replace(paths []route) {
 	old := r.known()
 	if r.paths.Store(&paths); len(old) == 0 || slices.Equal(old, paths) {
@@ -102,8 +106,8 @@ func (r *routeTable) replace(paths []route) {
 	r.changed = make(chan struct{})
 }
 
-// decodeUpdate decodes a route update. It returns protocol.ErrReconnect if the new routes may map a
-// path to a different tree.
+// decodeUpdate decodes a route update. It returns protocol.ErrReconnect if the new routes may move
+// a path to a different underlying store.
 func (r *routeTable) decodeUpdate(body []byte) ([]route, error) {
 	var all []protocol.Contract
 	if err := wire.Unmarshal(body, &all); err != nil {
@@ -133,7 +137,8 @@ func (c *Client) Prefixes() (all []string) {
 	return all
 }
 
-// Rerouted returns a channel that is closed at the next change of contracts.
+// Rerouted returns a channel that is closed when the cluster's routes or their consistency
+// guarantees next change.
 func (c *Client) Rerouted() <-chan struct{} {
 	c.routes.mu.Lock()
 	defer c.routes.mu.Unlock()

@@ -47,7 +47,8 @@ type sessionTable struct {
 	taken map[tiers.SessionID]struct{}
 	// attaching counts the attach requests in flight for each session. Guarded by mu.
 	attaching map[tiers.SessionID]int
-	// timeouts counts the holders of each session timeout value, for minTimeout. Guarded by mu.
+	// timeouts counts the sessions of local clients by timeout value, for minTimeout. Guarded by
+	// mu.
 	timeouts map[time.Duration]int
 }
 
@@ -59,8 +60,9 @@ type heldSession struct {
 	holder     bool        // false for the client's own session; immutable
 	counts     bool        // the session is subject to rate limits; immutable
 	leaseState
-	// tried is set while a reattach request is unanswered. late counts earlier such requests, which
-	// may still execute until lateEnds and take the session from this holder.
+	// tried is set while a reattach request is unanswered. The late field counts earlier requests
+	// that were never answered. Until lateEnds, a member may still execute one and so take the
+	// session away from this client.
 	tried    bool
 	late     int
 	lateEnds time.Time
@@ -105,8 +107,8 @@ func (t *sessionTable) Attach(
 
 var _ tiers.SeenSessions = (*sessionTable)(nil)
 
-// AttachSeen implements tiers.SeenSessions. It assumes that the holder has seen at least the
-// highest zxid that this client has received.
+// AttachSeen implements tiers.SeenSessions. It assumes that the session's client has seen at least
+// the highest zxid that this agent has received.
 func (t *sessionTable) AttachSeen(
 	ctx context.Context, seen tiers.Zxid, id tiers.SessionID, password []byte,
 	timeout time.Duration, cut func(error),
@@ -118,7 +120,8 @@ func (t *sessionTable) AttachSeen(
 	return t.attach(ctx, protocol.KindAttach, nil, q, cut)
 }
 
-// attach opens or attaches a session. If l is not nil, the request is bound to it.
+// attach opens or attaches a session. If l is not nil, the request is sent only on that connection
+// and is not resent after a failover.
 func (t *sessionTable) attach(
 	ctx context.Context, k protocol.Kind, l *protocol.Link, q protocol.Attach, cut func(error),
 ) (tiers.Lease, error) {
@@ -244,7 +247,8 @@ func (t *sessionTable) remove(h *heldSession) {
 	}
 }
 
-// release removes and returns the holder of l, or returns nil if it has lost the session.
+// release stops tracking the session that the lease l refers to, and returns its entry. It returns
+// nil if the session has already ended or been taken over.
 func (t *sessionTable) release(l tiers.Lease) *heldSession {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -256,7 +260,8 @@ func (t *sessionTable) release(l tiers.Lease) *heldSession {
 	return h
 }
 
-// handleLoss processes the member's notice that an attachment has ended.
+// handleLoss processes the member's notice that a session attached by this client has ended or
+// moved elsewhere.
 func (t *sessionTable) handleLoss(attachment uint64, why error) {
 	t.mu.Lock()
 	h := t.byAttachment[attachment]
@@ -331,7 +336,8 @@ func (t *sessionTable) password(id tiers.SessionID) []byte {
 // noTimeout is longer than any session timeout.
 const noTimeout = time.Duration(1 << 62)
 
-// minTimeout returns the shortest timeout of the holders' sessions, or noTimeout if there are none.
+// minTimeout returns the shortest timeout of the local clients' sessions, or noTimeout if there are
+// none.
 func (t *sessionTable) minTimeout() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -366,7 +372,7 @@ func (t *sessionTable) openOwn(ctx context.Context, l *protocol.Link) {
 	t.c.rpc.mu.Unlock()
 }
 
-// forgetOwn stops using the client's own session id after it has ended.
+// forgetOwn stops using the internal session that carries sessionless writes, after it has ended.
 func (t *sessionTable) forgetOwn(id tiers.SessionID) {
 	t.c.rpc.mu.Lock()
 	defer t.c.rpc.mu.Unlock()

@@ -31,8 +31,8 @@ func (c *Client) ReadyErr() error {
 	return fmt.Errorf("%w: no member can be reached: %w", tiers.ErrUnavailable, c.rpc.lastErr)
 }
 
-// Served is like Ready, but also returns if only a relay is reachable. Requests that need a member
-// then fail immediately until one is connected, as they do after Config.Timeout.
+// Served waits until the client is connected to a member or, unlike Ready, to only a relay. In the
+// latter case, requests that need a member fail immediately until one is connected.
 func (c *Client) Served(ctx context.Context) error {
 	alone := false
 	err := c.rpc.await(ctx, func() bool {
@@ -45,7 +45,8 @@ func (c *Client) Served(ctx context.Context) error {
 	return err
 }
 
-// FeedsOnly reports whether the client has no member, but a relay serves feeds from its cache.
+// FeedsOnly reports whether no member is connected but a relay still streams changes from its
+// cache.
 func (c *Client) FeedsOnly() bool {
 	c.rpc.mu.Lock()
 	defer c.rpc.mu.Unlock()
@@ -67,8 +68,8 @@ func (c *Client) Cut() bool {
 	return c.rpc.link == nil && c.rpc.refused != nil
 }
 
-// Try is like Ready, but fails as soon as the first connection attempt does. Requests then fail
-// immediately until a member is connected, as they do after Config.Timeout.
+// Try waits for the first connection attempt and returns its error, whereas Ready keeps waiting.
+// After a failure, requests fail immediately until a member is connected.
 func (c *Client) Try(ctx context.Context) error {
 	for {
 		c.rpc.mu.Lock()

@@ -46,7 +46,8 @@ type throttleBudget struct {
 	lastErr error // the previous throttling error, if any
 }
 
-// wait is like tiers.AskAgain, but attributes a timeout during a retry to the rate limit.
+// wait sleeps before a throttled request is retried, like tiers.AskAgain. If ctx expired during the
+// previous retry, it reports the throttling error rather than a plain timeout.
 func (p *throttleBudget) wait(ctx context.Context, err error) error {
 	if p.lastErr != nil && p.left > 0 && ctx.Err() != nil {
 		err = p.lastErr
@@ -75,8 +76,8 @@ func readError(q *tiers.Query, err error) error {
 	return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 }
 
-// sendQuery sends q, ordered after request number after if that is not 0, and completes p with the
-// response. It returns the request number.
+// sendQuery sends q and completes p with the response. If the caller gives the number of an earlier
+// request, the member orders the read after it. It returns the new request's number.
 func (c *Client) sendQuery(
 	k protocol.Kind, q *tiers.Query, after uint64, trace string, p *tiers.Pending,
 ) uint64 {
@@ -211,7 +212,8 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return p
 }
 
-// newWriteCall returns the call that sends w. If placed is not nil, it receives the call's place.
+// newWriteCall returns the request that sends w. If a Pending is given, the request's number is
+// stored in its Place, so that later reads can be ordered after the write.
 func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 	x := &call{kind: protocol.KindSubmit, write: w, pending: placed}
 	x.done = func(body []byte, err error) {

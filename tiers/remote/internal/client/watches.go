@@ -105,13 +105,13 @@ type watchEntry struct {
 
 	// replaced is set once a request asks the member to replace it. Guarded by watchTable.mu.
 	replaced bool
-	// partial marks a recursive watch that a read has armed, and which therefore lacks the trees
-	// mounted below its path. Guarded by watchTable.mu.
+	// partial marks a recursive watch that was set by a read, and therefore does not cover the
+	// routes mounted below its path. Guarded by watchTable.mu.
 	partial bool
 }
 
-// baseline is the cluster and zxid after which a watch that was set from cached data must report
-// changes.
+// baseline identifies the cached state, by cluster and zxid, that a watcher read when it set a
+// watch. The watch must report all changes after that state.
 type baseline struct {
 	cluster string
 	zxid    int64
@@ -125,7 +125,7 @@ func (ws *watchTable) init(contract func(path string) tiers.Contract) {
 
 func (p watchKey) once() bool { return watch.OneShot(p.scope) }
 
-// add creates an unconfirmed watch. Callers hold mu.
+// add creates a watch that the member has not confirmed yet. The caller must hold ws.mu.
 func (ws *watchTable) add(w tiers.Watcher, at watchKey) *watchEntry {
 	o := ws.watchers[w]
 	if o == nil {
@@ -144,7 +144,7 @@ func (ws *watchTable) add(w tiers.Watcher, at watchKey) *watchEntry {
 	return a
 }
 
-// arm registers the watch of q and describes it in to.
+// arm registers the watch of q locally, and fills in the WatchSpec that asks the member to set it.
 func (ws *watchTable) arm(q *tiers.Query, to *protocol.WatchSpec) *watchEntry {
 	s := q.Watch
 	ws.mu.Lock()
@@ -161,8 +161,9 @@ func (ws *watchTable) arm(q *tiers.Query, to *protocol.WatchSpec) *watchEntry {
 	return a
 }
 
-// confirm records the member's response to the request that set the watch a, which may be nil. It
-// returns the connection on which the other watches were last restored.
+// confirm records the member's response to a request that set a watch. It does nothing for a nil
+// watch. It returns the connection on which the other watches were last restored, so that the
+// caller can detect a failover.
 func (ws *watchTable) confirm(a *watchEntry, ok, missing bool) *protocol.Link {
 	if a == nil {
 		return nil
@@ -195,9 +196,9 @@ func (ws *watchTable) pruneOwner(o *watchOwner) {
 	}
 }
 
-// match returns the watchers to notify of ev, each once, and the event's watch numbers that the
-// client no longer knows. If synthetic is set, the client generated the event itself, and it is not
-// deduplicated.
+// match returns the watchers to notify of ev, each once. It also returns those of the event's watch
+// numbers that the client no longer knows. An event that the client generated itself (synthetic) is
+// not deduplicated.
 func (ws *watchTable) match(
 	ev *protocol.Event, synthetic bool,
 ) (to []tiers.Watcher, unknown []uint64) {
@@ -343,7 +344,8 @@ func (ws *watchTable) attach(l *protocol.Link) (as []*watchEntry) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.link, ws.repeat = l, make(map[*watchEntry]int64)
-	// Groups of persistent watches cannot be joined after their connection has closed.
+	// A persistent watch that several watchers share accepts no new ones after its connection has
+	// closed.
 	maps.DeleteFunc(ws.joinable, func(key groupKey, _ *watchGroup) bool { return !key.once() })
 	for _, o := range ws.watchers {
 		for _, a := range o.live {

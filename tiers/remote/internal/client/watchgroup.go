@@ -55,7 +55,8 @@ func encodeDigests(caller []tiers.Identity) string {
 
 func (g *watchGroup) add(a *watchEntry) { g.entries[a], a.group = struct{}{}, g }
 
-// memberNumber returns the number by which the member knows a. Callers hold watchTable.mu.
+// memberNumber returns the number that identifies the watch on the member, which several local
+// watches may share. The caller must hold watchTable.mu.
 func (a *watchEntry) memberNumber() uint64 {
 	if a.group != nil {
 		return a.group.number
@@ -63,8 +64,8 @@ func (a *watchEntry) memberNumber() uint64 {
 	return a.number
 }
 
-// share merges a watch that the member has just armed, on a znode with Stat s, into an equal group,
-// or starts a group with it. a may be nil.
+// share lets identical watches use one watch on the member. It adds a newly confirmed watch, which
+// may be nil, to a matching group, or starts a group with it. s is the Stat of the watched znode.
 func (ws *watchTable) share(a *watchEntry, s *tiers.Stat) {
 	if a == nil || ws.contract(a.path).Linearizable {
 		return
@@ -87,7 +88,8 @@ func (ws *watchTable) share(a *watchEntry, s *tiers.Stat) {
 	g.add(a)
 }
 
-// join adds a watch of w to the group with that key, and reports whether that was possible.
+// join lets w share an identical watch that is already set on the member, and reports whether there
+// was one.
 func (ws *watchTable) join(w tiers.Watcher, caller []tiers.Identity, key groupKey) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -106,8 +108,9 @@ func (ws *watchTable) join(w tiers.Watcher, caller []tiers.Identity, key groupKe
 	return true
 }
 
-// claimRearm returns the member's number for a, and reports whether the caller must arm it on l. It
-// need not if a was removed, or if its one-shot group is already armed there.
+// claimRearm returns the number that identifies a watch on the member, and whether the caller must
+// restore the watch on the new connection l. That is unnecessary if the watch was removed, or if it
+// shares a one-shot watch that has already been restored.
 func (ws *watchTable) claimRearm(a *watchEntry, l *protocol.Link) (number uint64, needed bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -119,8 +122,8 @@ func (ws *watchTable) claimRearm(a *watchEntry, l *protocol.Link) (number uint64
 	return a.number, ws.byNumber[a.number] == a
 }
 
-// served appends to as the local watches that the member's watch with the given number serves. The
-// caller must hold ws.mu.
+// served appends to the slice all local watches that share the member's watch with the given
+// number. The caller must hold ws.mu.
 func (ws *watchTable) served(as []*watchEntry, number uint64) []*watchEntry {
 	if g := ws.groups[number]; g != nil {
 		for a := range g.entries {
@@ -132,7 +135,8 @@ func (ws *watchTable) served(as []*watchEntry, number uint64) []*watchEntry {
 	return as
 }
 
-// remove removes a, and reports whether its watch at the member is now unused. Callers hold mu.
+// remove removes a local watch, and reports whether no other watch still shares its watch on the
+// member. The caller must hold ws.mu.
 func (ws *watchTable) remove(a *watchEntry) (unused bool) {
 	delete(ws.byNumber, a.number)
 	if a.owner.live[a.watchKey] == a {

@@ -69,9 +69,10 @@ func (s watchStream) Invalidator(root string, since tiers.Zxid) func() {
 	}
 }
 
-// invalidateWatches notifies persistent watches that they may have missed changes after from,
-// because a read of the subtree at root was served from an outdated cache. It affects the watches
-// that overlap that subtree and are numbered up to last. It runs in the inbox goroutine.
+// invalidateWatches tells persistent watchers that they may have missed changes, because a read of
+// the subtree at root was served from an outdated cache. It affects the watches that overlap that
+// subtree and existed at the time of the read, according to their numbers. It runs in the inbox
+// goroutine.
 func (ws *watchTable) invalidateWatches(root string, last uint64, from *baseline) {
 	var affected []*watchEntry
 	ws.mu.Lock()

@@ -5,8 +5,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// nextID returns the ID for the next transmission of w in session. No two transmissions share an
-// ID, so an outcome query or seal for one cannot match another. Callers hold dispatcher.mu.
+// nextID returns the request ID for the next transmission of the write w in the given session. No
+// two transmissions share an ID, so looking up or barring one attempt cannot affect another. The
+// caller must hold dispatcher.mu.
 func (w *write) nextID(d *dispatcher, session tiers.SessionID) tiers.RequestID {
 	id := w.txn.Request
 	switch {
@@ -15,10 +16,10 @@ func (w *write) nextID(d *dispatcher, session tiers.SessionID) tiers.RequestID {
 	case w.request != 0:
 		id = requestid.Retry(w.request)
 	case requestid.IsXid(id):
-		// An xid is normally qualified with the session's epoch to make it unique, but members of
-		// release 0.2.0 cannot find a qualified ID by its xid. In epoch 0, no earlier write has
-		// used the xid, so send it to them unchanged. That keeps "strata outcome --xid" working
-		// there.
+		// ZooKeeper clients reuse request numbers (xids) after reconnecting, so the ID normally
+		// combines the xid with a count of such restarts, the epoch. Members of release 0.2.0
+		// cannot find such an ID by its xid. In epoch 0 the xid is still unique, so send it to them
+		// unchanged, which keeps "strata outcome --xid" working.
 		if epoch := d.c.sessions.observeXid(session, id); epoch != 0 || d.qualifyXids {
 			id = epoch.Qualify(id)
 		}
@@ -29,8 +30,8 @@ func (w *write) nextID(d *dispatcher, session tiers.SessionID) tiers.RequestID {
 	return id
 }
 
-// observeXid records a ZooKeeper xid that a session has used, and returns the session's epoch,
-// which advances when its xids restart.
+// observeXid records a ZooKeeper request number (xid) that a session has used. It returns the
+// session's epoch: a counter that advances whenever the client restarts its numbering.
 func (t *sessionTable) observeXid(id tiers.SessionID, xid tiers.RequestID) requestid.Epoch {
 	t.mu.Lock()
 	defer t.mu.Unlock()

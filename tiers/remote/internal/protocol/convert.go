@@ -120,7 +120,8 @@ func EncodeQuery(q *tiers.Query) Query {
 	}
 }
 
-// Decode returns the query for the authorized identities in caller, without its watch.
+// Decode converts q to a tiers.Query, without its watch. The query gets the given identities, which
+// the server has authorized, rather than those that the agent claimed.
 func (q *Query) Decode(caller []tiers.Identity) tiers.Query {
 	return tiers.Query{
 		Path: q.Path, Want: tiers.Want(q.Want), Session: tiers.SessionID(q.Session),
@@ -129,7 +130,7 @@ func (q *Query) Decode(caller []tiers.Identity) tiers.Query {
 	}
 }
 
-// mayThrottle reports whether limits may delay t. See tiers.Txn.Waits.
+// mayThrottle reports whether rate limits may delay the transaction t. See tiers.Txn.Waits.
 func mayThrottle(t *tiers.Txn) bool {
 	creates := func(o tiers.Op) bool { return o.Kind == tiers.OpCreate }
 	return t.Session == 0 || slices.ContainsFunc(t.Ops, creates)
@@ -154,7 +155,8 @@ func EncodeTxn(t *tiers.Txn) Txn {
 	return x
 }
 
-// Decode returns the transaction for the authorized identities in caller.
+// Decode converts the record to a tiers.Txn. The transaction gets the given identities, which the
+// server has authorized, rather than those that the agent claimed.
 func (t *Txn) Decode(caller []tiers.Identity) tiers.Txn {
 	x := tiers.Txn{
 		Session: tiers.SessionID(t.Session), Request: tiers.RequestID(t.Request), Caller: caller,
@@ -197,7 +199,7 @@ func (a *Response) Decode() (tiers.Receipt, error) {
 	return r, a.Err.Decode()
 }
 
-// EncodeContract returns the wire form of the contract of prefix.
+// EncodeContract returns the wire form of a route: its path prefix and its consistency guarantees.
 func EncodeContract(prefix string, c *tiers.Contract) Contract {
 	return Contract{
 		Prefix: prefix, Tier: c.Tier, Linearizable: c.Linearizable,

@@ -43,8 +43,9 @@ var sentinels = []error{
 	24: tiers.ErrNoHistory, 25: tiers.ErrNoRevision, 26: tiers.ErrBadValue,
 }
 
-// wireTexts holds the text that release 0.2.0 gave to each sentinel that has since been reworded.
-// Peers recognize a bare sentinel by its text, so these texts are part of the wire format.
+// wireTexts holds the messages that release 0.2.0 used for sentinel errors that have since been
+// reworded. Peers recognize an unwrapped sentinel by its message, so these texts are part of the
+// wire format.
 var wireTexts = map[error]string{
 	tiers.ErrNodeExists:     "znode exists already",
 	tiers.ErrNoAuth:         "caller lacks the permission",
@@ -60,7 +61,7 @@ var wireTexts = map[error]string{
 	tiers.ErrNoRevision:     "this version is not kept",
 }
 
-// wireText returns the text that identifies a bare sentinel on the wire.
+// wireText returns the message by which peers recognize an unwrapped sentinel error.
 func wireText(sentinel error) string {
 	return cmp.Or(wireTexts[sentinel], sentinel.Error())
 }

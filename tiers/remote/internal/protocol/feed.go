@@ -8,7 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// FeedQuery opens a feed. The request number identifies the feed.
+// FeedQuery is the request that opens a change feed. Its request number identifies the feed in
+// later frames.
 type FeedQuery struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Path     string
@@ -24,8 +25,8 @@ type ClockResponse struct {
 	Now      int64 // the server's clock: nanoseconds since an arbitrary origin
 }
 
-// Batch is the wire form of tiers.Batch. In a frame, Fresh follows it as a separate value on the
-// clock of ClockResponse.Now.
+// Batch is the wire form of tiers.Batch, a group of changes in a change feed. The Fresh timestamp
+// is not included: it follows in the frame as a separate value, on the clock of ClockResponse.Now.
 type Batch struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Renewed  []uint32
@@ -64,7 +65,8 @@ func DecodeDigest(b []byte) tiers.Digest {
 	return d
 }
 
-// EncodeBatch encodes b except for Fresh. It returns nil if encoding fails.
+// EncodeBatch encodes a batch of a change feed, except for its Fresh timestamp, which is sent
+// separately. It returns nil if encoding fails.
 func EncodeBatch(b *tiers.Batch) []byte {
 	x := Batch{
 		Renewed: b.Renewed, RenewAll: b.RenewAll, Complete: b.Complete, At: b.At, Sum: b.Sum,
@@ -86,7 +88,8 @@ func EncodeBatch(b *tiers.Batch) []byte {
 	return body
 }
 
-// Decode returns the tiers.Batch that x represents, without Fresh.
+// Decode returns the tiers.Batch that x represents, without its Fresh timestamp, which is sent
+// separately.
 func (x *Batch) Decode() *tiers.Batch {
 	b := &tiers.Batch{
 		Renewed: x.Renewed, RenewAll: x.RenewAll, Complete: x.Complete, At: x.At, Sum: x.Sum,

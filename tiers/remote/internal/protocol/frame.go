@@ -40,7 +40,8 @@ const (
 	KindFeedEnded Kind = 68
 	// KindTopology announces a change of the member addresses, the cluster ID or the quorum state.
 	KindTopology Kind = 69
-	// KindRoutes carries the contracts of all routes, like Welcome.Paths.
+	// KindRoutes announces the cluster's routes and their consistency guarantees, in the format of
+	// Welcome.Paths.
 	KindRoutes Kind = 70
 )
 

@@ -6,15 +6,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// LossList is the wire form of tiers.View.Losses. Release 0.2.0 does not send it, which leaves
-// Known false.
+// LossList is the wire form of tiers.View.Losses, the ephemeral znodes that recently expired.
+// Release 0.2.0 does not send it, which leaves Known false.
 type LossList struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Known    bool
 	Losses   []Loss
 }
 
-// Loss is the wire form of tiers.Loss.
+// Loss is the wire form of tiers.Loss, which describes an ephemeral znode that expired.
 type Loss struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
@@ -46,7 +46,7 @@ func (list *LossList) decode() []tiers.Loss {
 	return losses
 }
 
-// lossesSize estimates the encoded size of losses.
+// lossesSize estimates the encoded size of a list of expired ephemeral znodes, in bytes.
 func lossesSize(losses []tiers.Loss) (n int) {
 	for i := range losses {
 		n += 24 + len(losses[i].Name) + len(losses[i].Data)

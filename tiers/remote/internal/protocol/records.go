@@ -135,8 +135,9 @@ type Response struct {
 	Safe     LeaseReport // lease of the transaction's session
 }
 
-// LeaseReport states how long a session cannot expire, counted from the request's arrival at the
-// member. The agent counts from the time it sent the request, and so errs early.
+// LeaseReport states for how long a session is guaranteed not to expire, counted from the request's
+// arrival at the member. The agent counts from the time it sent the request, so its deadline is
+// never too late.
 type LeaseReport struct {
 	_msgpack  struct{} `msgpack:",as_array"`
 	Owns      bool     // the session owns ephemeral znodes, such as locks, that need a lease
@@ -219,7 +220,8 @@ type CloseSession struct {
 	Lease      Attach
 }
 
-// AttachResponse is the response to an Attach. The request number identifies the attachment.
+// AttachResponse is the response to a request that opens or attaches a session. Later messages
+// refer to the attached session by that request's number.
 type AttachResponse struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Err      Failure
@@ -229,7 +231,8 @@ type AttachResponse struct {
 	Safe     LeaseReport
 }
 
-// TouchResponse has one report for each session of a KindTouch request, in the same order.
+// TouchResponse is the response to a batch of session heartbeats. It has one lease report for each
+// session, in the order of the request.
 type TouchResponse struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Safe     []LeaseReport
@@ -258,12 +261,13 @@ type Outcome struct {
 	Version  int32   // see tiers.Outcome.Version; not sent by 0.2.0
 }
 
-// Certainty states whether the member is sure of LeaseReport.Owns. The values are part of the wire
-// format.
+// Certainty states whether the member knows for sure if a session owns ephemeral znodes, as
+// reported in LeaseReport.Owns. The values are part of the wire format.
 type Certainty uint8
 
 const (
-	// CertaintyUnstated comes from 0.2.0 members, which also clear Owns if they lack information.
+	// CertaintyUnstated comes from members of release 0.2.0. They report that a session owns no
+	// ephemeral znodes even when they merely do not know.
 	CertaintyUnstated Certainty = 0
 	CertaintyKnown    Certainty = 1
 	// CertaintyUnknown means that the member cannot determine what the session owns.

@@ -26,9 +26,9 @@ type agentConn struct {
 	feeds  feedTable
 
 	mu sync.Mutex
-	// pending holds the in-flight transactions and Follows, and cancels holds the cancel functions
-	// of in-flight reads. Both are keyed by request number and allocated on first use. Guarded by
-	// mu.
+	// pending holds the in-flight transactions and ordered reads (Follow), and cancels holds the
+	// cancel functions of the other in-flight reads. Both are keyed by request number and allocated
+	// on first use. Guarded by mu.
 	pending map[uint64]*tiers.Pending
 	cancels map[uint64]context.CancelFunc
 	watches map[uint64]*agentWatch     // by number; guarded by mu
@@ -321,8 +321,9 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 	}
 	ctx := withTrace(context.WithoutCancel(ac.ctx), t.Trace)
 	if requestid.IsPlain(asked.Request) {
-		// Agents of release 0.2.0 send plain IDs. After a failover they resend every write that has
-		// no record, even if a later write of its session was applied.
+		// Agents of release 0.2.0 resend, after a failover, every write whose outcome is not
+		// recorded, even if a later write of its session was applied. Request a record, so that
+		// they do not reorder writes.
 		ctx = requestid.WithRecord(ctx)
 	}
 	p := ac.tier.Submit(ctx, asked)
@@ -388,10 +389,10 @@ func (ac *agentConn) outcome(f protocol.Frame) error {
 	return nil
 }
 
-// mayBeEarlierWrite reports whether the outcome o may belong to an earlier write with the same xid.
-// This protects agents of release 0.2.0, which look up a ZooKeeper client's write by its plain xid.
-// If the agent had seen the zxid of o before it failed over, o may be the outcome of a write that
-// was acknowledged on the client's previous connection.
+// mayBeEarlierWrite reports whether the outcome o may belong to an earlier write that used the same
+// ZooKeeper request number (xid). Agents of release 0.2.0 look up writes by xid alone, and clients
+// reuse xids after reconnecting. The outcome is suspect if the agent had already seen its zxid
+// before it failed over.
 func (ac *agentConn) mayBeEarlierWrite(q *protocol.OutcomeQuery, o *tiers.Outcome) bool {
 	decided := o.Fate == tiers.FateApplied || o.Fate == tiers.FateFailed
 	if !decided || !requestid.IsXid(tiers.RequestID(q.Request)) {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxCallers limits the identities of one request.
+	// maxCallers limits the number of identities that an agent may assert in one request.
 	maxCallers = 1 << 10
 	// maxClaimed is the maximum number of digest identities recorded for one connection. See
 	// authorizer.mayOmit.
@@ -36,9 +36,10 @@ var errTooManyDigests = fmt.Errorf("cannot filter watch events: the agent has pr
 var errCallers = fmt.Errorf("%w: a request may have at most %d identities", tiers.ErrBadArguments,
 	maxCallers)
 
-// callers returns the identities of a request. all holds those of the agent, the client identities
-// that it may assert, and tags; clients holds only the client identities. Both are empty for a
-// request that claims only tiers.Anyone. Too many claims return tiers.ErrBadArguments.
+// callers checks the identities that an agent claims for a request, and returns two lists. The
+// first has the agent's own identities, the client identities that it may assert, and tags. The
+// second has only the client identities. Both are empty for a request that claims only
+// tiers.Anyone. Too many claims return tiers.ErrBadArguments.
 func (r *authorizer) callers(
 	claims []protocol.Identity,
 ) (all, clients []tiers.Identity, err error) {
@@ -128,9 +129,10 @@ func (r *authorizer) visibleACL(list []tiers.ACL) ([]tiers.ACL, bool) {
 	return part, len(part) > 0
 }
 
-// mayOmit reports whether visibleACL may omit an entry of list whose digest the agent has
-// presented. The connection must then be closed: on the next one, the agent recovers its watches
-// and presents only the digests that are still in use.
+// mayOmit reports whether an event with this ACL might be wrongly withheld from the agent, because
+// the agent has presented more digest credentials than the connection remembers. The connection
+// must then be closed. On the next one, the agent restores its watches and presents only the
+// digests that are still in use.
 func (r *authorizer) mayOmit(list []tiers.ACL) (omits bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -164,8 +166,9 @@ func (ac *agentConn) checkSession(id tiers.SessionID) error {
 	return nil
 }
 
-// checkOutcomeQuery rejects outcome queries for another agent's session, which could seal its
-// transactions. For a session that is not attached here, the password proves ownership.
+// checkOutcomeQuery rejects a query for the outcome of a transaction in another agent's session,
+// because the query can bar that transaction from being applied. For a session that is not attached
+// here, the password proves ownership.
 func (ac *agentConn) checkOutcomeQuery(q *protocol.OutcomeQuery) error {
 	id := tiers.SessionID(q.Session)
 	err := ac.checkSession(id)

@@ -40,17 +40,20 @@ type Config struct {
 
 // Upstream is the client through which a relay reaches its cluster.
 type Upstream interface {
-	// OnClusterChange registers f to be called when the client adopts a rebuilt cluster.
+	// OnClusterChange registers f to be called when the client switches to a cluster that was
+	// re-created with a new ID.
 	OnClusterChange(f func())
-	// PreviousCluster returns the cluster that was pinned before the last adoption, if any.
+	// PreviousCluster returns the ID of the cluster that the client used before it last switched,
+	// if any.
 	PreviousCluster() string
 }
 
 // Throttler is an optional capability of the tier that Config.TierFor returns for one agent: it
 // delays transactions and new sessions according to rate limits.
 type Throttler interface {
-	// Enter admits a new session or returns a *tiers.LimitedError. The caller must call settled
-	// once the session has been opened or has failed to open.
+	// Enter applies rate limits to a new session, and returns a *tiers.LimitedError if they reject
+	// it. Otherwise the caller must call the returned function once the session has been opened or
+	// has failed to open.
 	Enter() (settled func(), err error)
 	// LetGo submits the delayed transactions of a session that is closing or detaching.
 	LetGo(tiers.SessionID)

@@ -75,7 +75,8 @@ func tooMany(most int, what string) error {
 		what)
 }
 
-// addWatches adjusts the watch count by n. It returns tiers.ErrUnavailable above the limit.
+// addWatches adds n to the agent's watch count. It returns tiers.ErrUnavailable if that would
+// exceed the limit.
 func (a *quota) addWatches(n int) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -86,8 +87,8 @@ func (a *quota) addWatches(n int) error {
 	return nil
 }
 
-// addSession counts a session; id is 0 for a new one. It returns tiers.ErrUnavailable above the
-// limit.
+// addSession counts a session toward the agent's quota; id is 0 for a new one. It returns
+// tiers.ErrUnavailable if that would exceed the limit.
 func (a *quota) addSession(id tiers.SessionID) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -151,8 +152,8 @@ type quotaTable struct {
 
 const quotaPruneInterval = time.Minute
 
-// addConn counts a connection and returns the agent's quota. It returns tiers.ErrUnavailable above
-// the limit.
+// addConn counts a new connection and returns the agent's quota. It returns tiers.ErrUnavailable if
+// the agent has too many connections.
 func (s *quotaTable) addConn(who *Agent) (*quota, error) {
 	if who.Trusted {
 		return &quota{conns: 1}, nil

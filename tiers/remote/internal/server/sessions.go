@@ -14,7 +14,8 @@ import (
 const (
 	// renewalTimeout limits how long a heartbeat response waits for confirmation by a quorum.
 	renewalTimeout = time.Second
-	// The polling interval doubles from minRenewalCheck to maxRenewalCheck.
+	// While a heartbeat response waits for a quorum to confirm it, the polling interval doubles
+	// from minRenewalCheck to maxRenewalCheck.
 	minRenewalCheck, maxRenewalCheck = 5 * time.Millisecond, 50 * time.Millisecond
 )
 
@@ -32,8 +33,9 @@ func (ac *agentConn) leaseReport(id tiers.SessionID, arrival time.Time) protocol
 	case until.IsZero():
 		return protocol.LeaseReport{Certainty: protocol.CertaintyKnown}
 	case lease.IsUnknown(until):
-		// A 0.2.0 agent ignores Certainty and drops its deadline unless Owns is set. With a quorum,
-		// the uncertainty is too brief to justify ending the sessions of such an agent.
+		// An agent of release 0.2.0 ignores Certainty, and stops tracking the session's expiry
+		// unless Owns is set. While there is a quorum, the uncertainty is too brief to justify
+		// ending the sessions of such an agent.
 		alone := ac.cfg.Alone != nil && ac.cfg.Alone()
 		return protocol.LeaseReport{
 			Owns: alone, For: int64(until.Sub(arrival)), Certainty: protocol.CertaintyUnknown,
@@ -52,7 +54,8 @@ type attachment struct {
 	seen   tiers.Zxid // see protocol.Attach.Seen
 }
 
-// attach opens or attaches a session. The request number identifies the attachment.
+// attach opens or attaches a session for the agent. Later messages refer to the attached session by
+// this request's number.
 func (ac *agentConn) attach(f protocol.Frame, arrival time.Time) error {
 	var q protocol.Attach
 	if err := wire.Unmarshal(f.Body, &q); err != nil {
@@ -71,8 +74,8 @@ func (ac *agentConn) attach(f protocol.Frame, arrival time.Time) error {
 	ac.work.Go(func() {
 		defer ac.finish(&f)
 		number := f.Number // the callbacks must not retain f
-		// If the session is lost before the attach response has been queued, delay the loss
-		// notification so that it does not overtake that response.
+		// If the session ends or moves before the attach response has been queued, delay that
+		// notification so that it does not overtake the response.
 		var begun bool  // guarded by mu
 		var early error // guarded by mu
 		notifyLost := func(why error) {
@@ -155,8 +158,8 @@ func (ac *agentConn) flushThrottled(id tiers.SessionID) {
 	}
 }
 
-// dropThrottled rejects the delayed transactions of a lost session, unless the agent has reattached
-// it.
+// dropThrottled rejects the rate-limited transactions that are still queued for a session that has
+// ended or moved, unless the agent has reattached it.
 func (ac *agentConn) dropThrottled(id tiers.SessionID) {
 	ac.mu.Lock()
 	_, here := ac.held[id]
@@ -173,8 +176,9 @@ func (ac *agentConn) detach(l tiers.Lease) {
 	ac.cfg.Sessions.Detach(l)
 }
 
-// addAttachment records an attachment. It returns false if the connection has closed, or closes it
-// because the number is in use.
+// addAttachment records that the agent has attached a session under the given number. It returns
+// false if the connection has closed. If the number is already in use, it closes the connection and
+// returns false.
 func (ac *agentConn) addAttachment(attachment uint64, l attachment) bool {
 	ac.mu.Lock()
 	defer ac.mu.Unlock()
@@ -194,7 +198,8 @@ func (ac *agentConn) addAttachment(attachment uint64, l attachment) bool {
 	return true
 }
 
-// removeAttachment deletes an attachment and returns its lease, if it existed.
+// removeAttachment forgets the session that the agent attached under the given number, and returns
+// its lease if there was one.
 func (ac *agentConn) removeAttachment(attachment uint64) (tiers.Lease, bool) {
 	ac.mu.Lock()
 	defer ac.mu.Unlock()

@@ -22,7 +22,8 @@ func (s *Server) topology() (w protocol.Topology) {
 // topologyInterval is how often the server polls for topology changes.
 const topologyInterval = 2 * time.Second
 
-// broadcastTopology sends every topology that differs from the last one, until Close.
+// broadcastTopology notifies all agents whenever the member addresses, the cluster ID or the quorum
+// state change, until Close.
 func (s *Server) broadcastTopology(last protocol.Topology) {
 	tick := align.NewTicker(topologyInterval)
 	defer tick.Stop()

@@ -88,7 +88,8 @@ func (w *agentWatch) spec(s *protocol.WatchSpec) *tiers.WatchSpec {
 	}
 }
 
-// confirmWatch completes registerWatch once the tier has responded. w may be nil.
+// confirmWatch marks a registered watch as active if the tier has set it, and removes it otherwise.
+// w may be nil.
 func (ac *agentConn) confirmWatch(w *agentWatch, s *protocol.WatchSpec, ok bool) {
 	switch {
 	case w == nil:
