@@ -13,15 +13,16 @@ import (
 	"strings"
 )
 
-// Role is a set of permissions on the admin API. Changes includes BacksUp, which includes Reads.
+// Role is a set of permissions on the admin API. Roles are nested: [Changes] includes [BacksUp],
+// which includes [Reads].
 type Role int
 
 const (
 	Reads   Role = 1 + iota // may view the status of the member and its cluster
 	BacksUp                 // may also read all data, including password digests in backups
 	Changes                 // may also modify data, membership, routes and rate limits
-	// Registers is the role for applications: it includes Reads and may register service instances.
-	// Changes includes Registers, but BacksUp does not.
+	// Registers is the role for applications. It may view the status, like [Reads], and register
+	// service instances. The role [Changes] includes it, but [BacksUp] does not.
 	Registers
 )
 
@@ -66,17 +67,19 @@ type User struct {
 // Access is the authorization policy of the admin API. /healthz, /readyz and /metrics never require
 // authorization.
 //
-// While no users are defined, loopback clients have full access and remote clients have the role
-// Strangers. Once a user exists, every client must authenticate, and remote clients must use TLS.
+// While no users are defined, loopback clients have full access and remote clients have the role in
+// the Strangers field. Once a user exists, every client must authenticate, and remote clients must
+// use TLS.
 type Access struct {
 	// Users returns the current users. It is called concurrently for each request. If nil, no users
 	// are defined.
 	Users func() []User
 	// Strangers is the role of remote clients while no users are defined. Zero denies them access.
 	Strangers Role
-	// Discovery is the role of callers without credentials on the service discovery paths, whether
-	// or not there are users: Reads to look up services, or Registers to also register and
-	// deregister instances. It grants nothing on other paths, and no drains. 0 disables it.
+	// Discovery is the role that callers without credentials get on the service discovery
+	// endpoints, even if users are defined. [Reads] lets them look up services, and [Registers]
+	// also lets them register and deregister instances. They can never drain an instance or use
+	// other endpoints. Zero grants nothing.
 	Discovery Role
 	// Hosts lists the Host headers that loopback requests may use, in addition to localhost and IP
 	// addresses. Rejecting other names prevents DNS rebinding attacks.

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Any client can cause denials, so their logging is limited per window.
+// Any client can send requests that are denied, so only a limited number of denials is logged in
+// each time window.
 const (
 	denialWindow      = time.Minute
 	maxDenialsPerHost = 10
@@ -40,8 +41,9 @@ func (l *denialLimiter) allow(host string) (suppressed int, ok bool) {
 	return suppressed, true
 }
 
-// auditDenial logs a rejected request that presented credentials. who is empty if they are invalid.
-// It omits the query, where a client may have put a token by mistake.
+// auditDenial logs a rejected request that presented credentials. The user name, who, is empty if
+// the credentials are invalid. The URL's query is not logged, because a client may have put a token
+// there by mistake.
 func (h handler) auditDenial(r *http.Request, who string, denial *refusal) {
 	if r.Header.Get("Authorization") == "" && certificate(r) == nil {
 		return

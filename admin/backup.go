@@ -80,8 +80,8 @@ func (s *backupStream) writeChunk(b []byte) (int, error) {
 	return s.w.Write(b)
 }
 
-// Backup writes a backup of the replicated tree to w. If stale is true, it uses the local replica
-// without contacting a quorum.
+// Backup writes a backup of all znodes that Raft replicates to w. If stale is true, it uses the
+// local replica without contacting a quorum.
 type Backup func(ctx context.Context, w io.Writer, stale bool) error
 
 // confirmHeader is required on destructive requests and must name the operation. It guards against
@@ -96,8 +96,8 @@ type Restored struct {
 	EndedSessions int    `json:"ended_sessions"` // number of sessions that the restore closed
 }
 
-// Restore replaces the cluster's replicated tree with a backup. If the input is not a valid backup,
-// the error wraps [ErrBadQuestion].
+// Restore replaces all znodes that Raft replicates with those of a backup. If the input is not a
+// valid backup, the error wraps [ErrBadQuestion].
 type Restore func(ctx context.Context, backup io.Reader) (Restored, error)
 
 // restore serves POST /v1/restore, which requires the header Strata-Confirm: restore. The body is a

@@ -37,11 +37,12 @@ type Disk struct {
 	Fsyncs  int64  `json:"fsyncs"`            // number of fsyncs since startup
 	MeanMS  Millis `json:"fsync_mean_ms"`
 	MaxMS   Millis `json:"fsync_max_ms"`
-	// RecentMS is a moving average of the latest fsyncs.
+	// RecentMS is a moving average of the latency of recent fsyncs, in milliseconds.
 	RecentMS Millis `json:"fsync_recent_ms"`
-	// Reserve is the free space that the member keeps for itself. If it is not 0, Free is known.
+	// Reserve is the disk space, in bytes, that the member keeps free. If it is not 0, the Free
+	// field is a real measurement.
 	Reserve uint64 `json:"reserve_bytes"`
-	// Histogram is the distribution of the fsyncs, for /metrics. It may be nil.
+	// Histogram is the distribution of fsync latencies, for /metrics. It may be nil.
 	Histogram *Histogram `json:"-"`
 }
 

@@ -23,7 +23,8 @@ import (
 type Config struct {
 	// Status returns the current status of the process. It is required.
 	Status func() Status
-	// Self holds the constant fields of Status. It is served if Status blocks on its first call.
+	// Self holds the parts of the status that never change. The handler serves it if the Status
+	// callback blocks before it has ever returned a result.
 	Self Status
 	// Hangs returns the member's stalled operations, and must not block on them. It may be nil.
 	Hangs func() []Hang
@@ -44,16 +45,17 @@ type Config struct {
 	// Ready returns nil if the process serves clients, or else the reason why it does not. If the
 	// field is nil, readiness is taken from Status.
 	Ready func() error
-	// Discovery returns nil if the process serves eventual routes, or else the reason why it does
-	// not. A member without a quorum is not ready, but still serves these routes. If the field is
-	// nil, the result of Ready applies.
+	// Discovery returns nil if the process serves the gossip-replicated paths that service
+	// discovery uses, or else the reason why it does not. A member without a quorum is not ready,
+	// but still serves these paths. If the field is nil, the result of Ready applies.
 	Discovery func() error
-	// Quorum is the additional condition of /readyz?for=quorum. It returns nil if the member is
-	// connected to a quorum and has its vote. If nil, Status must not be ReadOnly and, except on an
-	// agent, must name a leader.
+	// Quorum is the additional check of /readyz?for=quorum. It returns nil if the member is
+	// connected to a quorum and can vote. The default check fails if the status shows that the
+	// process is read-only, or is a member without a leader.
 	Quorum func() error
-	// Reads returns nil if cached data is served even though Ready fails, for /readyz?for=reads. If
-	// nil, only Ready and Discovery count.
+	// Reads is the check of /readyz?for=reads. It returns nil if the process serves cached data
+	// even though it is not ready. If the field is nil, only the Ready and Discovery callbacks
+	// decide that probe.
 	Reads func() error
 	// Backup implements GET /v1/backup.
 	Backup Backup
@@ -70,9 +72,9 @@ type Config struct {
 	ChangeRoutes func(context.Context, RouteChange) (RoutesAnswer, error)
 	// Restore implements POST /v1/restore.
 	Restore Restore
-	// Services serves /v1/services and its subpaths, /v1/http_sd and /v1/openapi.yaml.
-	// Registrations require the role Registers. Drains, policy changes and removing a service
-	// require Changes.
+	// Services serves /v1/services and its subpaths, /v1/http_sd and /v1/openapi.yaml. Registering
+	// an instance requires the role [Registers]. Draining an instance, changing a service's policy
+	// and removing a service require the role [Changes].
 	Services http.Handler
 	// Configuration serves the paths under /v1/config. GET requires the role BacksUp because it
 	// exposes stored data. Other methods require Changes.
@@ -135,7 +137,7 @@ const (
 	scrapeTimeout = 10 * time.Second
 )
 
-// complete sets defaults for missing functions.
+// complete sets defaults for the optional callbacks that are nil.
 func (c *Config) complete() {
 	if c.Quorum == nil {
 		c.Quorum = func() error {

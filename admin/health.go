@@ -20,7 +20,7 @@ type Quorum struct {
 type UnavailableVoter struct {
 	Name    string `json:"name"`
 	Problem string `json:"problem"`
-	// Wiped is set if the member runs with an empty data directory and cannot vote.
+	// Wiped is true if the member is running but cannot vote, because its data directory is empty.
 	Wiped bool `json:"wiped,omitempty"`
 }
 
@@ -61,8 +61,9 @@ func (q *Quorum) warnings() (lines []string) {
 
 // Certificate is a TLS certificate that the process has loaded. Fields may be added.
 type Certificate struct {
-	// Use is member, agent, client or admin for the process's own certificates, and member_ca,
-	// client_ca or admin_ca for the CAs that it trusts. It is unique within a Status.
+	// Use names the certificate's purpose, and is unique within a Status. It is "member", "agent",
+	// "client" or "admin" for the process's own certificates, and "member_ca", "client_ca" or
+	// "admin_ca" for the CAs that it trusts.
 	Use     string    `json:"use"`
 	Expires time.Time `json:"expires"`
 }
@@ -70,7 +71,8 @@ type Certificate struct {
 // expiryNotice is how long before its expiry a certificate causes a warning.
 const expiryNotice = 30 * 24 * time.Hour
 
-// warning returns the empty string unless c has expired or expires soon.
+// warning returns a warning message if the certificate has expired or expires soon, and otherwise
+// "".
 func (c Certificate) warning(now time.Time) string {
 	verb := "expires"
 	switch left := c.Expires.Sub(now); {

@@ -18,7 +18,8 @@ type Log struct {
 
 const keptLines, longestLine = 200, 2 << 10
 
-// Over returns a logger that writes each message to l and then to log.
+// Over returns a logger that stores each message in this in-memory Log and then passes it on to the
+// given logger.
 func (l *Log) Over(log *slog.Logger) *slog.Logger {
 	level := slog.LevelError
 	for _, lower := range []slog.Level{slog.LevelWarn, slog.LevelInfo, slog.LevelDebug} {

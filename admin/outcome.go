@@ -18,14 +18,16 @@ var ErrBadQuestion = errors.New("invalid request")
 
 var badQuestion = httpjson.Mapping{Err: ErrBadQuestion, Status: http.StatusBadRequest}
 
-// OutcomeQuery identifies a write, either by Write or by Session and Xid.
+// OutcomeQuery identifies a write whose result is to be looked up, either by its write ID or by its
+// session and ZooKeeper request ID (xid).
 type OutcomeQuery struct {
 	Write   string // the write ID from an unknown-outcome error
 	Session int64
 	Xid     int32
 	// Within is an upper bound on how long ago the write was sent, or 0 if that is unknown.
 	Within time.Duration
-	// Settle guarantees that the write will never be applied if it has not been applied yet.
+	// Settle asks the cluster to make the answer final: if the write has not been applied yet, it
+	// never will be.
 	Settle bool
 }
 
@@ -89,8 +91,8 @@ func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
 	if q.Write != "" {
 		return q, nil
 	}
-	// Some clients print session IDs in decimal. Read as hexadecimal, such an ID would name another
-	// session, whose writes were "never" applied.
+	// Reject a session ID that could be decimal, as some clients print it. Parsed as hexadecimal,
+	// it would name another session, and the write would wrongly be reported as not applied.
 	if decimal, err := strconv.ParseUint(session, 10, 64); err == nil && decimal > 9 {
 		return q, fmt.Errorf("session %s is ambiguous: write 0x%x if it is decimal, or 0x%s",
 			session, decimal, session)

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Path describes one route of the admin API.
+// Path describes one HTTP endpoint of the admin API.
 type Path struct {
 	Pattern string // an http.ServeMux pattern, such as "GET /v1/locks"
 	// Public is true for application endpoints, which pass through Config.Public and can be
@@ -16,7 +16,7 @@ type Path struct {
 	Public bool
 }
 
-// Paths returns all routes of the admin API.
+// Paths returns all HTTP endpoints of the admin API.
 func Paths() (all []Path) {
 	for _, p := range (handler{}).paths(http.NotFoundHandler()) {
 		all = append(all, p.Path)
@@ -24,14 +24,14 @@ func Paths() (all []Path) {
 	return all
 }
 
-// path is a route together with its required role and its handler.
+// path is an HTTP endpoint together with its required role and its handler.
 type path struct {
 	Path
 	need func(*http.Request) Role // nil if the route needs no role or checks it itself
 	next http.HandlerFunc
 }
 
-// always requires the same role for every request to a route.
+// always returns a function that requires the same role for every request to an endpoint.
 func always(role Role) func(*http.Request) Role {
 	return func(*http.Request) Role { return role }
 }
@@ -107,8 +107,8 @@ func (h handler) paths(metrics http.Handler) []path {
 		public("/v1/services/", byMethod(Reads, Registers), services),
 		public("/v1/http_sd", byMethod(Reads, Registers), services),
 		public("/v1/openapi.yaml", byMethod(Reads, Registers), services),
-		// These routes need Changes, so that a client with the role Registers cannot take other
-		// instances out of service.
+		// These endpoints require the operator role, Changes, so that an application that may
+		// register instances cannot take other instances out of service.
 		public("PUT /v1/services/{service}/{id}/drain", always(Changes), services),
 		public("DELETE /v1/services/{service}/{id}/drain", always(Changes), services),
 		public("PUT /v1/services/{service}/-/policy", always(Changes), services),
@@ -121,7 +121,7 @@ func (h handler) mux(registry *prometheus.Registry) http.Handler {
 	mux := http.NewServeMux()
 	for _, p := range h.paths(promhttp.HandlerFor(registry, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(h.cfg.Logger.Handler(), slog.LevelWarn),
-		// These limits protect against an application's collector that blocks.
+		// These limits keep scrapes from piling up if an application's metrics collector blocks.
 		MaxRequestsInFlight: maxScrapes, Timeout: scrapeTimeout,
 	})) {
 		next := p.next

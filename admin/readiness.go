@@ -8,8 +8,8 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// readyz responds with 200 if clients are served. The parameter "for" selects another condition:
-// discovery and reads are weaker, and quorum is stronger.
+// readyz serves the readiness probe, which responds with 200 if the process serves clients. The
+// query for=discovery or for=reads selects a weaker condition, and for=quorum a stronger one.
 func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
 	what := r.URL.Query().Get("for")
 	switch what {

@@ -13,10 +13,11 @@ type RoutesAnswer struct {
 	// Since is when the cluster adopted these routes. It is nil in a dry run, or if the cluster has
 	// not committed any routes yet.
 	Since *time.Time `json:"since"`
-	// Effects lists the prefixes that the change moves between the replicated and the eventual
-	// tree.
+	// Effects lists the path prefixes that the change switches between Raft replication and gossip
+	// replication (the eventual tier).
 	Effects []RouteEffect `json:"effects,omitempty"`
-	// Move is set if the change moves znodes to the eventual tier instead of hiding them.
+	// Move is set if the change carries existing znodes over to the eventual tier. Otherwise they
+	// stay in their previous tier, where clients can no longer see them.
 	Move *MovePlan `json:"move,omitempty"`
 }
 
@@ -29,14 +30,15 @@ type MovePlan struct {
 	Discarded  int `json:"discarded"`  // hidden znodes in the eventual tier that are deleted
 	// Obstacles lists the reasons why the move would be refused.
 	Obstacles []string `json:"obstacles"`
-	// Clients lists the clients that recently relied on the strong tier at these paths, and Gaps
-	// describes the known omissions of that list.
+	// Clients lists the clients that recently sent requests to these paths that depend on the
+	// strong tier's guarantees. Gaps explains why that list may be incomplete.
 	Clients []AffectedClient `json:"clients"`
 	Gaps    []string         `json:"gaps"`
 }
 
-// AffectedClient summarizes one client's requests of a kind that the eventual tier rejects or, for
-// sequential creates, does not order across members.
+// AffectedClient describes a client that may break if its paths move to the eventual tier. It
+// summarizes the client's requests of one kind: either an operation that the eventual tier rejects,
+// or sequential creates, which that tier does not order across members.
 type AffectedClient struct {
 	Client    string    `json:"client,omitempty"` // the IP address of the client or of its agent
 	Identity  string    `json:"identity,omitempty"`
@@ -53,7 +55,8 @@ type RouteEffect struct {
 	Prefix string `json:"prefix"`
 	From   string `json:"from"` // the previous tier
 	To     string `json:"to"`   // the new tier
-	// Hidden is the number of znodes that remain in the previous tree and become invisible.
+	// Hidden is the number of znodes that stay in the previous tier's storage, so that clients can
+	// no longer see them.
 	Hidden     int      `json:"hidden"`
 	Ephemerals int      `json:"ephemerals"` // number of hidden znodes that are ephemeral
 	Sessions   []string `json:"sessions"`   // sessions that own the hidden ephemeral znodes

@@ -14,13 +14,14 @@ type Status struct {
 	Address string `json:"address"`          // the address at which other members reach this one
 	Ready   bool   `json:"ready"`            // whether the process serves clients
 	Reason  string `json:"reason,omitempty"` // why the process is not ready
-	// Hangs describes each stalled operation and, if known, what it is blocked on. If a stall
-	// prevents reading the status, AsOf is the time at which the other fields were last read.
-	// Otherwise AsOf is nil.
+	// Hangs describes each stalled operation and, if known, what it is blocked on.
+	//
+	// AsOf is normally nil. If a stall prevents reading the status, the other fields are old, and
+	// AsOf is when they were last read.
 	Hangs []string   `json:"hangs,omitempty"`
 	AsOf  *time.Time `json:"as_of,omitempty"`
-	// ReadOnly is true if the member has lost its quorum. Clients that allow read-only mode may
-	// then read stale data from strong routes.
+	// ReadOnly is true if the member has lost its quorum. Clients that accept a read-only server
+	// may then read stale data, even from strongly consistent paths.
 	ReadOnly bool `json:"read_only"`
 	// Disk describes the current problem with the member's disk, if any.
 	Disk string `json:"disk,omitempty"`
@@ -42,9 +43,10 @@ type Status struct {
 	Term          uint64 `json:"term"`
 	CommitIndex   uint64 `json:"commit_index"`
 	AppliedIndex  uint64 `json:"applied_index"` // the last log entry applied at this member
-	// Zxid is the latest zxid in this member's replicated tree, in hexadecimal.
+	// Zxid is the ID of the latest Raft transaction in this member's replica, in hexadecimal.
 	Zxid string `json:"zxid"`
-	// StalenessMS is an upper bound on the age of reads from readonly routes, or nil if unknown.
+	// StalenessMS is an upper bound, in milliseconds, on the age of the data that this member
+	// serves from the readonly tier. It is nil if the age is unknown.
 	StalenessMS *int64 `json:"staleness_ms"`
 
 	Upgrade *Upgrade `json:"upgrade,omitempty"` // nil until the data directory is open
@@ -67,7 +69,7 @@ type Status struct {
 	DataBytes  int64 `json:"data_bytes"` // size of the replicated tree's data
 	// VersionBytes is the approximate memory used by the version history of znodes.
 	VersionBytes int64 `json:"version_bytes"`
-	// These fields describe this member's replica of the eventual routes.
+	// These fields describe this member's replica of the gossip-replicated (eventual) paths.
 	EventualZnodes     int   `json:"eventual_znodes"`
 	EventualEphemerals int   `json:"eventual_ephemerals"`
 	EventualDataBytes  int64 `json:"eventual_data_bytes"`
@@ -97,7 +99,8 @@ type File struct {
 	Since   *time.Time `json:"since,omitempty"`   // when the problem began
 }
 
-// Kept counts the retained ephemeral znodes of a member that is down or unreachable.
+// Kept counts the ephemeral znodes of a down or unreachable member that remain visible, because no
+// quorum can confirm that their sessions have expired.
 type Kept struct {
 	Member string `json:"member"`
 	Znodes int    `json:"znodes"`
@@ -115,7 +118,8 @@ type Member struct {
 	// State is "alive", "suspect", "dead" or "left", or empty if gossip has not seen the member.
 	State   string `json:"state,omitempty"`
 	Version string `json:"version,omitempty"` // the member's Strata version, if known
-	// Newest is the highest feature level that the member supports. See [Upgrade].
+	// Newest is the highest feature level (version of the cluster's feature set) that the member
+	// supports. See [Upgrade].
 	Newest int `json:"newest_level"`
 	// TLS is "required", or "optional" if the member also accepts peers without certificates. It is
 	// empty if the member has no certificate or gossip has not seen it.

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// A callback counts as stalled after this many consecutive timer steps. Each step ends only when
-// the process is scheduled, so CPU starvation is not mistaken for a stall.
+// A callback counts as stalled after a number of consecutive short timers has expired. Unlike one
+// long timer, these advance only while the process is scheduled, so CPU starvation is not mistaken
+// for a stall.
 const stallSteps, stallStep = 5, 100 * time.Millisecond
 
 // timedCall wraps a callback that takes the member's locks and may therefore block indefinitely.

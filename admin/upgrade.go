@@ -11,8 +11,8 @@ import (
 type Upgrade struct {
 	Level  int `json:"level"`  // the cluster's current feature level
 	Newest int `json:"newest"` // the highest feature level that any member supports
-	// Waits has one reason for each member that prevents raising the level to Newest. If it is
-	// empty, the level can be raised now.
+	// Waits explains, for each member that holds up the upgrade, why the feature level cannot be
+	// raised to the newest one. If it is empty, the level can be raised now.
 	Waits []string `json:"waits"`
 }
 

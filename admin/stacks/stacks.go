@@ -86,8 +86,8 @@ func read(text string) *Picture {
 	return p
 }
 
-// Inside returns a goroutine that has the given function on its stack. The name may omit the
-// directories of the import path.
+// Inside returns a goroutine from the dump that has the named function on its stack. The name may
+// omit the directories of the import path.
 func (p *Picture) Inside(function string) (w Who, found bool) {
 	for i := range p.all {
 		g := &p.all[i]
@@ -100,9 +100,9 @@ func (p *Picture) Inside(function string) (w Who, found bool) {
 	return Who{}, false
 }
 
-// Awaited finds a goroutine whose stack has a function with the given name prefix, and describes
-// the mutex that blocks it or else its current position. The prefix must omit the directories of
-// the import path. Awaited returns "" if no goroutine matches.
+// Awaited describes what a goroutine is waiting for: the mutex that blocks it, or else the function
+// that it is in. It selects the goroutine by the prefix of a function name on its stack, which must
+// omit the directories of the import path. It returns "" if no goroutine matches.
 func (p *Picture) Awaited(function string) string {
 	for i := range p.all {
 		g := &p.all[i]

@@ -10,8 +10,8 @@ import (
 // Codec converts between Go values and znode data. Implementations must be safe for concurrent use.
 type Codec interface {
 	Encode(v any) ([]byte, error)
-	// Decode must not modify or retain data. into points to a zero value, or to a copy of the
-	// value given to WithFieldDefaults.
+	// Decode parses a znode's data, which it must not modify or retain. The destination points to a
+	// zero value, or to a copy of the defaults given to WithFieldDefaults.
 	Decode(data []byte, into any) error
 }
 
@@ -66,7 +66,7 @@ func (f Format) read(data []byte, into any, strict bool) (err error) {
 		err = d.Decode(into, strict)
 	}
 	if e, ok := errors.AsType[*document.Error](err); ok && e.Line > 0 {
-		// e stays in the chain for document.Redact.
+		// Keep the original error in the chain, because document.Redact needs it.
 		return &FieldError{Line: e.Line, Key: e.Key, Err: &reworded{e.Err.Error(), err}}
 	}
 	return err

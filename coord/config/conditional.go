@@ -18,8 +18,8 @@ const Never int64 = -1
 type ChangedError struct {
 	Path string
 	Seen int64 // the version that the caller expected, or Never
-	// Is describes the current version, including its author and time if the route keeps history.
-	// Its Number is Never if the path has no value.
+	// Is describes the value's current version, including its author and time if the path keeps a
+	// version history. Its Number is [Never] if the path has no value.
 	Is tiers.Revision
 }
 
@@ -48,10 +48,12 @@ func (e *ChangedError) Error() string {
 // Unwrap returns tiers.ErrBadVersion.
 func (e *ChangedError) Unwrap() error { return tiers.ErrBadVersion }
 
-// PutIf is like [Put], but writes only if the current version is seen. seen is the Number of a
-// tiers.Revision, or [Never] to create the value. On a route without history, it is the znode's
-// Stat.Version. PutIf fails with a [*ChangedError] if the version differs, and with
-// tiers.ErrContract on an eventual route, which cannot compare versions.
+// PutIf is like [Put], but writes only if the value still has the version number that the caller
+// passes as seen. Pass the Number of a tiers.Revision, or [Never] to create the value. If the path
+// keeps no version history, pass the znode's Stat.Version.
+//
+// PutIf fails with a [*ChangedError] if the version differs, and with tiers.ErrContract on an
+// eventual route, which cannot compare versions.
 func PutIf(
 	ctx context.Context, node Node, path string, value []byte, seen int64, message string,
 	as ...tiers.Identity,
@@ -108,8 +110,8 @@ func currentVersion(
 	return tiers.Revision{Number: int64(v.Stat.Version)}, v.Stat, err
 }
 
-// RollbackIf is like [Rollback], but fails with a [*ChangedError] unless the current version is
-// seen. See [PutIf].
+// RollbackIf is like [Rollback], but fails with a [*ChangedError] unless the value still has the
+// version number that the caller passes as seen. See [PutIf].
 func RollbackIf(
 	ctx context.Context, node Node, path string, number, seen int64, message string,
 	as ...tiers.Identity,

@@ -34,8 +34,9 @@ func deepCopy[T any](v *T) *T {
 	return &c
 }
 
-// unshare replaces the pointers, maps and slices that are reachable through the exported fields
-// of v with copies. ancestors maps the pointers being copied to their copies, to preserve cycles.
+// unshare turns a shallow copy into a deep one: it copies the pointers, maps and slices that are
+// reachable through the exported fields of v. The ancestors argument maps the pointers being copied
+// to their copies, to preserve cycles.
 func unshare(v reflect.Value, ancestors map[any]reflect.Value) {
 	copyOf := func(original reflect.Value) reflect.Value {
 		c := reflect.New(original.Type()).Elem()

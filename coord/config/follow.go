@@ -74,9 +74,9 @@ func (v *Value[T]) run(ctx context.Context, was notifiedState) {
 // pollInterval returns the average time between freshness checks.
 func (v *Value[T]) pollInterval() time.Duration { return v.staleAfter() / 5 }
 
-// nextPollDelay returns the time until the next freshness check, with jitter to spread the load of
-// many clients. If another value in the group confirmed this one recently, the delay counts from
-// that confirmation, because that other value may not poll again.
+// nextPollDelay returns the time until the next check that the value is current, with jitter to
+// spread the load of many clients. A check by one value of a Group covers the others, so the delay
+// counts from the latest such check, whichever value made it.
 func (v *Value[T]) nextPollDelay() time.Duration {
 	d := v.pollInterval()*3/4 + rand.N(v.pollInterval()/2)
 	v.mu.Lock()
@@ -87,8 +87,8 @@ func (v *Value[T]) nextPollDelay() time.Duration {
 	return d
 }
 
-// timeUntilStale returns the time until the value becomes stale or expires, capped at otherwise. If
-// both have already happened, it returns otherwise.
+// timeUntilStale returns the time until the value becomes stale or exceeds its WithMaxAge limit,
+// but at most the given duration. If both have already happened, it returns the given duration.
 func (v *Value[T]) timeUntilStale(otherwise time.Duration) time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -98,8 +98,8 @@ func (v *Value[T]) timeUntilStale(otherwise time.Duration) time.Duration {
 	return otherwise
 }
 
-// waitForChange blocks until the watch fires, the value is about to become stale, or the next read
-// is due: after retryAfter if it is not zero, and otherwise at the next poll.
+// waitForChange blocks until the znode should be read again: its watch fires, the value is about to
+// become stale, or the poll interval passes. A non-zero retryAfter replaces the poll interval.
 func (v *Value[T]) waitForChange(ctx context.Context, retryAfter time.Duration) {
 	timeout := retryAfter
 	if timeout == 0 {
@@ -231,7 +231,7 @@ func (v *Value[T]) renew() {
 	}
 }
 
-// expire publishes the WithMaxAge fallback if the value has expired.
+// expire switches Load to the fallback value if the value is older than WithMaxAge allows.
 func (v *Value[T]) expire() {
 	v.mu.Lock()
 	good, old := v.good, v.isExpired(time.Now())
@@ -265,8 +265,8 @@ func (v *Value[T]) state() notifiedState {
 	return notifiedState{v.generation, problem, v.isExpired(now)}
 }
 
-// notifyChanges signals Changed and calls the OnChange callbacks if the state differs from was. It
-// returns the current state.
+// notifyChanges signals the Changed channel and calls the OnChange callbacks if the Value's state
+// differs from the given previous state. It returns the current state.
 func (v *Value[T]) notifyChanges(was notifiedState) (now notifiedState) {
 	now = v.state()
 	if now != was {

@@ -64,8 +64,9 @@ func (g *Group) enter(v reporter) (leave func()) {
 	}
 }
 
-// confirm marks every value on a route with contract c as current at asOf, unless the value has a
-// pending change.
+// confirm records that the group's values were still current at the time asOf, so that they need
+// not poll separately. It skips values that have a pending change or whose tier contract differs
+// from c.
 func (g *Group) confirm(c *tiers.Contract, asOf time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

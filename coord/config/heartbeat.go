@@ -23,8 +23,8 @@ const (
 	registerTimeout  = 2 * time.Second // maximum wait for the first heartbeat to be stored
 )
 
-// usage is the part of a rollout heartbeat that one Value or Reader contributes: the changes that
-// it uses, its health and its metrics.
+// usage is what one Value or Reader reports to the rollout controller in a heartbeat: which of the
+// release's changes it uses, whether it is healthy, and which metrics it provides.
 type usage struct {
 	changes []int // indexes into stage.Release.Changes
 	healthy bool
@@ -32,17 +32,20 @@ type usage struct {
 	expires time.Time // when healthy becomes outdated; if zero, it holds until the next update
 }
 
-// heartbeatKey identifies a heartbeat. The values of a Group share one if their identities match.
+// heartbeatKey identifies the heartbeat that this process sends during the rollout of a release.
+// The values of a Group share a heartbeat if they read with the same ACL identities.
 type heartbeatKey struct{ release, identities string }
 
-// heartbeats holds the running heartbeats of a Value, Group or Reader. The zero value is ready.
+// heartbeats holds the rollout heartbeats that a Value, Group or Reader is sending. The zero value
+// is ready to use.
 type heartbeats struct {
 	mu      sync.Mutex
 	running map[heartbeatKey]*heartbeat // guarded by mu
 }
 
-// heartbeat periodically writes a stage.Heartbeat. It has its own goroutine, so that a long
-// download or reload command is not mistaken for a crash.
+// heartbeat periodically writes a znode that tells the rollout controller that this process is
+// alive. It has its own goroutine, so that a long download or reload command is not mistaken for a
+// crash.
 type heartbeat struct {
 	tier    tiers.Tier
 	path    string
@@ -59,7 +62,8 @@ type heartbeat struct {
 	interval time.Duration      // if 0, only changes are written; guarded by mu
 }
 
-// update records the usage of one Value or Reader, and starts its heartbeat if necessary.
+// update records what one Value or Reader reports in its rollout heartbeat, and starts that
+// heartbeat if necessary.
 func (hs *heartbeats) update(user *reports, u usage, interval time.Duration) *heartbeat {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -142,7 +146,8 @@ func (h *heartbeat) run(ctx context.Context, registered func()) {
 	}
 }
 
-// encode merges the usage of all users, and returns it with the current interval.
+// encode returns the heartbeat's data, merged from all Values and Readers that share it, and the
+// current heartbeat interval.
 func (h *heartbeat) encode() ([]byte, time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -159,8 +164,8 @@ func (h *heartbeat) encode() ([]byte, time.Duration) {
 	return data, h.interval
 }
 
-// write creates or updates the znode. exists is only a hint: a response may have been lost, and
-// the controller deletes stale heartbeats.
+// write creates or updates the heartbeat's znode. The exists argument is only a hint: a response
+// may have been lost, and the rollout controller deletes stale heartbeats.
 func (h *heartbeat) write(ctx context.Context, data []byte, exists bool) error {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()

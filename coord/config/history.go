@@ -15,9 +15,8 @@ import (
 )
 
 // Log returns the retained versions of path, newest first. The first entry is the current version
-// or the deletion of the znode. as holds the caller's identities; a version is listed only if its
-// ACL at the time allows them to read it. Large versions whose chunks were garbage-collected are
-// omitted.
+// or the deletion of the znode. A version is listed only if its ACL at the time allows the given
+// identities to read it. Large versions whose chunks were garbage-collected are omitted.
 //
 // Log fails with tiers.ErrNoHistory if the route keeps no history, tiers.ErrContract on an eventual
 // route, and tiers.ErrNoNode if the path is unknown.
@@ -29,7 +28,8 @@ func Log(
 		return nil, err
 	}
 	collected := make([]bool, len(v.History))
-	// A version stays listed if it cannot be checked, for example without a quorum.
+	// If it is unknown whether a large version's chunks still exist, for example without a quorum,
+	// the version stays listed.
 	_ = steps.Each(len(v.History), func(i int) error {
 		r := &v.History[i]
 		if r.Size != large.ManifestSize || r.Deleted {
@@ -80,7 +80,8 @@ func readFullValue(ctx context.Context, node Node, path string, data []byte) ([]
 	return data, err
 }
 
-// at reads one version like At, but returns the manifest of a large value instead of its content.
+// at reads one version like [At]. For a value that is stored in chunks, it returns the manifest
+// that refers to them instead of the content.
 func at(
 	ctx context.Context, node Node, path string, number int64, as []tiers.Identity,
 ) (tiers.View, error) {
@@ -127,8 +128,9 @@ func noHistoryError(node Node, path string) error {
 		"history-age=90d --yes\"", path, tiers.ErrNoHistory, route)
 }
 
-// Put unconditionally sets the value of the znode at path, and stores message in its history. It
-// creates the znode and its parents if they are missing. as holds the identities to write as.
+// Put unconditionally sets the value of the znode at path, and stores the message in its version
+// history. It creates the znode and its parents if they are missing. The write is authorized with
+// the given identities.
 func Put(
 	ctx context.Context, node Node, path string, value []byte, message string, as ...tiers.Identity,
 ) (tiers.Stat, error) {
@@ -219,7 +221,8 @@ func rollback(
 	}
 }
 
-// writer performs writes with given identities and a history message.
+// writer writes configuration values with the caller's ACL identities, and stores a message in
+// their version history.
 type writer struct {
 	tier    tiers.Tier
 	message string
@@ -262,7 +265,7 @@ func (w *writer) create(
 		Mode: tiers.Persistent, ACL: list})
 }
 
-// recreate restores a deleted znode from old, along with its missing parents.
+// recreate restores a deleted znode from an earlier version, along with its missing parents.
 func (w *writer) recreate(ctx context.Context, path string, old *tiers.View) error {
 	t := w.asCaller()
 	acl, err := revert.RecreateACL(ctx, t, path, old)

@@ -8,20 +8,20 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-// Host identifies the machine that an application runs on. Staged releases use it to select
-// canaries; see package rollout. By default, the name is $STRATA_HOST or else the machine's host
+// Host identifies the machine that an application runs on, so that a rollout can select it as a
+// canary; see package rollout. By default, the name is $STRATA_HOST or else the machine's host
 // name, and the labels come from $STRATA_LABELS, such as "zone=b,ring=canary".
 type Host struct {
 	Name   string // percentage stages select hosts by this name
 	Labels map[string]string
 }
 
-// On returns a Node that identifies as host h, overriding the defaults from the environment. To use
-// it with a Group, call NewGroup(On(node, h)).
+// On returns a Node that presents itself as host h when rollouts select canaries, overriding the
+// name and labels from the environment. To use it with a Group, call NewGroup(On(node, h)).
 func On(node Node, h Host) Node { return hosted{node, h} }
 
-// HostOf returns the host name and labels that staged releases use for node: those passed to [On],
-// or else the defaults described at [Host]. The caller must not modify the labels.
+// HostOf returns the host name and labels by which rollouts select node as a canary: those passed
+// to [On], or else the defaults described at [Host]. The caller must not modify the labels.
 func HostOf(node Node) Host { return Host(hostOf(node)) }
 
 type hosted struct {

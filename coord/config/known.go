@@ -12,10 +12,10 @@ import (
 type Status struct {
 	Path string
 	Err  error // the result of Value.Err
-	// AsOf is the latest time at which the znode's content is known; later changes may be missing.
-	// It is zero if the znode has never been read.
+	// AsOf is the latest time at which the value was confirmed to match its znode; later changes
+	// may be missing. It is zero if the znode has never been read.
 	AsOf time.Time
-	// Expired reports whether AsOf is older than WithMaxAge allows.
+	// Expired is true if the value has gone unconfirmed for longer than [WithMaxAge] allows.
 	Expired bool
 }
 
@@ -52,7 +52,7 @@ type known struct {
 	tree treeID     // the tree that the zxid belongs to
 	at   tiers.Zxid // the Mzxid of data; 0 if the znode has never existed
 	data []byte     // the most recent document, whether valid or not
-	// manifest is the znode's raw data if the document is a large value.
+	// manifest is the znode's raw data if the document is stored in chunks; see package large.
 	manifest []byte
 	bad      error // a *DecodeError if data is invalid
 	gone     error // non-nil if the znode existed and was deleted
@@ -64,7 +64,8 @@ type known struct {
 	due    bool      // a read is needed: the znode has changed or has never been read
 }
 
-// treeID identifies a tree. Zxids are comparable only within one tree.
+// treeID identifies the znode store that a value was read from. Transaction IDs (zxids) from
+// different stores cannot be compared.
 type treeID struct {
 	tier       string // empty for the replicated tree
 	generation uint32
@@ -116,7 +117,7 @@ func (k *known) trouble(path string, now time.Time, doubt time.Duration) (troubl
 	return trouble{}, nil
 }
 
-// left returns the time until the value's age reaches the next of the given thresholds, or 0 if it
+// left returns the time until the value's age reaches the next of the given age limits, or 0 if it
 // has passed all of them.
 func (k *known) left(now time.Time, ages ...time.Duration) (left time.Duration) {
 	for _, age := range ages {

@@ -20,9 +20,9 @@ type download struct {
 	err      error
 }
 
-// document returns the document for the znode's raw data. For a large value, it downloads the
-// chunks that the previous value does not contain. If ctx is done first, document returns
-// tiers.ErrUnavailable, the download continues, and the next call waits for it.
+// document returns the configuration document, given its znode's raw data. If the document is
+// stored in chunks, it downloads those that the previous version does not contain. If ctx is done
+// first, it returns tiers.ErrUnavailable; the download continues, and the next call waits for it.
 func (v *Value[T]) document(ctx context.Context, data []byte) ([]byte, error) {
 	size, is := large.Size(v.path, data)
 	if !is {

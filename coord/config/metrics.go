@@ -56,8 +56,9 @@ func (e *breachError) Error() string {
 	return fmt.Sprintf("%s is %.4g: want %v", e.condition.Metric, e.value, e.condition)
 }
 
-// measure evaluates the conditions of the staged release. It returns the metrics that have a
-// value, or a *breachError.
+// measure checks the application's metrics against the conditions of the rollout, such as
+// "errors<0.01". It returns the names of the metrics that have a value, or a *breachError if a
+// condition has been violated for too long.
 func (s *stagedTier) measure() (measured []string, err error) {
 	breaches := s.reports.breaches
 	for _, c := range s.release.While {

@@ -42,9 +42,10 @@ const (
 )
 
 // WithMaxAge limits how stale a value may become. If no member with quorum has confirmed the value
-// for age, which must be at least 2 seconds, [Status.Expired] is set and [Group.Ready] fails. Until
-// the value is confirmed again, Load returns the fallback that the function then computes from the
-// last valid value. If then is nil, Load keeps returning the last valid value:
+// within the given age, which must be at least 2 seconds, [Status.Expired] is set and [Group.Ready]
+// fails. Until the value is confirmed again, Load returns a fallback, which the given function
+// computes from the last valid value. If the function is nil, Load keeps returning the last valid
+// value:
 //
 //	config.WithMaxAge[Limits](time.Minute, nil)
 //

@@ -12,7 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// plans caches the rollout plan, which lists the staged releases, for a Value, Group or Reader.
+// plans caches the rollout plan, the znode that lists the releases being rolled out, for a Value,
+// Group or Reader.
 type plans struct {
 	// tier bypasses the agent's cache, which would otherwise keep polling the rarely changing plan.
 	tier  tiers.Tier
@@ -39,7 +40,7 @@ func newPlans(node Node) *plans {
 	return &plans{tier: tiers.Uncopied(node.Tier()), users: make(map[planUser]struct{})}
 }
 
-// enter subscribes u to changes of the plan, until leave is called.
+// enter subscribes u to changes of the rollout plan, until leave is called.
 func (p *plans) enter(u planUser) error {
 	p.entering.Lock()
 	defer p.entering.Unlock()
@@ -78,13 +79,14 @@ func (p *plans) Notify(ev tiers.Event) {
 }
 
 const (
-	// planTimeout limits how long reading the plan can delay the reading of values.
+	// planTimeout limits how long reading the list of active rollouts can delay the reading of
+	// configuration values.
 	planTimeout = time.Second
-	// planPause is the delay before a failed read of the plan is retried.
+	// planPause is the delay before a failed read of the list of active rollouts is retried.
 	planPause = time.Second
 )
 
-// read returns the encoded plan and the zxid of its last change.
+// read returns the encoded list of active rollouts and the zxid of its last change.
 func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
 	p.reading.Lock()
 	defer p.reading.Unlock()
@@ -115,8 +117,8 @@ func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
 	return p.data, p.at, p.err
 }
 
-// checkStaged returns tiers.ErrNoNode if the staged values of r no longer exist, because r has
-// finished or a restore has discarded them.
+// checkStaged checks that the new values that release r gives to its canaries still exist. It
+// returns tiers.ErrNoNode if the rollout has finished or a restore has discarded them.
 func (p *plans) checkStaged(ctx context.Context, r *stage.Release, at tiers.Zxid) error {
 	_, err := p.tier.Read(ctx, tiers.Query{Path: stage.ValuesPath + "/" + r.Name,
 		Want: tiers.WantStat, AtLeast: at, Prefix: true})
@@ -126,10 +128,12 @@ func (p *plans) checkStaged(ctx context.Context, r *stage.Release, at tiers.Zxid
 var errProtected = errors.New("the value is protected by an ACL, and was either staged " +
 	"without write permission or modified after staging")
 
-// value reads the staged value of a change with t's identities, from a state that includes the plan
-// at zxid at. Staged values are world-writable, so one for a protected znode is accepted only with
-// proof that an authorized client staged it. Otherwise value returns errProtected. It returns
-// tiers.ErrNoNode if the release has ended.
+// value reads the new value that a release gives to its canaries for one path. It reads with the
+// identities of t, and is at least as recent as the given zxid. It returns tiers.ErrNoNode if the
+// rollout has ended.
+//
+// Any client can write such values. If an ACL protects the target znode, value therefore requires
+// proof that an authorized client staged it, and otherwise returns errProtected.
 func (p *plans) value(
 	ctx context.Context, t tiers.Tier, r *stage.Release, change int, at tiers.Zxid,
 ) ([]byte, error) {

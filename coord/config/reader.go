@@ -16,8 +16,9 @@ import (
 )
 
 // Reader reads a consistent set of raw configuration values, for applications that do not use
-// [Bind], such as those that render configuration files. Like Bind, it sees the staged releases
-// that target this host; see [Host] and package rollout. A Reader is not safe for concurrent use.
+// [Bind], such as those that render configuration files. Like Bind, it sees the new values of a
+// rollout early if this host is a canary; see [Host] and package rollout. A Reader is not safe for
+// concurrent use.
 type Reader struct {
 	node       Node
 	plans      *plans // nil if the Reader ignores staged releases
@@ -31,7 +32,7 @@ type Reader struct {
 	suspect *use // the release that Tell withheld last; nil once the failure is attributed
 }
 
-// use is a Reader's state for one staged release that changes values that it reads.
+// use is a Reader's state for one rollout that changes values that the Reader reads.
 type use struct {
 	*reports
 
@@ -43,9 +44,9 @@ type use struct {
 	inputs []string // the paths that the failed round read
 }
 
-// NewReader returns a Reader that reads through node. wake is notified whenever the staged releases
-// change; call [Reader.Concerned] to find out whether the change is relevant. If wake is nil, the
-// Reader ignores staged releases. Use nil in applications that read only once and so would miss a
+// NewReader returns a Reader that reads through node. The wake argument is notified whenever any
+// rollout changes; call [Reader.Concerned] to find out whether to read again. If it is nil, the
+// Reader ignores rollouts. Pass nil in applications that read only once and so would miss a
 // rollback.
 func NewReader(node Node, wake tiers.Watcher) *Reader {
 	r := &Reader{node: node, wake: wake, last: new(round), uses: make(map[string]*use)}
@@ -55,8 +56,8 @@ func NewReader(node Node, wake tiers.Watcher) *Reader {
 	return r
 }
 
-// Close stops the notifications to wake and the Reader's heartbeats. Closing a Reader on a canary
-// rolls the staged release back.
+// Close stops the Reader's notifications and rollout heartbeats. If this host is a canary, the
+// missing heartbeats cause the release to be rolled back.
 func (r *Reader) Close() {
 	for _, u := range r.uses {
 		u.close()
@@ -72,10 +73,10 @@ func (r *Reader) planChanged(ev tiers.Event) { r.wake.Notify(ev) }
 // maxRounds limits the attempts of one Read while the values keep changing.
 const maxRounds = 20
 
-// Read calls f, which must read its values from the tier now. If those reads did not see a single
-// consistent state of the cluster, Read calls f again. Consistency is guaranteed for strong and
-// readonly routes. Read returns the error from f, or tiers.ErrUnavailable if the values keep
-// changing.
+// Read calls f, which must read all its values through the tier that it is passed. If those reads
+// did not see a single consistent state of the cluster, Read calls f again. Consistency is
+// guaranteed for strong and readonly routes. Read returns the error from f, or tiers.ErrUnavailable
+// if the values keep changing.
 func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 	if r.plans != nil && !r.subscribed {
 		if err := r.plans.enter(r); err != nil {
@@ -129,14 +130,15 @@ func (r *Reader) begin(ctx context.Context) *round {
 	return now
 }
 
-// Concerned reports whether a staged release that affects the values of the last Read has begun,
-// changed or finished since that Read.
+// Concerned reports whether the application should call Read again, because a rollout that affects
+// the values of the last Read has begun, changed or finished since then.
 func (r *Reader) Concerned(ctx context.Context) bool {
 	p, _ := r.readPlan(ctx)
 	return !reflect.DeepEqual(r.filterReleases(p), r.filterReleases(r.last.plan))
 }
 
-// filterReleases returns the releases in p that affect the Reader.
+// filterReleases returns the releases in the rollout plan p that change values that the Reader
+// reads.
 func (r *Reader) filterReleases(p stage.Plan) (relevant []stage.Release) {
 	wasRead := func(c stage.Change) bool {
 		for s := range r.last.seen {
@@ -155,14 +157,17 @@ func (r *Reader) filterReleases(p stage.Plan) (relevant []stage.Release) {
 }
 
 // ErrServiceDown, passed to [Reader.Tell], reports that the values were accepted but the service
-// that uses them is not running. Staged releases that the service has run with are rolled back.
-// Other releases get no evidence of health.
+// that uses them is not running. If the service has already run with the new values of a rollout,
+// that release is rolled back. Other rollouts do not count this host as healthy.
 var ErrServiceDown = errors.New("the service that uses the configuration is not running")
 
-// Tell reports the result of applying the last Read; wrong is nil on success. While Tell returns
-// true, the caller must Read, apply and Tell again. Each failure withholds one more staged release
-// from Read. The release whose removal fixes the failure is rolled back on all hosts, and the
-// others are shown again.
+// Tell reports to active rollouts whether the application could apply the values of the last Read.
+// Pass nil for success, or else the error. While Tell returns true, the caller must Read, apply and
+// Tell again.
+//
+// These repetitions find the faulty release: after each failure, Read hides the new values of one
+// more release. The release whose removal fixes the failure is rolled back on all hosts, and the
+// others become visible again.
 func (r *Reader) Tell(ctx context.Context, wrong error) (again bool) {
 	if ctx.Err() != nil || steps.Retryable(wrong) || errors.Is(wrong, large.ErrGone) {
 		return false // the failure is unrelated to the values
@@ -196,8 +201,9 @@ func (r *Reader) Tell(ctx context.Context, wrong error) (again bool) {
 	return again
 }
 
-// chooseSuspect returns a release that the last Read has shown, or nil if there is none. It prefers
-// one that has never been applied, so that a working release stays installed.
+// chooseSuspect picks the release to hide from the next Read after the application has failed to
+// apply its values. It returns nil if the last Read included no release that is being rolled out.
+// It prefers a release that has never been applied, so that a working one stays installed.
 func (r *Reader) chooseSuspect() (suspect *use) {
 	for _, x := range r.last.plan.Releases {
 		if u := r.uses[x.Name]; u != nil && u.shown && (suspect == nil || !u.applied) {

@@ -12,9 +12,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// announce registers the Reader with the releases that the last round has touched, before the
-// application acts on their values. It invalidates the round if it has shown a release that has
-// lost its staged values, or on which this host may not report.
+// announce tells the rollout controller which releases the last read attempt used, before the
+// application acts on their values. The attempt must be repeated if it returned values of a release
+// that has since been discarded, or on which this host may not report.
 func (r *Reader) announce(ctx context.Context) error {
 	for _, u := range r.uses {
 		next := u.usage
@@ -38,8 +38,9 @@ func (r *Reader) announce(ctx context.Context) error {
 	return nil
 }
 
-// verifyRelease checks the creations and deletions that the round may have shown without reading a
-// staged value. It returns errProtected or the errors of checkStaged.
+// verifyRelease checks that release r still exists and was allowed to create and delete its znodes.
+// A read attempt can see such changes, for example in a listing, without the check that reading a
+// new value performs. It returns errProtected or the errors of checkStaged.
 func (n *round) verifyRelease(ctx context.Context, r *stage.Release) error {
 	t := n.r.plans.tier
 	seen := make(map[string]bool)
@@ -72,7 +73,8 @@ func (n *round) verifyRelease(ctx context.Context, r *stage.Release) error {
 	return n.r.plans.checkStaged(ctx, r, n.at)
 }
 
-// reportResult publishes whether the application has applied the last round.
+// reportResult tells the rollout controller whether the application has applied the values of the
+// last Read.
 func (r *Reader) reportResult(ctx context.Context, u *use, ok bool) {
 	if ok {
 		u.setApplied(ctx, u.release, u.shown)
@@ -84,8 +86,9 @@ func (r *Reader) reportResult(ctx context.Context, u *use, ok bool) {
 	u.publish(ctx, u.release, usage{changes: changes, healthy: ok && (u.shown || changes == nil)})
 }
 
-// consumed returns the indexes of the changes of r that the round has exercised. A listing or an
-// existence check exercises a creation or a deletion, but not an update.
+// consumed returns the indexes of the changes in release r that this read attempt has seen. Reading
+// a znode's data sees any change. Listing its parent or checking its existence sees only a creation
+// or a deletion.
 func (n *round) consumed(r *stage.Release) (changes []int) {
 	saw := func(path string, want tiers.Want) bool {
 		_, ok := n.seen[readKey{path, want}]

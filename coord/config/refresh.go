@@ -26,9 +26,9 @@ const directReadInterval = 30 * time.Second
 // refresh confirms that the value is current, and reloads it if not.
 //
 // Watch events are delivered before any read response that reflects the change. A single read
-// therefore confirms every value in a group that has received no event. A value reads its own znode
-// if it has received an event, or after directReadInterval. A value with identities always does,
-// because members may withhold events about protected znodes from agents.
+// therefore confirms every value in a Group that has received no event. A value reads its own znode
+// if it has received an event, or after directReadInterval. A value that uses WithIdentity always
+// reads its own znode, because members may withhold events about protected znodes from agents.
 func (v *Value[T]) refresh(ctx context.Context) error {
 	c := v.tier.Contract(v.path)
 	now := time.Now()
@@ -54,15 +54,16 @@ func (v *Value[T]) refresh(ctx context.Context) error {
 	return nil
 }
 
-// isUnchanged reports whether the value was read successfully from the tree that c describes and
-// has received no event since. The caller must hold v.mu.
+// isUnchanged reports whether the value's last read succeeded and no watch event has arrived since.
+// It is false if the value was read from another znode store than the one that contract c
+// describes. The caller must hold v.mu.
 func (v *Value[T]) isUnchanged(c *tiers.Contract) bool {
 	k := &v.known
 	return !v.watcher.dirty.Load() && !k.due && k.failed == nil && k.tree == treeOf(*c)
 }
 
-// confirm marks the value as current at asOf, if its route has contract c and it has no pending
-// change.
+// confirm records that the value was still current at the time asOf. It does nothing if the value
+// has a pending change or its tier contract differs from c.
 func (v *Value[T]) confirm(c *tiers.Contract, asOf time.Time) {
 	own := v.tier.Contract(v.path)
 	v.mu.Lock()

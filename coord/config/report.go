@@ -13,8 +13,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// WithHealth sets a health check for staged values. An error rolls the release back on all hosts.
-// The check is called about once a second while this host has a staged value, and must not block.
+// WithHealth sets a health check that runs while this host is a canary for a new value. An error
+// rolls the release back on all hosts. The check is called about once a second and must not block.
 // It must not call [Group.Snapshot], which waits for its result.
 //
 //	config.WithHealth(func(Features) error {
@@ -30,12 +30,12 @@ func WithHealth[T any](f func(now T) error) Option[T] {
 	return func(b *Value[T]) { b.health = f }
 }
 
-// healthTTL is how long the result of a Value's checks is valid. A check that hangs therefore
-// stops producing evidence.
+// healthTTL is how long a canary's health check result is valid. If a check hangs, the host
+// therefore stops counting as healthy.
 const healthTTL = 3 * time.Second
 
-// reports sends the rollout reports of one Value or Reader about one release. Fields that mu does
-// not guard belong to the goroutine that reads the values.
+// reports tells the rollout controller how one Value or Reader fares with one release. Fields that
+// mu does not guard belong to the goroutine that reads the values.
 type reports struct {
 	tier  tiers.Tier // carries the identities that read the values
 	beats *heartbeats
@@ -63,8 +63,9 @@ func (p *plans) newReports(h stage.Host, release string, ids ...tiers.Identity) 
 // close stops the heartbeat.
 func (to *reports) close() { to.beats.remove(to) }
 
-// publish reports u, and resends earlier reports that were lost. The first call on a canary waits
-// for the heartbeat to be stored, so that the controller notices even an immediate crash.
+// publish sends this host's current usage and health to the rollout controller, and resends earlier
+// reports that were lost. The first call on a canary waits for the heartbeat to be stored, so that
+// the controller notices even an immediate crash.
 func (to *reports) publish(ctx context.Context, r *stage.Release, u usage) {
 	canary := r.Has.Has(r.Name, to.host)
 	switch {
@@ -98,7 +99,8 @@ func (to *reports) publish(ctx context.Context, r *stage.Release, u usage) {
 	}
 }
 
-// setApplied records whether a staged value is in use, and confirms a completed rollback.
+// setApplied records whether the application uses the release's new values. After a rollback, it
+// tells the rollout controller once the application has returned to the old ones.
 func (to *reports) setApplied(ctx context.Context, r *stage.Release, applied bool) {
 	to.applied = to.applied || applied
 	if to.applied && !applied && r.State == stage.Back && to.host.Name != "" {
@@ -106,8 +108,9 @@ func (to *reports) setApplied(ctx context.Context, r *stage.Release, applied boo
 	}
 }
 
-// fail records err as the reason to roll r back. Parsers, health checks and commands quote their
-// input, so err is redacted unless the values of r and the znodes in inputs are world-readable.
+// fail records err as the reason to roll back release r. Errors often quote the configuration, and
+// the report is public. It is therefore redacted unless the release's values and the given input
+// znodes are all world-readable.
 func (to *reports) fail(ctx context.Context, r *stage.Release, err error, inputs ...string) {
 	if to.failure != "" {
 		return
@@ -142,7 +145,8 @@ func redactFailure(err error) string {
 	return fmt.Sprintf("decode %s: invalid document%s", decode.Path, stage.Redacted)
 }
 
-// send creates a one-time report unless it has been sent. If data is nil, the report is empty.
+// send reports an event to the rollout controller by creating a znode, at most once for each kind
+// of event. If data is nil, the znode is empty.
 func (to *reports) send(ctx context.Context, m stage.Mark, data func() []byte) {
 	to.mu.Lock()
 	sent := to.sent[m]
@@ -159,7 +163,8 @@ func (to *reports) send(ctx context.Context, m stage.Mark, data func() []byte) {
 	// The report must arrive even if Bind fails in the meantime.
 	to.tier.Submit(context.WithoutCancel(ctx),
 		tiers.Txn{Ops: []tiers.Op{op}}).Then(func(_ tiers.Receipt, err error) {
-		// Another reporter on this host was first, or the release has been removed.
+		// Another process or value on this host has already sent the report, or the release has
+		// been removed.
 		settled := errors.Is(err, tiers.ErrNodeExists) || errors.Is(err, tiers.ErrNoNode)
 		if err != nil && !settled {
 			to.mu.Lock()
@@ -169,8 +174,8 @@ func (to *reports) send(ctx context.Context, m stage.Mark, data func() []byte) {
 	})
 }
 
-// reportHealth checks the staged value, if there is one, and publishes the result. Only run calls
-// it.
+// reportHealth runs the health checks if this host is a canary for a new value, and sends the
+// result to the rollout controller. Only the Value's run goroutine calls it.
 func (v *Value[T]) reportHealth(ctx context.Context) {
 	s := v.staging
 	r, to := s.release, s.reports
@@ -181,7 +186,8 @@ func (v *Value[T]) reportHealth(ctx context.Context) {
 		return
 	}
 	v.mu.Lock()
-	// While a read is due, such as during a download, good and bad describe the previous value.
+	// While a read is pending, such as during a download, the decoded value and its error still
+	// describe the previous version, so the checks are skipped.
 	err, good, loaded := v.known.bad, v.good, !v.known.due
 	v.mu.Unlock()
 	staged := s.shown != nil && s.shown.release == r.Name
@@ -196,7 +202,8 @@ func (v *Value[T]) reportHealth(ctx context.Context) {
 		if err != nil {
 			to.fail(ctx, r, err)
 		}
-		// After a deletion Load keeps the previous value, so passing checks prove nothing.
+		// If the release deletes the znode, Load keeps returning the previous value, so passing
+		// checks do not show that the deletion is safe.
 		u.healthy = len(to.breaches) == 0 && !s.shown.gone
 	}
 	if staged && loaded {

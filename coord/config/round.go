@@ -13,9 +13,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// round is the tier that Reader.Read passes to one call of its callback. It overlays the staged
-// releases that target this host on the tree, and records every read. It is safe for concurrent
-// use.
+// round is one read attempt of Reader.Read, and is the tier that its callback reads from. It
+// returns the new values of rollouts for which this host is a canary, and records every read for a
+// consistency check. It is safe for concurrent use.
 type round struct {
 	tiers.Tier
 
@@ -40,9 +40,9 @@ type readKey struct {
 	want tiers.Want
 }
 
-// isConsistent reports whether all reads of the round reflect a single state of the tree. That is
-// the case if nothing that was read changed after the oldest read, or if the previous round saw
-// exactly the same versions.
+// isConsistent reports whether all reads of this attempt reflect a single state of the cluster.
+// That is the case if nothing that was read changed after the oldest read, or if the previous
+// attempt saw exactly the same versions.
 func (n *round) isConsistent(before *round) bool {
 	last := tiers.Zxid(0)
 	for _, at := range n.seen {
@@ -65,7 +65,8 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	if missing && q.Want == tiers.WantACL {
 		if x, i := n.plan.Find(q.Path); x != nil && !x.Changes[i].Deleted && n.isStagedHere(x) {
-			// A staged creation carries the ACL that the znode will have.
+			// The new value of a znode that the release creates is stored with the ACL that the
+			// znode will have.
 			q.Path, q.AtLeast = stage.ValuePath(x.Name, q.Path), n.at
 			return tiers.Uncopied(n.Tier).Read(ctx, q)
 		}
@@ -113,8 +114,8 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return v, nil
 }
 
-// isStagedHere reports whether this host should see the staged values of x, and records that the
-// Reader uses that release. The caller must hold n.mu.
+// isStagedHere reports whether this host should see the new values of release x, because it is a
+// canary. It also records that the Reader uses that release. The caller must hold n.mu.
 func (n *round) isStagedHere(x *stage.Release) bool {
 	u := n.r.uses[x.Name]
 	if u == nil {
@@ -126,8 +127,9 @@ func (n *round) isStagedHere(x *stage.Release) bool {
 	return has
 }
 
-// below calls yield for each child of path that a release staged on this host changes, and
-// indicates whether the child exists after the change. The caller must hold n.mu.
+// below calls yield for each child of path that is changed by a rollout for which this host is a
+// canary. The second argument is whether the child exists after the change. The caller must hold
+// n.mu.
 func (n *round) below(path string, yield func(child string, there bool)) {
 	for i := range n.plan.Releases {
 		x := &n.plan.Releases[i]

@@ -20,8 +20,9 @@ type Snapshot struct {
 	values map[reporter]any // *T for each *Value[T]
 }
 
-// In returns the value as of s. If v was not open in the group when s was taken, In is the same
-// as Load. As with Load, the caller must not modify the maps and slices of the result.
+// In returns the value as it was in snapshot s. If the Value did not belong to the Group when the
+// snapshot was taken, In is the same as Load. As with Load, the caller must not modify the maps and
+// slices of the result.
 func (v *Value[T]) In(s *Snapshot) T {
 	if t, ok := s.values[v].(*T); ok {
 		return *t
@@ -94,7 +95,8 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 	for i, v := range values {
 		captures[i] = v.capture()
 	}
-	// A change of the rollout plan marks all values as pending before any of them can apply it.
+	// When a rollout changes, all values are marked as pending before any of them applies the
+	// change, so a snapshot cannot contain half of a release.
 	for i, v := range values {
 		c := &captures[i]
 		if now := v.capture(); c.ordered && (c.pending || now.pending || now.value != c.value) {
@@ -114,7 +116,8 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 	return s, nil
 }
 
-// stageState describes how a staged release affected the last read of a value.
+// stageState records whether the last read of a value returned a rollout's new value instead of the
+// znode's data.
 type stageState struct {
 	value    *stagedValue // identifies the staged value; nil if the value is not staged
 	base     tiers.Zxid   // if staged, the znode's Mzxid, or 0 if it did not exist
@@ -143,7 +146,8 @@ type capture struct {
 	pending bool // a notification has not been processed yet
 }
 
-// loadPointer returns the current *T. It is nil for a rejected value, which matches no snapshot.
+// loadPointer returns the *T that Load uses. If this canary has rejected the value, it returns a
+// nil pointer, so that no cached snapshot is reused.
 func (v *Value[T]) loadPointer() any {
 	if c := v.checked.Load(); c != nil && c.rejected {
 		return (*T)(nil)
@@ -158,7 +162,8 @@ func (v *Value[T]) capture() capture {
 	return capture{v.current.Load(), v.known, ordered, v.known.due || v.watcher.dirty.Load()}
 }
 
-// verify checks that the znode has not changed since c was read, and that c reflects its content.
+// verify checks that the captured value c still matches its znode, using a read that requires a
+// quorum.
 func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 	if !c.ordered {
 		return nil
@@ -176,7 +181,8 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 	case k.at == 0 || k.gone != nil:
 		current = missing
 	case !missing && view.Stat.Mzxid < k.at:
-		// After a staged release, k.at is the zxid of the plan. Compare the content instead.
+		// After a rollout, the stored zxid is that of the rollout plan rather than of the znode, so
+		// compare the content instead.
 		view, err = v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantData, Fresh: true})
 		current = err == nil && view.Stat.Mzxid < k.at &&
 			(bytes.Equal(view.Data, k.data) || k.manifest != nil && bytes.Equal(view.Data, k.manifest))
@@ -195,7 +201,8 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 	return nil
 }
 
-// verifyHealth fails if the staged value was rejected or awaits its first health check.
+// verifyHealth keeps a rollout's new value out of snapshots: it fails if the application has
+// rejected the value or has not checked its health yet.
 func (v *Value[T]) verifyHealth(staged *stagedValue) error {
 	c := v.checked.Load()
 	switch checked := c != nil && c.value == staged; {

@@ -10,9 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// stagedTier wraps the tier of a Value. If a staged release targets this host, reads of the Value's
-// path return the staged value instead of the znode's data. Fresh reads and all writes go to the
-// real znode.
+// stagedTier wraps the tier of a Value to support rollouts. While this host is a canary, reads of
+// the Value's path return the release's new ("staged") value instead of the znode's data. Reads
+// with Query.Fresh and all writes go to the real znode.
 //
 // Its mutable fields belong to the goroutine that reads the value: first Bind, then run.
 type stagedTier struct {
@@ -38,7 +38,8 @@ type stagedTier struct {
 	generation uint32 // tiers.Contract.Generation of the fields above
 }
 
-// stagedValue is a value from a staged release that overrides the znode's data.
+// stagedValue is the new value that a canary host uses in place of the znode's data during a
+// rollout.
 type stagedValue struct {
 	release string
 	data    []byte
@@ -116,7 +117,8 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 			v.Stat.Version++ // the version that the znode will have after promotion
 		}
 	}
-	// Switching to or from a staged value must look like a newer version to the caller.
+	// When a canary switches to a rollout's new value or back, the result must look like a newer
+	// version, or the caller would ignore it.
 	v.Stat.Mzxid = max(v.Stat.Mzxid, s.since)
 	return v, nil
 }
@@ -124,8 +126,8 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 // errNever indicates that the znode existed only on canaries, in a release that was rolled back.
 var errNever = errors.New("the znode existed only in a staged release that was rolled back")
 
-// loadPlan loads the plan entry for the path. If the read fails, the previous entry stays in
-// effect.
+// loadPlan finds the active rollout that changes the Value's path, if any. If the read fails, the
+// previous result stays in effect.
 func (s *stagedTier) loadPlan(ctx context.Context) {
 	data, at, err := s.plans.read(ctx)
 	if err != nil {
@@ -137,7 +139,8 @@ func (s *stagedTier) loadPlan(ctx context.Context) {
 	s.setRelease(stage.Find(data, s.path))
 }
 
-// setRelease records the plan entry for the path, and stops reporting about the previous release.
+// setRelease records which rollout changes the Value's path, and stops reporting on the previous
+// one.
 func (s *stagedTier) setRelease(r *stage.Release, change int) {
 	if s.release != nil && (r == nil || r.Name != s.release.Name) {
 		s.reports.close()
@@ -149,13 +152,14 @@ func (s *stagedTier) setRelease(r *stage.Release, change int) {
 	s.release, s.change = r, change
 }
 
-// announce reports that this host uses the release's value but is not yet known to be healthy.
+// announce tells the rollout controller that this host uses a value that the release changes,
+// without claiming to be healthy yet.
 func (s *stagedTier) announce(ctx context.Context) {
 	s.reports.publish(ctx, s.release, usage{changes: []int{s.change}})
 }
 
-// choose decides whether reads return the staged value or the znode's data. is holds the znode's
-// metadata, or is zero if the znode is missing.
+// choose decides whether reads return a rollout's new value or the znode's data. It is passed the
+// znode's metadata, which is zero if the znode is missing.
 func (s *stagedTier) choose(ctx context.Context, is *tiers.Stat) error {
 	r, x := s.release, s.shown
 	same := x != nil && r != nil && x.release == r.Name
@@ -181,8 +185,8 @@ func (s *stagedTier) choose(ctx context.Context, is *tiers.Stat) error {
 		}
 		s.shown.under, s.shown.list = is.Mzxid, is.Aversion
 	case same && r.State == stage.Done && is.Mzxid == x.under:
-		// Keep the staged value: the release was promoted, but the agent's cache still holds the
-		// previous data.
+		// Keep the rollout's new value: the release has been applied to all hosts, but the agent's
+		// cache still holds the previous data.
 	default:
 		s.drop()
 	}
@@ -197,8 +201,8 @@ func (s *stagedTier) drop() {
 	}
 }
 
-// refuse reports that the staged value was rejected, and uses the znode's data until the release
-// ends.
+// refuse tells the rollout controller that the application has rejected the new value, and uses the
+// znode's data until the rollout ends.
 func (s *stagedTier) refuse(ctx context.Context, why error) {
 	s.reports.fail(ctx, s.release, why)
 	s.announce(ctx)

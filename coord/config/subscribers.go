@@ -5,7 +5,7 @@ import "sync"
 // subscribers manages the OnChange callbacks of a Value. Each callback runs in its own goroutine,
 // so a slow one delays neither the other callbacks nor updates of the value.
 type subscribers[T any] struct {
-	// idle is closed after close has been called and all callbacks have returned.
+	// idle is closed once the Value has been closed and all its callbacks have returned.
 	idle chan struct{}
 
 	mu      sync.Mutex
@@ -44,7 +44,7 @@ func (s *subscribers[T]) notify(v *T) {
 	}
 }
 
-// call runs the callback of x until it has received the latest value.
+// call runs the subscriber's callback repeatedly, until no newer value is waiting for it.
 func (s *subscribers[T]) call(x *subscriber[T]) {
 	for v := s.take(x); v != nil; v = s.take(x) {
 		x.f(*v)

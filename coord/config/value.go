@@ -40,10 +40,12 @@ type Value[T any] struct {
 	generation     uint64    // counts stores to current; guarded by mu
 	lastDirectRead time.Time // when the znode was last read directly; guarded by mu
 
-	// checked is the latest check of a staged value, or nil. Only run writes it.
+	// checked is the latest health check result for a rollout's new value, or nil. Only the run
+	// goroutine writes it.
 	checked atomic.Pointer[checkResult]
 
-	// download is the running fetch of a large value, or nil. Bind owns it first, then run.
+	// download is the running fetch of a value that is stored in chunks, or nil. It belongs to Bind
+	// first, and then to the run goroutine.
 	download *download
 
 	leave func() // removes the value from its group

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// variables holds environment variables or flags that override fields of a document. from names
-// their source in error messages.
+// variables holds environment variables or flags that override fields of a document, and the name
+// of their source for error messages.
 type variables struct {
 	from, prefix string
 	values       map[string]string

@@ -146,8 +146,8 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 	return true, nil
 }
 
-// edit applies f to next and returns the updated document. Unless the znode is missing, next was
-// decoded from doc.
+// edit calls f to modify the decoded value, and returns the document with those modifications. If
+// the znode exists, the value must have been decoded from doc.
 func (v *Value[T]) edit(doc []byte, missing bool, next *T, f func(*T) error) ([]byte, error) {
 	if err := f(next); err != nil {
 		return nil, err
@@ -183,8 +183,8 @@ func (v *Value[T]) editor() (e document.Editor[T], ok bool) {
 	return e, true
 }
 
-// copyDefault stores a deep copy of the default in into, so that Update's callback can modify its
-// maps and slices.
+// copyDefault makes a deep copy of the default value, so that Update's callback can modify its maps
+// and slices.
 func (v *Value[T]) copyDefault(into *T) error {
 	if !v.hasDefault {
 		return nil
@@ -241,8 +241,8 @@ func (c Change[T]) create(ctx context.Context, data []byte) (tiers.Receipt, erro
 		Mode: tiers.Persistent, ACL: v.acl()})
 }
 
-// written applies the result of this Value's own write, which started at begun, so that Load
-// reflects it immediately.
+// written stores the result of this Value's own write, so that Load reflects it without waiting for
+// a watch event. The write's start time is passed as begun.
 func (v *Value[T]) written(data []byte, r tiers.Receipt, begun time.Time) {
 	tree := treeOf(v.tier.Contract(v.path))
 	v.mu.Lock()

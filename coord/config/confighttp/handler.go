@@ -41,8 +41,9 @@ const (
 // Config configures a [Handler]. Node is required.
 type Config struct {
 	Node config.Node
-	// Caller returns the identities that a change is authorized and logged with, in addition to
-	// those of Node. If nil, there are none.
+	// Caller returns the ACL identities of the client that sent a request. A change is authorized
+	// and logged with them, in addition to the identities of Node. If Caller is nil, only those of
+	// Node apply.
 	Caller func(*http.Request) []tiers.Identity
 }
 
@@ -194,8 +195,9 @@ func (h *Handler) diff(ctx context.Context, r *http.Request) (any, error) {
 	return d, err
 }
 
-// versionParam parses the version number in the query parameter key. If the parameter is absent, it
-// returns the version at index place in the history, where 0 is the current version.
+// versionParam returns the version number in the named query parameter. If the parameter is absent,
+// it picks a default from the path's history: place 0 selects the current version, 1 the one
+// before, and so on.
 func (h *Handler) versionParam(
 	ctx context.Context, r *http.Request, path, key string, place int,
 ) (int64, error) {
@@ -243,7 +245,8 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	return Written{Path: path, Version: NumberOf(ctx, h.cfg.Node, path, &stat)}, nil
 }
 
-// expectedVersion parses the optional "seen" parameter, which makes a write conditional.
+// expectedVersion parses the optional query parameter "seen". If it is present, a write succeeds
+// only if the value still has that version.
 func expectedVersion(r *http.Request) (version int64, known bool, err error) {
 	text := queryParam(r, "seen")
 	if text == "" {
@@ -257,8 +260,8 @@ func expectedVersion(r *http.Request) (version int64, known bool, err error) {
 	return version, true, err
 }
 
-// NumberOf returns the history's version number for the write that produced stat. If the history
-// does not contain that write, it returns stat.Version.
+// NumberOf returns the number under which a write appears in the path's version history, given the
+// Stat that the write returned. If the history does not contain the write, it returns stat.Version.
 func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.Stat) int64 {
 	list, err := config.Log(ctx, node, path)
 	if err == nil {

@@ -83,7 +83,8 @@ type Diff struct {
 	Diff string `json:"diff"`
 }
 
-// Since is the current version of a value that was modified after a release.
+// Since describes a value that was modified again after a release wrote it, and gives its current
+// version.
 type Since struct {
 	Path string `json:"path"`
 	Version
@@ -141,8 +142,9 @@ func (h *Handler) diffChange(
 	return diff, who, nil
 }
 
-// rollbackRelease rolls back a release and returns the new release that does so. A staged release
-// that has not reached all hosts is withdrawn instead.
+// rollbackRelease rolls back a configuration release by applying a new release that restores the
+// old values, and returns the new release. If the release is still being rolled out, the rollout is
+// withdrawn instead.
 func (h *Handler) rollbackRelease(ctx context.Context, r *http.Request) (any, error) {
 	if x, done, err := h.withdraw(ctx, r); done || err != nil {
 		return x, err

@@ -51,7 +51,8 @@ func (h *Handler) staged(ctx context.Context) ([]Staged, error) {
 	return list, err
 }
 
-// callerTree is the tree with the identities of an HTTP caller.
+// callerTree accesses the znode tree with the ACL identities of the client that sent an HTTP
+// request.
 type callerTree struct{ tier tiers.Tier }
 
 func (t callerTree) Tier() tiers.Tier { return t.tier }

@@ -21,11 +21,13 @@ import (
 // resendTimeout is how long Apply keeps resending a transaction whose response was lost.
 const resendTimeout = 30 * time.Second
 
-// notePrefix precedes the release name in the note of every version that a release writes.
+// notePrefix precedes the release name in the history message of every version that a release
+// writes.
 const notePrefix = "release "
 
-// Apply commits all changes and the release's record in one transaction. If the response is lost,
-// Apply retries for up to 30 seconds; the release is never applied twice.
+// Apply commits all changes of the release in one transaction, together with a [Record] that
+// describes them. If the response is lost, Apply retries for up to 30 seconds; the release is never
+// applied twice.
 //
 // After tiers.ErrUnknownOutcome, call [Get] to find out whether the release was applied. The
 // following errors mean that nothing was changed: [ErrNothing], [ErrNameTaken], tiers.ErrTooLarge,
@@ -66,7 +68,8 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 		case lost == nil || !steps.Retryable(err):
 			return Record{}, p.failure(ctx, err)
 		}
-		// Resending is safe, because the transaction fails if the record already exists.
+		// Resending cannot apply the release twice, because the transaction fails if the znode that
+		// records the release already exists.
 		if time.Since(begun) > resendTimeout || backoff.Wait(ctx) != nil {
 			return Record{}, fmt.Errorf("release %s: %w: check whether the release log lists it",
 				p.Name, lost)
@@ -74,8 +77,8 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 	}
 }
 
-// applied handles a record that already exists. It returns the record if an earlier attempt of this
-// call created it, and ErrNameTaken otherwise.
+// applied handles the case that a release with this name is already recorded. It returns that
+// Record if an earlier attempt of this Apply call created it, and ErrNameTaken otherwise.
 func (p *Plan) applied(ctx context.Context, mine *Record) (Record, error) {
 	there, err := read(ctx, p.tier, p.Name)
 	switch {
@@ -106,8 +109,8 @@ func (p *Plan) Changed() []Changed {
 	return all
 }
 
-// txn builds the release's transaction. The record is created first, so that a duplicate
-// transaction fails on it with tiers.ErrNodeExists.
+// txn builds the release's transaction. Its first operation creates the znode that records the
+// release, so that a duplicate transaction fails with tiers.ErrNodeExists.
 func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 	text, err := json.Marshal(r)
 	if err == nil {
@@ -166,8 +169,8 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 	return txn, nil
 }
 
-// parents returns the operations that create the missing ancestors of path. It skips the paths in
-// made, and adds the new ones to it.
+// parents returns the operations that create the missing ancestors of path. The set named made
+// holds the ancestors that the transaction already creates, and is updated.
 func (p *Plan) parents(
 	ctx context.Context, path string, made map[string]bool,
 ) (ops []tiers.Op, err error) {

@@ -40,8 +40,8 @@ func (p *Plan) Pack(ctx context.Context, refused error) error {
 	return nil
 }
 
-// reuseManifest replaces the step's value with the current manifest if the path already holds a
-// large value with the same content.
+// reuseManifest avoids a new upload if the path already holds the step's value in chunks: it
+// replaces the value with the manifest that refers to those chunks.
 func (s *Step) reuseManifest(ctx context.Context, t tiers.Tier) {
 	if size, is := large.Size(s.Path, s.Was); !is || s.Delete || size != int64(len(s.Value)) {
 		return

@@ -17,7 +17,8 @@ import (
 type Plan struct {
 	Release
 	Steps []Step // in the order of Release.Changes
-	// Also holds additional operations, on other paths, to commit in the same transaction.
+	// Also holds additional operations, on other paths, that Apply commits in the release's
+	// transaction.
 	Also []tiers.Op
 
 	tier  tiers.Tier
@@ -57,8 +58,8 @@ func (s *Step) After() int64 {
 	return s.Before.Number + 1
 }
 
-// Again returns an operation that rewrites the path's current value, provided that it has not
-// changed since Prepare. Committing it proves that the caller has write permission.
+// Again returns an operation that rewrites the path's current value unchanged, and fails if that
+// value has been modified since Prepare. Committing it proves that the caller has write permission.
 func (s *Step) Again() tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: s.Path, Data: s.Was, Version: s.version}
 }
@@ -73,9 +74,10 @@ func (p *Plan) Changes() (n int) {
 	return n
 }
 
-// Prepare reads the current values and computes the changes that r would make, without writing
-// anything. It fails if r is invalid or a read fails, with a [*ChangedError] if a path's version
-// differs from the Base of its change, and with tiers.ErrContract for paths on eventual routes.
+// Prepare reads the current values and computes the changes that release r would make, without
+// writing anything. It fails if r is invalid or a read fails. It returns a [*ChangedError] if a
+// path does not have the version that [Change.Base] requires, and tiers.ErrContract for paths on
+// eventual routes.
 func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	if err := r.check(); err != nil {
 		return nil, err
@@ -103,7 +105,7 @@ func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	return p, nil
 }
 
-// asCaller returns the plan's tier with the identities in Release.As.
+// asCaller returns a tier that reads and writes with the ACL identities in Release.As.
 func (p *Plan) asCaller() tiers.Tier { return tiers.As(p.tier, p.As...) }
 
 // maxReadAttempts limits how often readCurrent retries after a concurrent write.
@@ -152,8 +154,9 @@ func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err er
 		"the value", path, tiers.ErrBadVersion)
 }
 
-// checkDeletionVisible returns tiers.ErrNoAuth if the deleted path has versions after latest that
-// are hidden from the caller. A release could not record the correct version numbers.
+// checkDeletionVisible checks that the newest version that the caller can see of a missing znode is
+// its final deletion. If ACLs hide newer versions, it returns tiers.ErrNoAuth, because a release
+// could not record the correct version numbers.
 func checkDeletionVisible(
 	ctx context.Context, t tiers.Tier, path string, latest *tiers.Revision,
 ) error {

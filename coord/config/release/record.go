@@ -49,7 +49,7 @@ func timeOf(s *tiers.Stat) time.Time { return time.UnixMilli(s.Ctime).UTC() }
 // errMalformed marks a znode below recordsPath that Apply did not write.
 var errMalformed = errors.New("the stored record of the release is malformed")
 
-// decode parses and validates the record stored under name.
+// decode parses and validates the stored Record of the named release.
 func decode(name string, text []byte, stat *tiers.Stat) (r Record, err error) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		return Record{}, fmt.Errorf("%w: %w", errMalformed, err)
@@ -124,7 +124,8 @@ func List(ctx context.Context, t Tree) (all []Record, skipped int, err error) {
 		return nil, 0, fmt.Errorf("list releases: %w", err)
 	}
 	all = slices.DeleteFunc(all, func(r Record) bool { return r.Name == "" })
-	// A restore gives all the records that it recreates the same zxid.
+	// After a restore from a backup, all recreated release records have the same zxid, so the zxid
+	// alone cannot order them.
 	slices.SortFunc(all, func(a, b Record) int {
 		return cmp.Or(b.Time.Compare(a.Time), cmp.Compare(b.zxid, a.zxid))
 	})
@@ -155,7 +156,8 @@ func (p *Plan) prune(ctx context.Context) {
 // Tier implements [Tree].
 func (p *Plan) Tier() tiers.Tier { return p.tier }
 
-// Values holds the content of a path before (Was, Existed) and after (Is, Exists) a release.
+// Values holds the content of a path before and after a release. The fields Was and Existed
+// describe the state before, and Is and Exists the state after.
 type Values struct {
 	Was, Is         []byte
 	Existed, Exists bool

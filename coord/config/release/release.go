@@ -19,7 +19,7 @@ type Release struct {
 	Name    string // letters, digits, dots, dashes and underscores
 	Message string // stored in the history of every changed path
 	Changes []Change
-	// As holds identities to read and write with, in addition to those of the connection. A
+	// As holds ACL identities to read and write with, in addition to those of the connection. A
 	// tiers.Tag among them is recorded as the author of the new versions.
 	As []tiers.Identity
 }
@@ -29,8 +29,9 @@ type Change struct {
 	Path   string
 	Value  []byte
 	Delete bool // delete the znode instead of setting Value
-	// Base, if not nil, is the version that the path must currently have: the Number of a
-	// tiers.Revision, or None. Otherwise the release is rejected.
+	// Base makes the release conditional: if it is not nil, the release is rejected unless the path
+	// has this version. It is the Number of a tiers.Revision, or [None] if the path must never have
+	// existed.
 	Base *int64
 }
 
@@ -92,7 +93,8 @@ var (
 type Difference struct {
 	Path string
 	Want int64 // the expected version
-	// Is describes the current version, including its author and time if the route keeps history.
+	// Is describes the path's current version, including its author and time if the path keeps a
+	// version history.
 	Is tiers.Revision
 }
 

@@ -51,7 +51,8 @@ func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan
 	return p, nil
 }
 
-// Compare returns the paths whose content differs from the content that the release wrote.
+// Compare returns the paths of an applied release that no longer hold the content that the release
+// wrote.
 func Compare(
 	ctx context.Context, t Tree, r *Record, as ...tiers.Identity,
 ) (changed []Difference, err error) {
@@ -84,8 +85,8 @@ func (r *Record) compare(
 	return current, changed, nil
 }
 
-// inEffect reports whether current has the content that c wrote. Content that can no longer be
-// read counts as different.
+// inEffect reports whether a path still holds the content that the release's change c wrote.
+// Content that can no longer be read counts as different.
 func (c *Changed) inEffect(ctx context.Context, t tiers.Tier, current *Step) (bool, error) {
 	switch {
 	case c.Deleted || !current.Exists:
@@ -104,7 +105,8 @@ func (c *Changed) inEffect(ctx context.Context, t tiers.Tier, current *Step) (bo
 	return sameContent(ctx, t, c.Path, written.Data, current.Was)
 }
 
-// invert completes s, which holds the current state of the path, as the inverse of c.
+// invert fills in step s so that it undoes the change c. On entry, s holds the current state of the
+// path.
 func (r *Record) invert(ctx context.Context, t tiers.Tier, c *Changed, s *Step) error {
 	if c.Forgets && !c.Created {
 		return fmt.Errorf("%s: %w", c.Path, tiers.ErrNoHistory)
@@ -136,9 +138,9 @@ func (r *Record) invert(ctx context.Context, t tiers.Tier, c *Changed, s *Step) 
 	return err
 }
 
-// verify checks that version c.After was written by this release. The number is not sufficient:
-// numbering restarts when a history expires, a backup may come from another cluster, and any
-// client can edit records below feature level 2.
+// verify checks that this release really wrote the version that its Record names. The version
+// number alone is no proof: numbering restarts when a history expires, a backup may come from
+// another cluster, and any client can edit records below feature level 2.
 func (r *Record) verify(ctx context.Context, t tiers.Tier, c *Changed, current *Step) error {
 	written := current.Before
 	if written.Number != c.After {
@@ -150,7 +152,8 @@ func (r *Record) verify(ctx context.Context, t tiers.Tier, c *Changed, current *
 		}
 		written = v.History[0]
 	}
-	// A restore can assign the record a new zxid, but preserves times and notes.
+	// Restoring a backup can change the zxid of a release's Record, but preserves commit times and
+	// history messages.
 	title, _, _ := strings.Cut(written.Note, ":")
 	sameCommit := written.Zxid == r.zxid || title == notePrefix+r.Name
 	if !sameCommit || !written.Time.Equal(r.Time) || c.Before != c.After-1 {

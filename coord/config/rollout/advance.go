@@ -13,23 +13,26 @@ import (
 )
 
 const (
-	// Only a sample of the hosts sends reports. The sample starts at firstShare of the fleet, and
-	// grows by the factor sampleGrowth until it has minSample hosts and a consumer of every value.
+	// To limit the load, only a sample of the hosts sends reports. The sample starts as the
+	// fraction firstShare of all hosts. It grows by the factor sampleGrowth until it has minSample
+	// hosts and includes a user of every value in the release.
 	firstShare   = 1.0 / 64
 	sampleGrowth = 8
 	minSample    = 128
-	// sampleFor is how long the hosts of a sample have to report. Later reports count too.
+	// sampleFor is how long the controller waits for the sampled hosts to report before it
+	// proceeds. Later reports count too.
 	sampleFor = 700 * time.Millisecond
-	// stragglersFor is the longer wait for reports that applies if a percentage would select every
-	// known host.
+	// stragglersFor is how long the controller waits for more hosts to report if a percentage stage
+	// would otherwise make every known host a canary.
 	stragglersFor = 2500 * time.Millisecond
-	// firstHostTimeout is how long a stage waits for its first host.
+	// firstHostTimeout is how long a rollout stage waits for a host that it can use as a canary.
 	firstHostTimeout = time.Minute
 
 	waitingPrefix = "waiting: "
 )
 
-// observe reads the reports of a release and starts the watches of its services.
+// observe reads the hosts' reports on a release, and starts watching the services whose health the
+// rollout monitors.
 func (s *Steerer) observe(ctx context.Context, t *stepState) error {
 	for _, path := range t.record.Services {
 		if t.watch[path] != nil {
@@ -62,8 +65,8 @@ func (s *Steerer) observe(ctx context.Context, t *stepState) error {
 	return nil
 }
 
-// gather enlarges the sample of reporting hosts until it is sufficient, and then starts the first
-// stage.
+// gather discovers which hosts use the release's values. It asks a growing sample of hosts to
+// report until enough have, and then starts the first stage.
 func (s *Steerer) gather(ctx context.Context, t *stepState) error {
 	if time.Since(t.since) < sampleFor {
 		return nil
@@ -77,7 +80,8 @@ func (s *Steerer) gather(ctx context.Context, t *stepState) error {
 	return s.startStage(ctx, t)
 }
 
-// startStage starts the next stage, or applies the release after the last one.
+// startStage extends the release to the canaries of the next stage. After the last stage, it
+// applies the release to all hosts.
 func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 	r, in := &t.record, t.entry
 	if r.Stage+1 == len(r.Stages) {
@@ -127,9 +131,9 @@ func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 	return s.commit(ctx, t)
 }
 
-// setAudience stages the release on the hosts in has, requests reports from all of them, and
-// records the healthy service instances as the baseline. Canary instances that are already in the
-// baseline remain there.
+// setAudience gives the new values to the selected canary hosts, and asks all of them to report. It
+// also records which service instances are healthy now, as the baseline for detecting failures.
+// Canary instances that are already in the baseline remain there.
 func (t *stepState) setAudience(has stage.Audience) error {
 	r, in := &t.record, t.entry
 	baseline := make(map[string]Instances)
@@ -147,7 +151,8 @@ func (t *stepState) setAudience(has stage.Audience) error {
 	return nil
 }
 
-// judge promotes, pauses or rolls back the running stage if the evidence calls for it.
+// judge evaluates the health of the current stage's canaries. Depending on the result, it starts
+// the next stage, pauses the rollout, rolls it back or keeps waiting.
 func (s *Steerer) judge(ctx context.Context, t *stepState) error {
 	r, in := &t.record, t.entry
 	e := t.collectEvidence()
@@ -183,7 +188,8 @@ func (s *Steerer) judge(ctx context.Context, t *stepState) error {
 	case verdict == promote:
 		return s.startStage(ctx, t)
 	case reason != "" && !waiting && t.now-t.bake.credited > max(lostAfter(e.interval), r.For/100):
-		// The log is bounded, so a long stage does not record every short gap.
+		// Do not log every short wait for health reports, because the rollout's log has a limited
+		// size.
 		r.setState(Running, waitingPrefix+reason)
 	case reason == "" && waiting:
 		r.setState(Running, fmt.Sprintf("stage %v continues", r.Stages[r.Stage]))
@@ -206,8 +212,8 @@ func (t *stepState) collectEvidence() *evidence {
 			}
 		}
 	}
-	// An early stage may test only some of the values. All of them need evidence before the whole
-	// fleet receives them, except for the deletion of a value that no host uses.
+	// An early stage may test only some of the release's values. Each value needs a healthy canary
+	// before all hosts receive it, unless the release deletes it and no host uses it.
 	if next := r.Stage + 1; next == len(r.Stages) || r.Stages[next].Percent == 100 {
 		e.required = t.consumed()
 		for i, c := range in.Changes {

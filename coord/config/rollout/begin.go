@@ -21,12 +21,13 @@ import (
 )
 
 var (
-	// ErrBusy indicates that an unfinished staged release changes one of the same paths, or that
-	// too many staged releases are active.
+	// ErrBusy indicates that an unfinished rollout changes one of the same paths, or that too many
+	// rollouts are active.
 	ErrBusy = errors.New("blocked by an unfinished staged release")
 	// ErrProtected indicates that an ACL prevents the caller from staging a change.
 	ErrProtected = errors.New("the value is protected by an ACL")
-	// ErrLevel indicates that the cluster's feature level is too low for staged releases.
+	// ErrLevel indicates that the cluster does not support rollouts yet, because its feature level
+	// has not been raised after an upgrade.
 	ErrLevel = errors.New("staged releases require feature level 1: see strata upgrade")
 )
 
@@ -91,14 +92,15 @@ func (h *How) conditions() (all []stage.Condition, err error) {
 	return all, nil
 }
 
-// Begin starts a staged release and returns its record, without waiting for the rollout. The hosts
-// of the first stage receive the release within seconds, and the others follow as how specifies.
+// Begin starts the rollout of a release and returns its [Record], without waiting for it to finish.
+// The hosts of the first stage receive the release within seconds, and the others follow according
+// to the [How].
 //
 // After tiers.ErrUnknownOutcome, call [Get] to find out whether the rollout started. After any
-// other error, it has not started. Begin fails if r or how is invalid, with the errors of
-// release.Prepare, or with release.ErrNothing, release.ErrNameTaken, [ErrBusy], [ErrProtected],
-// [ErrLevel] or tiers.ErrTooLarge. If a validation rule rejects a value, the error is a
-// *tiers.ValueError.
+// other error, it has not started. Begin fails if the release or the How is invalid, with the
+// errors of release.Prepare, or with release.ErrNothing, release.ErrNameTaken, [ErrBusy],
+// [ErrProtected], [ErrLevel] or tiers.ErrTooLarge. If a validation rule rejects a value, the error
+// is a *tiers.ValueError.
 func Begin(ctx context.Context, t Tree, r release.Release, how How) (Record, error) {
 	if err := how.check(); err != nil {
 		return Record{}, fmt.Errorf("release %s: %w", r.Name, err)
@@ -216,7 +218,8 @@ func recordOf(p *release.Plan, how How, own []bool) *Record {
 	return r
 }
 
-// begin writes the record, the staged values and the plan entry in one transaction.
+// begin starts a rollout in one transaction. It writes the rollout's Record, the new values for the
+// canaries, and an entry in the plan, which lists the active rollouts.
 func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 	tier := t.Tier()
 	for _, path := range []string{recordsPath, stage.ValuesPath, stage.ReportsPath,
@@ -234,7 +237,8 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		all = append(all, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data,
 			Mode: tiers.Persistent, ACL: list})
 	}
-	// The record is created first, so that a retry of an applied transaction fails on it.
+	// Create the rollout's Record first, so that a retry fails at that operation if the transaction
+	// has already been applied.
 	create(recordPath(r.Name), text, tiers.OpenACL)
 	create(stage.ReportsPath+"/"+r.Name, nil, tiers.OpenACL)
 	create(stage.ValuesPath+"/"+r.Name, nil, tiers.OpenACL)
@@ -297,7 +301,7 @@ func unchanged(ctx context.Context, t Tree, p *release.Plan) error {
 	return err
 }
 
-// newEntry returns the initial plan entry of the release.
+// newEntry returns the release's initial entry in the plan, the list of active rollouts.
 func (r *Record) newEntry(
 	ctx context.Context, t tiers.Tier, p *release.Plan,
 ) (in stage.Release, err error) {
@@ -320,7 +324,7 @@ func (r *Record) newEntry(
 	return in, err
 }
 
-// enter returns the operation that adds the entry in to the current rollout plan.
+// enter returns the operation that adds the given entry to the plan, the list of active rollouts.
 func (r *Record) enter(
 	ctx context.Context, t tiers.Tier, in stage.Release,
 ) (op tiers.Op, err error) {
@@ -350,8 +354,8 @@ func (r *Record) enter(
 	return p.set()
 }
 
-// prune deletes the oldest finished records when there are too many. Failures are ignored, because
-// the next Begin tries again.
+// prune deletes the Records of the oldest finished rollouts when there are too many. Failures are
+// ignored, because the next Begin tries again.
 func prune(ctx context.Context, t Tree) {
 	names, err := data.Children(ctx, t, recordsPath)
 	if err != nil || len(names) <= keptRecords+keptRecords/10 {
@@ -368,8 +372,8 @@ func prune(ctx context.Context, t Tree) {
 	}
 }
 
-// Pause suspends a staged release. Hosts that have the staged values keep them, and no further
-// hosts receive them. who is recorded in the release's log.
+// Pause suspends a rollout. Hosts that have the new values keep them, and no further hosts receive
+// them. The operator's name, who, is recorded in the rollout's log.
 func Pause(ctx context.Context, t Tree, name, who string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, _ *stage.Release) error {
 		if !r.State.progresses() {
@@ -380,8 +384,8 @@ func Pause(ctx context.Context, t Tree, name, who string) (Record, error) {
 	})
 }
 
-// Resume continues a paused release from the start of its current stage. who is recorded in the
-// release's log.
+// Resume continues a paused rollout from the start of its current stage. The operator's name, who,
+// is recorded in the rollout's log.
 func Resume(ctx context.Context, t Tree, name, who string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, _ *stage.Release) error {
 		if r.State != Paused {
@@ -397,9 +401,9 @@ func Resume(ctx context.Context, t Tree, name, who string) (Record, error) {
 	})
 }
 
-// Withdraw rolls back an unfinished staged release, so that all hosts return to the previous
-// values. who and why are recorded in the release's log. To roll back a completed release, use
-// release.Undo.
+// Withdraw rolls back an unfinished rollout, so that all hosts return to the previous values. The
+// operator's name and reason are recorded in the rollout's log. To roll back a completed release,
+// use release.Undo.
 func Withdraw(ctx context.Context, t Tree, name, who, why string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, in *stage.Release) error {
 		if r.State.Ended() {
@@ -410,7 +414,8 @@ func Withdraw(ctx context.Context, t Tree, name, who, why string) (Record, error
 	})
 }
 
-// back marks the record and its plan entry as rolled back.
+// back marks the rollout as rolled back, both in its Record and in its entry in the list of active
+// rollouts. It changes them only in memory.
 func (r *Record) back(in *stage.Release, why string) {
 	r.setState(Back, why)
 	r.Before = nil

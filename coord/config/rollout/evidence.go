@@ -24,7 +24,7 @@ const (
 	unhealthyAfter = 3
 )
 
-// watch monitors the instances of one service on behalf of a Steerer.
+// watch monitors the health of one service's instances during a rollout.
 type watch struct {
 	*discovery.Watcher
 	ill map[string]*instanceFailures // failures since the stage began, by instance ID
@@ -38,8 +38,8 @@ type instanceFailures struct {
 	purpose bool // the instance is draining, or deregistered after draining
 }
 
-// baseline lists the healthy instances at the start of a stage whose audience is has. sample is the
-// fraction of hosts that send reports.
+// baseline lists the service instances that are healthy at the start of a stage, divided into those
+// on canary hosts and the others. The sample argument is the fraction of hosts that send reports.
 func (w *watch) baseline(
 	hs hosts, release string, has *stage.Audience, sample float64,
 ) (b Instances, err error) {

@@ -19,15 +19,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Host is the reported state of a host that uses values of a staged release. All canaries report,
-// and so does a sample of the other hosts.
+// Host is the reported state of a host that uses values that a rollout changes. All canaries
+// report, and so does a sample of the other hosts.
 type Host struct {
 	Name string `json:"name"`
-	// New is true if the host reports that it uses the staged values.
+	// New is true if the host reports that it uses the release's new values.
 	New bool `json:"new"`
-	// Back is true if the host used the staged values and has reverted to the previous ones.
+	// Back is true if the host used the release's new values and has reverted to the previous ones.
 	Back bool `json:"back,omitempty"`
-	// Wrong is the failure that the host reported for the staged values, or empty if there is none.
+	// Wrong is the failure that the host reported with the release's new values, or empty if there
+	// is none.
 	Wrong string `json:"wrong,omitempty"`
 
 	report    stage.Report
@@ -66,8 +67,9 @@ func listChildren(ctx context.Context, t tiers.Tier, path string) ([]string, err
 	return v.Children, err
 }
 
-// readReports returns the one-time reports of a release by host, and its heartbeats. It skips
-// malformed and unreadable reports, except that any failure report counts as a failure.
+// readReports returns what the hosts have reported on a release: their events, grouped by host, and
+// their heartbeats. It skips malformed and unreadable reports, but a report of a failure counts
+// even then.
 func readReports(ctx context.Context, t tiers.Tier, in *stage.Release) (hosts, []*reporter, error) {
 	dir := stage.ReportsPath + "/" + in.Name
 	names, err := listChildren(ctx, t, dir)
@@ -119,7 +121,8 @@ func readReports(ctx context.Context, t tiers.Tier, in *stage.Release) (hosts, [
 	return all, beats, nil
 }
 
-// maxHostName bounds the host names in reports, which the controller copies into the plan.
+// maxHostName limits the length of a reported host name, because the controller copies canary names
+// into a znode that every application reads.
 const maxHostName = 1024
 
 func (hs hosts) addReport(host string, mark stage.Mark, data []byte) {
@@ -146,8 +149,8 @@ func (hs hosts) ensure(name string) *Host {
 	return hs[name]
 }
 
-// points returns the sorted hash points of the hosts in the reporting sample. A host's point is a
-// number between 0 and 1, and a host reports if its point is below the fraction sample.
+// points returns the sorted hashes of the hosts that are sampled for reports. Each host name hashes
+// to a number between 0 and 1, and a host is sampled if that number is below the given fraction.
 func (hs hosts) points(release string, sample float64) (all []float64) {
 	for name := range hs {
 		if p := stage.Point(release, name); p < sample {
@@ -158,7 +161,8 @@ func (hs hosts) points(release string, sample float64) (all []float64) {
 	return all
 }
 
-// inAudience returns the hosts that should have the release, sorted by name.
+// inAudience returns the hosts that are selected to receive the release's new values, sorted by
+// name.
 func (hs hosts) inAudience(release string, has *stage.Audience) (all []*Host) {
 	for _, name := range slices.Sorted(maps.Keys(hs)) {
 		h := hs[name] // processes on one host may have different labels
@@ -212,7 +216,7 @@ func (hs hosts) byAddr() map[string]string {
 }
 
 // formatHosts describes the hosts that have a release, naming at most five. If only a sample of
-// hosts reports, it estimates their number from share.
+// hosts reports, it estimates their number from the fraction of hosts that the stage selects.
 func formatHosts(names []string, share, sample float64, fleet int) string {
 	const most = 5
 	all := len(names)

@@ -13,11 +13,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// maxHeartbeatRate bounds the periodic writes of one release, per second.
+// maxHeartbeatRate limits the heartbeats per second that all hosts together write for one rollout.
 const maxHeartbeatRate = 500
 
-// heartbeatInterval returns the heartbeat interval for a stage with the given bake time and number
-// of reporting processes.
+// heartbeatInterval returns how often processes must send heartbeats, given their number and how
+// long the stage's canaries must stay healthy.
 func heartbeatInterval(bake time.Duration, reporters int) time.Duration {
 	d := min(max(bake/10, time.Second), 5*time.Second)
 	for float64(reporters) > maxHeartbeatRate*d.Seconds() {
@@ -26,14 +26,14 @@ func heartbeatInterval(bake time.Duration, reporters int) time.Duration {
 	return d
 }
 
-// freshFor returns how long a heartbeat counts as evidence.
+// freshFor returns how long after a heartbeat its sender still counts as healthy.
 func freshFor(interval time.Duration) time.Duration { return 2*interval + time.Second }
 
-// lostAfter returns the silence after which a canary has failed. It allows for an election and
-// for an agent's failover to another member.
+// lostAfter returns how long a canary may go without a heartbeat before it counts as failed. It
+// allows for a leader election and for an agent's failover to another member.
 func lostAfter(interval time.Duration) time.Duration { return 3*interval + 12*time.Second }
 
-// reporter is the latest heartbeat of a Value, Group or Reader.
+// reporter is a sender of heartbeats (a config.Value, Group or Reader) with its latest heartbeat.
 type reporter struct {
 	stage.Heartbeat
 	host string
@@ -41,7 +41,8 @@ type reporter struct {
 	zxid tiers.Zxid // zxid of the last write
 
 	seen time.Duration // when the controller first read that write, in course.now time
-	// unverified is true if the write precedes the first scan, so that its age is unknown.
+	// unverified is true if the heartbeat already existed when this controller first read the
+	// heartbeats, so that its age is unknown.
 	unverified bool
 }
 
@@ -49,8 +50,9 @@ func (p *reporter) isIn(release string, a *stage.Audience) bool {
 	return a.Has(release, stage.Host{Name: p.host, Labels: p.Labels})
 }
 
-// trackReporters merges a scan of the heartbeats into c. A reporter whose znode was deleted or
-// corrupted remains tracked, and therefore times out.
+// trackReporters updates the controller's list of heartbeat senders from the heartbeats that it has
+// just read. A sender whose znode was deleted or corrupted stays in the list, and therefore times
+// out.
 func (c *course) trackReporters(scan []*reporter) {
 	first := c.reporters == nil
 	if first {
@@ -64,7 +66,7 @@ func (c *course) trackReporters(scan []*reporter) {
 	}
 }
 
-// canaries returns the reporters in an audience, in a stable order.
+// canaries returns the heartbeat senders that run on the selected canary hosts, in a stable order.
 func (c *course) canaries(release string, a *stage.Audience) (all []*reporter) {
 	for _, path := range slices.Sorted(maps.Keys(c.reporters)) {
 		if p := c.reporters[path]; p.isIn(release, a) {
@@ -74,9 +76,9 @@ func (c *course) canaries(release string, a *stage.Audience) (all []*reporter) {
 	return all
 }
 
-// pruneReporters deletes the stale heartbeats of reporters that do not have the release. Every
-// heartbeat in a stage's audience thus belongs to a process that was recently alive when it became
-// a canary, and a new leader needs no other state to notice that one has disappeared.
+// pruneReporters deletes the stale heartbeats of processes that are not canaries. Every canary's
+// heartbeat thus belongs to a process that was recently alive when it became a canary, and a new
+// leader needs no other state to notice that one has disappeared.
 func (s *Steerer) pruneReporters(ctx context.Context, c *course, in *stage.Release) error {
 	var stale []string
 	for path, p := range c.reporters {
@@ -100,7 +102,7 @@ func (s *Steerer) pruneReporters(ctx context.Context, c *course, in *stage.Relea
 	return err
 }
 
-// consumed returns the set of the changes that have a known consumer, by index.
+// consumed returns the indexes of the release's changes that at least one process reports using.
 func (c *course) consumed() map[int]bool {
 	used := make(map[int]bool)
 	for _, p := range c.reporters {
@@ -111,8 +113,8 @@ func (c *course) consumed() map[int]bool {
 	return used
 }
 
-// missingCanaries returns the hosts to add to has so that every value with a consumer has a
-// canary. It prefers the hosts that a larger percentage would select next.
+// missingCanaries returns the hosts to add to a stage so that at least one canary tests every
+// changed value that is in use. It prefers the hosts that a larger percentage would select next.
 func (c *course) missingCanaries(in *stage.Release, has *stage.Audience) (names []string) {
 	covered := make(map[int]bool)
 	uses, points := make(map[string][]int), make(map[string]float64)

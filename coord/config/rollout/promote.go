@@ -13,7 +13,8 @@ import (
 )
 
 // findConflict returns the reason why an unfinished release can no longer be applied, or "" if it
-// can. It runs at every step, so it reads values only after their metadata has changed.
+// can. The controller calls it about once a second, so it reads values only after their metadata
+// has changed.
 func (s *Steerer) findConflict(ctx context.Context, t *stepState) (string, error) {
 	r := &t.record
 	same := func(a Change, b stage.Change) bool { return a.Path == b.Path && a.Deleted == b.Deleted }
@@ -65,7 +66,8 @@ func isPermanent(err error) bool {
 	}, func(target error) bool { return errors.Is(err, target) })
 }
 
-// checkDeletions returns tiers.ErrNotEmpty if p deletes a znode that would still have children.
+// checkDeletions returns tiers.ErrNotEmpty if the release deletes a znode that would still have
+// children.
 func checkDeletions(ctx context.Context, t tiers.Tier, p *release.Plan) error {
 	removed := make(map[string]int32) // the number of deleted children, by parent
 	needed := make(map[string]bool)   // the ancestors of the written paths
@@ -92,8 +94,8 @@ func checkDeletions(ctx context.Context, t tiers.Tier, p *release.Plan) error {
 	})
 }
 
-// prepare builds the ordinary release that applies the staged values. It returns tiers.ErrNoAuth
-// if a change was not staged with the required permission.
+// prepare builds the ordinary, unstaged release that writes the canaries' values to their real
+// paths. It returns tiers.ErrNoAuth if a change was not staged with the required permission.
 func (s *Steerer) prepare(ctx context.Context, r *Record) (*release.Plan, error) {
 	all := release.Release{Name: r.Name, Message: r.Message,
 		Changes: make([]release.Change, len(r.Changes))}
@@ -135,8 +137,8 @@ func (s *Steerer) prepare(ctx context.Context, r *Record) (*release.Plan, error)
 	return p, checkDeletions(ctx, s.root.Tier(), p)
 }
 
-// release applies the staged values in one transaction with the record and the plan, or rolls the
-// release back if that can never succeed.
+// release completes a rollout: one transaction writes the new values to their real paths and marks
+// the rollout as finished. If that can never succeed, it rolls the release back.
 func (s *Steerer) release(ctx context.Context, t *stepState) error {
 	record, entry := t.record, *t.entry
 	err := s.apply(ctx, t)

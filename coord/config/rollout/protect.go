@@ -14,16 +14,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Members authorize changes to the plan and the records, but those written before feature level 2
-// may be forged, and ACLs can change during a rollout. The controller and the hosts therefore
-// require separate proof for a protected value: the commit that stages it also rewrites the current
-// value, which needs write permission. The proof holds while that commit is the path's latest.
-// A staged value is unreadable until the controller copies the readers from the path's ACL.
+// A rollout must not let a client change a value that an ACL protects from it. Members authorize
+// changes to the rollout's znodes, but those written before feature level 2 may be forged, and ACLs
+// can change during a rollout. The controller and the hosts therefore require separate proof: the
+// commit that stages a protected value also rewrites the current value, which needs write
+// permission. The proof holds while that commit is the path's latest. A staged value is unreadable
+// until the controller copies the readers from the path's ACL.
 
 // super is the superuser identity, which bypasses ACL checks.
 var super = []tiers.Identity{{Scheme: "super"}}
 
-// nobodyPrefix starts the ID of a digest identity that has no password.
+// nobodyPrefix starts the ID of a digest identity that no password matches.
 const nobodyPrefix = "nobody:"
 
 // denyAllACL returns an ACL that grants access to no client except the superuser.
@@ -32,8 +33,8 @@ func denyAllACL() []tiers.ACL {
 		Who: tiers.Identity{Scheme: "digest", ID: nobodyPrefix + rand.Text()}}}
 }
 
-// protected reports, for each step, whether it changes an ACL-protected value. It returns
-// ErrProtected if the caller cannot stage such a change.
+// protected reports, for each change of a release, whether an ACL protects its value. It returns
+// ErrProtected if the caller may not make such a change.
 func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 	all := make([]bool, len(p.Steps))
 	err := steps.Each(len(all), func(i int) error {
@@ -85,8 +86,8 @@ func isOpenChange(ctx context.Context, t tiers.Tier, path string, deleted bool) 
 	return steps.AnyoneMay(ctx, t, steps.Parent(path), tiers.PermDelete, 0)
 }
 
-// syncReadACLs makes each protected staged value readable by exactly the identities that may read
-// its target path.
+// syncReadACLs copies read permissions from each ACL-protected path to the znode that holds its new
+// value for the canaries, so that exactly the same clients can read both.
 func (s *Steerer) syncReadACLs(ctx context.Context, r *Record) error {
 	t := tiers.As(s.tree.Tier(), super...)
 	for _, c := range r.Changes {

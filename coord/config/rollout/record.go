@@ -38,7 +38,8 @@ const (
 // Ended reports whether s is a final state.
 func (s State) Ended() bool { return s == Released || s == Back }
 
-// progresses reports whether the controller advances a release in this state.
+// progresses reports whether a rollout in this state moves on by itself, because it is neither
+// paused nor finished.
 func (s State) progresses() bool { return s == Gathering || s == Running }
 
 // Record is the stored status and history of a staged release.
@@ -51,10 +52,11 @@ type Record struct {
 	Stage int    `json:"stage"` // index of the current or last stage; -1 before the first
 	Why   string `json:"why"`   // the reason for the current state
 	Log   []Step `json:"log"`   // events, oldest first
-	// Fleet is the estimated number of hosts that use the values.
+	// Fleet is the estimated number of hosts that use the values that the release changes.
 	Fleet   int      `json:"fleet,omitempty"`
 	Changes []Change `json:"changes"`
-	// Before holds the instances that were healthy when the stage began, by service path.
+	// Before holds the instances of each monitored service that were healthy when the stage began,
+	// by service path.
 	Before map[string]Instances `json:"before,omitempty"`
 
 	ID      string `json:"id"` // random ID of the Begin call that created the record
@@ -131,7 +133,7 @@ func read(ctx context.Context, t tiers.Tier, name string, fresh bool) (r Record,
 
 var errMalformed = errors.New("malformed record")
 
-// decode parses the record of the named release and checks the invariants that its users rely on.
+// decode parses and validates the stored Record of the named rollout.
 func decode(name string, text []byte, stat *tiers.Stat) (r Record, err error) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		return Record{}, fmt.Errorf("%w: %w", errMalformed, err)
@@ -192,8 +194,8 @@ func (r *Record) Begun() time.Time {
 	return r.Log[0].Time
 }
 
-// Follow yields the current record of a staged release and then each update, until the release
-// ends, ctx is done or the caller breaks out of the loop. An error ends the iteration.
+// Follow yields the current [Record] of a rollout and then each update, until the rollout ends, ctx
+// is done or the caller breaks out of the loop. An error ends the iteration.
 func Follow(ctx context.Context, t Tree, name string) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		if _, err := Get(ctx, t, name); err != nil {
@@ -240,7 +242,7 @@ func readPlan(ctx context.Context, t tiers.Tier, fresh bool) (p plan, err error)
 	return p, nil
 }
 
-// set returns the operation that replaces the plan if its version is unchanged.
+// set returns the compare-and-set operation that stores the list of active rollouts.
 func (p *plan) set() (tiers.Op, error) {
 	text, err := p.Data()
 	if err == nil && len(text) > maxPlan {
@@ -251,11 +253,11 @@ func (p *plan) set() (tiers.Op, error) {
 		err
 }
 
-// maxPlan limits the plan's size in bytes, because every application that binds a value receives
-// it.
+// maxPlan limits the encoded list of active rollouts, in bytes, because every application that uses
+// config.Bind receives it.
 const maxPlan = 256 << 10
 
-// set returns the operation that replaces the record if its version is unchanged.
+// set returns the compare-and-set operation that stores the rollout's Record.
 func (r *Record) set() (tiers.Op, error) {
 	text, err := json.Marshal(r)
 	return tiers.Op{Kind: tiers.OpSetData, Path: recordPath(r.Name), Data: text,
@@ -263,16 +265,16 @@ func (r *Record) set() (tiers.Op, error) {
 		err
 }
 
-// ops returns the operations that update the record and the plan, provided that neither has
-// changed.
+// ops returns the compare-and-set operations that store a rollout's Record and the list of active
+// rollouts.
 func ops(r *Record, p *plan) ([]tiers.Op, error) {
 	a, err1 := r.set()
 	b, err2 := p.set()
 	return []tiers.Op{a, b}, errors.Join(err1, err2)
 }
 
-// change applies f to the latest record and plan entry of a release and commits the result,
-// retrying after conflicts. If f returns an error, nothing is written.
+// change calls f to modify a rollout's latest Record and its entry in the list of active rollouts.
+// It commits the result, retrying after conflicts. If f returns an error, nothing is written.
 func change(
 	ctx context.Context, t Tree, name string, f func(*Record, *stage.Release) error,
 ) (Record, error) {
@@ -303,9 +305,9 @@ func change(
 	}
 }
 
-// commit writes a record and the plan atomically. For a release that was rolled back, it also
-// deletes the staged values. It returns tiers.ErrBadVersion if either znode was modified
-// concurrently.
+// commit writes a rollout's Record and the list of active rollouts atomically. For a release that
+// was rolled back, it also deletes the values that the canaries used. It returns
+// tiers.ErrBadVersion if either znode was modified concurrently.
 func commit(ctx context.Context, t tiers.Tier, r *Record, p *plan) error {
 	all, err := ops(r, p)
 	if err != nil {
@@ -324,7 +326,8 @@ func commit(ctx context.Context, t tiers.Tier, r *Record, p *plan) error {
 	return nil
 }
 
-// dropValues returns the operations that delete the release's remaining staged values.
+// dropValues returns the operations that delete the znodes that still hold the release's new values
+// for canaries.
 func (r *Record) dropValues(ctx context.Context, t tiers.Tier) (all []tiers.Op, err error) {
 	top := stage.ValuesPath + "/" + r.Name
 	v, err := t.Read(ctx, tiers.Query{Path: top, Want: tiers.WantChildren, Fresh: true})

@@ -11,8 +11,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// describe returns the text of err for the world-readable record. Validation errors quote values,
-// and conflicts quote their history, so both are redacted unless the release is public.
+// describe returns the text of err for a rollout's Record, which every client can read. Validation
+// errors quote values, and conflicts quote their history, so both are redacted unless the release's
+// values are public.
 func (s *Steerer) describe(ctx context.Context, t *stepState, err error) string {
 	var changed *release.ChangedError
 	var op *tiers.OpError
@@ -32,8 +33,8 @@ func (s *Steerer) describe(ctx context.Context, t *stepState, err error) string 
 	return err.Error()
 }
 
-// redactReports overwrites unredacted failure reports about protected values, which applications
-// built with 0.2.0 write.
+// redactReports overwrites failure reports that could disclose ACL-protected values. Applications
+// built with Strata 0.2.0 do not redact their own reports.
 func (s *Steerer) redactReports(ctx context.Context, t *stepState) error {
 	tier, dir := s.root.Tier(), stage.ReportsPath+"/"+t.record.Name
 	names, err := listChildren(ctx, tier, dir)

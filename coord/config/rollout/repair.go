@@ -13,8 +13,8 @@ import (
 
 const stageAgain = "stage the release again under a new name"
 
-// repair removes malformed entries from the plan, and rolls back unfinished releases that have no
-// entry. It makes at most one repair per call.
+// repair removes malformed entries from the list of active rollouts, and rolls back unfinished
+// rollouts that are missing from it. It makes at most one repair per call.
 func (s *Steerer) repair(ctx context.Context, p plan) error {
 	if s.checked != nil && *s.checked == p.zxid {
 		return nil
@@ -35,7 +35,8 @@ func (s *Steerer) repair(ctx context.Context, p plan) error {
 		if err := steps.MakeAll(ctx, tier, stage.PlanPath); err != nil {
 			return err
 		}
-		// If the release began after p was read, the compare-and-set of the plan fails.
+		// This cannot roll back a rollout that began after the list of active rollouts was read,
+		// because the compare-and-set of that list then fails.
 		entry := stage.Release{Name: r.Name, Private: true}
 		r.back(&entry, "rolled back because the release's entry in the rollout plan was missing "+
 			"or malformed: "+stageAgain)
@@ -46,11 +47,12 @@ func (s *Steerer) repair(ctx context.Context, p plan) error {
 	return nil
 }
 
-// remove deletes the plan entry, reports and staged values of a release that has finished or has
-// no valid record.
+// remove cleans up a rollout that has finished or has no valid Record. It deletes the hosts'
+// reports, the canaries' values and the entry in the list of active rollouts.
 func (s *Steerer) remove(ctx context.Context, name string, p *plan) error {
 	if entry := p.Get(name); entry.State == stage.Staged {
-		// Withdraw the entry first. The compare-and-set also proves that p is current.
+		// Take the new values away from the canaries before deleting them. The compare-and-set also
+		// proves that the list of active rollouts has not changed since it was read.
 		entry.State, entry.Has = stage.Back, stage.Audience{}
 		return s.writePlan(ctx, p)
 	}

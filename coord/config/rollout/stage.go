@@ -62,16 +62,17 @@ func (s *Stage) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// audience returns the hosts that the stage selects. points holds the sorted hash points of the
-// reporting hosts, which are those with a point below sample.
+// audience returns the canary hosts that the stage selects. Each host name hashes to a number
+// between 0 and 1, and a percentage selects the hosts below a threshold. The points are the sorted
+// hashes of the hosts that report, which are those below the fraction sample.
 func (s *Stage) audience(points []float64, sample float64) stage.Audience {
 	a := stage.Audience{Hosts: s.Hosts, Labels: s.Labels}
 	if s.Percent == 0 {
 		return a
 	}
 	share := s.Percent / 100
-	// Select an exact number of hosts if they are all within the reporting sample. Otherwise, use
-	// the percentage as the threshold for the hash points.
+	// Select an exact number of hosts if enough of them have reported. Otherwise, use the
+	// percentage as the threshold for the host name hashes, which is approximate.
 	switch n := max(1, int(math.Round(share*fleet(points, sample)))); {
 	case share == 1:
 		a.Below = 1
@@ -85,5 +86,6 @@ func (s *Stage) audience(points []float64, sample float64) stage.Audience {
 	return a
 }
 
-// fleet estimates the total number of hosts from the size of the reporting sample.
+// fleet estimates the total number of hosts, given those that report and the fraction of hosts that
+// is asked to report.
 func fleet(points []float64, sample float64) float64 { return float64(len(points)) / sample }

@@ -12,18 +12,20 @@ import (
 )
 
 const (
-	// endedFor is how long a finished release stays in the plan. It exceeds the time by which an
-	// agent's cache may lag.
+	// endedFor is how long a finished rollout stays in the list of active rollouts, so that
+	// applications learn its outcome. It exceeds the time by which an agent's cache may lag.
 	endedFor = 10 * time.Minute
-	// maxTick limits how far course.now advances between two steps of the controller.
+	// maxTick limits how much time one step of the controller can add to a rollout's clock, so that
+	// a stall of the controller is not counted.
 	maxTick = 3 * time.Second
-	// retryFor is how long steps may fail before the release is paused with the error.
+	// retryFor is how long the controller may keep failing to advance a rollout before it pauses
+	// the rollout with the error.
 	retryFor = 15 * time.Second
 )
 
-// Steerer is the controller that promotes and rolls back the staged releases of a cluster. The
-// leader calls Step about once a second. Two controllers may overlap, because they change records
-// and the plan by compare-and-set. A Steerer is not safe for concurrent use.
+// Steerer is the controller that advances and rolls back the rollouts of a cluster. The Raft leader
+// calls Step about once a second. Two controllers may safely overlap, because all their writes use
+// compare-and-set. A Steerer is not safe for concurrent use.
 type Steerer struct {
 	tree    Tree
 	root    Tree               // tree with all permissions
@@ -38,8 +40,8 @@ func (t rootTree) Tier() tiers.Tier { return tiers.As(t.tree.Tier(), super...) }
 // course is the controller's in-memory state of one release. A new leader starts with an empty
 // one, which can prolong a stage but never shorten it.
 type course struct {
-	// now is the time for which the controller has observed the release. A stall of the controller
-	// counts neither as bake time nor as the silence of a canary.
+	// now is the rollout's clock: the time for which the controller has observed it. Stalls of the
+	// controller are excluded, so they count neither as healthy time nor as missed heartbeats.
 	now      time.Duration
 	lastStep time.Time
 	lastOK   time.Duration // when a step last succeeded
@@ -53,7 +55,8 @@ type course struct {
 	redacted  map[string]bool      // the failure reports that need no more redaction
 }
 
-// phase identifies a period of a release. Measurements restart when it changes.
+// phase identifies a period in which a rollout's state, stage and set of hosts stay the same.
+// Health measurements restart when it changes.
 type phase struct {
 	id     string
 	state  State
@@ -92,8 +95,8 @@ func (s *Steerer) drop(name string) {
 	delete(s.courses, name)
 }
 
-// Step advances each release in the plan by at most one transition. An error in one release does
-// not affect the others.
+// Step advances each active rollout by at most one state or stage. An error in one rollout does not
+// affect the others.
 func (s *Steerer) Step(ctx context.Context) error {
 	p, err := readPlan(ctx, s.root.Tier(), false)
 	if err != nil {
@@ -108,13 +111,13 @@ func (s *Steerer) Step(ctx context.Context) error {
 	for i := range p.Releases {
 		errs = append(errs, s.steer(ctx, p.Releases[i].Name))
 	}
-	// A lost compare-and-set is retried by the next step.
+	// Ignore a conflict with another writer: the next step tries again.
 	return errors.Join(slices.DeleteFunc(errs, func(err error) bool {
 		return errors.Is(err, tiers.ErrBadVersion)
 	})...)
 }
 
-// steer runs one step of a release, and pauses the release if steps keep failing.
+// steer tries once to advance a rollout, and pauses the rollout if such attempts keep failing.
 func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 	t := &stepState{course: s.courses[name]}
 	if t.plan, err = readPlan(ctx, s.root.Tier(), false); err != nil {
@@ -144,7 +147,7 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 		t.updatePhase()
 	} else if t.now-t.lastOK >= retryFor && t.phase.state.progresses() {
 		reason := "paused because the leader cannot advance the rollout: " + s.describe(ctx, t, err)
-		// If this fails too, the next step retries it.
+		// If pausing the rollout fails too, the next step retries it.
 		_, _ = change(ctx, s.root, name, func(r *Record, _ *stage.Release) error {
 			if !r.State.progresses() {
 				return ErrState
@@ -156,7 +159,8 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 	return errors.Join(err, s.redactReports(ctx, t))
 }
 
-// updatePhase restarts the measurements if the release has entered another phase.
+// updatePhase restarts the health measurements if the rollout's state, stage or set of hosts has
+// changed since the last step.
 func (t *stepState) updatePhase() {
 	r := &t.record
 	now := phase{r.ID, r.State, r.Stage, t.entry.Tells.Below, len(t.entry.Has.Hosts)}
@@ -173,7 +177,7 @@ func (t *stepState) updatePhase() {
 	}
 }
 
-// advance performs the transition that is due, if any.
+// advance moves a rollout to its next state or stage, if the conditions for that are met.
 func (s *Steerer) advance(ctx context.Context, t *stepState) error {
 	r := &t.record
 	if r.State.Ended() {

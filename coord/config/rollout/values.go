@@ -11,8 +11,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ValuesOf returns the stable and the staged value of each of r.Changes. The caller needs read
-// permission on the paths. It returns ErrState if r has ended, which discards the staged values.
+// ValuesOf returns, for each path that a rollout changes, the current value and the new value that
+// canaries use. The caller needs read permission on the paths. It returns [ErrState] if the rollout
+// has ended, which discards the canaries' values.
 func ValuesOf(ctx context.Context, t Tree, r *Record) ([]release.Values, error) {
 	if r.State.Ended() {
 		return nil, fmt.Errorf("read the values of staged release %s: %w", r.Name, ErrState)

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-// evidence is the state of a stage at one step of the controller.
+// evidence is what the controller currently knows about the health of a stage's canaries.
 type evidence struct {
 	now      time.Duration // the current course.now
 	interval time.Duration // the heartbeat interval
@@ -17,7 +17,8 @@ type evidence struct {
 	canaries []*reporter   // the processes on the canary hosts
 	absent   []string      // hosts that a stage names but that have not reported
 	changes  []stage.Change
-	// required holds the changes that need evidence even if no canary uses them, by index.
+	// required holds the indexes of the changes that a healthy canary must use before the stage can
+	// pass, even if no canary uses them yet.
 	required map[int]bool
 	metrics  []stage.Condition
 	services []service
@@ -32,7 +33,8 @@ const (
 	pauseStage
 )
 
-// bake measures the time for which a stage has had complete evidence.
+// bake measures how long the canaries of a stage have been known to be healthy. Time during which
+// health reports are missing does not count.
 type bake struct {
 	start    time.Duration // when the stage started
 	last     time.Duration // when judge was last called
@@ -41,8 +43,9 @@ type bake struct {
 	credited time.Duration // when total last grew
 }
 
-// judge decides whether to promote, roll back, pause or keep running a stage whose bake time is
-// want. For the verdict wait, the reason names the missing evidence, if any.
+// judge decides whether a stage has passed, has failed, must be paused or keeps running. To pass,
+// its canaries must have been healthy for the given duration. If the stage keeps running, the
+// reason names any health report that is missing.
 func (b *bake) judge(e *evidence, want time.Duration) (v verdict, reason string) {
 	if reason = e.failure(); reason != "" {
 		return rollBack, reason
@@ -54,8 +57,8 @@ func (b *bake) judge(e *evidence, want time.Duration) (v verdict, reason string)
 	}
 	b.last, b.complete = e.now, reason == ""
 	if reason == "" && b.total >= want {
-		// A heartbeat remains fresh for a while after its sender crashes, so each canary must send
-		// another one after the bake time.
+		// A sender counts as healthy for a while after it crashes, so each canary must send another
+		// heartbeat after the required healthy time has passed.
 		i := slices.IndexFunc(e.canaries, func(p *reporter) bool {
 			return p.seen <= b.credited || !e.isHealthy(p)
 		})
@@ -80,7 +83,7 @@ func (e *evidence) isHealthy(p *reporter) bool {
 	return p.Healthy && !p.unverified && e.now-p.seen <= freshFor(e.interval)
 }
 
-// failure returns the reason to roll back, or "" if there is none.
+// failure returns the reason why the canaries' health calls for a rollback, or "" if it does not.
 func (e *evidence) failure() string {
 	for _, h := range e.hosts {
 		if h.Wrong != "" {
@@ -101,7 +104,8 @@ func (e *evidence) failure() string {
 	return ""
 }
 
-// absenceGap describes a named canary that has not reported, or returns "".
+// absenceGap returns a reason to wait if a host that the stage lists by name has not reported, and
+// otherwise "".
 func (e *evidence) absenceGap() string {
 	if len(e.absent) == 0 {
 		return ""
@@ -110,7 +114,8 @@ func (e *evidence) absenceGap() string {
 		"application, or roll back and correct the stage", e.absent[0])
 }
 
-// valueGap describes a value without a healthy canary, or returns "".
+// valueGap returns a reason to wait if no healthy canary uses one of the release's values, and
+// otherwise "".
 func (e *evidence) valueGap() string {
 	consumer, healthy := make(map[int]string), make(map[int]bool)
 	for _, p := range e.canaries {
@@ -118,7 +123,8 @@ func (e *evidence) valueGap() string {
 			consumer[i], healthy[i] = p.host, healthy[i] || e.isHealthy(p)
 		}
 	}
-	// Deletions come first, because one makes the whole Group of its consumer unhealthy.
+	// Report deleted values first, because they are the root cause: a deletion makes all values in
+	// the same config.Group count as unhealthy.
 	for i, c := range e.changes {
 		if c.Deleted && consumer[i] != "" && !healthy[i] {
 			return fmt.Sprintf("%s still uses %s and has not tested its deletion: roll back, then "+
@@ -142,8 +148,8 @@ func (e *evidence) valueGap() string {
 	return ""
 }
 
-// hostGap returns "" if at least half of the hosts are healthy and report each metric, and a
-// description of the shortfall otherwise.
+// hostGap returns a reason to wait unless at least half of the canary hosts are healthy and report
+// each monitored metric. Otherwise it returns "".
 func (e *evidence) hostGap() string {
 	healthy := make(map[string][]string) // the metrics of each healthy host
 	for _, h := range e.hosts {
@@ -176,7 +182,8 @@ func (e *evidence) hostGap() string {
 	return ""
 }
 
-// serviceGap describes a watched service whose state is inconclusive, or returns "".
+// serviceGap returns a reason to wait if the health of a monitored service is inconclusive, and
+// otherwise "".
 func (e *evidence) serviceGap() string {
 	for i := range e.services {
 		switch s := &e.services[i]; {

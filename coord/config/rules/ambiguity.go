@@ -26,7 +26,8 @@ func caseError(key, want string) error {
 		"applications do: use the rule's spelling", key, want)
 }
 
-// schemaGuard checks the values to which one subschema applies.
+// schemaGuard rejects values that would pass one part of a JSON Schema only because a key has
+// another case or a scalar has another type.
 type schemaGuard struct {
 	schema   *jsonschema.Schema
 	names    map[string][]string   // the keys that the schema mentions, by folded name
@@ -53,7 +54,8 @@ func newSchemaGuard(x *jsonschema.Schema) (*schemaGuard, error) {
 	return g, nil
 }
 
-// checkKeys returns an error for the smallest key that the schema matches only in another case.
+// checkKeys returns an error if a key of the object differs only in case from one that the schema
+// mentions. If several do, it reports the first in sort order.
 func (g *schemaGuard) checkKeys(object map[string]any, spend func(steps int)) error {
 	if len(g.names)+len(g.patterns) == 0 {
 		return nil
@@ -71,7 +73,8 @@ func (g *schemaGuard) checkKeys(object map[string]any, spend func(steps int)) er
 	return nil
 }
 
-// intendedName returns the name or pattern that key matches only if case is ignored, or "".
+// intendedName returns the schema's property name or pattern that the given key matches only if
+// case is ignored, or "" if there is none.
 func (g *schemaGuard) intendedName(key string) (name string) {
 	if names := g.names[document.Fold(key)]; slices.Contains(names, key) {
 		return ""
@@ -88,8 +91,9 @@ func (g *schemaGuard) intendedName(key string) (name string) {
 	return name
 }
 
-// check returns an error if an application could decode v into a value that the schema forbids.
-// A schema with an explicit type decides for itself which types are acceptable.
+// check returns an error if an application could decode v into a value that the schema forbids, for
+// example by converting a string to a number. Types are not checked if the schema specifies them
+// explicitly.
 func (g *schemaGuard) check(v any, in input, spend func(steps int)) error {
 	switch x := g.schema; v := v.(type) {
 	case map[string]any:
@@ -117,8 +121,8 @@ func isNumeric(s string) bool {
 	return notFloat == nil || notDuration == nil
 }
 
-// celGuard is a CEL type adapter that detects lookups of keys that also exist in another case.
-// It serves one document.
+// celGuard is a CEL type adapter that detects when an expression looks up a key that the document
+// also has in different letter case. Each guard is used for one document.
 type celGuard struct {
 	words map[string]bool                 // of the expression being evaluated
 	keys  map[uintptr]map[string][]string // for each map, its keys by folded name
@@ -163,7 +167,8 @@ func (m *guardedMap) checkLookup(key ref.Val) {
 	g := m.guard
 	name, isString := key.Value().(string)
 	_, found := m.object[name]
-	// An existing key that the expression does not mention comes from iterating over the map.
+	// If the key exists but does not appear in the expression's text, the expression must have
+	// obtained it by iterating over the map.
 	if !isString || g.err != nil || found && !g.words[name] {
 		return
 	}

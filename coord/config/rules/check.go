@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// condition is a compiled Check.
+// condition is a compiled CEL expression of a validation rule.
 type condition struct {
 	Check
 	program  cel.Program

@@ -18,7 +18,7 @@ const (
 	TOML Format = "toml"
 	// DotEnv is NAME=value lines. All values are strings. It is never detected automatically.
 	DotEnv Format = "dotenv"
-	// Text disables parsing: checks receive the text as the value.
+	// Text disables parsing: a rule's CEL checks receive the raw text as the variable "value".
 	Text Format = "text"
 )
 
@@ -33,7 +33,8 @@ type input struct {
 	value any                // doc.Value(), or the text
 }
 
-// read prepares data for validation. It parses data only if parse is set.
+// read prepares a znode's data for validation. It parses the data only if the parse argument is
+// true.
 func read(data []byte, f Format, parse bool) (input, *tiers.ValueError) {
 	text, err := document.ReadText(data)
 	if err != nil {

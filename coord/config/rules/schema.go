@@ -30,8 +30,9 @@ type schema struct {
 
 	mu   sync.Mutex // serializes validations
 	left int        // remaining step budget of the running validation
-	// input is the value being checked, and ambiguity the first error of a schemaGuard. The error
-	// bypasses the validator, where "not" or "if" could turn it into success.
+	// input is the value being validated. The ambiguity field holds the first error about a key's
+	// case or a scalar's type; see schemaGuard. That error bypasses the validator, where the
+	// keywords "not" or "if" could turn it into success.
 	input     input
 	ambiguity error
 }
@@ -116,8 +117,8 @@ func (s *schema) check(d input) *tiers.ValueError {
 
 var errSteps = errors.New("validation step limit exceeded: simplify the value or the schema")
 
-// spend deducts steps from the budget, and exits the validation goroutine if the budget is
-// exhausted.
+// spend charges steps to the work limit of the running validation, and exits its goroutine if the
+// limit is exceeded.
 func (s *schema) spend(steps int) {
 	if s.left -= steps; s.left < 0 {
 		runtime.Goexit()
@@ -192,7 +193,7 @@ func (s *schema) instrument(x *jsonschema.Schema, seen map[*jsonschema.Schema]bo
 	return nil
 }
 
-// sizeOf returns the cost of a value in steps, excluding its nested values.
+// sizeOf returns the work that validating a value is charged, excluding its nested values.
 func sizeOf(v any) int {
 	switch v := v.(type) {
 	case string:
@@ -205,8 +206,8 @@ func sizeOf(v any) int {
 	return 0
 }
 
-// pattern compiles a regular expression that deducts its cost from the step budget before each
-// match.
+// pattern compiles a regular expression that charges each match to the validation's work limit
+// before it runs.
 func (s *schema) pattern(text string) (jsonschema.Regexp, error) {
 	re, err := regexp.Compile(text)
 	if err != nil {

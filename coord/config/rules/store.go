@@ -23,8 +23,8 @@ type Stored struct {
 	// Enforced is true if every member enforces the rule. If it is false, a lagging member may
 	// still accept invalid values; call Set again to complete the installation.
 	Enforced bool
-	// Malformed is set by List if the stored rule cannot be decoded. Members reject all values at
-	// and below Prefix until the rule is replaced or removed.
+	// Malformed is set by [List] if the stored rule cannot be decoded. Members reject all values
+	// that the rule covers until it is replaced or removed.
 	Malformed bool
 }
 
@@ -99,9 +99,9 @@ func Set(
 	return bad, err
 }
 
-// enforce makes the tree reject writes that were validated without the given version of the rule.
-// It briefly creates a child of the rule's znode, because the tree treats a rule as enforced once
-// its child list has changed after its data.
+// enforce makes the cluster reject writes that a lagging member validated without the given version
+// of a rule. It signals this by briefly creating a child of the rule's znode: a rule counts as
+// enforced once its child list has changed after its data.
 func enforce(ctx context.Context, t tiers.Tier, path string, version int32) error {
 	wait := time.NewTimer(propagationDelay)
 	defer wait.Stop()
@@ -130,7 +130,8 @@ func Try(ctx context.Context, t Tree, prefix string, r Rule) (bad []BadValue, er
 	return bad, err
 }
 
-// checkExisting implements Try, and also returns the number of unreadable znodes.
+// checkExisting returns the stored values that a rule would reject, and the number of znodes that
+// the caller may not read.
 func checkExisting(
 	ctx context.Context, t Tree, prefix string, r Rule,
 ) (bad []BadValue, hidden int, err error) {

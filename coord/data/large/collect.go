@@ -15,7 +15,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tree is the Collector's interface to the replicated tree on the Raft leader.
+// Tree gives the garbage collector access to the znodes on the Raft leader.
 type Tree interface {
 	// ReadLocal reads the member's local replica, which advances in commit order.
 	ReadLocal(q tiers.Query) (tiers.View, error)
@@ -23,8 +23,8 @@ type Tree interface {
 }
 
 const (
-	// grace is how long an unreferenced chunk list is kept, and therefore how long a writer may
-	// stall.
+	// grace is how long uploaded chunks are kept while no value refers to them, and therefore how
+	// long a writer may stall.
 	grace = 10 * time.Minute
 	// maxRetainedBytes limits the total uncompressed size of the chunks kept for a znode's current
 	// and previous versions.
@@ -38,7 +38,7 @@ const (
 type Collector struct {
 	tree Tree
 	idle map[string]idle // unreferenced chunk lists, by path
-	// versions caches the chunk list of each retained version, by path.
+	// versions caches which chunk list each version in a znode's history refers to, by path.
 	versions map[string]map[versionID]string
 	budget   int // maxRetainedBytes, except in tests
 }
@@ -50,7 +50,7 @@ type versionID struct {
 	number int64
 }
 
-// idle tracks an unreferenced chunk list during its grace period.
+// idle tracks a list of chunks that no value refers to, until it is old enough to be deleted.
 type idle struct {
 	since time.Time
 	there int // number of its chunks that existed at that time
@@ -64,22 +64,22 @@ func NewCollector(tree Tree) *Collector {
 	}
 }
 
-// Forget discards the Collector's state, which restarts all grace periods. Call it when the
-// member's leadership has been interrupted.
+// Forget discards the Collector's state, so that unreferenced chunks are kept for the full ten
+// minutes again. Call it when the member's leadership has been interrupted.
 func (c *Collector) Forget() {
 	clear(c.idle)
 	clear(c.versions)
 }
 
-// Collect makes one pass over all chunk stores, deletes expired garbage, and returns the number of
-// deleted znodes. A store that changes during the pass is left for the next one.
+// Collect deletes the chunks that have been unreferenced for long enough, and returns the number of
+// deleted znodes. If a value is written during the call, its chunks are left for the next call.
 func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 	stores, err := c.read(tiers.PiecesPath, tiers.WantChildren)
 	if err != nil {
 		return 0, ignoreNoNode(err)
 	}
-	// A path gets a new store whenever it is recreated, changes its ACL or holds a small value in
-	// between. All of its stores share one budget.
+	// One path can have several chunk stores, which share one size limit. It gets a new store
+	// whenever it is recreated, changes its ACL or holds a small value in between.
 	byPath := make(map[string][]string)
 	for _, name := range stores.Children {
 		store := tiers.PiecesPath + "/" + name
@@ -102,9 +102,9 @@ func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 	return deleted, err
 }
 
-// collectPath collects garbage in the stores of one path. It reads the stores before the
-// references. A reference added in between has incremented the version of the store's turn znode,
-// which makes the deletion fail.
+// collectPath deletes the unreferenced chunks of one path. It reads the chunks before the
+// references to them. A reference added in between increments the version of the guard znode
+// "turn", which makes the deletion fail.
 func (c *Collector) collectPath(
 	ctx context.Context, path string, stores []string,
 ) (deleted int, err error) {
@@ -148,7 +148,7 @@ func (c *Collector) read(path string, want tiers.Want) (tiers.View, error) {
 	return c.tree.ReadLocal(tiers.Query{Path: path, Want: want, Caller: super})
 }
 
-// content is a snapshot of the znodes in a chunk store.
+// content is a snapshot of a chunk store, the znode subtree that holds the chunks of one path.
 type content struct {
 	turn  int32              // version of the store's turn znode
 	known map[string]bool    // names of all children
@@ -156,8 +156,9 @@ type content struct {
 	later bool               // a chunk list uses a newer release's format
 }
 
-// readStore returns the content of a store, or nil if the znode is not a store. It reads the
-// version of the turn znode first, so that any later change invalidates the result.
+// readStore lists the chunks and chunk lists below a znode, or returns nil if the znode is not a
+// chunk store. It first reads the version of the store's guard znode "turn", so that any later
+// change invalidates the result.
 func (c *Collector) readStore(store string) (*content, error) {
 	turn, err := c.read(store+"/"+turnName, tiers.WantStat)
 	if err != nil {
@@ -187,7 +188,7 @@ func (c *Collector) readStore(store string) (*content, error) {
 }
 
 // retainedLists returns the paths of the chunk lists to keep for path: those of the current value,
-// of staged values, and of the newest previous versions that fit the budget.
+// of values in a rollout, and of as many recent versions as fit the size limit.
 func (c *Collector) retainedLists(path string, lists map[string][]piece) (map[string]bool, error) {
 	staged, err := c.staged(path)
 	if err != nil {
@@ -216,8 +217,8 @@ func (c *Collector) retainedLists(path string, lists map[string][]piece) (map[st
 	return retained, nil
 }
 
-// sweep deletes the expired lists and unreferenced chunks of one store. It returns
-// tiers.ErrBadVersion if the store has gained a reference since x was read.
+// sweep deletes the expired chunk lists and unreferenced chunks of one chunk store. It returns
+// tiers.ErrBadVersion if a writer has added a reference since the store was read.
 func (c *Collector) sweep(
 	ctx context.Context, store string, x *content, retained map[string]bool,
 ) (deleted int, err error) {
@@ -284,7 +285,8 @@ func (c *Collector) references(path string) (needed []string, err error) {
 	return needed, nil
 }
 
-// listOf returns the path of a manifest's chunk list, or "" if data is not a manifest.
+// listOf returns the path of the znode that lists a large value's chunks, given the value's raw
+// znode data. It returns "" for an ordinary value.
 func listOf(path string, data []byte) string {
 	m, ok := manifest.Read(path, data)
 	if !ok {
@@ -293,8 +295,8 @@ func listOf(path string, data []byte) string {
 	return listPath(&m)
 }
 
-// expired reports whether an unreferenced chunk list has outlived its grace period. The period
-// restarts whenever the number of stored chunks changes, because a writer is still uploading.
+// expired reports whether a chunk list has been unreferenced for long enough to be deleted. The
+// wait restarts whenever the number of stored chunks changes, because a writer is still uploading.
 func (c *Collector) expired(list string, pieces []piece, known map[string]bool) bool {
 	there := 0
 	for _, p := range pieces {
@@ -310,8 +312,8 @@ func (c *Collector) expired(list string, pieces []piece, known map[string]bool) 
 	return time.Since(x.since) >= grace
 }
 
-// delete deletes the named children of a store in order. It fails if the store's turn znode no
-// longer has the given version.
+// delete deletes the named children of a chunk store in order. It fails if a writer has since added
+// a reference, which changes the version of the guard znode "turn".
 func (c *Collector) delete(
 	ctx context.Context, store string, names []string, turn int32,
 ) (deleted int, err error) {

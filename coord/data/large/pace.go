@@ -28,7 +28,8 @@ func throttleRead(ctx context.Context) {
 	}
 }
 
-// pauseFor returns the additional pause for a reader whose wake-up was delayed by late.
+// pauseFor returns how much longer a reader pauses between batches of chunks, given how late it
+// woke from a short sleep. A late wake-up indicates CPU contention.
 func pauseFor(late time.Duration) time.Duration {
 	return min(max(late-idleWakeDelay, 0)*16, maxPause)
 }

@@ -35,7 +35,7 @@ type (
 	name  = manifest.ID
 )
 
-// storePath returns the path of the chunk store that a manifest refers to.
+// storePath returns the path of the znode below which a large value's chunks are stored.
 func storePath(m *manifest.Manifest) string {
 	return tiers.PiecesPath + "/" + hex.EncodeToString(m.Store[:])
 }
@@ -103,11 +103,11 @@ func (c *codec) seal(content []byte) []byte {
 
 var errCorrupt = errors.New("corrupt chunk")
 
-// packs pools the buffers for chunks that are decrypted but still compressed.
+// packs is a pool of buffers for chunks that are decrypted but still compressed.
 var packs = sync.Pool{New: func() any { return new([]byte) }}
 
-// open decrypts, decompresses and verifies a chunk, reusing the buffer to if it is large enough. It
-// returns errCorrupt on failure.
+// open decrypts, decompresses and verifies a chunk, reusing the given buffer if it is large enough.
+// It returns errCorrupt on failure.
 func (c *codec) open(p piece, sealed, to []byte) ([]byte, error) {
 	memory := packs.Get().(*[]byte)
 	defer packs.Put(memory)
@@ -178,7 +178,8 @@ func (c *codec) index(from io.ReaderAt, size int64) (*old, error) {
 	})
 }
 
-// has reports whether the old value contained the chunk when it was indexed.
+// has reports whether the reader's earlier version of the value contained the chunk when that
+// version was indexed.
 func (o *old) has(p piece) bool {
 	if o == nil {
 		return false
@@ -187,8 +188,8 @@ func (o *old) has(p piece) bool {
 	return ok
 }
 
-// read copies a chunk from the old value, reusing the buffer to. It returns nil if the old value
-// does not contain the chunk.
+// read copies a chunk from the reader's earlier version of the value, reusing the given buffer. It
+// returns nil if that version does not contain the chunk.
 func (o *old) read(c *codec, p piece, to []byte) []byte {
 	if o == nil {
 		return nil

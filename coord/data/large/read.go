@@ -17,7 +17,7 @@ import (
 const readBatchSize = 8
 
 // ErrGone indicates that chunks of a value no longer exist, usually because the value was replaced
-// during the read. Read the znode again. If it still holds the same manifest, the value is lost.
+// during the read. Read the znode again. If its raw data has not changed, the value is lost.
 var ErrGone = errors.New("the large value's chunks were deleted, probably because it was " +
 	"replaced during the read")
 
@@ -25,16 +25,16 @@ var ErrGone = errors.New("the large value's chunks were deleted, probably becaus
 // value.
 const ManifestSize = manifest.Size
 
-// Size returns the length in bytes of the large value whose manifest is data, the raw data of the
-// znode at path. ok is false if data is an ordinary value rather than a manifest.
+// Size returns the length in bytes of a value that is stored in chunks, given the raw data of its
+// znode. The second result is false if the data is an ordinary value.
 func Size(path string, data []byte) (size int64, ok bool) {
 	m, ok := manifest.Read(path, data)
 	return m.Size, ok
 }
 
-// Read returns the value of the znode at path, given the znode's raw data. If data is a manifest,
-// Read fetches and assembles the chunks; otherwise it returns data. If old is not nil, it is
-// another version of the value, and chunks that it contains are not fetched. Read fails with
+// Read returns the value of the znode at path, given the znode's raw data. If the value is stored
+// in chunks, Read fetches and assembles them; otherwise it returns the data itself. The caller may
+// pass an earlier version of the value as old, to avoid fetching unchanged chunks. Read fails with
 // [ErrGone] if the chunks have been deleted, or with the error of a failed read.
 func Read(
 	ctx context.Context, t tiers.Tier, path string, data, old []byte,
@@ -54,8 +54,9 @@ func Read(
 	return to.Bytes(), nil
 }
 
-// Copy is like Read, but streams the value to a writer instead of holding it in memory. old
-// provides size bytes of another version of the value, which may safely change during the call.
+// Copy is like [Read], but streams the value to a writer instead of holding it in memory. The
+// arguments old and size provide an earlier version of the value, which may safely change during
+// the call.
 func Copy(
 	ctx context.Context, t tiers.Tier, path string, data []byte, to io.Writer, old io.ReaderAt,
 	size int64,
@@ -80,8 +81,9 @@ func Copy(
 	return opError(path, err)
 }
 
-// Same reports whether the first size bytes of old equal the large value whose manifest is data,
-// the raw data of the znode at path. It compares hashes and fetches no chunks.
+// Same reports whether a local copy equals a value that is stored in chunks, given the raw data of
+// the value's znode. The copy is the first size bytes of old. Same compares hashes and fetches no
+// chunks.
 func Same(
 	ctx context.Context, t tiers.Tier, path string, data []byte, old io.ReaderAt, size int64,
 ) (bool, error) {
@@ -107,8 +109,9 @@ func Same(
 	return same && i == len(r.pieces), err
 }
 
-// Check returns ErrGone if data, a version of the znode at path, is a large value that has been
-// garbage-collected. It fetches no chunks: the collector deletes a value's chunk list first.
+// Check returns [ErrGone] if a version of the znode at path can no longer be read, because its
+// chunks have been garbage-collected. It is passed that version's raw data, and fetches no chunks:
+// the collector deletes a value's chunk list first.
 func Check(ctx context.Context, t tiers.Tier, path string, data []byte) error {
 	m, ok := manifest.Read(path, data)
 	if !ok {
@@ -130,9 +133,9 @@ type reader struct {
 	pieces []piece
 }
 
-// fetch reads the znode at path and passes its data to take. If the znode is missing or take finds
-// it corrupt, fetch bypasses agent and relay caches and reads it again. It returns ErrGone for a
-// missing znode, or the error from take.
+// fetch reads the znode at path and passes its data to a callback. If the znode is missing or the
+// callback finds it corrupt, fetch bypasses agent and relay caches and reads it again. It returns
+// ErrGone for a missing znode, or the callback's error.
 func (r *reader) fetch(ctx context.Context, path string, take func([]byte) error) error {
 	q := tiers.Query{Path: path, Want: tiers.WantData}
 	return retryStep(ctx, func() error {
@@ -172,7 +175,7 @@ func (r *reader) list(ctx context.Context) (pieces []piece, err error) {
 	return pieces, err
 }
 
-// content returns the plaintext of a chunk, reusing the buffer to if it is large enough.
+// content returns the plaintext of a chunk, reusing the given buffer if it is large enough.
 func (r *reader) content(ctx context.Context, p piece, to []byte) ([]byte, error) {
 	if had := r.old.read(r.codec, p, to); had != nil {
 		return had, nil
@@ -207,8 +210,8 @@ func (r *reader) copy(ctx context.Context, to io.Writer) error {
 	return nil
 }
 
-// fetchBatch fetches encrypted chunks concurrently. An entry is nil if the old value contains the
-// chunk or the fetch failed.
+// fetchBatch fetches encrypted chunks concurrently. An entry is nil if the fetch failed, or if the
+// reader already has the chunk from an earlier version.
 func (r *reader) fetchBatch(ctx context.Context, some []piece) (sealed [readBatchSize][]byte) {
 	var work sync.WaitGroup
 	for i, x := range some {
@@ -226,8 +229,8 @@ func (r *reader) fetchBatch(ctx context.Context, some []piece) (sealed [readBatc
 	return sealed
 }
 
-// open decodes a chunk that fetchBatch returned, reusing the buffer to if it is large enough. If
-// the chunk is missing or corrupt, open falls back to content.
+// open decodes a chunk that fetchBatch returned, reusing the given buffer if it is large enough. If
+// the chunk is missing or corrupt, open obtains it again.
 func (r *reader) open(ctx context.Context, x piece, sealed, to []byte) ([]byte, error) {
 	if sealed != nil {
 		if content, err := r.codec.open(x, sealed, to); err == nil {

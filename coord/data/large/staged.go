@@ -9,10 +9,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Stage uploads the chunks of a value and returns its manifest, without modifying the znode at
-// w.Path. To publish the value, write the manifest to that znode in a transaction that includes the
-// operations from [Needs]. Otherwise the chunks are deleted after ten minutes. Missing parents are
-// created unless w.SkipParents is set. Errors are the same as for [Put].
+// Stage uploads the chunks of a value and returns its manifest, a small reference to them, without
+// modifying the znode at w.Path. To publish the value, write the manifest to that znode in a
+// transaction that includes the operations from [Needs]. Otherwise the chunks are deleted after ten
+// minutes. Missing parents are created unless w.SkipParents is set. Errors are the same as for
+// [Put].
 func Stage(ctx context.Context, t tiers.Tier, w Write) (data []byte, err error) {
 	if err := w.checkSupported(ctx, t); err != nil {
 		return nil, opError(w.Path, err)
@@ -28,10 +29,10 @@ func Stage(ctx context.Context, t tiers.Tier, w Write) (data []byte, err error) 
 	return data, opError(w.Path, err)
 }
 
-// Needs returns the operations that a transaction must include when it adds a reference to data, a
-// value for the znode at path. They protect the chunks of a large value from garbage collection,
-// and fail the transaction if the chunks are already deleted. For an ordinary value, Needs returns
-// nil.
+// Needs returns the operations that a transaction must include when it writes a manifest, the
+// reference to a large value's chunks. They protect the chunks from garbage collection, and fail
+// the transaction if the chunks are already deleted. Needs returns nil if data is an ordinary value
+// for the znode at path.
 func Needs(path string, data []byte) []tiers.Op {
 	m, ok := manifest.Read(path, data)
 	if !ok {
@@ -41,7 +42,7 @@ func Needs(path string, data []byte) []tiers.Op {
 	return []tiers.Op{check(listPath(&m)), p.turn()}
 }
 
-// staged returns the chunk lists of the values that staged releases hold for path.
+// staged returns the chunk lists of the new values that active rollouts hold for path.
 func (c *Collector) staged(path string) (lists []string, err error) {
 	releases, err := c.read(stage.ValuesPath, tiers.WantChildren)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// stepTimeout bounds the retries of one step while there is no quorum or no reachable member.
+// stepTimeout limits how long one request of a chunked transfer is retried while there is no quorum
+// or no reachable member.
 const stepTimeout = 30 * time.Second
 
 // retryStep calls step until it succeeds, fails permanently, or stepTimeout has passed.
@@ -52,8 +53,8 @@ func opError(path string, err error) error {
 // supports large values.
 const featureLevelWait = 3 * time.Second
 
-// checkSupported returns an error that wraps tiers.ErrTooLarge if the value exceeds Most, or if the
-// route or the cluster's feature level does not support large values.
+// checkSupported returns an error that wraps tiers.ErrTooLarge if the value exceeds the size limit
+// [Most], or if the path's tier or the cluster's feature level does not support large values.
 func (w *Write) checkSupported(ctx context.Context, t tiers.Tier) error {
 	if len(w.Value) > Most {
 		return fmt.Errorf("%w: store the data elsewhere and keep a reference to it in the znode",

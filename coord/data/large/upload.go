@@ -21,7 +21,7 @@ type pendingChunk struct {
 	stored bool
 }
 
-// upload writes the chunks that are not yet in the store.
+// upload writes those chunks of the value that the cluster does not have yet.
 func (p *put) upload(ctx context.Context) error {
 	tell, at := progressOf(ctx), 0
 	var some []pendingChunk
@@ -64,7 +64,7 @@ func (p *put) send(ctx context.Context, some []pendingChunk) error {
 }
 
 // sendOnce makes one attempt to write the chunks that are not yet stored. It returns errCollected
-// if the store has been garbage-collected.
+// if the upload's earlier chunks have been garbage-collected.
 func (p *put) sendOnce(ctx context.Context, some []pendingChunk) error {
 	answers := make([]*tiers.Pending, len(some))
 	for i := range some {
@@ -95,7 +95,7 @@ func (p *put) sendOnce(ctx context.Context, some []pendingChunk) error {
 
 // verifyChunk checks a chunk that already existed, written by another client or by an attempt whose
 // response was lost. A client with only read access to the value could have planted a corrupt
-// chunk; in that case the write restarts with a new store.
+// chunk; in that case the upload starts over in a new location.
 func (p *put) verifyChunk(ctx context.Context, x piece) error {
 	r := &reader{tier: p.tier, m: &p.m, codec: p.codec}
 	_, err := r.content(ctx, x, nil)

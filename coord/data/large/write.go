@@ -26,15 +26,16 @@ type Write struct {
 	// ACL is used if the znode is created. If nil, the open ACL is used. Missing parents are always
 	// created with the open ACL.
 	ACL []tiers.ACL
-	// Caller holds the identities to write as. If it is empty, the application's own identity is
-	// used. Note is a message that is stored in the znode's history with this version.
+	// Caller holds the ACL identities that authorize the write. If it is empty, the application's
+	// own identity is used. The Note field is a message that is stored in the znode's history with
+	// this version.
 	Caller []tiers.Identity
 	Note   string
 	// Refused is the tiers.ErrTooLarge from an earlier attempt to write the value in one
 	// transaction, or nil if there was no such attempt.
 	Refused error
-	// SkipParents makes Stage leave missing parents to the caller's transaction, which can then
-	// choose their ACLs. Put ignores it.
+	// SkipParents keeps [Stage] from creating missing parent znodes, so that the caller's
+	// transaction can create them with ACLs of its choice. [Put] ignores it.
 	SkipParents bool
 }
 
@@ -93,8 +94,8 @@ type put struct {
 var errCollected = errors.New("the large value's chunks were garbage-collected before the upload " +
 	"finished")
 
-// run uploads the value and then calls last to finish the write. It starts over if the chunks are
-// garbage-collected in the meantime.
+// run uploads the value's chunks and then calls the given function to finish the write. It starts
+// over if the chunks are garbage-collected in the meantime.
 func (p *put) run(
 	ctx context.Context, last func(context.Context) (tiers.Stat, error),
 ) (stat tiers.Stat, err error) {
@@ -165,8 +166,8 @@ func (p *put) begin(ctx context.Context) error {
 	return err
 }
 
-// op returns the operation that publishes the manifest: a create or an update, depending on whether
-// the znode was last seen to exist.
+// op returns the operation that makes the znode refer to the uploaded chunks: a create or an
+// update, depending on whether the znode was last seen to exist.
 func (p *put) op() tiers.Op {
 	op := tiers.Op{
 		Kind: tiers.OpSetData, Path: p.Path, Data: p.m.Encode(p.Path), Version: p.Version,
@@ -220,8 +221,8 @@ func (p *put) probeWrite(ctx context.Context) error {
 	}
 }
 
-// ACLs for chunk stores. Any client may read chunks, add chunks and update the turn znode. No other
-// access is granted.
+// These are the ACLs of the znodes that store chunks. Any client may read chunks, add chunks and
+// update the garbage collector's guard znode, "turn". No other access is granted.
 var (
 	readable = []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}
 	growing  = []tiers.ACL{{Perms: tiers.PermCreate, Who: tiers.Anyone}}
@@ -236,8 +237,8 @@ func check(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCheck, Path: path, Version: tiers.AnyVersion}
 }
 
-// turn returns the operation that increments the version of the store's turn znode, which aborts
-// any garbage collection that has not seen the new reference.
+// turn returns the operation that increments the version of the guard znode "turn". That aborts any
+// garbage collection that has not seen the new reference to the chunks.
 func (p *put) turn() tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: turnPath(&p.m), Version: tiers.AnyVersion}
 }
@@ -280,7 +281,8 @@ func (p *put) makeRoot(ctx context.Context) error {
 	return steps.Ensure(ctx, p.tier, tiers.PiecesPath, nil, growing)
 }
 
-// commit publishes the manifest, provided that the chunk list still exists.
+// commit makes the uploaded value visible by writing a reference to its chunks to the znode. It
+// fails if the chunks have been garbage-collected.
 func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 	for {
 		var r tiers.Receipt
@@ -308,8 +310,8 @@ func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 	}
 }
 
-// outcome checks whether a commit with a lost response was applied, by comparing the manifest's
-// unique list ID. If it reports false, the commit may still be applied later.
+// outcome checks whether a write whose response was lost has been applied, by looking for this
+// upload's unique ID in the znode. If it reports false, the write may still be applied later.
 func (p *put) outcome(ctx context.Context) (stat tiers.Stat, applies bool) {
 	v, err := p.tier.Read(ctx, tiers.Query{Path: p.Path, Want: tiers.WantData, Fresh: true})
 	m, ok := manifest.Read(p.Path, v.Data)
