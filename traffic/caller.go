@@ -16,8 +16,8 @@ type Caller struct {
 	// Identities are the client's authenticated identities without secrets, such as "user:alice".
 	// Traffic reports show the first one.
 	Identities []string
-	// Untold excludes the requests from the [Sink], because they are internal or are part of a
-	// request that is already recorded.
+	// Untold excludes the caller's requests from traffic statistics, because they are internal or
+	// are part of a request that is already recorded.
 	Untold bool
 }
 

@@ -55,8 +55,8 @@ func (p *Pace) resetIfIdle(now time.Time) {
 	}
 }
 
-// Chose records that a request was sampled. It recomputes the sampling interval about once per
-// second, and reports whether it did so.
+// Chose records that a request was sampled. About once per second it adapts the sampling rate to
+// the load, and reports whether it did so.
 func (p *Pace) Chose(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

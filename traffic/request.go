@@ -8,8 +8,8 @@ import (
 
 // Request records one client request and its result.
 type Request struct {
-	// For is the record's sampling weight: the number of requests that it represents in aggregates.
-	// It is 1 without sampling, and 0 if the record must not be counted.
+	// For is the sampling weight: the number of requests that this one represents in statistics. It
+	// is 1 without sampling, and 0 if the request must not be counted.
 	For  int
 	At   time.Time     // when the server had received the entire request
 	Took time.Duration // latency until the response, or negative if there was none
@@ -67,12 +67,12 @@ type Left struct {
 	Tag    string
 }
 
-// Sink receives the traffic records of a server. Its methods are called concurrently on the request
-// path, and must return quickly.
+// Sink receives a server's requests and watch events for traffic analysis. Its methods are called
+// concurrently on the request path, and must return quickly.
 type Sink interface {
-	// Sample decides whether to record the next request or event. of is a stable identifier of the
-	// connection. If wanted is true, stands and whole are the values for Request.For and
-	// Request.Whole.
+	// Sample decides whether to record the next request or event of a connection, given a stable
+	// identifier of that connection. The last result is the decision. If it is true, the other
+	// results are the values for [Request.For] and [Request.Whole].
 	Sample(of uint32) (stands int, whole, wanted bool)
 	// Record receives a sampled request or a connection handshake. It must not retain its argument.
 	Record(*Request)

@@ -18,7 +18,8 @@ const (
 	maxHostName = 253
 	maxLabel    = 63
 
-	// byAddressCheck is Instance.By of an instance whose address is unusable.
+	// byAddressCheck is shown as the author of the state (Instance.By) when a watcher marks an
+	// instance as Critical because its address is unusable.
 	byAddressCheck = "address check"
 )
 
@@ -35,7 +36,8 @@ func CheckAddr(addr string) error {
 	return nil
 }
 
-// checkAddr returns errWildcard only if the rest of addr is valid.
+// checkAddr validates a HOST:PORT address. It returns errWildcard if the only problem is a wildcard
+// host, such as 0.0.0.0.
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -116,10 +118,10 @@ func (i *Instance) resolveAddr(node Node) error {
 	return err
 }
 
-// resolveWildcard replaces the host of addr with one of the local addresses. It prefers facing, the
-// address that the cluster sees, unless that belongs to a relay or a NAT gateway. Otherwise it
-// follows the rule of a member that binds to a wildcard: the first global address, IPv4 first.
-// Loopback is a last resort, and only if the cluster itself is reached over loopback.
+// resolveWildcard replaces a wildcard host, such as 0.0.0.0, with an address of this machine. It
+// prefers the address that the cluster sees, unless that belongs to a relay or a NAT gateway.
+// Otherwise it takes the first global address, IPv4 first, as a member does. Loopback is a last
+// resort, and only if the cluster itself is reached over loopback.
 func resolveWildcard(addr string, facing netip.Addr, local []netip.Addr) (string, error) {
 	host, port, _ := net.SplitHostPort(addr) // validated by the caller
 	// Go's dual-stack listeners report [::], so only 0.0.0.0 restricts the address family.

@@ -18,9 +18,9 @@ import (
 
 // Check is a health check for a registered instance. By default, the instance is registered only
 // while it is healthy: it appears after the first successful probe and is deregistered after
-// Failures consecutive failures. With Mark, it stays registered and its State reflects its health.
-// The zero Check performs no checks, so the instance stays registered until the registration is
-// closed.
+// [Check.Failures] consecutive failures. If [Check.Mark] is set, it stays registered and its State
+// reflects its health. The zero Check performs no checks, so the instance stays registered until
+// the registration is closed.
 //
 // Probes never run concurrently. A probe that exceeds Timeout counts as failed, and no new probe
 // starts until it returns. To dampen flapping, an instance that repeatedly fails soon after
@@ -33,24 +33,24 @@ type Check struct {
 	// 5s. Each interval is randomly shortened by up to 10%, so that instances do not probe in
 	// lockstep. Probes are more frequent until the first one succeeds.
 	Every time.Duration
-	// Timeout limits each probe. The default is Every, but at least 1s.
+	// Timeout limits each probe. The default is the probe interval, but at least 1s.
 	Timeout time.Duration
 	// Failures is the number of consecutive failures that make the instance unhealthy. The default
 	// is 1.
 	Failures int
 
-	// Ask is an alternative to Probe that receives the instance's address. Checks that use Ask can
-	// also be run by callers; see [Confirm].
+	// Ask is an alternative to the Probe function that is passed the instance's address. Such a
+	// check can also be run by the service's clients; see [Confirm].
 	Ask func(ctx context.Context, addr string) error
-	// Port names the entry of Instance.Ports whose address is passed to Ask. If it is empty,
-	// Instance.Addr is used.
+	// Port selects the named port, from Instance.Ports, that the Ask function probes. If it is
+	// empty, Instance.Addr is probed.
 	Port string
 	// Passes is the number of consecutive successes that make the instance healthy again. The
 	// default is 1.
 	Passes int
-	// Mark keeps an unhealthy instance registered, as Starting before its first success and as
-	// Critical afterwards. Clients that ignore states, such as release 0.1.0 and ZooKeeper clients,
-	// will still send it requests.
+	// Mark keeps an unhealthy instance registered instead of removing it. Its state is [Starting]
+	// before the first success and [Critical] afterwards. Clients that ignore states, such as
+	// release 0.1.0 and ZooKeeper clients, will still send it requests.
 	Mark bool
 	// TTL, if set, replaces probes with heartbeats. The instance is healthy while
 	// [Registration.Heartbeat] reports success at least once per TTL.

@@ -4,7 +4,7 @@ package discovery
 
 import "os/exec"
 
-// Process groups exist only on Unix.
+// These functions do nothing, because process groups exist only on Unix.
 
 func setProcessGroup(*exec.Cmd) {}
 

@@ -29,7 +29,8 @@ const (
 	maxConcurrentProbes = 32
 )
 
-// confirmer runs the Confirm check against a watcher's instances in rotation.
+// confirmer probes a watcher's instances one after another, to find those that this client cannot
+// reach. See [Confirm].
 type confirmer struct {
 	check Check
 	set   func() *Set
@@ -41,11 +42,11 @@ type confirmer struct {
 	found map[string]string
 }
 
-// probeState is the confirmer's state for one instance. While a probe is in flight, its goroutine
-// owns verdict and prober.
+// probeState is the client-side health check state of one instance. While a probe is in flight, its
+// goroutine owns the verdict and prober fields.
 type probeState struct {
-	// place is the instance's fixed position in the rotation. If it changed as other instances come
-	// and go, an instance could wait for two intervals.
+	// place is the instance's fixed position in the order in which instances are probed. If it
+	// changed as other instances come and go, an instance could go unprobed for two intervals.
 	place   uint64
 	open    atomic.Bool
 	verdict verdict

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// curator is a ServiceInstance of Curator's x-discovery, as its JsonInstanceSerializer writes it.
-// The "id" field is decoded by record, where it has the same meaning.
+// curator is the JSON form of a ServiceInstance in Curator's x-discovery. It omits the "id" field,
+// which Strata's own format decodes with the same meaning.
 type curator struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`

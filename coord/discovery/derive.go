@@ -19,14 +19,15 @@ type derived[V any] struct {
 	next  time.Time // earliest time of the next computation
 }
 
-// deriveCooldownFactor sets the pause after a computation, as a multiple of its duration. A large,
-// constantly changing service thus uses at most about 5% of one CPU.
+// deriveCooldownFactor is how long [Derive] waits before it recomputes a result, as a multiple of
+// the last computation's duration. A large, constantly changing service thus uses at most about 5%
+// of one CPU.
 const deriveCooldownFactor = 20
 
-// Derive returns f applied to the watcher's current set, and caches the result in w until the set
-// changes. Servers use it to precompute responses. While a new result is being computed, and for a
-// short time afterwards, callers get the previous result. key identifies the cache entry; it must
-// be comparable and unique to f.
+// Derive returns the result of calling f on the watcher's current instances, and caches it until
+// they change. Servers use it to precompute responses. While a new result is being computed, and
+// for a short time afterwards, callers get the previous result. The key identifies the cache entry;
+// it must be comparable and unique to f.
 func Derive[V any](w *Watcher, key any, f func(*Set) V) V {
 	kept, ok := w.derived.Load(key)
 	if !ok {

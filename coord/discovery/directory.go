@@ -18,9 +18,11 @@ var ErrTooMany = errors.New("this process has reached its limit of watched servi
 
 const (
 	// unusedFor is how long a service is watched after its last use. It exceeds retainFor, so that
-	// occasional clients get the same mass-loss protection as continuous watchers.
+	// after a mass failure, occasional clients get the last known instances just as continuous
+	// watchers do.
 	unusedFor = 15 * time.Minute
-	// emptyFor replaces unusedFor for a service without instances, which may be a mistyped name.
+	// emptyFor is how long a service without instances is watched after its last use. It is short
+	// because the name may be mistyped.
 	emptyFor = time.Minute
 	// evictInterval is how often a Directory looks for idle services to evict.
 	evictInterval = 30 * time.Second
@@ -55,8 +57,8 @@ type followed struct {
 	last  time.Time // when it was last used. Guarded by Directory.mu
 }
 
-// NewDirectory returns a Directory of the services below dir. The argument most limits how many
-// services it watches at a time. opts are passed to [Follow].
+// NewDirectory returns a Directory of the services below dir. The integer argument is the maximum
+// number of services that it watches at a time. The options are passed to [Follow].
 func NewDirectory(node Reader, dir string, most int, opts ...Option) *Directory {
 	d := &Directory{node: node, dir: dir, limit: most, opts: opts, all: make(map[string]*followed)}
 	d.running, d.stop = context.WithCancel(context.Background())

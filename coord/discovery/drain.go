@@ -61,9 +61,9 @@ func (r *Registration) Drain(ctx context.Context, finish func(context.Context) e
 }
 
 // DrainAtSignal blocks until the process receives one of the signals or ctx is done, and then calls
-// [Registration.Drain] with the timeout within. finish must honor its context for that timeout to
-// hold. The default signals are SIGTERM and os.Interrupt. A process with several instances should
-// call it concurrently for each of them. It is typically the last call in main:
+// [Registration.Drain] with the given timeout. The finish function must honor its context for that
+// timeout to hold. The default signals are SIGTERM and os.Interrupt. A process with several
+// instances should call it concurrently for each of them. It is typically the last call in main:
 //
 //	return reg.DrainAtSignal(ctx, 25*time.Second, server.Shutdown)
 func (r *Registration) DrainAtSignal(

@@ -96,8 +96,9 @@ func isWorldReadable(acl []tiers.ACL) bool {
 	})
 }
 
-// take returns and clears the pending changes. It sets the tracking limit to the number of known
-// instances, so that a full read never costs more than the events that triggered it.
+// take returns and clears the pending changes. The number of known instances becomes the limit on
+// how many changes are tracked individually, so that rereading the whole service never costs more
+// than the events that caused it.
 func (e *events) take(known int) (all bool, names map[string]znodeUpdate) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -106,7 +107,8 @@ func (e *events) take(known int) (all bool, names map[string]znodeUpdate) {
 	return all, names
 }
 
-// restore puts back the changes that take returned, without overwriting newer events.
+// restore marks changes as pending again after a failed attempt to apply them. It does not
+// overwrite newer events.
 func (e *events) restore(all bool, names map[string]znodeUpdate) {
 	defer e.wake.Set()
 	e.mu.Lock()

@@ -59,8 +59,8 @@ type record struct {
 	TTL   string            `json:"ttl,omitempty"` // a duration such as 30s
 }
 
-// anyForm combines the fields of all formats, so that one pass can decode any of them. Fields with
-// the same name have the same meaning in every format.
+// anyForm combines the JSON fields of all registration formats, so that one pass can decode any of
+// them. Fields with the same name have the same meaning in every format.
 type anyForm struct {
 	record
 	serverSet
@@ -124,8 +124,9 @@ func recordOf(i *Instance) *record {
 	return r
 }
 
-// decode returns the instance that the znode called name represents. ok is false if it represents
-// none. An instance with an unusable address is Critical, whatever its data specifies.
+// decode parses a child znode of a service as an instance. The boolean result is false if the znode
+// is not an instance. An instance with an unusable address is Critical, whatever its data
+// specifies.
 func decode(name string, data []byte) (i Instance, ok bool) {
 	i = Instance{ID: name, Addr: name, Data: data, Form: FormOther, Weight: 1}
 	x := parseForms(data)
@@ -165,8 +166,9 @@ func parseForms(data []byte) (x anyForm) {
 	return x
 }
 
-// setEndpoint sets the address from a form with separate host and port fields. If these are
-// incomplete and the znode name is a usable address, it keeps the name and returns false.
+// setEndpoint sets the instance's address from a registration format with separate host and port
+// fields. If these are incomplete and the znode name is a usable address, it keeps the name and
+// returns false.
 func (i *Instance) setEndpoint(host string, port int) bool {
 	if (host == "" || !validPort(port)) && checkAddr(i.ID) == nil {
 		return false
@@ -175,7 +177,7 @@ func (i *Instance) setEndpoint(host string, port int) bool {
 	return true
 }
 
-// applyTo copies the fields of a FormStrata record to i.
+// applyTo copies the fields of a registration in Strata's own JSON format to the instance i.
 func (r *record) applyTo(i *Instance) {
 	i.Form, i.Meta, i.Load = FormStrata, r.Meta, max(r.Load, 0)
 	if r.Addr != "" {

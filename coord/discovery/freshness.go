@@ -11,15 +11,18 @@ import (
 )
 
 const (
-	// pollInterval is about how often a watcher verifies that it would receive changes.
+	// pollInterval is roughly how often a watcher checks that it is still in contact with the
+	// cluster and would receive changes.
 	pollInterval           = 5 * time.Second
 	failClosedPollInterval = time.Second
-	// pollTimeout limits that verification. It is longer than an election.
+	// pollTimeout limits a watcher's periodic check that it is up to date. It is longer than a
+	// leader election.
 	pollTimeout = 3 * time.Second
-	// maxAge is the staleness at which a service counts as partitioned. Members exchange digests
-	// more often, and agents receive a feed update twice a second.
+	// maxAge is how stale a watcher's data may be before the watcher considers itself partitioned.
+	// It is much longer than the intervals at which members and agents normally synchronize.
 	maxAge = 30 * time.Second
-	// failClosedMaxAge is how long a fail-closed service is served without contact to a quorum.
+	// failClosedMaxAge is how long a service with the fail-closed policy keeps its instances
+	// without contact to a quorum. After that, callers get none.
 	failClosedMaxAge = 5 * time.Second
 )
 
@@ -39,8 +42,9 @@ func (w *Watcher) nextPoll() time.Duration {
 	return jitter(pollInterval)
 }
 
-// poll verifies that the watcher would receive changes, and applies the rules that depend on time.
-// It reports whether Instances has changed.
+// poll runs periodically. It checks that the watcher would still receive changes, rereads the
+// service's settings and applies time limits. It reports whether the result of Instances has
+// changed.
 func (w *Watcher) poll(ctx context.Context) (changed bool) {
 	if w.tier.Contract(w.dir).Generation != w.generation {
 		w.events.wake.Set() // a service that was already empty gets no event
@@ -56,7 +60,8 @@ func (w *Watcher) poll(ctx context.Context) (changed bool) {
 		w.noteAsOf(began)
 	}
 	changed = w.commit(changed)
-	// On a route that works without a quorum, local changes still arrive.
+	// Staleness is not an error on a gossip-replicated path, because changes on this side of a
+	// partition still arrive.
 	if errors.As(err, new(staleError)) && w.tier.Contract(w.dir).MinorityWritable &&
 		!w.builder.closed {
 		err = nil
@@ -88,7 +93,8 @@ func (w *Watcher) probe(ctx context.Context) error {
 	return err
 }
 
-// staleness returns a staleError if a read of that age may lack changes, and otherwise nil.
+// staleness returns a staleError if data of the given age is too old to count as current, and
+// otherwise nil.
 func (w *Watcher) staleness(age time.Duration) error {
 	if tiers.Alone(w.node) {
 		return staleError{errNoQuorum}

@@ -8,26 +8,29 @@ import (
 )
 
 const (
-	// defaultLossFraction is the fraction of a service that may be lost without triggering
-	// mass-loss protection.
+	// defaultLossFraction is the fraction of a service's instances that may disappear unexpectedly
+	// before a watcher suspects the infrastructure and keeps using them. See [KeptLost].
 	defaultLossFraction = 0.5
-	// minProtectedSize is the smallest service in which a partial loss triggers the protection.
+	// minProtectedSize is the number of instances that a service needs for a watcher to keep using
+	// instances that have disappeared. A smaller service gets this protection only if no ready
+	// instance remains.
 	minProtectedSize = 4
-	// lossWindow is the time within which losses count as one event. It exceeds the time over which
-	// the sessions of a failed member expire.
+	// lossWindow is the period within which unexpected disappearances of instances count as one
+	// mass failure. It exceeds the time over which the sessions of a failed member expire.
 	lossWindow = 30 * time.Second
-	// retainFor is how long lost instances are retained beside registered ones.
+	// retainFor is how long a watcher keeps using instances that disappeared in a mass failure, if
+	// other instances are still registered.
 	retainFor = 10 * time.Minute
 	// maxLosses limits how many recently vanished instances a watcher remembers.
 	maxLosses = 1 << 15
 )
 
-// KeepLost sets the fraction of a service that may be lost within 30 seconds before the watcher
-// retains the lost instances: see [KeptLost]. The default is 0.5. With 1, instances are retained
-// only if none remains.
+// KeepLost sets the fraction of a service's instances that may disappear unexpectedly within 30
+// seconds. If more do, the watcher suspects the infrastructure and keeps using them: see
+// [KeptLost]. The default is 0.5. With 1, it does so only if no ready instance remains.
 func KeepLost(part float64) Option { return func(o *options) { o.part = part } }
 
-// loss is the removal of an instance.
+// loss records that an instance disappeared unexpectedly, for example because its session expired.
 type loss struct {
 	id       string
 	instance *Instance // its last state; nil if that is unknown, or if it has registered again
@@ -36,9 +39,10 @@ type loss struct {
 	siblings int       // remaining instances at the time; see tiers.Loss
 }
 
-// guard implements mass-loss protection (ADR 47). It assumes that every removal is a loss until
-// confirm replaces its list with the member's, which omits the removals that clients requested. It
-// has no clock, and belongs to the watcher's goroutine.
+// guard detects when most instances of a service disappear at once, so that the watcher can keep
+// using them (mass-loss protection, ADR 47). It treats every removal as unexpected until the member
+// supplies its own list, which omits the removals that clients requested. It has no clock, and
+// belongs to the watcher's goroutine.
 type guard struct {
 	fraction    float64
 	losses      []*loss // oldest first
@@ -50,8 +54,7 @@ func newGuard(fraction float64) guard {
 	return guard{fraction: fraction, byID: make(map[string]*loss)}
 }
 
-// removed records that an instance has disappeared. registered is the number of instances that
-// remain.
+// removed records that an instance has disappeared, and how many instances remain registered.
 func (g *guard) removed(last *Instance, registered int, now time.Time) {
 	l := &loss{id: last.ID, instance: last, at: now, seen: now, siblings: registered}
 	if n := len(g.losses); n > 0 { // continue on the member's clock
@@ -67,7 +70,7 @@ func (g *guard) removed(last *Instance, registered int, now time.Time) {
 	}
 }
 
-// added records that an instance has appeared. registered is the new number of instances.
+// added records that an instance has appeared, and how many instances are now registered.
 func (g *guard) added(id string, registered int) {
 	if len(g.losses) == 0 {
 		return
@@ -80,7 +83,8 @@ func (g *guard) added(id string, registered int) {
 	latest.siblings, g.unconfirmed = max(latest.siblings, registered), true
 }
 
-// confirm replaces the losses with those that the member reports.
+// confirm replaces the disappearances that the watcher has observed with the member's list, which
+// omits deliberate deregistrations.
 func (g *guard) confirm(reported []tiers.Loss, now time.Time) {
 	known := g.byID
 	g.losses, g.byID = make([]*loss, len(reported)), make(map[string]*loss, len(reported))
@@ -102,19 +106,21 @@ func (g *guard) confirm(reported []tiers.Loss, now time.Time) {
 	}
 }
 
-// mayProtect reports in constant time whether there are enough losses to trigger the protection,
-// given the number of registered instances that are ready.
+// mayProtect is a constant-time precheck: it reports whether enough instances have disappeared that
+// they might have to be kept in use. Its argument is the number of registered instances that are
+// ready.
 func (g *guard) mayProtect(ready int) bool {
 	n := len(g.byID)
 	return n > 0 && (ready == 0 || float64(n) > g.fraction*float64(n+ready))
 }
 
-// protect returns the losses to retain. eligible reports whether a lost instance would be ready if
-// it were registered. ready is the number of registered instances that are ready, and unreadySince
-// holds the sorted times since which the others have not been.
+// protect returns the vanished instances that callers should keep using, because too many
+// disappeared at once. The function eligible reports whether such an instance would be ready if it
+// were registered. The argument ready counts the registered instances that are ready, and
+// unreadySince holds the sorted times since which the others have not been.
 //
-// The survivors of a loss are counted as of that loss or any later time, whichever is more. Hence a
-// later drain or deregistration never revives instances that were lost before.
+// Each disappearance is compared with the highest number of surviving instances since then. A later
+// drain or deregistration therefore never revives instances that vanished before.
 func (g *guard) protect(
 	eligible func(*Instance) bool, ready int, unreadySince []time.Time, now time.Time,
 ) []*loss {

@@ -122,7 +122,8 @@ func (r *Registration) applyCheckResult(err error) {
 	r.setCheckedState(state, err)
 }
 
-// byCheck is the Instance.By of a state that the health check set. It is stored in znodes.
+// byCheck is shown as the author of the state (Instance.By) when the health check set it. It is
+// stored in znodes.
 const byCheck = "its check"
 
 // setCheckedState records the state that the health check determined, and publishes it unless the

@@ -22,8 +22,9 @@ type Instance struct {
 	// an IP address or a qualified host name without a port is also accepted.
 	Addr string
 	Meta map[string]string // application metadata; shared, so it must not be modified
-	// Data is the znode's raw data. If it is set, Register writes it verbatim; otherwise Register
-	// encodes the instance in its Form. It is shared and must not be modified.
+	// Data is the raw data of the instance's znode. If it is set, Register writes it verbatim;
+	// otherwise Register encodes the instance in the format that Form selects. It is shared and
+	// must not be modified.
 	Data []byte
 
 	// Check is the health check that Register runs for the instance. It is empty in instances that
@@ -36,8 +37,8 @@ type Instance struct {
 	// Weight is the instance's relative share of the requests, from 0.001 to 1000. The default is
 	// 1. It is mirrored in Meta["weight"].
 	Weight float64
-	// Zone is the instance's location, for callers that use [InZone]. It is mirrored in
-	// Meta["zone"].
+	// Zone is the instance's location, such as an availability zone, for callers that use [InZone].
+	// It is mirrored in Meta["zone"].
 	Zone string
 	// Version is the version of the application. It is mirrored in Meta["version"].
 	Version string
@@ -51,7 +52,7 @@ type Instance struct {
 	By    string    // who set State; empty if the registering application did
 	Why   string    // optional human-readable reason for State
 
-	// Form is the format of Data. The default is FormStrata.
+	// Form is the format in which the instance is stored in its znode. The default is [FormStrata].
 	Form Form
 	// TTL is the renewal deadline of an instance that a server keeps registered on the
 	// application's behalf; see package discoveryhttp. It is 0 if the application holds the
@@ -63,11 +64,13 @@ type Instance struct {
 	kept   bool // treated as ready although it is Unreachable; see KeptLost
 }
 
-// Ready reports whether the instance receives requests, either because its state allows it or
-// because the rule [KeptLost] keeps it in service.
+// Ready reports whether the instance receives requests. That normally depends on its state. An
+// Unreachable instance is also ready while most of the service appears to have failed at once; see
+// [KeptLost].
 func (i *Instance) Ready() bool { return i.kept || i.State.TakesCalls() }
 
-// Retained reports whether the instance is in a [Set] although its registration was lost.
+// Retained reports whether the instance is no longer registered, but is still listed because most
+// of the service disappeared at once. See [KeptLost].
 func (i *Instance) Retained() bool { return i.lost }
 
 // AddrOf returns the host:port address of a named port in Ports, or "" if there is no such port.
@@ -96,9 +99,9 @@ const (
 	maxWeight = 1000
 )
 
-// complete validates i, applies defaults and encodes Data. old is the instance before an update, or
-// the zero Instance. service is the name of the service's znode, and born is the time of the first
-// registration.
+// complete validates the instance, applies defaults and encodes its Data. It is passed the instance
+// before the update (zero for a new one), the name of the service's znode, and the time of the
+// first registration.
 func (i *Instance) complete(old *Instance, service string, born time.Time) error {
 	if i.ID == "" {
 		i.ID = i.defaultID()
@@ -139,8 +142,8 @@ func (i *Instance) complete(old *Instance, service string, born time.Time) error
 	return nil
 }
 
-// syncMeta reconciles Zone, Version and Weight with their Meta entries. The side that differs from
-// old wins; if both differ, the field wins.
+// syncMeta keeps the fields Zone, Version and Weight equal to their copies in Meta. Whichever of
+// the two the update has changed wins; if it changed both, the field wins.
 func (i *Instance) syncMeta(old *Instance) error {
 	settled := func(field, was *string, name string) {
 		if *field == *was {

@@ -38,21 +38,22 @@ func fetchInstance(
 	return i, v, nil
 }
 
-// Mark sets the state of an instance as an operator. by and why are shown to users.
+// Mark sets the state of an instance as an operator. The arguments by and why are the operator's
+// name and reason, which every client can read.
 //
-// Draining takes the instance out of service until a mark of Passing or Warning lifts the drain.
-// The drain is recorded in the service's [Settings], so it survives health changes, updates and
-// re-registration, and works for data in any form. Lifting it restores the instance's own state,
-// and does not require the instance to be registered. by and why are public.
+// The state Draining takes the instance out of service until Mark is called with Passing or
+// Warning. The drain is recorded in the service's [Settings], so it survives health changes,
+// updates and re-registration, and works for znode data in any format. Ending it restores the
+// instance's own state, and does not require the instance to be registered.
 //
-// The mark is also written to the instance's data, for readers that do not know settings. That
-// copy lasts until the instance's process sets another state or registers anew. It is the only
-// effect of other states, and the fallback if the settings cannot be written: use [MarkWith] to
-// detect that case.
+// The state is also written to the instance's znode, for readers that do not know settings. That
+// copy lasts until the instance's process sets another state or registers anew. For states other
+// than Draining, Mark writes only this copy. It also falls back to the copy if the settings cannot
+// be written: use [MarkWith] to detect that case.
 //
 // Mark retries until ctx ends. It fails with tiers.ErrNoNode if the instance is unknown, and with
-// tiers.ErrBadArguments if the mark can be neither recorded nor expressed in the instance's data:
-// see [FormOther].
+// tiers.ErrBadArguments if the state can be stored neither in the settings nor in the instance's
+// znode: see [FormOther].
 func Mark(
 	ctx context.Context, node Reader, dir, id string, state State, by, why string,
 ) error {
@@ -70,13 +71,14 @@ type MarkOptions struct {
 
 // MarkResult describes a successful [MarkWith].
 type MarkResult struct {
-	// NotDurable is the reason why a drain, or its removal, was written only to the instance's
-	// data: for example, the cluster has no quorum or is below feature level 2. The operator should
-	// repeat the call later. It is nil if the settings are up to date.
+	// NotDurable is nil if a drain, or its removal, was stored in the service's settings. Otherwise
+	// it is the reason why only the instance's znode was changed, such as a missing quorum or a
+	// feature level below 2. The operator should then repeat the call later.
 	NotDurable error
 }
 
-// MarkWith is like [Mark], but takes options and reports whether the change is durable.
+// MarkWith is like [Mark], but takes options and reports whether the change was stored so that it
+// survives a new registration of the instance.
 func MarkWith(
 	ctx context.Context, node Reader, dir, id string, state State, opts MarkOptions,
 ) (result MarkResult, err error) {
@@ -99,7 +101,8 @@ func MarkWith(
 	return result, m.store(ctx, nil)
 }
 
-// drain records the drain and copies it to the instance's data.
+// drain takes the instance out of service. It records the drain in the service's settings, and also
+// sets the state in the instance's znode.
 func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 	i, err := m.readInstance(ctx)
 	switch {
@@ -125,8 +128,9 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 	})
 	switch {
 	case recordErr == nil:
-		// The drain is in force, so the copy is best effort. It must not replace a state that
-		// already keeps calls away: lifting the drain could not restore that state.
+		// The drain is already stored in the settings, so writing it to the instance's znode is
+		// best effort. Do not overwrite a state that already keeps calls away, because ending the
+		// drain could not restore that state.
 		_ = m.store(ctx, func(i *Instance) bool {
 			return !i.State.TakesCalls() && i.By == ""
 		})
@@ -140,7 +144,8 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 	return MarkResult{NotDurable: recordErr}, nil
 }
 
-// lift deletes the recorded drain, if there is one, and removes its copy from the instance's data.
+// lift ends an operator's drain. It deletes the drain from the service's settings, if it is there,
+// and resets the state in the instance's znode.
 func (m *marking) lift(ctx context.Context) (MarkResult, error) {
 	recorded := false
 	err := m.updateSettings(ctx, func(s *settings) bool {
@@ -159,7 +164,8 @@ func (m *marking) lift(ctx context.Context) (MarkResult, error) {
 		return MarkResult{}, m.store(ctx, nil)
 	}
 	err = m.store(ctx, func(i *Instance) bool { return !i.hasDrainMark() })
-	// In these cases the drain was not copied to the data either.
+	// In these cases the drain was never written to the instance's znode, so there is nothing to
+	// reset.
 	if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrBadArguments) ||
 		errors.Is(err, tiers.ErrNoAuth) && !m.sawDrainMark {
 		err = nil
@@ -167,15 +173,17 @@ func (m *marking) lift(ctx context.Context) (MarkResult, error) {
 	return MarkResult{}, err
 }
 
-// override lifts a drain through the instance's data alone, because the settings could not be
-// updated.
+// override ends a drain when the service's settings cannot be updated. It writes a newer state to
+// the instance's znode, which takes precedence over the drain in the settings.
 func (m *marking) override(ctx context.Context, cause error) (MarkResult, error) {
 	var skip func(*Instance) bool
-	// If even the replica is unreadable, the mark's timestamp usually overrides a record anyway.
+	// If even the local copy of the settings is unreadable, proceed anyway: the new state's
+	// timestamp is usually later than that of any stored drain.
 	if s, err := m.settings().readReplica(ctx); err == nil {
 		record, recorded := s.drains[drainKey(m.id)]
 		if _, listed := s.drains[m.id]; recorded || listed {
-			// Only this form can store the time of a mark.
+			// Only Strata's own format stores when a state was set, which is needed to override the
+			// drain.
 			if i, err := m.readInstance(ctx); err != nil || i.Form != FormStrata {
 				return MarkResult{}, fmt.Errorf("lift recorded drain of instance %s: %w", m.path,
 					cause)
@@ -194,8 +202,8 @@ func (m *marking) settings() settingsStore {
 	return settingsStore{tiers.Uncopied(m.tier), m.dir}
 }
 
-// updateSettings applies change to the service's settings. It gives up early if the instance's data
-// can be written without a quorum instead.
+// updateSettings modifies the service's settings with the given function, which requires a quorum.
+// It gives up early if the instance's znode can be written without a quorum instead.
 func (m *marking) updateSettings(ctx context.Context, change func(*settings) bool) error {
 	update := func(ctx context.Context) error { return m.settings().update(ctx, change) }
 	if !m.tier.Contract(m.path).MinorityWritable {
@@ -214,7 +222,8 @@ func (m *marking) readInstance(ctx context.Context) (*Instance, error) {
 	return i, err
 }
 
-// isRetained reports whether watchers list the instance although its znode is gone.
+// isRetained reports whether watchers still list the instance although its znode is gone, as they
+// do after a mass failure.
 func (m *marking) isRetained(ctx context.Context) bool {
 	w, err := Follow(ctx, m.node, m.dir)
 	if err != nil {
@@ -224,13 +233,14 @@ func (m *marking) isRetained(ctx context.Context) bool {
 	return w.Set().Get(m.id) != nil
 }
 
-// hasDrainMark reports whether the state may stem from an operator's drain. Other forms than
-// FormStrata do not store who set the state.
+// hasDrainMark reports whether the instance is draining and an operator may have set that state.
+// Only Strata's own format stores who set it, so any drain counts in other formats.
 func (i *Instance) hasDrainMark() bool {
 	return i.State == Draining && (i.Form != FormStrata || i.markedByOperator())
 }
 
-// stampAfter returns the current time, or the first timestamp after t if another clock is ahead.
+// stampAfter returns a timestamp that is later than t. That is the current time, unless t comes
+// from a clock that is ahead.
 func stampAfter(t time.Time) time.Time {
 	if now := stamp(time.Now()); now.After(t) {
 		return now

@@ -10,16 +10,18 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// drainMark is the state that a registration keeps while its data holds an operator's drain.
+// drainMark is what a registration remembers while an operator has drained its instance, so that it
+// can restore the instance's own state afterwards.
 type drainMark struct {
-	// ownState and ownWhy are what the application had set before the drain.
+	// ownState and ownWhy are the state and reason that the application had set before the
+	// operator's drain.
 	ownState State
 	ownWhy   string
-	// recorded is set once the drain has been seen in the service's settings.
+	// recorded is true once the operator's drain has been seen in the service's settings.
 	recorded bool
 }
 
-// begin records the application's own state, in previous, before an operator's drain replaces it.
+// begin saves the state that the application had set, before an operator's drain replaces it.
 func (d *drainMark) begin(previous *Instance) {
 	d.recorded = false
 	switch {
@@ -30,8 +32,8 @@ func (d *drainMark) begin(previous *Instance) {
 	}
 }
 
-// end restores the instance's own state in next after an operator has lifted the drain. checked is
-// the latest result of the health check.
+// end restores the instance's own state after an operator has ended a drain. It takes the latest
+// result of the health check into account.
 func (d *drainMark) end(next *Instance, checked State) {
 	switch {
 	case !checked.TakesCalls():
@@ -39,8 +41,9 @@ func (d *drainMark) end(next *Instance, checked State) {
 	case !d.ownState.TakesCalls():
 		next.State, next.By, next.Why = d.ownState, "", d.ownWhy
 	case next.State == Passing && (d.ownState == Warning || checked == Warning):
-		// By stays, because the mark may have to override a recorded drain. The next begin then
-		// cannot recognize the state as the application's, so d keeps it.
+		// Keep the operator as the state's author, because the state may have to override a drain
+		// in the settings. A later drain then cannot recognize the state as the application's own,
+		// so keep the saved copy too.
 		next.State, next.Why = Warning, d.ownWhy
 		d.recorded = false
 		return
@@ -48,9 +51,10 @@ func (d *drainMark) end(next *Instance, checked State) {
 	*d = drainMark{}
 }
 
-// followRecordedDrain removes a drain mark whose record has been deleted. [Mark] cannot remove it
-// from an instance that is not registered, and the registration would restore it. It runs after
-// the znode is written, so either Mark sees the znode or this read sees the deletion.
+// followRecordedDrain ends the instance's drain if an operator has deleted it from the service's
+// settings. [Mark] cannot reset an instance that is not registered, so registering again would
+// bring the drain back. This runs after the znode is written, so either Mark sees the znode or this
+// read sees the deletion.
 func (r *Registration) followRecordedDrain(ctx context.Context) error {
 	r.mu.Lock()
 	is, registered := r.is, r.registered
@@ -90,8 +94,9 @@ func (r *Registration) followRecordedDrain(ctx context.Context) error {
 	return err
 }
 
-// adoptExternalMark checks whether another client has modified the znode with [Mark], and adopts
-// that state. want is the data that the registration wrote, and at is the znode's current metadata.
+// adoptExternalMark checks whether an operator has changed the instance's state with [Mark], and
+// adopts that state instead of overwriting it. It is passed the data that the registration wrote
+// and the znode's current metadata.
 func (r *Registration) adoptExternalMark(ctx context.Context, want *wanted, at *tiers.Stat) error {
 	if at.Mzxid == r.seen.Mzxid {
 		return nil
@@ -111,7 +116,7 @@ func (r *Registration) adoptExternalMark(ctx context.Context, want *wanted, at *
 	return nil
 }
 
-// applyMark adopts the operator's mark in the znode data found, if it contains one.
+// applyMark adopts the state in the given znode data, if an operator set it.
 func (r *Registration) applyMark(found []byte) {
 	r.updating.Lock()
 	defer r.updating.Unlock()

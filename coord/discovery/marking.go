@@ -12,10 +12,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// unknownOperator is the Instance.By of a mark whose author is unknown.
+// unknownOperator is shown as the author (Instance.By) of a state that an unnamed operator set.
 const unknownOperator = "an operator"
 
-// marking holds the state of one call to Mark.
+// marking is one call to [Mark] in progress: an operator's change of an instance's state.
 type marking struct {
 	node          Reader
 	tier          tiers.Tier
@@ -32,12 +32,12 @@ type marking struct {
 	shown  State     // the state as written; not every format can express every state
 }
 
-// markVerifyDelay is the pause before a mark is read back on tiers without conditional writes,
-// where the instance's process may have overwritten it concurrently.
+// markVerifyDelay is how long Mark waits before it reads back the state that it wrote. On tiers
+// without conditional writes, the instance's process may have overwritten that state concurrently.
 const markVerifyDelay = 500 * time.Millisecond
 
-// store writes the mark to the instance's data, and retries until ctx ends. It leaves the data
-// unchanged if skip is not nil and returns true.
+// store writes the operator's state to the instance's znode, and retries until ctx ends. It writes
+// nothing if the optional skip function returns true for the instance.
 func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 	var backoff retry.Backoff
 	for {
@@ -64,9 +64,9 @@ func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 	}
 }
 
-// isApplied reports whether the instance's data contains the mark. A health check may have changed
-// the state since, so the timestamp is compared. For formats without one, a second write counts as
-// success.
+// isApplied reports whether the operator's state has reached the instance's znode. It compares
+// timestamps, because a health check may have changed the state since. In formats without a
+// timestamp, it compares the state and accepts any result after the second write.
 func (m *marking) isApplied(i *Instance) bool {
 	switch {
 	case m.writes == 0:
@@ -103,7 +103,7 @@ func (m *marking) write(
 	return nil
 }
 
-// encodeMark returns the instance's data with the mark applied.
+// encodeMark returns the instance's znode data with the state that the operator requested.
 func (m *marking) encodeMark(i *Instance, data []byte) ([]byte, error) {
 	all := make(fields)
 	if err := json.Unmarshal(data, &all); err != nil {
@@ -165,9 +165,9 @@ func (f fields) object(name string) (fields, error) {
 	return o, json.Unmarshal(f[name], &o)
 }
 
-// isMark reports whether the state in read was set by an operator rather than by the registration,
-// whose own state is was. Both must have the same Form. It fills in the fields of read that the
-// format does not store.
+// isMark reports whether an operator changed the instance's state, by comparing the instance that
+// was read with the one that the registration wrote. Both must have the same Form. It fills in the
+// fields of the former that the format does not store.
 func isMark(was, read *Instance) bool {
 	switch was.Form {
 	case FormStrata:

@@ -20,11 +20,12 @@ const (
 	// minTimeout is the shortest wait that counts against a host. A request that arrives with its
 	// deadline nearly spent is no evidence of a fault.
 	minTimeout = 50 * time.Millisecond
-	// ejectionRetention is how long an expired ejection is kept for a host that is not used again.
+	// ejectionRetention is how long a host's failure is remembered after the host may be used
+	// again, if no request goes to it.
 	ejectionRetention = 5 * time.Minute
 )
 
-// outcome is what one attempt reveals about its host.
+// outcome is what one HTTP request reveals about the health of its host.
 type outcome uint8
 
 const (
@@ -34,8 +35,8 @@ const (
 	timedOut
 )
 
-// classify returns the outcome of an attempt that began at start and returned err. ctx is the
-// caller's context.
+// classify decides what a request's error and start time reveal about the health of its host. ctx
+// is the caller's context.
 func classify(ctx context.Context, start time.Time, err error) outcome {
 	if err == nil {
 		return responded
@@ -57,8 +58,9 @@ func classify(ctx context.Context, start time.Time, err error) outcome {
 	return inconclusive
 }
 
-// deadlinePassed reads the clock instead of ctx.Err, because http.Client.Timeout can abort a
-// request through Request.Cancel just before the context expires.
+// deadlinePassed reports whether the deadline of ctx has passed. It reads the clock instead of
+// ctx.Err, because http.Client.Timeout can abort a request through Request.Cancel just before the
+// context expires.
 func deadlinePassed(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ok && !time.Now().Before(deadline)
@@ -70,15 +72,17 @@ func isDialError(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// outliers implements passive outlier ejection. When an ejection expires, the host receives one
-// trial request, and returns to full service if it responds. The zero value is ready to use.
+// outliers temporarily ejects hosts from load balancing when requests to them fail. When an
+// ejection expires, the host receives one trial request, and returns to full service if it
+// responds. The zero value is ready to use.
 type outliers struct {
 	mu    sync.Mutex
 	hosts map[string]*hostHealth // by Instance.Addr; only hosts that are in use or ejected
 	swept time.Time              // when expired ejections were last deleted
 }
 
-// hostHealth is the record of one host. It is guarded by outliers.mu.
+// hostHealth tracks one host's requests, and whether it is excluded from load balancing after
+// failures. It is guarded by outliers.mu.
 type hostHealth struct {
 	inFlight  int
 	responses uint64
@@ -96,8 +100,9 @@ type attempt struct {
 	trial     time.Time // for a trial request, the value that it gave host.until
 }
 
-// begin starts an attempt on the instance that choose returns, or returns nil if choose does.
-// Choosing under the lock ensures that only one concurrent request becomes the trial request.
+// begin calls the given function to choose an instance, and starts tracking a request to it. It
+// returns nil if no instance was chosen. Choosing under the lock ensures that a recovering host
+// gets only one trial request at a time.
 func (o *outliers) begin(choose func(ejected func(*Instance) bool) *Instance) *attempt {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -129,7 +134,8 @@ func (o *outliers) begin(choose func(ejected func(*Instance) bool) *Instance) *a
 	return a
 }
 
-// finish records the outcome of an attempt.
+// finish records the result of a request, which may eject its host from load balancing or return it
+// to service.
 func (o *outliers) finish(a *attempt, result outcome) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -54,12 +54,12 @@ func PickBy(b Balance) Option { return func(o *options) { o.balance = b } }
 // zone's weight.
 func InZone(zone string) Option { return func(o *options) { o.zone = zone } }
 
-// choice holds the load-balancing state that all sets of one watcher share.
+// choice holds a watcher's load-balancing state, which is kept when the service's instances change.
 type choice struct {
 	balance Balance
 	none    error
-	// next counts picks among all zones, near counts picks within the local zone, and turn counts
-	// the decisions between the two.
+	// These counters drive the round robin. The first counts picks among all zones, the second
+	// picks within the caller's zone, and the third the decisions between the two.
 	next, near, turn atomic.Uint64
 }
 
@@ -71,10 +71,11 @@ func newChoice(o *options, dir string) *choice {
 // evenly distributed.
 const golden = 0x9E3779B97F4A7C15
 
-// strideOf returns the step between consecutive picks among n instances, as a fraction of the total
-// weight scaled to 2⁶⁴. Small pools use the golden ratio, which interleaves the picks of a heavy
-// instance with the others. Large pools advance by about one instance for CPU cache locality. A
-// full cycle then takes n+0.618 steps, so that no light instance is skipped in every cycle.
+// strideOf returns how far weighted round robin advances with each pick among n instances, as a
+// fraction of the total weight scaled to 2⁶⁴. Small services use the golden ratio, which
+// interleaves the picks of a heavy instance with the others. Large ones advance by about one
+// instance for CPU cache locality. A full cycle then takes n+0.618 steps, so that no light instance
+// is skipped in every cycle.
 func strideOf(n int) uint64 {
 	if n <= 2*maxLeaf {
 		return golden
@@ -120,8 +121,8 @@ func scatter(n uint64) uint64 {
 	return n ^ n>>32
 }
 
-// spread returns the leaf and index of the instance at the given fraction of the total weight. The
-// fraction is scaled to 2⁶⁴.
+// spread locates the instance at the given fraction of the total weight, and returns its list
+// segment and its index there. The fraction is scaled to 2⁶⁴.
 func (p *pool) spread(fraction uint64) (*leaf, int) {
 	if p.even {
 		n, _ := bits.Mul64(fraction, uint64(p.count))
@@ -139,10 +140,9 @@ const (
 	maxZoneOverload = 1.5
 )
 
-// localShare returns the fraction of requests, scaled to 2³², that is reserved for the local zone.
-// The remainder is spread over all zones, including the local one. near and all are the total
-// weights of the local zone and of the service, and zones is the number of zones with ready
-// instances.
+// localShare returns the fraction of requests, scaled to 2³², that is reserved for the caller's
+// zone. The remainder is spread over all zones, including that one. The arguments are the total
+// weights of the caller's zone and of the service, and the number of zones with ready instances.
 func localShare(near, all uint64, zones int) uint32 {
 	if near == 0 {
 		return 0
@@ -155,10 +155,10 @@ func localShare(near, all uint64, zones int) uint32 {
 	return uint32((stays - part) / (1 - part) * (1 << 32))
 }
 
-// ZoneShare returns the fraction of requests, from 0 to 1, that [InZone] reserves for the local
-// instances of a caller in zone. The remainder is spread over all zones. ZoneShare scans every
-// instance, so cache the result until the set changes. It is meant for servers that balance on
-// behalf of callers in several zones.
+// ZoneShare returns the fraction of requests, from 0 to 1, that [InZone] reserves for instances in
+// the caller's own zone, if the caller is in the given zone. The remainder is spread over all
+// zones. ZoneShare scans every instance, so cache the result until the set changes. It is meant for
+// servers that balance on behalf of callers in several zones.
 func (s *Set) ZoneShare(zone string) float64 {
 	near, zones := uint64(0), make(map[string]struct{})
 	for i := range s.ready.each {

@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// maxLeaf is the maximum number of instances in a leaf. An update copies one leaf and the list of
-// leaves, which are about equally long at 10,000 instances.
+// maxLeaf is the maximum number of instances in one segment (leaf) of an instance list. An update
+// copies one segment and the list of segments, which are about equally long at 10,000 instances.
 const maxLeaf = 128
 
-// pool is an immutable list of instances, sorted by ID. An update creates a new pool that shares
-// all unmodified leaves with the old one.
+// pool is an immutable list of instances, sorted by ID and stored in segments called leaves. An
+// update creates a new pool that shares all unmodified leaves with the old one.
 type pool struct {
 	leaves  []*leaf
 	count   int        // number of instances
@@ -23,7 +23,7 @@ type pool struct {
 	edits   uint64     // sequence number of the edit that created the pool
 }
 
-// leaf is a non-empty segment of a pool.
+// leaf is a non-empty segment of a sorted instance list, and is the unit of copy-on-write.
 type leaf struct {
 	all       []*Instance
 	sum       uint64     // total weight
@@ -37,14 +37,15 @@ type leaf struct {
 // share returns the instance's weight as a positive integer, in thousandths.
 func (i *Instance) share() uint64 { return max(uint64(i.Weight*1000+0.5), 1) }
 
-// at returns the leaf that holds the instance with index n, and its index within that leaf.
+// at returns the list segment that holds the nth instance, and the instance's index within that
+// segment.
 func (p *pool) at(n uint64) (*leaf, int) {
 	k, n := p.counts.of(n)
 	return p.leaves[k], int(n)
 }
 
-// atWeight returns the leaf and index of the instance at cumulative weight w, which must be less
-// than p.sum. It must not be called if p.even is set.
+// atWeight returns the list segment and index of the instance at cumulative weight w, which must be
+// less than the total weight. It must not be called if all weights are equal.
 func (p *pool) atWeight(w uint64) (*leaf, int) {
 	k, w := p.weights.of(w)
 	l := p.leaves[k]
@@ -59,7 +60,7 @@ func (p *pool) atWeight(w uint64) (*leaf, int) {
 // without branching.
 func loadOf(i *Instance) uint32 { return math.Float32bits(float32(max(i.Load, 0))) }
 
-// load returns the load of the leaf's instance at index n.
+// load returns the reported load of the segment's nth instance, as an integer for comparisons.
 func (l *leaf) load(n int) uint32 {
 	if l.loads == nil {
 		return 0
@@ -75,8 +76,8 @@ func (p *pool) get(id string) *Instance {
 	return nil
 }
 
-// find returns the leaf k and index n of the instance with the given ID, or the position at which
-// to insert it.
+// find returns the list segment and index of the instance with the given ID, or the position at
+// which to insert it.
 func find(leaves []*leaf, id string) (k, n int, ok bool) {
 	k, ok = slices.BinarySearchFunc(leaves, id, func(l *leaf, id string) int {
 		return strings.Compare(l.all[0].ID, id)
@@ -91,7 +92,7 @@ func find(leaves []*leaf, id string) (k, n int, ok bool) {
 	return k, n, ok
 }
 
-// edit builds a new pool from an existing one, copying leaves on write.
+// edit builds a new instance list from an existing one, copying only the segments that it modifies.
 type edit struct {
 	from   *pool
 	leaves []*leaf
@@ -102,7 +103,8 @@ func (p *pool) edit() *edit {
 	return &edit{from: p, leaves: p.leaves, number: p.edits + 1}
 }
 
-// own returns leaf k for modification, copying it first if it is shared.
+// own returns segment k of the instance list for modification, copying it first if the original
+// list shares it.
 func (e *edit) own(k int) *leaf {
 	l := e.leaves[k]
 	if l.edit == e.number {
@@ -115,7 +117,8 @@ func (e *edit) own(k int) *leaf {
 	return l
 }
 
-// ownList copies the list of leaves if it is still shared with the original pool.
+// ownList copies the slice of segments before it is modified, if the original instance list still
+// shares it.
 func (e *edit) ownList() {
 	if len(e.leaves) > 0 && len(e.from.leaves) > 0 && &e.leaves[0] == &e.from.leaves[0] {
 		e.leaves = append(make([]*leaf, 0, len(e.leaves)+1), e.leaves...)
@@ -164,7 +167,7 @@ func (e *edit) remove(id string) {
 		e.leaves = slices.Delete(e.leaves, k, k+1)
 		return
 	}
-	// Merge small adjacent leaves, to keep the list of leaves short.
+	// Merge small adjacent segments, to keep their number low.
 	if k+1 < len(e.leaves) && len(l.all)+len(e.leaves[k+1].all) <= maxLeaf/2 {
 		right := e.leaves[k+1]
 		l.all, l.same = append(l.all, right.all...), l.same && right.same && l.low == right.low
@@ -172,7 +175,7 @@ func (e *edit) remove(id string) {
 	}
 }
 
-// done returns the resulting pool. The edit must not be used afterwards.
+// done returns the edited instance list. The edit must not be used afterwards.
 func (e *edit) done() *pool {
 	if len(e.leaves) == 0 {
 		return &pool{edits: e.number}
@@ -202,8 +205,8 @@ func (e *edit) done() *pool {
 	return p
 }
 
-// weigh recomputes the leaf's weight and load summaries. It skips the scan if all instances are
-// known to be uniform.
+// weigh recomputes the weight and load summaries of a list segment. It skips the scan if all its
+// instances are known to have the same weight and no load.
 func (l *leaf) weigh() {
 	if l.same {
 		l.high, l.sum = l.low, l.low*uint64(len(l.all))
@@ -233,9 +236,9 @@ func (l *leaf) weigh() {
 	l.weights = newRangeIndex(sums)
 }
 
-// compare calls f for each ID whose instance differs between a and b, passing nil for a missing
-// instance. It skips shared leaves, so its cost is proportional to the number of leaves plus the
-// size of the difference.
+// compare calls f for each ID whose instance differs between two instance lists, passing nil for a
+// missing instance. It skips the segments that both lists share, so its cost is proportional to the
+// number of segments plus the size of the difference.
 func compare(a, b *pool, f func(was, is *Instance)) {
 	var ka, na, kb, nb int
 	for ka < len(a.leaves) || kb < len(b.leaves) {
@@ -277,7 +280,7 @@ func compare(a, b *pool, f func(was, is *Instance)) {
 	}
 }
 
-// next advances the cursor (leaf k, index n) by one instance.
+// next advances a position in the instance list, given as a segment and an index, by one instance.
 func (p *pool) next(k, n *int) {
 	if *n++; *n == len(p.leaves[*k].all) {
 		*k, *n = *k+1, 0

@@ -16,8 +16,8 @@ import (
 const (
 	// closeTimeout limits how long Close tries to deregister the instance.
 	closeTimeout = 5 * time.Second
-	// handOverTime is how long a registration waits after its znode disappears, in case another
-	// session is taking it over with a delete followed by a create. It is shorter than
+	// handOverTime is how long a registration waits before it recreates a deleted znode, in case
+	// another session is taking it over with a delete followed by a create. It is shorter than
 	// drainPropagation.
 	handOverTime = 500 * time.Millisecond
 	// finalStateDelay is the pause between writing an instance's final state and deleting its
@@ -57,8 +57,8 @@ func (r *Registration) reconcile(ctx context.Context) error {
 	return err
 }
 
-// enter ensures that the znode exists, belongs to the current session, holds the wanted data and is
-// watched.
+// enter registers the instance: it ensures that its znode exists, belongs to the current session,
+// holds the latest data and is watched.
 func (r *Registration) enter(ctx context.Context, want *wanted) error {
 	s, err := r.node.Session(ctx)
 	if err != nil {
@@ -117,7 +117,7 @@ func (r *Registration) known(ctx context.Context, s *session.Session) (tiers.Vie
 	return r.readStat(ctx)
 }
 
-// own ensures that the znode exists, belongs to s and holds the wanted data.
+// own ensures that the instance's znode exists, belongs to session s and holds the latest data.
 func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted) error {
 	owned := r.session == s // s has owned the znode before
 	for view, err := r.known(ctx, s); ; view, err = r.readStat(ctx) {
@@ -163,22 +163,22 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 	}
 }
 
-// isWritten reports whether the wanted update has been written to the znode.
+// isWritten reports whether the given update of the instance has been written to its znode.
 func (r *Registration) isWritten(want *wanted) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.written == want.change
 }
 
-// markWritten records that the wanted update has been written to the znode.
+// markWritten records that the given update of the instance has been written to its znode.
 func (r *Registration) markWritten(want *wanted) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.written = want.change
 }
 
-// submit executes op, which writes the wanted data, and records the resulting metadata. It returns
-// false if the znode must be read again.
+// submit executes an operation that writes the instance's data, and records the znode's resulting
+// metadata. It returns false if the znode must be read again.
 func (r *Registration) submit(
 	ctx context.Context, s *session.Session, want *wanted, op tiers.Op,
 ) (bool, error) {
@@ -248,8 +248,8 @@ func (r *Registration) createOp(want *wanted) tiers.Op {
 		ACL: tiers.OpenACL}
 }
 
-// remove deletes the znode unless another session owns it. If last is not nil, it is written as the
-// znode's final data first.
+// remove deletes the instance's znode unless another session owns it. If final data is given, it is
+// written first, so that watchers can tell that the removal is intentional.
 func (r *Registration) remove(ctx context.Context, last []byte) error {
 	if r.session == nil {
 		return nil
@@ -281,7 +281,8 @@ func (r *Registration) remove(ctx context.Context, last []byte) error {
 	}
 }
 
-// delete writes last as the znode's final data, unless it is nil, and then deletes the znode.
+// delete writes the given final data to the instance's znode, unless it is nil, and then deletes
+// the znode.
 func (r *Registration) delete(ctx context.Context, last []byte) error {
 	txn := tiers.Txn{Session: r.session.ID(), Ops: []tiers.Op{
 		{Kind: tiers.OpSetData, Path: r.path, Data: last, Version: tiers.AnyVersion},
@@ -291,8 +292,8 @@ func (r *Registration) delete(ctx context.Context, last []byte) error {
 	case last == nil:
 		txn.Ops = txn.Ops[1:]
 	case !r.tier.Contract(r.path).Multi:
-		// Errors are ignored: without the final state, the instance merely appears to have been
-		// lost.
+		// Errors are ignored: without its final Draining state, the instance merely appears to have
+		// crashed.
 		_, _ = tiers.Do(ctx, r.tier, tiers.Txn{Session: txn.Session, Ops: txn.Ops[:1]})
 		_ = retry.Sleep(ctx, finalStateDelay)
 		txn.Ops = txn.Ops[1:]

@@ -12,15 +12,17 @@ import (
 )
 
 const (
-	// optionalReadTimeout limits the reads without which a watcher can continue: settings and
-	// losses.
+	// optionalReadTimeout limits the reads that a watcher can do without: the service's settings,
+	// and the member's list of instances that disappeared unexpectedly.
 	optionalReadTimeout = time.Second
-	// The losses are queried again after firstRecheck, and at growing intervals up to lastRecheck,
-	// because the member may learn of a removal, or of its cause, later than the watcher.
+	// A watcher repeatedly asks the member which instances disappeared unexpectedly, because the
+	// member may learn of a removal, or of its cause, later than the watcher. The interval grows
+	// from firstRecheck to lastRecheck.
 	firstRecheck = 100 * time.Millisecond
 	lastRecheck  = 2 * time.Second
-	// queryPausePerLoss is the pause between loss queries, per reported loss. It applies to
-	// services with more than fewLosses losses.
+	// queryPausePerLoss slows down queries for vanished instances when the answer is long. If the
+	// member reports more than fewLosses of them, the watcher pauses this long for each before it
+	// asks again.
 	queryPausePerLoss = time.Millisecond
 	fewLosses         = 256
 )
@@ -76,7 +78,8 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 	return w.commit(changed), nil
 }
 
-// list returns the instances to read and the known ones that are gone, and the age of the listing.
+// list lists the service's children. It returns pending updates for the instances to read and for
+// known instances that are gone, and how stale the listing may be.
 func (w *Watcher) list(ctx context.Context) (map[string]znodeUpdate, time.Duration, error) {
 	view, err := w.tier.Read(ctx, tiers.Query{Path: w.dir, Want: tiers.WantChildren})
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
@@ -92,8 +95,8 @@ func (w *Watcher) list(ctx context.Context) (map[string]znodeUpdate, time.Durati
 	return names, view.Staleness, nil
 }
 
-// read reads the znodes that their events do not fully describe. The result is nil for those that
-// are gone or are not instances.
+// read fetches the changed instances whose watch events did not carry their data. The result is nil
+// for znodes that are gone or are not instances.
 func (w *Watcher) read(
 	ctx context.Context, names map[string]znodeUpdate,
 ) (map[string]*Instance, error) {
@@ -145,8 +148,8 @@ func readInstance(ctx context.Context, t tiers.Tier, dir, name string) (*Instanc
 	return i, nil
 }
 
-// instanceOf decodes an instance. It returns nil if the data describes something else. Since
-// defaults to at.
+// instanceOf decodes an instance from its znode, or returns nil if the data describes something
+// else. The given time is used if the data does not say when the instance entered its state.
 func instanceOf(name string, data []byte, at time.Time) *Instance {
 	i, ok := decode(name, data)
 	if !ok {
@@ -189,15 +192,17 @@ func (w *Watcher) loadSettings(ctx context.Context) (changed bool) {
 	return true
 }
 
-// lossQueries schedules a watcher's queries for the losses of its service.
+// lossQueries schedules when a watcher asks the member which instances have disappeared
+// unexpectedly.
 type lossQueries struct {
 	timer     *time.Timer
 	interval  time.Duration // until the next recheck; 0 if none is due
 	notBefore time.Time
 }
 
-// queryLosses replaces the guard's losses with the member's, and schedules the next query. If the
-// member is unreachable or does not track losses, the watcher's own observations remain in effect.
+// queryLosses asks the member which instances have disappeared unexpectedly, as opposed to being
+// deregistered, and schedules the next query. If the member is unreachable or does not track this,
+// the watcher's own observations remain in effect.
 func (w *Watcher) queryLosses(ctx context.Context) {
 	q := &w.losses
 	if wait := time.Until(q.notBefore); wait > 0 {

@@ -39,8 +39,9 @@ type Registration struct {
 	wake    notify.Signal // signaled when the znode or its desired state changes
 	watcher znodeWatcher  // watches the znode
 
-	// session owns the znode, or is nil before the first registration and after a session loss. The
-	// fields in this group belong to the caller of reconcile: first Register, then run.
+	// session owns the instance's znode. It is nil before the first registration and after the
+	// session has expired. The fields in this group belong to Register at first, and then to the
+	// run goroutine.
 	session *session.Session
 	watch   *tiers.Pending               // the request that set the watch, or nil
 	past    map[tiers.SessionID]struct{} // lost sessions that used to own the znode
@@ -94,7 +95,8 @@ func Register(
 	}
 	_, service := tiers.SplitPath(dir)
 	r := &Registration{
-		// Bypass the cache, or an agent would follow the whole service for one instance.
+		// Bypass an agent's cache, which would otherwise replicate the whole service just to read
+		// one instance.
 		node: node, tier: tiers.Uncopied(node.Tier()),
 		service: service, born: time.Now(), check: instance.Check,
 		wake: notify.NewSignal(), past: make(map[tiers.SessionID]struct{}),
@@ -197,7 +199,8 @@ func (r *Registration) Update(ctx context.Context, change func(*Instance)) error
 	return nil
 }
 
-// alter applies change to a copy of the instance and makes the result the desired state.
+// alter calls the given function on a copy of the instance, and schedules the result to be written
+// to the znode.
 func (r *Registration) alter(change func(*Instance)) (uint64, error) {
 	r.updating.Lock()
 	defer r.updating.Unlock()
@@ -220,8 +223,8 @@ func (r *Registration) alter(change func(*Instance)) (uint64, error) {
 	return n, err
 }
 
-// setDesired replaces the desired state was with next, and returns the sequence number of the
-// update. The caller must hold r.updating.
+// setDesired replaces the instance that the registration should publish, given its old and new
+// versions. It returns the sequence number of the update. The caller must hold r.updating.
 func (r *Registration) setDesired(was, next *Instance) (uint64, error) {
 	if err := next.complete(was, r.service, r.born); err != nil {
 		return 0, err

@@ -16,7 +16,7 @@ import (
 
 // RememberIn caches the service's instances in a file, which must not be shared with another
 // watcher. If the cluster does not respond within two seconds after a restart, Follow starts with
-// the cached instances, under the rule [KeptCut]. Without this option, Follow waits for the
+// the cached instances, and [Set.Rule] reports [KeptCut]. Without this option, Follow waits for the
 // cluster.
 //
 // The file is written after changes, at most every 30 seconds, and on Close.
@@ -44,8 +44,8 @@ type remembered struct {
 }
 
 // load returns the cached instances of the service, or nil if the file does not exist. An
-// unreadable or corrupt file must not prevent startup, so it is reported in damage rather than in
-// err.
+// unreadable or corrupt file must not prevent startup, so that problem is returned separately from
+// fatal errors.
 func (m *cacheFile) load(dir string) (known map[string][]byte, damage, err error) {
 	text, damage := os.ReadFile(m.file)
 	if errors.Is(damage, os.ErrNotExist) {
@@ -66,7 +66,8 @@ func (m *cacheFile) load(dir string) (known map[string][]byte, damage, err error
 	return r.Instances, nil, nil
 }
 
-// save writes the ready instances if they have changed. A fail-closed service is saved without any.
+// save writes the ready instances to the cache file if they have changed. For a fail-closed service
+// it saves none, because callers must not use stale instances.
 func (m *cacheFile) save(dir string, s *Set, now time.Time, last bool) error {
 	if m == nil || s == m.set || s.rule != Live && !s.failClosed {
 		return nil

@@ -14,11 +14,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Remove makes all callers drop a dead instance that mass-loss protection retains: see [KeptLost].
-// If id is empty, it removes all dead instances, the service's znode and its [Settings].
+// Remove makes all callers drop a dead instance that they still use because most of the service
+// disappeared at once: see [KeptLost]. If id is empty, it removes all dead instances, the service's
+// znode and its [Settings].
 //
-// It returns [tiers.ErrNotEmpty] if the instance, or with an empty id any instance or nested
-// service, is still registered, and [tiers.ErrNoNode] if there is nothing to remove.
+// It returns [tiers.ErrNotEmpty] if the instance is still registered. With an empty id, it does so
+// if any instance or nested service is. It returns [tiers.ErrNoNode] if there is nothing to remove.
 func Remove(ctx context.Context, node Reader, dir, id string) error {
 	path := dir
 	if id != "" {
@@ -32,7 +33,8 @@ func Remove(ctx context.Context, node Reader, dir, id string) error {
 	if errors.Is(err, tiers.ErrNoAuth) || steps.Retryable(err) {
 		return fmt.Errorf("remove %s: %w", path, err)
 	}
-	// If the member does not track losses, any instance may be retained by some caller.
+	// If the member does not track vanished instances, assume that some caller may still be using
+	// this one.
 	dead := v.Losses == nil && id != "" || slices.ContainsFunc(v.Losses, func(l tiers.Loss) bool {
 		return l.Name != "" && (id == "" || l.Name == id)
 	})
@@ -53,7 +55,8 @@ func Remove(ctx context.Context, node Reader, dir, id string) error {
 	return nil
 }
 
-// removeService deletes the service's znode, which clears its losses on every member.
+// removeService deletes the service's znode, which makes every member forget the service's vanished
+// instances.
 func removeService(ctx context.Context, t tiers.Tier, dir string, dead bool) error {
 	err := deleteZnode(ctx, t, dir)
 	if !errors.Is(err, tiers.ErrNoNode) || !dead {
@@ -67,8 +70,9 @@ func removeService(ctx context.Context, t tiers.Tier, dir string, dead bool) err
 	return deleteZnode(ctx, t, dir)
 }
 
-// removeInstance registers the instance as draining and deletes it. This clears its loss on every
-// member, and in watchers of release 0.2.0.
+// removeInstance briefly registers a dead instance as draining and then deletes it. Members and
+// watchers, including those of release 0.2.0, then treat its removal as intentional and stop using
+// it.
 func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool) error {
 	path := dir + "/" + id
 	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})

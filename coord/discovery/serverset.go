@@ -19,8 +19,8 @@ type serverSet struct {
 	Status              string              `json:"status"`
 	Shard               *int                `json:"shard,omitempty"`
 	Metadata            map[string]string   `json:"metadata,omitempty"`
-	// Vector is present in the sibling znodes in which Finagle stores weights. Those znodes are not
-	// members.
+	// Vector is present only in the znodes in which Finagle stores weights. They are siblings of
+	// the instances' znodes, but are not instances.
 	Vector json.RawMessage `json:"vector,omitempty"`
 }
 

@@ -6,22 +6,24 @@ import (
 	"time"
 )
 
-// Rule indicates whether a [Set] reflects the current registrations or retains earlier ones.
+// Rule indicates whether a [Set] holds the currently registered instances, or the last known ones
+// because of a failure.
 type Rule uint8
 
 const (
 	// Live means that the set consists of the registered instances.
 	Live Rule = iota
-	// KeptLost means that mass-loss protection is active. Most instances, or all ready ones, were
-	// lost to session expiry or an unreachable member, which suggests a fault of the
-	// infrastructure. They stay in the set as Unreachable and are still ready. The same holds for
-	// registered instances if all of them fail the check of [Confirm].
+	// KeptLost means that the set keeps instances whose registrations have disappeared (mass-loss
+	// protection). This happens if most instances, or all ready ones, vanish through session expiry
+	// or an unreachable member, which suggests a fault of the infrastructure. They are listed as
+	// Unreachable but still receive requests. The same holds for registered instances if all of
+	// them fail the check of [Confirm].
 	//
 	// A failed health check, a delete, a closed session and a drain never trigger the protection.
 	KeptLost
 	// KeptCut means that the watcher may be missing changes: it cannot reach the cluster or read
-	// the service, or its member has no quorum. The set is the last known one, or is empty if the
-	// service fails closed.
+	// the service, or its member has no quorum. The set holds the last known instances, or none if
+	// the service's policy is fail-closed.
 	KeptCut
 )
 
@@ -62,8 +64,9 @@ func (s *Set) Len() int { return s.all.count }
 // Ready yields the instances from which [Set.Pick] chooses, sorted by ID.
 func (s *Set) Ready() iter.Seq[*Instance] { return s.ready.each }
 
-// FailClosed reports whether the service's policy is fail-closed. Such a service never retains lost
-// instances, and its set is empty under the rule [KeptCut].
+// FailClosed reports whether the service's policy is to return no instances rather than possibly
+// dead ones. Such a service never keeps instances that have disappeared, and its set is empty while
+// the watcher may be missing changes ([KeptCut]).
 func (s *Set) FailClosed() bool { return s.failClosed }
 
 // Get returns the instance with the given ID, or nil if there is none.
@@ -87,16 +90,20 @@ func (p *pool) each(yield func(*Instance) bool) {
 // is below 2⁵³, so JSON represents it exactly.
 func (s *Set) Number() uint64 { return s.number }
 
-// Rule reports whether the set reflects the current registrations or retains earlier ones.
+// Rule reports whether the set holds the currently registered instances, or the last known ones
+// because of a failure.
 func (s *Set) Rule() Rule { return s.rule }
 
-// Since returns when the current Rule took effect, or the zero time if the rule is Live.
+// Since returns when the set's current [Rule] took effect, that is, since when it has held last
+// known instances. It returns the zero time if the set is [Live].
 func (s *Set) Since() time.Time { return s.since }
 
-// Err returns the reason why the set is not Live, or nil if it is.
+// Err returns the reason why the set holds last known instances instead of the registered ones, or
+// nil if the set is [Live].
 func (s *Set) Err() error { return s.err }
 
-// instances returns the registered instances, without those retained by mass-loss protection.
+// instances returns the registered instances. It omits vanished ones that the set still keeps after
+// a mass failure.
 func (s *Set) instances() []Instance {
 	if list := s.list.Load(); list != nil {
 		return *list

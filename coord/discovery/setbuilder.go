@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// setBuilder derives a watcher's sets from its observations. It has no clock and no I/O, and
-// belongs to the watcher's goroutine. Changes are made between calls to begin and next.
+// setBuilder computes the instances that a watcher's callers see, from the registrations, the
+// service's settings and the client-side health checks. It has no clock and no I/O, and belongs to
+// the watcher's goroutine. Each batch of changes starts with the method begin and ends with next.
 type setBuilder struct {
 	options  options
 	settings *settings
@@ -22,12 +23,14 @@ type setBuilder struct {
 	rule  Rule
 	since time.Time // when rule began; zero for Live
 	why   error     // the reason for rule
-	// closed empties the set: the service fails closed, and the watcher may be missing changes.
+	// closed is true while callers must get no instances, because the service is fail-closed and
+	// the watcher may be missing changes.
 	closed bool
-	// lastResort is true if every usable instance fails this caller's check. The marks are then
-	// ignored.
+	// lastResort is true if every usable instance fails this client's own health check. Those
+	// failures are then ignored, so that requests still have a destination.
 	lastResort bool
-	// instances that are ready if marks are ignored, and those with a mark
+	// These count the instances that would be ready without this client's own health check, and
+	// those that fail that check.
 	usable, marked int
 	zones          map[string]int // number of ready instances in each zone
 
@@ -59,9 +62,10 @@ func (b *setBuilder) begin() {
 	b.edit.drained = nil
 }
 
-// learn records the current state of an instance, or its removal if the argument is is nil. last is
-// its state before the removal, if that is newer than the known state. A Since equal to now means
-// that the instance did not specify one. learn reports whether anything has changed.
+// learn records the current state of an instance, or its removal if that state is nil, and reports
+// whether anything has changed. For a removal, last is the instance's final state, if that is newer
+// than the known one. An instance whose Since equals the given time did not specify when it entered
+// its state.
 func (b *setBuilder) learn(id string, is, last *Instance, now time.Time) bool {
 	was := b.known[id]
 	switch {
@@ -112,8 +116,8 @@ func (b *setBuilder) configure(s *settings) {
 	b.showAll()
 }
 
-// reach records the result of this caller's check of an instance; why is empty if the check passed.
-// It reports whether the result has changed.
+// reach records the result of this client's own health check of an instance: the reason for the
+// failure, or "" if the check passed. It reports whether the result has changed.
 func (b *setBuilder) reach(id, why string, now time.Time) bool {
 	if _, marked := b.marks[id]; marked == (why != "") || b.edit.all.get(id) == nil {
 		return false
@@ -127,7 +131,8 @@ func (b *setBuilder) reach(id, why string, now time.Time) bool {
 	return true
 }
 
-// protected returns the losses that mass-loss protection retains.
+// protected returns the vanished instances that callers should keep using, because too many
+// disappeared at once.
 func (b *setBuilder) protected(now time.Time) []*loss {
 	if b.settings.failClosed || !b.guard.mayProtect(b.ready) {
 		return nil
@@ -143,21 +148,24 @@ func (b *setBuilder) protected(now time.Time) []*loss {
 		}
 	}
 	slices.SortFunc(unreadySince, time.Time.Compare)
-	// A registration at the same address has the current state of that endpoint.
+	// Do not keep a vanished instance whose address is registered again: the new registration has
+	// that endpoint's current state.
 	return b.guard.protect(func(i *Instance) bool {
 		return b.known[i.ID] == nil && !registered[i.Addr] && b.isReady(i)
 	}, b.ready, unreadySince, now)
 }
 
-// needsConfirmation reports whether the set depends on losses that the member has not confirmed.
+// needsConfirmation reports whether the watcher must ask the member why instances disappeared,
+// because it would keep them in use without knowing whether their removal was intentional.
 func (b *setBuilder) needsConfirmation(now time.Time) bool {
 	return b.guard.unconfirmed && (len(b.retained) > 0 || len(b.protected(now)) > 0)
 }
 
 var errNoneReached = errors.New("no instance passes the health check that this caller runs")
 
-// applyPolicy applies mass-loss protection and the service's fail-closed policy. partitioned is the
-// reason why the watcher may be missing changes, or nil. It reports whether the set has changed.
+// applyPolicy decides what callers see during a failure: it keeps vanished instances after a mass
+// failure, or empties a fail-closed service. The error argument is the reason why the watcher may
+// be missing changes, or nil. It reports whether the set has changed.
 func (b *setBuilder) applyPolicy(partitioned error, now time.Time) (changed bool) {
 	changed = b.retain(b.protected(now))
 	if closed := b.settings.failClosed && partitioned != nil; closed != b.closed {
@@ -198,7 +206,8 @@ func (b *setBuilder) applyPolicy(partitioned error, now time.Time) (changed bool
 	return true
 }
 
-// retain replaces the retained instances, and reports whether they have changed.
+// retain replaces the vanished instances that are kept in use after a mass failure, and reports
+// whether they have changed.
 func (b *setBuilder) retain(losses []*loss) (changed bool) {
 	if len(losses) == 0 && len(b.retained) == 0 {
 		return false
@@ -248,7 +257,7 @@ func (b *setBuilder) visible(id string) *Instance {
 	return is
 }
 
-// show updates one instance in the set that is being built.
+// show brings one instance up to date in the next Set that the watcher will publish.
 func (b *setBuilder) show(id string) {
 	is := b.visible(id)
 	b.count(b.edit.all.get(id), -1)
@@ -264,7 +273,8 @@ func (b *setBuilder) show(id string) {
 	place(b.edit.near, id, is)
 }
 
-// count adds an instance of the set to the totals (1) or removes it (-1). i may be nil.
+// count updates the set's instance counters when an instance is added (1) or removed (-1). The
+// instance may be nil.
 func (b *setBuilder) count(i *Instance, delta int) {
 	if i == nil {
 		return
@@ -297,7 +307,7 @@ func place(e *edit, id string, is *Instance) {
 	}
 }
 
-// next completes the edits and returns the resulting set.
+// next finishes the current batch of changes and returns the resulting Set of instances.
 func (b *setBuilder) next() *Set {
 	s := &Set{
 		all: b.edit.all.done(), ready: b.edit.ready.done(), near: b.edit.near.done(),

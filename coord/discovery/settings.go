@@ -16,8 +16,9 @@ const settingsRoot = tiers.OwnPath + "/services"
 // settingsPath returns the znode that holds the settings of the service at dir.
 func settingsPath(dir string) string { return settingsRoot + "/" + url.PathEscape(dir) }
 
-// settings are an operator's decisions about a service. They outlive its instances. The zero value
-// is the default, and a value is never modified once it is shared.
+// settings holds an operator's decisions about a service: its fail-closed policy and its drained
+// instances. They outlive the instances. The zero value is the default, and a value is never
+// modified once it is shared.
 type settings struct {
 	failClosed bool
 	drains     map[string]drainRecord // by drainKey
@@ -29,7 +30,8 @@ type settingsDocument struct {
 	Drains     map[string]drainRecord `json:"drains,omitempty"`
 }
 
-// drainRecord is a durable drain.
+// drainRecord stores, in a service's settings, that an operator has taken an instance out of
+// service.
 type drainRecord struct {
 	// ID is set only if the service is world-readable, because settings are public.
 	ID    string    `json:"id,omitempty"`
@@ -44,9 +46,9 @@ func drainKey(id string) string {
 	return "sha256:" + hex.EncodeToString(sum[:16])
 }
 
-// parseSettings decodes the data of a settings znode. Empty data yields the defaults. Malformed
-// data yields the fail-closed policy and the drains that could be decoded: callers get no stale
-// instances, and registered instances stay available.
+// parseSettings decodes the data of a service's settings znode. Empty data yields the defaults.
+// Malformed data yields the fail-closed policy and the drains that could be decoded, so that
+// callers get no stale instances but registered instances stay available.
 func parseSettings(data []byte) *settings {
 	var doc settingsDocument
 	if len(data) > 0 && json.Unmarshal(data, &doc) != nil {
@@ -72,14 +74,15 @@ func (s *settings) apply(i *Instance) *Instance {
 	return &drained
 }
 
-// overriddenBy reports whether the data of i holds a later operator mark that returns the instance
-// to service. That is how a drain is lifted without a quorum, or by release 0.2.0.
+// overriddenBy reports whether an operator has ended this drain by writing a later state to the
+// instance's znode. Operators do that when there is no quorum to update the settings, or when they
+// use release 0.2.0.
 func (d *drainRecord) overriddenBy(i *Instance) bool {
 	// Decode the data again, because the watcher may have filled in fields of i, such as Since.
 	stored, _ := decode(i.ID, i.Data)
 	return stored.markedByOperator() && stored.State.TakesCalls() && stored.Since.After(d.Since)
 }
 
-// markedByOperator reports whether the state was set by [Mark] rather than by the instance's
-// process or its check. Only FormStrata stores this.
+// markedByOperator reports whether an operator set the instance's state with [Mark], rather than
+// its process or its health check. Only Strata's own registration format stores this.
 func (i *Instance) markedByOperator() bool { return i.By != "" && i.By != byCheck }

@@ -19,18 +19,22 @@ type Settings struct {
 	// FailClosed disables stale and fallback results: callers get no instance rather than one that
 	// may be dead. The default is to fail open.
 	FailClosed bool
-	// Drains lists the durable drains, sorted by ID. See [Mark].
+	// Drains lists the instances that an operator has taken out of service, sorted by ID. See
+	// [Mark].
 	Drains []Drain
 }
 
-// Drain is an operator's durable drain of one instance.
+// Drain records that an operator has taken one instance out of service. It remains in effect if the
+// instance registers again.
 type Drain struct {
-	// ID identifies the instance. If the service is not world-readable and the instance is not
-	// registered, it is a hash with the prefix "sha256:", which [Mark] accepts to lift the drain.
+	// ID identifies the drained instance. If the service is not world-readable and the instance is
+	// not registered, it is a hash with the prefix "sha256:", which [Mark] accepts to end the
+	// drain.
 	ID    string
 	Since time.Time
 	By    string
-	// Why is the operator's reason, or a warning if the drain is currently overridden.
+	// Why is the operator's reason for the drain. It holds a warning instead if the drain is not in
+	// effect, because it was ended while there was no quorum to delete this entry.
 	Why string
 }
 
@@ -60,7 +64,8 @@ func GetSettings(ctx context.Context, node Reader, dir string) (Settings, error)
 	}
 	drains := s.listDrains(service.Children)
 	_ = steps.Each(len(drains), func(n int) error {
-		// An instance that cannot be read is listed as recorded.
+		// If an instance cannot be read, its drain is listed as stored, without checking whether it
+		// is still in effect.
 		d := &drains[n]
 		if i, _ := readInstance(ctx, t, dir, d.ID); i != nil && s.apply(i).Ready() {
 			d.Why = overriddenDrain
@@ -70,11 +75,13 @@ func GetSettings(ctx context.Context, node Reader, dir string) (Settings, error)
 	return Settings{FailClosed: s.failClosed, Drains: drains}, nil
 }
 
-// overriddenDrain replaces the reason of a drain that was lifted only in the instance's data.
+// overriddenDrain is shown as the reason of a drain that is still in the service's settings but was
+// ended through the instance's znode.
 const overriddenDrain = "NOT IN EFFECT: this drain was lifted without a quorum; lift it again, " +
 	"or drain again"
 
-// listDrains returns the drains, and resolves hashed IDs against the registered ones.
+// listDrains returns the drains in a service's settings. The settings store hashes of instance IDs,
+// which it resolves against the registered instances.
 func (s *settings) listDrains(registered []string) []Drain {
 	if len(s.drains) == 0 {
 		return nil

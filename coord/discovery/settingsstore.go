@@ -16,7 +16,8 @@ import (
 const (
 	// maxSettingsBytes limits the encoded settings of one service. Members enforce the same limit.
 	maxSettingsBytes = 256 << 10
-	// quorumTimeout bounds an access to the settings that has a fallback. It outlasts an election.
+	// quorumTimeout limits how long a read or write of a service's settings waits for a quorum
+	// before it uses a fallback. It is longer than a leader election.
 	quorumTimeout = 3 * time.Second
 	// replicaTimeout bounds a read of the settings from a member's replica.
 	replicaTimeout = time.Second
@@ -65,8 +66,8 @@ func (st settingsStore) hasControlPlane() bool {
 	return c.Conditional && c.Multi
 }
 
-// update applies change by compare-and-set, and retries until ctx ends. change may be called
-// several times, and reports whether it modified the settings.
+// update modifies the service's settings by compare-and-set, and retries until ctx ends. The given
+// function may be called several times, and reports whether it modified the settings.
 func (st settingsStore) update(ctx context.Context, change func(*settings) bool) error {
 	var backoff retry.Backoff
 	for {
@@ -89,7 +90,7 @@ func (st settingsStore) update(ctx context.Context, change func(*settings) bool)
 	}
 }
 
-// write replaces the version of the settings that previous describes.
+// write stores the service's settings, provided that their znode has not changed since it was read.
 func (st settingsStore) write(ctx context.Context, s *settings, previous *tiers.Stat) error {
 	data, err := json.Marshal(settingsDocument{FailClosed: s.failClosed, Drains: s.drains})
 	if err != nil {
@@ -129,9 +130,9 @@ func (st settingsStore) ensureRoot(ctx context.Context) error {
 	if err := steps.MakeAll(ctx, st.tier, tiers.OwnPath); err != nil {
 		return err
 	}
-	// Members of release 0.2.0 and earlier would store settings without authorizing or applying
-	// them. This transaction never commits: later releases reject the invalid name, and earlier
-	// ones get as far as the failing check.
+	// Check that the cluster supports settings: members of release 0.2.0 and earlier would store
+	// them without authorizing or applying them. This test transaction never commits. Later
+	// releases reject its invalid name, and earlier ones get as far as its failing check.
 	_, err = tiers.Do(ctx, st.tier, tiers.Txn{Ops: []tiers.Op{
 		{Kind: tiers.OpCreate, Path: settingsRoot, ACL: tiers.OpenACL},
 		{Kind: tiers.OpCreate, Path: settingsRoot + "/probe", ACL: tiers.OpenACL},
@@ -146,8 +147,8 @@ func (st settingsStore) ensureRoot(ctx context.Context) error {
 	return err
 }
 
-// deleteSettings deletes the policy and the drains of the service at dir, and reports whether it
-// had any. Without a quorum it succeeds only if the connected member knows of none.
+// deleteSettings deletes the settings of the service at dir, and reports whether it had any.
+// Without a quorum, it succeeds only if the connected member has no settings for the service.
 func deleteSettings(ctx context.Context, node Reader, dir string) (deleted bool, err error) {
 	store := settingsStore{tiers.Uncopied(node.Tier()), dir}
 	err = tryWithQuorum(ctx, node, func(ctx context.Context) error {

@@ -22,7 +22,7 @@ const (
 	// Critical means that the instance is failing its health check.
 	Critical
 	// Unreachable means that the instance may be healthy, but this caller cannot reach it, or its
-	// registration was lost in a suspected infrastructure failure.
+	// registration disappeared together with most others of the service.
 	Unreachable
 )
 

@@ -32,8 +32,8 @@ func (w *Watcher) stay(i *Instance) context.Context {
 		w.stays.all[i.ID] = x
 	}
 	w.stays.mu.Unlock()
-	// The set is published before the contexts are canceled, so this check catches an instance that
-	// left before x was registered.
+	// The instance may have left before its context was registered, so check the current instances.
+	// They are always published before the contexts are canceled.
 	if s := w.Set(); s.ready.get(i.ID) == nil {
 		if now := s.all.get(i.ID); now == nil || now.State != Draining {
 			over, end := context.WithCancel(context.Background())
@@ -44,9 +44,8 @@ func (w *Watcher) stay(i *Instance) context.Context {
 	return x
 }
 
-// cancelDeparted cancels the contexts of instances that are ready in the old set but not in the new
-// one, unless they are draining. drained lists instances that were removed after announcing a
-// drain.
+// cancelDeparted cancels the requests to instances that have stopped being ready, so that they can
+// fail over. It spares instances that are draining or were removed after a drain.
 func (s *stays) cancelDeparted(was, is *Set, drained []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

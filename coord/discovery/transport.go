@@ -51,10 +51,11 @@ type Transport struct {
 }
 
 const (
-	// maxTries limits the attempts for one request. maxSeen limits those that may have reached an
-	// instance, because the request itself might be what crashes it.
+	// maxTries limits the attempts for one request. maxSeen limits the attempts that may have
+	// reached an instance, because the request itself might be what crashes the instances.
 	maxTries, maxSeen = 5, 2
-	// maxPicks is how often Set.Pick is called before the whole set is scanned for a match.
+	// maxPicks is how many load-balanced picks are tried for a suitable instance before all
+	// instances are searched.
 	maxPicks = 16
 )
 
@@ -161,8 +162,8 @@ func replayable(r *http.Request) bool {
 	return r.Header.Get("Idempotency-Key") != "" || r.Header.Get("X-Idempotency-Key") != ""
 }
 
-// beginAttempt chooses the instance for the next attempt. It prefers instances whose address is not
-// in tried and, among those, instances that are not ejected.
+// beginAttempt chooses the instance for the next attempt of a request. It prefers instances that
+// this request has not tried and, among those, instances that are not ejected for recent failures.
 func (t *Transport) beginAttempt(tried []string) (*attempt, error) {
 	set := t.Service.Set()
 	first, err := set.Pick()
@@ -193,15 +194,16 @@ func (t *Transport) beginAttempt(tried []string) (*attempt, error) {
 	return a, nil
 }
 
-// pickMatching returns a ready instance that accept allows, or nil if there is none.
+// pickMatching returns a ready instance that satisfies the given predicate, or nil if there is
+// none.
 func pickMatching(set *Set, accept func(*Instance) bool) *Instance {
 	for range maxPicks {
 		if i, err := set.Pick(); err == nil && accept(i) {
 			return i
 		}
 	}
-	// Pick may never reach a match, for example if it prefers a zone that is down. Choose one at
-	// random, by weight.
+	// Load balancing may never pick a suitable instance, for example if it prefers a zone that is
+	// down. Choose one at random, by weight.
 	var chosen *Instance
 	var total uint64
 	for i := range set.Ready() {

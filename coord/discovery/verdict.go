@@ -19,10 +19,11 @@ type verdict struct {
 }
 
 const (
-	// stablePasses is the number of successes after which earlier flaps are forgotten.
+	// stablePasses is the number of successful probes after which an instance's earlier flapping
+	// between healthy and unhealthy is forgotten.
 	stablePasses = 10
-	// freeFlaps is the number of flaps without a penalty. Each further flap, up to maxFlaps,
-	// doubles the successes needed to recover.
+	// freeFlaps is how often an instance may fail soon after recovering without a penalty. Each
+	// further time, up to maxFlaps, doubles the successful probes that it needs to recover.
 	freeFlaps, maxFlaps = 2, 6
 )
 

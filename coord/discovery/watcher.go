@@ -34,7 +34,8 @@ type Watcher struct {
 	confirmer *confirmer // nil without Confirm
 	stays     stays
 
-	// The following fields belong to Follow, and then to run.
+	// The following fields need no lock: only Follow uses them at first, and then only the run
+	// goroutine.
 	builder     *setBuilder
 	partitioned error // why the watcher may be missing changes; nil if it is not
 	settings    settingsState
@@ -85,7 +86,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 	if err := w.tier.AddWatch(dir, tiers.ScopeRecursive, w.events); err != nil {
 		return nil, fmt.Errorf("watch: %w", err)
 	}
-	// Without this watch, polling still picks up the settings.
+	// The watch on the service's settings is optional: without it, polling still picks up changes.
 	_ = w.tier.AddWatch(settingsRoot, tiers.ScopeRecursive, w.events)
 	err := w.begin(ctx)
 	if err == nil {
@@ -155,7 +156,8 @@ func (w *Watcher) run(ctx context.Context) {
 	}
 }
 
-// confirm applies the results of this caller's checks, and reports whether any has changed.
+// confirm applies the results of this client's own health checks (see [Confirm]), and reports
+// whether any has changed.
 func (w *Watcher) confirm() (changed bool) {
 	now := time.Now()
 	w.builder.begin()
@@ -179,9 +181,9 @@ func (w *Watcher) noteAsOf(t time.Time) {
 	w.mu.Unlock()
 }
 
-// commit completes the pending edits and publishes the set if it differs from the previous one.
-// edited indicates that registered instances have changed. commit reports whether the result of
-// Instances has changed.
+// commit publishes the pending changes as a new Set, if it differs from the previous one. The
+// argument is true if registered instances have changed. It reports whether the result of Instances
+// has changed.
 func (w *Watcher) commit(edited bool) (changed bool) {
 	was, closed := w.builder.set, w.builder.closed
 	if !w.builder.applyPolicy(w.partitioned, time.Now()) && !edited {
@@ -195,7 +197,8 @@ func (w *Watcher) commit(edited bool) (changed bool) {
 	return edited || closed != w.builder.closed
 }
 
-// Set returns the current state of the service. See [Rule].
+// Set returns a snapshot of the service's instances. During a failure these may be the last known
+// ones; see [Rule].
 func (w *Watcher) Set() *Set { return w.set.Load() }
 
 // Pick returns the instance to use for the next request. See [Set.Pick].
@@ -225,9 +228,10 @@ func (w *Watcher) Changes(ctx context.Context) iter.Seq[Change] {
 	}
 }
 
-// Instances returns the registered instances in any state, sorted by ID. It omits retained ones,
-// and is empty while a fail-closed service is partitioned. The slice is shared and must not be
-// modified. The first call after a change copies all instances; Set, Pick and Changes do not.
+// Instances returns the registered instances in any state, sorted by ID. Unlike [Watcher.Set], it
+// omits vanished instances that are kept after a mass failure. It is empty while a fail-closed
+// service is partitioned. The slice is shared and must not be modified. The first call after a
+// change copies all instances; Set, Pick and Changes do not.
 func (w *Watcher) Instances() []Instance { return w.set.Load().instances() }
 
 // Err returns the reason why the instances may be out of date, or nil if the last read succeeded.
@@ -238,7 +242,8 @@ func (w *Watcher) Err() error {
 	return w.err
 }
 
-// Count returns the number of sets that the watcher has published since Follow.
+// Count returns how many snapshots of the service's instances the watcher has published since it
+// was opened.
 func (w *Watcher) Count() uint64 { return w.sets.Load() }
 
 // AsOf returns when the watcher last confirmed that it is up to date; later changes may be missing.

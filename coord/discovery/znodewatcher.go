@@ -36,7 +36,8 @@ func (b *znodeWatcher) markDirtyLocked() {
 	b.wake.Set()
 }
 
-// clearDirty must be called before the znode is read, so that any later change sets the flag again.
+// clearDirty resets the flag that indicates that the znode may have changed. Call it before reading
+// the znode, so that any later change sets the flag again.
 func (b *znodeWatcher) clearDirty() {
 	b.mu.Lock()
 	b.dirty = false
@@ -56,15 +57,16 @@ func (b *znodeWatcher) isDirty() bool {
 	return b.dirty
 }
 
-// expect registers data that is about to be written, so that the resulting event is ignored.
+// expect announces data that the registration is about to write, so that the resulting watch event
+// is ignored.
 func (b *znodeWatcher) expect(data []byte) {
 	b.mu.Lock()
 	b.own = data
 	b.mu.Unlock()
 }
 
-// written must be called after a write returns. Events are delivered before responses, so if the
-// write's event has not arrived, the state of the znode is unknown.
+// written must be called after the registration's own write returns. Watch events are delivered
+// before responses, so if the write's event has not arrived, the znode is marked to be read again.
 func (b *znodeWatcher) written() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

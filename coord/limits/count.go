@@ -5,9 +5,9 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// Count makes the session and watch limits of g include Go clients, until stop is called. each must
-// call its argument once per client, with the tier that [Over] returned for that client and its
-// current usage. If g is nil, Count does nothing.
+// Count makes the session and watch limits of g include remote Go clients, until the returned
+// function is called. The given iterator must yield every client: the tier that [Over] returned for
+// it, and its numbers of sessions and watches. If g is nil, Count does nothing.
 func Count(g *Gate, each func(func(t tiers.Tier, sessions, watches int))) (stop func()) {
 	if g == nil {
 		return func() {}

@@ -44,8 +44,8 @@ const limitsPath = tiers.OwnPath + "/limits"
 func pathOf(name string) string { return limitsPath + "/" + url.PathEscape(name) }
 
 var (
-	// administrator bypasses ACLs at a member. For requests from an agent, members ignore it and
-	// use the agent's authenticated identity.
+	// administrator is the identity that bypasses ACLs when limits are changed at a member. For
+	// requests from an agent, members ignore it and use the agent's authenticated identity.
 	administrator = []tiers.Identity{{Scheme: "super"}}
 	// readable is the ACL of limits: anyone can read them, and only super users can change them.
 	readable = []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}
@@ -54,9 +54,9 @@ var (
 // ErrTooMany is returned by [Set] if the cluster already has [gate.MostLimits] limits.
 var ErrTooMany = errors.New("too many rate limits: remove an existing one first")
 
-// Set stores a limit, replacing any limit with the same selectors. It retries until ctx is done,
-// even while the cluster has no leader. After Set succeeds, healthy members apply the limit within
-// moments.
+// Set stores a rate limit, replacing any limit that selects the same requests. It retries until ctx
+// is done, even while the cluster has no leader. After Set succeeds, healthy members apply the
+// limit within moments.
 //
 // Set returns tiers.ErrBadArguments for an invalid limit, [ErrTooMany] or tiers.ErrNoAuth. If ctx
 // is done first, it returns tiers.ErrUnavailable or tiers.ErrUnknownOutcome.
@@ -126,9 +126,9 @@ func submit(ctx context.Context, t tiers.Tier, ops ...tiers.Op) error {
 	return err
 }
 
-// Remove deletes the limit that has the same selectors as l. The other fields of l are ignored. It
-// retries until ctx is done. It returns tiers.ErrNoNode if no such limit exists, and otherwise the
-// same errors as [Set].
+// Remove deletes the rate limit that has the same selector fields as l, such as Client and Path.
+// The other fields of l are ignored. It retries until ctx is done. It returns tiers.ErrNoNode if no
+// such limit exists, and otherwise the same errors as [Set].
 func Remove(ctx context.Context, t Tree, l Limit) error {
 	l.Rate, l.Bytes, l.Concurrent, l.Watches, l.Sessions = 1, 0, 0, 0, 0
 	if err := l.Complete(); err != nil {
@@ -199,9 +199,9 @@ func List(ctx context.Context, t Tree) (all []Limit, err error) {
 	return sorted(all), err
 }
 
-// decode parses the limit stored at path. It rejects a limit that is malformed or expired, has
-// unknown fields (ignoring them could widen its scope), or is stored under another name (Remove
-// could not delete it).
+// decode parses the limit stored at path, and rejects one that is malformed or expired. It also
+// rejects unknown fields, because ignoring them could widen the limit's scope, and a limit stored
+// under the wrong name, because Remove could not delete it.
 func decode(path string, text []byte) (l Limit, ok bool) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()

@@ -46,7 +46,8 @@ type queuedTxn struct {
 	answer *tiers.Pending
 }
 
-// submit sends, queues or rejects txn, depending on the limits and on its Waits and Waited flags.
+// submit sends a transaction if the rate limits allow it. Otherwise the transaction's Waits and
+// Waited flags determine whether it is queued, rejected or sent anyway.
 func (l *writeQueues) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -119,14 +120,16 @@ func (l *writeQueues) flush(id tiers.SessionID) {
 	}
 }
 
-// LetGo implements remote.Holder.
+// LetGo implements remote.Holder. It sends the session's throttled transactions immediately,
+// ignoring the limits.
 func (p *limitedTier) LetGo(id tiers.SessionID) {
 	p.queues.mu.Lock()
 	defer p.queues.mu.Unlock()
 	p.queues.flush(id)
 }
 
-// Drop implements remote.Holder.
+// Drop implements remote.Holder. It fails the session's throttled transactions, or those of all
+// sessions if id is 0.
 func (p *limitedTier) Drop(id tiers.SessionID) {
 	l := &p.queues
 	l.mu.Lock()

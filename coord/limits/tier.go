@@ -14,13 +14,13 @@ import (
 // Gate enforces rate limits within one process. [Follow] keeps it in sync with the cluster.
 type Gate = gate.Gate
 
-// Over returns a view of t that applies the limits of g to a Go client at the address from. See
-// tiers.Txn.Waits for how throttled requests are handled. Strata's internal znodes are exempt, so a
-// limit can always be removed.
+// Over wraps t so that the rate limits of g apply to the requests of the Go client at the given
+// address. See tiers.Txn.Waits for how throttled requests are handled. Strata's internal znodes are
+// exempt, so a limit can always be removed.
 //
-// ids are the identities that the client authenticated with when it connected. mute is a tag that
-// limits ignore, because the server assigned it rather than the client. If g is nil, Over returns
-// t.
+// The identities are those that the client authenticated with when it connected. The argument mute
+// is a tag that limits ignore, because the server assigned it rather than the client. If g is nil,
+// Over returns t.
 func Over(
 	t tiers.Tier, g *Gate, from netip.Addr, mute string, ids ...tiers.Identity,
 ) tiers.Tier {
@@ -67,7 +67,7 @@ func (p *limitedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, erro
 	return v, err
 }
 
-// Feed implements tiers.Feeder. Opening a feed counts as one read of its path.
+// Feed implements tiers.Feeder. Opening a stream of changes counts as one read of its path.
 func (p *limitedTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	ticket, no := p.admit(q.Caller, 0, &gate.Request{Op: jute.OpGetData, Path: q.Path,
 		Bytes: headerSize + len(q.Path)})
@@ -99,8 +99,8 @@ func (p *limitedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 	return p.queues.submit(ctx, txn)
 }
 
-// send submits an admitted transaction and releases its ticket on completion. t is nil if no limit
-// applies.
+// send submits a transaction that the limits have admitted, and releases its reserved capacity on
+// completion. The ticket is nil if no limit applies.
 func (p *limitedTier) send(ctx context.Context, txn tiers.Txn, t *gate.Ticket) *tiers.Pending {
 	answer := p.Tier.Submit(ctx, txn)
 	if t != nil {
@@ -127,8 +127,9 @@ func refused(txn *tiers.Txn, no *tiers.LimitedError) *tiers.Pending {
 	return tiers.Completed(failed(txn, no))
 }
 
-// admit checks a request against the limits. It returns an error with a retry delay if the request
-// is throttled, and otherwise a ticket, which is nil if no limit applies.
+// admit checks a request against the limits. If the request is throttled, it returns an error with
+// a retry delay. Otherwise it returns a ticket for the reserved capacity, which is nil if no limit
+// applies.
 func (p *limitedTier) admit(
 	caller []tiers.Identity, session tiers.SessionID, r *gate.Request,
 ) (*gate.Ticket, *tiers.LimitedError) {
@@ -167,7 +168,8 @@ func (p *limitedTier) clientOf(
 	return who
 }
 
-// Enter implements remote.Holder.
+// Enter implements remote.Holder. It checks whether the session limits allow the client another
+// session.
 func (p *limitedTier) Enter() (settled func(), err error) {
 	ticket, no := p.admitClient(p.self, &gate.Request{Op: jute.OpCreateSession})
 	switch {

@@ -16,8 +16,8 @@ import (
 
 // claim manages the ephemeral znodes that represent one session's request for a lock or a similar
 // recipe. The znodes share a parent and are created in one transaction. A claim has one znode,
-// except for a semaphore, which has one per permit. The lifecycle is enter, then hold if the claim
-// is granted, and finally release or leave.
+// except for a semaphore, which has one per permit. Callers use the method enter, then hold if the
+// lock is granted, and finally release or leave.
 type claim struct {
 	session *session.Session
 	tier    tiers.Tier
@@ -26,8 +26,8 @@ type claim struct {
 	ops     []tiers.Op
 	policy  policy
 
-	// ctx is canceled when the session ends, a znode is deleted, the yield policy applies, or the
-	// claim is released. It is canceled with mu held.
+	// ctx is canceled when the lock is lost or released: the session ends, one of its znodes is
+	// deleted, or the holder gives it up. It is canceled with mu held.
 	ctx context.Context
 	end context.CancelCauseFunc
 
@@ -44,13 +44,15 @@ type claim struct {
 	phase    Phase
 	since    time.Time        // start of the current phase
 	standing session.Standing // most recently reported session state
-	// resumed is closed when the claim recovers from jeopardy. It is nil outside jeopardy.
+	// resumed is closed when session renewals succeed again after being late. It is nil unless the
+	// lock is InJeopardy.
 	resumed  chan struct{}
 	yieldsAt time.Time // deadline of the yield policy; zero if none is running
 	termEnds time.Time // end of the lease term; zero if the claim is not a lease
 	lost     *LostError
 	timeline timeline
-	// changed is closed at the next phase change. It is nil once the phase is final.
+	// changed is closed when the lock's Phase next changes. It is nil once the lock is lost or
+	// released.
 	changed chan struct{}
 
 	releasing sync.Mutex // serializes calls to release
@@ -58,8 +60,8 @@ type claim struct {
 	uncertain bool       // removeLater has taken over the deletion; guarded by releasing
 }
 
-// newClaim prepares a claim without writing anything. The ops must create znodes whose names begin
-// with prefix.
+// newClaim prepares a request for a lock without writing anything. The given operations must create
+// znodes whose names begin with the given prefix.
 func newClaim(s *session.Session, dir, prefix string, p policy, ops ...tiers.Op) *claim {
 	c := &claim{session: s, tier: s.Tier(), dir: dir, prefix: prefix, ops: ops, policy: p}
 	// observe cancels it at session end
@@ -68,13 +70,14 @@ func newClaim(s *session.Session, dir, prefix string, p policy, ops ...tiers.Op)
 	return c
 }
 
-// ephemeral returns the operation that creates one znode of a claim.
+// ephemeral returns the operation that creates one ephemeral znode of a lock request.
 func ephemeral(dir, name string, data []byte, mode tiers.CreateMode) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCreate, Path: dir + "/" + name, Data: data, Mode: mode,
 		ACL: tiers.OpenACL}
 }
 
-// Notify implements tiers.Watcher. It ends the claim when one of its own znodes is deleted.
+// Notify implements tiers.Watcher. It marks the lock as lost when one of the holder's own znodes is
+// deleted.
 func (c *claim) Notify(ev tiers.Event) {
 	if ev.Type != tiers.NodeDeleted {
 		return
@@ -88,7 +91,7 @@ func (c *claim) Notify(ev tiers.Event) {
 	}
 }
 
-// path returns the full path of the claim's first znode.
+// path returns the full path of the lock request's first znode.
 func (c *claim) path() string {
 	if len(c.names) == 0 {
 		return c.dir + "/" + c.prefix
@@ -96,7 +99,7 @@ func (c *claim) path() string {
 	return c.dir + "/" + c.names[0]
 }
 
-// enter creates the claim's znodes and sets a watch on each of them.
+// enter creates the znodes of the lock request and sets a watch on each of them.
 func (c *claim) enter(ctx context.Context) error {
 	var backoff retry.Backoff
 	for left := tiers.MostHeld; ; {
@@ -140,7 +143,7 @@ func (c *claim) enter(ctx context.Context) error {
 	}
 }
 
-// watch sets a persistent watch on each of the claim's znodes.
+// watch sets a persistent watch on each znode of the lock request, to detect its deletion.
 func (c *claim) watch() error {
 	for _, name := range c.names {
 		if err := c.tier.AddWatch(c.dir+"/"+name, tiers.ScopePersistent, c); err != nil {
@@ -201,8 +204,8 @@ func (c *claim) resolveCreateOnce(ctx context.Context) error {
 	return nil
 }
 
-// waitToRetry waits for the next backoff interval. It returns an error if ctx is done or the claim
-// has ended, in which case the caller must not retry.
+// waitToRetry waits for the next backoff interval. It returns an error if ctx is done or the lock
+// request has ended, in which case the caller must not retry.
 func (c *claim) waitToRetry(ctx context.Context, backoff *retry.Backoff) error {
 	if backoff.Wait(ctx) != nil {
 		return c.canceledError(ctx)

@@ -13,8 +13,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// contender is a claim with a single sequential znode in a lock queue. Callers use enter, then wait
-// or checkGranted, and finally hold or leave.
+// contender is a request for a lock, represented by one sequential znode in the lock's queue.
+// Callers use the method enter, then wait or checkGranted, and finally hold or leave.
 type contender struct {
 	*claim
 	queue *queue

@@ -71,8 +71,9 @@ func parse(name string) (k kind, n int64) {
 	return k, int64(u)
 }
 
-// nearestPredecessor returns the closest earlier contender whose kind blocks the contender called
-// name, or "" if there is none. found is false if name is not among children.
+// nearestPredecessor returns the contender that the named one must wait for: the closest earlier
+// one with a conflicting lock mode, or "" if there is none. The boolean result is false if the
+// named contender is not among the children.
 func nearestPredecessor(
 	children []string, name string, waitsFor func(kind) bool,
 ) (predecessor string, found bool) {
@@ -90,7 +91,7 @@ func nearestPredecessor(
 	return predecessor, found
 }
 
-// These predicates select the kinds of contender that block a request.
+// These predicates select the lock modes that conflict with a request.
 func isExclusive(k kind) bool { return k == exclusive }                // blocks a mutex
 func isWriter(k kind) bool    { return k == exclusive || k == writer } // blocks a reader
 func isAny(k kind) bool       { return k != none }                     // blocks a writer
@@ -100,7 +101,8 @@ func mutexPredecessor(children []string, name string) (predecessor string, found
 	return nearestPredecessor(children, name, isExclusive)
 }
 
-// anyOf returns a function that reports whether any child is a contender of a wanted kind.
+// anyOf returns a function that reports whether any child of a lock's znode requests one of the
+// selected lock modes.
 func anyOf(wanted func(kind) bool) func(children []string) bool {
 	return func(children []string) bool {
 		for _, child := range children {

@@ -127,10 +127,10 @@ func (c *Counter) write(ctx context.Context, s *session.Session, data []byte, ve
 	return err
 }
 
-// resolveOutcome determines whether a write with a lost response was applied. It returns nil if so,
-// and tiers.ErrUnavailable if the write will never be applied. The check for the marker is ordered
-// after the write within the session. It is rejected if the session has ended, which would also
-// have deleted the marker.
+// resolveOutcome determines whether a write with a lost response was applied, by looking for the
+// marker znode that the same transaction creates. It returns nil if so, and tiers.ErrUnavailable if
+// the write will never be applied. The lookup is ordered after the write within the session. It is
+// rejected if the session has ended, which would also have deleted the marker.
 func (c *Counter) resolveOutcome(
 	ctx context.Context, s *session.Session, marker string, unknown error,
 ) error {
@@ -162,8 +162,8 @@ func unknownOutcomeError(unknown, why error) error {
 	return answer
 }
 
-// deleteMarker deletes a write's marker znode. If that fails, the marker is deleted when the
-// session ends.
+// deleteMarker deletes the ephemeral znode that shows whether a write to the counter was applied.
+// If that fails, the znode is deleted when the session ends.
 func deleteMarker(ctx context.Context, s *session.Session, marker string) {
 	_ = retry.Do(ctx, steps.Retryable, func() error { // best effort
 		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{

@@ -85,13 +85,15 @@ func (b *DoubleBarrier) enter(ctx context.Context, s *session.Session) (*Inside,
 	lost := c.ctx.Err() != nil
 	c.leave(ctx)
 	if lost {
-		// Report the lost participant as an expired session, so that the caller enters again.
+		// The participant's znode is gone. Report that as an expired session, so that the caller
+		// enters the barrier again.
 		return nil, fmt.Errorf("%w: %w", tiers.ErrSessionExpired, err)
 	}
 	return nil, err
 }
 
-// gate is a watcher that records each creation of the "ready" znode.
+// gate records each creation of the "ready" znode, which signals that all participants have arrived
+// at a double barrier.
 type gate struct {
 	wake  notify.Signal
 	mu    sync.Mutex
@@ -109,7 +111,8 @@ func (g *gate) Notify(ev tiers.Event) {
 	g.wake.Set()
 }
 
-// firstOpenAfter returns the zxid of the first creation of "ready" after z, or 0 if there is none.
+// firstOpenAfter returns the zxid at which the double barrier first opened after zxid z, or 0 if it
+// has not opened since.
 func (g *gate) firstOpenAfter(z tiers.Zxid) tiers.Zxid {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -130,9 +133,10 @@ type entrance struct {
 
 func (p *entrance) ready() string { return p.dir + "/" + readyName }
 
-// awaitRound blocks until the participant may enter, and returns its round. A round is identified
-// by the zxid of the first "ready" znode created after the participant's znode. All participants
-// that are older than that zxid belong to the same round.
+// awaitRound blocks until the double barrier opens for the participant, and returns its round: the
+// group of participants that enter together. A round is identified by the zxid of the first "ready"
+// znode created after the participant's znode. All participants that are older than that zxid
+// belong to it.
 func (p *entrance) awaitRound(ctx context.Context) (tiers.Zxid, error) {
 	var backoff retry.Backoff
 	for {
@@ -151,8 +155,8 @@ func (p *entrance) awaitRound(ctx context.Context) (tiers.Zxid, error) {
 			return round, nil
 		}
 		backoff.Reset()
-		// Each arriving participant checks whether the group is complete, so waiting participants
-		// need to watch only "ready".
+		// Each arriving participant checks whether all have arrived, so waiting participants need
+		// to watch only the "ready" znode.
 		select {
 		case <-p.gate.wake:
 		case <-p.ctx.Done():
@@ -163,7 +167,8 @@ func (p *entrance) awaitRound(ctx context.Context) (tiers.Zxid, error) {
 	}
 }
 
-// checkRound returns the participant's round, or 0 if too few participants have arrived.
+// checkRound checks whether enough participants have arrived at the double barrier. It returns the
+// zxid that identifies their group, or 0 if too few have.
 func (p *entrance) checkRound(ctx context.Context) (tiers.Zxid, error) {
 	if round := p.gate.firstOpenAfter(p.created); round != 0 {
 		return round, nil
@@ -187,15 +192,16 @@ func (p *entrance) checkRound(ctx context.Context) (tiers.Zxid, error) {
 		return 0, err
 	}
 	if first := p.gate.firstOpenAfter(p.created); first != 0 && first < round {
-		// An earlier "ready" has already admitted this round, and its participants may be leaving.
-		// Delete the redundant one.
+		// An earlier "ready" znode has already admitted this group of participants, and they may be
+		// leaving. Delete the redundant one.
 		p.session.Go(func(ctx context.Context) { _ = dropReady(ctx, p.tier, p.dir, round) })
 		return first, nil
 	}
 	return round, nil
 }
 
-// ensureReady ensures that a "ready" znode newer than the participant exists, and returns its zxid.
+// ensureReady opens the double barrier: it ensures that a "ready" znode newer than the participant
+// exists, and returns its zxid.
 func (p *entrance) ensureReady(ctx context.Context) (tiers.Zxid, error) {
 	view, err := p.tier.Read(ctx, tiers.Query{Path: p.ready(), Want: tiers.WantStat})
 	make := ephemeral(p.dir, readyName, []byte{}, tiers.Ephemeral)
@@ -223,8 +229,8 @@ func (p *entrance) ensureReady(ctx context.Context) (tiers.Zxid, error) {
 	return 0, err
 }
 
-// dropReady deletes the "ready" znode if it belongs to the given round or an earlier one. It
-// retries transient errors until ctx is done.
+// dropReady closes the double barrier by deleting its "ready" znode, unless a later group of
+// participants created it. It retries transient errors until ctx is done.
 func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) error {
 	path := dir + "/" + readyName
 	return retry.Do(ctx, steps.Retryable, func() error {
@@ -240,7 +246,8 @@ func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) 
 	})
 }
 
-// participants returns the sorted children, excluding "ready".
+// participants returns the sorted children of a double barrier's znode, except for the "ready"
+// znode.
 func participants(children []string) []string {
 	return slices.Sorted(func(yield func(string) bool) {
 		for _, child := range children {

@@ -36,7 +36,7 @@ func NewElection(node Node, path string, opts ...Option) *Election {
 }
 
 // Campaign blocks until the caller is the leader. Cancellation and retries work as in
-// [Mutex.Acquire]. Observers of the election see data for as long as the caller leads.
+// [Mutex.Acquire]. Observers of the election see the given data for as long as the caller leads.
 func (e *Election) Campaign(ctx context.Context, data []byte) (*Leadership, error) {
 	q := e.queue
 	q.identifier = append([]byte{}, data...) // copy, because the tier retains the slice

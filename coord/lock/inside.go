@@ -31,8 +31,9 @@ func (in *Inside) Context() context.Context { return in.held.Context() }
 // State returns the participant's current state, like [Held.State].
 func (in *Inside) State() State { return in.held.State() }
 
-// Leave cancels Context and blocks until every participant of the round has left or lost its
-// session. It returns a [*LostError] if this participant had already been lost.
+// Leave cancels Context and blocks until every participant that entered the barrier together with
+// this one has left or lost its session. It returns a [*LostError] if this participant had already
+// been lost.
 //
 // If ctx is done first, the error wraps the cause of ctx. The participant still leaves, as soon as
 // the cluster is reachable, and calling Leave again resumes waiting for the others. If the caller
@@ -77,9 +78,10 @@ func (in *Inside) leave(ctx context.Context) error {
 	}
 }
 
-// step lists the remaining participants and waits for one of them to leave. over is true when
-// waiting has finished. The participant with the lowest name stays until all others have left; the
-// others delete their znodes and wait for it. Each participant thus watches only one other znode.
+// step lists the participants that remain in the double barrier, waits for one of them to leave,
+// and reports whether waiting has finished. The participant with the lowest name stays until all
+// others have left; the others delete their znodes and wait for it. Each participant thus watches
+// only one other znode.
 func (in *Inside) step(
 	ctx context.Context, wake notify.Signal, later map[string]bool,
 ) (over bool, err error) {
@@ -102,7 +104,8 @@ func (in *Inside) step(
 	others := slices.DeleteFunc(participants(view.Children),
 		func(name string) bool { return name == mine || later[name] })
 	if len(others) == 0 {
-		// No other round can have started while this participant's znode exists.
+		// No later group of participants can have entered the barrier while this participant's
+		// znode exists.
 		if err := dropReady(ctx, t, c.dir, in.round); err != nil {
 			return false, err
 		}

@@ -70,7 +70,7 @@ func (l *Lease) acquire(
 	}
 }
 
-// begin acquires the lease and starts its first term.
+// begin acquires the lease and starts the period within which the holder must first renew it.
 func (l *Lease) begin(
 	ctx context.Context, q *queue, take func(*queue, context.Context) (*Held, error),
 ) (*Leased, error) {
@@ -96,8 +96,9 @@ type Terms struct {
 	Token int64
 	// Session is the ID of the holder's session.
 	Session tiers.SessionID
-	// Renewed is the start of the current term, and Until is when the term ends unless it is
-	// renewed. Both are based on the Raft leader's clock and are meant for display only.
+	// Renewed is when the lease was acquired or last renewed, and Until is when it expires unless
+	// it is renewed again. Both are based on the Raft leader's clock and are meant for display
+	// only.
 	Renewed, Until time.Time
 }
 
@@ -158,9 +159,9 @@ type Leased struct {
 	data    []byte     // guarded by writing
 }
 
-// Renew starts a new term, measured from the time of the call. It retries transient errors until
-// ctx is done or the lease ends. The error then wraps the cause of ctx, a [*LostError] or
-// [ErrReleased].
+// Renew extends the lease by a full term, measured from the time of the call. It retries transient
+// errors until ctx is done or the lease ends. The error then wraps the cause of ctx, a [*LostError]
+// or [ErrReleased].
 func (l *Leased) Renew(ctx context.Context) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()

@@ -28,11 +28,14 @@ const (
 	// Deleted means that the holder's znode was deleted, either manually or because its session
 	// ended.
 	Deleted
-	// Disconnected means that the lock entered jeopardy under the YieldOnDisconnect policy.
+	// Disconnected means that the holder gave up the lock as soon as its session renewals were
+	// late, as [YieldOnDisconnect] specifies.
 	Disconnected
-	// GraceOver means that the lock stayed in jeopardy for longer than the YieldAfter grace period.
+	// GraceOver means that the holder gave up the lock because its session renewals were late for
+	// longer than the grace period of [YieldAfter].
 	GraceOver
-	// Unhealthy means that the health check configured with Healthy failed.
+	// Unhealthy means that the holder gave up the lock because the health check set with [Healthy]
+	// failed.
 	Unhealthy
 	// TermOver means that a lease was not renewed within its term.
 	TermOver
@@ -72,8 +75,8 @@ type LostError struct {
 	Token  int64
 	Reason Reason
 	Cause  error // the error that ended the session or failed the last health check; may be nil
-	// Timeline lists the events that led to the loss, oldest first. A long timeline keeps only its
-	// first and last events.
+	// Timeline lists the events that led to the loss of the lock, oldest first. A long timeline
+	// keeps only its first and last events.
 	Timeline []Moment
 }
 
@@ -87,8 +90,8 @@ func (e *LostError) Error() string {
 	return fmt.Sprintf("%s: %v after %v: %s", e.Path, ErrLost, e.after(), e.why())
 }
 
-// why returns the reason as text. Only a health check's error is appended, because a session's
-// error would repeat the reason.
+// why describes why the lock was lost. It appends the underlying error only for a failed health
+// check, because a session's error would repeat the reason.
 func (e *LostError) why() string {
 	if e.Cause == nil || e.Reason != Unhealthy {
 		return e.Reason.String()
@@ -103,8 +106,8 @@ func (e *LostError) Unwrap() []error {
 	return []error{ErrLost, e.Cause}
 }
 
-// Story returns the error message followed by the timeline, one event per line. Times are relative
-// to the first event.
+// Story returns the error message followed by the events that led to the loss of the lock, one per
+// line. Times are relative to the first event.
 func (e *LostError) Story() string {
 	var b strings.Builder
 	b.WriteString(e.Error())

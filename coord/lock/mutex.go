@@ -16,7 +16,8 @@ var (
 	ErrReleased = errors.New("the lock was released")
 )
 
-// Node provides the session that the recipes use. *coord.Node implements it.
+// Node provides the session that owns the znodes of locks and the other types in this package.
+// *coord.Node implements it.
 type Node interface {
 	Session(ctx context.Context) (*session.Session, error)
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// observe yields the result of look initially and whenever it changes, until ctx is done. look must
-// set watches that signal wake. Transient errors are retried; any other error is yielded and ends
-// the iteration. Watches only set the signal, so a slow consumer does not block the tier.
+// observe yields the result of a read function initially and whenever it changes, until ctx is
+// done. That function must set watches that notify the signal it is passed. Transient errors are
+// retried; any other error is yielded and ends the iteration. Watches only set the signal, so a
+// slow consumer does not block the tier.
 func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
 	look func(tiers.Tier, notify.Signal) (T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {

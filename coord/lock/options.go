@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Option configures a recipe. All recipes in this package use the same Option type.
+// Option configures a lock, an election or any other type in this package.
 type Option func(*options)
 
 type options struct {
@@ -52,23 +52,24 @@ type policy struct {
 // longer outage the next contender must wait for the session timeout.
 func YieldAtExpiry() Option { return func(o *options) { o.policy.yields = false } }
 
-// YieldOnDisconnect gives up the lock as soon as it is [InJeopardy]. Use it for work that must stop
-// when the holder loses contact with the cluster. Other contenders can acquire the lock once the
-// holder reconnects or its session expires.
+// YieldOnDisconnect gives up the lock as soon as the holder's session renewals are late
+// ([InJeopardy]). Use it for work that must stop when the holder loses contact with the cluster.
+// Other contenders can acquire the lock once the holder reconnects or its session expires.
 func YieldOnDisconnect() Option { return YieldAfter(0) }
 
-// YieldAfter gives up the lock once it has been [InJeopardy] continuously for the grace period.
+// YieldAfter gives up the lock once the holder's session renewals have been late ([InJeopardy])
+// continuously for the grace period.
 func YieldAfter(grace time.Duration) Option {
 	return func(o *options) { o.policy.yields, o.policy.grace = true, max(grace, 0) }
 }
 
-// Healthy gives up the lock after check has failed the given number of consecutive times, so that a
-// healthy process can take over from one that is running but cannot work.
+// Healthy gives up the lock after a health check has failed the given number of consecutive times,
+// so that a healthy process can take over from one that is running but cannot work.
 //
-// While the lock is held, check is called once per interval every, never concurrently. Its context
-// is canceled after that interval or when the lock ends, and check must then return. A call that
-// takes longer counts as a failure. If every is not positive, it defaults to one second. If
-// failures is less than 1, it defaults to 1.
+// While the lock is held, the check runs at the given interval, never concurrently. Its context is
+// canceled after that interval or when the lock ends, and it must then return. A call that takes
+// longer counts as a failure. An interval that is not positive defaults to one second, and a number
+// of failures below 1 defaults to 1.
 func Healthy(check func(ctx context.Context) error, every time.Duration, failures int) Option {
 	if every <= 0 {
 		every = time.Second

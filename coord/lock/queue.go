@@ -19,8 +19,9 @@ type queue struct {
 	recipe string // name of the recipe in error messages
 	// name builds a contender's znode name, without the sequence number, from a unique ID.
 	name func(id string) string
-	// predecessor returns the child that the contender called name must wait for, or "" if that
-	// contender has the lock. found is false if name is not among children.
+	// predecessor returns the child znode that the named contender must wait for, or "" if that
+	// contender has the lock. The boolean result is false if the contender is not among the
+	// children.
 	predecessor func(children []string, name string) (blocker string, found bool)
 }
 
@@ -33,8 +34,8 @@ func (q *queue) take(ctx context.Context) (*Held, error) {
 	return held, nil
 }
 
-// tryTake is like take, but fails with ErrHeld instead of waiting. taken reports whether the
-// existing children block the request.
+// tryTake acquires the lock, or fails with ErrHeld instead of waiting. The given predicate reports
+// whether the existing contenders block the request.
 func (q *queue) tryTake(ctx context.Context, taken func(children []string) bool) (*Held, error) {
 	// Check with a read first, which avoids a write in the common case that the lock is taken.
 	err := q.checkUnclaimed(ctx, taken)
@@ -48,7 +49,8 @@ func (q *queue) tryTake(ctx context.Context, taken func(children []string) bool)
 	return held, nil
 }
 
-// acquire joins the queue and calls turn, which returns nil once the contender has the lock.
+// acquire joins the lock's queue and calls the given function, which returns nil once the contender
+// has the lock.
 func (q *queue) acquire(
 	ctx context.Context, turn func(*contender, context.Context) error,
 ) (*Held, error) {
@@ -88,8 +90,8 @@ func (q *queue) acquire(
 	}
 }
 
-// checkUnclaimed returns ErrHeld if taken reports that the lock's current children block the
-// request.
+// checkUnclaimed reads the lock's current contenders, and returns ErrHeld if the given predicate
+// reports that they block the request.
 func (q *queue) checkUnclaimed(ctx context.Context, taken func(children []string) bool) error {
 	s, err := q.node.Session(ctx)
 	if err != nil {

@@ -38,8 +38,8 @@ func (c *claim) release(ctx context.Context) error {
 	return err
 }
 
-// leave deletes the znodes of a claim that was not granted. If ctx is done or the deletion fails,
-// it deletes them in the background.
+// leave deletes the znodes of a lock request that was not granted. If ctx is done or the deletion
+// fails, it deletes them in the background.
 func (c *claim) leave(ctx context.Context) {
 	_ = c.endForRelease()
 	c.tier.Unwatch(c, "", tiers.ScopeAny)
@@ -54,14 +54,14 @@ func (c *claim) leave(ctx context.Context) {
 	c.removeLater()
 }
 
-// removeLater deletes the claim's znodes in a background goroutine, which the session joins when it
-// closes.
+// removeLater deletes the znodes of the lock request in a background goroutine, which the session
+// waits for when it closes.
 func (c *claim) removeLater() {
 	c.session.Go(func(ctx context.Context) { _, _ = c.remove(ctx) })
 }
 
-// remove deletes the claim's znodes and reports whether they existed. It retries until ctx is done
-// or the session ends, which deletes the znodes anyway.
+// remove deletes the znodes of the lock request and reports whether they existed. It retries until
+// ctx is done or the session ends, which deletes the znodes anyway.
 func (c *claim) remove(ctx context.Context) (existed bool, err error) {
 	ctx, stop := joinContexts(ctx, c.session.Context())
 	defer stop()
@@ -99,7 +99,8 @@ func (c *claim) removeOne(ctx context.Context, path string) (existed bool, err e
 	}
 }
 
-// awaitCreate blocks until the outcome of the claim's create, and thus its znode names, are known.
+// awaitCreate blocks until it is known whether the lock request's znodes were created, and under
+// which names.
 func (c *claim) awaitCreate(ctx context.Context) error {
 	if c.names != nil {
 		return nil

@@ -116,8 +116,8 @@ func (s *Semaphore) acquire(
 	}
 }
 
-// inTurn acquires the permits while holding the queue's mutex, which prevents other contenders from
-// acquiring permits at the same time.
+// inTurn acquires the permits while holding the semaphore's internal mutex, which prevents other
+// contenders from acquiring permits at the same time.
 func (s *Semaphore) inTurn(
 	ctx context.Context, weight int, turn func(context.Context) (*Held, error), wait bool,
 ) (*Held, error) {
@@ -134,9 +134,9 @@ func (s *Semaphore) inTurn(
 		return nil, &tiers.ContractError{Tier: c.Tier, Path: s.pool, What: "a semaphore",
 			Hint: "route the path to the strong tier"}
 	}
-	// Earlier contenders created their permits before they left the queue, so the state in which
-	// the mutex was granted includes them all. Any state from then on can only overestimate the
-	// permits in use, and the reads below need not contact the leader.
+	// The reads below need not contact the leader. Earlier contenders created their permits before
+	// they released the semaphore's mutex, so the replica that granted the mutex has them all. From
+	// then on it can only overestimate the permits in use.
 	granted := mine.claim.listed
 	if !s.curator {
 		if err := s.checkCapacity(work, session.Tier(), granted); err != nil {
@@ -157,8 +157,9 @@ func (s *Semaphore) inTurn(
 	return nil, err
 }
 
-// permits returns a claim for weight permits. Its transaction also checks that the znode of the
-// queue's mutex still exists, in case this process lost the mutex while it was paused.
+// permits prepares the request that creates one znode per permit. Its transaction also checks that
+// this process still holds the semaphore's internal mutex, which it may have lost while it was
+// paused.
 func (s *Semaphore) permits(session *session.Session, turn *Held, weight int) *claim {
 	prefix, mode := newID(), tiers.Ephemeral
 	if s.curator {
@@ -209,8 +210,8 @@ func (s *Semaphore) createCapacityZnode(ctx context.Context, t tiers.Tier) error
 	return steps.Ensure(ctx, t, s.path, []byte(strconv.Itoa(s.capacity)), tiers.OpenACL)
 }
 
-// awaitPermits blocks until weight permits are free. Only the contender at the head of the queue
-// watches the permits, so a release wakes one contender.
+// awaitPermits blocks until the requested number of permits is free. Only the contender at the head
+// of the queue watches the permits, so a release wakes one contender.
 func (s *Semaphore) awaitPermits(
 	ctx context.Context, t tiers.Tier, granted tiers.Zxid, weight int, wait bool,
 ) error {

@@ -50,21 +50,21 @@ func NewShards(node Node, path string, count int, opts ...Option) *Shards {
 		recipe: "shards"}}
 }
 
-// Join makes the caller a member until ctx is done. It calls own in a separate goroutine for each
-// shard that the member acquires. weight is the member's relative share of the shards; a member
-// with weight 0 gets none.
+// Join makes the caller a member until ctx is done. For each shard that the member acquires, it
+// calls the callback own in a separate goroutine. The weight is the member's relative share of the
+// shards; a member with weight 0 gets none.
 //
-// The context passed to own is canceled when the shard is reassigned or lost, before another member
-// can own it. own must then return: the shard is handed over only after own has returned or the
-// session has ended. If own returns early, the shard is released and acquired again after a pause
-// of up to one second. token is the shard's fencing token; see [Held.Token].
+// The callback's context is canceled when the shard is reassigned or lost, before another member
+// can own it. The callback must then return: the shard is handed over only after it has returned or
+// the session has ended. If it returns early, the shard is released and acquired again after a
+// pause of up to one second. It is passed the shard's fencing token; see [Held.Token].
 //
 // With [Healthy], the check runs once for the whole member. After the given number of consecutive
 // failures, the member gives up all its shards. It gets none until the check has passed as often.
 //
 // If the session is lost, Join rejoins with a new one. After ctx is done, Join returns nil once all
-// calls to own have returned and all shards have been released or lost. It returns an error only
-// for permanent failures, such as [ErrShardMismatch].
+// callbacks have returned and all shards have been released or lost. It returns an error only for
+// permanent failures, such as [ErrShardMismatch].
 func (s *Shards) Join(
 	ctx context.Context, weight int, own func(ctx context.Context, shard int, token int64),
 ) error {
@@ -102,7 +102,7 @@ func (s *Shards) Join(
 	return nil
 }
 
-// ownShard acquires a shard's lock, calls own once and releases the lock.
+// ownShard acquires a shard's lock, runs the application's callback once and releases the lock.
 func (s *Shards) ownShard(
 	ctx context.Context, shard int, own func(context.Context, int, int64),
 ) error {
@@ -124,7 +124,8 @@ func (s *Shards) ownShard(
 	return nil
 }
 
-// lostError returns the cause with which a failure of the member cancels its shards.
+// lostError converts a failure of this process, such as a failed health check, to the error with
+// which its shards' contexts are canceled.
 func (s *Shards) lostError(cause error) error {
 	if unhealthy := (*sharding.UnhealthyError)(nil); errors.As(cause, &unhealthy) {
 		return &LostError{Path: s.queue.path, Reason: Unhealthy, Cause: unhealthy.Err}

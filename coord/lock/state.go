@@ -44,8 +44,9 @@ type State struct {
 	// Renewed is the send time of the last session renewal that a quorum acknowledged, or zero if
 	// the session does not report it.
 	Renewed time.Time
-	// Until is when Held.Context will be canceled unless another renewal is acknowledged. It takes
-	// the yield policy and a lease's term into account. It is zero if the deadline is unknown.
+	// Until is when Held.Context will be canceled unless another session renewal is acknowledged.
+	// It is earlier if an option such as [YieldAfter] or the expiry of a lease would end the lock
+	// first. It is zero if the deadline is unknown.
 	Until time.Time
 	// Lost describes why the lock was lost. It is nil unless Phase is Lost.
 	Lost *LostError
@@ -73,16 +74,16 @@ func (h *Held) State() State {
 	return s
 }
 
-// Changed returns a channel that is closed at the next phase change. It returns nil once the lock
-// is Lost or Released.
+// Changed returns a channel that is closed when the lock's [Phase] next changes, for example from
+// Safe to InJeopardy. It returns nil once the lock is Lost or Released.
 func (h *Held) Changed() <-chan struct{} {
 	h.claim.mu.Lock()
 	defer h.claim.mu.Unlock()
 	return h.claim.changed
 }
 
-// Watch yields the current state and then the state after each phase change, until the lock is Lost
-// or Released or ctx is done. A slow consumer skips to the latest state.
+// Watch yields the lock's current state and then its state after each change of [Phase], until the
+// lock is Lost or Released or ctx is done. A slow consumer skips to the latest state.
 func (h *Held) Watch(ctx context.Context) iter.Seq[State] {
 	return func(yield func(State) bool) {
 		for {

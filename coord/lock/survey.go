@@ -180,7 +180,8 @@ func (s *survey) exists(ctx context.Context, path string) (bool, error) {
 	return err == nil, err
 }
 
-// read appends a claimant, or counts it as hidden. It ignores a deleted znode.
+// read adds the client that owns a znode to a list of holders or waiters, or counts it as hidden if
+// the ACL denies reading. It ignores a deleted znode.
 func (s *survey) read(ctx context.Context, path string, to *[]Claimant, hidden *int) error {
 	q := tiers.Query{Path: path, Want: tiers.WantData, Prefix: true}
 	v, err := s.tier.Read(ctx, q)

@@ -9,10 +9,10 @@ import (
 	"github.com/strata-coord/strata/session"
 )
 
-// hold marks a granted claim as held and starts enforcing its policy. It returns an error if the
-// claim has already ended.
+// hold marks a granted lock as held, and starts enforcing options such as YieldAfter and Healthy.
+// It returns an error if the lock has already been lost.
 func (c *claim) hold() (*Held, error) {
-	// Standing checks the session deadline, which may have passed during a process pause.
+	// Ask the session to check its deadline, which may have passed during a process pause.
 	c.session.Standing()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -34,7 +34,7 @@ func (c *claim) hold() (*Held, error) {
 	return &Held{claim: c}, nil
 }
 
-// observe updates the claim when the state of its session changes.
+// observe updates the status of the lock when the state of its session changes.
 func (c *claim) observe(s session.Standing) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,8 +56,8 @@ func (c *claim) observe(s session.Standing) {
 	}
 }
 
-// enterJeopardy moves the claim to InJeopardy and applies the yield policy. The caller must hold
-// c.mu.
+// enterJeopardy records that session renewals are late. If YieldOnDisconnect or YieldAfter is set,
+// it gives up the lock or starts the grace period. The caller must hold c.mu.
 func (c *claim) enterJeopardy() {
 	now := time.Now()
 	c.timeline.add(now, "in jeopardy: the last acknowledged session renewal was sent %v ago",
@@ -86,7 +86,8 @@ func (c *claim) enterJeopardy() {
 	})
 }
 
-// yieldIf gives up the claim if it is still in the period of jeopardy that resumed identifies.
+// yieldIf gives up the lock at the end of the YieldAfter grace period, unless session renewals have
+// recovered in the meantime. The channel identifies the outage that started the period.
 func (c *claim) yieldIf(resumed chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,7 +96,8 @@ func (c *claim) yieldIf(resumed chan struct{}) {
 	}
 }
 
-// runHealthChecks runs the Healthy check periodically until the claim ends.
+// runHealthChecks periodically runs the health check set with [Healthy], until the lock is lost or
+// released.
 func (c *claim) runHealthChecks(context.Context) {
 	tick := time.NewTicker(c.policy.every)
 	defer tick.Stop()
@@ -145,8 +147,8 @@ func (c *claim) check(pending *chan error) error {
 	}
 }
 
-// beginTerm sets the time at which a held lease expires. It returns false if the claim has already
-// ended.
+// beginTerm sets the time at which a held lease expires. It returns false if the lease has already
+// been lost or released.
 func (c *claim) beginTerm(ends time.Time) bool {
 	c.checkTerm()
 	c.mu.Lock()
@@ -162,7 +164,7 @@ func (c *claim) beginTerm(ends time.Time) bool {
 	return true
 }
 
-// awaitTerm ends the claim when its term expires without a renewal.
+// awaitTerm gives up a lease when it expires without having been renewed.
 func (c *claim) awaitTerm(context.Context) {
 	for left := c.checkTerm(); left > 0; left = c.checkTerm() {
 		timer := time.NewTimer(left)
@@ -174,8 +176,8 @@ func (c *claim) awaitTerm(context.Context) {
 	}
 }
 
-// checkTerm returns the time left in the lease term, and gives up the claim if the term has
-// expired. It returns 0 if there is no term or the claim has ended.
+// checkTerm returns the time until the lease expires, and gives it up if it already has. It returns
+// 0 if the lock is not a lease or is no longer held.
 func (c *claim) checkTerm() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,14 +191,15 @@ func (c *claim) checkTerm() time.Duration {
 	return max(left, 0)
 }
 
-// lose ends the claim for the given reason. It does nothing if the claim has already ended.
+// lose marks the lock as lost for the given reason, and cancels the holder's context. It does
+// nothing if the lock is already lost or released.
 func (c *claim) lose(why Reason, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.loseLocked(why, cause)
 }
 
-// loseLocked is like lose, but the caller must hold c.mu.
+// loseLocked marks the lock as lost, like lose. The caller must hold c.mu.
 func (c *claim) loseLocked(why Reason, cause error) {
 	switch {
 	case c.ctx.Err() != nil:
@@ -220,8 +223,8 @@ func (c *claim) loseLocked(why Reason, cause error) {
 	c.enterPhase(Lost)
 }
 
-// yieldLocked ends the claim voluntarily and deletes its znodes in the background. The caller must
-// hold c.mu.
+// yieldLocked gives up the lock voluntarily and deletes its znodes in the background. The caller
+// must hold c.mu.
 func (c *claim) yieldLocked(why Reason, cause error) {
 	if c.ctx.Err() == nil {
 		c.loseLocked(why, cause)
@@ -229,7 +232,7 @@ func (c *claim) yieldLocked(why Reason, cause error) {
 	}
 }
 
-// endForRelease cancels the claim's context with ErrReleased. If the claim had already been lost,
+// endForRelease cancels the holder's context with ErrReleased. If the lock had already been lost,
 // it returns the cause.
 func (c *claim) endForRelease() error {
 	c.unobserve()
@@ -247,7 +250,8 @@ func (c *claim) endForRelease() error {
 	return nil
 }
 
-// enterPhase changes the phase and notifies watchers. The caller must hold c.mu.
+// enterPhase sets the lock's Phase, such as Safe or Lost, and notifies watchers. The caller must
+// hold c.mu.
 func (c *claim) enterPhase(p Phase) {
 	c.phase, c.since = p, time.Now()
 	close(c.changed)

@@ -15,9 +15,10 @@ const (
 	// defaultCapacity is the number of recently active clients, paths or client-path pairs that
 	// each detector tracks.
 	defaultCapacity = 20_000
-	// minRepeats is the number of repetitions after which a behavior is reported.
+	// minRepeats is how often a client must repeat an inefficient request before it is reported.
 	minRepeats = 20
-	// maxMeanInterval is the longest average time between repetitions that is still reported.
+	// maxMeanInterval is the longest average time between a client's repeated requests at which
+	// they are still reported as inefficient.
 	maxMeanInterval = 10 * time.Second
 	// largeValue and wideList are the sizes in bytes at which a value or a list of children is
 	// reported as too large.
@@ -162,7 +163,8 @@ func (a *Adviser) Add(r *traffic.Request) {
 	case "create", "create2":
 		if r.Ephemeral && r.Sequential {
 			getOrCreate(a.locks, parent(r.Path)).join(client, r.At)
-			// Lock recipes list the queue without a watch after they join it. That is not polling.
+			// Lock recipes list a lock's children without a watch after they create their own. Do
+			// not count that as polling.
 			a.reads.Remove(sessionPath{clientPath{client, parent(r.Path)}, r.Session})
 		}
 	case "setData":
@@ -176,8 +178,8 @@ func (a *Adviser) Add(r *traffic.Request) {
 	}
 }
 
-// refresh handles a sampled request whose neighbors were not recorded. Such a request cannot
-// establish a pattern, but shows that a known pattern is continuing.
+// refresh handles a request that was sampled without the client's other requests. It cannot
+// establish an inefficient access pattern, but shows that a known one is continuing.
 func (a *Adviser) refresh(r *traffic.Request) {
 	if r.Path == "" {
 		return
@@ -210,8 +212,9 @@ func (a *Adviser) refresh(r *traffic.Request) {
 	}
 }
 
-// attributeConnection moves a connection's handshake from the untagged client to the tagged one.
-// Clients send their tag only after they connect.
+// attributeConnection credits a connection to the application that has just identified itself with
+// a tag. The handshake was first counted under the address alone, because clients send their tag
+// only after they connect.
 func (a *Adviser) attributeConnection(client clientKey, r *traffic.Request) {
 	op, fresh := a.fresh.Get(r.Client)
 	if !fresh {
@@ -237,7 +240,8 @@ func (a *Adviser) trackClaims(at clientPath, r *traffic.Request) {
 	if c, ok := a.claims.Get(at.clientKey); ok {
 		switch {
 		case c.path == at.path || r.At.Sub(c.last) > maxMeanInterval:
-			// The client checked the znode, or may have done so while it was not observed.
+			// Do not report the client: it checked the owner of the znode that it failed to create,
+			// or may have done so in a request that was not sampled.
 			a.claims.Remove(at.clientKey)
 		case r.At.Sub(c.made) > blindFor:
 			getOrCreate(a.ignored, clientPath{at.clientKey, c.path}).add(c.made)

@@ -10,17 +10,19 @@ import (
 )
 
 const (
-	// manyChildren is the number of children at which reading each one counts as a full scan.
+	// manyChildren is the number of children that a znode needs before a client is reported for
+	// repeatedly reading all of them.
 	manyChildren = 20
-	// Full scans are reported after this many rounds, or earlier if they total manyReads requests.
+	// A client that reads every child of a znode is reported once it has done so this many times,
+	// or earlier if that took manyReads requests in total.
 	rounds, manyReads = 3, 200
 	// blindFor is how long a client may continue after a failed ephemeral create before it is
 	// reported for not checking the znode's owner.
 	blindFor = 5 * time.Second
-	// A connection storm is stormConnections connections within stormTime.
+	// A connection storm is reported if stormConnections clients connect within stormTime.
 	stormConnections, stormTime = 100, 10 * time.Second
-	// A lock with up to fewClients contenders is never reported. At most maxClients contenders are
-	// tracked per lock.
+	// A lock is reported as contended only if more than fewClients clients compete for it. At most
+	// maxClients are tracked per lock.
 	fewClients, maxClients = 4, 64
 )
 
@@ -50,8 +52,8 @@ func (s *series) isPattern() bool {
 	return s.count >= minRepeats && s.last.Sub(s.first) <= time.Duration(s.count)*maxMeanInterval
 }
 
-// text describes the frequency of the event. The count is a lower bound if sampling, which was last
-// active at partly, overlapped the series.
+// text describes how often an event occurred, such as "40 times in 10s". Its argument is when
+// requests were last sampled; if that overlaps the events, the count is given as a lower bound.
 func (s *series) text(partly time.Time) string {
 	text := formatCount(s.count, partly.After(s.first))
 	if s.count > 1 {
@@ -60,7 +62,7 @@ func (s *series) text(partly time.Time) string {
 	return text
 }
 
-// formatCount returns "once" or "n times", preceded by "at least" if least is true.
+// formatCount returns "once" or "n times". If the count is only a lower bound, it adds "at least".
 func formatCount(n int64, least bool) string {
 	text := "once"
 	if n > 1 {
@@ -72,8 +74,8 @@ func formatCount(n int64, least bool) string {
 	return text
 }
 
-// listing tracks how one session reads the children of a znode. A round consists of listing the
-// children and the reads that follow.
+// listing detects a session that repeatedly reads every child of a znode. It counts rounds, each of
+// which is one listing of the children and the reads that follow.
 type listing struct {
 	last    time.Time // when a child was last read
 	now     int       // child reads in the current round
@@ -84,7 +86,8 @@ type listing struct {
 	reading int64 // total requests in all rounds
 }
 
-// maxLead caps the vote margin, so that a new number of children wins after this many rounds.
+// maxLead caps the margin in the majority vote that estimates a znode's number of children. If that
+// number changes, the estimate follows after this many listings.
 const maxLead = 3
 
 func (l *listing) read(child uint64, at time.Time) {
@@ -95,7 +98,8 @@ func (l *listing) read(child uint64, at time.Time) {
 	l.seen[child>>6&3] |= 1 << (child & 63)
 }
 
-// endRound closes the current round, and counts it if it read enough distinct children.
+// endRound finishes one listing of a znode's children and the reads that followed it. It counts
+// them as a read of all children if enough distinct children were read.
 func (l *listing) endRound() {
 	if n := l.children(); n >= manyChildren {
 		l.rounds++
@@ -108,8 +112,9 @@ func (l *listing) endRound() {
 	l.now, l.seen = 0, [4]uint64{}
 }
 
-// vote updates the majority vote on the number of children. Voting filters out rounds that appear
-// smaller because some of their requests were not recorded.
+// vote updates the estimate of a znode's number of children, by a majority vote over the numbers
+// read after each listing. Voting filters out counts that are too low because some requests were
+// not recorded.
 func (l *listing) vote(size int) {
 	switch {
 	case l.lead == 0:
@@ -121,7 +126,7 @@ func (l *listing) vote(size int) {
 	}
 }
 
-// merge adds the rounds of another session of the same client.
+// merge adds the counts of another session in which the same client read all children of the znode.
 func (l *listing) merge(o *listing) {
 	if o.lead > l.lead || o.lead == l.lead && o.size > l.size {
 		l.size, l.lead = o.size, o.lead
@@ -133,8 +138,8 @@ func (l *listing) merge(o *listing) {
 	}
 }
 
-// children estimates the number of distinct children read in this round from the bitmap, so that
-// rereading a few children is not mistaken for a full scan.
+// children estimates how many distinct children were read since the last listing, so that rereading
+// a few children is not mistaken for reading all of them.
 func (l *listing) children() int {
 	missing := 0
 	for _, word := range l.seen {
@@ -233,7 +238,8 @@ func (c *connectStats) isPattern() bool {
 	return c.all.isPattern() && c.all.last.Sub(c.all.first) >= startTime
 }
 
-// undoConnect reverses recordConnect for a connection that turned out to belong to a tagged client.
+// undoConnect uncounts a connection, after its tag has shown that it belongs to a specific
+// application on the host.
 func (c *connectStats) undoConnect(r *traffic.Request) {
 	c.all.count = max(0, c.all.count-1)
 	if r.Op == traffic.OpConnect {
@@ -248,7 +254,7 @@ type claim struct {
 	last time.Time // time of the client's latest request
 }
 
-// queue tracks contention at a znode that is used by a lock recipe.
+// queue tracks how many clients compete for one lock, and how often they have to wait.
 type queue struct {
 	series
 	waits   int64

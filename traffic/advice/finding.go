@@ -22,7 +22,8 @@ const (
 	WideParents  Habit = "wide-parents"  // listing a znode with very many children
 	Storms       Habit = "storms"        // many clients connecting at the same time
 	OpenSessions Habit = "open-sessions" // disconnecting without closing the session
-	// BlindClaims is failing to create an existing ephemeral znode and not checking its owner.
+	// BlindClaims is the pattern in which a client fails to create an ephemeral znode because it
+	// exists, and continues without checking which session owns it.
 	BlindClaims Habit = "blind-claims"
 	OneLock     Habit = "one-lock" // many clients contending for a single lock
 )
@@ -61,7 +62,8 @@ type Finding struct {
 	// Clients names up to three of the clients, and ClientCount is their total number.
 	Clients     []string `json:"clients"`
 	ClientCount int      `json:"client_count"`
-	// Who lists the same clients as Clients, in the same order, as rate limit selectors.
+	// Who identifies the clients that the Clients field names, in the same order, in a form that
+	// can be used to set a rate limit on them.
 	Who      []Who `json:"who"`
 	Requests int64 `json:"requests"` // the number of requests involved
 	// Last is when the pattern was last observed.
@@ -84,7 +86,8 @@ const (
 	minorClientRatio = 10
 )
 
-// finding is one client's instance of a pattern, before it is merged with those of other clients.
+// finding is an inefficient access pattern of one client, before it is merged with those of other
+// clients.
 type finding struct {
 	habit    Habit
 	path     string

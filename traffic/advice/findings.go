@@ -9,10 +9,12 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
-// Findings returns up to most findings, starting with those that involve the most requests.
+// Findings returns the inefficient access patterns that were detected, starting with those that
+// involve the most requests. The argument limits their number.
 func (a *Adviser) Findings(most int) []Finding { return a.Since(time.Time{}, most) }
 
-// Since is like [Adviser.Findings], but omits patterns that were last observed before begin.
+// Since is like [Adviser.Findings], but omits patterns that were last observed before the given
+// time.
 func (a *Adviser) Since(begin time.Time, most int) []Finding {
 	all := slices.Concat(a.readFindings(), a.clientFindings(), a.writeFindings(), a.sizeFindings())
 	all = slices.DeleteFunc(all, func(f finding) bool { return f.last.Before(begin) })
@@ -30,7 +32,8 @@ func each[K comparable, V any](l *simplelru.LRU[K, *V], f func(K, *V)) {
 }
 
 func (a *Adviser) readFindings() (all []finding) {
-	// A client that scans all children is not also reported for polling each of them.
+	// A client that is reported for reading all children of a znode is not also reported for
+	// polling each of them.
 	whole := make(map[clientPath]*listing)
 	each(a.lists, func(at sessionPath, l *listing) {
 		x := *l

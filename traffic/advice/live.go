@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// liveCapacity replaces defaultCapacity in a running server, to limit memory to a few
-	// megabytes.
+	// liveCapacity is the number of clients or paths that each detector tracks in a running server.
+	// It limits memory use to a few megabytes.
 	liveCapacity = 2000
-	// minWindow is the shortest period that Live reports on. Patterns take time to emerge, and a
-	// busy server observes each connection only part of the time.
+	// minWindow is the shortest period for which a running server reports access patterns. Patterns
+	// take time to emerge, and a busy server observes each connection only part of the time.
 	minWindow = 5 * time.Minute
 )
 
@@ -30,7 +30,8 @@ type Live struct {
 	adviser *Adviser // guarded by mu
 }
 
-// Beside returns a Live that forwards all records to s.
+// Beside returns a [Live] that analyzes requests for inefficient access patterns, and also passes
+// them on to the sink s.
 func Beside(s traffic.Sink) *Live { return &Live{Sink: s, adviser: newAdviser(liveCapacity)} }
 
 // Record implements traffic.Sink.
@@ -59,8 +60,8 @@ func (l *Live) RecordLeft(x *traffic.Left) {
 	l.adviser.Left(x)
 }
 
-// Findings returns the patterns observed during the given period, which is extended to at least
-// five minutes. See [Adviser.Findings].
+// Findings returns the inefficient access patterns observed during the given recent period, which
+// is extended to at least five minutes. See [Adviser.Findings].
 func (l *Live) Findings(last time.Duration, most int) []Finding {
 	l.mu.Lock()
 	defer l.mu.Unlock()

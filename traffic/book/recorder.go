@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// Longest is the length of the history that a [Recorder] keeps.
+	// Longest is how far back a [Recorder] keeps request statistics.
 	Longest = time.Hour
 
-	// turnTime is how long a subset of connections is recorded in full before the next subset takes
-	// its turn.
+	// turnTime is how long a busy server records every request of one subset of its connections,
+	// before it moves on to the next subset.
 	turnTime = 10 * time.Second
-	// maxFullRecords limits the requests per turn that are recorded in addition to the random
-	// sample, because a single connection can send any number of requests.
+	// maxFullRecords limits the requests that are recorded in addition to the random sample during
+	// each turnTime. Without it, one fully recorded connection could cause any amount of work.
 	maxFullRecords = 20_000
 )
 
@@ -37,7 +37,8 @@ type Recorder struct {
 	all    map[*Follower]struct{}
 }
 
-// level is a ring of equally long time slices. Slices that age out are merged into the next level.
+// level stores request statistics at one time resolution, as a ring of equal intervals. Intervals
+// that age out are merged into the next coarser level.
 type level struct {
 	length time.Duration // duration of a slice, in whole seconds
 	rows   int           // maximum rows in each table of a slice
@@ -50,7 +51,7 @@ type slice struct {
 	book  *Book // nil if the interval had no requests
 }
 
-// reach returns the length of the history that the level covers.
+// reach returns how far back the statistics at this time resolution go.
 func (l *level) reach() time.Duration { return l.length * time.Duration(len(l.slices)-1) }
 
 // at returns the ring slot for time t and the start of the interval that contains t.
@@ -69,9 +70,10 @@ func NewRecorder() *Recorder {
 	}}
 }
 
-// Sample implements traffic.Sink and takes a few nanoseconds. While only a fraction of the requests
-// is sampled, it also selects all requests from the same fraction of the connections, rotating
-// every ten seconds, so that access patterns can still be detected.
+// Sample implements traffic.Sink. It decides whether to record a request, and takes a few
+// nanoseconds. Under load it selects a random fraction of the requests. So that access patterns can
+// still be detected, it also selects all requests of the same fraction of the connections, rotating
+// every ten seconds.
 func (r *Recorder) Sample(of uint32) (stands int, whole, wanted bool) {
 	n := r.pace.Every()
 	if n == 1 {
@@ -82,7 +84,8 @@ func (r *Recorder) Sample(of uint32) (stands int, whole, wanted bool) {
 	return stands, whole, whole || stands > 0 || r.followers.Load() > 0
 }
 
-// Record counts a sampled request and passes it to the followers. It does not retain x.
+// Record counts a sampled request and passes it to the subscribers; see [Recorder.Follow]. It does
+// not retain x.
 func (r *Recorder) Record(x *traffic.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -110,7 +113,8 @@ func (r *Recorder) RecordEvent(e *traffic.Event) {
 // disconnects.
 func (r *Recorder) RecordLeft(*traffic.Left) {}
 
-// noteSample updates the sampler and the connection rotation, and returns the current time.
+// noteSample adjusts the sampling rate after a request was sampled, rotates the connections that
+// are recorded in full, and returns the current time.
 func (r *Recorder) noteSample() time.Time {
 	now := time.Now()
 	if r.pace.Chose(now) {
@@ -122,7 +126,7 @@ func (r *Recorder) noteSample() time.Time {
 	return now
 }
 
-// book returns the Book for the current time slice. The caller must hold mu.
+// book returns the statistics of the current time interval. The caller must hold mu.
 func (r *Recorder) book(now time.Time) *Book {
 	if s, begin := r.levels[0].at(now); !s.begin.Equal(begin) {
 		r.expireSlices(now)
@@ -130,7 +134,8 @@ func (r *Recorder) book(now time.Time) *Book {
 	return r.bookAt(0, now)
 }
 
-// bookAt returns a level's Book for time t, creating it if necessary. The caller must hold mu.
+// bookAt returns the statistics of the interval that contains time t at one resolution, creating
+// them if necessary. The caller must hold mu.
 func (r *Recorder) bookAt(level int, t time.Time) *Book {
 	l := &r.levels[level]
 	s, begin := l.at(t)
@@ -141,7 +146,8 @@ func (r *Recorder) bookAt(level int, t time.Time) *Book {
 	return s.book
 }
 
-// rollUp merges a slice into the next coarser level and clears it. The caller must hold mu.
+// rollUp merges the statistics of one time interval into the next coarser resolution, and clears
+// the interval. The caller must hold mu.
 func (r *Recorder) rollUp(level int, s *slice) {
 	if s.book != nil && level+1 < len(r.levels) {
 		r.bookAt(level+1, s.begin).merge(s.book)
@@ -149,7 +155,8 @@ func (r *Recorder) rollUp(level int, s *slice) {
 	*s = slice{}
 }
 
-// expireSlices rolls up every slice that is too old for its level. The caller must hold mu.
+// expireSlices moves the statistics of intervals that have become too old to the next coarser
+// resolution. The caller must hold mu.
 func (r *Recorder) expireSlices(now time.Time) {
 	for i := range r.levels {
 		l := &r.levels[i]
@@ -161,8 +168,9 @@ func (r *Recorder) expireSlices(now time.Time) {
 	}
 }
 
-// Report summarizes the most recent period of length last. The result may cover up to one extra
-// time slice, which adds at most 20% for periods of 10s, 1m, 10m and 1h. See [Book.Report].
+// Report summarizes the requests of the given recent period. Statistics are kept in fixed
+// intervals, so the result may cover up to 20% more time for periods of 10s, 1m, 10m and 1h. See
+// [Book.Report].
 func (r *Recorder) Report(last time.Duration, rows int) *Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -193,8 +201,8 @@ type Follower struct {
 	r       *Recorder
 }
 
-// Follow subscribes to the requests for which wants returns true, until the Follower is closed.
-// wants must return quickly and must not retain its argument.
+// Follow subscribes to the requests that match a filter function, until the Follower is closed. The
+// filter must return quickly and must not retain its argument.
 func (r *Recorder) Follow(wants func(*traffic.Request) bool) *Follower {
 	c := make(chan traffic.Request, 4096)
 	f := &Follower{C: c, c: c, wants: wants, r: r}
@@ -217,10 +225,11 @@ func (f *Follower) offer(x *traffic.Request) {
 	}
 }
 
-// Dropped returns the number of requests that were discarded because C was full.
+// Dropped returns the number of requests that were discarded because the subscriber's channel was
+// full.
 func (f *Follower) Dropped() int64 { return f.dropped.Load() }
 
-// Close ends the subscription. It does not close C.
+// Close ends the subscription. It does not close the channel C.
 func (f *Follower) Close() {
 	f.r.mu.Lock()
 	defer f.r.mu.Unlock()

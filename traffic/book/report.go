@@ -138,7 +138,7 @@ func (b *Book) paths(most int) []Row {
 			keys = append(keys, path)
 		}
 	}
-	// Omit a parent if a single descendant accounts for more than 90% of its requests.
+	// Omit a path if a single path below it accounts for more than 90% of its requests.
 	keys = slices.DeleteFunc(slices.Clone(keys), func(path string) bool {
 		return strings.Count(path, "/") >= firstLevel && slices.ContainsFunc(keys, func(other string) bool {
 			return strings.HasPrefix(other, path+"/") && t.count(other)*10 > t.count(path)*9

@@ -8,12 +8,13 @@ import (
 // capacity limits the size of a table.
 type capacity struct {
 	rows int // maximum number of keys with full statistics
-	// counted is the size of the frequency sketch, a power of 2. The sketch finds every key that
-	// has more than about 4/counted of the requests.
+	// counted is the size of the frequency sketch that estimates the requests per key, a power of
+	// 2. A sketch of size n finds every key that has more than about 4/n of all requests.
 	counted int
 }
 
-// evictEvery is the number of requests for untracked keys between attempts to evict a row.
+// evictEvery is how many requests for keys without a row occur between two attempts to make room
+// for one.
 const evictEvery = 64
 
 // table keeps statistics for the busiest keys. A frequency sketch counts all keys, so that a key
@@ -47,7 +48,8 @@ func (t *table) rowFor(key string) *rowStats {
 	return f
 }
 
-// evict removes the least busy row if key has more requests, and reports whether it did.
+// evict makes room for a key by removing the table's least busy row, provided that the key has more
+// requests. It reports whether it did.
 func (t *table) evict(key string) bool {
 	if t.misses++; t.misses%evictEvery != 0 {
 		return false

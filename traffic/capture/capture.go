@@ -36,7 +36,7 @@ type Config struct {
 	Event func(*traffic.Event)
 	// Left, if not nil, is called when a client disconnects without closing its session.
 	Left func(*traffic.Left)
-	// Listens, if not nil, is called once Listen has started capturing packets.
+	// Listens, if not nil, is called once a live capture has started; see [Listen].
 	Listens func()
 }
 

@@ -94,8 +94,8 @@ func (c *connection) ReassembledSG(sg reassembly.ScatterGather, _ reassembly.Ass
 	c.feed(f, sg.Fetch(n), func(offset int) time.Time { return sg.CaptureInfo(offset).Timestamp })
 }
 
-// feed consumes the next bytes of one direction. at returns the capture time of the byte at an
-// offset.
+// feed consumes the next bytes of one direction of the connection. The given function returns the
+// capture time of the byte at an offset.
 func (c *connection) feed(f *frames, data []byte, at func(offset int) time.Time) {
 	for n := len(data); len(data) > 0 && !c.foreign; {
 		rest, whole := f.take(data)

@@ -166,8 +166,8 @@ func (d *dialog) report(q *pendingRequest, took time.Duration) {
 	d.callbacks.Request(&q.Request)
 }
 
-// end reports the unanswered requests of a closed connection, and its session if the client left it
-// open.
+// end is called when a connection closes. It reports the requests that got no response, and whether
+// the client left its session open.
 func (d *dialog) end() {
 	for i := range d.waiting {
 		if q := &d.waiting[i]; q.op != jute.OpCloseSession && q.op != jute.OpPing {

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// maxRetryRate is the highest rate, per second and limit, at which rejected requests are
-	// scheduled to retry.
+	// maxRetryRate is the highest rate, per second, at which the requests that one limit has
+	// rejected are scheduled to retry.
 	maxRetryRate = 1000
-	// maxRetryHorizon is how far ahead retry slots are reserved. Requests beyond it get no slot of
-	// their own.
+	// maxRetryHorizon is how far ahead rejected requests are given individual retry times. Further
+	// requests do not extend that schedule.
 	maxRetryHorizon = 5 * time.Second
 	// almostOneToken is one token, less a tolerance for rounding errors.
 	almostOneToken = 0.999
@@ -25,8 +25,9 @@ type Refusal struct {
 	After time.Duration // how long to wait before retrying
 }
 
-// Admit is the non-blocking form of [Pass.Ask]. It returns a Ticket if the request may proceed now,
-// or a Refusal with a retry delay. Both results are nil if no limit applies to the request.
+// Admit checks a request against the rate limits without blocking. It returns a Ticket if the
+// request may proceed now, or a Refusal with a retry delay. Both results are nil if no limit
+// applies to the request. See also [Pass.Ask].
 func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 	if !p.Limited(g) {
 		return nil, nil
@@ -86,7 +87,8 @@ func (m *meter) timeUntilAllowed(now time.Time, r *Request, tokens float64) (d t
 	return d
 }
 
-// retryDelay returns how long to wait before trying to acquire the slot again.
+// retryDelay returns how long a request should wait before it retries, after a concurrency, watch
+// or session limit had no room for it.
 func (p *slot) retryDelay() time.Duration {
 	if _, counted := p.slotPool.(*quota); counted {
 		return quotaPollInterval

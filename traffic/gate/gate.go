@@ -22,20 +22,21 @@ const MostLimits = 100
 // called concurrently. A nil Gate has no limits.
 type Gate struct {
 	mu sync.Mutex // serializes changes to rules and servers
-	// taking makes checking and consuming capacity atomic, so that concurrent requests cannot claim
-	// the same tokens.
+	// taking is held while a request checks and consumes capacity, so that concurrent requests
+	// cannot claim the same tokens.
 	taking  sync.Mutex
 	rules   atomic.Pointer[[]*meter]  // copy-on-write; nil if there are no limits
 	servers atomic.Pointer[[]*Census] // copy-on-write
 	host    atomic.Pointer[func() netip.Addr]
 }
 
-// Behind makes limits on the address that host returns apply to all clients of this server. An
-// agent uses it because members see all its clients under the agent's address. host must return
-// quickly.
+// Behind tells the Gate the address of this server's own host. A limit on that address then applies
+// to all clients of this server. An agent uses it because members see all its clients under the
+// agent's address. The function that returns the address must return quickly.
 func (g *Gate) Behind(host func() netip.Addr) { g.host.Store(&host) }
 
-// sharedAddress returns the address set by Behind, or the zero address if there is none.
+// sharedAddress returns the address under which members see all clients of this server, or the zero
+// address if there is none. See [Gate.Behind].
 func (g *Gate) sharedAddress() netip.Addr {
 	if host := g.host.Load(); host != nil {
 		return (*host)()
@@ -93,8 +94,8 @@ func same(a, b *Limit) bool {
 // Count is a limit together with its throttling statistics in this process.
 type Count struct {
 	Limit
-	// Held is the number of requests throttled since this process loaded the limit, and HeldFor is
-	// their total delay.
+	// Held is the number of requests that the limit has throttled since this process loaded it, and
+	// HeldFor is their total delay.
 	Held    int64
 	HeldFor time.Duration
 	Waiting int64  // requests that are currently delayed
@@ -144,8 +145,8 @@ func (c *Client) Name() string {
 	return sessionName(c.Session) + " at " + c.Address.String()
 }
 
-// Request holds the attributes of a request that limits select and count. A request with the Op
-// [jute.OpCreateSession] is subject only to session limits.
+// Request holds the attributes of a request that rate limits match and count. A request to create a
+// session ([jute.OpCreateSession]) is subject only to session limits.
 type Request struct {
 	Op    jute.Opcode
 	Path  string
@@ -153,7 +154,8 @@ type Request struct {
 	Arms  bool // whether the request sets a watch that the client does not have yet
 }
 
-// Pass caches the limits that may apply to one client. It is not safe for concurrent use.
+// Pass checks one client's requests against the rate limits, and caches the limits that may apply
+// to that client. It is not safe for concurrent use.
 type Pass struct {
 	client Client
 	of     *[]*meter  // the Gate's limits at the time mine was computed
@@ -207,8 +209,8 @@ func (p *Pass) Ask(g *Gate, r *Request, now time.Time, maxDelay time.Duration) *
 	return t
 }
 
-// Ahead returns how long the request and byte rates would delay a request that arrived now. It
-// consumes no capacity.
+// Ahead returns how long the limits on requests and bytes per second would delay a request that
+// arrived now. It consumes no capacity.
 func (p *Pass) Ahead(g *Gate, r *Request, now time.Time) (d time.Duration) {
 	if !p.Limited(g) {
 		return 0
@@ -245,7 +247,7 @@ type slotPool interface {
 	Release(n int64)
 }
 
-// slot is a request's claim on one unit of a slotPool.
+// slot is the one unit of a concurrency, watch or session limit that a request needs.
 type slot struct {
 	slotPool
 
@@ -253,7 +255,8 @@ type slot struct {
 	bytes *rate.Limiter // the bucket to charge for the response size, if any
 }
 
-// Try reports whether the request may proceed now, and acquires its concurrency slots if so.
+// Try reports whether the request may proceed now. If so, the request starts to count against its
+// concurrency limits.
 func (t *Ticket) Try(now time.Time) bool {
 	if now.Before(t.due) {
 		t.markWaiting()
@@ -302,7 +305,7 @@ func (t *Ticket) markWaiting() {
 	}
 }
 
-// unmarkWaiting reverses markWaiting.
+// unmarkWaiting removes the request from the waiting count of the limit that delayed it.
 func (t *Ticket) unmarkWaiting() {
 	if t.at != nil {
 		t.at.waiting.Add(-1)

@@ -24,15 +24,16 @@ type Limit struct {
 	Path string `json:"path,omitempty"`
 	Op   string `json:"op,omitempty"` // an operation like getData, or "read" or "write"
 
-	// The following fields are the maximums. At least one must be set.
+	// The following fields set how much the matching requests may use. At least one must be set.
 	Rate       float64 `json:"rate,omitempty"`       // requests per second
 	Bytes      int64   `json:"bytes,omitempty"`      // request and response bytes per second
 	Concurrent int     `json:"concurrent,omitempty"` // requests in flight
 	// Watches limits the total watches of the matching clients. It cannot be combined with Path or
 	// Op.
 	Watches int `json:"watches,omitempty"`
-	// Sessions limits the connected sessions of the matching clients. It can be selected only by
-	// Client or by a certificate Identity, because nothing else is known before a session exists.
+	// Sessions limits the connected sessions of the matching clients. Such a limit can match
+	// clients only by address or by certificate identity, because nothing else is known before a
+	// session exists.
 	Sessions int `json:"sessions,omitempty"`
 
 	Until time.Time `json:"until,omitzero"` // the expiry time, or zero if the limit does not expire
@@ -49,7 +50,8 @@ const (
 	minRate = 0.001
 )
 
-// field is a named selector field of a Limit.
+// field is one of the fields by which a Limit selects requests, such as Client or Path, with its
+// name.
 type field struct {
 	name  string
 	value *string
@@ -60,8 +62,8 @@ func (l *Limit) fields() []field {
 		{"tag", &l.Tag}, {"path", &l.Path}, {"op", &l.Op}}
 }
 
-// Name returns the limit's selectors in canonical form, such as "client=10.0.0.7 path=/config".
-// Setting a limit replaces any existing limit with the same name.
+// Name identifies the limit by the requests that it selects, such as "client=10.0.0.7
+// path=/config". Setting a limit replaces any existing limit with the same name.
 func (l *Limit) Name() string {
 	var all []string
 	for _, f := range l.fields() {
@@ -116,7 +118,7 @@ func (l *Limit) Complete() error {
 	return l.check()
 }
 
-// Empty reports whether the limit has no selectors.
+// Empty reports whether none of the fields that select requests, such as Client or Path, is set.
 func (l *Limit) Empty() bool { return l.Name() == "" }
 
 func (l *Limit) check() error {
@@ -142,7 +144,8 @@ func (l *Limit) check() error {
 	return nil
 }
 
-// withoutMaximums returns a copy of the limit with only its selectors and expiry time.
+// withoutMaximums returns a copy of the limit that selects the same requests and expires at the
+// same time, but restricts nothing.
 func (l *Limit) withoutMaximums() Limit {
 	return Limit{Client: l.Client, Session: l.Session, Identity: l.Identity, Tag: l.Tag,
 		Path: l.Path, Op: l.Op, Until: l.Until}

@@ -74,7 +74,8 @@ func (g *Gate) newMeter(l *Limit) *meter {
 	return m
 }
 
-// retire releases the requests that wait for watch or session quota, after the limit was removed.
+// retire is called after a limit was removed. It lets the requests proceed that were waiting
+// because of its watch or session maximum.
 func (m *meter) retire() {
 	for _, s := range []*quota{m.watches, m.sessions} {
 		if s != nil {
@@ -83,8 +84,8 @@ func (m *meter) retire() {
 	}
 }
 
-// appendSlots appends the slots that a matching request must acquire. The watch slot comes first,
-// so that a request that waits for it holds no concurrency slot.
+// appendSlots appends the units of watch, session and concurrency capacity that a matching request
+// must acquire. The watch comes first, so that a request that waits for it uses no concurrency.
 func (m *meter) appendSlots(to []slot, r *Request) []slot {
 	if r.Op == jute.OpCreateSession {
 		return append(to, slot{slotPool: m.sessions, by: m})
@@ -108,8 +109,8 @@ func clientsOf(l *Limit, at func() netip.Addr) func(*Client) bool {
 	}
 }
 
-// appliesTo reports whether the limit applies to a request from a client that matches its
-// selectors.
+// appliesTo reports whether the limit applies to a request, given that it applies to the request's
+// client.
 func (m *meter) appliesTo(r *Request, now time.Time) bool {
 	l := &m.limit
 	switch {

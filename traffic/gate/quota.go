@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// Census counts the sessions and watches of a server's clients for which of returns true. Its cost
-// is linear in the number of clients.
+// Census is a function that a server provides to count its clients' sessions and watches. It counts
+// only the clients that match the given predicate. Its cost is linear in the number of clients.
 type Census func(of func(*Client) bool) (sessions, watches int)
 
-// Count adds a server's clients to the usage that session and watch limits count, until stop is
-// called.
+// Count registers a server's function for counting sessions and watches, so that the limits on
+// those include the server's clients. The returned function unregisters it.
 func (g *Gate) Count(c Census) (stop func()) {
 	mine := &c
 	change := func(to func(all []*Census) []*Census) {
@@ -46,16 +46,17 @@ func (g *Gate) census(of func(*Client) bool) (sessions, watches int) {
 }
 
 const (
-	// maxCountAge is how long a usage count is cached.
+	// maxCountAge is how long a count of the clients' sessions or watches is cached.
 	maxCountAge = 100 * time.Millisecond
 	// quotaPollInterval is how often a waiting request rechecks a quota. It is long because
 	// thousands of requests may be waiting.
 	quotaPollInterval = 250 * time.Millisecond
-	// countShare limits recounting to 1/countShare of the elapsed time.
+	// countShare limits the CPU time spent on counting sessions and watches to one part in this
+	// many of the elapsed time.
 	countShare = 50
 )
 
-// quota is a slotPool that limits the total watches or sessions of the matching clients.
+// quota enforces a limit on the total watches or sessions of the matching clients.
 //
 // It polls the servers for the actual usage, so they need not report when a watch fires or a
 // session ends. Between polls, it assumes that every admitted request added one.
@@ -72,8 +73,8 @@ type quota struct {
 	rest time.Duration // minimum interval until the next count; guarded by mu
 }
 
-// recount returns the current usage, and refreshes it if the last count is older than age. A slow
-// count postpones the next one.
+// recount returns the number of watches or sessions in use, and counts them again if the cached
+// number is older than the given age. A slow count postpones the next one.
 func (s *quota) recount(age time.Duration) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,7 +86,7 @@ func (s *quota) recount(age time.Duration) int {
 	return int(s.known.Load())
 }
 
-// exceeds adds one to the usage and reports whether it is now above the quota.
+// exceeds reserves one more watch or session, and reports whether the total is now above the limit.
 func (s *quota) exceeds() bool {
 	s.recount(maxCountAge)
 	return int(s.known.Add(1)) > s.limit && s.recount(0) > s.limit

@@ -21,7 +21,7 @@ type Trial struct {
 // maxTrialClients limits the number of clients that a Trial tracks.
 const maxTrialClients = 10_000
 
-// Asker identifies a client in the results of a Trial.
+// Asker identifies a client in the results of a rate limit's dry run; see [Trial].
 type Asker struct {
 	Client   string `json:"client"` // the client's IP address
 	Session  string `json:"session,omitempty"`
@@ -29,14 +29,16 @@ type Asker struct {
 	Tag      string `json:"tag,omitempty"`
 }
 
-// Victim is the result of a Trial for one client whose requests match the limit.
+// Victim describes how a rate limit would have affected one client, as found by a dry run; see
+// [Trial].
 type Victim struct {
 	Asker
 	Requests int64 `json:"requests"`
 	Held     int64 `json:"held"` // requests that would have been throttled
 }
 
-// Trial starts a dry run of l, which need not be set on g. It returns an error if l is invalid.
+// Trial starts a dry run of the rate limit l, which need not be in force. It returns an error if l
+// is invalid.
 func (g *Gate) Trial(l Limit) (*Trial, error) {
 	if err := l.Complete(); err != nil {
 		return nil, err
@@ -44,7 +46,7 @@ func (g *Gate) Trial(l Limit) (*Trial, error) {
 	return &Trial{meter: g.newMeter(&l), all: make(map[Asker]*Victim)}, nil
 }
 
-// Add evaluates a request against the limit.
+// Add evaluates whether the limit would have throttled a request that was served without it.
 func (t *Trial) Add(x *traffic.Request) {
 	op, _ := jute.OpcodeOf(x.Op)
 	who := Client{Address: x.Client.Addr(), Session: x.Session, Tag: x.Tag,

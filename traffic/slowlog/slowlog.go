@@ -28,13 +28,13 @@ type Log struct {
 
 var _ traffic.Sink = (*Log)(nil)
 
-// Beside returns a Log that forwards all records to s, and logs the requests whose latency is at
-// least longer.
+// Beside returns a [Log] that logs every request whose latency reaches the given threshold. It also
+// passes all requests, slow or not, on to the sink s.
 func Beside(s traffic.Sink, longer time.Duration, log *slog.Logger) *Log {
 	return &Log{Sink: s, longer: longer, log: log, pace: rate.NewLimiter(perSecond, atOnce)}
 }
 
-// Record implements traffic.Sink.
+// Record implements traffic.Sink. It logs the request if it was slow, and passes it on.
 func (l *Log) Record(r *traffic.Request) {
 	l.Sink.Record(r)
 	if r.Took < l.longer {

@@ -80,7 +80,7 @@ func (c *Calls) Quantile(share float64) time.Duration {
 // Mean returns the average latency, or 0 if there were no requests.
 func (c *Calls) Mean() time.Duration { return c.Sum / time.Duration(max(1, c.Count)) }
 
-// sums holds the atomic counters from which Stats.Reads and Stats.Writes are read.
+// sums holds the atomic counters and latency histograms for a client's reads and writes.
 type sums struct{ reads, writes calls }
 
 type calls struct {

@@ -28,13 +28,15 @@ type Config struct {
 	Client netip.AddrPort
 	// Sink receives request records. If nil, requests are not reported.
 	Sink traffic.Sink
-	// Sums enables the counters behind [Meter.Stats], which use about a kilobyte.
+	// Sums enables the counters and latency histograms that [Meter.Stats] returns. They use about a
+	// kilobyte.
 	Sums bool
 	// Tracer receives a span for each request. If nil, tracing is disabled.
 	Tracer traffic.Tracer
 	// Kind indicates whether requests are served within this process or sent to another.
 	Kind traffic.StepKind
-	// Mute is a tag to ignore in reports, because the server assigned it rather than the client.
+	// Mute is a client tag to omit from traffic reports, because the server assigned it rather than
+	// the client.
 	Mute string
 }
 
@@ -59,8 +61,8 @@ func New(cfg Config) *Meter {
 	return m
 }
 
-// Over returns a view of t whose requests m counts. It forwards feeds, which are not counted, and
-// cache bypass.
+// Over wraps the tier t so that the Meter counts its requests. The wrapper also supports
+// tiers.Feeder, whose streams are not counted, and tiers.CacheBypasser.
 func (m *Meter) Over(t tiers.Tier) tiers.Tier {
 	x := &tier{t, m, t}
 	if m.cfg.Tracer != nil {
@@ -166,7 +168,8 @@ func (t *tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	return err
 }
 
-// callers returns a request's identities with the tag of the context or the Meter added.
+// callers returns a request's ACL identities with the client's tag added. The tag comes from the
+// context or else from the Meter.
 func (m *Meter) callers(tag string, given []tiers.Identity) []tiers.Identity {
 	if tag == "" {
 		if m.caller == nil {

@@ -31,8 +31,9 @@ type instruments struct {
 	sessions, locks, watches              metric.Int64ObservableGauge
 }
 
-// Metrics registers asynchronous instruments with p that report the statistics of from. They are
-// read at collection time and add no cost to requests. Call stop to unregister them.
+// Metrics registers asynchronous instruments with the provider, which report the statistics of the
+// given node or agent. They are read at collection time and add no cost to requests. Call the
+// returned function to unregister them.
 func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error) {
 	meter := p.Meter(scope)
 	var x instruments

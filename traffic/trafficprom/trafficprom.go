@@ -20,11 +20,12 @@ const (
 	window = time.Minute
 	// maxLabelLength is the maximum length of a label value, in bytes.
 	maxLabelLength = 200
-	// maxFindings is high enough to count all findings in practice.
+	// maxFindings limits the inefficient access patterns that a scrape counts. It is high enough to
+	// include all of them in practice.
 	maxFindings = 1000
 )
 
-// collector computes its metrics from a Recorder and a Live at each scrape.
+// collector computes request metrics and counts inefficient access patterns at each scrape.
 type collector struct {
 	all    *book.Recorder
 	habits *advice.Live
@@ -32,8 +33,8 @@ type collector struct {
 	took, errors, in, out, paths, tags, advice *prometheus.Desc
 }
 
-// New returns a collector for the request statistics in all and the access patterns that habits
-// detects.
+// New returns a Prometheus collector that exports the Recorder's request statistics, and the
+// inefficient access patterns that the advice.Live detects.
 func New(all *book.Recorder, habits *advice.Live) prometheus.Collector {
 	desc := func(name, help, label string) *prometheus.Desc {
 		return prometheus.NewDesc("strata_"+name, help, []string{label}, nil)

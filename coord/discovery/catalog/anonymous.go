@@ -41,7 +41,7 @@ func (p public) Uncopied() tiers.Tier {
 	return public{tiers.Uncopied(p.Tier)}
 }
 
-// Feed implements tiers.Feeder. Like Read, it discards the caller's identities.
+// Feed implements tiers.Feeder. It opens the stream of changes as an unauthenticated client.
 func (p public) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	q.Caller = anyone
 	return tiers.FeedOf(p.Tier, q)

@@ -15,7 +15,8 @@ import (
 // Listing is an immutable snapshot of the service names.
 type Listing struct{ Names []string } // sorted
 
-// list maintains the catalog's Listing. It is the tiers.Watcher of the services' parent znode.
+// list keeps the catalog's list of service names up to date, by watching the services' parent
+// znode.
 type list struct {
 	c      *Catalog
 	wake   notify.Signal
@@ -65,7 +66,8 @@ func (l *list) read(ctx context.Context, tier tiers.Tier) ([]string, error) {
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return nil, err
 	}
-	// Include services whose znode is gone but whose instances mass-loss protection retains.
+	// Include services whose znode is gone but whose last known instances are still served, because
+	// most of them disappeared at once.
 	names := v.Children
 	for name, w := range l.c.Followed() {
 		if n, there := slices.BinarySearch(names, name); !there && w.Set().Len() > 0 {
@@ -75,7 +77,8 @@ func (l *list) read(ctx context.Context, tier tiers.Tier) ([]string, error) {
 	return names, nil
 }
 
-// take publishes the result of a read attempt.
+// take publishes the service names that were just read, or the error of the read, and wakes waiting
+// callers.
 func (l *list) take(names []string, upTo uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -71,7 +71,8 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 	return m
 }
 
-// splitName returns the labels that precede the domain. ours is false for other domains.
+// splitName returns the labels of a query name that precede the server's domain. The boolean result
+// is false if the name is in another domain.
 func (s *Server) splitName(name string) (labels []string, ours bool) {
 	if name == s.domain {
 		return nil, true
@@ -83,8 +84,8 @@ func (s *Server) splitName(name string) (labels []string, ours bool) {
 	return labelsOf(rest), true
 }
 
-// find looks up the labels that precede the domain. It returns catalog.ErrNoService for an unknown
-// name.
+// find looks up a query name, given as the labels that precede the server's domain. It returns
+// catalog.ErrNoService for an unknown name.
 func (s *Server) find(ctx context.Context, labels []string) (target, error) {
 	if l := s.cfg.Services.Known(); l != nil {
 		if t, ok := s.indexFor(l).find(labels); ok {
@@ -101,7 +102,8 @@ func (s *Server) find(ctx context.Context, labels []string) (target, error) {
 	return target{}, catalog.ErrNoService
 }
 
-// indexFor returns the index of a listing, and logs new name conflicts.
+// indexFor returns the mapping from DNS names to services for the given list of services, and logs
+// new name conflicts.
 func (s *Server) indexFor(l *catalog.Listing) *index {
 	old := s.index.Load()
 	if old != nil && old.listing == l {
@@ -120,9 +122,9 @@ func (s *Server) indexFor(l *catalog.Listing) *index {
 	return x
 }
 
-// findView looks up a name and loads its service. The view is nil for an empty non-terminal. In the
-// returned target, the zone and port are spelled as the instances spell them, and the zone defaults
-// to Config.Zone.
+// findView looks up a query name and loads the instances of its service. The view is nil for a name
+// that exists only as the parent of other names. In the returned target, the availability zone and
+// port name are spelled as the instances spell them, and the zone defaults to Config.Zone.
 func (s *Server) findView(ctx context.Context, labels []string) (target, *view, error) {
 	t, err := s.find(ctx, labels)
 	if err != nil || len(t.services) == 0 {
@@ -147,7 +149,8 @@ func (s *Server) findView(ctx context.Context, labels []string) (target, *view, 
 	} else if t.zone, err = v.zones[t.zone].choose(); err != nil {
 		return t, nil, err
 	}
-	// An empty service may have any port, so its port names exist and have no records.
+	// The ports of a service without instances are unknown, so a query for any port name gets an
+	// empty answer rather than NXDOMAIN.
 	if t.port != "" && len(v.ports[t.port]) == 0 && v.set.Len() > 0 {
 		return t, nil, catalog.ErrNoService
 	}

@@ -12,11 +12,13 @@ import (
 )
 
 const (
-	// hostRefreshAge is the age at which a cached result is refreshed in the background.
+	// hostRefreshAge is the age at which a host's cached addresses are refreshed in the background.
 	hostRefreshAge = 5 * time.Second
-	// hostStaleAge is the age at which queries wait for the refresh.
+	// hostStaleAge is the age at which a host's cached addresses are too old to use right away, so
+	// that queries wait for the refresh.
 	hostStaleAge = 30 * time.Second
-	// hostEvictAge is the age at which a result is evicted. Results in use never get this old.
+	// hostEvictAge is the age at which a host's cached addresses are evicted. Hosts in use are
+	// refreshed before they get this old.
 	hostEvictAge = 10 * time.Minute
 	// hostWait is how long queries wait for a lookup, counted from the first query that needs it.
 	hostWait = time.Second
@@ -90,7 +92,8 @@ func (c *hostCache) lookup(ctx context.Context, hosts []string) hostAddrs {
 	return found
 }
 
-// startLookups starts the lookups that are due. It returns the lookups to wait for, and a deadline.
+// startLookups starts resolving the host names whose cached addresses are missing or old. It
+// returns the lookups to wait for, and a deadline.
 func (c *hostCache) startLookups(hosts []string) (pending []chan struct{}, deadline time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,7 +12,8 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 )
 
-// maxAliases limits the names in the server's own domain that are followed for one host name.
+// maxAliases limits how many service names are followed to resolve one instance's host name, when
+// that name points into the server's own domain.
 const maxAliases = 8
 
 // resolveHosts resolves the host names of instances. The server has to do this itself: stub
@@ -41,7 +42,8 @@ func (s *Server) resolveHosts(ctx context.Context, hosts []string) (hostAddrs, e
 	return resolved, loadErr
 }
 
-// expansion is a host name with all names in the server's own domain replaced by their instances.
+// expansion collects the result of resolving a host name that may refer to other services in the
+// server's own domain.
 type expansion struct {
 	addrs    []netip.Addr
 	external []string // host names in other domains

@@ -18,7 +18,8 @@ const (
 	acceptRetryDelay = 50 * time.Millisecond
 )
 
-// limited is a listener that immediately closes connections over the limits.
+// limited is a TCP listener that immediately closes new connections that exceed the total or
+// per-address limit.
 type limited struct {
 	net.Listener
 	closed chan struct{}

@@ -10,16 +10,16 @@ import (
 
 const zoneLabel = "zone"
 
-// isProtocol reports whether label is an RFC 2782 protocol label. Instances do not register a
+// isProtocol reports whether label is _tcp or _udp (RFC 2782). Instances do not register a
 // protocol, so both labels serve the same records.
 func isProtocol(label string) bool { return label == "_tcp" || label == "_udp" }
 
 // spellings are distinct service, zone or port names that are equal in DNS, which ignores case.
 type spellings []string
 
-// choose returns the spelling that owns the DNS name: the only one, or else the lower-case one. It
-// returns "" if there is none. The case of the query must not matter, because resolvers randomize
-// it and caches ignore it.
+// choose picks which of several names that differ only in case is served under their common DNS
+// name: the only one, or else the lower-case one. It returns "" if there is none. The case of the
+// query must not matter, because resolvers randomize it and caches ignore it.
 func (s spellings) choose() (string, error) {
 	if len(s) == 0 {
 		return "", nil
@@ -61,7 +61,8 @@ func newIndex(l *catalog.Listing) *index {
 	return x
 }
 
-// target is a parsed query name. A target without services is an empty non-terminal.
+// target is a parsed query name. If it has no services, the name exists only as the parent of other
+// names (an empty non-terminal).
 type target struct {
 	services spellings
 	zone     string     // the client's zone, if specified

@@ -8,12 +8,13 @@ import (
 	"github.com/miekg/dns"
 )
 
-// rebuildInterval is the lifetime of a cached RRset that depends on host names. Other RRsets last
-// as long as their view.
+// rebuildInterval is how long DNS records are cached if they depend on resolved host names. Other
+// records are cached until the service's instances change.
 const rebuildInterval = time.Second
 
-// rrsetKey selects one RRset of a service. Callers must take the zone and port from the view or the
-// configuration, so that queries cannot grow the cache without bound.
+// rrsetKey identifies one cached set of DNS records of a service. The zone and port must come from
+// the instances or the configuration, never from a query, so that queries cannot grow the cache
+// without bound.
 type rrsetKey struct {
 	rrtype uint16 // A, AAAA or SRV
 	zone   string // the client's zone; empty for no preference
@@ -98,7 +99,8 @@ func (s *Server) buildRRSet(v *view, key rrsetKey, hosts hostAddrs) *rrset {
 	return newRRSet(dns.TypeCNAME, records)
 }
 
-// addressRecords returns A or AAAA records. The addresses of a host share its weight.
+// addressRecords returns A or AAAA records for the instances. If an instance has several addresses,
+// its weight is divided among them.
 func addressRecords(instances []instance, hosts hostAddrs, rrtype uint16) []record {
 	records := make([]record, 0, len(instances))
 	for _, i := range instances {

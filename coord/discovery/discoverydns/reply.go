@@ -7,8 +7,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// reply is a response under construction. The records of a service are not in Msg: pack copies
-// their RDATA directly to the wire, which is much cheaper for large services.
+// reply is a DNS response under construction. A service's records are kept outside the dns.Msg and
+// copied to the wire already encoded, which is much cheaper for large services.
 type reply struct {
 	*dns.Msg
 
@@ -92,8 +92,9 @@ func (r *reply) appendRecords(b []byte, n, limit int) (_ []byte, extras int) {
 		return b, 0
 	}
 	records, start := r.set.records[:n], len(b)
-	// Rotate the records for clients that use only the first. Once SRV targets are out of the reach
-	// of compression pointers, rotation would change the set of additional records that fit.
+	// Rotate the records, to balance clients that use only the first. Do not rotate if SRV targets
+	// lie beyond the reach of name compression, because the order would then change which
+	// additional records fit.
 	first := 0
 	if r.set.rrtype != dns.TypeSRV || start+r.set.sizes[n-1] <= maxPointer {
 		first = r.set.pick(n)

@@ -33,11 +33,12 @@ type record struct {
 	rank   uint64       // a hash of the RDATA, excluding the SRV weight
 }
 
-// rrset holds all records of one name and type. Only turn changes after construction.
+// rrset holds all DNS records of one name and type. It is immutable except for its rotation
+// counter.
 //
-// Records are sorted by rank, and a response that cannot hold all of them takes a prefix. Since a
-// rank depends only on its own record, all servers choose the same subset, and adding or removing
-// an instance changes only that record and the end of the prefix.
+// Records are sorted by a hash of their data, and a response that cannot hold all of them takes the
+// first ones. All servers therefore choose the same subset, and adding or removing an instance
+// changes only that record and the end of the subset.
 type rrset struct {
 	rrtype  uint16
 	records []record
@@ -80,7 +81,7 @@ func newRRSet(rrtype uint16, records []record) *rrset {
 	return s
 }
 
-// countFitting returns the length of the longest prefix that fits in size bytes.
+// countFitting returns how many records, taken from the start, fit in the given number of bytes.
 func (s *rrset) countFitting(size int) int {
 	n, _ := slices.BinarySearch(s.sizes, size+1)
 	return n
@@ -119,7 +120,8 @@ func setSRVWeights(records []record) {
 	}
 }
 
-// dropRepeatedGlue leaves the addresses of a target only on its first SRV record.
+// dropRepeatedGlue avoids duplicates in the additional section: if several SRV records have the
+// same target, only the first keeps its addresses.
 func dropRepeatedGlue(records []record) {
 	seen := make(map[string]bool, len(records))
 	for i, r := range records {

@@ -26,8 +26,9 @@ type Config struct {
 	// TTL is how long clients may cache a response, rounded down to whole seconds. The default is
 	// 5s. A negative value disables caching.
 	TTL time.Duration
-	// Zone is the clients' zone, whose instances are preferred as with [discovery.InZone]. A query
-	// name can specify a different zone. If it is empty, no zone is preferred.
+	// Zone is the clients' availability zone, whose instances are preferred as with
+	// [discovery.InZone]. A query name can specify a different zone. If it is empty, no zone is
+	// preferred.
 	Zone string
 	// NameServers lists the names in the domain's NS records, which should match the delegation in
 	// the parent domain. The default is "ns" within Domain, which resolves to the address that the

@@ -11,7 +11,8 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// view is one [discovery.Set], parsed for DNS. Only its cache changes after construction.
+// view is a snapshot of one service's instances, parsed for DNS. Only its record cache changes
+// after construction.
 type view struct {
 	set    *discovery.Set
 	suffix string     // follows the address label in the names of instances
@@ -27,7 +28,7 @@ type view struct {
 	cache map[rrsetKey]cachedRRSet // guarded by mu
 }
 
-// instance is a ready instance.
+// instance is a service instance that can receive requests, with its address parsed for DNS.
 type instance struct {
 	endpoint
 	zone   string
@@ -35,7 +36,7 @@ type instance struct {
 	weight float64
 }
 
-// viewKey identifies a server's view among the values derived from a watcher.
+// viewKey is the key under which a Server caches its parsed instances with discovery.Derive.
 type viewKey struct{ server *Server }
 
 func newView(set *discovery.Set, suffix string) *view {
@@ -64,9 +65,10 @@ func newView(set *discovery.Set, suffix string) *view {
 	return v
 }
 
-// forZone returns the instances that Pick can return to a caller in zone, weighted by their share
-// of its calls. Spillover is expressed in the weights, because alternating between the local
-// instances and all of them would make load balancers add and remove servers continually.
+// forZone returns the instances that a client in the given availability zone should use, weighted
+// by their share of its calls. Traffic that overflows to other zones is expressed in the weights,
+// because alternating between the local instances and all of them would make load balancers add and
+// remove servers continually.
 func (v *view) forZone(zone string) []instance {
 	if zone == "" {
 		return v.ready

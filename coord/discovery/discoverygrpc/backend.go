@@ -20,13 +20,14 @@ type backend struct {
 	conns   []*connection // oldest first: one established connection, or up to two attempts
 
 	ready balancer.SubConn // nil if the backend cannot take calls
-	// err is the latest failure since the backend was ready. It persists during further attempts,
-	// so that calls fail promptly instead of waiting for each attempt.
+	// err is the latest connection failure since the backend could last take calls. It persists
+	// during further attempts, so that calls fail promptly instead of waiting for each attempt.
 	err error
 }
 
-// maintain updates ready and err, and reports whether a connection is established. If not, it dials
-// when redial is set or the connection has just been lost.
+// maintain updates the backend's state from its connection attempts, and reports whether a
+// connection is established. If none is, it starts a new attempt when the caller requests one or
+// the connection has just been lost.
 func (be *backend) maintain(redial bool) (connected bool) {
 	var oldest *connection // the oldest connection attempt in progress
 	for _, c := range be.conns {
@@ -71,7 +72,8 @@ func (be *backend) dial() {
 	}
 }
 
-// closeExcept closes all connections other than keep, which may be nil. Calls in flight complete.
+// closeExcept closes all of the backend's connections except the given one, which may be nil. Calls
+// in flight complete.
 func (be *backend) closeExcept(keep *connection) {
 	for _, c := range be.conns {
 		if c != keep {

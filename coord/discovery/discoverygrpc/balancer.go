@@ -125,14 +125,16 @@ func (b *serviceBalancer) run(ctx context.Context) {
 			current = nil
 			b.cc.UpdateState(unavailableState(backends, cmp.Or(res.err, resolverErr)))
 		case current == nil || current.source != res || !maps.Equal(current.conns, conns):
-			// A new picker restarts the rotation, so redials alone must not replace it.
+			// Do not publish a new picker after a mere reconnection attempt, because that would
+			// restart the round-robin order.
 			current = newPicker(res, conns)
 			b.cc.UpdateState(balancer.State{ConnectivityState: connectivity.Ready, Picker: current})
 		}
 	}
 }
 
-// reconcile returns a backend for each instance, by ID, and closes the other backends in old.
+// reconcile returns a backend for each instance, by ID. It closes the backends of instances that
+// are no longer listed.
 func (b *serviceBalancer) reconcile(
 	old map[string]*backend, instances []discovery.Instance, addresses []resolver.Address,
 ) map[string]*backend {
@@ -168,9 +170,9 @@ func readyConns(backends map[string]*backend) map[string]balancer.SubConn {
 	return conns
 }
 
-// unavailableState returns the state of a channel without a ready connection. Calls wait while a
-// backend has not failed yet, and otherwise fail with Unavailable. emptyErr may explain why there
-// are no backends.
+// unavailableState returns the state of a gRPC channel without a ready connection. Calls wait as
+// long as some backend has not failed yet, and otherwise fail with Unavailable. The given error, if
+// any, explains why there are no backends.
 func unavailableState(backends map[string]*backend, emptyErr error) balancer.State {
 	reason := cmp.Or(emptyErr, discovery.ErrNoInstance).Error()
 	for id, be := range backends {
@@ -185,7 +187,7 @@ func unavailableState(backends map[string]*backend, emptyErr error) balancer.Sta
 		Picker: base.NewErrPicker(errors.New(reason))}
 }
 
-// picker chooses among connections as a discovery.Set chooses among instances.
+// picker chooses the connection for each gRPC call, using the load balancing of discovery.Set.
 type picker struct {
 	source *resolution
 	set    *discovery.Set

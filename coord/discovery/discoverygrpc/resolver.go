@@ -22,8 +22,8 @@ import (
 const (
 	// retryInterval is the longest pause before a refused read of the service is retried.
 	retryInterval = time.Second
-	// resumeTimeout is how long a channel that leaves idle mode waits for the cluster before it
-	// uses the last known set.
+	// resumeTimeout is how long a gRPC channel that leaves idle mode waits for the cluster before
+	// it uses the last known instances.
 	resumeTimeout = time.Second
 )
 
@@ -168,14 +168,16 @@ func (r *serviceResolver) tryFollow(ctx context.Context) (*discovery.Watcher, er
 	return discovery.Follow(ctx, r.builder.Node, r.dir, r.builder.Options...)
 }
 
-// lastKnown returns the latest set that any resolver of the Builder has seen, or nil.
+// lastKnown returns the service's latest instances that any resolver of the Builder has seen, or
+// nil.
 func (r *serviceResolver) lastKnown() *discovery.Set {
 	value, _ := r.builder.lastKnown.Load(r.dir)
 	set, _ := value.(*discovery.Set)
 	return set
 }
 
-// publishFallback publishes the last known set, or else the reason why the service cannot be read.
+// publishFallback gives gRPC the last known instances while the service cannot be read. If there
+// are none, it reports the reason instead.
 func (r *serviceResolver) publishFallback(cause error) {
 	res := &resolution{}
 	if set := r.lastKnown(); set != nil && !set.FailClosed() {
@@ -187,7 +189,7 @@ func (r *serviceResolver) publishFallback(cause error) {
 	r.publish(res)
 }
 
-// resolve returns the ready instances of set that have the Builder's port.
+// resolve returns the instances that are ready and have the port named in Builder.Port.
 func (r *serviceResolver) resolve(set *discovery.Set) *resolution {
 	res := &resolution{options: r.builder.Options}
 	seen := make(map[string]bool)
@@ -243,8 +245,8 @@ func (r *serviceResolver) Close() {
 
 // resolution is the resolver's input to the balancer. It is immutable once published.
 type resolution struct {
-	// instances is parallel to resolver.State.Addresses. It is not stored in the addresses, which
-	// gRPC replaces when it connects through a proxy.
+	// instances holds the instance for each entry of resolver.State.Addresses. They are not stored
+	// in the addresses, which gRPC replaces when it connects through a proxy.
 	instances []discovery.Instance
 	options   []discovery.Option
 	err       error // why instances is empty
@@ -253,7 +255,8 @@ type resolution struct {
 // resolutionKey is the key of a *resolution in resolver.State.Attributes.
 type resolutionKey struct{}
 
-// resolutionOf returns the resolution in state. Addresses from another resolver get equal weights.
+// resolutionOf returns the instances that this package's resolver attached to the state. Addresses
+// from another resolver get equal weights.
 func resolutionOf(state resolver.State) *resolution {
 	res, ok := state.Attributes.Value(resolutionKey{}).(*resolution)
 	if ok && len(res.instances) == len(state.Addresses) {
@@ -266,7 +269,8 @@ func resolutionOf(state resolver.State) *resolution {
 	return res
 }
 
-// pickable returns a passing instance with the ID addr and the fields of i that affect balancing.
+// pickable returns a healthy instance that is used only for load balancing. Its ID is the given
+// address, and it copies the fields of i that affect balancing.
 func pickable(addr string, i *discovery.Instance) discovery.Instance {
 	return discovery.Instance{ID: addr, Addr: addr, Weight: i.Weight, Zone: i.Zone, Load: i.Load}
 }

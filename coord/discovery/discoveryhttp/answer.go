@@ -17,7 +17,8 @@ func send(w http.ResponseWriter, kind string, body []byte) {
 	_ = write(w, body) // an error means that the client disconnected
 }
 
-// chunk is the number of response bytes that a client must read within maxPause.
+// chunk is the number of response bytes that a client must read within one write timeout
+// (maxPause).
 const chunk = 256 << 10
 
 // write sends and flushes part of a response. It fails if the client stops reading.

@@ -13,8 +13,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// maxCounts limits the services that one request counts, because counting a service starts a
-// watcher for it.
+// maxCounts limits the services whose health one listing summarizes, because each summary starts a
+// watcher.
 const maxCounts = 500
 
 // Count summarizes the health of a service.
@@ -55,8 +55,8 @@ func (h *Handler) listServices(w http.ResponseWriter, r *http.Request) {
 	sendJSON(w, answer)
 }
 
-// countUnreadable counts the services whose ACLs hide their instances. Their names stay in the
-// listing, because the parent's ACL governs those.
+// countUnreadable counts the services whose ACLs hide their instances. Their names are still
+// listed, because the parent znode's ACL governs access to the names.
 func (h *Handler) countUnreadable(ctx context.Context, names []string) int {
 	var denied atomic.Int64
 	_ = steps.Each(len(names), func(i int) error {

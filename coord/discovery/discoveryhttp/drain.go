@@ -9,9 +9,11 @@ import (
 )
 
 const (
-	// stopReason is Instance.Why of the instances that Drain has marked.
+	// stopReason is the reason shown for instances that are drained because this process is
+	// stopping.
 	stopReason = "the agent on its host is stopping"
-	// drainRecheck is how long Drain waits for the marks of processes that stop at the same time.
+	// drainRecheck is how long Drain waits before it checks again for ready instances elsewhere,
+	// because other processes may be stopping and draining theirs at the same time.
 	drainRecheck = 250 * time.Millisecond
 )
 
@@ -44,7 +46,8 @@ func (h *Handler) Drain(ctx context.Context) {
 	}
 }
 
-// drainService drains the local instances of one service, given by ID.
+// drainService marks the instances of one service that were registered through this process as
+// draining.
 func (h *Handler) drainService(ctx context.Context, name string, local map[string]*registration) {
 	if h.registrar.store == nil {
 		updateAll(ctx, local, markStopping)
@@ -97,7 +100,8 @@ func updateAll(
 	defer work.Wait()
 	for _, x := range all {
 		work.Go(func() {
-			// If this fails, callers lose the instance when its session expires.
+			// If marking the instance as draining fails, clients still stop using it when its
+			// session expires.
 			_ = x.reg.Update(ctx, func(i *discovery.Instance) { change(x.latest, i) })
 		})
 	}

@@ -13,11 +13,13 @@ import (
 // Service is the JSON form of a service. It is either a complete snapshot or an incremental update.
 type Service struct {
 	Name string `json:"service"`
-	// Index is a hash of the content, below 2⁵³. Members and agents with the same view agree on it.
-	// Compare it only for equality.
+	// Index is a hash of the service's state, which a long poll passes back to wait for a change.
+	// Members and agents with the same view agree on it. It is below 2⁵³. Compare it only for
+	// equality.
 	Index uint64 `json:"index"`
-	// Rule is "live" if the instances are the registered ones, or "kept-lost" or "kept-cut" if they
-	// are the last known ones. See discovery.Rule.
+	// Rule is "live" if the instances are the registered ones. Otherwise they are the last known
+	// ones: it is "kept-lost" if most instances disappeared at once, and "kept-cut" if the server
+	// may be missing changes. See discovery.Rule.
 	Rule      string    `json:"rule"`
 	RuleSince time.Time `json:"rule_since,omitzero"`
 	RuleWhy   string    `json:"rule_why,omitempty"`
@@ -66,8 +68,9 @@ func Tell(name string, s *discovery.Set) *Service {
 }
 
 // Follow yields a complete snapshot of a service and then incremental updates, until ctx is done or
-// w is closed. It yields a new snapshot whenever the rule changes, because the rule determines
-// which instances are ready. See [discovery.Watcher.Changes].
+// w is closed. It yields a new snapshot whenever the watcher switches between live and last known
+// instances (see [Service.Rule]), because that changes which instances are ready. See
+// [discovery.Watcher.Changes].
 func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Service] {
 	return func(yield func(*Service) bool) {
 		var last *Service
@@ -100,7 +103,7 @@ func newServiceHeader(name string, s *discovery.Set) *Service {
 	return t
 }
 
-// addChanges fills in Changed and Removed from c.
+// addChanges fills in the added, updated and removed instances of an incremental update.
 func (t *Service) addChanges(c *discovery.Change) {
 	for _, some := range [][]*discovery.Instance{c.Added, c.Updated} {
 		for _, i := range some {

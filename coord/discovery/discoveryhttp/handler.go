@@ -31,13 +31,14 @@ type Config struct {
 	// MaxWaiting limits concurrent long polls and event streams, each of which occupies a
 	// connection. The default is 512.
 	MaxWaiting int
-	// Caller returns the name that is recorded as the author of a drain. If nil, drains are
-	// attributed to an unnamed operator.
+	// Caller returns the name of the operator who sent a request, which is recorded when the
+	// request drains an instance. If nil, drains are attributed to an unnamed operator.
 	Caller func(*http.Request) string
 	// Storage keeps registrations across restarts. By default they are kept only in memory.
 	Storage Storage
-	// Operator returns additional ACL identities for a request that drains an instance, lifts a
-	// drain, sets a policy or removes a service. If nil, those have only the identities of Node.
+	// Operator returns additional ACL identities for an operator's request: one that drains an
+	// instance, ends a drain, sets a policy or removes a service. If nil, such requests have only
+	// the identities of Node.
 	Operator func(*http.Request) []tiers.Identity
 }
 
@@ -238,8 +239,9 @@ func fail(w http.ResponseWriter, err error) {
 // statusOf returns the HTTP status for err. It is 503 if a retry may succeed.
 func statusOf(err error) int { return httpjson.Status(err, lostRaces...) }
 
-// lostRaces are errors that a retry resolves. Requests carry no znode versions, and handlers report
-// a missing service or instance explicitly, so these errors indicate a concurrent change.
+// lostRaces lists the errors that indicate a concurrent change, so that a retry may succeed. They
+// can have no other cause, because requests carry no znode versions and handlers report a missing
+// service or instance explicitly.
 var lostRaces = []httpjson.Mapping{
 	{Err: tiers.ErrNoNode, Status: http.StatusServiceUnavailable},
 	{Err: tiers.ErrBadVersion, Status: http.StatusServiceUnavailable},

@@ -11,16 +11,19 @@ import (
 )
 
 const (
-	// indexMask limits an index to the 53 bits that a JavaScript number represents exactly.
+	// indexMask limits a service's content hash, its index, to the 53 bits that a JavaScript number
+	// represents exactly.
 	indexMask = 1<<53 - 1
-	// replacedWindow is how long a replaced index is known to be out of date. After that, a client
-	// that presents it may have received it from a member with a different view.
+	// replacedWindow is how long after a change a client that presents the service's previous
+	// content hash is assumed to be behind. After that, the client may have received the hash from
+	// a member with a different view.
 	replacedWindow = 2 * time.Second
 )
 
-// indexOf returns a hash of the set's content. Members and agents with the same view of a service
-// compute the same index, so a long poll can continue at any of them. Changing the hash makes
-// different releases disagree during a rolling upgrade.
+// indexOf returns a service's index: a hash of its instances that long polls use to detect changes.
+// Members and agents with the same view of a service compute the same index, so a long poll can
+// continue at any of them. Changing the hash makes different releases disagree during a rolling
+// upgrade.
 //
 // The index is a sum over the instances, so that it can be updated incrementally.
 func indexOf(s *discovery.Set) uint64 {
@@ -31,7 +34,8 @@ func indexOf(s *discovery.Set) uint64 {
 	return index & indexMask
 }
 
-// updateIndex returns the index of c.Set, given the index of the previous set with the same rule.
+// updateIndex returns a service's content hash after change c, computed incrementally from the
+// previous hash. The change must not alter the set's discovery.Rule.
 func updateIndex(index uint64, previous *discovery.Set, c *discovery.Change) uint64 {
 	for _, i := range c.Added {
 		index += hashInstance(i)
@@ -45,8 +49,9 @@ func updateIndex(index uint64, previous *discovery.Set, c *discovery.Change) uin
 	return index & indexMask
 }
 
-// hashInstance hashes the fields on which all observers agree. It omits Since, which is the local
-// time unless Data specifies it, and the local reason why an instance is unreachable.
+// hashInstance hashes the fields of an instance that are equal on all members and agents. It omits
+// the time of the last state change, which may be local, and the local reason why an instance is
+// unreachable.
 func hashInstance(i *discovery.Instance) uint64 {
 	by, why := i.By, i.Why
 	if i.State == discovery.Unreachable {
@@ -65,8 +70,8 @@ func hashFields(fields ...string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// indexCache holds the latest index of each service, so that concurrent requests hash a set once.
-// The zero value is ready to use.
+// indexCache holds the latest content hash of each service, so that concurrent requests compute it
+// only once. The zero value is ready to use.
 type indexCache struct {
 	mu       sync.Mutex
 	services map[string]*indexEntry // at most maxServices
@@ -78,18 +83,19 @@ type indexEntry struct {
 	state  indexState
 }
 
-// indexState is the index of a set and the index that it replaced.
+// indexState holds the current and the previous content hash of a service.
 type indexState struct {
 	index, previous uint64
 	replacedAt      time.Time
 }
 
-// justReplaced reports whether index was this process's own index until a moment ago.
+// justReplaced reports whether the given content hash was the service's current one until a moment
+// ago, which means that a client that presents it is behind.
 func (s indexState) justReplaced(index uint64) bool {
 	return index == s.previous && time.Since(s.replacedAt) < replacedWindow
 }
 
-// lookup returns the index of a set of the service.
+// lookup returns the content hash of a service's instances, from the cache if possible.
 func (c *indexCache) lookup(service string, set *discovery.Set) indexState {
 	c.mu.Lock()
 	e := c.services[service]

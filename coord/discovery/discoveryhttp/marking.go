@@ -11,7 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// durableHeader reports whether a drain, or its removal, is stored in the service's settings.
+// durableHeader is the response header that tells an operator whether a drain, or its removal, was
+// stored durably and so survives a new registration of the instance.
 const durableHeader = "Strata-Durable"
 
 // mark drains an instance on PUT and lifts the drain on DELETE. See [discovery.Mark].
@@ -55,8 +56,8 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// lists reports whether this handler serves the instance. During a partition it can retain
-// instances that a new watcher would not find.
+// lists reports whether this handler's watcher lists the instance. During a partition, it can list
+// last known instances that a new watcher would not find.
 func (h *Handler) lists(ctx context.Context, at instanceKey) bool {
 	watcher, release, err := h.directory.Use(ctx, at.service)
 	if err != nil {

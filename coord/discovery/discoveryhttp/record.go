@@ -12,12 +12,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// leaseSize is the length of the first line of a record file. It is fixed so that a renewal can
-// overwrite the line in place, and less than a disk sector so that the write is not torn.
+// leaseSize is the length of the first line of a stored registration's file, which holds its
+// remaining TTL. It is fixed so that a renewal can overwrite the line in place, and less than a
+// disk sector so that the write is not torn.
 const leaseSize = 256
 
-// record is a stored registration. Its file has two lines, a lease and the record. Each is a CRC-32
-// in hexadecimal, a space and a JSON object. Other releases may have more fields.
+// record is a registration that is stored on disk. Its file has two lines: the remaining TTL and
+// the registration itself. Each is a CRC-32 in hexadecimal, a space and a JSON object. Other
+// releases may have more fields.
 type record struct {
 	Service string   `json:"service"`
 	Request *request `json:"request"`
@@ -44,8 +46,9 @@ func systemTime() timestamp {
 	return timestamp{Wall: time.Now().UnixNano(), Boot: boot, Uptime: uptime}
 }
 
-// remainingAt returns the TTL that is left at now. Within one boot, it ignores the wall clock. If
-// the wall clock was set back across a reboot, the age is unknown and the lease counts as expired.
+// remainingAt returns the registration's remaining TTL at the given time. Within one boot, it
+// ignores the wall clock. If the wall clock was set back across a reboot, the age is unknown and
+// the registration counts as expired.
 func (l *lease) remainingAt(now timestamp) time.Duration {
 	age := time.Duration(now.Wall - l.Written.Wall)
 	if now.Boot != "" && now.Boot == l.Written.Boot {
@@ -57,7 +60,8 @@ func (l *lease) remainingAt(now timestamp) time.Duration {
 	return min(l.Remaining-age, maxTTL)
 }
 
-// decodeRecord parses a record file and validates it like a request.
+// decodeRecord parses the file of a stored registration, and validates it like an HTTP registration
+// request.
 func decodeRecord(data []byte, now timestamp) (*record, error) {
 	var l lease
 	var r record

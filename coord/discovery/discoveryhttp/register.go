@@ -42,12 +42,13 @@ type registrar struct {
 	over bool                          // guarded by mu
 }
 
-// registration is an instance that the registrar keeps registered. Its turn channel is a lock that
-// guards all other fields.
+// registration is an instance that this process keeps registered for an HTTP client. The channel
+// named turn is a lock that guards all other fields.
 type registration struct {
 	turn chan struct{} // has capacity 1, and is full while the registration is locked
 	gone bool          // the registration was removed from registrar.all
-	// reg is nil while a stored instance waits to be restored.
+	// reg keeps the instance's znode registered. It is nil while an instance that was loaded from
+	// disk waits to be registered again.
 	reg    *discovery.Registration
 	latest *request // the latest request; nil if the instance is not registered
 	saved  *request // the request in the store; nil if there is none
@@ -90,7 +91,8 @@ func (g *registrar) Session(ctx context.Context) (*session.Session, error) {
 	return s, nil
 }
 
-// begin starts an operation that close must wait for. It returns false if the registrar is closing.
+// begin admits an operation that must finish before the registrar closes. It returns false if the
+// registrar is already closing.
 func (g *registrar) begin() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -278,7 +280,7 @@ func (g *registrar) extend(at instanceKey, x *registration, ttl time.Duration) {
 	}
 }
 
-// end stops holding the instance and leaves its znode as it is.
+// end stops renewing and expiring the instance in this process, without deleting its znode.
 func (x *registration) end() {
 	x.timer.Stop()
 	if x.reg != nil {
@@ -332,7 +334,8 @@ func (g *registrar) removeOnce(path string) error {
 	return err
 }
 
-// ownsSession reports whether id is the current session or, with a store, a previous one.
+// ownsSession reports whether the session is this process's own, or belonged to an earlier process
+// with the same storage directory.
 func (g *registrar) ownsSession(id tiers.SessionID) bool {
 	if g.store != nil {
 		return g.store.hasSession(id)
@@ -359,8 +362,8 @@ func (h *Handler) delete(w http.ResponseWriter, r *http.Request) {
 // visibilityTimeout is how long a write waits for its result to become visible to local reads.
 const visibilityTimeout = time.Second
 
-// awaitVisible waits until the local view of an instance satisfies right, so that clients can read
-// their own writes.
+// awaitVisible waits until this process's view of an instance satisfies the given condition, so
+// that clients can read their own writes.
 func (h *Handler) awaitVisible(
 	ctx context.Context, at instanceKey, right func(*discovery.Instance) bool,
 ) {
@@ -417,8 +420,9 @@ func (g *registrar) delete(ctx context.Context, at instanceKey) error {
 		at.id, err)
 }
 
-// deleteElsewhere removes an instance that was registered through another process. If held is true,
-// this process held the instance until now, so a missing instance is not an error.
+// deleteElsewhere removes an instance that was registered through another process. The held
+// argument is true if this process had the registration until now; a missing instance is then not
+// an error.
 func (g *registrar) deleteElsewhere(ctx context.Context, at instanceKey, held bool) error {
 	dir := g.dir + "/" + at.service
 	other, err := discovery.Get(ctx, g, dir, at.id)
@@ -444,8 +448,8 @@ func (g *registrar) deleteElsewhere(ctx context.Context, at instanceKey, held bo
 	if err != nil {
 		return err
 	}
-	// Drain before deleting, so that the other process notices the takeover. Otherwise it would
-	// register the instance again.
+	// Mark the instance as draining before deleting it, so that the process that registered it
+	// notices the takeover. Otherwise it would register the instance again.
 	return r.Drain(ctx, nil)
 }
 

@@ -33,7 +33,8 @@ func (h *Handler) removeService(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// removeInstance deregisters an instance or, if it is dead and retained, makes callers drop it.
+// removeInstance deregisters an instance. If the instance is already gone but clients still use it
+// as a last known instance, it makes them drop it.
 func (h *Handler) removeInstance(ctx context.Context, at instanceKey) error {
 	err := h.registrar.delete(ctx, at)
 	if statusOf(err) != http.StatusNotFound {

@@ -132,7 +132,8 @@ func (q *request) complete(id string) error {
 	if q.ID = id; q.Address == "" {
 		q.Address = id
 	}
-	// A wildcard is not resolved: the source of the request may be a proxy or a NAT gateway.
+	// Do not replace a wildcard host with the request's source address, which may be a proxy or a
+	// NAT gateway.
 	if err := discovery.CheckAddr(q.Address); err != nil {
 		return bad("%v: %s", err, example)
 	}
@@ -179,8 +180,8 @@ func (q *request) applyTo(i *discovery.Instance) {
 	}
 }
 
-// isReflectedIn reports whether i shows the result of the request. A different state is accepted if
-// an operator or observer set it.
+// isReflectedIn reports whether instance i already shows the result of this registration request. A
+// different state is accepted if an operator or a watcher set it.
 func (q *request) isReflectedIn(i *discovery.Instance) bool {
 	if i == nil || i.State == discovery.Unreachable { // a retained instance could otherwise match
 		return false

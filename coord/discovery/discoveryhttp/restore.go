@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// reconcileInterval is shorter than the two seconds that a DELETE at another process takes, so
-	// the record is removed here before that request returns.
+	// reconcileInterval is how often stored registrations are checked for a takeover by another
+	// process. A DELETE at another process takes two seconds, which is longer, so the stored copy
+	// is removed here before that request returns.
 	reconcileInterval = time.Second
 	// maxConcurrentRestores bounds the load that a restart puts on the cluster.
 	maxConcurrentRestores = 32
@@ -24,7 +25,8 @@ const (
 
 var errMoved = errors.New("another process has registered the instance")
 
-// startStore loads the stored registrations and keeps the store up to date until finish.
+// startStore loads the registrations from disk, and keeps their files up to date until the
+// registrar stops.
 func (g *registrar) startStore() {
 	g.load()
 	g.work.Go(func() {
@@ -44,9 +46,9 @@ func (g *registrar) startStore() {
 	})
 }
 
-// load opens the store and begins to restore its records. Clients can renew and delete them
-// immediately, and they expire as usual, even if the cluster is unreachable. The timer of an
-// expired record fires immediately and deletes the znode that the previous process left.
+// load reads the registrations from disk and begins to register them again. Clients can renew and
+// delete them immediately, and they expire as usual, even if the cluster is unreachable. For one
+// that has already expired, the znode that the previous process left is deleted immediately.
 func (g *registrar) load() {
 	g.mu.Lock() // excludes requests and timers until the records are in g.all
 	defer g.mu.Unlock()
@@ -65,7 +67,8 @@ func (g *registrar) load() {
 	}
 }
 
-// restoreAll returns when each pending instance is registered, rejected, deleted or expired.
+// restoreAll registers the instances that were loaded from disk. It returns when each is
+// registered, rejected, deleted or expired.
 func (g *registrar) restoreAll(pending map[instanceKey]*registration) {
 	var backoff retry.Backoff
 	for {
@@ -78,8 +81,9 @@ func (g *registrar) restoreAll(pending map[instanceKey]*registration) {
 	}
 }
 
-// connected reports whether reads can show that an instance has moved. Those of a member that has
-// just started cannot.
+// connected reports whether this process is in contact with the cluster, so that a read would show
+// if another process has taken over an instance. That is not the case at a member that has just
+// started.
 func (g *registrar) connected() bool {
 	if n, ok := g.Node.(interface{ DiscoveryErr() error }); ok && n.DiscoveryErr() != nil {
 		return false
@@ -90,7 +94,8 @@ func (g *registrar) connected() bool {
 	return err == nil
 }
 
-// restoreRound tries each instance once and returns those that need another attempt.
+// restoreRound tries once to register each instance that was loaded from disk, and returns those
+// that need another attempt.
 func (g *registrar) restoreRound(
 	pending map[instanceKey]*registration,
 ) map[instanceKey]*registration {
@@ -115,7 +120,8 @@ func (g *registrar) restoreRound(
 	return failed
 }
 
-// restore registers a loaded instance. It returns false if it must be called again.
+// restore registers an instance that was loaded from disk. It returns false if it must be called
+// again.
 func (g *registrar) restore(at instanceKey, x *registration) (done bool) {
 	if g.running.Err() != nil || !x.tryAcquire() {
 		return false
@@ -143,8 +149,8 @@ func (g *registrar) restore(at instanceKey, x *registration) (done bool) {
 	return err == nil
 }
 
-// reconcile drops the instances that another process has taken over, because that process may
-// delete them later, and retries failed writes.
+// reconcile forgets the instances that another process has taken over, so that a restart cannot
+// restore one that was deleted there. It also retries failed writes to disk.
 func (g *registrar) reconcile() {
 	g.mu.Lock()
 	all := maps.Clone(g.all)
@@ -181,13 +187,13 @@ func (g *registrar) persist(at instanceKey, x *registration) bool {
 	return true
 }
 
-// forget removes the stored record of a registration that the caller has locked.
+// forget removes a registration from disk. The caller must hold the registration's lock.
 func (g *registrar) forget(at instanceKey, x *registration) {
 	g.store.remove(at)
 	x.saved = nil
 }
 
-// tryAcquire is like registrar.acquire, but returns false instead of waiting.
+// tryAcquire locks a registration, or returns false if it is already locked.
 func (x *registration) tryAcquire() bool {
 	select {
 	case x.turn <- struct{}{}:

@@ -42,7 +42,8 @@ func NewSettings(service string, s discovery.Settings) Settings {
 	return out
 }
 
-// getSettings returns the policy and the drains of a service.
+// getSettings serves a service's settings: whether it fails open or closed, and which instances
+// operators have drained.
 func (h *Handler) getSettings(w http.ResponseWriter, r *http.Request) {
 	at, ok := parseKey(w, r)
 	if !ok {
@@ -58,7 +59,8 @@ func (h *Handler) getSettings(w http.ResponseWriter, r *http.Request) {
 	sendJSON(w, NewSettings(at.service, s))
 }
 
-// setPolicy sets the policy of a service.
+// setPolicy serves the request that makes a service fail open or closed. See
+// [discovery.SetFailClosed].
 func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
 	at, ok := parseKey(w, r)
 	if !ok {

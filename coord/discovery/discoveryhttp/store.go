@@ -39,10 +39,12 @@ const (
 	sessionsName = "sessions"
 	recordSuffix = ".instance"
 
-	// maxFileSize bounds reads. JSON escapes can make a request six times as long.
+	// maxFileSize limits the size of a registration file that is read. It allows for JSON escapes,
+	// which can make a request six times as long.
 	maxFileSize = 8 * maxBody
-	// maxSessions is the number of stored session IDs. It covers a process that restarts twice a
-	// second for as long as its first session lives.
+	// maxSessions is the number of session IDs of earlier processes that are kept on disk, to
+	// recognize their znodes. It suffices even if the process restarts twice a second until its
+	// first session expires.
 	maxSessions = 64
 	// warnInterval rate-limits warnings about write errors.
 	warnInterval = time.Minute
@@ -66,7 +68,7 @@ type store struct {
 	warned        time.Time           // guarded by mu
 }
 
-// newStore returns nil if cfg has no directory.
+// newStore returns the on-disk store for registrations, or nil if no directory is configured.
 func newStore(cfg Storage) *store {
 	if cfg.Dir == "" {
 		return nil
@@ -83,8 +85,8 @@ func newStore(cfg Storage) *store {
 	}
 }
 
-// open locks the directory and returns its records, including expired ones. If it fails, it logs
-// the error and can be called again.
+// open locks the storage directory and returns the registrations in it, including expired ones. If
+// it fails, it logs the error and can be called again.
 func (s *store) open() []*record {
 	entries, err := s.acquire()
 	if err != nil {
@@ -119,8 +121,8 @@ func (s *store) open() []*record {
 	return records
 }
 
-// acquire locks and lists the directory. It rejects a read-only one, whose records may have been
-// deleted by their clients without being removed.
+// acquire locks and lists the storage directory. It rejects a read-only directory, which may still
+// hold registrations that their clients have deleted.
 func (s *store) acquire() ([]fs.DirEntry, error) {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return nil, err
@@ -181,7 +183,8 @@ func replaceFile(path string, data []byte) error {
 	return atomicfile.IgnoreDirSync(atomicfile.WriteFile(path, data, 0o600))
 }
 
-// path hashes the names, which may be too long for a file name or differ only in case.
+// path returns the file name for a registration. It hashes the service name and instance ID, which
+// may be too long for a file name or differ only in case.
 func (s *store) path(at instanceKey) string {
 	sum := sha256.Sum256([]byte(at.service + "/" + at.id))
 	return filepath.Join(s.Dir, fmt.Sprintf("%x%s", sum[:16], recordSuffix))
@@ -191,7 +194,7 @@ func (s *store) leaseLine(q *request, until time.Time) []byte {
 	return encodeLine(&lease{s.now(), time.Until(until), q.Load}, leaseSize)
 }
 
-// save atomically replaces a record. If that fails, it removes the outdated one.
+// save atomically replaces a registration's file. If that fails, it removes the outdated file.
 func (s *store) save(at instanceKey, q *request, until time.Time) error {
 	if !s.isOpen.Load() {
 		return errStoreClosed
@@ -209,8 +212,8 @@ func (s *store) save(at instanceKey, q *request, until time.Time) error {
 	return err
 }
 
-// renew overwrites the lease of a saved record. It does not sync: losing the write in a power
-// failure only makes the registration expire earlier.
+// renew overwrites the remaining TTL in a registration's file. It does not sync: losing the write
+// in a power failure only makes the registration expire earlier.
 func (s *store) renew(at instanceKey, q *request, until time.Time) error {
 	f, err := os.OpenFile(s.path(at), os.O_WRONLY, 0)
 	if err != nil {
@@ -220,7 +223,7 @@ func (s *store) renew(at instanceKey, q *request, until time.Time) error {
 	return errors.Join(err, f.Close())
 }
 
-// remove deletes a record. If that fails, flush retries it.
+// remove deletes a registration's file. If that fails, the next flush retries it.
 func (s *store) remove(at instanceKey) {
 	path := s.path(at)
 	if s.isOpen.Load() {
@@ -237,7 +240,8 @@ func (s *store) remove(at instanceKey) {
 	}
 }
 
-// sync makes earlier removals survive a power failure.
+// sync flushes the storage directory to disk, so that deleted registrations stay deleted after a
+// power failure.
 func (s *store) sync() {
 	dir, err := os.Open(s.Dir)
 	if err == nil {
@@ -248,7 +252,8 @@ func (s *store) sync() {
 	}
 }
 
-// addSession records a session before it owns any znode.
+// addSession stores a session's ID before the session creates any znode, so that a later process
+// recognizes those znodes as its own.
 func (s *store) addSession(id tiers.SessionID) {
 	s.mu.Lock()
 	s.sessions = append(s.sessions[max(len(s.sessions)+1-maxSessions, 0):], id)
@@ -257,7 +262,8 @@ func (s *store) addSession(id tiers.SessionID) {
 	s.flush()
 }
 
-// hasSession reports whether this process or a previous one with this directory opened a session.
+// hasSession reports whether the given session was opened by this process or by an earlier one with
+// the same storage directory.
 func (s *store) hasSession(id tiers.SessionID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,9 +17,10 @@ const (
 	// defaultWait and maxWait are the default and maximum durations of a long poll.
 	defaultWait = 30 * time.Second
 	maxWait     = 10 * time.Minute
-	// catchUpTime is how long a long poll with an unknown index waits for this process to reach
-	// that index. It also limits the request rate of a client that alternates between members with
-	// different views of the service, for example during a partition.
+	// catchUpTime is how long a long poll waits for this process to catch up if the client presents
+	// a content hash (index) that this process has not seen. It also limits the request rate of a
+	// client that alternates between members with different views of the service, for example
+	// during a partition.
 	catchUpTime = 500 * time.Millisecond
 	// keepAliveInterval is how often an idle event stream sends a keep-alive comment.
 	keepAliveInterval = 15 * time.Second
@@ -108,8 +109,8 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 	send(w, "application/json", body)
 }
 
-// poll waits until the service's index differs from the client's, or the wait expires, and returns
-// the current set.
+// poll serves a long poll. It waits until the service's content hash differs from the one that the
+// client sent, or until the timeout, and returns the current instances.
 func (h *Handler) poll(
 	ctx context.Context, service string, watcher *discovery.Watcher, x waitOptions,
 ) *discovery.Set {
@@ -126,7 +127,8 @@ func (h *Handler) poll(
 	case x.index == 0, current.justReplaced(x.index):
 		return watcher.Set()
 	case x.index != current.index:
-		// The index may come from a member that is ahead of this one or disagrees with it.
+		// The client's content hash is unknown here. It may come from a member that is ahead of
+		// this one or disagrees with it.
 		catchUp, cancel := context.WithTimeout(ctx, catchUpTime)
 		defer cancel()
 		await(catchUp, true)

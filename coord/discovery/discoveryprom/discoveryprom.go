@@ -86,8 +86,9 @@ func New() *Metrics {
 	}
 }
 
-// SetServices sets the catalog whose services are exported. If all is true, the first scrape starts
-// watching all services. Otherwise only the services that the catalog is queried for are exported.
+// SetServices sets the catalog whose services are exported. If the boolean argument is true, the
+// first scrape starts watching every service. Otherwise only the services that clients have looked
+// up are exported.
 func (m *Metrics) SetServices(services *catalog.Catalog, all bool) {
 	m.source.Store(&source{services, all})
 }

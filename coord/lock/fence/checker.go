@@ -74,10 +74,10 @@ func (c *Checker) Check(ctx context.Context, resource string, token int64) error
 	return nil
 }
 
-// Do calls f if Check accepts the token. Calls with the same token may run concurrently. Before it
-// calls f, Do cancels this Checker's running calls that have lower tokens, with a
-// [*StaleTokenError] as the cause, and waits for them to return. A previous holder's operations
-// therefore finish before those of the next holder start.
+// Do calls f unless the fencing token is stale; see [Checker.Check]. Calls with the same token may
+// run concurrently. Before it calls f, Do cancels this Checker's running calls that have lower
+// tokens, with a [*StaleTokenError] as the cause, and waits for them to return. A previous holder's
+// operations therefore finish before those of the next holder start.
 //
 // Do returns the error from Check or f, or the cause of ctx if ctx is done before f is called.
 func (c *Checker) Do(

@@ -33,8 +33,8 @@ func (k *KV) Delete(ctx context.Context, token int64, key string) error {
 		func(ctx context.Context) error { return k.writer.Delete(ctx, key) })
 }
 
-// Under returns a [Writer] that passes the token of held with every write and cancels writes when
-// that lock is lost.
+// Under returns a [Writer] that passes the given lock's fencing token with every write, and cancels
+// writes when that lock is lost.
 func (k *KV) Under(held Source) Writer { return &fencedWriter{k, held} }
 
 type fencedWriter struct {
