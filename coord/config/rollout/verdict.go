@@ -149,7 +149,7 @@ func (e *evidence) valueGap() string {
 }
 
 // hostGap returns a reason to wait unless at least half of the canary hosts are healthy and report
-// each monitored metric. Otherwise it returns "".
+// each monitored metric, in which case it returns "".
 func (e *evidence) hostGap() string {
 	healthy := make(map[string][]string) // the metrics of each healthy host
 	for _, h := range e.hosts {
