@@ -186,7 +186,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			again, err := tryOnDisk(t, dir)
 			if trailing == 1 {
 				if !errors.Is(err, ErrCorrupt) ||
-					!strings.Contains(err.Error(), "restore this member's data directory") {
+					!strings.Contains(err.Error(), "empty data directory and --join") {
 					t.Errorf("%v; want ErrCorrupt, and what to do", err)
 				}
 				return
@@ -266,7 +266,7 @@ func TestDamagedStableStore(t *testing.T) {
 	clear(both[:2*page])
 	for _, bad := range [][]byte{both, []byte("no database"), whole[:3*page]} {
 		if err := open(bad); !errors.Is(err, ErrCorrupt) ||
-			!strings.Contains(err.Error(), "restore this member's data directory") {
+			!strings.Contains(err.Error(), "empty data directory and --join") {
 			t.Errorf("%d bytes: %v; want ErrCorrupt, and what to do", len(bad), err)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func TestAnEstablishedMemberNeedsItsState(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "strong")
 	_, err := openStores(&Config{Dir: dir, Logger: testLogger(), Established: true})
-	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "restore this member's data directory") {
+	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "empty data directory and --join") {
 		t.Errorf("%v; want ErrCorrupt, and what to do", err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
