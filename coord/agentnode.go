@@ -45,7 +45,8 @@ func openAgentNode(cfg *Config) (*agentNode, error) {
 	return a, a.connect(dialer, agentconn.Config{Identity: identity})
 }
 
-// connect adds the node's settings to c and starts connecting.
+// connect completes the connection settings in c from the node's Config, and starts connecting to a
+// member in the background.
 func (a *agentNode) connect(dialer *peernet.Port, c agentconn.Config) (err error) {
 	c.Members, c.Dir, c.Logger = a.cfg.Join, a.cfg.Dir, a.cfg.Logger
 	c.Release = membership.CurrentRelease().VersionString()
@@ -62,9 +63,9 @@ func (a *agentNode) connect(dialer *peernet.Port, c agentconn.Config) (err error
 	return nil
 }
 
-// dialer returns a port for outgoing connections, which presents the configured key or certificate,
-// and a function that returns the identity under which members know this node. It returns
-// ErrKeyFile or ErrCertificateFile for unusable files.
+// dialer returns a peernet.Port for outgoing connections, which presents the configured cluster key
+// or certificate, and a function that returns the identity under which members know this node. It
+// returns ErrKeyFile or ErrCertificateFile for unusable files.
 func (c *Config) dialer() (d *peernet.Port, who func() string, err error) {
 	o := peernet.Options{Mixed: c.TLS.Optional, Logger: c.Logger}
 	if o.Certificates, err = c.TLS.open(false, c.Logger); err != nil {
@@ -160,7 +161,8 @@ func (a *agentNode) shutdown(_ context.Context, s *shutdownSteps, _ bool) error 
 	return s.wait()
 }
 
-// disconnect runs the shutdown step that closes the connection, if there is one.
+// disconnect closes the agent's connection to its member, if there is one, as one step of the
+// shutdown.
 func (a *agentNode) disconnect(s *shutdownSteps) {
 	if a.conn == nil {
 		return

@@ -58,9 +58,9 @@ func (m *member) clusterName() string {
 // agentFeeder opens the change feeds that keep agents' caches up to date.
 type agentFeeder struct{ m *member }
 
-// Feed opens a change feed on the tree that serves q.Path. It fails if that tree does not support
-// feeds, or if another route is mounted below q.Path. The agent then reads from the member instead
-// of caching.
+// Feed opens a stream of changes to the subtree at q.Path, from which an agent fills its cache. It
+// fails if the path's tier does not support feeds, or if another route is mounted below q.Path. The
+// agent then reads from the member instead of caching.
 func (f *agentFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	_, t := f.m.table.Router.Route(q.Path)
 	feeder, ok := tiers.TreeOf(t).(tiers.Feeder)

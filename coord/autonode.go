@@ -13,14 +13,15 @@ import (
 	"github.com/strata-coord/strata/tiers/remote"
 )
 
-// ErrHandoverFailed is returned by Shutdown and Close when an instance with Role Auto stopped
-// without confirmation that its vote was handed over. The remaining instances may have no quorum,
-// and the instance's directory may hold the only copy of the data. Keep the directory, and restart
-// the instance with it unless the cluster has a leader.
+// ErrHandoverFailed is returned by Shutdown and Close when a voter with Role Auto stopped without
+// confirmation that another instance has replaced it. The remaining instances may have no quorum,
+// and the stopped voter's directory may hold the only copy of the data. Keep the directory, and
+// restart the instance with it unless the cluster has a leader.
 var ErrHandoverFailed = fleet.ErrHandoverFailed
 
-// autoNode is a node with Role Auto. The application always uses the cluster through the agent
-// connection, so it is unaffected when the instance starts or stops a member beside it.
+// autoNode is a node with Role Auto: an agent that also runs a member while it is one of the
+// voters. The application always uses the agent connection, so it is unaffected when that member
+// starts or stops.
 type autoNode struct {
 	*agentNode
 	dir      *fleet.Dir
@@ -102,8 +103,8 @@ func (a *autoNode) readyErr() error {
 	return cmp.Or(a.waitingFor(), err)
 }
 
-// waitingFor returns the reason why no member serves the instance, if it knows a better one than
-// the errors of its connection attempts.
+// waitingFor explains why the node cannot serve requests yet: its own member is not ready, or the
+// cluster has not been bootstrapped. It returns nil if neither is known to be the cause.
 func (a *autoNode) waitingFor() error {
 	if m := a.member(); m != nil {
 		if err := m.readyErr(); err != nil {
@@ -130,8 +131,8 @@ func (a *autoNode) status() Status {
 	return s
 }
 
-// shutdown stops the instance. In a graceful shutdown, a voter first hands its vote over to another
-// instance.
+// shutdown stops the node. In a graceful shutdown, a voter first waits for another instance to
+// replace it.
 func (a *autoNode) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) error {
 	a.disconnect(s)
 	if a.instance == nil {
@@ -153,8 +154,9 @@ func (a *autoNode) shutdown(ctx context.Context, s *shutdownSteps, orderly bool)
 	return errors.Join(err, a.dir.Close())
 }
 
-// instancePins pins the connection of a Role: Auto instance to the cluster that the instance has
-// founded or joined, unless the connection has saved a pin of its own.
+// instancePins tells the agent connection of a node with Role Auto which cluster it may connect to.
+// That is the cluster that the node has founded or joined, unless the connection has saved a
+// cluster ID of its own.
 type instancePins struct {
 	remote.PinStore
 

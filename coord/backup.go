@@ -72,7 +72,7 @@ func checkLogReplayed(t *strong.Tier) error {
 // r.
 func ReadBackup(r io.Reader) (BackupInfo, error) { return strong.ReadBackup(r) }
 
-// Restored describes the result of a restore.
+// Restored describes the result of replacing the cluster's data with a backup; see [Node.Restore].
 type Restored = strong.Restored
 
 // Errors of [Node.Restore]. ErrRestoring indicates that another restore is in progress, and

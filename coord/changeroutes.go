@@ -15,12 +15,13 @@ type RouteChange struct {
 	// Set lists the routes to add. Each replaces any existing route with the same prefix.
 	Set    []Route  `json:"set,omitempty"`
 	Remove []string `json:"remove,omitempty"` // prefixes of the routes to remove
-	// Hide allows a prefix to move to another tree even if it has znodes. Those znodes stay in the
-	// old tree and become inaccessible.
+	// Hide allows a prefix that has znodes to switch to a tier with separate storage, such as from
+	// strong to eventual. Those znodes stay in the old tier and become inaccessible.
 	Hide bool `json:"hide,omitempty"`
-	// Move carries the znodes along when a prefix changes from strong or readonly to eventual. It
-	// requires feature level 2 and excludes Hide. The caller must know that no client uses these
-	// znodes for mutual exclusion: only the well-known lock recipes are detected.
+	// Move copies the znodes to the new tier when a prefix changes from strong or readonly to
+	// eventual. It requires feature level 2 (see [Upgrade]), and cannot be combined with Hide. The
+	// caller must know that no client uses these znodes for mutual exclusion: only the well-known
+	// lock recipes are detected.
 	Move bool `json:"move,omitempty"`
 	// Dry requests a dry run, which returns the plan without changing anything.
 	Dry bool `json:"dry,omitempty"`
@@ -29,10 +30,11 @@ type RouteChange struct {
 // RoutePlan describes the result of a route change.
 type RoutePlan struct {
 	Routes []Route `json:"-"` // the routes after the change
-	// Effects has an entry for each prefix that moves to another tree. If it is empty, every path
-	// exposes the same znodes as before.
+	// Effects has an entry for each prefix that switches to a tier with separate storage, such as
+	// from strong to eventual. If it is empty, clients see the same znodes as before.
 	Effects []RouteEffect `json:"effects"`
-	// Move is set if the change moves znodes, in which case Effects reports none as hidden.
+	// Move is set if the change copies znodes to the eventual tier. Effects then reports no znodes
+	// as hidden.
 	Move *MovePlan `json:"move,omitempty"`
 }
 
@@ -100,8 +102,8 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	}, nil
 }
 
-// catchUp waits briefly until this member has applied the entries that the leader has committed, so
-// that the caller sees its own change. A timeout is only logged.
+// catchUp waits briefly until this member has applied the log entries that the leader has
+// committed, so that the caller sees its own route change. A timeout is only logged.
 func (m *member) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, peerrpc.NoLeaderTimeout)
 	defer cancel()
@@ -117,11 +119,12 @@ type RouteEffect struct {
 	Prefix string `json:"prefix"`
 	From   string `json:"from"` // From and To name the old and the new tier
 	To     string `json:"to"`
-	// Hidden is the number of znodes that stay in the old tree and become inaccessible. Ephemerals
+	// Hidden is the number of znodes that stay in the old tier and become inaccessible. Ephemerals
 	// is how many of them are ephemeral, and Sessions lists their owners.
 	Hidden     int               `json:"hidden"`
 	Ephemerals int               `json:"ephemerals"`
 	Sessions   []tiers.SessionID `json:"sessions,omitempty"`
-	// Appear is the number of znodes that already exist in the new tree and become visible.
+	// Appear is the number of znodes that the new tier already stores at these paths, and that the
+	// change makes visible.
 	Appear int `json:"appear"`
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// maxCustomTiers limits Config.Tiers. One of the session table's trees is reserved for the eventual
-// tier.
+// maxCustomTiers limits the number of entries in Config.Tiers. The session table supports a fixed
+// number of non-replicated tiers, and the eventual tier is one of them.
 const maxCustomTiers = sessions.MaxTrees - 1
 
 // checkTiers validates Config.Tiers.
@@ -67,8 +67,8 @@ func (t *customTier) Contract(path string) tiers.Contract {
 	return c
 }
 
-// query adapts q for the wrapped tier by removing the conditions that refer to zxids of the
-// replicated tree.
+// query returns q without its conditions on zxids. They refer to the replicated tree, and mean
+// nothing to the custom tier.
 func (t *customTier) query(q tiers.Query) tiers.Query {
 	q.AtLeast, q.Prefix = 0, false
 	if q.Watch != nil {

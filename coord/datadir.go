@@ -7,8 +7,8 @@ var (
 	// ErrForeignDir indicates that the directory contains files that are not Strata's, or that
 	// it belongs to an instance with Role Auto and was opened as a member's, or the reverse.
 	ErrForeignDir = datadir.ErrForeignDir
-	// ErrZooKeeperData indicates that a member would start empty where a ZooKeeper server has data.
-	// It matches ErrForeignDir.
+	// ErrZooKeeperData indicates that a new member's directory, or its parent, contains the data of
+	// a ZooKeeper server, which the member would not load. It matches ErrForeignDir.
 	ErrZooKeeperData = datadir.ErrZooKeeperData
 	// ErrCorruptDir indicates that a file in the directory is corrupt.
 	ErrCorruptDir = datadir.ErrCorruptDir
@@ -20,8 +20,8 @@ var (
 	ErrLostState = datadir.ErrLostState
 	// ErrLeft indicates that the directory's member has permanently left its cluster.
 	ErrLeft = datadir.ErrLeft
-	// ErrOldProgram indicates that the cluster or the directory is at a feature level that this
-	// binary does not support.
+	// ErrOldProgram indicates that the cluster or the data directory has been upgraded to features
+	// that this binary is too old to support.
 	ErrOldProgram = datadir.ErrOldProgram
 )
 

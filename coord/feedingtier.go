@@ -2,8 +2,8 @@ package coord
 
 import "github.com/strata-coord/strata/tiers"
 
-// feedingTier adds change feeds to a member's tier, so that applications have them on members as
-// they do on agents.
+// feedingTier adds [tiers.Feeder], which streams the changes of a subtree, to a member's tier.
+// Applications can then use it on members as they do on agents.
 type feedingTier struct {
 	tiers.Tier
 	feed func(tiers.FeedQuery) (tiers.Feed, error)

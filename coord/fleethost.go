@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers/remote"
 )
 
-// instanceHost implements fleet.Host for a node with Role Auto. The instance uses the same port
-// whether it runs a member or only the non-voter's listener.
+// instanceHost implements fleet.Host: it opens the port of a node with Role Auto, and starts the
+// node's member when the node becomes a voter. The port is the same whether or not a member runs.
 type instanceHost struct {
 	mu sync.Mutex // guards the fields below
 	// template is the Config for the members that the instance starts. The bind method sets its
@@ -100,8 +100,8 @@ func (h *instanceHost) StartMember(
 	return fleetMember{m}, nil
 }
 
-// instanceListener serves the port of an instance without a vote. It responds to the leader and to
-// other instances, and redirects agents to members.
+// instanceListener serves the port of a node with Role Auto while that node is not a voter. It
+// responds to the leader and to other instances, and redirects agents to members.
 type instanceListener struct {
 	port   *peernet.Port
 	server *peernet.Server

@@ -16,7 +16,8 @@ import (
 // Each operation has its own connection. One peerrpc.MethodForward call runs the operation, while
 // concurrent MethodForwardRead or MethodForwardWrite calls transfer a backup in chunks.
 
-// forwardOp names a forwarded operation.
+// forwardOp names a cluster operation, such as a backup, that a non-voter with Role Auto asks a
+// voter to execute.
 type forwardOp string
 
 const (
@@ -31,7 +32,8 @@ const (
 	forwardOutcome      forwardOp = "outcome"
 )
 
-// changesCluster reports whether the operation has an unknown outcome if its response is lost.
+// changesCluster reports whether the operation modifies the cluster, so that a lost response leaves
+// its outcome unknown.
 func (op forwardOp) changesCluster() bool {
 	return !slices.Contains(
 		[]forwardOp{forwardProbe, forwardBackup, forwardMemberList, forwardOutcome}, op)
@@ -40,7 +42,7 @@ func (op forwardOp) changesCluster() bool {
 // forwardChunk is the size in bytes of the chunks of a forwarded backup.
 const forwardChunk = 256 << 10
 
-// forwardRequest is an operation and its arguments.
+// forwardRequest is a cluster operation, with its arguments, that a non-voter sends to a voter.
 type forwardRequest struct {
 	Cluster string // the caller's cluster ID
 	Op      forwardOp
@@ -55,7 +57,8 @@ type forwardRequest struct {
 	Settle   bool
 }
 
-// forwardResult holds the result of an operation in the corresponding field.
+// forwardResult is a voter's response to a forwardRequest. Only the fields for the requested
+// operation are set.
 type forwardResult struct {
 	Err *forwardError
 
@@ -70,8 +73,8 @@ type forwardResult struct {
 	OutcomeErr *forwardError
 }
 
-// forwardedErrors lists the errors that keep their identity when they are forwarded. The indexes
-// are part of the wire format, so append new errors at the end.
+// forwardedErrors lists the sentinel errors that errors.Is still matches after a voter has sent
+// them over the network. The indexes are part of the wire format, so append new errors at the end.
 var forwardedErrors = []error{
 	context.Canceled, context.DeadlineExceeded, ErrBackup, ErrRestoring, ErrNotRestored,
 	ErrCantFollow, ErrOtherCluster, tiers.ErrUnknownOutcome, tiers.ErrUnavailable,
@@ -88,7 +91,8 @@ type forwardError struct {
 	Kinds   []byte // the indexes of the forwardedErrors that it matches
 }
 
-// encodeForwardError returns nil if err is nil.
+// encodeForwardError converts err to the form that a voter sends back to the caller. It returns nil
+// if err is nil.
 func encodeForwardError(err error) *forwardError {
 	if err == nil {
 		return nil

@@ -18,7 +18,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// voterSilenceTimeout is how long a voter may leave a probe unanswered during an operation.
+// voterSilenceTimeout is how long the voter that executes a forwarded operation may fail to respond
+// to liveness probes before the operation is abandoned.
 const voterSilenceTimeout = 15 * time.Second
 
 // forwards reports whether the node must forward cluster operations: it has Role Auto, and its
@@ -32,8 +33,9 @@ func (n *Node) forwards() bool {
 	return m == nil || m.readyErr() != nil
 }
 
-// forward executes q on a voter. If transfer is not nil, it runs while the operation does. It
-// returns a localError to abort the operation.
+// forward asks a voter to execute the cluster operation q. If transfer is not nil, it runs
+// concurrently to upload or download a backup, and can abort the operation by returning a
+// localError.
 func (n *Node) forward(
 	ctx context.Context, q forwardRequest, transfer func(context.Context, *voterConn) error,
 ) (forwardResult, error) {
@@ -85,10 +87,11 @@ func (n *Node) forward(
 		q.Op, voter.addr, err)
 }
 
-// localError is an error of the application's reader or writer.
+// localError wraps a failure of the application's own io.Reader or io.Writer during a forwarded
+// backup or restore.
 type localError struct{ error }
 
-// voterConn is the connection of one forwarded operation.
+// voterConn is a connection to a voter that executes one cluster operation for this node.
 type voterConn struct {
 	addr    string
 	cluster string
@@ -164,7 +167,7 @@ func (v *voterConn) close() {
 	}
 }
 
-// call returns the voter's result, or the reason why there is none.
+// call sends a request to the voter, and returns its result or the reason why there is none.
 func (v *voterConn) call(ctx context.Context, q forwardRequest) (r forwardResult, err error) {
 	q.Cluster = v.cluster
 	body, err := wire.Marshal(&q)
@@ -192,7 +195,7 @@ func (v *voterConn) monitor(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// download copies the output of the operation to w.
+// download copies the backup that the voter produces to w.
 func (v *voterConn) download(ctx context.Context, w io.Writer) error {
 	for {
 		chunk, err := v.rpc.Call(ctx, peerrpc.MethodForwardRead, nil)
@@ -205,7 +208,7 @@ func (v *voterConn) download(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// upload copies r to the input of the operation.
+// upload sends the backup in r to the voter that restores it.
 func (v *voterConn) upload(ctx context.Context, r io.Reader) error {
 	for {
 		chunk, err := io.ReadAll(io.LimitReader(r, forwardChunk))

@@ -25,7 +25,8 @@ type forwardServer struct {
 	pipes map[<-chan struct{}]backupPipe
 }
 
-// backupPipe connects an operation with the calls that transfer its backup.
+// backupPipe carries a backup between a forwarded backup or restore operation and the RPCs that
+// transfer its chunks.
 type backupPipe struct {
 	r *io.PipeReader
 	w *io.PipeWriter
@@ -43,7 +44,8 @@ func (s *forwardServer) methods() map[byte]peernet.Method {
 	}
 }
 
-// pipe returns the pipe of the connection that ctx belongs to. It breaks when the connection does.
+// pipe returns the backupPipe of the connection that ctx belongs to. The pipe fails when the
+// connection closes.
 func (s *forwardServer) pipe(ctx context.Context) backupPipe {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,13 +16,14 @@ import (
 const (
 	// collectInterval is how often the leader deletes unreferenced chunks of large values.
 	collectInterval = time.Minute
-	// rolloutInterval is how often the leader evaluates rollouts in progress.
+	// rolloutInterval is how often the leader checks whether a staged configuration rollout should
+	// advance or roll back.
 	rolloutInterval = time.Second
 )
 
-// whileLeading runs until ctx is canceled. At each interval, it calls step if this member is the
-// leader and the feature level is at least 1. Otherwise it calls forget to discard the task's
-// state, because another leader may continue the task.
+// whileLeading runs a periodic task until ctx is canceled. At each interval, it calls step if this
+// member is the leader and the feature level is at least 1. Otherwise it calls forget to discard
+// the task's state, because another leader may continue the task.
 func (m *member) whileLeading(
 	ctx context.Context, every time.Duration, step func(context.Context), forget func(),
 ) {

@@ -163,7 +163,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 }
 
 // preflight contacts the Join addresses to verify that the member can start, before its data
-// directory is modified. It returns each peer's handshake by address, and the peers' cluster
+// directory is modified. It returns each peer's self-description by address, and the peers' cluster
 // settings.
 func (m *member) preflight(
 	ctx context.Context,
@@ -185,7 +185,8 @@ type simulatedDisk interface {
 	RaftStores(dir string) (*strong.Stores, error)
 }
 
-// openTiers opens the tiers and the session table. greetings and offers come from preflight.
+// openTiers opens the tiers and the session table. greetings and offers are the peers'
+// self-descriptions and cluster settings, as returned by preflight.
 func (m *member) openTiers(
 	keys peernet.Keys, greetings map[string]membership.Greeting, offers routing.Offers,
 ) error {
@@ -293,7 +294,8 @@ func (m *member) strongConfig() strong.Config {
 	}
 }
 
-// tracerOf adapts t to record the leader's steps. It returns nil if t is nil.
+// tracerOf adapts t so that the leader can record spans for the stages of a write. It returns nil
+// if t is nil.
 func tracerOf(t traffic.Tracer) func(strong.TracedStep) string {
 	if t == nil {
 		return nil

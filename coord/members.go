@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Errors about a member's place in its cluster.
+// Errors about cluster membership.
 var (
 	// ErrOtherCluster indicates that a peer belongs to a different cluster. Clusters never merge.
 	ErrOtherCluster = membership.ErrOtherCluster

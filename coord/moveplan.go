@@ -17,26 +17,29 @@ type MovePlan struct {
 	// Discarded is the number of znodes that an earlier route change left hidden at these paths in
 	// the eventual tier. The move deletes them.
 	Discarded int `json:"discarded"`
-	// Obstacles lists the reasons why the move would be refused. Only a dry run returns any.
+	// Obstacles lists the reasons why the znodes cannot be moved to the eventual tier. Only a dry
+	// run returns any; a real change fails instead.
 	Obstacles []string `json:"obstacles"`
 	// Clients lists the clients that relied on the strong tier at these paths in the last hour. It
 	// is based on the sampled traffic statistics of all members that run in a server.Server, so it
 	// may be incomplete.
 	Clients []AffectedClient `json:"clients"`
-	// Gaps describes the known omissions of Clients, such as members without statistics.
+	// Gaps gives the reasons why Clients may be incomplete, such as members that keep no traffic
+	// statistics.
 	Gaps []string `json:"gaps"`
 }
 
-// AffectedClient summarizes one client's requests of a kind that the eventual tier rejects or, for
-// sequential creates, does not order across members.
+// AffectedClient describes a client that may break if its paths move to the eventual tier. It
+// counts the client's requests of one kind that this tier rejects or, for sequential creates, does
+// not order across members.
 type AffectedClient struct {
 	Client   string `json:"client,omitempty"` // the IP address of the client or of its agent
 	Identity string `json:"identity,omitempty"`
 	Tag      string `json:"tag,omitempty"`
 	// Operation is, for example, "multi", "conditional setData" or "sequential create".
 	Operation string `json:"operation"`
-	// Path is the closest common ancestor of the requests' paths. If it is above the moving prefix,
-	// the requests may not be affected.
+	// Path is the closest common ancestor of the requests' paths. If it is an ancestor of the
+	// prefix that changes tier, the requests may not be affected.
 	Path     string    `json:"path"`
 	Requests int64     `json:"requests"` // estimated from a sample
 	Last     time.Time `json:"last"`     // the time of the last recorded request
@@ -54,7 +57,8 @@ func publicMovePlan(p *routing.MovePlan) *MovePlan {
 	}
 }
 
-// strongOps returns the statistics that a server keeps for this member, or nil.
+// strongOps returns this member's statistics on requests that need the strong tier, or nil if the
+// member does not run in a server.Server.
 func strongOps(c *Config) *strongops.Recorder {
 	r, _ := c.Traffic.(*strongops.Recorder)
 	return r

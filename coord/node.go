@@ -60,7 +60,7 @@ type backend interface {
 	// member returns the member that currently runs in this node, or nil if there is none.
 	member() *member
 	// shutdown stops the backend's components as steps of s, and returns when all steps have
-	// finished. If graceful is true, it also notifies other members until ctx is done.
+	// finished. A graceful shutdown also notifies the other members, for as long as ctx allows.
 	shutdown(ctx context.Context, s *shutdownSteps, orderly bool) error
 }
 
@@ -110,7 +110,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 func (n *Node) member() *member { return n.backend.member() }
 
 // asMember returns the node's member. If there is none, it returns ErrNotMember, prefixed with the
-// operation named by what.
+// given operation name.
 func (n *Node) asMember(what string) (*member, error) {
 	if m := n.member(); m != nil {
 		return m, nil

@@ -13,7 +13,7 @@ import (
 // outcome has its zxid and first created path), failed, was never applied, or is forgotten because
 // it is older than the cluster's last 65,536 writes.
 //
-// The result is final: Outcome seals a write that has not been applied yet, so that it never will
+// The result is final: if the write has not been applied yet, Outcome ensures that it never will
 // be, even if it is still queued somewhere. Outcome may be called on any member, even after an
 // election or a restart of the member that accepted the write. Writes to the eventual tier complete
 // immediately and have no ID.
@@ -24,8 +24,8 @@ func (n *Node) Outcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome, er
 	return n.outcome(ctx, id, true)
 }
 
-// LookOutcome is like [Node.Outcome], but does not prevent a pending write from being applied. It
-// reports such a write as [tiers.FateOpen].
+// LookOutcome looks up the result of a write whose response was lost. Unlike [Node.Outcome], it
+// does not cancel a write that may still be applied, but reports it as [tiers.FateOpen].
 func (n *Node) LookOutcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome, error) {
 	return n.outcome(ctx, id, false)
 }

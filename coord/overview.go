@@ -92,7 +92,8 @@ func (n *Node) WatchesOf(w tiers.Watcher) (count int) {
 	return count
 }
 
-// Measure summarizes the durations of an operation since the member started.
+// Measure holds the count, sum, minimum and maximum of an operation's durations since the member
+// started.
 type Measure = tiers.Measure
 
 // Metrics holds this member's Raft metrics since it started.

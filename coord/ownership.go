@@ -9,7 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// ownershipFile holds the sessions.Checkpoint in a member's data directory.
+// ownershipFile is the file in a member's data directory that records which sessions own ephemeral
+// znodes; see sessions.Checkpoint.
 const ownershipFile = "ownership"
 
 // openCheckpoint loads the record of which sessions own ephemeral znodes. A failure is only logged,

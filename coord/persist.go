@@ -18,7 +18,8 @@ func (m *member) meta() ([]byte, error) {
 	return m.greeter.GossipMeta(membership.Role(m.cfg.Role), m.cfg.ClientAddress)
 }
 
-// number returns this member's number in the cluster, and whether it is known.
+// number returns the permanent server ID that the cluster has assigned to this member, and whether
+// it is known yet.
 func (m *member) number() (uint32, bool) {
 	if number, _, ok := m.strong.Number(); ok {
 		return number, true
@@ -26,8 +27,8 @@ func (m *member) number() (uint32, bool) {
 	return m.affiliation.Number()
 }
 
-// recordLiveness saves the state that lets sessions survive a restart of this member. It does so
-// periodically, and a final time when ctx is canceled.
+// recordLiveness saves which sessions this member hosts and which own ephemeral znodes, so that
+// they survive a restart. It does so periodically, and a final time when ctx is canceled.
 func (m *member) recordLiveness(ctx context.Context) {
 	tick := align.NewTicker(datadir.AliveInterval)
 	defer tick.Stop()

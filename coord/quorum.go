@@ -58,8 +58,8 @@ func (m *member) probeVoters(ctx context.Context) []VoterStatus {
 
 func (m *member) probeVoter(ctx context.Context, x *membership.Peer) VoterStatus {
 	v := VoterStatus{Name: x.Name}
-	// A wiped voter fails verification if the registry lists its predecessor. After a restart
-	// without a quorum the registry may be empty, and the voter responds with an empty log.
+	// Both cases indicate a voter whose disk was wiped. Either it responds with an empty log, or it
+	// is rejected because the cluster has registered a different data directory under its name.
 	switch s, err := strong.StatusOf(ctx, m.strong, x.Name); {
 	case err == nil && s.Term == 0 && s.LastIndex == 0, err != nil && m.roster.HasOtherDataDir(x):
 		v.Problem, v.Wiped = "empty data directory", true
@@ -90,10 +90,12 @@ var (
 	errNoVoteYet = errors.New("waiting to be promoted to a voter")
 )
 
-// QuorumErr is like ReadyErr, but also fails while the node is not connected to a quorum, while its
-// disk fails or is full, once its certificate has expired, and while a member that is to become a
-// voter has no vote yet. Use it for readiness probes that gate evictions and rolling restarts. It
-// does not block.
+// QuorumErr is a stricter, non-blocking form of [Node.ReadyErr], for readiness probes that gate
+// evictions and rolling restarts. It also returns an error while:
+//   - the node is not connected to a quorum;
+//   - its disk is failing or full;
+//   - its certificate has expired;
+//   - it is to become a voter, but has no vote yet.
 func (n *Node) QuorumErr() error {
 	if err := n.ReadyErr(); err != nil {
 		return err

@@ -21,9 +21,10 @@ func (n *Node) Ready(ctx context.Context) error { return n.backend.ready(ctx) }
 // [Node.QuorumErr].
 func (n *Node) ReadyErr() error { return n.backend.readyErr() }
 
-// DiscoveryErr returns the reason why the node does not serve eventual routes, or nil if it does. A
-// member that restarts without a quorum is not ready, but after about two seconds it serves reads
-// and writes on eventual routes from its saved state, to both existing and new clients.
+// DiscoveryErr returns nil if the node serves the paths on the eventual tier, which service
+// discovery uses, and otherwise the reason why not. It can be nil while the node is not ready:
+// about two seconds after a restart without a quorum, a member serves reads and writes on these
+// paths from its saved state, to both existing and new clients.
 func (n *Node) DiscoveryErr() error {
 	if m := n.member(); m != nil {
 		return m.discoveryErr()
@@ -45,8 +46,8 @@ func (n *Node) ReadOnly() bool { return fromMember(n, (*member).readOnly) }
 // ReadOnlyChanged returns a channel that is closed the next time that [Node.ReadOnly] changes.
 func (n *Node) ReadOnlyChanged() <-chan struct{} { return fromMember(n, (*member).readOnlyChanged) }
 
-// syncPollInterval is how often ready checks whether the eventual tier has received the other
-// members' records.
+// syncPollInterval is how often a member that is waiting to become ready checks whether it has
+// received the other members' data for the eventual tier.
 const syncPollInterval = 20 * time.Millisecond
 
 // maxApplyStall is how long the state machine may spend on one log entry before the member reports

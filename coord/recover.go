@@ -84,7 +84,7 @@ type Remains struct {
 	Unread   int // number of log entries that this release cannot decode
 	// Damage lists the corrupt or missing files, and the data that is lost as a result.
 	Damage []string
-	// Kept is the location of the files that recovery replaced. They are no longer needed.
+	// Kept is the path at which recovery left the original files. They are no longer needed.
 	Kept string
 }
 
@@ -172,8 +172,8 @@ func recoverMember(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tier
 	return x, zxid, nil
 }
 
-// recoverInstance implements Recover for the directory of an instance with Role Auto. The data of a
-// vote that has been handed over is outdated, so it is recovered only if allowOutdated is true.
+// recoverInstance implements Recover for the directory of an instance with Role Auto. An instance
+// that is no longer a voter has outdated data, which is recovered only if allowOutdated is true.
 func recoverInstance(
 	dir string, allowOutdated, dry bool, log *slog.Logger,
 ) (_ Remains, _ tiers.Zxid, err error) {
@@ -191,7 +191,8 @@ func recoverInstance(
 	if err != nil || dry || !state.Votes {
 		return found, zxid, err
 	}
-	// The recovered cluster has a new ID, so the instance must drop its pin and its cache.
+	// The recovered cluster has a new ID, so the instance must discard the saved cluster ID and the
+	// cache of its agent connection.
 	if err := os.RemoveAll(filepath.Join(dir, disk.Folder)); err != nil {
 		return found, zxid, fmt.Errorf("coord: delete the cache of the previous cluster: %w", err)
 	}

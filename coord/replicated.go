@@ -41,8 +41,8 @@ func (r replicated) ReadOnly() bool { return r.Tier.ReadOnly() || r.alone() }
 
 var _ eventual.Register = (*sessionRegistry)(nil)
 
-// Number returns this member's number and its incarnation, which increases with every restart. It
-// falls back to the number saved on disk, so that sessions can be opened before the leader has
+// Number returns this member's server ID and its incarnation, which increases with every restart.
+// It falls back to the ID saved on disk, so that sessions can be opened before the leader has
 // registered the restart.
 func (r replicated) Number() (member, incarnation uint32, ok bool) {
 	member, incarnation, ok = r.Tier.Number()
@@ -60,11 +60,12 @@ func (r replicated) Key() []byte {
 	return key
 }
 
-// RefusesLate reports whether the replicated tree rejects outdated session moves, which it does
-// from feature level 1.
+// RefusesLate reports whether the replicated tree rejects a delayed request to move a session to a
+// member that its client has already left. It does so from feature level 1.
 func (r replicated) RefusesLate() bool { return r.Level() > 0 }
 
-// TreeOf returns the underlying strong tier, which identifies the routes that share its tree.
+// TreeOf returns the underlying strong tier, so that the session table can recognize the routes
+// that store their znodes there.
 func (r replicated) TreeOf() tiers.Tier { return r.Tier }
 
 func (r replicated) Zxid() tiers.Zxid {
@@ -91,9 +92,9 @@ func (r replicated) SessionState(id tiers.SessionID) (sessions.State, bool) {
 	return sessions.Unknown, false
 }
 
-// OnSessionMove registers f for session moves. While the member replays its log after a restart,
-// moves to other members are ignored. They predate the restart, and must not evict a session that
-// has since attached here without a quorum.
+// OnSessionMove arranges for f to be called when a log entry assigns a session to a member. While
+// this member replays its log after a restart, assignments to other members are ignored. They
+// predate the restart, and must not evict a session that has since attached here without a quorum.
 func (r replicated) OnSessionMove(f func(sessions.Move)) {
 	r.Tier.OnSessionMove(func(s strong.Session) {
 		hosted := r.hosted(s)
@@ -114,7 +115,8 @@ type sessionRegistry struct {
 	tier replicated
 	// table is this member's session table. It is nil until the table has been created.
 	table atomic.Pointer[sessions.Manager]
-	// registering holds the IDs of the sessions for which a List transaction is in flight.
+	// registering holds the IDs of the sessions that List is currently adding to the replicated
+	// tree, to avoid duplicate transactions.
 	registering sync.Map
 }
 
@@ -148,8 +150,8 @@ func (r *sessionRegistry) heard(id tiers.SessionID) (at time.Time, closed bool) 
 	return at, false
 }
 
-// Closed lets the eventual tier distinguish a closed session from an expired one before gossip
-// delivers its tombstones.
+// Closed reports whether the session was closed by its client, as opposed to expired. The eventual
+// tier can thus tell the two apart before gossip delivers the deletion of the session's znodes.
 func (r *sessionRegistry) Closed(id tiers.SessionID) bool {
 	s, _ := r.tier.Lookup(id)
 	return s.Closed

@@ -14,12 +14,13 @@ const (
 	TierEventual = routing.TierEventual // "eventual"
 )
 
-// MostHistory is the maximum value of Route.History: 10,000.
+// MostHistory, 10,000, is the maximum number of previous versions that a route can keep per znode;
+// see Route.History.
 const MostHistory = routing.MaxHistory
 
 // LeastStaleness, 500 ms, is the smallest Route.MaxStaleness that a healthy cluster always meets.
-// Members confirm their replicas a few times per second, so a smaller bound can reject reads in
-// between.
+// Members confirm that their replicas are current a few times per second, so a smaller bound can
+// reject reads in between.
 const LeastStaleness = routing.MinStaleness
 
 // ErrNoTier indicates that a route of the cluster names a tier that is missing from Config.Tiers.
@@ -50,12 +51,14 @@ func (r Route) String() string { return routing.Route(r).String() }
 // DefaultRoutes returns the routes of a cluster for which none are configured.
 func DefaultRoutes() []Route { return publicRoutes(routing.Defaults()) }
 
-// SameTrees reports whether every path exposes the same znodes under both sets of routes, possibly
-// with different guarantees. The routes must be complete, like those of [Node.Settings].
+// SameTrees reports whether two sets of routes store every path in the same place, so that clients
+// see the same znodes under both. The strong and readonly tiers share their storage; every other
+// tier has its own. Each set must include a route for "/", as the routes of [Node.Settings] do.
 func SameTrees(a, b []Route) bool { return routing.SameTrees(internalRoutes(a), internalRoutes(b)) }
 
-// RoutesError indicates that a member cannot start because its configured routes would expose
-// different znodes than the cluster's routes.
+// RoutesError indicates that a member cannot start because its configured routes would store some
+// path in a different place than the cluster's routes, so that its clients would see different
+// znodes. See [SameTrees].
 type RoutesError struct {
 	// Told holds the routes in the member's Config, and Cluster holds the cluster's routes.
 	Told, Cluster []Route
@@ -72,7 +75,7 @@ func (e *RoutesError) Error() string {
 }
 
 // DisputeError indicates that two members cannot bootstrap a cluster because their configured
-// routes would expose different znodes.
+// routes disagree about which tier stores some path.
 type DisputeError struct {
 	Members [2]string
 	Routes  [2][]Route // configured on each of the Members
@@ -125,9 +128,9 @@ func convertAll[From, To any](in []From, convert func(From) To) []To {
 	return out
 }
 
-// Rerouted returns a channel that is closed the next time that this member's routes change. If
-// [SameTrees] is false for the old and new routes, a server should disconnect its clients, so that
-// they reread their data and set their watches on the new tree.
+// Rerouted returns a channel that is closed the next time that this member's routes change. If the
+// change affects where znodes are stored (see [SameTrees]), a server should disconnect its clients,
+// so that they reread their data and set their watches again.
 func (n *Node) Rerouted() <-chan struct{} { return fromMember(n, (*member).rerouted) }
 
 func (m *member) rerouted() <-chan struct{} { return m.table.Changed() }

@@ -34,7 +34,8 @@ func (n *Node) Session(ctx context.Context) (*Session, error) {
 	if err != nil || (s.Timeout()-want).Abs() < time.Millisecond { // protocols may round it
 		return s, err
 	}
-	// The cluster has clamped the timeout, so the granted one is the violated bound.
+	// The cluster has clamped the requested timeout to its minimum or maximum, so report the
+	// granted timeout as that bound.
 	return nil, errors.Join(checkSessionTimeout(want, s.Timeout(), s.Timeout()), s.Close(ctx))
 }
 

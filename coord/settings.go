@@ -21,8 +21,8 @@ type ClusterSettings struct {
 	// Since is when the routes were committed, by the leader's clock. It is zero before the first
 	// commit.
 	Since time.Time
-	// Closed lists the prefixes that are temporarily unavailable while they move to another tree;
-	// see Node.ChangeRoutes.
+	// Closed lists the prefixes that are temporarily unavailable while a route change switches them
+	// to another tier; see Node.ChangeRoutes.
 	Closed []string
 }
 

@@ -44,8 +44,8 @@ type Status struct {
 	Sessions SessionsStatus `json:"sessions"`
 	// Agents is the number of agents connected to this member.
 	Agents int `json:"agents"`
-	// Watches is the number of watches set on this member. A watch that spans several trees is
-	// counted once per tree.
+	// Watches is the number of watches set on this member. A recursive watch that covers several
+	// tiers with separate storage is counted once for each.
 	Watches int        `json:"watches"`
 	Tree    TreeStatus `json:"tree"`
 	// Writes counts the writes that this member has delayed or rejected because the cluster is
@@ -53,8 +53,8 @@ type Status struct {
 	Writes WritesStatus `json:"writes"`
 	// Discovery counts the data on this member's eventual routes. Its Sessions field is always 0.
 	Discovery TreeStatus `json:"discovery"`
-	// Kept counts other members' ephemeral znodes on eventual routes that this member retains
-	// because it cannot determine, without a quorum, whether their sessions have expired. It is
+	// Kept counts other members' ephemeral znodes on eventual routes that may belong to expired
+	// sessions. This member retains them because it cannot determine that without a quorum. Kept is
 	// empty while there is a quorum.
 	Kept []Kept `json:"kept,omitempty"`
 }
@@ -81,7 +81,7 @@ type Member struct {
 	// not reported the member yet.
 	State string `json:"state,omitempty"`
 	// Version is the member's Strata version, or empty if unknown. Newest is the highest feature
-	// level that it supports; see Upgrade.
+	// level that its binary supports; see Upgrade.
 	Version string `json:"version,omitempty"`
 	Newest  int    `json:"newest_level"`
 	// TLS is "required", or "optional" if the member also accepts peers without certificates. It is

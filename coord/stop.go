@@ -17,8 +17,8 @@ const (
 	// handoverTimeout limits each of two shutdown steps: closing the application's sessions, and
 	// transferring leadership.
 	handoverTimeout = 2 * time.Second
-	// sessionReportTimeout limits the shutdown step that reports hosted sessions to the members
-	// that opened them.
+	// sessionReportTimeout limits the shutdown step in which a member reports the sessions that
+	// failed over to it to the members that originally opened them.
 	sessionReportTimeout = 500 * time.Millisecond
 	// stepTimeout is how long the shutdown waits for a step before it starts the next one.
 	stepTimeout = 3 * time.Second
@@ -90,8 +90,8 @@ type shutdownState struct {
 	steps shutdownSteps
 }
 
-// run starts shut in the background on the first call. Every call waits until shut has returned or
-// ctx is done.
+// run starts the shutdown function in the background on the first call. Every call waits until that
+// function has returned or ctx is done.
 func (s *shutdownState) run(ctx context.Context, member string, shut func() error) error {
 	s.once.Do(func() {
 		go func() { // not joined if ctx is done first, because a step may hang indefinitely
@@ -131,7 +131,7 @@ func (s *shutdownSteps) String() string {
 	return "waiting for " + strings.Join(s.open, ", ")
 }
 
-// run starts f as the step named what, and waits at most stepTimeout for it. The later steps must
+// run starts f as a named shutdown step, and waits at most stepTimeout for it. The later steps must
 // run even if f hangs; otherwise a member with a stalled disk would stay active in the cluster.
 func (s *shutdownSteps) run(what string, f func() error) { s.runFor(what, stepTimeout, f) }
 
@@ -200,8 +200,8 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 	if m.peers != nil {
 		step("session handovers", m.peers.Close)
 	}
-	// Peers send no requests to a member that does not answer their handshake, so the greeter must
-	// outlive the session handovers.
+	// Peers send no requests to a member that does not answer their handshake, so keep answering
+	// handshakes until the sessions have been handed over.
 	if m.greeter != nil {
 		step("requests from other members to finish", m.greeter.Close)
 	}

@@ -25,8 +25,8 @@ type Upgrade struct {
 	Waits []string `json:"waits,omitempty"`
 }
 
-// Outlook returns the cluster's feature level and whether it can be raised, based on this member's
-// local state.
+// Outlook returns the cluster's feature level, which determines the features in use, and whether
+// [Node.Upgrade] could raise it. It contacts no other member.
 func (n *Node) Outlook() Upgrade { return fromMember(n, (*member).outlook) }
 
 func (m *member) outlook() Upgrade { return Upgrade(m.upgrader.Outlook()) }

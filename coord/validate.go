@@ -91,8 +91,8 @@ func (c *validatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 	return c.Tier.Submit(ctx, txn)
 }
 
-// validate returns an error if the value that op writes is invalid. known is the zxid of the rule
-// set that was applied, or 0 if no rule covers the path.
+// validate returns an error if the value that op writes is invalid. On success, it returns the zxid
+// of the validation rules that it used, or 0 if no rule covers the path.
 func (c *validatingTier) validate(op *tiers.Op) (known tiers.Zxid, err error) {
 	if tiers.AtOrBelow(op.Path, tiers.OwnPath) {
 		return 0, c.checkControlData(op)
@@ -105,7 +105,7 @@ func (c *validatingTier) validate(op *tiers.Op) (known tiers.Zxid, err error) {
 		known = at
 	}
 	own := c.customChecksFor(op.Path)
-	// parent znodes are created without a value
+	// A create without data is exempt from validation, because parent znodes are created that way.
 	if len(found)+len(own) == 0 || op.Kind == tiers.OpCreate && len(op.Data) == 0 {
 		return known, nil
 	}
@@ -152,8 +152,8 @@ func (c *validatingTier) customChecksFor(path string) (checks []customCheck) {
 // largeValueReadTimeout limits the time to read the chunks of a large value from memory.
 const largeValueReadTimeout = 10 * time.Second
 
-// withLargeValue returns a copy of op in which the manifest of a large value is replaced by the
-// reassembled value.
+// withLargeValue returns a copy of op that holds the complete value. A large value is stored in
+// chunks, and op itself has only a manifest that refers to them.
 func (c *validatingTier) withLargeValue(op *tiers.Op) (*tiers.Op, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), largeValueReadTimeout)
 	defer cancel()

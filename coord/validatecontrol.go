@@ -10,14 +10,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// checkControlData validates the data of a write below tiers.OwnPath. The replicated tree decides
-// whether the caller may make the write.
+// checkControlData validates the data of a write to Strata's own znodes, below tiers.OwnPath. It
+// does not check permissions, which the replicated tree does.
 func (c *validatingTier) checkControlData(op *tiers.Op) error {
 	if prefix, ok := tiers.RulePrefix(op.Path); ok {
 		return c.checkRule(prefix, op.Data)
 	}
 	if op.Path == stage.PlanPath && len(op.Data) > 0 {
-		// One mistyped entry would make the plan unreadable for all staged releases.
+		// Validate the list of staged releases, because one malformed entry would make it
+		// unreadable for all of them.
 		if err := json.Unmarshal(op.Data, new(stage.Plan)); err != nil {
 			return valueError(fmt.Errorf("invalid rollout plan: %w", err))
 		}
@@ -26,7 +27,8 @@ func (c *validatingTier) checkControlData(op *tiers.Op) error {
 	if !ok {
 		return nil
 	}
-	// Canaries use a staged value before it is promoted, so validate it as a write to its target.
+	// Canary hosts use a staged value before it is written to its target znode, so validate it now
+	// against the rules for that znode.
 	write := tiers.Op{Kind: tiers.OpSetData, Path: target, Data: op.Data}
 	if _, err := c.strong.ReadLocal(tiers.Query{
 		Path: target, Want: tiers.WantStat, Caller: []tiers.Identity{{Scheme: "super"}},

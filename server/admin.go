@@ -40,7 +40,8 @@ type adminAPI struct {
 func (a *adminAPI) init(s *Server) {
 	a.requests = httpapi.NewTraffic(s.cfg.LogSlower, s.log)
 	a.locks.Clients, a.shards.Locks = &s.clients, &a.locks
-	// Requests that wait for a rate limit may use an eighth of the connections.
+	// Let HTTP requests that are delayed by a rate limit occupy at most an eighth of the admin
+	// connections.
 	a.limits.Init(a.requests, adminConnections()/8, s.log)
 }
 
@@ -75,8 +76,8 @@ func (a *adminFrontend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // startAdmin creates the backends and starts the admin API, unless an earlier attempt to open the
-// node has done so. self describes a coord.Node, and is nil for an agent.Agent. members are the
-// addresses to which an agent connects.
+// node has done so. The self argument describes a coord.Node, and is nil for an agent.Agent. The
+// members argument lists the addresses to which an agent connects.
 func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) error {
 	if s.admin.handler.Load() != nil {
 		if (self != nil) != (s.member != nil) || asAgent != (s.agent != nil) {
@@ -262,8 +263,9 @@ func (s *Server) command(name string, arg func(string) string) (json.Marshaler, 
 	return clients.Command(name, arg)
 }
 
-// certificates lists the loaded certificates. role is "member" or "agent", and cert and ca are the
-// expiry times of the certificates for connections to members.
+// certificates lists the loaded TLS certificates and their expiry times. The arguments describe the
+// certificate and the CA for connections to members, and whether this node uses them as a "member"
+// or an "agent".
 func (s *Server) certificates(role string, cert, ca time.Time) []admin.Certificate {
 	list := []admin.Certificate{{Use: role, Expires: cert}, {Use: "member_ca", Expires: ca}}
 	if c := s.zkAuth.certs; c != nil {

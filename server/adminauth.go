@@ -41,13 +41,14 @@ func loadAdminAuth(c *Config, log *slog.Logger) (a *adminAuth, err error) {
 	if a.cfg.UsersFile == "" {
 		return a, nil
 	}
-	// An empty list would open the listener to local clients. A user without credentials keeps it
-	// closed.
+	// If the last user is removed from the file, substitute one without credentials. An empty list
+	// would give local clients access without authentication.
 	a.users, err = authfile.Follow(a.cfg.UsersFile, readAdminUsers, []admin.User{{}}, log)
 	if err != nil {
 		return nil, fmt.Errorf("Config.Admin.UsersFile: %w", err)
 	}
-	// Without a listener of ours, the application's HTTP server verifies client certificates.
+	// If this server has no admin listener, the application's own HTTP server verifies client
+	// certificates.
 	for _, u := range a.users.Get() {
 		if u.Token == "" && a.cfg.CAFile == "" && c.AdminListen != "" {
 			return nil, fmt.Errorf("Config.Admin.UsersFile: %s has only a certificate: set "+

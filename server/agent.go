@@ -41,7 +41,8 @@ type agentNode interface {
 // nodeAgent adapts a coord.Node with the role Agent or Auto to agentNode.
 type nodeAgent struct{ *coord.Node }
 
-// unnamedMember stands for the member that serves a coord.Node, which does not expose its name.
+// unnamedMember is the placeholder shown for the member to which a coord.Node is connected, because
+// a Node does not expose that member's name.
 const unnamedMember = "(unnamed)"
 
 func (n nodeAgent) Member() string {
@@ -51,7 +52,7 @@ func (n nodeAgent) Member() string {
 	return unnamedMember
 }
 
-// Sessions relies on the session table of every coord.Node being a tiers.SafeSessions.
+// Sessions returns the node's session table, which for every coord.Node is a tiers.SafeSessions.
 func (n nodeAgent) Sessions() tiers.SafeSessions { return n.Node.Sessions().(tiers.SafeSessions) }
 
 func (n nodeAgent) ReadErr(context.Context) error { return n.ReadyErr() }
@@ -60,7 +61,8 @@ func (nodeAgent) From() netip.Addr { return netip.Addr{} }
 
 func (nodeAgent) Agents() int { return 0 }
 
-// WatchesOf counts the watches in the cache. The Node's own method looks at a member's trees.
+// WatchesOf counts a watcher's watches in the agent's cache. It overrides Node.WatchesOf, which
+// counts those on a member.
 func (n nodeAgent) WatchesOf(w tiers.Watcher) int {
 	if cache, ok := tally.Below(n.Tier()).(tiers.WatchCounter); ok {
 		return cache.WatchesOf(w)
@@ -174,7 +176,8 @@ func (v *agentBackend) readErr() error {
 	return a.ReadErr(ctx)
 }
 
-// znodeCountTimeout bounds how long a four-letter word waits for the member.
+// znodeCountTimeout bounds how long an agent waits for its member's znode count when it answers a
+// four-letter word such as "mntr".
 const znodeCountTimeout = 250 * time.Millisecond
 
 // countZnodes returns the number of znodes in the cluster, or the last known number if the member

@@ -120,7 +120,8 @@ type DNSConfig struct {
 
 // FileSync keeps local files equal to znodes, as "strata serve --sync" does.
 type FileSync interface {
-	// Start begins to follow tree, whose watches and reads do not count as client traffic.
+	// Start begins updating the files from the given tree. Its watches and reads do not count as
+	// client traffic.
 	Start(tree discovery.Reader)
 	// Status reports the files for /v1/status. It may be called at any time, and must not block.
 	Status() []admin.File
@@ -130,7 +131,8 @@ type FileSync interface {
 	Wait()
 }
 
-// A connect request must fit into a frame, and many frames into one replication message.
+// The bounds of ZKConfig.MaxFrame. A ZooKeeper connect request must fit into the minimum, and many
+// requests of the maximum size must fit into one Raft message.
 const minFrame, maxFrame = 1 << 10, 16 << 20
 
 // withDefaults returns c with its zero values replaced by the defaults.

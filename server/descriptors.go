@@ -1,7 +1,7 @@
 package server
 
-// minReservedFiles is the minimum number of file descriptors that are reserved for the log,
-// snapshots, peers and the admin API. Above it, an eighth of the limit is reserved.
+// minReservedFiles is the minimum number of file descriptors that are reserved for the Raft log,
+// snapshots, peers and the admin API. An eighth of the open file limit is reserved if that is more.
 const minReservedFiles = 160
 
 // maxClientsFor returns the number of clients that fit into an open file limit. It allows for one

@@ -33,9 +33,9 @@ func (d *dnsFrontend) bind(addr string) error {
 	return nil
 }
 
-// serveDNS opens the catalog and starts the DNS listener. ready reports whether a member's catalog
-// is complete, and is nil for agents. A member exports metrics of all services, and an agent only
-// of those that are queried.
+// serveDNS opens the service catalog and starts the DNS listener. The ready function reports
+// whether a member's catalog is complete, and is nil for agents. A member exports metrics of all
+// services, and an agent only of those that are queried.
 func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error) {
 	d := &s.dns
 	if d.tcp == nil && ready == nil {

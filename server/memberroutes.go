@@ -55,8 +55,8 @@ func (v *memberBackend) changeRoutes(
 	return a, nil
 }
 
-// followRoutes disconnects clients whenever paths move to another tree, so that they reread and set
-// their watches there.
+// followRoutes disconnects the ZooKeeper clients whenever a route change switches paths to a tier
+// with separate storage, so that they reread those paths and set their watches again.
 func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 	moved, was := node.Rerouted(), node.Settings().Routes
 	for {

@@ -123,7 +123,9 @@ func (v *offlineSessions) AttachSeen(
 	return v.enter(l, timeout, cut), nil
 }
 
-// SafeUntil implements tiers.SafeSessions. No member has reported what an offline session owns.
+// SafeUntil implements tiers.SafeSessions. For a session that is served while no member is
+// reachable, the deadline is unknown, because no member has reported whether it owns ephemeral
+// znodes.
 func (v *offlineSessions) SafeUntil(id tiers.SessionID) time.Time {
 	if v.isOffline(id) {
 		return lease.Unknown()
@@ -139,7 +141,7 @@ func ownershipFile(dir string) string {
 	return filepath.Join(dir, "ownership")
 }
 
-// enter registers an offline connection.
+// enter registers a client connection that is served from the cache because no member is reachable.
 func (v *offlineSessions) enter(l tiers.Lease, timeout time.Duration, cut func(error)) tiers.Lease {
 	l.Timeout = min(max(timeout, time.Second), maxOfflineTimeout)
 	v.mu.Lock()
@@ -171,7 +173,8 @@ func (v *offlineSessions) disconnectWhenOnline() {
 	}
 }
 
-// leave unregisters an offline connection. It returns false if l is a cluster lease.
+// leave unregisters a client connection that enter registered. It returns false if a member issued
+// the lease l instead.
 func (v *offlineSessions) leave(l tiers.Lease) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -191,8 +194,8 @@ func (v *offlineSessions) Detach(l tiers.Lease) {
 	}
 }
 
-// Close closes a session. If an offline client also has a cluster session, that one expires by its
-// timeout.
+// Close closes a session. If its client connected while no member was reachable, only the local
+// state is removed, and any session in the cluster expires by its timeout.
 func (v *offlineSessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	if v.leave(l) {
 		return tiers.Completed(tiers.Receipt{}, nil)
@@ -200,14 +203,16 @@ func (v *offlineSessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pendi
 	return v.SafeSessions.Close(ctx, l)
 }
 
-// isOffline reports whether a session is served offline.
+// isOffline reports whether the session's client connected while no member was reachable, and is
+// served only from the cache.
 func (v *offlineSessions) isOffline(id tiers.SessionID) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.ids[id] > 0
 }
 
-// offlineGuardTier rejects the writes of offline sessions, which members do not know.
+// offlineGuardTier rejects writes from clients that connected while no member was reachable,
+// because members do not know their sessions.
 type offlineGuardTier struct {
 	tiers.Tier
 

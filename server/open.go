@@ -93,7 +93,8 @@ func (s *Server) OpenAgent(ctx context.Context, cfg agent.Config) (*agent.Agent,
 	return a, nil
 }
 
-// beginOpen locks the lifecycle until end is called. Close cancels the returned context.
+// beginOpen takes the lifecycle lock for opening a node, and returns a context that Close cancels
+// and a function that releases the lock.
 func (s *Server) beginOpen(ctx context.Context) (_ context.Context, end func(), _ error) {
 	s.lifecycle.Lock()
 	switch {
@@ -114,7 +115,7 @@ func (s *Server) beginOpen(ctx context.Context) (_ context.Context, end func(), 
 	}, nil
 }
 
-// adopt serves a node that the application owns.
+// adopt starts serving a node that the application has opened and will close itself.
 func (s *Server) adopt(node Node) error {
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
@@ -169,7 +170,7 @@ func (s *Server) attachAgent(a agentNode, dir string) error {
 	return s.attach(attachment{tree: a, own: a, dir: dir, zk: zk})
 }
 
-// attachment holds the role-specific inputs of attach.
+// attachment holds the parts of a member or an agent that the server's listeners need.
 type attachment struct {
 	tree         config.Node        // serves requests on behalf of clients
 	own          discoveryhttp.Node // serves the server's own reads and watches

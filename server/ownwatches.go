@@ -11,8 +11,8 @@ import (
 // ownWatches tracks the watchers that this process uses to serve DNS, HTTP and /metrics, so that
 // the status can exclude them. Its methods may be called concurrently.
 type ownWatches struct {
-	// mu is held while these watchers add or remove watches, so that countClients sees the same
-	// watches in the total and in their share of it.
+	// mu is held while the server's own watchers add or remove watches, so that countClients can
+	// subtract their number from a consistent total.
 	mu  sync.Mutex
 	all map[tiers.Watcher]struct{} // guarded by mu
 }

@@ -11,13 +11,14 @@ import (
 
 const (
 	voterPollInterval = time.Second
-	// voterRecheckTimeout keeps a status request well below the time after which the admin listener
-	// reports a hang.
+	// voterRecheckTimeout limits the probe of the voters that a status request may trigger. It is
+	// well below the time after which the admin listener reports the request as hung.
 	voterRecheckTimeout = 50 * time.Millisecond
 )
 
-// pollVoters probes the voters until the server closes, if anything can report the result. It runs
-// in the background because status requests cannot wait for an unresponsive voter.
+// pollVoters periodically checks which voters are reachable, until the server closes. It does
+// nothing if no endpoint can report the result. It runs in the background because status requests
+// cannot wait for an unresponsive voter.
 func (v *memberBackend) pollVoters() {
 	s := v.srv
 	for retry.Sleep(s.running, align.Until(voterPollInterval)) == nil {
@@ -27,7 +28,8 @@ func (v *memberBackend) pollVoters() {
 	}
 }
 
-// probeQuorum returns nil unless the member is part of a cluster.
+// probeQuorum checks which voters are reachable. It returns nil unless the member is part of a
+// cluster.
 func (v *memberBackend) probeQuorum(ctx context.Context) *admin.Quorum {
 	node := v.node.Load()
 	if node == nil || v.srv.stopping() {
@@ -46,8 +48,8 @@ func (v *memberBackend) probeQuorum(ctx context.Context) *admin.Quorum {
 	return admin.NewQuorum(len(voters), unavailable)
 }
 
-// quorum returns the result of the last poll. A missing or degraded result is rechecked, so that a
-// cluster that has just started or recovered is not reported as degraded.
+// quorum returns which voters were reachable at the last check. A missing or degraded result is
+// rechecked, so that a cluster that has just started or recovered is not reported as degraded.
 func (v *memberBackend) quorum() *admin.Quorum {
 	polled := v.polledQuorum.Load()
 	if polled != nil && len(polled.Unavailable) == 0 {

@@ -189,7 +189,8 @@ func (s *Server) shutDown() error {
 	if s.agent != nil {
 		s.api.services.Drain(ctx) // the instances on an agent's host stop together with it
 	}
-	// Clients reconnect elsewhere before the node hands over leadership.
+	// Disconnect ZooKeeper clients first, so that they reconnect to other members before this one
+	// transfers leadership.
 	errs := []error{s.closeZK(ctx), s.dns.close()}
 	s.api.services.Stop()
 	s.api.limits.Stop()

@@ -16,7 +16,7 @@ func mayRead(acl []tiers.ACL, caller []tiers.Identity) bool {
 	return tiers.IsSuper(caller)
 }
 
-// longACL is the minimum number of ACL entries for which output.mayRead caches its result.
+// longACL is the number of entries from which a connection caches the result of checking an ACL.
 const longACL = 16
 
 // mayRead reports whether the client may read a znode with the given ACL. ACLs are immutable and

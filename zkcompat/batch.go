@@ -77,9 +77,10 @@ func (o *output) drop(n int) {
 	}
 }
 
-// appendEventsUpTo moves to batch the queued events that must precede a reply with zxid z, because
-// that reply already reflects their changes. None of them can belong to a watch that a later
-// request sets, because the later request reads a state at least as new as z. Callers hold mu.
+// appendEventsUpTo adds to the batch the queued watch events that must precede a reply with zxid z,
+// because that reply already reflects their changes. None of them can belong to a watch that a
+// later request sets, because the later request reads a state at least as new as z. Callers hold
+// mu.
 func (o *output) appendEventsUpTo(batch []item, z tiers.Zxid) []item {
 	o.resetCoalescing()
 	left := o.events[:0]

@@ -133,8 +133,8 @@ func (a *clients) remove(c *conn) {
 }
 
 // secondFD reserves a duplicate file descriptor for blocking writes to a slow client. Connections
-// and duplicates together may exceed MaxConnections by at most 1/secondFDShare, which leaves
-// descriptors for the rest of the process.
+// and duplicates together may exceed MaxConnections only by the fraction 1/secondFDShare, which
+// leaves descriptors for the rest of the process.
 func (a *clients) secondFD() (release func(), err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -165,8 +165,9 @@ func (a *clients) replace(old, c *conn) bool {
 	return true
 }
 
-// dueForFailover returns the connections that were established before the given time, do not accept
-// read-only mode, and whose sessions are not in sent.
+// dueForFailover returns the connections to close so that their clients look for a member with a
+// quorum. It omits those established after the given time, those that accept read-only mode, and
+// those whose sessions were already disconnected once.
 func (a *clients) dueForFailover(before time.Time, sent map[tiers.SessionID]struct{}) (due []*conn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

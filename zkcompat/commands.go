@@ -24,7 +24,7 @@ var commands = map[string]func(o *console, arg func(string) string) (Fields, err
 		func(o *console) Fields { return Fields{{"tracemask", o.trace.Load()}} },
 	),
 	"hash": fields(func(*console) Fields { return Fields{{"digests", []any{}}} }),
-	// The configuration is withheld because it may contain secrets.
+	// Do not report the configuration, because it may contain secrets.
 	"initial_configuration": fields(
 		func(*console) Fields { return Fields{{"initial_configuration", nil}} },
 	),

@@ -20,14 +20,14 @@ type Config struct {
 	Listen   net.Listener // the plaintext listener, which the Server closes; may be nil with TLS
 	Tier     tiers.Tier
 	Sessions tiers.Sessions
-	// SessionsWait indicates that Sessions.Open may block, as it does on an agent, where a member
-	// opens the session. Handshakes then run on worker goroutines, so that they do not delay other
-	// clients. The server also acts as an agent, and expires the session of a client whose last
-	// zxid the cluster has never issued.
+	// SessionsWait indicates that the server runs on an agent, where Sessions.Open may block
+	// because a member opens the session. Handshakes then run on worker goroutines, so that they do
+	// not delay other clients. The server also expires the session of a client whose last zxid the
+	// cluster has never issued, as happens after the cluster is rebuilt.
 	SessionsWait bool
-	// OwnershipFile is where a server in front of an agent records which sessions own ephemeral
-	// znodes in the replicated tree, so that the others can be resumed after a restart without a
-	// quorum. If empty, the record is not persisted. Members do not need it.
+	// OwnershipFile is where a server on an agent saves which sessions own ephemeral znodes in the
+	// replicated tree. Sessions that own none can then be resumed after a restart, even without a
+	// quorum. If it is empty, this information is not saved. Members do not need it.
 	OwnershipFile string
 
 	// Server returns the member's state for four-letter words and AdminServer commands. If nil,
@@ -53,10 +53,12 @@ type Config struct {
 	// it is false, they stay connected and can use the routes that still work.
 	MajorityOnly bool
 
-	// SendOnAfter is how long a client stays connected to a member in read-only mode before it is
-	// disconnected, once per outage, so that it looks for a member with a quorum. A client that
-	// reconnects is served unless it owns ephemeral znodes in the replicated tree. Clients that
-	// requested read-only service are not disconnected. The default is 3s.
+	// SendOnAfter is how long the server waits, after its member has lost the quorum, before it
+	// disconnects clients so that they look for a member that has one. The default is 3s.
+	//
+	// Each client is disconnected only once per outage, and not at all if it requested read-only
+	// service. If it reconnects, it is served, unless it owns ephemeral znodes in the replicated
+	// tree: those may be locks, and the member cannot confirm that their session is still alive.
 	SendOnAfter time.Duration
 
 	// Reconfig changes the cluster's membership, and returns the new contents and Stat of

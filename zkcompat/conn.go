@@ -50,8 +50,8 @@ type conn struct {
 
 	stored   int32 // bytes reserved in srv.memory for an incoming request; negated by protect
 	borrowed bool  // the current request body is in a buffer that will be reused
-	// weighed is set after a request with extra memory weight has been queued, so that the reader
-	// rechecks output.spare.
+	// weighed is set after a multi request has been charged extra memory, so that the reader
+	// recomputes how many more requests it can queue without blocking.
 	weighed bool
 	// readOnly is set if the client's handshake accepted read-only mode. It is immutable
 	// afterwards.
@@ -227,7 +227,7 @@ func (c *conn) leave() {
 }
 
 // drain sends the output that is ready and, in a graceful close, waits for the remaining replies.
-// Nothing is sent afterwards. If polite is true, the caller should wait briefly for the client to
+// Nothing is sent afterwards. If it returns true, the caller should wait briefly for the client to
 // close first, because closing a socket with unread input resets it and can discard the last
 // replies.
 func (c *conn) drain(err error) (polite bool) {
@@ -245,7 +245,8 @@ func (c *conn) drain(err error) (polite bool) {
 	return polite
 }
 
-// submit submits a transaction to the tier without waiting. Its result fills the slot s.
+// submit submits a transaction to the tier without waiting. Its result is stored in the reply queue
+// entry s.
 func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 	c.srv.leases.guardCreates(c, ops)
 	if !c.open(s) {
@@ -259,8 +260,9 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 	return nil
 }
 
-// requestID returns the ID under which the outcome of the current request is recorded. If the
-// client has restarted its xids, the ID is qualified so that earlier seals do not match it.
+// requestID returns the ID under which the cluster records the outcome of the current request. If
+// the client has restarted its request numbers (xids), the ID includes an epoch, so that the
+// cancellation of an earlier write with the same xid does not affect this one.
 func requestID(epoch requestid.Epoch, xid int32) tiers.RequestID {
 	if xid <= 0 {
 		return 0 // the protocol reserves xids that are not positive
@@ -271,8 +273,8 @@ func requestID(epoch requestid.Epoch, xid int32) tiers.RequestID {
 	return tiers.RequestID(xid)
 }
 
-// follow submits a read that is ordered after the connection's earlier requests, and calls then
-// with the result.
+// follow submits a read that is ordered after the connection's earlier requests, and passes the
+// result to the given callback.
 func (c *conn) follow(q tiers.Query, then func(tiers.Receipt, error)) {
 	after := c.last
 	if !c.hasPendingRequest() {

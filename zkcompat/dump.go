@@ -28,8 +28,9 @@ type lists struct{ srv *Server }
 // ephemeralsTimeout limits how long "dump" on an agent waits for the lists of ephemeral znodes.
 const ephemeralsTimeout = 2 * time.Second
 
-// sessions returns the sessions for dump. If another process keeps them, as for an agent, it lists
-// those of the connected clients, with the latest time at which each could expire.
+// sessions returns the sessions that the four-letter word "dump" lists. An agent has no session
+// table, so it lists those of the connected clients, with the latest time at which each could
+// expire.
 func (l lists) sessions() []SessionInfo {
 	cfg := &l.srv.cfg
 	list := cfg.SessionList()

@@ -67,17 +67,17 @@ func (e *eventConn) begin() {
 	}
 }
 
-// resume passes the connection to a worker if it is parked, and otherwise does nothing. It does not
-// block.
+// resume passes the connection to a worker goroutine if it is idle in its event loop. If another
+// goroutine is handling it, resume does nothing. It does not block.
 func (e *eventConn) resume() {
 	if e.parked.CompareAndSwap(true, false) {
 		e.conn.srv.runOnWorker(e.conn)
 	}
 }
 
-// park returns the connection to its event loop. It returns false if the connection must close, in
-// which case the caller remains its reader. Set missed if the loop may have ignored an event while
-// the connection was not parked; epoll then reports the socket again.
+// park returns the connection to its event loop to wait for input. It returns false if the
+// connection must close, which the caller must then do. Pass true if the loop may have ignored an
+// event while the caller had the connection; epoll then reports the socket again.
 func (e *eventConn) park(missed bool) bool {
 	c := e.conn
 	if c.last != nil && c.last.Answered() {
@@ -93,17 +93,16 @@ func (e *eventConn) park(missed bool) bool {
 		}
 	}
 	e.parked.Store(true)
-	// Another goroutine may now become the reader at any time. A goroutine that closes the
-	// connection sets the reason before it tries to unpark it, so either it succeeds or the check
-	// below sees the reason.
+	// From here on, another goroutine may take over the connection. One that wants to close it sets
+	// the reason before it tries, so either it takes over or the check below sees the reason.
 	if missed && e.loop.rearm(e.fd) != nil || e.late.Load() || ending() != nil {
 		return !e.parked.CompareAndSwap(true, false)
 	}
 	return true
 }
 
-// handleEvent processes an epoll event on the loop's goroutine. ends is true if the client has
-// closed its side.
+// handleEvent processes an epoll event on the loop's goroutine. The boolean argument is true if the
+// client has closed its side.
 func (e *eventConn) handleEvent(ends bool) {
 	c := e.conn
 	if ends {
@@ -189,8 +188,8 @@ func (e *eventConn) end() {
 	e.tearDown(err, polite, true)
 }
 
-// tearDown closes a connection whose output has finished. If polite is true, it only closes the
-// sending side, and waits briefly for the client to close. missed is passed to park.
+// tearDown closes a connection whose output has finished. If polite is true, it closes only the
+// sending side, and parks the connection briefly until the client closes too.
 func (e *eventConn) tearDown(err error, polite, missed bool) {
 	c := e.conn
 	if e.stage != hangingUp {
@@ -224,8 +223,8 @@ func (e *eventConn) awaitHangUp() {
 	e.loop.all.hangUps.add(e)
 }
 
-// readRequests reads and handles the available input without blocking. waits is true if a worker
-// must continue, because the next step may block.
+// readRequests reads and handles the available input without blocking. It reports whether a worker
+// goroutine must continue, because the next step may block.
 func (e *eventConn) readRequests(ends bool) (waits bool, err error) {
 	c := e.conn
 	if e.stage == hangingUp {
@@ -462,8 +461,8 @@ func (e *eventConn) handshake(b []byte, wait bool) (rest []byte, waits bool, err
 	return b[n:], false, nil
 }
 
-// becomeStream replaces this connection with one that has a dedicated reader goroutine. b is the
-// input that has already been read.
+// becomeStream takes the connection out of its event loop and gives it a dedicated reader
+// goroutine. b is the input that has already been read.
 func (e *eventConn) becomeStream(b []byte) error {
 	c := e.conn
 	dup, err := syscall.Dup(e.fd)

@@ -105,8 +105,8 @@ func (o *output) eventsDelayed() bool {
 	return l != nil && !o.leaving && l.until.After(time.Now())
 }
 
-// resetCoalescing stops dropping duplicates of earlier events, because some of those have now been
-// sent. Callers hold mu.
+// resetCoalescing forgets which watch events are being delayed, once some of them have been sent.
+// Later identical events are then no longer dropped as duplicates. Callers hold mu.
 func (o *output) resetCoalescing() {
 	if l := o.eventDelay(); l != nil {
 		l.queued = nil

@@ -55,5 +55,6 @@ func (s *Server) forceFailover() {
 // set their watches again.
 func (s *Server) SendAway() (clients int) { return s.clients.leave() }
 
-// SetMajorityOnly updates Config.MajorityOnly. Call it when the routes change.
+// SetMajorityOnly updates Config.MajorityOnly, which indicates whether every route needs a quorum.
+// Call it when the routes change.
 func (s *Server) SetMajorityOnly(on bool) { s.majorityOnly.Store(on) }

@@ -13,8 +13,8 @@ import (
 // minShare and at most maxSlots. Requests beyond the share stay in the socket buffer.
 type fairShare struct {
 	each atomic.Int32 // the current limit on requests in flight per connection
-	// period numbers the current measurement period from 1, and ends is its end as a Duration since
-	// start. Like each, they are written under mu.
+	// period numbers the current interval for counting active connections, starting at 1. The ends
+	// field is when that interval ends, as a Duration since start. Both are written under mu.
 	period atomic.Uint32
 	ends   atomic.Int64
 	start  time.Time // constant
@@ -27,8 +27,8 @@ type fairShare struct {
 const (
 	sharedSlots = 1024
 	minShare    = 32
-	// activityPeriod is the length of a measurement period. A connection counts as active for one
-	// to two periods after a request.
+	// activityPeriod is the interval over which active connections are counted. A connection counts
+	// as active for one to two intervals after a request.
 	activityPeriod = time.Second
 )
 
@@ -37,8 +37,8 @@ func (p *fairShare) init() {
 	p.each.Store(maxSlots)
 }
 
-// markActive counts c as active in the current period. The reader calls it for every request except
-// pings.
+// markActive counts c among the active connections that share the limit on requests in flight. The
+// connection's reader calls it for every request except pings.
 func (p *fairShare) markActive(c *conn) {
 	at := c.receivedAt.Sub(p.start)
 	if c.activePeriod == p.period.Load() && int64(at) < p.ends.Load() {
@@ -61,8 +61,9 @@ func (p *fairShare) markActive(c *conn) {
 	p.divide()
 }
 
-// release returns the share of a closed connection. Connections that sent few requests stay counted
-// until their period ends, because they stand for short-lived clients that are likely to return.
+// release stops counting a closed connection as active, so that the others may have more requests
+// in flight. Connections that sent few requests stay counted until their period ends, because they
+// stand for short-lived clients that are likely to return.
 func (p *fairShare) release(c *conn, requests uint64) {
 	if requests < minShare {
 		return
@@ -81,7 +82,8 @@ func (p *fairShare) release(c *conn, requests uint64) {
 	p.divide()
 }
 
-// divide recomputes the share. The caller holds mu.
+// divide recomputes how many requests each active connection may have in flight. The caller holds
+// mu.
 func (p *fairShare) divide() {
 	p.each.Store(int32(min(maxSlots, max(minShare, sharedSlots/max(1, p.now, p.before)))))
 }
@@ -102,10 +104,10 @@ func (o *output) share() int {
 	return int(o.conn.srv.shares.each.Load())
 }
 
-// awaitShare blocks while the connection has used up its share, and reports whether it waited and
-// is still open. It stops waiting once the oldest request has been in flight for limit, as happens
-// without a leader. Further waiting would not help other clients, and the heartbeats queued behind
-// the requests must be read.
+// awaitShare blocks while the connection has as many requests in flight as it may, and reports
+// whether it waited and is still open. It gives up once the oldest request has been in flight for
+// the given duration, as happens without a leader. Further waiting would not help other clients,
+// and the heartbeats queued behind the requests must be read.
 func (o *output) awaitShare(limit time.Duration) (waited bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

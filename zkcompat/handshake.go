@@ -18,7 +18,7 @@ import (
 const catchUpTimeout = 2 * time.Second
 
 // handshake handles the start of a connection: it either answers a four-letter word, or establishes
-// the client's session. reader is true if requests may follow.
+// the client's session. It reports whether requests may follow.
 func (s *stream) handshake() (reader bool, err error) {
 	c := s.conn
 	if err := s.nc.SetDeadline(c.since.Add(c.srv.cfg.HandshakeTimeout)); err != nil {
@@ -77,8 +77,8 @@ func (s *stream) handshake() (reader bool, err error) {
 
 // handleConnect processes a connect request, and returns the response appended to b. If it returns
 // both a response and an error, the caller sends the response and then closes the connection. If
-// the response is nil, the caller closes it immediately. wait may be false only if connectMayBlock
-// is false.
+// the response is nil, the caller closes it immediately. The wait argument must be true if
+// connectMayBlock reports true.
 func (c *conn) handleConnect(
 	q *jute.ConnectRequest, b []byte, wait bool,
 ) (answer []byte, err error) {
@@ -176,9 +176,10 @@ func (c *conn) establishSession(q *jute.ConnectRequest, wait bool) (*tiers.Lease
 	return &lease, nil
 }
 
-// isForeignZxid reports whether a quorum confirms that the cluster has not issued z. The clients of
-// an agent that has adopted a rebuilt cluster present such zxids, and would otherwise be refused
-// indefinitely. A member refuses them as ZooKeeper does: their cluster may be running elsewhere.
+// isForeignZxid reports whether a quorum confirms that this cluster has never issued the zxid z. An
+// agent's clients present such zxids after the cluster has been rebuilt, and would otherwise be
+// refused indefinitely. A member does refuse them, as ZooKeeper does, because their cluster may be
+// running elsewhere.
 func (s *Server) isForeignZxid(ctx context.Context, z tiers.Zxid) bool {
 	if !s.cfg.SessionsWait || z <= s.cfg.Applied() || s.cfg.Alone() {
 		return false
@@ -189,10 +190,12 @@ func (s *Server) isForeignZxid(ctx context.Context, z tiers.Zxid) bool {
 	return err == nil && v.Zxid < z && s.cfg.Tier.Contract("/").ReplicatedZxids
 }
 
-// awaitZxid waits until this server has applied z, and returns the lowest zxid the client may read.
-// A server without a quorum cannot catch up, so it accepts the client and leaves the check to each
-// read. The exception is a read-only client of a member, which is refused as in ZooKeeper. An agent
-// cannot decide that here: each of its caches has its own zxid, and Applied is reset by a restart.
+// awaitZxid waits until this server has applied the client's last seen zxid z, and returns the
+// lowest zxid that the client may read.
+//
+// A server without a quorum cannot catch up, so it accepts the client and checks the zxid on each
+// read instead. A member still refuses a read-only client in that case, as ZooKeeper does. An agent
+// cannot, because each of its caches has its own zxid, and Config.Applied is reset by a restart.
 func (s *Server) awaitZxid(ctx context.Context, z tiers.Zxid, readOnly bool) (tiers.Zxid, error) {
 	applied := s.cfg.Applied()
 	if applied >= z {

@@ -24,13 +24,14 @@ type attachment struct {
 	waited atomic.Bool
 	heard  atomic.Uint32 // the last result of tcpActivity
 	shown  atomic.Int64  // the highest zxid sent to the client
-	// guard is nil if the session was opened on this connection and has not tried to create an
-	// ephemeral znode in the replicated tree.
+	// guard stops the output to a client whose session a quorum has not confirmed in time. It is
+	// nil if the session was opened on this connection and has not tried to create an ephemeral
+	// znode in the replicated tree.
 	guard atomic.Pointer[leaseGuard]
 }
 
-// touch renews the session when a request is read. arrived is true for the first request of a
-// batch; normally only that one renews the session.
+// touch renews the session when a request is read. Of the requests that arrive together, normally
+// only the first does so, which the caller marks with the arrived argument.
 func (l *attachment) touch(c *conn, arrived bool) {
 	if l.waited.Load() {
 		if !l.clientAlive(c) {
@@ -68,7 +69,8 @@ const (
 	// livenessChecks is how many times per session timeout the server checks that a delayed client
 	// is alive. A session can therefore outlive its client by an extra tenth of its timeout.
 	livenessChecks = 10
-	// checksPerPing is the number of liveness checks per unsolicited ping reply.
+	// checksPerPing is how many times the server checks that a delayed client is alive for each
+	// keepalive ping reply that it sends to that client.
 	checksPerPing = 3
 )
 
@@ -96,8 +98,8 @@ func startKeepalive(c *conn) (stop func()) {
 		if l.clientAlive(c) {
 			c.srv.cfg.Sessions.Touch(l.ID)
 		}
-		// Ping a client with a lease at every check. It must acknowledge some data before its
-		// leaseGuard holds the output, or it may have no way left to renew the lease.
+		// Ping a client that owns ephemeral znodes at every check. Its TCP acknowledgements renew
+		// the session, and it must send one before leaseGuard stops all output to it.
 		if n++; n%checksPerPing == 0 || !l.guard.Load().deadline().IsZero() {
 			c.out.queueKeepalive()
 		}
@@ -111,8 +113,8 @@ func startKeepalive(c *conn) (stop func()) {
 	}
 }
 
-// queueKeepalive queues an unsolicited ping reply, unless one is already queued. It hands the
-// output to the writers, so the reader must be blocked.
+// queueKeepalive queues an unsolicited ping reply, unless one is already queued. A writer goroutine
+// sends it, so call this only while the connection's reader is blocked.
 func (o *output) queueKeepalive() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -12,23 +12,26 @@ import (
 var errLeaseUnconfirmed = errors.New("no quorum has confirmed the session, which may own " +
 	"ephemeral znodes: connect to a server with a quorum")
 
-// leaseGuard enforces the lease rule on one connection (ADR 35).
+// leaseGuard ensures that a client that owns ephemeral znodes, such as locks, does not consider
+// itself connected after its session may have expired (ADR 35). The session's lease is the time
+// until which a quorum has guaranteed that it stays alive.
 //
-// A client considers itself connected for two thirds of the session timeout after any frame that
-// it receives, and the server may be paused or partitioned before it can close the connection. The
+// A client considers itself connected for two thirds of the session timeout after any frame that it
+// receives, and the server may be paused or partitioned before it can close the connection. The
 // guard therefore holds all output while less than that remains of the lease. If no renewal is
 // confirmed, it closes the connection shortly before the deadline. Its timer runs only while a
 // renewal is overdue.
 type leaseGuard struct {
 	conn    *conn       // constant
 	session *attachment // constant
-	// holding keeps the output from being handed to the writers, which could only release it again.
+	// holding is set while output is withheld until the session's lease is renewed. It avoids
+	// waking writer goroutines that could send nothing.
 	holding atomic.Bool
 
 	mu      sync.Mutex // guards the fields below; never held together with output.mu
 	tracker lease.Tracker
-	// readOnly is set from a read-only handshake until a quorum confirms the session. The client
-	// does not consider itself healthy, so its output is not held.
+	// readOnly is set from a read-only handshake until a quorum confirms the session. Such a client
+	// knows that its session is unconfirmed, so output to it is not withheld.
 	readOnly bool
 	stopped  bool
 	timer    *time.Timer
@@ -36,18 +39,21 @@ type leaseGuard struct {
 	blocked  time.Time // the last attempt to send while the lease was too short
 }
 
-// coversReadTimeout reports whether a client that receives a frame now times out by the deadline.
+// coversReadTimeout reports whether it is safe to send to a client now: if the client receives
+// nothing further, it notices the disconnection before its session's lease runs out.
 func coversReadTimeout(deadline time.Time, timeout time.Duration) bool {
 	return deadline.IsZero() || time.Until(deadline) >= timeout*2/3
 }
 
-// pollDelay returns when to check a lease again after waiting for that long. Most renewals take one
-// round trip; the backoff bounds the cost of an outage with many owners.
+// pollDelay returns the delay until the next check for a lease renewal, which grows with the time
+// already waited. Most renewals take one round trip; the backoff bounds the cost of an outage that
+// affects many sessions.
 func pollDelay(waited, timeout time.Duration) time.Duration {
 	return max(min(waited/4, timeout/30), 2*time.Millisecond)
 }
 
-// guardOf returns the guard of c, or nil if its session cannot own anything.
+// guardOf returns the leaseGuard of c, or nil if its session cannot own ephemeral znodes in the
+// replicated tree.
 func guardOf(c *conn) *leaseGuard {
 	if a := c.lease.Load(); a != nil {
 		return a.guard.Load()
@@ -67,7 +73,8 @@ func (g *leaseGuard) deadline() time.Time {
 	return deadline
 }
 
-// refresh returns the deadline and whether it permits sending. Callers hold mu.
+// refresh returns the session's current lease deadline, and whether enough time remains to send to
+// the client. Callers hold mu.
 func (g *leaseGuard) refresh() (deadline time.Time, sufficient bool) {
 	a := g.session
 	deadline = g.tracker.Update(g.conn.srv.leases.table.SafeUntil(a.ID), a.Timeout)
@@ -91,11 +98,13 @@ func (g *leaseGuard) isReadOnly() bool {
 	return g.readOnly
 }
 
-// isHolding reports whether the output is held. g may be nil.
+// isHolding reports whether output to the client is withheld until its session's lease is renewed.
+// g may be nil.
 func (g *leaseGuard) isHolding() bool { return g != nil && g.holding.Load() }
 
-// hold is called with the output claimed, before each batch. If the batch must wait, hold releases
-// the claim and returns true; the guard restarts the output later. g may be nil.
+// hold reports whether the next batch of output must wait until the session's lease is renewed. The
+// caller must have the exclusive right to send. If hold returns true, it has given up that right,
+// and resumes sending itself later. g may be nil.
 func (g *leaseGuard) hold() bool {
 	if g == nil {
 		return false
@@ -147,7 +156,8 @@ func (g *leaseGuard) poll() {
 	}
 }
 
-// check classifies an overdue lease, and schedules the next poll if it is still waiting.
+// check reports whether a late lease renewal is still awaited, or the lease has run out. In the
+// first case, it schedules the next check.
 func (g *leaseGuard) check() (waiting, lapsed bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -172,7 +182,7 @@ func (g *leaseGuard) check() (waiting, lapsed bool) {
 	return true, false
 }
 
-// stop ends enforcement, when the client closes its session or the connection ends. g may be nil.
+// stop disables the guard, when the client closes its session or the connection ends. g may be nil.
 func (g *leaseGuard) stop() {
 	if g == nil {
 		return

@@ -15,15 +15,19 @@ import (
 const (
 	// confirmTimeout limits how long a handshake waits for a quorum to confirm a session.
 	confirmTimeout = 2 * time.Second
-	// ownershipInterval is how often the ledger is updated and old refusals are dropped.
+	// ownershipInterval is how often the server records which sessions own ephemeral znodes, and
+	// forgets old rejected attempts to resume sessions.
 	ownershipInterval = time.Second
-	// ownershipRetention is how long records of a disconnected session are kept.
+	// ownershipRetention is how long the server remembers whether a disconnected session owned
+	// ephemeral znodes, and whether attempts to resume it were rejected.
 	ownershipRetention = 10 * time.Minute
-	// maxOwnershipRecords limits the ledger and the refusals. Further sessions fail closed.
+	// maxOwnershipRecords limits how many sessions the server remembers as owning no ephemeral
+	// znodes, or as rejected. Further sessions cannot be resumed without a quorum.
 	maxOwnershipRecords = 1 << 18
 )
 
-// leases decides which connections need a leaseGuard, and which sessions may be resumed.
+// leases decides which sessions may be resumed, and which connections need a leaseGuard because
+// their sessions may own ephemeral znodes.
 type leases struct {
 	srv    *Server
 	table  tiers.SafeSessions // nil if the session table reports no deadlines
@@ -34,8 +38,8 @@ type leases struct {
 	refusals map[resumeAttempt]refusal // guarded by mu
 }
 
-// resumeAttempt identifies a client's repeated handshakes. A client that another server has served
-// in between normally presents a later zxid.
+// resumeAttempt is the key that groups a client's repeated attempts to resume a session. If another
+// server has served the client in between, its zxid is normally later, so that it gets a new key.
 type resumeAttempt struct {
 	id       tiers.SessionID
 	password [16]byte
@@ -52,7 +56,8 @@ func (l *leases) init(s *Server) {
 	}
 }
 
-// run maintains the ledger and the refusals until the server closes.
+// run periodically records which sessions own ephemeral znodes, and forgets old rejected attempts
+// to resume sessions, until the server closes.
 func (l *leases) run() {
 	tick := align.NewTicker(ownershipInterval)
 	defer tick.Stop()
@@ -77,7 +82,7 @@ func (l *leases) newGuard(c *conn, a *attachment, deadline time.Time) *leaseGuar
 	return g
 }
 
-// guardCreates installs a guard before a connection's first ephemeral create in the replicated
+// guardCreates gives a connection a leaseGuard before its first ephemeral create in the replicated
 // tree. Only the connection's reader calls it.
 func (l *leases) guardCreates(c *conn, ops []tiers.Op) {
 	for i := range ops {
@@ -88,8 +93,8 @@ func (l *leases) guardCreates(c *conn, ops []tiers.Op) {
 	}
 }
 
-// resume decides whether a client that has seen that zxid may resume the session that it has just
-// attached. On error the session is no longer attached.
+// resume decides whether a reconnecting client may continue its session, given the last zxid that
+// it has seen. The session must already be attached. On error, it is detached or closed.
 func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.Zxid) error {
 	if l.table == nil {
 		return nil
@@ -104,8 +109,9 @@ func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.
 		g.readOnly = true // g is not shared yet
 		return nil
 	case refusedFor > a.Timeout:
-		// The client may need only discovery, which it can use again with a new session. If a
-		// quorum exists elsewhere, it has expired this session by now.
+		// The client has been refused for a whole session timeout, so expire its session. It can
+		// then open a new one for the routes that need no quorum. If a quorum exists elsewhere, it
+		// has expired this session by now.
 		l.table.Close(l.srv.ctx, a.Lease)
 		return tiers.ErrSessionExpired
 	}
@@ -113,7 +119,8 @@ func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.
 	return errLeaseUnconfirmed
 }
 
-// awaitConfirmation waits briefly until the lease permits a handshake response.
+// awaitConfirmation waits briefly until a quorum has renewed the session for long enough to answer
+// the client's handshake safely.
 func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Time, bool) {
 	a := g.session
 	for start := time.Now(); ; {

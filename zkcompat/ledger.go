@@ -28,7 +28,8 @@ type ledgerEntry struct {
 	recorded time.Time
 }
 
-// ledgerRecord is the stored part of an entry.
+// ledgerRecord is the part of a session's ownership information that is saved to
+// Config.OwnershipFile.
 type ledgerRecord struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Session  tiers.SessionID
@@ -50,7 +51,8 @@ func openLedger(s *Server) *ledger {
 	return l
 }
 
-// deadline returns the lease deadline that the ledger implies for a client that has seen that zxid.
+// deadline returns a session's lease deadline according to its recorded ownership of ephemeral
+// znodes, given the last zxid that its client has seen. See package lease for the special values.
 func (l *ledger) deadline(id tiers.SessionID, seen tiers.Zxid) time.Time {
 	if l == nil {
 		return lease.Unknown()
@@ -66,13 +68,14 @@ func (l *ledger) deadline(id tiers.SessionID, seen tiers.Zxid) time.Time {
 	return lease.Unknown()
 }
 
-// record updates the entry for the session of c.
+// record notes whether the session of c currently owns ephemeral znodes in the replicated tree.
 func (l *ledger) record(c *conn) {
 	a := c.lease.Load()
 	if l == nil || a == nil {
 		return
 	}
-	// The zxid is read first, so that the deadline accounts for every create up to it.
+	// Read the client's zxid before the lease deadline, so that the deadline reflects every
+	// ephemeral create up to that zxid.
 	r := ledgerRecord{Session: a.ID, Zxid: tiers.Zxid(a.shown.Load())}
 	deadline := a.guard.Load().deadline()
 	if lease.IsUnknown(deadline) {
@@ -98,7 +101,8 @@ func (l *ledger) forget(id tiers.SessionID) {
 	delete(l.entries, id)
 }
 
-// update records all connected clients, drops old entries, and saves any changes.
+// update records which connected clients own ephemeral znodes, drops old entries, and saves any
+// changes to the file.
 func (l *ledger) update() {
 	if l == nil {
 		return

@@ -55,8 +55,8 @@ const (
 // errNoMemory closes a connection because the clients have exhausted Config.MaxMemory.
 var errNoMemory = errors.New("client memory limit reached")
 
-// hold charges n bytes to c's account, or releases them if n is negative. Every call counts as
-// progress by the client, even if n is 0.
+// hold adds n bytes to the memory that c holds, or subtracts them if n is negative. Every call,
+// even with n = 0, counts as progress by the client, so that it is not disconnected as stalled.
 func (p *memory) hold(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,17 +93,17 @@ func (p *memory) addUnansweredLocked(n int) {
 	}
 }
 
-// pin accounts for n bytes that neither a client's progress nor a reply can free. A negative n
-// releases them.
+// pin counts n bytes toward the memory limit without charging them to a connection, so that no
+// eviction can free them. A negative n releases them.
 func (p *memory) pin(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.used += n
 }
 
-// accept atomically replaces the reservation for the request just received on c with n bytes of
-// in-flight memory. If this took two steps, another request could be admitted in between, and a
-// client could be disconnected as a result.
+// accept converts the memory reserved for receiving a request on c into n bytes for a request in
+// flight. If this took two steps, another request could be admitted in between, and a client could
+// be disconnected as a result.
 func (p *memory) accept(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,9 +111,9 @@ func (p *memory) accept(c *conn, n int) {
 	p.addUnansweredLocked(n)
 }
 
-// protect moves the n bytes of a fully received request out of c's account while the request waits
-// for backpressure to ease. The client is not causing that delay, so it must not be evicted as
-// stalled.
+// protect stops charging c for a fully received request of n bytes while the server delays that
+// request for lack of memory. The client is not causing the delay, so it must not be disconnected
+// as stalled.
 func (p *memory) protect(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -169,8 +169,8 @@ func (p *memory) add(c *conn, n int) {
 	}
 }
 
-// evict closes connections that have been stalled for longer than still, oldest first, until n more
-// bytes fit within the limit. Callers hold mu.
+// evict closes connections that have been stalled for longer than the given duration, oldest first,
+// until n more bytes fit within the memory limit. Callers hold mu.
 func (p *memory) evict(n int, still time.Duration) {
 	var dropped []*conn
 	for p.used+n > p.limit && p.first != nil && (still == 0 || time.Since(p.first.at) > still) {
@@ -263,8 +263,8 @@ func (p *memory) awaitCapacity(c *conn, n int) error {
 	return err
 }
 
-// await polls until met returns true, the connection closes, or limit has passed. A limit of 0
-// means no timeout.
+// await polls until the condition holds, the connection closes, or the timeout has passed. A
+// timeout of 0 means no limit.
 func (p *memory) await(c *conn, limit time.Duration, met func() bool) error {
 	c.out.letSend()
 	for begun := time.Now(); !met(); {
@@ -282,8 +282,8 @@ func (p *memory) await(c *conn, limit time.Duration, met func() bool) error {
 	return nil
 }
 
-// progress records that more of a large request has arrived on c. If ended is true, the request is
-// complete and its reservation is released.
+// progress records that more of a large request has arrived on c. Once the request is complete, it
+// releases the memory reserved for receiving it.
 func (p *memory) progress(c *conn, ended bool) {
 	switch {
 	case c.stored == 0:

@@ -57,11 +57,11 @@ type output struct {
 	events     []event
 	bytes      int   // total size of events
 	watchSlots int32 // the number of slots that set a watch
-	// claimed is set while one goroutine has the exclusive right to send. That goroutine calls next
-	// until no output is ready.
+	// claimed is set while one goroutine has the exclusive right to send on the connection. That
+	// goroutine keeps sending until no output is ready.
 	claimed bool
-	// readerActive is set while the reader is handling requests. The reader calls tryClaim and
-	// sends any ready output before it waits, so no writer needs to be scheduled.
+	// readerActive is set while the connection's reader is handling requests. The reader then sends
+	// any ready output itself before it waits for input, so no writer goroutine is needed.
 	readerActive  bool
 	cachedMayRead bool             // the cached result of mayRead for cachedACL
 	leaving       bool             // a graceful close has begun, so no requests are accepted
@@ -96,7 +96,7 @@ func (o *output) init(c *conn, caller []tiers.Identity) {
 	o.conn, o.caller = c, caller
 }
 
-// lastSeq returns the seq of the newest slot. Callers hold mu.
+// lastSeq returns the sequence number of the connection's most recent request. Callers hold mu.
 func (o *output) lastSeq() uint64 { return o.sent + uint64(len(o.slots)) }
 
 // open appends s to the reply queue, blocking while the queue is full. It returns false if the
@@ -125,8 +125,8 @@ func (o *output) open(s *slot) bool {
 	return true
 }
 
-// charge reports significant changes of cost to srv.memory. arrived is true if the reader calls it
-// for a newly received request. Callers hold mu.
+// charge reports significant changes in the size of the connection's queued requests to the
+// server's memory limit. The argument is true for a newly received request. Callers hold mu.
 func (o *output) charge(arrived bool) {
 	over, charged := o.cost-freeBytes, int(o.charged)
 	if over <= charged && (charged == 0 || over >= charged-2*freeBytes) {
@@ -145,12 +145,12 @@ func (o *output) charge(arrived bool) {
 	o.charged = int32(over)
 }
 
-// underPressure reports whether the server is applying memory backpressure, which limits each
-// connection to freeBytes in flight.
+// underPressure reports whether the server is short of memory, and therefore limits each connection
+// to freeBytes of requests in flight.
 func (o *output) underPressure() bool { return o.conn != nil && o.conn.srv.memory.pressed.Load() }
 
-// awaitRelief blocks during memory backpressure until n more bytes fit within the connection's free
-// allowance, or its queue is empty.
+// awaitRelief blocks while the server is short of memory, until the connection can queue n more
+// bytes without exceeding freeBytes, or its queue is empty.
 func (o *output) awaitRelief(n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -171,8 +171,8 @@ func (o *output) retire() {
 	o.charge(false)
 }
 
-// fill calls set, if not nil, to store the result in s, and marks the reply as ready to send. alive
-// is false if the connection is closed, so that the reply will be discarded.
+// fill marks the reply in s as ready to send, after calling the optional function that stores its
+// result. It returns false if the connection is closed, so that the reply will be discarded.
 func (o *output) fill(s *slot, set func()) (alive bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -248,9 +248,9 @@ func (o *output) notify(ev tiers.Event) (overflow bool) {
 	return o.bytes > maxEventBytes
 }
 
-// replyBarrier returns the seq of the last unsent reply to a request that sets a watch matching ev,
-// or 0 if there is none. ev may belong to that watch, so it must not overtake the reply. firm
-// reports whether any such watch is strict. Callers hold mu.
+// replyBarrier returns the sequence number of the last unsent reply that the event ev must not
+// overtake, or 0 if there is none. That is a reply to a request that sets a watch matching ev. It
+// also reports whether any such watch has pendingWatch.strict set. Callers hold mu.
 func (o *output) replyBarrier(ev *tiers.Event) (after uint64, firm bool) {
 	for i, left := 0, o.watchSlots; left > 0; i++ {
 		w := &o.slots[i].arm
@@ -265,8 +265,8 @@ func (o *output) replyBarrier(ev *tiers.Event) (after uint64, firm bool) {
 	return after, firm
 }
 
-// start records the zxid that the client has seen at the handshake. ahead is true if this member
-// has not applied that zxid, and cannot catch up because it has no quorum.
+// start records the last zxid that the client has seen, from its handshake. It also records whether
+// the client is ahead of this member, which cannot catch up because it has no quorum.
 func (o *output) start(z tiers.Zxid, ahead bool) {
 	o.mu.Lock()
 	o.known, o.ahead = max(o.known, z), ahead

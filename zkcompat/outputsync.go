@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// leave starts a graceful close of the output: open rejects new requests, and a blocked reader is
-// woken.
+// leave starts closing the connection gracefully: no new requests are queued, and a blocked reader
+// is woken.
 func (o *output) leave() {
 	o.mu.Lock()
 	o.leaving = true
@@ -14,8 +14,8 @@ func (o *output) leave() {
 	o.mu.Unlock()
 }
 
-// finish waits up to limit for all replies to be sent, and then closes the output. No new slots may
-// be opened meanwhile. sent is true if no reply was discarded.
+// finish waits up to the given time for all replies to be sent, and then closes the output. No new
+// requests may be queued meanwhile. It returns true if no reply was discarded.
 func (o *output) finish(limit time.Duration) (sent bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -65,7 +65,7 @@ func (o *output) kill(why error) {
 	o.mu.Unlock()
 }
 
-// awaitSender blocks until no goroutine holds the claim on the output. The output must already be
+// awaitSender blocks until no goroutine is sending on the connection. The output must already be
 // closed.
 func (o *output) awaitSender() {
 	o.mu.Lock()
@@ -91,8 +91,8 @@ func (o *output) waitTurn(s *slot) {
 	}
 }
 
-// wait hands the output to the writers, and blocks the reader until the output's state changes.
-// Callers hold mu.
+// wait blocks the connection's reader until the state of the reply queue changes. Writer goroutines
+// send any ready output meanwhile. Callers hold mu.
 func (o *output) wait() {
 	o.yieldToWriters()
 	o.await()
@@ -117,8 +117,8 @@ func (o *output) broadcast() {
 	}
 }
 
-// yieldToWriters records that the reader is about to block without calling tryClaim, and schedules
-// a writer if output is ready. Callers hold mu.
+// yieldToWriters lets the writer goroutines send the connection's output, because its reader is
+// about to block and cannot do so itself. Callers hold mu.
 func (o *output) yieldToWriters() {
 	o.readerActive = false
 	if o.conn != nil {
@@ -142,8 +142,8 @@ func (o *output) hasOutput() bool {
 		len(o.slots) > 0 && o.slots[0].filled
 }
 
-// scheduleWriter claims the output and queues the connection for the writers, if output is ready
-// and neither the reader nor another sender will send it. Callers hold mu.
+// scheduleWriter queues the connection for a writer goroutine if output is ready and no other
+// goroutine will send it. Callers hold mu.
 func (o *output) scheduleWriter() {
 	if !o.claimed && !o.readerActive && o.dead == nil && o.hasOutput() && o.conn != nil &&
 		!guardOf(o.conn).isHolding() {
@@ -152,23 +152,24 @@ func (o *output) scheduleWriter() {
 	}
 }
 
-// restart resumes sending after a leaseGuard has held the output.
+// restart resumes sending after output was withheld until the session's lease was renewed; see
+// leaseGuard.
 func (o *output) restart() {
 	o.mu.Lock()
 	o.scheduleWriter()
 	o.mu.Unlock()
 }
 
-// markReaderActive records that the reader will call tryClaim, so that no writer needs to be
-// scheduled.
+// markReaderActive records that the connection's reader will send any ready output itself, so that
+// no writer goroutine needs to be scheduled.
 func (o *output) markReaderActive() {
 	o.mu.Lock()
 	o.readerActive = true
 	o.mu.Unlock()
 }
 
-// tryClaim is called by the reader before it waits for client input. If it returns true, the reader
-// has claimed the output, and must first send what is ready.
+// tryClaim is called by the connection's reader before it waits for client input. If it returns
+// true, the reader has the exclusive right to send, and must first send the output that is ready.
 func (o *output) tryClaim() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -180,9 +181,9 @@ func (o *output) tryClaim() bool {
 	return true
 }
 
-// next appends the output that is ready to batch, which must be empty. If nothing is ready, it
-// releases the caller's claim. The exception is a closed output: over is then true, and the caller
-// must call release.
+// next appends the replies and events that are ready to the batch, which must be empty. If nothing
+// is ready, the caller loses its exclusive right to send. If the output is closed, next reports
+// that instead, and the caller must call release.
 func (o *output) next(batch []item) (_ []item, over bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

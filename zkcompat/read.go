@@ -34,8 +34,8 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	return nil
 }
 
-// refuseLarge returns err or, if a getData request has read the manifest of a large value, the
-// error for that.
+// refuseLarge returns the error for a completed read: err, or an error if a getData request has
+// read a value that is stored in chunks, which ZooKeeper clients cannot reassemble.
 func (s *slot) refuseLarge(data []byte, err error) error {
 	if s.reads == "" || err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// replayBacklog is the size of unsent events at which a replay pauses. It is far below
-	// maxEventBytes, so a replay cannot overflow the connection.
+	// replayBacklog is the size of unsent watch events at which childReplay pauses generating more.
+	// It is far below maxEventBytes, so those events cannot overflow the connection.
 	replayBacklog      = 64 << 10
 	replayPollInterval = 20 * time.Millisecond
 	replayReadTimeout  = 10 * time.Second
@@ -34,8 +34,8 @@ type childReplay struct {
 	running   bool
 }
 
-// resetReplay enables a new replay of the directories at or below the root of a recursive watch.
-// Only the reader calls it.
+// resetReplay is called for a new recursive watch. It makes the next read of each directory under
+// that watch send events for its children again. Only the connection's reader calls it.
 func (o *output) resetReplay(root string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -64,7 +64,8 @@ func (r *childReplay) covers(znode string) bool {
 	return true
 }
 
-// afterRead extends the callback of a getData request to schedule a replay.
+// afterRead wraps the callback of a getData request, so that reading a directory also schedules
+// events for its children; see childReplay.
 func (r *childReplay) afterRead(
 	dir string, respond func(tiers.Receipt, error),
 ) func(tiers.Receipt, error) {
@@ -83,7 +84,8 @@ func (r *childReplay) schedule(dir string) {
 	o := &r.conn.out
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// Server.Close marks connections as leaving before it waits for goroutines.
+	// Starting a goroutine is safe here, because Server.Close marks connections as closing before
+	// it waits for goroutines.
 	if o.dead != nil || o.leaving || r.scheduled[dir] {
 		return
 	}
@@ -94,13 +96,15 @@ func (r *childReplay) schedule(dir string) {
 	}
 }
 
-// forget drops the state of a directory. Callers hold conn.out.mu.
+// forget discards the record that events for a directory's children have been scheduled. Callers
+// hold conn.out.mu.
 func (r *childReplay) forget(dir string) {
 	delete(r.scheduled, dir)
 	delete(r.pending, dir)
 }
 
-// next dequeues a directory. If there is none, it returns "" and the worker must exit.
+// next returns the next directory whose children need events. If there is none, it returns "" and
+// the calling goroutine must exit.
 func (r *childReplay) next() string {
 	r.conn.out.mu.Lock()
 	defer r.conn.out.mu.Unlock()
@@ -115,7 +119,7 @@ func (r *childReplay) next() string {
 func (r *childReplay) run() {
 	for dir := r.next(); dir != ""; dir = r.next() {
 		if !r.covers(dir) || r.notifyChildren(dir) != nil {
-			// No deletion event may follow, so the entry would leak.
+			// Forget the directory now, because no deletion event may follow to remove its entry.
 			r.conn.out.mu.Lock()
 			delete(r.scheduled, dir)
 			r.conn.out.mu.Unlock()
@@ -130,7 +134,8 @@ func (r *childReplay) notifyChildren(dir string) error {
 	}
 	for _, name := range list.Children {
 		child := path.Join(dir, name)
-		// The read filters out children that the client cannot read, or that were deleted since.
+		// Read each child first, to skip those that the client may not read or that have been
+		// deleted since the listing.
 		switch _, err := r.read(child, tiers.WantStat); {
 		case errors.Is(err, errGone):
 			return err
@@ -160,7 +165,8 @@ func (r *childReplay) read(znode string, want tiers.Want) (tiers.View, error) {
 	return tiers.View{}, errGone
 }
 
-// awaitCapacity returns false if the connection or the server is closed.
+// awaitCapacity waits until the connection has space for another watch event. It returns false if
+// the connection or the server is closed.
 func (r *childReplay) awaitCapacity() bool {
 	o := &r.conn.out
 	for r.conn.srv.ctx.Err() == nil {

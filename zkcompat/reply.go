@@ -23,8 +23,8 @@ func appendPing(b []byte, zxid int64) []byte {
 	return jute.EndFrame(h.Append(jute.BeginFrame(b)), start)
 }
 
-// appendReply appends the slot's missed watch events, if any, followed by its reply frame. seen is
-// the highest zxid sent so far, including this reply.
+// appendReply appends the frame of a reply, preceded by any watch events that a reconnecting client
+// has missed. The seen argument is the highest zxid sent so far, including this reply.
 func (s *slot) appendReply(b []byte, seen int64) []byte {
 	for _, e := range s.late {
 		if e.kind != 0 {
@@ -48,7 +48,7 @@ func (s *slot) appendReply(b []byte, seen int64) []byte {
 	case h.Code == jute.CodeOK:
 		b = s.appendRecord(b)
 	case s.op == jute.OpSASL:
-		// During SASL, clients decode a token even from an error reply.
+		// Include a token even in a SASL error reply, because clients always decode one.
 		b = jute.AppendBuffer(b, nil)
 	}
 	b = jute.EndFrame(b, start)

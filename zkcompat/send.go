@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// A sender whose buffer or batch exceeds these capacities drops them before it returns to the
-	// pool.
+	// Buffers and batches that have grown beyond these capacities are discarded instead of being
+	// pooled for reuse.
 	keptBytes, keptItems = 64 << 10, 256
 	// maxBatches is how many batches a writer sends on one connection before it serves other
 	// connections.
@@ -17,16 +17,16 @@ const (
 	largeReply = 256 << 10
 )
 
-// sender encodes and writes the output of one connection. Its goroutine must hold the claim on that
-// output. Senders are pooled.
+// sender encodes and writes the replies and events of one connection. Its goroutine must have the
+// exclusive right to send on that connection. Senders are pooled.
 type sender struct {
 	conn  *conn // nil while the sender is in the pool
 	batch []item
 	buf   []byte
 	large []large  // large values to insert into buf without copying
 	list  [][]byte // the reused result slice of segments
-	// write makes one non-blocking write of now, and sets n to the number of bytes written, which
-	// may be 0.
+	// write makes one non-blocking write of the bytes in the field now, and stores the number of
+	// bytes written, which may be 0, in the field n.
 	write func(fd uintptr) bool
 	now   []byte
 	n     int
@@ -61,8 +61,8 @@ func (q *sender) segments() [][]byte {
 	return q.list
 }
 
-// hold sets the buffer size that is charged to srv.memory to n bytes. Sizes up to freeBytes are not
-// charged.
+// hold records that the sender's buffer uses n bytes, which count toward the server's memory limit.
+// Sizes up to freeBytes are not counted.
 func (q *sender) hold(n int) {
 	if n <= freeBytes {
 		n = 0
@@ -74,7 +74,7 @@ func (q *sender) hold(n int) {
 }
 
 // send writes the connection's ready output without blocking on the client. The caller must have
-// claimed c.out.
+// the exclusive right to send; see output.claimed.
 func (c *conn) send() {
 	q := c.srv.writers.sender(c)
 	defer q.recycle()
@@ -107,8 +107,8 @@ func (q *sender) send() {
 	q.conn.srv.writers.push(q.conn)
 }
 
-// finishInBackground starts a goroutine that writes rest with blocking writes. That goroutine takes
-// over the claim on the output.
+// finishInBackground starts a goroutine that writes the remaining bytes to a slow client with
+// blocking writes. That goroutine takes over the exclusive right to send.
 func (q *sender) finishInBackground(rest [][]byte) {
 	rest = slices.Clone(rest)
 	if len(q.large) == 0 && cap(q.buf) <= keptBytes {
@@ -124,7 +124,8 @@ func (q *sender) finishInBackground(rest [][]byte) {
 	})
 }
 
-// tryWrite writes as much of now as the socket accepts without blocking, which may be nothing.
+// tryWrite writes as many of the given bytes as the socket accepts without blocking, which may be
+// none.
 func (q *sender) tryWrite() {
 	switch c := q.conn; {
 	case c.stream == nil:
@@ -136,7 +137,8 @@ func (q *sender) tryWrite() {
 	}
 }
 
-// writeBlocking writes rest, and then any further ready output, blocking until the client reads it.
+// writeBlocking writes the given bytes, and then any further ready output, blocking until the
+// client reads them.
 func (q *sender) writeBlocking(rest [][]byte) {
 	var w io.Writer
 	if q.conn.stream != nil {
@@ -170,10 +172,11 @@ func (q *sender) writeBlocking(rest [][]byte) {
 	}
 }
 
-// bufferedBytes returns how many bytes of rest belong to the sender's buffer, rather than to shared
-// znode values.
+// bufferedBytes returns how many of the unsent bytes are in the sender's own buffer, rather than in
+// large znode values that are shared with the tree.
 func bufferedBytes(rest [][]byte) (n int) {
-	// The segments alternate, and the last one is always part of the buffer.
+	// The segments alternate between the buffer and large values, and the last one is always part
+	// of the buffer.
 	for i := len(rest) - 1; i >= 0; i -= 2 {
 		n += len(rest[i])
 	}
@@ -183,8 +186,8 @@ func bufferedBytes(rest [][]byte) (n int) {
 // writeChunk is the maximum number of bytes in one blocking write.
 const writeChunk = 256 << 10
 
-// encode takes the next batch from the output and encodes it into buf. If nothing can be sent, it
-// releases the claim and returns false.
+// encode takes the next batch of replies and events, and encodes it into the sender's buffer. If
+// nothing can be sent, it gives up the exclusive right to send and returns false.
 func (q *sender) encode() bool {
 	clear(q.batch)
 	c := q.conn
@@ -201,7 +204,7 @@ func (q *sender) encode() bool {
 	if q.buf, q.large = q.buf[:0], q.large[:0]; cap(q.buf) > largeReply {
 		q.buf = nil
 	}
-	// A large reply ends its batch, so only the last item can be one.
+	// Check only the last item for a large reply, because such a reply always ends its batch.
 	if s := q.batch[len(q.batch)-1].slot; s != nil && s.length > largeReply {
 		s.large = &q.large
 		if n := s.length - s.shared() + batchBytes; n > largeReply {
@@ -253,7 +256,7 @@ func (q *sender) append(it *item, t *tally) {
 // broken closes the connection after a write error.
 func (q *sender) broken(err error) { q.end(fmt.Errorf("%w: %w", errGone, err)) }
 
-// end closes the connection's output, wakes its reader, and releases the claim.
+// end closes the connection's output, wakes its reader, and gives up the exclusive right to send.
 func (q *sender) end(why error) {
 	q.conn.out.kill(why)
 	q.conn.wake()

@@ -43,7 +43,8 @@ type Server struct {
 
 	majorityOnly atomic.Bool // see SetMajorityOnly
 	stopCounting func()      // unregisters countUsage from Config.Gate; immutable
-	// signs is tcpActivity. Tests replace it, because their in-memory pipes have no TCP statistics.
+	// signs reports whether a client's host shows TCP activity. It is tcpActivity, except in tests,
+	// whose in-memory pipes have no TCP statistics.
 	signs func(*conn) (bytes uint32, open bool)
 }
 

@@ -26,7 +26,8 @@ type slot struct {
 	length        int              // approximate size of the reply; set by the sender
 	trafficRecord *traffic.Request // the record for Config.Traffic; nil if not sampled
 	ticket        *gate.Ticket     // released when the request completes; nil if no limit applies
-	// large collects the values that are sent without copying. If it is nil, all values are copied.
+	// large collects the big znode values in the reply, which are written to the socket without
+	// being copied into the send buffer. If it is nil, all values are copied.
 	large *[]large
 
 	conn *conn

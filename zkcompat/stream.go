@@ -30,7 +30,8 @@ type stream struct {
 	tls *tls.Conn     // nil for a plaintext connection
 
 	src source
-	// ready is the peek method. It is nil if the connection must keep its read buffer while idle.
+	// ready checks for input without blocking; it is the peek method. It is nil if the connection
+	// must keep its read buffer while idle.
 	ready  func(fd uintptr) bool
 	failed error // the result of peek
 }
@@ -155,7 +156,8 @@ func (s *stream) hasBufferedRequest() bool {
 	return err == nil && n >= int(int32(binary.BigEndian.Uint32(head)))
 }
 
-// frame reads one request's body. If c.borrowed is set, it is valid until the next call.
+// frame reads the body of one request. If c.borrowed is set, the result points into the read
+// buffer, and is valid only until the next call.
 func (s *stream) frame() ([]byte, error) {
 	head, err := s.r.Peek(4)
 	if err != nil {

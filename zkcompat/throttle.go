@@ -17,8 +17,8 @@ import (
 type throttle struct {
 	pass   *gate.Pass
 	caller []tiers.Identity // the credentials for which pass was created
-	// ticket admits the next request to be dispatched. It is nil if none has been requested or no
-	// limit applies.
+	// ticket is the rate limiter's reservation for the connection's next request. It is nil if none
+	// has been requested or no limit applies.
 	ticket *gate.Ticket
 	// cancelWait interrupts the reader's wait for a rate limit. It is nil while the reader is not
 	// waiting, and is guarded by output.mu.
@@ -55,7 +55,8 @@ func (c *conn) passRateLimits(body []byte, wait bool) (bool, error) {
 	return true, c.awaitTicket(t)
 }
 
-// ticketOf returns the rate-limit ticket for the request in body, or nil if no limit applies.
+// ticketOf returns the rate limiter's reservation for the encoded request, or nil if no limit
+// applies.
 func (c *conn) ticketOf(body []byte) *gate.Ticket {
 	if c.throttle == nil {
 		c.out.mu.Lock()
@@ -125,15 +126,15 @@ func (c *conn) awaitTicket(t *gate.Ticket) error {
 	return nil
 }
 
-// takeTicket moves the current request's ticket to its slot, which releases the ticket when the
-// request completes.
+// takeTicket attaches the current request's rate-limit reservation to its reply queue entry, which
+// releases it when the request completes.
 func (c *conn) takeTicket(s *slot) {
 	if c.throttle != nil {
 		s.ticket, c.throttle.ticket = c.throttle.ticket, nil
 	}
 }
 
-// dropTicket releases the ticket of a request that will not be dispatched.
+// dropTicket releases the rate-limit reservation of a request that will not be dispatched.
 func (c *conn) dropTicket() {
 	if c.throttle != nil && c.throttle.ticket != nil {
 		c.throttle.ticket.Done(time.Now(), 0)
@@ -141,8 +142,8 @@ func (c *conn) dropTicket() {
 	}
 }
 
-// pause lets the writers send while the reader waits for a rate limit. over is called if the
-// connection starts to close.
+// pause lets the writer goroutines send the connection's output while its reader waits for a rate
+// limit. The given callback is called if the connection starts to close.
 func (o *output) pause(over func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,9 +16,10 @@ func (c *conn) Session() tiers.SessionID { return c.session() }
 // It implements [tiers.SessionWatcher].
 func (c *conn) WatchesLost(cause error) { c.abort(cause) }
 
-// confirmDigest replies to an addauth once the client's watches on a remote tier cover the new
-// credential: a member only sends an agent the events for digests that it has seen in a request.
-// ACL reads are never served from a cache, and their result is not needed.
+// confirmDigest delays the reply to an addauth request on an agent until the member knows the new
+// password digest. A member sends an agent only the watch events that the digests it has seen may
+// read. confirmDigest presents the digest by reading an ACL, which is never served from a cache,
+// and ignores the result.
 func confirmDigest(c *conn, s *slot) error {
 	cfg := &c.srv.cfg
 	if !cfg.SessionsWait || !c.hasPendingRequest() && cfg.WatchesOf(c) == 0 {
@@ -39,8 +40,8 @@ func confirmDigest(c *conn, s *slot) error {
 }
 
 // newPendingWatch describes the watch that a request sets, so that its events cannot overtake the
-// request's reply. A recursive watch is always strict, because it may receive events from any tier
-// below its path.
+// request's reply. A recursive watch always has pendingWatch.strict set, because it may receive
+// events from any tier below its path.
 func (c *conn) newPendingWatch(path string, scope tiers.Scope) pendingWatch {
 	return pendingWatch{
 		path: path, scope: scope,
@@ -140,8 +141,8 @@ func scopeOfType(t int32) (s tiers.Scope, known bool) {
 // rearm is a one-shot watch that a reconnecting client asks to restore.
 type rearm struct {
 	query tiers.Query
-	// found is the event to send if the znode exists but the watch could not be restored. lost is
-	// the event to send if the znode does not exist, or 0 for no event.
+	// found is the event to send if the znode exists but the watch could not be restored. The lost
+	// field is the event to send if the znode does not exist, or 0 for no event.
 	found, lost tiers.EventType
 }
 
@@ -237,12 +238,12 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	return nil
 }
 
-// rearmSince returns the zxid up to which a client that last saw lastZxid is known to have seen the
-// changes of path.
+// rearmSince returns the zxid after which changes to path must fire a watch that a reconnecting
+// client restores. That is normally the client's last seen zxid.
 //
-// Where reads are not linearizable, an agent without a member may have armed the watch on a cached
-// state older than lastZxid. That agent cannot report this to the cluster, so no server can rule it
-// out. The result is then zero, which fires the watch and makes the client reread.
+// Where reads are not linearizable, the client may have set the watch through a disconnected agent,
+// on cached data older than that zxid. No server can rule this out, so the result is then zero,
+// which fires the watch and makes the client reread.
 func (c *conn) rearmSince(path string, lastZxid tiers.Zxid) tiers.Zxid {
 	if k := c.srv.cfg.Tier.Contract(path); k.ReplicatedZxids && !k.Linearizable {
 		return 0

@@ -38,8 +38,8 @@ func newWriters() *writers {
 	return s
 }
 
-// sender returns a pooled sender for c, whose output the caller has claimed. The caller must
-// recycle it.
+// sender returns a pooled sender for c, on which the caller must have the exclusive right to send.
+// The caller must recycle it.
 func (s *writers) sender(c *conn) *sender {
 	q := s.senders.Get().(*sender)
 	q.conn = c
@@ -74,8 +74,8 @@ func (s *writers) run() {
 	}
 }
 
-// take blocks until connections are queued, moves some of them into mine, and returns their number.
-// It returns 0 after stop.
+// take blocks until connections are queued, moves some of them into the caller's array, and returns
+// their number. It returns 0 after stop.
 func (s *writers) take(mine []*conn) int {
 	s.mu.Lock()
 	for s.head == len(s.queue) && !s.stopped {

@@ -30,7 +30,8 @@ type Config struct {
 	Members []string
 	// Find, if not nil, returns further addresses whenever the client searches for a member.
 	Find func() []string
-	// Dial connects to a member. DialRelay connects to a relay's own feed, and may be nil.
+	// Dial connects to a member. DialRelay, which may be nil, connects to a relay (an agent that
+	// serves other agents) to receive changes from its cache.
 	Dial, DialRelay func(ctx context.Context, addr string) (net.Conn, error)
 	// Release is the version that is reported to members.
 	Release string
@@ -39,21 +40,24 @@ type Config struct {
 
 	// Mirror lists the subtrees that are cached from the start.
 	Mirror []string
-	// MirrorBytes limits the subtrees that are cached on use. See mirror.Options.Room.
+	// MirrorBytes limits the total size of the subtrees that are cached on demand. See
+	// mirror.Options.Room.
 	MirrorBytes int64
 	// OwnIdentity is set if members filter reads by the agent's own identity, so that the cache may
 	// serve every local caller.
 	OwnIdentity bool
-	// Relay is set if the cache feeds other agents.
+	// Relay is set if this agent serves other agents from its cache.
 	Relay bool
 
 	// Dir is the directory of the disk cache. If empty, there is none.
 	Dir string
 	// Identity returns the identity under which members know the agent.
 	Identity func() string
-	// KnownMembers are further addresses, besides Members, that the disk cache is valid for.
+	// KnownMembers lists further member addresses of the same cluster. A disk cache that was
+	// written for any of them, or for Members, may be reused.
 	KnownMembers []string
-	// Pins, if not nil, wraps the disk cache's store of the pinned cluster.
+	// Pins, if not nil, wraps the store that remembers which cluster the agent belongs to. That
+	// store is the disk cache.
 	Pins func(remote.PinStore) remote.PinStore
 
 	Logger *slog.Logger

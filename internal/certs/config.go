@@ -21,10 +21,12 @@ func (s *Source) Server() *tls.Config {
 	p := s.current()
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{p.Own},
-		// Client certificates are optional, because an agent may send a token after the handshake.
+		// Do not require a client certificate, because an agent may send a token after the
+		// handshake instead.
 		ClientCAs: p.CA, ClientAuth: tls.VerifyClientCertIfGiven, VerifyConnection: s.Verify,
-		// Session tickets would stay valid after a CA change. Also, a dialer that only writes would
-		// close the connection with the ticket unread, causing a reset that can discard its data.
+		// Disable session tickets, which would stay valid after a CA change. Also, a dialer that
+		// only writes would close the connection with the ticket unread, causing a reset that can
+		// discard its data.
 		SessionTicketsDisabled: true,
 	}
 }
@@ -41,8 +43,8 @@ func (s *Source) Client() (c *tls.Config, token string) {
 	return c, p.Token
 }
 
-// Serves returns an error if the credentials are unsuitable for a relay, which needs a server
-// certificate with a host name that other agents can verify.
+// Serves returns an error unless the credentials let an agent serve other agents as a relay. That
+// needs a server certificate with a host name that they can verify.
 func (s *Source) Serves() error {
 	switch c := s.get().Own.Leaf; {
 	case c == nil:

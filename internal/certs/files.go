@@ -152,8 +152,8 @@ func (p *Pair) check(f Files, member bool) error {
 	return nil
 }
 
-// Source provides the current credentials, reloading them if it was created by Follow. It is safe
-// for concurrent use.
+// Source provides the current TLS credentials or token, reloading their files if it was created by
+// Follow. It is safe for concurrent use.
 type Source struct {
 	get func() *Pair
 	log *slog.Logger

@@ -37,19 +37,19 @@ type Folder struct {
 }
 
 const (
-	// CertName, KeyName and CAName are the files in each holder's directory. A member's directory
-	// also contains ClusterKeyName.
+	// CertName, KeyName and CAName are the files in the directory of each member or agent. A
+	// member's directory also contains ClusterKeyName.
 	CertName, KeyName, CAName = "cert.pem", "key.pem", "ca.pem"
 	ClusterKeyName            = "strata.key"
 
-	// caFolder is the CA's subdirectory, so no holder may have this name.
+	// caFolder is the CA's subdirectory, so no member or agent may have this name.
 	caFolder = "ca"
 	// minCALifetime is the shortest validity of a CA certificate.
 	minCALifetime = 20 * Year
 )
 
-// caLifetime returns the validity of a CA that signs certificates of the given lifetime. The margin
-// is needed because they are issued after the CA.
+// caLifetime returns how long a CA must be valid to sign certificates of the given lifetime. It
+// adds a margin, because they are issued after the CA.
 func caLifetime(lifetime time.Duration) time.Duration { return max(minCALifetime, lifetime+Year) }
 
 // Year is 365 days.
@@ -100,10 +100,11 @@ func OpenFolder(dir string) (*Folder, error) {
 	return f, f.loadRevocations()
 }
 
-// CertFile returns the path of the named holder's certificate.
+// CertFile returns the path of the certificate of the named member or agent.
 func (f *Folder) CertFile(name string) string { return filepath.Join(f.Dir, name, CertName) }
 
-// CheckName returns an error if name is not a valid name for a certificate holder.
+// CheckName returns an error if a member or agent cannot be issued a certificate under the given
+// name.
 func CheckName(name string) error {
 	plain := func(r rune) bool {
 		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_.@", r)
@@ -116,8 +117,9 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Add issues a certificate unless it exists, and first extends a self-signed CA that would expire
-// before it. It returns ErrExists if the existing certificate does not match h or is unusable.
+// Add issues a certificate for h, unless one exists. If a self-signed CA would expire before the
+// new certificate, it first extends the CA. It returns ErrExists if the existing certificate does
+// not match h or is unusable.
 func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, made bool, err error) {
 	if err := CheckName(h.Name); err != nil {
 		return nil, false, err
@@ -209,7 +211,7 @@ func (f *Folder) extendCA(lifetime time.Duration) error {
 	return f.replaceCert(caFolder, ca.Cert)
 }
 
-// read loads the named holder's certificate.
+// read loads the certificate of the named member or agent.
 func (f *Folder) read(name string) (*x509.Certificate, error) {
 	b, err := os.ReadFile(f.CertFile(name))
 	if err != nil {

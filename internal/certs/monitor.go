@@ -20,8 +20,8 @@ type Monitor struct {
 	checks map[net.Conn]func() error
 }
 
-// Add monitors c until Remove, replacing any earlier check. c.Close must not block, so pass the
-// connection underneath a tls.Conn.
+// Add monitors c until Remove is called, and closes it if the given check fails. It replaces any
+// earlier check of c. c.Close must not block, so pass the connection underneath a tls.Conn.
 func (m *Monitor) Add(c net.Conn, check func() error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -28,7 +28,7 @@ type Revocations map[string]bool
 // ParseRevocations returns the revoked keys in a PEM file, ignoring other blocks.
 func ParseRevocations(file []byte) (Revocations, error) {
 	revoked := make(Revocations)
-	// pem.Decode skips malformed blocks, which would silently drop a revocation.
+	// Fail on a malformed block. pem.Decode skips those, which would silently drop a revocation.
 	remaining := bytes.Count(file, []byte("BEGIN "+revokedBlock))
 	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != revokedBlock {
@@ -70,8 +70,8 @@ func (r Revocations) encode() (file []byte) {
 // Verify checks a connection against the current revocations. See [Revocations.Verify].
 func (s *Source) Verify(state tls.ConnectionState) error { return s.get().Revoked.Verify(state) }
 
-// Revoke revokes the key of the named certificate and rewrites the CA file of every holder.
-// It is idempotent, so it can be repeated after a failure.
+// Revoke revokes the key of the named certificate, and rewrites the CA file of every member and
+// agent in the folder. It is idempotent, so it can be repeated after a failure.
 func (f *Folder) Revoke(name string) (*x509.Certificate, error) {
 	if err := CheckName(name); err != nil {
 		return nil, err
@@ -131,7 +131,8 @@ func (f *Folder) loadRevocations() error {
 	return nil
 }
 
-// caFile returns the content of a holder's CA file.
+// caFile returns the content of the CA file for a member or agent: the CA certificate and the
+// revoked keys.
 func (f *Folder) caFile() []byte {
 	return append(encode("CERTIFICATE", f.CA.Cert.Raw), f.revoked.encode()...)
 }

@@ -18,15 +18,16 @@ func (m *Machine) LoseResponse(path string) {
 	m.lose = append(m.lose, path)
 }
 
-// KeepResponses cancels the calls of LoseResponse that have not affected a write yet.
+// KeepResponses cancels the lost responses that LoseResponse has scheduled and that have not
+// occurred yet.
 func (m *Machine) KeepResponses() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.lose = nil
 }
 
-// losesResponse reports whether a call of LoseResponse matches txn. If consume is true, that call
-// matches no further transaction.
+// losesResponse reports whether LoseResponse has scheduled a lost response for a path that txn
+// writes. If consume is true, that scheduled loss is used up.
 func (m *Machine) losesResponse(txn tiers.Txn, consume bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -44,7 +45,8 @@ func (m *Machine) losesResponse(txn tiers.Txn, consume bool) bool {
 // InterceptTier implements simhook.Interceptor.
 func (m *Machine) InterceptTier(t tiers.Tier) tiers.Tier { return &lossyTier{t, m} }
 
-// lossyTier implements Machine.LoseResponse.
+// lossyTier wraps a tier, and reports an unknown outcome for the successful writes that
+// Machine.LoseResponse selects.
 type lossyTier struct {
 	tiers.Tier
 	machine *Machine

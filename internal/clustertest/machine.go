@@ -48,7 +48,8 @@ func (m *Machine) RaftStores(dir string) (*strong.Stores, error) {
 	if _, err := os.Stat(dir); m.disk == nil || errors.Is(err, fs.ErrNotExist) {
 		m.disk = simdisk.New(0, 0)
 	}
-	// A member refuses to restart if these entries are missing.
+	// Create placeholders on the real disk, because a member refuses to restart if its Raft files
+	// are missing.
 	for _, name := range []string{"log", "stable.db"} {
 		if err := os.MkdirAll(filepath.Join(dir, name), 0o700); err != nil {
 			return nil, fmt.Errorf("create the simulated Raft directory: %w", err)

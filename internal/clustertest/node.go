@@ -56,7 +56,8 @@ func (n *Node) Leave() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.session != nil {
-		// Injected faults can make Close fail. Tests check the outcome in the tree.
+		// Ignore the error, because injected faults can make Close fail. Tests check the outcome in
+		// the tree.
 		_ = n.session.Close(context.Background())
 	}
 }

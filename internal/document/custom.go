@@ -103,7 +103,8 @@ func (d *decoder) callYAMLUnmarshaler(n *Node, v reflect.Value) (handled bool, e
 	}:
 		unmarshal = func(text []byte) error { return u.UnmarshalYAML(ctx, text) }
 	case goccy.NodeUnmarshaler, goccy.NodeUnmarshalerContext:
-		// These methods need that library's syntax tree, which it builds from the resolved subtree.
+		// The unmarshaler interfaces of goccy/go-yaml need that library's own syntax tree, so let
+		// it parse the text of this subtree.
 		unmarshal = func(text []byte) error { return goccy.Unmarshal(text, u) }
 	default:
 		return false, nil

@@ -30,8 +30,9 @@ const (
 
 const (
 	maxDepth = 1000
-	// Expanding YAML aliases and dotenv references may add this much to a document, plus one
-	// node and one byte for each byte of input.
+	// These limits defend against documents that grow enormously when their YAML aliases or dotenv
+	// references are expanded. Expansion may add this many nodes and bytes, plus one node and one
+	// byte for each byte of input.
 	maxExpandedNodes = 400_000
 	maxExpandedBytes = 16 << 20
 )

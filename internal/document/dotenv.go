@@ -129,8 +129,9 @@ func renderDotEnv(n *Node) (out []byte) {
 	return out
 }
 
-// detachStaleReferences returns a copy of root in which each variable whose source text no longer
-// expands to its value is a new node, so that splice rewrites it as a literal.
+// detachStaleReferences prevents an edit of one dotenv variable from changing others that refer to
+// it. It returns a copy of root in which each affected variable has lost its source text, and is
+// therefore written as a literal.
 func detachStaleReferences(root *Node) *Node {
 	out := root.emptyCopy()
 	for i, n := range root.Items {

@@ -14,8 +14,8 @@ var (
 		"it would be read back differently")
 )
 
-// Editor writes values of type T. It decodes its own output, and fails rather than return a
-// document that yields a different value.
+// Editor creates and updates documents from values of type T. It decodes its own output, and fails
+// rather than return a document that yields a different value.
 type Editor[T any] struct {
 	Format Format
 	// Defaults returns a new copy of the value that readers decode onto. If it is not nil, empty
@@ -35,8 +35,9 @@ func (e Editor[T]) Encode(v T) (data []byte, err error) {
 	return e.write(&Document{Syntax: e.Format, format: e.Format}, e.merger().prune(tree), tree)
 }
 
-// Update applies the differences between before and after to data, from which before was decoded.
-// All other keys keep their value, spelling and order. If nothing differs, Update returns data.
+// Update edits the document in data, given the value that was decoded from it and a modified copy
+// of that value. Only the fields that differ are written; all other keys keep their value, spelling
+// and order. If nothing differs, Update returns data.
 func (e Editor[T]) Update(data []byte, before, after T) (updated []byte, err error) {
 	defer finish(&e.Format, &err)
 	from, err := toTree(before, e.Format)
@@ -60,7 +61,8 @@ func (e Editor[T]) Update(data []byte, before, after T) (updated []byte, err err
 	return e.write(d, root, to)
 }
 
-// write renders root in the style of d and checks that the result decodes to want.
+// write formats the tree in the style of the document d, and checks that the result decodes to the
+// expected value.
 func (e Editor[T]) write(d *Document, root, want *Node) ([]byte, error) {
 	data, err := d.render(root)
 	if err != nil {
@@ -75,7 +77,8 @@ func (e Editor[T]) write(d *Document, root, want *Node) ([]byte, error) {
 		return nil, err
 	}
 	if !equal(got, want) {
-		// Custom unmarshalers and fields of type any may normalize values.
+		// Also accept the value as it looks after a round trip, because custom unmarshalers and
+		// fields of type any may normalize it.
 		if want, err = e.roundTrip(want); err != nil || !equal(got, want) {
 			return nil, errUnrepresentable
 		}
@@ -122,7 +125,8 @@ func (m merger) prune(n *Node) *Node {
 	return pruned
 }
 
-// merge returns the replacement for stored. stored and before may be nil.
+// merge applies the application's change of a value to the stored node for that value, and returns
+// the new node. The stored node and the old value may be nil.
 func (m merger) merge(stored, before, after *Node) (merged *Node, err error) {
 	sameKind := func(n *Node) bool { return n != nil && n.Kind == after.Kind }
 	switch {
@@ -132,7 +136,8 @@ func (m merger) merge(stored, before, after *Node) (merged *Node, err error) {
 		// Write only the changed fields, so that the others continue to follow readers' defaults.
 		merged, err = m.mergeMap(&Node{Kind: Map}, before, after)
 	case stored != nil && stored.Kind == List && m.hasUnknown(stored, before):
-		// Elements have no identity, so their unknown fields cannot be carried over safely.
+		// List elements have no identity, so fields that the application does not know cannot be
+		// carried over safely to a changed element.
 		err = errUnknownInList
 	case after.Kind == List && sameKind(stored) && sameKind(before):
 		merged, err = m.mergeList(stored, before, after)
@@ -149,7 +154,8 @@ func (m merger) merge(stored, before, after *Node) (merged *Node, err error) {
 	return merged, nil
 }
 
-// fieldNames returns, for each key of stored, its name in the application's views.
+// fieldNames maps each key of a stored map to the application's spelling of it. They can differ in
+// case in JSON and TOML.
 func (m merger) fieldNames(stored *Node, views ...*Node) []string {
 	if !m.format.foldsCase() {
 		return stored.Keys
@@ -239,7 +245,8 @@ func (m merger) mergeList(stored, before, after *Node) (*Node, error) {
 	return merged, nil
 }
 
-// hasUnknown reports whether stored contains a key that the application's view lacks.
+// hasUnknown reports whether the stored node contains a key that the application's type does not
+// have.
 func (m merger) hasUnknown(stored, view *Node) bool {
 	if stored == nil || view == nil || stored.Kind != view.Kind || stored.isScalar() {
 		return false

@@ -60,8 +60,9 @@ func Redact(err error) (msg string, ok bool) {
 	return msg, true
 }
 
-// finish is deferred by entry points. It records the format in the error, and recovers from panics
-// in parsers and custom unmarshalers so that one document cannot crash all of its readers.
+// finish is deferred by the package's exported functions. It adds the document format to the error,
+// and recovers from panics in parsers and custom unmarshalers so that one document cannot crash all
+// of its readers.
 func finish(f *Format, err *error) {
 	if p := recover(); p != nil {
 		*err = &Error{Err: fmt.Errorf("panic while processing the document: %v", p)}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// field is a struct field that corresponds to a key.
+// field is a struct field that a document key is decoded into or encoded from.
 type field struct {
 	name    string
 	index   []int
@@ -56,14 +56,16 @@ func (c fieldCache) fieldsOf(t reflect.Type) *structFields {
 	return s
 }
 
-// hides reports whether g hides f. The shallowest field wins. In JSON, a tag breaks a tie, and
-// fields that still tie hide each other.
+// hides reports whether the struct field g takes precedence over f, which has the same key. The
+// less deeply embedded field wins. In JSON, a tag breaks a tie, and fields that still tie hide each
+// other.
 func (c fieldCache) hides(g, f *field) bool {
 	return g != f && g.name == f.name && (len(g.index) < len(f.index) ||
 		c.format == JSON && len(g.index) == len(f.index) && (g.tagged || !f.tagged))
 }
 
-// collect adds the fields of the last type in chain, which the preceding types embed.
+// collect adds the fields of one struct type. That type is the last element of chain, and the
+// earlier elements are the types that embed it.
 func (c fieldCache) collect(s *structFields, chain []reflect.Type, index []int) {
 	for sf := range chain[len(chain)-1].Fields() {
 		tag, name, t := sf.Tag.Get(string(c.format)), sf.Name, sf.Type
@@ -98,7 +100,7 @@ func (c fieldCache) collect(s *structFields, chain []reflect.Type, index []int) 
 // goccyYAML is the library whose struct tags and marshaler interfaces YAML bindings support.
 const goccyYAML = "github.com/goccy/go-yaml"
 
-// isMapSlice reports whether t is that library's ordered map, a slice of Key and Value pairs.
+// isMapSlice reports whether t is the ordered map of goccy/go-yaml, a slice of Key and Value pairs.
 func isMapSlice(t reflect.Type) bool { return t.Name() == "MapSlice" && t.PkgPath() == goccyYAML }
 
 // methodsOf returns a pointer to the addressable v for type assertions, or nil if v is unexported.

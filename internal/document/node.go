@@ -124,7 +124,8 @@ func (n *Node) Depth() (depth int) {
 	return depth
 }
 
-// convert builds maps and slices whose leaves are the results of scalar.
+// convert turns the tree into nested Go maps and slices, using the given function to convert each
+// scalar.
 func (n *Node) convert(scalar func(*Node) any) any {
 	switch n.Kind {
 	case List:
@@ -161,7 +162,8 @@ func equal(a, b *Node) bool {
 	return a.Kind == Null || a.Text == b.Text && slices.EqualFunc(a.Items, b.Items, equal)
 }
 
-// Fold returns the same string for all keys that match the same struct field in JSON or TOML.
+// Fold returns a key's case-folded form. In JSON and TOML, keys with the same folded form match the
+// same struct field.
 func Fold(key string) string {
 	return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, key)
 }

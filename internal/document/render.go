@@ -11,11 +11,13 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// renderer produces a candidate text for a tree.
+// renderer is one way to format a tree as text. Its result is used only if it parses back to the
+// same tree.
 type renderer func() ([]byte, error)
 
-// firstFaithful returns the first candidate that parses to exactly want. This check lets renderers
-// ignore non-local effects, such as an alias that refers to a changed value.
+// firstFaithful tries the renderers in order, and returns the first text that parses back to the
+// expected tree. This check lets renderers ignore non-local effects, such as an alias that refers
+// to a changed value.
 func firstFaithful(want *Node, f Format, candidates ...renderer) ([]byte, error) {
 	for _, render := range candidates {
 		if text, err := render(); err == nil {
@@ -96,7 +98,8 @@ func (s *splicer) replace(start, end int, text []byte) {
 	s.replacements = append(s.replacements, replacement{start, end, text})
 }
 
-// diff records the replacements that turn from into to, and reports whether that is possible.
+// diff records the text replacements that turn the old node into the new one, and reports whether
+// that is possible.
 func (s *splicer) diff(from, to *Node) bool {
 	mark := len(s.replacements)
 	if from == to || !from.isScalar() && from.Kind == to.Kind && s.diffItems(from, to) {
@@ -125,7 +128,8 @@ func (s *splicer) diffItems(from, to *Node) bool {
 	if from.appendAt == 0 {
 		return slices.Equal(from.Keys, to.Keys) && slices.EqualFunc(from.Items, to.Items, s.diff)
 	}
-	// from is a sequence of assignments, one per line.
+	// The old map is written as one assignment per line, so keys can be added and removed by
+	// editing whole lines.
 	for i, item := range from.Items {
 		if next := to.Get(from.Keys[i]); next == nil && item.raw != nil {
 			before := bytes.TrimRight(s.text[:item.keyStart], " \t")
@@ -151,8 +155,8 @@ func (s *splicer) endOfLine(offset int) int {
 	return offset + len(rest)
 }
 
-// replaceYAMLScalar handles single-line scalars without escapes, tags or anchors. The library
-// does not report where other values end.
+// replaceYAMLScalar edits a YAML value in place. It supports only single-line scalars without
+// escapes, tags or anchors, because the YAML library does not report where other values end.
 func (s *splicer) replaceYAMLScalar(from, to *Node) bool {
 	y := from.yaml
 	if y.Kind != yaml.ScalarNode || from.fromAnchor || !to.isScalar() {

@@ -27,7 +27,8 @@ func (n *Node) float() float64 {
 	return reflect.ValueOf(n.value).Convert(reflect.TypeFor[float64]()).Float()
 }
 
-// unquote returns the decimal number that a String contains, or else n.
+// unquote converts a String node that contains a decimal number to a Number node. It returns any
+// other node unchanged.
 func unquote(n *Node) *Node {
 	if value, err := parseDecimal(n.Text); err == nil {
 		return &Node{Kind: Number, Text: n.Text, value: value}
@@ -66,7 +67,8 @@ func (d *decoder) setScalar(n *Node, v reflect.Value) bool {
 }
 
 func setInteger(value any, v reflect.Value) bool {
-	// Larger floats may have been rounded during parsing.
+	// Accept a float as an integer only if it is small enough to be exact. Larger ones may have
+	// been rounded during parsing.
 	if f, ok := value.(float64); ok && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
 		value = int64(f)
 	}

@@ -15,7 +15,7 @@ import (
 var (
 	yaml12Directive = regexp.MustCompile(`\A(?:[ \t]*(?:#.*)?\n)*%YAML[ \t]+1\.2`)
 	yamlErrorLine   = regexp.MustCompile(`^line (\d+): `)
-	// The library numbers lines from 0 in these errors, and from 1 in all others.
+	// The YAML library numbers lines from 0 in the errors listed here, and from 1 in all others.
 	yamlGrammarError = regexp.MustCompile(
 		`^did not find expected (',' or|key|'-' indicator|node content|<document start>)`)
 )
@@ -148,7 +148,7 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 }
 
 func resolveYAMLScalar(n *Node, y *yaml.Node) error {
-	// An unquoted string such as !Passw0rd parses as a tag on an empty value.
+	// Detect an unquoted string such as !Passw0rd, which YAML parses as a tag on an empty value.
 	if y.Style == yaml.TaggedStyle && y.Value == "" &&
 		y.Tag != "!!str" && y.Tag != "!!null" && y.Tag != "!!binary" {
 		return &Error{Line: n.Line, Err: errBareTag}

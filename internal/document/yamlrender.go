@@ -98,7 +98,7 @@ func placeLineComment(key, value *yaml.Node) {
 	}
 }
 
-// reuseYAML returns a shallow copy of original, or a zero node if original is nil.
+// reuseYAML returns a shallow copy of the given YAML node, or a zero node if it is nil.
 func reuseYAML(original *yaml.Node, expand bool) *yaml.Node {
 	if original == nil {
 		return new(yaml.Node)
@@ -144,7 +144,8 @@ var yaml11Scalar = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|<<|=|[-+]?\d[\d_:]
 func setYAMLString(y *yaml.Node, s string) {
 	y.SetString(s) // uses !!binary for invalid UTF-8
 	needsEscape := func(r rune) bool { return r != '\n' && r != '\t' && !unicode.IsPrint(r) }
-	// The library's block scalars lose leading white space and Unicode line breaks.
+	// Avoid block scalars for such strings, because the YAML library would lose their leading white
+	// space and Unicode line breaks.
 	if utf8.ValidString(s) && (strings.TrimLeft(s, " \t\n") != s ||
 		strings.ContainsFunc(s, needsEscape) || yaml11Scalar.MatchString(s)) {
 		y.Style = yaml.DoubleQuotedStyle

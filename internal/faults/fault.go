@@ -33,8 +33,9 @@ type Cluster interface {
 	// SetVote asks the leader to promote or demote the member, without waiting. The most recent
 	// call wins.
 	SetVote(member string, votes bool)
-	// Exchange selects the release for the member's next start, and returns its name. That is the
-	// newer release, or the older one if back is true and the feature level allows it.
+	// Exchange selects which Strata version the member runs after its next start, and returns its
+	// name. That is the newer version, or the older one if back is true and the cluster can still
+	// be downgraded.
 	Exchange(member string, back bool) (release string)
 	// Retune selects settings for the member's next start that differ from the other members', and
 	// returns a description of them.
@@ -64,7 +65,7 @@ const (
 	Follower Who = "follower"
 )
 
-// pick returns the name of the member that w selects.
+// pick returns the name of the member that a fault with target w affects.
 func (w Who) pick(c Cluster, r *rand.Rand) string {
 	all := c.Members()
 	switch w {

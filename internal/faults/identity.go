@@ -105,8 +105,9 @@ func (f NameFailure) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	return func() error { restore(); return nil }, member
 }
 
-// AnyIdentity draws a fault for an Orchestrator. It includes partitions and kills, because a
-// miscounted member matters only when the real majority is unavailable.
+// AnyIdentity returns a random fault that changes members' addresses or disks. It also returns
+// partitions and kills, because mistaking one member for another is harmful only when the real
+// majority is unavailable.
 func AnyIdentity(r *rand.Rand) Fault {
 	who := []Who{Anyone, Leader, Follower}[r.IntN(3)]
 	all := []Fault{

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Nemesis runs fault schedules against one cluster. Run must be called from one goroutine at a
-// time, but the other methods may be called concurrently with it.
+// Nemesis injects scheduled faults into one simulated cluster, and logs them. Run must be called
+// from one goroutine at a time, but the other methods may be called concurrently with it.
 type Nemesis struct {
 	c     Cluster
 	seed  uint64

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Cut is the shape of a partition.
+// Cut selects which links between members a network partition blocks.
 type Cut uint8
 
 const (
@@ -26,7 +26,8 @@ func (k Cut) String() string {
 type Partition struct {
 	Shape Cut
 	Who   Who // the affected member, for all shapes except Symmetric
-	// Link restricts a OneWay or Deaf partition to the link with one other member.
+	// Link makes a OneWay or Deaf partition drop only the traffic to or from one other member,
+	// instead of all of them.
 	Link bool
 }
 

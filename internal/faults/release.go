@@ -2,8 +2,8 @@ package faults
 
 import "math/rand/v2"
 
-// Exchange restarts a member with a different release: usually the newer one, and occasionally the
-// older one. [Any] never selects this fault.
+// Exchange restarts a member with a different Strata version: usually the newer one, and
+// occasionally the older one. [Any] never selects this fault.
 type Exchange struct{ Who Who }
 
 func (Exchange) Kind() string { return "exchange" }

@@ -16,7 +16,8 @@ type Step struct {
 	Fault Fault
 }
 
-// Schedule lists the faults of one test round. All faults are healed at its end.
+// Schedule lists the faults to inject during one period of a test, with their times. All faults are
+// healed at its end.
 type Schedule struct {
 	Length time.Duration
 	Steps  []Step // sorted by At

@@ -13,10 +13,11 @@ type Room struct {
 	Reserve uint64 // bytes to keep free; 0 if Free has not been measured
 }
 
-// Short reports whether the free space is below the reserve.
+// Short reports whether the disk has less free space than it should keep in reserve.
 func (r Room) Short() bool { return r.Free < r.Reserve }
 
-// Starved reports whether less than a quarter of the reserve is free.
+// Starved reports whether the disk is critically full: its free space is less than a quarter of the
+// reserve that it should keep.
 func (r Room) Starved() bool { return r.Free < r.Reserve/4 }
 
 // Fits reports whether writing n more bytes would leave at least a quarter of the reserve free.
@@ -50,9 +51,9 @@ type Watch struct {
 	// Reserve is the number of bytes to keep free. If it is 0, it is derived from the size of the
 	// disk.
 	Reserve uint64
-	// Holds, if not nil, returns the approximate size of the data that must be rewritten to reclaim
-	// the space of deleted data. An eighth of that size is added to the reserve, so that the
-	// rewrite fits once the data has shrunk that far.
+	// Holds, if not nil, returns the approximate size of the live data, which must be rewritten to
+	// reclaim the space of deleted data. An eighth of that size is added to the reserve. The
+	// rewrite then fits once deletes have shrunk the data to an eighth.
 	Holds func() uint64
 
 	mu  sync.Mutex

@@ -15,14 +15,16 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// tagHeader carries the client's traffic tag.
+// tagHeader is the HTTP header in which a client names its application for traffic reports.
 const tagHeader = "Strata-Tag"
 
-// lookHeader marks read requests from the console, which do not count as traffic.
+// lookHeader is the HTTP header that marks read requests from the web console, which are left out
+// of traffic statistics.
 const lookHeader = "Strata-Look"
 
-// withCaller adds the caller to the context of r; see traffic.CallerOf. The handler's cluster
-// requests are not recorded, because exchange records the HTTP request itself.
+// withCaller adds the client's address and identity to the context of r; see traffic.CallerOf.
+// Traffic statistics omit the cluster requests made with that context, because they count the HTTP
+// request itself.
 func withCaller(r *http.Request) *http.Request {
 	from := traffic.Caller{Tag: r.Header.Get(tagHeader), Untold: true}
 	from.Client, _ = netip.ParseAddrPort(r.RemoteAddr) // zero if unknown
@@ -38,7 +40,8 @@ func withCaller(r *http.Request) *http.Request {
 	return r.WithContext(traffic.WithCaller(r.Context(), from))
 }
 
-// exchange records an HTTP request as one unit of traffic, however many cluster requests it causes.
+// exchange wraps a ResponseWriter to record an HTTP request once in the traffic statistics, however
+// many cluster requests it causes.
 type exchange struct {
 	http.ResponseWriter
 	asked gate.Request
@@ -72,7 +75,7 @@ func waitsForChange(r *http.Request) bool {
 		strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 }
 
-// record sends the request to the sink, if it is sampled.
+// record adds the finished HTTP request to the traffic statistics, if it is selected for sampling.
 func (x *exchange) record(to traffic.Sink) {
 	address := x.from.Client.Addr()
 	stands, whole, wanted := to.Sample(crc32.ChecksumIEEE(address.AsSlice()))
@@ -96,7 +99,7 @@ func (x *exchange) record(to traffic.Sink) {
 	to.Record(&r)
 }
 
-// callerOf returns the identity that the history records for a change made by r.
+// callerOf returns the identity that the version history shows as the author of a change made by r.
 func callerOf(r *http.Request) tiers.Identity {
 	name := admin.UserOf(r)
 	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {

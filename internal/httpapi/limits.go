@@ -24,13 +24,14 @@ import (
 )
 
 const (
-	// limitTimeout bounds the write that changes a limit.
+	// limitTimeout bounds the cluster write that sets or removes a rate limit.
 	limitTimeout = 15 * time.Second
-	// maxTrialDuration bounds the observation period of a dry run.
+	// maxTrialDuration bounds how long a dry run of a rate limit observes requests.
 	maxTrialDuration = 10 * time.Minute
 )
 
-// Limits keeps a gate in sync with the cluster's rate limits, and serves /v1/limits.
+// Limits applies the rate limits that are stored in the cluster to this process, and serves
+// /v1/limits.
 type Limits struct {
 	Gate     *gate.Gate
 	Requests *Traffic
@@ -42,7 +43,8 @@ type Limits struct {
 	work sync.WaitGroup
 }
 
-// Init prepares c. At most maxHeld HTTP requests wait for a limit; others are refused immediately.
+// Init prepares c for use. At most maxHeld HTTP requests can be delayed by rate limits at a time;
+// further ones are refused immediately.
 func (c *Limits) Init(r *Traffic, maxHeld int, log *slog.Logger) {
 	c.Gate, c.Requests, c.log = gate.New(), r, log
 	c.held = make(chan struct{}, maxHeld)
@@ -83,7 +85,8 @@ type LimitRecord struct {
 	// Waiting is the number of requests that are currently throttled.
 	Waiting int64  `json:"waiting"`
 	Latest  string `json:"latest,omitempty"`
-	// The current usage of the matching clients, or 0 if it is not limited.
+	// The numbers of watches and sessions that the matching clients currently have. Each is 0
+	// unless this limit restricts it.
 	HasWatches  int `json:"has_watches"`
 	HasSessions int `json:"has_sessions"`
 }
@@ -108,7 +111,8 @@ func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err != nil {
-		// A 404 would make the CLI report that the server has no such endpoint.
+		// Avoid status 404 here, which would make the CLI report that the server has no such
+		// endpoint.
 		httpjson.Error(w, err, httpjson.Mapping{Err: tiers.ErrNoNode, Status: http.StatusConflict},
 			httpjson.Mapping{Err: limits.ErrTooMany, Status: http.StatusConflict})
 		return
@@ -186,7 +190,7 @@ func ParseLimit(q url.Values, now time.Time) (l gate.Limit, err error) {
 	return l, nil
 }
 
-// TrialRecord is the result of a dry run.
+// TrialRecord is the result of a dry run of a rate limit: the clients that it would have throttled.
 type TrialRecord struct {
 	Limit   gate.Limit    `json:"limit"`
 	Seconds float64       `json:"seconds"`
@@ -195,7 +199,8 @@ type TrialRecord struct {
 	Dropped int64 `json:"dropped,omitempty"`
 }
 
-// try observes requests for a while, and reports the clients that the limit would have throttled.
+// try performs a dry run of a rate limit. It observes requests for a while, and reports the clients
+// that the limit would have throttled.
 func (c *Limits) try(r *http.Request) (a TrialRecord, err error) {
 	q, length := r.URL.Query(), 10*time.Second
 	if text := q.Get("during"); text != "" {

@@ -24,8 +24,8 @@ const (
 	// maxLocks limits the locks in a response, and maxClaimants limits the holders and the waiters
 	// listed for each lock.
 	maxLocks, maxClaimants = 100, 100
-	// A survey is a scan for all locks. Its result is cached for a second, or for ten times the
-	// duration of the scan if that is longer.
+	// The result of a scan for all locks is cached for a second, or for ten times the duration of
+	// the scan if that is longer.
 	minSurveyTTL, surveyShare = time.Second, 10
 	surveyTimeout             = 5 * time.Second // bounds the reads of one survey
 	maxSurveys                = 5               // cached surveys of different paths
@@ -51,22 +51,25 @@ func (l *Locks) Start(f ContenderFinder) { l.find.Store(&f) }
 
 // ContenderFinder finds the znodes of lock holders and waiters.
 type ContenderFinder struct {
-	// within returns the subtree to scan for a search text. If nil, at always finds all contenders.
+	// within returns the subtree in which to look for locks that match a search text. If it is nil,
+	// every search covers the whole tree.
 	within func(like string) string
 	at     func(ctx context.Context, within string) (*contenders, error)
 }
 
-// contenders is a set of ephemeral znodes that includes the lock contenders.
+// contenders is a set of ephemeral znodes that includes those of all lock holders and waiters.
 type contenders struct {
 	tier  tiers.Tier // serves the paths
 	paths []string
 	at    map[tiers.SessionID]string // the member of each session, if known
 	note  string                     // describes omitted locks, if any
-	// hidden counts the unreadable znodes, contenders or not, if that is known before the survey.
+	// hidden counts the znodes that were skipped because of their ACLs, whether or not they belong
+	// to locks.
 	hidden int
 }
 
-// MemberContenders finds contenders in a member's session table.
+// MemberContenders returns a ContenderFinder for a member, which lists the ephemeral znodes of all
+// sessions.
 func MemberContenders(node *coord.Node) ContenderFinder {
 	return ContenderFinder{at: func(context.Context, string) (*contenders, error) {
 		c := &contenders{tier: tally.Below(node.Tier()), at: make(map[tiers.SessionID]string)}
@@ -132,7 +135,8 @@ func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		all.Note, all.Hidden})
 }
 
-// cachedSurvey returns a recent survey. Concurrent callers share the result.
+// cachedSurvey returns the result of a recent scan for locks, or runs a new one. Concurrent callers
+// share the result.
 func (l *Locks) cachedSurvey(ctx context.Context, like string) (LockList, error) {
 	find := l.find.Load()
 	if find == nil {

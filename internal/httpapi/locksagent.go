@@ -14,13 +14,16 @@ import (
 )
 
 const (
-	// agentLocks is the subtree that an agent scans by default. Agents have no session table.
+	// agentLocks is the subtree in which an agent looks for locks by default. Unlike a member, it
+	// cannot list the ephemeral znodes of all sessions.
 	agentLocks = "/locks"
-	// maxLockZnodes limits the znodes in a scan, and maxLockData the bytes kept of each.
+	// maxLockZnodes limits how many znodes an agent reads when it looks for locks, and maxLockData
+	// how many bytes of each it keeps.
 	maxLockZnodes, maxLockData = 200_000, 1 << 10
 )
 
-// AgentContenders finds contenders in a snapshot of one subtree, which it fetches from a member.
+// AgentContenders returns a ContenderFinder for an agent, which fetches one subtree from a member
+// and looks for locks in it.
 func AgentContenders(tree tiers.Tier) ContenderFinder {
 	return ContenderFinder{within: lockPath, at: func(
 		ctx context.Context, below string,
@@ -64,7 +67,7 @@ func lockPath(like string) string {
 	return dir
 }
 
-// treeSnapshot is a read-only copy of a subtree, used by a single survey.
+// treeSnapshot is a read-only copy of a subtree, which an agent fetches for one search for locks.
 type treeSnapshot struct {
 	tiers.Tier // provides the contracts
 
@@ -102,14 +105,15 @@ func (p *treeSnapshot) load(ctx context.Context, path string) (whole bool, err e
 	}
 }
 
-// findHidden records the children that the feed omitted. Without them, the first readable waiter
-// of a lock would appear to hold it.
+// findHidden records the children that are missing from the copy because their ACLs deny reading.
+// Without them, the first readable waiter of a lock would appear to hold it.
 func (p *treeSnapshot) findHidden(ctx context.Context, root string) error {
 	p.hidden = make(map[string]bool)
 	if _, ok := p.znodes[root]; !ok && len(p.znodes) > 0 {
 		p.hidden[root] = true
 	}
-	// The feed includes readable descendants of unreadable znodes. Drop them, parents first.
+	// The member also sends readable descendants of unreadable znodes. Drop them from the copy,
+	// parents first.
 	for _, child := range slices.Sorted(maps.Keys(p.znodes)) {
 		if _, ok := p.znodes[tiers.ParentPath(child)]; !ok && child != root {
 			delete(p.znodes, child)

@@ -32,7 +32,8 @@ func filterReadableLocks(
 		denied[path] = result
 		return result
 	}
-	// A semaphore keeps contenders in separate directories.
+	// Check each holder and waiter too, because a semaphore keeps them in separate directories with
+	// their own ACLs.
 	parentDenied := func(c lock.Claimant) bool { return isDenied(tiers.ParentPath(c.Znode)) }
 	readable = slices.DeleteFunc(all, func(x lock.Standing) bool {
 		return tiers.ValidPath(x.Path) && isDenied(x.Path) || // a lock at the root has no Path

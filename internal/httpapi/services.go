@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// drainTime bounds Drain.
+// drainTime limits how long Drain may take to mark this process's service instances as draining.
 const drainTime = 2 * time.Second
 
 // Services serves HTTP service discovery. The zero value is ready to use.

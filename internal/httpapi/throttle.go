@@ -63,8 +63,8 @@ func keepsInstance(r *http.Request) bool {
 		strings.HasPrefix(r.URL.Path, "/v1/services/")
 }
 
-// admit waits until the limits admit r. It returns a Refusal if the wait is too long, or if the
-// client disconnects.
+// admit waits until the rate limits allow r. It returns a Refusal if the wait would be too long, or
+// if the client disconnects.
 func (c *Limits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.Refusal) {
 	if !c.Gate.Any() || keepsInstance(r) {
 		return nil, nil

@@ -19,11 +19,13 @@ import (
 const (
 	// maxTableRows limits the rows of each table in a report.
 	maxTableRows = 128
-	// minAdvice is the number of findings in a report, even if fewer rows were requested.
+	// minAdvice is how many inefficient access patterns a traffic report may list, even if fewer
+	// rows were requested.
 	minAdvice = 10
-	// maxStreams limits concurrent request streams, because each one slows down clients.
+	// maxStreams limits how many callers can stream the live request log at once, because each one
+	// slows down clients.
 	maxStreams = 8
-	// flushEvery is the longest time for which a stream buffers a record.
+	// flushEvery is the longest time for which the live request log is buffered before it is sent.
 	flushEvery = 200 * time.Millisecond
 )
 
@@ -35,7 +37,8 @@ type Traffic struct {
 	streams  chan struct{}
 }
 
-// NewTraffic returns an empty Traffic. If slower is positive, requests that take longer are logged.
+// NewTraffic returns an empty Traffic. If the given duration is positive, requests that take longer
+// are logged.
 func NewTraffic(slower time.Duration, log *slog.Logger) *Traffic {
 	all := book.NewRecorder()
 	s := &Traffic{Recorder: all, Advice: advice.Beside(all), streams: make(chan struct{},
@@ -72,7 +75,8 @@ func (s *Traffic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// report returns an error if the query is invalid.
+// report builds the traffic summary that the query selects. It returns an error if the query is
+// invalid.
 func (s *Traffic) report(w http.ResponseWriter, r *http.Request) (err error) {
 	last, rows, q := time.Minute, 10, r.URL.Query()
 	if text := q.Get("last"); text != "" {

@@ -46,7 +46,8 @@ func (f *TrafficFilter) Wants(r *traffic.Request) bool {
 		(f.Slower == 0 || r.Took >= f.Slower)
 }
 
-// WantsEvent reports whether e matches. Filters on fields that events lack match no event.
+// WantsEvent reports whether the watch event e matches the filter. A filter on a field that only
+// requests have matches no event.
 func (f *TrafficFilter) WantsEvent(e *traffic.Event) bool {
 	return f.below(e.Path) && f.from(e.Client) && f.Op == "" && f.Slower == 0 && f.Tag == "" &&
 		f.Identity == ""

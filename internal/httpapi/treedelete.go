@@ -62,7 +62,8 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	}{path}, err
 }
 
-// attributedTier adds an identity to every write.
+// attributedTier adds the admin user's identity to every write, so that the version history shows
+// who made it.
 type attributedTier struct {
 	tiers.Tier
 	who tiers.Identity

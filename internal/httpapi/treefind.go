@@ -114,7 +114,7 @@ func (s *search) walk(ctx context.Context, path string) error {
 	return nil
 }
 
-// rank keeps the most recently changed results.
+// rank sorts the search results by modification, and discards all but the most recently changed.
 func (s *search) rank() {
 	slices.SortFunc(s.Znodes, func(a, b foundZnode) int {
 		if c := b.Changed.Compare(a.Changed); c != 0 {

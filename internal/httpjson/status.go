@@ -32,14 +32,15 @@ var statuses = []Mapping{
 	{tiers.ErrTooLarge, http.StatusRequestEntityTooLarge},
 }
 
-// Status returns the HTTP status for err. A status set by [WithStatus] takes precedence, followed
-// by extra, which maps the caller's own sentinel errors, and then by the shared table. All other
+// Status returns the HTTP status for err. A status set by [WithStatus] takes precedence, then the
+// caller's additional mappings, and then the mappings for the errors of package tiers. All other
 // errors, and writes with an unknown outcome, are 503.
 func Status(err error, extra ...Mapping) int {
 	if explicit, ok := errors.AsType[*statusError](err); ok {
 		return explicit.status
 	}
-	// Whatever its cause, a 4xx status would wrongly imply that the write was not applied.
+	// A write with an unknown outcome gets 503 whatever its cause, because a 4xx status would
+	// wrongly imply that it was not applied.
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
 		return http.StatusServiceUnavailable
 	}

@@ -68,7 +68,8 @@ func (d *Decoder) Bool() bool {
 	return v != nil && v[0] != 0
 }
 
-// length reads the length of a value whose elements take at least size bytes each. -1 means null.
+// length reads a length prefix, where -1 means null. It fails unless the remaining input can hold
+// that many elements of the given minimum size.
 func (d *Decoder) length(size int) int {
 	n := int(d.Int())
 	if n < -1 || n > len(d.b)/size {
@@ -111,8 +112,8 @@ func (d *Decoder) NullString() NullString {
 	return NullString{S: string(v), Valid: v != nil}
 }
 
-// count reads the length of a vector whose elements take at least size bytes each. -1 means null.
-// As in ZooKeeper, smaller numbers mean 0.
+// count reads the length of a vector, and checks it against the given minimum size of an element.
+// -1 means null. As in ZooKeeper, smaller numbers mean 0.
 func (d *Decoder) count(size int) int {
 	n := int(d.Int())
 	switch {

@@ -17,7 +17,8 @@ type NodeOp struct {
 	Watch   bool   // for exists, getData and getChildren: whether to set a watch
 }
 
-// Decode reads the record of o.Op. If it returns nil, the record was complete.
+// Decode reads the request fields for the opcode in o.Op. It returns an error if they are
+// incomplete.
 func (o *NodeOp) Decode(d *Decoder) error {
 	switch o.Op {
 	// ZooKeeper treats a null path here as invalid, not malformed
@@ -47,7 +48,7 @@ func (o *NodeOp) Decode(d *Decoder) error {
 	return d.err
 }
 
-// Append appends the record of o.Op.
+// Append appends the encoded request fields for the opcode in o.Op.
 func (o *NodeOp) Append(b []byte) []byte {
 	b = AppendString(b, o.Path)
 	switch o.Op {
@@ -88,7 +89,8 @@ func (h *MultiHeader) Decode(d *Decoder) error {
 // MultiEnd is the header that terminates the operations of a multi.
 var MultiEnd = MultiHeader{Op: OpError, Done: true, Code: -1}
 
-// Multi reads the operations of a multi request. It fails with ErrOp if allowed rejects an opcode.
+// Multi reads the operations of a multi request. It fails with ErrOp if the given filter rejects an
+// opcode.
 func (d *Decoder) Multi(allowed func(Opcode) bool) ([]NodeOp, error) {
 	var ops []NodeOp
 	for {
@@ -122,7 +124,7 @@ func AppendMulti(b []byte, ops []NodeOp) []byte {
 	return MultiEnd.Append(b)
 }
 
-// MultiWrites reports whether o may be in a multi.
+// MultiWrites reports whether the opcode o is allowed in a multi request, ZooKeeper's transaction.
 func MultiWrites(o Opcode) bool {
 	switch o {
 	case OpCreate, OpCreate2, OpCreateContainer, OpCreateTTL, OpDelete, OpSetData, OpCheck:
@@ -131,7 +133,8 @@ func MultiWrites(o Opcode) bool {
 	return false
 }
 
-// MultiReads reports whether o may be in a multiRead.
+// MultiReads reports whether the opcode o is allowed in a multiRead request, ZooKeeper's batch of
+// reads.
 func MultiReads(o Opcode) bool { return o == OpGetData || o == OpGetChildren }
 
 // AuthRequest adds a credential to the connection.
@@ -185,8 +188,8 @@ type WatchParts struct {
 	left  int // paths remaining in that list
 }
 
-// NewWatchParts validates the body of a setWatches request, or of setWatches2 if two is true, and
-// returns a reader for its watches.
+// NewWatchParts validates the body of a setWatches or setWatches2 request, and returns a reader for
+// its watches. The boolean argument selects setWatches2.
 func NewWatchParts(d *Decoder, two bool) (*WatchParts, error) {
 	p := &WatchParts{lists: 3, list: -1}
 	if two {

@@ -11,12 +11,13 @@ import (
 	"github.com/strata-coord/strata/internal/wire"
 )
 
-// ErrCorrupt indicates that an ownership file failed its checksum.
+// ErrCorrupt indicates that a file written by [Save] failed its checksum.
 var ErrCorrupt = errors.New("checksum mismatch")
 
-// Save atomically replaces the ownership file at path with a CRC-32 followed by the encoded record.
-// It does not sync. Records state facts as of a zxid, so an outdated or lost file costs
-// availability but not safety. Calls for the same path must not overlap.
+// Save atomically replaces the file at path, which records the sessions that own ephemeral znodes.
+// It writes a CRC-32 followed by the encoded record, and does not sync. A record states facts as of
+// a zxid, so an outdated or lost file costs availability but not safety. Calls for the same path
+// must not overlap.
 func Save(path string, record any) error {
 	body, err := wire.Marshal(record)
 	if err == nil {

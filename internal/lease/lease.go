@@ -13,22 +13,23 @@ import (
 	"github.com/strata-coord/strata/internal/sleepclock"
 )
 
-// Unknown returns the deadline of a session whose ownership cannot be determined. It is in the
-// distant past, so a caller that does not check for it fails closed.
+// Unknown returns the lease deadline for a session that may or may not own ephemeral znodes. It is
+// in the distant past, so a caller that does not check for it treats the session as unsafe.
 func Unknown() time.Time { return time.Unix(1, 0) }
 
 // IsUnknown reports whether deadline is [Unknown].
 func IsUnknown(deadline time.Time) bool { return deadline.Equal(Unknown()) }
 
-// Unconfirmed returns the deadline of a known owner for which no confirmed renewal is available.
-// It is in the distant past.
+// Unconfirmed returns the lease deadline for a session that owns ephemeral znodes, but has no
+// heartbeat that a quorum is known to have confirmed. It is in the distant past.
 func Unconfirmed() time.Time { return time.Unix(24*60*60, 0) }
 
-// Margin returns how long before its deadline a holder is notified, so that it has time to react.
+// Margin returns how long before a session's lease runs out its client is notified, so that the
+// client has time to react.
 func Margin(timeout time.Duration) time.Duration { return max(timeout/10, 100*time.Millisecond) }
 
-// Tracker follows the deadline of one session on behalf of its holder. It is not safe for
-// concurrent use.
+// Tracker follows the time until which one session is certain to be alive, allowing for machine
+// suspends. It is not safe for concurrent use.
 type Tracker struct {
 	deadline time.Time // the latest report other than Unknown
 

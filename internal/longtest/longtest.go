@@ -4,7 +4,7 @@ package longtest
 
 import "testing"
 
-// Require skips the test unless it was built with the tag.
+// Require skips the test unless it was built with the tag "long".
 func Require(t testing.TB) {
 	t.Helper()
 	if !enabled {
@@ -12,7 +12,8 @@ func Require(t testing.TB) {
 	}
 }
 
-// Pick returns long if the test was built with the tag, and short otherwise.
+// Pick chooses between a test parameter's values for short and long runs, by whether the build tag
+// "long" is set.
 func Pick[T any](short, long T) T {
 	if enabled {
 		return long

@@ -34,7 +34,8 @@ func EncodeList(pieces []Piece) []byte {
 	return b
 }
 
-// LaterList reports whether b is a chunk list in the format of a newer release.
+// LaterList reports whether b is a list of a large value's chunks in a format that only a newer
+// Strata version can read.
 func LaterList(b []byte) bool { return len(b) > 0 && b[0] > listVersion }
 
 // ReadList decodes a chunk list. It returns ErrList if b is invalid.

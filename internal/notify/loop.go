@@ -10,7 +10,8 @@ import (
 // Loop reloads state whenever it changes, and retries failed reloads with backoff. To avoid missing
 // a change, the caller must register its watch before or together with each read.
 type Loop struct {
-	// Wake triggers the reload that follows a successful one. It does not shorten the backoff.
+	// Wake triggers the next reload after a successful one. After a failure, it does not shorten
+	// the backoff.
 	Wake Signal
 	// Retryable selects the errors to retry. If nil, all errors are retried.
 	Retryable func(error) bool
@@ -22,9 +23,11 @@ type Loop struct {
 	Wait func(ctx context.Context, retryAfter time.Duration)
 }
 
-// Run calls reload immediately and then repeatedly, on the caller's goroutine. In order of
-// precedence, it returns reload's error if reload reports done, the context's cause if ctx is done,
-// or the first error that is not retryable.
+// Run calls the reload function immediately and then repeatedly, on the caller's goroutine. In
+// order of precedence, it stops and returns:
+//   - the function's error, which may be nil, if the function reports that it is done;
+//   - the context's cause, if ctx is done;
+//   - the first error that is not retryable.
 func (l Loop) Run(ctx context.Context, reload func() (done bool, err error)) error {
 	for {
 		done, err := reload()

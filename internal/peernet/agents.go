@@ -80,8 +80,8 @@ type tokenConn struct {
 }
 
 // AgentOf returns the identity of the agent on an accepted [Agents] stream, as a subject for the
-// ACL scheme x509. That is the subject of its certificate, or "CN=NAME" for a token. anybody is
-// true if the stream is plaintext, so that the agent is unauthenticated.
+// ACL scheme x509. That is the subject of its certificate, or "CN=NAME" for a token. The boolean
+// result is true if the stream is plaintext, so that the agent is unauthenticated.
 func AgentOf(c net.Conn) (subject string, anybody bool, err error) {
 	if t, ok := c.(tokenConn); ok {
 		return "CN=" + t.name, false, nil
@@ -136,7 +136,7 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	return nil, fmt.Errorf("%w: %s", errAgent, why)
 }
 
-// monitorToken closes s once token no longer authenticates the agent name.
+// monitorToken closes the stream s once its token no longer maps to the given agent name.
 func (p *Port) monitorToken(s secured, token, name string) tokenConn {
 	p.monitor.Add(s.NetConn(), func() error {
 		if current, ok := p.opts.AgentByToken(token); !ok || current != name {

@@ -54,7 +54,7 @@ func (p *Port) dial(ctx context.Context, proto Protocol, addr string) (net.Conn,
 	return c, err
 }
 
-// open makes a single connection attempt, with TLS if inside is true.
+// open makes a single connection attempt, with or without TLS.
 func (p *Port) open(ctx context.Context, proto Protocol, addr string, inside bool) (net.Conn, error) {
 	c, err := p.network.Dial(ctx, addr)
 	if err != nil {
@@ -78,8 +78,8 @@ func (p *Port) open(ctx context.Context, proto Protocol, addr string, inside boo
 	return stream, nil
 }
 
-// withHandshakeTimeout runs the handshake function begin on c, and interrupts it after helloTimeout
-// or when ctx is done.
+// withHandshakeTimeout runs a handshake function on c, and interrupts it after helloTimeout or when
+// ctx is done.
 func withHandshakeTimeout(ctx context.Context, c net.Conn, begin func() error) error {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err

@@ -102,7 +102,8 @@ type writer struct {
 	closed  bool // guarded by mu
 }
 
-// maxDeferral is how long a deferred frame waits to be batched with another frame.
+// maxDeferral is how long a frame that is not latency-sensitive may wait to be written together
+// with another frame.
 const maxDeferral = time.Millisecond
 
 // maxUnsent is the number of queued bytes above which senders block. maxKept is the largest buffer
@@ -170,8 +171,8 @@ func (w *writer) add(f frame) {
 	w.queue = append(append(w.queue, f.method), f.body...)
 }
 
-// push starts writing the queue. The caller writes directly if first is true and no write is in
-// progress; otherwise the background goroutine is woken. Callers hold mu.
+// push starts writing the queued frames. If the caller permits it and no write is in progress, it
+// writes on the calling goroutine; otherwise it wakes the background goroutine. Callers hold mu.
 func (w *writer) push(first bool) {
 	if first && !w.writing && w.try != nil {
 		w.writeNow()

@@ -60,9 +60,9 @@ func proof(key []byte, side string, hello, nonce []byte) []byte {
 	return m.Sum(nil)
 }
 
-// prove performs the dialer's side of the key handshake on a new stream. It returns ErrKey if no
-// key matches, errTakesTLS if both sides have certificates, ErrCertificate if the listener requires
-// a certificate that the dialer lacks, or an I/O error.
+// prove performs the dialer's side of the cluster key handshake on a new stream. It returns ErrKey
+// if no key matches, errTakesTLS if both sides have certificates, ErrCertificate if the listener
+// requires a certificate that the dialer lacks, or an I/O error.
 func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 	hello := []byte{byte(keyedStream), handshakeVersion, byte(proto), helloSize - 1: 0}
 	rand.Read(hello[3:]) // never fails
@@ -95,9 +95,10 @@ func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 	return ErrKey
 }
 
-// verify performs the listener's side of the key handshake, after the first byte has been read, and
-// returns the requested protocol. It reads nothing beyond the handshake. offer is the listener's
-// TLS marker. verify returns ErrKey or an I/O error.
+// verify performs the listener's side of the cluster key handshake, after the first byte has been
+// read, and returns the requested protocol. It reads nothing beyond the handshake. The offer
+// argument tells the dialer whether the listener accepts or requires TLS. verify returns ErrKey or
+// an I/O error.
 func verify(rw io.ReadWriter, keys Keys, offer string) (Protocol, error) {
 	hello := [helloSize]byte{byte(keyedStream)}
 	if _, err := io.ReadFull(rw, hello[1:]); err != nil {

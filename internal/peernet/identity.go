@@ -27,8 +27,9 @@ import (
 // maxIdentityRecord is the maximum encoded size of a handshake record.
 const maxIdentityRecord = 16 << 10
 
-// rejectionTTL is how long a dial that failed verification keeps failing without a new attempt.
-// Otherwise every request for a dead member would cost the new owner of its address a handshake.
+// rejectionTTL is how long dials to a member fail immediately after the process at its address
+// failed the identity check. Otherwise every request for a dead member would cost the new owner of
+// its address a handshake.
 const rejectionTTL = 250 * time.Millisecond
 
 var (
@@ -36,7 +37,8 @@ var (
 	ErrWrongMember = errors.New("address belongs to a different member")
 	// ErrRejected is returned when the peer's Verifier rejects this member.
 	ErrRejected = errors.New("peer rejected the connection")
-	// ErrNotLegacy is returned by Verifier.Probe if the peer supports the identity handshake.
+	// ErrNotLegacy is returned by Verifier.Probe if the peer is recent enough to support the
+	// identity handshake, and so must not be verified by a probe.
 	ErrNotLegacy = errors.New("peer supports the identity handshake")
 
 	errNoIdentity = errors.New("peer closed the connection during the identity handshake")
@@ -197,7 +199,7 @@ func (p *Port) acceptIdentity(c net.Conn) (net.Conn, Protocol, error) {
 	return p.verified.add(c, peer), req.Protocol, nil
 }
 
-// awaitVerifier holds an inbound stream until the member has started.
+// awaitVerifier delays an inbound stream until the local member has started and can verify peers.
 func (p *Port) awaitVerifier() error {
 	select {
 	case <-p.opts.Verifier.Ready():
@@ -209,8 +211,9 @@ func (p *Port) awaitVerifier() error {
 	}
 }
 
-// verifyPeer checks that the listener has the name that was dialed, then consults the Verifier. In
-// this order, a misdirected stream has no effect on the Verifier's state.
+// verifyPeer checks that the listener has the member name that was dialed, and only then consults
+// the Verifier. A connection that reached the wrong member therefore cannot change the Verifier's
+// state.
 func (p *Port) verifyPeer(peer Peer, dialed, listener string) error {
 	if dialed != "" && dialed != listener {
 		return fmt.Errorf("%w: expected %q, found %q", ErrWrongMember, dialed, listener)
@@ -231,7 +234,7 @@ func writeRecord(w io.Writer, record any) error {
 	return err
 }
 
-// readRecord reads one record and nothing beyond it.
+// readRecord reads one length-prefixed message of the identity handshake, and nothing beyond it.
 func readRecord(r io.Reader, record any) error {
 	var size [2]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {

@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// legacyTTL is how long dials to an address skip the identity handshake after it failed there. On a
-// slow link, a failed handshake and the fallback together would exceed DialTimeout every time.
+// legacyTTL is how long dials to an address skip the identity handshake after finding an older
+// member there that lacks it. On a slow link, a failed handshake and the fallback together would
+// exceed DialTimeout every time.
 const legacyTTL = time.Minute
 
-// dialLegacy opens a stream to a member that lacks the identity handshake, then probes the address
-// for its identity. The order matters: if the address changes owners in between, the stream leads
-// to a process that no longer has the address.
+// dialLegacy opens a stream to an older member that lacks the identity handshake, and then asks for
+// its identity on a second connection. The order matters: if the address changes owners in between,
+// the stream leads to a process that no longer has the address.
 func (p *Port) dialLegacy(ctx context.Context, to target) (net.Conn, error) {
 	c, err := p.dial(ctx, to.proto, to.addr)
 	if err != nil {
@@ -44,8 +45,8 @@ func (p *Port) acceptLegacy(proto Protocol) error {
 	return p.opts.Verifier.VerifyAnonymous()
 }
 
-// pinHost returns the address that c reached if addr has a DNS name, which could resolve to another
-// host the next time.
+// pinHost returns the IP address and port that c reached if addr has a DNS name. A second
+// connection then reaches the same host, even if the name resolves differently.
 func pinHost(addr string, c net.Conn) string {
 	if host, _, err := net.SplitHostPort(addr); err == nil && net.ParseIP(host) == nil {
 		return c.RemoteAddr().String()

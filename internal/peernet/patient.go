@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// bulk is the size in bytes from which a write, or a request that awaits its response, gets a
-	// progress-based deadline.
+	// bulk is the size in bytes from which a request counts as large, so that its deadline is
+	// extended as long as the transfer makes progress.
 	bulk = 256 << 10
 	// minPeerThroughput is the lowest assumed rate, in bytes per second, at which the peer stores
 	// or applies the data that it receives.
@@ -19,7 +19,7 @@ const (
 )
 
 // Patient wraps c so that deadlines that suit small requests also work for large ones. A large
-// write fails only if it makes no progress for the duration patience, and the read deadline is
+// write fails only if it makes no progress for the given duration, and the read deadline is
 // extended in proportion to the size of the request. Otherwise, a transfer that takes longer than
 // the fixed deadline, on a slow link or to a slow disk, could never succeed.
 func Patient(c net.Conn, patience time.Duration) net.Conn {

@@ -117,10 +117,12 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 // Addr returns the bound address, including the port that the system selected.
 func (r *Relay) Addr() net.Addr { return r.l.Addr() }
 
-// Passed returns the number of streams being forwarded, which is one per connected agent.
+// Passed returns the number of connections that the relay is forwarding to members, which is one
+// per connected agent.
 func (r *Relay) Passed() int { return len(r.slots) }
 
-// Feeds returns the listener for [Feeds] streams, which the relay serves itself.
+// Feeds returns the listener for the connections on which agents subscribe to changes. The relay
+// serves these from its own cache instead of forwarding them.
 func (r *Relay) Feeds() net.Listener { return r.feeds }
 
 // Close stops listening and closes all forwarded streams.
@@ -213,8 +215,8 @@ func (r *Relay) serve(c net.Conn) error {
 	return nil
 }
 
-// dialUpstream connects upstream, and sends the preamble followed by the stream's first byte. way
-// lists the relays that the stream has already passed, for loop detection.
+// dialUpstream connects to the next relay or member. It sends the IDs of the relays that the stream
+// has passed, for loop detection, followed by the stream's first byte.
 func (r *Relay) dialUpstream(way []byte, first Protocol) (net.Conn, error) {
 	for id := range slices.Chunk(way, idSize) {
 		if string(id) == string(r.id[:]) {
@@ -256,8 +258,8 @@ func readHops(r io.Reader) ([]byte, error) {
 	return way, err
 }
 
-// admit authenticates a feed stream and passes it to the Feeds listener. On error, the caller must
-// close c.
+// admit authenticates an agent that connects to subscribe to changes, and passes its connection to
+// the Feeds listener. On error, the caller must close c.
 func (r *Relay) admit(c net.Conn) error {
 	stream := c
 	if r.opts.Certificates != nil {

@@ -35,7 +35,8 @@ func UntilNoError(
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for err := check(); err != nil; err = check() {
-		// A select on a second timer would choose randomly when both fire at the same fake time.
+		// Compare the time instead of selecting on a timeout timer. If both timers fired at the
+		// same fake time, a select would choose between them randomly.
 		<-ticker.C
 		if time.Since(start) > timeout {
 			t.Fatalf("%s: timed out after %v: %v", description, timeout, err)

@@ -6,13 +6,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// IsPlain reports whether id is a caller's own number, rather than zero or an ID that Strata
-// assigned.
+// IsPlain reports whether id is a request ID that the caller chose, rather than zero or one that
+// Strata assigned.
 func IsPlain(id tiers.RequestID) bool { return id != 0 && id>>formShift < qualified }
 
 type recordKey struct{}
 
-// WithRecord returns a context for a write whose outcome must be recorded even if it fails.
+// WithRecord returns a context for a write whose outcome the cluster must remember even if the
+// write fails, so that it can be looked up later.
 func WithRecord(ctx context.Context) context.Context {
 	return context.WithValue(ctx, recordKey{}, true)
 }

@@ -29,27 +29,32 @@ const (
 	maxAttempt = 1<<attemptBits - 1
 	maxXid     = 1<<xidBits - 1
 
-	// maxCounterGap is the distance within which two generated IDs come from the same counter.
+	// maxCounterGap is the largest difference between two generated request IDs at which they are
+	// assumed to come from the same Counter.
 	maxCounterGap = 1 << 32
 )
 
-// Epoch identifies a run of increasing xids within a session, usually one connection. Epoch 0
-// belongs to the connection that opened the session. All others are random.
+// Epoch distinguishes the periods of a ZooKeeper session in which the client's request numbers
+// (xids) keep increasing. A period is usually one connection. Epoch 0 belongs to the connection
+// that opened the session, and all others are random.
 type Epoch uint32
 
 const restartedFlag Epoch = 1 << (epochBits - 1)
 
 func randomEpoch() Epoch { return 1 + rand.N(restartedFlag-1) }
 
-// Restarted reports whether the client is known to have restarted its xids when e began.
+// Restarted reports whether the client is known to have restarted its request numbers (xids) at the
+// beginning of this epoch.
 func (e Epoch) Restarted() bool { return e&restartedFlag != 0 }
 
-// Qualify returns the ID of the first attempt to write xid, which must satisfy IsXid, in e.
+// Qualify combines the epoch with a client's request number into a unique ID for the first attempt
+// of that write. The number must satisfy IsXid.
 func (e Epoch) Qualify(xid tiers.RequestID) tiers.RequestID {
 	return qualified<<formShift | tiers.RequestID(e)<<(xidBits+attemptBits) | xid<<attemptBits
 }
 
-// Attempts returns the IDs of all attempts to write xid in e.
+// Attempts returns the IDs that the first attempt and the retries of a write can have, given the
+// client's request number in this epoch.
 func (e Epoch) Attempts(xid tiers.RequestID) []tiers.RequestID {
 	ids := make([]tiers.RequestID, maxAttempt+1)
 	for i := range ids {
@@ -58,10 +63,12 @@ func (e Epoch) Attempts(xid tiers.RequestID) []tiers.RequestID {
 	return ids
 }
 
-// IsXid reports whether id is a plain ID in the range of ZooKeeper's xids.
+// IsXid reports whether id is an unmodified ZooKeeper request number (xid), as opposed to an ID
+// that this package built.
 func IsXid(id tiers.RequestID) bool { return id > 0 && id <= maxXid }
 
-// Split returns the epoch and xid of a qualified ID. For other IDs it returns 0, id and false.
+// Split is the inverse of Epoch.Qualify: it returns the epoch and the client's request number in
+// id. For other IDs it returns 0, id and false.
 func Split(id tiers.RequestID) (e Epoch, xid tiers.RequestID, ok bool) {
 	if id>>formShift != qualified {
 		return 0, id, false
@@ -70,8 +77,8 @@ func Split(id tiers.RequestID) (e Epoch, xid tiers.RequestID, ok bool) {
 	return e, id >> attemptBits & maxXid, true
 }
 
-// Precedes reports whether one sender assigned a to an earlier write than b. IDs of different
-// forms, epochs or counters are unordered.
+// Precedes reports whether the request IDs a and b come from the same sender, and a belongs to the
+// earlier write. IDs of different forms, epochs or counters are unordered.
 func Precedes(a, b tiers.RequestID) bool {
 	switch b >> formShift {
 	case qualified:
@@ -84,8 +91,9 @@ func Precedes(a, b tiers.RequestID) bool {
 	return a < b
 }
 
-// Retry returns the ID under which to resend a write whose ID was sealed, or 0 if id has no xid.
-// The first retries stay within Epoch.Attempts, so that a seal by xid also covers them.
+// Retry returns a new ID for resending a write after the cluster has barred its previous ID from
+// being applied. It returns 0 if id contains no client request number (xid). The first retries stay
+// within Epoch.Attempts, so that canceling a write by its xid also cancels them.
 func Retry(id tiers.RequestID) tiers.RequestID {
 	epoch, xid, ok := Split(id)
 	switch {
@@ -99,8 +107,8 @@ func Retry(id tiers.RequestID) tiers.RequestID {
 	return randomEpoch().Qualify(xid)
 }
 
-// Counter generates IDs for writes without an xid. The zero value is ready to use. It is not safe
-// for concurrent use.
+// Counter generates request IDs for writes that have no ZooKeeper request number (xid). The zero
+// value is ready to use. It is not safe for concurrent use.
 type Counter struct{ last tiers.RequestID }
 
 // Next returns a new ID.
@@ -113,8 +121,8 @@ func (c *Counter) Next() tiers.RequestID {
 	return c.last
 }
 
-// Sequence tracks the epoch of one connection. The zero value starts in epoch 0. It is not safe for
-// concurrent use.
+// Sequence observes the request numbers (xids) of one connection, and starts a new Epoch when the
+// client restarts them. The zero value starts in epoch 0. It is not safe for concurrent use.
 type Sequence struct {
 	epoch Epoch
 	last  uint32 // xid
@@ -125,8 +133,8 @@ func Resumed() Sequence {
 	return Sequence{epoch: randomEpoch(), last: 1} // xid 1 reveals a restart
 }
 
-// Observe records an xid, which must satisfy IsXid. An xid that does not increase starts a new
-// epoch.
+// Observe records the client's latest request number, which must satisfy IsXid. A number that does
+// not increase starts a new epoch.
 func (s *Sequence) Observe(xid tiers.RequestID) {
 	if uint32(xid) <= s.last {
 		s.epoch = randomEpoch() | restartedFlag
@@ -134,5 +142,5 @@ func (s *Sequence) Observe(xid tiers.RequestID) {
 	s.last = uint32(xid)
 }
 
-// Epoch returns the epoch of the last observed xid.
+// Epoch returns the Epoch that the last observed request number belongs to.
 func (s *Sequence) Epoch() Epoch { return s.epoch }

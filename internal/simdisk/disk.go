@@ -167,8 +167,8 @@ const (
 
 func (p Part) String() string { return [...]string{"the newest snapshot", "an entry of the log"}[p] }
 
-// recentEntries is the number of log entries at the tail that are never corrupted, because members
-// also hold them in memory.
+// recentEntries is the number of newest log entries that Spoil never corrupts, because members also
+// hold them in memory.
 const recentEntries = 8
 
 // damage records the corruption of one snapshot or log entry.
@@ -188,8 +188,8 @@ func (x *damage) data() []byte {
 	return b
 }
 
-// more adds a random flipped bit to x, and returns the updated record and the bit's position. x is
-// nil if data is not yet corrupt.
+// more flips one more random bit of a snapshot or log entry. It returns the updated list of flipped
+// bits and the new bit's position. x is nil if the data is not yet corrupt.
 func (x *damage) more(data []byte, r *rand.Rand) (*damage, int) {
 	if x == nil {
 		x = &damage{good: data}
@@ -232,8 +232,8 @@ func (d *Disk) Spoil(p Part) (mend func()) {
 	}
 }
 
-// reread updates the snapshot or log entry that x belongs to after x has changed. Callers hold
-// d.mu.
+// reread applies the bit flips in x to the snapshot or log entry that they belong to, after x has
+// changed. Callers hold d.mu.
 func (m *mount) reread(x *damage) {
 	data := x.data()
 	for i, s := range m.snapshots {

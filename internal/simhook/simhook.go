@@ -10,7 +10,8 @@ type Interceptor interface {
 	InterceptSessions(tiers.SafeSessions) tiers.SafeSessions
 }
 
-// Tier returns t, wrapped by network if that is an Interceptor.
+// Tier returns t wrapped for fault injection if the given network is an Interceptor, and otherwise
+// t itself.
 func Tier(network any, t tiers.Tier) tiers.Tier {
 	if i, ok := network.(Interceptor); ok {
 		return i.InterceptTier(t)
@@ -18,7 +19,8 @@ func Tier(network any, t tiers.Tier) tiers.Tier {
 	return t
 }
 
-// Sessions returns table, wrapped by network if that is an Interceptor.
+// Sessions returns the session table wrapped for fault injection if the given network is an
+// Interceptor, and otherwise the table itself.
 func Sessions(network any, table tiers.SafeSessions) tiers.SafeSessions {
 	if i, ok := network.(Interceptor); ok {
 		return i.InterceptSessions(table)

@@ -13,7 +13,8 @@ func (n *Net) SetName(name string, ips ...string) {
 	n.names[name] = slices.Clone(ips)
 }
 
-// FailName makes lookups of a name fail until restore is called, once. Failures may overlap.
+// FailName makes DNS lookups of a name fail until the returned function is called, which must
+// happen only once. If calls overlap, lookups fail until all have been undone.
 func (n *Net) FailName(name string) (restore func()) {
 	add := func(delta int) {
 		n.mu.Lock()

@@ -116,7 +116,8 @@ func (n *Net) Partition(groups ...[]string) {
 	}
 }
 
-// Bridge partitions left from right, while the bridge host can still reach both sides.
+// Bridge partitions two groups of hosts from each other, while one further host can still reach
+// both groups.
 func (n *Net) Bridge(bridge string, left, right []string) {
 	without := func(hosts []string) (rest []string) {
 		for _, h := range hosts {

@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	// Window is how long a Use is kept after its last request.
+	// Window is how long a client's statistics are kept after its last matching request.
 	Window = time.Hour
-	// maxUses limits the recorded uses. Once half of them are taken, new paths are grouped by their
-	// first component instead of their first two.
+	// maxUses limits the number of Use entries. Once half of them are taken, new paths are grouped
+	// by their first component instead of their first two.
 	maxUses = 4096
 	// maxText limits the length of a recorded path, identity or tag, in bytes.
 	maxText = 256
-	// SequentialCreate is the only Use.Operation that the eventual tier accepts, with weaker
-	// guarantees.
+	// SequentialCreate is the Use.Operation for creating a sequential znode. The eventual tier
+	// accepts it with weaker guarantees, and rejects all other recorded operations.
 	SequentialCreate = "sequential create"
 )
 
-// Use summarizes one client's requests of one kind in one part of the tree.
+// Use counts one client's requests of one kind that need the strong tier, in one part of the tree.
 type Use struct {
 	Client    string    `json:"client,omitempty"` // IP address
 	Identity  string    `json:"identity,omitempty"`
@@ -42,8 +42,8 @@ type key struct {
 	identity, tag, operation, area string
 }
 
-// Recorder is a traffic.Sink that records uses and passes all records on to another sink. It is
-// safe for concurrent use.
+// Recorder is a traffic.Sink that counts the requests that need the strong tier, and passes every
+// request on to another sink. It is safe for concurrent use.
 type Recorder struct {
 	traffic.Sink
 	started time.Time
@@ -54,7 +54,8 @@ type Recorder struct {
 	dropped time.Time // when a use was last omitted because of maxUses
 }
 
-// Beside returns a Recorder that forwards to next, which also decides on sampling.
+// Beside returns a Recorder that passes every request on to the given sink. That sink also decides
+// which requests are sampled.
 func Beside(next traffic.Sink) *Recorder {
 	return &Recorder{Sink: next, started: time.Now(), uses: make(map[key]*Use)}
 }
@@ -127,22 +128,23 @@ func ancestor(path string, depth int) string {
 	return path
 }
 
-// prune removes the uses that are older than Window. The caller holds mu.
+// prune removes the entries that have had no request for longer than Window. The caller holds mu.
 func (r *Recorder) prune(now time.Time) {
 	r.pruned = now
 	maps.DeleteFunc(r.uses, func(_ key, u *Use) bool { return now.Sub(u.Last) > Window })
 }
 
-// Report is the content of a Recorder.
+// Report lists the clients that have recently sent requests that need the strong tier.
 type Report struct {
 	Uses []Use `json:"uses,omitempty"` // in no particular order
-	// Covers is the length of the recorded period: Window, or less after a start.
+	// Covers is the length of the recorded period: Window, or less if the process started more
+	// recently.
 	Covers time.Duration `json:"covers"`
-	// Truncated is set if uses were omitted because there were too many.
+	// Truncated is set if some clients or paths are missing because the Recorder was full.
 	Truncated bool `json:"truncated,omitempty"`
 }
 
-// Report returns the uses whose path is selected by wanted.
+// Report returns the recorded statistics for the paths that the given filter accepts.
 func (r *Recorder) Report(wanted func(path string) bool) *Report {
 	now := time.Now()
 	r.mu.Lock()

@@ -9,7 +9,7 @@ import (
 // Errors lists validation errors in the order in which they were found.
 type Errors []error
 
-// AddIf appends a formatted error if wrong is true.
+// AddIf appends a formatted error if the given condition is true.
 func (m *Errors) AddIf(wrong bool, format string, args ...any) {
 	if wrong {
 		*m = append(*m, fmt.Errorf(format, args...))

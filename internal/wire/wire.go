@@ -115,7 +115,8 @@ type source struct {
 	kept []byte        // the whole message if decoded slices may alias it, otherwise nil
 }
 
-// bytes decodes a byte slice that may alias s.kept.
+// bytes decodes a byte slice. For UnmarshalKept, a large result may share memory with the input
+// message.
 func (s *source) bytes(to reflect.Value) error {
 	n, err := s.DecodeBytesLen()
 	switch {

@@ -22,8 +22,8 @@ type Wrapper struct {
 
 	HidesFeed     string
 	HidesUncopied string
-	// Routable marks a wrapper for the target of a member's route. Only these must forward watch
-	// counts and lists, because members query route targets directly.
+	// Routable is set if a member's route can point directly at the wrapper. Only such wrappers
+	// must forward watch counts and lists, because members query each route's tier for them.
 	Routable bool
 }
 
@@ -54,8 +54,8 @@ func Check(t *testing.T, wrappers ...Wrapper) {
 	}
 }
 
-// forwards reports whether wrapped has capability C. It fails the test unless the wrapper has
-// either the capability or a reason to hide it.
+// forwards reports whether the wrapper implements the optional interface C. It fails the test if
+// the wrapper neither does so nor declares a reason not to.
 func forwards[C any](t *testing.T, wrapped tiers.Tier, reasonToHide string) bool {
 	t.Helper()
 	_, ok := wrapped.(C)
@@ -67,7 +67,8 @@ func forwards[C any](t *testing.T, wrapped tiers.Tier, reasonToHide string) bool
 	return ok
 }
 
-// checkFeed verifies that a feed has exactly the permissions of a read.
+// checkFeed verifies that the wrapper passes the same caller identities for a change feed as for a
+// read.
 func checkFeed(t *testing.T, w Wrapper) {
 	p := newProbe()
 	wrapped := w.Wrap(p)
@@ -85,7 +86,8 @@ func checkFeed(t *testing.T, w Wrapper) {
 	}
 }
 
-// checkUncopied verifies that the uncached view bypasses the cache, but not the wrapper.
+// checkUncopied verifies that the tier returned by tiers.CacheBypasser skips the cache, but still
+// goes through the wrapper.
 func checkUncopied(t *testing.T, w Wrapper) {
 	p := newProbe()
 	wrapped := w.Wrap(p)
@@ -157,14 +159,15 @@ func sendRequests(t *testing.T, tier tiers.Tier) {
 	}
 }
 
-// requests is what a probe has received.
+// requests holds the calls that the fake tier, probe, has received.
 type requests struct {
 	count          int
 	reader, writer []tiers.Identity
 	ops            []tiers.Op
 }
 
-// probe is a tier with every capability. It records requests and stores no znodes.
+// probe is a fake tier that implements every optional interface. It records requests and stores no
+// znodes.
 type probe struct {
 	uncached *probe
 	seen     requests
@@ -172,7 +175,7 @@ type probe struct {
 	watches  map[tiers.Watcher]string
 }
 
-// plain hides all capabilities of a tier.
+// plain wraps a tier so that it implements none of the optional interfaces.
 type plain struct{ tiers.Tier }
 
 type watcher struct{ tiers.Watcher }

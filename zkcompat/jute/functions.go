@@ -41,14 +41,15 @@ func AppendACLs(b []byte, vs []ACL) []byte { return jute.AppendACLs(b, vs) }
 // AppendMulti appends the operations of a multi request.
 func AppendMulti(b []byte, ops []NodeOp) []byte { return jute.AppendMulti(b, ops) }
 
-// MultiWrites reports whether o may be in a multi.
+// MultiWrites reports whether the opcode o is allowed in a multi request, ZooKeeper's transaction.
 func MultiWrites(o Opcode) bool { return jute.MultiWrites(o) }
 
-// MultiReads reports whether o may be in a multiRead.
+// MultiReads reports whether the opcode o is allowed in a multiRead request, ZooKeeper's batch of
+// reads.
 func MultiReads(o Opcode) bool { return jute.MultiReads(o) }
 
-// NewWatchParts validates the body of a setWatches request, or of setWatches2 if two is true, and
-// returns a reader for its watches.
+// NewWatchParts validates the body of a setWatches or setWatches2 request, and returns a reader for
+// its watches. The boolean argument selects setWatches2.
 func NewWatchParts(d *Decoder, two bool) (*WatchParts, error) {
 	return jute.NewWatchParts(d, two)
 }

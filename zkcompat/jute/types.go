@@ -36,7 +36,7 @@ type Stat = jute.Stat
 // ACL is one entry of an access control list.
 type ACL = jute.ACL
 
-// WatcherEvent reports one change.
+// WatcherEvent is the notification that a client receives when a watch fires.
 type WatcherEvent = jute.WatcherEvent
 
 // NodeOp is a request about one znode, alone or in a multi. Op decides which fields are used.

@@ -96,7 +96,8 @@ func (e *exchange) authenticateServer(q *messages.APReq) ([]byte, error) {
 	if _, err := rand.Read(key.KeyValue); err != nil {
 		return nil, err
 	}
-	// The library omits a sequence number of zero, which some clients require to be present.
+	// Never use sequence number zero: the Kerberos library would omit the field, which some clients
+	// require.
 	e.context.key, e.context.flags, e.context.sendSeq = key, wrapAcceptorSubkey, 1
 	rep, err := messages.NewAPRep(q.Ticket.DecryptedEncPart.Key, messages.EncAPRepPart{
 		CTime: q.Authenticator.CTime.UTC(), Cusec: q.Authenticator.Cusec,

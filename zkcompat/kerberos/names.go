@@ -43,7 +43,8 @@ type nameMapper struct {
 func (m *nameMapper) identity(p principal, defaultRealm string) string {
 	id, ok := m.shortName(p, defaultRealm)
 	if !ok {
-		// ZooKeeper falls back to the authorization ID, which its clients set to their principal.
+		// If no rule matches, use the complete principal. ZooKeeper falls back to the SASL
+		// authorization ID, which its clients set to their principal.
 		return p.String()
 	}
 	if len(p.components) == 2 && !m.removeHost {

@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// maxReplayEntries limits the authenticators that an acceptor remembers.
+	// maxReplayEntries limits how many Kerberos authenticators the server remembers to detect
+	// replayed logins.
 	maxReplayEntries = 1 << 19
 	// maxReplayEntriesPerClient prevents one principal from filling the cache and locking out the
 	// others.

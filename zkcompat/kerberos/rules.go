@@ -80,7 +80,8 @@ func compileRule(m []string) (r rule, err error) {
 	if r.pattern, err = compileJava(pattern); err != nil {
 		return r, err
 	}
-	// Java replaces an empty match that directly follows another match, and Go does not.
+	// Reject a global pattern that can match the empty string. Java replaces an empty match that
+	// directly follows another match, and Go does not.
 	if r.global && replacement != "" && r.pattern.MatchString("") {
 		return r, errors.New("with the flag g, the pattern must not match the empty string: " +
 			"remove the flag, or use + instead of *")

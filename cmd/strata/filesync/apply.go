@@ -28,7 +28,7 @@ func (s *Syncer) apply(ctx context.Context, changes []*change, hasFallback bool)
 	if cause == nil {
 		return removeBackups(files)
 	}
-	// Roll back even if the marker cannot be written, as on a full disk.
+	// Restore the previous files even if the pending reload cannot be recorded, as on a full disk.
 	cause = errors.Join(cause, markReloadPending(files))
 	if err := restoreBackups(files); err != nil {
 		return errors.Join(cause, err)

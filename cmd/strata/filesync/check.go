@@ -10,8 +10,8 @@ import (
 // maxCheckOutput is the number of trailing bytes kept of a check's output.
 const maxCheckOutput = 64 << 10
 
-// invalidContent is text that common configuration parsers reject. validate uses it to test whether
-// the main file includes a fragment.
+// invalidContent is text that common configuration parsers reject. validate substitutes it for a
+// file to test whether the check of the main configuration file also parses that file.
 const invalidContent = "}]) strata include probe \x00 \"\n"
 
 // validate runs the check command on every candidate.

@@ -27,10 +27,12 @@ func (c *content) size() int64 {
 	return int64(len(c.data))
 }
 
-// rehashInterval is how long a large file is trusted while its inode, size and mtime are unchanged.
+// rehashInterval is how often a large file is hashed again to detect edits, as long as its inode,
+// size and mtime are unchanged.
 const rehashInterval = time.Hour
 
-// verification records that a file matched a large value.
+// verification records when a file was last found equal to a large znode value, to avoid hashing it
+// on every sync.
 type verification struct {
 	manifest []byte
 	info     fs.FileInfo
@@ -64,7 +66,8 @@ func (f *managedFile) matches(
 	return same, err
 }
 
-// write writes the content to w. Chunks that file already contains are not downloaded.
+// write writes the content to w. For a large value, it reuses the chunks that the existing file
+// contains instead of downloading them.
 func (c *content) write(ctx context.Context, t tiers.Tier, w io.Writer, file string) error {
 	if c.largePath == "" {
 		_, err := w.Write(c.data)

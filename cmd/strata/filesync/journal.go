@@ -94,8 +94,8 @@ func restoreBackup(file string) error {
 	return err
 }
 
-// recoverInterrupted rolls back an unfinished update. The service may have loaded either version,
-// so a reload becomes pending.
+// recoverInterrupted rolls back a file update that a crash interrupted. The service may have loaded
+// either version, so it is marked as needing a reload.
 func (s *Syncer) recoverInterrupted() error {
 	var files []string
 	for _, f := range s.files {

@@ -24,7 +24,8 @@ func rejectNullOutput(t *template.Template) {
 	}
 }
 
-// guardActions appends nullGuard to every pipeline whose result is printed.
+// guardActions makes every template action that prints a value first pass it to the nullGuard
+// function, which rejects missing values.
 func guardActions(lists ...*parse.ListNode) {
 	for _, list := range lists {
 		if list == nil {

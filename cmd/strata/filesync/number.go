@@ -31,8 +31,8 @@ func (n spelledNumber) MarshalJSON() ([]byte, error) { return json.Marshal(n.val
 
 func (n spelledNumber) MarshalYAML() (any, error) { return n.value, nil }
 
-// addSpellings replaces the numbers in value, in place, with spelledNumbers that keep their source
-// text from spelled. Zero stays a plain number, because a struct is always true in a template
+// addSpellings replaces the numbers in a decoded document, in place, with spelledNumbers that print
+// as they were written. Zero stays a plain number, because a struct is always true in a template
 // condition.
 func addSpellings(value, spelled any) any {
 	switch spelled := spelled.(type) {
@@ -61,7 +61,8 @@ func stripSpelling(v any) any {
 	return v
 }
 
-// adaptNumberFunctions makes arithmetic and comparisons accept every number of a document.
+// adaptNumberFunctions makes the template functions for arithmetic and comparison accept integers,
+// floats and spelledNumbers alike.
 func adaptNumberFunctions(f template.FuncMap) {
 	for name := range strings.FieldsSeq("int int64 float64 add add1 sub mul div mod addf add1f " +
 		"subf mulf divf biggest max min maxf minf ceil floor round kindOf kindIs typeOf typeIs") {

@@ -11,7 +11,8 @@ import (
 // pendingFile is a hidden temporary file in the directory of its destination.
 type pendingFile struct{ file *atomicfile.File }
 
-// newPendingFile prepares a replacement for file. It is private until write returns.
+// newPendingFile creates a temporary file that will replace the given file. Only its owner can read
+// it until write returns.
 func newPendingFile(file string, p attributes, write func(io.Writer) error) (*pendingFile, error) {
 	f, err := atomicfile.Create(file, "."+filepath.Base(file)+"*")
 	if err != nil {

@@ -18,7 +18,7 @@ type attributes struct {
 	uid, gid int
 }
 
-// inherit fills in the unspecified attributes.
+// inherit replaces an unspecified mode, owner or group with the one from the given attributes.
 func (a *attributes) inherit(from attributes) {
 	if a.mode == 0 {
 		a.mode = from.mode
@@ -31,7 +31,8 @@ func (a *attributes) inherit(from attributes) {
 	}
 }
 
-// managedFile is a sync target, together with the state that is kept between passes.
+// managedFile is a file that a Syncer keeps up to date, together with the state that it retains
+// between syncs.
 type managedFile struct {
 	Target
 
@@ -73,7 +74,7 @@ func resolveLinks(file string) (string, error) {
 	return filepath.Join(dir, filepath.Base(file)), err
 }
 
-// plan compares the disk with desired, which has one entry per file. It writes nothing.
+// plan returns the changes that would give each file its desired content. It writes nothing.
 func (s *Syncer) plan(ctx context.Context, desired []content) (changes []*change, err error) {
 	for i, f := range s.files {
 		c, err := s.planFile(ctx, f, desired[i])
@@ -87,7 +88,7 @@ func (s *Syncer) plan(ctx context.Context, desired []content) (changes []*change
 	return changes, nil
 }
 
-// planFile returns nil if f is up to date.
+// planFile returns the change that f needs, or nil if f is up to date.
 func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) (*change, error) {
 	if info, err := os.Stat(filepath.Dir(f.File)); err == nil && info.IsDir() {
 		f.dirAttrs = new(attributesOf(info))
@@ -115,7 +116,8 @@ func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) 
 	case c.to.mode == 0:
 		c.to.mode = 0o644
 	case desired.protected && s.cfg.Mode == 0 && c.to.mode&0o004 != 0 && !f.warned:
-		// Tightening the mode could lock out a service that runs as another user.
+		// Keep the existing mode, because tightening it could lock out a service that runs as
+		// another user.
 		f.warned = true
 		s.cfg.Logger.Warn("the file is world-readable, but its znode is protected by an ACL: "+
 			"chmod the file or set --mode",

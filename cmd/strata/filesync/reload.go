@@ -94,8 +94,9 @@ func readPIDFile(file string) (pidState, error) {
 	return pidState{int(pid), info.ModTime().UnixNano()}, nil
 }
 
-// sendSignal signals the service. A stopped service is not an error, but the signal remains
-// outstanding, because a service that is starting may already have read the previous files.
+// sendSignal sends the reload signal to the service. If the service is not running, that is not an
+// error, but the signal is sent later: a service that is starting may already have read the
+// previous files.
 func (s *Syncer) sendSignal() error {
 	state, err := readPIDFile(s.cfg.PIDFile)
 	if err != nil {
@@ -120,8 +121,8 @@ func (s *Syncer) sendSignal() error {
 	return nil
 }
 
-// findService reports whether there is a process to monitor. It consults the PID file if no signal
-// has identified one, as when the files were already up to date.
+// findService reports whether the process ID of the running service is known. It consults the PID
+// file if no signal has been sent yet, as when the files were already up to date.
 func (s *Syncer) findService() bool {
 	if s.servicePID == 0 && s.unsignaled == nil {
 		state, err := readPIDFile(s.cfg.PIDFile)

@@ -52,7 +52,8 @@ func (s *Syncer) renderFiles(r *renderer) (desired []content, err error) {
 	return desired, nil
 }
 
-// renderer reads from the cluster for one rendering and records the dependencies.
+// renderer computes the content of the files once, and records which znodes it has read so that
+// they can be watched.
 type renderer struct {
 	ctx     context.Context
 	tree    discovery.Reader
@@ -64,7 +65,8 @@ type renderer struct {
 	protected          bool // the current target has read a protected value
 }
 
-// aclState caches whether a znode is protected. It is valid while the znode's Stat is unchanged.
+// aclState caches whether a znode's ACL restricts reading. It is valid while the znode's Stat is
+// unchanged.
 type aclState struct {
 	stat      tiers.Stat
 	protected bool
@@ -93,7 +95,8 @@ func (r *renderer) renderTarget(t Target, valueIsTemplate bool) (c content, err 
 	return c, err
 }
 
-// read is linearizable, so that a lagging member cannot revert a file to an earlier value.
+// read performs a linearizable read, so that a lagging member cannot revert a file to an earlier
+// value.
 func (r *renderer) read(path string, want tiers.Want) (tiers.View, error) {
 	if !tiers.ValidPath(path) {
 		return tiers.View{}, fmt.Errorf("%q: want the path of a znode, like /config/limits", path)
@@ -102,7 +105,7 @@ func (r *renderer) read(path string, want tiers.Want) (tiers.View, error) {
 	return r.view.Read(r.ctx, tiers.Query{Path: path, Want: want, Fresh: true})
 }
 
-// readData returns a znode's data and records whether it is protected.
+// readData returns a znode's data, and records whether its ACL restricts reading.
 func (r *renderer) readData(path string) ([]byte, error) {
 	v, err := r.read(path, tiers.WantData)
 	if err != nil {
@@ -152,7 +155,7 @@ func (r *renderer) children(path string) ([]string, error) {
 // services returns the instances that accept requests, sorted by ID.
 func (r *renderer) services(path string) (in []*discovery.Instance, err error) {
 	r.used[dependency{path, tiers.ScopeRecursive}] = struct{}{}
-	// Also watch the service settings, where drains are stored.
+	// Also watch the service's settings, which record the instances that an operator is draining.
 	r.used[dependency{tiers.OwnPath + "/services", tiers.ScopeRecursive}] = struct{}{}
 	w, err := discovery.Watch(r.ctx, r.tree, path)
 	if err != nil {

@@ -18,8 +18,8 @@ func (t shadowTree) path(file string) string { return filepath.Join(string(t), f
 
 func (t shadowTree) remove() error { return os.RemoveAll(string(t)) }
 
-// build creates the tree. The main file is copied even if it is unchanged, because a check may
-// resolve links before it looks for includes.
+// build creates the shadow directory with the new files. The main configuration file is copied even
+// if it is unchanged, because a check may resolve links before it looks for includes.
 func (t shadowTree) build(changes []*change, main string) error {
 	if err := t.remove(); err != nil {
 		return err
@@ -46,8 +46,8 @@ func (t shadowTree) build(changes []*change, main string) error {
 	return nil
 }
 
-// createDir mirrors dir and its ancestors. Other users can enter only the mirrors of public
-// directories.
+// createDir recreates dir and its ancestors in the shadow directory. Other users can enter a copy
+// only if the original is public.
 func (t shadowTree) createDir(dir string, created map[string]bool) error {
 	if created[dir] {
 		return nil
@@ -81,7 +81,7 @@ func (t shadowTree) linkEntries(dir string) error {
 	return nil
 }
 
-// replace sets the content of a candidate's copy.
+// replace sets the content of a file's copy in the shadow directory.
 func (t shadowTree) replace(file, text string, attrs attributes) error {
 	p, err := newPendingFile(t.path(file), attrs, func(w io.Writer) error {
 		_, err := io.WriteString(w, text)

@@ -43,7 +43,7 @@ type Config struct {
 	Targets []Target
 	Render  bool // treat znode values as templates
 	// Mode is the mode of all files. If zero, existing files keep their mode and new files get
-	// 0644, or 0600 if they are rendered from a protected value.
+	// 0644, or 0600 if they are rendered from a znode that is not world-readable.
 	Mode fs.FileMode
 	// Owner is USER or USER:GROUP. If empty, existing files keep their owner.
 	Owner      string
@@ -83,8 +83,8 @@ type Syncer struct {
 	protected bool                // a value that is not world-readable has been read
 	lastGood  []content           // content from the last successful pass, or nil
 	reloaded  bool                // the current pass has attempted a reload
-	// unsignaled is the state of the PID file when a signal last found no process. It is nil if no
-	// signal is outstanding.
+	// unsignaled is the state of the PID file when the reload signal last could not be sent because
+	// the service was not running. It is nil if no signal remains to be sent.
 	unsignaled *pidState
 	servicePID int // the monitored process; 0 if none is known to be running
 }
@@ -146,8 +146,8 @@ func (s *Syncer) Diff(ctx context.Context) (string, error) {
 
 // Sync reconciles the files once and returns those that it updated.
 func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
-	// Check for an exit before reloading, because a supervisor may already have replaced the
-	// process.
+	// Check whether the service has exited before reloading it, because a supervisor may already
+	// have replaced the process.
 	if s.serviceExited() {
 		s.cfg.Logger.Warn("service exited", "pid", s.servicePID, "pid_file", s.cfg.PIDFile)
 		s.values.Tell(ctx, fmt.Errorf("%w: process %d exited", config.ErrServiceDown, s.servicePID))
@@ -197,7 +197,7 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	return changed, err
 }
 
-// converge makes the files equal to desired.
+// converge updates the files that differ from their desired content.
 func (s *Syncer) converge(ctx context.Context, desired []content) (changed []string, err error) {
 	if err := s.recoverInterrupted(); err != nil {
 		return nil, err
@@ -240,8 +240,8 @@ func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err e
 	}
 	s.watches = newWatchSet(s.cfg.Tree.Tier())
 	defer s.watches.close()
-	// Share one Reader across passes, because a rollout treats a closed Reader as a failed canary
-	// host.
+	// Use one Reader for all syncs, because a staged rollout treats a closed Reader as a failed
+	// canary host.
 	stages := notify.NewSignal()
 	s.values = config.NewReader(s.cfg.Tree, stages)
 	defer s.values.Close()

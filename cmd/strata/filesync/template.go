@@ -156,8 +156,9 @@ type redactedError struct {
 func (e *redactedError) Error() string { return e.message }
 func (e *redactedError) Unwrap() error { return e.cause }
 
-// redact reduces a template error to its position and a reason that cannot quote a value. Any
-// function may echo its arguments, so only known reasons and literals of publicText are kept.
+// redact reduces a template error to its position and a reason that cannot reveal a secret value.
+// Any template function may echo its arguments, so only known messages and literals that occur in
+// publicText are kept.
 func redact(err error, name, publicText string) error {
 	prefix := "template: " + name
 	rest := strings.TrimPrefix(err.Error(), prefix)

@@ -14,7 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// aliveFile lists the guest sessions. Its modification time is when the member last ran.
+// aliveFile lists the sessions that this member hosts but that other members opened. Its
+// modification time is when the member last ran.
 const aliveFile = "alive"
 
 // AliveInterval is how often a running member calls RecordAlive.
@@ -23,12 +24,13 @@ const AliveInterval = time.Second
 // LastAlive returns when the previous run last called RecordAlive, or zero if that is unknown.
 func (d *Dir) LastAlive() time.Time { return d.lastAlive }
 
-// Guests returns the sessions that the previous run last passed to RecordAlive.
+// Guests returns the sessions that this member hosted before its restart but had not opened itself,
+// as last saved by RecordAlive.
 func (d *Dir) Guests() []tiers.SessionID { return d.guests }
 
-// RecordAlive records, for the next start, that the member is running and which sessions of other
-// members it hosts. The record is replaced atomically but deliberately not synced: it is written up
-// to once per AliveInterval, and losing it only costs sessions that own nothing.
+// RecordAlive saves, for the next start, that the member is running now and which sessions of other
+// members it hosts. The file is replaced atomically but deliberately not synced: it is written up
+// to once per AliveInterval, and losing it can only expire sessions that own no ephemeral znodes.
 func (d *Dir) RecordAlive(guests []tiers.SessionID) error {
 	path := filepath.Join(d.path, aliveFile)
 	now := time.Now()
@@ -53,7 +55,7 @@ func (d *Dir) RecordAlive(guests []tiers.SessionID) error {
 	return nil
 }
 
-// readAlive loads the record of the previous run.
+// readAlive loads the time and the sessions that RecordAlive saved before the last restart.
 func (d *Dir) readAlive() error {
 	path := filepath.Join(d.path, aliveFile)
 	info, err := os.Stat(path)

@@ -22,14 +22,15 @@ const clusterFormat = 1
 // tree, so that a starting member has it before it contacts any peer, and without a quorum. It is
 // first written when the member has been assigned its number.
 type ClusterIdentity struct {
-	// Member is the Meta.Identity of the directory that the file belongs to.
+	// Member is the random ID of the data directory that this file belongs to; see Meta.Identity.
 	Member string `json:"member"`
 	// Cluster is ClusterID(Key). It is empty after a recovery, until the next start reads the new
 	// cluster's key from the tree.
 	Cluster string `json:"cluster,omitempty"`
 	// Key is the cluster's secret. The first leader generates it, and it never changes.
 	Key []byte `json:"key,omitempty"`
-	// Number is the member's permanent number. If it is 0, only the tree has the number.
+	// Number is the member's permanent server ID. If it is 0, the ID must be read from the
+	// replicated tree.
 	Number uint32 `json:"number,omitempty"`
 	// Settings are the encoded cluster-wide settings.
 	Settings json.RawMessage `json:"settings,omitempty"`
@@ -72,8 +73,8 @@ func encodeIdentity(c *ClusterIdentity) ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-// DecodeIdentity parses ClusterFile and verifies that it belongs to the directory whose
-// Meta.Identity is member.
+// DecodeIdentity parses the content of ClusterFile, and verifies that it belongs to the data
+// directory with the given Meta.Identity.
 func DecodeIdentity(b []byte, member string) (*ClusterIdentity, error) {
 	var t clusterEnvelope
 	if err := json.Unmarshal(b, &t); err != nil {
@@ -168,7 +169,8 @@ func (d *Dir) CheckState() error {
 	return nil
 }
 
-// LostStateError returns ErrLostState with the given evidence and the remedies.
+// LostStateError returns ErrLostState with a message that explains how the missing Raft state was
+// detected and how to recover.
 func (d *Dir) LostStateError(what string) error {
 	alone := "restore a backup into an empty directory"
 	if _, err := os.Stat(filepath.Join(d.path, StrongDir)); err == nil {

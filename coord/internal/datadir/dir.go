@@ -24,10 +24,12 @@ import (
 )
 
 const (
-	// baseFormat is the format of release 0.1.0. A directory keeps it at feature level 0.
+	// baseFormat is the directory format of release 0.1.0. A directory keeps it until the cluster
+	// enables the features of a later release.
 	baseFormat = 1
-	// LevelFormat is the format above level 0. It makes release 0.1.0 reject the directory as too
-	// new before it reads data that it cannot decode.
+	// LevelFormat is the directory format once the cluster has enabled features that release 0.1.0
+	// lacks. It makes that release reject the directory as too new before it reads data that it
+	// cannot decode.
 	LevelFormat = 2
 )
 
@@ -81,7 +83,8 @@ type Meta struct {
 	// Identity is 16 random bytes in hexadecimal. It identifies the directory, even if its member
 	// is renamed.
 	Identity string `json:"identity"`
-	// Promised is the only member whose bootstrap this member may take part in.
+	// Promised names the member with which this one has agreed to bootstrap a cluster. It may
+	// bootstrap with no other.
 	Promised string `json:"promised,omitempty"`
 	// Joining is the ID of a cluster that the member found while it was empty. If it is set, the
 	// member never takes part in a bootstrap.
@@ -139,7 +142,8 @@ func (d *Dir) Path() string { return d.path }
 // IsNew reports whether the directory does not belong to a member yet.
 func (d *Dir) IsNew() bool { return d.isNew }
 
-// Claim durably initializes a new directory. In an existing one, it removes temporary files.
+// Claim makes the directory ready for its member: it durably initializes a new directory, and
+// removes temporary files from an existing one.
 func (d *Dir) Claim() error {
 	if !d.isNew {
 		return d.removeSpools()
@@ -293,7 +297,7 @@ func (d *Dir) Meta() Meta {
 	return d.meta
 }
 
-// removeSpools removes the files of interrupted restores.
+// removeSpools removes the temporary backup copies that interrupted restores have left.
 func (d *Dir) removeSpools() error {
 	names, err := filepath.Glob(filepath.Join(d.path, SpoolPattern))
 	for _, name := range names {

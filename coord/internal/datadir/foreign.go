@@ -21,8 +21,8 @@ var volumeFiles = []string{
 	"System Volume Information", "$RECYCLE.BIN",
 }
 
-// IsEmpty reports whether a directory contains only volumeFiles, the lock file and an agent's disk
-// cache.
+// IsEmpty reports whether a directory has no member data. It may contain the lock file, an agent's
+// disk cache, and entries that file systems create, such as lost+found.
 func IsEmpty(entries []fs.DirEntry) bool {
 	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		return e.Name() != lockFile && e.Name() != disk.Folder &&

@@ -12,8 +12,8 @@ func IsInstance(path string) bool {
 	return err == nil
 }
 
-// RoleError reports that the directory at path holds the data of owner, a node with another role.
-// The error matches ErrForeignDir, but does not include its text.
+// RoleError returns the error for a data directory that belongs to a node with a different role,
+// which owner describes. The error matches ErrForeignDir, but does not include its text.
 func RoleError(path, owner, remedy string) error { return &roleError{path, owner, remedy} }
 
 type roleError struct{ path, owner, remedy string }

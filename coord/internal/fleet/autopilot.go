@@ -17,8 +17,9 @@ const (
 	fastCheckInterval = 50 * time.Millisecond
 )
 
-// autopilot maintains the configured number of voters in a fleet while its member is the leader.
-// Its state is rebuilt after each election, and a quorum commits each change.
+// autopilot promotes and removes instances to maintain the configured number of voters. It acts
+// only while its member is the leader. Its state is rebuilt after each election, and a quorum
+// commits each change.
 type autopilot struct {
 	instance  *Instance
 	member    Member
@@ -43,7 +44,8 @@ func newAutopilot(i *Instance, m Member) *autopilot {
 	return ap
 }
 
-// reset discards the leader's state, except for the addresses that the next census needs.
+// reset discards what the autopilot learned as the leader. It keeps only the instances' addresses,
+// to probe them if this member is elected again.
 func (ap *autopilot) reset() {
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
@@ -53,7 +55,8 @@ func (ap *autopilot) reset() {
 	ap.downSince, ap.voterSince = nil, nil
 }
 
-// run adjusts the voters until ctx is done or the fleet halts.
+// run adds and removes voters until ctx is done, or until the leader decides that all instances are
+// shutting down.
 func (ap *autopilot) run(ctx context.Context) {
 	for pause := checkInterval; ; {
 		select {
@@ -84,7 +87,8 @@ func (ap *autopilot) run(ctx context.Context) {
 	}
 }
 
-// apply makes at most one change.
+// apply makes at most one change to the voters: it recruits or removes a member, transfers
+// leadership, or lets all voters stop.
 func (ap *autopilot) apply(ctx context.Context, o *observation, step Step) error {
 	switch {
 	case o.stray != "":
@@ -102,7 +106,7 @@ func (ap *autopilot) apply(ctx context.Context, o *observation, step Step) error
 	return nil
 }
 
-// recruit requests that an instance start a member, which is promoted once it has caught up.
+// recruit asks the named instance to start a member, which becomes a voter once it has caught up.
 func (ap *autopilot) recruit(ctx context.Context, name string) {
 	ap.mu.Lock()
 	r := ap.reports[name]
@@ -112,8 +116,9 @@ func (ap *autopilot) recruit(ctx context.Context, name string) {
 	}
 	addr := r.Address
 	ap.mu.Unlock()
-	// During a scale-down, gossip lists many members that have exited. The instance would spend
-	// the handover's deadline on connection timeouts, so it only receives reachable voters.
+	// Send the instance only the reachable voters. During a scale-down, gossip lists many members
+	// that have exited, and connection timeouts would use up the time in which a stopping voter
+	// must be replaced.
 	var voters []string
 	for _, m := range ap.member.Roster().Seats() {
 		if m.Votes && !ap.downFor(m.Name, 0) {
@@ -136,7 +141,8 @@ func (ap *autopilot) recruit(ctx context.Context, name string) {
 	ap.log.Info("asked an instance to take a vote", "instance", name, "zone", r.Zone)
 }
 
-// remove evicts another member and updates its record. See Manager.Evict.
+// remove removes another member from the cluster, and notes that in the leader's record of its
+// instance. See Manager.Evict.
 func (ap *autopilot) remove(ctx context.Context, name string) error {
 	return ap.member.Manager().Evict(ctx, name, func(hadVote bool) {
 		ap.mu.Lock()
@@ -168,7 +174,8 @@ func (ap *autopilot) transferLeadership(ctx context.Context, successors []string
 	me.Peers = ap.peerAddresses()
 	ap.mu.Unlock()
 	forEachAddress(ctx, addrs, func(addr string) {
-		// On failure, the voter still has the list from its last report.
+		// Ignore a failure, because the voter still has the list of instances from its last status
+		// exchange with the leader.
 		_ = ap.instance.peers.callJSON(ctx, peerrpc.MethodStatus, addr, &me, nil)
 	})
 	return ap.member.Manager().StepDown(ctx, voters)

@@ -14,15 +14,16 @@ import (
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
 )
 
-// paxosRequest is the JSON request of peerrpc.MethodPaxos. Without Founders, it requests a promise.
-// With Founders, it requests their acceptance or, if Decided is set, announces the result.
+// paxosRequest is the JSON request of peerrpc.MethodPaxos, by which instances choose the first
+// voters (Founders). Without Founders, it is a Paxos prepare request. With Founders, it is an
+// accept request or, if Decided is set, announces the result.
 type paxosRequest struct {
 	Ballot   Ballot    `json:"ballot"`
 	Founders []Founder `json:"founders,omitempty"`
 	Decided  bool      `json:"decided,omitempty"`
 }
 
-// paxosResponse is a seed's response to a paxosRequest.
+// paxosResponse is an acceptor's response to a paxosRequest.
 type paxosResponse struct {
 	Name     string   `json:"name"`
 	Yes      bool     `json:"yes"`
@@ -34,10 +35,11 @@ type paxosResponse struct {
 // errHasCluster aborts a bootstrap because an instance knows of a cluster.
 var errHasCluster = errors.New("a cluster already exists")
 
-// propose runs both phases of Paxos among the seeds, and notifies the chosen founders.
+// propose chooses the first voters by running both phases of Paxos among the seeds (the instances
+// at the Join addresses), and then notifies those voters.
 func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority int) error {
-	// The ballot has this instance's name and exceeds all that it has seen. The promise is durable,
-	// so no ballot is used twice.
+	// Pick a ballot that is higher than any seen so far and includes this instance's name. Saving
+	// it first ensures that no ballot is used twice.
 	var ballot Ballot
 	err := e.instance.dir.Update(func(s *State) bool {
 		ballot = Ballot{Round: s.Acceptor.Promised.Round + 1, By: s.Name}
@@ -52,8 +54,8 @@ func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority 
 	}
 	founders := lastAccepted(slices.Collect(maps.Values(promised)))
 	for name, s := range seeds {
-		// A seed that runs a member proves an earlier decision, even if the other seeds have lost
-		// their record of it.
+		// A seed that already runs a member proves that voters were chosen earlier, even if the
+		// other seeds have lost their Paxos state. Abort unless this proposal includes it.
 		if s.Votes &&
 			!slices.ContainsFunc(founders, func(f Founder) bool { return f.Name == name }) {
 			return fmt.Errorf("instance %s is already a cluster member: %w", name, errHasCluster)
@@ -82,8 +84,8 @@ func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority 
 	return nil
 }
 
-// poll sends q to all seeds and returns the states of those that agree. It returns an error unless
-// they are a majority.
+// poll sends a Paxos request to all seed instances, and returns the Paxos states of those that
+// agree. It returns an error unless they are a majority.
 func (e *exchange) poll(
 	ctx context.Context, seeds map[string]seed, majority int, q *paxosRequest,
 ) (map[string]Acceptor, error) {
@@ -123,8 +125,8 @@ func (e *exchange) poll(
 		len(yes), majority))...)
 }
 
-// chooseFounders selects up to Config.Voters of the seeds that have promised, spread over the
-// zones.
+// chooseFounders selects up to Config.Voters first voters, spread over the zones, from the
+// instances that answered the first phase of Paxos.
 func (e *exchange) chooseFounders(
 	seeds map[string]seed, promised map[string]Acceptor,
 ) (founders []Founder) {
@@ -175,8 +177,8 @@ func (e *exchange) handlePaxos(_ context.Context, _ net.Addr, body []byte) ([]by
 	return json.Marshal(&a)
 }
 
-// becomeFounder accepts a vote as one of the first voters. It fails if this instance is not among
-// them or already knows a cluster.
+// becomeFounder makes this instance one of the first voters of a new cluster. It fails if the
+// instance was not chosen, or already knows a cluster.
 func (i *Instance) becomeFounder(founders []Founder) error {
 	if !slices.ContainsFunc(founders, func(f Founder) bool { return f.Name == i.name }) {
 		return fmt.Errorf("instance %s is not one of the initial voters", i.name)

@@ -15,8 +15,8 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// BootstrapDelay is how long the conditions for a bootstrap must hold before an instance proposes
-// one. The instances of an existing cluster contact the seeds more often than that.
+// BootstrapDelay is how long an instance must see no sign of an existing cluster before it proposes
+// a new one. An existing cluster contacts the Join addresses more often than that.
 const BootstrapDelay = 3 * time.Second
 
 // bootstrapState tracks whether an instance that knows no cluster may bootstrap one.
@@ -25,11 +25,13 @@ type bootstrapState struct {
 	eligibleSince time.Time
 
 	mu sync.Mutex // guards the fields below
-	// cleared is set if the latest check found no reason to reject another seed's proposal.
+	// cleared is set if the latest check found no reason to reject another instance's proposal to
+	// bootstrap a cluster.
 	cleared bool
 	// reason describes what the bootstrap is waiting for, if anything.
 	reason string
-	// evidence describes a cluster of plain members found at a seed address. It is never reset.
+	// evidence describes a cluster without Role Auto that was found at a Join address, which rules
+	// out a bootstrap. It is never reset.
 	evidence error
 }
 
@@ -54,9 +56,9 @@ func (e *exchange) waitingFor() string {
 	return e.bootstrap.reason
 }
 
-// tryBootstrap proposes the first voters if this instance is a seed, a bootstrap is safe, and the
-// seeds before it have had their turn. See Acceptor for why concurrent proposals yield one
-// cluster.
+// tryBootstrap proposes the first voters of a new cluster, if that is safe and this instance is at
+// one of the Join addresses. These instances take turns to propose. See Acceptor for why concurrent
+// proposals still yield one cluster.
 func (e *exchange) tryBootstrap(ctx context.Context) {
 	f := &e.bootstrap
 	set := e.instance.seeds.resolve(ctx)
@@ -89,8 +91,8 @@ func (e *exchange) tryBootstrap(ctx context.Context) {
 	}
 }
 
-// checkBootstrap reports whether the conditions for a bootstrap hold, and records the reason if
-// they do not. missing is the number of additional seeds needed for a majority.
+// checkBootstrap reports whether it is safe to bootstrap a cluster, and records the reason if it is
+// not. missing is how many more instances at the Join addresses must respond to form a majority.
 func (e *exchange) checkBootstrap(set seedSet, missing int) bool {
 	f := &e.bootstrap
 	f.mu.Lock()
@@ -122,8 +124,9 @@ type seed struct {
 	at string
 }
 
-// probeSeeds returns the seeds that respond and are not stopping, by name, and the number of
-// distinct hosts in set. If Config.Join is empty, this instance is the only seed.
+// probeSeeds contacts the Join addresses. It returns the instances that respond and are not
+// stopping, by name, and the number of distinct hosts among the addresses. If Config.Join is empty,
+// it returns only this instance.
 func (e *exchange) probeSeeds(ctx context.Context, set seedSet) (map[string]seed, int) {
 	if len(e.cfg.Join) == 0 {
 		me := e.status()
@@ -150,9 +153,10 @@ func (e *exchange) probeSeeds(ctx context.Context, set seedSet) (map[string]seed
 	return found, len(hosts)
 }
 
-// probePlainMember records evidence of a cluster if the member at addr belongs to one.
+// probePlainMember checks whether a member without Role Auto runs at addr. If it belongs to a
+// cluster, that is recorded as a reason not to bootstrap.
 func (e *exchange) probePlainMember(ctx context.Context, addr string) {
-	// After an error, the next round retries.
+	// Ignore an error, because the next bootstrap attempt probes the address again.
 	name, inCluster, err := membership.Probe(ctx, e.instance.dialer, e.instance.name, addr)
 	if err == nil && inCluster {
 		e.bootstrap.mu.Lock()

@@ -13,12 +13,14 @@ import (
 )
 
 const (
-	// seedsPerRound is the number of seeds that a member contacts in one round.
+	// seedsPerRound is the number of Join addresses to which a member announces its cluster in each
+	// checkInterval.
 	seedsPerRound = 8
 	// maxProbes limits the concurrent calls of forEachAddress.
 	maxProbes = 128
-	// confirmationLifetime is the longest time for which announce skips a seed that knows the
-	// cluster. It must be well below the time for which an empty seed waits before a bootstrap.
+	// confirmationLifetime is the longest time for which announce skips a Join address whose
+	// instance has confirmed that it knows the cluster. It must be well below the time that an
+	// empty instance waits before it bootstraps a new one.
 	confirmationLifetime = 1250 * time.Millisecond
 )
 
@@ -41,8 +43,9 @@ func forEachAddress(ctx context.Context, addrs []string, f func(addr string)) {
 	}
 }
 
-// announce advertises the cluster to the seeds until ctx is done, so that seeds with empty
-// directories do not bootstrap another one. It also reconnects members whose addresses changed.
+// announce advertises the cluster to the Join addresses until ctx is done, so that instances with
+// empty directories there do not bootstrap another one. It also reconnects members whose addresses
+// changed.
 func (ap *autopilot) announce(ctx context.Context) {
 	var confirmed sync.Map // addresses of the seeds that have confirmed the cluster since cleared
 	var cleared time.Time
@@ -50,7 +53,8 @@ func (ap *autopilot) announce(ctx context.Context) {
 		if ap.member.ClusterID() == "" {
 			continue
 		}
-		// A name that fails to resolve must not hide the cluster from the other seeds.
+		// Ignore DNS errors, so that one failing name does not keep the other addresses from
+		// learning of the cluster.
 		addrs := ap.instance.seeds.resolve(ctx).addrs
 		var round []string
 		for range min(seedsPerRound, len(addrs)) {
@@ -72,7 +76,8 @@ func (ap *autopilot) announce(ctx context.Context) {
 	}
 }
 
-// announceTo reports whether the seed at addr has confirmed that it belongs to this cluster.
+// announceTo sends this instance's status to addr, and reports whether the instance there has
+// confirmed that it belongs to the same cluster.
 func (ap *autopilot) announceTo(ctx context.Context, addr string) bool {
 	x, err := ap.instance.peers.exchangeWith(ctx, addr)
 	if err != nil || x.Cluster != ap.member.ClusterID() {
@@ -97,8 +102,9 @@ func (ap *autopilot) announceTo(ctx context.Context, addr string) bool {
 	return !x.Votes // a voter that gossip did not list needs another look
 }
 
-// census tracks the leader's probes of all known instances. A census follows each election and each
-// sign that the reports are stale. The fleet cannot halt while one is outstanding.
+// census tracks whether the leader must probe all known instances to learn which are still running.
+// That is needed after each election, and whenever their reported status appears stale. Until it is
+// done, the leader must not conclude that all instances are stopping.
 type census struct {
 	requested, completed int // generations
 	requestedAt          time.Time
@@ -110,7 +116,7 @@ func (c *census) request() { c.requested, c.requestedAt = c.requested+1, time.No
 
 func (c *census) outstanding() bool { return c.completed != c.requested }
 
-// runCensus takes a census whenever one is due, until ctx is done.
+// runCensus probes all known instances whenever that is requested, until ctx is done.
 func (ap *autopilot) runCensus(ctx context.Context) {
 	for {
 		select {
@@ -135,8 +141,8 @@ func (ap *autopilot) runCensus(ctx context.Context) {
 	}
 }
 
-// probe refreshes the report of the instance at addr. A non-voter that refuses the connection has
-// exited and is forgotten. After any other error it may be paused or partitioned.
+// probe fetches the current status of the instance at addr. A non-voter that refuses the connection
+// has exited and is forgotten. After any other error it may be paused or partitioned.
 func (ap *autopilot) probe(ctx context.Context, addr string) {
 	begun := time.Now()
 	x, err := ap.instance.peers.exchangeWith(ctx, addr)

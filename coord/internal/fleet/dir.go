@@ -24,7 +24,8 @@ const (
 	MemberDir = "member"
 )
 
-// Dir is an instance's locked directory. It is safe for concurrent use.
+// Dir is the directory in which an instance stores its state and its member's data. It is locked
+// against other processes, and is safe for concurrent use.
 type Dir struct {
 	path string
 	lock *flock.Flock
@@ -33,7 +34,7 @@ type Dir struct {
 	state State // guarded by mu
 }
 
-// State is the content of instance.json.
+// State is the persistent state of an instance, which is stored in instance.json.
 type State struct {
 	Format int    `json:"format"`
 	Name   string `json:"name"`
@@ -42,11 +43,13 @@ type State struct {
 	Cluster string `json:"cluster,omitempty"`
 	// Members are the last known addresses of the members.
 	Members []string `json:"members,omitempty"`
-	// Votes is set while the cluster may rely on the data in MemberDir.
+	// Votes is set while the instance is, or may become, a voter, so that the cluster may rely on
+	// the data in MemberDir.
 	Votes bool `json:"votes,omitempty"`
 	// Acceptor is the instance's Paxos state for choosing the first voters.
 	Acceptor Acceptor `json:"vow,omitzero"`
-	// Founders are the first voters, if this instance is one of them, until it knows its cluster.
+	// Founders lists the first voters of a new cluster if this instance is one of them. It is
+	// cleared once the instance knows the cluster's ID.
 	Founders []Founder `json:"founders,omitempty"`
 }
 
@@ -95,8 +98,8 @@ func (d *Dir) read(prefix string) error {
 	return nil
 }
 
-// readMemberCluster takes the cluster ID from the member directory, if it has one. A founder that
-// gave up its vote under release 0.2.0 has recorded the ID only there.
+// readMemberCluster takes the cluster ID from the member directory, if it has one. Under release
+// 0.2.0, one of the first voters that later gave up its vote recorded the ID only there.
 func (d *Dir) readMemberCluster() error {
 	file := filepath.Join(d.path, MemberDir, datadir.ClusterFile)
 	b, err := os.ReadFile(file)
@@ -179,7 +182,8 @@ func (d *Dir) Update(f func(*State) bool) error {
 	return nil
 }
 
-// clearVote records that the cluster no longer relies on the member directory.
+// clearVote records that the instance is no longer a voter, so that the cluster does not rely on
+// its member's data.
 func (d *Dir) clearVote() error {
 	return d.Update(func(s *State) bool {
 		s.Votes, s.Founders = false, nil

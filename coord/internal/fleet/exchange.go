@@ -29,9 +29,10 @@ type Status struct {
 	// Votes is set if the instance runs a member or is about to. Leaves is set if it is stopping.
 	Votes  bool `json:"votes,omitempty"`
 	Leaves bool `json:"leaves,omitempty"`
-	// Remaining is the time for which a stopping instance still waits for its handover.
+	// Remaining is how much longer a stopping voter will wait for another instance to replace it.
 	Remaining time.Duration `json:"remaining,omitempty"`
-	// Stays announces a halt: all voters stop and keep their votes. Missing is halt.missing.
+	// Stays announces that no instance can replace the stopping voters, so that they all exit and
+	// keep their votes. Missing then names the unreachable instances that may still be running.
 	Stays   bool     `json:"stays,omitempty"`
 	Missing []string `json:"missing,omitempty"`
 	// Members and Leader are the last known addresses of the members and of the leader.
@@ -40,10 +41,11 @@ type Status struct {
 
 	// Only the leader sets the remaining fields.
 
-	// Again is the interval until the caller's next report. It is 0 from a non-leader.
+	// Again is how long the caller should wait before it sends its status to the leader again. It
+	// is 0 in a response from a non-leader.
 	Again time.Duration `json:"again,omitempty"`
-	// Out is set if the caller has no vote. Released additionally guarantees that its removal is
-	// committed; leaders of release 0.2.0 never set it.
+	// Out is set if the caller is not a voter. Released additionally guarantees that its removal
+	// from the cluster is committed; leaders that run version 0.2.0 never set it.
 	Out      bool `json:"out,omitempty"`
 	Released bool `json:"released,omitempty"`
 	// Peers lists the addresses of the running instances. Only members receive it.
@@ -57,8 +59,9 @@ const (
 	maxMembers = 64
 )
 
-// exchange is an instance's communication with its peers. It reports to the leader, which chooses
-// the voters among the instances that do, and bootstraps the first cluster.
+// exchange handles an instance's communication with other instances. It periodically sends the
+// instance's status to the leader, which makes the instance a candidate for voter. If no cluster
+// exists, it takes part in the bootstrap.
 type exchange struct {
 	instance *Instance
 	cfg      *Config
@@ -148,7 +151,8 @@ func (e *exchange) observe(x *Status) {
 	changed := false
 	err := e.instance.dir.Update(func(s *State) bool {
 		same := s.Cluster == x.Cluster && len(members) > 0
-		// Only a member's list is current.
+		// Adopt the member addresses only from a peer that runs a member, because other peers'
+		// lists may be outdated.
 		changed = s.Cluster == "" || same && x.Votes && !slices.Equal(s.Members, members)
 		if changed {
 			s.Cluster, s.Members = x.Cluster, members
@@ -184,8 +188,8 @@ func (e *exchange) callJSON(ctx context.Context, method byte, addr string, req, 
 	return json.Unmarshal(b, resp)
 }
 
-// run reports to the leader until ctx is canceled. While no cluster is known, it attempts a
-// bootstrap.
+// run periodically sends this instance's status to the leader until ctx is canceled. While no
+// cluster is known, it attempts a bootstrap.
 func (e *exchange) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		again := e.report(ctx).Again
@@ -252,7 +256,8 @@ func (e *exchange) report(ctx context.Context) Status {
 	return reply
 }
 
-// maxTries limits the members, the seeds and the consecutive redirects that one report tries.
+// maxTries limits how many members, Join addresses and consecutive redirects an instance tries in
+// one search for the leader.
 const maxTries = 8
 
 // sampleAddresses returns up to maxTries random elements of addrs.

@@ -12,30 +12,32 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 )
 
-// ErrHandoverFailed indicates that an instance stopped without confirmation that its vote was
-// handed over.
+// ErrHandoverFailed indicates that a voter stopped without confirmation that the cluster no longer
+// needs its vote.
 var ErrHandoverFailed = errors.New("vote handover failed")
 
 const (
 	// handoverPoll is the interval at which a stopping voter polls the leader.
 	handoverPoll = 100 * time.Millisecond
-	// maxShutdownReserve caps the part of the caller's deadline that is reserved for the shutdown
-	// steps after the handover.
+	// maxShutdownReserve is the most time that a stopping voter sets aside, out of the caller's
+	// deadline, for the shutdown steps that follow its replacement.
 	maxShutdownReserve = 2 * time.Second
-	// maxHandover limits a handover whose context has no deadline, and maxLeaderless limits how
-	// long such a handover continues without a leader.
+	// maxHandover limits how long a stopping voter waits to be replaced if its context has no
+	// deadline. maxLeaderless limits that wait while there is no leader.
 	maxHandover   = 5 * time.Minute
 	maxLeaderless = 10 * time.Second
 	// farewellTimeout limits the last notification that a stopping instance sends.
 	farewellTimeout = 500 * time.Millisecond
-	// LegacyHandover is the fixed time for which a stopping voter of release 0.2.0 waits.
+	// LegacyHandover is the fixed time for which a stopping voter of release 0.2.0 waits to be
+	// replaced.
 	LegacyHandover = 8 * time.Second
-	// legacyConfirm is how long a leader of release 0.2.0 must keep reporting Status.Out. It also
-	// sets that field while a removal is uncommitted and just before it adds a member.
+	// legacyConfirm is how long a leader of release 0.2.0 must keep reporting that a stopping
+	// instance has no vote (Status.Out) before the instance trusts it. Such a leader also reports
+	// this while the removal is uncommitted, and just before it adds a member.
 	legacyConfirm = 2 * time.Second
 )
 
-// handover is the shutdown state of an instance.
+// handover tracks a stopping instance while it waits for another instance to take over its vote.
 type handover struct {
 	mu       sync.Mutex
 	deadline time.Time // zero until the instance starts stopping
@@ -51,7 +53,8 @@ type halt struct {
 	missing []string
 }
 
-// remaining returns the time left for the handover, and whether the instance is stopping.
+// remaining returns how much longer the instance will wait to be replaced as a voter, and whether
+// it is stopping at all.
 func (h *handover) remaining() (left time.Duration, stopping bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -66,7 +69,8 @@ func (h *handover) stopping() bool {
 	return stopping
 }
 
-// setHalt records a halt. It has no effect unless the instance is stopping.
+// setHalt records the leader's decision that all voters stop and keep their votes. It has no effect
+// unless the instance is stopping.
 func (h *handover) setHalt(missing []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -94,8 +98,9 @@ func (i *Instance) HandoverError(cause error) error {
 		"if the cluster has no leader", i.name, ErrHandoverFailed, cause, i.dir.path)
 }
 
-// BeginHandover marks the instance as stopping. The caller must then call await, which announces
-// the shutdown and gives up the vote, and should allow it at most timeout.
+// BeginHandover marks the instance as stopping, and returns a function and a time limit for it. The
+// caller must then run the function, which announces the shutdown and waits until the cluster no
+// longer needs this instance's vote.
 func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, await func() error) {
 	limit, leaderless := maxHandover, maxLeaderless
 	if deadline, ok := ctx.Deadline(); ok {
@@ -121,8 +126,9 @@ func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, aw
 	}
 }
 
-// awaitRelease polls the leader until this instance has no vote and cannot receive one, or the
-// fleet halts. It fails when ctx is done or no leader has responded for the leaderless duration.
+// awaitRelease polls the leader until this stopping instance may exit: it is not a voter and cannot
+// become one, or all voters are stopping. It fails when ctx is done, or when no leader has
+// responded for the given duration.
 func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) error {
 	lastLeader, lastMember := time.Now(), time.Now()
 	state := "no leader is reachable"
@@ -167,8 +173,9 @@ func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 	return nil
 }
 
-// announceHalt forwards a halt to the other members, which cannot learn of it from a leader once
-// the quorum has exited. It returns an error if the halt may leave instances behind.
+// announceHalt notifies the other members that all voters are to stop and keep their votes. They
+// cannot learn this from a leader once a quorum has exited. It returns an error if unreachable
+// instances may still be running.
 func (i *Instance) announceHalt(ctx context.Context, h *halt) error {
 	if members := i.peers.members(); len(members) > 1 {
 		ctx, cancel := context.WithTimeout(ctx, farewellTimeout)

@@ -36,7 +36,8 @@ type Config struct {
 type Host interface {
 	// Address returns the advertised address. It may be empty until the port has first been opened.
 	Address() string
-	// Listen serves methods while there is no member, and redirects agents to members().
+	// Listen opens the instance's port while it runs no member. It serves the given RPC methods,
+	// and redirects agents to the addresses that members returns.
 	Listen(methods map[byte]peernet.Method, members func() []string) (io.Closer, error)
 	// StartMember starts a member. After an error, nothing is left running.
 	StartMember(ctx context.Context, c *MemberConfig) (Member, error)
@@ -48,7 +49,7 @@ type MemberConfig struct {
 	Join []string
 	// Founders are the voters of a new cluster. If there are none, the member waits to be added.
 	Founders []Founder
-	// Methods are the fleet's methods, which the member must serve along with its own.
+	// Methods are this package's RPC methods, which the member must serve along with its own.
 	Methods map[byte]peernet.Method
 }
 
@@ -69,7 +70,7 @@ type Member interface {
 	Close(ctx context.Context) error
 }
 
-// Raft is the part of [strong.Tier] that a fleet uses.
+// Raft is the subset of [strong.Tier] that this package uses.
 type Raft interface {
 	Leads() bool
 	Leader() (name, addr string)
@@ -78,7 +79,7 @@ type Raft interface {
 	Reachable(ctx context.Context, names []string) map[string]bool
 }
 
-// Roster is the part of [membership.Roster] that a fleet uses.
+// Roster is the subset of [membership.Roster] that this package uses.
 type Roster interface {
 	Members() []membership.Peer
 	Seats() []membership.Seat
@@ -86,7 +87,7 @@ type Roster interface {
 	LiveAddresses() []string
 }
 
-// Manager is the part of [membership.Manager] that a fleet uses.
+// Manager is the subset of [membership.Manager] that this package uses.
 type Manager interface {
 	Evict(ctx context.Context, name string, removed func(hadVote bool)) error
 	StepDown(ctx context.Context, voters []string) error

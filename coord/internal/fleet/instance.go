@@ -83,14 +83,15 @@ func (i *Instance) Open(ctx context.Context) error {
 	return i.listen()
 }
 
-// Start starts the goroutines that report to the leader and accept votes.
+// Start starts the goroutines that send the instance's status to the leader, and that start a
+// member when the instance is chosen as a voter.
 func (i *Instance) Start() {
 	for _, run := range []func(context.Context){i.run, i.peers.run, i.seeds.run} {
 		i.work.Go(func() { run(i.running) })
 	}
 }
 
-// Stop cancels the goroutines of Start, and makes the instance refuse votes.
+// Stop cancels the goroutines of Start. The instance then refuses to become a voter.
 func (i *Instance) Stop() { i.stop() }
 
 // Wait returns when the goroutines of Start have exited.
@@ -196,13 +197,15 @@ func (i *Instance) startMember(ctx context.Context, t assignment) error {
 	return nil
 }
 
-// assign durably accepts a vote and has run start the member. prepare may update the state in the
-// same write, or refuse the vote by returning an error.
+// assign durably records that this instance is to become a voter, and tells the run goroutine to
+// start its member. The prepare callback may update the state in the same write, or decline by
+// returning an error.
 func (i *Instance) assign(t assignment, prepare func(*State) error) error {
 	begins := false
 	var refused error
 	err := i.dir.Update(func(s *State) bool {
-		// Checked under the directory's lock, so that a shutdown sees every accepted vote.
+		// Check for a shutdown under the directory's lock, so that the instance cannot agree to
+		// become a voter unnoticed by that shutdown.
 		if i.running.Err() != nil || i.handover.stopping() {
 			refused = fmt.Errorf("instance %s is stopping", s.Name)
 			return false
@@ -221,7 +224,8 @@ func (i *Instance) assign(t assignment, prepare func(*State) error) error {
 	return errors.Join(refused, err)
 }
 
-// recruitRequest is the JSON request of peerrpc.MethodRecruit: the leader offers a vote.
+// recruitRequest is the JSON request of peerrpc.MethodRecruit, by which the leader asks an instance
+// to become a voter.
 type recruitRequest struct {
 	Cluster string   `json:"cluster"`
 	Members []string `json:"members"`
@@ -296,7 +300,8 @@ func (i *Instance) recordCluster(m Member) {
 	}
 }
 
-// responseGrace lets the response to an assignment reach the caller before the listener is closed.
+// responseGrace is how long an instance that has agreed to become a voter keeps its listener open,
+// so that its response reaches the caller.
 const responseGrace = 20 * time.Millisecond
 
 // startVoting replaces the listener with an empty member, which the leader promotes once it has

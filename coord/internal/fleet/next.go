@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// shrinkMargin is the time before a stopping voter's deadline at which the leader stops waiting for
-// a replacement and shrinks the cluster instead.
+// shrinkMargin is how long before a stopping voter exits the leader gives up on replacing it, and
+// removes it without a replacement.
 const shrinkMargin = 5 * time.Second
 
 // Voter is the leader's view of one voting instance.
@@ -21,7 +21,7 @@ type Voter struct {
 	// is running without its member.
 	Displaced bool
 	// Leaves is set if the voter is stopping and waiting for its removal. Late is set once it has
-	// waited long enough for simultaneous shutdowns of other instances to be known.
+	// waited long enough for the leader to know whether other instances are stopping too.
 	Leaves, Late bool
 	// Remaining is the time until a stopping voter exits, with or without its vote.
 	Remaining time.Duration
@@ -44,7 +44,8 @@ type View struct {
 	Voters     []Voter
 	Candidates []Candidate
 	Coming     int // the number of recruited candidates that are not voters yet
-	// Survivors is set if an instance that is not stopping may exist, even if it is not a candidate.
+	// Survivors is set if some instance may keep running after the stopping voters exit, even if it
+	// cannot become a voter now.
 	Survivors bool
 }
 
@@ -77,7 +78,8 @@ func Next(v *View) Step {
 	missing := v.Want - len(serving) - v.Coming
 	best, found := choose(v.Candidates, zones)
 	urgent := slices.DeleteFunc(slices.Clone(leaving), func(x Voter) bool { return !mustGo(v, x) })
-	// While a voter may have just crashed, live voters are removed only to meet a deadline.
+	// An unreachable voter may have just crashed. Until that is resolved, remove a live voter only
+	// if it is about to exit.
 	healthy := all(serving, up) && all(leaving, up)
 	switch {
 	case len(urgent) > 0 && len(gone) > 0:
@@ -105,8 +107,9 @@ func Next(v *View) Step {
 	return Step{}
 }
 
-// mustGo reports whether a stopping voter is about to exit and another voter can continue without
-// it: one that is not stopping, or one that can wait longer for a successor that is catching up.
+// mustGo reports whether a stopping voter must be removed now, without a replacement. That is so if
+// it is about to exit and another voter can keep the cluster running: one that is not stopping, or
+// one that can wait longer for a successor that is catching up.
 func mustGo(v *View, x Voter) bool {
 	return x.Late && x.Remaining < shrinkMargin && slices.ContainsFunc(v.Voters, func(o Voter) bool {
 		return up(o) && (!o.Leaves || v.Coming > 0 && o.Remaining > x.Remaining+shrinkMargin)
@@ -160,8 +163,8 @@ func all(vs []Voter, is func(Voter) bool) bool {
 
 func late(x Voter) bool { return x.Late }
 
-// choose selects a candidate from the zone with the fewest voters, preferring settled ones.
-// Candidates that have failed before come last.
+// choose selects the next voter from the zone with the fewest voters, preferring candidates that
+// have run for a while. Candidates that failed to become a voter before come last.
 func choose(all []Candidate, zones map[string]int) (best Candidate, found bool) {
 	if len(all) == 0 {
 		return Candidate{}, false

@@ -13,17 +13,21 @@ import (
 )
 
 const (
-	// recruitTimeout limits the time between accepting a vote and joining the Raft configuration.
+	// recruitTimeout is how long an instance that has agreed to become a voter may take to join the
+	// Raft configuration.
 	recruitTimeout = 15 * time.Second
 	// shutdownWindow is how long the leader waits for other instances that stop at the same time.
 	shutdownWindow = 500 * time.Millisecond
-	// While a voter is stopping, voterGrace replaces Config.ReplaceAfter, and a successor that is
-	// unreachable for successorGrace is no longer waited for.
+	// These shorter timeouts apply while a voter is stopping. An unreachable voter is replaced
+	// after voterGrace instead of Config.ReplaceAfter, and an unreachable successor is abandoned
+	// after successorGrace.
 	voterGrace     = time.Second
 	successorGrace = 3 * time.Second
-	// reportGrace is the time that instances unknown to a census get to report by themselves.
+	// reportGrace is how long the leader waits for instances that it does not know to contact it,
+	// before it concludes that there are none.
 	reportGrace = 3 * retryInterval
-	// reportIntervalPerInstance scales the report interval, which bounds the total report rate.
+	// reportIntervalPerInstance is multiplied by the number of instances to get the interval at
+	// which each sends its status. This bounds the load on the leader.
 	reportIntervalPerInstance = 20 * time.Millisecond
 	// maxReports limits the instances that a leader tracks.
 	maxReports = 2000
@@ -31,14 +35,15 @@ const (
 	maxMissing = 8
 )
 
-// record is the leader's record of an instance.
+// record is what the leader knows about one instance: its last reported status, and when it was in
+// contact.
 type record struct {
 	Status
 	first, last time.Time // first and latest contact
 	recruited   time.Time // when it accepted a vote that it has not received yet, or zero
-	// silent is set if it became unreachable after the latest contact.
+	// silent is set if the instance has become unreachable since it last sent its status.
 	silent bool
-	// tried is when the leader last requested that it take a vote.
+	// tried is when the leader last asked the instance to become a voter.
 	tried time.Time
 
 	// These fields are zero unless the instance is stopping.
@@ -47,7 +52,8 @@ type record struct {
 	released     bool      // its removal is committed
 }
 
-// reportInterval returns the interval at which instances report. The caller holds mu.
+// reportInterval returns how often instances should send their status to the leader. The caller
+// holds mu.
 func (ap *autopilot) reportInterval() time.Duration {
 	return max(checkInterval, time.Duration(len(ap.reports))*reportIntervalPerInstance)
 }
@@ -89,7 +95,8 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 	}
 }
 
-// observation is the input for one step of the autopilot.
+// observation is the state of all instances, from which the leader decides its next change to the
+// voters.
 type observation struct {
 	View
 	// draining is set while a voter is stopping.
@@ -100,7 +107,7 @@ type observation struct {
 	missing []string
 }
 
-// observe probes the members and combines the result with the instances' reports.
+// observe probes the members, and combines the result with the status that each instance last sent.
 func (ap *autopilot) observe(ctx context.Context) *observation {
 	gossip := make(map[string]string) // state by name
 	var alive []string                // probing only these avoids waiting for dead members
@@ -128,8 +135,9 @@ func (ap *autopilot) observe(ctx context.Context) *observation {
 	return o
 }
 
-// expireReports marks overdue reports as silent and deletes them after Config.ReplaceAfter. Silent
-// reports are kept during a handover, whose result depends on them. The caller holds mu.
+// expireReports marks the instances whose status is overdue as unreachable, and forgets them after
+// Config.ReplaceAfter. They are kept while a voter is stopping, because they may be able to replace
+// it. The caller holds mu.
 func (ap *autopilot) expireReports(draining bool) {
 	overdue := 3*ap.reportInterval() + 2*peerrpc.Timeout
 	for name, r := range ap.reports {
@@ -141,7 +149,8 @@ func (ap *autopilot) expireReports(draining bool) {
 	}
 }
 
-// trackMembers updates downSince and voterSince. The caller holds mu.
+// trackMembers records since when each member has been unreachable, and since when it has been a
+// voter. The caller holds mu.
 func (ap *autopilot) trackMembers(
 	seats []membership.Seat, reachable map[string]bool, gossip map[string]string,
 ) {
@@ -180,8 +189,9 @@ func (ap *autopilot) observeNonMembers(
 		switch {
 		case taken[name] || r.silent:
 		case r.Leaves:
-			// Its member would be added as soon as gossip finds it. Removing it first prevents
-			// that, but needs the identity that gossip provides.
+			// This stopping instance has started a member, which would be added to the cluster as
+			// soon as gossip finds it. Remove it first to prevent that. The removal needs the
+			// member's identity, so wait for gossip to provide it.
 			if r.Votes && !r.released && (gossip[name] == membership.StateAlive ||
 				time.Since(r.leavingSince) > 2*peerrpc.Timeout) {
 				o.stray = name
@@ -223,8 +233,8 @@ func (ap *autopilot) observeMembers(o *observation, seats []membership.Seat) {
 			o.Coming++
 		}
 	}
-	// Members are promoted one at a time, so a stalled successor delays the others. If it is the
-	// only one, it keeps its place: a transfer can saturate the link.
+	// Members are promoted one at a time, so remove an unresponsive future voter that delays
+	// others. If it is the only one, keep it: it may only be busy receiving a snapshot.
 	if o.Coming > 0 {
 		o.stray = cmp.Or(o.stray, stalled)
 	}
@@ -247,7 +257,8 @@ func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
 			x.Late = time.Since(r.leavingSince) >= shutdownWindow
 			x.Remaining = time.Until(r.deadline)
 		}
-		// It runs no member, and the report is too recent to predate its promotion.
+		// The voter cannot return if its instance reports running no member, and the report is too
+		// recent to predate the promotion.
 		x.Displaced = !r.Votes && r.last.Sub(ap.voterSince[m.Name]) > 2*peerrpc.Timeout
 	}
 	if x.Down {
@@ -258,7 +269,8 @@ func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
 	return x
 }
 
-// observeSurvivors determines whether an instance may outlive the voters. The caller holds mu.
+// observeSurvivors determines whether any instance may keep running after the stopping voters exit.
+// The caller holds mu.
 func (ap *autopilot) observeSurvivors(o *observation) {
 	left, _ := ap.instance.handover.remaining()
 	o.Survivors = ap.census.outstanding() ||

@@ -8,7 +8,7 @@ import "cmp"
 // those values, or its own choice if there is none. Any two majorities intersect, so at most one
 // set of voters is chosen despite failures, and another seed can always continue.
 
-// Ballot identifies a proposal. No two proposals have the same ballot.
+// Ballot is the number of a Paxos proposal. No two proposals have the same ballot.
 type Ballot struct {
 	Round uint64 `json:"round"`
 	By    string `json:"by"`
@@ -19,22 +19,24 @@ func (b Ballot) Before(o Ballot) bool {
 	return cmp.Or(cmp.Compare(b.Round, o.Round), cmp.Compare(b.By, o.By)) < 0
 }
 
-// Founder is one of the first voters.
+// Founder is an instance that was chosen as one of a new cluster's first voters.
 type Founder struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 	Newest  int    `json:"newest"` // highest feature level that it supports
 }
 
-// Acceptor is a seed's Paxos state. A change must be durable before the seed responds.
+// Acceptor is the Paxos state with which an instance takes part in choosing the first voters. A
+// change must be durable before the instance responds.
 type Acceptor struct {
 	Promised Ballot `json:"promised"`
-	// Accepted is the ballot in which the seed accepted Founders, or zero.
+	// Accepted is the ballot in which this acceptor accepted Founders as the first voters, or zero.
 	Accepted Ballot    `json:"taken"`
 	Founders []Founder `json:"founders,omitempty"`
 }
 
-// Promise handles the first phase. It returns false if the seed has promised a higher ballot.
+// Promise handles a Paxos prepare request. It returns false if the acceptor has promised a higher
+// ballot.
 func (a *Acceptor) Promise(b Ballot) bool {
 	if b.Before(a.Promised) {
 		return false
@@ -43,7 +45,8 @@ func (a *Acceptor) Promise(b Ballot) bool {
 	return true
 }
 
-// Accept handles the second phase. It returns false if the seed has promised a higher ballot.
+// Accept handles a Paxos accept request. It returns false if the acceptor has promised a higher
+// ballot.
 func (a *Acceptor) Accept(b Ballot, founders []Founder) bool {
 	if !a.Promise(b) {
 		return false
@@ -52,8 +55,8 @@ func (a *Acceptor) Accept(b Ballot, founders []Founder) bool {
 	return true
 }
 
-// lastAccepted returns the founders with the highest accepted ballot. They may have been chosen, so
-// the proposer must adopt them. If the result is nil, it is free to choose.
+// lastAccepted returns the first voters that were accepted in the highest ballot. Paxos may already
+// have chosen them, so the proposer must adopt them. If the result is nil, it is free to choose.
 func lastAccepted(promised []Acceptor) (founders []Founder) {
 	var last Ballot
 	for _, a := range promised {

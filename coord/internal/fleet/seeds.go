@@ -15,11 +15,13 @@ import (
 )
 
 const (
-	// seedLookupTimeout limits one DNS lookup. Callers wait only for seedLookupWait and then use
-	// the previous result, so that a slow name does not delay contact with the other seeds.
+	// seedLookupTimeout limits one DNS lookup of a name in Config.Join. Callers wait only for
+	// seedLookupWait and then use the previous result, so that a slow name does not delay contact
+	// with the other addresses.
 	seedLookupTimeout = 30 * time.Second
 	seedLookupWait    = 250 * time.Millisecond
-	// seedRetention is how long an address remains a seed after DNS responses stop listing it.
+	// seedRetention is how long an address resolved from Config.Join stays in use after DNS
+	// responses stop listing it.
 	seedRetention = time.Minute
 )
 
@@ -28,7 +30,7 @@ type HostResolver interface {
 	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
-// seedResolver resolves Config.Join to the addresses of a fleet's seeds.
+// seedResolver resolves the entries of Config.Join to IP addresses, and caches the results.
 type seedResolver struct {
 	resolver HostResolver
 	literals []string // entries that are IP addresses
@@ -76,7 +78,7 @@ func newSeedResolver(cfg *Config) *seedResolver {
 	return r
 }
 
-// run performs the lookups that resolve requests, until ctx is done.
+// run performs DNS lookups whenever the resolve method asks for them, until ctx is done.
 func (r *seedResolver) run(ctx context.Context) {
 	var work sync.WaitGroup
 	for _, name := range r.names {
@@ -115,7 +117,8 @@ func (r *seedResolver) lookup(ctx context.Context, name *seedName) {
 	name.done = make(chan struct{})
 }
 
-// resolve refreshes all names and returns the seeds. It blocks for at most seedLookupWait.
+// resolve looks up all names in Config.Join and returns their addresses. It blocks for at most
+// seedLookupWait.
 func (r *seedResolver) resolve(ctx context.Context) seedSet {
 	ctx, cancel := context.WithTimeout(ctx, seedLookupWait)
 	defer cancel()

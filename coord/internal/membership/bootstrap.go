@@ -53,8 +53,9 @@ func (b *Bootstrapper) BlockedBy() string {
 	return ""
 }
 
-// setInitialState sets the feature level and history rules of a new cluster. The routes are
-// committed slightly later, and writes in between must keep their history too.
+// setInitialState sets the feature level of a new cluster, and the rules for retaining previous
+// znode versions. The routes, which normally carry these rules, are committed slightly later, and
+// writes in between must be retained too.
 func (b *Bootstrapper) setInitialState(level strong.Level) {
 	b.raft.BeginAt(level, b.settings.History())
 }
@@ -217,8 +218,8 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 	return nil
 }
 
-// promise durably commits this member to the bootstrap of the member named to. A promise is never
-// revoked.
+// promise durably records that this member will bootstrap a cluster only with the given member. A
+// promise is never revoked.
 func (b *Bootstrapper) promise(to string) error {
 	if objection := b.greeter.Greeting().objection; objection != "" {
 		return fmt.Errorf("member refuses to bootstrap: %s", objection)
@@ -258,8 +259,9 @@ func (b *Bootstrapper) HandlePromise(_ context.Context, _ net.Addr, body []byte)
 	return nil, b.promise(x.Name)
 }
 
-// bootstrapFounders bootstraps the first cluster of a fleet. Every founder writes the same
-// configuration, so any majority of them can elect a leader.
+// bootstrapFounders bootstraps a cluster from the first voters that the instances with Role Auto
+// have chosen. Each of them writes the same Raft configuration, so any majority of them can elect a
+// leader.
 func (b *Bootstrapper) bootstrapFounders(founders []Founder) {
 	if len(founders) == 0 {
 		return

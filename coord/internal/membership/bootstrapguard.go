@@ -15,11 +15,13 @@ import (
 // initial retransmission timeout of one second.
 const bootstrapDelay = 1400 * time.Millisecond
 
-// errStillChecking is a member's objection to a bootstrap right after its start.
+// errStillChecking is why a member that has just started refuses to bootstrap: an existing cluster
+// may not have contacted it yet.
 var errStillChecking = errors.New("this member is still checking whether a cluster already exists")
 
-// checkBootstrap returns an error unless an existing cluster is ruled out. It publishes the result
-// in this member's greeting, so the evidence of one voter blocks all of them.
+// checkBootstrap returns an error unless an existing cluster is ruled out. It shares the result
+// with peers in this member's Greeting, so one voter that finds a cluster stops all of them from
+// bootstrapping.
 func (b *Bootstrapper) checkBootstrap(ctx context.Context) error {
 	err := b.checkKnownCluster()
 	if err == nil {
@@ -78,8 +80,9 @@ func (b *Bootstrapper) checkJoinAddresses(ctx context.Context) error {
 	return nil
 }
 
-// earliestBootstrap returns when a member that starts listening at bind now may bootstrap. No
-// cluster knows a port that the kernel has just chosen, so there is no delay for port 0.
+// earliestBootstrap returns the earliest time at which a member that has just started listening may
+// bootstrap a cluster. There is no delay if it binds port 0, because no existing cluster knows a
+// port that the kernel has just chosen.
 func earliestBootstrap(bind string) time.Time {
 	if _, port, err := net.SplitHostPort(bind); err == nil && port == "0" {
 		return time.Now()

@@ -22,8 +22,9 @@ type ChangeLock struct {
 // NewChangeLock returns an unlocked ChangeLock.
 func NewChangeLock() *ChangeLock { return &ChangeLock{held: make(chan struct{}, 1)} }
 
-// Acquire locks for a requested change. It returns tiers.ErrReconfigInProgress if another one is
-// waiting or in flight, and tiers.ErrUnavailable if ctx is done first.
+// Acquire takes the lock for a change that an operator has requested. It returns
+// tiers.ErrReconfigInProgress if another such change is waiting or in flight, and
+// tiers.ErrUnavailable if ctx is done first.
 func (t *ChangeLock) Acquire(ctx context.Context) (release func(), err error) {
 	if !t.enter() {
 		return nil, tiers.ErrReconfigInProgress
@@ -38,14 +39,15 @@ func (t *ChangeLock) Acquire(ctx context.Context) (release func(), err error) {
 	}, nil
 }
 
-// enter registers a requested change, unless there is one already. The caller must call leave if it
-// returns true.
+// enter reserves the next turn for an operator's change. It returns false if another change has the
+// reservation. Otherwise the caller must call leave.
 func (t *ChangeLock) enter() bool { return t.requested.CompareAndSwap(false, true) }
 
 func (t *ChangeLock) leave() { t.requested.Store(false) }
 
-// begin interrupts the reconciler and takes the lock for the change that has entered. The caller
-// must call end on success. It returns tiers.ErrUnavailable if ctx is done first.
+// begin takes the lock after a successful enter, interrupting any background reconciliation that
+// holds it. The caller must call end on success. It returns tiers.ErrUnavailable if ctx is done
+// first.
 func (t *ChangeLock) begin(ctx context.Context) error {
 	t.mu.Lock()
 	if t.yield != nil {
@@ -63,8 +65,8 @@ func (t *ChangeLock) begin(ctx context.Context) error {
 
 func (t *ChangeLock) end() { <-t.held }
 
-// try takes the lock for the reconciler if it is free. turn is canceled when a requested change
-// wants the lock. done releases it.
+// try takes the lock for background reconciliation if it is free. The returned context is canceled
+// when an operator's change needs the lock, and the returned function releases the lock.
 func (t *ChangeLock) try(ctx context.Context) (turn context.Context, done func(), ok bool) {
 	select {
 	case t.held <- struct{}{}:

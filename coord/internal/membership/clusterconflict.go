@@ -10,7 +10,8 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// ErrJoinConflict indicates that an empty member cannot choose a cluster.
+// ErrJoinConflict indicates that a new member cannot join, because its Join addresses belong to
+// different clusters.
 var ErrJoinConflict = errors.New("the join addresses belong to different clusters")
 
 // RecordJoinGreetings records the greetings from the Join addresses, and makes an undecided member
@@ -76,7 +77,8 @@ func (g *Greeter) reportSplit(p peernet.Peer) {
 	default:
 		return
 	}
-	// The key keeps the two directions apart, because both can occur with one peer.
+	// Use separate keys for inbound and outbound connections, because one peer can cause a warning
+	// for each.
 	key := fmt.Sprintf("member %q of cluster %s", p.Name, p.Cluster)
 	if p.Inbound {
 		key = "cluster " + p.Cluster

@@ -47,14 +47,16 @@ type Affiliation struct {
 	own datadir.ClusterIdentity
 	// joining is the first cluster that a member without state has found, or empty.
 	joining string
-	// promised is set if the member takes part in a bootstrap, and so joins no existing cluster.
+	// promised is set if the member has agreed to bootstrap a new cluster, and so joins no existing
+	// one.
 	promised bool
-	// joinClusters has the cluster that each Join address last reported while this member was
-	// undecided.
+	// joinClusters has the cluster ID that each Join address last reported before this member chose
+	// a cluster.
 	joinClusters map[string]string
 }
 
-// NewAffiliation returns the affiliation that the data directory records.
+// NewAffiliation returns an Affiliation that starts from the cluster ID saved in the data
+// directory, if any.
 func NewAffiliation(d *datadir.Dir, log *slog.Logger) *Affiliation {
 	a := &Affiliation{
 		dir:      d,
@@ -93,7 +95,8 @@ func (a *Affiliation) AnnouncedID() string {
 	return cmp.Or(a.own.Cluster, a.joining)
 }
 
-// Number returns the member's number in its cluster, and whether it is known.
+// Number returns the permanent server ID that the cluster has assigned to the member, and whether
+// it is known.
 func (a *Affiliation) Number() (uint32, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -119,8 +122,8 @@ func (a *Affiliation) HasState() bool {
 	return t != nil && !t.Untouched()
 }
 
-// Load adopts the cluster that the opened strong tier belongs to. It returns datadir.ErrLostState
-// if the tier is empty although the directory records a cluster.
+// Load reads from the opened strong tier which cluster the member belongs to. It returns
+// datadir.ErrLostState if the tier is empty although the data directory records a cluster.
 func (a *Affiliation) Load(t *strong.Tier) error {
 	a.raft.Store(t)
 	if t.Untouched() {
@@ -203,8 +206,8 @@ func (a *Affiliation) hasMember(name string) bool {
 		})
 }
 
-// join commits an undecided member to cluster. It returns the ID of the cluster that the member
-// belongs to or is joining, if any.
+// join makes a member that has not chosen a cluster yet choose the given one. It returns the ID of
+// the cluster that the member then belongs to or is joining, if any.
 func (a *Affiliation) join(cluster string) string {
 	fresh := a.fresh()
 	a.mu.Lock()
@@ -220,8 +223,8 @@ func (a *Affiliation) join(cluster string) string {
 	return a.joining
 }
 
-// checkPeer returns an error if this member must not communicate with x. An undecided member joins
-// x's cluster as a side effect. It does not block.
+// checkPeer returns an error if this member must not communicate with the peer x. As a side effect,
+// a member that has not chosen a cluster yet joins the peer's. It does not block.
 func (a *Affiliation) checkPeer(x *Greeting) error {
 	if x.Identity == a.identity {
 		return nil
@@ -247,8 +250,9 @@ func (a *Affiliation) checkPeer(x *Greeting) error {
 	return a.checkUnidentifiedPeer(x)
 }
 
-// checkUnidentifiedPeer handles two members with state, of which at least one does not know its
-// cluster ID. It accepts x if the local log lists it, or lists no members yet.
+// checkUnidentifiedPeer decides whether to accept the peer x when both members have Raft state, but
+// at least one does not know its cluster ID. It accepts x if the local log lists it, or lists no
+// members yet.
 func (a *Affiliation) checkUnidentifiedPeer(x *Greeting) error {
 	t := a.raft.Load()
 	if t == nil {

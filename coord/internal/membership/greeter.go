@@ -27,7 +27,8 @@ type GreeterConfig struct {
 	Logger      *slog.Logger
 }
 
-// Greeter exchanges greetings with peers and decides which of them the member communicates with.
+// Greeter exchanges self-descriptions (see Greeting) with peers, and decides from them which peers
+// the member communicates with.
 type Greeter struct {
 	// Notices has the reasons why outgoing contact with peers fails.
 	Notices *Notices
@@ -58,8 +59,9 @@ func NewGreeter(c GreeterConfig) *Greeter {
 // Attach sets the member's port and its Join addresses, which must exclude its own.
 func (g *Greeter) Attach(port *peernet.Port, join []string) { g.port, g.joinAddrs = port, join }
 
-// Preflight greets the Join addresses and returns the responses by address. It returns
-// ErrNameTaken or datadir.ErrOldProgram if the member must not start. It writes nothing to disk.
+// Preflight exchanges a Greeting with each Join address before the member starts, and returns the
+// responses by address. It returns ErrNameTaken or datadir.ErrOldProgram if the member must not
+// start. It writes nothing to disk.
 func (g *Greeter) Preflight(ctx context.Context) (map[string]Greeting, error) {
 	me := g.introduction()
 	greetings := g.greetAll(ctx, g.joinAddrs, me)
@@ -117,7 +119,7 @@ func (g *Greeter) handleGreeting(_ context.Context, from net.Addr, body []byte) 
 	return wire.Marshal(&me, &me.release, me.objection)
 }
 
-// Greet sends me to addr and returns the peer's greeting.
+// Greet sends the given self-description to the member at addr, and returns that member's.
 func (g *Greeter) Greet(ctx context.Context, addr string, me Greeting) (Greeting, error) {
 	body, err := wire.Marshal(&me, &me.release)
 	if err != nil {
@@ -146,7 +148,8 @@ func (g *Greeter) CallMember(
 	return peerrpc.CallMember(ctx, g.port, method, name, addr, body)
 }
 
-// invite dials a member by name. If the member is empty, the handshake makes it join this cluster.
+// invite dials a member by name. If that member has no Raft state, the handshake makes it join this
+// cluster.
 func (g *Greeter) invite(ctx context.Context, name, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, peernet.DialTimeout)
 	defer cancel()
@@ -175,8 +178,7 @@ func (g *Greeter) greetAll(ctx context.Context, addrs []string, me Greeting) map
 	return greetings
 }
 
-// introduction returns the short form of this member's greeting, which is available before gossip
-// starts.
+// introduction returns the parts of this member's Greeting that are available before gossip starts.
 func (g *Greeter) introduction() Greeting {
 	a := g.affiliation
 	x := Greeting{
@@ -207,8 +209,9 @@ func (g *Greeter) Greeting() Greeting {
 
 // observeSender checks the cluster of a greeting's sender, and logs a mismatch once.
 func (g *Greeter) observeSender(x *Greeting, from net.Addr) {
-	// A greeting is sent to an address, so it is no reason to join the sender's cluster. Older
-	// releases have no other way to announce their cluster to a wiped member.
+	// Do not join the sender's cluster merely because of a greeting, which may be meant for a
+	// previous owner of this address. Older releases are the exception: they have no other way to
+	// announce their cluster to a member that has lost its disk.
 	if x.release.Identifies && g.affiliation.Undecided() {
 		return
 	}
@@ -230,7 +233,8 @@ func (g *Greeter) checkAddress(ctx context.Context, addr string) error {
 		return err
 	}
 	if x.Cluster != "" && g.affiliation.Undecided() {
-		// One address must not decide: the others may belong to a different cluster.
+		// Query all Join addresses before choosing a cluster, because they may belong to different
+		// ones.
 		g.affiliation.RecordJoinGreetings(g.greetAll(ctx, g.joinAddrs, g.introduction()))
 	}
 	undecided := x.Fresh && x.Cluster == "" && x.Promised == ""
@@ -243,7 +247,8 @@ func (g *Greeter) checkAddress(ctx context.Context, addr string) error {
 	return errUninvited
 }
 
-// VetAddress is checkAddress for eventual.Config.Vet. It records the result in Notices.
+// VetAddress implements eventual.Config.Vet: it returns an error unless this member may gossip with
+// the member at addr. It records the result in Notices.
 func (g *Greeter) VetAddress(ctx context.Context, addr string) error {
 	err := g.checkAddress(ctx, addr)
 	g.Notices.recordJoin(addr, err)

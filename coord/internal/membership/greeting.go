@@ -25,8 +25,8 @@ type Greeting struct {
 	Cluster  string // the sender's Affiliation.AnnouncedID
 
 	release Release // encoded as a separate value after the greeting
-	// objection is the reason why the member refuses to bootstrap a cluster, if any. It follows
-	// release in a response. Releases up to 0.2.0 neither send nor read it.
+	// objection is the reason why the member refuses to bootstrap a cluster, if any. In a response,
+	// it is encoded after the release field. Versions up to 0.2.0 neither send nor read it.
 	objection string
 }
 
@@ -48,8 +48,8 @@ func decodeGreeting(body []byte) (x Greeting, err error) {
 	return x, err
 }
 
-// checkName returns ErrNameTaken if the greetings show another data directory with this member's
-// name.
+// checkName returns ErrNameTaken if the peers know a member that has this member's name but a
+// different data directory.
 func checkName(me Greeting, heard map[string]Greeting) error {
 	for addr, x := range heard {
 		if me.Cluster != "" && x.Cluster != "" && me.Cluster != x.Cluster {

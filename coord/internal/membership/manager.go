@@ -12,7 +12,7 @@ import (
 )
 
 // Manager changes the cluster's members while the local member is the leader. It adds the members
-// that gossip finds, and executes the requests of operators and of a fleet's autopilot.
+// that gossip finds, and executes the changes that operators request or that Role Auto requires.
 type Manager struct {
 	self        string
 	log         *slog.Logger
@@ -34,7 +34,8 @@ func NewManager(c *Config) *Manager {
 	}
 }
 
-// sendNotice sends a removal notice to addr, and only logs a failure.
+// sendNotice tells the member at addr that it has been removed, or is about to be added again. A
+// failure is only logged.
 func (ms *Manager) sendNotice(ctx context.Context, addr string, v *removalNotice) {
 	body, err := wire.Marshal(v)
 	if err == nil {
@@ -46,8 +47,8 @@ func (ms *Manager) sendNotice(ctx context.Context, addr string, v *removalNotice
 	}
 }
 
-// Evict commits the removal of another member, even if it has not been added yet. No later leader
-// adds that member again. On success, it calls removed before it releases the ChangeLock. It
+// Evict commits the removal of another member, even if it has not been added yet, so that no later
+// leader adds it. On success, it calls the given callback before it releases the ChangeLock. It
 // returns tiers.ErrNewConfigNoQuorum if the quorum needs the member. It does nothing while an
 // operator's change is in flight or if this member is not the leader.
 func (ms *Manager) Evict(ctx context.Context, name string, removed func(hadVote bool)) error {

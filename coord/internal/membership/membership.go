@@ -41,7 +41,7 @@ type Settings interface {
 	History() *strong.History
 }
 
-// Founder is one of the initial voters of a fleet.
+// Founder is one of the first voters of a cluster whose instances have Role Auto.
 type Founder struct {
 	Name    string
 	Address string
@@ -55,8 +55,8 @@ type Config struct {
 	Bind, Advertise string
 	Join            []string // without the member's own addresses
 	BootstrapExpect int
-	// Fleet is set for the member of a fleet instance. It bootstraps a cluster with Founders, if
-	// there are any, and otherwise waits to be added.
+	// Fleet is set if the member belongs to an instance with Role Auto. Such a member bootstraps a
+	// cluster with Founders, if there are any, and otherwise waits to be added.
 	Fleet    bool
 	Founders []Founder
 	// AutoUpgrade raises the feature level as soon as all members support it.

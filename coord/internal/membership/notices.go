@@ -16,10 +16,11 @@ import (
 )
 
 const (
-	// maxNotices limits the recorded notices. At the limit they are discarded, and logged again.
+	// maxNotices limits how many problems with peers are recorded. At the limit, all are discarded,
+	// so those that persist are logged again.
 	maxNotices = 256
-	// NoticeTTL is how long a notice is listed after its cause last occurred. Peers are retried
-	// every few seconds.
+	// NoticeTTL is how long a problem with a peer stays listed after it last occurred. Peers are
+	// retried every few seconds.
 	NoticeTTL = time.Minute
 )
 
@@ -63,8 +64,8 @@ func (n *Notices) recordJoin(addr string, err error) {
 	}
 }
 
-// Record stores the problem with addr and reports whether it differs from the previous one. An
-// empty why clears it.
+// Record stores the current problem with the peer at addr, and reports whether it differs from the
+// previous one. An empty description clears the problem.
 func (n *Notices) Record(addr, why string, persistent bool) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -78,7 +79,8 @@ func (n *Notices) Record(addr, why string, persistent bool) bool {
 	return was != why
 }
 
-// List returns the current notices, sorted. If persistentOnly is set, it omits transient ones.
+// List returns the current problems with peers, sorted. If persistentOnly is set, it returns only
+// those that need an operator.
 func (n *Notices) List(persistentOnly bool) (list []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

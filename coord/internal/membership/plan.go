@@ -10,7 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// Seat is a member's current and planned place in the Raft configuration.
+// Seat describes a member's current role in the Raft configuration, and the role that a
+// reconfiguration gives it.
 type Seat struct {
 	Name  string
 	Addr  string
@@ -44,12 +45,13 @@ func (p *plan) voters() (names []string) {
 type planner struct {
 	seats      []Seat // the Raft configuration, with wantVote equal to Votes
 	registered []strong.Registered
-	// find locates a running member outside the Raft configuration. before is the registry entry
-	// with the requested number, or nil if the member must be found by the addresses in s.
+	// find locates a running member that is not in the Raft configuration. It uses the given
+	// registry entry if the request names a known server ID, and otherwise the addresses in s.
 	find func(s ensemble.Server, before *strong.Registered) (Seat, error)
 }
 
-// draft returns the plan for r. It returns tiers.ErrBadArguments or an error of find.
+// draft computes the members that result from the reconfiguration request r. It returns
+// tiers.ErrBadArguments, or the error from locating a new member.
 func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 	want := make(map[string]Seat) // by name
 	text := r.Members
@@ -107,8 +109,8 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 	return p, nil
 }
 
-// resolve returns the member that spec refers to: by number if that is registered, otherwise by
-// address.
+// resolve returns the member that a server line of a reconfiguration refers to: by server ID if
+// that is registered, and otherwise by address.
 func (g *planner) resolve(spec ensemble.Server, want map[string]Seat) (Seat, error) {
 	at := func(s Seat) bool {
 		return slices.ContainsFunc(spec.Peers,

@@ -6,8 +6,8 @@ import (
 	"github.com/strata-coord/strata/coord/ensemble"
 )
 
-// publishDelay is how long the leader waits for a member's missing data before it publishes a
-// configuration without it.
+// publishDelay is how long the leader waits for a member's server ID or client address before it
+// updates /zookeeper/config without them.
 const publishDelay = 3 * time.Second
 
 // publisher is the reconciler's state for maintaining /zookeeper/config.

@@ -58,8 +58,8 @@ func (ms *Manager) Run(ctx context.Context) {
 	}
 }
 
-// admit adds a live member, or promotes it if it wants a vote, unless the registry marks it as
-// removed or demoted.
+// admit adds a live member to the Raft configuration, or promotes it if it is configured as a
+// voter. It does not undo an earlier removal or demotion of that member.
 func (ms *Manager) admit(
 	ctx context.Context, r *reconciler, registered []strong.Registered, m Peer,
 ) {
@@ -99,7 +99,7 @@ func (ms *Manager) admit(
 	if m.Role == string(Voter) || m.Role == string(Replica) && !voter {
 		return
 	}
-	// Its data directory must be registered before it takes part in Raft.
+	// Register the member's data directory before the member takes part in Raft.
 	if NumberOf(registered, m.Name, m.Identity) == 0 {
 		if err := ms.raft.Enroll(m.Name, m.Identity); err != nil {
 			ms.log.Warn("failed to add a member to the cluster; will retry",
@@ -124,8 +124,8 @@ func (ms *Manager) admit(
 var errHasState = errors.New("the node is not a member of this cluster and has its own data: " +
 	"start it without --join, or with an empty data directory")
 
-// checkEnrollment returns an error if m cannot be added: its binary is too old, its routes conflict
-// with the cluster's, or its data directory is unregistered but not empty.
+// checkEnrollment returns an error if m cannot be added to the cluster: its binary is too old, its
+// routes conflict with the cluster's, or it has Raft state that this cluster has not registered.
 func (ms *Manager) checkEnrollment(
 	ctx context.Context, registered []strong.Registered, m Peer,
 ) error {

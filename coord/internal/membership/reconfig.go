@@ -22,8 +22,9 @@ const catchUpTimeout = 30 * time.Second
 type ReconfigRequest struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Reconfig tiers.Reconfig
-	// Going is set if a previous leader has checked the version, started the change, and then
-	// transferred leadership because the change removes or demotes it.
+	// Going is set if the request continues a change that a previous leader started. That leader
+	// has already checked the configuration version, and transferred leadership because the change
+	// removes or demotes it.
 	Going bool
 }
 
@@ -100,7 +101,8 @@ func (ms *Manager) planFor(ctx context.Context, call *ReconfigRequest) (*plan, e
 			known = append(known, s.Name)
 		}
 	}
-	// Voters outside the configuration have just been found alive.
+	// Count the voters that are being added as reachable, because planning has just found them
+	// alive.
 	if there := len(ms.raft.Reachable(ctx, known)) +
 		len(voters) - len(known); 2*there <= len(voters) {
 		return nil, fmt.Errorf("%w: cannot reconfigure the cluster: only %d of %d voters respond",
@@ -113,8 +115,8 @@ func (ms *Manager) planFor(ctx context.Context, call *ReconfigRequest) (*plan, e
 	return p, nil
 }
 
-// findInGossip returns a live, compatible member that gossip knows: the one that matches before or,
-// if that is nil, an address of s.
+// findInGossip returns a live, compatible member that gossip knows. It matches the given registry
+// entry or, if that is nil, an address of s.
 func (ms *Manager) findInGossip(s ensemble.Server, before *strong.Registered) (Seat, bool) {
 	for _, m := range ms.roster.Members() {
 		at := slices.ContainsFunc(s.Peers,
@@ -261,8 +263,9 @@ func (ms *Manager) add(ctx context.Context, s *Seat) error {
 	return err
 }
 
-// removeOrDemote demotes s if the request names it explicitly, and removes it otherwise. The new
-// rank is committed first, so that any later leader completes the change instead of reverting it.
+// removeOrDemote demotes the member s if the request gives it an explicit role, and removes it
+// otherwise. It commits that intention before it changes the Raft configuration, so that any later
+// leader completes the change instead of reverting it.
 func (ms *Manager) removeOrDemote(ctx context.Context, s *Seat) error {
 	if s.Votes {
 		if err := ms.checkQuorumWithout(ctx, s.Name); err != nil {
@@ -324,8 +327,8 @@ func (ms *Manager) transferLeadership(
 	return true, nil
 }
 
-// publishResult publishes the current configuration, even if it is unchanged, and returns the
-// znode.
+// publishResult writes the current members to /zookeeper/config, even if they are unchanged, and
+// returns that znode.
 func (ms *Manager) publishResult(ctx context.Context) (tiers.View, error) {
 	begun := time.Now()
 	for {

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// legacyVersion is the release that does not send a Release.
+	// legacyVersion is the version assumed for a member that does not report one, because that
+	// version predates the Release message.
 	legacyVersion = "0.1.0"
 	// maxMeta is the size limit of a member's gossip metadata, in bytes.
 	maxMeta = 256

@@ -106,7 +106,8 @@ func (r *Roster) isRemovedAndDown(registered []strong.Registered, m Peer) bool {
 }
 
 // ForgetRemoved deletes removed members from gossip once they have been down for longer than the
-// maximum session timeout, after which none of their sessions can move. Every member calls it.
+// maximum session timeout. By then, none of their sessions can still fail over. Every member calls
+// it.
 func (r *Roster) ForgetRemoved(now time.Time, maxSessionTimeout time.Duration) {
 	registered := r.raft.Registered()
 	for _, m := range r.Members() {
@@ -153,7 +154,7 @@ func (r *Roster) HasOtherDataDir(x *Peer) bool {
 		checkDataDir(r.raft.Registered(), peer) != nil
 }
 
-// Seats returns the members of the Raft configuration.
+// Seats returns the members of the Raft configuration, with their addresses and roles.
 func (r *Roster) Seats() (ss []Seat) {
 	known := make(map[string]Peer)
 	for _, m := range r.Members() {
@@ -193,8 +194,8 @@ func (r *Roster) seatOf(name string) Seat {
 }
 
 // ensembleServers returns the Raft configuration in ZooKeeper's notation. Client addresses that
-// gossip lacks are taken from before, the previously published text. complete is false if data is
-// still missing.
+// gossip lacks are taken from the previous content of /zookeeper/config, which the caller passes.
+// complete is false if data is still missing.
 func (r *Roster) ensembleServers(before string) (specs []ensemble.Server, complete bool) {
 	known := make(map[string]Peer)
 	for _, m := range r.Members() {
@@ -233,7 +234,8 @@ func (r *Roster) ensembleServers(before string) (specs []ensemble.Server, comple
 	return specs, complete
 }
 
-// RankOf returns the rank that the registry records for m.
+// RankOf returns whether the cluster has removed m or overridden its role, according to the given
+// member registry.
 func RankOf(registered []strong.Registered, m Peer) strong.Rank {
 	number := NumberOf(registered, m.Name, m.Identity)
 	for _, r := range registered {
@@ -244,8 +246,9 @@ func RankOf(registered []strong.Registered, m Peer) strong.Rank {
 	return strong.RankOwn
 }
 
-// NumberOf returns the number of the member with the given name and identity, or 0. If identity is
-// zero, it selects the latest member of that name, preferring those that have not been removed.
+// NumberOf returns the server ID of the member with the given name and data directory ID, or 0 if
+// there is none. If the directory ID is zero, it selects the latest member of that name, preferring
+// those that have not been removed.
 func NumberOf(registered []strong.Registered, name string, identity [16]byte) (number uint32) {
 	removed := false
 	for _, r := range registered {

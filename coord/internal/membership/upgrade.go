@@ -18,7 +18,8 @@ import (
 // feature level.
 const UpgradeInterval = 5 * time.Second
 
-// Upgrade has the fields of coord.Upgrade, which documents them.
+// Upgrade describes a cluster's progress through a rolling upgrade. It has the fields of
+// coord.Upgrade, which documents them.
 type Upgrade struct {
 	Level  int
 	Newest int
@@ -50,11 +51,12 @@ func NewUpgrader(c *Config) *Upgrader {
 	}
 }
 
-// Outlook returns the level that the cluster could be raised to and the members that prevent it,
-// according to gossip.
+// Outlook returns the feature level that the cluster could be raised to and the members that
+// prevent it, according to gossip.
 func (u *Upgrader) Outlook() Upgrade { return u.outlook(nil) }
 
-// outlook is like Outlook, but prefers the given greetings, by address, to gossip.
+// outlook is like Outlook, but uses the members' direct responses, keyed by address, where they are
+// available. They are more current than gossip.
 func (u *Upgrader) outlook(greetings map[string]Greeting) Upgrade {
 	type known struct {
 		name string
@@ -102,8 +104,8 @@ func BlockedError(u Upgrade) error {
 		strings.Join(u.Waits, "; "))
 }
 
-// Raise executes an upgrade on the leader. It holds the ChangeLock, so no member is added in the
-// meantime.
+// Raise raises the cluster's feature level. It runs on the leader and holds the ChangeLock, so no
+// member is added in the meantime.
 func (u *Upgrader) Raise(ctx context.Context, _ *UpgradeRequest) *peerrpc.Reply {
 	if !u.raft.Leads() {
 		return &peerrpc.Reply{Again: true}

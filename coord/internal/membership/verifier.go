@@ -45,8 +45,9 @@ func (v peerVerifier) Probe(ctx context.Context, addr string) (peernet.Identity,
 	return x.peerIdentity(), err
 }
 
-// Verify checks the cluster ID and, for protocols that count toward a quorum, the data directory.
-// The other protocols stay open to a wiped member, because the leader needs them to replace it.
+// Verify rejects a peer from another cluster. For protocols that count toward a quorum, it also
+// checks the peer's data directory ID. The other protocols stay open to a member that has lost its
+// disk, because the leader needs them to replace it.
 func (v peerVerifier) Verify(p peernet.Peer) error {
 	a := v.greeter.affiliation
 	if p.Unsolicited && p.Cluster != "" && a.Undecided() {
@@ -69,8 +70,9 @@ func (v peerVerifier) Verify(p peernet.Peer) error {
 	return nil
 }
 
-// VerifyAnonymous rejects members of older releases while they could count this member twice,
-// because its address is also the last known address of another voter.
+// VerifyAnonymous rejects peers of older releases, which do not verify whom they have dialed, while
+// this member's address is also the last known address of another voter. They could otherwise count
+// this member twice toward a quorum.
 func (v peerVerifier) VerifyAnonymous() error {
 	g := v.greeter
 	addr, _ := g.roster.Address(g.self)

@@ -115,8 +115,9 @@ func (l *LeaderClient) attempt(ctx context.Context, c *LeaderCall) (a *Reply, de
 	return a, true
 }
 
-// LeaderMethod adapts do to serve the LeaderClients of other members. A request that has started is
-// canceled with running, not when the caller disconnects.
+// LeaderMethod turns a function that executes a request on the leader into an RPC method for other
+// members' LeaderClients. A request that has started is canceled only by the given context, not
+// when the caller disconnects.
 func LeaderMethod[C any](
 	running context.Context, do func(context.Context, *C) *Reply,
 ) peernet.Method {

@@ -1,5 +1,5 @@
-// Package peerrpc carries the control calls between members and between fleet instances. It assigns
-// the method numbers of the peernet.Hello protocol and forwards requests to the leader.
+// Package peerrpc carries the control RPCs between members, and between instances with Role Auto.
+// It assigns the method numbers of the peernet.Hello protocol and forwards requests to the leader.
 package peerrpc
 
 import (
@@ -23,12 +23,12 @@ const (
 	MethodSurvey   byte = 10 // survey request; route effects
 	MethodMove     byte = 14 // step of a move to the eventual tier; its result
 
-	// Fleet instances serve these methods even without a vote. All use JSON.
+	// Instances with Role Auto serve these methods even while they are not voters. All use JSON.
 	MethodStatus  byte = 11 // instance status; instance status
 	MethodPaxos   byte = 12 // Paxos request; Paxos response
 	MethodRecruit byte = 13 // recruit request; empty
 
-	// The voters of a fleet serve these methods for the instances without a vote.
+	// Voters with Role Auto serve these methods, to execute cluster operations for non-voters.
 	MethodForward      byte = 20 // cluster operation; its result
 	MethodForwardRead  byte = 21 // empty; the operation's next output, or empty at the end
 	MethodForwardWrite byte = 22 // the operation's next input, or empty at the end; empty

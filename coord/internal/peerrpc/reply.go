@@ -21,8 +21,8 @@ type Reply struct {
 	Zxid     tiers.Zxid
 }
 
-// wireErrors lists the errors that keep their identity in a Reply. The indexes are part of the wire
-// format, so append new errors at the end.
+// wireErrors lists the sentinel errors that errors.Is still matches after they were sent in a
+// Reply. The indexes are part of the wire format, so append new errors at the end.
 var wireErrors = []error{
 	nil, tiers.ErrUnknownOutcome, tiers.ErrUnavailable, tiers.ErrStandalone,
 	tiers.ErrReconfigInProgress, tiers.ErrBadVersion, tiers.ErrBadArguments,

@@ -20,8 +20,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// CreatorACL returns the ACL of a value without a previous ACL: private if the caller has digest
-// credentials, and open otherwise.
+// CreatorACL returns the ACL for a restored znode that has no earlier ACL: private to the caller if
+// the caller has digest credentials, and open otherwise.
 func CreatorACL(caller []tiers.Identity) []tiers.ACL {
 	if slices.ContainsFunc(caller, func(id tiers.Identity) bool { return id.Scheme == "digest" }) {
 		return []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
@@ -43,8 +43,8 @@ func ReadVersion(ctx context.Context, t tiers.Tier, path string, number int64) (
 	return v, nil
 }
 
-// CheckOverwrite returns [tiers.ErrNoAuth] if writing version to the existing znode at path would
-// disclose it.
+// CheckOverwrite returns [tiers.ErrNoAuth] if restoring an earlier version to the existing znode at
+// path would reveal it to clients that could not read it before.
 func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tiers.View) error {
 	if worldReadable(version.ACL) {
 		return nil
@@ -53,8 +53,8 @@ func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tie
 	if err != nil {
 		return err
 	}
-	// Only a znode's administrators can add readers to it, but any client with access to the
-	// parent may have recreated it.
+	// Distinguish a recreated znode from one whose ACL has changed. Only a znode's administrators
+	// can add readers, but any client with access to the parent may have recreated it.
 	recreated := version.History[0].Zxid < current.Stat.Czxid
 	if worldReadable(current.ACL) || recreated && addsReaders(version.ACL, current.ACL) {
 		return fmt.Errorf("%w: version %d of %s is protected, and the current ACL would disclose "+
@@ -64,8 +64,8 @@ func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tie
 	return nil
 }
 
-// RecreateACL returns the ACL with which to recreate the deleted znode at path from version. It
-// returns [tiers.ErrNoAuth] if the caller may not see that ACL's digests.
+// RecreateACL returns the ACL with which to recreate a deleted znode from one of its earlier
+// versions. It returns [tiers.ErrNoAuth] if the caller may not see that ACL's password digests.
 func RecreateACL(
 	ctx context.Context, t tiers.Tier, path string, version *tiers.View,
 ) ([]tiers.ACL, error) {
@@ -73,7 +73,8 @@ func RecreateACL(
 	if err != nil {
 		return nil, err
 	}
-	// Later deletions belong to other znodes at the same path, possibly with other owners.
+	// Use the first deletion after the version. Later ones belong to other znodes at the same path,
+	// possibly with other owners.
 	for _, r := range slices.Backward(log.History) {
 		if !r.Deleted || r.Number < version.History[0].Number {
 			continue
@@ -110,8 +111,9 @@ func ParentACL(ctx context.Context, t tiers.Tier, path string) ([]tiers.ACL, err
 	return requireUnredacted(path, deletion.ACL)
 }
 
-// MissingParents returns the ancestors of path that do not exist, outermost first. It stops at
-// the first ancestor in known, and adds the ancestors that it visits to known.
+// MissingParents returns the ancestors of path that do not exist, outermost first. The known set
+// avoids repeated reads: the search stops at the first ancestor in it, and adds those that it
+// visits.
 func MissingParents(
 	ctx context.Context, t tiers.Tier, path string, known map[string]bool,
 ) (missing []string, err error) {
@@ -129,9 +131,10 @@ func MissingParents(
 	return missing, nil
 }
 
-// RetireKey returns data such that, if it is a large-value manifest, the next write generates a
-// new encryption key. Writers detect ACL changes by the ACL version, which restarts at zero when
-// a znode is recreated, so a manifest from before a deletion must not pass its key on.
+// RetireKey prepares the manifest of a chunked large value for a recreated znode, so that the next
+// write generates a new encryption key. Other data is returned unchanged. Writers normally replace
+// the key when the ACL version changes, but that version restarts at zero when a znode is
+// recreated.
 func RetireKey(path string, data []byte) []byte {
 	m, ok := manifest.Read(path, data)
 	if !ok {
@@ -147,8 +150,8 @@ func worldReadable(acl []tiers.ACL) bool {
 	})
 }
 
-// addsReaders reports whether next grants read access to an identity that previous does not.
-// Redacted digests are compared by user name.
+// addsReaders reports whether the new ACL grants read access to an identity that the previous ACL
+// does not. Redacted digests are compared by user name.
 func addsReaders(previous, next []tiers.ACL) bool {
 	readers, users := make(map[tiers.Identity]bool), make(map[tiers.Identity]bool)
 	for _, e := range previous {

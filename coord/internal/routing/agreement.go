@@ -18,7 +18,7 @@ type AgreementConfig struct {
 	// Explicit has the routes and timeouts that the operator configured. Either is zero if it is
 	// left to the cluster.
 	Explicit Settings
-	// Initial is Explicit, completed with defaults.
+	// Initial holds the operator's settings, with defaults for those that were not configured.
 	Initial Settings
 	// Stored is the encoding of the settings in the data directory, if any.
 	Stored []byte
@@ -51,10 +51,12 @@ type Notices interface {
 	Record(key, why string, persistent bool) bool
 }
 
-// Agreement holds the cluster-wide settings that this member uses.
+// Agreement holds the cluster-wide settings, such as routes and session timeouts, that this member
+// uses.
 //
-// Until the cluster has committed settings, decide derives them from the members' offers. After
-// that, the log determines them, and a copy in the data directory serves a start without a quorum.
+// Until the cluster has committed settings, they are derived from those that the members report;
+// see decide. After that, the log determines them, and a copy in the data directory serves a start
+// without a quorum.
 type Agreement struct {
 	self        string
 	log         *slog.Logger
@@ -106,8 +108,8 @@ func NewAgreement(c AgreementConfig) (*Agreement, error) {
 		a.current = stored
 		return a, nil
 	}
-	// Nothing is committed, so explicit routes apply if they expose the same znodes. Otherwise
-	// decide rejects them.
+	// No settings are committed yet, so use the configured routes if they store every path in the
+	// same place as the saved ones. Otherwise decide rejects them.
 	if len(c.Explicit.Routes) == 0 || !SameTrees(c.Explicit.Routes, stored.Routes) {
 		a.current.Routes = stored.Routes
 	}
@@ -117,7 +119,7 @@ func NewAgreement(c AgreementConfig) (*Agreement, error) {
 	return a, nil
 }
 
-// Attach connects the agreement to the member's peers.
+// Attach gives the agreement the means to query other members for their settings.
 func (a *Agreement) Attach(cluster Cluster, peers Caller, notices Notices) {
 	a.cluster, a.peers, a.notices = cluster, peers, notices
 }
@@ -157,7 +159,8 @@ func (a *Agreement) checkTiers(routes []Route) error {
 	return nil
 }
 
-// reconcile adopts the result of decide for the given offers, or returns its error.
+// reconcile chooses this member's settings from those that its peers have reported, and adopts
+// them. It returns an error if they conflict; see decide.
 func (a *Agreement) reconcile(me offer, others []offer) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -188,8 +191,8 @@ func (a *Agreement) OnCommit(b []byte) {
 	}
 }
 
-// adoptCommitted adopts committed settings, unless they are outdated. The first ones that a member
-// receives must expose the same znodes as its explicit routes.
+// adoptCommitted adopts settings from the Raft log, unless they are outdated. The first ones that a
+// member receives must store every path in the same place as its configured routes do.
 func (a *Agreement) adoptCommitted(s *Settings) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -247,9 +250,9 @@ func (a *Agreement) warn() {
 	}
 }
 
-// Activate applies the current settings and registers the callbacks: apply for each later change,
-// and onFailure for when the member becomes incompatible with its cluster. Both run under the
-// agreement's mutex.
+// Activate applies the current settings and registers two callbacks. apply receives each later
+// change, and onFailure is called if the member becomes incompatible with its cluster. Both run
+// under the agreement's mutex.
 func (a *Agreement) Activate(apply func(was, now *Settings) error, onFailure func(error)) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Change has the fields of coord.RouteChange, which documents them. It is sent to the leader as
-// JSON.
+// Change is a requested change of routes, which is sent to the leader as JSON. It has the fields of
+// coord.RouteChange, which documents them.
 type Change struct {
 	Set    []Route  `json:"set,omitempty"`
 	Remove []string `json:"remove,omitempty"`
@@ -18,7 +18,8 @@ type Change struct {
 	Dry    bool     `json:"dry,omitempty"`
 }
 
-// Effect has the fields of coord.RouteEffect, which documents them. Members exchange it as JSON.
+// Effect describes how a route change affects the znodes at one prefix. It has the fields of
+// coord.RouteEffect, which documents them. Members exchange it as JSON.
 type Effect struct {
 	Prefix     string            `json:"prefix"`
 	From       string            `json:"from"`
@@ -77,11 +78,12 @@ func (c *Change) apply(old []Route) ([]Route, error) {
 	return routes, nil
 }
 
-// checkEffects returns tiers.ErrBadArguments if a change would abandon locks or, unless hide is
-// set, hide znodes.
+// checkEffects returns tiers.ErrBadArguments if a route change would make ephemeral znodes that may
+// be locks inaccessible. Unless the caller allows hiding znodes, it does so for all other znodes
+// too.
 func (r *Table) checkEffects(effects []Effect, hide bool) error {
 	for _, e := range effects {
-		// In a linearizable tree, an ephemeral znode may be a lock.
+		// Never hide ephemeral znodes of the strong tier, because they may be locks.
 		exclusive := r.treeOf(Route{Tier: e.From}).Tier.Contract(e.Prefix).Linearizable
 		orMove := ""
 		if (Route{Tier: e.From}).tree() == TierStrong && e.To == TierEventual {

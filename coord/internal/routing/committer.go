@@ -17,9 +17,11 @@ import (
 const (
 	// pollInterval is how often a Committer checks for leadership and unfinished changes.
 	pollInterval = 200 * time.Millisecond
-	// compareInterval is how often the leader compares the members' explicit settings.
+	// compareInterval is how often the leader checks whether all members have been configured with
+	// new session timeouts.
 	compareInterval = 10 * time.Second
-	// finishInterval is how often the leader tries to finish a move.
+	// finishInterval is how often the leader retries deleting the znodes that a move between tiers
+	// has left behind.
 	finishInterval = time.Second
 )
 
@@ -37,7 +39,8 @@ type LeaderConfig struct {
 	Resolve func(name string) (addr string, ok bool)
 	// Lock is acquired before the Committer's own lock.
 	Lock ChangeLock
-	// Traffic has the member's statistics for the preview of a move. It may be nil.
+	// Traffic records which clients rely on the strong tier, so that a dry run can list those that
+	// a move to the eventual tier would affect. It may be nil.
 	Traffic *strongops.Recorder
 	Logger  *slog.Logger
 }
@@ -49,7 +52,7 @@ type Committer struct {
 	raft      *strong.Tier
 	resolve   func(name string) (addr string, ok bool)
 	changing  chan struct{} // capacity 1; full while the settings are being changed
-	// finishMove is set by NewRerouter.
+	// finishMove deletes the znodes that a move between tiers has left behind. NewRerouter sets it.
 	finishMove func(context.Context) error
 }
 
@@ -108,7 +111,8 @@ func (c *Committer) Run(ctx context.Context) {
 	}
 }
 
-// reconcile commits a new revision if one is needed.
+// reconcile completes or undoes an interrupted route change, and commits new settings if the
+// members' configuration requires them.
 func (c *Committer) reconcile(ctx context.Context) error {
 	select {
 	case c.changing <- struct{}{}:
@@ -116,7 +120,8 @@ func (c *Committer) reconcile(ctx context.Context) error {
 	default:
 		return nil // a route change is in flight
 	}
-	// A previous leader may have left closed paths, or a late revision that no member has adopted.
+	// Commit the current settings again if a previous leader left paths blocked for a route change,
+	// or committed a delayed revision that no member has adopted.
 	now := c.agreement.Current()
 	last, err := decodeSettings(c.raft.Settings())
 	if len(now.Closed) > 0 || err == nil && (last.Revision < now.Revision ||
@@ -177,7 +182,8 @@ func (c *Committer) Propose(ctx context.Context) (Settings, error) {
 	return s, nil
 }
 
-// reopen commits the current settings without closed paths. The caller holds the lock.
+// reopen abandons a route change: it commits the current settings with no paths blocked. The caller
+// holds the lock.
 func (c *Committer) reopen() error {
 	s := c.agreement.Current()
 	s.Closed = nil

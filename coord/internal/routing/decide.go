@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// offer is a member's view of the settings: the request and response of peerrpc.MethodSettings.
-// Fields may be added.
+// offer is the cluster-wide settings as one member reports them to another: the request and
+// response of peerrpc.MethodSettings. Fields may be added.
 type offer struct {
 	Member string `json:"member"`
 	// Cluster is the cluster that the member belongs to or is joining, if any.
@@ -16,9 +16,10 @@ type offer struct {
 	Old    bool `json:"old,omitempty"`
 	// Runs has the settings in use. They are committed if they have a revision.
 	Runs Settings `json:"runs"`
-	// Alone is AgreementConfig.Initial.
+	// Alone has the settings that the member would use on its own: its configured ones, completed
+	// with defaults.
 	Alone Settings `json:"alone"`
-	// Told is AgreementConfig.Explicit.
+	// Told has only the settings that the operator configured on the member.
 	Told Settings `json:"told"`
 }
 
@@ -71,7 +72,8 @@ func decide(me *offer, others []offer) (Settings, error) {
 	return s, nil
 }
 
-// mergeExplicit adopts the explicit settings of the members of a bootstrap.
+// mergeExplicit combines the settings that operators configured on the members that are
+// bootstrapping a cluster.
 func (s *Settings) mergeExplicit(all []offer) error {
 	first := "" // the first member with explicit routes
 	for i := range all {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// MismatchError reports that a member's configured routes expose different znodes than those of its
-// cluster.
+// MismatchError reports that a member's configured routes store some path in a different tier than
+// its cluster's routes, so that its clients would see different znodes.
 type MismatchError struct {
 	Told, Cluster []Route // the configured routes and the cluster's
 	// By is the member that reported the cluster's routes. It is empty if they come from the local
@@ -30,7 +30,7 @@ func (e *MismatchError) Error() string {
 }
 
 // ConflictError reports that two members cannot form a cluster, because their configured routes
-// expose different znodes.
+// disagree about which tier stores some path.
 type ConflictError struct {
 	Members [2]string
 	Routes  [2][]Route

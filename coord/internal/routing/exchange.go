@@ -21,8 +21,9 @@ func (a *Agreement) offer() offer {
 	}
 }
 
-// exchange sends this member's offer to addrs and returns theirs. It omits members that do not
-// respond, belong to another cluster, or run release 0.1.0, which has no offers.
+// exchange sends this member's settings to the members at addrs, and returns theirs. It omits
+// members that do not respond, belong to another cluster, or run release 0.1.0, which does not
+// report settings.
 func (a *Agreement) exchange(ctx context.Context, addrs []string) (offers []offer) {
 	body, err := json.Marshal(a.offer())
 	if err != nil {
@@ -95,8 +96,8 @@ func (a *Agreement) Collect(ctx context.Context, addrs []string) Offers {
 	return Offers{a.exchange(ctx, addrs)}
 }
 
-// Start determines the settings that a starting member uses. It returns an error if its routes are
-// incompatible with the offers or with its own log, or name a missing tier.
+// Start determines the settings that a starting member uses. It returns an error if the member's
+// routes conflict with those of its peers or its own log, or name a tier that it lacks.
 func (a *Agreement) Start(offers Offers) error {
 	err := a.reconcile(a.offer(), offers.list)
 	if conflict := (*ConflictError)(nil); errors.As(err, &conflict) {
@@ -135,8 +136,9 @@ func (a *Agreement) Agree(ctx context.Context, addrs []string) error {
 	return a.reconcile(a.offer(), a.exchange(ctx, addrs))
 }
 
-// CheckCandidate returns a *MismatchError if the explicit routes of the member at addr expose
-// different znodes than the cluster's. The exchange also gives that member the cluster's settings.
+// CheckCandidate returns a *MismatchError if the member at addr must not join, because its
+// configured routes store some path in a different tier than the cluster's. It also sends that
+// member the cluster's settings.
 func (a *Agreement) CheckCandidate(ctx context.Context, addr string) error {
 	routes := a.Current().Routes
 	for _, x := range a.exchange(ctx, []string{addr}) {

@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// maxHistoryBytes limits the memory that all previous versions take on a member. ADR 44 describes
-// the eviction order.
+// maxHistoryBytes limits the total memory that a member uses for previous versions of znodes. ADR
+// 44 describes the eviction order.
 const maxHistoryBytes = 128 << 20
 
 // HistoryRules returns the version retention rules of routes.
@@ -36,8 +36,8 @@ func (r *Route) checkHistory() error {
 	return nil
 }
 
-// keepHistory fills in the history of a changed route from the route that covered its prefix
-// before. A negative History disables it.
+// keepHistory lets a changed route inherit its settings for retaining znode versions from the route
+// that covered its prefix before. A negative Route.History disables retention instead.
 func (r *Route) keepHistory(was Route) {
 	switch {
 	case r.History < 0:

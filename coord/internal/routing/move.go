@@ -12,11 +12,13 @@ import (
 )
 
 const (
-	// moveLevel is the feature level at which all members understand Settings.Move.
+	// moveLevel is the feature level from which a route change can move znodes to the eventual
+	// tier.
 	moveLevel = 2
 	// moveBatch is the number of znodes that are copied or purged at a time.
 	moveBatch = 500
-	// purgeTimeout limits one attempt to finish a move. The next attempt continues its work.
+	// purgeTimeout limits one attempt to delete the znodes that a move between tiers has left
+	// behind. The next attempt continues its work.
 	purgeTimeout = 20 * time.Second
 )
 
@@ -30,13 +32,13 @@ type Move struct {
 	To   []Route `json:"to"`
 }
 
-// has reports whether path moves.
+// has reports whether the route change moves path from the strong to the eventual tier.
 func (m *Move) has(path string) bool {
 	return Lookup(m.To, path).tree() == TierEventual && Lookup(m.From, path).tree() == TierStrong &&
 		!isAtOrBelow(path, "/zookeeper")
 }
 
-// prefixes returns the route prefixes that move, parents first.
+// prefixes returns the route prefixes that move to the eventual tier, parents first.
 func (m *Move) prefixes() (all []string) {
 	for _, d := range differences(m.From, m.To, sameTree) {
 		if m.has(d.prefix) {
@@ -46,20 +48,22 @@ func (m *Move) prefixes() (all []string) {
 	return all
 }
 
-// touches reports whether path or any path below it moves.
+// touches reports whether path or any path below it moves to the eventual tier.
 func (m *Move) touches(path string) bool {
 	return m.has(path) ||
 		slices.ContainsFunc(m.prefixes(), func(p string) bool { return isAtOrBelow(p, path) })
 }
 
-// staysAbove reports whether a route below path stays in the strong tree.
+// staysAbove reports whether a route at or below path still uses the strong tier's storage after
+// the move.
 func (m *Move) staysAbove(path string) bool {
 	return slices.ContainsFunc(m.To, func(r Route) bool {
 		return r.tree() == TierStrong && isAtOrBelow(r.Prefix, path)
 	})
 }
 
-// walk visits the moving znodes of the local strong tree, parents first, until visit returns false.
+// walk calls visit for each local znode that is to move to the eventual tier, parents first, until
+// visit returns false.
 func (m *Move) walk(t *strong.Tier, visit func(*strong.Znode) bool) {
 	prefixes, more := m.prefixes(), true
 	for _, root := range prefixes {
@@ -73,12 +77,13 @@ func (m *Move) walk(t *strong.Tier, visit func(*strong.Znode) bool) {
 	}
 }
 
-// switched reports whether s has a move whose routes are in effect. Otherwise, a move is either
-// being copied, if paths are closed, or has been aborted.
+// switched reports whether a move of znodes to the eventual tier has reached the point where the
+// new routes are in effect. Before that, the znodes are being copied (s.Closed is not empty), or
+// the move was aborted.
 func (s *Settings) switched() bool { return s.Move != nil && SameTrees(s.Routes, s.Move.To) }
 
-// move changes the settings from was to now, and carries the znodes along. The caller holds the
-// committer's lock.
+// move switches from the old to the new settings, and copies the affected znodes from the strong to
+// the eventual tier. The caller holds the committer's lock.
 func (r *Rerouter) move(ctx context.Context, c *Change, was, now *Settings) (*ChangeResult, error) {
 	m := &Move{From: was.Routes, To: now.Routes}
 	result, err := r.planMove(ctx, m)
@@ -117,14 +122,16 @@ func (r *Rerouter) move(ctx context.Context, c *Change, was, now *Settings) (*Ch
 	return result, nil
 }
 
-// copyZnodes gives every member a durable copy of the paused znodes, and updates plan to match.
+// copyZnodes copies the moving znodes to the eventual tier while writes to them are blocked, and
+// waits until every member has stored them. It updates the totals in plan.
 func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MovePlan) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	if err := r.clearEventual(ctx, paused, r.confirmPatiently); err != nil {
 		return err
 	}
-	// All members have drained their writes. Make sure that the local tree has them.
+	// All members have finished their writes to the moving paths. Wait until the local tree
+	// includes those writes before copying it.
 	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
 		return err
 	}
@@ -144,7 +151,8 @@ func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MoveP
 	if err != nil {
 		return err
 	}
-	// Wait for the sessions' takeovers too. One that arrived after the switch could undo a delete.
+	// Also wait until all members have the updates by which sessions took over their copied
+	// ephemeral znodes. An update that arrived after the routes switch could undo a delete.
 	for _, x := range replies {
 		known = known.Join(decodeVector(x.Known))
 	}
@@ -153,8 +161,8 @@ func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MoveP
 	return err
 }
 
-// fenced runs write unless the settings have changed since s. A member that has confirmed a later
-// revision therefore no longer writes for an earlier one.
+// fenced calls the write function only if s is still the current revision of the settings. A former
+// leader that has confirmed a later revision therefore cannot keep writing for an earlier one.
 func (r *Rerouter) fenced(s *Settings, write func() error) error {
 	r.fence.Lock()
 	defer r.fence.Unlock()
@@ -164,8 +172,9 @@ func (r *Rerouter) fenced(s *Settings, write func() error) error {
 	return write()
 }
 
-// clearEventual deletes the moving paths from the eventual tree. When it returns nil, no member has
-// a live record there, in memory or on disk, and this member has merged all their tombstones.
+// clearEventual deletes any znodes that the eventual tier holds at the paths of a move. When it
+// returns nil, no member has such a znode, in memory or on disk, and this member has received all
+// their tombstones.
 func (r *Rerouter) clearEventual(
 	ctx context.Context, s *Settings,
 	confirm func(context.Context, *moveRequest) ([]moveReply, error),
@@ -198,8 +207,9 @@ func (r *Rerouter) clearEventual(
 		context.Cause(ctx))
 }
 
-// finishMove deletes the znodes of a switched or aborted move from the tree that does not serve
-// them, and removes the move from the settings. The caller holds the committer's lock.
+// finishMove deletes the redundant copy of moved znodes: the one in the strong tier after a
+// completed move, or in the eventual tier after an aborted one. It then clears Settings.Move. The
+// caller holds the committer's lock.
 func (r *Rerouter) finishMove(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, purgeTimeout)
 	defer cancel()
@@ -221,8 +231,8 @@ func (r *Rerouter) finishMove(ctx context.Context) (err error) {
 	return r.committer.Commit(&s)
 }
 
-// purgeStrong deletes the moved znodes from the strong tree. It only empties the ancestors of
-// routes that stay there.
+// purgeStrong deletes the moved znodes from the strong tier. A znode with a descendant route that
+// stays in that tier is kept, and only loses its data.
 func (r *Rerouter) purgeStrong(ctx context.Context, s *Settings) error {
 	var ops []tiers.Op
 	s.Move.walk(r.raft, func(z *strong.Znode) bool {

@@ -13,17 +13,18 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// moveRequest is the JSON request of peerrpc.MethodMove. It is idempotent, and harmless if it
-// arrives late.
+// moveRequest asks a member to confirm one step of moving znodes to the eventual tier. It is the
+// JSON request of peerrpc.MethodMove, and is harmless if it is repeated or arrives late.
 type moveRequest struct {
-	// Preview requests a report on a move that has not begun, and that would write Bytes to disk.
-	// The other fields are then unused.
+	// Preview asks only what the given move would affect on the member, and whether its disk has
+	// space for Bytes more bytes. The other fields are then unused.
 	Preview *Move  `json:"preview,omitempty"`
 	Bytes   uint64 `json:"bytes,omitempty"`
 
 	// Revision is the revision of the settings that the member must have applied and persisted.
 	Revision uint64 `json:"revision,omitempty"`
-	// Await covers the eventual records that the member must have on disk.
+	// Await is a version vector of the eventual tier. The member responds only once it has those
+	// updates on disk.
 	Await []vectorEntry `json:"await,omitempty"`
 	// Adopt makes the member's sessions take over their copied ephemeral znodes.
 	Adopt bool `json:"adopt,omitempty"`
@@ -73,7 +74,8 @@ func (r *Rerouter) HandleMove(ctx context.Context, _ net.Addr, body []byte) ([]b
 	return json.Marshal(reply)
 }
 
-// confirm executes call on all members. It returns tiers.ErrUnavailable unless all succeed.
+// confirm sends one step of a move to all members. It returns tiers.ErrUnavailable unless all of
+// them complete it.
 func (r *Rerouter) confirm(ctx context.Context, call *moveRequest) ([]moveReply, error) {
 	return callAll(ctx, r, peerrpc.MethodMove, call, r.confirmLocal)
 }
@@ -118,7 +120,8 @@ func (r *Rerouter) confirmLocal(ctx context.Context, call *moveRequest) (moveRep
 	if call.Adopt {
 		sessions.OpenRegistered(ctx, r.table.sessions)
 	}
-	// Count first, so that Known covers every tombstone that the count reflects.
+	// Count the znodes before reading the version vector, so that the vector includes every
+	// deletion that the count reflects.
 	reply.Live = importer.Count(s.Move.has)
 	reply.Known = encodeVector(importer.Known())
 	return reply, nil

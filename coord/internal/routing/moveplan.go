@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// maxMoveZnodes and maxMoveBytes keep the write pause of a move below closeTimeout.
+	// maxMoveZnodes and maxMoveBytes limit the size of a move to the eventual tier. Writes are
+	// blocked during the copy, which must finish within closeTimeout.
 	maxMoveZnodes = 50_000
 	maxMoveBytes  = 32 << 20
 	// recordOverhead is the approximate size of an empty eventual record, in bytes.
@@ -26,7 +27,8 @@ const (
 	maxClients   = 1000
 )
 
-// MovePlan has the fields of coord.MovePlan, which documents them.
+// MovePlan describes the znodes that a route change moves to the eventual tier. It has the fields
+// of coord.MovePlan, which documents them.
 type MovePlan struct {
 	Znodes     int             `json:"znodes"`
 	Ephemerals int             `json:"ephemerals"`
@@ -47,7 +49,8 @@ func (p *MovePlan) addObstacle(format string, args ...any) {
 	}
 }
 
-// refusal returns tiers.ErrBadArguments if the plan has obstacles.
+// refusal returns tiers.ErrBadArguments if the plan lists any reason why the znodes cannot be
+// moved.
 func (p *MovePlan) refusal() error {
 	if len(p.Obstacles) == 0 {
 		return nil
@@ -56,7 +59,7 @@ func (p *MovePlan) refusal() error {
 		strings.Join(p.Obstacles, "; "))
 }
 
-// planMove reports what m would move, and what prevents it.
+// planMove reports which znodes m would move to the eventual tier, and anything that prevents it.
 func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error) {
 	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
 		return nil, err
@@ -97,8 +100,8 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	return result, nil
 }
 
-// collect reads the moving znodes from the local tree. It sets the totals of plan, and adds an
-// obstacle for each znode that cannot move.
+// collect reads the znodes that are to move to the eventual tier from the local tree. It records in
+// plan their totals, and the reason for each znode that cannot move.
 func (r *Rerouter) collect(m *Move, plan *MovePlan) (znodes []eventual.Imported) {
 	plan.Ephemerals, plan.Bytes = 0, 0
 	owners, mounts := make(map[tiers.SessionID]bool), EventualMounts(m.To)
@@ -136,7 +139,7 @@ func (r *Rerouter) collect(m *Move, plan *MovePlan) (znodes []eventual.Imported)
 	return znodes
 }
 
-// obstacleOf returns the reason why z cannot move, or "".
+// obstacleOf returns the reason why the znode z cannot move to the eventual tier, or "".
 func (r *Rerouter) obstacleOf(z *eventual.Imported, mount bool) string {
 	owner := z.Stat.EphemeralOwner
 	switch err := z.Check(); {
@@ -168,7 +171,8 @@ func (r *Rerouter) isLock(path string) bool {
 		func(m string) bool { return strings.HasSuffix(marker, m) }) {
 		return true
 	}
-	// The permits of kazoo's semaphore have plain names, but its mutex is next to their parent.
+	// Recognize the leases of kazoo's semaphore, which have no telltale names, by the lock znode
+	// beside their parent.
 	_, err := r.raft.ReadLocal(tiers.Query{Path: tiers.ParentPath(path) + "-__lock__",
 		Caller: []tiers.Identity{{Scheme: "super"}}})
 	return err == nil

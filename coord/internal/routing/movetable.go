@@ -7,8 +7,9 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// prepareMove puts the trees into the state that the move of s requires, before the routes of s
-// take effect: only the tree that serves a path fires its events.
+// prepareMove adjusts the strong and eventual tiers to the current phase of a move between them,
+// before the routes of s take effect. It blocks writes during the copy, and ensures that only the
+// tier that serves a path fires watch events for it.
 func (r *Table) prepareMove(was, s *Settings) {
 	if s.Move == nil {
 		if was.Move != nil {

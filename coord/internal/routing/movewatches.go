@@ -6,9 +6,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// moveWatches migrates the watches of paths that have moved to another tree. Each watcher is
-// notified that its znode was deleted, which makes it read again. A recursive watch above a moved
-// prefix receives a data change event instead.
+// moveWatches handles the watches on paths that a route change has switched to a tier with separate
+// storage. Each watcher is notified that its znode was deleted, which makes it read again. A
+// recursive watch on an ancestor of such a path receives a data change event instead.
 func (r *Table) moveWatches(was, now []Route) {
 	ds := differences(was, now, sameTree)
 	notified := make(map[movedWatch]struct{}) // a watch may be in several trees
@@ -56,8 +56,9 @@ type movedWatch struct {
 	to      Route // covers path after the change
 }
 
-// extendWatch adds a recursive watch to the trees that now have a prefix below it. It reports
-// whether any path below the watch has moved.
+// extendWatch keeps a recursive watch complete after a route change, by also setting it in each
+// tier that now stores part of the watched subtree. It reports whether any part of that subtree has
+// changed tiers.
 func (r *Table) extendWatch(x movedWatch, from *Tree, ds []difference) (changed bool) {
 	if !from.Tier.HasWatch(x.watcher, x.path, tiers.ScopeRecursive) {
 		return false

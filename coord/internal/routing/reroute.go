@@ -16,11 +16,12 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// closeTimeout limits how long paths stay closed while the members confirm the closure.
+// closeTimeout limits how long a route change blocks the affected paths while it waits for all
+// members to confirm that they have stopped serving them.
 const closeTimeout = 10 * time.Second
 
-// Rerouter changes the cluster's routes on the leader, and serves the leader's surveys on the other
-// members.
+// Rerouter executes route changes on the leader. On the other members, it answers the leader's
+// queries about the affected znodes.
 type Rerouter struct {
 	self      string
 	log       *slog.Logger
@@ -77,9 +78,10 @@ func (r *Rerouter) Change(ctx context.Context, call *ChangeRequest) *peerrpc.Rep
 	return &peerrpc.Reply{Data: b}
 }
 
-// reroute applies a change. Paths that move to another tree take two commits: the first closes
-// them, and the second, after every member has confirmed the closure, opens them in the new tree.
-// No client can therefore see both trees. The caller holds the committer's lock.
+// reroute applies a route change. Paths that switch to a tier with separate storage take two
+// commits. The first blocks them, and the second, after every member has confirmed that, serves
+// them from the new tier. No client can therefore see both tiers' data. The caller holds the
+// committer's lock.
 func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error) {
 	var unfinished error
 	if !c.Dry {
@@ -154,8 +156,8 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 	return &ChangeResult{Settings: now, Effects: effects}, nil
 }
 
-// surveyClosed repeats the survey until all members have closed the paths, leadership is lost, or
-// closeTimeout expires.
+// surveyClosed counts the znodes that a route change affects, retrying until all members confirm
+// that they have blocked those paths. It gives up when leadership is lost or closeTimeout expires.
 func (r *Rerouter) surveyClosed(ctx context.Context, call *surveyRequest) ([]Effect, error) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()

@@ -28,14 +28,15 @@ const (
 )
 
 const (
-	// MaxHistory is the greatest Route.History.
+	// MaxHistory is the greatest number of previous versions that a route can keep per znode.
 	MaxHistory = 10_000
 	// MinStaleness is the smallest Route.MaxStaleness that a healthy cluster always meets.
 	MinStaleness = 500 * time.Millisecond
 
 	maxTierName = 40
 
-	// The history of the default configuration routes.
+	// The number and the age of the previous znode versions that the default routes for
+	// configuration keep.
 	defaultHistory    = 100
 	defaultHistoryAge = 90 * day
 	day               = 24 * time.Hour
@@ -44,8 +45,8 @@ const (
 // ErrNoTier indicates that a route names a tier that the application has not provided.
 var ErrNoTier = errors.New("a tier that the cluster's routes require is not configured")
 
-// Route has the fields of coord.Route, which documents them. The field names are part of the wire
-// format of Change and surveyRequest.
+// Route assigns a path prefix to a tier. It has the fields of coord.Route, which documents them.
+// The field names are part of the wire format of Change and surveyRequest.
 type Route struct {
 	Prefix       string
 	Tier         string
@@ -132,7 +133,7 @@ func CheckBounds(routes []Route) error {
 	return nil
 }
 
-// warnSmallStaleness logs each route whose bound is below MinStaleness.
+// warnSmallStaleness logs each route whose MaxStaleness is below MinStaleness.
 func warnSmallStaleness(log *slog.Logger, routes []Route) {
 	for _, r := range routes {
 		if r.MaxStaleness > 0 && r.MaxStaleness < MinStaleness {
@@ -156,7 +157,8 @@ func CheckTierName(name string) error {
 	return nil
 }
 
-// IsBuiltIn reports whether every member has the named tier.
+// IsBuiltIn reports whether the named tier is strong, readonly or eventual, as opposed to one that
+// the application provides.
 func IsBuiltIn(tier string) bool {
 	return tier == TierStrong || tier == TierReadonly || tier == TierEventual
 }
@@ -171,7 +173,8 @@ func noTier(r Route) error {
 // byPrefix orders routes by prefix.
 func byPrefix(a, b Route) int { return strings.Compare(a.Prefix, b.Prefix) }
 
-// Lookup returns the route with the longest prefix that covers path. routes must be complete.
+// Lookup returns the route with the longest prefix that covers path. The routes must include one
+// for "/".
 func Lookup(routes []Route, path string) (best Route) {
 	for _, r := range routes {
 		if len(r.Prefix) > len(best.Prefix) && isAtOrBelow(path, r.Prefix) {
@@ -191,8 +194,9 @@ type difference struct {
 	a, b   Route // the route that covers prefix in each set
 }
 
-// differences returns, in order, the prefixes at which the routes of a and b are not alike. Each
-// covers the paths at and below it that have no longer prefix in either set.
+// differences compares two sets of routes with the given function, and returns the prefixes at
+// which they differ, in order. Each result applies to the paths for which it is the longest
+// matching prefix in either set.
 func differences(a, b []Route, alike func(x, y Route) bool) (ds []difference) {
 	var prefixes []string
 	for _, r := range slices.Concat(a, b) {
@@ -215,10 +219,12 @@ func (r Route) tree() string {
 	return r.Tier
 }
 
-// sameTree reports whether two routes expose the same znodes, as strong and readonly routes do.
+// sameTree reports whether two routes store their znodes in the same place, as strong and readonly
+// routes do.
 func sameTree(a, b Route) bool { return a.tree() == b.tree() }
 
-// SameTrees reports whether every path exposes the same znodes under both sets of complete routes.
+// SameTrees reports whether two sets of routes store every path in the same place, so that clients
+// see the same znodes under both. Each set must include a route for "/".
 func SameTrees(a, b []Route) bool { return len(differences(a, b, sameTree)) == 0 }
 
 // sameReads reports whether two routes differ at most in their prefix.

@@ -10,15 +10,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Settings has the fields of coord.ClusterSettings, which documents them.
+// Settings holds the routes and session timeouts that all members share. It has the fields of
+// coord.ClusterSettings, which documents them.
 type Settings struct {
 	Routes                                     []Route
 	Tick, MinSessionTimeout, MaxSessionTimeout time.Duration
 	Revision                                   uint64
 	Since                                      time.Time
 	Closed                                     []string
-	// Move is set from the start of a move until its leftover znodes are deleted. The Closed paths
-	// of a move reject only writes.
+	// Move is set while znodes are being moved to the eventual tier, until their redundant copy is
+	// deleted. While it is set, the paths in Closed reject writes but still serve reads.
 	Move *Move
 }
 
@@ -37,15 +38,17 @@ func (t timeouts) String() string {
 	return fmt.Sprintf("tick %v, session timeouts from %v to %v", t.tick, t.min, t.max)
 }
 
-// hasOwnRoute reports whether tiers.OwnPath has an implicit readonly route. That requires committed
-// settings, which exist from feature level 1: release 0.1.0 does not know the route.
+// hasOwnRoute reports whether Strata's own znodes, below tiers.OwnPath, have an implicit readonly
+// route. That requires committed settings, which exist from feature level 1: release 0.1.0 does not
+// know the route.
 func (s *Settings) hasOwnRoute() bool {
 	return s.Revision > 0 && !slices.ContainsFunc(s.Routes, func(r Route) bool {
 		return r.Prefix == tiers.OwnPath
 	})
 }
 
-// Prefixes returns "/" and every other prefix that may have its own contract.
+// Prefixes returns "/" and the prefixes of all other routes, including the implicit route for
+// Strata's own znodes.
 func (s *Settings) Prefixes() []string {
 	all := []string{"/"}
 	for _, r := range s.Routes {

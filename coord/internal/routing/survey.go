@@ -16,13 +16,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// surveyRequest is the JSON request of peerrpc.MethodSurvey. It queries a member for the znodes at
-// the paths that are to move to another tree.
+// surveyRequest asks a member to count the znodes at the paths that a route change switches to
+// another tier. It is the JSON request of peerrpc.MethodSurvey.
 type surveyRequest struct {
 	From []Route `json:"from"`
 	To   []Route `json:"to"`
-	// Closed is the revision that closed the paths, or 0 if they are open. If it is set, the member
-	// responds only when it exposes them to no client and no earlier request can modify them.
+	// Closed is the revision of the settings that blocked the affected paths, or 0 if they are not
+	// blocked. If it is set, the member responds only once it has stopped serving them and no
+	// earlier request can modify them.
 	Closed uint64 `json:"closed,omitempty"`
 }
 
@@ -90,7 +91,8 @@ func callAll[Call, Reply any](
 	return append([]Reply{own}, others...), nil
 }
 
-// survey merges the surveys of all members.
+// survey asks all members to count the znodes that a route change affects, and merges their
+// results.
 func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, error) {
 	all, err := callAll(ctx, r, peerrpc.MethodSurvey, call, r.surveyLocal)
 	if err != nil {
@@ -111,7 +113,8 @@ func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, e
 	return effects, nil
 }
 
-// surveyLocal counts this member's znodes at the paths that are to move.
+// surveyLocal counts this member's znodes at the paths that a route change switches to another
+// tier.
 func (r *Rerouter) surveyLocal(
 	ctx context.Context, call *surveyRequest,
 ) (effects []Effect, err error) {
@@ -139,8 +142,8 @@ func (r *Rerouter) surveyLocal(
 	return effects, found.err
 }
 
-// awaitClosed waits until this member has applied and persisted the revision, and no transaction
-// can reach the closed paths any more.
+// awaitClosed waits until this member has applied and persisted the given revision of the settings,
+// and no transaction can reach the paths that it blocks.
 func (r *Rerouter) awaitClosed(ctx context.Context, revision uint64) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -151,7 +154,8 @@ func (r *Rerouter) awaitClosed(ctx context.Context, revision uint64) error {
 		case <-tick.C:
 		}
 	}
-	// Wait for a write that this member began as the leader of an earlier revision; see fenced.
+	// Wait for any write that this member began for an earlier route change, while it was the
+	// leader; see fenced.
 	r.fence.Lock()
 	err := r.table.Router.Settle(ctx)
 	r.fence.Unlock()
@@ -161,8 +165,8 @@ func (r *Rerouter) awaitClosed(ctx context.Context, revision uint64) error {
 	return r.raft.Drain(ctx)
 }
 
-// regionCounter counts znodes by region: the paths at and below a prefix that no longer prefix
-// covers.
+// regionCounter counts the znodes that each route prefix governs: those at and below it, excluding
+// those under a longer prefix.
 type regionCounter struct {
 	table    *Table
 	prefixes []string // of all routes, before and after the change
@@ -206,7 +210,8 @@ func (r *regionCounter) count(of Route, prefix string) int {
 	return max(n, 0)
 }
 
-// inside returns the outermost prefixes below prefix.
+// inside returns the route prefixes that are nested in the given one, omitting those that are
+// nested in another result.
 func (r *regionCounter) inside(prefix string) (in []string) {
 	below := strings.TrimSuffix(prefix, "/") + "/"
 	all := slices.Clone(r.prefixes)
@@ -223,7 +228,7 @@ func (r *regionCounter) inside(prefix string) (in []string) {
 	return in
 }
 
-// ephemerals counts the ephemeral znodes of a region and returns their owners.
+// ephemerals counts the ephemeral znodes that a route prefix governs, and returns their owners.
 func (r *regionCounter) ephemerals(of Route, prefix string) (count int, owners []tiers.SessionID) {
 	inside := r.inside(prefix)
 	for _, id := range r.table.treeOf(of).Owners() {

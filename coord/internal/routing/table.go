@@ -31,7 +31,8 @@ type CustomTier interface {
 	tiers.WatchCounter
 }
 
-// Tree is a store of znodes that routes can lead to.
+// Tree is one separate store of znodes: the replicated tree, which strong and readonly routes
+// share, the eventual tier, or a custom tier.
 type Tree struct {
 	Name string // of the tier that stores it
 	Tier Tier
@@ -48,7 +49,7 @@ type TableConfig struct {
 	Strong   *strong.Tier
 	Eventual *eventual.Tier
 	Custom   map[string]CustomTier // by the names that routes use
-	// Zxid returns the position of the local replicated tree.
+	// Zxid returns the last zxid that this member has applied to the replicated tree.
 	Zxid func() tiers.Zxid
 }
 
@@ -63,7 +64,8 @@ type Table struct {
 	zxid     func() tiers.Zxid
 	trees    []*Tree // constant
 	sessions *sessions.Manager
-	// readonly has one tier per staleness bound, so that a route keeps its tier across changes.
+	// readonly has one readonly tier for each MaxStaleness in use, so that a route keeps its tier
+	// when other routes change.
 	readonly map[time.Duration]*readonly.Tier
 	changed  broadcast
 
@@ -159,7 +161,7 @@ func (r *Table) SessionTrees() (ts []sessions.Tree) {
 	return ts
 }
 
-// Apply switches the routes and the session timeouts from was to now.
+// Apply switches the routes and the session timeouts from the old settings to the new ones.
 func (r *Table) Apply(was, now *Settings) error {
 	root, routes, err := r.buildRoutes(now)
 	if err == nil {
@@ -190,9 +192,9 @@ func (r *Table) Apply(was, now *Settings) error {
 	return nil
 }
 
-// RejectAll makes every request fail with why.
+// RejectAll makes every request fail with the given error.
 func (r *Table) RejectAll(why error) {
-	// Reroute cannot fail without routes.
+	// Ignore the error, because Reroute cannot fail when it is given no routes to validate.
 	_ = r.Router.Reroute(&unavailableTier{why})
 }
 
@@ -231,7 +233,8 @@ func (r *Table) buildRoutes(s *Settings) (root tiers.Tier, routes []tiers.Route,
 	return root, routes, nil
 }
 
-// errRouteChanging is the error for a path that is closed while it moves to another tree.
+// errRouteChanging is the error for a path that is temporarily blocked while a route change
+// switches it to another tier.
 var errRouteChanging = fmt.Errorf("%w: the route for this path is being changed: retry in a "+
 	"moment",
 	tiers.ErrUnavailable)

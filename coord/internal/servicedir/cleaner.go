@@ -7,17 +7,18 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Cleaner deletes empty services that Create made. A service whose data or ACL has been changed is
-// kept. These rules are the reason why the znodes are not containers.
+// Cleaner deletes the znodes of services that have no instances, if Create made them and their data
+// and ACL are unchanged. Container znodes cannot express these conditions.
 type Cleaner struct {
 	Tier tiers.Tier
-	// InUse reports whether callers still retain lost instances of the empty service at dir.
+	// InUse reports whether the empty service at dir must be kept, because discovery clients still
+	// use instances whose registrations have disappeared.
 	InUse func(ctx context.Context, dir string) (bool, error)
 
 	empty map[string]tiers.Stat // services that were empty in the previous pass
 }
 
-// Reset discards the observations of the previous pass.
+// Reset forgets which services were empty at the previous call of Clean.
 func (c *Cleaner) Reset() { c.empty = nil }
 
 // Clean deletes the services that have been empty and unchanged since the previous call. An error
@@ -72,7 +73,7 @@ func (c *Cleaner) clean(ctx context.Context, dir string, previous map[string]tie
 	return err
 }
 
-// read returns an empty view for a znode that does not exist.
+// read queries a znode. If the znode does not exist, it returns an empty view instead of an error.
 func (c *Cleaner) read(ctx context.Context, path string, want tiers.Want) (tiers.View, error) {
 	v, err := c.Tier.Read(ctx, tiers.Query{Path: path, Want: want, Prefix: true})
 	if errors.Is(err, tiers.ErrNoNode) {

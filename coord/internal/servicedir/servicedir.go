@@ -14,8 +14,8 @@ import (
 // Root is the path below which unused services are deleted.
 const Root = "/services"
 
-// marker is the data of a service's znode that Create made. It is not JSON, because Prometheus
-// would take any JSON in a server set for a target.
+// marker is the data that identifies a service's znode as made by Create. It is not JSON, because
+// Prometheus's serverset discovery would treat any JSON znode as a scrape target.
 const marker = "strata-service"
 
 // Create creates the znode of a service and its missing ancestors, with open ACLs.
@@ -36,8 +36,8 @@ func Create(ctx context.Context, t tiers.Tier, dir string) error {
 	}
 }
 
-// MayBeNested reports whether a child with this name can be a nested service. It avoids a read for
-// instances that are named after their address.
+// MayBeNested reports whether a service's child znode with this name could be another service
+// rather than an instance. It saves a read for instances that are named after their address.
 func MayBeNested(name string) bool {
 	_, _, err := net.SplitHostPort(name)
 	return err != nil && net.ParseIP(name) == nil

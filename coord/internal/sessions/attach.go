@@ -14,7 +14,8 @@ const (
 	// catchUpTimeout limits how long an attach initially waits for this member's replica to catch
 	// up with the leader.
 	catchUpTimeout = time.Second
-	// takeTimeout limits how long an attach waits for the other members to respond to Peers.Take.
+	// takeTimeout limits how long a reconnecting client waits while this member asks the other
+	// members to hand over its session.
 	takeTimeout = time.Second
 )
 
@@ -26,8 +27,9 @@ type attachRequest struct {
 	cut      func(error)
 	arrived  time.Time
 	seen     tiers.Zxid // the latest zxid that the client has seen
-	// asOf is the zxid that this member had applied when the client arrived, or seen if that is
-	// higher. It is 0 if the member had not caught up. See moves.go.
+	// asOf is the zxid that this member had applied when the client arrived, or the client's last
+	// seen zxid if that is higher. It is 0 if the member had not caught up. It is used to reject
+	// delayed requests to move the session; see moves.go.
 	asOf tiers.Zxid
 }
 
@@ -63,11 +65,11 @@ func (m *Manager) Attach(
 	return m.attachWith(ctx, m.fetch, 0, id, password, timeout, cut)
 }
 
-// A fetcher attaches a session that is not in this member's table.
+// A fetcher resumes a session that another member hosts, by transferring it to this member.
 type fetcher func(context.Context, *attachRequest) (tiers.Lease, error)
 
-// attachWith implements Attach, using fetch if the session is not in this member's table. seen is
-// the highest zxid that the client has seen, or 0 if unknown.
+// attachWith implements Attach, and calls the given fetcher if another member hosts the session.
+// seen is the highest zxid that the client has seen, or 0 if unknown.
 func (m *Manager) attachWith(
 	ctx context.Context, fetch fetcher, seen tiers.Zxid,
 	id tiers.SessionID, password []byte, timeout time.Duration, cut func(error),
@@ -145,9 +147,9 @@ func (m *Manager) fetch(ctx context.Context, c *attachRequest) (tiers.Lease, err
 	case Ended:
 		return tiers.Lease{}, tiers.ErrSessionExpired
 	case Live:
-		// Only a log entry can move a registered session. Catch up before submitting one: without a
-		// quorum, the entry would stay pending and block the session's later requests if the
-		// session were then attached provisionally.
+		// A session that is registered in the replicated tree can move only through a log entry.
+		// Catch up before submitting one: without a quorum, the entry would stay pending, and would
+		// block the session's later requests if it were then resumed without a quorum.
 		if !fresh {
 			err := m.catchUp(ctx)
 			if err != nil && m.cfg.Replicated.ReadOnly() && !m.cfg.Replicated.Owns(c.id) {
@@ -173,10 +175,10 @@ func (m *Manager) fetch(ctx context.Context, c *attachRequest) (tiers.Lease, err
 	return m.install(ctx, c, arrival{needsRegistration: !fresh, uncertain: !fresh})
 }
 
-// attachLocal attaches a new holder to a session in this member's table, and disconnects the
-// previous holder. If the session is not in the table, it returns a zero lease and a nil error. In
-// that case busy is non-nil if another caller is fetching the session, and is closed when that
-// fetch ends.
+// attachLocal attaches a new connection to a session in this member's table, and disconnects the
+// previous one. If the session is not in the table, it returns a zero lease and a nil error. If
+// another caller is fetching the session at that time, it also returns a channel that is closed
+// when that fetch ends.
 func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan struct{}, err error) {
 	id, timeout, refusesLate := c.id, c.timeout, m.cfg.Replicated.RefusesLate()
 	m.mu.Lock()
@@ -200,9 +202,10 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	m.setHolder(id, timeout, c.cut)
 	s.attached, s.seen = c.arrived, max(s.seen, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
-	// Register the session again, because its client may have used another member during a
-	// partition. The new registration makes the log reject that member's delayed claims. That
-	// member may also have taken over the session's ephemeral znodes, which are reclaimed below.
+	// Record this member as the session's host in the log again, because the client may have used
+	// another member during a partition. The log then rejects that member's delayed requests to
+	// host the session. That member may also have taken over the session's ephemeral znodes, which
+	// are reclaimed below.
 	s.needsRegistration = s.needsRegistration || s.opened.has(replicated) && (changed || refusesLate)
 	l = tiers.Lease{ID: id, Password: c.password, Timeout: timeout, Grip: s.generation}
 	opened := s.opened
@@ -211,8 +214,9 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	if !changed {
 		opened &= m.required
 	}
-	// Reopen the session in its trees. Holding s.order puts this after any open that is being
-	// submitted. The results are not awaited: a tree that misses the update keeps the old timeout.
+	// Open the session again in each tier where it was open. Holding s.order puts this after any
+	// open that is being submitted. The results are not awaited: a tier that misses the update
+	// keeps the old timeout.
 	s.order.Lock()
 	defer s.order.Unlock()
 	if !m.cfg.Replicated.ReadOnly() {
@@ -224,8 +228,8 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	return l, nil, nil
 }
 
-// takeProvisionally attaches a registered session without a quorum, after asking the reachable
-// members to release it.
+// takeProvisionally resumes a session of the replicated tree while there is no quorum to record the
+// move. It first asks the reachable members to give the session up.
 func (m *Manager) takeProvisionally(ctx context.Context, c *attachRequest) (tiers.Lease, error) {
 	if m.cfg.Peers != nil {
 		askCtx, cancel := context.WithTimeout(ctx, takeTimeout)
@@ -334,8 +338,9 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 	return tiers.Lease{}, err
 }
 
-// adopt opens a session that moved to this member in every non-replicated tree, since it may own
-// ephemeral znodes there. It waits only for Required trees, and returns their first error.
+// adopt opens a session that moved to this member in every non-replicated tier, since it may own
+// ephemeral znodes there. It waits only for the tiers with Tree.Required set, and returns their
+// first error.
 func (m *Manager) adopt(ctx context.Context, s *session, timeout time.Duration) error {
 	for t := range m.others(m.all) {
 		if t.Required {
@@ -396,8 +401,9 @@ func (m *Manager) takeUnregistered(ctx context.Context, c *attachRequest, fresh 
 	if ended {
 		return tiers.ErrSessionExpired
 	}
-	// No responding member holds the session or knows that it ended. Follow the forwarding records
-	// from the member that opened it to its last known host.
+	// No responding member holds the session or knows that it ended. Find its last known host by
+	// starting at the member that opened it, and following each member's record of where it moved
+	// next.
 	if m.cfg.Peers == nil {
 		return nil
 	}

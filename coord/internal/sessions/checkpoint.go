@@ -47,8 +47,8 @@ type checkpointRecord struct {
 func OpenCheckpoint(path string, log Replicated) (*Checkpoint, error) {
 	previous, err := lease.Load[checkpointRecord](path)
 	c := &Checkpoint{path: path, log: log, previous: previous, floor: previous.Floor}
-	// Carry over the previous checkpoint's ended sessions, because the log may have replayed their
-	// ends before the callback below is registered.
+	// Keep the previous checkpoint's list of ended sessions. The log may already have replayed
+	// those ends, before the callback below is registered.
 	for _, id := range previous.Ended {
 		c.ended = append(c.ended, endedSession{id, previous.Zxid})
 	}
@@ -57,7 +57,8 @@ func OpenCheckpoint(path string, log Replicated) (*Checkpoint, error) {
 		defer c.mu.Unlock()
 		c.justEnded = append(c.justEnded, id)
 	})
-	// Sessions that ended up to zxid may have been missed too.
+	// Sessions may also have ended unobserved between the previous checkpoint and the current zxid,
+	// so the new checkpoint is valid only from this zxid.
 	if zxid := log.Zxid(); zxid > previous.Zxid {
 		c.floor = zxid
 	}
@@ -99,8 +100,9 @@ func (c *Checkpoint) Save(owners func() []tiers.SessionID) error {
 	return nil
 }
 
-// deadline returns the lease deadline that the previous run's checkpoint implies for a client that
-// has seen the given zxid. The checkpoint is obsolete once the member has caught up. c may be nil.
+// deadline returns until when a session may be treated as alive, according to the checkpoint saved
+// before the restart and the client's last seen zxid. See package lease for the special values. The
+// checkpoint is obsolete once the member has caught up. c may be nil.
 func (c *Checkpoint) deadline(id tiers.SessionID, seen tiers.Zxid) time.Time {
 	if c == nil || caughtUpZxid(c.log) != 0 {
 		return lease.Unknown()

@@ -20,14 +20,15 @@ func (m *Manager) forget(s *session) {
 	m.mu.Unlock()
 }
 
-// drop removes s from the table and disconnects its holder with the error why. Callers hold mu.
+// drop removes the session from the table, and disconnects its client with the given error. Callers
+// hold mu.
 func (m *Manager) drop(s *session, why error) {
 	delete(m.sessions, s.id)
 	disconnectHolder(m, s, why)
 }
 
-// disconnectHolder schedules the disconnect callback of the session's holder, if it has one.
-// Callers hold m.mu.
+// disconnectHolder schedules the disconnection of the session's client, if one is attached. Callers
+// hold m.mu.
 func disconnectHolder(m *Manager, s *session, why error) {
 	if cut := s.cut; cut != nil {
 		s.cut = nil
@@ -71,15 +72,15 @@ func (m *Manager) suspend(s *session) {
 // that opened the session may no longer know about it.
 type endedSessions map[tiers.SessionID]time.Time
 
-// record stores the current time as the session's end, if the session is foreign.
+// record notes that the session ended now, unless this run of this member opened it.
 func (e endedSessions) record(id tiers.SessionID, foreign bool) {
 	if foreign {
 		e[id] = time.Now()
 	}
 }
 
-// openedHere reports whether this incarnation of this member opened the session, and therefore
-// knows its complete history.
+// openedHere reports whether this member has opened the session since its last restart, and
+// therefore knows its complete history.
 func (m *Manager) openedHere(id tiers.SessionID) bool {
 	member, incarnation, _ := m.cfg.Replicated.Number()
 	home, start := id.Home()
@@ -116,9 +117,9 @@ func (m *Manager) expire(now time.Time) {
 		if s.closing || now.Sub(s.touched) < s.timeout {
 			continue
 		}
-		// Only the log may end a registered session, and without a quorum no session can be ended
-		// safely. In read-only mode, suspend the session instead: it releases its ephemeral znodes
-		// on this side of the partition, and regains them if its client returns.
+		// A session in the replicated tree may be ended only by a log entry, and without a quorum
+		// no session can be ended safely. In read-only mode, suspend the session instead: its
+		// ephemeral znodes disappear on this side of the partition, and return if its client does.
 		if readOnly {
 			m.log.Info("suspending a timed-out session: there is no quorum to expire it",
 				"session", id)

@@ -8,18 +8,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// handoverRetryWindow is how long a member repeats its "held" response to the member that it handed
-// a session to. That member retries if a broken connection loses the first response.
+// handoverRetryWindow is how long a member that has handed over a session gives the same response
+// to the requester again. The requester retries if a broken connection loses the first response.
 const handoverRetryWindow = 2 * takeTimeout
 
-// Peers lets a member request unregistered sessions from the other members.
+// Peers lets a member take over sessions that exist only in another member's table, and not in the
+// replicated tree.
 type Peers interface {
 	// Self returns this member's name.
 	Self() string
 	// Take requests the session from all reachable members concurrently. The member that holds it
 	// hands it over and removes it from its table. Take returns the responses by member name,
 	// omitting members that did not respond in time. If the session is handed over after Take has
-	// returned, late is called. Manager.Give describes asOf.
+	// returned, the late callback is called. Manager.Give describes asOf.
 	Take(
 		ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(Answer),
 	) map[string]Answer
@@ -37,9 +38,9 @@ type Answer struct {
 	Timeout  time.Duration // the session's timeout, if Held is set
 	MovedTo  string        // the member to which the session moved earlier, if known
 	Logged   bool          // the responder holds the session, but it must move through the log
-	// Away is the time since the responder's previous incarnation stopped, if that incarnation
-	// hosted the session, and 0 otherwise. Members of release 0.1.0 use it to decide whether the
-	// session has expired.
+	// Away is how long ago the responder stopped before its last restart, if it hosted the session
+	// then, and 0 otherwise. Members of release 0.1.0 use it to decide whether the session has
+	// expired.
 	Away time.Duration
 	// Ended is set if the responder knows that the session has ended. Release 0.1.0 never sets it.
 	Ended bool
@@ -70,8 +71,8 @@ func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, 
 		}
 		_, over := m.ended[id]
 		home, start := id.Home()
-		// A session ID from this member's current incarnation has ended if there is no record of a
-		// move. An ID from a future incarnation was never issued.
+		// If this member issued the session ID since its last restart and has no record that the
+		// session moved, the session has ended. An ID that claims a later restart was never issued.
 		a := Answer{
 			MovedTo: was.to,
 			Ended:   over || was.at.IsZero() && home == member && start >= incarnation,

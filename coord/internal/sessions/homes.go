@@ -21,14 +21,15 @@ import (
 // these reports, a session would be lost if its second host stopped too.
 
 const (
-	// reportInterval is how often a member reports its hosted sessions to their homes if the set
-	// has changed. An unchanged set is resent every reportRepeatInterval, because a home may have
-	// restarted.
+	// reportInterval is how often a member reports the sessions that failed over to it to the
+	// members that opened them, if the set has changed. An unchanged set is resent every
+	// reportRepeatInterval, because the recipient may have restarted.
 	reportInterval       = time.Second
 	reportRepeatInterval = 5 * time.Second
 )
 
-// hostedReport lists the unregistered sessions that the member named Keeper hosts.
+// hostedReport lists the sessions that have failed over to the member named Keeper, and whose
+// location the replicated tree does not record.
 type hostedReport struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Keeper   string
@@ -67,8 +68,8 @@ func (n *Network) Farewell(ctx context.Context, m *Manager) {
 	}
 }
 
-// reportToHomes reports each session in guests to the member that opened it. The returned channel
-// is closed when all reports have completed or failed.
+// reportToHomes tells the member that opened each of the given sessions that this member now hosts
+// it. The returned channel is closed when all reports have completed or failed.
 func (n *Network) reportToHomes(guests []tiers.SessionID) <-chan struct{} {
 	homes := make(map[string][]tiers.SessionID)
 	for _, id := range guests {

@@ -14,13 +14,15 @@ type ownership struct {
 	// owns is set if the session owns an ephemeral znode in the replicated tree, or has a pending
 	// create that may produce one.
 	owns bool
-	// inherited is set if the znodes were created through another member and the log has not moved
-	// the session here yet. This member then knows of no confirmed renewal.
+	// inherited is set if the session created its ephemeral znodes through another member, and the
+	// log does not list this member as its host yet. This member then knows of no heartbeat that a
+	// quorum has confirmed.
 	inherited bool
 	// creating counts the creates that are in flight or whose outcome is unknown.
 	creating int32
-	// attached is when the client attached, having seen the tree up to zxid seen. It is reset once
-	// the local tree contains every create that the client can know of.
+	// attached is when the client attached, and seen is the last zxid that it had seen then.
+	// attached is reset once the local tree contains every ephemeral create that the client can
+	// know of.
 	attached time.Time
 	seen     tiers.Zxid
 	// loggedTimeout is the shortest timeout that the log may have for the session while a change
@@ -56,7 +58,8 @@ func (m *Manager) SafeUntil(id tiers.SessionID) time.Time {
 	return renewed.Add(s.leaseTimeout())
 }
 
-// leaseTimeout returns how long a confirmed renewal lasts.
+// leaseTimeout returns how long the session is certain to stay alive after a heartbeat that a
+// quorum has confirmed.
 func (s *session) leaseTimeout() time.Duration {
 	if s.loggedTimeout > 0 {
 		return min(s.loggedTimeout, s.timeout)
@@ -89,8 +92,9 @@ func (s *session) verifyOwnership(log Replicated) bool {
 	return true
 }
 
-// releaseOwnership lifts the lease of a session whose last ephemeral znode in the replicated tree
-// was deleted. Callers hold Manager.mu.
+// releaseOwnership clears the session's ownership flag once its last ephemeral znode in the
+// replicated tree is deleted. Its client then no longer needs a quorum to confirm its heartbeats.
+// Callers hold Manager.mu.
 func (s *session) releaseOwnership(log Replicated) {
 	if !s.owns || s.inherited || s.creating > 0 || log.Owns(s.id) {
 		return

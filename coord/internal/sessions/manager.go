@@ -71,8 +71,8 @@ const (
 // Replicated is the interface through which the Manager uses the Raft-replicated tree.
 type Replicated interface {
 	tiers.Tier
-	// Number returns this member's number and incarnation. ok is false until the member is
-	// registered with the cluster.
+	// Number returns this member's server ID and its incarnation, which increases with every
+	// restart. ok is false until the member is registered with the cluster.
 	Number() (member, incarnation uint32, ok bool)
 	// Key returns the cluster's secret, or nil before the cluster is bootstrapped.
 	Key() []byte
@@ -92,8 +92,8 @@ type Replicated interface {
 	ReadOnly() bool
 	// ReadOnlyChanged returns a channel that is closed the next time that ReadOnly changes.
 	ReadOnlyChanged() <-chan struct{}
-	// RefusesLate reports whether the replicated tree uses tiers.Op.AsOf to reject outdated session
-	// moves.
+	// RefusesLate reports whether the replicated tree rejects a delayed request to move a session
+	// to a member that its client has already left. See tiers.Op.AsOf.
 	RefusesLate() bool
 	// OnSessionEnd and OnSessionMove register callbacks that run on the Raft apply goroutine when a
 	// log entry ends or moves a session.
@@ -108,12 +108,12 @@ type Config struct {
 	Router     Router // dispatches every client transaction to its tier
 	Peers      Peers  // nil for a standalone member
 	Logger     *slog.Logger
-	// LastAlive is the last time that this member's previous incarnation was known to be running,
-	// or zero if unknown. Clients can resume the local sessions of that incarnation within their
+	// LastAlive is when this member was last known to be running before its restart, or zero if
+	// unknown. Clients can resume the sessions that existed only on this member then, within their
 	// timeout.
 	LastAlive time.Time
-	// Guests lists the local sessions that the previous incarnation hosted but had not opened. It
-	// is the last saved result of Manager.Guests.
+	// Guests lists the sessions that had failed over to this member before its restart, and that
+	// the replicated tree does not record. It is the last saved result of Manager.Guests.
 	Guests []tiers.SessionID
 	// Checkpoint identifies the sessions that own ephemeral znodes until the member has caught up.
 	// If nil, ownership is unknown until then.
@@ -135,7 +135,7 @@ type Manager struct {
 
 	mu       sync.Mutex
 	sessions map[tiers.SessionID]*session // hosted sessions, attached or not; guarded by mu
-	// moved holds forwarding records for the sessions that left this member. It is guarded by mu.
+	// moved records where each session that left this member went. It is guarded by mu.
 	moved  map[tiers.SessionID]forwardingRecord
 	ended  endedSessions // guarded by mu
 	strays strays        // guarded by mu
@@ -172,8 +172,8 @@ type session struct {
 	// opened is the set of trees in which the session has been opened or is being opened. It is
 	// empty for most sessions.
 	opened trees
-	// needsReopen is the subset of opened that failed to take over the session after a move. The
-	// session is opened there again before its next ephemeral create.
+	// needsReopen is the set of tiers that failed to take over the session when it moved to this
+	// member. The session is opened there again before its next ephemeral create.
 	needsReopen trees
 	// loggedAt is when the session's registration was submitted to the replicated tree. The log
 	// cannot expire the session before loggedAt plus its timeout.
@@ -186,8 +186,9 @@ type session struct {
 	// needsRegistration is set until the replicated tree has recorded this member as the session's
 	// host. See register.go.
 	needsRegistration bool
-	// uncertainSince is when the session arrived, if it owned no ephemeral znodes and this member
-	// could not determine whether it was registered. Otherwise it is zero.
+	// uncertainSince is when the session moved to this member, if it owned no ephemeral znodes and
+	// this member could not determine whether the replicated tree contains it. Otherwise it is
+	// zero.
 	uncertainSince time.Time
 	ownership
 	// asOf is the latest zxid at which the client is known to have been attached here, or 0 if
@@ -347,8 +348,8 @@ func (m *Manager) newID() (tiers.SessionID, error) {
 
 var errStopped = &tiers.OpError{Op: "session", Err: tiers.ErrClosed}
 
-// Open creates a local session on this member. cut is called to disconnect the holder if the
-// session expires or moves.
+// Open creates a session that exists only in this member's table, without a Raft write. The cut
+// callback is called to disconnect the client if the session expires or moves to another member.
 func (m *Manager) Open(
 	_ context.Context, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
@@ -377,8 +378,8 @@ func (m *Manager) Open(
 	return tiers.Lease{ID: id, Password: p, Timeout: s.timeout, Grip: s.generation}, nil
 }
 
-// setHolder adds the session to the table if necessary, and makes cut its holder's disconnect
-// callback. Any previous holder is disconnected. Callers hold mu.
+// setHolder attaches a connection to the session, given the callback that disconnects it, and adds
+// the session to the table if necessary. Any previous connection is disconnected. Callers hold mu.
 func (m *Manager) setHolder(id tiers.SessionID, timeout time.Duration, cut func(error)) *session {
 	s := m.sessions[id]
 	if s == nil {
@@ -411,8 +412,8 @@ func (m *Manager) Touch(id tiers.SessionID) {
 	m.touch(id, opened)
 }
 
-// Detach removes the holder identified by l. The session stays alive until its timeout, so that the
-// client can reconnect.
+// Detach records that the connection with lease l has closed. The session stays alive until its
+// timeout, so that the client can reconnect.
 func (m *Manager) Detach(l tiers.Lease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -461,8 +462,8 @@ func (m *Manager) Each(f func(id tiers.SessionID, timeout time.Duration, heard t
 	}
 }
 
-// Guests returns the sorted IDs of the hosted sessions that were opened by another member or an
-// earlier incarnation, and whose location the replicated tree does not record.
+// Guests returns the sorted IDs of the sessions that this member hosts but has not opened since its
+// last restart. It omits those whose host the replicated tree records.
 func (m *Manager) Guests() (ids []tiers.SessionID) {
 	m.mu.Lock()
 	for id, s := range m.sessions {

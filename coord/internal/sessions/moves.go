@@ -24,8 +24,9 @@ type Move struct {
 	AsOf   tiers.Zxid // the zxid at which the client arrived at the new host, or 0 if unknown
 }
 
-// minClientWait is how long a client is assumed to wait for an attach before it tries another
-// member. Within this time, an attach may safely advance its asOf zxid.
+// minClientWait is how long a reconnecting client is assumed to wait for a response before it tries
+// another member. Within this time it cannot have attached elsewhere, so the request to move its
+// session here may be retried with a newer zxid.
 const minClientWait = 200 * time.Millisecond
 
 func openTxn(id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid) tiers.Txn {
@@ -42,8 +43,9 @@ func caughtUpZxid(r Replicated) tiers.Zxid {
 	return r.Zxid()
 }
 
-// arrivalZxid returns the AsOf value for registering s on this member. If the client arrived before
-// the member had caught up, the current zxid is used and saved. Callers hold Manager.mu.
+// arrivalZxid returns the zxid at which the session's client arrived at this member, for
+// tiers.Op.AsOf. If the client arrived before the member had caught up, the current zxid is used
+// and saved. Callers hold Manager.mu.
 func (s *session) arrivalZxid(r Replicated) tiers.Zxid {
 	if s.asOf == 0 {
 		s.asOf = caughtUpZxid(r)

@@ -77,8 +77,8 @@ func NewNetwork(
 	}
 }
 
-// Serve starts handling other members' requests for the sessions in m, and reporting hosted
-// sessions to their homes. Both continue until Close.
+// Serve starts handling other members' requests for the sessions in m, and reporting sessions that
+// failed over to this member to the members that opened them. Both continue until Close.
 func (n *Network) Serve(m *Manager) {
 	n.server = peernet.Serve(n.port.Listener(peernet.Sessions), map[byte]peernet.Method{
 		methodTake: {Handle: func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {

@@ -52,8 +52,8 @@ func (m *Manager) attachProvisionally(ctx context.Context, c *attachRequest) (ti
 	return m.install(ctx, c, arrival{needsRegistration: true})
 }
 
-// ownsUnreplicated reports whether the session owns ephemeral znodes in a Required non-replicated
-// tree.
+// ownsUnreplicated reports whether the session owns ephemeral znodes in a tier with Tree.Required
+// set, such as the eventual tier.
 func (m *Manager) ownsUnreplicated(ctx context.Context, id tiers.SessionID) bool {
 	for t := range m.others(m.required) {
 		q := tiers.Query{Path: "/", Want: tiers.WantEphemerals, Session: id}
@@ -64,8 +64,8 @@ func (m *Manager) ownsUnreplicated(ctx context.Context, id tiers.SessionID) bool
 	return false
 }
 
-// register starts registering a session that owns ephemeral znodes in a non-replicated tree, unless
-// it is already registered. It does not wait for the result. Callers hold s.order.
+// register starts adding a session to the replicated tree because it owns ephemeral znodes in
+// another tier, unless it is there already. It does not wait for the result. Callers hold s.order.
 func (m *Manager) register(s *session) {
 	m.mu.Lock()
 	s.uncertainSince = time.Time{}
@@ -80,8 +80,9 @@ func (m *Manager) register(s *session) {
 	}
 }
 
-// registerPending submits all outstanding registrations. That includes sessions whose clients have
-// disconnected, because this member still holds their records in the eventual tier.
+// registerPending submits a log entry for each session that does not list this member as its host
+// yet. That includes sessions whose clients have disconnected, because this member still holds
+// their znodes in the eventual tier.
 func (m *Manager) registerPending() {
 	m.mu.Lock()
 	var due []*session
@@ -98,8 +99,9 @@ func (m *Manager) registerPending() {
 	}
 }
 
-// registerNow submits the session's registration, unless none is needed, one is in flight, or there
-// is no quorum. The session's later transactions are ordered after the registration.
+// registerNow submits the log entry that records this member as the session's host. It does nothing
+// if none is needed, one is in flight, or there is no quorum. The session's later transactions are
+// ordered after the entry.
 func (m *Manager) registerNow(s *session) {
 	m.mu.Lock()
 	unlisted := s.needsRegistration

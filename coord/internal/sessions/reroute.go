@@ -10,9 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// OpenRegistered opens each hosted, registered session in the Required trees. The session then
-// takes over the ephemeral znodes that a route change has copied there, and deletes them as soon as
-// it ends.
+// OpenRegistered opens, in the eventual tier, each session that this member hosts and that the
+// replicated tree contains. The session then takes over the ephemeral znodes that a route change
+// has copied there, so that they are deleted as soon as it ends.
 func OpenRegistered(ctx context.Context, m *Manager) {
 	m.mu.Lock()
 	all := slices.Collect(maps.Values(m.sessions))
@@ -36,14 +36,15 @@ func openRequired(ctx context.Context, m *Manager, s *session) {
 		return
 	}
 	for t := range m.others(m.required) {
-		// A Required tree rejects only sessions that have ended, and removes their znodes itself.
+		// Ignore the result. The tier rejects only sessions that have ended, and removes their
+		// znodes itself.
 		t.Tier.Submit(ctx, openTxn(s.id, timeout, 0))
 	}
 }
 
-// checkRerouted fails if path has left the replicated tree while the session was being opened
-// there. The open may then have reached either tree, so both must be repeated. loggedAt is the
-// session's value from before the open.
+// checkRerouted returns an error if a route change has moved path out of the replicated tree while
+// the session was being opened there. The open may have reached either the old or the new tier, so
+// it is marked to be repeated in both. loggedAt is the session's value from before the open.
 func checkRerouted(m *Manager, s *session, path string, loggedAt time.Time) error {
 	if _, at := m.cfg.Router.Route(path); m.bitOf(at) == replicated {
 		return nil

@@ -50,8 +50,9 @@ func (m *Manager) AttachSeen(
 	return m.attachWith(ctx, m.fetch, seen, id, password, timeout, cut)
 }
 
-// reject records an attach attempt by a stray client, and returns the error for it: ErrUnavailable
-// at first, and ErrSessionExpired once the attempts have lasted longer than the session timeout.
+// reject records an attempt to resume a session that this member does not know while it has no
+// quorum. It returns ErrUnavailable at first, and ErrSessionExpired once the attempts have lasted
+// longer than the session timeout.
 func (x strays) reject(c *attachRequest, seen tiers.Zxid, now time.Time) error {
 	s := x[c.id]
 	// a newer zxid shows that the client reached another member

@@ -8,8 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tier wraps the router. It opens a session in a tree before the session's first ephemeral create
-// there.
+// Tier wraps the router that dispatches requests to tiers. Before a session's first ephemeral
+// create in a tier, it opens the session there.
 type Tier struct {
 	tiers.Tier
 	m *Manager

@@ -8,7 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// MaxTrees is the maximum number of non-replicated trees that a Manager supports.
+// MaxTrees is the maximum number of tiers with ephemeral znodes that a Manager supports, besides
+// the replicated tree.
 const MaxTrees = 63
 
 // Tree describes a non-replicated tree in which sessions can own ephemeral znodes, such as the

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Condition is a threshold that an application metric must satisfy on the canaries during a
-// rollout.
+// Condition is a threshold that an application metric must satisfy on the hosts that receive a new
+// configuration first (the canaries).
 type Condition struct {
 	Metric string
 	Above  bool // the metric must be above Limit if true, and below it if false

@@ -2,16 +2,18 @@ package stage
 
 import "strings"
 
-// Heartbeat is the periodic report of one reporter: a Value, a Group or a Reader. It has no
-// timestamp, because the controller measures freshness with its own clock.
+// Heartbeat is the periodic health report that one consumer of configuration (a config.Value, Group
+// or Reader) writes during a rollout. It has no timestamp, because the rollout controller measures
+// freshness with its own clock.
 type Heartbeat struct {
 	Labels map[string]string `json:"labels,omitempty"`
-	// Uses lists the values that the reporter consumes, as indexes into Release.Changes.
+	// Uses lists the changed values that this consumer reads, as indexes into Release.Changes.
 	Uses []int `json:"uses,omitempty"`
-	// Healthy is true if the staged version of each of these values is in use and passes the
-	// reporter's checks.
+	// Healthy is true if the consumer uses the new version of each value in Uses, and its checks
+	// pass.
 	Healthy bool `json:"healthy,omitempty"`
-	// Metrics lists the metrics of Release.While that currently have a value.
+	// Metrics names the metrics that the rollout's conditions (Release.While) refer to and that
+	// currently have a value.
 	Metrics []string `json:"metrics,omitempty"`
 }
 
@@ -20,9 +22,9 @@ const MaxReport = 64 << 10
 
 const livePrefix = "live."
 
-// Live returns the mark of a reporter's Heartbeat. IDs are random, so that a restarted process
-// cannot hide the crash of its predecessor.
+// Live returns the suffix for the name of the znode that holds a Heartbeat. The ID in it is random,
+// so that a restarted process cannot hide the crash of its predecessor.
 func Live(id string) Mark { return Mark(livePrefix + id) }
 
-// IsLive reports whether m marks a Heartbeat.
+// IsLive reports whether m is the name suffix of a znode that holds a Heartbeat.
 func (m Mark) IsLive() bool { return strings.HasPrefix(string(m), livePrefix) }

@@ -10,10 +10,12 @@ import (
 )
 
 const (
-	// Redacted is the suffix of a failure reason that was composed without the content of any
-	// value. Applications built with 0.2.0 do not redact, and never send it.
+	// Redacted is appended to a host's reason for rejecting a rollout, to indicate that the reason
+	// quotes no configuration value. Applications built with 0.2.0 do not redact, and never send
+	// it.
 	Redacted = " (protected content withheld)"
-	// Rejected is the failure reason for an error whose text cannot be published.
+	// Rejected is the generic reason that a host reports for a failed rollout when the real error
+	// could reveal a secret value.
 	Rejected = "the application rejected a staged value" + Redacted
 
 	maxReason = 500
@@ -25,9 +27,9 @@ func TrimReason(reason string) string {
 	return strings.Join(strings.Fields(reason), " ")
 }
 
-// IsPublic reports whether every value of r, and every existing znode in others, is
-// world-readable. Only then may a report or a record quote an error. It returns false if an ACL
-// cannot be read.
+// IsPublic reports whether all values of the release r, and all existing znodes among the other
+// given paths, are world-readable. Only then may error messages, which can quote values, be
+// published. It returns false if an ACL cannot be read.
 func (r *Release) IsPublic(ctx context.Context, t tiers.Tier, others ...string) bool {
 	private := func(path string) bool {
 		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})

@@ -32,7 +32,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// PlanPath is the znode that stores the Plan.
+// PlanPath is the znode that lists the configuration releases that are being rolled out; see Plan.
 const PlanPath = tiers.OwnPath + "/stages"
 
 // ValuesPath and ReportsPath are the parent znodes of each release's staged values and host
@@ -52,21 +52,24 @@ type Plan struct {
 	Releases []Release `json:"releases,omitempty"`
 }
 
-// Release is one staged release.
+// Release is a set of configuration changes that is rolled out to hosts in stages.
 type Release struct {
 	Name  string   `json:"name"`
 	State State    `json:"state,omitempty"`
 	Has   Audience `json:"has"`   // the canaries, which use the new values
 	Tells Audience `json:"tells"` // the hosts that write reports
-	// While lists the conditions that the canaries' metrics must satisfy.
+	// While lists the conditions that metrics on the canary hosts must satisfy for the rollout to
+	// continue.
 	While   []Condition `json:"while,omitempty"`
 	Changes []Change    `json:"changes"`
 
-	// Release 0.2.0 drops the following fields when it rewrites the plan.
+	// Strata 0.2.0 does not know the following fields, and drops them when it rewrites the Plan.
 
-	// Heartbeat is the interval between heartbeats. If it is 0, reporters write only changes.
+	// Heartbeat is the interval at which hosts report their health during the rollout. If it is 0,
+	// they report only changes.
 	Heartbeat time.Duration `json:"heartbeat_ns,omitempty"`
-	// AcceptLegacy allows the current stage to finish with canaries that send no heartbeats.
+	// AcceptLegacy allows the current stage of the rollout to finish even if some canary hosts run
+	// Strata 0.2.0, which sends no heartbeats.
 	AcceptLegacy bool `json:"accept_legacy,omitempty"`
 	// Private is true if a value was not world-readable when the release began.
 	Private bool `json:"private,omitempty"`
@@ -172,7 +175,8 @@ type Audience struct {
 	Below  float64  `json:"below,omitempty"`  // selects the hosts whose Point is below this
 }
 
-// Has reports whether the audience of the named release includes h.
+// Has reports whether the audience includes the host h. The release name determines which hosts a
+// percentage selects.
 func (a *Audience) Has(release string, h Host) bool {
 	if slices.Contains(a.Hosts, h.Name) || Point(release, h.Name) < a.Below {
 		return true
@@ -210,7 +214,8 @@ type Report struct {
 	Heartbeats bool `json:"heartbeats,omitempty"`
 }
 
-// Mark identifies the kind of a host's report. It is the suffix of the report's znode name.
+// Mark is the suffix of a znode name that identifies what a host reports about a rollout, such as
+// that it has applied the new values.
 type Mark string
 
 const (
@@ -222,13 +227,15 @@ const (
 	measures = "has."
 )
 
-// Measures returns the mark that indicates that an application on the host provides the metric.
+// Measures returns the znode name suffix by which a host reports that one of its applications
+// provides the given metric.
 func Measures(metric string) Mark { return Mark(measures + metric) }
 
-// Metric returns the metric name of a mark that Measures created. ok is false for other marks.
+// Metric returns the metric name in a suffix that Measures created. ok is false for other suffixes.
 func (m Mark) Metric() (name string, ok bool) { return strings.CutPrefix(string(m), measures) }
 
-// ReportPath returns the znode for a host's report with mark m.
+// ReportPath returns the path of the znode in which a host writes the given kind of report about a
+// rollout.
 func ReportPath(release, host string, m Mark) string {
 	name := url.PathEscape(host) // escaping removes any commas
 	if m != Uses {
@@ -237,8 +244,8 @@ func ReportPath(release, host string, m Mark) string {
 	return ReportsPath + "/" + release + "/" + name
 }
 
-// ParseReport splits a report's znode name into its host and mark. ok is false if the name is
-// invalid.
+// ParseReport splits the name of a host's report znode into the host and the kind of report. ok is
+// false if the name is invalid.
 func ParseReport(name string) (host string, m Mark, ok bool) {
 	name, mark, _ := strings.Cut(name, ",")
 	host, err := url.PathUnescape(name)

@@ -6,10 +6,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Vouched reports whether the staged value for path was written by a client that may write path,
-// and neither znode has changed since. The evidence is that the transaction that created the staged
-// value also rewrote the target. Vouched reads a state at zxid least or later, and returns
-// tiers.ErrNoNode if either znode is missing.
+// Vouched reports whether the new value that a rollout holds for path came from a client with
+// permission to write path. The evidence is that one transaction both created the staged value and
+// rewrote the znode at path, and that neither has changed since. Vouched reads a state no older
+// than the given zxid, and returns tiers.ErrNoNode if either znode is missing.
 func Vouched(
 	ctx context.Context, t tiers.Tier, release, path string, least tiers.Zxid,
 ) (bool, error) {

@@ -2,8 +2,8 @@ package steps
 
 import "context"
 
-// JoinContexts returns a child of ctx that is also canceled, with the same cause, when other is
-// done.
+// JoinContexts returns a child of the first context that is also canceled, with the same cause,
+// when the second one is done.
 func JoinContexts(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })

@@ -2,8 +2,8 @@ package steps
 
 import "sync"
 
-// maxConcurrentReads is the number of calls that Each runs concurrently. Concurrent reads share
-// ReadIndex rounds, whereas sequential ones would each take a round trip.
+// maxConcurrentReads is the number of calls that Each runs concurrently. Concurrent linearizable
+// reads share one round trip to the leader, whereas sequential ones would each need their own.
 const maxConcurrentReads = 32
 
 // Each calls f for the indexes 0 to n-1, in concurrent batches. It stops after a batch with an

@@ -1,5 +1,6 @@
-// Package steps provides the operations that the recipes share: classifying errors, creating a
-// path's ancestors, and resolving the outcome of a transaction.
+// Package steps provides operations that client libraries such as coord/lock and coord/config
+// share: classifying errors, creating a path's ancestors, and resolving the outcome of a
+// transaction.
 package steps
 
 import (
@@ -76,7 +77,7 @@ func IgnoreExisting(ctx context.Context, t tiers.Tier, path string, createErr er
 }
 
 // IsOpen reports whether every client may read and write the znode at path or, if it does not
-// exist, create it. It reads a state at zxid least or later.
+// exist, create it. It reads a state no older than the given zxid.
 func IsOpen(ctx context.Context, t tiers.Tier, path string, least tiers.Zxid) (bool, error) {
 	need := tiers.PermRead | tiers.PermWrite
 	for {
@@ -88,8 +89,8 @@ func IsOpen(ctx context.Context, t tiers.Tier, path string, least tiers.Zxid) (b
 	}
 }
 
-// AnyoneMay reports whether a znode's ACL grants the needed permissions to every client. It reads a
-// state at zxid least or later.
+// AnyoneMay reports whether a znode's ACL grants the given permissions to every client. It reads a
+// state no older than the given zxid.
 func AnyoneMay(
 	ctx context.Context, t tiers.Tier, path string, need tiers.Perm, least tiers.Zxid,
 ) (bool, error) {

@@ -30,7 +30,8 @@ func registerAgentTLS(t *agent.TLS, f *pflag.FlagSet) {
 		"ca.pem next to the certificate or token; env STRATA_MEMBER_TLS_CA)")
 }
 
-// completeAgentTLS fills in files from the environment and from the certificate's directory.
+// completeAgentTLS fills in the credential files that no flag names, from environment variables and
+// from the certificate's directory.
 func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
 	if t.Cert == "" && t.Token == "" { // flags override the environment's identity as a whole
 		t.Cert, t.Token = os.Getenv("STRATA_MEMBER_TLS_CERT"), os.Getenv("STRATA_MEMBER_TOKEN_FILE")

@@ -42,8 +42,9 @@ func PrintHelp(cmd *cobra.Command, _ []string) {
 	fmt.Fprint(cmd.OutOrStdout(), b.String())
 }
 
-// commandList lists the subcommands of cmd by group. Scripts read the list up to the first empty
-// line, and take lines with two leading spaces for commands, so group titles have only one.
+// commandList lists the subcommands of cmd by group. Scripts parse this output: they stop at the
+// first empty line, and treat each line with two leading spaces as a command. Group titles
+// therefore have only one leading space.
 func commandList(cmd *cobra.Command) string {
 	var b strings.Builder
 	for _, group := range append([]*cobra.Group{{}}, cmd.Groups()...) {

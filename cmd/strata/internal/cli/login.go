@@ -49,8 +49,8 @@ func ReadLogin(file string) ([]tiers.Identity, error) {
 	return []tiers.Identity{config.Digest(user, password)}, nil
 }
 
-// LogIn returns a view of t with the identity in file, and that identity. The view follows changes
-// of the file. Without a file, LogIn returns t.
+// LogIn returns a tier that sends requests to t as the user in the given USER:PASSWORD file, and
+// that user's identity. The file is reloaded when it changes. Without a file, LogIn returns t.
 func LogIn(
 	t discovery.Reader, file string, log *slog.Logger,
 ) (discovery.Reader, []tiers.Identity, error) {
@@ -81,7 +81,8 @@ func (l loggedIn) Tier() tiers.Tier { return l.tier.Get() }
 // Alone implements tiers.QuorumReporter.
 func (l loggedIn) Alone() bool { return tiers.Alone(l.Reader) }
 
-// LoggedInNode combines the tree of a logged-in user with the session of the connection.
+// LoggedInNode is a node whose requests carry the identity given by --login, and whose session is
+// that of the underlying connection.
 type LoggedInNode struct {
 	discovery.Reader
 	Node discovery.Node
@@ -132,7 +133,7 @@ func (t *ownerTier) Uncopied() tiers.Tier {
 // Feed implements tiers.Feeder.
 func (t *ownerTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
 
-// ReportHidden prints to stderr how many znodes a listing skipped, if any.
+// ReportHidden prints to stderr how many znodes a listing skipped because of their ACLs, if any.
 func ReportHidden(cmd *cobra.Command, n int) {
 	if n > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "strata: %d hidden by ACLs: use --login with a user who "+

@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Args returns a validator that accepts between least and most positional arguments.
+// Args returns a validator for the number of positional arguments, with the given inclusive minimum
+// and maximum.
 func Args(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		usage, _, _ := strings.Cut(cmd.UseLine(), " [flags]")
@@ -95,7 +96,8 @@ func flagWithoutValue(cmd *cobra.Command) (name string) {
 
 // FlagError adds a remedy to a flag parsing error.
 func FlagError(c *cobra.Command, err error) error {
-	// In "strata config rm PATH -r", the mistake is the subcommand, not its flag.
+	// In "strata config rm PATH -r", the mistake is the subcommand, so report that instead of the
+	// unknown flag.
 	if args := c.Flags().Args(); len(args) > 0 && c.HasSubCommands() {
 		if argErr := c.ValidateArgs(args); argErr != nil {
 			return argErr
@@ -177,7 +179,8 @@ func addressFlagHint(cmd *cobra.Command, err error) string {
 	return ""
 }
 
-// ValueFlagError is FlagError for commands whose value argument may be mistaken for a flag.
+// ValueFlagError is like FlagError, for commands that take a znode value as an argument. A value
+// that starts with a dash is otherwise reported only as an unknown flag.
 func ValueFlagError(cmd *cobra.Command, err error) error {
 	_, invalid := errors.AsType[*pflag.InvalidValueError](err)
 	if invalid || addressFlagHint(cmd, err) != "" {
@@ -196,7 +199,8 @@ func FlagGiven(f *pflag.Flag) bool { return f.Changed || f.Annotations[inFileAnn
 // MarkInFile records that the configuration file has set f.
 func MarkInFile(f *pflag.Flag) { f.Annotations = map[string][]string{inFileAnnotation: {}} }
 
-// ExpectedValue describes the values of a flag type. For other types, it returns err.
+// ExpectedValue returns an error that describes the valid values for a type of flag. For a type
+// that it does not know, it returns err.
 func ExpectedValue(kind string, err error) error {
 	switch kind {
 	case "bool":

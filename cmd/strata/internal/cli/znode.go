@@ -38,8 +38,8 @@ func (c *ZnodeCommand) Register(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// Run returns a RunE function that connects, logs in and calls do. SIGTERM and SIGINT cancel its
-// context.
+// Run returns a cobra RunE function that connects to the cluster, logs in and calls the given
+// function. SIGTERM and SIGINT cancel that function's context.
 func (c *ZnodeCommand) Run(
 	do func(ctx context.Context, t data.Tree, cmd *cobra.Command, args []string) error,
 ) func(*cobra.Command, []string) error {

@@ -98,7 +98,9 @@ contains the cluster's secret and the password digests in ACLs, so keep it priva
 var commandWords = []string{"list", "ls", "create", "save", "show", "status", "info", "check",
 	"restore", "delete", "remove", "rm", "help"}
 
-// rejectCommandWord keeps a guessed subcommand from writing the cluster's secret to a stray file.
+// rejectCommandWord refuses a backup file name that looks like a subcommand. Otherwise a user who
+// guesses at a subcommand would write a backup, which contains the cluster's secret, to a stray
+// file.
 func rejectCommandWord(cmd *cobra.Command, args []string) error {
 	if !slices.Contains(commandWords, args[0]) {
 		return nil

@@ -27,8 +27,9 @@ type BackupFile struct {
 	previous *coord.BackupInfo
 }
 
-// Inspect rejects a destination that no backup may replace. Call it before the download starts: a
-// member disconnects a reader that stalls, and verifying a large file takes time.
+// Inspect returns an error if the destination exists and must not be replaced by any backup. Call
+// it before the download starts: verifying a large existing file takes time, and a member
+// disconnects a download that stalls.
 func (b *BackupFile) Inspect() error {
 	if target, err := filepath.EvalSymlinks(b.Path); err == nil {
 		b.Path = target // Replace the file that is inspected, not a link to it.
@@ -74,7 +75,8 @@ func (b *BackupFile) Save(r io.Reader) (coord.BackupInfo, error) {
 	}
 	info, err := coord.ReadBackup(io.TeeReader(r, f))
 	if err == nil {
-		// The directory may be write-only, and some file systems cannot sync one.
+		// Ignore a failure to sync the directory: it may be write-only, and some file systems
+		// cannot sync one.
 		err = atomicfile.IgnoreDirSync(f.CommitFunc(func(temp, _ string) error {
 			return b.commit(temp, &info)
 		}))

@@ -12,7 +12,8 @@ import (
 	"github.com/strata-coord/strata/admin"
 )
 
-// statisticsLimits tells the operator what the list of affected clients can miss.
+// statisticsLimits is the note that explains why the list of clients affected by a route change may
+// be incomplete.
 const statisticsLimits = `
 The traffic statistics cannot see:
   - requests from more than an hour ago, or from before a member's last start
@@ -22,7 +23,8 @@ The traffic statistics cannot see:
   - clients that rely on linearizable reads, on zxids, or on an exclusive create as a lock
 `
 
-// printMove describes a move to the eventual tier, its obstacles and the clients that it affects.
+// printMove describes a planned move of znodes to the eventual tier, anything that prevents it, and
+// the clients that it affects.
 func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) error {
 	var b strings.Builder
 	for _, e := range effects {

@@ -69,8 +69,8 @@ znode in the strong tier, because it may be a lock. All members must be running.
 	return cmd
 }
 
-// newRouteChange returns a subcommand that validates each argument with check, and sends it as the
-// query parameter key.
+// newRouteChange returns a subcommand of "strata routes" that validates each of its arguments, and
+// sends them to the admin API under the given query parameter.
 func newRouteChange(
 	c *cli.AdminClient, use, short, key string, check func(string) error,
 ) *cobra.Command {

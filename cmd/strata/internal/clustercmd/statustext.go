@@ -39,8 +39,8 @@ func healthLines(s *admin.Status) string {
 	return b.String()
 }
 
-// toleranceText describes how many voters may fail. The voters are probed periodically, so enough
-// of them can be available while the member is not in contact with a leader.
+// toleranceText describes how many more voters can fail without loss of the quorum. It relies on
+// periodic probes, which can show enough voters even while the member has no leader.
 func toleranceText(q *admin.Quorum, hasLeader bool) string {
 	switch {
 	case q.Available < q.Required():

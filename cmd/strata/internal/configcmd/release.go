@@ -149,7 +149,8 @@ func recordOfRelease(r *release.Record) releaseRecord {
 		Changes: r.Changes}
 }
 
-// apply prints a plan and, unless dry is set, applies it. err is the error from preparing p.
+// apply prints the planned changes of a configuration release, and applies them unless this is a
+// dry run. err is the error from preparing the plan.
 func (c *configCommand) apply(
 	ctx context.Context, cmd *cobra.Command, p *release.Plan, err error, dry bool,
 ) error {
@@ -229,8 +230,8 @@ func planText(p *release.Plan) string {
 // maxDiffBytes is the size of the largest value that is compared line by line.
 const maxDiffBytes = 1 << 20
 
-// lengthOf returns the size of the value whose znode holds data, which may be a large value's
-// manifest.
+// lengthOf returns the size of a value, given its znode's data. For a value that is stored in
+// chunks, that is the size recorded in its manifest.
 func lengthOf(path string, data []byte) int64 {
 	if size, is := large.Size(path, data); is {
 		return size

@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// maxDraftBytes limits the total size of the values in a draft.
+// maxDraftBytes limits the total size of the values in a generated release file.
 const maxDraftBytes = 32 << 20
 
 const draftHint = `save the value with "strata get" and list the file under "files"`
@@ -59,7 +59,8 @@ not exist are listed under "delete". A draft holds at most 32 MiB of values.`,
 	return cmd
 }
 
-// draftRelease returns a release that describes the current state of paths.
+// draftRelease returns a configuration release that contains the current values of the given paths,
+// for the user to edit.
 func draftRelease(
 	ctx context.Context, t data.Tree, name string, paths []string,
 ) (release.Release, error) {
@@ -105,7 +106,7 @@ func draftAsJSON(r *release.Release, draft []byte) ([]byte, error) {
 	return text, nil
 }
 
-// verifyDraft fails unless text parses to the values of r.
+// verifyDraft returns an error unless the generated release file parses back to the values of r.
 func verifyDraft(r *release.Release, text []byte) error {
 	parsed, err := release.Parse(text, nil) // A draft references no files.
 	if err != nil {

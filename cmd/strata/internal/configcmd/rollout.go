@@ -20,7 +20,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// stageFlags configure a staged release.
+// stageFlags holds the flags that roll out a configuration release gradually, starting with canary
+// hosts.
 type stageFlags struct {
 	stages, services, while []string
 
@@ -244,8 +245,8 @@ func versionAt(h *rollout.Host, s rollout.State) string {
 	return previousVersion
 }
 
-// rolloutOf returns the staged release named in args or, without args, the latest one if no other
-// release is newer. ok is false if there is none.
+// rolloutOf returns the staged release named in args. Without args, it returns the most recent
+// release if that one is staged. ok is false if there is none.
 func rolloutOf(
 	ctx context.Context, t data.Tree, args []string,
 ) (r rollout.Record, ok bool, err error) {
@@ -269,7 +270,7 @@ func rolloutOf(
 	return r, !r.State.Ended() || later, nil
 }
 
-// unreleased lists the staged releases that have not been promoted.
+// unreleased lists the staged releases whose values have not been written to their target znodes.
 func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
 	all, err := rollout.List(ctx, t)
 	records := []releaseRecord{}
@@ -290,7 +291,8 @@ func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
 	return records, err
 }
 
-// newReleaseStep returns a command that changes the state of a staged release by calling do.
+// newReleaseStep returns a subcommand that applies the given state change, such as a pause, to a
+// staged release.
 func newReleaseStep(use, short, long string,
 	do func(ctx context.Context, t rollout.Tree, name, who string) (rollout.Record, error),
 ) *cobra.Command {

@@ -86,8 +86,8 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	if err := c.Read(args); err != nil {
 		return err
 	}
-	// Pass stderr directly. A wrapper would need a pipe, which a daemon started by --exec would
-	// outlive.
+	// Give commands the real stderr. A wrapper would need a pipe, and a daemon started by --exec
+	// would keep writing to that pipe after it is closed.
 	c.Output = cli.Unescaped(cmd.ErrOrStderr())
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()

@@ -34,8 +34,8 @@ type fileSync struct {
 // configPollInterval is how often the --config file is checked for changes.
 const configPollInterval = time.Second
 
-// open loads the file sets. If file is empty, they are fixed to s. Otherwise, again is called to
-// reread them whenever file changes.
+// open loads the sets of files to sync. Without a configuration file, they are fixed to s.
+// Otherwise the given callback rereads them whenever that file changes.
 func (f *fileSync) open(
 	s settings.FileSets, file string, again func() (settings.FileSets, error), log *slog.Logger,
 ) (err error) {
@@ -93,8 +93,8 @@ func (f *fileSync) currentSyncers() []*fileSetSyncer {
 	return slices.Clone(f.syncers)
 }
 
-// reconcileSyncers runs one syncer per set in want. It stops obsolete syncers before it starts new
-// ones, because both may write the same file.
+// reconcileSyncers starts and stops syncers so that one runs for each configured set of files. It
+// stops obsolete syncers first, because an old and a new one may write the same file.
 func (f *fileSync) reconcileSyncers(want settings.FileSets, start func(*fileSetSyncer)) {
 	all := f.currentSyncers()
 	next := make([]*fileSetSyncer, len(want))

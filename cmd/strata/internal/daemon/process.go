@@ -36,8 +36,8 @@ type process struct {
 	files   fileSync
 }
 
-// openFunc opens the node of a process and waits until it is ready. It returns the beginning of
-// the ready line.
+// openFunc opens the node of a process and waits until it is ready. It returns the start of the
+// line that announces readiness on stdout.
 type openFunc func(context.Context, *process) (string, error)
 
 // runProcess runs the lifecycle of "strata serve" and "strata agent". It returns nil when ctx is
@@ -111,7 +111,7 @@ func (p *process) close() error {
 	return err
 }
 
-// addressesText formats the listener addresses for the ready line.
+// addressesText formats the listener addresses for the line that announces readiness on stdout.
 func addressesText(a server.Addrs) (text string) {
 	for _, l := range []struct {
 		name string

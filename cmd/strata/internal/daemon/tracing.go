@@ -20,7 +20,8 @@ import (
 // tracing exports spans to an OpenTelemetry collector. The zero value exports nothing.
 type tracing struct{ provider *sdk.TracerProvider }
 
-// open starts the exporter for the process called name. If to is empty, it returns a nil tracer.
+// open starts exporting spans to the given collector URL, under the given process name. If the URL
+// is empty, it returns a nil tracer.
 func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error) {
 	if to == "" {
 		return nil, nil

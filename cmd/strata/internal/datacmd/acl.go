@@ -193,8 +193,9 @@ type aclVisit struct {
 	visitErr, listErr error
 }
 
-// visitZnode lists the children before and after the visit, which may grant or remove read
-// permission. It prefers the later list, which includes all children created under the old ACL.
+// visitZnode applies the ACL command to one znode, and lists its children both before and
+// afterwards, because the new ACL may grant or remove read permission. It prefers the later list,
+// which includes all children created under the old ACL.
 func (c *aclCommand) visitZnode(
 	ctx context.Context, t tiers.Tier, path string, visit func(path string) error,
 ) aclVisit {

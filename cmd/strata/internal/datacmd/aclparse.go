@@ -53,7 +53,8 @@ func parseACLEntry(text string) (e tiers.ACL, err error) {
 				"want auth::cdrwa")
 		}
 	case "digest":
-		// Members would accept a plain password or a redacted hash, and lock the user out.
+		// Require a valid password hash. Members would accept a plain password or a redacted hash,
+		// and the user would be locked out.
 		_, hash, _ := strings.Cut(e.Who.ID, ":")
 		if sum, err := base64.StdEncoding.DecodeString(hash); err != nil || len(sum) != sha1.Size {
 			return e, errors.New(`invalid digest: want USER:HASH; see "strata acl set --help"`)

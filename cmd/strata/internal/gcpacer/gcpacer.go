@@ -64,7 +64,7 @@ func (c *Pacer) Stop() {
 	c.stopped = true
 }
 
-// watch arranges for collected to run after the next collection.
+// watch arranges for the collected method to run after the next garbage collection.
 func (c *Pacer) watch() {
 	sentinel := new([16]byte)
 	adviseHugePages()

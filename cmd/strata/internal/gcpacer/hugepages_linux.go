@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// heapSpan is the maximum distance between an object and the other mappings of the same heap.
+// heapSpan is how far from a known heap object a memory mapping may lie and still count as part of
+// the Go heap.
 const heapSpan = 1 << 30
 
 // mapHeap makes the runtime map the address range that a small heap grows into, without touching

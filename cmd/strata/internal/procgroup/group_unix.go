@@ -62,7 +62,8 @@ func Start(cmd *exec.Cmd) (*Group, error) {
 		cmd.SysProcAttr.Foreground, cmd.SysProcAttr.Ctty = true, unix.Stdin
 	}
 	err := cmd.Start()
-	// This lets a background process take back the terminal. The command must not inherit it.
+	// Ignore SIGTTOU, so that this process can take back the terminal while it is in the
+	// background. The command must not inherit this setting.
 	signal.Ignore(unix.SIGTTOU)
 	if err != nil {
 		if cmd.SysProcAttr.Foreground {

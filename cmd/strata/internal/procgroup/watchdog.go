@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// armTimeout bounds a write to a watchdog that has stopped reading.
+// armTimeout limits how long Arm may block on a watchdog process that has stopped reading its pipe.
 const armTimeout = 10 * time.Millisecond
 
 // Watchdog is the handle of a watchdog process.
@@ -67,7 +67,7 @@ func startWatchdog(args []string) (*Watchdog, error) {
 // Arm makes the watchdog kill g at deadline, replacing any earlier deadline. The caller must also
 // enforce the deadline itself, because the watchdog may have been killed.
 func (w *Watchdog) Arm(g *Group, deadline time.Time) {
-	// After a failed write, the watchdog is either dead or keeps the earlier deadline.
+	// Ignore a failed write: the watchdog is then either dead or keeps the earlier deadline.
 	_ = w.pipe.SetWriteDeadline(time.Now().Add(armTimeout))
 	fmt.Fprintf(w.pipe, "%d %d\n", g.id, time.Until(deadline))
 }
@@ -82,19 +82,22 @@ func (w *Watchdog) Close() {
 
 // RunWatchdog is the main function of the watchdog process. The process must exit when it returns.
 func RunWatchdog() error {
-	// A service manager may send SIGTERM to all processes, and the group may outlast that signal.
+	// Ignore termination signals. A service manager may send SIGTERM to all processes, and the
+	// watchdog must still kill a group that survives it.
 	signal.Ignore(Signals()...)
 	fmt.Fprintln(os.Stdout, "ready")
 	return watch(os.Stdin, kill)
 }
 
-// watch calls kill when the latest deadline in orders passes, and when orders ends.
+// watch reads deadlines from the parent process. It calls kill when the latest deadline passes, or
+// when the input ends.
 func watch(orders io.Reader, kill func(group int)) error {
 	lines := bufio.NewScanner(orders)
 	for more := lines.Scan(); more; {
 		var group int
 		var left time.Duration
-		// Signals to the groups 0 and 1 would reach unrelated processes.
+		// Never accept the process groups 0 and 1, because signals to them would reach unrelated
+		// processes.
 		if _, err := fmt.Sscan(lines.Text(), &group, &left); err != nil || group <= 1 {
 			return fmt.Errorf("lock watchdog: cannot parse the line %q from the "+
 				"parent process", lines.Text())

@@ -113,7 +113,8 @@ If the service is not world-readable, an unregistered instance is listed by a ha
 	return cmd
 }
 
-// request connects to the cluster and calls do with the path of the named service and a deadline.
+// request connects to the cluster, and calls the given function with a deadline and the znode path
+// of the named service.
 func (c *servicesCommand) request(
 	cmd *cobra.Command, name string, do func(context.Context, discovery.Reader, string) error,
 ) error {

@@ -92,7 +92,8 @@ success, 3 if the service has no instances, and 1 on any other failure.`,
 	return cmd
 }
 
-// run connects, logs in and calls do. SIGTERM and SIGINT cancel its context.
+// run connects to the cluster, logs in and calls the given function. SIGTERM and SIGINT cancel that
+// function's context.
 func (c *servicesCommand) run(
 	cmd *cobra.Command, do func(context.Context, discovery.Reader) error,
 ) error {

@@ -79,8 +79,8 @@ func follow(
 	return nil
 }
 
-// changeText returns a line for each instance that is new, has changed, or is gone. known holds the
-// last line printed for each ID, and rule the last rule.
+// changeText returns a line for each service instance that was added, changed or removed. known
+// holds the last line printed for each instance ID, and rule holds the last result of ruleText.
 func changeText(s *discoveryhttp.Service, known map[string]string, rule *string) string {
 	var lines strings.Builder
 	if text := ruleText(s); text != *rule {
@@ -104,7 +104,8 @@ func changeText(s *discoveryhttp.Service, known map[string]string, rule *string)
 	}
 	for _, i := range slices.Concat(s.Instances, s.Changed) {
 		text := instanceText(&i)
-		// A drain arrives twice: in the service's settings, and in the instance's data.
+		// Print a draining instance only if its line has changed. The drain is reported twice: by
+		// the service's settings, and by the instance's own data.
 		if i.State != discovery.Draining || known[i.ID] != text {
 			lines.WriteString(text + "\n")
 		}

@@ -68,7 +68,7 @@ var zooKerberosKeys = []struct {
 	{"superUser", "sasl-super-user", unchanged},
 }
 
-// setKerberos carries over the keys that determine the identities of Kerberos clients.
+// setKerberos converts the zoo.cfg keys that determine the identities of Kerberos clients to flags.
 func (z *zooFile) setKerberos() error {
 	if !z.flags.Changed("kerberos-keytab") && !z.flags.Changed("jaas-config") {
 		return nil
@@ -92,7 +92,8 @@ func (z *zooFile) setKerberos() error {
 	return errs.Err()
 }
 
-// missingSASLNote returns a warning if the file enables SASL but the flags supply no credentials.
+// missingSASLNote returns a warning if the zoo.cfg enables SASL but the flags supply no
+// credentials.
 func (z *zooFile) missingSASLNote() string {
 	if z.flags.Changed("kerberos-keytab") || z.flags.Changed("jaas-config") ||
 		z.flags.Changed("sasl-users") {
@@ -113,7 +114,8 @@ func isSASLProvider(key, value string) bool {
 		strings.HasSuffix(strings.TrimSpace(value), ".SASLAuthenticationProvider")
 }
 
-// lowerCaseBoolean accepts only the spellings whose meaning in ZooKeeper is obvious.
+// lowerCaseBoolean converts a zoo.cfg boolean. It rejects spellings that ZooKeeper might interpret
+// differently than the user expects.
 func lowerCaseBoolean(text string) (string, error) {
 	if text != "true" && text != "false" {
 		return "", fmt.Errorf("%q: want true or false in lower case; ZooKeeper reads this value "+

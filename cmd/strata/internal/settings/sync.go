@@ -90,7 +90,7 @@ func (s *FileSets) String() string {
 // Type implements pflag.Value.
 func (s *FileSets) Type() string { return "files" }
 
-// Set implements pflag.Value. It adds a set of one file.
+// Set implements pflag.Value. Each --sync flag adds a FileSet that contains a single file.
 func (s *FileSets) Set(text string) error {
 	x := FileSet{source: text}
 	return s.add(&x, []string{text})

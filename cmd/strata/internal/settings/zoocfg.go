@@ -191,7 +191,8 @@ func (z *zooFile) annotateError(key string, err error) error {
 	return fmt.Errorf("%s: %s: %w", z.path, key, err) // the key is in dynamicConfigFile
 }
 
-// misspelt reports keys that would be ignored only because of their case or syntax.
+// misspelt returns an error for each zoo.cfg key that differs from a supported key only in case or
+// syntax, and would otherwise be ignored.
 func (z *zooFile) misspelt() (errs validation.Errors) {
 	known := []string{
 		zooDataDir, zooClientPort, zooClientAddress, zooSecurePort, zooSecureAddress, zooAdminPort,
@@ -255,7 +256,8 @@ func (z *zooFile) mergeDynamicFile(load *properties.Loader) error {
 	return nil
 }
 
-// setData selects a subdirectory of dataDir, which leaves ZooKeeper's own files untouched.
+// setData sets the data directory to a subdirectory of the zoo.cfg's dataDir, which leaves
+// ZooKeeper's own files untouched.
 func (z *zooFile) setData() error {
 	if dir := z.get(zooDataDir); dir != "" {
 		if strings.Contains(dir, " #") {
@@ -295,7 +297,8 @@ func (z *zooFile) setSecure() error {
 	return errors.Join(z.set("tls-cert", store), z.set("tls-key", store))
 }
 
-// setEnforced carries over mandatory authentication. Ignoring these keys would fail open.
+// setEnforced converts the zoo.cfg keys that make authentication mandatory to flags. Ignoring them
+// would admit unauthenticated clients.
 func (z *zooFile) setEnforced() error {
 	var schemes []string
 	needed, err := z.getBool(zooNeedSASL)

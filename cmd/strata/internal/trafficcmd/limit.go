@@ -20,7 +20,8 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// limitFields are the selectors of a limit, both as flags and as parameters of /v1/limits.
+// limitFields names the criteria that select the requests to which a rate limit applies. Each is
+// both a flag and a parameter of /v1/limits.
 var limitFields = []struct{ name, usage string }{
 	{"client", "match requests from this IP `ADDRESS` or network, such as 10.0.0.0/24"},
 	{"session", "match requests of the session with this `ID`"},
@@ -80,7 +81,7 @@ Clients beyond --sessions wait to connect. A new limit replaces one with the sam
 	return cmd
 }
 
-// register adds the selector flags.
+// register adds the flags that select the requests to which a rate limit applies.
 func (c *limitCommand) register(cmd *cobra.Command) *pflag.FlagSet {
 	c.flags = cmd.Flags()
 	c.flags.SortFlags = false

@@ -117,8 +117,8 @@ func clientSuffix(r *book.Row) (text string) {
 	return text
 }
 
-// adviceText formats the detected inefficient access patterns. If now is not zero, it adds when
-// each was last seen. If cure is not nil, it supplies a suggested mitigation for each.
+// adviceText formats the detected inefficient access patterns. Given the current time, it adds when
+// each was last seen. The cure function, if not nil, supplies a suggested mitigation for each.
 func adviceText(
 	found []advice.Finding, now time.Time, cure func(*advice.Finding) string,
 ) string {

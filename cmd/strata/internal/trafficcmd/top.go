@@ -84,7 +84,7 @@ func (c *topCommand) run(cmd *cobra.Command, _ []string) error {
 	}
 }
 
-// show prints one report, preceded by the control sequence before.
+// show prints one traffic report, preceded by the given terminal control sequence.
 func (c *topCommand) show(ctx context.Context, out io.Writer, before string) error {
 	query := url.Values{"last": {c.last.String()}, "rows": {strconv.Itoa(c.rows)}}
 	body, err := c.admin.Do(ctx, http.MethodGet, "/v1/traffic", query, nil, nil)

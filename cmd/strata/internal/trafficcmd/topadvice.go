@@ -16,8 +16,9 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// suggestLimits returns a function that formats "strata limit" commands for the clients of a
-// finding, or notes that one of the existing limits already applies.
+// suggestLimits returns a function that suggests "strata limit" commands for the clients behind an
+// inefficient access pattern. If an existing limit already applies, the function notes that
+// instead.
 func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Finding) string {
 	suggested, explained := make(map[string]bool), false
 	return func(f *advice.Finding) string {
@@ -48,7 +49,8 @@ func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Findi
 	}
 }
 
-// selects reports whether l is known to match all of who's requests for path.
+// selects reports whether the rate limit l is known to match all requests that the given client
+// makes for path.
 func selects(l *gate.Limit, who *advice.Who, path string) bool {
 	client := l.Client == "" || l.Client == who.Client
 	if network, err := netip.ParsePrefix(l.Client); err == nil {
@@ -65,7 +67,8 @@ func atLeastAsStrict(l, suggested *gate.Limit) bool {
 	return l.Rate > 0 && l.Rate <= suggested.Rate || l.Bytes > 0 && l.Bytes <= suggested.Bytes
 }
 
-// limitFor returns a limit that mitigates a finding. ok is false if none would help.
+// limitFor returns a rate limit for a client that shows an inefficient access pattern. ok is false
+// if none would help.
 func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
 	switch {
 	case f.Habit == advice.OneLock: // no single client is at fault
