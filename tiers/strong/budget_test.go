@@ -52,6 +52,11 @@ func TestRequestBudgets(t *testing.T) {
 					<-last.Done()
 				}
 				got, want := measure(t, c.leader(""), test.depth, round), test.budget
+				for range 2 { // one measurement can include the buffers of a new connection
+					if again := measure(t, c.leader(""), test.depth, round); again.allocBytes < got.allocBytes {
+						got = again
+					}
+				}
 				if got.entries > want.entries || got.logBytes > want.logBytes ||
 					got.allocs > want.allocs || got.allocBytes > want.allocBytes {
 					t.Errorf("cost per request is %+.4v, budget is %+v", got, want)

@@ -72,6 +72,7 @@ func (f *fsm) ApplyBatch(ls []*raft.Log) []any {
 			f.progress.record(l.Index)
 		}
 		if d := next(l); l.Type == raft.LogConfiguration {
+			f.announceCommit(l) // otherwise reads on followers wait for Raft's CommitTimeout
 			f.StoreConfiguration(l.Index, raft.Configuration{})
 		} else {
 			f.applyDecoded(l, d)

@@ -27,3 +27,27 @@ func FuzzNotification(f *testing.F) {
 		}
 	})
 }
+
+// A new leader commits its configuration. Reads on followers must not wait for CommitTimeout to
+// learn of that commit.
+func TestReadsResumePromptlyAfterFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.form()
+		old := c.leader("")
+		old.do(t, 0, create("/x", "", tiers.Persistent))
+		survivors := c.others(old)
+		c.stop(old)
+		for survivors[0].tier.leaderTerm() == 0 && survivors[1].tier.leaderTerm() == 0 {
+			<-time.After(time.Millisecond)
+		}
+		<-time.After(20 * time.Millisecond)
+		start := time.Now()
+		for _, m := range survivors {
+			m.get(t, "/x")
+		}
+		if took := time.Since(start); took > 100*time.Millisecond {
+			t.Errorf("reads took %v after the election", took)
+		}
+	})
+}
