@@ -63,7 +63,8 @@ func (c *Config) satisfiesEnforceAuth(caller []tiers.Identity) bool {
 // login handles a connection's authentication requests. The resulting identities are stored in
 // output.caller.
 type login struct {
-	exchange SASLExchange // nil until the client's first SASL token
+	// exchange is nil until the client's first SASL token. A pointer keeps idle connections small.
+	exchange *SASLExchange
 }
 
 // auth handles an addauth request, which adds a credential for the connection's later requests.
@@ -123,12 +124,14 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 		return l.refuse(s, failed, "sasl", "SASL is not configured on this server")
 	}
 	if l.exchange == nil {
-		if l.exchange = cfg.begin(token); l.exchange == nil {
+		exchange := cfg.begin(token)
+		if exchange == nil {
 			return l.refuse(s, failed, "sasl", "the client did not send a Kerberos ticket, and "+
 				"DIGEST-MD5 is not configured on this server")
 		}
+		l.exchange = &exchange
 	}
-	reply, user, err := l.exchange.Step(token)
+	reply, user, err := (*l.exchange).Step(token)
 	if err != nil {
 		return l.refuse(s, failed, "sasl", err.Error())
 	}

@@ -31,7 +31,7 @@ type conn struct {
 	srv          *Server
 	remote       netip.Addr // the client's IP address; immutable, like port
 	port         uint16     // 0 if only the stream has the client's port
-	activeBefore bool       // srv.shares also counted this connection in the period before activePeriod
+	activeBefore bool       // srv.shares also counted it in the period before activePeriod
 	activePeriod uint32     // the last period in which srv.shares counted this connection
 	since        time.Time  // when the connection was accepted; immutable
 	stream       *stream    // nil if an event loop is the reader; immutable after the handshake
