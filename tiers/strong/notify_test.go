@@ -4,6 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
 )
 
 func FuzzNotification(f *testing.F) {
