@@ -42,6 +42,8 @@ type AgentConfig struct {
 type Agent struct {
 	cfg    AgentConfig
 	record atomic.Pointer[Record] // immutable; replaced only while mu is held
+	// startErr is the error of the last attempt to start the record's system, or nil.
+	startErr atomic.Pointer[error]
 
 	mu      sync.Mutex // serializes the steps
 	running bool       // the record's system has been started; guarded by mu
@@ -107,17 +109,48 @@ func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 	defer cancel()
 	var err error
 	p := new(Response)
+	if stopped := a.record.Load().Stopped; !stopped.IsZero() {
+		p.StoppedFor = time.Since(stopped)
+	}
 	switch q.Step {
 	case StepStatus:
 	case StepReady:
-		err = a.cfg.Host.Ready(ctx, &q.Plan)
+		err = a.ready(ctx, q)
 	default:
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		err = a.step(ctx, q, p)
 	}
 	p.Record = *a.record.Load()
+	if failed := a.startErr.Load(); failed != nil {
+		p.StartError = (*failed).Error()
+	}
 	return p, err
+}
+
+// ready waits until the system serves clients. It gives up as soon as a start has failed.
+func (a *Agent) ready(ctx context.Context, q *Request) error {
+	for deadline := time.Now().Add(q.Wait); ; {
+		if failed := a.startErr.Load(); failed != nil {
+			return fmt.Errorf("failed to start: %w", *failed)
+		}
+		attempt, cancel := context.WithTimeout(ctx, syncInterval)
+		err := a.cfg.Host.Ready(attempt, &q.Plan)
+		expired := attempt.Err() != nil
+		cancel()
+		if err == nil || !expired || ctx.Err() != nil || !time.Now().Before(deadline) {
+			return err
+		}
+	}
+}
+
+// promise records the ballot, and the time at which the switch began.
+func (a *Agent) promise(r *Record, ballot uint64) error {
+	if r.Promised == 0 {
+		r.Stopped = time.Now()
+	}
+	r.Promised = ballot
+	return a.save(*r)
 }
 
 // step executes a request that needs mu.
@@ -146,8 +179,7 @@ func (a *Agent) prepare(ctx context.Context, r Record, q *Request, p *Response) 
 	if q.Ballot == r.Promised {
 		return errSuperseded // two coordinators must not share a ballot
 	}
-	r.Promised = q.Ballot
-	if err := a.save(r); err != nil {
+	if err := a.promise(&r, q.Ballot); err != nil {
 		return err
 	}
 	var at Position
@@ -165,13 +197,13 @@ func (a *Agent) prepare(ctx context.Context, r Record, q *Request, p *Response) 
 
 func (a *Agent) fence(ctx context.Context, current *Plan) error {
 	a.running = false
+	a.startErr.Store(nil)
 	return a.cfg.Host.Fence(ctx, current)
 }
 
 func (a *Agent) accept(ctx context.Context, r Record, q *Request) error {
 	if r.Promised < q.Ballot { // the agent missed the prepare step
-		r.Promised = q.Ballot
-		if err := a.save(r); err != nil {
+		if err := a.promise(&r, q.Ballot); err != nil {
 			return err
 		}
 	}
@@ -214,8 +246,10 @@ func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 	}
 	a.cfg.Logger.Info("starting the server", "system", r.Plan.System, "generation", r.Generation)
 	if err := a.cfg.Host.Start(ctx, &r.Plan); err != nil {
-		return err
+		a.startErr.Store(&err)
+		return fmt.Errorf("failed to start: %w", err)
 	}
+	a.startErr.Store(nil)
 	a.running, r.Started = true, true
 	return a.save(r)
 }

@@ -18,6 +18,8 @@ const (
 	minGrace = 500 * time.Millisecond
 	// readyTimeout limits the wait for the started system to serve clients.
 	readyTimeout = 2 * time.Minute
+	// verifyTimeout limits that wait for a command that has not started the system.
+	verifyTimeout = 10 * time.Second
 )
 
 // Coordinator drives the agents through a switch.
@@ -26,6 +28,8 @@ type Coordinator struct {
 	Transport Transport
 	// Progress, if not nil, is called when a majority has completed a step.
 	Progress func(Step)
+	// Waiting, if not nil, is called before a wait of at most limit for a system to serve clients.
+	Waiting func(s System, limit time.Duration)
 }
 
 // Result is one server's response to a step. Exactly one of Response and Err is set.
@@ -38,8 +42,8 @@ type Result struct {
 // Outcome describes a completed switch.
 type Outcome struct {
 	Plan Plan
-	// Pause is the time from the request to stop until a majority served clients again. It is 0 if
-	// no switch was needed.
+	// Pause is the time from the first request to stop, even by an interrupted command, until a
+	// majority served clients again. It is 0 if no switch was needed.
 	Pause time.Duration
 }
 
@@ -88,8 +92,17 @@ func (c *Coordinator) broadcast(
 		})
 	}
 	var results []Result
+	remaining := c.voters() // those that have not failed
 	for range c.Peers {
-		results = append(results, <-arrived)
+		r := <-arrived
+		results = append(results, r)
+		if r.Voter && r.Err != nil {
+			remaining--
+		}
+		if q.Step == StepReady && remaining <= c.voters()/2 {
+			enough = nil
+			defer time.AfterFunc(minGrace, cancel).Stop() // the others wait for a quorum in vain
+		}
 		if enough != nil && c.isMajority(results, enough) {
 			enough = nil
 			defer time.AfterFunc(grace(time.Since(start)), cancel).Stop()
@@ -121,7 +134,9 @@ func (c *Coordinator) step(
 func failures(results []Result) string {
 	var all []string
 	for _, r := range results {
-		if r.Err != nil {
+		if errors.Is(r.Err, context.Canceled) {
+			all = append(all, r.Name+": no response yet")
+		} else if r.Err != nil {
 			all = append(all, fmt.Sprintf("%s: %v", r.Name, r.Err))
 		} else if r.Failure != "" {
 			all = append(all, r.Name+": "+r.Failure)
@@ -164,13 +179,19 @@ func (c *Coordinator) current(ctx context.Context) (Record, error) {
 	return r, nil
 }
 
-// Preflight returns each server's report on the switch away from the current system.
+// Preflight returns each server's report on the switch away from the current system. It also fails
+// if that system is not serving clients.
 func (c *Coordinator) Preflight(ctx context.Context) ([]Result, error) {
 	r, err := c.current(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return c.preflight(ctx, &r, false)
+	if r.Promised != 0 {
+		return nil, fmt.Errorf("%w: a switch is in progress: repeat its command, or run \"strata "+
+			"migrate abort\"", ErrPreflight)
+	}
+	results, err := c.preflight(ctx, &r, false)
+	return results, errors.Join(err, c.ready(ctx, &r.Plan, verifyTimeout))
 }
 
 func (c *Coordinator) preflight(ctx context.Context, r *Record, partial bool) ([]Result, error) {
@@ -178,6 +199,7 @@ func (c *Coordinator) preflight(ctx context.Context, r *Record, partial bool) ([
 	defer cancel()
 	results := c.broadcast(ctx, Request{Step: StepPreflight, Generation: r.Generation}, nil, nil)
 	var problems []string
+	missing := false
 	first := "" // the first server's settings
 	for _, x := range results {
 		if x.Err == nil {
@@ -189,10 +211,13 @@ func (c *Coordinator) preflight(ctx context.Context, r *Record, partial bool) ([
 				problems = append(problems, x.Name+": "+p)
 			}
 		} else if !partial || !c.isMajority(results, responded) {
-			problems = append(problems, fmt.Sprintf("%s: %v", x.Name, x.Err))
+			problems, missing = append(problems, fmt.Sprintf("%s: %v", x.Name, x.Err)), true
 		}
 	}
-	if len(problems) > 0 {
+	if missing && c.isMajority(results, responded) {
+		return results, fmt.Errorf("%w: %s; %w", ErrPreflight, strings.Join(problems, "; "),
+			ErrUnreachable)
+	} else if len(problems) > 0 {
 		return results, fmt.Errorf("%w: %s", ErrPreflight, strings.Join(problems, "; "))
 	}
 	return results, nil
@@ -208,7 +233,7 @@ func (c *Coordinator) Switch(ctx context.Context, to System, partial bool) (Outc
 	case err != nil:
 		return Outcome{}, err
 	case r.Promised == 0 && r.Plan.System == to:
-		return Outcome{Plan: r.Plan}, c.ready(ctx, &r.Plan)
+		return Outcome{Plan: r.Plan}, c.ready(ctx, &r.Plan, readyTimeout)
 	case r.Promised == 0:
 		if _, err := c.preflight(ctx, &r, partial); err != nil {
 			return Outcome{}, err
@@ -221,11 +246,15 @@ func (c *Coordinator) Switch(ctx context.Context, to System, partial bool) (Outc
 }
 
 // Abort ends an interrupted switch by restarting the previous system. If the switch may already
-// have been decided, it completes the switch instead, and returns an error.
+// have been decided, it completes the switch instead, and returns an error. Without a switch in
+// progress, it returns ErrNotServing unless the current system serves clients.
 func (c *Coordinator) Abort(ctx context.Context) (Outcome, error) {
 	r, err := c.current(ctx)
-	if err != nil || r.Promised == 0 {
-		return Outcome{Plan: r.Plan}, err
+	switch {
+	case err != nil:
+		return Outcome{}, err
+	case r.Promised == 0:
+		return Outcome{Plan: r.Plan}, c.ready(ctx, &r.Plan, verifyTimeout)
 	}
 	return c.decide(ctx, &r, r.Plan.System)
 }
@@ -237,6 +266,12 @@ func (c *Coordinator) decide(ctx context.Context, r *Record, to System) (Outcome
 	promises, err := c.step(ctx, q, hasPosition)
 	if err != nil {
 		return Outcome{}, err
+	}
+	var earlier time.Duration // the part of the pause that precedes this command
+	for _, p := range promises {
+		if p.Voter && p.Err == nil {
+			earlier = max(earlier, p.StoppedFor)
+		}
 	}
 	var obstacle error
 	q.Step, q.Plan = StepAccept, r.Plan
@@ -252,10 +287,10 @@ func (c *Coordinator) decide(ctx context.Context, r *Record, to System) (Outcome
 	if _, err := c.step(ctx, q, responded); err != nil {
 		return Outcome{}, err
 	}
-	if err := c.ready(ctx, &q.Plan); err != nil {
+	if err := c.ready(ctx, &q.Plan, readyTimeout); err != nil {
 		return Outcome{}, err
 	}
-	done := Outcome{Plan: q.Plan, Pause: time.Since(start)}
+	done := Outcome{Plan: q.Plan, Pause: earlier + time.Since(start)}
 	switch {
 	case q.Plan.System == to:
 		return done, nil
@@ -265,11 +300,18 @@ func (c *Coordinator) decide(ctx context.Context, r *Record, to System) (Outcome
 	return done, fmt.Errorf("the switch to %s was completed: %w", q.Plan.System, obstacle)
 }
 
-func (c *Coordinator) ready(ctx context.Context, p *Plan) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+// ready returns ErrNotServing, with each server's reason, unless a majority serves within wait.
+func (c *Coordinator) ready(ctx context.Context, p *Plan, wait time.Duration) error {
+	if c.Waiting != nil {
+		c.Waiting(p.System, wait)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait+statusTimeout)
 	defer cancel()
-	_, err := c.step(ctx, Request{Step: StepReady, Plan: *p}, responded)
-	return err
+	results, err := c.step(ctx, Request{Step: StepReady, Plan: *p, Wait: wait}, responded)
+	if err != nil {
+		return fmt.Errorf("%s is %w: %s", p.System, ErrNotServing, failures(results))
+	}
+	return nil
 }
 
 // possiblyChosen returns the accepted plan with the highest ballot. It returns nil if a majority

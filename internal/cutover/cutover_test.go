@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/ramdisk"
@@ -55,6 +56,9 @@ type fakeHost struct {
 	logs    map[string]uint64 // by plan
 	active  Plan              // the plan whose directory is in place, or the zero Plan
 	running bool
+	// startErr makes Start fail. If hung is set, the system never becomes ready.
+	startErr error
+	hung     bool
 }
 
 func newWorld(t *testing.T) *world {
@@ -162,10 +166,19 @@ func (h *fakeHost) Send(w io.Writer, p *Plan, _ tiers.Zxid) error {
 }
 
 func (h *fakeHost) Start(_ context.Context, p *Plan) error {
+	if h.startErr != nil {
+		return h.startErr
+	}
 	return errors.Join(h.do(func() { h.active = *p }), h.do(func() { h.running = true }))
 }
 
-func (h *fakeHost) Ready(context.Context, *Plan) error { return h.do(func() {}) }
+func (h *fakeHost) Ready(ctx context.Context, _ *Plan) error {
+	if h.hung {
+		<-ctx.Done()
+		return errors.New("no quorum")
+	}
+	return h.do(func() {})
+}
 
 func (w *world) Call(ctx context.Context, to string, q *Request) (*Response, error) {
 	h := w.hosts[to]
@@ -264,6 +277,63 @@ func TestConcurrentCommands(t *testing.T) {
 	}
 }
 
+func TestFailedStartIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, ctx := newWorld(t), t.Context()
+		c := Coordinator{Peers: peers, Transport: w}
+		if _, err := c.Switch(ctx, Strata, false); err != nil {
+			t.Fatal(err)
+		}
+		set := func(startErr error, hung bool) {
+			w.hosts["a"].startErr, w.hosts["b"].startErr = startErr, startErr
+			for _, h := range w.hosts {
+				h.hung = hung
+			}
+		}
+		expect := func(reason string, limit time.Duration, errs ...func() error) {
+			for i, f := range errs {
+				start := time.Now()
+				err := f()
+				if took := time.Since(start); !strings.Contains(fmt.Sprint(err), reason) || took > limit {
+					t.Errorf("command %d: %v after %v, want %q", i, err, took, reason)
+				}
+			}
+		}
+		rollback := func() error { _, err := c.Switch(ctx, ZooKeeper, false); return err }
+		abort := func() error { _, err := c.Abort(ctx); return err }
+		check := func() error { _, err := c.Preflight(ctx); return err }
+
+		set(errors.New("exit status 5"), true)
+		expect("b: failed to start: exit status 5", 2*time.Second, rollback, abort, check, rollback)
+		if got := c.Status(ctx)[0].StartError; got != "exit status 5" {
+			t.Errorf("the status has the start error %q", got)
+		}
+		set(nil, true) // the start succeeds, but nothing serves
+		expect("no quorum", verifyTimeout+time.Second, abort, check)
+		set(nil, false)
+		if err := errors.Join(abort(), check()); err != nil || c.Status(ctx)[0].StartError != "" {
+			t.Errorf("after the repair: %v", err)
+		}
+	})
+}
+
+func TestPauseIncludesInterruption(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c := Coordinator{Peers: peers, Transport: w}
+		for ballot := range uint64(2) {
+			c.step(t.Context(), Request{Step: StepPrepare, Ballot: ballot + 1}, hasPosition)
+			time.Sleep(time.Minute)
+		}
+		for _, h := range w.hosts {
+			h.restart()
+		}
+		if done, err := c.Abort(t.Context()); err != nil || done.Pause != 2*time.Minute {
+			t.Errorf("pause %v, error %v", done.Pause, err)
+		}
+	})
+}
+
 func TestFenceAndUnfence(t *testing.T) {
 	d := Dir(filepath.Join(t.TempDir(), "version-2"))
 	if err := d.Probe(); errors.Is(err, errors.ErrUnsupported) {
@@ -274,6 +344,9 @@ func TestFenceAndUnfence(t *testing.T) {
 		d.Fence("old"), d.Fence("old"))
 	if err != nil || os.MkdirAll(string(d), 0o700) == nil {
 		t.Fatalf("the fence does not hold: %v", err)
+	}
+	if (d+"/").CheckUnfenced() == nil || Dir(d.Parked("old")).CheckUnfenced() != nil {
+		t.Error("CheckUnfenced does not identify the fence")
 	}
 	err = d.Stage("new", func(dir string) error {
 		return os.WriteFile(filepath.Join(dir, "log"), []byte("new"), 0o600)

@@ -34,6 +34,16 @@ func isMissing(path string) bool {
 // Fenced reports whether the directory is fenced.
 func (d Dir) Fenced() bool { return isFence(string(d)) }
 
+// CheckUnfenced returns an error that explains the fence if the directory is fenced.
+func (d Dir) CheckUnfenced() error {
+	if d = Dir(filepath.Clean(string(d))); !d.Fenced() {
+		return nil
+	}
+	return fmt.Errorf("%s is fenced: \"strata migrate\" replaced it with a dangling link so that "+
+		"no server starts from outdated data, which it keeps in %s: run \"strata migrate status\" "+
+		"to see which system is current, and do not remove the link", d, d.Parked("*"))
+}
+
 // InUse reports whether the path exists and is not fenced.
 func (d Dir) InUse() bool { return !d.Fenced() && !isMissing(string(d)) }
 

@@ -97,6 +97,8 @@ type Record struct {
 	Promised       uint64
 	AcceptedBallot uint64
 	Accepted       *Plan
+	// Stopped is the time of the first promise in this generation, which stopped the system.
+	Stopped time.Time `json:",omitzero"`
 }
 
 // Report is the result of a server's preflight check.
@@ -110,7 +112,7 @@ type Report struct {
 }
 
 // Host controls the two systems on one server. All methods must be idempotent, also after a crash
-// in an earlier call. Only Send is called concurrently with other methods.
+// in an earlier call. Only Send and Ready are called concurrently with other methods.
 type Host interface {
 	// Preflight checks whether the running system could be replaced, and prepares for that.
 	Preflight(ctx context.Context, current *Plan) Report
@@ -154,7 +156,8 @@ type Request struct {
 	Generation uint64
 	Ballot     uint64
 	Plan       Plan
-	After      tiers.Zxid // see Host.Send
+	After      tiers.Zxid    // see Host.Send
+	Wait       time.Duration // limits StepReady
 }
 
 // Response is an agent's response.
@@ -163,6 +166,10 @@ type Response struct {
 	Report   Report
 	Position *Position // nil if the server could not be fenced or read
 	Failure  string    // why Position is nil
+	// StartError is why the last attempt to start the system failed, or empty.
+	StartError string
+	// StoppedFor is the age of Record.Stopped when the request arrived, by the agent's clock.
+	StoppedFor time.Duration
 }
 
 // Transport reaches the agents by name, including the local one.
@@ -174,6 +181,10 @@ type Transport interface {
 var (
 	// ErrNoMajority indicates that too few voters completed a step.
 	ErrNoMajority = errors.New("no majority of the voters completed the step")
+	// ErrNotServing indicates that the system that should serve clients does not.
+	ErrNotServing = errors.New("not serving clients")
+	// ErrUnreachable accompanies ErrPreflight if a minority of the servers did not respond.
+	ErrUnreachable = errors.New("a minority of the servers did not respond")
 	// ErrPreflight indicates that a switch was not attempted because a check failed.
 	ErrPreflight = errors.New("preflight check failed")
 	// ErrAborted indicates that a switch was aborted, and the previous system was restarted.

@@ -96,6 +96,9 @@ type Server struct {
 	// log and offset locate the record of the last transaction. log is 0 if none was replayed.
 	log    tiers.Zxid
 	offset int64
+
+	hasSnapshot bool
+	gap         Gap // the first change of epoch, preferably not the start of epoch 1
 }
 
 // NextZxid returns a zxid above all that the server's clients can have seen, which includes the
@@ -124,7 +127,7 @@ func Load(d Dirs) (_ *Server, err error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("%s: %w", f.path, err)
 		}
-		s.Tree, s.latest, s.source = t, latest, f.path
+		s.Tree, s.latest, s.source, s.hasSnapshot = t, latest, f.path, true
 		break
 	}
 	if err := s.CatchUp(d); err != nil {
@@ -181,6 +184,11 @@ func logsFrom(d Dirs, zxid, first tiers.Zxid) ([]file, error) {
 // replayLog applies the new transactions of a log. If the log is live, an invalid record may be a
 // write in progress, and ends it.
 func (s *Server) replayLog(f file, live bool) error {
+	if s.Zxid == 0 { // the name is evidence even if the log is empty
+		if err := s.checkStart(f.zxid); err != nil {
+			return err
+		}
+	}
 	in, err := os.Open(f.path)
 	if err != nil {
 		return err
@@ -202,9 +210,9 @@ func (s *Server) replayLog(f file, live bool) error {
 			return err
 		case zxidOf(txn) <= s.Zxid:
 			continue
-		case !follows(s.Zxid, zxidOf(txn)):
-			return fmt.Errorf("%w: the transactions between %v and %v are missing: a snapshot or "+
-				"an earlier log is missing", ErrIncomplete, s.Zxid, zxidOf(txn))
+		}
+		if err := s.advance(zxidOf(txn)); err != nil {
+			return err
 		}
 		if err := s.apply(txn); err != nil {
 			return err
@@ -229,6 +237,9 @@ func (s *Server) verify(d Dirs) error {
 	if latest > s.Zxid {
 		return fmt.Errorf("%s: %w: the snapshot includes transaction %v, but the logs in %s end "+
 			"at %v", name, ErrIncomplete, latest, d.Logs, s.Zxid)
+	}
+	if err := s.verifyGap(); err != nil {
+		return err
 	}
 	for path := range s.unknownACL {
 		return fmt.Errorf("%s: %w", name, corruptf("the ACL of %.200q is missing", path))

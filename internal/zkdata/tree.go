@@ -44,6 +44,10 @@ type Tree struct {
 	digest, asciiDigest uint64
 	mismatch            bool // the last transaction has a digest, and it differs
 	verified            bool // the last transaction has a digest, and it matches
+	// exact is set once a fuzzy snapshot can no longer explain a transaction that contradicts the
+	// tree. conflict describes the first such transaction.
+	exact    bool
+	conflict string
 }
 
 func newTree(zxid tiers.Zxid) *Tree {

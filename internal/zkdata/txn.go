@@ -123,12 +123,18 @@ func (r *replay) op(kind int32, d *decoder) {
 	case txnCreate, txnCreate2, txnCreateContainer, txnCreateTTL:
 		r.create(kind, d)
 	case txnDelete, txnDeleteContainer:
-		r.delete(path(d))
+		p := path(d)
+		r.expect(r.nodes[p] != nil, p, "does not exist")
+		r.delete(p)
 	case txnSetData, txnReconfig:
 		p, data, version := path(d), d.buffer(), d.int32()
+		old := r.nodes[p]
+		r.expect(old != nil && version-old.version <= 1, p, "is missing or lacks earlier updates")
 		r.update(p, func(n *node) { n.data, n.version, n.mzxid, n.mtime = data, version, r.zxid, r.time })
 	case txnSetACL:
 		p, acl, version := path(d), d.acl(), d.int32()
+		old := r.nodes[p]
+		r.expect(old != nil && version-old.aversion <= 1, p, "is missing or lacks earlier updates")
 		r.update(p, func(n *node) { n.acl, n.aversion = acl, version })
 	case txnCheck:
 		d.string()
@@ -156,9 +162,16 @@ func (r *replay) create(kind int32, d *decoder) {
 	case txnCreateTTL:
 		n.owner = ttlOwner | tiers.SessionID(d.int64()&ttlMask)
 	}
-	if d.err != nil || p == "/" || r.nodes[tiers.ParentPath(p)] == nil {
+	if d.err != nil || p == "/" {
 		return
 	}
+	old := r.nodes[tiers.ParentPath(p)]
+	r.expect(old != nil, p, "has no parent")
+	if old == nil {
+		return
+	}
+	r.expect(r.nodes[p] == nil, p, "already exists")
+	r.expect(creates-old.creates <= 1, p, "lacks earlier siblings")
 	r.update(tiers.ParentPath(p), func(parent *node) {
 		if creates-parent.creates > 0 { // the subtraction allows for counters that overflow
 			parent.creates = creates

@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/bytesize"
+	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/routespec"
 )
@@ -94,6 +95,9 @@ file whose keys are the flag names:
 func serve(
 	ctx context.Context, s *settings.Member, routes []routespec.Route, stdout, stderr io.Writer,
 ) error {
+	if err := cutover.Dir(s.DataDir).CheckUnfenced(); err != nil {
+		return err
+	}
 	gc := gcpacer.Start(bytesize.OfDir(s.DataDir))
 	defer gc.Stop()
 	open := func(ctx context.Context, p *process) (string, error) {

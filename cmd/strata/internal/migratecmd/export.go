@@ -2,8 +2,10 @@ package migratecmd
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -19,12 +21,35 @@ import (
 )
 
 const (
-	// exportMarker is a file in an exported dataDir that names the snapshot. It shows an import
-	// that the snapshot needs no transaction logs.
+	// exportMarker is a file in an exported dataDir that identifies the snapshot. It shows an
+	// import that the snapshot needs no transaction logs.
 	exportMarker = "strata-export"
 	// defaultMaxBuffer is the default of ZooKeeper's jute.maxbuffer.
 	defaultMaxBuffer = 1<<20 - 1
 )
+
+// markerFor returns the content of exportMarker for a snapshot in dir: its name and checksum.
+func markerFor(dir, name string) (string, error) {
+	f, err := os.Open(filepath.Join(dir, name))
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, f)
+	return fmt.Sprintf("%s %x\n", name, sum.Sum(nil)), err
+}
+
+// isUnusedExport reports whether dir is an export that shows no sign of a server, whose logs could
+// be elsewhere. A starting server rewrites the snapshot or records its epoch.
+func isUnusedExport(dir string, s *zkdata.Server) bool {
+	got, err := os.ReadFile(filepath.Join(filepath.Dir(dir), exportMarker))
+	if err != nil || s.Epoch != 0 {
+		return false
+	}
+	want, err := markerFor(dir, zkdata.SnapshotName(s.Zxid))
+	return err == nil && string(got) == want
+}
 
 type exportSettings struct {
 	admin       cli.AdminClient
@@ -80,6 +105,9 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 		return errors.New("--to is required: specify a new ZooKeeper dataDir")
 	}
 	dir := filepath.Join(s.to, zkdata.Subdir)
+	if err := checkUnfenced(dir, s.to, s.dataDir); err != nil {
+		return err
+	}
 	if entries, err := os.ReadDir(dir); len(entries) > 0 {
 		return fmt.Errorf("%s is not empty: export into a new directory", dir)
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -104,7 +132,10 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 		return err
 	}
 	name := zkdata.SnapshotName(x.Zxid)
-	err = atomicfile.WriteFile(filepath.Join(s.to, exportMarker), []byte(name+"\n"), 0o600)
+	marker, err := markerFor(dir, name)
+	if err == nil {
+		err = atomicfile.WriteFile(filepath.Join(s.to, exportMarker), []byte(marker), 0o600)
+	}
 	if err != nil {
 		return err
 	}

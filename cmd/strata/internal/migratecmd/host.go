@@ -19,7 +19,6 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/cutover"
-	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/routespec"
 	"github.com/strata-coord/strata/internal/zkdata"
@@ -41,6 +40,7 @@ type host struct {
 	routes                    []routespec.Route
 	stopCommand, startCommand string
 	log                       *slog.Logger
+	hasSASL                   bool // the flags supply SASL credentials
 
 	node       atomic.Pointer[coord.Node] // nil unless the member runs
 	stopMember func() error
@@ -75,7 +75,11 @@ func (h *host) checkStopped() error {
 		if addr == "" {
 			continue
 		}
-		if err := netlisten.CheckFree("the server's address", addr); err != nil {
+		l, err := net.Listen("tcp", addr)
+		if err == nil {
+			err = l.Close()
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -105,7 +109,11 @@ func (h *host) stopZooKeeper(ctx context.Context) error {
 			return nil
 		}
 		if retry.Sleep(ctx, pollInterval) != nil {
-			return errors.Join(failed, fmt.Errorf("ZooKeeper is still running: %w", busy))
+			if failed != nil {
+				busy = fmt.Errorf("%w (%w)", busy, failed)
+			}
+			return fmt.Errorf("ZooKeeper is still running: %w: check that --stop-command stops "+
+				"this server, and that no supervisor restarts it", busy)
 		}
 	}
 }
@@ -195,7 +203,8 @@ func (h *host) zooKeeperServes(ctx context.Context) error {
 		}
 		return nil
 	}
-	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", addr)
+	// The dial has its own limit, so that the error describes the server even if ctx has ended.
+	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(context.WithoutCancel(ctx), "tcp", addr)
 	if err != nil {
 		return err
 	}
@@ -211,5 +220,8 @@ func (h *host) zooKeeperServes(ctx context.Context) error {
 		bytes.Contains(text, []byte("whitelist")) {
 		return nil
 	}
-	return errors.Join(errors.New("ZooKeeper is not serving requests"), err)
+	if err != nil {
+		return fmt.Errorf("ZooKeeper is not serving requests: %w", err)
+	}
+	return errors.New("ZooKeeper is not serving requests")
 }

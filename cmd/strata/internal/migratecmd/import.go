@@ -3,6 +3,7 @@
 package migratecmd
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/zkdata"
 )
@@ -34,9 +36,9 @@ func NewImport() *cobra.Command {
 transaction logs of a stopped ZooKeeper server, version 3.4 to 3.9. Other members can then join it.
 
 The import preserves znodes, Stat fields, ACLs, sequence counters and sessions, and routes all paths
-to the strong tier. It never changes the source. It refuses corrupt or incomplete files, and then
-leaves nothing behind. Sessions resume with ZooKeeper's passwords, which are guessable, until you
-run "strata migrate finalize".
+to the strong tier. It never changes the source. It refuses files that are corrupt, incomplete or in
+use, and then leaves nothing behind. Sessions resume with ZooKeeper's passwords, which are
+guessable, until you run "strata migrate finalize".
 
 One server's files may lack writes that its ensemble has acknowledged. To move a running ensemble,
 use "strata migrate".`,
@@ -62,37 +64,74 @@ use "strata migrate".`,
 func filesIn(dir string) string {
 	if strings.HasPrefix(filepath.Base(dir), zkdata.Subdir) {
 		if _, err := os.Lstat(filepath.Join(dir, zkdata.Subdir)); err != nil {
-			return dir
+			return filepath.Clean(dir)
 		}
 	}
 	return filepath.Join(dir, zkdata.Subdir)
 }
 
+// load reads the source, which must not be in use.
 func (s *importSettings) load(cmd *cobra.Command) (*zkdata.Server, error) {
-	d := zkdata.Dirs{Snapshots: filesIn(s.from), Logs: filesIn(s.from), Progress: func(path string) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "import: reading %s\n", path)
-	}}
-	if s.fromLog != "" {
-		d.Logs = filesIn(s.fromLog)
+	d := zkdata.Dirs{
+		Snapshots: filesIn(s.from), Logs: filesIn(cmp.Or(s.fromLog, s.from)),
+		Progress: func(path string) { fmt.Fprintf(cmd.ErrOrStderr(), "import: reading %s\n", path) },
 	}
+	if err := checkUnfenced(d.Snapshots, d.Logs, s.dataDir); err != nil {
+		return nil, err
+	}
+	listing := d.List()
 	server, err := zkdata.Load(d)
+	// A running server can also cause the error, so it is reported first.
+	if err := listing.CheckIdle(); err != nil {
+		return nil, fmt.Errorf("%s: %w: stop the server and repeat the import, or use \"strata "+
+			"migrate\" to replace a running server", s.from, err)
+	}
 	if err != nil {
 		return nil, err
 	}
-	marker, _ := os.ReadFile(filepath.Join(s.from, exportMarker)) // most directories have none
-	exported := strings.TrimSpace(string(marker)) == zkdata.SnapshotName(server.Zxid)
-	if !d.HasLogs() && !exported && (d.Logs != d.Snapshots || s.fromLog == "" || server.Zxid == 0) {
-		return nil, fmt.Errorf("%s: %w: there are no transaction logs: set --from-log to the "+
-			"server's dataLogDir or, to import only the snapshot, to the same directory as --from",
-			d.Logs, zkdata.ErrIncomplete)
+	if gap, ok := server.UnverifiedGap(); ok {
+		fmt.Fprintf(cmd.ErrOrStderr(), "import: warning: the epoch changes between transactions %v "+
+			"and %v, and no digest confirms the result: make sure that no log was removed\n",
+			gap.After, gap.Next)
 	}
-	return server, nil
+	if d.HasLogs() {
+		return server, nil
+	}
+	var remedy string
+	switch {
+	case server.Zxid == 0:
+		remedy = "there is no snapshot with data either, so there is nothing to import: if the " +
+			"server has data, it is in another dataDir or dataLogDir: check zoo.cfg"
+	case s.fromLog != "" && d.Logs != d.Snapshots:
+		remedy = "check that --from-log is the dataLogDir in zoo.cfg or, to import only the " +
+			"snapshot, set it to the same directory as --from"
+	case s.fromLog == "" && !isUnusedExport(d.Snapshots, server):
+		remedy = "set --from-log to the server's dataLogDir or, to import only the snapshot, to " +
+			"the same directory as --from"
+	default:
+		fmt.Fprintln(cmd.ErrOrStderr(), "import: there are no logs; importing only the snapshot")
+		return server, nil
+	}
+	return nil, fmt.Errorf("%s: %w: there are no transaction logs: %s",
+		d.Logs, zkdata.ErrIncomplete, remedy)
+}
+
+// checkUnfenced explains the first fence among dirs, if there is one.
+func checkUnfenced(dirs ...string) error {
+	for _, dir := range dirs {
+		if err := cutover.Dir(dir).CheckUnfenced(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *importSettings) run(cmd *cobra.Command) (err error) {
 	switch {
 	case s.from == "":
 		return errors.New("--from is required: specify ZooKeeper's dataDir")
+	case s.fromLog == "" && cmd.Flags().Changed("from-log"):
+		return errors.New("--from-log is empty: specify ZooKeeper's dataLogDir, or omit the flag")
 	case s.dataDir == "" && !s.dry:
 		return errors.New("--data-dir is required: specify an empty directory, or use --dry-run")
 	case s.name == "":

@@ -42,8 +42,9 @@ to resume it, or run "abort".`,
 		newRun(),
 		coordinating("check", "Check whether the ensemble can be switched",
 			`Convert each server's files on trial, and report unsupported settings, credentials to
-convert, the shortest session timeout and the expected pause. After a cutover, check whether a
-rollback is possible. The exit code is 1 if a problem prevents the switch.`, printPreflight),
+convert, the shortest session timeout and the pause, which is estimated under the current load. After
+a cutover, check whether a rollback is possible. The exit code is 1 if a problem prevents the
+switch, or if the current system is not serving clients.`, printPreflight),
 		switching("cutover", cutover.Strata, "Stop ZooKeeper and start Strata in its place",
 			`Run the preflight check, stop and fence all ZooKeeper servers, and start Strata from the
 most advanced state among a majority. Repeat the command to resume an interrupted cutover.`),
@@ -52,13 +53,15 @@ most advanced state among a majority. Repeat the command to resume an interrupte
 majority, with its sessions. Repeat the command to resume an interrupted rollback.`),
 		coordinating("abort", "Abort an interrupted cutover or rollback",
 			`Restart the system that served before an interrupted cutover or rollback. If the switch
-may already have been decided, complete it instead and exit with 1; it can then be reversed.`,
+may already have been decided, complete it instead and exit with 1; it can then be reversed. The
+exit code is also 1 if no system serves clients afterwards.`,
 			func(cmd *cobra.Command, c *cutover.Coordinator) error {
 				done, err := c.Abort(cmd.Context())
 				return printOutcome(cmd, &done, err)
 			}),
 		coordinating("status", "Show the migration state of each server",
-			`Show which system each server runs, and whether a switch is in progress.`, printStatus),
+			`Show which system each server runs, and whether a switch is in progress. The exit code is 1
+if a server is unreachable or has failed to start its system.`, printStatus),
 		newFinalize(),
 	)
 	return cmd
@@ -78,16 +81,33 @@ func coordinating(
 				return err
 			}
 			defer network.Close()
-			return run(cmd, &cutover.Coordinator{
+			return withRemedy(run(cmd, &cutover.Coordinator{
 				Peers: s.peers, Transport: network, Progress: func(step cutover.Step) {
 					fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s %s done\n", name,
 						time.Now().Format("15:04:05.000"), step)
 				},
-			})
+				Waiting: func(s cutover.System, limit time.Duration) {
+					fmt.Fprintf(cmd.ErrOrStderr(), "%s: waiting up to %v for %s to serve clients\n",
+						name, limit, s)
+				},
+			}))
 		},
 	}
 	s.register(cmd.Flags())
 	return cmd
+}
+
+// withRemedy adds advice to the errors that several commands share.
+func withRemedy(err error) error {
+	switch {
+	case errors.Is(err, cutover.ErrNotServing):
+		return fmt.Errorf("%w: see the logs of the servers and of \"strata migrate run\", which "+
+			"retries a failed start every second", err)
+	case errors.Is(err, cutover.ErrUnreachable):
+		return fmt.Errorf("%w: start \"strata migrate run\" there, or pass --allow-missing to "+
+			"the cutover or rollback", err)
+	}
+	return err
 }
 
 func switching(name string, to cutover.System, short, long string) *cobra.Command {
@@ -128,7 +148,7 @@ func printPreflight(cmd *cobra.Command, c *cutover.Coordinator) error {
 			fmt.Fprintf(&b, ", shortest session timeout %v", t)
 		}
 		if t := r.Report.Pause; t > 0 {
-			fmt.Fprintf(&b, ", expected pause %v plus the stop command", t)
+			fmt.Fprintf(&b, ", estimated pause %v at the current load, plus the stop command", t)
 		}
 		b.WriteString("\n")
 		for _, text := range r.Report.Problems {
@@ -143,11 +163,11 @@ func printPreflight(cmd *cobra.Command, c *cutover.Coordinator) error {
 
 func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
 	rows := [][]string{{"SERVER", "SYSTEM", "GENERATION", "STATE"}}
-	var failed error
+	var failures []string
 	for _, r := range c.Status(cmd.Context()) {
 		if r.Err != nil {
 			rows = append(rows, []string{r.Name, "-", "-", "unreachable"})
-			failed = errors.Join(failed, fmt.Errorf("%s: %w", r.Name, r.Err))
+			failures = append(failures, fmt.Sprintf("%s: %v", r.Name, r.Err))
 			continue
 		}
 		state := "started"
@@ -156,6 +176,9 @@ func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
 			state = "switch in progress, ready to start " + string(r.Record.Accepted.System)
 		case r.Record.Promised != 0:
 			state = "switch in progress"
+		case r.StartError != "":
+			state = "failed to start"
+			failures = append(failures, r.Name+": failed to start: "+r.StartError)
 		case !r.Record.Started:
 			state = "starting"
 		}
@@ -163,7 +186,10 @@ func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
 			r.Name, string(r.Record.Plan.System), strconv.FormatUint(r.Record.Generation, 10), state,
 		})
 	}
-	return errors.Join(cli.PrintTable(cmd.OutOrStdout(), rows), failed)
+	if err := cli.PrintTable(cmd.OutOrStdout(), rows); err != nil || len(failures) == 0 {
+		return err
+	}
+	return errors.New(strings.Join(failures, "; "))
 }
 
 func newFinalize() *cobra.Command {
@@ -174,6 +200,9 @@ func newFinalize() *cobra.Command {
 		Long: `Irreversibly end the migration of a cluster that "strata migrate cutover" or "strata
 import" created. This enables eventual routes, large values and all kinds of znodes.
 
+After a cutover, first check that "strata migrate status" shows every server as started on Strata.
+This command does not detect a server that missed the cutover, whose ZooKeeper is not fenced.
+
 ZooKeeper clients are disconnected once, and receive secret session passwords when they reconnect.
 The command then waits for the longest session timeout, after which ZooKeeper's guessable passwords
 are rejected. The cluster completes the finalization even if the command is interrupted.`,
@@ -181,7 +210,9 @@ are rejected. The cluster completes the finalization even if the command is inte
 		Args:    cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !yes {
-				return errors.New("a finalized migration cannot be rolled back: pass --yes to confirm")
+				return errors.New("a finalized migration cannot be rolled back: after a cutover, " +
+					"check that \"strata migrate status\" shows every server as started on Strata, " +
+					"and then pass --yes to confirm")
 			}
 			ctx := cmd.Context()
 			body, err := c.Do(ctx, http.MethodPost, "/v1/finalize", nil,

@@ -76,12 +76,36 @@ func (h *host) checkRollback(r *cutover.Report) {
 	}
 }
 
+// withoutHonoredKeys removes from the member's notes the keys that a migration takes into account:
+// it reads and fences dataLogDir, and an observer becomes a replica.
+func withoutHonoredKeys(notes []string) (kept []string) {
+	for _, note := range notes {
+		if list, ok := strings.CutPrefix(note, settings.IgnoredKeysNote); ok {
+			keys := slices.DeleteFunc(strings.Fields(list), func(key string) bool {
+				return key == "dataLogDir" || key == "peerType"
+			})
+			if len(keys) == 0 {
+				continue
+			}
+			note = settings.IgnoredKeysNote + strings.Join(keys, " ")
+		}
+		kept = append(kept, note)
+	}
+	return kept
+}
+
+// hasCredentials reports whether the member can authenticate clients with the scheme.
+func (h *host) hasCredentials(scheme string) bool {
+	return scheme == "sasl" && h.hasSASL ||
+		scheme == "x509" && h.member.MemberServerConfig().ZK.CertFile != ""
+}
+
 // checkSettings reports the settings that Strata does not support, and credentials to convert.
 func (h *host) checkSettings(r *cutover.Report) {
 	shared := h.sharedSettings()
 	r.Settings = fmt.Sprintf("tickTime %v, session timeouts from %v to %v, extendedTypesEnabled "+
 		"%v and members %v", shared.tick, shared.shortest, shared.longest, shared.ttls, h.members)
-	r.Warnings = slices.Clone(h.member.Notes)
+	r.Warnings = withoutHonoredKeys(h.member.Notes)
 	if changed := h.checkUnchanged(); changed != "" {
 		r.Problems = append(r.Problems, changed)
 	}
@@ -96,6 +120,9 @@ func (h *host) checkSettings(r *cutover.Report) {
 			r.Warnings = append(r.Warnings, key+": local sessions are not on disk, and will expire")
 		case key == "readonlymode.enabled" && value == "true":
 			r.Warnings = append(r.Warnings, key+": a server that misses the cutover can serve old data")
+		case key == "jaasLoginRenew" && h.hasSASL:
+		case strings.HasSuffix(value, ".saslauthenticationprovider") && h.hasCredentials("sasl"):
+		case strings.HasSuffix(value, ".x509authenticationprovider") && h.hasCredentials("x509"):
 		case strings.HasPrefix(key, "authProvider."), key == "jaasLoginRenew":
 			r.Warnings = append(r.Warnings, key+": credentials are not migrated: convert JAAS "+
 				"users and key stores, and pass them to \"strata migrate run\"")
@@ -128,14 +155,17 @@ func (h *host) checkData(r *cutover.Report) error {
 	if r.Sessions > 0 {
 		r.ShortestTimeout = slices.Min(slices.Collect(maps.Values(server.Sessions)))
 		if r.Pause > r.ShortestTimeout/3 {
-			r.Warnings = append(r.Warnings, "the pause exceeds a third of the shortest session "+
-				"timeout, so clients may give up their sessions")
+			r.Warnings = append(r.Warnings, "the estimated pause exceeds a third of the shortest "+
+				"session timeout, so clients may give up their sessions")
 		}
 	}
 	for _, scheme := range server.Schemes() {
 		switch scheme {
 		case "world", "digest", "ip":
 		case "sasl", "x509":
+			if h.hasCredentials(scheme) {
+				continue
+			}
 			r.Warnings = append(r.Warnings, fmt.Sprintf("ACLs use the scheme %s: convert its "+
 				"credentials, and pass them to \"strata migrate run\"", scheme))
 		default:

@@ -57,6 +57,8 @@ func (h *host) configure(cmd *cobra.Command) (err error) {
 	if h.routes, err = h.member.Read(cmd.Flags()); err != nil {
 		return err
 	}
+	h.hasSASL = slices.ContainsFunc([]string{"jaas-config", "kerberos-keytab", "sasl-users"},
+		func(name string) bool { return cmd.Flag(name).Value.String() != "" })
 	switch {
 	case h.stopCommand == "" || h.startCommand == "":
 		return errors.New("--stop-command and --start-command are required: specify how to stop " +
@@ -101,7 +103,7 @@ func (h *host) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
-	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+	context.AfterFunc(ctx, stop)      // a second signal terminates the process immediately
 	hangup := make(chan os.Signal, 1) // SIGHUP must not terminate the member
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)

@@ -146,13 +146,16 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (notes []string, 
 		}
 	}
 	if len(ignored) > 0 {
-		notes = append(notes, "ignoring unsupported zoo.cfg keys: "+strings.Join(ignored, " "))
+		notes = append(notes, IgnoredKeysNote+strings.Join(ignored, " "))
 	}
 	if note := z.missingSASLNote(); note != "" {
 		notes = append(notes, note)
 	}
 	return notes, nil
 }
+
+// IgnoredKeysNote starts the note that lists the unused keys of a zoo.cfg, separated by spaces.
+const IgnoredKeysNote = "ignoring unsupported zoo.cfg keys: "
 
 // get returns the value of a key and marks the key as used.
 func (z *zooFile) get(key string) string {
