@@ -204,7 +204,8 @@ func (h *host) zooKeeperServes(ctx context.Context) error {
 		return nil
 	}
 	// The dial has its own limit, so that the error describes the server even if ctx has ended.
-	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(context.WithoutCancel(ctx), "tcp", addr)
+	dialer := net.Dialer{Timeout: time.Second}
+	conn, err := dialer.DialContext(context.WithoutCancel(ctx), "tcp", addr)
 	if err != nil {
 		return err
 	}
