@@ -91,7 +91,7 @@ func Do(ctx context.Context, t Tier, txn Txn) (Receipt, error) {
 }
 
 // FollowAnswered implements [Tier.Follow] for a tier whose Submit completes synchronously. It
-// performs the read as soon as the preceding request has completed.
+// executes the query q as soon as the request passed as after has completed.
 func FollowAnswered(ctx context.Context, t Tier, q Query, after *Pending) *Pending {
 	read := func() (Receipt, error) {
 		v, err := t.Read(ctx, q)

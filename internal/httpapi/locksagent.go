@@ -57,8 +57,8 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 	}}
 }
 
-// lockPath returns the subtree to scan for a search text, whose last path element may be
-// incomplete. It never returns the root.
+// lockPath returns the subtree to scan for locks that match a search text, whose last path element
+// may be incomplete. It falls back to /locks, so that a search never scans the whole tree.
 func lockPath(like string) string {
 	dir := path.Clean(like[:strings.LastIndexByte(like, '/')+1])
 	if dir == "/" || dir[0] != '/' || strings.HasPrefix(dir, agentLocks+"/") {

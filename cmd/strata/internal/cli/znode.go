@@ -19,7 +19,8 @@ import (
 const ZnodeHelp = `
 
 The command connects to the cluster given by --members or STRATA_MEMBERS. It exits
-with 0 on success, 3 if the znode does not exist, and 1 on any other failure.`
+with 0 on success, 3 if a znode that it requires does not exist, and 1 on any other
+failure.`
 
 // ZnodeCommand holds the connection and the common flags of a command on znodes.
 type ZnodeCommand struct {
