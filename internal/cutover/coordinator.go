@@ -105,7 +105,8 @@ func (c *Coordinator) broadcast(
 		}
 		if enough != nil && c.isMajority(results, enough) {
 			enough = nil
-			defer time.AfterFunc(grace(time.Since(start)), cancel).Stop()
+			timer := time.AfterFunc(grace(time.Since(start)), cancel)
+			defer timer.Stop()
 		}
 	}
 	slices.SortFunc(results, func(a, b Result) int { return strings.Compare(a.Name, b.Name) })

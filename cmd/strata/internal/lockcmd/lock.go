@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log"
+	"log" //nolint:depguard // prints plain-text notices from several goroutines
 	"log/slog"
 	"os"
 	"os/exec"
