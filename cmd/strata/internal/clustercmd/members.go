@@ -25,9 +25,8 @@ func NewMembers() *cobra.Command {
 		Long: `List the members of the cluster with their role, gossip state, version, and
 replication lag in log entries (BEHIND).
 
-STATE is alive, suspect (not responding to recent probes), dead (declared unreachable), stopped
-(shut down cleanly; "left" in JSON) or unknown. A dead or stopped member still belongs to the
-cluster, and can be restarted.
+STATE is alive, dead (declared unreachable), stopped (shut down cleanly; "left" in JSON) or
+unknown. A dead or stopped member still belongs to the cluster, and can be restarted.
 
 To add a member, start it with --join. To replace a member that has lost its disk, restart it with
 --join and an empty data directory. The subcommands remove members and change which ones vote.`,
