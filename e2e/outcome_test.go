@@ -28,7 +28,9 @@ func TestWhatBecameOfAWrite(t *testing.T) {
 	if _, err := client.Create("/one", []byte("1"), 0, everyone); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.Create("/none/two", nil, 0, everyone); !errors.Is(err, zk.ErrNoNode) {
+	// An op that fails after an earlier change is decided by the log, so its failure is recorded.
+	if _, err := client.Multi(&zk.SetDataRequest{Path: "/one", Version: -1},
+		&zk.CreateRequest{Path: "/none/two", Acl: everyone}); !errors.Is(err, zk.ErrNoNode) {
 		t.Fatal(err)
 	}
 	for _, m := range rest {

@@ -157,6 +157,9 @@ func TestLargeValue(t *testing.T) {
 // when the leader is the member that they are connected to, and agents from their relay.
 func TestLargeValueReachesManyAgents(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
+		// The leader serves chunks until a relay has connected to a follower. With latency, those
+		// would be a large part of a value this small.
+		c.SetLatency(0, 0)
 		value := make([]byte, 3<<20)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(value)
 		if _, err := large.Put(t.Context(), c.Node(0).Tier(), large.Write{
