@@ -60,7 +60,7 @@ def main():
     repeat(lambda _: second.Lock("/kazoo-held").acquire() and say("violation"))
     contend(first, inside)
     contend(second, inside)
-    repeat(lambda n: say("acked", first.create("/kazoo/%d-" % n, sequence=True)))
+    repeat(lambda n: say("acked", first.create(f"/kazoo/{n}-", sequence=True)))
     threading.Event().wait()
 
 
