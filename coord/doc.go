@@ -34,7 +34,7 @@
 // A [Route] assigns each path prefix to a consistency tier:
 //
 //   - The strong tier provides linearizable reads and writes through Raft. It needs a quorum.
-//   - The readonly tier writes through Raft, but serves possibly stale reads from the local replica.
+//   - The readonly tier writes through Raft, but serves possibly stale reads locally.
 //   - The eventual tier accepts writes locally and spreads them by gossip. It needs no quorum.
 //
 // [Node.Get], [Node.Put], [Node.Delete], [Node.Children] and [Node.Watch] work on every tier. For

@@ -480,3 +480,37 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 		}
 	}
 }
+
+// A non-voter forwards the move to a voter, and keeps its own registration through it.
+func TestMoveFromAutoInstanceWithoutVote(t *testing.T) {
+	inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+		s.boot(4)
+		s.rests(3)
+		i := slices.IndexFunc(s.running(), func(i int) bool { return s.node(i).member() == nil })
+		n := s.node(s.running()[i])
+		do(t, n.Tier(), 0, create("/x", tiers.Persistent))
+		owner := registerAt(t, n, "/x/e", 10*time.Second)
+		events := watchMove(t, n.Tier(), "/x/e", tiers.ScopePersistent)
+
+		if plan := changeRoutes(t, n, moveX).Move; plan == nil || plan.Ephemerals != 1 {
+			t.Fatalf("plan: %+v", plan)
+		}
+		<-time.After(30 * time.Second) // longer than the session timeout
+		for _, i := range s.running() {
+			tier := s.node(i).Tier()
+			v, err := readMoved(t, tier, "/x/e", tiers.WantStat)
+			if err != nil || v.Stat.EphemeralOwner != owner.ID() || tier.Contract("/x").Linearizable {
+				t.Errorf("instance %d: %+v, %v on %+v", i, v.Stat, err, tier.Contract("/x"))
+			}
+		}
+		if e := events.matching("NodeDeleted"); len(e) > 0 {
+			t.Errorf("false events: %v", e)
+		}
+		if err := owner.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		until(t, "the registration is deleted", func() bool {
+			return len(events.matching("NodeDeleted")) > 0 && isMissing(t, n.Tier(), "/x/e")
+		})
+	})
+}

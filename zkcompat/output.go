@@ -31,9 +31,9 @@ const eventOverhead = 100
 // Replies are sent in request order. Events are sent immediately, ahead of replies that are not
 // ready, subject to these rules:
 //
-//   - An event never overtakes the reply to the request that set its watch, because clients register
-//     a watcher only on that reply. Nor does it overtake a ready reply from an older state. Later
-//     events wait behind it.
+//   - An event never overtakes the reply to the request that set its watch, because clients
+//     register a watcher only on that reply. Nor does it overtake a ready reply from an older
+//     state. Later events wait behind it.
 //   - All queued events up to a reply's zxid are sent before that reply. A client therefore never
 //     sees a change before its event, even for its own writes.
 //   - The events of a rate-limited client may be delayed; see eventDelay.

@@ -1,5 +1,5 @@
-// Gossip measures the latency and resource use of the eventual tier, and prints each result with its
-// target. All members run in this process, with separate data directories, over loopback.
+// Gossip measures the latency and resource use of the eventual tier, and prints each result with
+// its target. All members run in this process, with separate data directories, over loopback.
 //
 //	go -C bench run ./gossip          # one minute; needs an idle machine
 //	go -C bench run ./gossip -quick   # smoke test

@@ -1,6 +1,6 @@
-// Watchers measures how long 100,000 ZooKeeper clients on agents take to read a change, and compares
-// the result with ZooKeeper observers if Debian's zookeeper package is installed. It uses fewer
-// clients if -clients is set, or if memory or the open file limit is insufficient.
+// Watchers measures how long 100,000 ZooKeeper clients on agents take to read a change, and
+// compares the result with ZooKeeper observers if Debian's zookeeper package is installed. It uses
+// fewer clients if -clients is set, or if memory or the open file limit is insufficient.
 //
 //	go -C bench run ./watchers          # five minutes; needs an idle machine
 //	go -C bench run ./watchers -quick   # smoke test

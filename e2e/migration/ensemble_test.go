@@ -21,6 +21,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/e2e/ports"
+	"github.com/strata-coord/strata/internal/polltest"
 )
 
 const patience = 2 * time.Minute
@@ -39,11 +40,7 @@ func check(t *testing.T, err error) {
 
 func until(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
+	polltest.Until(t, what, 20*time.Millisecond, patience, done)
 }
 
 func run(t *testing.T, name string, args ...string) string {

@@ -337,7 +337,9 @@ func TestPauseIncludesInterruption(t *testing.T) {
 func TestFenceAndUnfence(t *testing.T) {
 	d := Dir(filepath.Join(t.TempDir(), "version-2"))
 	if err := d.Probe(); errors.Is(err, errors.ErrUnsupported) {
-		t.Skip(err)
+		t.Skipf("fences require the atomic exchange of two paths: %v", err)
+	} else if err != nil {
+		t.Fatal(err)
 	}
 	file := filepath.Join(string(d), "log")
 	err := errors.Join(os.Mkdir(string(d), 0o700), os.WriteFile(file, []byte("old"), 0o600),

@@ -53,7 +53,8 @@ func TestRequestBudgets(t *testing.T) {
 				}
 				got, want := measure(t, c.leader(""), test.depth, round), test.budget
 				for range 2 { // one measurement can include the buffers of a new connection
-					if again := measure(t, c.leader(""), test.depth, round); again.allocBytes < got.allocBytes {
+					again := measure(t, c.leader(""), test.depth, round)
+					if again.allocBytes < got.allocBytes {
 						got = again
 					}
 				}

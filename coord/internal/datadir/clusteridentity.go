@@ -174,18 +174,9 @@ func (d *Dir) CheckState() error {
 func (d *Dir) LostStateError(what string) error {
 	alone := "restore a backup into an empty directory"
 	if _, err := os.Stat(filepath.Join(d.path, StrongDir)); err == nil {
-		alone = "if there are no other members, run strata recover to continue from the " +
-			"remaining data, or " + alone
+		alone = "run strata recover to continue from the remaining data, or " + alone
 	}
-	return fmt.Errorf(
-		"coord: %s: %w: %s, but %s shows that the member belonged to a cluster: restore %s; or, "+
-			"if the cluster has other members, move the whole directory away and start with an "+
-			"empty one and --join; or %s",
-		d.path,
-		ErrLostState,
-		what,
-		ClusterFile,
-		StrongDir,
-		alone,
-	)
+	return fmt.Errorf("coord: %s: %w: %s, but %s shows that the member belonged to a cluster: "+
+		"move the whole directory away and start with an empty one and --join; if the cluster has "+
+		"no other members, %s", d.path, ErrLostState, what, ClusterFile, alone)
 }

@@ -263,7 +263,7 @@ func TestTerminal(t *testing.T) {
 	f := newFixture(t)
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("pseudo-terminals are unavailable: %v", err)
 	}
 	defer master.Close()
 	f.must(unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0))

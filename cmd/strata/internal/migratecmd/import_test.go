@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/polltest"
 	"github.com/strata-coord/strata/internal/zkdata"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -118,9 +119,10 @@ func TestReversibleUntilFinalized(t *testing.T) {
 	if l, err = attach(imported, l.Password); err != nil || l.Password == migration.Password(imported) {
 		t.Fatalf("while finalizing: %+v, %v", l, err)
 	}
-	for ; node.Status().Migration != ""; time.Sleep(20 * time.Millisecond) {
+	polltest.Until(t, "the migration is finalized", 20*time.Millisecond, time.Minute, func() bool {
 		node.Sessions().Touch(imported)
-	}
+		return node.Status().Migration == ""
+	})
 	if _, err := attach(imported, migration.Password(imported)); !errors.Is(err, tiers.ErrBadPassword) {
 		t.Errorf("ZooKeeper's password after finalization: %v", err)
 	}

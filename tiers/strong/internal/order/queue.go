@@ -16,8 +16,8 @@ const (
 	// transactions are queued, or after HoldTime.
 	HoldTime = 2 * time.Millisecond
 	holdTxns = 1024
-	// busyHoldTime replaces HoldTime while the entry in flight is large. Commits are then limited by
-	// CPU time rather than by round trips, and more entries would only slow them down.
+	// busyHoldTime replaces HoldTime while the entry in flight is large. Commits are then limited
+	// by CPU time rather than by round trips, and more entries would only slow them down.
 	busyHoldTime = 10 * time.Millisecond
 	// maxQueued and maxQueuedBytes limit the transactions that the leader has accepted but not yet
 	// proposed. Beyond these limits, Add returns ErrBusy.
