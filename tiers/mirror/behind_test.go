@@ -195,6 +195,7 @@ func TestSourceOfInnerCopyLags(t *testing.T) {
 			t.Errorf("its watchers know it, and it reads %v, %v", ok, err)
 		}
 		do(1, "/a/b/c")
+		synctest.Wait() // a heartbeat from before the write must not be reported as fresh
 		a.inside.fresh[1].Store(0)
 		<-time.After(time.Second)
 		if _, ok, err := m.Read(&q, Need{}); !ok || err != nil {
