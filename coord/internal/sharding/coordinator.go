@@ -114,7 +114,8 @@ func (c *coordinator) start() bool {
 	for id := range c.state.Instances {
 		running = running || len(c.state.Assignments[id]) > 0
 	}
-	settled := now.Sub(c.lastJoin) >= settleTime || now.Sub(c.began) >= maxSettleTime
+	settled := len(c.state.Instances) > 0 && now.Sub(c.lastJoin) >= settleTime ||
+		now.Sub(c.began) >= maxSettleTime
 	if c.state.barrier < c.barrier || !running && !settled {
 		return false
 	}

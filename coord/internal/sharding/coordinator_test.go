@@ -1,0 +1,25 @@
+package sharding
+
+import (
+	"testing"
+	"time"
+)
+
+// A coordinator can be elected before any instance has registered. If it started then, it would
+// assign all shards to the first instance.
+func TestCoordinatorWaitsForInstances(t *testing.T) {
+	const path = "/shards"
+	c := &coordinator{
+		Records: &Records{Path: path, Spec: Spec{Shards: 4}},
+		began:   time.Now().Add(time.Hour), // maxSettleTime never passes
+		state:   NewState(path),
+	}
+	if c.start() {
+		t.Fatal("the coordinator started without instances")
+	}
+	c.state.Instances["a"] = Record{Weight: 1}
+	c.lastJoin = time.Now().Add(-settleTime)
+	if !c.start() {
+		t.Fatal("the coordinator did not start after settleTime")
+	}
+}
