@@ -318,8 +318,12 @@ var flawed = []planted{
 	},
 }
 
-// TestPlanted shows that the kit bites: each planted bug is found by its checks, and without it the
-// same seeds are clean.
+// TestPlanted checks that the fault suite detects each planted bug with one of the expected checks,
+// and that every seed that fails with the bug passes without it.
+//
+// A seed does not fix the goroutine schedule, so a bug can cause another failure first: a member
+// whose committed entries were overwritten may refuse to restart before any client sees the loss.
+// The search then continues with the next seed.
 func TestPlanted(t *testing.T) {
 	longtest.Require(t)
 	bugs := flawed
@@ -329,28 +333,23 @@ func TestPlanted(t *testing.T) {
 	for _, p := range bugs {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
-			begun := time.Now()
 			first := max(p.first, 1)
 			for seed := first; seed < first+plantedSeeds; seed++ {
-				wrong := p.run(t, seed, p.flaw)
-				if wrong == "" {
+				failure := p.run(t, seed, p.flaw)
+				if failure == "" {
 					continue
 				}
+				t.Logf("seed %d: %.200s", seed, firstLine(failure))
+				if clean := p.run(t, seed, flawNone); clean != "" {
+					t.Fatalf("seed %d also fails without the bug: %s", seed, clean)
+				}
 				for _, name := range p.found {
-					if strings.Contains(wrong, name) {
-						t.Logf(
-							"seed %d, %v: %.200s", seed, time.Since(begun).Round(ms),
-							firstLine(wrong),
-						)
-						if clean := p.run(t, seed, flawNone); clean != "" {
-							t.Errorf("without the flaw, seed %d: %s", seed, clean)
-						}
+					if strings.Contains(failure, name) {
 						return
 					}
 				}
-				t.Fatalf("seed %d found something else than %v: %s", seed, p.found, wrong)
 			}
-			t.Errorf("not found in %d seeds", plantedSeeds)
+			t.Errorf("none of the checks %q detected the bug in %d seeds", p.found, plantedSeeds)
 		})
 	}
 }
