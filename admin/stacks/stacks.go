@@ -41,7 +41,7 @@ type Lock struct {
 	key mutexKey
 }
 
-// Who identifies a goroutine and what it is doing.
+// Who summarizes one goroutine in a stack dump: its ID, its current function and its state.
 type Who struct {
 	ID      int    `json:"goroutine"`
 	In      string `json:"in"`                // the function that it is executing

@@ -21,8 +21,10 @@ type completeness struct {
 }
 
 // Complete reports whether this member has finished its initial sync: at some point since it
-// started, it has held all records that the other members had. Once true, the result stays true. A
-// member that finds no other members is complete after it has tried all known addresses.
+// started, it has held all records that the other members had. If some reachable members have not
+// been synced after 10 seconds, a sync with any one member is enough. Once true, the result stays
+// true. A member that finds no other members is complete after it has tried all known addresses, or
+// after 5 seconds.
 func (t *Tier) Complete() bool {
 	if t.complete.done.Load() {
 		return true

@@ -63,9 +63,9 @@ func fits(size uint64, room freespace.Room) bool {
 	return room.Reserve == 0 || room.Free >= size+room.Reserve/16
 }
 
-// rewriteIfItFits compacts the journal if most of its records are superseded, or if that would free
-// useful space on a nearly full disk. The caller forces a rewrite after a failed write has left the
-// file incomplete.
+// rewriteIfItFits compacts the journal if it has outgrown the limits minRewrite and rewriteAt, or
+// if compaction would free useful space on a nearly full disk. The caller sets must to force a
+// rewrite after a failed write has left the file incomplete.
 func (j *journal) rewriteIfItFits(must bool) error {
 	room := j.space.Now()
 	if !must && j.size <= max(minRewrite, rewriteAt*j.base) && !room.Short() {
@@ -92,7 +92,7 @@ func (j *journal) rewriteIfItFits(must bool) error {
 }
 
 // openForAppend opens the existing journal without compacting it, and truncates it to size bytes.
-// The second argument estimates the bytes of records that have not been superseded.
+// live is the estimated size of the records that have not been superseded.
 func (j *journal) openForAppend(size int64, live uint64) error {
 	f, err := os.OpenFile(j.path, os.O_WRONLY, 0)
 	if err != nil {

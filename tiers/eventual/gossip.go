@@ -358,8 +358,9 @@ func (t *Tier) Address(name string) (string, bool) { return t.gossip.address(nam
 // be coalesced into one notification.
 func (t *Tier) Changed() <-chan struct{} { return t.gossip.changed }
 
-// SetMeta replaces the metadata that this member publishes, which is limited to 256 bytes. It
-// returns once memberlist has accepted the update; other members receive it asynchronously.
+// SetMeta replaces the metadata that this member publishes, which is limited to 256 bytes. It waits
+// up to a second for the update to be broadcast, and returns an error if that takes longer. Other
+// members receive the update asynchronously.
 func (t *Tier) SetMeta(meta []byte) error {
 	if len(meta) > maxMeta {
 		return fmt.Errorf("eventual: member metadata has %d bytes, but the limit is %d", len(meta),

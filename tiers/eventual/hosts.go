@@ -49,7 +49,8 @@ const (
 	rankDelay = 2 * time.Second
 	// tombstoneAfter is how long after their session timeout the ephemeral znodes of an unreachable
 	// member, which are already hidden from clients, are deleted. maxTombstonesPerScan is the
-	// approximate limit on such deletions in one periodic check.
+	// approximate limit on such deletions in one periodic check. Both apply only if Config.Register
+	// is nil.
 	tombstoneAfter       = time.Minute
 	maxTombstonesPerScan = 1000
 )
@@ -234,7 +235,8 @@ func (t *Tier) setHidden(host crdt.Origin, session int64, hide bool) {
 	v.fire()
 }
 
-// hideEnded hides the ephemeral znodes of sessions that ended while this member was stopped.
+// hideEnded hides the ephemeral znodes of all sessions that a quorum has ended, for example while
+// this member was stopped.
 func (t *Tier) hideEnded() {
 	v := t.view
 	v.mu.Lock()

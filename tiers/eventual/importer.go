@@ -61,9 +61,9 @@ func (m Importer) CheckSpace(size uint64) error {
 // Write stores and replicates znodes, whose parents must come first. It writes nothing if one of
 // them fails [Imported.Check].
 //
-// Ephemeral znodes are attributed to a member that does not exist. Like those of a crashed member,
-// they remain until a quorum ends their session, or until a member opens the session and takes them
-// over.
+// Ephemeral znodes are attributed to an incarnation of this member that never ran. Like those of a
+// crashed member, they remain until a quorum ends their session, or until a member opens the
+// session and takes them over.
 func (m Importer) Write(znodes []Imported) error {
 	for i := range znodes {
 		if err := znodes[i].Check(); err != nil {
@@ -165,10 +165,10 @@ func (m Importer) Mute(muted func(path string) bool) { m.t.view.hub.Mute(muted) 
 // check.
 func (m Importer) HideEnded() { m.t.hideEnded() }
 
-// AdoptWatch moves a watch here from another tier. The last argument says whether the znode existed
-// in that tier. If it now exists in only one of the two, the watcher is notified of a creation or
-// deletion. If it exists in both, it is reported as changed, because its zxids are new and its data
-// may be too. A one-shot watch that fires in this way is not set again.
+// AdoptWatch moves a watch here from another tier. The existed argument specifies whether the znode
+// existed in that tier. If it now exists in only one of the two, the watcher is notified of a
+// creation or deletion. If it exists in both, it is reported as changed, because its zxids are new
+// and its data may be too. A one-shot watch that fires in this way is not set again.
 func (m Importer) AdoptWatch(w tiers.Watcher, path string, scope tiers.Scope, existed bool) {
 	v := m.t.view
 	v.mu.Lock()

@@ -50,8 +50,8 @@ const (
 // big-endian), and the body, an encoded message. Writes are flushed in the background; records lost
 // in a crash are recovered from the other members. Each frame is synced before the next is written,
 // so only the last frame can be torn. Superseded records are compacted away at startup and whenever
-// they make up most of the file, provided that the disk has space for both the old and the new
-// file.
+// the file has grown enough (see rewriteAt), provided that the disk has space for both the old and
+// the new file.
 //
 // The version vector is saved periodically and at shutdown, so that after a restart the other
 // members need to send only newer records.
@@ -321,8 +321,8 @@ func (j *journal) run() {
 	}
 }
 
-// flush writes the queued records. A partially written frame does not advance the file size, so the
-// next frame overwrites it.
+// flush writes the queued records. After a failed write, it discards them instead, and tries to
+// rewrite the whole file at most once per retryDisk.
 func (j *journal) flush(stopping bool) (err error) {
 	j.measure()
 	var known *message

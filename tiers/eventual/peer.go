@@ -256,8 +256,8 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 	}
 }
 
-// begin returns the starting cursor for fetching records from the peer. If the argument is true,
-// the cursor skips the records that this member already has; otherwise it covers all records.
+// begin returns the starting cursor for fetching records from the peer. If behind is set, the
+// cursor skips the records that this member already has; otherwise it covers all records.
 func (p *peer) begin(behind bool) (c *crdt.Cursor, relayed crdt.Vector) {
 	if !behind {
 		return crdt.NewCursor(nil), nil

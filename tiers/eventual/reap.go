@@ -25,9 +25,9 @@ func (t *Tier) reapLoop(ctx context.Context) {
 }
 
 // reap deletes containers that have lost their last child, and childless TTL znodes whose data has
-// not changed for their TTL. Members take turns (see rankDelay), so that normally only one does
-// this. If another member concurrently creates a child, the znode remains visible as that child's
-// implicit parent.
+// not changed for their TTL. Each member waits an extra ReapInterval for each live member that
+// precedes it by name, so that normally only the first does this. If another member concurrently
+// creates a child, the znode remains visible as that child's implicit parent.
 func (t *Tier) reap(now time.Time) {
 	turn := time.Duration(t.membership().rank) * t.cfg.ReapInterval
 	v := t.view
@@ -67,7 +67,7 @@ func (v *view) trackReapable(path string) {
 		at = max(at, z.extra().listClock)
 	}
 	v.reapable[path] = time.UnixMilli(int64(at >> 16))
-	// the writer's clock is ahead
+	// If the writer's clock is ahead, use local time, so that the deletion is not postponed.
 	if now := v.clocks.wall(time.Now()); now.Before(v.reapable[path]) {
 		v.reapable[path] = now
 	}

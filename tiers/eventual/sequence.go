@@ -29,7 +29,8 @@ const (
 // sequences holds this member's counters for sequential creates, one per parent. A value is never
 // issued twice, even after a crash: values are reserved on disk in blocks before they are used, and
 // a restart skips the rest of the reserved block. A counter resets only when its parent is
-// recreated, or when it is exhausted after 2,147,482 creates. All fields are guarded by view.mu.
+// recreated, or when it is exhausted after about 2.1 million creates. All fields are guarded by
+// view.mu.
 type sequences struct {
 	// path is the file that stores the reservations. If it is empty, nothing is persisted, because
 	// a member without a directory is a new member after each restart.
@@ -138,7 +139,8 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	w.warnOfRecipe(op.Path)
 	z := w.t.view.znodes[parent]
 	born, _ := z.clocks()
-	// keep the counter: two members may have created the parent concurrently
+	// Do not reset the counter of a parent that has children. Its creation clock may have changed
+	// only because two members created it concurrently.
 	if len(z.extra().kids) > 0 {
 		born = cmp.Or(w.sequences.parentCreated[parent], born)
 	}

@@ -259,11 +259,11 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 // was missing information that this member has. It returns nil if no correction is needed. There
 // are three cases:
 //   - r would overwrite a more recent change to the data;
-//   - r would lower the znode's visible modification clock, which was before; or
+//   - r would lower the znode's visible modification clock; or
 //   - r revives a znode that this member had deleted, which is one more child list change.
 //
-// old is the record that r replaced, or nil. The caller must hold view.mu and commit the returned
-// record.
+// old is the record that r replaced, or nil, and before is the modification clock that clients saw
+// until r was merged. The caller must hold view.mu and commit the returned record.
 func (w *writer) repair(old, r *crdt.Record, before uint64, now time.Time) *crdt.Record {
 	if r.Deleted && !suspended(r) || !r.Whole || w.t.sessionEnded(r.Session) {
 		return nil

@@ -146,8 +146,8 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 	return old, true
 }
 
-// index adds a live ephemeral record to the indexes by member and by session if the delta is 1, or
-// removes it if the delta is -1. The caller must hold v.mu.
+// index adds a live ephemeral record to the indexes by member and by session if by is 1, or removes
+// it if by is -1. The caller must hold v.mu.
 func (v *view) index(r *crdt.Record, by int) {
 	if r.Deleted || r.Session == 0 {
 		return
@@ -350,8 +350,8 @@ func (v *view) prune(path string) {
 	v.prune(up)
 }
 
-// count adds a visible record to the statistics in v.totals if the delta is 1, or subtracts it if
-// the delta is -1. The caller must hold v.mu.
+// count adds a visible record to the statistics in v.totals if by is 1, or subtracts it if by is
+// -1. The caller must hold v.mu.
 func (v *view) count(r *crdt.Record, by int) {
 	if r == nil {
 		return

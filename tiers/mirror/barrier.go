@@ -36,7 +36,8 @@ type barrier struct {
 }
 
 // addBarrier blocks reads from the cached subtree until it reflects the change that f describes. If
-// it already does, f.notify is called immediately.
+// it already does, or the subtree is not loaded or has been dropped, f.notify is called
+// immediately.
 func (c *Copy) addBarrier(f *barrier) {
 	c.mu.Lock()
 	tell := f.notify
@@ -111,9 +112,9 @@ func (c *Copy) expireBarrier(f *barrier) {
 	}
 }
 
-// releaseBarriers removes the barriers whose changes the cache now reflects, or all barriers if the
-// argument is true, and returns their callbacks. The caller must hold c.mu and run the callbacks
-// after unlocking it.
+// releaseBarriers removes the barriers whose changes the cache now reflects, or every barrier if
+// all is set, and returns their callbacks. The caller must hold c.mu and run the callbacks after
+// unlocking it.
 func (c *Copy) releaseBarriers(all bool) (tell []func()) {
 	c.barriers = slices.DeleteFunc(c.barriers, func(f *barrier) bool {
 		if !all && !c.satisfies(f) {

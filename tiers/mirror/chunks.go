@@ -98,7 +98,8 @@ func (p *chunkCache) fetch(x *cachedChunk) {
 	if data, ok := p.disk.Get(x.path); ok {
 		x.view = tiers.View{Data: data, Stat: tiers.Stat{DataLength: int32(len(data))}}
 	} else if x.view, x.err = p.readUpstream(x.path); x.err == nil {
-		// store before waking readers, so that a value's chunk list precedes its chunks
+		// Store the data before waking readers. If it is a value's manifest, they fetch its chunks
+		// next, and the disk keeps only chunks that a stored manifest lists.
 		p.disk.Keep(x.path, x.view.Data)
 	}
 	close(x.done)

@@ -49,7 +49,7 @@ type Copy struct {
 	mu sync.RWMutex
 	// replicated means that the subtree's zxids belong to the Raft-replicated tree. Guarded by mu.
 	replicated bool
-	// ACLs hide no znode of the subtree from this process; guarded by mu
+	// whole means that ACLs hide no znode of the subtree from this process. Guarded by mu.
 	whole bool
 	nodes map[string]*node // by path; guarded by mu
 	lists map[string]*list // child lists, by parent path; guarded by mu
@@ -196,12 +196,13 @@ func (c *Copy) run() {
 type pendingUpdate struct {
 	of  tiers.Digest // the digest of the cache that was sent to the source
 	all bool         // delete every cached znode that is not in nodes
-	// digest buckets in which to delete the znodes that are not in nodes
+	// parts holds the digest buckets that the source resent in full. Cached znodes in those buckets
+	// are deleted unless they are in nodes.
 	parts   map[uint32]bool
 	nodes   map[string]*node // new znode states by path; nil marks a deletion
 	newFeed bool             // no update from this feed has been applied yet
 	home    home             // the source's cluster and identity; set on a feed's first batch
-	// when the update was first deferred as possibly stale; zero if never
+	// suspectSince is when mustDefer first held the update back, or zero if it never did.
 	suspectSince time.Time
 	bytes        int64 // estimated memory use of nodes
 }
@@ -384,7 +385,7 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 }
 
 // isAhead reports whether applying the given changes might move the cached subtree at path back in
-// time. The resulting state is known to contain the writes acknowledged before the given time. The
+// time. The state after those changes is known to contain the writes acknowledged before fresh. The
 // caller must be the run goroutine or hold Mirror.firing.
 func (c *Copy) isAhead(path string, steps []step, fresh time.Time) bool {
 	return c.kind != foreign && !fresh.After(c.changed) && !advances(steps) &&

@@ -146,7 +146,8 @@ func (c *Copy) canServe() bool {
 func (c *Copy) stored(at *disk.Cluster) (p disk.Point, all *disk.Copy, ok, unsaved bool) {
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
-	// the member had not reported its cluster ID yet
+	// If the data arrived before the member reported its cluster ID, attribute it to that cluster
+	// now.
 	if c.state > 0 && c.kind == live && c.home.cluster == "" {
 		c.home = home{at.Name, at.Who}
 	}

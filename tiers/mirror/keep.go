@@ -27,7 +27,7 @@ func (m *Mirror) Keep(path string) *Copy {
 
 // Use returns the cached subtree that contains path, and starts caching path if there is none.
 // Unlike with Keep, the subtree is evicted when it becomes idle. Use returns nil if the cache is
-// full.
+// full or closed, or if path was recently found to be uncacheable; see rejectionPeriod.
 func (m *Mirror) Use(path string) *Copy {
 	m.mu.RLock()
 	c, ok := m.copies.Nearest(path)

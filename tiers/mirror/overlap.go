@@ -85,9 +85,11 @@ func (c *Copy) ownSteps(steps []step) (own []step, before *Copy) {
 	return own, before
 }
 
-// since returns the znode changes to report when c takes over event delivery from an enclosing
-// cached subtree. They are the differences between what that subtree holds and what c will hold
-// after the given changes. The caller must hold Mirror.firing.
+// since computes the znode changes that watchers must be notified of when c finishes its first
+// load. Until then, watchers of paths in c got their events from before, a larger cached subtree
+// that contains c. The result is therefore the difference between two versions of c's subtree: the
+// one in before, and the one that c will hold once the changes in own are applied. The caller must
+// hold Mirror.firing.
 func (c *Copy) since(before *Copy, own []step) (steps []step) {
 	after := maps.Clone(c.nodes)
 	for i := range own {

@@ -110,8 +110,8 @@ func (t *Tier) recordMiss(path string, watches bool) {
 }
 
 // prepare waits until path is cached and the cache reflects all changes that this process has
-// already observed. It returns false if that takes longer than initialLoadTimeout or path cannot be
-// cached.
+// already observed. The second wait is limited to writeBarrierTimeout, after which prepare succeeds
+// anyway. It returns false if the total wait exceeds initialLoadTimeout or path cannot be cached.
 func (t *Tier) prepare(ctx context.Context, path string) bool {
 	c := t.use(path)
 	if c == nil {

@@ -16,8 +16,9 @@ import (
 // moveRequest asks a member to confirm one step of moving znodes to the eventual tier. It is the
 // JSON request of peerrpc.MethodMove, and is harmless if it is repeated or arrives late.
 type moveRequest struct {
-	// Preview asks only what the given move would affect on the member, and whether its disk has
-	// space for Bytes more bytes. The other fields are then unused.
+	// Preview, if set, makes the request a dry run of that move, and the fields after Bytes are
+	// ignored. The member changes nothing. It reports its eventual records and recent traffic at
+	// the affected paths, and whether its disk has space for Bytes more bytes.
 	Preview *Move  `json:"preview,omitempty"`
 	Bytes   uint64 `json:"bytes,omitempty"`
 

@@ -217,9 +217,10 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	if !changed {
 		opened &= m.required
 	}
-	// Open the session again in each tier where it was open. Holding s.order puts this after any
-	// open that is being submitted. The results are not awaited: a tier that misses the update
-	// keeps the old timeout.
+	// Open the session again in the tiers where it was open: in all of them if its timeout changed,
+	// and otherwise only in those with Tree.Required set. Holding s.order puts this after any open
+	// that is being submitted. The results are not awaited: a tier that misses the update keeps the
+	// old timeout.
 	s.order.Lock()
 	defer s.order.Unlock()
 	if !m.cfg.Replicated.ReadOnly() {

@@ -14,7 +14,8 @@ const maxCheckpointEnded = 4096
 
 // Checkpoint persists which sessions own ephemeral znodes in the replicated tree. A member that
 // restarts without a quorum has only its latest snapshot, and needs the checkpoint to distinguish
-// discovery clients from lock holders.
+// possible lock holders, which must not continue without a quorum, from clients that own nothing in
+// that tree.
 type Checkpoint struct {
 	path string
 	log  Replicated

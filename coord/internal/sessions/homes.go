@@ -15,10 +15,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A session's home is the member that opened it. When no member holds an unregistered session, an
-// attaching member asks the home where the session moved. The home loses that record when it
-// restarts, so each member periodically reports the sessions that it hosts to their homes. Without
-// these reports, a session would be lost if its second host stopped too.
+// A session's home is the member that opened it. When no responding member holds an unregistered
+// session, the attaching member uses the home's record of where the session moved. The home loses
+// that record when it restarts, and prunes it after twice the maximum session timeout. Each member
+// therefore periodically reports the sessions that it hosts to their homes. Otherwise a home that
+// had pruned the record would report the session as ended, and its client could not resume it after
+// the current host stopped.
 
 const (
 	// reportInterval is how often a member reports the sessions that failed over to it to the

@@ -110,11 +110,11 @@ type Config struct {
 	Peers      Peers  // nil for a standalone member
 	Logger     *slog.Logger
 	// LastAlive is when this member was last known to be running before its restart, or zero if
-	// unknown. Clients can resume the sessions that existed only on this member then, within their
-	// timeout.
+	// unknown. It is used only to compute Answer.Away for members of release 0.1.0.
 	LastAlive time.Time
 	// Guests lists the sessions that had failed over to this member before its restart, and that
-	// the replicated tree does not record. It is the last saved result of Manager.Guests.
+	// the replicated tree does not record. It is the last saved result of Manager.Guests, and like
+	// LastAlive it only affects Answer.Away.
 	Guests []tiers.SessionID
 	// Checkpoint identifies the sessions that own ephemeral znodes until the member has caught up.
 	// If nil, ownership is unknown until then.

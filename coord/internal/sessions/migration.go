@@ -22,7 +22,8 @@ func (c *Config) migrationPhase() migration.Phase {
 	return c.Migration().Phase
 }
 
-// isImported reports whether an ID that this member has not issued yet is taken.
+// isImported reports whether a newly generated session ID is already in use by a session that was
+// imported from ZooKeeper.
 func (c *Config) isImported(id tiers.SessionID) bool {
 	if c.Migration == nil {
 		return false

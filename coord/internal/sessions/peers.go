@@ -147,7 +147,7 @@ func (n *Network) Take(
 			!errors.Is(err, peernet.ErrClientClosed)
 		mu.Lock()
 		if broken && !again && !over {
-			mu.Unlock() // unlock first, because send may invoke this callback before it returns
+			mu.Unlock() // unlock first, because ask may invoke this callback before it returns
 			ask(x, true)
 			return
 		}

@@ -149,7 +149,7 @@ func (m *Manager) submitRegistration(s *session) {
 				if s.loggedTimeout = timeout; s.generation == attachment {
 					s.attached, s.loggedTimeout = time.Time{}, 0
 				}
-				// the client reattached meanwhile
+				// If the client reattached while this entry was in flight, register again.
 				if s.needsRegistration = s.generation != attachment; s.needsRegistration {
 					m.enqueue(func() { m.registerNow(s) })
 				}

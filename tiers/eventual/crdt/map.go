@@ -125,8 +125,8 @@ func (m *Map) All(f func(*Record) bool) {
 }
 
 // Tick returns the hybrid logical clock value for a new record. The value exceeds every clock seen
-// so far, and is not less than the current time that the caller passes. All members must use the
-// same time scale.
+// so far, except those beyond [Map.Limit], and is not less than the current time that the caller
+// passes. All members must use the same time scale.
 func (m *Map) Tick(now uint64) uint64 {
 	if !m.timed {
 		m.now = max(m.now, now)

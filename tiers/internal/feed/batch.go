@@ -62,8 +62,9 @@ type step struct {
 	cache map[string][]*tiers.Batch // batches by visibility pattern; guarded by mu
 }
 
-// batches returns the changes in this update that the readers e have permission to see, split into
-// batches, or nil if there are none. Readers who see the same changes share the result.
+// batches returns the changes in this update that the readers of viewer e may see, split into
+// batches. It returns nil if all the changes are hidden from them. An update without changes yields
+// one empty batch, which confirms the position. Readers who see the same changes share the result.
 func (st *step) batches(e *viewer) []*tiers.Batch {
 	end, key := st.end, ""
 	end.whole = true
@@ -98,8 +99,8 @@ func (st *step) batches(e *viewer) []*tiers.Batch {
 	return st.cache[key]
 }
 
-// visibleChanges returns the changes in this update that the readers e have permission to see. A
-// znode that they may no longer read is reported as deleted.
+// visibleChanges returns the changes in this update that the readers of viewer e may see. A znode
+// that they may no longer read is reported as deleted.
 func (st *step) visibleChanges(e *viewer) (changes []tiers.Change) {
 	for i := range st.changes {
 		c := &st.changes[i]

@@ -31,8 +31,8 @@ type image struct {
 	begins  []int // start of each digest part in znodes, followed by len(znodes)
 	public  bool
 
-	// shared caches encoded chunks of the subtree for readers that start with an empty cache. It is
-	// used only if everyone may read all of the znodes.
+	// shared caches the batches of each chunk of the subtree, for readers that start with an empty
+	// cache. It is used only if everyone may read all of the znodes.
 	shared []atomic.Pointer[[]*tiers.Batch]
 	budget atomic.Int64 // the unused part of sharedBytes
 }

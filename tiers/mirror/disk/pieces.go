@@ -21,8 +21,8 @@ import (
 
 // The chunks of large values are stored so that they need not be fetched again after a restart.
 // Each large znode has a directory below piecesDir, which holds the last manifest that was read and
-// the chunks that it lists. Each is an immutable file, named like its znode in the cluster, that
-// contains:
+// the chunks that it lists. The manifest and each chunk are immutable files, named like their
+// znodes in the cluster, that contain:
 //
 //	a line with the format version
 //	sum   4 bytes, big-endian: CRC-32C of the data

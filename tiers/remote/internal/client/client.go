@@ -234,7 +234,8 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 var errSilent = errors.New("the member is not responding")
 
 // pingInterval is how long a client with outstanding requests waits for any frame before it pings
-// the member, and how long it then waits for the reply.
+// the member, and how long it then waits for the reply. monitor uses a shorter interval if a
+// session's timeout is below six seconds.
 const pingInterval = time.Second
 
 // monitor closes l if the member stops responding. Without outstanding requests it pings less

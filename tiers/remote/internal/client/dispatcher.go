@@ -33,7 +33,8 @@ type dispatcher struct {
 	link       *protocol.Link // the active connection; nil while disconnected or recovering
 	member     string         // name of the member on link
 	memberTime time.Time      // the member's wall-clock time, from its Welcome
-	// the member can find a write by its xid even if its ID includes an epoch
+	// qualifyXids is set if the member can find a write by its ZooKeeper xid even when the request
+	// ID also includes an epoch; see write.nextID.
 	qualifyXids  bool
 	relay        *feedTable // feeds of the connected relay, or nil
 	dialingRelay bool       // the relay is being dialed, so relayable requests are held

@@ -279,8 +279,10 @@ func hasDigests(caller []tiers.Identity) bool {
 	})
 }
 
-// request asks a peer to open the change feed. It asks the relay if one is connected and the caller
-// allows that, and otherwise the member.
+// request sends the request that opens the feed, without waiting for the response. If shared is set
+// and a relay is connected, the request goes to the relay, and is sent again to the member if the
+// relay rejects it. Otherwise it goes directly to the member. On success, the feed is registered to
+// receive batches; on failure, it ends with the error.
 func (f *feed) request(q *protocol.FeedQuery, shared bool) {
 	x := &call{kind: protocol.KindFeed, urgent: true, relayable: shared, record: q}
 	x.done = func(body []byte, err error) {

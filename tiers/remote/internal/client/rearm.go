@@ -15,8 +15,8 @@ import (
 
 const (
 	// rearmTimeout is how long a new member may take, after a failover, to determine whether a
-	// watch has missed a change. Afterwards, a one-shot watch is retried later, and a persistent
-	// watch is notified as if it had missed one.
+	// watch has missed a change. Afterwards, the watch is treated as if it had missed one, except
+	// that a one-shot watch in the replicated tree is normally retried later; see deferredWatches.
 	rearmTimeout = 2 * time.Second
 	// rearmRetry is the interval between attempts to arm a persistent watch that a member refused.
 	rearmRetry = time.Second

@@ -92,7 +92,8 @@ func (rc *recovery) run(w *protocol.Welcome) error {
 		return fmt.Errorf("reattach sessions: %w", err)
 	}
 	c.sessions.openOwn(ctx, l)
-	// the client's own session is needed to look up write outcomes later
+	// openOwn returns no error, so check whether the connection failed. Without the client's own
+	// session, the outcomes of sessionless writes could not be looked up after the next failover.
 	if err := l.Err(); err != nil {
 		return err
 	}

@@ -20,7 +20,8 @@ var errRelayUninitialized = fmt.Errorf("%w: the relay has not reached a member y
 	tiers.ErrUnavailable)
 
 // startFallback starts reading cached data from a relay that, like this client, cannot reach any
-// member. It does nothing if that is already happening. Only Client.run calls it and stopFallback.
+// member. It does nothing if that is already happening. startFallback and stopFallback run only on
+// the goroutine of Client.run.
 func (cn *connector) startFallback() {
 	if len(cn.partitioned) == 0 || cn.c.cfg.DialRelay == nil {
 		return

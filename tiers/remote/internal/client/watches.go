@@ -344,8 +344,7 @@ func (ws *watchTable) attach(l *protocol.Link) (as []*watchEntry) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.link, ws.repeat = l, make(map[*watchEntry]int64)
-	// A persistent watch that several watchers share accepts no new ones after its connection has
-	// closed.
+	// A shared persistent watch ends with its connection, so no more watchers may join it.
 	maps.DeleteFunc(ws.joinable, func(key groupKey, _ *watchGroup) bool { return !key.once() })
 	for _, o := range ws.watchers {
 		for _, a := range o.live {
