@@ -3,7 +3,9 @@ package discovery
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,7 +18,7 @@ import (
 // Confirm makes the watcher run its own health check against every instance, because an instance
 // can be healthy locally but unreachable from this caller. Instances that fail are marked
 // Unreachable in this watcher's set and are not picked. c must use Check.Ask, as TCP("", every) and
-// HTTP("/healthz", every) do.
+// HTTP("/healthz", every) do. TCP and TLS checks skip instances whose address has no port.
 //
 // A watcher sends at most 100 probes per second, so the instances of a large service may be probed
 // less often than c.Every.
@@ -130,6 +132,9 @@ func (a *confirmer) probe(ctx context.Context, i *Instance, x *probeState) {
 	if ctx.Err() != nil {
 		x.prober.end()
 		return
+	}
+	if _, ok := errors.AsType[*net.AddrError](err); ok && i.Host() == i.Addr {
+		err = nil // the check needs a port, so it cannot tell whether the instance is reachable
 	}
 	x.verdict.add(&a.check, err)
 	if x.verdict.healthy != i.marked || err == nil && !x.verdict.healthy {

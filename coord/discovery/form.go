@@ -139,7 +139,8 @@ func decode(name string, data []byte) (i Instance, ok bool) {
 	case x.ID == name && x.Address == "" && x.ServiceType == "":
 		x.record.applyTo(&i)
 		if x.Addr != nil && !strings.Contains(name, ":") {
-			return i, true // registered without an address: callers use its ID and metadata
+			i.noAddr = true // callers use its ID and metadata
+			return i, true
 		}
 	case x.ServiceEndpoint != endpoint{}:
 		x.serverSet.applyTo(&i)

@@ -475,3 +475,31 @@ func TestConfirm(t *testing.T) {
 		}
 	})
 }
+
+func TestConfirmSkipsInstancesWithoutPort(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		c.put("10.0.0.1", "a:1", "b:1", "c:1", "down:1")
+		tcp := discovery.TCP("", time.Second)
+		check := tcp
+		check.Ask = func(ctx context.Context, addr string) error {
+			switch addr {
+			case "10.0.0.1":
+				return tcp.Ask(ctx, addr) // fails before it uses the network
+			case "down:1":
+				return errSick
+			}
+			return nil
+		}
+		w, err := discovery.Follow(t.Context(), c.member(), service, discovery.Confirm(check))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.Close()
+		pass(4 * time.Second)
+		for id, want := range map[string]bool{"10.0.0.1": false, "down:1": true} {
+			if got := state(w, id); strings.HasPrefix(got, "unreachable") != want {
+				t.Errorf("%s is %s; want unreachable: %t", id, got, want)
+			}
+		}
+	})
+}

@@ -62,6 +62,7 @@ type Instance struct {
 	lost   bool // no longer registered, but retained by mass-loss protection; see Rule
 	marked bool // fails this caller's own check; see Confirm
 	kept   bool // treated as ready although it is Unreachable; see KeptLost
+	noAddr bool // registered without an address, so Addr holds the ID
 }
 
 // Ready reports whether the instance receives requests. That normally depends on its state. An
@@ -72,6 +73,18 @@ func (i *Instance) Ready() bool { return i.kept || i.State.TakesCalls() }
 // Retained reports whether the instance is no longer registered, but is still listed because most
 // of the service disappeared at once. See [KeptLost].
 func (i *Instance) Retained() bool { return i.lost }
+
+// Host returns the host part of Addr, which may lack a port. It returns "" if the instance has no
+// address.
+func (i *Instance) Host() string {
+	if host, _, err := net.SplitHostPort(i.Addr); err == nil {
+		return host
+	}
+	if i.noAddr || !i.isHostOnly() {
+		return ""
+	}
+	return i.Addr
+}
 
 // AddrOf returns the host:port address of a named port in Ports, or "" if there is no such port.
 // AddrOf("") returns Addr.

@@ -49,6 +49,17 @@ func useResolver(s *discoverydns.Server, pairs ...string) *fakeResolver {
 	return r
 }
 
+func TestHostNameWithoutPort(t *testing.T) {
+	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+		useResolver(s, "one.example", "10.0.1.1")
+		x.put("db", "", "db/one.example", `{"addr":"one.example"}`,
+			"jobs", "", "jobs/one.example", `{"addr":"","id":"one.example"}`)
+		expect(t, s, "db", dns.TypeA, "A 10.0.1.1")
+		expect(t, s, "db", dns.TypeSRV, "")
+		expect(t, s, "jobs", dns.TypeA, "") // an ID is not a host name
+	})
+}
+
 func TestHostNamesAreResolved(t *testing.T) {
 	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		useResolver(s, "one.example", "::ffff:10.0.1.1 fd00::1", "two", "10.0.1.2 10.0.0.1 0.0.0.0")

@@ -45,7 +45,7 @@ func newView(set *discovery.Set, suffix string) *view {
 		zones: make(nameTable), ports: make(nameTable), cache: make(map[rrsetKey]cachedRRSet),
 	}
 	for i := range set.All() {
-		if e := parseEndpoint(i.Addr); e.addr.IsValid() {
+		if e := endpointOf(i); e.addr.IsValid() {
 			v.addrs[e.addr] = true
 		}
 		v.zones.add(i.Zone)
@@ -55,7 +55,7 @@ func newView(set *discovery.Set, suffix string) *view {
 	}
 	seen := make(map[string]bool)
 	for i := range set.Ready() {
-		e := parseEndpoint(i.Addr)
+		e := endpointOf(i)
 		v.ready = append(v.ready, instance{e, i.Zone, i.Ports, i.Weight})
 		if e.host != "" && !seen[e.host] {
 			seen[e.host] = true
@@ -102,15 +102,17 @@ type endpoint struct {
 	port uint16 // 0 if absent
 }
 
-func parseEndpoint(addr string) endpoint {
-	if p, err := netip.ParseAddrPort(addr); err == nil {
+func endpointOf(i *discovery.Instance) endpoint {
+	if p, err := netip.ParseAddrPort(i.Addr); err == nil {
 		return endpoint{addr: p.Addr().Unmap().WithZone(""), port: p.Port()}
 	}
-	if a, err := netip.ParseAddr(addr); err == nil {
+	if a, err := netip.ParseAddr(i.Addr); err == nil {
 		return endpoint{addr: a.Unmap().WithZone("")}
 	}
-	// Without a port, a host name cannot be distinguished from an arbitrary instance ID.
-	host, text, splitErr := net.SplitHostPort(addr)
+	if i.Host() == i.Addr && isHost(i.Addr) {
+		return endpoint{host: lower(i.Addr)}
+	}
+	host, text, splitErr := net.SplitHostPort(i.Addr)
 	port, portErr := strconv.ParseUint(text, 10, 16)
 	if splitErr != nil || portErr != nil || port == 0 || !isHost(host) {
 		return endpoint{}
