@@ -58,6 +58,7 @@ type member struct {
 	port        *peernet.Port
 	peers       *sessions.Network
 	lastAlive   time.Time
+	routeMoving func() tiers.Tier // called for each route lookup of movingPath
 }
 
 // inBubble runs f with a cluster of n members on fake time.

@@ -2,10 +2,10 @@ package sessions
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -42,17 +42,39 @@ func openRequired(ctx context.Context, m *Manager, s *session) {
 	}
 }
 
-// checkRerouted returns an error if a route change has moved path out of the replicated tree while
-// the session was being opened there. The open may have reached either the old or the new tier, so
-// it is marked to be repeated in both. loggedAt is the session's value from before the open.
-func checkRerouted(m *Manager, s *session, path string, loggedAt time.Time) error {
-	if _, at := m.cfg.Router.Route(path); m.bitOf(at) == replicated {
-		return nil
+// ephemeralTrees returns the trees to which the current routes send the ephemeral creates of txn.
+func (m *Manager) ephemeralTrees(txn *tiers.Txn) (in trees) {
+	for i := range txn.Ops {
+		if op := &txn.Ops[i]; createsEphemeral(op) {
+			_, at := m.cfg.Router.Route(op.Path)
+			in |= m.bitOf(at)
+		}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s.loggedAt, s.needsRegistration = loggedAt, true
-	s.needsReopen |= m.required
-	s.opened |= m.required
-	return fmt.Errorf("%w: the route for this path has changed: retry", tiers.ErrUnavailable)
+	return in
+}
+
+var errRerouted = fmt.Errorf("%w: the route for this path has changed: retry", tiers.ErrUnavailable)
+
+// retryableIfExpired wraps the Pending of a transaction that raced a route change, and replaces
+// ErrSessionExpired with errRerouted. A tree also returns ErrSessionExpired for a live session that
+// was never opened in it. If the session has really expired, the retry reports that.
+func retryableIfExpired(in *tiers.Pending) *tiers.Pending {
+	replace := func(err error) error {
+		if !errors.Is(err, tiers.ErrSessionExpired) {
+			return err
+		}
+		if e := (*tiers.OpError)(nil); errors.As(err, &e) {
+			return &tiers.OpError{Op: e.Op, Path: e.Path, Err: errRerouted}
+		}
+		return errRerouted
+	}
+	out := tiers.Relay(in)
+	in.Then(func(r tiers.Receipt, err error) {
+		r.Results = slices.Clone(r.Results)
+		for i := range r.Results {
+			r.Results[i].Err = replace(r.Results[i].Err)
+		}
+		out.Complete(r, replace(err))
+	})
+	return out
 }

@@ -32,20 +32,42 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	}
 	t.m.registerNow(s)
 	var creates int32 // the number of ephemeral creates in the replicated tree
-	for i := range txn.Ops {
-		if op := &txn.Ops[i]; op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() {
-			if err := t.m.openIn(ctx, s, op.Path, &creates); err != nil {
-				t.finishCreates(s, creates, nil)
-				return t.m.rejectTxn(&txn, err)
-			}
-		}
+	routed := t.m.ephemeralTrees(&txn)
+	if err := t.m.openForCreates(ctx, s, &txn, &creates); err != nil {
+		t.finishCreates(s, creates, nil)
+		return t.m.rejectTxn(&txn, err)
 	}
 	p := t.Tier.Submit(ctx, txn)
+	if t.m.ephemeralTrees(&txn) != routed {
+		// A route changed meanwhile, so txn may have reached a tree that the opens skipped. If it
+		// succeeds there, the session must still be registered and its ownership recorded. Ignore
+		// the error, because txn has already been submitted.
+		_ = t.m.openForCreates(ctx, s, &txn, &creates)
+		p = retryableIfExpired(p)
+	}
 	s.latest.Store(p)
 	if n := creates; n > 0 {
 		p.Then(func(_ tiers.Receipt, err error) { t.finishCreates(s, n, err) })
 	}
 	return p
+}
+
+func createsEphemeral(op *tiers.Op) bool {
+	return op.Kind == tiers.OpCreate && op.Mode.IsEphemeral()
+}
+
+// openForCreates calls openIn for each ephemeral create in txn, and stops at the first error.
+func (m *Manager) openForCreates(
+	ctx context.Context, s *session, txn *tiers.Txn, creates *int32,
+) error {
+	for i := range txn.Ops {
+		if op := &txn.Ops[i]; createsEphemeral(op) {
+			if err := m.openIn(ctx, s, op.Path, creates); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // activeSession returns the hosted session with the given ID, or an error if it has moved, has
@@ -124,8 +146,8 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 	}
 	m.mu.Unlock()
 	op := tiers.Op{Kind: tiers.OpOpenSession, Path: path, Timeout: timeout, AsOf: asOf}
-	p := m.cfg.Router.Submit(context.WithoutCancel(ctx),
-		tiers.Txn{Session: s.id, Ops: []tiers.Op{op}})
+	// Bypass the router, which could by now choose a different tree than the one marked as opened.
+	p := at.Submit(context.WithoutCancel(ctx), tiers.Txn{Session: s.id, Ops: []tiers.Op{op}})
 	p.Then(func(_ tiers.Receipt, err error) {
 		if err == nil || errors.Is(err, tiers.ErrUnknownOutcome) {
 			return
@@ -144,9 +166,6 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 	})
 	if listed {
 		m.cfg.Replicated.Touch(s.id)
-		if err := checkRerouted(m, s, path, before); err != nil {
-			return err
-		}
 	} else {
 		m.register(s)
 	}

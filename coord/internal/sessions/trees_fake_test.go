@@ -51,7 +51,8 @@ func (e *eventual) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 		delete(e.sessions, txn.Session)
 	case tiers.OpCreate:
 		if _, open := e.sessions[txn.Session]; op.Mode.IsEphemeral() && !open {
-			return tiers.Completed(tiers.Receipt{}, tiers.ErrSessionExpired)
+			err := tiers.ErrSessionExpired
+			return tiers.Completed(tiers.Receipt{Results: tiers.FailedResults(1, 0, err)}, err)
 		}
 		e.owners[txn.Session] = true
 	}
@@ -89,6 +90,9 @@ type router struct {
 }
 
 func (r *router) at(path string) tiers.Tier {
+	if path == movingPath {
+		return r.m.routeMoving()
+	}
 	if len(path) >= 9 && path[:9] == "/services" {
 		return r.m.eventual
 	}
