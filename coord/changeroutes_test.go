@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -254,6 +255,46 @@ func TestNoLockIsHeldTwiceThroughAChange(t *testing.T) {
 				t.Errorf("seed %d: %d changes, %d grants in the strong tree, %d in the other", seed,
 					changed, grants.Load(), others.Load())
 			}
+		})
+	}
+}
+
+// A recursive watch covers every route below its path after that path has switched tiers.
+func TestRecursiveWatchCoversNestedRoutesAfterHide(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, path    string
+		before, after []Route
+	}{
+		{"nested strong", "/x", []Route{{Prefix: "/x/in", Tier: TierStrong}}, moveX.Set},
+		{"nested readonly", "/x", []Route{{Prefix: "/x/in", Tier: TierReadonly}}, moveX.Set},
+		{"nested route added by the change", "/x", nil,
+			[]Route{{Prefix: "/x", Tier: TierEventual}, {Prefix: "/x/in", Tier: TierStrong}}},
+		{"nested eventual", "/x",
+			[]Route{{Prefix: "/x", Tier: TierEventual}, {Prefix: "/x/in", Tier: TierEventual}},
+			[]Route{{Prefix: "/x", Tier: TierStrong}}},
+		{"watch on an ancestor", "/", []Route{{Prefix: "/x/in", Tier: TierStrong}}, moveX.Set},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inWorld(t, 1, func(t *testing.T, w *world) {
+				n := w.node(Config{Name: "one", Dir: t.TempDir()})
+				ready(t, n)
+				decidedBy(t, n)
+				do(t, n.Tier(), 0, create("/x", tiers.Persistent))
+				do(t, n.Tier(), 0, create("/x/in", tiers.Persistent))
+				if c.before != nil {
+					changeRoutes(t, n, RouteChange{Set: c.before, Hide: true})
+				}
+				events := watchMove(t, n.Tier(), c.path, tiers.ScopeRecursive)
+				changeRoutes(t, n, RouteChange{Set: c.after, Hide: true})
+				for _, path := range []string{"/x/a", "/x/in/a"} {
+					do(t, n.Tier(), 0, create(path, tiers.Persistent))
+					synctest.Wait()
+					if got := events.matching("NodeCreated " + path); len(got) != 1 {
+						t.Errorf("got %v, want one event for %s", got, path)
+					}
+				}
+			})
 		})
 	}
 }

@@ -9,14 +9,14 @@ import (
 // moveWatches handles the watches on paths that a route change has switched to a tier with separate
 // storage. Each watcher is notified that its znode was deleted, which makes it read again. A
 // recursive watch on an ancestor of such a path receives a data change event instead.
-func (r *Table) moveWatches(was, now []Route) {
-	ds := differences(was, now, sameTree)
+func (r *Table) moveWatches(was, now *Settings) {
+	ds := differences(was.Routes, now.Routes, sameTree)
 	notified := make(map[movedWatch]struct{}) // a watch may be in several trees
 	for _, from := range r.trees {
 		var moved, above []movedWatch
 		from.Tier.EachWatch(func(w tiers.Watcher, path string) {
-			x := movedWatch{w, path, Lookup(now, path)}
-			switch old := Lookup(was, path); {
+			x := movedWatch{w, path, Lookup(now.Routes, path)}
+			switch old := Lookup(was.Routes, path); {
 			case old.tree() == from.Name && x.to.tree() != from.Name:
 				moved = append(moved, x)
 			default:
@@ -34,17 +34,38 @@ func (r *Table) moveWatches(was, now []Route) {
 			})
 		}
 		for _, x := range moved {
-			to := r.treeOf(x.to).Tier
-			for _, scope := range []tiers.Scope{tiers.ScopePersistent, tiers.ScopeRecursive} {
-				if from.Tier.HasWatch(x.watcher, x.path, scope) {
-					_ = to.AddWatch(x.path, scope, x.watcher) // the watcher reads again anyway
-				}
-			}
-			from.Tier.Unwatch(x.watcher, x.path, tiers.ScopeAny)
+			r.moveWatch(x, from, now)
 			x.watcher.Notify(tiers.Event{
 				Type: tiers.NodeDeleted, Path: x.path, Zxid: r.zxid(),
 				ACL: tiers.OpenACL,
 			})
+		}
+	}
+}
+
+// moveWatch removes x from the tree that no longer serves its path, and sets its persistent scopes
+// in the tree that does. A recursive watch is also set in the trees of the routes below its path.
+// If the old tree is one of them, the watch stays there throughout, so that it misses no event.
+func (r *Table) moveWatch(x movedWatch, from *Tree, now *Settings) {
+	// Ignore the errors of AddWatch, because the watcher reads again anyway.
+	to := r.treeOf(x.to).Tier
+	if from.Tier.HasWatch(x.watcher, x.path, tiers.ScopePersistent) {
+		_ = to.AddWatch(x.path, tiers.ScopePersistent, x.watcher)
+	}
+	stays := false
+	if from.Tier.HasWatch(x.watcher, x.path, tiers.ScopeRecursive) {
+		_ = to.AddWatch(x.path, tiers.ScopeRecursive, x.watcher)
+		for _, prefix := range now.Prefixes() {
+			if isAtOrBelow(prefix, x.path) {
+				_, nested := r.Router.Route(prefix)
+				_ = nested.AddWatch(x.path, tiers.ScopeRecursive, x.watcher) // idempotent
+				stays = stays || tiers.TreeOf(nested) == tiers.TreeOf(from.Tier)
+			}
+		}
+	}
+	for scope := tiers.ScopeData; scope < tiers.ScopeAny; scope++ {
+		if scope != tiers.ScopeRecursive || !stays {
+			from.Tier.Unwatch(x.watcher, x.path, scope)
 		}
 	}
 }

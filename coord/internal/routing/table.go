@@ -183,7 +183,7 @@ func (r *Table) Apply(was, now *Settings) error {
 	case now.switched():
 		r.transferWatches(now.Move, true)
 	default:
-		r.moveWatches(was.Routes, now.Routes)
+		r.moveWatches(was, now)
 	}
 	if len(differences(was.Routes, now.Routes, sameReads)) > 0 ||
 		was.hasOwnRoute() != now.hasOwnRoute() {
