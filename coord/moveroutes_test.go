@@ -514,3 +514,38 @@ func TestMoveFromAutoInstanceWithoutVote(t *testing.T) {
 		})
 	})
 }
+
+func TestMoveKeepsRegistrationAndWatchesBehindRelay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newLifeCluster(t, 1, 3, t.TempDir(), nil)
+		defer c.close()
+		n := c.members[0].now()
+		decidedBy(t, n)
+		relay := c.openAgent("10.0.1.1", "", c.addresses()...)
+		client := c.openAgent("10.0.1.2", "", relay.Addr().String())
+		observer := c.openAgent("10.0.1.3", "", relay.Addr().String())
+		do(t, client.Tier(), 0, create("/x", tiers.Persistent))
+		do(t, client.Tier(), 0, create("/x/api", tiers.Persistent))
+		owner := registerAt(t, client, "/x/api/keeper", 10*time.Second)
+		stop := sync.OnceFunc(followKeeper(t, observer))
+		defer stop()
+		events := watchMove(t, observer.Tier(), "/x", tiers.ScopeRecursive)
+
+		changeRoutes(t, n, moveX)
+		<-time.After(30 * time.Second) // longer than the session timeout
+		v, err := readMoved(t, observer.Tier(), "/x/api/keeper", tiers.WantStat)
+		if tier := observer.Tier().Contract("/x").Tier; err != nil || tier != TierEventual ||
+			v.Stat.EphemeralOwner != owner.ID() {
+			t.Errorf("got %+v, %v on the %s tier", v.Stat, err, tier)
+		}
+		if e := events.matching("NodeDeleted"); len(e) > 0 {
+			t.Errorf("false events: %v", e)
+		}
+		stop()
+		failOnError(t, owner.Close(t.Context()))
+		until(t, "the watcher receives the deletion", func() bool {
+			return len(events.matching("NodeDeleted /x/api/keeper")) > 0
+		})
+	})
+}
