@@ -53,8 +53,9 @@ type Config struct {
 	// it is false, they stay connected and can use the routes that still work.
 	MajorityOnly bool
 
-	// SendOnAfter is how long the server waits, after its member has lost the quorum, before it
-	// disconnects clients so that they look for a member that has one. The default is 3s.
+	// SendOnAfter is how long the server waits, once ReadOnly reports that the member has no
+	// quorum, before it disconnects clients so that they look for a member that has one. The
+	// default is 3s.
 	//
 	// Each client is disconnected only once per outage, and not at all if it requested read-only
 	// service. If it reconnects, it is served, unless it owns ephemeral znodes in the replicated
@@ -116,16 +117,16 @@ type Config struct {
 	TLS  *TLS  // if nil, only plaintext connections are accepted
 	SASL *SASL // if nil, SASL authentication is disabled
 	// EnforceAuth requires clients to authenticate with one of the listed schemes: digest, sasl or
-	// x509. Any other request from an unauthenticated client fails with error -124, and its
-	// connection is closed. If it is empty, authentication is optional.
+	// x509. Until a client has done so, any request other than authentication fails with error
+	// -124, and its connection is closed. If it is empty, authentication is optional.
 	EnforceAuth []string
 	// AllowX509ACLs lets ACLs name x509 identities even if TLS does not verify client certificates.
 	// Set it if other users of the tree, such as agents, have those identities.
 	AllowX509ACLs bool
 
-	// Traffic receives records of client requests, except pings, and of watch events. The requests
-	// are then excluded from Tier's own traffic counts, so that they are not counted twice. If nil,
-	// traffic is not reported.
+	// Traffic receives records of client requests, except pings and authentication requests, and of
+	// watch events. The requests are then excluded from Tier's own traffic counts, so that they are
+	// not counted twice. If nil, traffic is not reported.
 	Traffic traffic.Sink
 	// Gate applies rate limits to client requests. If nil, clients are not throttled.
 	Gate *gate.Gate

@@ -18,8 +18,9 @@ const (
 	smallFrame = 1 << 10
 	// largeFrame is the largest request body that is read without first reserving memory.
 	largeFrame = 64 << 10
-	// During a graceful close, lingerTimeout limits the time to send the remaining replies, and
-	// hangUpTimeout limits the subsequent wait for the client to close its side.
+	// When a connection closes after its last request, lingerTimeout limits the time to send the
+	// remaining replies, and hangUpTimeout limits the subsequent wait for the client to close its
+	// side. When the server starts the close (see conn.leave), the replies get only hangUpTimeout.
 	lingerTimeout = 10 * time.Second
 	hangUpTimeout = time.Second
 )
@@ -218,8 +219,8 @@ func (c *conn) cut(why error) {
 	c.abort(why)
 }
 
-// leave starts a graceful close: requests in flight still get their replies, but no new requests
-// are accepted. It may be called from any goroutine.
+// leave starts a graceful close: no new requests are accepted, and requests in flight have up to
+// hangUpTimeout to get their replies. It may be called from any goroutine.
 func (c *conn) leave() {
 	c.leaving.Store(true)
 	c.out.leave()

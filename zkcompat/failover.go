@@ -51,8 +51,8 @@ func (s *Server) forceFailover() {
 }
 
 // SendAway gracefully closes all client connections and returns their number. Requests in flight
-// get their replies first. The sessions stay alive, so the clients reconnect, reread their data and
-// set their watches again.
+// have up to a second to get their replies. The sessions stay alive, so the clients reconnect,
+// reread their data and set their watches again.
 func (s *Server) SendAway() (clients int) { return s.clients.leave() }
 
 // SetMajorityOnly updates Config.MajorityOnly, which indicates whether every route needs a quorum.

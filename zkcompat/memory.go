@@ -61,7 +61,9 @@ func (p *memory) hold(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.add(c, n)
-	p.evict(-p.limit/8, 0) // admitted requests alone never exceed the limit by an eighth
+	// Once the limit is exceeded by an eighth, close connections even if they are not stalled.
+	// Admitted requests alone never use that much.
+	p.evict(-p.limit/8, 0)
 }
 
 // admit reserves n bytes for a new request on c, closing stalled connections if necessary. It

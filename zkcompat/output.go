@@ -13,7 +13,8 @@ import (
 // reading the replies.
 const (
 	// maxSlots is the maximum number of requests with unsent replies; at the limit, the reader
-	// waits. Active connections divide it among themselves; see fairShare.
+	// waits. With many active connections, fairShare sets a lower limit on each connection's
+	// requests in flight.
 	maxSlots = 1000
 	maxCost  = 4 << 20 // total bytes of those requests; a single request may exceed it
 	// maxEventBytes is the maximum size of unsent watch events. A connection that exceeds it is

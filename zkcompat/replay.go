@@ -24,7 +24,8 @@ const (
 //
 // After a reconnect, CuratorCache lists a directory only if its cversion has changed. On eventual
 // routes, two members can have the same cversion for different children, so the cache would miss
-// children permanently. It also outlives its session, so new sessions need the replay too.
+// children permanently. A CuratorCache also outlives its session, so new sessions need the replay
+// too.
 type childReplay struct {
 	conn *conn
 

@@ -124,8 +124,7 @@ func (q *sender) finishInBackground(rest [][]byte) {
 	})
 }
 
-// tryWrite writes as many of the given bytes as the socket accepts without blocking, which may be
-// none.
+// tryWrite writes as many bytes of q.now as the socket accepts without blocking, which may be none.
 func (q *sender) tryWrite() {
 	switch c := q.conn; {
 	case c.stream == nil:

@@ -241,9 +241,9 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 // rearmSince returns the zxid after which changes to path must fire a watch that a reconnecting
 // client restores. That is normally the client's last seen zxid.
 //
-// Where reads are not linearizable, the client may have set the watch through a disconnected agent,
-// on cached data older than that zxid. No server can rule this out, so the result is then zero,
-// which fires the watch and makes the client reread.
+// On a route of the replicated tree whose reads are not linearizable, the client may have set the
+// watch through a disconnected agent, on cached data older than that zxid. No server can rule this
+// out, so the result is then zero, which fires the watch and makes the client reread.
 func (c *conn) rearmSince(path string, lastZxid tiers.Zxid) tiers.Zxid {
 	if k := c.srv.cfg.Tier.Contract(path); k.ReplicatedZxids && !k.Linearizable {
 		return 0

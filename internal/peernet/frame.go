@@ -171,8 +171,9 @@ func (w *writer) add(f frame) {
 	w.queue = append(append(w.queue, f.method), f.body...)
 }
 
-// push starts writing the queued frames. If the caller permits it and no write is in progress, it
-// writes on the calling goroutine; otherwise it wakes the background goroutine. Callers hold mu.
+// push starts writing the queued frames. If first is set, meaning that no earlier frame is waiting
+// for the background goroutine, and no write is in progress, it writes what it can on the calling
+// goroutine. It wakes the background goroutine for the rest. Callers hold mu.
 func (w *writer) push(first bool) {
 	if first && !w.writing && w.try != nil {
 		w.writeNow()

@@ -14,7 +14,8 @@ const legacyTTL = time.Minute
 
 // dialLegacy opens a stream to an older member that lacks the identity handshake, and then asks for
 // its identity on a second connection. The order matters: if the address changes owners in between,
-// the stream leads to a process that no longer has the address.
+// the stream leads to a process that no longer has the address, and is harmless. In the opposite
+// order, it would lead to the new owner, whose identity was not checked.
 func (p *Port) dialLegacy(ctx context.Context, to target) (net.Conn, error) {
 	c, err := p.dial(ctx, to.proto, to.addr)
 	if err != nil {

@@ -125,8 +125,8 @@ func sessionName(id int64) string { return "0x" + strconv.FormatUint(uint64(id),
 // Statistics are kept for path prefixes with firstLevel to lastLevel components.
 const firstLevel, lastLevel = 2, 6
 
-// prefixes yields the ancestor paths, such as /a and /a/b, under which a request for a znode is
-// counted. A path with fewer than firstLevel components is counted only under itself.
+// prefixes yields the path prefixes under which a request for a znode is counted: /a/b and /a/b/c
+// for the znode /a/b/c. A path with fewer than firstLevel components is counted only under itself.
 func prefixes(path string) func(yield func(string) bool) {
 	return func(yield func(string) bool) {
 		if path == "/" {

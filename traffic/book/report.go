@@ -30,7 +30,9 @@ type Row struct {
 	// Client and Tag identify the owner of a session. They are set only in session rows.
 	Client string `json:"client,omitempty"`
 	Tag    string `json:"tag,omitempty"`
-	// Requests is a lower bound on the number of requests. The error is below 0.1% of all requests.
+	// Requests is a lower bound on the number of requests. The error is below 0.1% of all requests
+	// for a Book from [New], and below 0.4% for a [Recorder]. If requests were sampled, it is an
+	// estimate.
 	Requests int64 `json:"requests"`
 	Errors   int64 `json:"errors"`
 	// Unanswered counts the requests for which no response was seen.

@@ -19,7 +19,7 @@ import (
 const MostLimits = 100
 
 // Gate holds the rate limits of one process and their throttling statistics. Its methods may be
-// called concurrently. A nil Gate has no limits.
+// called concurrently. Any and Counts may also be called on a nil Gate, and report no limits.
 type Gate struct {
 	mu sync.Mutex // serializes changes to rules and servers
 	// taking is held while a request checks and consumes capacity, so that concurrent requests

@@ -28,8 +28,9 @@ type Log struct {
 
 var _ traffic.Sink = (*Log)(nil)
 
-// Beside returns a [Log] that logs every request whose latency reaches the given threshold. It also
-// passes all requests, slow or not, on to the sink s.
+// Beside returns a [Log] that logs the requests whose latency reaches the given threshold. It also
+// passes all requests, slow or not, on to the sink s. The sink controls sampling, so a slow request
+// that s does not sample is not logged.
 func Beside(s traffic.Sink, longer time.Duration, log *slog.Logger) *Log {
 	return &Log{Sink: s, longer: longer, log: log, pace: rate.NewLimiter(perSecond, atOnce)}
 }

@@ -27,8 +27,8 @@ type agentConn struct {
 
 	mu sync.Mutex
 	// pending holds the in-flight transactions and ordered reads (Follow), and cancels holds the
-	// cancel functions of the other in-flight reads. Both are keyed by request number and allocated
-	// on first use. Guarded by mu.
+	// cancel functions of all in-flight reads. Both are keyed by request number and allocated on
+	// first use. Guarded by mu.
 	pending map[uint64]*tiers.Pending
 	cancels map[uint64]context.CancelFunc
 	watches map[uint64]*agentWatch     // by number; guarded by mu

@@ -66,7 +66,7 @@ func (r *Redirect) serve(c net.Conn) {
 	}
 }
 
-// Close closes the listener and waits for open connections to end.
+// Close closes the listener and all connections, and waits for their goroutines to exit.
 func (r *Redirect) Close() error {
 	r.stop()
 	err := r.l.Close()

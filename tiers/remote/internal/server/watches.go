@@ -89,7 +89,7 @@ func (w *agentWatch) spec(s *protocol.WatchSpec) *tiers.WatchSpec {
 }
 
 // confirmWatch marks a registered watch as active if the tier has set it, and removes it otherwise.
-// w may be nil.
+// On success, it also removes the watch that s.Replaces names. w may be nil.
 func (ac *agentConn) confirmWatch(w *agentWatch, s *protocol.WatchSpec, ok bool) {
 	switch {
 	case w == nil:
