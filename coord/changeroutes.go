@@ -42,10 +42,11 @@ type RoutePlan struct {
 // at the same position in the commit order.
 //
 // Switching a prefix between strong and readonly only changes how reads are served. A prefix that
-// moves to another tree is closed first. The new route takes effect only after every member has
-// durably confirmed that it no longer serves the prefix, so clients never see both trees at once.
-// Requests for a closed prefix fail with [tiers.ErrUnavailable], typically for tens of
-// milliseconds. Znodes are not migrated: watchers receive deletion events, and clients reconnect.
+// switches to a tier with separate storage is first closed to requests. The new route takes effect
+// only after every member has durably confirmed that it no longer serves the prefix, so clients
+// never see the znodes of both tiers at once. Requests for a closed prefix fail with
+// [tiers.ErrUnavailable], typically for tens of milliseconds. Znodes are not migrated: watchers
+// receive deletion events, and clients reconnect.
 //
 // With [RouteChange.Move], the znodes are copied instead, with their ACLs and owners. Reads
 // continue, and writes fail with [tiers.ErrUnavailable] until every member has stored the copy.

@@ -9,8 +9,8 @@ import (
 // Hang describes a component of a member that has stopped making progress.
 type Hang = strong.Hang
 
-// Hangs reports whether the member's state machine or disk is currently stalled. Unlike
-// [Node.Status], it never blocks on a stalled component.
+// Hangs returns the member's components, such as its state machine or disk, that are currently
+// stalled. Unlike [Node.Status], it never blocks on a stalled component.
 func (n *Node) Hangs() []Hang {
 	return fromMember(n, func(m *member) []Hang { return strong.HangsOf(m.strong) })
 }

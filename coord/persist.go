@@ -27,8 +27,9 @@ func (m *member) number() (uint32, bool) {
 	return m.affiliation.Number()
 }
 
-// recordLiveness saves which sessions this member hosts and which own ephemeral znodes, so that
-// they survive a restart. It does so periodically, and a final time when ctx is canceled.
+// recordLiveness saves which of other members' sessions this member hosts, and which sessions own
+// ephemeral znodes, so that those sessions survive a restart. It does so periodically, and a final
+// time when ctx is canceled.
 func (m *member) recordLiveness(ctx context.Context) {
 	tick := align.NewTicker(datadir.AliveInterval)
 	defer tick.Stop()

@@ -41,9 +41,9 @@ func (n *Node) DiscoveryErr() error {
 // strong routes.
 func (n *Node) Alone() bool { return n.backend.alone() }
 
-// ReadOnly reports whether the member lost its quorum more than about two seconds ago, which is
-// longer than an election takes. In read-only mode, writes to strong routes fail, and reads that
-// set tiers.Query.Local return the last known state.
+// ReadOnly reports whether the member lost its quorum more than ten times Config.Heartbeat ago (two
+// seconds by default), which is longer than an election takes. In read-only mode, writes to strong
+// routes fail, and reads that set tiers.Query.Local return the last known state.
 func (n *Node) ReadOnly() bool { return fromMember(n, (*member).readOnly) }
 
 // ReadOnlyChanged returns a channel that is closed the next time that [Node.ReadOnly] changes.

@@ -31,9 +31,10 @@ func (n *Node) Outlook() Upgrade { return fromMember(n, (*member).outlook) }
 
 func (m *member) outlook() Upgrade { return Upgrade(m.upgrader.Outlook()) }
 
-// Upgrade raises the cluster's feature level to the newest that its members support. The change is
-// irreversible: members that run earlier releases can no longer take part. Upgrade may be called on
-// any member, and does nothing if the cluster is already at that level.
+// Upgrade raises the cluster's feature level to the highest that any member supports, and fails
+// unless all of them support it. The change is irreversible: members that run earlier releases can
+// no longer take part. Upgrade may be called on any member, and does nothing if the cluster is
+// already at that level.
 //
 // It returns [ErrCantFollow] with the blocking members and the remedy,
 // [tiers.ErrReconfigInProgress], or [tiers.ErrUnavailable] if there is no leader.

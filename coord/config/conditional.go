@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Never is the version number of a path that has never had a value.
+// Never is the version number of a path that has no value and no version history.
 const Never int64 = -1
 
 // ChangedError indicates that a conditional write was rejected because the value has changed since
@@ -19,7 +19,8 @@ type ChangedError struct {
 	Path string
 	Seen int64 // the version that the caller expected, or Never
 	// Is describes the value's current version, including its author and time if the path keeps a
-	// version history. Its Number is [Never] if the path has no value.
+	// version history. If the path has no value, Is describes its deletion or, if no history
+	// records one, has the Number [Never].
 	Is tiers.Revision
 }
 

@@ -68,10 +68,11 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 // value, spelling and order, and YAML keeps its comments. Update fails if f changes a list whose
 // elements have fields that T lacks.
 //
-// When Update returns nil, Load returns the new value or a newer one. Nothing is written if f makes
-// no change or returns an error, which Update returns unwrapped. Update fails with a [*DecodeError]
-// if the current data is invalid, and with tiers.ErrContract on routes without versions, such as
-// eventual routes. After tiers.ErrUnknownOutcome, the change may or may not have been written.
+// When Update returns nil, Load returns the new value or a newer one. Nothing is written if f
+// leaves an existing value unchanged or returns an error, which Update returns unwrapped. Update
+// fails with a [*DecodeError] if the current data is invalid, and with tiers.ErrContract on routes
+// without versions, such as eventual routes. After tiers.ErrUnknownOutcome, the change may or may
+// not have been written.
 func (v *Value[T]) Update(ctx context.Context, f func(*T) error) error {
 	return v.Because("").Update(ctx, f)
 }

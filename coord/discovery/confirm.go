@@ -15,8 +15,8 @@ import (
 
 // Confirm makes the watcher run its own health check against every instance, because an instance
 // can be healthy locally but unreachable from this caller. Instances that fail are marked
-// Unreachable in this watcher's set and are not picked. c must use Check.Ask, as TCP("", every) and
-// HTTP("/healthz", every) do.
+// Unreachable in this watcher's set and are not picked, unless all of them fail; see [KeptLost]. c
+// must use Check.Ask, as TCP("", every) and HTTP("/healthz", every) do.
 //
 // A watcher sends at most 100 probes per second, so the instances of a large service may be probed
 // less often than c.Every.

@@ -27,7 +27,8 @@ const (
 
 // KeepLost sets the fraction of a service's instances that may disappear unexpectedly within 30
 // seconds. If more do, the watcher suspects the infrastructure and keeps using them: see
-// [KeptLost]. The default is 0.5. With 1, it does so only if no ready instance remains.
+// [KeptLost]. The default is 0.5. With 1, or with fewer than four instances, it does so only if no
+// ready instance remains.
 func KeepLost(part float64) Option { return func(o *options) { o.part = part } }
 
 // loss records that an instance disappeared unexpectedly, for example because its session expired.

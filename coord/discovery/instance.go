@@ -42,8 +42,8 @@ type Instance struct {
 	Zone string
 	// Version is the version of the application. It is mirrored in Meta["version"].
 	Version string
-	// Load is the value last passed to [Registration.Report]. It is 0 if the instance is idle or
-	// reports no load.
+	// Load is the load that [Registration.Report] last published, rounded to two decimal places. It
+	// is 0 if the instance is idle or reports no load.
 	Load float64
 
 	// State is the instance's health, which determines whether it receives requests.

@@ -181,8 +181,8 @@ func (r *Registration) run(ctx context.Context) {
 }
 
 // Update modifies the registered instance in place, so that watchers never see it disappear. change
-// receives a copy of the instance and may modify every field except ID. It must not call methods of
-// r.
+// receives a copy of the instance and may modify every field except ID, but a change of Check has
+// no effect. It must not call methods of r.
 //
 // Update returns once the change has been written, or immediately if the instance is currently
 // deregistered by its health check. If ctx is done first, the change is still written when the

@@ -37,7 +37,7 @@ type setBuilder struct {
 	set  *Set // the published set, on which the edits are based
 	edit struct {
 		all, ready, near *edit
-		drained          []string // instances that were removed after announcing a drain
+		drained          []string // instances that were removed while Draining or Starting
 	}
 }
 

@@ -45,7 +45,8 @@ func (w *Watcher) stay(i *Instance) context.Context {
 }
 
 // cancelDeparted cancels the requests to instances that have stopped being ready, so that they can
-// fail over. It spares instances that are draining or were removed after a drain.
+// fail over. It spares instances that are Draining or Starting, or were removed in one of those
+// states.
 func (s *stays) cancelDeparted(was, is *Set, drained []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

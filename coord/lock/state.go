@@ -46,7 +46,7 @@ type State struct {
 	Renewed time.Time
 	// Until is when Held.Context will be canceled unless another session renewal is acknowledged.
 	// It is earlier if an option such as [YieldAfter] or the expiry of a lease would end the lock
-	// first. It is zero if the deadline is unknown.
+	// first. It is zero if the deadline is unknown, and once the lock is Lost or Released.
 	Until time.Time
 	// Lost describes why the lock was lost. It is nil unless Phase is Lost.
 	Lost *LostError

@@ -30,7 +30,7 @@ type Step struct {
 	Change
 	Exists bool           // the path currently has a value
 	Was    []byte         // the current value
-	Before tiers.Revision // the current version; its Number is None if the path never existed
+	Before tiers.Revision // the current version; its Number is None if there is none
 	// Forgets is true if the path's route keeps no history, so the change cannot be rolled back.
 	Forgets bool
 	// ACL applies if the step creates the znode. Prepare makes it private to the caller if

@@ -179,7 +179,8 @@ func ValuesOf(
 }
 
 // Value returns the content of path at the given version. exists is false if the path had no value
-// at that version.
+// at that version. For a value that is stored in chunks, it returns the manifest that refers to
+// them; see large.Read.
 func Value(
 	ctx context.Context, t Tree, path string, number int64, as ...tiers.Identity,
 ) (value []byte, exists bool, err error) {

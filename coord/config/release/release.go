@@ -30,12 +30,12 @@ type Change struct {
 	Value  []byte
 	Delete bool // delete the znode instead of setting Value
 	// Base makes the release conditional: if it is not nil, the release is rejected unless the path
-	// has this version. It is the Number of a tiers.Revision, or [None] if the path must never have
-	// existed.
+	// has this version. It is the Number of a tiers.Revision, or [None] if the path must have no
+	// value and no version history.
 	Base *int64
 }
 
-// None is the version number of a path that has never existed.
+// None is the version number of a path that has no value and no version history.
 const None int64 = -1
 
 const (

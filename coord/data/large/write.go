@@ -44,8 +44,8 @@ type Write struct {
 // quorum.
 //
 // Put returns the errors of an ordinary write to the znode, and a tiers.TooLargeError if the value
-// exceeds [Most]. If it fails, the old value remains, and the uploaded chunks are deleted after ten
-// minutes.
+// exceeds [Most]. After tiers.ErrUnknownOutcome, the value may or may not have been written. If Put
+// fails otherwise, the old value remains, and the uploaded chunks are deleted after ten minutes.
 func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 	if err := w.checkSupported(ctx, t); err != nil {
 		return tiers.Stat{}, opError(w.Path, err)

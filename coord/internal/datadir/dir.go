@@ -80,8 +80,8 @@ type Dir struct {
 type Meta struct {
 	Format int    `json:"format"`
 	Name   string `json:"name"`
-	// Identity is 16 random bytes in hexadecimal. It identifies the directory, even if its member
-	// is renamed.
+	// Identity is 16 random bytes in hexadecimal. It distinguishes this directory from any other
+	// that a member of the same name has used.
 	Identity string `json:"identity"`
 	// Promised names the member with which this one has agreed to bootstrap a cluster. It may
 	// bootstrap with no other.

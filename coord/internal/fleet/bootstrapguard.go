@@ -42,7 +42,8 @@ func (f *bootstrapState) vetoed() bool {
 	return !f.cleared
 }
 
-// waitingFor describes what the bootstrap is waiting for. It returns "" if that is unknown.
+// waitingFor describes what the bootstrap is waiting for. It returns "" if the instance already
+// knows a cluster.
 func (e *exchange) waitingFor() string {
 	if e.instance.dir.State().Cluster != "" {
 		return ""

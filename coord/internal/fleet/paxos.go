@@ -55,8 +55,9 @@ func (a *Acceptor) Accept(b Ballot, founders []Founder) bool {
 	return true
 }
 
-// lastAccepted returns the first voters that were accepted in the highest ballot. Paxos may already
-// have chosen them, so the proposer must adopt them. If the result is nil, it is free to choose.
+// lastAccepted returns the Founders of the highest ballot that any of the acceptors has accepted.
+// Paxos may already have chosen them, so the proposer must adopt them. If the result is nil, it is
+// free to choose.
 func lastAccepted(promised []Acceptor) (founders []Founder) {
 	var last Ballot
 	for _, a := range promised {

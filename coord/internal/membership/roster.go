@@ -234,8 +234,8 @@ func (r *Roster) ensembleServers(before string) (specs []ensemble.Server, comple
 	return specs, complete
 }
 
-// RankOf returns whether the cluster has removed m or overridden its role, according to the given
-// member registry.
+// RankOf returns the rank of m in the given member registry, which records whether the cluster has
+// removed m or overridden its role. It returns strong.RankOwn if m is not registered.
 func RankOf(registered []strong.Registered, m Peer) strong.Rank {
 	number := NumberOf(registered, m.Name, m.Identity)
 	for _, r := range registered {
