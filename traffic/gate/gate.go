@@ -19,7 +19,7 @@ import (
 const MostLimits = 100
 
 // Gate holds the rate limits of one process and their throttling statistics. Its methods may be
-// called concurrently. Any and Counts may also be called on a nil Gate, and report no limits.
+// called concurrently. A nil Gate has no limits.
 type Gate struct {
 	mu sync.Mutex // serializes changes to rules and servers
 	// taking is held while a request checks and consumes capacity, so that concurrent requests
@@ -168,6 +168,9 @@ func NewPass(c Client) *Pass { return &Pass{client: c} }
 
 // Limited reports whether any limit may apply to the client's requests.
 func (p *Pass) Limited(g *Gate) bool {
+	if g == nil {
+		return false
+	}
 	of, at := g.rules.Load(), netip.Addr{}
 	if of != nil {
 		at = g.sharedAddress()

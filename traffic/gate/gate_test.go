@@ -326,3 +326,11 @@ func TestBehind(t *testing.T) {
 		at = netip.Addr{}
 	}
 }
+
+func TestNilGateHasNoLimits(t *testing.T) {
+	p, now := NewPass(Client{}), time.Now()
+	if p.Limited(nil) || p.Ask(nil, &Request{}, now, time.Second) != nil ||
+		p.Ahead(nil, &Request{}, now) != 0 {
+		t.Error("a nil Gate limits requests")
+	}
+}

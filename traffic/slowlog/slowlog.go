@@ -28,11 +28,20 @@ type Log struct {
 
 var _ traffic.Sink = (*Log)(nil)
 
-// Beside returns a [Log] that logs the requests whose latency reaches the given threshold. It also
-// passes all requests, slow or not, on to the sink s. The sink controls sampling, so a slow request
-// that s does not sample is not logged.
+// Beside returns a [Log] that logs every request whose latency reaches the given threshold. It also
+// passes all requests, slow or not, on to the sink s.
 func Beside(s traffic.Sink, longer time.Duration, log *slog.Logger) *Log {
 	return &Log{Sink: s, longer: longer, log: log, pace: rate.NewLimiter(perSecond, atOnce)}
+}
+
+// Sample implements traffic.Sink. It selects every request, because any of them may turn out to be
+// slow. Requests that the underlying sink does not sample count for nothing in its statistics.
+func (l *Log) Sample(of uint32) (stands int, whole, wanted bool) {
+	stands, whole, wanted = l.Sink.Sample(of)
+	if !wanted {
+		return 0, false, true
+	}
+	return stands, whole, true
 }
 
 // Record implements traffic.Sink. It logs the request if it was slow, and passes it on.

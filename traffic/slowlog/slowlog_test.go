@@ -50,3 +50,12 @@ func TestSlowRequests(t *testing.T) {
 		}
 	})
 }
+
+func (*counter) Sample(uint32) (stands int, whole, wanted bool) { return 0, false, false }
+
+func TestSelectsUnsampledRequests(t *testing.T) {
+	l := Beside(&counter{}, time.Second, slog.New(slog.DiscardHandler))
+	if stands, whole, wanted := l.Sample(1); stands != 0 || whole || !wanted {
+		t.Errorf("Sample = %d, %t, %t; want 0, false, true", stands, whole, wanted)
+	}
+}
