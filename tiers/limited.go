@@ -26,8 +26,8 @@ func (e *LimitedError) Error() string {
 }
 func (e *LimitedError) Unwrap() error { return ErrUnavailable }
 
-// MostHeld is the maximum time for which throttling delays a new session, or a request that sets
-// [Query.Waits] or [Txn.Waits].
+// MostHeld is the maximum time for which rate limits delay a new session, or a request that sets
+// [Query.Waits] or [Txn.Waits]. An overloaded cluster can delay a transaction for longer.
 const MostHeld = 5 * time.Second
 
 // AskAgain implements the retry delay for throttled requests. Callers that submit transactions with

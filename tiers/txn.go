@@ -81,22 +81,27 @@ type Txn struct {
 	// bytes. On routes that retain history, it is stored with each [Revision] that the transaction
 	// creates. It is ignored on other routes and at feature level 0.
 	Note string
-	// Checked identifies, by zxid, the version of the validation rules against which the
-	// transaction's data was checked. The member that receives the transaction sets it. See
-	// [RulesPath].
+	// Checked is the zxid at which the validation rules for the transaction's data were read. The
+	// member that receives the transaction sets it, so that a later change of a rule is detected.
+	// See [RulesPath].
 	Checked Zxid
-	// Waits declares that the caller handles throttling itself. A rate limit or an overloaded
-	// cluster then rejects the transaction promptly with a *[LimitedError], and the caller waits
-	// and resubmits it. [Do] sets this field.
+	// Waits declares that the caller handles throttling itself. A rate limit then rejects the
+	// transaction promptly with a *[LimitedError], and the caller waits and resubmits it. [Do]
+	// sets this field.
 	//
-	// If Waits is false, a throttled transaction is queued on the member, along with later
+	// If Waits is false, a rate-limited transaction is queued on the member, along with later
 	// transactions of its session, and is rejected only if the queue is full. Rate limits never
 	// delay a session's transaction that creates no znode, because other clients may be waiting for
 	// the znodes that it deletes or renews.
+	//
+	// An overloaded cluster queues transactions regardless of Waits. It rejects one without a
+	// session after one second if Waits is set, and otherwise after [MostHeld]. A transaction in a
+	// session stays queued until its turn comes or its context is done.
 	Waits bool
-	// Waited exempts the transaction from throttling. Earlier transactions of its session that
-	// throttling has queued are then submitted too. [Do] sets it after retrying for [MostHeld], and
-	// so do servers that enforce rate limits on their own clients.
+	// Waited exempts the transaction from rate limits, but not from queuing in an overloaded
+	// cluster. Earlier transactions of its session that rate limits have queued are then submitted
+	// too. [Do] sets it after retrying for [MostHeld], and so do servers that enforce rate limits
+	// on their own clients.
 	Waited bool
 }
 

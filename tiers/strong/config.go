@@ -75,7 +75,7 @@ type Config struct {
 
 	// DiskReserve is the number of bytes to keep free on the disk. Client writes are rejected
 	// unless a quorum has more free space than this. The default is 64 MiB, or less on a small
-	// disk.
+	// disk. An eighth of the tree's size is added, up to a total of a quarter of the disk.
 	DiskReserve uint64
 	// Space returns the free and total space of the disk in bytes. By default it queries the file
 	// system of Dir. If Dir is empty too, free space is not monitored.

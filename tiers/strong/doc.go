@@ -16,8 +16,9 @@
 // Under overload, transactions that are not urgent first wait in a backlog. The sender streams the
 // outbox to the leader, whose proposer batches the transactions of all members into Raft log
 // entries. Every member applies committed entries to its own tree. The member that received the
-// transaction responds when it has applied the transaction itself, so the result always comes from
-// the log and never from a reply of the leader.
+// transaction responds when it has applied the transaction itself, so the result comes from the log
+// and never from a reply of the leader. A transaction that is certain to fail may be rejected
+// without a log entry.
 //
 // # Exactly-once writes
 //
@@ -55,6 +56,8 @@
 // A goroutine that holds one of these locks may acquire only locks that are listed after it:
 //
 //	members.recommitLock            held while the Raft configuration is recommitted
+//	leaseGate.turn, sealGate.turn   held, in this order, while an entry is proposed
+//	prechecker.mu                   held while writes that were expected to fail are submitted
 //	order.Outbox.Applying           held while a transaction or ordered reads run on the tree
 //	tree.Tree                       callbacks that run under it must not call the tree
 //	sessionTimes, observers         acquired in callbacks from the tree

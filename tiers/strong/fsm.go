@@ -210,8 +210,9 @@ func applyPreamble(t *tree.Tree, e *tree.Entry) {
 	t.EnforceQuota(e.EnforceQuota)
 }
 
-// applyCommands applies the parts of a log entry other than client transactions, such as settings
-// changes and session expiries.
+// applyCommands applies the commands in a log entry, such as settings changes and session expiries.
+// The caller applies client transactions, member registrations, restore steps and the start of a
+// term.
 func applyCommands(t *tree.Tree, e *tree.Entry) {
 	if len(e.Settings) > 0 {
 		t.SetSettings(e.Settings)

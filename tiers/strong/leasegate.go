@@ -23,7 +23,7 @@ const maxLeaseWait = time.Minute
 //
 // A lease starts or grows in three ways: by a heartbeat that the leader acknowledges, by an entry
 // that opens or moves a session, and by an ephemeral create. While the gate is closed, the leader
-// permits none of them, so every lease is over one session timeout later. The gate is not
+// permits none of them, so every lease runs out within its session's timeout. The gate is not
 // replicated: a later leader can only renew leases after the start of its term, which aborts the
 // restore.
 type leaseGate struct {
@@ -103,7 +103,8 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 }
 
 // awaitLeases waits until every session that owns ephemeral znodes has given them up or gone a full
-// timeout without renewal. It returns early if the backup restore that needs this was aborted.
+// timeout without renewal. It ignores sessions whose timeout exceeds maxLeaseWait. It returns early
+// if the backup restore that needs this was aborted.
 func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	e, closed := g.engine, time.Now()
 	// Commit an empty entry as a barrier. Once it is applied, the tree contains every session and

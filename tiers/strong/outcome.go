@@ -14,8 +14,8 @@ import (
 // be applied. If settle is true, a write that has not been applied is sealed, which guarantees that
 // it never will be, even if it is still queued on some member.
 //
-// Outcome returns ErrBadArguments if id was never issued. It can also return ErrUnavailable,
-// ErrClosed or the error of ctx.
+// If settle is true, Outcome returns ErrBadArguments for an id that is known not to have been
+// issued. It can also return ErrUnavailable, ErrClosed or the error of ctx.
 func (t *Tier) Outcome(ctx context.Context, id tiers.WriteID, settle bool) (tiers.Outcome, error) {
 	return t.seals.settle(ctx, settle, func() (tiers.Outcome, []tree.Sealing) {
 		return t.tree.Outcome(id), []tree.Sealing{{Write: id}}

@@ -39,7 +39,7 @@ type prechecker struct {
 	outbox  *order.Outbox
 	backlog *order.Backlog
 	placer  *readPlacer
-	// submit passes a write to the backlog or the outbox. It is called with mu held.
+	// submit passes a write to the backlog or the outbox. It may be called with mu held.
 	submit func(ctx context.Context, txn tiers.Txn, size int, now time.Time) *tiers.Pending
 
 	sessions   atomic.Int32 // len(held), readable without mu

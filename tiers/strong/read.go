@@ -8,9 +8,9 @@ import (
 )
 
 // Read performs a linearizable read: it waits until this member has applied every write that was
-// acknowledged before the call, and then reads the local tree. If q.Prefix is set, any prefix of
-// the commit order is acceptable and no quorum is needed. If the query's session has pending
-// transactions, the read is ordered after them, as with Follow.
+// acknowledged before the call, and then reads the local tree. If q.Prefix is set and q.Fresh is
+// not, any prefix of the commit order is acceptable and no quorum is needed. If the query's session
+// has pending transactions, the read is ordered after them, as with Follow.
 func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if q.AtLeast > 0 {
 		if err := t.WaitZxid(ctx, q.AtLeast); err != nil {
@@ -72,7 +72,7 @@ func (t *Tier) ReadPlaced(
 
 // FollowLocal starts a read of this member's tree that needs no quorum. The read runs once the
 // given earlier request has been applied here, and before any transaction that this member submits
-// later.
+// later. If the earlier request is a pending linearizable read, this read waits for a quorum too.
 func (t *Tier) FollowLocal(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {

@@ -89,8 +89,9 @@ func (r *readRounds) add(w roundWaiter) {
 	r.signal()
 }
 
-// enter adds a Read call to the group that shares the next ReadIndex round. The boolean is true if
-// no other read is waiting, in which case the caller must run the round itself and then call leave.
+// enter adds a Read call to the group that shares the next ReadIndex round. If the boolean is true,
+// no other read is waiting or in progress, and the caller must run the round itself and then call
+// leave.
 func (r *readRounds) enter() (c *readGroup, alone bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

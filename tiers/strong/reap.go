@@ -63,8 +63,8 @@ func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	return proposed
 }
 
-// propose commits the deletion of the given containers and TTL znodes, in as many log entries as
-// necessary, and returns how many deletions were committed.
+// propose commits the deletion of the given containers, TTL znodes or leftover ephemeral znodes, in
+// as many log entries as necessary, and returns how many deletions were committed.
 func (r *reaper) propose(ctx context.Context, due []tree.Reaping) (proposed int, err error) {
 	for len(due) > 0 && ctx.Err() == nil && r.leaderTerm() != 0 {
 		n, size := 0, 0

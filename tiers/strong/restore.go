@@ -12,8 +12,8 @@ import (
 // twice, and verifies the whole backup in the first pass.
 //
 // The restore closes all sessions, after waiting for the leases of sessions that own ephemeral
-// znodes to run out. Zxids, versions and sequence numbers continue above the values in both the old
-// and the restored tree.
+// znodes to run out. It does not wait for sessions whose timeout exceeds one minute. Zxids,
+// versions and sequence numbers continue above the values in both the old and the restored tree.
 //
 // RestoreBackup returns ErrBackup, ErrRestoring, ErrNotRestored or an error from r if the tree is
 // unchanged. It returns a *tiers.UnknownOutcomeError if the leader was lost or ctx was canceled

@@ -89,7 +89,8 @@ func (s *sender) run(ctx context.Context) {
 			body := tree.AppendBatch(make([]byte, 0, size+order.EncodingRoom), b)
 			s.peers.Bulk(to.leader).Go(methodForward, body, func(_ []byte, err error) {
 				<-taken
-				// the leader or term has changed, which already triggered a resend
+				// Ignore the error after a change of leader or term, which triggers a resend
+				// anyway.
 				if err != nil && s.epoch() == sent {
 					s.log.Debug("failed to forward writes to the leader; retrying",
 						"leader", sent.leader, "err", err)

@@ -36,8 +36,8 @@ func (t *Tier) RaiseLevel(to Level) error {
 // The caller must not modify the result.
 func (t *Tier) Settings() []byte { return t.tree.Settings() }
 
-// SetSettings replaces the cluster settings and the version history rules on all members. It must
-// be called on the leader, and requires feature level 1 or higher.
+// SetSettings replaces the cluster settings on all members, and also the version history rules
+// unless h is nil. It must be called on the leader, and requires feature level 1 or higher.
 func (t *Tier) SetSettings(b []byte, h *History) error {
 	if t.Level() == tree.FirstLevel {
 		return fmt.Errorf("strong: cluster settings require feature level 1, but the cluster is "+

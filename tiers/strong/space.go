@@ -18,8 +18,9 @@ import (
 // spaceMonitor tracks the free disk space of the members and rejects writes before disks fill up.
 //
 // A full disk would make writes fail at arbitrary points, so each member keeps Config.DiskReserve
-// free. Unless a quorum of voters, including the leader, has more free space than its reserve, all
-// members reject client writes. Reads, elections, deletes and session closes continue.
+// free. All members reject client writes if voters that are below their reserve leave no quorum
+// with enough space, or if the leader has less than a quarter of its reserve. Reads, elections,
+// deletes and session closes continue.
 //
 // Each follower reports its free space in its leader probes, and the response says whether and why
 // writes are rejected. A leader that is low on space transfers leadership to a voter that is not.
@@ -63,8 +64,7 @@ type diskSpace struct {
 
 func (r diskSpace) of() freespace.Room { return freespace.Room{Free: r.Free, Reserve: r.Reserve} }
 
-// short reports whether a member's free disk space is at or below the amount that it must keep
-// free.
+// short reports whether a member's free disk space is below the amount that it must keep free.
 func (r diskSpace) short() bool { return r.of().Short() }
 
 func (r diskSpace) String() string { return r.Member + " has " + r.of().String() }
@@ -264,8 +264,8 @@ func (s *spaceMonitor) checkWrite(txn *tiers.Txn) error {
 	return nil
 }
 
-// lowSpaceWarning describes this member's free space if it is at or below the reserve, and
-// otherwise returns "".
+// lowSpaceWarning describes this member's free space if it is below the reserve, and otherwise
+// returns "".
 func (s *spaceMonitor) lowSpaceWarning() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

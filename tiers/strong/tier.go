@@ -90,8 +90,8 @@ type hooks struct {
 var _ tiers.Tier = (*Tier)(nil)
 
 // Close shuts the member down. Pending requests fail with ErrClosed, and writes that were already
-// forwarded have an unknown outcome. Close does not transfer leadership; call Handover first to
-// avoid an election delay.
+// queued for the leader also match ErrUnknownOutcome. Close does not transfer leadership; call
+// Handover first to avoid an election delay.
 func (t *Tier) Close() error {
 	var errs []error
 	t.done.Do(func() {

@@ -65,9 +65,9 @@ type Registration struct {
 type TermStart struct{ Member string }
 
 // An encoded entry or batch consists of a version (1 byte), the CRC-32C of the remainder (4 bytes,
-// big-endian), and a msgpack array. Structs are encoded as arrays in field order, and unset fields
-// as nil. Trailing unset fields of an entry, from Reap on, are omitted, so that releases that
-// predate those fields can decode it.
+// big-endian), and a msgpack array. Structs are encoded as arrays in field order, and nil pointers
+// and nil byte slices as nil. Trailing unset fields of an entry, from Reap on, are omitted, so that
+// releases that predate those fields can decode it.
 const (
 	entryVersion = 1
 	headerSize   = 5

@@ -11,7 +11,7 @@ type pathHistory struct {
 	current revision
 	old     []packedRevision // previous versions, oldest first
 	bytes   int64            // approximate memory use
-	weight  *weights         // shared by all snapshots of the path's history
+	weight  *weights         // shared by the path's successive pathHistory values
 }
 
 const (

@@ -72,8 +72,8 @@ func (b *Builder) Verify(live migration.Sessions) error {
 	return errors.Join(err, r.Close())
 }
 
-// Export returns a view of a tree that no longer changes. It omits the ephemeral znodes of ended
-// sessions that have not been deleted yet.
+// Export returns a view of t, which must not be modified afterwards. It omits the ephemeral znodes
+// of ended sessions that have not been deleted yet.
 func Export(t *Tree) *migration.Export {
 	x := &migration.Export{Zxid: t.zxid, Settings: t.settings, Sessions: make(migration.Sessions)}
 	t.sessions.live.each(func(id tiers.SessionID, s *session) bool {

@@ -72,8 +72,8 @@ func (c *changes) endAll(z tiers.Zxid) {
 }
 
 // skipSequence advances a restored znode's counter for sequential children, so that numbers issued
-// after the backup are not reused. It skips containers that have never had a child, because a
-// nonzero counter would make them eligible for deletion.
+// after the backup are not reused. It leaves ephemeral znodes unchanged, and also containers that
+// have never had a child, because a nonzero counter would make them eligible for deletion.
 func (z *state) skipSequence(l counterGap) {
 	if z.kind != ephemeral && (z.kind != container || z.creates > 0) {
 		z.creates = l.creates(z.creates)

@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// maxSealedEpochs limits on how many of a session's most recent connections a write is blocked when
-// it is identified only by its ZooKeeper xid.
+// maxSealedEpochs applies when a write that is identified only by its ZooKeeper xid is blocked. It
+// is the maximum number of the session's connections on which the write is blocked.
 const maxSealedEpochs = 8
 
 // requestSearch is the result of searching the recent transaction outcomes for a request ID.

@@ -10,8 +10,8 @@ import (
 
 // Members check values against validation rules before they submit them (see tiers.RulesPath). The
 // tree does not interpret the rules. It only ensures that no write bypasses a new rule: the member
-// sets Txn.Checked to the zxid of the rules that it used, and the tree rejects the write if they
-// are outdated.
+// sets Txn.Checked to the zxid at which it read the rules, and the tree rejects the write if a rule
+// has changed since.
 
 // ruleIndex maps each path prefix that has a validation rule to the znode that stores the rule. It
 // is derived from the znodes and guarded by Tree.mu.

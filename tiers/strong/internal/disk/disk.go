@@ -36,7 +36,8 @@ type Disk struct {
 	// damage is the error that has permanently halted this member; see Spoil.
 	damage  error
 	spoiled chan struct{} // closed when damage is set
-	// failed is the error of the most recently finished write, or nil if it succeeded.
+	// failed is the error of the most recently finished write that affects the disk's health (see
+	// affectsHealth), or nil if it succeeded.
 	failed *Error
 	at     time.Time // when failed was set
 }

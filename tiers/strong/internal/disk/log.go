@@ -39,7 +39,8 @@ type Log struct {
 	inner raft.LogStore // guarded by mu
 }
 
-// LogConfig configures a Log. Its functions must not block, and all except Leads may be nil.
+// LogConfig configures a Log. All of its functions except Leads may be nil, and only Reopen may
+// block.
 type LogConfig struct {
 	Disk  *Disk
 	Store raft.LogStore

@@ -33,8 +33,8 @@ const (
 	// least 1/minShare of the committed bytes go to delayed writes.
 	minShare = 5
 
-	// maxRetryableWait is how long a transaction stays in the backlog if its caller can wait and
-	// retry by itself; see tiers.Txn.Waits.
+	// maxRetryableWait is how long a transaction without a session stays in the backlog if its
+	// caller can wait and retry by itself; see tiers.Txn.Waits.
 	maxRetryableWait = time.Second
 )
 
@@ -80,7 +80,8 @@ type Backlog struct {
 }
 
 // Waiting holds backpressure statistics. Writes is the number of transactions that are currently
-// delayed, and Refused is the number rejected since startup because they waited too long.
+// delayed, and Refused is the number rejected since startup because they waited too long or their
+// callers canceled them.
 type Waiting struct {
 	Writes  int
 	Refused int64
@@ -129,8 +130,9 @@ func (b *Backlog) Count(size int) int64 {
 func (b *Backlog) Busy() bool { return b.busy.Load() }
 
 // Submit delays a transaction while the log is overloaded. The backlog later calls one of two
-// callbacks: run when it is the transaction's turn, or refuse if it has waited too long. Submit
-// returns nil if the transaction need not wait, in which case the caller must submit it directly.
+// callbacks: run when it is the transaction's turn, or refuse if it is canceled first. A
+// transaction without a session is also refused if it has waited too long. Submit returns nil if
+// the transaction need not wait, in which case the caller must submit it directly.
 func (b *Backlog) Submit(
 	txn *tiers.Txn, size int, urgent bool,
 	run func() *tiers.Pending, refuse func(why error) *tiers.Pending,

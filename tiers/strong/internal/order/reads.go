@@ -47,8 +47,9 @@ func (o *Outbox) PlaceOf(p *tiers.Pending, session tiers.SessionID) (number uint
 }
 
 // Reached reports whether a local read can run immediately, because neither the preceding request p
-// nor a transaction of its session is still pending. After Close, it returns the error that was
-// passed to Close.
+// nor a transaction of its session is still pending. If p is not nil, the result is conservatively
+// false while any transaction is pending. After Close, it returns the error that was passed to
+// Close.
 func (o *Outbox) Reached(p *tiers.Pending, session tiers.SessionID) (bool, error) {
 	if p != nil && !p.Answered() {
 		return false, nil
