@@ -13,7 +13,7 @@ import (
 // has pending transactions, the read is ordered after them, as with Follow.
 func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if q.AtLeast > 0 {
-		if err := t.WaitZxid(ctx, q.AtLeast); err != nil {
+		if err := t.waitZxid(ctx, q.AtLeast, q.Local); err != nil {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 	}
@@ -31,11 +31,8 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	case !q.Local && (q.Session == 0 ||
 		!t.backlog.Holds(q.Session) && !t.outbox.Unanswered(q.Session)):
 		if err := t.rounds.catchUp(ctx); err != nil {
-			return tiers.View{
-					Zxid: t.tree.Zxid(),
-				}, &tiers.OpError{
-					Op: "read", Path: q.Path, Err: err,
-				}
+			err = &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+			return tiers.View{Zxid: t.tree.Zxid()}, err
 		}
 		return t.tree.Read(q)
 	}
@@ -83,11 +80,38 @@ func (t *Tier) FollowLocal(
 	return t.placer.followLocal(ctx, q, after)
 }
 
-// WaitZxid waits until this member has applied the transaction with zxid z, or ctx is canceled.
-func (t *Tier) WaitZxid(
-	ctx context.Context, z tiers.Zxid,
-) error {
-	return t.zxid.wait(ctx, uint64(z))
+// WaitZxid waits until this member has applied the transaction with zxid z. It fails if ctx is
+// canceled or the tier is closed first.
+func (t *Tier) WaitZxid(ctx context.Context, z tiers.Zxid) error {
+	return t.waitZxid(ctx, z, false)
+}
+
+// waitZxid implements WaitZxid. If local is true, it also fails in read-only mode, in which the
+// member cannot catch up; see tiers.Query.Local.
+func (t *Tier) waitZxid(ctx context.Context, z tiers.Zxid, local bool) error {
+	if t.zxid.load() >= uint64(z) {
+		return nil
+	}
+	var reached, modeChanged <-chan struct{}
+	for {
+		if local {
+			if modeChanged = t.ReadOnlyChanged(); t.ReadOnly() {
+				return t.mode.checkApplied(z)
+			}
+		}
+		if reached == nil {
+			reached = t.zxid.reached(uint64(z))
+		}
+		select {
+		case <-reached:
+			return nil
+		case <-modeChanged:
+		case <-t.ended:
+			return errClosed
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // Freshness returns an upper bound on the staleness of this member's tree: the tree contains every

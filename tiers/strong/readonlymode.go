@@ -173,13 +173,21 @@ func (m *readOnlyMode) releaseLocal() {
 // checkLocal returns an error if q, which has Local set, cannot be served in read-only mode because
 // it needs newer state than this member has.
 func (m *readOnlyMode) checkLocal(q *tiers.Query) error {
-	switch {
-	case q.Fresh:
-		return &tiers.OpError{Op: "read", Path: q.Path, Err: m.unavailable()}
-	case q.AtLeast > m.tree.Zxid():
-		err := fmt.Errorf("%w: this member has applied zxid %v, but the request needs zxid %v",
-			m.unavailable(), m.tree.Zxid(), q.AtLeast)
+	err := m.checkApplied(q.AtLeast)
+	if q.Fresh {
+		err = m.unavailable()
+	}
+	if err != nil {
 		return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+	}
+	return nil
+}
+
+// checkApplied returns ErrUnavailable unless this member has applied zxid z.
+func (m *readOnlyMode) checkApplied(z tiers.Zxid) error {
+	if applied := m.tree.Zxid(); z > applied {
+		return fmt.Errorf("%w: this member has applied zxid %v, but the request needs zxid %v",
+			m.unavailable(), applied, z)
 	}
 	return nil
 }

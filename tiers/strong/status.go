@@ -52,7 +52,10 @@ func (t *Tier) Status() Status {
 		State: t.raft.State().String(), Leader: leader, Term: t.raft.CurrentTerm(),
 		CommitIndex: t.raft.CommitIndex(), Applied: t.applied.load(), LastIndex: t.raft.LastIndex(),
 		Zxid: t.tree.Zxid(), Number: number, Incarnation: incarnation, Servers: t.Servers(),
-		LastContact: t.raft.LastContact(), Disk: t.space.diskStatus(), Waiting: t.backlog.Waiting(),
+		Disk: t.space.diskStatus(), Waiting: t.backlog.Waiting(),
+	}
+	if !t.isLeader() { // Raft keeps the value from the time when this member was a follower
+		s.LastContact = t.raft.LastContact()
 	}
 	s.Patience, s.RoundTrip = t.elections.detector.timings()
 	ts := t.tree.Stats()

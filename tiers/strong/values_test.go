@@ -129,9 +129,9 @@ func TestSlowWayToAMember(t *testing.T) {
 				}
 				begin := time.Now()
 				c.start(slow)
-				ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second) // 30 are needed
-				defer cancel()
-				if err := slow.tier.applied.wait(ctx, l.tier.applied.load()); err != nil {
+				select {
+				case <-slow.tier.applied.reached(l.tier.applied.load()):
+				case <-time.After(40 * time.Second): // 30 are needed
 					t.Errorf(
 						"it has applied %d of %d entries after %v", slow.tier.applied.load(),
 						l.tier.applied.load(), time.Since(begin),

@@ -1,9 +1,6 @@
 package strong
 
-import (
-	"context"
-	"sync"
-)
+import "sync"
 
 // watermark is a monotonically increasing number for which callers can wait. The zero value is
 // ready to use, and it is safe for concurrent use.
@@ -63,17 +60,9 @@ func (w *watermark) onReach(level uint64, f func()) {
 	f()
 }
 
-// wait blocks until the watermark reaches level or ctx is canceled.
-func (w *watermark) wait(ctx context.Context, level uint64) error {
-	if w.load() >= level {
-		return nil
-	}
+// reached returns a channel that is closed once the watermark reaches level.
+func (w *watermark) reached(level uint64) <-chan struct{} {
 	ch := make(chan struct{})
 	w.onReach(level, func() { close(ch) })
-	select {
-	case <-ch:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return ch
 }

@@ -1,11 +1,6 @@
 package strong
 
-import (
-	"context"
-	"errors"
-	"testing"
-	"time"
-)
+import "testing"
 
 func TestWatermark(t *testing.T) {
 	var w watermark
@@ -21,12 +16,15 @@ func TestWatermark(t *testing.T) {
 	if len(ran) != 3 || w.load() != 4 {
 		t.Errorf("at level %d, %v have run", w.load(), ran)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-	defer cancel()
-	if err := w.wait(ctx, 4); err != nil {
-		t.Errorf("a level that is reached: %v", err)
-	}
-	if err := w.wait(ctx, 6); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("one that is not: %v", err)
+	for level, want := range map[uint64]bool{4: true, 6: false} {
+		got := false
+		select {
+		case <-w.reached(level):
+			got = true
+		default:
+		}
+		if got != want {
+			t.Errorf("at level 4, reached(%d) is closed: %t", level, got)
+		}
 	}
 }
