@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -376,6 +377,39 @@ func TestListChangesMeanwhile(t *testing.T) {
 		if m, _ := manifest.Read("/config/a", v.Data); m.ACL != v.Stat.Aversion || m.ACL != 1 {
 			t.Errorf("the key is of version %d, the list of %d", m.ACL, v.Stat.Aversion)
 		}
+	})
+}
+
+// If the ACL change also revokes the writer's access, the value is published but cannot be
+// rewritten with a new key. Put must not report that nothing was written.
+func TestFailedKeyChangeHasUnknownOutcome(t *testing.T) {
+	inTree(t, func(t *testing.T, x *tree) {
+		const path = "/config/a"
+		value := random(1, 300<<10)
+		x.put(value)
+		setACL := func(acl []tiers.ACL) {
+			op := tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: acl, Version: -1}
+			if _, err := tiers.Do(t.Context(), x.Tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+				t.Error(err)
+			}
+		}
+		submitted := 0
+		x.submit = func(*tiers.Txn) {
+			v, _ := x.ReadLocal(tiers.Query{Path: path, Want: tiers.WantData})
+			if submitted++; submitted == 5 {
+				setACL(tiers.OpenACL)
+			} else if v.Stat.Version == 1 && v.Stat.Aversion == 1 {
+				readOnly := slices.Clone(tiers.OpenACL)
+				readOnly[0].Perms = tiers.PermRead
+				setACL(readOnly)
+			}
+		}
+		next := changed(value, 2, 100<<10)
+		_, err := Put(t.Context(), x, Write{Path: path, Value: next, Version: tiers.AnyVersion})
+		if !errors.Is(err, tiers.ErrUnknownOutcome) {
+			t.Errorf("Put = %v, want ErrUnknownOutcome", err)
+		}
+		x.wants(next)
 	})
 }
 

@@ -67,8 +67,14 @@ func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 			stat = next
 		}
 	}
-	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
+	switch {
+	case errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode):
 		err = nil // another client has already replaced or deleted the value
+	case err != nil && !errors.Is(err, tiers.ErrUnknownOutcome):
+		// The value is already visible, and any other error would promise that it is not.
+		err = &tiers.UnknownOutcomeError{
+			Cause: fmt.Errorf("change the value's key after an ACL change: %w", err),
+		}
 	}
 	return stat, opError(w.Path, err)
 }
