@@ -22,9 +22,9 @@ const referenceIntro = `# HTTP API reference
 
 Members and agents serve these endpoints on the admin listener ('--admin-listen').
 
-- **Role** is the role that the caller needs. 'backup' includes 'read', 'register' includes 'read', and 'change' includes
-  all roles. Send a token as 'Authorization: Bearer TOKEN', or use a client certificate. Without admin users, loopback
-  clients have every role. See [security](../security.md).
+- **Role** is the role that the caller needs. The 'backup' and 'register' roles each include 'read', and 'change'
+  includes all roles. Send a token as 'Authorization: Bearer TOKEN', or use a client certificate. Without
+  '--admin-users', loopback clients have every role. See [security](../security.md).
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
   services. A request that is still throttled after one second fails with status 429 and a 'Retry-After' header. See
   [rate limiting](../rate-limiting.md).

@@ -167,9 +167,10 @@ func renderMetrics(t *testing.T) string {
 		"export them, except for\nthe rate limit counters, with package `traffic/trafficprom`. "+
 		"Above about 1,000 requests per second, the request metrics\nare estimated from a sample.",
 		trafficRows)
-	section("Service discovery and DNS", "A member exports these metrics for all services, and an "+
-		"agent with a DNS listener for the services that are queried.\nOnly the first 100 services "+
-		"by name have their own series. Applications can use package "+
+	section("Service discovery and DNS", "A member exports these metrics for all services. An "+
+		"agent with a DNS listener exports them for the services that\nclients query. Only the "+
+		"first 100 services by name have their own series. Applications can export the metrics "+
+		"with\npackage "+
 		"`coord/discovery/discoveryprom`.", discoveryRows)
 	section("Dynamic configuration", "Applications export these metrics with package "+
 		"`coord/config/configprom`.", allMetricRows(t, configprom.New(group)))

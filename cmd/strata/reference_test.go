@@ -64,8 +64,10 @@ var sharedFlagGroups = []struct {
 const cliIntro = `# Command reference
 
 Commands for znodes, configuration and services connect to a member's ''--bind'' address, given with
-''--members''. Most other commands use its admin API, given with ''--admin''. ''rm'' and ''remove'' are
-synonyms, and so are ''ls'' and ''list''. ''strata completion SHELL'' prints a shell completion script.
+''--members''. Most other commands use the member's admin API, given with ''--admin''.
+
+The command names ''rm'' and ''remove'' are synonyms, and so are ''ls'' and ''list''. To complete command
+names in a shell, load the script that ''strata completion SHELL'' prints.
 
 Scripts should use ''-o json'' and the exit code. Text output is meant for people and may change.
 
