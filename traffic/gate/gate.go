@@ -168,6 +168,9 @@ func NewPass(c Client) *Pass { return &Pass{client: c} }
 
 // Limited reports whether any limit may apply to the client's requests.
 func (p *Pass) Limited(g *Gate) bool {
+	if g == nil {
+		return false
+	}
 	of, at := g.rules.Load(), netip.Addr{}
 	if of != nil {
 		at = g.sharedAddress()

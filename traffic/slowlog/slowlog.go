@@ -34,6 +34,16 @@ func Beside(s traffic.Sink, longer time.Duration, log *slog.Logger) *Log {
 	return &Log{Sink: s, longer: longer, log: log, pace: rate.NewLimiter(perSecond, atOnce)}
 }
 
+// Sample implements traffic.Sink. It selects every request, because any of them may turn out to be
+// slow. Requests that the underlying sink does not sample count for nothing in its statistics.
+func (l *Log) Sample(of uint32) (stands int, whole, wanted bool) {
+	stands, whole, wanted = l.Sink.Sample(of)
+	if !wanted {
+		return 0, false, true
+	}
+	return stands, whole, true
+}
+
 // Record implements traffic.Sink. It logs the request if it was slow, and passes it on.
 func (l *Log) Record(r *traffic.Request) {
 	l.Sink.Record(r)

@@ -44,8 +44,8 @@ type Write struct {
 // quorum.
 //
 // Put returns the errors of an ordinary write to the znode, and a tiers.TooLargeError if the value
-// exceeds [Most]. If it fails, the old value remains, and the uploaded chunks are deleted after ten
-// minutes.
+// exceeds [Most]. After tiers.ErrUnknownOutcome, the value may or may not have been written. If Put
+// fails otherwise, the old value remains, and the uploaded chunks are deleted after ten minutes.
 func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 	if err := w.checkSupported(ctx, t); err != nil {
 		return tiers.Stat{}, opError(w.Path, err)
@@ -67,8 +67,14 @@ func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 			stat = next
 		}
 	}
-	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
+	switch {
+	case errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode):
 		err = nil // another client has already replaced or deleted the value
+	case err != nil && !errors.Is(err, tiers.ErrUnknownOutcome):
+		// The value is already visible, and any other error would promise that it is not.
+		err = &tiers.UnknownOutcomeError{
+			Cause: fmt.Errorf("change the value's key after an ACL change: %w", err),
+		}
 	}
 	return stat, opError(w.Path, err)
 }
