@@ -40,7 +40,8 @@ type ClusterClient struct {
 func (c *ClusterClient) Register(f *pflag.FlagSet) {
 	c.flags = f
 	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "`HOST:PORT,...` of one or "+
-		"more members (their --bind) or relays (their --listen) (env STRATA_MEMBERS)")
+		"more members (their --bind), or of agents that relay for them (their --listen) "+
+		"(env STRATA_MEMBERS)")
 	registerAgentTLS(&c.TLS, f)
 }
 

@@ -18,9 +18,9 @@ import (
 // ZnodeHelp is appended to the help text of every command that operates on znodes.
 const ZnodeHelp = `
 
-The command connects to the cluster given by --members or STRATA_MEMBERS. It exits
-with 0 on success, 3 if a znode that it requires does not exist, and 1 on any other
-failure.`
+The command connects to the cluster given by --members or STRATA_MEMBERS. It exits with 0 on
+success, 3 if a znode that it requires does not exist, and 1 on any other failure that has no exit
+code of its own.`
 
 // ZnodeCommand holds the connection and the common flags of a command on znodes.
 type ZnodeCommand struct {

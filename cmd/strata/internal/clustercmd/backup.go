@@ -34,8 +34,10 @@ serve it, provided that the cluster has a quorum.
 FILE is written atomically, after the backup is verified. An earlier backup of the same cluster is
 replaced, unless --no-clobber is set. Any other file is kept, unless --overwrite is set.
 
-Eventual routes, such as /services, are not included, because clients re-register there. A backup
-contains the cluster's secret and the password digests in ACLs, so keep it private.`,
+A backup omits eventual routes (path prefixes that are replicated by gossip instead of Raft, such as
+/services), because their clients register again.
+
+A backup contains the cluster's secret and the password digests in ACLs, so keep it private.`,
 		Example: `  strata backup monday.strata
   strata backup monday.strata --admin http://10.0.0.2:8080
   strata backup - | ssh vault 'cat > monday.strata'

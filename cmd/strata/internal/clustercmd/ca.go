@@ -50,8 +50,10 @@ Certificates expire after --years, and the CA is extended if it would expire fir
 agents log a warning 30 days before expiry. --renew extends all certificates and keeps their keys:
 copy cert.pem and ca.pem again, in any order. Running processes reload them.
 
---revoke revokes one certificate, including its renewals, by listing its key in every ca.pem. Copy
-ca.pem to all members and relays: they close its connections within seconds.`,
+--revoke revokes one certificate, including its renewals. It adds the certificate's public key to a
+revocation list in the ca.pem of each member's and agent's directory below --dir. Copy the updated
+ca.pem from those directories to every member, and to every relay (an agent that serves other
+agents). Within seconds, they close the connections that use the revoked certificate.`,
 		Example: `  strata ca --member one=10.0.0.1 --member two=10.0.0.2 --member three=10.0.0.3 --agent web
   strata ca --member four=10.0.0.4,four.example.org
   strata ca --renew

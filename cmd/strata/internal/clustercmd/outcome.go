@@ -33,9 +33,13 @@ func NewOutcome() *cobra.Command {
 		Long: `Look up the outcome of a write to the replicated tree whose response was lost. Any
 member can report it, even after elections and restarts.
 
-Errors from the Go API contain the ID: "outcome unknown: write 1-3-4711: ...". For a write by a
-ZooKeeper client, pass its session ID and xid (the client's request number). Writes on eventual
-routes, such as /services, are not recorded, so the result does not apply to them.
+For a write through the Go API, pass the write ID from its error, such as 1-3-4711 in "outcome
+unknown: write 1-3-4711: ...". For a write by a ZooKeeper client, pass the client's session ID with
+--session, and the write's xid (the client's request number) with --xid.
+
+Do not use this command for writes on eventual routes, such as /services. The cluster does not
+record their outcomes, so a lookup by xid can report "never" for a write that was applied. Read the
+znode instead.
 
   RESULT     MEANING                                                      EXIT CODE
   applied    the write changed the tree                                   0
@@ -45,12 +49,17 @@ routes, such as /services, are not recorded, so the result does not apply to the
   open       the write may still be applied (only with --look)            6
   ambiguous  the session may have used the xid for several writes         7
 
-Every result except open and ambiguous is final: a write that has not been applied yet is sealed,
-which means that the cluster rejects it if it arrives later.
+Every result except "open" and "ambiguous" is final. To guarantee that, the command seals a write
+that has not been applied yet: the cluster rejects the write if it arrives later.
 
-Some clients, such as kazoo, restart their xids on every connection. Until a write of the new
-connection is committed, the result and the seal apply only to the previous connections. Pass a
---within that starts after the reconnect, so that an earlier write is not mistaken for yours.`,
+Some ZooKeeper clients, such as kazoo, restart their xids on every connection. The cluster notices
+the restart only when it commits a write from the new connection. Until then, a lookup by xid covers
+only the previous connections: "applied" or "failed" can describe an earlier write with the same
+xid, and "never" does not prevent a write on the new connection from being applied.
+
+If a client that restarts its xids sent your write after reconnecting, choose a --within duration
+that reaches back to the write, but not to the reconnect. An earlier write with the same xid then
+gives the result "ambiguous", instead of being mistaken for yours.`,
 		Example: `  strata outcome 1-3-4711
   strata outcome --session 0x1000000a3ab0001 --xid 17 --within 10m`,
 		Args: cli.Args(0, 1),
@@ -100,11 +109,12 @@ connection is committed, the result and the seal apply only to the previous conn
 func printOutcome(w io.Writer, body io.Reader, output string) error {
 	raw, err := io.ReadAll(body)
 	if err != nil {
-		return fmt.Errorf("read the outcome response: %w", err)
+		return fmt.Errorf("look up the outcome of the write: read the admin API response: %w", err)
 	}
 	var o admin.Outcome
 	if err := json.Unmarshal(raw, &o); err != nil {
-		return fmt.Errorf("decode the outcome response: %w", err)
+		return fmt.Errorf("look up the outcome of the write: decode the admin API response: %w",
+			err)
 	}
 	switch output {
 	case "json":

@@ -39,19 +39,24 @@ func NewRestore() *cobra.Command {
 create a new cluster from it. If FILE is "-", read stdin.
 
 A restore into a running cluster requires --yes, and can be sent to any member. It is atomic across
-all members. Writes made since the backup are lost, locks are released, and sessions that own znodes
-expire. Clients stay connected and continue with new sessions. Watches fire for
-every znode that differs.
+all members. Writes made since the backup are lost.
 
-If locks are held, the restore first waits for their leases to expire, for up to the longest session
-timeout of a holder. It does not wait for timeouts above one minute. Writes may time out meanwhile.
+A restore into a running cluster expires every session that owns or has owned an ephemeral znode.
+Its client must open a new session, acquire its locks and register its services again. Other
+sessions keep their connections, and their watches fire for every znode that the restore changes. If
+the cluster was migrated from ZooKeeper and is not finalized yet, all sessions of ZooKeeper clients
+expire.
+
+If locks are held, the restore first waits until their holders must consider them lost, which takes
+up to the longest session timeout of a holder. It does not wait for a holder whose timeout exceeds
+one minute. Writes may time out meanwhile.
 
 With --data-dir, the command initializes an empty directory for the first member of a new cluster.
 Start that member with "strata serve" and the same --name. Other members must join with empty data
 directories, never with those of the old cluster.
 
-In both cases, fencing tokens, zxids, session IDs and sequence numbers are not reused. They continue
-above those in the backup and, assuming correct clocks, above all that were issued after it.`,
+No restore reuses fencing tokens, zxids, session IDs or sequence numbers. They continue above those
+in the backup and, assuming correct clocks, above all that were issued after it.`,
 		Example: `  strata restore monday.strata --yes
   strata restore monday.strata --data-dir /var/lib/strata --name one --bind 10.0.0.1:7400`,
 		Args: cli.Args(1, 1),

@@ -24,11 +24,16 @@ func NewRoutes() *cobra.Command {
 		Long: `Show the routes, which assign each path prefix to a consistency tier, and when they
 last changed. All members share the same routes, and a change applies to all of them together.
 
-Switching between strong and readonly changes only how reads are served. With --move, a switch from
-either of them to eventual keeps the znodes, their owners and their watches. Any other switch hides
-the existing znodes. The set and remove commands therefore preview the affected znodes. They change
+Switching a prefix between the strong and readonly tiers changes only how reads are served. With
+--move, a switch from either of them to the eventual tier keeps the znodes and their watches, and
+ephemeral znodes still belong to their sessions.
+
+Any other change of tier hides the prefix's existing znodes. They are not deleted: they stay in the
+old tier, where clients cannot see them, and reappear if you undo the change.
+
+"strata routes set" and "strata routes remove" preview the znodes that a change affects. They change
 nothing without --yes, and hide no znodes without --hide. They always refuse to hide an ephemeral
-znode in the strong tier, because it may be a lock. All members must be running.`,
+znode on a strong or readonly route, because it may be a lock. All members must be running.`,
 		Example: `  strata routes
   strata routes set /jobs=eventual --dry-run  # preview the change and the affected clients
   strata routes set /jobs=eventual --move --yes

@@ -20,12 +20,13 @@ func NewUpgrade() *cobra.Command {
 		Long: `Raise the cluster's feature level, which enables the features of a new version once
 all members run it.
 
-Members of adjacent versions interoperate. Until the level is raised, the cluster uses only the
-older version's features, and any member can be downgraded. Raising the level is irreversible:
-afterwards, no member can run the older version.
+Members that run adjacent versions of Strata interoperate. Until the feature level is raised, the
+cluster uses only the older version's features, and any member can be downgraded. Raising the level
+is irreversible: afterwards, no member can run the older version.
 
-Without --yes, the command only shows the current level and the members that do not support the next
-one. Such members block the upgrade even while they are down.`,
+Without --yes, the command only shows the cluster's current feature level, and the members whose
+version of Strata does not support the next level. Such members block the upgrade even while they
+are down.`,
 		Example: `  strata upgrade          # check whether all members are ready
   strata upgrade --yes`,
 		Args: cli.Args(0, 0),

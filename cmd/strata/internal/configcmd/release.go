@@ -57,12 +57,16 @@ func newReleaseApply() *cobra.Command {
 print them and check them against the validation rules. A release that changes nothing is not
 recorded.
 
-With --stage, the release is rolled out to canary hosts first, and to the rest if the canaries stay
-healthy. Otherwise it is rolled back. The cluster drives the rollout; the command only reports its
-progress. Staged values reach applications that use the Go package coord/config, and files synced by
-"strata agent" or "strata config sync". All other clients see the previous values until the rollout
-completes. The release file can set the same options with the keys stage, for, while and
-watch-service.
+With --stage, the release first goes to a subset of the hosts, the canaries. If they stay healthy,
+the remaining hosts receive it. If they become unhealthy, the release is rolled back. The cluster
+drives this rollout; the command only reports its progress.
+
+During a rollout, the new values reach only applications that use the Go package coord/config, and
+files synced by "strata agent" or "strata config sync". All other clients see the previous values
+until the rollout completes.
+
+Instead of passing the flags --stage, --for, --while and --watch-service, you can set keys of the
+same names in the release file, such as "stage: [1%, 10%]". Flags take precedence.
 
 The exit code is 4 if a value was modified concurrently, a validation rule rejects a value, or the
 rollout was rolled back or paused.`,
@@ -267,9 +271,12 @@ func newReleaseRollback() *cobra.Command {
 		Use:        "rollback NAME",
 		Short:      "Roll back a release to the previous values",
 		SuggestFor: []string{"undo", "revert"},
-		Long: `Print the changes, and atomically restore the values that a release replaced. Deleted
-znodes are recreated with their ACLs. The rollback is itself a release. Roll back several releases
-of the same value in reverse order. An unfinished staged release is withdrawn from its hosts.
+		Long: `Atomically restore the values that release NAME replaced, and print the changes.
+Znodes that the release deleted are recreated with their ACLs. The rollback is recorded as a new
+release. If several releases changed the same value, roll back the newest first.
+
+If the release was applied with --stage and has reached only some hosts, its rollout stops, and
+those hosts return to the previous values.
 
 The exit code is 4 if a value has changed since the release, or a validation rule rejects one.`,
 		Example: "  strata config release rollback sale",

@@ -145,8 +145,9 @@ func newReleaseLog() *cobra.Command {
 		Use:        "log",
 		Short:      "List releases, newest first",
 		SuggestFor: []string{"list", "ls", "history"},
-		Long: `List releases, newest first, with their name, time and message. For a staged release
-that has not reached all hosts, also show the reason.`,
+		Long: `List releases, newest first, with their name, time and message. A staged release that
+has not reached all hosts is marked "not released", followed by the reason why its rollout is still
+running, is paused or was rolled back.`,
 		Args: cli.Args(0, 0),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, _ []string,

@@ -53,8 +53,12 @@ func newRuleSet() *cobra.Command {
 validated first. If any violate the rule, the command lists them, changes nothing and exits with 4.
 When it exits with 0, every member enforces the rule.
 
-Setting a rule requires admin permission on PATH and on every znode below it that has children.
-Existing values that you may not read are skipped and counted. The rule applies to their next write.
+The command can validate only the existing values that you may read. It skips the others and prints
+their number on stderr. The rule still applies to their next write.
+
+Setting a rule requires the ACL permission admin on PATH, and on every znode below it that has
+children. Childless znodes are exempt, because the administrator of their parent could replace them
+anyway.
 
 A check is a CEL expression with the variables "value" (the parsed document), "text" (the raw value)
 and "path" (the znode's path).`,

@@ -60,9 +60,14 @@ Templates have the deterministic functions of sprig, and these:
   env "PORT"                 an environment variable; only in @TEMPLATE
   fail "no instances"        abort and keep the current files
 
---check and --exec run in sh with a timeout of one minute. --check finds the candidate in
-$STRATA_FILE, and --exec the changed files in $STRATA_FILES. If one file includes the others, list
-it first and use relative include paths.
+The --check command validates a file's new content before it is installed. $STRATA_FILE holds the
+path of a temporary file with that content. The --exec command runs after a change, and
+$STRATA_FILES lists the paths of the changed files. Both commands run in sh with a timeout of one
+minute.
+
+If one synced file includes the others, as nginx.conf may, make it the first argument and use
+relative include paths. An included file usually fails --check on its own, so it is validated
+through the first file.
 
 "strata agent" and "strata serve" can also sync files, with --sync or the sync configuration key.` +
 			cli.ZnodeHelp,

@@ -30,10 +30,13 @@ With --listen, the agent is also a relay: other agents, and commands such as "st
 it in --members. Members send each cache update to a relay once, however many agents it serves.
 
 When the agent is serving, it prints a line that starts with "ready" and lists its addresses. Logs
-go to stderr. On SIGTERM, it marks the instances registered through its HTTP API as draining, closes
-client connections (their sessions can resume elsewhere) and exits with 0. On failure, it prints one
-line to stderr and exits with 1. With --dir, it restores HTTP registrations at its next start, and
-does not drain the last ready instances of a service.
+go to stderr. On SIGTERM, it closes client connections (their sessions can resume elsewhere) and
+exits with 0. On failure, it prints one line to stderr and exits with 1.
+
+On SIGTERM, the agent also drains the service instances that registered through its HTTP API, so
+that callers stop using them. An agent with --dir stores these registrations and restores them at
+its next start. It therefore does not drain an instance whose service has no ready instance
+elsewhere, so that restarting the agent does not empty the service.
 
 --config reads settings from a YAML file whose keys are the flag names:
 

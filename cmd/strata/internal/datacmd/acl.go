@@ -60,8 +60,9 @@ with the permissions c (create children), d (delete children), r (read), w (writ
 
 Keep admin permission for yourself, or only a super user can change the ACL again.
 
--r is not atomic, and also replaces stricter ACLs. It continues past znodes that deny access, and
-then exits with 1.`,
+With -r, the command replaces the ACL of every descendant too, even if that ACL is stricter. The
+change is not atomic. If a znode denies access, the command continues with the others, and then
+exits with 1.`,
 		Example: "  strata acl set -r /config auth::cdrwa x509:CN=web:r --login admin.login",
 		Args:    cli.Args(2, 1+tiers.MaxACL),
 		RunE:    set.Run(set.replaceACLs),

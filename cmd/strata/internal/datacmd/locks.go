@@ -23,8 +23,13 @@ func NewLocks() *cobra.Command {
 		Long: `List the locks whose path contains TEXT, with their holders and waiters. Locks with the
 longest wait come first. At most 100 locks are shown, each with up to 100 holders and 100 waiters.
 
-A member shows all locks. An agent shows those below /locks, or below TEXT if that is a path with a
-trailing slash. Locks that ACLs protect are counted on stderr.`,
+If --admin points to a member, the command searches the whole tree. If it points to an agent, the
+command searches only below /locks. To make an agent search another subtree, pass its path with a
+trailing slash as TEXT, as in "strata locks /jobs/".
+
+A member reads locks without an ACL identity, and an agent with its own. The list omits a lock if an
+ACL on it or on an ancestor denies that read. The number of unreadable znodes is printed on
+stderr.`,
 		Example: "  strata locks\n  strata locks /locks/billing -o json",
 		Args:    cli.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -26,7 +26,9 @@ func NewShards() *cobra.Command {
 		Long: `Show the primary and secondaries of each shard in the group at PATH, the group's instances,
 and the pending moves with their reasons.
 
-Without PATH, list the groups that have running instances. An agent lists those below /locks.`,
+Without PATH, list the shard groups that have running instances. If --admin points to a member, the
+list covers the whole tree. If it points to an agent, the list covers only /locks, because an agent
+must fetch a subtree to search it.`,
 		Example: "  strata shards\n  strata shards /locks/users -o json",
 		Args:    cli.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

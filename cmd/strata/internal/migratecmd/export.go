@@ -70,8 +70,12 @@ Give a copy to each server of the ensemble, with an empty dataLogDir.
 The command reads a running member through its admin API or, with --data-dir, a stopped one. If
 ZooKeeper cannot represent some of the data, the command lists it and writes nothing.
 
-Clients can resume their sessions on ZooKeeper only if the cluster was imported and its migration
-has not been finalized. To roll back a running cluster, use "strata migrate rollback".`,
+Clients can resume their sessions on ZooKeeper only if "strata import" or "strata migrate cutover"
+created the cluster from ZooKeeper's data, and "strata migrate finalize" has not been run. Otherwise
+the sessions have passwords that Strata generated, which ZooKeeper rejects.
+
+To switch a running cluster back to ZooKeeper after a cutover, use "strata migrate rollback"
+instead.`,
 		Example: `  strata export --to /var/lib/zookeeper-new
   strata export --data-dir /var/lib/strata --to /var/lib/zookeeper-new`,
 		Args: cli.Args(0, 0),

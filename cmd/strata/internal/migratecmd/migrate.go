@@ -41,20 +41,34 @@ to resume it, or run "abort".`,
 	cmd.AddCommand(
 		newRun(),
 		coordinating("check", "Check whether the ensemble can be switched",
-			`Convert each server's files on trial, and report unsupported settings, credentials to
-convert, the shortest session timeout and the pause, which is estimated under the current load. After
-a cutover, check whether a rollback is possible. The exit code is 1 if a problem prevents the
-switch, or if the current system is not serving clients.`, printPreflight),
+			`Check whether a cutover to Strata can succeed, while ZooKeeper keeps serving. The
+command converts each server's data as a dry run. It reports settings that Strata does not support,
+SASL and TLS credentials that you must convert to Strata's formats yourself, and the shortest
+session timeout. It also estimates how long the cutover would leave clients disconnected under the
+current load.
+
+After a cutover, the command checks whether a rollback to ZooKeeper is possible instead. The exit
+code is 1 if a problem prevents the cutover or rollback, or if the current system is not serving
+clients.`, printPreflight),
 		switching("cutover", cutover.Strata, "Stop ZooKeeper and start Strata in its place",
-			`Run the preflight check, stop and fence all ZooKeeper servers, and start Strata from the
-most advanced state among a majority. Repeat the command to resume an interrupted cutover.`),
+			`Switch the ensemble from ZooKeeper to Strata. The command runs "strata migrate check",
+stops all ZooKeeper servers, and fences them: it replaces their data directories with dangling
+symbolic links, so that they cannot restart. It then starts Strata from the most up-to-date data
+among a majority of the voting ZooKeeper servers. Repeat the command to resume an interrupted
+cutover.`),
 		switching("rollback", cutover.ZooKeeper, "Stop Strata and start ZooKeeper from its state",
-			`Stop and fence all Strata members, and start ZooKeeper from the most advanced state among a
-majority, with its sessions. Repeat the command to resume an interrupted rollback.`),
+			`Switch the ensemble from Strata back to ZooKeeper. The command stops all Strata
+members, and fences them: it replaces their data directories with dangling symbolic links, so that
+they cannot restart. It then starts ZooKeeper from the most up-to-date data among a majority of the
+voting members. ZooKeeper clients keep their sessions. Repeat the command to resume an interrupted
+rollback.`),
 		coordinating("abort", "Abort an interrupted cutover or rollback",
-			`Restart the system that served before an interrupted cutover or rollback. If the switch
-may already have been decided, complete it instead and exit with 1; it can then be reversed. The
-exit code is also 1 if no system serves clients afterwards.`,
+			`Cancel an interrupted cutover or rollback, and restart the system (ZooKeeper or Strata)
+that served clients before it. The exit code is 1 if neither system serves clients afterwards.
+
+If a majority of the servers may already have agreed to start the new system, canceling is unsafe.
+The command then completes the switch instead, and exits with 1. To switch back, run
+"strata migrate rollback" if Strata is now serving, or "strata migrate cutover" if ZooKeeper is.`,
 			func(cmd *cobra.Command, c *cutover.Coordinator) error {
 				done, err := c.Abort(cmd.Context())
 				return printOutcome(cmd, &done, err)
@@ -197,11 +211,17 @@ func newFinalize() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "finalize",
 		Short: "End the period in which a migration can be rolled back",
-		Long: `Irreversibly end the migration of a cluster that "strata migrate cutover" or "strata
-import" created. This enables eventual routes, large values and all kinds of znodes.
+		Long: `End the migration of a cluster that "strata migrate cutover" or "strata import"
+created. Afterwards, the cluster can never be rolled back to ZooKeeper.
 
-After a cutover, first check that "strata migrate status" shows every server as started on Strata.
-This command does not detect a server that missed the cutover, whose ZooKeeper is not fenced.
+Finalizing enables the features whose data the original ZooKeeper could not store: eventual routes
+(path prefixes that are replicated by gossip instead of Raft), values too large for one transaction,
+and container and TTL znodes if that ZooKeeper did not support them.
+
+After a cutover, finalize only when "strata migrate status" shows every server as started on Strata,
+because this command does not check that. On a server that missed the cutover, nothing prevents
+ZooKeeper from running. It cannot accept writes, but serves old data if its read-only mode is
+enabled.
 
 ZooKeeper clients are disconnected once, and receive secret session passwords when they reconnect.
 The command then waits for the longest session timeout, after which ZooKeeper's guessable passwords

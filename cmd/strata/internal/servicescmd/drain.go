@@ -22,13 +22,18 @@ func newServicesDrain(c *servicesCommand) *cobra.Command {
 		Use:        "drain NAME ID",
 		Short:      "Stop sending new calls to an instance",
 		SuggestFor: []string{"disable", "maintenance"},
-		Long: `Drain an instance: it finishes its current calls and receives no new ones. The drain lasts until you
-lift it with --undo, even if the instance's health changes or it restarts and registers again under
-the same ID. "strata services drains NAME" lists the drains of a service.
+		Long: `Drain an instance: it finishes its current calls and receives no new ones. The drain
+lasts until you lift it with --undo, even if the instance's health changes or it restarts and
+registers again under the same ID. "strata services drains NAME" lists the drains of a service.
 
-The drain is also written to the instance's data, for Curator, ServerSet and release 0.2.0 clients.
-That copy lasts until the instance overwrites it. Without a quorum, or below feature level 2, only
-the copy is written, and the command warns that the change is not durable.
+The command records a drain in two places: in a durable record that is replicated through Raft, and
+as a flag in the instance's znode. Clients that use Curator, Finagle's ServerSet format or Strata
+0.2.0 see only the flag, which is lost when the instance rewrites its znode.
+
+The durable record of a drain requires a quorum and feature level 2. Without them, the command only
+sets the flag in the instance's znode, and warns that the change is not durable. The feature level
+is a cluster-wide number that enables the features of newer Strata versions; "strata upgrade" shows
+and raises it.
 
 Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 		Example: `  strata services drain api 10.0.0.5:9090 --why "disk replacement"
@@ -78,10 +83,14 @@ func newServicesDrains(c *servicesCommand) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drains NAME",
 		Short: "List the drains of a service",
-		Long: `List the durable drains of a service, including those of instances that are not registered.
+		Long: `List the instance IDs of a service that were drained with "strata services drain". A
+drain is stored until it is lifted, so the list can include instances that are not currently
+registered.
 
-If the service is not world-readable, an unregistered instance is listed by a hash of its ID, which
-"strata services drain --undo" accepts.`,
+Every client can read the stored drains, so if the service's ACL restricts reading, a drain stores
+only a hash of the instance ID. The command finds the ID by hashing those of the registered
+instances. If the drained instance is not registered, it lists the hash instead, which
+"strata services drain --undo" accepts in place of the ID.`,
 		Args: cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cli.CheckOutput(output); err != nil {

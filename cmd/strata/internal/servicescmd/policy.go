@@ -16,14 +16,19 @@ func newServicesPolicy(c *servicesCommand) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "policy NAME [fail-open|fail-closed]",
 		Short: "Show or set whether callers of a service may get stale instances",
-		Long: `Show or set the failure policy of a service.
+		Long: `Show or set the failure policy of a service. The policy decides whether callers keep
+using instances that may be stale, because many of their sessions expired at once (a mass loss) or
+because the cluster is unreachable.
 
   fail-open    Callers keep the last known instances after a mass loss or during a partition. This
                is the default.
   fail-closed  Callers get no instance rather than a stale one. Use it for a database primary.
 
-The policy can be set before the service exists, and outlives its instances. Setting it requires a
-quorum, feature level 2, and write permission on the service or its nearest existing ancestor.`,
+You can set the fail-open or fail-closed policy before the service exists, and it stays set while
+the service has no instances. Setting it requires a quorum, and write permission on the service's
+znode or its nearest existing ancestor. It also requires feature level 2. The feature level is a
+cluster-wide number that enables the features of newer Strata versions; "strata upgrade" shows and
+raises it.`,
 		Example: `  strata services policy db-primary fail-closed
   strata services policy db-primary`,
 		Args: cli.Args(1, 2),

@@ -18,10 +18,17 @@ func newServicesRemove(c *servicesCommand) *cobra.Command {
 		Aliases:    []string{"rm"},
 		SuggestFor: []string{"delete", "deregister", "unregister"},
 		Short:      "Remove a dead service or instance",
-		Long: `Make all callers drop a dead instance that mass-loss protection retains. Without an ID, remove the
-whole service: its dead instances, its znode, its policy and its drains.
+		Long: `Make all callers stop using a dead instance. When the sessions of many instances
+expire at once, callers suspect a network failure and keep using those instances (mass-loss
+protection). Use this command if you know that one is really dead.
 
-Registered instances are never removed: stop them, or use "strata services drain".
+Without an ID, remove the whole service: its dead instances, its znode, and the settings made with
+"strata services policy" and "strata services drain".
+
+The command removes only instances that have lost their registration but that callers still use. It
+fails if the instance is still registered or, without an ID, if the service has a registered
+instance or a service below it, such as NAME/v2. To take a registered instance out of use, stop it
+or run "strata services drain".
 
 Exit codes: 0, 3 if there is nothing to remove, 1 for any other failure.`,
 		Example: `  strata services remove api 10.0.0.5:9090

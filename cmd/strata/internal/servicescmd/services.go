@@ -48,7 +48,7 @@ zone, version and weight. NAME is a child of /services, or an absolute path.
 With -w, print a line whenever an instance is added, changed or removed, until SIGTERM or SIGINT.
 With -o json, print the response of GET /v1/services/NAME, and one line per change.
 
-The command connects to the members or relays in --members or STRATA_MEMBERS. It exits with 0 on
+The command connects to the cluster given by --members or STRATA_MEMBERS. It exits with 0 on
 success, 3 if the service has no instances, and 1 on any other failure.`,
 		Example: `  strata services
   strata services api

@@ -179,8 +179,8 @@ func newLimitList(admin *cli.AdminClient) *cobra.Command {
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List rate limits and their throttled requests",
-		Long: `List the cluster's rate limits. The throttling statistics cover only the queried
-member, since it loaded each limit.`,
+		Long: `List the cluster's rate limits. The throttling statistics of a limit cover only the
+member that --admin points to, and start at the time when that member loaded the limit.`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.CheckOutput(c.output); err != nil {
