@@ -5,6 +5,8 @@ info:
     Read, write and roll back versioned configuration values and releases. Every member and agent
     serves this API on its admin listener. Error responses contain one line of plain text. Status 429
     means that the client exceeded a rate limit, and Retry-After gives the delay in seconds.
+    GET requests require an admin user with the `backup` role, which can read all data, or the
+    `change` role. PUT requests require the `change` role.
   version: "1"
 paths:
   /v1/config/log:
@@ -15,7 +17,9 @@ paths:
         - {$ref: "#/components/parameters/path"}
       responses:
         "200":
-          description: The retained versions, newest first.
+          description: >-
+            The versions in the value's history, newest first. Configuration data can be secret, so
+            only admin users whose role can read all data (`backup` or `change`) may request it.
           content:
             application/json:
               schema:
@@ -40,7 +44,9 @@ paths:
           schema: {type: integer, format: int64, minimum: 0}
       responses:
         "200":
-          description: The version's metadata and data.
+          description: >-
+            The version's metadata and data. Configuration data can be secret, so only admin users
+            whose role can read all data (`backup` or `change`) may request it.
           content:
             application/json:
               schema:
@@ -81,7 +87,10 @@ paths:
           schema: {type: integer, format: int64, minimum: 0}
       responses:
         "200":
-          description: A unified diff, or a summary of the difference if the data is binary.
+          description: >-
+            A unified diff, or a summary of the difference if the data is binary. Configuration data
+            can be secret, so only admin users whose role can read all data (`backup` or `change`)
+            may request it.
           content:
             application/json:
               schema:
@@ -112,6 +121,7 @@ paths:
   /v1/config/releases:
     get:
       summary: List releases
+      description: A release is an atomic change of several configuration values.
       operationId: listReleases
       parameters:
         - name: most
@@ -120,7 +130,9 @@ paths:
           schema: {type: integer, minimum: 1, default: 50}
       responses:
         "200":
-          description: The releases, newest first.
+          description: >-
+            The releases, newest first. Configuration data can be secret, so only admin users whose
+            role can read all data (`backup` or `change`) may request it.
           content:
             application/json:
               schema:
@@ -144,7 +156,10 @@ paths:
       operationId: getRelease
       responses:
         "200":
-          description: The release.
+          description: >-
+            The release, with the diffs of the values that it changed. Configuration data can be
+            secret, so only admin users whose role can read all data (`backup` or `change`) may
+            request it.
           content:
             application/json:
               schema:
@@ -184,8 +199,9 @@ paths:
       summary: Roll back a release
       description: >-
         The rollback is a new release that restores the previous version of every path. It fails
-        without changing anything if any of the values was modified after the release. For a staged
-        release that has not reached all hosts, the rollout stops and all hosts revert.
+        without changing anything if any of the values was modified after the release. If the
+        release is being rolled out in stages and has reached only some hosts, the rollout stops and
+        those hosts return to the previous values.
       operationId: rollbackRelease
       responses:
         "200":
@@ -200,7 +216,9 @@ paths:
       operationId: describe
       responses:
         "200":
-          description: The specification in OpenAPI 3 format.
+          description: >-
+            The specification in OpenAPI 3 format. It contains no secrets, but like every GET below
+            /v1/config/, the request requires an admin user with the `backup` or `change` role.
           content: {application/yaml: {schema: {type: object}}}
 components:
   parameters:
@@ -220,8 +238,10 @@ components:
       name: seen
       in: query
       description: >-
-        The expected current version, or -1 if the path is expected to have none. If the current
-        version differs, nothing is written and the status is 409.
+        Makes the write conditional. Pass the number of the current version as GET /v1/config/log
+        lists it, or -1 to require that the znode does not exist. If the path keeps no version
+        history, pass the znode's ZooKeeper version. If the condition does not hold, nothing is
+        written and the status is 409.
       schema: {type: integer, format: int64, minimum: -1}
     name:
       name: name

@@ -60,7 +60,9 @@ paths:
       parameters:
         - name: index
           in: query
-          description: The index from the previous response.
+          description: >-
+            The index field of the previous response, which is a hash of the service. The request
+            waits until the index changes.
           schema: {type: integer, format: int64, minimum: 0}
         - name: wait
           in: query
@@ -78,10 +80,12 @@ paths:
         "400": {$ref: "#/components/responses/Bad"}
         "503": {$ref: "#/components/responses/Later"}
     delete:
-      summary: Remove a dead service
+      summary: Remove a service that has no registered instances
       description: >-
-        Callers drop its retained instances, and its znode, policy and drains are deleted. Requires
-        the role change.
+        When the sessions of many instances expire at once, callers suspect a network failure and
+        keep using those instances (mass-loss protection). This request makes callers drop them. It
+        also deletes the service's znode, its fail-open or fail-closed policy, and the records of
+        its drained instances. Requires an admin user with the role named `change`.
       operationId: removeService
       responses:
         "204": {description: The service was removed.}
@@ -91,7 +95,9 @@ paths:
           description: The service does not exist.
           content: {text/plain: {schema: {type: string}}}
         "409":
-          description: The service has registered instances or nested services.
+          description: >-
+            The service still has registered instances, or another service is nested below it, as
+            team/api is below team.
           content: {text/plain: {schema: {type: string}}}
         "503": {$ref: "#/components/responses/Later"}
   /v1/services/{service}/{id}:
@@ -135,7 +141,10 @@ paths:
         "413": {$ref: "#/components/responses/Large"}
         "503": {$ref: "#/components/responses/Later"}
     delete:
-      summary: Deregister an instance that was registered over HTTP, or remove a retained dead instance
+      summary: Deregister an instance that was registered over HTTP, or remove a dead instance
+      description: >-
+        A dead instance has lost its registration, but callers still use it because the sessions of
+        many instances expired at once (mass-loss protection).
       operationId: deleteInstance
       responses:
         "204": {description: The instance was removed.}
@@ -153,11 +162,12 @@ paths:
     put:
       summary: Drain an instance
       description: >-
-        The instance finishes its current calls and receives no new ones until the drain is lifted,
-        even if it registers again. Requires the role change.
+        The instance finishes its current calls and receives no new ones, even if it registers
+        again, until a DELETE request to the same path lifts the drain. Requires an admin user with
+        the role named `change`.
       operationId: drainInstance
       parameters:
-        - {name: why, in: query, description: "The reason, which any client can read.", schema: {type: string}}
+        - {name: why, in: query, description: "The reason for the drain, which any client can read.", schema: {type: string}}
         - {name: force, in: query, description: Drain the ID even if it is not registered., schema: {type: boolean}}
       responses:
         "200": {$ref: "#/components/responses/Marked"}
@@ -170,7 +180,9 @@ paths:
     delete:
       summary: Lift a drain
       description: >-
-        The instance returns to its own state. It need not be registered. Requires the role change.
+        The drained instance receives calls again, provided that it is registered and healthy. You
+        can also lift the drain of an instance that is not currently registered. Requires an admin
+        user with the role named `change`.
       operationId: undrainInstance
       responses:
         "200": {$ref: "#/components/responses/Marked"}
@@ -182,11 +194,17 @@ paths:
     parameters:
       - {$ref: "#/components/parameters/service"}
     get:
-      summary: Get the policy and the drains of a service
+      summary: Get the failure policy and the drained instances of a service
+      description: >-
+        The failure policy, fail-open or fail-closed, decides whether callers keep using instances
+        that may be stale. A drained instance is one that an operator has stopped from receiving new
+        calls.
       operationId: getSettings
       responses:
         "200":
-          description: The settings. An unknown service has the defaults.
+          description: >-
+            The service's failure policy and drained instances. An unknown service has the policy
+            fail-open and no drained instances.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Settings"}
@@ -197,11 +215,21 @@ paths:
     parameters:
       - {$ref: "#/components/parameters/service"}
     put:
-      summary: Set the policy of a service
-      description: The service need not exist. Requires a quorum and the role change.
+      summary: Set the failure policy of a service
+      description: >-
+        The policy decides whether callers keep using instances that may be stale. The service need
+        not exist yet, but the cluster must have a quorum. Requires an admin user with the role
+        named `change`.
       operationId: setPolicy
       parameters:
-        - {name: policy, in: query, required: true, description: Either fail-open or fail-closed., schema: {$ref: "#/components/schemas/Policy"}}
+        - name: policy
+          in: query
+          required: true
+          description: >-
+            With fail-open, the default policy, callers keep using the last known instances when
+            many of their sessions expire at once or the cluster is unreachable. With fail-closed,
+            callers get no instance rather than one that may be stale.
+          schema: {$ref: "#/components/schemas/Policy"}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Bad"}
@@ -272,7 +300,7 @@ components:
       description: The change was applied.
       content: {text/plain: {schema: {type: string}}}
     Marked:
-      description: The drain was set or lifted.
+      description: The instance was drained (by PUT), or its drain was lifted (by DELETE).
       headers:
         Strata-Durable:
           description: >-
@@ -281,10 +309,15 @@ components:
           schema: {type: boolean}
       content: {text/plain: {schema: {type: string}}}
     Unsupported:
-      description: The cluster is below feature level 2 and cannot store service settings.
+      description: >-
+        The cluster cannot store drains and failure policies, because it is below feature level 2.
+        The feature level is a cluster-wide number that enables the features of newer Strata
+        versions; `strata upgrade` raises it.
       content: {text/plain: {schema: {type: string}}}
     SettingsFull:
-      description: The settings of the service would exceed 256 KiB. Lift unused drains.
+      description: >-
+        The service's stored drains and policy would exceed 256 KiB. To free space, lift the drains
+        of instances that no longer exist, with DELETE /v1/services/{service}/{id}/drain.
       content: {text/plain: {schema: {type: string}}}
     Forbidden:
       description: The user's role or the service's ACL denies the request.
