@@ -30,7 +30,8 @@ func (c Config) Validate() error {
 		wrong.Add(dns.Close())
 	}
 	wrong.AddIf(c.ConfirmInstances != 0 && c.ConfirmInstances < 100*time.Millisecond,
-		"Config.ConfirmInstances %v: want 100ms or more, or 0 to disable the check",
+		"Config.ConfirmInstances %v: want 100ms or more, or 0 to disable the probing of "+
+			"service instances",
 		c.ConfirmInstances)
 	fields := make(map[string]string) // by address
 	for _, a := range []struct{ field, addr string }{
@@ -39,7 +40,8 @@ func (c Config) Validate() error {
 	} {
 		_, err := netlisten.HostOf(a.addr)
 		wrong.AddIf(a.addr != "" && err != nil,
-			"Config.%s %q: want HOST:PORT, or empty for none (%w)", a.field, a.addr, err)
+			"Config.%s %q: want HOST:PORT, or empty to disable the listener (%w)",
+			a.field, a.addr, err)
 		if a.addr != "" && !strings.HasSuffix(a.addr, ":0") {
 			wrong.AddIf(fields[a.addr] != "", "Config.%s and Config.%s are both %s: choose "+
 				"different ports", fields[a.addr], a.field, a.addr)
@@ -79,11 +81,13 @@ func (c *Config) validateZKLimits() error {
 		err := zkcompat.CheckWords(zk.FourLetterWords)
 		wrong.AddIf(err != nil, "Config.ZK.FourLetterWords: %w", err)
 	}
-	wrong.AddIf(zk.MaxPerAddress < 0, "Config.ZK.MaxPerAddress %d: want a number, 0 for no limit",
+	wrong.AddIf(zk.MaxPerAddress < 0,
+		"Config.ZK.MaxPerAddress %d: want a positive number of connections per client address, "+
+			"or 0 for no limit",
 		zk.MaxPerAddress)
 	wrong.AddIf(zk.MaxConnections < 0,
-		"Config.ZK.MaxConnections %d: want a positive number, or 0 to derive it from the open "+
-			"file limit",
+		"Config.ZK.MaxConnections %d: want a positive number of connections, or 0 to derive "+
+			"the maximum from the open file limit",
 		zk.MaxConnections)
 	wrong.AddIf(zk.ClientMemory < 16*zk.MaxFrame,
 		"Config.ZK.ClientMemory %d: want at least 16 times Config.ZK.MaxFrame (%d bytes)",
@@ -98,16 +102,16 @@ func (c *Config) validateZKAuth() error {
 		"Config.ZKTLSListen and Config.ZK.PortUnification need "+
 			"Config.ZK.CertFile and Config.ZK.KeyFile")
 	wrong.AddIf(!c.usesZKTLS() && (c.ZK.CertFile != "" || c.ZK.KeyFile != "" || c.ZK.CAFile != ""),
-		"Config.ZK.CertFile, Config.ZK.KeyFile and Config.ZK.CAFile are for TLS: "+
-			"set Config.ZKTLSListen or "+
-			"Config.ZK.PortUnification")
+		"Config.ZK.CertFile, Config.ZK.KeyFile and Config.ZK.CAFile need a port that accepts "+
+			"TLS: set Config.ZKTLSListen or Config.ZK.PortUnification")
 	wrong.AddIf(c.ZK.PortUnification && c.ZKListen == "",
-		"Config.ZK.PortUnification needs Config.ZKListen: that port "+
-			"also accepts TLS")
-	wrong.AddIf(!known, "Config.ZK.ClientAuth %q: want need, want or none", c.ZK.ClientAuth)
+		"Config.ZK.PortUnification needs Config.ZKListen, the port on which to accept both "+
+			"plaintext and TLS")
+	wrong.AddIf(!known, `Config.ZK.ClientAuth %q: must be "need", "want" or "none"`,
+		c.ZK.ClientAuth)
 	wrong.AddIf(known && c.ZK.ClientAuth != "none" && c.ZK.CAFile == "",
-		"Config.ZK.ClientAuth %s needs "+
-			"Config.ZK.CAFile: it verifies client certificates", c.ZK.ClientAuth)
+		"Config.ZK.ClientAuth %s needs Config.ZK.CAFile to verify client certificates",
+		c.ZK.ClientAuth)
 	wrong.AddIf(c.ZK.X509SuperUser != "" && c.ZK.ClientAuth == "none",
 		"Config.ZK.X509SuperUser needs client certificates: set Config.ZK.CAFile")
 	for _, scheme := range c.ZK.EnforceAuthSchemes {
@@ -142,6 +146,6 @@ func (c *Config) validateAdmin() error {
 	wrong.AddIf(a.CAFile != "" && a.UsersFile == "", "Config.Admin.CAFile needs "+
 		"Config.Admin.UsersFile, which assigns roles to certificates")
 	wrong.AddIf(c.AdminListen == "" && a.CertFile != "",
-		"Config.Admin.CertFile is for the admin listener: set Config.AdminListen")
+		"Config.Admin.CertFile needs the admin listener: set Config.AdminListen")
 	return wrong.Err()
 }

@@ -109,9 +109,10 @@ func HTTPWithHeader(path string, header http.Header, every time.Duration) Check 
 	return pathCheck("http", path, nil, canonicalHeader(header), every)
 }
 
-// HTTPS is like [HTTP] for a path, over TLS. config.ServerName is the name to verify, and is sent
-// as SNI and as the Host header. If it is empty, the host of the instance's address is used. A nil
-// config trusts the system's CAs.
+// HTTPS returns a health check that requests path from the instance's address over TLS at the given
+// interval, and judges the response as [HTTP] does. The instance's certificate must be valid for
+// config.ServerName, which is also sent as SNI and as the Host header. If ServerName is empty, the
+// host of the instance's address is used. A nil config trusts the system's CAs.
 func HTTPS(path string, config *tls.Config, every time.Duration) Check {
 	return HTTPSWithHeader(path, config, nil, every)
 }

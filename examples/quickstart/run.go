@@ -168,7 +168,8 @@ func (d *demo) discovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.logf("each member and go-zookeeper register an instance: %s sees all four after %s",
+	d.logf("the three members and a go-zookeeper client each register a service instance: "+
+		"%s discovers all four after %s",
 		d.last.name, formatDuration(time.Since(begin)))
 	return nil
 }

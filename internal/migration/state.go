@@ -19,8 +19,10 @@ const (
 	// Reversible means that the cluster holds only state that ZooKeeper can take back. Sessions of
 	// ZooKeeper clients have ZooKeeper's passwords, and are all listed in the replicated tree.
 	Reversible Phase = "reversible"
-	// Finalizing means that clients are reconnecting to receive Strata's passwords. ZooKeeper's
-	// passwords are still accepted, but no longer issued.
+	// Finalizing means that ZooKeeper clients are reconnecting to replace their session passwords,
+	// which a client presents to resume its session. They receive secret passwords from Strata. The
+	// guessable ones that ZooKeeper derives from session IDs (see Password) are still accepted, but
+	// no longer issued.
 	Finalizing Phase = "finalizing"
 )
 

@@ -18,8 +18,12 @@ func continuedXid(id tiers.RequestID) (xid tiers.RequestID, ok bool) {
 	return xid, qualified && !epoch.Restarted()
 }
 
-// NeedsSealCheck reports whether e contains a write that an outcome lookup may have blocked by its
-// ZooKeeper xid. If so, the leader must call ExtendSeals before it proposes e.
+// NeedsSealCheck reports whether e contains a ZooKeeper client's write that may have been sealed by
+// its xid. If so, the leader must call ExtendSeals before it proposes e.
+//
+// A caller that has lost the response to a write can query whether it was applied (an outcome
+// lookup). If it was not, the lookup seals the write: it commits a record that makes members reject
+// the write if it arrives later, so that the result "never applied" stays true.
 func (e *Entry) NeedsSealCheck() bool {
 	for _, b := range e.Batches {
 		for i := range b.Txns {
