@@ -137,7 +137,7 @@ var (
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
-				"internal/requestid", "internal/migration",
+				"internal/requestid", "internal/migration", "internal/rawsock",
 				"internal/lease", "internal/sleepclock", "traffic/gate"},
 			foreign: []string{},
 		},
@@ -185,6 +185,7 @@ var (
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/align", own: []string{}, foreign: []string{}},
+		{folder: "internal/rawsock", own: []string{}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
 		{
 			folder:  "internal/agentconn",

@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"sync"
 	"syscall"
+
+	"github.com/strata-coord/strata/internal/rawsock"
 )
 
 // loops is the set of epoll event loops that read plaintext TCP connections without a goroutine and
@@ -162,7 +164,7 @@ func (l *loop) run(accepts bool) {
 	var calls []readyEvent
 	wait := func(fd uintptr) bool {
 		for {
-			n, failed = syscall.EpollWait(int(fd), events[:], 0)
+			n, failed = rawsock.Poll(fd, events[:])
 			if !errors.Is(failed, syscall.EINTR) {
 				return n != 0
 			}

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"io"
 	"syscall"
+
+	"github.com/strata-coord/strata/internal/rawsock"
 )
 
 // once implements sender.write with a single write to a non-blocking socket.
 func (q *sender) once(fd uintptr) bool {
 	for {
-		n, err := syscall.Write(int(fd), q.now)
+		n, err := rawsock.Write(fd, q.now)
 		switch {
 		case err == nil:
 			q.n = n
@@ -32,7 +34,7 @@ const nonblockingReads = true
 // readNow reads from fd without blocking. It returns errAgain if no input is available.
 func readNow(fd uintptr, p []byte) (int, error) {
 	for {
-		n, err := syscall.Read(int(fd), p)
+		n, err := rawsock.Read(fd, p)
 		switch {
 		case err == nil && n == 0:
 			return 0, io.EOF

@@ -13,6 +13,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/strata-coord/strata/internal/rawsock"
 )
 
 // Network opens sockets. Addresses are "host:port".
@@ -63,7 +65,19 @@ var (
 )
 
 func (system) Listen(addr string) (net.Listener, error) {
-	return listenConfig.Listen(context.Background(), "tcp", addr)
+	l, err := listenConfig.Listen(context.Background(), "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	return systemListener{l}, nil
+}
+
+// systemListener returns connections that use package rawsock.
+type systemListener struct{ net.Listener }
+
+func (l systemListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return rawsock.Wrap(c), err
 }
 
 func (system) ListenPacket(addr string) (net.PacketConn, error) {
@@ -71,7 +85,8 @@ func (system) ListenPacket(addr string) (net.PacketConn, error) {
 }
 
 func (system) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return dialer.DialContext(ctx, "tcp", addr)
+	c, err := dialer.DialContext(ctx, "tcp", addr)
+	return rawsock.Wrap(c), err
 }
 
 // Reachable reports whether other machines could connect to a listener on addr, that is, whether

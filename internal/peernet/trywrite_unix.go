@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"syscall"
+
+	"github.com/strata-coord/strata/internal/rawsock"
 )
 
 // tryWriter returns a function that writes as much to c as is possible without blocking. It returns
@@ -25,7 +27,7 @@ func tryWriter(c net.Conn) func([]byte) (int, error) {
 	return func(b []byte) (n int, err error) {
 		closed := raw.Write(func(fd uintptr) bool {
 			for {
-				n, err = syscall.Write(int(fd), b)
+				n, err = rawsock.Write(fd, b)
 				if !errors.Is(err, syscall.EINTR) {
 					return true
 				}

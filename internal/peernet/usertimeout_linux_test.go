@@ -3,6 +3,7 @@ package peernet
 import (
 	"io"
 	"net"
+	"syscall"
 	"testing"
 	"time"
 
@@ -56,7 +57,7 @@ func TestPatientWithTheSystem(t *testing.T) {
 }
 
 func userTimeout(t *testing.T, c net.Conn) time.Duration {
-	raw, err := c.(*net.TCPConn).SyscallConn()
+	raw, err := c.(syscall.Conn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
