@@ -102,9 +102,13 @@ type writer struct {
 	closed  bool // guarded by mu
 }
 
-// maxDeferral is how long a frame that is not latency-sensitive may wait to be written together
-// with another frame.
-const maxDeferral = time.Millisecond
+// MaxDeferred is the number of replies of an Idle method that the server collects before it writes
+// them. A caller that allows more calls in flight than this never waits for a deferred reply.
+const MaxDeferred = 4
+
+// maxDeferral is how long fewer than MaxDeferred replies may wait for another frame. It is long
+// enough that the timer does not fire between the requests of a single busy client.
+const maxDeferral = 20 * time.Millisecond
 
 // maxUnsent is the number of queued bytes above which senders block. maxKept is the largest buffer
 // that is retained for reuse.
@@ -122,8 +126,8 @@ func newWriter(c net.Conn) *writer {
 	return w
 }
 
-// sendDeferred queues a frame that is not latency-sensitive. It is written with the next regular
-// frame, or after maxDeferral.
+// sendDeferred queues a frame without a body that is not latency-sensitive. It is written with the
+// next regular frame, once MaxDeferred such frames are queued, or after maxDeferral.
 func (w *writer) sendDeferred(f frame) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -135,6 +139,10 @@ func (w *writer) sendDeferred(f frame) {
 		w.late.Reset(maxDeferral)
 	}
 	w.add(f)
+	if w.idling && len(w.queue) >= MaxDeferred*(4+frameHeader) {
+		w.idling = false
+		w.push(true)
+	}
 }
 
 // flush writes the deferred frames if no regular frame has flushed them in time.

@@ -283,6 +283,12 @@ func TestIdleAnswers(t *testing.T) {
 		default:
 			t.Error("the idle answer did not go with the prompt one")
 		}
+		for range peernet.MaxDeferred - 1 {
+			c.Go(idle, nil, func([]byte, error) {})
+		}
+		if took := call(idle); took != trip {
+			t.Errorf("a full batch of deferred replies took %v instead of %v", took, trip)
+		}
 	})
 }
 

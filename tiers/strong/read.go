@@ -13,7 +13,7 @@ import (
 // has pending transactions, the read is ordered after them, as with Follow.
 func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if q.AtLeast > 0 {
-		if err := t.waitZxid(ctx, q.AtLeast, q.Local); err != nil {
+		if err := t.mode.waitZxid(ctx, &t.zxid, q.AtLeast, q.Local); err != nil {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 	}
@@ -83,35 +83,7 @@ func (t *Tier) FollowLocal(
 // WaitZxid waits until this member has applied the transaction with zxid z. It fails if ctx is
 // canceled or the tier is closed first.
 func (t *Tier) WaitZxid(ctx context.Context, z tiers.Zxid) error {
-	return t.waitZxid(ctx, z, false)
-}
-
-// waitZxid implements WaitZxid. If local is true, it also fails in read-only mode, in which the
-// member cannot catch up; see tiers.Query.Local.
-func (t *Tier) waitZxid(ctx context.Context, z tiers.Zxid, local bool) error {
-	if t.zxid.load() >= uint64(z) {
-		return nil
-	}
-	var reached, modeChanged <-chan struct{}
-	for {
-		if local {
-			if modeChanged = t.ReadOnlyChanged(); t.ReadOnly() {
-				return t.mode.checkApplied(z)
-			}
-		}
-		if reached == nil {
-			reached = t.zxid.reached(uint64(z))
-		}
-		select {
-		case <-reached:
-			return nil
-		case <-modeChanged:
-		case <-t.ended:
-			return errClosed
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+	return t.mode.waitZxid(ctx, &t.zxid, z, false)
 }
 
 // Freshness returns an upper bound on the staleness of this member's tree: the tree contains every
@@ -136,8 +108,4 @@ func (t *Tier) CaughtUp() (at time.Time, known bool) {
 func (t *Tier) ReadOnly() bool { return t.mode.readOnly.Load() }
 
 // ReadOnlyChanged returns a channel that is closed at the next change of ReadOnly.
-func (t *Tier) ReadOnlyChanged() <-chan struct{} {
-	t.mode.mu.Lock()
-	defer t.mode.mu.Unlock()
-	return t.mode.changed
-}
+func (t *Tier) ReadOnlyChanged() <-chan struct{} { return t.mode.changes() }

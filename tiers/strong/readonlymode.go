@@ -192,6 +192,43 @@ func (m *readOnlyMode) checkApplied(z tiers.Zxid) error {
 	return nil
 }
 
+// changes returns a channel that is closed when the member next enters or leaves read-only mode.
+func (m *readOnlyMode) changes() <-chan struct{} {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.changed
+}
+
+// waitZxid waits until the applied zxid reaches z, ctx is canceled or the tier is closed. If local
+// is true, it also fails in read-only mode, in which the member cannot catch up.
+func (m *readOnlyMode) waitZxid(
+	ctx context.Context, applied *watermark, z tiers.Zxid, local bool,
+) error {
+	if applied.load() >= uint64(z) {
+		return nil
+	}
+	var reached, modeChanged <-chan struct{}
+	for {
+		if local {
+			if modeChanged = m.changes(); m.readOnly.Load() {
+				return m.checkApplied(z)
+			}
+		}
+		if reached == nil {
+			reached = applied.reached(uint64(z))
+		}
+		select {
+		case <-reached:
+			return nil
+		case <-modeChanged:
+		case <-m.engine.ended:
+			return errClosed
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
 // checkAvailable lets requests fail fast. It returns ErrUnavailable if this member was removed from
 // the cluster, or has had no leader or no quorum for at least Config.Patience.
 func (m *readOnlyMode) checkAvailable(now time.Time) error {

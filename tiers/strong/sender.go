@@ -6,14 +6,15 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/align"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
 const (
 	// forwardsInFlight limits the number of forwarded batches that the leader has not yet
-	// acknowledged.
-	forwardsInFlight = 8
+	// acknowledged. It must exceed the number of acknowledgements that the leader may defer.
+	forwardsInFlight = 2 * peernet.MaxDeferred
 	// resendTimeout is how long a forwarded transaction may remain unapplied before all pending
 	// transactions are resent. Duplicates are harmless, because the tree skips them.
 	resendTimeout = time.Second

@@ -90,8 +90,11 @@ func (q *Queue) Landed() {
 		q.inFlight = false
 		q.group.committed(time.Now())
 	}
+	waiting := len(q.queue) > 0
 	q.mu.Unlock()
-	q.Signal()
+	if waiting {
+		q.Signal()
+	}
 }
 
 // Hold returns how much longer the next entry should wait for more transactions, or 0 if it should

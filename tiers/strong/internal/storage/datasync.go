@@ -80,6 +80,9 @@ var zeros [zeroFillSize]byte
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	if end := at + int64(len(b)); end > f.cleared {
 		cleared := min(f.size, (end/zeroFillSize+1)*zeroFillSize)
+		if len(b) >= zeroFillSize/2 {
+			cleared = end // the next write is probably as large, and would need new blocks anyway
+		}
 		if cleared > end {
 			if _, err := f.WritableFile.WriteAt(zeros[:cleared-end], end); err != nil {
 				return 0, fmt.Errorf("zero-fill a log segment: %w", err)
