@@ -110,6 +110,10 @@ func (r *Roster) isRemovedAndDown(registered []strong.Registered, m Peer) bool {
 // it.
 func (r *Roster) ForgetRemoved(now time.Time, maxSessionTimeout time.Duration) {
 	registered := r.raft.Registered()
+	removed := func(m strong.Registered) bool { return m.Rank == strong.RankRemoved }
+	if !slices.ContainsFunc(registered, removed) {
+		return // avoid decoding every member's gossip metadata on each tick
+	}
 	for _, m := range r.Members() {
 		if r.isRemovedAndDown(registered, m) && now.Sub(m.lastAlive) > maxSessionTimeout {
 			r.gossip.Load().Forget(m.Name)

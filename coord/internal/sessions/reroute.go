@@ -43,11 +43,11 @@ func openRequired(ctx context.Context, m *Manager, s *session) {
 }
 
 // ephemeralTrees returns the trees to which the current routes send the ephemeral creates of txn.
-func (m *Manager) ephemeralTrees(txn *tiers.Txn) (in trees) {
+func (t *Tier) ephemeralTrees(txn *tiers.Txn) (in trees) {
 	for i := range txn.Ops {
 		if op := &txn.Ops[i]; createsEphemeral(op) {
-			_, at := m.cfg.Router.Route(op.Path)
-			in |= m.bitOf(at)
+			_, at := t.m.cfg.Router.Route(op.Path)
+			in |= t.m.bitOf(at)
 		}
 	}
 	return in

@@ -32,17 +32,17 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	}
 	t.m.registerNow(s)
 	var creates int32 // the number of ephemeral creates in the replicated tree
-	routed := t.m.ephemeralTrees(&txn)
-	if err := t.m.openForCreates(ctx, s, &txn, &creates); err != nil {
+	routed := t.ephemeralTrees(&txn)
+	if err := t.openForCreates(ctx, s, &txn, &creates); err != nil {
 		t.finishCreates(s, creates, nil)
 		return t.m.rejectTxn(&txn, err)
 	}
 	p := t.Tier.Submit(ctx, txn)
-	if t.m.ephemeralTrees(&txn) != routed {
+	if t.ephemeralTrees(&txn) != routed {
 		// A route changed meanwhile, so txn may have reached a tree that the opens skipped. If it
 		// succeeds there, the session must still be registered and its ownership recorded. Ignore
 		// the error, because txn has already been submitted.
-		_ = t.m.openForCreates(ctx, s, &txn, &creates)
+		_ = t.openForCreates(ctx, s, &txn, &creates)
 		p = retryableIfExpired(p)
 	}
 	s.latest.Store(p)
@@ -57,12 +57,12 @@ func createsEphemeral(op *tiers.Op) bool {
 }
 
 // openForCreates calls openIn for each ephemeral create in txn, and stops at the first error.
-func (m *Manager) openForCreates(
+func (t *Tier) openForCreates(
 	ctx context.Context, s *session, txn *tiers.Txn, creates *int32,
 ) error {
 	for i := range txn.Ops {
 		if op := &txn.Ops[i]; createsEphemeral(op) {
-			if err := m.openIn(ctx, s, op.Path, creates); err != nil {
+			if err := t.m.openIn(ctx, s, op.Path, creates); err != nil {
 				return err
 			}
 		}
