@@ -165,7 +165,8 @@ func (g group) order(round int) []string {
 func runsInDriver(system string) bool { return system == embedded || system == report.Machine }
 
 // warmup returns the unmeasured workloads that precede the first step that sends requests.
-// ZooKeeper's warm-up is longer because of its JIT compiler.
+// ZooKeeper's warm-up is longer because of its JIT compiler. Strata's fills the heap once, because
+// the first access to each page is slow in a virtual machine.
 func (g group) warmup(system string) []load.Spec {
 	mixed := load.Spec{Kind: "closed", Op: "mixed", Root: strongRoot, Sessions: 16, Depth: 16,
 		Keys: keyCount, Size: valueSize, Duration: time.Second}
@@ -175,6 +176,8 @@ func (g group) warmup(system string) []load.Spec {
 		return append([]load.Spec{mixed}, g.jitWarmup...)
 	case report.Etcd:
 		mixed.Op = "set"
+	case report.Strata, report.Baseline:
+		mixed.Op, mixed.Duration = "set", 2*time.Second
 	}
 	return []load.Spec{mixed}
 }

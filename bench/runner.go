@@ -114,7 +114,14 @@ func (r *runner) deploy(ctx context.Context, g group, system string) (*deploymen
 	d.Cluster, d.servers, d.pids = c, c.Servers(), c.PIDs()
 	if g.agents > 0 {
 		d.servers, d.pids = d.servers[g.members:], d.pids[g.members:]
+		return d, nil
 	}
+	// List the leader last, so that a single client uses a follower in every system.
+	leader, err := c.Leader(ctx)
+	if err != nil {
+		return nil, errors.Join(err, c.Stop())
+	}
+	d.servers = append(c.Survivors(leader), d.servers[leader])
 	return d, nil
 }
 
