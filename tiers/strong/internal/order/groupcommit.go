@@ -3,8 +3,6 @@ package order
 import "time"
 
 const (
-	// gatherTxns is the batch size at which an entry stops waiting for more transactions.
-	gatherTxns = 64
 	// gatherTime is the longest that an entry waits for more transactions while no entry is in
 	// flight.
 	gatherTime = time.Millisecond
@@ -54,7 +52,7 @@ func (g *groupCommit) committed(now time.Time) { g.commitLatency = now.Sub(g.las
 // given how many it has and when the oldest arrived. The total delay never exceeds the commit
 // latency.
 func (g *groupCommit) wait(txns int, since, now time.Time) time.Duration {
-	if txns >= min(g.expected(), gatherTxns) {
+	if txns >= g.expected() {
 		return 0
 	}
 	return max(0, min(g.commitLatency, gatherTime)-now.Sub(since))

@@ -107,16 +107,16 @@ func TestGroupCommit(t *testing.T) {
 			t.Errorf("waited %d times, want at most %d", waits, gatherMisses)
 		}
 	})
-	t.Run("enough is enough", func(t *testing.T) {
+	t.Run("waits until the expected transactions have arrived", func(t *testing.T) {
 		var g groupCommit
 		now := time.Unix(1, 0)
 		g.proposed(1000, now)
 		g.committed(now.Add(flightTime))
-		if w := g.wait(gatherTxns, now, now); w != 0 {
-			t.Errorf("%d txns wait %v for more", gatherTxns, w)
+		if w := g.wait(1000, now, now); w != 0 {
+			t.Errorf("all expected txns wait %v for more", w)
 		}
-		if w := g.wait(gatherTxns-1, now, now); w != flightTime {
-			t.Errorf("%d txns wait %v, want %v", gatherTxns-1, w, flightTime)
+		if w := g.wait(999, now, now); w != flightTime {
+			t.Errorf("999 of 1000 txns wait %v, want %v", w, flightTime)
 		}
 	})
 }

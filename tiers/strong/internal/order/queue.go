@@ -16,9 +16,11 @@ const (
 	// transactions are queued, or after HoldTime.
 	HoldTime = 2 * time.Millisecond
 	holdTxns = 1024
-	// busyHoldTime replaces HoldTime while the entry in flight is large. Commits are then limited
-	// by CPU time rather than by round trips, and more entries would only slow them down.
+	// busyHoldTime replaces HoldTime while the entry in flight has at least busyTxns transactions.
+	// Commits are then limited by CPU time rather than by round trips, and more entries would only
+	// slow them down.
 	busyHoldTime = 10 * time.Millisecond
+	busyTxns     = 64
 	// maxQueued and maxQueuedBytes limit the transactions that the leader has accepted but not yet
 	// proposed. Beyond these limits, Add returns ErrBusy.
 	maxQueued      = 16 * MaxBatchTxns
@@ -109,7 +111,7 @@ func (q *Queue) Hold(now time.Time) time.Duration {
 		return q.group.wait(q.queued, q.since, now)
 	}
 	hold := HoldTime
-	if q.lastTxns >= gatherTxns {
+	if q.lastTxns >= busyTxns {
 		hold = busyHoldTime
 	}
 	return max(0, hold-now.Sub(q.since))
