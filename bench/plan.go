@@ -92,7 +92,7 @@ func newPlan(mode string, o options) (plan, error) {
 		p.rounds = 1
 		p.groups = slices.DeleteFunc(w.defaultGroups(), func(g group) bool { return g.once })
 	case modeCompare:
-		w.duration = cmp.Or(o.duration, 1400*time.Millisecond)
+		w.duration = cmp.Or(o.duration, 1300*time.Millisecond)
 		p.rounds = 6
 		p.groups, optional = w.comparisonGroups()
 	}
@@ -177,7 +177,7 @@ func (g group) warmup(system string) []load.Spec {
 	case report.Etcd:
 		mixed.Op = "set"
 	case report.Strata, report.Baseline:
-		mixed.Op, mixed.Duration = "set", 2*time.Second
+		mixed.Op, mixed.Sessions, mixed.Depth, mixed.Duration = "set", 64, 32, 2*time.Second
 	}
 	return []load.Spec{mixed}
 }
