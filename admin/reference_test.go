@@ -199,7 +199,7 @@ func (w *referenceWriter) writeOpenAPI(title, file string) {
 func (w *referenceWriter) writeOperation(
 	endpoint string, op *openapi3.Operation, parameters openapi3.Parameters,
 ) {
-	fmt.Fprintf(w, "\n### `%s`\n\n%s\n\n- Role: %s\n", endpoint,
+	fmt.Fprintf(w, "\n### `%s`\n\n%s\n\n- Required admin role: %s\n", endpoint,
 		strings.TrimSpace(op.Summary+". "+op.Description), w.role(endpoint))
 	for _, ref := range parameters {
 		p, required := ref.Value, ""

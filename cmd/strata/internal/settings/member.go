@@ -170,7 +170,7 @@ func (s *Member) complete() error {
 		"least --heartbeat, %v", s.maxHeartbeat, s.heartbeat)
 	errs.AddIf(s.diskDeadline != 0 && s.diskDeadline < s.heartbeat, "--disk-deadline %v: want at "+
 		"least --heartbeat, %v", s.diskDeadline, s.heartbeat)
-	errs.AddIf(s.diskReserve < 0, "--disk-reserve %d: want a number of bytes, 0 for the default",
+	errs.AddIf(s.diskReserve < 0, "--disk-reserve %d: must not be negative; 0 selects the default",
 		s.diskReserve)
 	errs.AddIf(s.containerCheck <= 0, "--container-check-interval %v: must be positive",
 		s.containerCheck)
