@@ -25,7 +25,7 @@ type fairShare struct {
 }
 
 const (
-	sharedSlots = 2048
+	sharedSlots = 1024
 	minShare    = 32
 	// activityPeriod is the interval over which active connections are counted. A connection counts
 	// as active for one to two intervals after a request.

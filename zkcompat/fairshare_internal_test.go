@@ -18,7 +18,7 @@ func TestClosedConnectionReturnsItsShare(t *testing.T) {
 	for i, step := range []struct {
 		requests uint64
 		want     int32
-	}{{minShare - 1, sharedSlots / 4}, {minShare, sharedSlots / 3}, {minShare, maxSlots}} {
+	}{{minShare - 1, sharedSlots / 4}, {minShare, sharedSlots / 3}, {minShare, sharedSlots / 2}} {
 		if shares.release(&conns[i], step.requests); shares.each.Load() != step.want {
 			t.Errorf("share after %d closes is %d, want %d", i+1, shares.each.Load(), step.want)
 		}
