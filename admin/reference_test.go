@@ -22,7 +22,8 @@ const referenceIntro = `# HTTP API reference
 
 Members and agents serve these endpoints on the admin listener ('--admin-listen').
 
-- **Role** is the role that the caller needs. The 'backup' and 'register' roles each include 'read', and 'change'
+- **Roles.** Each endpoint lists the admin role that its caller needs.
+  The 'backup' and 'register' roles each include 'read', and 'change'
   includes all roles. Send a token as 'Authorization: Bearer TOKEN', or use a client certificate. Without
   '--admin-users', loopback clients have every role. See [security](../security.md).
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
