@@ -196,13 +196,15 @@ func (c *Copy) run() {
 type pendingUpdate struct {
 	of  tiers.Digest // the digest of the cache that was sent to the source
 	all bool         // delete every cached znode that is not in nodes
-	// parts holds the digest buckets that the source resent in full. Cached znodes in those buckets
-	// are deleted unless they are in nodes.
+	// parts holds the hash buckets of znodes that the source resent in full, because their
+	// checksums differed from the cache's. A cached znode in such a bucket is deleted unless this
+	// update contains it.
 	parts   map[uint32]bool
 	nodes   map[string]*node // new znode states by path; nil marks a deletion
 	newFeed bool             // no update from this feed has been applied yet
 	home    home             // the source's cluster and identity; set on a feed's first batch
-	// suspectSince is when mustDefer first held the update back, or zero if it never did.
+	// suspectSince is when this update was first delayed because it might be older than the cached
+	// data (see mustDefer), or zero if it never was.
 	suspectSince time.Time
 	bytes        int64 // estimated memory use of nodes
 }
@@ -389,7 +391,8 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 // caller must be the run goroutine or hold Mirror.firing.
 func (c *Copy) isAhead(path string, steps []step, fresh time.Time) bool {
 	return c.kind != foreign && !fresh.After(c.changed) && !advances(steps) &&
-		// if path exists in neither state, nothing shows which state is newer
+		// If path exists neither before nor after the update, the update might still be the older
+		// state.
 		(len(steps) > 0 || c.nodes[path] == nil)
 }
 

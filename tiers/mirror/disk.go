@@ -60,8 +60,8 @@ func (m *Mirror) reset() {
 	m.move(m.cfg.Home().Name)
 }
 
-// move records that the source now belongs to the given cluster, and discards the zxids observed in
-// the previous one.
+// move records that the cache is now fed by the given cluster. If that is a different cluster than
+// before, it forgets the zxids seen so far, which are not comparable across clusters.
 func (m *Mirror) move(cluster string) {
 	m.moving.Lock()
 	defer m.moving.Unlock()

@@ -199,7 +199,8 @@ func (c *Copy) View(f func(feed.Moment)) {
 	f(lockedCopy{c})
 }
 
-// lockedCopy implements feed.Moment. It is valid only while Copy.mu is held.
+// lockedCopy gives the change feed server a consistent view of a cached subtree. It implements
+// feed.Moment, and is valid only while Copy.mu is held.
 type lockedCopy struct{ c *Copy }
 
 func (m lockedCopy) History() *feed.History { return m.c.history }

@@ -52,7 +52,8 @@ func (t *Tier) keepsWatch(q *tiers.Query) bool {
 	return w != nil && (sessionOf(w.Watcher) != 0 || t.up.HasWatch(w.Watcher, q.Path, w.Scope))
 }
 
-// sessionOf returns the session whose reads must reflect w's events. Zero stands for all sessions.
+// sessionOf returns the session of the watcher w, whose cached reads must not lag behind the events
+// that w receives. It returns zero, which stands for all sessions, if w has no session.
 func sessionOf(w tiers.Watcher) tiers.SessionID {
 	if s, ok := w.(tiers.SessionWatcher); ok {
 		return s.Session()

@@ -21,8 +21,9 @@ type Config struct {
 	// Caller is the identity with which the source is read. Znodes that it may not read are not
 	// cached.
 	Caller []tiers.Identity
-	// Own grants every local reader the permissions of Caller in addition to its own. If false, the
-	// cache serves a znode only to readers that its ACL admits.
+	// Own lets every local reader read the cache with the ACL permissions of the Caller identities,
+	// in addition to its own. If false, the cache serves a znode only to readers that its ACL
+	// admits.
 	Own bool
 	// Replicated reports whether the zxids at a path belong to the Raft-replicated tree. If nil,
 	// all paths are assumed to.
@@ -36,8 +37,9 @@ type Config struct {
 	// Idle is how long an unused subtree that was cached on demand is retained. Zero means
 	// indefinitely.
 	Idle time.Duration
-	// Disk persists the cache across restarts. If nil, the cache is held in memory only. Home, Cut
-	// and Moved support the disk cache.
+	// Disk persists the cache across restarts. If nil, the cache is held in memory only. The
+	// callbacks below (Home, Cut and Moved) track which cluster the stored data belongs to and when
+	// it may be served.
 	Disk *disk.Disk
 	// Home returns the source's cluster and the identity with which it is read. If nil, they are
 	// unknown.
@@ -155,9 +157,9 @@ func (m *Mirror) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return m.hub.Remove(path, scope, w)
 }
 
-// Shown records that the commit with zxid z has happened by now. A cached subtree that is later
-// confirmed to be current can then serve readers that have seen z, even if that commit did not
-// change the subtree.
+// Shown records that this process has seen zxid z, and so that z was committed before now. A cached
+// subtree that is later confirmed to be up to date can then serve readers that have seen z, even if
+// that commit did not change the subtree.
 func (m *Mirror) Shown(z tiers.Zxid) { m.shown.note(time.Now(), z) }
 
 // timeline records when this process first saw each zxid. It converts the time at which a cache was
@@ -173,7 +175,8 @@ type instant struct {
 }
 
 const (
-	// grain is the timeline's resolution: observations within this interval share one entry.
+	// grain is the resolution of the record of when each zxid was first seen: zxids seen within
+	// this interval share one timeline entry.
 	grain = 10 * time.Millisecond
 	// maxMoments is the maximum number of timeline entries. Dropping old entries is safe: it only
 	// makes cached data appear older than it is.

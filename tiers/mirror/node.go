@@ -44,7 +44,8 @@ func (n *node) readableBy(caller []tiers.Identity) bool {
 type list struct {
 	count int
 
-	// mu serializes the readers that merge pending into names.
+	// mu serializes the readers that merge recently added and removed child names into the sorted
+	// list.
 	mu      sync.Mutex
 	names   []string        // sorted; shared with callers, so it is replaced rather than modified
 	pending map[string]bool // names added (true) or removed (false) since names was built

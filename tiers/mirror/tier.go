@@ -173,7 +173,8 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if ok {
 		return v, err
 	}
-	// the session may have seen newer data from another member
+	// The member must first reach the session's last zxid, because the session may have seen newer
+	// data from another member.
 	if c.ReplicatedZxids && !c.Linearizable {
 		q.AtLeast = max(q.AtLeast, seen)
 	}
@@ -285,8 +286,9 @@ func (t *Tier) observeRead(
 		if !watch.OneShot(w.Scope) {
 			t.observeArmed(w.Watcher, q.Path, w.Scope)
 		}
-		// The same watch exists in the cache, which has yet to deliver the events for the changes
-		// that this read shows. Remove it only afterwards.
+		// The member now has this watch, but so does the cache, which has yet to deliver the events
+		// for the changes that this read shows. Remove the cache's watch only after it has
+		// delivered them.
 		if path, next := q.Path, done; t.mirror.HasWatch(w.Watcher, path, w.Scope) {
 			done = func(err error) {
 				if err == nil || errors.Is(err, tiers.ErrNoNode) {
@@ -314,7 +316,9 @@ func (t *Tier) observeRead(
 		return
 	}
 	f := &barrier{known: time.Now(), satisfied: reflectsRead(readPath(q.Path), v, err)}
-	// A session whose watches are at the member has already received its events.
+	// Return the result without waiting for the cache if the cache has no watch events to deliver
+	// first: either it has no watches, or the session's watches are set on the member, which has
+	// already sent their events.
 	if !t.mirror.hub.Any() || t.stream != nil && q.Watch != nil && sessionOf(q.Watch.Watcher) != 0 {
 		x.addBarrier(f)
 		done(err)

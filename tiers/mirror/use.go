@@ -53,7 +53,7 @@ func (t *Tier) stored(path string) (top string, ok bool) {
 	if len(tops) == 0 || t.disk == nil {
 		return "", false
 	}
-	// a wider subtree may have been cached explicitly
+	// Consider every ancestor too, because a larger subtree may have been cached explicitly.
 	for top := tops[0]; top != "/"; tops = append(tops, top) {
 		top = tiers.ParentPath(top)
 	}

@@ -16,7 +16,8 @@ import (
 type Config struct {
 	// Members are addresses of members or relays. A subset suffices: the client learns the rest.
 	Members []string
-	// Find returns further addresses. It is called before each round of connection attempts.
+	// Find discovers addresses of members or relays in addition to those in Members. It is called
+	// before each round of connection attempts.
 	Find func() []string
 	// Dial connects to a member, through the relay if addr is one.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)

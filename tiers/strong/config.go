@@ -105,9 +105,11 @@ type Config struct {
 	// firstRelease makes the member behave like release 0.1.0, which cannot read log entries above
 	// feature level 0. It is used by this package's tests.
 	firstRelease bool
-	// bugs is empty unless the package is built for the long test campaigns.
+	// bugs lets long-running tests inject deliberate bugs into the member. It does nothing in
+	// production builds.
 	bugs bugInjector
-	// narrowBacklog queues writes as under heavy overload. For tests of this package.
+	// narrowBacklog makes the member delay writes as if it were heavily overloaded. It is used by
+	// this package's tests.
 	narrowBacklog bool
 }
 

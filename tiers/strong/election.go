@@ -315,9 +315,9 @@ func (el *elections) runPreVote(
 			case !a.Gone && !a.Campaigns:
 				last = fmt.Errorf("voter %s can still reach the leader", a.from)
 			default:
-				// A candidate counts as agreeing. Its own campaign may be stuck, because Raft
-				// rejects its pre-votes on members whose Raft timer has not fired yet, such as this
-				// one.
+				// Count a voter that is already a candidate as agreeing that the leader has failed.
+				// Its own campaign may be stuck, because Raft rejects its pre-votes on members
+				// whose election timer has not fired yet, such as this one.
 				if have++; have == need { // wait briefly for a better candidate
 					late.Reset(el.electionTime() / 8)
 				}

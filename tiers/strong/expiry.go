@@ -35,7 +35,8 @@ type expiry struct {
 	tree  *tree.Tree
 	times *sessionTimes
 	clock func() time.Time // must be monotonic
-	// confirm merges a quorum's heartbeat times into times. It is queryVoters except in tests.
+	// confirm asks a quorum of voters when they last saw a heartbeat of each session, and records
+	// the results before any session is expired. It is queryVoters except in tests.
 	confirm func(context.Context, []tree.SessionInfo) error
 }
 

@@ -32,7 +32,7 @@ type fsm struct {
 	metrics       *metrics
 	sequenceOf    func(n, last uint64, same bool) sequence
 
-	// Memory that is reused from one entry or run to the next.
+	// These buffers are reused across log entries to avoid allocations.
 	decoder tree.EntryDecoder
 	results [tree.MaxRun]tree.Applied
 	pending [tree.MaxRun]*tiers.Pending

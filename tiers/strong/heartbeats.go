@@ -39,7 +39,8 @@ type heartbeats struct {
 	tree  *tree.Tree
 	times *sessionTimes
 	flush notify.Signal // requests an immediate batch
-	// idle receives the IDs of sessions that sent a heartbeat after a pause; see urgent.
+	// idle receives the IDs of sessions that sent a heartbeat after a pause, which may have to be
+	// renewed ahead of the regular batch; see urgent.
 	idle chan tiers.SessionID
 	// record stores a batch of heartbeats. It is sessionTimes.observeBatch except in tests.
 	record func(batch []heartbeat, now time.Time, term uint64) (refused []tiers.SessionID)
@@ -177,16 +178,18 @@ func (h *heartbeats) handle(body []byte) ([]byte, error) {
 func (h *heartbeats) acknowledge(batch []heartbeat, now time.Time) heartbeatReply {
 	term := h.leaderTerm()
 	refused := h.record(batch, now, term)
-	// Refuse ended sessions, which their member may not know about yet. This must come after
-	// record, which refuses an expiring session only until this tree has applied the expiry.
+	// Refuse to renew sessions that have ended, which the member that sent their heartbeats may not
+	// know yet. Check this after recording the batch: recording refuses an expiring session only
+	// until the local tree has applied its expiry.
 	for _, x := range batch {
 		if _, status := h.tree.Session(x.Session); status == tree.SessionEnded {
 			h.times.forget(x.Session)
 			refused = append(refused, x.Session)
 		}
 	}
-	// Read the term only after recording the batch. The leader of a later term accepts this voter's
-	// heartbeat times only once the voter is in that term, so they will include the batch.
+	// Read the term for the reply only after recording the heartbeats. A later leader accepts this
+	// voter's heartbeat times only once the voter has entered that leader's term, so the times that
+	// it gets will include these heartbeats.
 	if e := voterSetHash(votersOf(h.configuration())); term != 0 && h.leaderTerm() == term {
 		return heartbeatReply{Term: term, Leads: true, Refused: refused, Electorate: e}
 	}

@@ -11,7 +11,8 @@ type leadership struct {
 	// notify is Raft's NotifyCh. Raft blocks when it is full, so a dedicated goroutine that never
 	// calls Raft drains it.
 	notify chan bool
-	// gained holds the latest value received from notify. Its capacity is 1.
+	// gained holds Raft's latest leadership notification: true if this member became the leader,
+	// false if it lost leadership. Its capacity is 1.
 	gained chan bool
 	// startedTerm is the latest term in which this member, as the leader, committed and applied its
 	// term-start entry. It is 0 if there is none.

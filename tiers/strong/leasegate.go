@@ -30,8 +30,9 @@ type leaseGate struct {
 	engine *engine
 	tree   *tree.Tree
 	times  *sessionTimes
-	// turn is a lock, implemented as a channel of capacity 1. It is held while the gate is closed,
-	// and while an entry that grants a lease is proposed.
+	// turn is a lock, implemented as a channel of capacity 1. It is held while a backup restore
+	// waits for sessions to time out, and while an entry that opens or moves a session or creates
+	// an ephemeral znode is proposed.
 	turn chan struct{}
 }
 
@@ -93,8 +94,8 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 		return err
 	}
 	err = e.commit(&tree.Entry{Stage: last})
-	// After an error, the last step may still be committed. Keep refusing session renewals until a
-	// later entry commits or the term ends, which settles that.
+	// After an error, the final step of the restore may still be committed. Keep refusing session
+	// renewals until its outcome is decided, which is when a later entry commits or the term ends.
 	for undecided := err != nil; undecided && e.leaderTerm() == term; {
 		_ = retry.Sleep(context.WithoutCancel(ctx), e.cfg.Heartbeat) // cannot fail
 		undecided = e.commit(&tree.Entry{}) != nil
@@ -110,7 +111,7 @@ func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	// Commit an empty entry as a barrier. Once it is applied, the tree contains every session and
 	// ephemeral znode that was proposed before the restore blocked new ones.
 	if err := e.commit(&tree.Entry{}); err != nil {
-		return fmt.Errorf("wait for pending writes: %w", err)
+		return fmt.Errorf("wait for pending writes before restoring a backup: %w", err)
 	}
 	wait, skipped := g.longestLease()
 	if skipped > 0 {

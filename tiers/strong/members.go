@@ -84,7 +84,7 @@ func (m *members) releaseAddress(s Server) error {
 		}
 		addr := transport.Qualify(string(old.ID), s.Address)
 		if err := m.await(m.raft.AddNonvoter(old.ID, addr, 0, m.cfg.Patience)); err != nil {
-			return fmt.Errorf("strong: reassign %s from %s to %s: %w",
+			return fmt.Errorf("strong: reassign address %s from member %s to member %s: %w",
 				s.Address, old.ID, s.Name, err)
 		}
 	}

@@ -21,8 +21,9 @@ type Importer struct{ *tree.Builder }
 // NewImporter returns an Importer that contains only the built-in znodes.
 func NewImporter() Importer { return Importer{tree.NewBuilder()} }
 
-// Plant initializes the empty directory dir for a founding member of c. settings are the encoded
-// cluster settings.
+// Plant writes the znodes imported from ZooKeeper to the empty data directory dir, as the Raft
+// state of an initial member of the new cluster c. The last argument holds the encoded cluster
+// settings.
 func (im Importer) Plant(
 	dir string, c *migration.Cluster, sessions migration.Sessions, settings []byte,
 ) (err error) {
@@ -67,7 +68,8 @@ func ExportDir(dir string) (*migration.Export, error) {
 	case len(r.Damage) > 0:
 		return nil, fmt.Errorf("%w: %s", ErrCorrupt, strings.Join(r.Damage, "; "))
 	case r.Unread > 0:
-		return nil, fmt.Errorf("strong: %d log entries in %s: %w", r.Unread, dir, tree.ErrVersion)
+		return nil, fmt.Errorf("strong: cannot read %d log entries in %s: %w",
+			r.Unread, dir, tree.ErrVersion)
 	}
 	x := tree.Export(r.tree)
 	x.Term, x.Index = r.LastTerm, r.LastIndex

@@ -47,8 +47,9 @@ type prechecker struct {
 
 	mu   sync.Mutex
 	held map[tiers.SessionID][]*heldWrite // oldest first, never empty
-	// logged holds, for each session whose client restarted its xids on reconnecting, the
-	// connection that last had a write recorded in the log.
+	// logged maps a session to the latest of its client connections that had a write recorded in
+	// the Raft log. It holds only sessions whose client restarted its ZooKeeper request numbers
+	// (xids) on reconnecting.
 	logged map[tiers.SessionID]requestid.Epoch
 }
 
@@ -64,7 +65,8 @@ type heldWrite struct {
 	verdict *tiers.Pending                // the confirmed failure, if any; guarded by checker.mu
 }
 
-// Entered implements order.Deferred.
+// Entered returns the Pending of the write once it has been submitted to the log, or nil while it
+// is held back. It implements order.Deferred.
 func (w *heldWrite) Entered() *tiers.Pending { return w.next.Load() }
 
 // WriteID returns the ID of the write, which is zero unless it was submitted. tiers.Pending calls
@@ -143,9 +145,9 @@ func (c *prechecker) hold(w *heldWrite, now time.Time) *tiers.Pending {
 	c.mu.Lock()
 	c.held[w.txn.Session] = append(c.held[w.txn.Session], w)
 	c.sessions.Store(int32(len(c.held)))
-	// Find the session's last pending write under the lock, because its earlier held-back writes
-	// may have been submitted since the prediction. From here on, they can only be submitted
-	// together with w.
+	// Order the read that confirms the predicted failure after the session's last pending write.
+	// Look that write up under the lock, because earlier held-back writes may have been submitted
+	// since the prediction. From here on, they can only be submitted together with w.
 	after, overloaded := c.outbox.Last(w.txn.Session), c.backlog.Holds(w.txn.Session)
 	c.mu.Unlock()
 	if overloaded {

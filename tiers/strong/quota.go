@@ -39,8 +39,8 @@ func (q *quotaLogger) exceeded(x tree.Excess) {
 		change = "start the members with --enforce-quota to reject such writes, or raise the limit"
 	}
 	q.log.Warn(
-		"a quota is exceeded by the znodes of "+
-			"a subtree", "path", x.Path, "of", x.What, "used", x.Used, "limit", x.Limit,
+		"a subtree exceeds its quota",
+		"path", x.Path, "of", x.What, "used", x.Used, "limit", x.Limit,
 		"kind", kind, "change", change,
 	)
 }

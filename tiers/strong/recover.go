@@ -287,7 +287,8 @@ func writeSingleMemberState(
 	return writeState(s, t, self, index, last, term)
 }
 
-// writeState is like writeSingleMemberState for a cluster with any configuration.
+// writeState initializes a member's Raft stores with the current term and a snapshot of the tree t
+// that has the Raft configuration c.
 func writeState(
 	s *storage.Stores, t *tree.Tree, c raft.Configuration, index, last, term uint64,
 ) error {

@@ -21,8 +21,8 @@ type replayTracker struct {
 type replayCost struct {
 	entries uint64
 	bytes   uint64 // total size of the entries
-	// work counts one unit per op, one per workBytes of data, and entryWork per entry. One unit
-	// also approximates the cost of one znode in a snapshot.
+	// work estimates the CPU cost of replay: one unit per op, one per workBytes of data, and
+	// entryWork units per log entry. One unit is also about the cost of one znode in a snapshot.
 	work uint64
 }
 

@@ -99,7 +99,8 @@ func (rs *restores) restore(
 	live := rs.tree.Stats().Sessions
 	done, err := rs.step(ctx, steps, &s)
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
-		// Abort, because the leader may still be waiting to commit.
+		// Cancel the restore explicitly. The outcome of its final step is unknown, and the leader
+		// may still be waiting for sessions to time out before it commits that step.
 		err = errors.Join(err, rs.abort(steps))
 	}
 	if err != nil {
@@ -200,8 +201,9 @@ func (rs *restores) commitStep(ctx context.Context, s *tree.Stage) error {
 // abort tells all members to discard the partially transferred backup. It does nothing if there is
 // no leader.
 func (rs *restores) abort(steps *restoreSteps) error {
-	// The last step sent may not have been applied yet, so the next step number is unknown. Step 0
-	// is always accepted, and replaces whatever is staged.
+	// Send the cancellation as step 0 of the restore, which is always accepted and replaces any
+	// partly transferred backup. The next step number is unknown, because the last step sent may
+	// not have been applied yet.
 	drop := &tree.Stage{ID: steps.id, Drop: true}
 	ctx, cancel := context.WithTimeout(context.Background(), rs.cfg.Patience)
 	defer cancel()

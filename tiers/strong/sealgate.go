@@ -16,8 +16,8 @@ type sealGate struct {
 	engine *engine
 	tree   *tree.Tree
 	turn   chan struct{} // capacity 1; held while a seal or a checked entry is proposed
-	// syncedTerm is the term in which the local tree is known to have applied every proposed entry
-	// that blocks a write by its xid, or 0. It is guarded by turn.
+	// syncedTerm is the term in which this leader has confirmed that its tree contains all earlier
+	// seals (log entries that permanently block a write), or 0. It is guarded by turn.
 	syncedTerm uint64
 }
 
@@ -50,7 +50,8 @@ func (g *sealGate) check(x *tree.Entry) (release func(), err error) {
 		// earlier entries have blocked.
 		if err := g.engine.commit(&tree.Entry{}); err != nil {
 			<-g.turn
-			return nil, fmt.Errorf("wait until earlier outcome lookups are committed: %w", err)
+			return nil, fmt.Errorf(
+				"commit a barrier entry before checking for permanently blocked writes: %w", err)
 		}
 		g.syncedTerm = term
 	}

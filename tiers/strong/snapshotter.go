@@ -191,9 +191,9 @@ func (s *snapshotter) run(ctx context.Context) {
 		if s.backup.requestRelease() {
 			continue
 		}
-		// Retain as many entries for lagging members as were applied since the last snapshot, but
-		// no more, because startup reads all retained entries. An idle snapshot covers few entries,
-		// so it does not reduce the previous value.
+		// Set how many log entries compaction retains for lagging members: as many as were applied
+		// since the last snapshot, but no more, because startup reads them all. A snapshot taken
+		// while the member is idle covers few entries, so it never lowers that number.
 		if !rests || left.entries > trailing {
 			trailing = min(most, max(minTrailing, left.entries))
 		}

@@ -61,7 +61,8 @@ func (t *Tier) submitChecked(
 	return t.enter(ctx, txn, size, now)
 }
 
-// enter adds txn to the outbox, which fixes its order among this member's transactions.
+// enter adds txn to the outbox, the queue of transactions to forward to the leader. That fixes its
+// order among this member's transactions.
 func (t *Tier) enter(
 	ctx context.Context, txn tiers.Txn, size int, now time.Time,
 ) *tiers.Pending {

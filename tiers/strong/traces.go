@@ -206,8 +206,8 @@ func (t *traces) spanEmitter(parent string, e *tracedEntry) (tell func()) {
 	}
 }
 
-// wrote remembers the duration of a log write, which the method stored then uses for its tracing
-// span.
+// wrote remembers how long the latest write to the Raft log took, for the tracing span of that disk
+// write; see traces.stored.
 func (t *traces) wrote(took time.Duration) {
 	if t != nil {
 		t.mu.Lock()

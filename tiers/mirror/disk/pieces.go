@@ -269,7 +269,7 @@ func (p *Pieces) removeUnlisted(store string, v *value) {
 
 func (p *Pieces) remove(store, name string, v *value) {
 	if p.disk.canWrite() {
-		// on failure, the next startup scan removes it
+		// If the file cannot be deleted now, the scan at the next startup deletes it.
 		_ = os.Remove(filepath.Join(p.dir, store, name))
 	}
 	p.size -= v.files[name]

@@ -34,7 +34,8 @@ func (d *Disk) Meet(c *Cluster) (news bool, err error) {
 	if !d.canWrite() {
 		return false, ErrBusy
 	}
-	// Include the configured addresses, which may belong to relays rather than members.
+	// Store the configured addresses along with the members' own. They may belong to relays, so the
+	// member list need not contain them.
 	is := origin{Cluster: c.Name, Who: c.Who, Members: slices.Clone(c.Members)}
 	for _, addr := range d.cfg.Members {
 		if !slices.Contains(is.Members, addr) {

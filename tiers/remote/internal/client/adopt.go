@@ -79,13 +79,14 @@ func findSuccessor(round []dialResult, pinned string, members, seeds []string) *
 	return successor
 }
 
-// hasTakenOver reports whether the given peers, which belong to one cluster, answer at enough
-// addresses of the client's cluster to count as its replacement.
+// hasTakenOver reports whether a cluster with a new ID has replaced the client's cluster: whether
+// the given peers, all from the new cluster, respond at enough of the old cluster's addresses.
 func hasTakenOver(peers []dialResult, pinned string, members, seeds []string) bool {
 	var addrs, names []string
 	for _, d := range peers {
 		w := d.welcome
-		// The members may be reachable only through this relay, so its report alone must be enough.
+		// Accept the new cluster on the evidence of a single configured relay, because the members
+		// may be reachable only through that relay.
 		if w.Relayed && slices.Contains(seeds, d.addr) &&
 			(w.Replaced == pinned || coversMajority(w.Members, members)) {
 			return true
@@ -147,7 +148,8 @@ func (a *adoption) queryRelays(round []dialResult) {
 func (a *adoption) adopt(w *protocol.Welcome) {
 	c := a.c
 	c.connector.stopFallback()
-	// Queued responses may still add sessions or raise the zxid.
+	// Process the old cluster's queued responses before discarding its state, because they may
+	// still add sessions or raise the last seen zxid.
 	if c.inbox.flush(c.ctx) != nil {
 		return
 	}
@@ -174,7 +176,8 @@ func (a *adoption) adopt(w *protocol.Welcome) {
 	for _, f := range hooks {
 		f()
 	}
-	// Advance the generation last, so that a caller that sees it cannot read from the old cache.
+	// Increment the count of cluster switches last, so that a caller that sees the new count cannot
+	// read the old cluster's data from the cache.
 	a.generation.Add(1)
 }
 

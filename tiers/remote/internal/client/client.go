@@ -38,8 +38,8 @@ const (
 	stallTimeout = 10 * time.Second
 	// maxBackoff limits the delay between rounds of connection attempts.
 	maxBackoff = time.Second
-	// minBackoff bounds the random delay before the first attempt, which spreads out the clients of
-	// a failed member.
+	// minBackoff is the maximum random delay before the first attempt to reconnect. The delay keeps
+	// the clients of a failed member from all reconnecting at once.
 	minBackoff = 50 * time.Millisecond
 	// closeTimeout limits how long Close waits for the member's response.
 	closeTimeout = 250 * time.Millisecond

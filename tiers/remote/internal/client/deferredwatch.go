@@ -117,7 +117,8 @@ func (d *deferredWatches) resolve(c *Client, zxid int64) {
 	}
 }
 
-// inUse reports whether the member's watch of that number still serves a watcher.
+// inUse reports whether any local watcher still uses the watch that is registered on the member
+// under the given number.
 func (ws *watchTable) inUse(number uint64) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

@@ -149,7 +149,8 @@ func (cn *connector) dial(
 		err = context.Cause(ctx)
 	}
 	if err == nil {
-		// A redirect carries an error and no cluster ID. Its targets are verified when dialed.
+		// A response that redirects the client to other addresses has an error and no cluster ID to
+		// verify. The cluster ID is checked when those addresses are dialed.
 		if err = w.Err.Decode(); err != nil {
 			err = protocol.WithCause(err, ErrNotServing)
 		}

@@ -43,7 +43,8 @@ type dispatcher struct {
 	lastErr error         // why the last connection or attempt failed
 	tried   bool          // the first connection attempt has finished
 	changed chan struct{} // closed and replaced when the connection state changes
-	// lostAt is when link was last lost. Only Client.run writes it, and may read it without mu.
+	// lostAt is when the connection to a member was last lost. Only Client.run writes it, and may
+	// read it without mu.
 	lostAt time.Time
 
 	connections int64 // number of member connections so far

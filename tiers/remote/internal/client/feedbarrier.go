@@ -19,11 +19,12 @@ const barrierTimeout = 5 * time.Second
 // have been notified of it. Only feed.Next uses it.
 type feedBarrier struct {
 	update bool // the feed is updating a loaded cache rather than loading it
-	// covered is the number of queued batches whose watch events the member is known to have sent,
-	// because the batches arrived before the last round trip to it.
+	// covered counts the queued change feed batches that need no further round trip to the member.
+	// They arrived before the last round trip, so the member has already sent their watch events.
 	covered int
 
-	// The following fields summarize the batches received since the last complete one.
+	// The following fields summarize the change feed batches that make up the current, still
+	// incomplete update of the cache.
 	changed     bool
 	zxid        tiers.Zxid // the highest zxid among the changes
 	rootDeleted bool       // the subtree's root was deleted, so no Stat has that zxid
@@ -64,8 +65,8 @@ func (x *feedBarrier) wait(ctx context.Context, f *feed) error {
 			}
 			c.inbox.put(func() { c.watches.deferred.resolve(c, zxid) })
 		}
-		// A member sends events before the batch or response that shows their changes, so they are
-		// in the inbox by now.
+		// Deliver the queued watch events. A member sends events before the batch or response that
+		// shows their changes, so all events for this update have been queued by now.
 		if err := c.inbox.flush(ctx); err != nil {
 			return err
 		}

@@ -88,7 +88,8 @@ func (t *sessionTable) verifyReleased(h *heldSession) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		h.verifying = false
-		// Past the deadline, the list may be empty because the session has expired.
+		// An empty list of ephemeral znodes shows that the session released them only if the lease
+		// deadline has not passed. Afterwards, the session may have expired instead.
 		if released && (lease.IsUnknown(h.deadline) || time.Now().Before(h.deadline)) {
 			h.apply(sent, protocol.LeaseReport{Certainty: protocol.CertaintyKnown})
 		}

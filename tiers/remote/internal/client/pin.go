@@ -83,8 +83,9 @@ func (p *clusterPin) accept(cluster string, members []string) error {
 	if p.cluster == "" || countCommon(members, p.members) < len(members) {
 		p.markDirty()
 	}
-	// Peers advertise only live members. Keep the address list from shrinking during an outage, or
-	// a foreign cluster at a single address could hold a majority of it and be adopted.
+	// Peers advertise only live members, so keep the stored address list from shrinking during an
+	// outage. Otherwise an unrelated cluster at a single address could cover a majority of the
+	// list, and the client would switch to it.
 	all := union(members, p.members)
 	p.cluster, p.members = cluster, all[:min(len(all), max(len(members), len(p.members)))]
 	return nil

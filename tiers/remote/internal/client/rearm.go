@@ -99,7 +99,8 @@ func (r rearmer) arm(a *watchEntry) {
 	}
 	w, isSession := a.owner.watcher.(tiers.SessionWatcher)
 	if who, ok := w.(tiers.IdentifiedWatcher); ok {
-		// The member must see credentials that the client has added since it armed the watch.
+		// If the client has added credentials since it set the watch, present them to the member in
+		// an extra read, so that the member also sends the events that they permit.
 		if now := who.Identities(); encodeDigests(now) != encodeDigests(a.caller) {
 			c.rpc.start(&call{kind: protocol.KindRead, link: r.link, done: func([]byte, error) {},
 				record: &protocol.Query{Path: a.path, Caller: protocol.EncodeIdentities(now)}})
@@ -184,7 +185,9 @@ func (ws *watchTable) finishOneShot(a *watchEntry, q *protocol.Query, v *tiers.V
 	case errors.Is(err, tiers.ErrNoNode):
 		ws.notifyMissed(a, tiers.NodeDeleted, v)
 	case isSession && q.Watch.ExpectMissing && undetermined(err):
-		// do not guess: a client waiting at a barrier trusts NodeCreated without rereading
+		// The member cannot determine whether the znode was created. Drop the client's watches
+		// rather than guess NodeCreated, which a client waiting at a barrier would trust without
+		// rereading.
 		ws.abandonWatches(w)
 	default:
 		ws.notifyMissed(a, changeEvent(a.scope, q.Watch.ExpectMissing), v)
@@ -274,7 +277,8 @@ func (ws *watchTable) notifyMissed(a *watchEntry, what tiers.EventType, v *tiers
 	if what == tiers.NodeChildrenChanged {
 		ev.Zxid = int64(v.Stat.Pzxid)
 	}
-	// Events carry zxids of the replicated tree, which the Stats of other trees do not have.
+	// An event must carry a zxid of the Raft-replicated tree. If the znode's Stat has none, as in
+	// other tiers, use the highest zxid seen so far.
 	if ev.Zxid == 0 || !ws.c.Contract(a.path).ReplicatedZxids {
 		ev.Zxid = max(int64(v.Zxid), ws.c.seen.Load())
 	}

@@ -19,8 +19,9 @@ type write struct {
 	txn    tiers.Txn
 	record protocol.Txn
 	answer *tiers.Pending
-	// session and request identify the latest transmission of the write. The after field is a lower
-	// bound of its send time, on the members' clocks. Guarded by dispatcher.mu.
+	// session and request are the IDs with which the write was last sent, and with which its
+	// outcome is looked up. The field named after is the earliest time at which it can have been
+	// sent, on the members' clocks. Guarded by dispatcher.mu.
 	session  tiers.SessionID
 	password []byte // the password of session
 	request  tiers.RequestID
@@ -28,8 +29,8 @@ type write struct {
 	// maybeApplied is set if an earlier attempt to send the write may have been applied, in a tier
 	// that cannot look up the outcomes of transactions.
 	maybeApplied bool
-	// sealed is set once the cluster has guaranteed never to apply an earlier attempt that carried
-	// the caller's request ID.
+	// sealed is set once the cluster has guaranteed never to apply an earlier attempt of this write
+	// that used the caller's request ID. The write must then be resent with a different ID.
 	sealed bool
 	// overtaken is set once a later write of the session has a final result. Resending this write
 	// would then reorder the two.
@@ -92,8 +93,9 @@ func (rc *recovery) run(w *protocol.Welcome) error {
 		return fmt.Errorf("reattach sessions: %w", err)
 	}
 	c.sessions.openOwn(ctx, l)
-	// openOwn returns no error, so check whether the connection failed. Without the client's own
-	// session, the outcomes of sessionless writes could not be looked up after the next failover.
+	// Check whether the connection failed while the client opened its internal session, because
+	// openOwn returns no error. Writes without a session are sent in that session, so that their
+	// outcomes can be looked up after the next failover.
 	if err := l.Err(); err != nil {
 		return err
 	}
@@ -237,8 +239,8 @@ func (rc *recovery) settleOne(
 	}
 	fate := tiers.Fate(o.Fate)
 	if errors.Is(o.Why.Decode(), tiers.ErrSessionMoved) {
-		// The previous member submitted the write after the session had moved here, so it had no
-		// effect.
+		// The write had no effect: the previous member submitted it after its session had already
+		// moved to the current member, so the cluster rejected it.
 		fate = tiers.FateNever
 	}
 	if fate == tiers.FateNever && !overtaken {

@@ -61,8 +61,8 @@ func (cn *connector) runFallback(ctx context.Context, addr string) {
 	c := cn.c
 	d := cn.dial(ctx, addr, c.cfg.DialRelay)
 	if d.err != nil {
-		c.log.Debug("cannot read from the cache of a disconnected relay", "relay", addr, "err",
-			d.err)
+		c.log.Debug("cannot read from a relay's cache while no member is reachable",
+			"relay", addr, "err", d.err)
 		return
 	}
 	err := cn.acceptRelay(d.welcome)
@@ -70,7 +70,8 @@ func (cn *connector) runFallback(ctx context.Context, addr string) {
 		c.log.Warn("no member can be reached; serving reads from a relay's cache", "relay", addr)
 		err = cn.serveRelay(ctx, &d)
 	}
-	c.log.Debug("stopped reading from the cache of a disconnected relay", "relay", addr, "err", err)
+	c.log.Debug("stopped using a relay's cache as a fallback for unreachable members",
+		"relay", addr, "err", err)
 	d.link.Fail(err)
 	d.link.Wait()
 }

@@ -73,7 +73,8 @@ type routeTable struct {
 	changed chan struct{} // closed when known routes change; guarded by mu
 }
 
-// init sets the contracts to assume until a member reports them.
+// init sets the consistency guarantees, by path prefix, to assume until a member reports the
+// cluster's routes.
 func (r *routeTable) init(assumed map[string]tiers.Contract) {
 	paths := []route{{prefix: "/", contract: unknownContract}}
 	if len(assumed) > 0 {

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// Heartbeats are batched for the shortest session timeout divided by heartbeatDivisor, within
-	// these bounds.
+	// The client collects heartbeats before it sends them as a batch. It waits for the shortest
+	// session timeout divided by heartbeatDivisor, but between minHeartbeatDelay and
+	// maxHeartbeatDelay.
 	heartbeatDivisor                     = 100
 	minHeartbeatDelay, maxHeartbeatDelay = 20 * time.Millisecond, 100 * time.Millisecond
 	// ownSessionTimeout is the timeout of the client's own session, which it uses for writes that
@@ -39,7 +40,8 @@ type sessionTable struct {
 	byGrip       map[uint64]*heldSession          // by tiers.Lease.Grip; guarded by mu
 	byAttachment map[uint64]*heldSession          // at the current member; guarded by mu
 	byID         map[tiers.SessionID]*heldSession // latest holder of each; guarded by mu
-	// touched has the heartbeats to send: true for a new one, false for a retry. Guarded by mu.
+	// touched holds the sessions whose heartbeat is waiting to be sent. The value is true for a new
+	// heartbeat and false for a retry. Guarded by mu.
 	touched map[tiers.SessionID]bool
 	// taken holds the sessions that moved to another agent, so that their writes are rejected
 	// locally. If that agent uses the same member, the member would otherwise accept them as the
@@ -60,9 +62,10 @@ type heldSession struct {
 	holder     bool        // false for the client's own session; immutable
 	counts     bool        // the session is subject to rate limits; immutable
 	leaseState
-	// tried is set while a reattach request is unanswered. The late field counts earlier requests
-	// that were never answered. Until lateEnds, a member may still execute one and so take the
-	// session away from this client.
+	// tried is set while a request to reattach the session after a failover is unanswered. The late
+	// field counts earlier such requests that were never answered. Until the time lateEnds, a
+	// member may still execute one of them and so move the session away from the current
+	// connection.
 	tried    bool
 	late     int
 	lateEnds time.Time
@@ -97,7 +100,8 @@ func (t *sessionTable) Open(
 	}
 }
 
-// Attach transfers a session to a new holder.
+// Attach resumes an existing session for a local client, taking it over from any client that held
+// it before.
 func (t *sessionTable) Attach(
 	ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration,
 	cut func(error),
@@ -396,6 +400,6 @@ func (t *sessionTable) closeOwn() {
 	}
 	ctx, cancel := context.WithTimeout(t.c.ctx, closeTimeout)
 	defer cancel()
-	// If this fails, the session expires.
+	// Ignore errors: a session that cannot be closed expires after its timeout.
 	_, _ = t.Close(ctx, h.lease).Wait(ctx)
 }

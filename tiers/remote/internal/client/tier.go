@@ -231,7 +231,8 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		}
 		if w.session != w.txn.Session && isSessionLost(err) {
-			// The client's own session has ended and nothing was applied, so retry transparently.
+			// The internal session that carries writes without a session has ended. The write was
+			// not applied, so resend it without reporting an error to the caller.
 			c.sessions.forgetOwn(w.session)
 			c.rpc.start(c.newWriteCall(w, nil))
 			return

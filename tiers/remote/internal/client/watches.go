@@ -72,8 +72,9 @@ func (o *watchOwner) isNew(ev *protocol.Event, a *watchEntry, replicated bool) b
 	what := tiers.EventType(ev.Type)
 	for i := range o.recent {
 		if x := &o.recent[i]; x.what == what && x.path == ev.Path {
-			// Outside the replicated tree, equal zxids do not imply the same change: only a watch
-			// that was armed before the first event can duplicate it.
+			// Outside the Raft-replicated tree, different changes can share a zxid. There, an event
+			// counts as a duplicate only if its watch was already set when the first such event
+			// arrived.
 			armedBefore := o.live[a.watchKey] == a && a.armedAt < x.first
 			again := slices.Contains(x.seen, a.number) || !replicated && !armedBefore
 			if again {
@@ -103,7 +104,8 @@ type watchEntry struct {
 	group   *watchGroup      // nil if it is not shared; guarded by watchTable.mu
 	link    *protocol.Link   // watchTable.link when it was created
 
-	// replaced is set once a request asks the member to replace it. Guarded by watchTable.mu.
+	// replaced is set once the client has asked the member to replace this watch with a new one.
+	// Guarded by watchTable.mu.
 	replaced bool
 	// partial marks a recursive watch that was set by a read, and therefore does not cover the
 	// routes mounted below its path. Guarded by watchTable.mu.
@@ -344,7 +346,8 @@ func (ws *watchTable) attach(l *protocol.Link) (as []*watchEntry) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.link, ws.repeat = l, make(map[*watchEntry]int64)
-	// A shared persistent watch ends with its connection, so no more watchers may join it.
+	// Local watchers can share one persistent watch on the member. Those watches ended with the
+	// previous connection, so stop offering them to new watchers.
 	maps.DeleteFunc(ws.joinable, func(key groupKey, _ *watchGroup) bool { return !key.once() })
 	for _, o := range ws.watchers {
 		for _, a := range o.live {

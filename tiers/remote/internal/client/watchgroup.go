@@ -155,7 +155,8 @@ func (ws *watchTable) remove(a *watchEntry) (unused bool) {
 	return true
 }
 
-// unwatchAtMember removes the member's watch of that number. Callers hold mu.
+// unwatchAtMember asks the member to remove the watch that is registered under the given number.
+// The caller must hold ws.mu.
 func (ws *watchTable) unwatchAtMember(number uint64) {
 	if ws.link != nil {
 		ws.link.Send(protocol.Message{Kind: protocol.KindUnwatch, Number: number})

@@ -20,7 +20,8 @@ type Failure struct {
 	Write    WriteID
 }
 
-// Values of Failure.Detail. The comments list the contents of Texts, then Numbers.
+// Values of Failure.Detail, which identifies the type of an encoded error. Each comment lists the
+// error's fields that are sent in Failure.Texts and, after the semicolon, in Failure.Numbers.
 const (
 	detailContract uint8 = 1 // tier, path, what, hint
 	detailStale    uint8 = 2 // path; staleness, bound, known
@@ -144,7 +145,7 @@ func (f *Failure) Decode() error {
 }
 
 func (f *Failure) decodeCause() error {
-	// Fields that the peer omitted are zero.
+	// Pad both lists, so that error fields that the peer omitted decode as zero values.
 	texts, numbers := append(f.Texts, "", "", "", ""), append(f.Numbers, 0, 0, 0)
 	switch f.Detail {
 	case detailContract:

@@ -18,7 +18,8 @@ type FeedQuery struct {
 	Have     []byte // the sums of a tiers.Digest, 8 bytes each
 }
 
-// ClockResponse is the response to KindFeed and KindClock.
+// ClockResponse carries the server's current time, which the agent needs to interpret change feed
+// timestamps. It is the response to KindFeed and KindClock.
 type ClockResponse struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Err      Failure

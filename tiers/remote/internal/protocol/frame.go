@@ -60,7 +60,8 @@ type Message struct {
 	Number uint64
 	Body   func() []any // called by the writer; nil if there are no records
 	Size   int          // estimated size in bytes, for the queue limit
-	// Encoded holds encoded records that precede those of Body.
+	// Encoded holds records that are already encoded. They are written to the frame before the
+	// records that Body returns.
 	Encoded []byte
 }
 

@@ -64,7 +64,8 @@ func (in *reader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// fill reads more data after the unconsumed bytes, which must fit in idle.
+// fill reads more data from the connection and appends it to the unconsumed bytes. Those bytes must
+// fit in the small buffer that is used while the connection is idle.
 func (in *reader) fill() error {
 	was := in.busy
 	switch {

@@ -145,7 +145,8 @@ type LeaseReport struct {
 	Certainty Certainty
 }
 
-// Event is a watch event for the listed watch numbers.
+// Event is a watch event that a member sends to an agent. It lists the numbers of the agent's
+// watches that the change triggered.
 type Event struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Watches  []uint64
@@ -202,7 +203,8 @@ type Contract struct {
 	Histories           bool
 }
 
-// Attach is the body of KindOpen and KindAttach.
+// Attach is the request to open a new session (KindOpen) or to resume an existing one on this
+// connection (KindAttach).
 type Attach struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Session  int64
@@ -212,8 +214,8 @@ type Attach struct {
 	Counts   bool  // the session is subject to rate limits; the agent retries if throttled
 }
 
-// CloseSession closes a session. If the member does not know the attachment, it first attaches the
-// session using Lease.
+// CloseSession is the request to close a session. If the session is not attached to this
+// connection, the member first attaches it with the ID and password in the Lease field.
 type CloseSession struct {
 	_msgpack   struct{} `msgpack:",as_array"`
 	Attachment uint64

@@ -321,9 +321,9 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 	}
 	ctx := withTrace(context.WithoutCancel(ac.ctx), t.Trace)
 	if requestid.IsPlain(asked.Request) {
-		// Agents of release 0.2.0 resend, after a failover, every write whose outcome is not
-		// recorded, even if a later write of its session was applied. Request a record, so that
-		// they do not reorder writes.
+		// Have the cluster record this write's outcome even if it fails. After a failover, agents
+		// of release 0.2.0 resend every write without a recorded outcome, even if a later write of
+		// its session was applied, which would reorder the two.
 		ctx = requestid.WithRecord(ctx)
 	}
 	p := ac.tier.Submit(ctx, asked)

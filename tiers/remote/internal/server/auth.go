@@ -26,7 +26,8 @@ type authorizer struct {
 	mu sync.Mutex
 	// claimed holds the digests that an untrusted agent has presented. Guarded by mu.
 	claimed map[tiers.Identity]struct{}
-	// overflowed is set once a digest did not fit in claimed. Guarded by mu.
+	// overflowed is set once the agent has presented more digest credentials than the connection
+	// remembers (maxClaimed). Guarded by mu.
 	overflowed bool
 }
 

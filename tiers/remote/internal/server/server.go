@@ -104,7 +104,8 @@ func (s *Server) watchHost(changed, alone <-chan struct{}) {
 		case <-changed:
 			changed = changeSignal(s.cfg.Changed)
 			s.broadcast(protocol.Message{Kind: protocol.KindRoutes, Size: 100, Body: func() []any {
-				// computed at write time, so it is never older than the Welcome
+				// Read the routes when the frame is written, so that they are never older than
+				// those in the handshake response.
 				return []any{s.contracts()}
 			}})
 		case <-alone:
@@ -116,7 +117,8 @@ func (s *Server) watchHost(changed, alone <-chan struct{}) {
 	}
 }
 
-// changeSignal returns the channel for the next change, or nil if change is nil.
+// changeSignal calls an optional Config callback and returns its notification channel. If the
+// callback is nil, it returns a nil channel, which never fires.
 func changeSignal(change func() <-chan struct{}) <-chan struct{} {
 	if change == nil {
 		return nil

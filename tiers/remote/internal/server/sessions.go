@@ -33,9 +33,10 @@ func (ac *agentConn) leaseReport(id tiers.SessionID, arrival time.Time) protocol
 	case until.IsZero():
 		return protocol.LeaseReport{Certainty: protocol.CertaintyKnown}
 	case lease.IsUnknown(until):
-		// An agent of release 0.2.0 ignores Certainty, and stops tracking the session's expiry
-		// unless Owns is set. While there is a quorum, the uncertainty is too brief to justify
-		// ending the sessions of such an agent.
+		// It is unknown whether the session owns ephemeral znodes. An agent of release 0.2.0
+		// ignores Certainty and tracks the session's expiry only if Owns is set, so set Owns if
+		// there is no quorum. With a quorum, the uncertainty is too brief to justify having such an
+		// agent end the session.
 		alone := ac.cfg.Alone != nil && ac.cfg.Alone()
 		return protocol.LeaseReport{
 			Owns: alone, For: int64(until.Sub(arrival)), Certainty: protocol.CertaintyUnknown,
