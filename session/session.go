@@ -167,8 +167,8 @@ func (s *Session) shutdown(ctx context.Context, why error, last func() error) er
 		return nil
 	}
 	done := make(chan error, 1)
-	// This goroutine outlives the call if one of the application's goroutines or observers does not
-	// return.
+	// Run the shutdown in a goroutine, so that the caller can stop waiting when ctx is done. The
+	// goroutine outlives the call if an application goroutine or observer does not return.
 	go func() {
 		s.terminate(why)
 		s.work.Wait()

@@ -77,8 +77,9 @@ func (s *Session) refreshStanding() {
 	was := s.standing
 	reported := s.sessions.SafeUntil(s.lease.ID)
 	if reported.IsZero() && s.locks.Load() > 0 {
-		// A lock's znode was deleted, but its holder may still be working. Treat the lease state as
-		// unknown, so that the previous deadline stays in force.
+		// The session no longer owns any znode, but the application still holds a lock whose znode
+		// was deleted. Treat the lease state as unknown, so that the previous deadline for
+		// canceling the session's context stays in force.
 		reported = lease.Unknown()
 	}
 	safe := s.tracker.Update(reported, s.lease.Timeout)

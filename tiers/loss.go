@@ -12,8 +12,8 @@ type Loss struct {
 	// Data is the znode's last data. It may be nil if the member has restarted since. It is shared
 	// and must not be modified.
 	Data []byte
-	// Siblings is the largest number of children that the parent had from this znode's
-	// disappearance until the next such disappearance. Service discovery uses it to estimate the
+	// Siblings is the largest number of children that the parent had between the loss of this
+	// ephemeral znode and the loss of the next one. Service discovery uses it to estimate the
 	// fraction of instances that vanished.
 	Siblings int
 }

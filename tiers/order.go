@@ -98,7 +98,8 @@ func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending
 	}
 	p := t.Submit(ctx, txn)
 	by.inFlight.Add(-1)
-	// the Pending comes from the tier that stores the tree; see SharedTree
+	// Record the request under the tier that stores t's tree, because that tier created the
+	// Pending; see SharedTree.
 	p.track(route{treeOf(t), txn.Session})
 	return p
 }

@@ -7,8 +7,9 @@ import "strings"
 // configured routes, so members and agents read these znodes from local memory.
 const OwnPath = "/zookeeper/strata"
 
-// PiecesPath is the root of the chunks of values that are too large for one transaction. A chunk is
-// immutable, and reveals nothing to a caller that has not read the znode of the value itself.
+// PiecesPath is the znode below which values too large for one transaction are stored in chunks. A
+// chunk is immutable, and reveals nothing to a caller that has not read the large value's own
+// znode.
 const PiecesPath = OwnPath + "/pieces"
 
 // IsPiece reports whether q is a plain read of one chunk of a large value; see [PiecesPath].

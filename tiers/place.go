@@ -5,8 +5,8 @@ package tiers
 // tier that wraps another tier's Pending copies the Place; see [Relay]. Tiers that complete
 // requests synchronously do not need Places.
 type Place struct {
-	// Order identifies the sequence that Number refers to. It is a pointer owned by the tier and is
-	// opaque to other tiers.
+	// Order identifies the tier's sequence of requests in which Number is a position. It is a
+	// pointer owned by the tier and is opaque to other tiers.
 	Order any
 	// Number is the request's position within Order.
 	Number uint64

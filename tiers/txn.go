@@ -64,10 +64,10 @@ type Op struct {
 	Expired bool
 }
 
-// RequestID identifies a txn within its session, so that the caller can ask for its outcome later.
-// The caller chooses it. It grows within a session; 0 means none. Values from 1<<63 are reserved
-// for IDs that Strata assigns. Agents make values below 1<<31 unique even if the caller reuses
-// them; larger values must never be reused.
+// RequestID identifies a transaction within its session, so that the caller can look up its outcome
+// later. The caller chooses IDs that increase within the session; 0 means no ID. Values from 1<<63
+// are reserved for IDs that Strata assigns. Agents make values below 1<<31 unique even if the
+// caller reuses them; larger values must never be reused.
 type RequestID uint64
 
 // Txn is a transaction: a list of operations that are applied atomically. The tier retains it, so
@@ -98,10 +98,10 @@ type Txn struct {
 	// session after one second if Waits is set, and otherwise after [MostHeld]. A transaction in a
 	// session stays queued until its turn comes or its context is done.
 	Waits bool
-	// Waited exempts the transaction from rate limits, but not from queuing in an overloaded
-	// cluster. Earlier transactions of its session that rate limits have queued are then submitted
-	// too. [Do] sets it after retrying for [MostHeld], and so do servers that enforce rate limits
-	// on their own clients.
+	// Waited declares that the transaction has already been throttled, and exempts it from rate
+	// limits, though not from queuing in an overloaded cluster. It also releases the session's
+	// earlier transactions from the rate limit queue. [Do] sets it after retrying for [MostHeld],
+	// and so do servers that enforce rate limits on their own clients.
 	Waited bool
 }
 

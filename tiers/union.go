@@ -97,7 +97,8 @@ func (r *table) ephemerals(q *Query) (ps []subquery) {
 		case i < 0:
 			ts = append(ts, t)
 		case ts[i] != t:
-			// two tiers share this tree; the one that stores it has the stronger contract
+			// Two tiers serve the same tree. Query only the one that stores it, because it has the
+			// stronger consistency guarantees.
 			ts[i] = treeOf(t)
 		}
 	}

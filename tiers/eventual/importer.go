@@ -23,7 +23,7 @@ type Imported struct {
 	Path string
 	Data []byte // retained, so it must not be modified
 	ACL  []tiers.ACL
-	// Stat supplies the times, the data and ACL versions, and the owner.
+	// Stat supplies the imported znode's timestamps, data and ACL versions, and ephemeral owner.
 	Stat      tiers.Stat
 	Container bool
 	TTL       time.Duration
@@ -52,8 +52,8 @@ func (m Importer) CheckSpace(size uint64) error {
 		return nil
 	}
 	if room := m.t.disk.room(); room.Less(size).Short() {
-		return fmt.Errorf("%w: member %s needs %d bytes, but has %v", tiers.ErrNoSpace,
-			m.t.cfg.Name, size, room)
+		return fmt.Errorf("%w: member %s needs %d bytes to import znodes, but its disk has %v",
+			tiers.ErrNoSpace, m.t.cfg.Name, size, room)
 	}
 	return nil
 }

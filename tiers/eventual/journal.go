@@ -333,7 +333,8 @@ func (j *journal) flush(stopping bool) (err error) {
 	rs := j.queue
 	j.queue = nil
 	j.mu.Unlock()
-	// Queued records are already in the map, so a rewrite that starts now includes them.
+	// The dequeued records can safely be dropped after a write failure: they are also in the
+	// in-memory map, from which the whole journal is rewritten.
 	switch due := stopping || time.Since(j.rewriteCheckedAt) >= retryDisk; {
 	case !j.failed.IsZero() && !due:
 		return nil

@@ -71,9 +71,9 @@ func (v *view) restoreLosses() {
 		return true
 	})
 	slices.SortFunc(tombstones, func(a, b *crdt.Record) int { return cmp.Compare(a.Clock, b.Clock) })
-	// Estimate how many children the parent had by counting every ephemeral znode that was removed
-	// later. An overestimate only makes service discovery less likely to treat the expiries as a
-	// mass failure and keep listing the instances.
+	// Estimate how many siblings each expired znode had (tiers.Loss.Siblings) by counting every
+	// ephemeral sibling that was removed later. Service discovery keeps listing expired instances
+	// if a large fraction expired together, and an overestimate only makes that less likely.
 	later := make(map[string]int)
 	for _, r := range tombstones {
 		if r.Owner() != 0 {

@@ -43,7 +43,7 @@ type peer struct {
 	// legacy records that the peer's last response came from release 0.1.0. Only the peer's
 	// goroutine writes it.
 	legacy atomic.Bool
-	// broken records that client has lost its connection.
+	// broken is set when the RPC client for this peer has lost its connection.
 	broken atomic.Bool
 	// laggingSince is the time, on Tier.clock, since which the peer has been missing more records
 	// than fit in one message. It is zero otherwise. Only the peer's goroutine uses it.
@@ -100,7 +100,8 @@ func (p *peer) run() {
 			}
 			p.s.skip(p)
 			behind = !p.try("sync records", p.syncRecords)
-			// new records must wait until the peer has caught up
+			// While the peer is still missing many older records, pause and sync again instead of
+			// sending it new ones.
 			if !behind && !p.laggingSince.IsZero() {
 				p.pause()
 				behind = true
@@ -256,8 +257,8 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 	}
 }
 
-// begin returns the starting cursor for fetching records from the peer. If behind is set, the
-// cursor skips the records that this member already has; otherwise it covers all records.
+// begin returns the starting cursor for fetching records from the peer. The cursor skips the
+// records that this member already has if the argument is true, and otherwise covers all records.
 func (p *peer) begin(behind bool) (c *crdt.Cursor, relayed crdt.Vector) {
 	if !behind {
 		return crdt.NewCursor(nil), nil

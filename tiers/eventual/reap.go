@@ -67,7 +67,8 @@ func (v *view) trackReapable(path string) {
 		at = max(at, z.extra().listClock)
 	}
 	v.reapable[path] = time.UnixMilli(int64(at >> 16))
-	// If the writer's clock is ahead, use local time, so that the deletion is not postponed.
+	// If the modification time is in the future because the writer's clock is ahead, use local
+	// time, so that the znode's automatic deletion is not postponed.
 	if now := v.clocks.wall(time.Now()); now.Before(v.reapable[path]) {
 		v.reapable[path] = now
 	}

@@ -154,7 +154,8 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("%w: this member's sequence numbers are all in use", tiers.ErrNodeExists)
+	return "", fmt.Errorf("%w: every sequential znode name that this member can issue is taken",
+		tiers.ErrNodeExists)
 }
 
 // recipes lists the name suffixes that Curator and kazoo use for lock, election and semaphore

@@ -204,9 +204,9 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 	case s == nil && w.t.decidedLive(id):
 		return nil // only the quorum may end this session
 	case s == nil && !gone && !r.Deleted && r.Host == w.t.origin:
-		// The record names this member as its host, but the session is not here. Either the znode
-		// was updated just as the session ended, or the record arrived after the session's end was
-		// forgotten.
+		// The ephemeral record says that its session is attached to this member, but it is not, so
+		// delete the znode. Either the znode was updated just as the session ended, or the record
+		// arrived after this member had forgotten the ended session.
 		return w.endRecord(r, now)
 	case r.Origin == w.t.origin:
 		return nil
@@ -218,8 +218,8 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 			x := w.endRecord(r, now)
 			x.Epoch = max(x.Epoch, e.attached)
 			x.Clock = max(x.Clock, x.Epoch)
-			// Name this member as the host, so that the previous host learns that the session had
-			// moved.
+			// Record in the tombstone that the session was last attached to this member, so that
+			// the member that had it before learns that it moved.
 			x.Host, x.Attached = w.t.origin, e.attached
 			return x
 		default: // the session was attached elsewhere after it ended here
@@ -230,23 +230,26 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 	later := r.Attached > s.attached || (r.Attached == s.attached && r.Host.Compare(w.t.origin) > 0)
 	switch life := w.t.life(id); {
 	case r.Deleted && life == LifeEnded:
-		// A quorum has ended the session, so it is about to be closed here too.
+		// Accept the znode's deletion: a quorum has ended its session, which is about to be closed
+		// on this member too.
 	case suspended(r) && w.t.attachedHere(id):
-		// Another member provisionally deleted the znode during a partition, but the client is
-		// still connected here.
+		// During a partition, another member deleted this ephemeral znode on the assumption that
+		// its session had expired. The client is still connected here, so restore the znode.
 		s.attached = w.attach(id, now)
 		return w.claim(r, s, now)
 	case life == LifeHere && w.t.cfg.Register.Decides() &&
 		(later && r.Host != w.t.origin || suspended(r)):
-		// The session was attached elsewhere during a partition. Both members may briefly consider
-		// it theirs, so leave the takeover to reclaimContested instead of responding immediately.
+		// The quorum says that the session is attached here, but another member claimed it during a
+		// partition. Both may briefly consider it theirs, so let reclaimContested take its znodes
+		// back later instead of doing so immediately.
 		w.contested[id] = struct{}{}
 	case later && r.Host != w.t.origin:
 		delete(w.sessions, id)
 		w.moved[id] = now
 	case r.Deleted && old != nil && !old.Deleted && old.Session == r.Session &&
 		old.Host == w.t.origin:
-		// Another member deleted the znode because it considered this member permanently dead.
+		// Another member deleted the ephemeral znode because it considered this member permanently
+		// dead. The session is still attached here, so restore the znode.
 		s.attached = w.attach(id, now)
 		return w.claim(old, s, now)
 	case !r.Deleted && r.Host != w.t.origin:

@@ -121,7 +121,8 @@ func start(cfg Config) (_ *Tier, err error) {
 func (t *Tier) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	// An unresponsive peer must not use up the time for the gossip broadcast.
+	// Spend at most a third of the timeout on notifying peers directly, so that an unresponsive
+	// peer leaves time to announce the departure through gossip.
 	deadline, _ := ctx.Deadline()
 	direct, cancelDirect := context.WithTimeout(ctx, time.Until(deadline)/3)
 	defer cancelDirect()

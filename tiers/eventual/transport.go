@@ -82,8 +82,8 @@ func (t *transport) readPackets() {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// The error most likely reports an earlier undeliverable packet. Pause briefly, so that
-			// a persistent error does not cause a busy loop.
+			// A UDP read error most likely means that an earlier outgoing packet was undeliverable.
+			// Retry after a pause, so that a persistent error does not cause a busy loop.
 			select {
 			case <-time.After(time.Millisecond):
 			case <-t.done:

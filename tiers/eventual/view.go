@@ -44,9 +44,9 @@ type view struct {
 	events   []tiers.Event // unfired events of the current change; guarded by mu
 	history  *feed.History // nil until the first feed is opened; guarded by mu
 	losses   loss.Table    // guarded by mu
-	// precounted holds, by parent, the number of child list changes that merged records have
-	// already added to Cversion but that the tree does not show yet. It keeps them from being
-	// counted twice, and is valid for one acquisition of mu. Guarded by mu.
+	// precounted prevents a child list change from being added to Cversion twice. For each parent,
+	// it holds the number of changes that merged records have already added but that the visible
+	// tree does not show yet. It is guarded by mu, and valid only until mu is released.
 	precounted map[string]uint32
 	// unpublished holds the parents with child list changes that only this member has counted, and
 	// since when; see publishListChanges. Guarded by mu.

@@ -26,8 +26,8 @@ type writer struct {
 	// suspended holds, by session, the paths of ephemeral znodes that were provisionally deleted
 	// while no quorum was reachable.
 	suspended map[tiers.SessionID]map[string]struct{}
-	// contested holds the sessions that are attached here according to the quorum, but elsewhere
-	// according to other members' records.
+	// contested holds the sessions whose ownership is disputed: the quorum says that they are
+	// attached to this member, but other members' records claim them.
 	contested map[tiers.SessionID]struct{}
 }
 
@@ -55,9 +55,9 @@ const (
 	maxTimeout = 365 * 24 * 3600 * 1000
 	// maxData is the maximum size of a znode's data, in bytes.
 	maxData = 4 << 20
-	// lanes is the number of residue classes into which hybrid clock values are divided, so that
-	// different members rarely issue the same value. Each member can issue 65,536/lanes values per
-	// millisecond.
+	// lanes makes it unlikely that two members issue the same hybrid clock value: each member
+	// issues only values with one particular remainder modulo lanes. That leaves each member
+	// 65,536/lanes values per millisecond.
 	lanes = 256
 	// restartClockSkip is how far the hybrid clock skips ahead at startup, in milliseconds. A crash
 	// can lose the last writes from the journal although other members have received them, and new
@@ -100,8 +100,8 @@ func (w *writer) write(txn *tiers.Txn) (tiers.Receipt, error) {
 		w.commit(x)
 	}
 	w.t.publish(wrote)
-	// Read the zxid after the events were stamped, so that the result is never older than its
-	// events.
+	// Read the receipt's zxid only after the write's watch events have received theirs, so that it
+	// is never lower.
 	r.Zxid = v.zxid()
 	if err == nil && len(txn.Ops) > 0 && txn.Ops[0].Kind != tiers.OpDelete {
 		path := txn.Ops[0].Path
@@ -131,8 +131,9 @@ func (w *writer) write(txn *tiers.Txn) (tiers.Receipt, error) {
 func (w *writer) commit(r *crdt.Record) {
 	v := w.t.view
 	z, old := v.znodes[r.Path], v.records.Of(r.Path, r.Owner())
-	// Deleting a hidden znode counts as a change too: every member has removed it from the child
-	// list, but no record has accounted for that yet.
+	// Deleting an ephemeral znode that is already hidden from clients still counts as a change to
+	// the parent's child list. Every member has removed it from that list, but no replicated record
+	// has counted the removal yet.
 	ends := r.Deleted && old != nil && !old.Deleted &&
 		(v.isHidden(old) || z != nil && z.record == old)
 	if r.ListChange == 0 && (ends || !r.Deleted && z == nil) {
@@ -141,7 +142,8 @@ func (w *writer) commit(r *crdt.Record) {
 	if r.ListChange > 0 {
 		if last := v.records.LastChange(tiers.ParentPath(r.Path), r.Origin.Name); last != nil {
 			r.ListChange += last.ListChange
-			// Keep the clock increasing even if the system clock was set back.
+			// Order this child list change after this member's previous one, even if the system
+			// clock was set back.
 			r.Clock = max(r.Clock, v.records.After(last.Clock+1))
 		}
 	}
@@ -167,9 +169,10 @@ func (w *writer) next(path string, now time.Time) *crdt.Record {
 	return r
 }
 
-// replace returns a new version of the given record, with the same owner and metadata. The new
-// version does not sort above another owner's higher live record, because release 0.1.0 keeps only
-// the highest record of each path and would lose that one. The caller must hold view.mu.
+// replace returns a new version of the given record, with the same owner and metadata. If another
+// session has a live record for the same path that sorts higher, the new version stays below it:
+// members of release 0.1.0 keep only the highest record of each path, and would lose the other
+// session's. The caller must hold view.mu.
 func (w *writer) replace(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.next(old.Path, now)
 	if top := w.t.view.records.Get(old.Path); top != old && !top.Deleted {

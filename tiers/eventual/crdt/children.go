@@ -21,8 +21,8 @@ type children struct {
 type Changes struct {
 	Count uint32
 	Clock uint64 // highest hybrid clock of any change
-	// Mark is a hash that distinguishes members that have received the same number of changes but
-	// not the same changes. It is nonzero if there have been any.
+	// Mark is a hash of the known child list changes, so that two members with equally many but
+	// different changes can be told apart. It is nonzero if the list has ever changed.
 	Mark uint8
 }
 

@@ -56,7 +56,8 @@ type Map struct {
 	newest     map[string]latestIncarnation // by member name, as of the last Forget
 	clock      uint64                       // highest clock seen, ignoring those beyond limit
 	limit      uint64                       // see Limit; 0 means no limit
-	// the last time passed to At, or else the highest passed to Tick
+	// now is the current time, which is recorded as the arrival time of tombstones. It is the last
+	// value passed to At or, if At was never called, the highest passed to Tick.
 	now   uint64
 	timed bool   // At has been called
 	lane  uint64 // see Lane
@@ -336,7 +337,8 @@ func (v Vector) Join(w Vector) Vector {
 // those records, for example a complete Delta from the member that sent v.
 func (m *Map) Learn(v Vector) { m.known.learn(v) }
 
-// LearnRelayed is like Learn for the vector of records received through release 0.1.0.
+// LearnRelayed is like [Map.Learn], but updates the separate version vector for records that
+// arrived through members of release 0.1.0; see [Map.Relayed].
 func (m *Map) LearnRelayed(v Vector) { m.relayed.learn(v) }
 
 // Delta returns the records that a member with version vector v may be missing, ordered by origin

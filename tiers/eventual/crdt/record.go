@@ -41,9 +41,10 @@ type Record struct {
 	Origin Origin // the incarnation that wrote the record
 	Seq    uint64 // sequence number among the origin's records
 
-	// Deleted marks a tombstone. Whole is false if the record came from or through release 0.1.0,
-	// which lacks Container, Aversion, ListChange and the fields from Ended onward; those are then
-	// invalid. The small fields are adjacent to minimize padding, because there are many records.
+	// Deleted marks a tombstone. Whole means that all fields are valid. It is false if the record
+	// passed through a member of release 0.1.0, which drops Container, Aversion, ListChange and the
+	// fields from Ended onward. The small fields are adjacent to minimize padding, because there
+	// are many records.
 	Deleted, Whole bool
 	// Container marks a container znode. Like a znode with a TTL, it is deleted automatically when
 	// it has no children.
@@ -128,8 +129,8 @@ func (r *Record) steps() uint64 {
 	return uint64(r.Version) + 1
 }
 
-// same reports whether r and s are versions of the same write. Their contents can differ if one was
-// stripped, or relayed by release 0.1.0.
+// same reports whether r and s are copies of the same write. One copy may lack fields, if it was
+// reduced by Record.stripped or passed through a member of release 0.1.0.
 func (r *Record) same(s *Record) bool { return r.Seq == s.Seq && r.Origin == s.Origin }
 
 // clearsPath reports whether r is a client's delete written by release 0.1.0. Such a delete removes

@@ -34,9 +34,10 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	if s.Record != nil && !m.preceded(s.Record) {
 		return Shown{s.Record, s.Record.created(), s.Record.changed()}
 	}
-	// Clients may have seen another owner's record with a later clock, so raise the reported clocks
-	// above it. Also add the number of changes to all the path's records, so that different states
-	// after the same deletion get different clocks.
+	// Another session's record for this path may have been visible with a later clock. Report
+	// higher clocks, so that clients never see the znode's zxids decrease. Also add the number of
+	// changes to all the path's records, so that different states after the same deletion get
+	// different clocks.
 	last, steps := uint64(0), uint64(0)
 	look := func(r *Record) {
 		steps += r.steps()
@@ -45,7 +46,8 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 		case s.Record == nil || r.Outranks(s.Record):
 			last = max(last, r.changed())
 		default:
-			// this record never took precedence, so clients did not see its deletion
+			// r ranks below the visible record, so clients never saw r being deleted. Use the clock
+			// of its last data change, not that of its deletion.
 			last = max(last, r.Changed)
 		}
 	}

@@ -13,8 +13,8 @@ func (r *request) authorizeChunk(op *tiers.Op, name, child string) error {
 	store := tiers.PiecesPath + "/" + name
 	switch {
 	case op.Kind == tiers.OpCreate && child == "" && r.isNew(store+"/"+turnName):
-		// A new store must include its fence znode (turnName). The garbage collector could never
-		// remove a store without one.
+		// The parent znode of a large value's chunks must be created together with its guard child
+		// (turnName). Without that child, the garbage collector could never remove it.
 	case op.Kind == tiers.OpCreate && child != "":
 	case op.Kind == tiers.OpSetData && child == turnName && len(op.Data) == 0:
 	default:

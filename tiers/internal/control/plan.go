@@ -49,7 +49,8 @@ func (r *request) storedPlan() map[string]planEntry {
 // progress. The caller needs permission for each rollout that it adds, modifies, reorders or
 // removes.
 func (r *request) authorizePlan(op *tiers.Op) error {
-	// The new plan is compared with the stored one below, so op must replace exactly that version.
+	// Permissions are checked on the difference between the new and the stored rollout plan, so op
+	// must replace exactly the stored version.
 	z, ok := r.state.Lookup(planPath)
 	if op.Kind != tiers.OpSetData || !ok || !versionMatches(op, &z) || r.repeated("plan", "") {
 		return errOperatorOnly
@@ -60,8 +61,8 @@ func (r *request) authorizePlan(op *tiers.Op) error {
 	if bytes.Equal(op.Data, z.Data) && !r.updatesRollout() {
 		return errOperatorOnly
 	}
-	// Requiring the canonical encoding rules out a duplicate "releases" key, whose entries hosts
-	// would merge into the ones checked here.
+	// Accept only canonical JSON. Otherwise a duplicate "releases" key could carry rollouts that
+	// escape the permission check here but that hosts would still apply.
 	var doc planDocument
 	if json.Unmarshal(op.Data, &doc) != nil {
 		return errMalformedPlan

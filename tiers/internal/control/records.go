@@ -11,8 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// These are the numbers of past configuration releases and rollouts whose records are protected.
-// Any caller may delete older records.
+// These constants set how many of the most recent configuration release and rollout records are
+// protected from deletion. Any caller may delete older records.
 const (
 	retainedReleases = 1000
 	retainedRollouts = 200
@@ -122,8 +122,8 @@ func (r *request) authorizeRollout(op *tiers.Op, name string) error {
 	case op.Kind == tiers.OpCreate && !createsOpen(op):
 		return errOperatorOnly
 	case op.Kind == tiers.OpCreate && r.exists(releasesPath+"/"+name):
-		// Reject the name of an applied release. A rollback of that release would act on the new
-		// rollout instead.
+		// A new rollout must not reuse the name of an applied configuration release, because a
+		// rollback of that release would then act on the rollout instead.
 		return errors.New("a release with this name has already been applied")
 	}
 	return r.requireRolloutUpdate(parseRecord(name, op.Data))

@@ -65,8 +65,9 @@ func (s sender) is(other sender) bool {
 	return s == other || s.subject != "" && s.subject == other.subject
 }
 
-// sharesHost reports whether s may report under a host name that owner has claimed. Applications
-// on one machine share a host name but can have different certificates.
+// sharesHost reports whether the client s may send rollout health reports under a host name that
+// another client, owner, has claimed. Applications on one machine share a host name but can have
+// different certificates.
 func (s sender) sharesHost(owner sender) bool {
 	return s.is(owner) || s.subject != "" && s.address != "" && s.address == owner.address
 }
@@ -123,8 +124,8 @@ func (r *request) requireReporter(from sender, release string) error {
 		// the same permissions as the rollout's author.
 		return r.requireRollout(release)
 	}
-	// Applications of release 0.2.0 report without their login, so read permission is not required
-	// until the cluster has been upgraded.
+	// Applications built with Strata 0.2.0 send health reports without their login credentials, so
+	// read permission is required only from feature level 2 on.
 	if !r.state.Ordered() || r.repeated("reporter", release) {
 		return nil
 	}

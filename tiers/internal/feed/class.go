@@ -81,8 +81,8 @@ func newClasses() classTable {
 // stream uses that ACL.
 func (cs *classTable) of(list []tiers.ACL) *aclClass { return cs.find(list, false) }
 
-// intern is like of but adds a new class to the table, for a znode that the caller is about to
-// count. The caller must hold Feeder.mu.
+// intern returns the aclClass for an ACL. Unlike classTable.of, it adds a new class to the table,
+// so the caller must then count a znode in it. The caller must hold Feeder.mu.
 func (cs *classTable) intern(list []tiers.ACL) *aclClass { return cs.find(list, true) }
 
 func (cs *classTable) find(list []tiers.ACL, keep bool) *aclClass {

@@ -296,7 +296,7 @@ func (f *Feeder) collectChanges(m Moment) (known bool) {
 	return known
 }
 
-// has reports whether path is already in f.found.
+// has reports whether a change to path has already been collected in f.found.
 func (f *Feeder) has(path string) bool {
 	if len(f.found) < few {
 		return slices.ContainsFunc(f.found, func(c tiers.Change) bool { return c.Path == path })

@@ -16,7 +16,8 @@ const (
 	// digestShare is the approximate number of znodes per bucket of a digest, the list of checksums
 	// with which a reader's cache is compared.
 	digestShare = 16
-	// sharedBytes limits the size of the batches that an image caches for new readers.
+	// sharedBytes limits the memory, per subtree listing (image), for batches that are cached so
+	// that new readers can share them.
 	sharedBytes = 32 << 20
 )
 
@@ -87,7 +88,8 @@ func (im *image) paths(lo, hi int) []stalePath {
 	return paths
 }
 
-// cacheChunk caches the batches of a chunk for other readers, if the image's budget allows.
+// cacheChunk caches the batches for one chunk of a subtree so that other new readers can reuse
+// them, unless that would exceed sharedBytes.
 func (im *image) cacheChunk(piece int, bs []*tiers.Batch) {
 	size := 0
 	for _, b := range bs {

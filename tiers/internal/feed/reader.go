@@ -16,9 +16,9 @@ const (
 	// changed, they are read ahead in chunks, and only those that change again are read under the
 	// lock.
 	maxSyncZnodes = 1024
-	// maxHeldZnodes is the initial limit on znodes that are read ahead and buffered. Beyond the
-	// limit they are sent as incomplete batches and the limit is quadrupled, so that even a slow
-	// reader eventually catches up.
+	// maxHeldZnodes is the initial limit on changed znodes that are buffered while a client catches
+	// up. Beyond it, they are sent early in batches not marked Complete, and the limit is
+	// quadrupled, so that even a slow client eventually catches up.
 	maxHeldZnodes = 1 << 15
 	// catchUpTimeout is how long a feed waits for this member to reach the reader's position if the
 	// member is behind.
@@ -274,7 +274,8 @@ func (r *reader) filterVisible(
 // scanHistory marks the paths that have changed since the reader's position as still to be sent.
 func (r *reader) scanHistory() { r.f.tree.View(func(m Moment) { r.scan(m.History()) }) }
 
-// scan is like scanHistory for a caller that already has a view of the tree.
+// scan marks the paths that have changed since the reader's position as still to be sent. Unlike
+// scanHistory, it requires the caller to hold a view of the tree.
 func (r *reader) scan(h *History) {
 	r.missed = !h.since(r.at, func(path string, was *access.List) {
 		if tiers.AtOrBelow(path, r.s.path) {
@@ -345,7 +346,8 @@ func (r *reader) readAhead(context.Context) error {
 	return nil
 }
 
-// dropOutdated discards the read-ahead states of paths that have changed again.
+// dropOutdated discards the buffered, unsent states of znodes that have changed again since they
+// were read.
 func (r *reader) dropOutdated() {
 	r.held = slices.DeleteFunc(r.held, func(c tiers.Change) bool {
 		_, again := r.dirty[c.Path]

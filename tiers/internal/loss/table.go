@@ -15,9 +15,9 @@ const (
 	// are evicted first.
 	MaxEntries = 1 << 15
 	maxBytes   = 16 << 20
-	// window is how much older than its most recently expired sibling an expired znode may be
-	// before it is forgotten. It exceeds the time for which service discovery keeps using expired
-	// instances while others are live.
+	// window limits how long an expired ephemeral znode is remembered: it is forgotten when a
+	// sibling expires more than this much later. The value exceeds the time for which service
+	// discovery keeps using expired instances while others are live.
 	window = 11 * time.Minute
 )
 

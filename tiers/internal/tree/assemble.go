@@ -156,7 +156,8 @@ func (l *loader) finish() error {
 		kids.names.rehash(0)
 		z := l.znode(path)
 		if z == nil || z.kind == ephemeral || z.kids == nil {
-			return fmt.Errorf("%w: %q has children but is missing or cannot have any",
+			return fmt.Errorf(
+				"%w: parent znode %q is missing from the snapshot or cannot have children",
 				ErrCorrupt, path)
 		}
 		if path != "/" {

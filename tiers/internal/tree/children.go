@@ -60,7 +60,8 @@ func (c *children) add(name string, bytes int64) {
 	switch {
 	case c.last == nil:
 	case len(c.added) > len(c.last)/2+16:
-		// rarely listed, so sort from scratch next time
+		// Many children were added since the last listing. Stop tracking additions, and sort all
+		// names from scratch at the next listing.
 		c.last, c.added, c.removed = nil, nil, false
 	default:
 		c.added = append(c.added, name)

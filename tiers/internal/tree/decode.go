@@ -11,7 +11,8 @@ import (
 type decodedZnode struct {
 	path  string
 	state packed // nil if the record is invalid
-	// The following fields are computed while the path is still in the CPU cache.
+	// The following fields are precomputed during decoding, while the path is still in the CPU
+	// cache.
 	hash, mark uint32 // hashes of path for the znode table
 	slash      int    // index of the last slash in path
 	name       uint32 // hash of the base name for the parent's child set

@@ -64,7 +64,8 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	case len(s.owned) <= maxEphemeralsPerEnd:
 		c.deleteEphemerals(slices.Sorted(maps.Keys(s.owned)), z)
 	case all || c.level == FirstLevel:
-		// Skip sorting, which would take a third of the time.
+		// Delete this many ephemeral znodes unsorted, because sorting their paths would take a
+		// third of the total time.
 		c.deleteEphemerals(slices.Collect(maps.Keys(s.owned)), z)
 	default:
 		c.sessions.leftovers[id] = s.owned

@@ -73,8 +73,8 @@ const (
 	headerSize   = 5
 )
 
-// These are the possible field counts of an encoded entry. An entry has all fields up to Expire,
-// and any further ones up to the last that is set.
+// These are the possible field counts of an encoded log entry. The encoding always has the fields
+// of Entry up to Expire, and omits any unset trailing fields after that.
 const (
 	minFields = 6 + iota
 	reapField
@@ -252,8 +252,9 @@ func (d *EntryDecoder) Release(e *Entry) {
 	d.txns, d.ops = recycle(d.txns, txns), recycle(d.ops, ops)
 }
 
-// recycle returns a zeroed slice for decoding the next entry, reusing s if it is large enough. The
-// count is how many elements the previous entry needed, and is capped at maxRetainedCap.
+// recycle returns a zeroed slice for decoding the next log entry, reusing s if it is large enough.
+// used is the number of elements that the previous entry needed. The slice never grows beyond
+// maxRetainedCap.
 func recycle[T any](s []T, used int) []T {
 	if used = min(used, maxRetainedCap); used > len(s) {
 		return make([]T, min(2*used, maxRetainedCap))

@@ -8,11 +8,13 @@ import (
 // These constants decide which previous versions of znodes are evicted when memory is short. All
 // members must evict the same ones, so changing a constant requires a new feature level.
 const (
-	// deletedShare: deleted paths are evicted first while they use more than 1/deletedShare of
-	// the history budget. The reserve keeps deletions reversible when live paths fill the rest.
+	// deletedShare reserves 1/deletedShare of the version history memory budget for deleted znodes,
+	// so that deletions can still be undone when existing znodes fill the rest. Above that share,
+	// versions of deleted znodes are evicted first.
 	deletedShare = 8
-	// pathShare: a path that uses more than 1/pathShare of the budget is evicted before any
-	// subtree, so one frequently written znode cannot displace a directory of documents.
+	// pathShare keeps one frequently written znode from displacing the version histories of a whole
+	// directory. A path that uses more than 1/pathShare of the history memory budget loses versions
+	// before any subtree does.
 	pathShare = 16
 	// maxUsageDepth is the number of directory levels that a usageTree distinguishes.
 	maxUsageDepth = 8
@@ -77,7 +79,8 @@ func (u usageTree) insert(w *weight) {
 	heap.Push(&dir.entries, w)
 }
 
-// resize sets the size of w and updates its directories. A size of zero removes w.
+// resize sets the memory size recorded for one path's version history, and updates the totals of
+// its ancestor directories. A size of zero removes the path.
 func (u usageTree) resize(w *weight, bytes int64) {
 	delta := bytes - w.bytes
 	for w.bytes = bytes; w.path != ""; {

@@ -11,7 +11,8 @@ const (
 	prefetchThreshold = 1 << 10
 	// MaxPrefetch is the maximum number of paths in one call of Prefetch.
 	MaxPrefetch = MaxRun
-	// minPrefetch is the number of paths from which overlapping the cache misses pays off.
+	// minPrefetch is the smallest number of paths for which prefetching znodes into the CPU cache
+	// is worthwhile.
 	minPrefetch = 4
 )
 

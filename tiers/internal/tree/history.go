@@ -55,7 +55,8 @@ func (s *historyStore) setRules(h *History) {
 		}
 		return strings.Compare(a.Prefix, b.Prefix)
 	})
-	// A rule that disables history is needed only below a rule that enables it.
+	// Drop each rule that disables version history unless it overrides an ancestor's rule that
+	// enables it.
 	for i := len(s.rules) - 1; i >= 0; i-- {
 		if s.rules[i].Versions == 0 && ruleIn(s.rules[i+1:], s.rules[i].Prefix) == nil {
 			s.rules = slices.Delete(s.rules, i, i+1)

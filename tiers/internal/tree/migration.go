@@ -37,8 +37,9 @@ func (b *Builder) Put(path string, z *migration.Znode) {
 // Remove implements migration.Builder.
 func (b *Builder) Remove(path string) { b.t.znodes.remove(path) }
 
-// Tree returns the initial state of cluster c, which is usable only for taking a snapshot.
-// Members are numbered from 1 in the order of c.Members. The sessions have no host yet.
+// Tree returns the initial state of the imported cluster c. The result is usable only for taking a
+// snapshot. Members are numbered from 1 in the order of c.Members, and the imported sessions are
+// not attached to any member yet.
 func (b *Builder) Tree(c *migration.Cluster, live migration.Sessions, settings []byte) *Tree {
 	t := b.t
 	t.zxid, t.at, t.key = c.Zxid, c.Time.UnixMilli(), c.Key
@@ -108,8 +109,8 @@ func Export(t *Tree) *migration.Export {
 	return x
 }
 
-// overflowed reports whether the znode's sequence counter is negative. Only an import, and so only
-// Level2, can produce such a counter.
+// overflowed reports whether the znode's counter for sequential children has wrapped around to a
+// negative value. Such counters occur only in imported data, which requires feature level 2.
 func (p packed) overflowed() bool {
 	var z state
 	p.unpack(&z)

@@ -246,7 +246,8 @@ func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 		t.members[n] = m
 		last = max(last, n)
 	}
-	// Register a placeholder member, so that new member numbers start after the gap.
+	// Register a placeholder member with a high number, so that new members never reuse a number
+	// that was assigned after the state was saved.
 	if n := l.member(last); n > last {
 		t.members[n] = Member{Rank: RankRemoved}
 	}

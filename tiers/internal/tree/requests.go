@@ -9,8 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// maxSealedEpochs applies when a write that is identified only by its ZooKeeper xid is blocked. It
-// is the maximum number of the session's connections on which the write is blocked.
+// maxSealedEpochs limits the cost of permanently rejecting (sealing) a write that is known only by
+// its ZooKeeper xid. The xid is sealed separately for each of the session's connections, and for at
+// most this many.
 const maxSealedEpochs = 8
 
 // requestSearch is the result of searching the recent transaction outcomes for a request ID.
@@ -19,7 +20,7 @@ type requestSearch struct {
 	match     *outcome // the latest record of the request, or nil
 	ambiguous bool     // the request may refer to more than one write
 	covered   bool     // an earlier write's outcome is retained, so this one's was not evicted
-	// ids are the IDs under which the write may still arrive.
+	// ids lists the request IDs that the write could have if it is still in flight.
 	ids []tiers.RequestID
 }
 
@@ -95,7 +96,8 @@ func (w *writes) searchXid(
 	for _, o := range history {
 		epoch, n, qualified := requestid.Split(o.request)
 		if o.fenced() {
-			// a rejected write with a per-connection ID may have been retried
+			// This write was rejected for arriving late. That is final only if its request ID is a
+			// plain xid; with a per-connection ID, it may have been retried on another connection.
 			if n == xid && !qualified {
 				rejected = o
 			}
@@ -114,14 +116,15 @@ func (w *writes) searchXid(
 	}
 	switch {
 	case s.match != nil:
-		// If the xid was blocked but the matching write was not, the block was meant for another
-		// write with the same xid, so the result is ambiguous.
+		// An earlier lookup may have barred this xid from being applied. If that did not cover the
+		// write found here, two writes share the xid, so the result is ambiguous.
 		sealedOther := w.sealed(sealKey{Session: session, Request: xid}) &&
 			!w.sealed(sealKey{Session: session, Request: s.match.request})
 		s.ambiguous = restarted || s.match.before(sent) || sealedOther
 	case restarted:
-		// If the current connection has yet to reach this xid, blocking the xid could reject an
-		// unrelated future write. Report the result as ambiguous instead.
+		// The client restarted its xid numbering when it reconnected. If it has yet to reach this
+		// xid again, barring the xid could reject an unrelated future write, so report the outcome
+		// as ambiguous instead.
 		s.ambiguous = !ended && lastXid < xid
 	default:
 		s.match = rejected
@@ -147,8 +150,9 @@ func (w *writes) xidHistory(session tiers.SessionID) (history []*outcome) {
 // connection and its most recent ones.
 func possibleIDs(history []*outcome, xid tiers.RequestID) []tiers.RequestID {
 	var epochs []requestid.Epoch
-	// Include the first connection (epoch 0), unless the session began with plain xids, which name
-	// no connection.
+	// The write may have been sent on the session's first connection (epoch 0). Include that
+	// connection, unless the session's oldest recorded request ID is a plain xid, which names no
+	// connection.
 	if len(history) == 0 || !requestid.IsXid(history[0].request) {
 		epochs = append(epochs, 0)
 	}
@@ -169,9 +173,9 @@ func possibleIDs(history []*outcome, xid tiers.RequestID) []tiers.RequestID {
 // false for the zero time.
 func (o *outcome) before(t time.Time) bool { return !t.IsZero() && o.at < t.UnixMilli() }
 
-// fenced reports whether the write was rejected for arriving late, after it was blocked or its
-// session had moved. Its position among the outcomes then does not reflect the order in which the
-// client sent it.
+// fenced reports whether the write was rejected for arriving late: after an outcome lookup had
+// reported it as never applied, or after its session had moved. Its position among the recorded
+// outcomes then does not reflect the order in which the client sent it.
 func (o *outcome) fenced() bool {
 	err := outcomeErrors[o.code]
 	return errors.Is(err, tiers.ErrSealed) || errors.Is(err, tiers.ErrSessionMoved)

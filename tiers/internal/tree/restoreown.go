@@ -12,8 +12,9 @@ const (
 	// stagedValuesRoot has one child per configuration rollout in progress, which holds the
 	// rollout's new values; see coord/internal/stage.
 	stagedValuesRoot = tiers.OwnPath + "/staged"
-	// chunkFence names the fence znode among the chunks of a large value. The garbage collector
-	// deletes chunks only if its version is unchanged; see coord/data/large.
+	// chunkFence is the name of a guard znode stored next to the chunks of a large value. The
+	// garbage collector deletes chunks only if the guard's version is unchanged; see
+	// coord/data/large.
 	chunkFence = "turn"
 )
 
@@ -48,14 +49,16 @@ func (c *content) inheritChunks(old *content) {
 		case to == nil:
 			p, _ := old.znodes.get(path)
 			c.put(path, p)
-		// Keep the higher sequence counter, so that no name is reused.
+		// The znode exists in both the backup and the running tree. Keep the higher counter for
+		// sequential children, so that no child name is reused.
 		case to.creates < from.creates:
 			to.creates = from.creates
 			c.set(path, to)
 		}
 	}
-	// The backup may reference chunks that the collector has already decided to delete. Marking
-	// each fence as modified raises its version (see state.supersede), which fails those deletions.
+	// The backup may reference chunks of large values that the garbage collector has already
+	// decided to delete. Those deletions are conditional on the version of a guard znode
+	// (chunkFence), so mark each guard as modified to make them fail; see state.supersede.
 	for store := range c.lists[tiers.PiecesPath].all() {
 		path := tiers.PiecesPath + "/" + store + "/" + chunkFence
 		if fence := c.znode(path); fence != nil {

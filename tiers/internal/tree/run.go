@@ -93,7 +93,8 @@ func mayTriggerWatch(hub *watch.Hub, op *tiers.Op) bool {
 	case tiers.OpSetData:
 		return hub.Covers(op.Path)
 	case tiers.OpCreate, tiers.OpDelete:
-		// The name of a sequential znode is not known yet.
+		// Assume that a sequential create triggers a watch, because its final path is not known
+		// yet.
 		return op.Mode.IsSequential() || !hasParent(op.Path) || hub.Covers(op.Path) ||
 			hub.Covers(tiers.ParentPath(op.Path))
 	default:

@@ -122,7 +122,8 @@ func magicOf(l Level) []byte {
 	return magic
 }
 
-// encodeHead encodes the head record and the small tables, which are not copy-on-write.
+// encodeHead encodes the snapshot's header record and small tables, such as the member list. They
+// are not copy-on-write, so they must be encoded when the snapshot is taken.
 func (s *Snapshot) encodeHead(c *content) {
 	b := appendUint(appendArray(nil, recordFields[recordHead]), recordHead)
 	b = appendBytes(appendInt(appendInt(b, int64(c.zxid)), c.at), c.key)
@@ -273,7 +274,8 @@ func (s *Snapshot) writePasts(c *chunker) {
 	c.flush(0)
 }
 
-// appendOrigin appends the member, the incarnation and the number of a txn.
+// appendOrigin appends the encoded ID of a transaction: the member that submitted it, that member's
+// incarnation, and the transaction's number n.
 func appendOrigin(b []byte, from Origin, n uint64) []byte {
 	return appendUint(appendUint(appendUint(b, uint64(from.Member)), uint64(from.Incarnation)), n)
 }

@@ -87,8 +87,8 @@ func (r *reader) identities() []tiers.Identity {
 	return who
 }
 
-// opFields is the number of fields in an encoded op. An op with AsOf set has one more, which never
-// occurs at FirstLevel.
+// opFields is the number of fields in an encoded op. An op that sets Op.AsOf has one more field,
+// which is never used at feature level 0.
 const opFields = 8
 
 func appendOp(b []byte, o *tiers.Op) []byte {

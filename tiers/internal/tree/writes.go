@@ -110,9 +110,9 @@ func (w *writes) advance(from Origin, n uint64, bugs bugInjector) error {
 	return nil
 }
 
-// endStart handles the restart of a member. It records the last transaction number of the previous
-// incarnation. No later ones can be applied, so it also drops their individual blocks (see
-// Tree.Seal).
+// endStart handles the restart of a member by recording the last transaction number of its previous
+// incarnation. That rules out all later transactions of the incarnation, so their entries in the
+// set of transactions to reject (see Tree.Seal) are dropped.
 func (w *writes) endStart(member uint32, p position) {
 	if p.incarnation == 0 {
 		return
@@ -154,8 +154,9 @@ func (w *writes) last(from Origin) (last uint64, state startState) {
 			return old.number, startOver
 		}
 	}
-	// The incarnation has no record, so either it applied no transactions or its record was
-	// evicted. Assume the former only if no record from that time has been evicted.
+	// Nothing is recorded about this run (incarnation) of the member: either none of its
+	// transactions were applied, or its record was evicted. Assume the former only if no record
+	// from that time has been evicted.
 	if len(olds) > 0 && from.Incarnation > olds[0].incarnation ||
 		len(olds) < startsKept && w.outcomes.whole {
 		return 0, startOver
@@ -211,8 +212,9 @@ func (w *writes) outcome(id tiers.WriteID) tiers.Outcome {
 	return x
 }
 
-// seal blocks transactions so that they are never applied. When the limit is reached, it first
-// drops the blocks for ended sessions, whose transactions are rejected anyway.
+// seal adds transactions to the set of those that must be rejected if they still arrive. When the
+// set is full, it first drops the entries of ended sessions, whose transactions are rejected
+// anyway.
 func (w *writes) seal(ss []Sealing, ended *endedSet) {
 	if len(w.seals)+len(ss) > sealsKept {
 		for s := range w.seals {

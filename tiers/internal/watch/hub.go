@@ -232,7 +232,8 @@ func (h *Hub) set(x *watch, to scopes) {
 	x.owner.watches += more
 	was, is := x.has&recursive != 0, to&recursive != 0
 	x.has = to
-	// a path without a leading slash has no descendants
+	// Update the index of recursive watches. It omits paths without a leading slash, which have no
+	// descendants.
 	if p := x.at; was != is && strings.HasPrefix(p.path, "/") {
 		if p.setRecursive(x, is); p.recursive == 0 {
 			h.roots.Remove(p.path)
@@ -242,14 +243,16 @@ func (h *Hub) set(x *watch, to scopes) {
 	}
 }
 
-// clear removes x from the list of its watched path. The caller must hold h.mu.
+// clear removes the watch x from the watches on its path, and forgets the path if none remain. The
+// caller must hold h.mu.
 func (h *Hub) clear(x *watch) {
 	if x.at.remove(x); len(x.at.watches) == 0 {
 		delete(h.byPath, x.at.path)
 	}
 }
 
-// disown removes x from the list of its watcher. The caller must hold h.mu.
+// disown removes the watch x from its watcher's list, and forgets the watcher if it has no other
+// watches. The caller must hold h.mu.
 func (h *Hub) disown(x *watch) {
 	if x.owner.remove(x); x.owner.n == 0 {
 		delete(h.owners, x.owner.watcher)

@@ -37,7 +37,8 @@ type owner struct {
 	byPath    map[string]*watch // nil until there are mapThreshold paths
 }
 
-// find returns the owner's watch on path, or nil if there is none. o may be nil.
+// find returns the watch that this watcher has on path, or nil if there is none. The receiver may
+// be nil.
 func (o *owner) find(path string) *watch {
 	if o == nil {
 		return nil
@@ -53,7 +54,7 @@ func (o *owner) find(path string) *watch {
 	return nil
 }
 
-// add creates a watch on p, on which o must not have one yet.
+// add creates a watch for this watcher on the path p. The watcher must not have one there yet.
 func (o *owner) add(p *watchedPath) *watch {
 	x := &o.one
 	if x.at != nil {
@@ -101,7 +102,8 @@ func (p *watchedPath) remove(x *watch) {
 	p.watches = p.watches[:len(p.watches)-1]
 }
 
-// setRecursive moves x into or out of the recursive prefix of p.watches.
+// setRecursive moves the watch x into or out of the front section of p.watches, which holds the
+// path's recursive watches.
 func (p *watchedPath) setRecursive(x *watch, recursive bool) {
 	if recursive {
 		p.swap(x.index, p.recursive)

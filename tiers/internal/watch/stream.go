@@ -24,12 +24,14 @@ type Stream interface {
 	// given zxid, proves outdated. That function tells the persistent watchers that exist now to
 	// read again. It neither blocks nor calls watchers itself.
 	Invalidator(root string, since tiers.Zxid) func()
-	// Offline reports whether the connection has been down for longer than a normal failover.
+	// Offline reports whether the agent has been disconnected from the cluster for longer than a
+	// normal failover takes.
 	Offline() bool
 	// Cancel abandons the pending read p. If there is no connection, p fails with
 	// tiers.ErrUnavailable.
 	Cancel(p *tiers.Pending)
-	// Paths returns the watched paths of all watchers for which Ordered is true.
+	// Paths returns the paths watched by watchers that must receive each event before a read can
+	// return the change; see Ordered.
 	Paths() []string
 	// EachData is like [Hub.EachData].
 	EachData(f func(w tiers.Watcher, path string))
