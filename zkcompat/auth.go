@@ -63,7 +63,8 @@ func (c *Config) satisfiesEnforceAuth(caller []tiers.Identity) bool {
 // login handles a connection's authentication requests. The resulting identities are stored in
 // output.caller.
 type login struct {
-	// exchange is nil until the client's first SASL token. A pointer keeps idle connections small.
+	// exchange is the state of the SASL authentication, or nil until the client's first SASL token.
+	// It is a pointer to keep idle connections small.
 	exchange *SASLExchange
 }
 

@@ -316,12 +316,14 @@ func (c *conn) complete(s *slot, r tiers.Receipt, err error) {
 	why := s.refuseLarge(r.View.Data, err)
 	alive := c.out.fill(s, func() { s.receipt, s.err, s.fatal = r, why, isSessionMoved(why) })
 	if !alive && s.arm.scope != 0 {
-		// The read set a watch after the connection's watches were removed, so remove them again.
+		// The connection closed while this read was in flight, so the read may have set a watch
+		// after the connection's watches were removed. Remove them again to avoid a leak.
 		c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)
 	}
 }
 
-// reply queues a reply with the given code for a request that does not involve a tier.
+// reply queues a reply with the given result code for a request that the server answers itself,
+// without accessing the znode tree.
 func (c *conn) reply(s *slot, code jute.Code) error {
 	if !c.open(s) {
 		return errGone

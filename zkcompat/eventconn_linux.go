@@ -93,8 +93,9 @@ func (e *eventConn) park(missed bool) bool {
 		}
 	}
 	e.parked.Store(true)
-	// From here on, another goroutine may take over the connection. One that wants to close it sets
-	// the reason before it tries, so either it takes over or the check below sees the reason.
+	// Now that the connection is marked idle, another goroutine may take it over. A goroutine that
+	// wants to close it records the reason first, so no close is missed: either that goroutine
+	// takes over, or the check below sees the reason.
 	if missed && e.loop.rearm(e.fd) != nil || e.late.Load() || ending() != nil {
 		return !e.parked.CompareAndSwap(true, false)
 	}
@@ -420,7 +421,7 @@ func (e *eventConn) postpone(f func() error) error {
 }
 
 // handshake handles the connection's first frame and returns the remaining input. TLS connections
-// and four-letter words are passed to a stream.
+// and four-letter words leave the event loop and get a dedicated goroutine.
 func (e *eventConn) handshake(b []byte, wait bool) (rest []byte, waits bool, err error) {
 	c := e.conn
 	tls := len(b) > 0 && b[0] == handshakeByte && c.srv.cfg.TLS != nil && c.srv.cfg.TLS.Unify

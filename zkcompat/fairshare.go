@@ -62,8 +62,8 @@ func (p *fairShare) markActive(c *conn) {
 }
 
 // release stops counting a closed connection as active, so that the others may have more requests
-// in flight. Connections that sent few requests stay counted until their period ends, because they
-// stand for short-lived clients that are likely to return.
+// in flight. A connection that sent few requests stays counted until its activity ages out (see
+// activityPeriod), because such short-lived clients are likely to reconnect.
 func (p *fairShare) release(c *conn, requests uint64) {
 	if requests < minShare {
 		return

@@ -64,8 +64,9 @@ func (s *stream) handshake() (reader bool, err error) {
 	if werr == nil {
 		werr = s.nc.SetDeadline(time.Time{})
 	}
-	// A goroutine that closes the connection sets the reason before it wakes the reader. Checking
-	// the reason here therefore catches a wake-up that clearing the deadline has undone.
+	// Check again whether the connection must close. Another goroutine requests that by recording a
+	// reason and then expiring the read deadline, and clearing the deadline above may have undone
+	// the second step.
 	if werr == nil {
 		werr = c.closeReason()
 	}
@@ -120,7 +121,8 @@ func (c *conn) establishSession(q *jute.ConnectRequest, wait bool) (*tiers.Lease
 		return nil, err
 	}
 	ctx := migration.WithZooKeeperClient(c.srv.ctx)
-	// A deadline is needed only to resume a session or to catch up with the client.
+	// Set a timeout only if the handshake may have to wait: to resume a session, or for this server
+	// to apply the last zxid that the client has seen.
 	if q.SessionID != 0 || q.LastZxidSeen > int64(c.srv.cfg.Applied()) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, c.since.Add(c.srv.cfg.HandshakeTimeout))

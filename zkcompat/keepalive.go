@@ -19,8 +19,9 @@ import (
 type attachment struct {
 	tiers.Lease
 	xids requestid.Sequence // owned by the reader
-	// waited is set when the reader blocks for a reason other than client input, and cleared by the
-	// next evidence that the client is alive.
+	// waited is set when the server pauses reading from the client, for example for a rate limit.
+	// Requests read afterwards may be old, so they do not renew the session until TCP activity
+	// shows that the client is alive, which clears the flag.
 	waited atomic.Bool
 	heard  atomic.Uint32 // the last result of tcpActivity
 	shown  atomic.Int64  // the highest zxid sent to the client
@@ -30,8 +31,8 @@ type attachment struct {
 	guard atomic.Pointer[leaseGuard]
 }
 
-// touch renews the session when a request is read. Of the requests that arrive together, normally
-// only the first does so, which the caller marks with the arrived argument.
+// touch renews the session when a request is read. If several requests arrive together, normally
+// only the first renews it; the arrived argument is true for that one.
 func (l *attachment) touch(c *conn, arrived bool) {
 	if l.waited.Load() {
 		if !l.clientAlive(c) {
@@ -66,11 +67,12 @@ func tcpActivity(c *conn) (bytes uint32, open bool) {
 }
 
 const (
-	// livenessChecks is how many times per session timeout the server checks that a delayed client
-	// is alive. A session can therefore outlive its client by an extra tenth of its timeout.
+	// livenessChecks is how many times per session timeout the server checks that a client is alive
+	// while it delays that client's requests. A session can therefore outlive its client by an
+	// extra tenth of its timeout.
 	livenessChecks = 10
-	// checksPerPing is how many times the server checks that a delayed client is alive for each
-	// keepalive ping reply that it sends to that client.
+	// checksPerPing spaces out the keepalives to a client whose requests are delayed: the server
+	// sends one ping reply per this many liveness checks.
 	checksPerPing = 3
 )
 
@@ -98,8 +100,9 @@ func startKeepalive(c *conn) (stop func()) {
 		if l.clientAlive(c) {
 			c.srv.cfg.Sessions.Touch(l.ID)
 		}
-		// Ping a client that owns ephemeral znodes at every check. Its TCP acknowledgements renew
-		// the session, and it must send one before leaseGuard stops all output to it.
+		// Send a keepalive at every liveness check if the client owns ephemeral znodes. Its TCP
+		// acknowledgements renew the session, and one must arrive before the session is so close to
+		// expiry that the server stops sending to it (see leaseGuard).
 		if n++; n%checksPerPing == 0 || !l.guard.Load().deadline().IsZero() {
 			c.out.queueKeepalive()
 		}

@@ -30,8 +30,9 @@ type leaseGuard struct {
 
 	mu      sync.Mutex // guards the fields below; never held together with output.mu
 	tracker lease.Tracker
-	// readOnly is set from a read-only handshake until a quorum confirms the session. Such a client
-	// knows that its session is unconfirmed, so output to it is not withheld.
+	// readOnly is true if the client connected in read-only mode and no quorum has confirmed its
+	// session since. Such a client knows that its session may have expired, so the server keeps
+	// sending to it.
 	readOnly bool
 	stopped  bool
 	timer    *time.Timer
@@ -118,7 +119,8 @@ func (g *leaseGuard) hold() bool {
 		g.holding.Store(false)
 		return false
 	}
-	// A client that accepts read-only mode keeps reading in that mode until it is disconnected.
+	// Withhold output until a quorum renews the session, except from a client in read-only mode,
+	// which may keep reading until it is disconnected.
 	held := !c.restricted()
 	if g.holding.Store(held); held {
 		c.out.release() // release before starting the timer, which cannot restart a claimed output
@@ -156,8 +158,9 @@ func (g *leaseGuard) poll() {
 	}
 }
 
-// check reports whether a late lease renewal is still awaited, or the lease has run out. In the
-// first case, it schedules the next check.
+// check reports whether the session is still waiting for an overdue renewal by a quorum, or has run
+// out of time, so that its connection must close. While it is waiting, check schedules another
+// check.
 func (g *leaseGuard) check() (waiting, lapsed bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -168,9 +171,9 @@ func (g *leaseGuard) check() (waiting, lapsed bool) {
 	if sufficient {
 		return false, false
 	}
-	// The connection normally closes a safety margin before the deadline. If the lease became
-	// overdue only within that margin, because the client was idle, allow the renewal until the
-	// deadline itself.
+	// The connection normally closes a safety margin before the session could expire. If the
+	// renewal became overdue only within that margin, because the client was idle, wait for it
+	// until the session's deadline itself.
 	if early := cutoff.Add(-lease.Margin(g.session.Timeout)); g.overdue.Before(early) {
 		cutoff = early
 	}

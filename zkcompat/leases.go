@@ -109,9 +109,9 @@ func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.
 		g.readOnly = true // g is not shared yet
 		return nil
 	case refusedFor > a.Timeout:
-		// The client has been refused for a whole session timeout, so expire its session. It can
-		// then open a new one for the routes that need no quorum. If a quorum exists elsewhere, it
-		// has expired this session by now.
+		// For a whole session timeout, the client has been unable to resume its session for lack of
+		// a quorum. Expire the session, so that the client can open a new one and use the paths
+		// that need no quorum. If a quorum exists elsewhere, it has expired this session by now.
 		l.table.Close(l.srv.ctx, a.Lease)
 		return tiers.ErrSessionExpired
 	}
@@ -141,8 +141,9 @@ func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Tim
 	}
 }
 
-// trackRefusal records whether an attempt to resume a session was refused because its ownership of
-// ephemeral znodes is unknown. It returns how long that attempt has been refused continuously.
+// trackRefusal records whether an attempt to resume a session was refused because the server cannot
+// tell whether the session owns ephemeral znodes. It returns how long the client's repeated
+// attempts have been refused.
 func (l *leases) trackRefusal(attempt resumeAttempt, refused bool) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

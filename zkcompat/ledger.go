@@ -51,8 +51,9 @@ func openLedger(s *Server) *ledger {
 	return l
 }
 
-// deadline returns a session's lease deadline according to its recorded ownership of ephemeral
-// znodes, given the last zxid that its client has seen. See package lease for the special values.
+// deadline returns the lease deadline with which a session resumes, given the last zxid that its
+// client has seen. The result is zero if the session is known to own no ephemeral znodes,
+// lease.Unconfirmed() if it owns some, and lease.Unknown() otherwise.
 func (l *ledger) deadline(id tiers.SessionID, seen tiers.Zxid) time.Time {
 	if l == nil {
 		return lease.Unknown()
@@ -74,8 +75,9 @@ func (l *ledger) record(c *conn) {
 	if l == nil || a == nil {
 		return
 	}
-	// Read the client's zxid before the lease deadline, so that the deadline reflects every
-	// ephemeral create up to that zxid.
+	// Load the last zxid sent to the client first, and only then check whether its session owns
+	// ephemeral znodes (has a lease deadline). The record then reflects every ephemeral create up
+	// to that zxid.
 	r := ledgerRecord{Session: a.ID, Zxid: tiers.Zxid(a.shown.Load())}
 	deadline := a.guard.Load().deadline()
 	if lease.IsUnknown(deadline) {

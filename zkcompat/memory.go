@@ -61,8 +61,8 @@ func (p *memory) hold(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.add(c, n)
-	// Once the limit is exceeded by an eighth, close connections even if they are not stalled.
-	// Admitted requests alone never use that much.
+	// Once memory use exceeds the limit by an eighth, close connections even if they are not
+	// stalled. Incoming requests alone never cause that much excess.
 	p.evict(-p.limit/8, 0)
 }
 
@@ -103,9 +103,9 @@ func (p *memory) pin(n int) {
 	p.used += n
 }
 
-// accept converts the memory reserved for receiving a request on c into n bytes for a request in
-// flight. If this took two steps, another request could be admitted in between, and a client could
-// be disconnected as a result.
+// accept atomically converts the memory reserved for receiving a request on c into n bytes for a
+// request in flight. Otherwise another request could take the memory in between, and the excess
+// could get a client disconnected.
 func (p *memory) accept(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -124,7 +124,9 @@ func (p *memory) protect(c *conn, n int) {
 	p.used += n
 }
 
-// unprotect releases the bytes that protect set aside, unless accept already has.
+// unprotect releases the memory that was set aside for a request while it waited for the server to
+// have capacity (see protect). It does nothing if that memory already counts as a request in
+// flight.
 func (p *memory) unprotect(c *conn) {
 	if c.stored < 0 {
 		p.mu.Lock()
@@ -191,7 +193,8 @@ func (p *memory) close(a *account) {
 	a.held, a.closed = 0, true
 }
 
-// append puts a at the end of the list. Callers hold mu.
+// append puts a connection's memory account at the end of the eviction list, which makes that
+// connection the last to be closed when memory runs out. Callers hold mu.
 func (p *memory) append(a *account) {
 	if a.prev = p.last; a.prev != nil {
 		a.prev.next = a
@@ -201,7 +204,8 @@ func (p *memory) append(a *account) {
 	p.last = a
 }
 
-// unlink removes a from the list if it is there. Callers hold mu.
+// unlink removes a connection's memory account from the eviction list, if it is there. Callers hold
+// mu.
 func (p *memory) unlink(a *account) {
 	switch {
 	case a.prev != nil:

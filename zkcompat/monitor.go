@@ -63,8 +63,8 @@ func (o *console) monitor() (fs Fields) {
 	fs.add("uptime", i.uptime())
 	fs.add("outstanding_tls_handshake", o.srv.totals.handshakes.Load())
 	fs.add("fsync_threshold_exceed_count", 0) // Strata has no fsync warning threshold
-	// These counters are always zero, because members never connect to each other through this
-	// listener.
+	// ZooKeeper's counters of server-to-server connections without mutual TLS are always zero,
+	// because members never connect to each other through this listener.
 	fs.add("non_mtls_remote_conn_count", 0)
 	fs.add("non_mtls_local_conn_count", 0)
 	if i.Mode == "leader" && !i.ReadOnly {

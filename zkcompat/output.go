@@ -71,12 +71,15 @@ type output struct {
 	pending       int16            // the number of slots without a result
 	charged       int32            // the part of cost that is charged to srv.memory
 	caller        []tiers.Identity // the client's credentials; copied on write
-	// cachedACL identifies the last long ACL that mayRead checked against caller, or is nil.
+	// cachedACL identifies the last long ACL that was checked against the client's credentials, so
+	// that further watch events with the same ACL skip the check. It may be nil.
 	cachedACL *tiers.ACL
 	known     tiers.Zxid // the highest zxid in any result or event on this connection
 	dead      error      // the reason why the output was closed, or nil while it is open
 	metrics   metrics
-	// replay is nil until the client adds a recursive watch. Only the reader sets it.
+	// replay generates the child events that CuratorCache needs on eventually consistent paths; see
+	// childReplay. It is nil until the client adds a recursive watch. Only the connection's reader
+	// sets it.
 	replay *childReplay
 }
 
@@ -126,8 +129,9 @@ func (o *output) open(s *slot) bool {
 	return true
 }
 
-// charge reports significant changes in the size of the connection's queued requests to the
-// server's memory limit. The argument is true for a newly received request. Callers hold mu.
+// charge updates how much the connection's queued requests count toward the server's memory limit.
+// It skips small changes to avoid lock contention. The argument is true for a newly received
+// request. Callers hold mu.
 func (o *output) charge(arrived bool) {
 	over, charged := o.cost-freeBytes, int(o.charged)
 	if over <= charged && (charged == 0 || over >= charged-2*freeBytes) {
@@ -240,8 +244,9 @@ func (o *output) notify(ev tiers.Event) (overflow bool) {
 	}
 	e := event{Event: ev}
 	e.after, e.strict = o.replyBarrier(&ev)
-	// A recursive watch can span several tiers. Strict ordering is needed only if this event's zxid
-	// is not from the replicated tree.
+	// A recursive watch can cover paths in several tiers, whose zxids are not comparable. An event
+	// must wait for the reply that set its watch regardless of zxids only if the event's zxid is
+	// not from the Raft-replicated tree.
 	e.strict = e.strict && (o.conn == nil || !o.conn.srv.cfg.Tier.Contract(ev.Path).ReplicatedZxids)
 	o.events = append(o.events, e)
 	o.bytes += eventOverhead + len(ev.Path)

@@ -129,7 +129,8 @@ func (o *output) yieldToWriters() {
 	o.scheduleWriter()
 }
 
-// letSend is like yieldToWriters, for callers that do not hold mu.
+// letSend lets the writer goroutines send the connection's output, because its reader is about to
+// block. Unlike yieldToWriters, it acquires mu itself.
 func (o *output) letSend() {
 	o.mu.Lock()
 	o.yieldToWriters()

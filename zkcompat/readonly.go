@@ -15,8 +15,9 @@ var errMinority = errors.New(
 	"this member has no quorum, and the client does not accept read-only mode",
 )
 
-// attach resumes an existing session. Moving a registered session normally needs a quorum, but in
-// read-only mode it is attached provisionally if the client accepts that mode.
+// attach resumes an existing session on this connection. Moving a session that is stored in the
+// replicated tree normally needs a quorum. If the member and the client are both in read-only mode,
+// the session resumes locally instead, without a quorum's confirmation.
 func (c *conn) attach(
 	ctx context.Context, seen tiers.Zxid,
 	id tiers.SessionID, password []byte, timeout time.Duration,

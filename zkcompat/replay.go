@@ -50,7 +50,8 @@ func (o *output) resetReplay(root string) {
 	})
 }
 
-// covers reports whether a znode is on an eventual route and under a recursive watch.
+// covers reports whether a znode is stored in the eventually consistent tier and is under one of
+// the client's recursive watches.
 func (r *childReplay) covers(znode string) bool {
 	tier := r.conn.srv.cfg.Tier
 	if tier.Contract(znode).ReplicatedZxids {
@@ -120,7 +121,8 @@ func (r *childReplay) next() string {
 func (r *childReplay) run() {
 	for dir := r.next(); dir != ""; dir = r.next() {
 		if !r.covers(dir) || r.notifyChildren(dir) != nil {
-			// Forget the directory now, because no deletion event may follow to remove its entry.
+			// No events could be sent for this directory's children, so stop tracking it now. The
+			// deletion event that normally removes its entry may never come.
 			r.conn.out.mu.Lock()
 			delete(r.scheduled, dir)
 			r.conn.out.mu.Unlock()

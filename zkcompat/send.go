@@ -124,7 +124,8 @@ func (q *sender) finishInBackground(rest [][]byte) {
 	})
 }
 
-// tryWrite writes as many bytes of q.now as the socket accepts without blocking, which may be none.
+// tryWrite writes as much of the pending output (q.now) as the socket accepts without blocking,
+// which may be nothing.
 func (q *sender) tryWrite() {
 	switch c := q.conn; {
 	case c.stream == nil:
@@ -174,8 +175,8 @@ func (q *sender) writeBlocking(rest [][]byte) {
 // bufferedBytes returns how many of the unsent bytes are in the sender's own buffer, rather than in
 // large znode values that are shared with the tree.
 func bufferedBytes(rest [][]byte) (n int) {
-	// The segments alternate between the buffer and large values, and the last one is always part
-	// of the buffer.
+	// The unsent slices alternate between parts of the send buffer and large znode values, and the
+	// last is always from the buffer. Count every second slice, starting at the end.
 	for i := len(rest) - 1; i >= 0; i -= 2 {
 		n += len(rest[i])
 	}

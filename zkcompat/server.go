@@ -23,10 +23,11 @@ type Server struct {
 	stop   context.CancelFunc
 	work   sync.WaitGroup // tracks the accept loops, background tasks and connections
 	totals *totals
-	// writers is the pool that sends output. Close stops it after waiting for work.
+	// writers is the goroutine pool that sends replies and events. Close stops it after all
+	// connections have finished.
 	writers *writers
 	// loops holds the epoll event loops, or is nil if every connection has its own goroutine. Close
-	// stops them after waiting for work.
+	// stops them after all connections have finished.
 	loops      *loops
 	readers    sync.Pool    // pool of *bufio.Reader
 	slots      sync.Pool    // pool of *slot

@@ -158,7 +158,8 @@ func (s *slot) appendData(b, data []byte) []byte {
 	return b
 }
 
-// uncopiedBytes returns the total size of the values that appendData has recorded in s.large.
+// uncopiedBytes returns the total size of the large znode values that belong to the encoded reply
+// but are sent without being copied into the send buffer.
 func (s *slot) uncopiedBytes() (n int) {
 	if s.large != nil {
 		for _, x := range *s.large {

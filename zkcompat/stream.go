@@ -30,8 +30,9 @@ type stream struct {
 	tls *tls.Conn     // nil for a plaintext connection
 
 	src source
-	// ready checks for input without blocking; it is the peek method. It is nil if the connection
-	// must keep its read buffer while idle.
+	// ready checks the socket for input without blocking, so that an idle connection can release
+	// its read buffer. It caches the method value of peek, and is nil if the connection must keep
+	// its buffer.
 	ready  func(fd uintptr) bool
 	failed error // the result of peek
 }

@@ -152,7 +152,8 @@ func (o *output) pause(over func()) {
 	o.conn.throttle.cancelIfClosing(o)
 }
 
-// resume undoes pause when the reader has finished waiting.
+// resume records that the connection's reader has finished waiting for a rate limit and sends
+// replies itself again. It undoes pause.
 func (o *output) resume() {
 	o.mu.Lock()
 	o.conn.throttle.cancelWait, o.readerActive = nil, true

@@ -16,10 +16,10 @@ func (c *conn) Session() tiers.SessionID { return c.session() }
 // It implements [tiers.SessionWatcher].
 func (c *conn) WatchesLost(cause error) { c.abort(cause) }
 
-// confirmDigest delays the reply to an addauth request on an agent until the member knows the new
-// password digest. A member sends an agent only the watch events that the digests it has seen may
-// read. confirmDigest presents the digest by reading an ACL, which is never served from a cache,
-// and ignores the result.
+// confirmDigest delays an agent's reply to an addauth request until the upstream cluster member has
+// seen the new password digest. The member filters the watch events that it sends to the agent by
+// the digests it knows, so the client could otherwise miss events. To transmit the digest,
+// confirmDigest reads an ACL, which is never served from a cache, and ignores the result.
 func confirmDigest(c *conn, s *slot) error {
 	cfg := &c.srv.cfg
 	if !cfg.SessionsWait || !c.hasPendingRequest() && cfg.WatchesOf(c) == 0 {
@@ -230,7 +230,8 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 		c.follow(all[i].query, func(r tiers.Receipt, err error) {
 			s.late[i] = lateEvent{missedEvent(c, &all[i], &r.View, err), all[i].query.Path}
 			if !c.out.fillPart(s, max(r.Zxid, r.View.Zxid)) {
-				// the connection closed meanwhile; see complete
+				// The connection closed while the watch was being restored. Remove its watches
+				// again, so that this one does not leak.
 				c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)
 			}
 		})

@@ -38,7 +38,8 @@ var words = map[string]func(*console, *conn) string{
 	"wchp": serving(func(o *console, _ *conn) string { return o.lists().wchp() }),
 	"dump": serving(func(o *console, _ *conn) string { return o.lists().dump() }),
 	"dirs": serving((*console).dirs),
-	// The output is empty, because Strata does not compute ZooKeeper's tree digest.
+	// The four-letter word "hash" returns nothing, because Strata does not compute ZooKeeper's tree
+	// digest.
 	"hash": serving(func(*console, *conn) string { return "" }),
 	"envi": (*console).envi,
 	"srst": (*console).srst,
