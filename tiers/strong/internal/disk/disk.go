@@ -143,13 +143,14 @@ func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight
 	}
 }
 
-// limit returns the current time limit of f, which grows with the bytes written concurrently. The
-// caller must hold d.mu.
+// limit returns how long the write f may take before it counts as stalled. The limit grows with the
+// bytes written concurrently. The caller must hold d.mu.
 func (d *Disk) limit(f *Flight) time.Duration {
 	return d.deadline + extraTime(int(d.begun-f.after))
 }
 
-// hangs reports whether f has exceeded the time limit for its size and that of concurrent writes.
+// hangs reports whether the write f has exceeded its time limit, which grows with its size and with
+// the size of concurrent writes.
 func (d *Disk) hangs(f *Flight) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

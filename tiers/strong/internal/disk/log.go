@@ -302,7 +302,8 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	if last+1 >= first {
 		return nil
 	}
-	// A snapshot must cover the gap. Otherwise acknowledged entries have been lost.
+	// The new entries would leave a gap in the log. That is valid only if a snapshot covers the
+	// missing entries; otherwise acknowledged entries have been lost.
 	snapshots, err := l.c.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("list the snapshots: %w", err)

@@ -33,8 +33,8 @@ const (
 	// least 1/minShare of the committed bytes go to delayed writes.
 	minShare = 5
 
-	// maxRetryableWait is how long a transaction without a session stays in the backlog if its
-	// caller can wait and retry by itself; see tiers.Txn.Waits.
+	// maxRetryableWait is how long overload may delay a transaction without a session before it is
+	// rejected, if its caller can wait and retry by itself; see tiers.Txn.Waits.
 	maxRetryableWait = time.Second
 )
 
@@ -65,7 +65,8 @@ type Backlog struct {
 
 	mu     sync.Mutex
 	queues map[tiers.SessionID]*sessionQueue // by session; mu guards this and all following fields
-	// all queues in round-robin order; only Run removes any
+	// turns holds the per-session queues of delayed requests in round-robin order. Only Run removes
+	// queues from it.
 	turns  []*sessionQueue
 	last   uint64 // sequence number of the last delayed call
 	count  Waiting
@@ -403,8 +404,8 @@ type heldCall struct {
 	refuse func(why error) *tiers.Pending // like run, but always nil for a read
 }
 
-// forward passes the result of a delayed request, which has now been submitted, to the Pending that
-// its caller holds.
+// forward arranges for the caller of a delayed request to receive its result, now that the request
+// has been submitted.
 func (h *heldCall) forward(in *tiers.Pending) {
 	h.in.Store(in)
 	in.Then(func(r tiers.Receipt, err error) { h.answer.Complete(r, err) })
@@ -443,5 +444,6 @@ func (h *heldCall) Withdraw(cause error) bool {
 	return true
 }
 
-// Entered returns the Pending that provides the result, or nil while the request is delayed.
+// Entered returns the handle for the request's result once the request has left the backlog, or nil
+// while it is still delayed.
 func (h *heldCall) Entered() *tiers.Pending { return h.in.Load() }

@@ -6,8 +6,8 @@ const (
 	// gatherTime is the longest that an entry waits for more transactions while no entry is in
 	// flight.
 	gatherTime = time.Millisecond
-	// gatherMisses is the number of consecutive small log entries after which the leader stops
-	// waiting for as many transactions as an earlier, larger entry had.
+	// gatherMisses is how many consecutive log entries must be smaller than expected before the
+	// leader lowers the number of transactions that it waits for when batching.
 	gatherMisses = 5
 )
 
@@ -41,7 +41,8 @@ func (g *groupCommit) proposed(txns int, now time.Time) {
 	g.round, g.lastProposal = txns, now
 }
 
-// arrivedLate records transactions that arrived while an entry was in flight.
+// arrivedLate counts transactions that just missed the log entry in flight, so that the leader
+// expects a larger batch next time.
 func (g *groupCommit) arrivedLate(txns int) { g.round += txns }
 
 // committed measures the commit latency of the last proposed log entry, which limits how long the

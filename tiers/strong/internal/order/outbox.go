@@ -44,8 +44,9 @@ type Outbox struct {
 	// wake signals the sender that there may be transactions to send.
 	wake notify.Signal
 
-	// given and done are the total cost of the transactions that have entered and left the outbox.
-	// Backlog uses the difference as the cost in flight.
+	// given and done are the cumulative sizes, including a fixed overhead each, of the transactions
+	// that have entered and left the outbox. Backlog uses the difference, the data in flight, to
+	// apply backpressure.
 	given, done atomic.Int64
 	length      atomic.Int32 // len(txns), readable without mu
 }
@@ -77,8 +78,9 @@ func (o *Outbox) Signal() {
 	o.wake.Set()
 }
 
-// Add queues txn to be sent to the leader, and returns a Pending for its result. The Pending has no
-// write ID if this member has not been assigned its member number yet.
+// Add queues txn to be sent to the leader, and returns a handle for its result. The handle has no
+// write ID, with which to look up the outcome later, if the cluster has not assigned this member
+// its numeric ID yet.
 func (o *Outbox) Add(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending {
 	o.mu.Lock()
 	if o.closed != nil {
@@ -140,9 +142,10 @@ func (o *Outbox) Unanswered(id tiers.SessionID) bool {
 	return o.last[id] != 0
 }
 
-// Answer removes a range of transactions that have just been applied, and any earlier ones. It
-// appends the Pending of each transaction in the range to the given slice, or nil if that one was
-// already removed. It also returns the reads that waited for them, which the caller must run.
+// Answer removes from the outbox a range of transactions that have just been applied, and any
+// earlier ones. For each transaction in the range, it appends the result handle to the given slice,
+// or nil if the transaction was already removed. It also returns the reads that waited for these
+// transactions, which the caller must run.
 func (o *Outbox) Answer(
 	first, last uint64, pending []*tiers.Pending,
 ) (_ []*tiers.Pending, reads []*Read) {
@@ -308,7 +311,8 @@ func (x *Txn) withdraw() {
 	x.size = Size(&tiers.Txn{})
 }
 
-// recount rebuilds o.last after transactions were withdrawn. The caller must hold o.mu.
+// recount recomputes each session's last pending transaction (o.last) after unsent transactions
+// were replaced with no-ops. The caller must hold o.mu.
 func (o *Outbox) recount() {
 	clear(o.last)
 	for i := range o.txns {
@@ -341,7 +345,7 @@ func (o *Outbox) Close(why error) (txns []*tiers.Pending, reads []*Read) {
 	return txns, reads
 }
 
-// Given returns the number of the most recently added transaction.
+// Given returns the sequence number of the transaction that was most recently added to the outbox.
 func (o *Outbox) Given() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,9 +16,9 @@ const (
 	// transactions are queued, or after HoldTime.
 	HoldTime = 2 * time.Millisecond
 	holdTxns = 1024
-	// busyHoldTime replaces HoldTime while the entry in flight has at least busyTxns transactions.
-	// Commits are then limited by CPU time rather than by round trips, and more entries would only
-	// slow them down.
+	// busyHoldTime is the longer batching delay that replaces HoldTime while the uncommitted log
+	// entry has at least busyTxns transactions. Commits are then limited by CPU time rather than by
+	// round trips, and proposing more entries would only slow them down.
 	busyHoldTime = 10 * time.Millisecond
 	busyTxns     = 64
 	// maxQueued and maxQueuedBytes limit the transactions that the leader has accepted but not yet

@@ -18,8 +18,9 @@ type Read struct {
 	// Evaluate, if not nil, is called instead of executing Query. It must only read the tree.
 	Evaluate func()
 
-	// Shown means that the read is served in read-only mode, without a ReadIndex round, and reports
-	// its staleness. It is guarded by Outbox.mu until the read is claimed.
+	// Shown means that the member has no quorum and serves the read from possibly stale local
+	// state, without a ReadIndex round. The result reports its staleness. Outbox.mu guards Shown
+	// until a goroutine claims the read to run it.
 	Shown bool
 
 	before uint64 // the read must not see transactions with higher numbers
@@ -56,7 +57,8 @@ func (o *Outbox) Reached(p *tiers.Pending, session tiers.SessionID) (bool, error
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// A completed p may have failed with an unknown outcome and still be pending in the outbox.
+	// Even if the preceding request p has completed, it may only have timed out with an unknown
+	// outcome, and its transaction may still be applied. The read must then wait.
 	return o.closed != nil || len(o.txns) == 0 ||
 		p == nil && (session == 0 || o.last[session] == 0), o.closed
 }
@@ -139,9 +141,9 @@ func (o *Outbox) Take(f *Read) bool {
 	return o.claim(f)
 }
 
-// TakeDue takes the reads in fs whose preceding transaction has been applied, and appends them to a
-// slice for the caller to run. It skips reads that were already taken. Answer returns the others
-// once their transaction is applied.
+// TakeDue claims the reads in fs whose preceding transaction has been applied, and appends them to
+// a slice for the caller to run. It skips reads that another goroutine has claimed. The remaining
+// reads keep waiting, and Outbox.Answer returns them once their transaction is applied.
 func (o *Outbox) TakeDue(due, fs []*Read) []*Read {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -167,7 +169,8 @@ func (o *Outbox) TakeUnlessShown(f *Read) bool {
 	return !f.Shown && o.claim(f)
 }
 
-// claim implements Take. The caller must hold o.mu.
+// claim gives the caller the exclusive right to run or fail the read f. It returns false if another
+// goroutine has claimed it first. The caller must hold o.mu.
 func (o *Outbox) claim(f *Read) bool {
 	if f.taken {
 		return false
@@ -245,11 +248,13 @@ func (o *Outbox) release(to []*Read, n uint64) []*Read {
 // Deferred is a request that was delayed before it reached the outbox, for example by overload. It
 // is stored in the request's [tiers.Place], so that a later read can be ordered after it.
 type Deferred interface {
-	// Entered returns the Pending that provides the result, or nil while the request is delayed.
+	// Entered returns the handle for the request's result once the request has entered the outbox,
+	// or nil while it is still delayed.
 	Entered() *tiers.Pending
 }
 
-// resolve returns the Pending that stands for p in the outbox, or nil if p is still delayed.
+// resolve maps the handle p of a request that may have been delayed by overload to the handle that
+// it got on entering the outbox. It returns nil if the request is still delayed.
 func resolve(p *tiers.Pending) *tiers.Pending {
 	for p != nil {
 		d, ok := p.Place().Order.(Deferred)

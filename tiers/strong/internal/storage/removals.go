@@ -19,7 +19,8 @@ import (
 // deleted at the next startup.
 type remover struct {
 	log hclog.Logger // constant
-	// reading counts the files opened by open. No file is truncated while it is not zero.
+	// reading counts the files that are open for reading through remover.open. While any is open,
+	// files that await deletion are not truncated, so that readers see complete data.
 	reading atomic.Int32
 	hurry   atomic.Bool // a caller is waiting, so delete without pauses
 
@@ -58,7 +59,8 @@ func (r *remover) remove(path string, last func() error) {
 	}
 }
 
-// run performs the queued deletions in order and exits when none is left. wait joins it.
+// run performs the queued file deletions in order and exits when none is left. The wait method
+// blocks until then.
 func (r *remover) run() {
 	for {
 		r.mu.Lock()

@@ -43,10 +43,10 @@ type pipeline struct {
 
 	mu   sync.Mutex
 	sent []message // requests awaiting a response, in order; guarded by mu
-	// futures holds Raft's requests whose responses Raft has not received yet, in order. It is
-	// guarded by mu.
+	// futures holds the AppendEntries requests that Raft has submitted and whose results have not
+	// been delivered to it yet, in order. It is guarded by mu.
 	futures []*appendFuture
-	// last index that the follower has confirmed; guarded by mu
+	// matchIndex is the last log index that the follower has acknowledged. It is guarded by mu.
 	matchIndex uint64
 	last       raft.AppendEntriesResponse // the last valid response; guarded by mu
 	// failed is set once a request has been rejected or could not be sent. All later responses are
@@ -69,8 +69,9 @@ type appendFuture struct {
 	begun time.Time
 	req   *raft.AppendEntriesRequest
 	resp  *raft.AppendEntriesResponse
-	// ahead is the request's last index if SendAhead has already sent all of its entries. It is 0
-	// if the request was sent normally and gets its own response.
+	// ahead is the index of the request's last entry if the follower was already sent all its
+	// entries while the leader was storing them (see SendAhead). It is 0 if the request was sent
+	// normally and gets its own response.
 	ahead    uint64
 	answered bool // the request's own response has arrived; guarded by pipeline.mu
 }
