@@ -99,7 +99,7 @@ var acls = []test{
 			e.fails(one(set(p, "", 99)), tiers.ErrNoAuth)
 			e.fails(one(setACL(p, tiers.OpenACL, 99)), tiers.ErrNoAuth)
 		}
-		// takes precedence over ErrNoAuth
+		// ErrInvalidACL takes precedence over ErrNoAuth.
 		e.fails(one(setACL(p, nil, anyVersion)), tiers.ErrInvalidACL)
 		e.do(set(p+"/b", "", anyVersion)) // ACLs are not inherited
 	}},

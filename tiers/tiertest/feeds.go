@@ -23,7 +23,8 @@ func (e *env) feeder(member int) tiers.Feeder {
 	if !ok {
 		return nil
 	}
-	// A wrapper has a Feed method even if the wrapped tier does not.
+	// Open a trial change feed to find out whether feeds are supported. A wrapper has a Feed method
+	// even if the tier that it wraps does not.
 	feed, err := f.Feed(tiers.FeedQuery{Path: "/tiertest-feed-probe"})
 	if errors.Is(err, tiers.ErrContract) {
 		return nil
@@ -269,8 +270,9 @@ var feeds = []test{
 			e.do(create(e.path("a/8"), nil, tiers.Persistent))
 			c.Told, c.Paths = 0, make(map[string]bool)
 			f = e.feed(0, c.Query(e.base, nil, false))
-			// Expect the two znodes and their parent, which changes twice. A chained cache may lag
-			// and report each step separately.
+			// The resumed feed must report only the two changed znodes and their parent, which
+			// changes twice. A cache that is fed by another cache may lag and report each step
+			// separately.
 			if e.awaitConvergence(&c, f, 0, e.base, nil); len(c.Paths) > 3 || c.Told > 5 {
 				e.Errorf("the feed reported %v in %d changes", c.Paths, c.Told)
 			}
@@ -321,7 +323,7 @@ var feeds = []test{
 		f := e.feed(0, tiers.FeedQuery{Path: e.base})
 		ctx, cancel := context.WithCancel(e.ctx)
 		cancel()
-		// drain the batches that are already available
+		// Drain the feed's available batches until it reports the canceled context.
 		for err := error(nil); !errors.Is(err, context.Canceled); {
 			if _, err = f.Next(ctx); err != nil && !errors.Is(err, context.Canceled) {
 				e.Fatalf("unexpected feed result with a canceled context: %v", err)

@@ -54,7 +54,7 @@ var modes = []test{
 			}
 		}
 		next("s-", tiers.PersistentSequential, "s-0000000000")
-		// all name prefixes share one counter
+		// Sequential znodes under one parent share a counter, whatever their name prefix.
 		next("t-", tiers.PersistentSequential, "t-0000000001")
 		next("plain", tiers.Persistent, "plain") // a plain create also increments it
 		next("s-", tiers.PersistentSequential, "s-0000000003")

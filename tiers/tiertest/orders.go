@@ -41,7 +41,7 @@ var orders = []test{
 			last = e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, fmt.Sprint(i), anyVersion))})
 			last = e.tier.Follow(e.ctx, tiers.Query{Path: p, Want: tiers.WantData}, last)
 			reads = append(reads, last)
-			// a Follow can also be ordered after another read
+			// A read can be ordered after another read, not only after a write.
 			last = e.tier.Follow(e.ctx, tiers.Query{Path: p, Want: tiers.WantData}, last)
 			reads = append(reads, last)
 		}

@@ -164,7 +164,8 @@ var watches = []test{
 		e.do(create(p, nil, tiers.Persistent))
 		e.do(create(p+"/b", nil, tiers.Persistent))
 		e.do(create(p+"/b/c", nil, tiers.Persistent))
-		// shares a string prefix, but is outside the subtree
+		// This sibling's path starts with the watched path but is outside its subtree, so it must
+		// not fire the watch.
 		e.do(create(p+"b", nil, tiers.Persistent))
 		e.do(set(p+"/b/c", "1", anyVersion))
 		e.do(remove(p+"/b/c", anyVersion))

@@ -65,7 +65,8 @@ func (h *history) checkLocks() error {
 	}
 	for lock, gs := range byLock {
 		tokens := make(map[int64]*grant)
-		// Track the earlier grant with the highest token, and the last exclusive grant.
+		// To check that fencing tokens increase, track the lock acquisition with the highest token
+		// so far, and the last exclusive acquisition.
 		var highest, exclusive *grant
 		for i, g := range gs {
 			if other := tokens[g.token]; other != nil {

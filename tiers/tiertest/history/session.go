@@ -17,8 +17,8 @@ type sessionLog struct {
 	renewed time.Duration
 	ended   []stamp // the times at which members reported the session's end
 	closed  bool
-	// early is the time by which the session expired before its timeout allowed, or 0 if it did not
-	// expire early.
+	// early is how much too soon the session expired, given its timeout, or 0 if it did not expire
+	// too soon.
 	early time.Duration
 	late  time.Duration // how long the session outlived its last heartbeat plus its timeout
 }
@@ -125,7 +125,8 @@ func (h *history) checkSessions() error {
 			}
 			last = byClient[o.client]
 			if o.query != nil { // a read must reflect all earlier writes, even those in flight
-				// Writes that completed before the read started are checked in the second loop.
+				// Check only reads that started while the session's previous write was in flight.
+				// The next loop covers writes that had already completed.
 				if last != nil && o.zxid < last.zxid && o.called.seq < last.done.seq {
 					return h.violation("overtaken write", o.done, ops(last, o),
 						"session %v read at zxid %v after submitting a transaction that was "+

@@ -112,10 +112,10 @@ func (h *history) mustHaveNotified(a *arm, change, z tiers.Zxid) bool {
 		(!h.ephemeral[a.path] || h.livesAt(f.owner, z))
 }
 
-// exposedBefore reports whether the watch's member returned state that includes the given change
-// before it sent the event, or at any time if event is nil. If not, the member may have skipped
-// over the change by installing a snapshot, in which case the event rightly carries the snapshot's
-// zxid.
+// exposedBefore reports whether the member that holds a watch showed the given change to a client
+// before it sent the watch event, or at any time if event is nil. If not, the member may have
+// skipped over the change by installing a snapshot, in which case the event rightly carries the
+// snapshot's zxid.
 func (h *history) exposedBefore(a *arm, change tiers.Zxid, event *receivedEvent) bool {
 	between := func(member string, z tiers.Zxid, when int64) bool {
 		return member == a.client.member && when > a.from.seq &&

@@ -61,8 +61,8 @@ func (s *Sessions) open(ctx context.Context, x *session, path string) {
 	if known {
 		return
 	}
-	// There is no need to wait for the result. A session's transactions apply in order, so the next
-	// one either finds the session open or fails.
+	// Open the session without waiting for the result. A session's transactions apply in order, so
+	// the next one either finds the session open or fails.
 	t.Submit(ctx, openSession(x.id, path, timeout)).Then(func(_ tiers.Receipt, err error) {
 		if err != nil {
 			s.mu.Lock()
@@ -72,8 +72,8 @@ func (s *Sessions) open(ctx context.Context, x *session, path string) {
 	})
 }
 
-// tierOf returns the tier that serves path: the route's tier if the table's tier is a Router, and
-// that tier itself otherwise.
+// tierOf returns the tier that stores path. If the session table wraps a Router, that is the tier
+// to which path is routed; otherwise it is the wrapped tier itself.
 func (s *Sessions) tierOf(path string) tiers.Tier {
 	if r, ok := s.tier.(*tiers.Router); ok {
 		_, t := r.Route(path)

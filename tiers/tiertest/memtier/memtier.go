@@ -46,7 +46,8 @@ var Full = tiers.Contract{
 	MinorityWritable: true,
 }
 
-// origin identifies the tier's only member and incarnation.
+// origin is the member ID and restart count with which this single-member tier labels its
+// transactions.
 var origin = tree.Origin{Member: 1, Incarnation: 1}
 
 var errForeign = fmt.Errorf("%w: cannot order a Follow after another tier's request",
@@ -252,7 +253,8 @@ func (t *Tier) submit(txn *tiers.Txn) (tiers.Receipt, error) {
 // Deprecated: Caches no longer reject writes locally, so nothing needs this check.
 func (t *Tier) Refusal(txn *tiers.Txn) (tiers.Receipt, error) { return t.tree.Refusal(origin, txn) }
 
-// apply numbers txn and applies it to the tree. The caller must hold t.mu, unless it is New.
+// apply assigns txn the next sequence number and applies it to the tree. The caller must hold t.mu,
+// except during construction.
 func (t *Tier) apply(txn *tiers.Txn) (tiers.Receipt, error) {
 	t.number++
 	r, err := t.tree.Apply(time.Now().UnixMilli(), origin, t.number, txn)
@@ -262,7 +264,8 @@ func (t *Tier) apply(txn *tiers.Txn) (tiers.Receipt, error) {
 	return r, err
 }
 
-// advance wakes the reads that are waiting for a zxid. The caller must hold t.mu, unless it is New.
+// advance wakes the reads that are waiting for a zxid to be applied. The caller must hold t.mu,
+// except during construction.
 func (t *Tier) advance() {
 	close(t.advanced)
 	t.advanced = make(chan struct{})
@@ -344,8 +347,8 @@ func (t *Tier) Contract(string) tiers.Contract { return t.contract }
 // Stats returns the tree's metrics.
 func (t *Tier) Stats() tree.Stats { return t.tree.Stats() }
 
-// OutcomeOf returns the outcome of a transaction; see coord.Node.OutcomeOf. Transactions apply
-// synchronously here, so the lookup never has to bar one that is still in flight.
+// OutcomeOf reports whether a transaction was applied; see coord.Node.OutcomeOf. Transactions apply
+// synchronously here, so the lookup never has to cancel one that is still in flight.
 func (t *Tier) OutcomeOf(
 	session tiers.SessionID, request tiers.RequestID, sent time.Time,
 ) tiers.Outcome {

@@ -36,7 +36,7 @@ type session struct {
 	timeout    time.Duration
 	generation uint64
 	cut        func(error) // notifies the holder of session loss; nil while detached
-	// opened maps each tree in which the session is open to a path in that tree.
+	// opened maps each tier with which the session is registered to a path that the tier serves.
 	opened map[tiers.Tier]string
 
 	// order is held while the session is being opened in a tree, so that no ephemeral create
@@ -187,7 +187,7 @@ func (s *Sessions) SafeUntil(id tiers.SessionID) time.Time {
 	return time.Time{}
 }
 
-// Detach removes the session's holder. The session stays alive until its timeout.
+// Detach disconnects the session from its client. The session stays alive until its timeout.
 func (s *Sessions) Detach(l tiers.Lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,7 +235,8 @@ func (s *Sessions) closeIn(ctx context.Context, x *session, expired bool) *tiers
 	var last *tiers.Pending
 	switch {
 	case len(x.opened) == 0:
-		// No tree knows the session, but the result must still carry the current zxid.
+		// The session was never registered with a tier, so there is nothing to close. Do an empty
+		// read, because the result must still carry the current zxid.
 		return s.tier.Follow(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, Local: true}, nil)
 	case len(x.opened) == 1:
 		for t, path := range x.opened {
