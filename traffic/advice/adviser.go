@@ -76,7 +76,8 @@ type Adviser struct {
 	reads    *simplelru.LRU[sessionPath, *series] // reads that set no watch
 	lists    *simplelru.LRU[sessionPath, *listing]
 	connects *simplelru.LRU[clientKey, *connectStats]
-	// handshake type of connections with no tag yet
+	// fresh records, for each connection that has not sent its client tag yet, whether its
+	// handshake opened a new session or resumed one.
 	fresh    *simplelru.LRU[netip.AddrPort, *string]
 	failures *simplelru.LRU[failure, *series]
 	writes   *simplelru.LRU[string, *writeStats]
@@ -178,8 +179,8 @@ func (a *Adviser) Add(r *traffic.Request) {
 	}
 }
 
-// refresh handles a request that was sampled without the client's other requests. It cannot
-// establish an inefficient access pattern, but shows that a known one is continuing.
+// refresh handles a request from a client of which only a sample of requests is seen. Such a
+// request cannot establish an inefficient access pattern, but shows that a known one is continuing.
 func (a *Adviser) refresh(r *traffic.Request) {
 	if r.Path == "" {
 		return

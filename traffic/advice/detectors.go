@@ -33,7 +33,8 @@ type series struct {
 	lastSampled time.Time // time of the latest sampled occurrence, which is not counted
 }
 
-// lastSeen returns the time of the latest occurrence, whether or not it was counted.
+// lastSeen returns when the repeated event last occurred, including occurrences that were seen only
+// in a sample and therefore not counted.
 func (s *series) lastSeen() time.Time {
 	if s.lastSampled.After(s.last) {
 		return s.lastSampled
@@ -86,8 +87,8 @@ type listing struct {
 	reading int64 // total requests in all rounds
 }
 
-// maxLead caps the margin in the majority vote that estimates a znode's number of children. If that
-// number changes, the estimate follows after this many listings.
+// maxLead caps the vote count of the current estimate of a znode's number of children (see
+// listing.vote), so that an outdated estimate is dropped after this many listings that disagree.
 const maxLead = 3
 
 func (l *listing) read(child uint64, at time.Time) {
@@ -200,7 +201,7 @@ func (s *transferStats) verb() string {
 	return "reads and writes"
 }
 
-// text describes the frequency and total size of the transfers.
+// text describes how often a client sent or received a large payload, and the total size.
 func (s *transferStats) text(partly time.Time) string {
 	text := s.series.text(partly)
 	switch {
@@ -238,8 +239,8 @@ func (c *connectStats) isPattern() bool {
 	return c.all.isPattern() && c.all.last.Sub(c.all.first) >= startTime
 }
 
-// undoConnect uncounts a connection, after its tag has shown that it belongs to a specific
-// application on the host.
+// undoConnect removes a connection from the counts of its host address, once its client tag has
+// shown which application on that host it should be counted for.
 func (c *connectStats) undoConnect(r *traffic.Request) {
 	c.all.count = max(0, c.all.count-1)
 	if r.Op == traffic.OpConnect {

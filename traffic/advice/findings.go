@@ -83,7 +83,9 @@ func (a *Adviser) readFindings() (all []finding) {
 }
 
 func (a *Adviser) clientFindings() (all []finding) {
-	// a tagged client may also appear untagged before it sends its tag
+	// A client connects before it sends its tag, so it can be counted both with and without one.
+	// Avoid reporting it twice: skip the untagged entry of an address that has a tagged client in a
+	// reconnect loop.
 	tagged := make(map[netip.Addr]bool)
 	each(a.connects, func(client clientKey, c *connectStats) {
 		tagged[client.addr] = tagged[client.addr] || client.tag != "" && c.all.isPattern()

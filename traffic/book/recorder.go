@@ -15,8 +15,9 @@ const (
 	// turnTime is how long a busy server records every request of one subset of its connections,
 	// before it moves on to the next subset.
 	turnTime = 10 * time.Second
-	// maxFullRecords limits the requests that are recorded in addition to the random sample during
-	// each turnTime. Without it, one fully recorded connection could cause any amount of work.
+	// maxFullRecords limits how many requests are recorded beyond the random sample during each
+	// turnTime. A rotating subset of connections has every request recorded, so without this limit
+	// one busy connection could cause any amount of work.
 	maxFullRecords = 20_000
 )
 

@@ -5,7 +5,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// capacity limits the size of a table.
+// capacity limits how many keys, such as paths or clients, a table of request statistics tracks.
 type capacity struct {
 	rows int // maximum number of keys with full statistics
 	// counted is the size of the frequency sketch that estimates the requests per key, a power of
@@ -13,8 +13,8 @@ type capacity struct {
 	counted int
 }
 
-// evictEvery is how many requests for keys without a row occur between two attempts to make room
-// for one.
+// evictEvery limits how often a full table tries to evict a row for a busier key: once per this
+// many requests whose keys have no row.
 const evictEvery = 64
 
 // table keeps statistics for the busiest keys. A frequency sketch counts all keys, so that a key
@@ -76,7 +76,7 @@ func (t *table) count(key string) int64 {
 	return max(n, t.rows[key].requests)
 }
 
-// merge adds the counts of o, and as many of its rows as fit.
+// merge adds the request counts of the table o to t, and as many of o's rows as fit.
 func (t *table) merge(o *table) {
 	if merged, err := t.counts.Merge(o.counts); err == nil { // fails only for incompatible sketches
 		t.counts = merged

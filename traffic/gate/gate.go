@@ -35,8 +35,9 @@ type Gate struct {
 // agent's address. The function that returns the address must return quickly.
 func (g *Gate) Behind(host func() netip.Addr) { g.host.Store(&host) }
 
-// sharedAddress returns the address under which members see all clients of this server, or the zero
-// address if there is none. See [Gate.Behind].
+// sharedAddress returns this server's own address if it is an agent, because cluster members
+// attribute the requests of all its clients to that address. Otherwise it returns the zero address.
+// See [Gate.Behind].
 func (g *Gate) sharedAddress() netip.Addr {
 	if host := g.host.Load(); host != nil {
 		return (*host)()

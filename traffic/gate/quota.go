@@ -120,8 +120,8 @@ func (s *quota) Acquire(ctx context.Context, n int64) error {
 	return nil
 }
 
-// Release implements slotPool. The request has completed, so the next count includes its watch or
-// session.
+// Release implements slotPool. It frees no capacity: the completed request's watch or session still
+// counts toward the quota, until the next poll of the servers reports the actual usage.
 func (s *quota) Release(int64) {
 	s.known.Add(1)
 	s.pending.Add(-1)

@@ -180,7 +180,8 @@ func (m *Meter) callers(tag string, given []tiers.Identity) []tiers.Identity {
 	switch {
 	case len(given) == 0 && tag == m.cfg.Tag:
 		return m.caller
-	// Leave an explicitly anonymous caller unchanged, because that determines what it may read.
+	// Do not add the tag to an explicitly anonymous caller, because another identity could change
+	// what it may read.
 	case tiers.IsAnyone(given), slices.ContainsFunc(given, isTag):
 		return given
 	}
