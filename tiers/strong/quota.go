@@ -39,7 +39,7 @@ func (q *quotaLogger) exceeded(x tree.Excess) {
 		change = "start the members with --enforce-quota to reject such writes, or raise the limit"
 	}
 	q.log.Warn(
-		"a subtree exceeds its quota",
+		"a quota is exceeded in a subtree",
 		"path", x.Path, "of", x.What, "used", x.Used, "limit", x.Limit,
 		"kind", kind, "change", change,
 	)
