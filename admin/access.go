@@ -146,7 +146,8 @@ func (a *Access) admitsAnonymous(r *http.Request) bool {
 	if a == nil || r.Header.Get("Authorization") != "" || a.checkHost(r) != nil {
 		return false
 	}
-	// The mux has cleaned the path, and keeps escaped slashes within their segment.
+	// Matching on the escaped path is safe: http.ServeMux has already cleaned it, and does not
+	// treat an escaped slash as a separator.
 	path := r.URL.EscapedPath()
 	rest, isService := strings.CutPrefix(path, "/v1/services/")
 	switch r.Method {

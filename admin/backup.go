@@ -27,7 +27,8 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	out := &backupStream{w: w, control: http.NewResponseController(w)}
-	// Log before sending, so that a crash cannot hide the download.
+	// Write the audit record before sending any data, so that the download is logged even if the
+	// process crashes during it.
 	log := h.cfg.Logger.With("who", UserOf(r), "from", r.RemoteAddr)
 	log.Info("audit: backup download started")
 	err := h.cfg.Backup(r.Context(), out, r.URL.Query().Get("stale") == "true")

@@ -39,8 +39,8 @@ type Disk struct {
 	MaxMS   Millis `json:"fsync_max_ms"`
 	// RecentMS is a moving average of the latency of recent fsyncs, in milliseconds.
 	RecentMS Millis `json:"fsync_recent_ms"`
-	// Reserve is the disk space, in bytes, that the member keeps free. If it is not 0, the Free
-	// field is a real measurement.
+	// Reserve is the disk space, in bytes, that the member keeps free. If it is 0, the free space
+	// may not have been measured.
 	Reserve uint64 `json:"reserve_bytes"`
 	// Histogram is the distribution of fsync latencies, for /metrics. It may be nil.
 	Histogram *Histogram `json:"-"`

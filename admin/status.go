@@ -35,10 +35,12 @@ type Status struct {
 	// Warnings describe unavailable voters and certificates that expire within 30 days. The handler
 	// derives them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`
-	// Quorum is nil on agents and on members that are not part of a cluster.
+	// Quorum describes the availability of the voters. It is nil on agents and on members that are
+	// not part of a cluster.
 	Quorum       *Quorum       `json:"quorum,omitempty"`
 	Certificates []Certificate `json:"certificates,omitempty"`
-	// Storage is nil on agents. The handler sets it from Config.Disk.
+	// Storage describes the disk that holds the data directory, as reported by Config.Disk. It is
+	// nil on agents.
 	Storage *Disk `json:"storage,omitempty"`
 
 	RaftState     string `json:"raft_state"`     // leader, follower, candidate, shutdown

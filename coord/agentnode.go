@@ -102,8 +102,9 @@ func (a *agentNode) ready(ctx context.Context) error {
 
 func (a *agentNode) readyErr() error { return a.conn.Client.ReadyErr() }
 
-// settings returns the locally configured timeouts, which the member that opens a session may
-// override. The routes have no history fields, because members do not send those to agents.
+// settings returns the cluster's routes and the agent's own session timeout settings, which the
+// member that opens a session may override. The routes lack their version history options, because
+// members do not send those to agents.
 func (a *agentNode) settings() ClusterSettings {
 	s := ClusterSettings{
 		Tick: a.cfg.Tick, MinSessionTimeout: a.cfg.MinSessionTimeout,

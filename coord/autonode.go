@@ -35,7 +35,8 @@ var _ backend = (*autoNode)(nil)
 // result even if there is an error.
 func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
 	a := &autoNode{agentNode: &agentNode{cfg: cfg}}
-	// Members get the original Config, because they distinguish explicit settings from defaults.
+	// Copy the Config before applying defaults. A member that this node starts later must be able
+	// to distinguish explicit settings from defaults.
 	template := *cfg
 	if err := cfg.complete(); err != nil {
 		return a, err
@@ -165,7 +166,8 @@ type instancePins struct {
 
 func (p instancePins) LoadPin() (cluster string, members []string) {
 	cluster, members = p.PinStore.LoadPin()
-	// A voter must use the cluster of its own member.
+	// While this node is a voter, its agent connection must use the cluster in which it votes, even
+	// if the connection has saved a different cluster ID.
 	if s := p.dir.State(); s.Cluster != "" && (cluster == "" || s.Votes && cluster != s.Cluster) {
 		return s.Cluster, s.Members
 	}

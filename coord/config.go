@@ -217,7 +217,8 @@ type Config struct {
 	strongParts  func(*strong.Config)
 	gossipParts  func(*eventual.Config)
 	sessionParts func(*sessions.Config)
-	// fleet is set if the member belongs to an instance with Role Auto.
+	// fleet connects the member to automatic voter management. It is nil unless a node with Role
+	// Auto started the member.
 	fleet *fleet.MemberConfig
 	// releaseOverride lets tests advertise a different release to other members.
 	releaseOverride *membership.Release

@@ -42,7 +42,8 @@ func (h *instanceHost) boundAddr() net.Addr {
 	return h.addr
 }
 
-// bind records the address that was opened, so that an ephemeral port is reused from then on.
+// bind records the address on which the node listens. If Config.Bind has port 0, members that the
+// node starts later reuse the port that the system chose.
 func (h *instanceHost) bind(addr net.Addr) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

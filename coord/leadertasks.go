@@ -91,7 +91,8 @@ func (m *member) driveRollouts(ctx context.Context) {
 	}, s.Forget)
 }
 
-// localClient gives the member's background tasks access to its tier through the client libraries.
+// localClient lets the member's background tasks use client packages, such as discovery, directly
+// on the member's own tree.
 type localClient struct{ m *member }
 
 func (t localClient) Tier() tiers.Tier { return t.m.tier }

@@ -41,7 +41,7 @@ type member struct {
 	owners   *sessions.Checkpoint
 	tier     tiers.Tier // routes requests to all tiers, and tracks sessions
 
-	// The member's view of its cluster.
+	// These fields track the cluster's identity, members and settings, as known to this member.
 	affiliation *membership.Affiliation
 	greeter     *membership.Greeter
 	roster      *membership.Roster
@@ -185,8 +185,9 @@ type simulatedDisk interface {
 	RaftStores(dir string) (*strong.Stores, error)
 }
 
-// openTiers opens the tiers and the session table. greetings and offers are the peers'
-// self-descriptions and cluster settings, as returned by preflight.
+// openTiers opens the storage tiers and the session table. greetings holds the handshake responses
+// of the peers in Config.Join, and offers holds the cluster settings that they reported. Both come
+// from preflight.
 func (m *member) openTiers(
 	keys peernet.Keys, greetings map[string]membership.Greeting, offers routing.Offers,
 ) error {
@@ -214,7 +215,8 @@ func (m *member) openTiers(
 		return err
 	}
 	m.affiliation.RecordJoinGreetings(greetings)
-	// release 0.1.0 did not record established membership in the directory
+	// Existing Raft state shows that the member already belongs to a cluster. Release 0.1.0 did not
+	// record that fact separately in the data directory.
 	if !m.strong.Untouched() {
 		m.agreement.MarkEstablished()
 	}
@@ -312,7 +314,8 @@ func tracerOf(t traffic.Tracer) func(strong.TracedStep) string {
 	}
 }
 
-// start creates the remaining components, serves peers and agents, and starts the goroutines.
+// start completes a member's startup once its tiers are open: it creates the other components,
+// begins serving peers and agents, and starts the background goroutines.
 func (m *member) start() {
 	m.changeLock = membership.NewChangeLock()
 	m.leader = &peerrpc.LeaderClient{

@@ -41,8 +41,9 @@ func (n *Node) FinalizeMigration(ctx context.Context) error {
 	return nil
 }
 
-// startsFromImport reports whether this is the first start of an imported data directory. Its peers
-// are starting at the same time with the same state, so there is nothing to ask them.
+// startsFromImport reports whether this is the first start of a data directory that was imported
+// from ZooKeeper. The other members are then starting at the same time with the same state, so the
+// member need not query them first.
 func startsFromImport(m *member) bool {
 	return m.dir.LastAlive().IsZero() && m.agreement.Migration().Phase == migration.Reversible
 }
@@ -50,8 +51,9 @@ func startsFromImport(m *member) bool {
 // finalizeInterval is how often the leader checks whether a finalization is complete.
 const finalizeInterval = 500 * time.Millisecond
 
-// finishMigration returns once the cluster has no migration, or ctx is canceled. As the leader, it
-// completes a finalization when every client has either reconnected or lost its session.
+// finishMigration runs until no migration from ZooKeeper is in progress, or ctx is canceled. After
+// FinalizeMigration, the leader waits here until every client has either reconnected or lost its
+// session, and then marks the migration as complete.
 func finishMigration(ctx context.Context, m *member) {
 	if m.agreement.Migration().Phase == migration.None && m.agreement.Current().Revision > 0 {
 		return
@@ -69,7 +71,7 @@ func finishMigration(ctx context.Context, m *member) {
 			m.strong.EachSession(func(s strong.Session, _ time.Time) {
 				longest = max(longest, s.Timeout)
 			})
-			// Members disconnect their clients at the next tick.
+			// Add one tick, because members may take that long to disconnect their clients.
 			deadline = time.Now().Add(longest + m.settings().Tick)
 		case time.Now().After(deadline):
 			if err := m.committer.EndMigration(ctx); err != nil {
@@ -79,7 +81,8 @@ func finishMigration(ctx context.Context, m *member) {
 	}, func() { deadline = time.Time{} })
 }
 
-// checkReversible rejects an op whose result ZooKeeper could not take back during a migration.
+// checkReversible rejects an op that creates a kind of znode that ZooKeeper could not load if the
+// migration from ZooKeeper were rolled back.
 func checkReversible(s migration.State, op *tiers.Op) error {
 	if s.Phase != migration.Reversible || op.Kind != tiers.OpCreate {
 		return nil

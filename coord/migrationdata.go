@@ -15,8 +15,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// importLevel is the feature level of an imported cluster. Earlier releases would ignore the
-// restrictions of a migration.
+// importLevel is the feature level of a cluster imported from ZooKeeper. It excludes older Strata
+// releases, which would ignore the restrictions that keep a rollback to ZooKeeper possible.
 const importLevel strong.Level = 2
 
 // NewImporter returns a builder for the data directory of an imported cluster, which routes all

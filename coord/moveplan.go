@@ -38,8 +38,8 @@ type AffectedClient struct {
 	Tag      string `json:"tag,omitempty"`
 	// Operation is, for example, "multi", "conditional setData" or "sequential create".
 	Operation string `json:"operation"`
-	// Path is the closest common ancestor of the requests' paths. If it is an ancestor of the
-	// prefix that changes tier, the requests may not be affected.
+	// Path is the closest common ancestor of the paths that the client requested. If it lies above
+	// the prefix being moved, the requests may have been for paths that do not move.
 	Path     string    `json:"path"`
 	Requests int64     `json:"requests"` // estimated from a sample
 	Last     time.Time `json:"last"`     // the time of the last recorded request

@@ -27,8 +27,8 @@ func (m *member) number() (uint32, bool) {
 	return m.affiliation.Number()
 }
 
-// recordLiveness saves which of other members' sessions this member hosts, and which sessions own
-// ephemeral znodes, so that those sessions survive a restart. It does so periodically, and a final
+// recordLiveness saves the IDs of the sessions that have failed over to this member, and of those
+// that own ephemeral znodes, so that they survive a restart. It does so periodically, and a final
 // time when ctx is canceled.
 func (m *member) recordLiveness(ctx context.Context) {
 	tick := align.NewTicker(datadir.AliveInterval)
@@ -49,8 +49,9 @@ func (m *member) recordLiveness(ctx context.Context) {
 	}
 }
 
-// trackCluster publishes the member's cluster ID through gossip. Once the member is registered, it
-// also persists the cluster identity and every change of the settings.
+// trackCluster publishes the member's cluster ID through gossip. Once the leader has recorded the
+// member in the Raft log, it also saves the cluster's identity, and every change of the
+// cluster-wide settings, in the data directory.
 func (m *member) trackCluster(ctx context.Context) {
 	registered := m.strong.Registration()
 	var again <-chan time.Time

@@ -34,8 +34,8 @@ func (n *Node) Voters(ctx context.Context) []VoterStatus {
 }
 
 func (m *member) probeVoters(ctx context.Context) []VoterStatus {
-	// Until the first election, the log has only the bootstrap configuration and the other voters
-	// are legitimately empty.
+	// Report no voters before the first election. Until then, the Raft log has only the bootstrap
+	// configuration, and another voter's empty log does not mean that it has lost data.
 	self, err := strong.StatusOf(ctx, m.strong, m.cfg.Name)
 	if err != nil || self.LastIndex <= 1 || m.removal.Err() != nil {
 		return nil
@@ -110,7 +110,8 @@ func (n *Node) QuorumErr() error {
 }
 
 func (m *member) quorumErr() error {
-	// A Role: Auto instance can be ready through another member, so check its own member too.
+	// A node with Role Auto can be ready through its connection to a remote member, so also check
+	// that its local member is ready.
 	if err := m.readyErr(); err != nil {
 		return err
 	}

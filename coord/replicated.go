@@ -16,8 +16,8 @@ import (
 // replicated adapts the strong tier to the sessions.Replicated interface.
 type replicated struct {
 	*strong.Tier
-	// affiliation has this member's number and the cluster's key from the previous run, before a
-	// quorum has confirmed them. It may be nil if they are not needed.
+	// affiliation supplies the server ID and the cluster's key that this member saved before its
+	// restart, for use until a quorum has confirmed them. It may be nil if they are not needed.
 	affiliation *membership.Affiliation
 	opened      time.Time // when this member started; if zero, alone returns false
 }
@@ -25,8 +25,8 @@ type replicated struct {
 // aloneAfter is how long a starting member waits for a quorum before it operates without one.
 const aloneAfter = 2 * time.Second
 
-// alone reports whether the member has not reached a quorum since it started, at least aloneAfter
-// ago, and knows of no leader.
+// alone reports whether the member has been running for at least aloneAfter without ever reaching a
+// quorum, and knows of no leader.
 func (r replicated) alone() bool {
 	if _, known := r.Freshness(); known || r.opened.IsZero() || time.Since(r.opened) < aloneAfter {
 		return false
@@ -128,7 +128,8 @@ func (r *sessionRegistry) Life(id tiers.SessionID) eventual.Life {
 	case closed:
 		return eventual.LifeEnded
 	case hosted && (r.table.Load() == nil || !heard.IsZero()):
-		// requires a client here: it may have moved to a member without a quorum
+		// The Raft log does not prove that this member hosts the session: the client may have
+		// moved to a member without a quorum. So also require a heartbeat.
 		return eventual.LifeHere
 	case state == sessions.Live:
 		return eventual.LifeLive
@@ -159,9 +160,9 @@ func (r *sessionRegistry) Closed(id tiers.SessionID) bool {
 
 func (r *sessionRegistry) Decides() bool { return !r.tier.ReadOnly() }
 
-// List registers a session in the replicated tree with this member as its host. This member
-// receives no heartbeats for it, so the session expires after its timeout unless its client
-// reattaches to some member.
+// List adds a session to the replicated tree, with this member as its host, so that the cluster can
+// expire it. This member receives no heartbeats for it, so the session expires after its timeout
+// unless its client reconnects to some member.
 func (r *sessionRegistry) List(id tiers.SessionID, timeout time.Duration) {
 	if _, asked := r.registering.LoadOrStore(id, true); asked {
 		return

@@ -34,8 +34,8 @@ func (n *Node) Session(ctx context.Context) (*Session, error) {
 	if err != nil || (s.Timeout()-want).Abs() < time.Millisecond { // protocols may round it
 		return s, err
 	}
-	// The cluster has clamped the requested timeout to its minimum or maximum, so report the
-	// granted timeout as that bound.
+	// The cluster granted a different timeout than requested, so the granted one is its minimum or
+	// maximum. Pass it as both bounds to get an error that names the violated one.
 	return nil, errors.Join(checkSessionTimeout(want, s.Timeout(), s.Timeout()), s.Close(ctx))
 }
 

@@ -55,7 +55,8 @@ type Status struct {
 	// Writes counts the writes that this member has delayed or rejected because the cluster is
 	// overloaded.
 	Writes WritesStatus `json:"writes"`
-	// Discovery counts the data on this member's eventual routes. Its Sessions field is always 0.
+	// Discovery counts this member's znodes in the eventual (gossip-replicated) tier, which service
+	// discovery uses. Its Sessions field is always 0.
 	Discovery TreeStatus `json:"discovery"`
 	// Kept counts other members' ephemeral znodes on eventual routes that may belong to expired
 	// sessions. This member retains them because it cannot determine that without a quorum. Kept is

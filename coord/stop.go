@@ -17,8 +17,8 @@ const (
 	// handoverTimeout limits each of two shutdown steps: closing the application's sessions, and
 	// transferring leadership.
 	handoverTimeout = 2 * time.Second
-	// sessionReportTimeout limits the shutdown step in which a member reports the sessions that
-	// failed over to it to the members that originally opened them.
+	// sessionReportTimeout limits one shutdown step: for each session that failed over to this
+	// member, notifying the member that originally opened the session.
 	sessionReportTimeout = 500 * time.Millisecond
 	// stepTimeout is how long the shutdown waits for a step before it starts the next one.
 	stepTimeout = 3 * time.Second

@@ -23,7 +23,8 @@ type validatingTier struct {
 	tiers.Tier
 	strong *strong.Tier
 	custom []customCheck // from Config.CheckValues, sorted by prefix; immutable
-	// migration returns the state of a migration from ZooKeeper. It may be nil.
+	// migration returns the phase and restrictions of a migration from ZooKeeper. The function may
+	// be nil.
 	migration func() migration.State
 
 	mu sync.Mutex

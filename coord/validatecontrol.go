@@ -17,8 +17,8 @@ func (c *validatingTier) checkControlData(op *tiers.Op) error {
 		return c.checkRule(prefix, op.Data)
 	}
 	if op.Path == stage.PlanPath && len(op.Data) > 0 {
-		// Validate the list of staged releases, because one malformed entry would make it
-		// unreadable for all of them.
+		// Validate the JSON list of gradual configuration rollouts, because one malformed entry
+		// would make the whole list unreadable and block every rollout.
 		if err := json.Unmarshal(op.Data, new(stage.Plan)); err != nil {
 			return valueError(fmt.Errorf("invalid rollout plan: %w", err))
 		}
@@ -39,7 +39,8 @@ func (c *validatingTier) checkControlData(op *tiers.Op) error {
 	return err
 }
 
-// stagedTarget is the inverse of stage.ValuePath: it returns the path that a value is staged for.
+// stagedTarget takes the path at which a configuration rollout stores a pending value, and returns
+// the path of the znode that the value will be written to. It is the inverse of stage.ValuePath.
 func stagedTarget(path string) (string, bool) {
 	rest, ok := strings.CutPrefix(path, stage.ValuesPath+"/")
 	if !ok {

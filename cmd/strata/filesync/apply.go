@@ -13,9 +13,10 @@ import (
 var errMountPoint = errors.New("the file is a mount point and cannot be replaced atomically: " +
 	"bind-mount its directory instead")
 
-// apply validates and installs changes and reloads the service. If the reload fails, it restores
-// the previous files and reloads again. hasFallback means that the caller can recreate missing
-// files from other content.
+// apply validates and installs the changed files, and reloads the service that reads them. If the
+// reload fails, it restores the previous files and reloads again. If that fails too and none of the
+// files existed before, it keeps the new ones, unless hasFallback indicates that the caller has
+// other content to try.
 func (s *Syncer) apply(ctx context.Context, changes []*change, hasFallback bool) error {
 	if len(changes) == 0 {
 		return nil
@@ -28,7 +29,8 @@ func (s *Syncer) apply(ctx context.Context, changes []*change, hasFallback bool)
 	if cause == nil {
 		return removeBackups(files)
 	}
-	// Restore the previous files even if the pending reload cannot be recorded, as on a full disk.
+	// Continue the rollback even if the marker files that request another reload cannot be written,
+	// for example because the disk is full.
 	cause = errors.Join(cause, markReloadPending(files))
 	if err := restoreBackups(files); err != nil {
 		return errors.Join(cause, err)

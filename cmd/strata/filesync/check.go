@@ -14,10 +14,10 @@ const maxCheckOutput = 64 << 10
 // file to test whether the check of the main configuration file also parses that file.
 const invalidContent = "}]) strata include probe \x00 \"\n"
 
-// validate runs the check command on every candidate.
+// validate runs the user's check command on the new version of each file before it is installed.
 //
 // A fragment, such as an nginx upstream block, is only valid as part of its main file, which is the
-// first file of the set. A candidate that fails on its own is therefore accepted if the main file
+// first file of the set. A new file that fails on its own is therefore accepted if the main file
 // passes with it and fails with invalidContent in its place. The second run shows that the check of
 // the main file parses the fragment; without it, an invalid independent file would be installed.
 func (s *Syncer) validate(ctx context.Context, changes []*change) error {

@@ -10,9 +10,10 @@ import (
 	"github.com/strata-coord/strata/internal/atomicfile"
 )
 
-// Hidden sidecar files next to a target record unfinished work, so that it survives a restart.
-// A backup or an absent marker exists from before the target is replaced until the service has
-// reloaded it or it is rolled back.
+// Hidden sidecar files next to a synced file record an unfinished update, so that it can be
+// recovered after a restart. Before the file is replaced, a sidecar saves its old content or notes
+// that it did not exist. That sidecar stays until the service has reloaded or the update is rolled
+// back.
 const (
 	sidecarInfix  = ".strata-"
 	backupSidecar = "old"    // backup of the previous file

@@ -134,7 +134,7 @@ func formatNumbers(format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// verbRecorder records the verb that a format string applies to it.
+// verbRecorder is a fmt.Formatter that records which verb, such as %d or %f, it is formatted with.
 type verbRecorder rune
 
 func (r *verbRecorder) Format(_ fmt.State, verb rune) { *r = verbRecorder(verb) }
@@ -158,8 +158,9 @@ func withPlainArguments(fn reflect.Value) any {
 	}).Interface()
 }
 
-// newComparison extends a comparison of text/template to mixed integers and floats, since a
-// document may change a number from 1 to 1.5. The built-in is only reachable through a template.
+// newComparison wraps the named text/template comparison, such as lt, so that it can compare an
+// integer with a float: a configuration value may change from 1 to 1.5. The wrapper executes a
+// small template, because text/template does not export its built-in functions.
 func newComparison(name string) func(a, b any) (bool, error) {
 	var builtin *template.Template
 	return func(a, b any) (_ bool, err error) {

@@ -121,8 +121,8 @@ func (s *Syncer) sendSignal() error {
 	return nil
 }
 
-// findService reports whether the process ID of the running service is known. It consults the PID
-// file if no signal has been sent yet, as when the files were already up to date.
+// findService reports whether the PID of the service that reads the synced files is known. It reads
+// the PID file if no reload signal has been sent yet, as when the files were already up to date.
 func (s *Syncer) findService() bool {
 	if s.servicePID == 0 && s.unsignaled == nil {
 		state, err := readPIDFile(s.cfg.PIDFile)

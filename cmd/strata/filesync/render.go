@@ -111,7 +111,8 @@ func (r *renderer) readData(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// the znode does not exist yet: a staged release creates it
+	// A zero Stat means that the value comes from a configuration rollout in progress, which has
+	// not created the znode yet.
 	stagedOnly := v.Stat == tiers.Stat{}
 	state, ok := r.previousACLs[path]
 	if !ok || state.stat != v.Stat || stagedOnly {

@@ -18,8 +18,9 @@ func (t shadowTree) path(file string) string { return filepath.Join(string(t), f
 
 func (t shadowTree) remove() error { return os.RemoveAll(string(t)) }
 
-// build creates the shadow directory with the new files. The main configuration file is copied even
-// if it is unchanged, because a check may resolve links before it looks for includes.
+// build creates the temporary directory tree in which the check command sees the new files. The
+// main configuration file is copied rather than linked even if it is unchanged, because the command
+// may resolve links before it looks for included files.
 func (t shadowTree) build(changes []*change, main string) error {
 	if err := t.remove(); err != nil {
 		return err
@@ -46,8 +47,8 @@ func (t shadowTree) build(changes []*change, main string) error {
 	return nil
 }
 
-// createDir recreates dir and its ancestors in the shadow directory. Other users can enter a copy
-// only if the original is public.
+// createDir recreates dir and its ancestors in the temporary tree for the check command. Other
+// users can enter a recreated directory only if they can enter the original.
 func (t shadowTree) createDir(dir string, created map[string]bool) error {
 	if created[dir] {
 		return nil

@@ -184,7 +184,8 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	if ctx.Err() != nil {
 		return changed, err
 	}
-	// Even if the update failed, restore deleted files and retry pending reloads for the service.
+	// If the update failed, still recreate the files that were deleted locally. In either case,
+	// retry any reload of the service that is still pending.
 	if err != nil {
 		if err := s.restoreDeleted(ctx); err != nil {
 			s.cfg.Logger.Warn("file sync failed to recreate files that were "+
@@ -240,8 +241,8 @@ func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err e
 	}
 	s.watches = newWatchSet(s.cfg.Tree.Tier())
 	defer s.watches.close()
-	// Use one Reader for all syncs, because a staged rollout treats a closed Reader as a failed
-	// canary host.
+	// Keep one config.Reader open across syncs. Closing it would make a gradual configuration
+	// rollout treat this host as a failed canary.
 	stages := notify.NewSignal()
 	s.values = config.NewReader(s.cfg.Tree, stages)
 	defer s.values.Close()

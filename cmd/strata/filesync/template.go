@@ -67,7 +67,7 @@ func newLibrary() template.FuncMap {
 	return f
 }
 
-// functions returns the functions for one template.
+// functions returns the FuncMap for the template with the given text.
 func (r *renderer) functions(text string, local bool) template.FuncMap {
 	f := make(template.FuncMap)
 	for name, fn := range r.library {

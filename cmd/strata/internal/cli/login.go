@@ -78,7 +78,7 @@ type loggedIn struct {
 
 func (l loggedIn) Tier() tiers.Tier { return l.tier.Get() }
 
-// Alone implements tiers.QuorumReporter.
+// Alone reports whether the connected member has no quorum. It implements tiers.QuorumReporter.
 func (l loggedIn) Alone() bool { return tiers.Alone(l.Reader) }
 
 // LoggedInNode is a node whose requests carry the identity given by --login, and whose session is
@@ -125,12 +125,13 @@ func (t *ownerTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return t.Tier.Submit(ctx, txn)
 }
 
-// Uncopied implements tiers.CacheBypasser.
+// Uncopied returns a view of t whose reads bypass the agent's cache. It implements
+// tiers.CacheBypasser.
 func (t *ownerTier) Uncopied() tiers.Tier {
 	return &ownerTier{tiers.Uncopied(t.Tier), t.path, t.acl}
 }
 
-// Feed implements tiers.Feeder.
+// Feed opens a stream of changes to a subtree. It implements tiers.Feeder.
 func (t *ownerTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
 
 // ReportHidden prints to stderr how many znodes a listing skipped because of their ACLs, if any.

@@ -48,7 +48,8 @@ func (t terminalWriter) Write(p []byte) (n int, err error) {
 		case r < ' ', r == utf8.RuneError && size == 1:
 			buf = fmt.Appendf(buf, `\x%02x`, p[i])
 		case unicode.IsControl(r), unicode.Is(unicode.Bidi_Control, r):
-			// encoding/json does not escape these. This notation keeps its output valid.
+			// Use JSON's \u notation, so that JSON output stays valid. encoding/json leaves some of
+			// these characters unescaped.
 			buf = fmt.Appendf(buf, `\u%04x`, r)
 		default:
 			buf = append(buf, p[i:i+size]...)

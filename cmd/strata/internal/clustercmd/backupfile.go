@@ -22,7 +22,8 @@ type BackupFile struct {
 	Overwrite bool // replace any regular file
 	NoClobber bool // replace nothing
 
-	// Set by Inspect. Both are nil if the file does not exist or Overwrite is set.
+	// Inspect sets these fields to describe the file that is already at Path. Both are nil if there
+	// is none, or if Overwrite is set.
 	existing fs.FileInfo
 	previous *coord.BackupInfo
 }
@@ -93,7 +94,9 @@ func (b *BackupFile) commit(temp string, info *coord.BackupInfo) error {
 	case b.Overwrite:
 		return os.Rename(temp, b.Path)
 	case b.previous == nil:
-		// Unlike a rename, a link never replaces a file. Not every file system supports links.
+		// Prefer a hard link, which unlike a rename cannot replace a file that was created
+		// meanwhile. If linking fails, as on file systems without links, fall back to a checked
+		// rename.
 		if os.Link(temp, b.Path) == nil {
 			return os.Remove(temp)
 		}

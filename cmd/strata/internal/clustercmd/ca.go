@@ -68,7 +68,7 @@ agents). Within seconds, they close the connections that use the revoked certifi
 				return fmt.Errorf("no certificates requested: specify members or agents, such as "+
 					"--member one=10.0.0.1: see %q", cmd.CommandPath()+" --help")
 			}
-			// Report the completed steps even after an error.
+			// Print which certificates were issued, renewed or revoked, even if a later step fails.
 			var done strings.Builder
 			err = r.execute(&done, holders)
 			_, failed := io.WriteString(cmd.OutOrStdout(), done.String())

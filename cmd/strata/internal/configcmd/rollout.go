@@ -270,7 +270,8 @@ func rolloutOf(
 	return r, !r.State.Ended() || later, nil
 }
 
-// unreleased lists the staged releases whose values have not been written to their target znodes.
+// unreleased lists the gradual (--stage) releases that are unfinished or were rolled back, and
+// whose values have therefore not been written to their target znodes.
 func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
 	all, err := rollout.List(ctx, t)
 	records := []releaseRecord{}

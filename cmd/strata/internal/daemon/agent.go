@@ -90,7 +90,8 @@ func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer
 
 // openAgent retries until a member responds, and periodically reports that none does.
 func (p *process) openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {
-	// The first report comes early, for users who start the agent interactively.
+	// Halve the first timeout, so that a user who starts the agent interactively soon sees that no
+	// member responds.
 	for timeout := reminderInterval / 2; ; timeout = reminderInterval {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		a, err := p.srv.OpenAgent(attempt, cfg)

@@ -19,7 +19,8 @@ import (
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
-// fileSync implements server.FileSync for --sync. The set of files follows the --config file.
+// fileSync implements server.FileSync for --sync, which keeps local files in sync with znodes. It
+// reloads the list of files when the --config file changes.
 type fileSync struct {
 	log     *slog.Logger
 	desired *reload.Value[settings.FileSets]
@@ -34,8 +35,8 @@ type fileSync struct {
 // configPollInterval is how often the --config file is checked for changes.
 const configPollInterval = time.Second
 
-// open loads the sets of files to sync. Without a configuration file, they are fixed to s.
-// Otherwise the given callback rereads them whenever that file changes.
+// open loads the lists of files to sync. If file, the configuration file, is empty, it always uses
+// s. Otherwise it calls the again function to reread the lists whenever that file changes.
 func (f *fileSync) open(
 	s settings.FileSets, file string, again func() (settings.FileSets, error), log *slog.Logger,
 ) (err error) {

@@ -35,7 +35,8 @@ const (
 	exitNoCommand cli.ExitCode = 127
 )
 
-// releaseTimeout bounds the attempt to release the lock. After that, it ends with the session.
+// releaseTimeout bounds the attempt to release the lock. If the attempt fails, the lock is released
+// when its session ends.
 const releaseTimeout = 3 * time.Second
 
 // outageInterval is how often a waiter checks its connection.
@@ -183,7 +184,8 @@ func (o *options) acquire(
 	mutex := lock.New(node, path, lock.Identifier(fmt.Sprintf("%s pid %d", host, os.Getpid())))
 	take, limit, expired := mutex.Acquire, o.wait, errWaitOver
 	if o.noWait {
-		// TryAcquire would otherwise keep retrying without a quorum.
+		// Limit --no-wait to the session timeout, because TryAcquire keeps retrying for as long as
+		// the cluster has no quorum.
 		take, limit, expired = mutex.TryAcquire, o.sessionTimeout, tiers.ErrUnavailable
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -220,7 +222,8 @@ type connection struct {
 	sessions *session.Keeper
 	timeout  time.Duration
 	last     *session.Session // the latest result of Session
-	// checkTimeout is set until a session's timeout has been compared with the one the user gave.
+	// checkTimeout is true until the session timeout that the cluster granted has been compared
+	// with --session-timeout, so that a difference is reported only once.
 	checkTimeout bool
 }
 

@@ -51,8 +51,9 @@ func (s *supervisor) run(command *exec.Cmd) (status int, err error) {
 	return status, err
 }
 
-// checkLock updates the deadline. It returns an error if the lock is lost, or if only the grace
-// period remains. An unknown deadline does not extend the previous one.
+// checkLock updates the time at which the command must be killed, from the lock's lease. It returns
+// an error if the lock is lost, or if only the grace period between SIGTERM and SIGKILL remains. If
+// the lease's end is unknown, the previous deadline stays in effect.
 func (s *supervisor) checkLock() error {
 	state := s.held.State()
 	if state.Phase == lock.Lost {
@@ -76,7 +77,8 @@ func (s *supervisor) notRenewed() error {
 func (s *supervisor) await(group *procgroup.Group) error {
 	for {
 		s.watchdog.Arm(group, s.deadline)
-		// Waking before the grace period begins keeps the watchdog's deadline current.
+		// Wake up in time to send SIGTERM before the lock's lease ends, and often enough to pass
+		// each lease renewal on to the watchdog process.
 		next := min(time.Until(s.deadline)-s.grace, s.grace/3)
 		select {
 		case <-group.Exited():

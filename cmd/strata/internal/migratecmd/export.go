@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// exportMarker is a file in an exported dataDir that identifies the snapshot. It shows an
-	// import that the snapshot needs no transaction logs.
+	// exportMarker names a file in an exported dataDir that identifies the exported snapshot.
+	// "strata import" uses it to recognize that the snapshot is complete without transaction logs.
 	exportMarker = "strata-export"
 	// defaultMaxBuffer is the default of ZooKeeper's jute.maxbuffer.
 	defaultMaxBuffer = 1<<20 - 1
@@ -40,8 +40,9 @@ func markerFor(dir, name string) (string, error) {
 	return fmt.Sprintf("%s %x\n", name, sum.Sum(nil)), err
 }
 
-// isUnusedExport reports whether dir is an export that shows no sign of a server, whose logs could
-// be elsewhere. A starting server rewrites the snapshot or records its epoch.
+// isUnusedExport reports whether dir was written by "strata export" and no ZooKeeper server has
+// started from it, so that no transaction logs can exist elsewhere. A starting server rewrites the
+// snapshot or records its epoch.
 func isUnusedExport(dir string, s *zkdata.Server) bool {
 	got, err := os.ReadFile(filepath.Join(filepath.Dir(dir), exportMarker))
 	if err != nil || s.Epoch != 0 {
@@ -156,7 +157,8 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 			"TTL znodes\n", ttls)
 	}
 	if x.State.Phase != migration.Reversible && len(x.Sessions) > 0 {
-		text += "the sessions have Strata's passwords, so they will expire on ZooKeeper\n"
+		text += "the exported sessions will expire on ZooKeeper, which does not accept the " +
+			"session passwords that Strata issued\n"
 	}
 	return cli.PrintText(cmd.OutOrStdout(), text)
 }

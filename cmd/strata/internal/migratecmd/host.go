@@ -27,7 +27,8 @@ import (
 const (
 	// pollInterval is how often the host checks whether a server has stopped or started.
 	pollInterval = 10 * time.Millisecond
-	// stopAttempts and stopWait limit how long a stopped ZooKeeper may keep its ports.
+	// stopAttempts limits how often the stop command is repeated if ZooKeeper is restarted during a
+	// cutover. stopWait is how long each attempt waits for ZooKeeper's ports to become free.
 	stopAttempts = 3
 	stopWait     = 3 * time.Second
 )
@@ -44,8 +45,8 @@ type host struct {
 
 	node       atomic.Pointer[coord.Node] // nil unless the member runs
 	stopMember func() error
-	// preload follows the running ZooKeeper, and frozen is the final state of a fenced system.
-	// Either may be nil.
+	// preload is ZooKeeper's data, loaded ahead of a cutover to shorten the downtime. frozen caches
+	// the last data of a system that was stopped for a cutover or rollback. Either may be nil.
 	preload *preload
 	frozen  atomic.Pointer[frozen]
 }
@@ -55,7 +56,8 @@ func (h *host) zooDirs() (data, logs cutover.Dir) {
 		cutover.Dir(filepath.Join(h.zoo.LogDir, zkdata.Subdir))
 }
 
-// dirs returns the directories of a system. The first holds its snapshots.
+// dirs returns the data directories of s, which is ZooKeeper or Strata. The first holds the
+// snapshots.
 func (h *host) dirs(s cutover.System) []cutover.Dir {
 	if s == cutover.Strata {
 		return []cutover.Dir{cutover.Dir(filepath.Clean(h.member.DataDir))}
@@ -97,8 +99,8 @@ func runCommand(ctx context.Context, flag, command string) error {
 	return nil
 }
 
-// stopZooKeeper runs the stop command and waits until the ports are free. The command's failure is
-// ignored in that case, because the server may have been stopped before.
+// stopZooKeeper runs --stop-command and waits until ZooKeeper's ports are free. If they become
+// free, a failure of the command is ignored, because the server may have been stopped already.
 func (h *host) stopZooKeeper(ctx context.Context) error {
 	failed := runCommand(ctx, "--stop-command", h.stopCommand)
 	ctx, cancel := context.WithTimeout(ctx, stopWait)
@@ -133,7 +135,7 @@ func (h *host) Fence(ctx context.Context, current *cutover.Plan) error {
 		}
 		if !dirs[0].Fenced() {
 			if err := h.checkStopped(); err != nil {
-				return fmt.Errorf("another process is serving: %w", err)
+				return fmt.Errorf("another process may be using this server's ports: %w", err)
 			}
 		}
 		return dirs[0].Fence(current.ID)
@@ -148,7 +150,8 @@ func (h *host) Fence(ctx context.Context, current *cutover.Plan) error {
 			return err
 		}
 	}
-	// A supervisor may have restarted ZooKeeper before the fence was in place.
+	// A process supervisor may have restarted ZooKeeper before its data directories were fenced
+	// (made inaccessible), so check again that it is stopped.
 	err := h.checkStopped()
 	for attempt := 0; err != nil && attempt < stopAttempts; attempt++ {
 		err = h.stopZooKeeper(ctx)
@@ -159,7 +162,8 @@ func (h *host) Fence(ctx context.Context, current *cutover.Plan) error {
 func (h *host) Start(ctx context.Context, current *cutover.Plan) error {
 	h.preload = nil
 	h.frozen.Store(nil)
-	// ZooKeeper cannot start until its snapshot directory, the last one here, is in place.
+	// Put the snapshot directory back last: ZooKeeper cannot start without it, and therefore never
+	// starts with only some of its directories.
 	for _, d := range slices.Backward(h.dirs(current.System)) {
 		if err := d.Unfence(current.ID); err != nil {
 			return err
@@ -193,8 +197,9 @@ func (h *host) Ready(ctx context.Context, current *cutover.Plan) error {
 	}
 }
 
-// zooKeeperServes sends "srvr", which ZooKeeper allows by default. If the word is disabled, or the
-// server has only a TLS port, it can check only that the port is open.
+// zooKeeperServes returns nil if the local ZooKeeper server is serving requests, according to the
+// four-letter command "srvr". If that command is disabled, or the server has only a TLS port, it
+// can check only that the port is open.
 func (h *host) zooKeeperServes(ctx context.Context) error {
 	addr := h.member.MemberServerConfig().ZKListen
 	if addr == "" {
@@ -203,7 +208,8 @@ func (h *host) zooKeeperServes(ctx context.Context) error {
 		}
 		return nil
 	}
-	// The dial has its own limit, so that the error describes the server even if ctx has ended.
+	// Dial with a separate timeout, so that the error describes the ZooKeeper server's state even
+	// if ctx has expired.
 	dialer := net.Dialer{Timeout: time.Second}
 	conn, err := dialer.DialContext(context.WithoutCancel(ctx), "tcp", addr)
 	if err != nil {

@@ -59,8 +59,8 @@ use "strata migrate".`,
 	return cmd
 }
 
-// filesIn returns the directory that holds the files of a dataDir or dataLogDir, which may also be
-// given directly.
+// filesIn returns the version-2 subdirectory of a ZooKeeper dataDir or dataLogDir. If dir already
+// names that subdirectory, it returns dir.
 func filesIn(dir string) string {
 	if strings.HasPrefix(filepath.Base(dir), zkdata.Subdir) {
 		if _, err := os.Lstat(filepath.Join(dir, zkdata.Subdir)); err != nil {
@@ -81,7 +81,8 @@ func (s *importSettings) load(cmd *cobra.Command) (*zkdata.Server, error) {
 	}
 	listing := d.List()
 	server, err := zkdata.Load(d)
-	// A running server can also cause the error, so it is reported first.
+	// Check for a running ZooKeeper server before reporting a load error, because its writes may
+	// have caused that error.
 	if err := listing.CheckIdle(); err != nil {
 		return nil, fmt.Errorf("%s: %w: stop the server and repeat the import, or use \"strata "+
 			"migrate\" to replace a running server", s.from, err)
@@ -116,7 +117,8 @@ func (s *importSettings) load(cmd *cobra.Command) (*zkdata.Server, error) {
 		d.Logs, zkdata.ErrIncomplete, remedy)
 }
 
-// checkUnfenced explains the first fence among dirs, if there is one.
+// checkUnfenced returns an error if "strata migrate" has fenced one of dirs, that is, replaced it
+// with a dangling symbolic link so that no server can start from it.
 func checkUnfenced(dirs ...string) error {
 	for _, dir := range dirs {
 		if err := cutover.Dir(dir).CheckUnfenced(); err != nil {
@@ -176,7 +178,8 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 		"--name %s --data-dir %s --bind %s\n", summary, s.name, s.dataDir, s.bind))
 }
 
-// admitTimeouts widens the cluster's range of session timeouts so that no session's changes.
+// admitTimeouts widens the cluster's range of session timeouts, so that every imported session
+// keeps its timeout.
 func admitTimeouts(c *migration.Cluster, sessions migration.Sessions) {
 	for _, timeout := range sessions {
 		c.MinSessionTimeout = min(c.MinSessionTimeout, timeout)

@@ -81,7 +81,8 @@ if a server is unreachable or has failed to start its system.`, printStatus),
 	return cmd
 }
 
-// coordinating returns a command that sends requests to the agents.
+// coordinating returns a "strata migrate" subcommand that sends requests to the "strata migrate
+// run" process on each server.
 func coordinating(
 	name, short, long string, run func(*cobra.Command, *cutover.Coordinator) error,
 ) *cobra.Command {
@@ -241,7 +242,8 @@ are rejected. The cluster completes the finalization even if the command is inte
 				return err
 			}
 			defer body.Close()
-			fmt.Fprintln(cmd.ErrOrStderr(), "finalize: waiting for the longest session timeout")
+			fmt.Fprintln(cmd.ErrOrStderr(), "finalize: waiting for the longest session timeout, "+
+				"so that all clients can reconnect and get new session passwords")
 			for {
 				var s admin.Status
 				if err := c.Get(ctx, "/v1/status", &s); err != nil {

@@ -16,10 +16,12 @@ import (
 	"github.com/strata-coord/strata/internal/zkdata"
 )
 
-// electionTime is the allowance in the estimated pause for Strata's first election.
+// electionTime is the time allowed for Strata's first leader election when estimating the downtime
+// of a cutover.
 const electionTime = 600 * time.Millisecond
 
-// checkUnchanged describes a change of the ensemble since the agent started, or returns "".
+// checkUnchanged returns an error message if the ensemble's configuration has changed since "strata
+// migrate run" started, and otherwise "".
 func (h *host) checkUnchanged() string {
 	now, err := settings.ReadZooKeeper(h.config)
 	switch {
@@ -72,12 +74,14 @@ func (h *host) checkRollback(r *cutover.Report) {
 	r.Znodes, r.Sessions = s.Tree.Znodes, s.Tree.Sessions
 	r.Problems = h.rollbackProblems(migration.Phase(s.Migration), voters)
 	if s.Agents > 0 {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("%d Strata agents will lose their cluster", s.Agents))
+		r.Warnings = append(r.Warnings, fmt.Sprintf("%d Strata agents are connected, and cannot "+
+			"use ZooKeeper after a rollback", s.Agents))
 	}
 }
 
-// withoutHonoredKeys removes from the member's notes the keys that a migration takes into account:
-// it reads and fences dataLogDir, and an observer becomes a replica.
+// withoutHonoredKeys removes dataLogDir and peerType from the warning about ignored zoo.cfg keys,
+// because a migration handles both: it reads dataLogDir and locks ZooKeeper out of it, and turns an
+// observer into a replica.
 func withoutHonoredKeys(notes []string) (kept []string) {
 	for _, note := range notes {
 		if list, ok := strings.CutPrefix(note, settings.IgnoredKeysNote); ok {
@@ -133,7 +137,8 @@ func (h *host) checkSettings(r *cutover.Report) {
 	}
 }
 
-// checkData converts the running server's files on trial, and keeps the result as h.preload.
+// checkData test-converts the running ZooKeeper server's files and adds the findings to r. It keeps
+// the converted data in h.preload, to speed up the cutover.
 func (h *host) checkData(r *cutover.Report) error {
 	data, logs := h.zooDirs()
 	h.preload = nil
@@ -148,7 +153,8 @@ func (h *host) checkData(r *cutover.Report) error {
 	if err := importer.Verify(server.Sessions); err != nil {
 		return fmt.Errorf("%s: %w", data, err)
 	}
-	// The pause writes and loads the snapshot one after the other, whereas Verify overlaps them.
+	// Double the measured time to estimate the downtime: a cutover writes the snapshot and then
+	// loads it, whereas Verify does both concurrently.
 	r.Pause = (2*time.Since(start) + electionTime).Round(100 * time.Millisecond)
 	h.preload = &preload{server, importer}
 	r.Znodes, r.Sessions = server.Znodes(), len(server.Sessions)

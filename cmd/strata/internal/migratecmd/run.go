@@ -20,7 +20,8 @@ import (
 	"github.com/strata-coord/strata/internal/routespec"
 )
 
-// recordFile is the name of the agent's record in ZooKeeper's dataDir.
+// recordFile is the file in ZooKeeper's dataDir in which "strata migrate run" persists its
+// progress.
 const recordFile = "strata-migrate.json"
 
 func newRun() *cobra.Command {
@@ -48,8 +49,8 @@ finalization, replace it with "strata serve" and the same flags, one server at a
 	return cmd
 }
 
-// configure completes the member's settings from zoo.cfg, and rejects those that a cutover cannot
-// honor.
+// configure fills in the Strata member's settings from zoo.cfg, and rejects settings that are
+// incompatible with a cutover from ZooKeeper.
 func (h *host) configure(cmd *cobra.Command) (err error) {
 	if len(h.zoo.Servers) == 0 {
 		h.member.Name = h.name
@@ -85,7 +86,7 @@ func (h *host) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	h.log = h.member.Logger(cmd.ErrOrStderr())
-	// The port also keeps a second agent from using the same record.
+	// Holding this port also keeps a second "strata migrate run" from using the same progress file.
 	listener, err := netlisten.TCP("--peers", h.addrs[h.name])
 	if err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 // defaultPort is the port on which "strata migrate run" listens.
 const defaultPort = "7390"
 
-// site describes the ensemble as one server's zoo.cfg does.
+// site describes the ZooKeeper ensemble to be migrated, according to the local server's zoo.cfg.
 type site struct {
 	config, keyFile string
 	overrides       map[string]string // addresses of the agents, by server ID

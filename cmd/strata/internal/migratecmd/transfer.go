@@ -16,14 +16,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// preload is ZooKeeper's state and its conversion, which the preflight check loads ahead of the
-// pause. Only the tail of the log then remains to be converted.
+// preload holds ZooKeeper's data and its conversion to Strata's format. The preflight check
+// prepares both while ZooKeeper still serves clients, so that only the tail of the transaction log
+// remains to be converted during the cutover.
 type preload struct {
 	server   *zkdata.Server
 	importer migration.Importer
 }
 
-// frozen is the final state of a fenced plan. Its znodes never change.
+// frozen caches the data that a system held when it was stopped for a cutover or rollback. plan is
+// the ID of the cutover.Plan under which it ran. The znodes in export never change.
 type frozen struct {
 	plan   string
 	export *migration.Export
@@ -34,7 +36,8 @@ func (h *host) parkedZooKeeper(plan string) zkdata.Dirs {
 	return zkdata.Dirs{Snapshots: data.Parked(plan), Logs: logs.Parked(plan)}
 }
 
-// catchUp brings h.preload to the end of the fenced log, reloading it if necessary.
+// catchUp updates h.preload to the end of the stopped ZooKeeper server's transaction log. If an
+// incremental update is not possible, it reloads all of the server's files.
 func (h *host) catchUp(plan string) error {
 	d := h.parkedZooKeeper(plan)
 	if h.preload != nil && h.preload.server.CatchUp(d) == nil {
@@ -48,7 +51,8 @@ func (h *host) catchUp(plan string) error {
 	return err
 }
 
-// finalState returns the state of a fenced plan that ran the system s.
+// finalState returns the last data of system s (ZooKeeper or Strata) on this server. plan is the ID
+// of a cutover.Plan that is not running, and selects the directories to read.
 func (h *host) finalState(s cutover.System, plan string) (*migration.Export, error) {
 	if f := h.frozen.Load(); f != nil && f.plan == plan {
 		return f.export, nil
@@ -93,8 +97,9 @@ func (h *host) maxBuffer() int {
 	return int(cmp.Or(h.member.MemberServerConfig().ZK.MaxFrame, defaultMaxBuffer))
 }
 
-// rollbackProblems checks a Strata cluster's phase and voters. Fencing a majority of the original
-// voters must deprive the cluster of its quorum.
+// rollbackProblems returns the reasons why a Strata cluster cannot be rolled back to ZooKeeper. The
+// migration must not be finalized, and stopping any majority of the voters in zoo.cfg must deprive
+// the Strata cluster of its quorum.
 func (h *host) rollbackProblems(phase migration.Phase, voters []string) (problems []string) {
 	if phase != migration.Reversible {
 		problems = append(problems, "the migration has been finalized")
@@ -121,13 +126,13 @@ func (h *host) Send(w io.Writer, next *cutover.Plan, after tiers.Zxid) error {
 	case after != 0 && source && next.System == cutover.Strata:
 		return zkdata.WriteTail(w, h.parkedZooKeeper(next.Previous), after)
 	case after != 0:
-		return errors.New("this server does not have the log")
+		return errors.New("only the cutover's source server can send ZooKeeper's transaction log")
 	case source && next.System == cutover.Strata:
 		x, err = h.finalState(cutover.ZooKeeper, next.Previous)
 	case source:
 		x, err = h.finalState(cutover.Strata, next.Previous)
 	case !h.dirs(next.System)[0].Staged(next.ID):
-		return errors.New("this server has no copy of the state")
+		return errors.New("this server has not received the data for this cutover or rollback")
 	default:
 		x, err = h.finalState(next.System, next.ID)
 	}
@@ -135,7 +140,8 @@ func (h *host) Send(w io.Writer, next *cutover.Plan, after tiers.Zxid) error {
 		return err
 	}
 	if x.Zxid != next.Position.Zxid && x.Zxid != next.Position.NextZxid {
-		return fmt.Errorf("the state is at zxid %v, not %v", x.Zxid, next.Position.Zxid)
+		return fmt.Errorf("this server's data is at zxid %v, but the cutover or rollback needs %v",
+			x.Zxid, next.Position.Zxid)
 	}
 	return zkdata.WriteSnapshot(w, x)
 }
@@ -145,7 +151,8 @@ func (h *host) Stage(next *cutover.Plan, fetch cutover.Fetch) error {
 		if next.System == cutover.Strata {
 			return h.stageStrata(dir, next, fetch)
 		}
-		// Logs that end in the same entry are identical, so most servers need no transfer.
+		// Raft logs that end in the same term and index are identical, so most servers can use
+		// their own data instead of downloading it from the source server.
 		if f := h.frozen.Load(); f != nil && f.plan == next.Previous &&
 			f.export.Term == next.Position.Epoch && f.export.Index == next.Position.Index {
 			return zkdata.SaveSnapshot(dir, f.export)
@@ -166,8 +173,9 @@ func fetchTree(next *cutover.Plan, fetch cutover.Fetch) (tree *zkdata.Tree, err 
 	return tree, err
 }
 
-// stageStrata converts the source's state. It extends the local state with the tail of the source's
-// log, and transfers the whole tree only if the result differs from the source's.
+// stageStrata writes a Strata data directory to dir, with the ZooKeeper data of the server chosen
+// as the cutover's source. It applies the tail of that server's log to the local data, and
+// downloads the whole tree only if the result differs from the source's.
 func (h *host) stageStrata(dir string, next *cutover.Plan, fetch cutover.Fetch) error {
 	var tree *zkdata.Tree
 	var importer migration.Importer
@@ -183,7 +191,8 @@ func (h *host) stageStrata(dir string, next *cutover.Plan, fetch cutover.Fetch) 
 		}
 	}
 	if err != nil || tree.Zxid != next.Position.Zxid || tree.Digest() != next.Position.Digest {
-		h.log.Info("transferring the whole tree", "source", next.Source, "err", err)
+		h.log.Info("local ZooKeeper data could not be caught up; downloading the whole tree",
+			"source", next.Source, "err", err)
 		if tree, err = fetchTree(next, fetch); err != nil {
 			return err
 		}
@@ -193,8 +202,8 @@ func (h *host) stageStrata(dir string, next *cutover.Plan, fetch cutover.Fetch) 
 	return importer.Write(dir, h.name, h.cluster(next, tree), tree.Sessions)
 }
 
-// cluster describes the Strata cluster of a plan. It must be the same on all servers, so the
-// preflight check compares the settings that it uses.
+// cluster returns the initial configuration of the Strata cluster that the cutover p creates. It
+// must be identical on all servers, so the preflight check compares the settings that it uses.
 func (h *host) cluster(p *cutover.Plan, tree *zkdata.Tree) *migration.Cluster {
 	c := &migration.Cluster{Key: p.Key, Zxid: p.Position.NextZxid, Time: p.Time, Members: h.members}
 	if len(h.zoo.Servers) == 0 {
@@ -211,7 +220,8 @@ func (h *host) cluster(p *cutover.Plan, tree *zkdata.Tree) *migration.Cluster {
 	return c
 }
 
-// sharedSettings are the local settings that become part of the replicated state.
+// sharedSettings are this server's settings that a cutover stores in the new cluster's replicated
+// state. They must therefore be the same on all servers.
 type sharedSettings struct {
 	tick, shortest, longest time.Duration
 	ttls                    bool

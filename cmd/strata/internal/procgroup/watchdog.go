@@ -74,7 +74,7 @@ func (w *Watchdog) Arm(g *Group, deadline time.Time) {
 
 // Close ends the watchdog without killing the group. Further calls do nothing.
 func (w *Watchdog) Close() {
-	// These calls fail only if the process has already exited, or to report the signal.
+	// Ignore the errors: they only report that the watchdog has already exited or was killed.
 	_ = w.cmd.Process.Kill()
 	_ = w.cmd.Wait()
 	_ = w.pipe.Close()

@@ -104,8 +104,8 @@ func changeText(s *discoveryhttp.Service, known map[string]string, rule *string)
 	}
 	for _, i := range slices.Concat(s.Instances, s.Changed) {
 		text := instanceText(&i)
-		// Print a draining instance only if its line has changed. The drain is reported twice: by
-		// the service's settings, and by the instance's own data.
+		// Print a draining instance only if its line has changed, to avoid a duplicate. One drain
+		// causes two updates: one of the service's settings, and one of the instance's own znode.
 		if i.State != discovery.Draining || known[i.ID] != text {
 			lines.WriteString(text + "\n")
 		}

@@ -25,8 +25,8 @@ type Common struct {
 	TraceTo   string // empty disables tracing
 	Sync      FileSets
 
-	// SyncAgain rereads the sync settings from SyncFile. Both are zero if there is no configuration
-	// file, or if --sync overrides it.
+	// SyncFile is the configuration file that lists the files to sync, and SyncAgain rereads that
+	// list. Both are zero if there is no configuration file, or if --sync overrides it.
 	SyncFile  string
 	SyncAgain func() (FileSets, error)
 }

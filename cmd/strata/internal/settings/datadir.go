@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-// adoptExistingData derives the defaults of --data-dir and --name from the member that is already
-// on disk. A container needs both: it has a new host name at every run, and its working directory
-// is the volume, which earlier runs may have used as the data directory.
+// adoptExistingData derives the defaults of --data-dir and --name from an existing data directory.
+// This matters in containers, where the host name changes with every run, and where earlier runs
+// may have stored their data directly in the working directory.
 func (s *Member) adoptExistingData(flags *pflag.FlagSet) error {
 	if !cli.FlagGiven(flags.Lookup("data-dir")) && coord.StoredName(".") != "" {
 		if coord.StoredName(s.DataDir) != "" {
@@ -20,8 +20,9 @@ func (s *Member) adoptExistingData(flags *pflag.FlagSet) error {
 		}
 		s.DataDir = "."
 	}
-	// With --join, the host name remains the default, so that a cloned disk is refused instead of
-	// starting as a duplicate voter.
+	// Default to the name stored in the data directory only if there are no peers to join.
+	// Otherwise keep the host name, so that a cloned disk is rejected instead of starting as a
+	// duplicate voter.
 	if s.Name == "" && len(s.peerAddresses()) == 0 {
 		s.Name = coord.StoredName(s.DataDir)
 	}

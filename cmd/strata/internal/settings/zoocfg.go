@@ -133,7 +133,8 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (notes []string, 
 	if len(errs) > 0 {
 		return nil, errs
 	}
-	// ZooKeeper users expect ZooKeeper's guarantees everywhere, so other routes require --route.
+	// Unless --route is given, route all paths to the strong tier, because users of a zoo.cfg
+	// expect ZooKeeper's consistency guarantees everywhere.
 	if f := flags.Lookup("route"); !f.Changed {
 		if err := f.Value.(pflag.SliceValue).Replace([]string{"/=strong"}); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
