@@ -243,7 +243,8 @@ func (v *Value[T]) expire() {
 	instead := v.fallback(*good)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	// the value was not refreshed while the fallback was computed
+	// Publish the fallback only if the value was not refreshed while the fallback was being
+	// computed.
 	if v.good == good && v.isExpired(time.Now()) {
 		v.expired = good
 		v.publish(&instead)

@@ -65,8 +65,8 @@ func (g *Group) enter(v reporter) (leave func()) {
 }
 
 // confirm records that the group's values were still current at the time asOf, so that they need
-// not poll separately. It skips values that have a pending change or whose tier contract differs
-// from c.
+// not poll separately. It skips values that have a pending change, and values on a tier whose
+// consistency guarantees differ from c.
 func (g *Group) confirm(c *tiers.Contract, asOf time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

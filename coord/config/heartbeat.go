@@ -132,8 +132,8 @@ func (h *heartbeat) run(ctx context.Context, registered func()) {
 			exists = true
 			registered()
 		case time.Since(start) < registerTimeout:
-			// The first heartbeat is rejected if it arrives before the report that registers the
-			// host name, so retry quickly.
+			// The cluster rejects heartbeats until it has received this host's first report on the
+			// release. That report may still be in flight, so retry quickly.
 			next = time.After(backoff.Next())
 		case interval <= 0 || steps.Retryable(err):
 			next = time.After(minHeartbeat)

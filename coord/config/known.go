@@ -102,7 +102,8 @@ type trouble struct {
 
 // trouble returns the reason why the value may differ from the znode's content, if there is one.
 func (k *known) trouble(path string, now time.Time, doubt time.Duration) (trouble, error) {
-	// Ignore a transient read failure, unless a known change could not be fetched.
+	// A transient read failure does not by itself make the value stale, unless the znode is known
+	// to have changed since the last successful read.
 	passing := errors.Is(k.failed, tiers.ErrUnavailable) ||
 		errors.Is(k.failed, tiers.ErrUnknownOutcome)
 	switch {

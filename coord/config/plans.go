@@ -15,7 +15,8 @@ import (
 // plans caches the rollout plan, the znode that lists the releases being rolled out, for a Value,
 // Group or Reader.
 type plans struct {
-	// tier bypasses the agent's cache, which would otherwise keep polling the rarely changing plan.
+	// tier reads the list of active rollouts. It bypasses an agent's cache, which would otherwise
+	// keep polling that rarely changing znode.
 	tier  tiers.Tier
 	beats heartbeats
 
@@ -128,12 +129,13 @@ func (p *plans) checkStaged(ctx context.Context, r *stage.Release, at tiers.Zxid
 var errProtected = errors.New("the value is protected by an ACL, and was either staged " +
 	"without write permission or modified after staging")
 
-// value reads the new value that a release gives to its canaries for one path. It reads with the
-// identities of t, and is at least as recent as the given zxid. It returns tiers.ErrNoNode if the
+// value reads the new value that a rollout gives to its canary hosts for one path. The read uses
+// the ACL identities of t, and reflects at least the given zxid. It returns tiers.ErrNoNode if the
 // rollout has ended.
 //
-// Any client can write such values. If an ACL protects the target znode, value therefore requires
-// proof that an authorized client staged it, and otherwise returns errProtected.
+// The new value is kept in a separate znode that could be forged. If an ACL protects the target
+// znode, value therefore requires proof that an authorized client wrote the new value, and
+// otherwise returns errProtected.
 func (p *plans) value(
 	ctx context.Context, t tiers.Tier, r *stage.Release, change int, at tiers.Zxid,
 ) ([]byte, error) {

@@ -14,7 +14,8 @@ import (
 
 // announce tells the rollout controller which releases the last read attempt used, before the
 // application acts on their values. The attempt must be repeated if it returned values of a release
-// that has since been discarded, or on which this host may not report.
+// that has since been discarded, or if this host lacks permission to send reports about that
+// release.
 func (r *Reader) announce(ctx context.Context) error {
 	for _, u := range r.uses {
 		next := u.usage
@@ -38,9 +39,10 @@ func (r *Reader) announce(ctx context.Context) error {
 	return nil
 }
 
-// verifyRelease checks that release r still exists and was allowed to create and delete its znodes.
-// A read attempt can see such changes, for example in a listing, without the check that reading a
-// new value performs. It returns errProtected or the errors of checkStaged.
+// verifyRelease checks that release r is still being rolled out, and that its author was authorized
+// to create and delete the znodes that it changes. Reading a release's new value performs this
+// check, but listing children or testing existence does not. It returns errProtected or the errors
+// of checkStaged.
 func (n *round) verifyRelease(ctx context.Context, r *stage.Release) error {
 	t := n.r.plans.tier
 	seen := make(map[string]bool)

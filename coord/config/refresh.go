@@ -55,15 +55,16 @@ func (v *Value[T]) refresh(ctx context.Context) error {
 }
 
 // isUnchanged reports whether the value's last read succeeded and no watch event has arrived since.
-// It is false if the value was read from another znode store than the one that contract c
-// describes. The caller must hold v.mu.
+// It is false if that read was served by a different znode tree than the one that c describes, for
+// example because the path has moved to another tier. The caller must hold v.mu.
 func (v *Value[T]) isUnchanged(c *tiers.Contract) bool {
 	k := &v.known
 	return !v.watcher.dirty.Load() && !k.due && k.failed == nil && k.tree == treeOf(*c)
 }
 
-// confirm records that the value was still current at the time asOf. It does nothing if the value
-// has a pending change or its tier contract differs from c.
+// confirm records that the value was still current at the time asOf, based on another value's read
+// from a tier with the consistency guarantees c. It does nothing if this value has a pending change
+// or its tier has different guarantees.
 func (v *Value[T]) confirm(c *tiers.Contract, asOf time.Time) {
 	own := v.tier.Contract(v.path)
 	v.mu.Lock()

@@ -160,11 +160,12 @@ func (to *reports) send(ctx context.Context, m stage.Mark, data func() []byte) {
 	if data != nil {
 		op.Data = data()
 	}
-	// The report must arrive even if Bind fails in the meantime.
+	// Ignore cancellation, so that the report reaches the rollout controller even if Bind fails in
+	// the meantime.
 	to.tier.Submit(context.WithoutCancel(ctx),
 		tiers.Txn{Ops: []tiers.Op{op}}).Then(func(_ tiers.Receipt, err error) {
-		// Another process or value on this host has already sent the report, or the release has
-		// been removed.
+		// Do not resend the report if another process or value on this host has already sent it, or
+		// if the release has been removed.
 		settled := errors.Is(err, tiers.ErrNodeExists) || errors.Is(err, tiers.ErrNoNode)
 		if err != nil && !settled {
 			to.mu.Lock()

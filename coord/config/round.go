@@ -65,8 +65,8 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	if missing && q.Want == tiers.WantACL {
 		if x, i := n.plan.Find(q.Path); x != nil && !x.Changes[i].Deleted && n.isStagedHere(x) {
-			// The new value of a znode that the release creates is stored with the ACL that the
-			// znode will have.
+			// The znode does not exist yet, because a rollout will create it. Return the ACL of the
+			// znode that holds its new value for canaries, which is the ACL that it will have.
 			q.Path, q.AtLeast = stage.ValuePath(x.Name, q.Path), n.at
 			return tiers.Uncopied(n.Tier).Read(ctx, q)
 		}

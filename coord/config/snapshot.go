@@ -95,8 +95,9 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 	for i, v := range values {
 		captures[i] = v.capture()
 	}
-	// When a rollout changes, all values are marked as pending before any of them applies the
-	// change, so a snapshot cannot contain half of a release.
+	// Capture the values again, and fail if any has changed or has an update pending. A change to a
+	// rollout marks all values as pending before any of them applies it, so a snapshot cannot
+	// contain half of a release.
 	for i, v := range values {
 		c := &captures[i]
 		if now := v.capture(); c.ordered && (c.pending || now.pending || now.value != c.value) {
@@ -146,8 +147,8 @@ type capture struct {
 	pending bool // a notification has not been processed yet
 }
 
-// loadPointer returns the *T that Load uses. If this canary has rejected the value, it returns a
-// nil pointer, so that no cached snapshot is reused.
+// loadPointer returns the *T that Load uses. If the application has rejected the new value of a
+// rollout, it returns a nil pointer instead, which invalidates the Group's cached snapshot.
 func (v *Value[T]) loadPointer() any {
 	if c := v.checked.Load(); c != nil && c.rejected {
 		return (*T)(nil)
@@ -181,8 +182,8 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 	case k.at == 0 || k.gone != nil:
 		current = missing
 	case !missing && view.Stat.Mzxid < k.at:
-		// After a rollout, the stored zxid is that of the rollout plan rather than of the znode, so
-		// compare the content instead.
+		// After a rollout, the Value remembers the zxid of the list of active rollouts rather than
+		// that of its own znode. The zxids are then not comparable, so compare the data instead.
 		view, err = v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantData, Fresh: true})
 		current = err == nil && view.Stat.Mzxid < k.at &&
 			(bytes.Equal(view.Data, k.data) || k.manifest != nil && bytes.Equal(view.Data, k.manifest))

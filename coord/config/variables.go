@@ -90,7 +90,7 @@ func setVariables(
 		// disable envDefault tags, which would override the document
 		DefaultValueTagName: "envNoDefault",
 		OnSet:               func(name string, _ any, _ bool) { used[name] = true },
-		// the library's own parsers are limited to 32 bits
+		// Parse int and uint here, because the env library limits them to 32 bits.
 		FuncMap: map[reflect.Type]env.ParserFunc{
 			reflect.TypeFor[int]():  func(s string) (any, error) { return strconv.Atoi(s) },
 			reflect.TypeFor[uint](): parseUint,

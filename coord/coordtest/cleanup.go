@@ -52,10 +52,12 @@ func (c *Cluster) withLabel(f func()) {
 	work.Wait()
 }
 
-// awaitGoroutines waits for the last gossip probes, which memberlist does not join: they end by a
-// timeout. On real time, it polls for the cluster's label instead of waiting for the worst case.
+// awaitGoroutines waits for the cluster's remaining goroutines: memberlist's gossip probes outlive
+// its shutdown until they time out. On fake time, it sleeps for the worst case. On real time, it
+// polls the goroutine profile until no goroutine has the cluster's pprof label.
 func (c *Cluster) awaitGoroutines() {
-	// Only the fake clock of a synctest bubble has no monotonic reading for Round(0) to strip.
+	// Detect a synctest bubble: its fake clock has no monotonic reading, so Round(0), which strips
+	// that reading, changes nothing.
 	if now := time.Now(); now.String() == now.Round(0).String() {
 		<-time.After(waitTimeout)
 		return

@@ -121,7 +121,8 @@ func (c *Cluster) addMembers(count int, configure []func(int, *coord.Config)) []
 	return configs
 }
 
-// addNode adds a node that is about to start. During a partition, it joins the unnamed nodes.
+// addNode adds a node that is about to start. If the network is partitioned, the new node is on the
+// side of the nodes that no call to Partition or Isolate has listed.
 func (c *Cluster) addNode() *node {
 	c.mu.Lock()
 	defer c.mu.Unlock()

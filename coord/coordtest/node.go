@@ -96,7 +96,8 @@ func (c *Cluster) transition(op string, i int, from, to state) *node {
 	return n
 }
 
-// start opens a starting node and runs its applications.
+// start opens the member or agent on node n, and runs the applications that were registered for it
+// with Cluster.Go.
 func (c *Cluster) start(op string, n *node) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
@@ -117,7 +118,8 @@ func (c *Cluster) start(op string, n *node) {
 	}
 }
 
-// stop ends the process of a crashing node whose machine is powered off.
+// stop completes the crash of node n: it stops the member or agent, and waits for the node's
+// applications to return. The simulated machine must already be powered off.
 func (c *Cluster) stop(n *node) {
 	c.t.Helper()
 	p := n.process

@@ -75,8 +75,9 @@ func (t *Txn) Check(path string, only ...Condition) *Txn {
 // Lock is an acquired lock that can guard a transaction. *lock.Held, *lock.Leadership and
 // *lock.Leased implement it.
 type Lock interface {
-	// Path returns the path of a znode that is deleted before the lock is granted to another
-	// holder, and is never created again.
+	// Path returns the path of the holder's lock znode, whose existence proves that the lock is
+	// still held. It is deleted before the lock is granted to another holder, and is never created
+	// again.
 	Path() string
 	// Context returns a context that is canceled when the lock is released or lost.
 	Context() context.Context

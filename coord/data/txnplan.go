@@ -51,7 +51,8 @@ func (t *Txn) apply(
 	}
 }
 
-// existsAt reports whether the znode at path exists in a state that includes zxid.
+// existsAt reports whether the znode at path exists, using a read that reflects at least the given
+// zxid.
 func existsAt(ctx context.Context, tier tiers.Tier, path string, zxid tiers.Zxid) (bool, error) {
 	_, err := tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, AtLeast: zxid,
 		Prefix: true})
@@ -145,7 +146,8 @@ func (p *plan) addCreate(path string, value []byte, mode tiers.CreateMode) error
 	ops := []tiers.Op{
 		{Kind: tiers.OpCreate, Path: path, Data: value, Mode: mode, ACL: tiers.OpenACL},
 	}
-	// The tier rejects a deeper znode, so there is no need to look up more ancestors.
+	// Stop looking up ancestors after tiers.MaxDepth levels, because the tier rejects a deeper path
+	// anyway.
 	for dir := path; dir != "/" && len(ops) <= tiers.MaxDepth; {
 		dir = steps.Parent(dir)
 		if exists, err := p.exists(dir); err != nil {
@@ -174,7 +176,8 @@ func (p *plan) exists(path string) (bool, error) {
 // failedOp returns the index of the operation that caused err, or -1 if no single operation did. A
 // transaction that is too large is attributed to its largest value.
 func (p *plan) failedOp(r tiers.Receipt, err error) int {
-	// Some tiers report these errors as the result of the first operation.
+	// These errors concern the whole transaction, although some tiers report them as the result of
+	// its first operation.
 	for _, general := range []error{
 		tiers.ErrUnknownOutcome, tiers.ErrUnavailable, tiers.ErrClosed, tiers.ErrSessionExpired,
 		tiers.ErrSessionMoved,

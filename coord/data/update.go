@@ -92,7 +92,8 @@ func conflictBackoff() retry.Backoff {
 // isConflict reports whether a conditional write was certainly not applied because another client
 // changed the znode.
 func isConflict(err error) bool {
-	// An unknown outcome wraps the context's cause, which can be any error.
+	// Rule out an unknown outcome first. It wraps the context's cancellation cause, which can be
+	// any error, including one that looks like a conflict.
 	return !errors.Is(err, tiers.ErrUnknownOutcome) && (errors.Is(err, tiers.ErrBadVersion) ||
 		errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNodeExists))
 }
@@ -117,7 +118,8 @@ func getLatest(
 func replace(
 	ctx context.Context, t tiers.Tier, path string, value []byte, old *tiers.Stat,
 ) (tiers.Stat, error) {
-	// Unlike the version, the zxids also change when the znode is recreated.
+	// Compare zxids before writing, because the version alone does not reveal that the znode was
+	// deleted and recreated.
 	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, Fresh: true})
 	if err != nil {
 		return tiers.Stat{}, err

@@ -110,9 +110,9 @@ type watch struct {
 	// seen is the highest zxid that any read has returned. Later reads must be at least this
 	// recent, even if another member serves them. Guarded by mu.
 	seen tiers.Zxid
-	// recent is true if seen covers every write acknowledged before the last full scan began. Any
-	// replica that has reached seen can then serve reads, which avoids a quorum round trip per
-	// znode. Guarded by mu.
+	// recent is true if the zxid in the field seen is at least that of every write acknowledged
+	// before the last full scan began. Any replica that has reached that zxid can then serve reads,
+	// which avoids a quorum round trip per znode. Guarded by mu.
 	recent bool
 }
 

@@ -85,9 +85,9 @@ func invalidInLabel(r rune) bool {
 	return r != '-' && r != '_' && !unicode.In(r, unicode.Letter, unicode.Digit, unicode.Mark)
 }
 
-// isHostOnly reports whether the address is a unicast IP address or a qualified host name without a
-// port. DNS clients can use such an instance at a well-known port. A znode name counts only if it
-// is an IP address.
+// isHostOnly reports whether the instance's address is a unicast IP address or a qualified host
+// name without a port. DNS clients can use such an instance at a well-known port. If the address
+// was taken from the znode's name, because the data format is unknown, it must be an IP address.
 func (i *Instance) isHostOnly() bool {
 	_, err := netip.ParseAddr(i.Addr)
 	return (err == nil || i.Form != FormOther && strings.Contains(i.Addr, ".")) &&
@@ -175,7 +175,8 @@ func localAddrs() ([]netip.Addr, error) {
 		}
 		for _, a := range addrs {
 			prefix, err := netip.ParsePrefix(a.String())
-			// Global addresses on the loopback interface are virtual IPs that hosts share.
+			// Skip non-loopback addresses on the loopback interface: they are virtual IPs that
+			// several hosts share.
 			if err == nil && prefix.Addr().IsLoopback() == (iface.Flags&net.FlagLoopback != 0) {
 				local = append(local, prefix.Addr())
 			}

@@ -45,7 +45,8 @@ func (r *Registration) Drain(ctx context.Context, finish func(context.Context) e
 			i.State, i.Since, i.By, i.Why = Draining, time.Now(), "", "shutting down"
 		}
 	})
-	// a replaced registration receives no requests
+	// ErrReplaced is not a failure: another session has taken over the instance ID, so this
+	// registration no longer receives requests.
 	if told != nil && !errors.Is(told, ErrReplaced) {
 		return errors.Join(told, end(), r.Close())
 	}

@@ -79,7 +79,8 @@ func mergeEvent(name string, n znodeUpdate, ev *tiers.Event) znodeUpdate {
 	case tiers.NodeDeleted:
 		n.gone, n.read = true, false
 	case tiers.NodeCreated, tiers.NodeDataChanged:
-		// Only a read distinguishes empty from null data, and an instance from a nested service.
+		// Read the znode if the event's data is ambiguous: an event cannot distinguish empty data
+		// from null data, or an instance from the znode of a nested service.
 		ambiguous := ev.Data == nil || servicedir.HasMarker(ev.Data) ||
 			!bytes.HasPrefix(ev.Data, []byte("{")) && servicedir.MayBeNested(name)
 		n = znodeUpdate{data: ev.Data, read: ambiguous || !isWorldReadable(ev.ACL)}

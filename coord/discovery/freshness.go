@@ -99,7 +99,8 @@ func (w *Watcher) staleness(age time.Duration) error {
 	if tiers.Alone(w.node) {
 		return staleError{errNoQuorum}
 	}
-	// The settings are replicated by Raft, so their age is the time since contact with a quorum.
+	// Limit how long a fail-closed service is used without contact with a quorum. The service's
+	// settings are replicated by Raft, so their staleness measures the time since that contact.
 	if w.builder.settings.failClosed && time.Since(w.settings.asOf) > failClosedMaxAge {
 		return staleError{fmt.Errorf("%w: no contact with a quorum for more than %v",
 			tiers.ErrStale, failClosedMaxAge)}

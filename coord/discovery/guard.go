@@ -118,10 +118,11 @@ func (g *guard) mayProtect(ready int) bool {
 // protect returns the vanished instances that callers should keep using, because too many
 // disappeared at once. The function eligible reports whether such an instance would be ready if it
 // were registered. The argument ready counts the registered instances that are ready, and
-// unreadySince holds the sorted times since which the others have not been.
+// unreadySince holds, in order, the time at which each of the others stopped being ready.
 //
-// Each disappearance is compared with the highest number of surviving instances since then. A later
-// drain or deregistration therefore never revives instances that vanished before.
+// To judge a disappearance, protect uses the highest number of instances that have been registered
+// at any time after it. A later drain or deregistration therefore cannot make an earlier
+// disappearance look like a mass failure.
 func (g *guard) protect(
 	eligible func(*Instance) bool, ready int, unreadySince []time.Time, now time.Time,
 ) []*loss {

@@ -107,7 +107,8 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 	i, err := m.readInstance(ctx)
 	switch {
 	case errors.Is(err, tiers.ErrNoNode) && (force || m.isRetained(ctx)):
-	// the instance exists; the service's ACL authorizes the drain
+	// The instance exists but is unreadable. Proceed, because the service's ACL, not the
+	// instance's, decides who may drain it.
 	case errors.Is(err, tiers.ErrNoAuth):
 	case err != nil:
 		return MarkResult{}, err
@@ -157,15 +158,15 @@ func (m *marking) lift(ctx context.Context) (MarkResult, error) {
 	})
 	switch {
 	case errors.Is(err, tiers.ErrNoAuth):
-		return MarkResult{}, fmt.Errorf("lift drain of instance %s: %w", m.path, err)
+		return MarkResult{}, fmt.Errorf("undrain instance %s: %w", m.path, err)
 	case err != nil:
 		return m.override(ctx, err)
 	case !recorded || m.state != Passing:
 		return MarkResult{}, m.store(ctx, nil)
 	}
 	err = m.store(ctx, func(i *Instance) bool { return !i.hasDrainMark() })
-	// In these cases the drain was never written to the instance's znode, so there is nothing to
-	// reset.
+	// Ignore errors that mean that the instance's znode holds no Draining state to reset: the znode
+	// is missing, its format cannot hold a state, or it is protected and showed no drain.
 	if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrBadArguments) ||
 		errors.Is(err, tiers.ErrNoAuth) && !m.sawDrainMark {
 		err = nil
@@ -177,16 +178,17 @@ func (m *marking) lift(ctx context.Context) (MarkResult, error) {
 // the instance's znode, which takes precedence over the drain in the settings.
 func (m *marking) override(ctx context.Context, cause error) (MarkResult, error) {
 	var skip func(*Instance) bool
-	// If even the local copy of the settings is unreadable, proceed anyway: the new state's
-	// timestamp is usually later than that of any stored drain.
+	// Check whether the member's replica of the service's settings lists a drain for this instance.
+	// If the replica is unreadable, write the new state anyway: its timestamp is usually later than
+	// that of any stored drain, so it takes precedence.
 	if s, err := m.settings().readReplica(ctx); err == nil {
 		record, recorded := s.drains[drainKey(m.id)]
 		if _, listed := s.drains[m.id]; recorded || listed {
 			// Only Strata's own format stores when a state was set, which is needed to override the
 			// drain.
 			if i, err := m.readInstance(ctx); err != nil || i.Form != FormStrata {
-				return MarkResult{}, fmt.Errorf("lift recorded drain of instance %s: %w", m.path,
-					cause)
+				return MarkResult{}, fmt.Errorf(
+					"undrain instance %s: update the service's settings: %w", m.path, cause)
 			}
 			m.after = record.Since
 			skip = func(i *Instance) bool { return !i.State.TakesCalls() && !i.hasDrainMark() }
@@ -202,8 +204,9 @@ func (m *marking) settings() settingsStore {
 	return settingsStore{tiers.Uncopied(m.tier), m.dir}
 }
 
-// updateSettings modifies the service's settings with the given function, which requires a quorum.
-// It gives up early if the instance's znode can be written without a quorum instead.
+// updateSettings applies the given function to the service's settings, which requires a quorum. If
+// the instance's znode is writable without a quorum, updateSettings waits for one only briefly, so
+// that the caller can fall back to writing that znode.
 func (m *marking) updateSettings(ctx context.Context, change func(*settings) bool) error {
 	update := func(ctx context.Context) error { return m.settings().update(ctx, change) }
 	if !m.tier.Contract(m.path).MinorityWritable {

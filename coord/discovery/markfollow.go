@@ -41,9 +41,10 @@ func (d *drainMark) end(next *Instance, checked State) {
 	case !d.ownState.TakesCalls():
 		next.State, next.By, next.Why = d.ownState, "", d.ownWhy
 	case next.State == Passing && (d.ownState == Warning || checked == Warning):
-		// Keep the operator as the state's author, because the state may have to override a drain
-		// in the settings. A later drain then cannot recognize the state as the application's own,
-		// so keep the saved copy too.
+		// Restore the Warning state, but leave the operator as its author (Instance.By): only an
+		// operator's state overrides a drain that is still in the service's settings. Also keep the
+		// saved state in d, because the next drain would not save a state with an operator as
+		// author.
 		next.State, next.Why = Warning, d.ownWhy
 		d.recorded = false
 		return
@@ -51,10 +52,11 @@ func (d *drainMark) end(next *Instance, checked State) {
 	*d = drainMark{}
 }
 
-// followRecordedDrain ends the instance's drain if an operator has deleted it from the service's
-// settings. [Mark] cannot reset an instance that is not registered, so registering again would
-// bring the drain back. This runs after the znode is written, so either Mark sees the znode or this
-// read sees the deletion.
+// followRecordedDrain takes the instance out of the Draining state if an operator has deleted its
+// drain from the service's settings. [Mark] cannot reset the state of an instance that is not
+// registered, which would otherwise register again as Draining. This check runs after the
+// instance's znode is written, so a concurrent Mark either finds that znode or has already updated
+// the settings.
 func (r *Registration) followRecordedDrain(ctx context.Context) error {
 	r.mu.Lock()
 	is, registered := r.is, r.registered

@@ -64,9 +64,10 @@ func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 	}
 }
 
-// isApplied reports whether the operator's state has reached the instance's znode. It compares
-// timestamps, because a health check may have changed the state since. In formats without a
-// timestamp, it compares the state and accepts any result after the second write.
+// isApplied reports whether the state that an operator requested has been written to the instance's
+// znode. It compares the state's timestamp, because a health check may have changed the state
+// since. For data formats without a timestamp it compares the state itself, and assumes success
+// once the state has been written twice.
 func (m *marking) isApplied(i *Instance) bool {
 	switch {
 	case m.writes == 0:
@@ -165,9 +166,10 @@ func (f fields) object(name string) (fields, error) {
 	return o, json.Unmarshal(f[name], &o)
 }
 
-// isMark reports whether an operator changed the instance's state, by comparing the instance that
-// was read with the one that the registration wrote. Both must have the same Form. It fills in the
-// fields of the former that the format does not store.
+// isMark reports whether an operator changed the instance's state. It compares the instance that
+// was read from the znode with the one that the registration wrote, which must have the same Form.
+// If that format does not store when and by whom a state was set, isMark fills in those fields of
+// read.
 func isMark(was, read *Instance) bool {
 	switch was.Form {
 	case FormStrata:

@@ -20,8 +20,8 @@ const (
 	// minTimeout is the shortest wait that counts against a host. A request that arrives with its
 	// deadline nearly spent is no evidence of a fault.
 	minTimeout = 50 * time.Millisecond
-	// ejectionRetention is how long a host's failure is remembered after the host may be used
-	// again, if no request goes to it.
+	// ejectionRetention is how long a host's failure record is kept after its exclusion from load
+	// balancing has expired, if no request goes to the host.
 	ejectionRetention = 5 * time.Minute
 )
 
@@ -147,8 +147,9 @@ func (o *outliers) finish(a *attempt, result outcome) {
 		h.until, h.timeouts = time.Time{}, 0
 	case result == refused:
 		h.until = now.Add(refusedEjection)
-	// If the host has responded to another request meanwhile, only this request was slow. Requests
-	// that were already in flight at an ejection do not extend it.
+	// A timeout ejects the host from load balancing, unless the host has responded to another
+	// request meanwhile, which shows that only this request was slow. Requests that were already in
+	// flight when the host was ejected do not extend the ejection.
 	case result == timedOut && h.responses == a.responses && (trial || h.until.IsZero()):
 		h.timeouts++
 		h.until = now.Add(min(time.Duration(h.timeouts)*timeoutEjection, maxEjection))

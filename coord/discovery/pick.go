@@ -58,8 +58,8 @@ func InZone(zone string) Option { return func(o *options) { o.zone = zone } }
 type choice struct {
 	balance Balance
 	none    error
-	// These counters drive the round robin. The first counts picks among all zones, the second
-	// picks within the caller's zone, and the third the decisions between the two.
+	// These counters hold the round-robin positions: next for picks among all zones, near for picks
+	// within the caller's zone, and turn for deciding whether a request stays in that zone.
 	next, near, turn atomic.Uint64
 }
 

@@ -39,7 +39,8 @@ func (p *rangeIndex) of(value uint64) (place int, rest uint64) {
 		return 0, value
 	}
 	k := int(p.first[p.section(value)])
-	// The result is often the next range. That is unpredictable, so the first step is branch-free.
+	// The value often lies in the range after k. The CPU cannot predict when, so take the first
+	// step of the search without a branch.
 	_, less := bits.Sub64(value, p.ends[k], 0)
 	k += 1 - int(less)
 	for p.ends[k] <= value {

@@ -80,8 +80,8 @@ func (r *Registration) enter(ctx context.Context, want *wanted) error {
 		r.watcher.markDirty()
 		return nil
 	}
-	// The read that sets the watch can fail because of the route's staleness limit. AddWatch is not
-	// subject to that limit.
+	// Fall back to AddWatch. Setting the watch with a read fails if the replica is more stale than
+	// the path's route allows, but AddWatch has no such limit.
 	if err = r.tier.AddWatch(r.path, tiers.ScopePersistent, &r.watcher); err != nil {
 		return err
 	}

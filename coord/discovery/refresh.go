@@ -15,9 +15,9 @@ const (
 	// optionalReadTimeout limits the reads that a watcher can do without: the service's settings,
 	// and the member's list of instances that disappeared unexpectedly.
 	optionalReadTimeout = time.Second
-	// A watcher repeatedly asks the member which instances disappeared unexpectedly, because the
-	// member may learn of a removal, or of its cause, later than the watcher. The interval grows
-	// from firstRecheck to lastRecheck.
+	// A watcher repeatedly asks its cluster member which service instances disappeared without
+	// deregistering, because the member may learn of a removal, or of its cause, later than the
+	// watcher. The interval between these queries grows from firstRecheck to lastRecheck.
 	firstRecheck = 100 * time.Millisecond
 	lastRecheck  = 2 * time.Second
 	// queryPausePerLoss slows down queries for vanished instances when the answer is long. If the

@@ -62,8 +62,8 @@ func removeService(ctx context.Context, t tiers.Tier, dir string, dead bool) err
 	if !errors.Is(err, tiers.ErrNoNode) || !dead {
 		return err
 	}
-	// The znode was a container and has been deleted automatically. Recreate it in order to delete
-	// it.
+	// The service's znode was a container and was deleted automatically. Recreate it and delete it
+	// explicitly, because that makes the members forget the service's vanished instances.
 	if err := servicedir.Create(ctx, t, dir); err != nil {
 		return err
 	}

@@ -29,8 +29,8 @@ type setBuilder struct {
 	// lastResort is true if every usable instance fails this client's own health check. Those
 	// failures are then ignored, so that requests still have a destination.
 	lastResort bool
-	// These count the instances that would be ready without this client's own health check, and
-	// those that fail that check.
+	// usable counts the instances that are ready if this client's own health check is ignored, and
+	// marked counts the instances that fail that check.
 	usable, marked int
 	zones          map[string]int // number of ready instances in each zone
 
@@ -62,10 +62,10 @@ func (b *setBuilder) begin() {
 	b.edit.drained = nil
 }
 
-// learn records the current state of an instance, or its removal if that state is nil, and reports
-// whether anything has changed. For a removal, last is the instance's final state, if that is newer
-// than the known one. An instance whose Since equals the given time did not specify when it entered
-// its state.
+// learn records the latest registration of an instance, or its removal if that registration is nil,
+// and reports whether anything has changed. For a removal, last is the instance's final
+// registration, if that is newer than the known one. An instance whose Since equals now has no
+// stored timestamp, so it keeps its previous Since while its state is unchanged.
 func (b *setBuilder) learn(id string, is, last *Instance, now time.Time) bool {
 	was := b.known[id]
 	switch {

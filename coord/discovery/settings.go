@@ -33,7 +33,8 @@ type settingsDocument struct {
 // drainRecord stores, in a service's settings, that an operator has taken an instance out of
 // service.
 type drainRecord struct {
-	// ID is set only if the service is world-readable, because settings are public.
+	// ID is the drained instance's ID. It is omitted unless the service is world-readable, because
+	// every client can read the settings.
 	ID    string    `json:"id,omitempty"`
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"`
@@ -78,7 +79,8 @@ func (s *settings) apply(i *Instance) *Instance {
 // instance's znode. Operators do that when there is no quorum to update the settings, or when they
 // use release 0.2.0.
 func (d *drainRecord) overriddenBy(i *Instance) bool {
-	// Decode the data again, because the watcher may have filled in fields of i, such as Since.
+	// Decode the znode's data again to get the state as it was stored. In i, the watcher may have
+	// filled in missing fields, such as Since.
 	stored, _ := decode(i.ID, i.Data)
 	return stored.markedByOperator() && stored.State.TakesCalls() && stored.Since.After(d.Since)
 }

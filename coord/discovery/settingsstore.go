@@ -97,7 +97,7 @@ func (st settingsStore) write(ctx context.Context, s *settings, previous *tiers.
 		return err
 	}
 	if len(data) > maxSettingsBytes {
-		return fmt.Errorf("service settings are too large; lift unused drains: %w",
+		return fmt.Errorf("service settings are too large; undrain obsolete instances: %w",
 			&tiers.TooLargeError{Size: len(data), Limit: maxSettingsBytes})
 	}
 	op := tiers.Op{Path: settingsPath(st.dir)}
@@ -130,9 +130,10 @@ func (st settingsStore) ensureRoot(ctx context.Context) error {
 	if err := steps.MakeAll(ctx, st.tier, tiers.OwnPath); err != nil {
 		return err
 	}
-	// Check that the cluster supports settings: members of release 0.2.0 and earlier would store
-	// them without authorizing or applying them. This test transaction never commits. Later
-	// releases reject its invalid name, and earlier ones get as far as its failing check.
+	// Check that the cluster supports service settings: members of Strata 0.2.0 and earlier would
+	// store them without authorizing or applying them. This probe transaction always fails, and the
+	// error reveals the version: newer members reject the invalid settings name "probe", whereas
+	// older ones fail only at the final check of a nonexistent znode.
 	_, err = tiers.Do(ctx, st.tier, tiers.Txn{Ops: []tiers.Op{
 		{Kind: tiers.OpCreate, Path: settingsRoot, ACL: tiers.OpenACL},
 		{Kind: tiers.OpCreate, Path: settingsRoot + "/probe", ACL: tiers.OpenACL},

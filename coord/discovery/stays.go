@@ -32,8 +32,9 @@ func (w *Watcher) stay(i *Instance) context.Context {
 		w.stays.all[i.ID] = x
 	}
 	w.stays.mu.Unlock()
-	// The instance may have left before its context was registered, so check the current instances.
-	// They are always published before the contexts are canceled.
+	// The instance may have left the service before its context was added above, in which case
+	// nothing would cancel that context. Checking the current Set detects this, because the watcher
+	// publishes each Set before it cancels the contexts of departed instances.
 	if s := w.Set(); s.ready.get(i.ID) == nil {
 		if now := s.all.get(i.ID); now == nil || now.State != Draining {
 			over, end := context.WithCancel(context.Background())

@@ -182,8 +182,8 @@ func (w *Watcher) noteAsOf(t time.Time) {
 }
 
 // commit publishes the pending changes as a new Set, if it differs from the previous one. The
-// argument is true if registered instances have changed. It reports whether the result of Instances
-// has changed.
+// caller sets edited if the registered instances have changed. commit reports whether the result of
+// Instances has changed.
 func (w *Watcher) commit(edited bool) (changed bool) {
 	was, closed := w.builder.set, w.builder.closed
 	if !w.builder.applyPolicy(w.partitioned, time.Now()) && !edited {

@@ -28,7 +28,7 @@ type Release struct {
 	Name    string `json:"name"`
 	Message string `json:"message,omitempty"`
 	Undid   string `json:"undid,omitempty"` // the release that this one rolled back
-	// the latest release that rolled this one back
+	// Undone names the latest release that rolled this one back, if any.
 	Undone  string            `json:"undone,omitempty"`
 	Time    time.Time         `json:"time"`
 	Changes []release.Changed `json:"changes"`

@@ -154,9 +154,10 @@ func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err er
 		"the value", path, tiers.ErrBadVersion)
 }
 
-// checkDeletionVisible checks that the newest version that the caller can see of a missing znode is
-// its final deletion. If ACLs hide newer versions, it returns tiers.ErrNoAuth, because a release
-// could not record the correct version numbers.
+// checkDeletionVisible checks that the caller can see the end of a deleted znode's version history:
+// the newest visible entry must be the deletion, with no entry after it. If ACLs hide newer
+// entries, it returns tiers.ErrNoAuth, because a release could not record the correct version
+// numbers.
 func checkDeletionVisible(
 	ctx context.Context, t tiers.Tier, path string, latest *tiers.Revision,
 ) error {

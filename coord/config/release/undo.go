@@ -152,8 +152,9 @@ func (r *Record) verify(ctx context.Context, t tiers.Tier, c *Changed, current *
 		}
 		written = v.History[0]
 	}
-	// Restoring a backup can change the zxid of a release's Record, but preserves commit times and
-	// history messages.
+	// Check that the release wrote this version. Restoring a backup can change the zxid of the
+	// release's Record, so also accept a version whose history message names the release. A restore
+	// preserves those messages and the commit times.
 	title, _, _ := strings.Cut(written.Note, ":")
 	sameCommit := written.Zxid == r.zxid || title == notePrefix+r.Name
 	if !sameCommit || !written.Time.Equal(r.Time) || c.Before != c.After-1 {

@@ -114,11 +114,11 @@ func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 		r.setState(r.State, reason)
 		return s.commit(ctx, t)
 	case len(points) == 0:
-		return s.pause(ctx, t, "no host reports that it uses one of the values: applications "+
-			"must use config.Bind or strata config sync")
+		return s.pause(ctx, t, "no host reports that it uses any value in the release: "+
+			"applications must use config.Bind or strata config sync")
 	default:
 		return s.pause(ctx, t,
-			fmt.Sprintf("no host of stage %v reports that it uses one of the values", next))
+			fmt.Sprintf("no host of stage %v reports that it uses any value in the release", next))
 	}
 	r.Before = nil
 	if err := t.setAudience(has); err != nil {

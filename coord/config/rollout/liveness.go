@@ -76,9 +76,10 @@ func (c *course) canaries(release string, a *stage.Audience) (all []*reporter) {
 	return all
 }
 
-// pruneReporters deletes the stale heartbeats of processes that are not canaries. Every canary's
-// heartbeat thus belongs to a process that was recently alive when it became a canary, and a new
-// leader needs no other state to notice that one has disappeared.
+// pruneReporters deletes the stale heartbeat znodes of processes that are not canaries. Otherwise,
+// a process that exited long ago would look like a crashed canary once a later stage selects its
+// host. A new leader can thus treat every stale heartbeat of a canary as a failure, without any
+// other state.
 func (s *Steerer) pruneReporters(ctx context.Context, c *course, in *stage.Release) error {
 	var stale []string
 	for path, p := range c.reporters {

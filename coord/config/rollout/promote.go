@@ -48,7 +48,8 @@ func (s *Steerer) findConflict(ctx context.Context, t *stepState) (string, error
 		return "", err
 	}
 	for i, c := range r.Changes {
-		// On a route without history, a re-created znode can repeat a version number.
+		// Compare creation zxids to detect a znode that was deleted and re-created. If its route
+		// keeps no version history, it can have the same version number as before.
 		if stats[1+2*i].Czxid > begun {
 			return c.Path + " was re-created after the release began", nil
 		}

@@ -35,8 +35,9 @@ func (s *Steerer) repair(ctx context.Context, p plan) error {
 		if err := steps.MakeAll(ctx, tier, stage.PlanPath); err != nil {
 			return err
 		}
-		// This cannot roll back a rollout that began after the list of active rollouts was read,
-		// because the compare-and-set of that list then fails.
+		// Roll back the rollout, because the list of active rollouts lacks it. If it is missing
+		// only because it began after that list was read, the commit's compare-and-set fails
+		// harmlessly.
 		entry := stage.Release{Name: r.Name, Private: true}
 		r.back(&entry, "rolled back because the release's entry in the rollout plan was missing "+
 			"or malformed: "+stageAgain)
@@ -51,8 +52,9 @@ func (s *Steerer) repair(ctx context.Context, p plan) error {
 // reports, the canaries' values and the entry in the list of active rollouts.
 func (s *Steerer) remove(ctx context.Context, name string, p *plan) error {
 	if entry := p.Get(name); entry.State == stage.Staged {
-		// Take the new values away from the canaries before deleting them. The compare-and-set also
-		// proves that the list of active rollouts has not changed since it was read.
+		// First mark the rollout as rolled back, so that the canaries stop using its values before
+		// a later step deletes them. This write also fails if the list of active rollouts has
+		// changed since it was read.
 		entry.State, entry.Has = stage.Back, stage.Audience{}
 		return s.writePlan(ctx, p)
 	}

@@ -63,8 +63,8 @@ func (s *Stage) UnmarshalText(text []byte) (err error) {
 }
 
 // audience returns the canary hosts that the stage selects. Each host name hashes to a number
-// between 0 and 1, and a percentage selects the hosts below a threshold. The points are the sorted
-// hashes of the hosts that report, which are those below the fraction sample.
+// between 0 and 1, and a percentage selects the hosts whose hash is below a threshold. Only hosts
+// with a hash below sample send reports, and points holds their sorted hashes.
 func (s *Stage) audience(points []float64, sample float64) stage.Audience {
 	a := stage.Audience{Hosts: s.Hosts, Labels: s.Labels}
 	if s.Percent == 0 {

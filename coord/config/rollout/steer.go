@@ -199,7 +199,8 @@ func (s *Steerer) advance(ctx context.Context, t *stepState) error {
 		if err := s.observe(ctx, t); err != nil {
 			return err
 		}
-		// A shorter interval would make the heartbeats that were already sent look overdue.
+		// Never shorten the heartbeat interval, because the heartbeats that were already sent would
+		// then look overdue.
 		interval = max(t.entry.Heartbeat, heartbeatInterval(r.For, len(t.reporters)))
 	}
 	switch {

@@ -17,8 +17,8 @@ type evidence struct {
 	canaries []*reporter   // the processes on the canary hosts
 	absent   []string      // hosts that a stage names but that have not reported
 	changes  []stage.Change
-	// required holds the indexes of the changes that a healthy canary must use before the stage can
-	// pass, even if no canary uses them yet.
+	// required holds the indexes of the release's changes that must be tested: the stage cannot
+	// pass until a healthy canary uses each of them.
 	required map[int]bool
 	metrics  []stage.Condition
 	services []service
@@ -57,8 +57,9 @@ func (b *bake) judge(e *evidence, want time.Duration) (v verdict, reason string)
 	}
 	b.last, b.complete = e.now, reason == ""
 	if reason == "" && b.total >= want {
-		// A sender counts as healthy for a while after it crashes, so each canary must send another
-		// heartbeat after the required healthy time has passed.
+		// A process still counts as healthy for a while after it crashes. Before promoting the
+		// stage, therefore require one more heartbeat from each canary, sent after the bake time
+		// has passed.
 		i := slices.IndexFunc(e.canaries, func(p *reporter) bool {
 			return p.seen <= b.credited || !e.isHealthy(p)
 		})
@@ -110,8 +111,8 @@ func (e *evidence) absenceGap() string {
 	if len(e.absent) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("canary %s does not report that it uses one of the values: start its "+
-		"application, or roll back and correct the stage", e.absent[0])
+	return fmt.Sprintf("canary %s does not report that it uses any value in the release: "+
+		"start its application, or roll back and correct the stage", e.absent[0])
 }
 
 // valueGap returns a reason to wait if no healthy canary uses one of the release's values, and
@@ -123,16 +124,16 @@ func (e *evidence) valueGap() string {
 			consumer[i], healthy[i] = p.host, healthy[i] || e.isHealthy(p)
 		}
 	}
-	// Report deleted values first, because they are the root cause: a deletion makes all values in
-	// the same config.Group count as unhealthy.
+	// Report untested deletions before other problems, because they are the root cause: a canary
+	// that uses a deleted value reports all values in the same config.Group as not healthy.
 	for i, c := range e.changes {
 		if c.Deleted && consumer[i] != "" && !healthy[i] {
 			return fmt.Sprintf("%s still uses %s and has not tested its deletion: roll back, then "+
 				"remove the consumers or delete it without stages", consumer[i], c.Path)
 		}
 	}
-	// A canary built with 0.2.0 does not report which values it uses. The operator must confirm
-	// such a stage; see Steerer.judge.
+	// A canary application built with Strata 0.2.0 does not report which values it uses.
+	// Steerer.judge pauses a stage with such a canary, so that an operator can verify it manually.
 	legacy := slices.ContainsFunc(e.hosts, func(h *Host) bool { return h.legacy && h.New })
 	for i, c := range e.changes {
 		switch {

@@ -22,8 +22,8 @@ import (
 )
 
 func caseError(key, want string) error {
-	return fmt.Errorf("key %.100q matches the rule's %.100q only if case is ignored, as "+
-		"applications do: use the rule's spelling", key, want)
+	return fmt.Errorf("key %.100q differs only in case from the rule's key %.100q, and "+
+		"applications may treat them as the same key: use the rule's spelling", key, want)
 }
 
 // schemaGuard rejects values that would pass one part of a JSON Schema only because a key has
@@ -167,8 +167,8 @@ func (m *guardedMap) checkLookup(key ref.Val) {
 	g := m.guard
 	name, isString := key.Value().(string)
 	_, found := m.object[name]
-	// If the key exists but does not appear in the expression's text, the expression must have
-	// obtained it by iterating over the map.
+	// Skip the letter-case check for a key that exists but does not appear in the CEL expression's
+	// text: the expression must have obtained it by iterating over the map.
 	if !isString || g.err != nil || found && !g.words[name] {
 		return
 	}

@@ -99,9 +99,9 @@ func Set(
 	return bad, err
 }
 
-// enforce makes the cluster reject writes that a lagging member validated without the given version
-// of a rule. It signals this by briefly creating a child of the rule's znode: a rule counts as
-// enforced once its child list has changed after its data.
+// enforce makes the cluster reject writes from lagging members that have not yet seen the given
+// version of a rule. To mark that version as enforced, it creates and deletes a child of the rule's
+// znode: a rule counts as enforced once the znode's Pzxid is later than its Mzxid.
 func enforce(ctx context.Context, t tiers.Tier, path string, version int32) error {
 	wait := time.NewTimer(propagationDelay)
 	defer wait.Stop()

@@ -43,8 +43,9 @@ type Collector struct {
 	budget   int // maxRetainedBytes, except in tests
 }
 
-// versionID identifies a version of a path. One commit can write several versions, and numbers
-// restart when a history expires.
+// versionID identifies an entry in a znode's version history. It needs both the zxid and the
+// version number, because one commit can write several versions, and numbering restarts when a
+// history expires.
 type versionID struct {
 	zxid   tiers.Zxid
 	number int64
@@ -78,8 +79,9 @@ func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 	if err != nil {
 		return 0, ignoreNoNode(err)
 	}
-	// One path can have several chunk stores, which share one size limit. It gets a new store
-	// whenever it is recreated, changes its ACL or holds a small value in between.
+	// Group the chunk stores by the path whose values they hold, because the size limit applies per
+	// path. A path gets a new store whenever its znode is recreated, changes its ACL, or holds a
+	// small value between two large ones.
 	byPath := make(map[string][]string)
 	for _, name := range stores.Children {
 		store := tiers.PiecesPath + "/" + name
@@ -157,8 +159,8 @@ type content struct {
 }
 
 // readStore lists the chunks and chunk lists below a znode, or returns nil if the znode is not a
-// chunk store. It first reads the version of the store's guard znode "turn", so that any later
-// change invalidates the result.
+// chunk store. It first reads the version of the store's "turn" znode, which writers increment, so
+// that deletions based on an outdated listing fail.
 func (c *Collector) readStore(store string) (*content, error) {
 	turn, err := c.read(store+"/"+turnName, tiers.WantStat)
 	if err != nil {

@@ -23,7 +23,7 @@ const (
 func throttleRead(ctx context.Context) {
 	begun := time.Now()
 	if retry.Sleep(ctx, basePause) == nil {
-		// The next read reports cancellation.
+		// Ignore cancellation of the sleep: the next chunk read returns the context's error.
 		_ = retry.Sleep(ctx, pauseFor(time.Since(begun)-basePause))
 	}
 }

@@ -24,7 +24,8 @@ import (
 // edit would change every chunk of the value.
 const (
 	minChunkSize = 8 << 10
-	// log2 of the average size above minChunkSize; the maximum is manifest.MostPiece
+	// averageBits makes the average chunk exceed minChunkSize by 2^averageBits bytes. The maximum
+	// chunk size is manifest.MostPiece.
 	averageBits = 15
 	// polynomial is an arbitrary irreducible polynomial for the Rabin fingerprint.
 	polynomial chunker.Pol = 0x3DA3358B4DC173

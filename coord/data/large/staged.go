@@ -42,7 +42,8 @@ func Needs(path string, data []byte) []tiers.Op {
 	return []tiers.Op{check(listPath(&m)), p.turn()}
 }
 
-// staged returns the chunk lists of the new values that active rollouts hold for path.
+// staged returns the paths of the chunk lists that belong to new values of path that are still
+// being rolled out to canaries.
 func (c *Collector) staged(path string) (lists []string, err error) {
 	releases, err := c.read(stage.ValuesPath, tiers.WantChildren)
 	if err != nil {

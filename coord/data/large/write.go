@@ -58,8 +58,8 @@ func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 	if err != nil {
 		return tiers.Stat{}, opError(w.Path, err)
 	}
-	// If the ACL changed during the upload, clients that lost read access may still know the key.
-	// Rewrite the value with a new key.
+	// If the ACL changed during the upload, clients that lost read access may still know the
+	// encryption key of the chunks. Rewrite the value with a new key.
 	for err == nil && stat.Aversion != p.m.ACL {
 		p.Version, p.Missing = stat.Version, false
 		var next tiers.Stat
@@ -71,9 +71,10 @@ func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 	case errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode):
 		err = nil // another client has already replaced or deleted the value
 	case err != nil && !errors.Is(err, tiers.ErrUnknownOutcome):
-		// The value is already visible, and any other error would promise that it is not.
+		// The first write succeeded and only the re-encryption failed. Report an unknown outcome,
+		// because any other error would tell the caller that nothing was written.
 		err = &tiers.UnknownOutcomeError{
-			Cause: fmt.Errorf("change the value's key after an ACL change: %w", err),
+			Cause: fmt.Errorf("re-encrypt the large value after an ACL change: %w", err),
 		}
 	}
 	return stat, opError(w.Path, err)
@@ -132,7 +133,7 @@ func (p *put) begin(ctx context.Context) error {
 	var v tiers.View
 	err := retryStep(ctx, func() (err error) {
 		q := tiers.Query{Path: p.Path, Want: tiers.WantData, Fresh: true}
-		// the caller may have write access only
+		// If the caller may write the znode but not read its data, read only its Stat.
 		if v, err = p.tier.Read(ctx, q); errors.Is(err, tiers.ErrNoAuth) {
 			q.Want = tiers.WantStat
 			v, err = p.tier.Read(ctx, q)
@@ -205,7 +206,8 @@ func (p *put) adjustOp(ctx context.Context, err error) (bool, error) {
 // probeWrite checks whether the znode can be written. It submits the real operation followed by a
 // check that always fails, so the transaction is rolled back.
 func (p *put) probeWrite(ctx context.Context) error {
-	// The name is random because the probe would commit if another client created the znode.
+	// Make the probe transaction fail by checking a znode that does not exist. Its name is random,
+	// so that no other client can create it and let the probe commit.
 	never := check(tiers.OwnPath + "/never-" + rand.Text())
 	for {
 		var r tiers.Receipt
@@ -243,8 +245,9 @@ func check(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCheck, Path: path, Version: tiers.AnyVersion}
 }
 
-// turn returns the operation that increments the version of the guard znode "turn". That aborts any
-// garbage collection that has not seen the new reference to the chunks.
+// turn returns the operation that increments the version of the chunk store's "turn" znode. The
+// garbage collector's deletions are conditional on that version, so this aborts any collection that
+// has not seen the new reference to the chunks.
 func (p *put) turn() tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: turnPath(&p.m), Version: tiers.AnyVersion}
 }
@@ -263,7 +266,7 @@ func (p *put) writeList(ctx context.Context) error {
 	}
 	return retryStep(ctx, func() error {
 		_, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})
-		// the root of all stores is missing
+		// Create the parent znode of all chunk stores if it is missing, and retry.
 		if errors.Is(err, tiers.ErrNoNode) && p.previousList == nil {
 			if err = p.makeRoot(ctx); err == nil {
 				_, err = tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})

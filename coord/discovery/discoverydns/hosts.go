@@ -50,8 +50,9 @@ type expansion struct {
 	visited  []string // names in the server's domain; breaks cycles
 }
 
-// expand adds a host name to e. Names in the server's domain are read from the catalog: the system
-// resolver may not know the domain, and cached results would circulate in a cycle indefinitely.
+// expand resolves an instance's host name into e. A name in the server's own domain is looked up in
+// the service catalog rather than through the system resolver, which may not know the domain. If
+// such names formed a cycle, the resolver's cached addresses would also never expire.
 func (s *Server) expand(ctx context.Context, host string, e *expansion) error {
 	name := dns.Fqdn(host)
 	labels, internal := s.splitName(name)

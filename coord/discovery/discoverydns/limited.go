@@ -46,7 +46,8 @@ func (l *limited) Accept() (net.Conn, error) {
 			}
 			continue
 		}
-		// addresses without a host share one limit
+		// Remote addresses that cannot be parsed yield an empty host, and so share one per-address
+		// connection limit.
 		host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 		if !l.enter(host) {
 			c.Close()

@@ -24,8 +24,9 @@ const (
 	answerCountOffset, extraCountOffset, questionOffset = 6, 10, 12
 	// maxNameSize is the wire size of the longest domain name.
 	maxNameSize = 255
-	// maxRRSetSize limits the answer section. The remainder of a message holds any header, question
-	// and OPT record, so the subset of an oversized service does not depend on them.
+	// maxRRSetSize limits the answer section, in bytes. It leaves room for the largest header,
+	// question and OPT record, so that every query gets the same subset of a service whose records
+	// do not all fit.
 	maxRRSetSize = dns.MaxMsgSize - 512
 )
 

@@ -52,8 +52,8 @@ const (
 	// maxUDP limits UDP responses to other machines, in bytes. It avoids IP fragmentation and
 	// bounds the amplification of queries with a forged source address.
 	maxUDP = 1232
-	// maxLoopbackUDP is the limit for loopback clients, where neither concern applies. It is the
-	// largest UDP payload of IPv4.
+	// maxLoopbackUDP limits UDP responses to loopback clients, for which fragmentation and
+	// amplification attacks are no concern. It is the largest UDP payload of IPv4.
 	maxLoopbackUDP = 65507
 	// queryTimeout is how long a query waits for a service to load. Clients usually wait longer.
 	queryTimeout = 2 * time.Second
@@ -170,7 +170,8 @@ func Serve(tcp net.Listener, udp net.PacketConn, cfg Config) (*Server, error) {
 	s.tcp = &dns.Server{
 		Listener: newLimited(tcp), ReadTimeout: idleTime,
 		IdleTimeout: func() time.Duration { return idleTime },
-		// Closing a connection after a number of queries would drop the pipelined ones.
+		// Allow unlimited queries per TCP connection, because closing it at a limit would drop
+		// pipelined queries.
 		MaxTCPQueries: -1,
 	}
 	s.udp = &dns.Server{PacketConn: udp, UDPSize: maxUDP}

@@ -50,9 +50,9 @@ func (be *backend) maintain(redial bool) (connected bool) {
 	}
 	be.ready = nil
 	if redial {
-		// The oldest attempt keeps its full timeout, in case the handshake is only slow. The new
-		// one detects a host that dropped packets and has returned, without waiting for TCP's
-		// retransmission backoff.
+		// Start a new connection attempt, but keep the oldest one running in case its handshake is
+		// only slow. The new attempt reaches a host that has stopped dropping packets, without
+		// waiting for TCP's retransmission backoff.
 		be.closeExcept(oldest)
 		be.dial()
 	}
@@ -116,8 +116,8 @@ func (c *connection) UpdateState(state balancer.State) {
 			*s = connectionState{subConn: result.SubConn, ended: err != nil, err: err}
 		})
 		if err == nil {
-			// pick_first could monitor health itself, but would report an unhealthy server as a
-			// failed connection attempt.
+			// Monitor the server's health here rather than in gRPC's pick_first policy, which would
+			// report an unhealthy server as a failed connection attempt.
 			result.SubConn.RegisterHealthListener(c.updateHealth)
 		}
 	case connectivity.TransientFailure:

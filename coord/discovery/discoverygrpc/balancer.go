@@ -182,7 +182,8 @@ func unavailableState(backends map[string]*backend, emptyErr error) balancer.Sta
 		}
 		reason = "no instance is available: " + id + ": " + be.err.Error()
 	}
-	// The cause is not wrapped: a gRPC status in the chain would also fail WaitForReady calls.
+	// Include the connection error only as text. If the picker's error wrapped a gRPC status, gRPC
+	// would fail even WaitForReady calls instead of letting them wait.
 	return balancer.State{ConnectivityState: connectivity.TransientFailure,
 		Picker: base.NewErrPicker(errors.New(reason))}
 }

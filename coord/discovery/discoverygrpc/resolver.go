@@ -81,8 +81,9 @@ func (b *Builder) Build(
 	return r, nil
 }
 
-// parseConfigs returns the service configs for a service with and without ready instances. The
-// second always selects this package's balancer, because other policies hide the resolver's error.
+// parseConfigs returns two gRPC service configs: one for normal use, and one for when no instance
+// is ready. The second always selects this package's balancer, because other load-balancing
+// policies hide the resolver's error from callers.
 func (b *Builder) parseConfigs(
 	conn resolver.ClientConn,
 ) (config, emptyConfig *serviceconfig.ParseResult, err error) {
