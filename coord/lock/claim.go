@@ -64,7 +64,7 @@ type claim struct {
 // znodes whose names begin with the given prefix.
 func newClaim(s *session.Session, dir, prefix string, p policy, ops ...tiers.Op) *claim {
 	c := &claim{session: s, tier: s.Tier(), dir: dir, prefix: prefix, ops: ops, policy: p}
-	// observe cancels it at session end
+	// c.observe cancels this context when the session ends.
 	c.ctx, c.end = context.WithCancelCause(context.Background())
 	c.unobserve = s.Observe(c.observe)
 	return c

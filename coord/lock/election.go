@@ -175,7 +175,8 @@ func firstContender(
 		switch {
 		case name != "":
 			path := dir + "/" + name
-			// New contenders always queue behind this one, so watching its znode is sufficient.
+			// New candidates always queue behind the current leader, so only the leader's znode
+			// needs a watch.
 			view, err = t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData,
 				Watch: watch(tiers.ScopeData)})
 			if err == nil {

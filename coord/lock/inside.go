@@ -104,8 +104,8 @@ func (in *Inside) step(
 	others := slices.DeleteFunc(participants(view.Children),
 		func(name string) bool { return name == mine || later[name] })
 	if len(others) == 0 {
-		// No later group of participants can have entered the barrier while this participant's
-		// znode exists.
+		// This participant is the last of its group to leave, so close the barrier. That is safe
+		// because no later group can have entered while this participant's znode exists.
 		if err := dropReady(ctx, t, c.dir, in.round); err != nil {
 			return false, err
 		}

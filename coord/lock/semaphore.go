@@ -125,7 +125,8 @@ func (s *Semaphore) inTurn(
 	if err != nil {
 		return nil, err
 	}
-	// If this release fails, the mutex is released in the background.
+	// Ignore an error from releasing the semaphore's internal mutex, because the release is then
+	// retried in the background.
 	defer func() { _ = mine.Release(ctx) }()
 	work, stop := joinContexts(ctx, mine.Context())
 	defer stop()

@@ -125,8 +125,8 @@ func (s *survey) standing(ctx context.Context, dir string, c *lockZnodes) (x Sta
 	x.Path = dir
 	semaphore := len(c.permits) > 0
 	if c.kazoo && len(c.queue) == 0 {
-		// Double barrier participants have the same names as permits. Only a semaphore also has a
-		// queue znode.
+		// The znodes of double barrier participants are named like kazoo's semaphore permits. Tell
+		// them apart by the sibling lock znode, which only a semaphore has.
 		if semaphore, err = s.exists(ctx, dir+kazooTurn); err != nil || !semaphore {
 			return x, err
 		}

@@ -311,7 +311,7 @@ func (g *registrar) expire(at instanceKey, x *registration) {
 // remove deletes the znode of an abandoned registration, retrying until the cluster is reachable.
 func (g *registrar) remove(at instanceKey) {
 	path := g.pathOf(at)
-	// An error means that the process is stopping, or that a retry cannot help.
+	// Ignore the error: the deletion fails only if the process is stopping or a retry cannot help.
 	_ = retry.Do(g.running, steps.Retryable, func() error { return g.removeOnce(path) })
 }
 

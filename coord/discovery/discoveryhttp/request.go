@@ -24,7 +24,8 @@ const (
 	// and maxTTL.
 	defaultTTL     = 30 * time.Second
 	minTTL, maxTTL = time.Second, 24 * time.Hour
-	// These bounds match those of discovery.Instance.Weight.
+	// minWeight and maxWeight bound an instance's load-balancing weight, as for
+	// discovery.Instance.Weight.
 	minWeight, maxWeight = 0.001, 1000
 )
 
@@ -167,7 +168,7 @@ func (q *request) complete(id string) error {
 // applyTo copies the request's attributes, except for its state, to i.
 func (q *request) applyTo(i *discovery.Instance) {
 	i.Ports, i.Load, i.TTL = q.Ports, q.Load, q.ttl
-	// The dedicated fields take precedence over metadata with the same keys.
+	// Request fields such as Zone and Version override metadata entries with the same keys.
 	i.Meta = make(map[string]string, len(q.Metadata)+3)
 	maps.Copy(i.Meta, q.Metadata)
 	for name, value := range map[string]string{metaZone: q.Zone, metaVersion: q.Version} {

@@ -31,7 +31,8 @@ type autopilot struct {
 	reports map[string]*record // by name; guarded by mu
 	census  census             // guarded by mu
 
-	// When this leader first saw each member unreachable, and voting. Owned by run.
+	// downSince and voterSince record, by member name, when this leader first saw the member
+	// unreachable and first saw it as a voter. Only the goroutine of run uses them.
 	downSince, voterSince map[string]time.Time
 }
 
@@ -134,11 +135,12 @@ func (ap *autopilot) recruit(ctx context.Context, name string) {
 	if err != nil {
 		r.silent = true
 		ap.census.request() // other candidates may have exited too
-		ap.log.Info("instance did not accept a vote", "instance", name, "err", err)
+		ap.log.Info("failed to recruit an instance as a voter", "instance", name, "err", err)
 		return
 	}
 	r.recruited, r.Votes = time.Now(), true
-	ap.log.Info("asked an instance to take a vote", "instance", name, "zone", r.Zone)
+	ap.log.Info("asked an instance to take a vote (become a Raft voter)",
+		"instance", name, "zone", r.Zone)
 }
 
 // remove removes another member from the cluster, and notes that in the leader's record of its
@@ -174,8 +176,8 @@ func (ap *autopilot) transferLeadership(ctx context.Context, successors []string
 	me.Peers = ap.peerAddresses()
 	ap.mu.Unlock()
 	forEachAddress(ctx, addrs, func(addr string) {
-		// Ignore a failure, because the voter still has the list of instances from its last status
-		// exchange with the leader.
+		// Ignore a failure to send the list of instances to a possible next leader, because it
+		// still has the list from its last status exchange with this leader.
 		_ = ap.instance.peers.callJSON(ctx, peerrpc.MethodStatus, addr, &me, nil)
 	})
 	return ap.member.Manager().StepDown(ctx, voters)

@@ -54,8 +54,9 @@ func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority 
 	}
 	founders := lastAccepted(slices.Collect(maps.Values(promised)))
 	for name, s := range seeds {
-		// A seed that already runs a member proves that voters were chosen earlier, even if the
-		// other seeds have lost their Paxos state. Abort unless this proposal includes it.
+		// If an instance at a Join address already runs a member, the first voters were chosen
+		// earlier, even if the other instances have lost their Paxos state. Abort the bootstrap
+		// unless the proposed voters include that instance.
 		if s.Votes &&
 			!slices.ContainsFunc(founders, func(f Founder) bool { return f.Name == name }) {
 			return fmt.Errorf("instance %s is already a cluster member: %w", name, errHasCluster)

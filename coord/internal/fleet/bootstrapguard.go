@@ -21,7 +21,8 @@ const BootstrapDelay = 3 * time.Second
 
 // bootstrapState tracks whether an instance that knows no cluster may bootstrap one.
 type bootstrapState struct {
-	// eligibleSince is when the conditions began to hold, or zero. Owned by exchange.run.
+	// eligibleSince is since when it has continuously appeared safe to bootstrap a new cluster, or
+	// zero if it does not. Only the goroutine of exchange.run uses it.
 	eligibleSince time.Time
 
 	mu sync.Mutex // guards the fields below

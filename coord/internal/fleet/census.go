@@ -96,7 +96,7 @@ func (ap *autopilot) announceTo(ctx context.Context, addr string) bool {
 	}
 	for _, a := range others {
 		if err := ap.member.JoinGossip(a); err != nil {
-			ap.log.Debug("failed to join a member", "address", a, "err", err)
+			ap.log.Debug("failed to connect to a member for gossip", "address", a, "err", err)
 		}
 	}
 	return !x.Votes // a voter that gossip did not list needs another look
@@ -108,7 +108,8 @@ func (ap *autopilot) announceTo(ctx context.Context, addr string) bool {
 type census struct {
 	requested, completed int // generations
 	requestedAt          time.Time
-	// inherited holds addresses known to the previous leader that have not been probed yet.
+	// inherited holds the addresses of instances that the previous leader knew, and that this
+	// leader has not probed yet.
 	inherited []string
 }
 

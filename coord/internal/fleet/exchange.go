@@ -26,13 +26,15 @@ type Status struct {
 	Newest int `json:"newest"`
 	// Cluster is the cluster that the instance knows of, if any.
 	Cluster string `json:"cluster,omitempty"`
-	// Votes is set if the instance runs a member or is about to. Leaves is set if it is stopping.
+	// Votes is set if the instance runs a Raft member or is about to start one. Leaves is set if
+	// the instance is shutting down.
 	Votes  bool `json:"votes,omitempty"`
 	Leaves bool `json:"leaves,omitempty"`
 	// Remaining is how much longer a stopping voter will wait for another instance to replace it.
 	Remaining time.Duration `json:"remaining,omitempty"`
-	// Stays announces that no instance can replace the stopping voters, so that they all exit and
-	// keep their votes. Missing then names the unreachable instances that may still be running.
+	// Stays announces that no instance can replace the stopping voters, so they all exit but remain
+	// in the Raft configuration. Missing then names the unreachable instances that may still be
+	// running.
 	Stays   bool     `json:"stays,omitempty"`
 	Missing []string `json:"missing,omitempty"`
 	// Members and Leader are the last known addresses of the members and of the leader.

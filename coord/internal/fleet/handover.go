@@ -49,7 +49,8 @@ type handover struct {
 // can take them.
 type halt struct {
 	// missing names the instances that became unreachable without announcing a shutdown. They may
-	// still be running, so the halt is a failed handover unless missing is empty.
+	// still be running and need the cluster, so if there are any, the stopping voters report
+	// ErrHandoverFailed.
 	missing []string
 }
 
@@ -151,7 +152,7 @@ func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 		case reply.Released, m.Removed(), time.Since(lastMember) >= legacyConfirm:
 			i.recordCluster(m)
 			if err := i.dir.clearVote(); err != nil {
-				i.log.Warn("failed to record the vote handover", "err", err)
+				i.log.Warn("failed to persist that this instance is no longer a voter", "err", err)
 			}
 			return nil
 		case m.Raft().Untouched() && time.Since(lastLeader) > peerrpc.Timeout:
@@ -173,9 +174,9 @@ func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 	return nil
 }
 
-// announceHalt notifies the other members that all voters are to stop and keep their votes. They
-// cannot learn this from a leader once a quorum has exited. It returns an error if unreachable
-// instances may still be running.
+// announceHalt notifies the other members that all voters are to exit while remaining in the Raft
+// configuration. They cannot learn this from a leader once a quorum has exited. It returns an error
+// if unreachable instances may still be running.
 func (i *Instance) announceHalt(ctx context.Context, h *halt) error {
 	if members := i.peers.members(); len(members) > 1 {
 		ctx, cancel := context.WithTimeout(ctx, farewellTimeout)

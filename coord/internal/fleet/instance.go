@@ -296,7 +296,8 @@ func (i *Instance) recordCluster(m Member) {
 		return changed
 	})
 	if err != nil {
-		i.log.Debug("failed to record the cluster; retrying", "instance", i.name, "err", err)
+		i.log.Debug("failed to save the cluster ID and member addresses; retrying",
+			"instance", i.name, "err", err)
 	}
 }
 

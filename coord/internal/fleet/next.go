@@ -17,8 +17,8 @@ type Voter struct {
 	// Down is set if the voter failed the latest probe, and Gone if it has been down for long
 	// enough to be replaced.
 	Down, Gone bool
-	// Displaced is set if the voter cannot return, because another instance has its address or it
-	// is running without its member.
+	// Displaced is set if the voter cannot return, because another instance now has its address, or
+	// its own instance is up but no longer runs a Raft member.
 	Displaced bool
 	// Leaves is set if the voter is stopping and waiting for its removal. Late is set once it has
 	// waited long enough for the leader to know whether other instances are stopping too.
@@ -34,7 +34,7 @@ type Candidate struct {
 	Zone string
 	// Settled is set if the instance has been running long enough to be considered stable.
 	Settled bool
-	// Failed is set if an earlier attempt to make it a voter failed.
+	// Failed is set if an earlier attempt to make this instance a voter failed.
 	Failed bool
 }
 
@@ -78,8 +78,8 @@ func Next(v *View) Step {
 	missing := v.Want - len(serving) - v.Coming
 	best, found := choose(v.Candidates, zones)
 	urgent := slices.DeleteFunc(slices.Clone(leaving), func(x Voter) bool { return !mustGo(v, x) })
-	// An unreachable voter may have just crashed. Until that is resolved, remove a live voter only
-	// if it is about to exit.
+	// An unreachable voter may have just crashed, so removing another could cost the quorum. Until
+	// it returns or is replaced, remove a live voter only if that voter is about to exit.
 	healthy := all(serving, up) && all(leaving, up)
 	switch {
 	case len(urgent) > 0 && len(gone) > 0:
@@ -148,8 +148,9 @@ func Successors(v *View) (names []string) {
 
 func up(x Voter) bool { return !x.Down && !x.Gone }
 
-// Stays reports whether stopping voters keep their votes because no instance remains to take over.
-// It returns false if the view has no voters, which means that the leader has not probed them yet.
+// Stays reports whether the stopping voters should exit without being removed from the Raft
+// configuration, because no instance remains to replace them. It returns false if the view has no
+// voters, which means that the leader has not probed them yet.
 func Stays(v *View) bool {
 	return len(v.Voters) > 0 && len(v.Candidates) == 0 && v.Coming == 0 && !v.Survivors &&
 		all(v.Voters, func(x Voter) bool {

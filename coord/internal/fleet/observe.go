@@ -31,7 +31,8 @@ const (
 	reportIntervalPerInstance = 20 * time.Millisecond
 	// maxReports limits the instances that a leader tracks.
 	maxReports = 2000
-	// maxMissing limits the unreachable instances that a handover error names.
+	// maxMissing limits how many unreachable instances are named in the error of a voter that
+	// stopped without being replaced.
 	maxMissing = 8
 )
 
@@ -257,8 +258,9 @@ func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
 			x.Late = time.Since(r.leavingSince) >= shutdownWindow
 			x.Remaining = time.Until(r.deadline)
 		}
-		// The voter cannot return if its instance reports running no member, and the report is too
-		// recent to predate the promotion.
+		// The voter cannot return if its instance reports that it runs no Raft member. Trust only a
+		// report received well after it became a voter, because an earlier one may predate the
+		// member's start.
 		x.Displaced = !r.Votes && r.last.Sub(ap.voterSince[m.Name]) > 2*peerrpc.Timeout
 	}
 	if x.Down {

@@ -52,8 +52,8 @@ type seedName struct {
 // seedSet is the resolved form of Config.Join.
 type seedSet struct {
 	addrs []string // sorted
-	// hosts is the subset of addrs that has one address family per name, so that a dual-stack host
-	// counts once.
+	// hosts is the subset of addrs that keeps only the IPv4 or only the IPv6 addresses of each DNS
+	// name, so that a dual-stack host counts once.
 	hosts []string
 	// err is non-nil if a name did not resolve. Its previous addresses are still included.
 	err error

@@ -39,8 +39,8 @@ func (t *ChangeLock) Acquire(ctx context.Context) (release func(), err error) {
 	}, nil
 }
 
-// enter reserves the next turn for an operator's change. It returns false if another change has the
-// reservation. Otherwise the caller must call leave.
+// enter makes the caller the only operator-requested change that may hold or wait for the lock. It
+// returns false if there already is one. Otherwise the caller must call leave.
 func (t *ChangeLock) enter() bool { return t.requested.CompareAndSwap(false, true) }
 
 func (t *ChangeLock) leave() { t.requested.Store(false) }

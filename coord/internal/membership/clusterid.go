@@ -18,7 +18,7 @@ import (
 // ErrOtherCluster indicates that a peer belongs to a different cluster.
 var ErrOtherCluster = errors.New("it belongs to another cluster")
 
-// Remedies for ErrOtherCluster.
+// These hints are appended to ErrOtherCluster to tell the operator how to fix the problem.
 const (
 	remedyOwnCluster = "this member keeps its data and stays in its own cluster: remove the " +
 		"address from --join or, to move this member to that cluster, start it with an empty " +
@@ -43,7 +43,8 @@ type Affiliation struct {
 	connected atomic.Bool
 
 	mu sync.Mutex // guards the fields below
-	// own is the current or pending content of cluster.json.
+	// own is this member's cluster identity, as stored in cluster.json or about to be written
+	// there.
 	own datadir.ClusterIdentity
 	// joining is the first cluster that a member without state has found, or empty.
 	joining string
@@ -170,7 +171,8 @@ func (a *Affiliation) Persist(key []byte, number uint32, settings []byte) error 
 	return a.dir.SaveIdentity(&now)
 }
 
-// promise records that the member takes part in a bootstrap.
+// promise records that the member has agreed to bootstrap a new cluster, and so will not join an
+// existing one.
 func (a *Affiliation) promise() {
 	a.mu.Lock()
 	a.promised, a.joining = true, ""

@@ -30,7 +30,7 @@ type GreeterConfig struct {
 // Greeter exchanges self-descriptions (see Greeting) with peers, and decides from them which peers
 // the member communicates with.
 type Greeter struct {
-	// Notices has the reasons why outgoing contact with peers fails.
+	// Notices records, for each peer, why this member's attempts to contact it fail.
 	Notices *Notices
 	// Rejections deduplicates the log messages about peers that this member rejects.
 	Rejections *Notices

@@ -24,7 +24,8 @@ type foreignPeerError struct{ error }
 
 func (e foreignPeerError) Unwrap() []error { return []error{e.error, eventual.ErrStranger} }
 
-// peerVerifier is the policy for all streams between members, in both directions. See ADR 34.
+// peerVerifier decides whether to accept each inbound or outbound connection between members, based
+// on the peer's cluster and data directory. See ADR 34.
 type peerVerifier struct{ greeter *Greeter }
 
 // Verifier returns the connection policy for the member's port.

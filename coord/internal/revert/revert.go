@@ -53,8 +53,9 @@ func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tie
 	if err != nil {
 		return err
 	}
-	// Distinguish a recreated znode from one whose ACL has changed. Only a znode's administrators
-	// can add readers, but any client with access to the parent may have recreated it.
+	// Additional readers are acceptable if the znode's ACL was changed, because only its
+	// administrators can do that. They are not if the znode was deleted and recreated, which any
+	// client with access to the parent may have done.
 	recreated := version.History[0].Zxid < current.Stat.Czxid
 	if worldReadable(current.ACL) || recreated && addsReaders(version.ACL, current.ACL) {
 		return fmt.Errorf("%w: version %d of %s is protected, and the current ACL would disclose "+
@@ -73,8 +74,8 @@ func RecreateACL(
 	if err != nil {
 		return nil, err
 	}
-	// Use the first deletion after the version. Later ones belong to other znodes at the same path,
-	// possibly with other owners.
+	// Take the ACL from the first deletion that follows the version being restored. Later deletions
+	// concern znodes that were recreated at the same path, possibly by other owners.
 	for _, r := range slices.Backward(log.History) {
 		if !r.Deleted || r.Number < version.History[0].Number {
 			continue

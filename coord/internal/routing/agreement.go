@@ -16,8 +16,8 @@ import (
 // AgreementConfig configures an Agreement.
 type AgreementConfig struct {
 	Name string
-	// Explicit has the routes and timeouts that the operator configured. Either is zero if it is
-	// left to the cluster.
+	// Explicit holds only the routes and session timeouts that the operator configured on this
+	// member. Those left unset are zero, and the member adopts the cluster's values for them.
 	Explicit Settings
 	// Initial holds the operator's settings, with defaults for those that were not configured.
 	Initial Settings
@@ -33,7 +33,7 @@ type AgreementConfig struct {
 	Logger      *slog.Logger
 }
 
-// Cluster reports the local member's relation to its cluster.
+// Cluster reports which cluster the local member belongs to, and whether it has Raft state.
 type Cluster interface {
 	// AnnouncedID returns the cluster that the member belongs to or is joining, or "".
 	AnnouncedID() string
@@ -83,10 +83,12 @@ type Agreement struct {
 
 	mu      sync.Mutex // guards the fields below; held while apply and onFailure run
 	current Settings
-	// apply and onFailure are nil until Activate.
+	// apply and onFailure are the callbacks for changed settings and for an incompatibility with
+	// the cluster. They are nil until Activate registers them.
 	apply     func(was, now *Settings) error
 	onFailure func(why error)
-	// conflict prevents this member from bootstrapping a cluster, unless it is nil.
+	// conflict, if not nil, is a disagreement with another member's routes that prevents this
+	// member from bootstrapping a cluster.
 	conflict error
 }
 
@@ -111,8 +113,9 @@ func NewAgreement(c AgreementConfig) (*Agreement, error) {
 		a.migration.Store(&stored.Migration)
 		return a, nil
 	}
-	// No settings are committed yet, so use the configured routes if they store every path in the
-	// same place as the saved ones. Otherwise decide rejects them.
+	// The cluster has committed no settings yet, so the configured routes may replace the saved
+	// ones, but only if both store every path in the same place. Otherwise keep the saved routes;
+	// decide later reports the mismatch.
 	if len(c.Explicit.Routes) == 0 || !SameTrees(c.Explicit.Routes, stored.Routes) {
 		a.current.Routes = stored.Routes
 	}

@@ -85,7 +85,8 @@ func (c *Change) apply(old []Route) ([]Route, error) {
 // too.
 func (r *Table) checkEffects(effects []Effect, hide bool) error {
 	for _, e := range effects {
-		// Never hide ephemeral znodes of the strong tier, because they may be locks.
+		// A route change must never make ephemeral znodes of a linearizable tier inaccessible. They
+		// may be locks, which other clients could then acquire again in the new tier.
 		exclusive := r.treeOf(Route{Tier: e.From}).Tier.Contract(e.Prefix).Linearizable
 		orMove := ""
 		if (Route{Tier: e.From}).tree() == TierStrong && e.To == TierEventual {

@@ -37,7 +37,8 @@ type LeaderConfig struct {
 	Raft      *strong.Tier
 	// Resolve returns a member's current address.
 	Resolve func(name string) (addr string, ok bool)
-	// Lock is acquired before the Committer's own lock.
+	// Lock excludes concurrent changes to members, routes and the feature level. Acquire it before
+	// the Committer's own lock.
 	Lock ChangeLock
 	// Traffic records which clients rely on the strong tier, so that a dry run can list those that
 	// a move to the eventual tier would affect. It may be nil.
@@ -191,7 +192,7 @@ func (c *Committer) reopen() error {
 	return c.Commit(&s)
 }
 
-// Commit writes s to the log. The caller holds the lock.
+// Commit writes the cluster-wide settings s to the Raft log. The caller holds the Committer's lock.
 func (c *Committer) Commit(s *Settings) error {
 	b, err := json.Marshal(s)
 	if err != nil {

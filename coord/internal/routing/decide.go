@@ -11,15 +11,18 @@ type offer struct {
 	Member string `json:"member"`
 	// Cluster is the cluster that the member belongs to or is joining, if any.
 	Cluster string `json:"cluster,omitempty"`
-	// Joined is set if the member belongs to a cluster, and Old if it already did at its start.
+	// Joined is set if the member belongs to a cluster. Old is set if it already belonged to one
+	// when its process started.
 	Joined bool `json:"joined,omitempty"`
 	Old    bool `json:"old,omitempty"`
-	// Runs has the settings in use. They are committed if they have a revision.
+	// Runs holds the settings that the member currently uses. A nonzero revision means that they
+	// were committed to the Raft log.
 	Runs Settings `json:"runs"`
-	// Alone has the settings that the member would use on its own: its configured ones, completed
-	// with defaults.
+	// Alone holds the settings that the member would use without any peers: those that the operator
+	// configured, with defaults for the rest.
 	Alone Settings `json:"alone"`
-	// Told has only the settings that the operator configured on the member.
+	// Told holds only the settings that the operator configured explicitly on the member, without
+	// defaults.
 	Told Settings `json:"told"`
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// offer returns this member's view of the settings.
+// offer returns the message in which this member reports its routes and session timeouts to peers.
 func (a *Agreement) offer() offer {
 	return offer{
 		Member: a.self, Cluster: a.cluster.AnnouncedID(), Old: a.established,
@@ -115,8 +115,8 @@ func (a *Agreement) Start(offers Offers) error {
 	return nil
 }
 
-// observeOffer adopts the settings of a cluster's member while this member belongs to no cluster.
-// Once it does, it receives them through the log.
+// observeOffer adopts the settings that a peer has reported, if the peer belongs to a cluster and
+// this member does not yet. After joining, this member receives the settings through the Raft log.
 func (a *Agreement) observeOffer(x offer) {
 	me := a.offer()
 	if me.Joined || !x.Joined {

@@ -27,7 +27,8 @@ type moveRequest struct {
 	// Await is a version vector of the eventual tier. The member responds only once it has those
 	// updates on disk.
 	Await []vectorEntry `json:"await,omitempty"`
-	// Adopt makes the member's sessions take over their copied ephemeral znodes.
+	// Adopt tells the member to make the sessions that it hosts take ownership of their ephemeral
+	// znodes, which the move has copied to the eventual tier.
 	Adopt bool `json:"adopt,omitempty"`
 }
 
@@ -36,7 +37,9 @@ type moveReply struct {
 	Member string        `json:"member"`
 	Live   int           `json:"live"` // the number of eventual records at the moving paths
 	Known  []vectorEntry `json:"known,omitempty"`
-	// Obstacle and Traffic are set for a preview. Traffic is nil if the member records none.
+	// Obstacle and Traffic are set only for a dry run. Obstacle is why this member prevents the
+	// move, if it does. Traffic is the recent client use of the moving paths, or nil if the member
+	// records none.
 	Obstacle string            `json:"obstacle,omitempty"`
 	Traffic  *strongops.Report `json:"traffic,omitempty"`
 }
@@ -103,7 +106,8 @@ func (r *Rerouter) confirmLocal(ctx context.Context, call *moveRequest) (moveRep
 	if err := r.awaitClosed(ctx, call.Revision); err != nil {
 		return reply, err
 	}
-	// Let the reads that were routed under earlier settings complete and set their watches.
+	// Wait until reads that were dispatched under the previous routes have completed and set their
+	// watches, so that those watches can be transferred too.
 	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
 		return reply, err
 	}

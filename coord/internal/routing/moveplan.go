@@ -20,9 +20,11 @@ const (
 	// blocked during the copy, which must finish within closeTimeout.
 	maxMoveZnodes = 50_000
 	maxMoveBytes  = 32 << 20
-	// recordOverhead is the approximate size of an empty eventual record, in bytes.
+	// recordOverhead is the approximate size of a znode without data in the eventual tier, in
+	// bytes.
 	recordOverhead = 160
-	// maxObstacles and maxClients limit the lists of a MovePlan.
+	// maxObstacles and maxClients limit how many reasons against a move, and how many affected
+	// clients, a MovePlan lists.
 	maxObstacles = 20
 	maxClients   = 1000
 )

@@ -37,8 +37,9 @@ func (r *Table) prepareMove(was, s *Settings) {
 	r.importer.Mute(func(path string) bool { return Lookup(routes, path).tree() != TierEventual })
 }
 
-// transferWatches hands the watches on moved paths from the strong to the eventual tree. It runs
-// first at the switch, and again for the watches of reads that were in flight then.
+// transferWatches moves the watches on moved paths from the strong to the eventual tree. It is
+// called when the new routes take effect, with first set, and again later for the watches set by
+// reads that were then in flight.
 func (r *Table) transferWatches(m *Move, first bool) {
 	r.transferring.Lock()
 	defer r.transferring.Unlock()
@@ -61,7 +62,8 @@ func (r *Table) transferWatches(m *Move, first bool) {
 				if moved && r.strong.Unwatch(w, path, scope) {
 					r.importer.AdoptWatch(w, path, scope, err == nil)
 				}
-			// The remaining cases are recursive watches that span both trees.
+			// The remaining cases are recursive watches on a subtree that is partly in the strong
+			// tier and partly in the eventual tier.
 			case !r.strong.HasWatch(w, path, scope), !first && r.eventual.HasWatch(w, path, scope):
 			case Lookup(m.To, path).tree() == TierEventual:
 				r.importer.AdoptWatch(w, path, scope, err == nil || !moved)

@@ -43,11 +43,13 @@ func (r *Table) moveWatches(was, now *Settings) {
 	}
 }
 
-// moveWatch removes x from the tree that no longer serves its path, and sets its persistent scopes
-// in the tree that does. A recursive watch is also set in the trees of the routes below its path.
-// If the old tree is one of them, the watch stays there throughout, so that it misses no event.
+// moveWatch removes the watch x from the tier that served its path before a route change. If the
+// watch is persistent, it is set again in the new tier. A recursive watch is also set in the tiers
+// of the routes below its path. If the old tier is one of those, the watch is never removed from
+// it, so that it misses no event.
 func (r *Table) moveWatch(x movedWatch, from *Tree, now *Settings) {
-	// Ignore the errors of AddWatch, because the watcher reads again anyway.
+	// Ignore errors from AddWatch: the caller sends the watcher a NodeDeleted event, which makes it
+	// read the path again.
 	to := r.treeOf(x.to).Tier
 	if from.Tier.HasWatch(x.watcher, x.path, tiers.ScopePersistent) {
 		_ = to.AddWatch(x.path, tiers.ScopePersistent, x.watcher)

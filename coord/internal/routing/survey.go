@@ -100,7 +100,8 @@ func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, e
 	}
 	effects, others := all[0], all[1:]
 	for _, other := range others {
-		// Take the maximum, because a member may not have received every eventual znode.
+		// Use the highest count that any member reports, because replication in the eventual tier
+		// is asynchronous and some members may lack znodes.
 		for i := range min(len(effects), len(other)) {
 			e, x := &effects[i], &other[i]
 			e.Hidden, e.Ephemerals, e.Appear = max(e.Hidden, x.Hidden), max(e.Ephemerals,
@@ -155,7 +156,7 @@ func (r *Rerouter) awaitClosed(ctx context.Context, revision uint64) error {
 		}
 	}
 	// Wait for any write that this member began for an earlier route change, while it was the
-	// leader; see fenced.
+	// leader. Such writes hold r.fence.
 	r.fence.Lock()
 	err := r.table.Router.Settle(ctx)
 	r.fence.Unlock()
@@ -210,8 +211,8 @@ func (r *regionCounter) count(of Route, prefix string) int {
 	return max(n, 0)
 }
 
-// inside returns the route prefixes that are nested in the given one, omitting those that are
-// nested in another result.
+// inside returns the outermost route prefixes below the given prefix. For example, with routes for
+// /a/b and /a/b/c, the result for /a is only /a/b.
 func (r *regionCounter) inside(prefix string) (in []string) {
 	below := strings.TrimSuffix(prefix, "/") + "/"
 	all := slices.Clone(r.prefixes)

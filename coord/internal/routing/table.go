@@ -56,7 +56,8 @@ type TableConfig struct {
 // Table routes each prefix to its tier. Apply and RejectAll are the callbacks of
 // Agreement.Activate, whose mutex serializes them.
 type Table struct {
-	// Router dispatches requests by the current routes. It is constant.
+	// Router dispatches each request to a tier according to the current routes. The pointer never
+	// changes, even when the routes do.
 	Router *tiers.Router
 
 	strong   *strong.Tier
@@ -121,7 +122,8 @@ func (r *Table) addTrees(custom map[string]CustomTier) {
 	}
 }
 
-// treeOf returns the tree of a route, or nil if this member lacks it.
+// treeOf returns the Tree that stores a route's znodes, or nil if the route's tier is not
+// configured on this member.
 func (r *Table) treeOf(of Route) *Tree {
 	for _, t := range r.trees {
 		if t.Name == of.tree() {

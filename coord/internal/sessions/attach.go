@@ -31,7 +31,9 @@ type attachRequest struct {
 	// seen zxid if that is higher. It is 0 if the member had not caught up. It is used to reject
 	// delayed requests to move the session; see moves.go.
 	asOf tiers.Zxid
-	// guessable is set if the client presented ZooKeeper's password; see migration.go.
+	// guessable is set if the client presented the password that ZooKeeper derives from the session
+	// ID, which anyone can compute. Such passwords are accepted during a migration; see
+	// migration.go.
 	guessable bool
 }
 
@@ -274,8 +276,8 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 		return tiers.Lease{}, tiers.ErrClosed
 	}
 	if old := m.sessions[c.id]; old != nil && old.closing {
-		// An earlier Close never reached the replicated tree, where the session is still alive.
-		// Replace the stale entry.
+		// This member started to close the session earlier, but the close was never committed, so
+		// the session is still alive in the replicated tree. Replace the stale table entry.
 		delete(m.sessions, c.id)
 	}
 	s := m.setHolder(c.id, c.timeout, c.cut)
@@ -323,8 +325,9 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 		return l, nil
 	}
 	if moved && errors.Is(err, tiers.ErrSessionExpired) {
-		// The session's ephemeral znodes in a required tree expired while there was no quorum. A
-		// session must end in all trees together, so close it in the replicated tree too.
+		// A tier with Tree.Required set, such as the eventual tier, expired the session's ephemeral
+		// znodes while there was no quorum. A session must end in all trees together, so close it
+		// in the replicated tree too.
 		m.cfg.Replicated.Submit(context.WithoutCancel(ctx), closeTxn(c.id))
 	}
 	m.mu.Lock()

@@ -48,8 +48,8 @@ type checkpointRecord struct {
 func OpenCheckpoint(path string, log Replicated) (*Checkpoint, error) {
 	previous, err := lease.Load[checkpointRecord](path)
 	c := &Checkpoint{path: path, log: log, previous: previous, floor: previous.Floor}
-	// Keep the previous checkpoint's list of ended sessions. The log may already have replayed
-	// those ends, before the callback below is registered.
+	// Keep the previous checkpoint's list of ended sessions. Raft may already have replayed the
+	// entries that ended them, in which case the callback below would not see them.
 	for _, id := range previous.Ended {
 		c.ended = append(c.ended, endedSession{id, previous.Zxid})
 	}

@@ -34,7 +34,8 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	}
 	s.cut, s.closing = nil, true
 	m.mu.Unlock()
-	// Take s.order so that the close follows any open that is being submitted.
+	// Lock s.order so that closing the session cannot overtake a transaction that is opening it in
+	// a tier.
 	s.order.Lock()
 	defer s.order.Unlock()
 	m.mu.Lock()
@@ -90,8 +91,8 @@ func (m *Manager) submitPending() {
 	m.registerPending()
 }
 
-// submitClose submits the close of s to the replicated tree, unless a close or registration is
-// already in flight.
+// submitClose submits the log entry that closes the session, unless an entry that closes it or
+// records this member as its host is already in flight.
 func (m *Manager) submitClose(s *session) {
 	m.mu.Lock()
 	if s.submitting {

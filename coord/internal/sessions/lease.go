@@ -18,11 +18,12 @@ type ownership struct {
 	// log does not list this member as its host yet. This member then knows of no heartbeat that a
 	// quorum has confirmed.
 	inherited bool
-	// creating counts the creates that are in flight or whose outcome is unknown.
+	// creating counts the session's ephemeral creates in the replicated tree that are in flight or
+	// whose outcome is unknown.
 	creating int32
-	// attached is when the client attached, and seen is the last zxid that it had seen then.
-	// attached is reset once the local tree contains every ephemeral create that the client can
-	// know of.
+	// attached is when the client connected to this member, and seen is the last zxid that it had
+	// seen then. attached is cleared once the local replica is known to contain all ephemeral
+	// znodes that the client may have created through other members.
 	attached time.Time
 	seen     tiers.Zxid
 	// loggedTimeout is the shortest timeout that the log may have for the session while a change
@@ -83,8 +84,8 @@ func (s *session) verifyOwnership(log Replicated) bool {
 		s.opened |= replicated
 		s.needsRegistration = true
 	}
-	// An expired session owns no znodes, but its client has not been notified yet and may still act
-	// as a lock holder. The result is therefore inconclusive.
+	// Finding no ephemeral znodes is inconclusive if the local replica is behind, or if the session
+	// has expired: its znodes are then gone, but its client may still believe that it holds a lock.
 	if state, _ := log.SessionState(s.id); !current || state == Ended {
 		return false
 	}

@@ -113,8 +113,8 @@ type Config struct {
 	// unknown. It is used only to compute Answer.Away for members of release 0.1.0.
 	LastAlive time.Time
 	// Guests lists the sessions that had failed over to this member before its restart, and that
-	// the replicated tree does not record. It is the last saved result of Manager.Guests, and like
-	// LastAlive it only affects Answer.Away.
+	// the replicated tree does not record. It is the last saved result of Manager.Guests, and is
+	// used only in session handover responses to members of release 0.1.0 (Answer.Away).
 	Guests []tiers.SessionID
 	// Checkpoint identifies the sessions that own ephemeral znodes until the member has caught up.
 	// If nil, ownership is unknown until then.
@@ -173,7 +173,8 @@ type session struct {
 	touched    time.Time
 	generation uint64      // identifies the current attachment
 	cut        func(error) // disconnects the holder; nil if no client is attached
-	// zooKeeperGeneration is the last attachment that received ZooKeeper's password, or 0.
+	// zooKeeperGeneration is the generation of the last connection that was given a
+	// ZooKeeper-compatible session password during a migration, or 0.
 	zooKeeperGeneration uint64
 	// opened is the set of trees in which the session has been opened or is being opened. It is
 	// empty for most sessions.

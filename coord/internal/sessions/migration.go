@@ -47,8 +47,9 @@ func unknownSessionError(fresh bool) error {
 		tiers.ErrUnavailable)
 }
 
-// keepReversible prepares a session that was just opened or resumed for a rollback, if its holder
-// is a ZooKeeper client and the migration is reversible. It returns the lease to give the holder.
+// keepReversible makes a session that was just opened or resumed able to survive a rollback of the
+// migration from ZooKeeper. It applies only to ZooKeeper clients, and only until the migration is
+// finalized. It returns the lease to give the client.
 func keepReversible(ctx context.Context, m *Manager, l tiers.Lease) tiers.Lease {
 	if m.cfg.migrationPhase() != migration.Reversible || !migration.IsZooKeeperClient(ctx) {
 		return l
@@ -68,8 +69,9 @@ func keepReversible(ctx context.Context, m *Manager, l tiers.Lease) tiers.Lease 
 	return l
 }
 
-// replaceZooKeeperPassword disconnects a holder that has ZooKeeper's password once the migration is
-// no longer reversible. Callers hold m.mu.
+// replaceZooKeeperPassword disconnects a client that still has a ZooKeeper-derived session password
+// after the migration is finalized, so that it receives Strata's password when it reconnects.
+// Callers hold m.mu.
 func replaceZooKeeperPassword(m *Manager, s *session) {
 	if s.zooKeeperGeneration == s.generation && m.cfg.migrationPhase() != migration.Reversible {
 		disconnectHolder(m, s, tiers.ErrSessionMoved)

@@ -37,8 +37,8 @@ func (m *Manager) AttachReadOnly(
 	return m.attachWith(ctx, m.attachProvisionally, 0, id, password, timeout, cut)
 }
 
-// attachProvisionally attaches a registered session while the member has no quorum. The move is
-// recorded in the log when the quorum returns.
+// attachProvisionally resumes a session of the replicated tree on this member while there is no
+// quorum. The Raft log records this member as the session's new host only when the quorum returns.
 func (m *Manager) attachProvisionally(ctx context.Context, c *attachRequest) (tiers.Lease, error) {
 	switch state, _ := m.cfg.Replicated.SessionState(c.id); {
 	case state == Ended:
@@ -149,7 +149,8 @@ func (m *Manager) submitRegistration(s *session) {
 				if s.loggedTimeout = timeout; s.generation == attachment {
 					s.attached, s.loggedTimeout = time.Time{}, 0
 				}
-				// If the client reattached while this entry was in flight, register again.
+				// If the client reconnected while this log entry was in flight, it may have used
+				// another member in between, so record this member as the session's host again.
 				if s.needsRegistration = s.generation != attachment; s.needsRegistration {
 					m.enqueue(func() { m.registerNow(s) })
 				}

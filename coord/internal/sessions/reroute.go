@@ -36,8 +36,8 @@ func openRequired(ctx context.Context, m *Manager, s *session) {
 		return
 	}
 	for t := range m.others(m.required) {
-		// Ignore the result. The tier rejects only sessions that have ended, and removes their
-		// znodes itself.
+		// Ignore the result of opening the session. The tier rejects only sessions that have ended,
+		// and deletes their ephemeral znodes itself.
 		t.Tier.Submit(ctx, openTxn(s.id, timeout, 0))
 	}
 }

@@ -39,9 +39,10 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	}
 	p := t.Tier.Submit(ctx, txn)
 	if t.ephemeralTrees(&txn) != routed {
-		// A route changed meanwhile, so txn may have reached a tree that the opens skipped. If it
-		// succeeds there, the session must still be registered and its ownership recorded. Ignore
-		// the error, because txn has already been submitted.
+		// A route changed concurrently, so txn may have reached a tier in which the session was not
+		// opened. If txn succeeds there, the session must still be added to the replicated tree and
+		// marked as owning ephemeral znodes. Ignore the error, because txn has already been
+		// submitted.
 		_ = t.openForCreates(ctx, s, &txn, &creates)
 		p = retryableIfExpired(p)
 	}
@@ -146,7 +147,8 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 	}
 	m.mu.Unlock()
 	op := tiers.Op{Kind: tiers.OpOpenSession, Path: path, Timeout: timeout, AsOf: asOf}
-	// Bypass the router, which could by now choose a different tree than the one marked as opened.
+	// Submit directly to the tier in which the session was just marked as open. After a concurrent
+	// route change, the router could choose a different tier.
 	p := at.Submit(context.WithoutCancel(ctx), tiers.Txn{Session: s.id, Ops: []tiers.Op{op}})
 	p.Then(func(_ tiers.Receipt, err error) {
 		if err == nil || errors.Is(err, tiers.ErrUnknownOutcome) {
@@ -169,8 +171,8 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 	} else {
 		m.register(s)
 	}
-	// If the open has already failed, return its error. The create would fail too, but with a
-	// misleading error.
+	// If opening the session in the tier has already failed, return that error. The ephemeral
+	// create that follows would fail too, but with a misleading error.
 	_, err, _ := p.Result()
 	return err
 }

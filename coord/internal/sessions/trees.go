@@ -81,7 +81,8 @@ func newKnownTrees(log Replicated, ts []Tree) knownTrees {
 	return k
 }
 
-// bitOf returns the bit of the tree that t serves, or 0 if the tree is unknown.
+// bitOf returns the bit that represents t's znode store in a set of type trees, or 0 if that store
+// is unknown.
 func (k *knownTrees) bitOf(t tiers.Tier) trees {
 	t = tiers.TreeOf(t)
 	if t == tiers.TreeOf(k.log) {

@@ -42,8 +42,8 @@ func assign(n int, members []share) [][]int {
 	return lists
 }
 
-// instantly reports every step of a move as complete, so that one call to plan yields the final
-// assignment.
+// instantly is an observer that tells the planner that every step of a shard move is already
+// complete, so that one call to plan yields the final assignment.
 type instantly struct{ p *planner }
 
 func (o instantly) holder(shard int) string { return o.p.shards[shard].primary.id }

@@ -14,7 +14,8 @@ const maxCandidates = 64
 func (in *instance) eligible() bool { return in.weight > 0 }
 func (in *instance) canMove() bool  { return in.moves < in.maxMoves }
 
-// load is the number of primaries after all moves in preparation.
+// load returns the number of shards for which the instance will be the primary once all moves that
+// are being prepared have completed.
 func (in *instance) load() int   { return len(in.primaries.list) + in.primaryChange }
 func (in *instance) excess() int { return in.load() - in.quota }
 
@@ -34,8 +35,8 @@ func (in *instance) moveReason() string {
 	return reasonDrain
 }
 
-// rank orders equally suitable instances differently for each shard, so that the secondaries of one
-// instance's primaries are spread over many others.
+// rank returns a pseudo-random tie-breaker for placing shard n on the instance. It differs for each
+// shard, so that the secondaries of one instance's shards are spread over many other instances.
 func (in *instance) rank(n int) uint64 {
 	hi, lo := bits.Mul64(in.seed^uint64(n)*0x9e3779b97f4a7c15, 0xd6e8feb86659fd93)
 	return hi ^ lo
@@ -83,7 +84,7 @@ func (p *planner) computeQuotas() {
 }
 
 // best returns the acceptable instance with the lowest cost as a replica of shard n, or nil.
-// Draining and avoided instances come last.
+// Instances that are draining or have recently missed a deadline are chosen last.
 func (p *planner) best(
 	n int, among []*instance, acceptable func(*instance) bool, cost func(*instance) float64,
 ) (best *instance) {
@@ -107,14 +108,16 @@ func (p *planner) neediest(n int, among []*instance, acceptable func(*instance) 
 	return p.best(n, among, acceptable, func(in *instance) float64 { return float64(in.excess()) })
 }
 
-// leastLoaded returns the best new secondary for a shard, to replace the given one if not nil.
+// leastLoaded returns the least loaded instance that can become a secondary of shard n, or nil. If
+// replaced is not nil, it is the secondary whose place the result will take.
 func (p *planner) leastLoaded(n int, replaced *instance) *instance {
 	return p.best(n, p.order,
 		func(in *instance) bool { return in.eligible() && p.fits(n, in, replaced) },
 		func(in *instance) float64 { return in.secondaryCost(1) })
 }
 
-// fits reports whether an instance's zone has no replica of a shard other than the replaced one.
+// fits reports whether the instance can host a replica of shard n without sharing a zone with
+// another replica. The secondary that it would replace, if any, does not count.
 func (p *planner) fits(n int, in, replaced *instance) bool {
 	s := &p.shards[n]
 	return in != replaced && (s.primary == nil || s.primary.zone != in.zone) &&
@@ -122,8 +125,8 @@ func (p *planner) fits(n int, in, replaced *instance) bool {
 			func(x *instance) bool { return x != replaced && x.zone == in.zone })
 }
 
-// candidates yields some shards of the set that are not moving. The caller must stop the iteration
-// after changing the set.
+// candidates yields up to maxCandidates shards of the set that are not already being moved. If the
+// caller changes the set, it must stop iterating.
 func (p *planner) candidates(set *shardSet) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		left := maxCandidates
@@ -163,7 +166,7 @@ func (p *planner) movePrimary(from *instance) bool {
 	shard := -1
 	var to *instance
 	for n := range p.candidates(&from.primaries) {
-		// Swapping roles with a secondary copies no data.
+		// Prefer to promote one of the shard's secondaries, which already has the shard's data.
 		shard, to = n, p.neediest(n, p.shards[n].secondaries, available)
 		if to != nil || p.spec.Secondaries == 0 {
 			break
@@ -184,7 +187,8 @@ func (p *planner) movePrimary(from *instance) bool {
 // balanceSecondaries starts moves that drain secondaries or even out their numbers. Zones can make
 // an exact balance impossible.
 func (p *planner) balanceSecondaries() {
-	// Moves of primaries also change the secondaries, so they finish first.
+	// Moving a primary also changes where the secondaries are, so balance the secondaries only when
+	// no such move is being prepared. Instances that are being drained need not wait.
 	settled := !slices.ContainsFunc(p.order, func(in *instance) bool { return in.primaryChange != 0 })
 	targets := p.secondaryTargets()
 	for _, from := range p.order {
@@ -194,8 +198,9 @@ func (p *planner) balanceSecondaries() {
 	}
 }
 
-// secondaryTargets returns the instances that can start to receive a secondary, best first. It
-// omits those that are never the best choice: a shard excludes at most Secondaries zones.
+// secondaryTargets returns the instances to which a secondary could be moved now, least loaded
+// first. The list is truncated: a shard's other replicas rule out at most Spec.Secondaries zones,
+// so instances further down would never be chosen.
 func (p *planner) secondaryTargets() []*instance {
 	all := slices.DeleteFunc(slices.Clone(p.order),
 		func(in *instance) bool { return !in.eligible() || !in.canMove() || p.wasLate(in) })

@@ -34,20 +34,22 @@ type coordinator struct {
 	wake    notify.Signal
 
 	mu sync.Mutex // guards the fields below
-	// state.Assignments follows the feed until the planner starts, and this coordinator's writes
-	// afterwards.
+	// state mirrors the group's znodes. Once the planner has started, state.Assignments is updated
+	// from this coordinator's own writes instead of from the change feed.
 	state    *State
 	planner  *planner // nil until the state is complete and has settled
 	lastJoin time.Time
 	departed []string // instances whose assignments must be deleted
 }
 
-// coordinate returns after any failed write, because the state in memory is then unreliable.
+// coordinate assigns the shards while this member is the coordinator. It returns if a write of
+// assignments fails, because its in-memory state may then differ from the stored one.
 func (r *Records) coordinate(ctx context.Context, t term) error {
 	if err := steps.MakeAll(ctx, t.tier(), r.assignmentsPath()); err != nil {
 		return err
 	}
-	// Once the feed shows this write, it has shown all writes of previous coordinators.
+	// Write a barrier. Once the change feed has delivered it, the feed has also delivered all
+	// assignments that previous coordinators wrote.
 	receipt, err := t.commit(ctx, setOp(r.assignmentsPath(), nil))
 	if err != nil {
 		return err
@@ -64,7 +66,8 @@ func (r *Records) coordinate(ctx context.Context, t term) error {
 			return err
 		}
 	}
-	// The feed's periodic updates also serve as the clock for deadlines.
+	// No timer is needed for the deadlines of shard moves: the change feed wakes this loop
+	// periodically, even if nothing has changed.
 	for err == nil {
 		if err = c.write(ctx); err == nil {
 			err = c.wake.Wait(ctx)
@@ -106,7 +109,8 @@ func (c *coordinator) observe(u Update) (done bool, err error) {
 	return false, nil
 }
 
-// start creates the planner from the stored assignments. It returns false if that is too early.
+// start creates the planner from the stored assignments. It returns false while the coordinator
+// should still wait, for example for more instances to join a new group.
 func (c *coordinator) start() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,7 +148,8 @@ func (c *coordinator) write(ctx context.Context) error {
 		}
 	}
 	for _, ops := range cleanup {
-		// Foreign znodes can prevent a cleanup, which must not stop the coordinator.
+		// Deleting a departed instance's assignments fails if another client has created znodes
+		// among them. Ignore such permanent errors, which must not stop the coordinator.
 		if _, err := c.term.commit(ctx, ops...); steps.Retryable(err) {
 			return err
 		}

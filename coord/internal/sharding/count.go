@@ -34,7 +34,8 @@ func (l *Lists) verify(ctx context.Context, s *session.Session) (release func(),
 	}
 	pin := &ephemeral{session: s, path: l.countPath() + "/" + rand.Text()}
 	for pinned := false; ; {
-		// Only a read after the pin was created is conclusive.
+		// Read the stored shard count again after creating this member's ephemeral child (the pin).
+		// Until that child exists, another member can replace the count.
 		view, err := t.Read(ctx, tiers.Query{Path: l.countPath(), Want: tiers.WantData})
 		matches := err == nil && string(view.Data) == strconv.Itoa(l.Count)
 		switch {
@@ -56,8 +57,8 @@ func (l *Lists) verify(ctx context.Context, s *session.Session) (release func(),
 	}
 }
 
-// storeCount creates the count znode. If replace is set, it first deletes the previous one, which
-// fails if a member has pinned it.
+// storeCount creates the znode that stores the shard count. If replace is set, it first deletes the
+// previous one, which fails while a running member has an ephemeral child there.
 func (l *Lists) storeCount(ctx context.Context, t tiers.Tier, replace bool) error {
 	if err := l.checkUnpinnedMembers(ctx, t); err != nil {
 		return err
@@ -88,7 +89,9 @@ func (l *Lists) checkUnpinnedMembers(ctx context.Context, t tiers.Tier) error {
 		return nil
 	}
 	if theirs < l.Count {
-		// The owner of the last shard may be absent, but the shard's lock outlives it.
+		// The running members may only appear to use fewer shards, because the owner of the highest
+		// ones is absent. If the last shard's persistent lock znode exists, accept this member's
+		// count.
 		_, err := t.Read(ctx, tiers.Query{Path: LockPath(l.Path, l.Count-1)})
 		if !errors.Is(err, tiers.ErrNoNode) {
 			return err

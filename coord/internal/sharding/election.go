@@ -45,7 +45,8 @@ func (m *Member) lead(ctx context.Context, s *session.Session) {
 			_ = held.Release(context.WithoutCancel(ctx))
 		}
 		if ctx.Err() == nil {
-			m.cfg.Logger.Warn("shard coordinator failed and campaigns again", "error", err)
+			m.cfg.Logger.Warn("shard coordinator or its election failed; this member campaigns again",
+				"error", err)
 		}
 		_ = backoff.Wait(ctx)
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Update takes a subtree from one consistent state to the next.
+// Update is a batch of znode changes that takes a local copy of a subtree from one consistent state
+// to the next.
 type Update struct {
 	Reset   bool           // discard the previous state first
 	Changes []tiers.Change // a later change of a path supersedes an earlier one
@@ -47,8 +48,8 @@ func Follow(
 	}
 }
 
-// next collects batches up to a consistent position. The position is nil if the feed has ended,
-// which a new feed can repair whatever the cause.
+// next reads batches of changes from the feed until they form a consistent update. It returns a nil
+// position if the feed has failed; whatever the cause, the caller can then open a new feed.
 func next(ctx context.Context, feed tiers.Feed) (Update, tiers.Position) {
 	var u Update
 	for {

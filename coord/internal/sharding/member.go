@@ -20,8 +20,8 @@ import (
 
 // Layout stores the members of a group and their assignments.
 type Layout interface {
-	// verify returns ErrMismatch unless the cluster has the same specification. If it succeeds, the
-	// caller must call release after leaving the group.
+	// verify returns ErrMismatch unless this member's shard configuration, such as the shard count,
+	// matches the stored one. If it succeeds, the caller must call release after leaving the group.
 	verify(ctx context.Context, s *session.Session) (release func(), err error)
 	// registration returns the ephemeral znode that represents a member.
 	registration(id string, weight int, unhealthy bool, stalled []int) (path string, data []byte)
@@ -52,9 +52,11 @@ type Config struct {
 	// mutex. id identifies the member's current registration.
 	Own func(ctx context.Context, id string, shard int) error
 
-	// Moved is the cause of a callback's context when its role was reassigned. It may be nil.
+	// Moved is the context.Cause that the Own and Replica callbacks see when their shard is
+	// reassigned to another member. It may be nil.
 	Moved error
-	// Lost converts a failure to the cause of the contexts that it cancels.
+	// Lost converts a failure, such as a lost session or a failed health check, to the
+	// context.Cause that the canceled callbacks see.
 	Lost func(error) error
 }
 
@@ -132,7 +134,8 @@ func (m *Member) runSession(ctx context.Context, s *session.Session) error {
 	}
 	inSession, stop := steps.JoinContexts(ctx, s.Context())
 	defer stop()
-	// A member with another specification must not even campaign.
+	// Verify the shard configuration first: a member that disagrees with the stored one, for
+	// example on the shard count, must not become the coordinator.
 	release, err := m.cfg.Layout.verify(inSession, s)
 	if err != nil {
 		return err
@@ -188,7 +191,8 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	loops.Go(func() { fail(m.cfg.Layout.follow(active, w)) })
 	loops.Go(func() { fail(m.maintain(active, znode, id, weight, unhealthy)) })
 	<-active.Done()
-	// A failure also cuts short a graceful exit that is in progress.
+	// If the registration fails while the shards are stopping gracefully, cancel all their
+	// callbacks immediately.
 	defer context.AfterFunc(ended, func() { w.abort(m.cfg.Lost(context.Cause(ended))) })()
 	loops.Wait()
 	// Deregister before waiting for the callbacks, so that reassignment can start. The new
@@ -198,8 +202,8 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	return context.Cause(active)
 }
 
-// maintain writes changes of the weight and the stalls to the registration. It returns
-// errDeregistered if the registration is deleted.
+// maintain keeps the member's registration znode up to date with its weight and with the shards
+// that it failed to start in time. It returns errDeregistered if the znode is deleted.
 func (m *Member) maintain(
 	ctx context.Context, znode *ephemeral, id string, written int, unhealthy bool,
 ) error {

@@ -18,7 +18,8 @@ type move struct {
 	deadline  time.Time
 }
 
-// account adds (1) or removes (-1) the move's effect on its instances.
+// account adds the move to (sign 1) or subtracts it from (sign -1) the counts of pending moves and
+// role changes of its source and target instances.
 func (m *move) account(sign int) {
 	if m.throttled {
 		m.from.moves += sign
@@ -33,8 +34,9 @@ func (m *move) account(sign int) {
 	}
 }
 
-// viable reports whether the target may still receive the role for shard n. An instance with stalls
-// receives only shards that are not being served anyway.
+// viable reports whether the move of shard n to its target instance may continue. An instance that
+// recently failed to start a primary in time may take over only a shard whose current primary has
+// also failed to start.
 func (m *move) viable(n int) bool {
 	return m.to.eligible() && (m.role != Primary || len(m.to.stalled) == 0 ||
 		m.reason == reasonStalled && !m.to.stalledOn(n))
@@ -45,7 +47,8 @@ func (in *instance) stalledOn(n int) bool {
 	return found
 }
 
-// prepare starts the first step of a move.
+// prepare starts a move of shard n by making the target instance load the shard as a secondary. The
+// source keeps its role meanwhile.
 func (p *planner) prepare(n int, m *move) {
 	m.preparing = true
 	if m.added = !slices.Contains(p.shards[n].secondaries, m.to); m.added {
@@ -98,14 +101,16 @@ func (p *planner) advance(n int) {
 	}
 }
 
-// commit revokes the source's role once the target is warm.
+// commit takes the role for shard n away from the move's source instance. It is called once the
+// target has loaded the shard.
 func (p *planner) commit(n int, m *move) {
 	if m.role == Secondary {
 		p.dropSecondary(n, m.from)
 		return
 	}
 	p.promote(n, m.to, m.reason)
-	// The source waits once for its requests and once for its callback.
+	// The deadline allows the old primary two handover timeouts: one for its requests in flight to
+	// finish, and one for its callback to return.
 	p.beginMove(n, &move{from: m.from, to: m.to, role: Primary, throttled: m.throttled},
 		2*m.from.handover+m.to.prepare)
 }
@@ -141,7 +146,8 @@ func (p *planner) replacePrimary(n int) {
 	p.prepare(n, &move{from: s.primary, to: to, role: Primary, reason: reasonStalled})
 }
 
-// revisitStalled schedules a review of the shards whose primary has reported a stall.
+// revisitStalled marks for replanning the shards whose primary has reported that it did not become
+// ready in time.
 func (p *planner) revisitStalled() {
 	for _, in := range p.order {
 		for _, n := range in.stalled {
@@ -152,7 +158,8 @@ func (p *planner) revisitStalled() {
 	}
 }
 
-// avoid stops moves to an instance that has missed a deadline, for as long as that deadline was.
+// avoid suspends shard moves to an instance that has missed a deadline. The suspension lasts for
+// the instance's prepare timeout.
 func (p *planner) avoid(in *instance) {
 	in.avoidUntil = p.now.Add(in.prepare)
 	p.setAlarm(in.avoidUntil)
@@ -160,7 +167,8 @@ func (p *planner) avoid(in *instance) {
 
 func (p *planner) avoided(in *instance) bool { return len(in.stalled) > 0 || p.wasLate(in) }
 
-// wasLate reports whether the period that avoid started is still running.
+// wasLate reports whether the instance missed the deadline of a shard move so recently that the
+// planner still avoids it as a target.
 func (p *planner) wasLate(in *instance) bool {
 	return !in.avoidUntil.IsZero() && !p.now.After(in.avoidUntil)
 }
@@ -171,7 +179,8 @@ func (p *planner) setAlarm(at time.Time) {
 	}
 }
 
-// checkDeadlines schedules a review of the overdue moves, and sets the next alarm.
+// checkDeadlines marks the shards whose move is overdue for replanning, and records when the next
+// deadline is due.
 func (p *planner) checkDeadlines() {
 	p.alarm, p.unbalanced = time.Time{}, true
 	for _, n := range p.moving.list {

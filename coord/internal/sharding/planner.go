@@ -17,7 +17,7 @@ const (
 	reasonStalled    = "stalled" // the primary did not start in time
 )
 
-// observer reports the progress of the instances.
+// observer tells the planner how far the instances have got in taking over their assigned shards.
 type observer interface {
 	// holder returns the ID of the instance that holds a shard's lock, or "".
 	holder(shard int) string
@@ -54,7 +54,7 @@ type placement struct {
 	move        *move
 }
 
-// slot identifies an assignment.
+// slot is an (instance ID, shard) pair, the key of one assignment.
 type slot struct {
 	id    string
 	shard int
@@ -179,7 +179,8 @@ func (p *planner) restore(stored map[string]map[int]Assignment, now time.Time) {
 	}
 }
 
-// plan reacts to all changes since the previous call.
+// plan updates the shard assignments to account for the instance changes, progress and missed
+// deadlines since the previous call.
 func (p *planner) plan(now time.Time) {
 	p.now = now
 	if !p.alarm.IsZero() && now.After(p.alarm) {
@@ -203,7 +204,8 @@ func (p *planner) plan(now time.Time) {
 	}
 }
 
-// review advances a shard's move and repairs its placement. Repairs are not throttled.
+// review replans shard n: it advances any move in progress, and replaces missing or failed
+// replicas. Unlike rebalancing, these repairs ignore the limit on concurrent moves.
 func (p *planner) review(n int) {
 	s := &p.shards[n]
 	p.advance(n)
@@ -330,8 +332,8 @@ func (p *planner) touch(n int, in *instance) {
 	p.unbalanced = true
 }
 
-// takeChanges returns the assignments of present instances that may have changed since the previous
-// call, sorted by shard.
+// takeChanges returns the (instance, shard) pairs whose assignment may have changed since the
+// previous call, sorted by shard. It omits instances that have left the group.
 func (p *planner) takeChanges() []slot {
 	changes := slices.DeleteFunc(p.changes, func(s slot) bool { return p.instances[s.id] == nil })
 	slices.SortFunc(changes, func(a, b slot) int {

@@ -55,7 +55,8 @@ type Record struct {
 	MaxMoves  int           `json:"max_moves"`
 	Prepare   time.Duration `json:"prepare_ns"`
 	Handover  time.Duration `json:"handover_ns"`
-	// Stalled lists, in order, the shards whose primary recently missed the deadline Prepare.
+	// Stalled lists, in ascending order, the shards for which this instance recently failed to
+	// become a ready primary within the Prepare timeout.
 	Stalled []int `json:"stalled,omitempty"`
 }
 
@@ -79,7 +80,8 @@ type Assignment struct {
 	Role Role `json:"role"`
 	// Reason is why the instance became the primary, or why a move is being prepared.
 	Reason string `json:"reason,omitempty"`
-	// Becomes is set while the instance prepares to take over that role from the instance From.
+	// Becomes is the role that the instance is preparing to take over during a shard move, and From
+	// is the instance that still has that role. Both are empty otherwise.
 	Becomes Role   `json:"becomes,omitempty"`
 	From    string `json:"from,omitempty"`
 }
@@ -110,8 +112,9 @@ func (r *Records) registration(
 	return r.Path + "/instances/" + id, encode(self)
 }
 
-// verify stores the specification if the group is new. It never changes afterwards, because it
-// determines where the application keeps its data.
+// verify checks this member's Spec (shard count, secondaries and hash) against the stored one, and
+// stores it if the group is new. The stored Spec never changes, because it determines where the
+// application keeps its data.
 func (r *Records) verify(ctx context.Context, s *session.Session) (release func(), err error) {
 	t, query := s.Tier(), tiers.Query{Path: TablePath(r.Path), Want: tiers.WantData}
 	view, err := t.Read(ctx, query)

@@ -7,10 +7,12 @@ import (
 )
 
 const (
-	// A stall is published for stallPenalty times the deadline that was missed, because each
-	// further attempt interrupts a shard for that deadline.
+	// A member that fails to start a primary in time reports that (a stall) for stallPenalty times
+	// the missed timeout, so that the coordinator avoids it. The penalty is long because each
+	// further attempt would make a shard unavailable for that timeout.
 	stallPenalty = 10
-	// maxStallDoublings limits how often consecutive rounds of stalls double the penalty.
+	// maxStallDoublings limits the exponential backoff during which a member is avoided after it
+	// has repeatedly failed to start primaries in time.
 	maxStallDoublings = 5
 )
 
@@ -20,8 +22,8 @@ type stalls struct {
 	rounds int               // consecutive rounds of stalls
 }
 
-// current removes the expired stalls. It returns the others in order, and their earliest expiry,
-// which may be zero.
+// current returns, in ascending order, the shards that the member still reports as having failed to
+// start in time, and discards expired entries. next is the earliest expiry, or zero if none is set.
 func (s *stalls) current(now time.Time) (shards []int, next time.Time) {
 	for shard, until := range s.until {
 		switch {
@@ -57,7 +59,8 @@ func (m *Member) Stalled(shard int, timeout time.Duration) (returned func()) {
 	}
 }
 
-// Started records that a shard's primary is ready, which ends the shard's stall.
+// Started records that a shard's primary is ready, and withdraws any report by [Member.Stalled]
+// that it failed to start in time.
 func (m *Member) Started(shard int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

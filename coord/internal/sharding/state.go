@@ -11,7 +11,8 @@ import (
 type State struct {
 	*Table
 	Instances map[string]Record
-	// Assignments has an entry for each directory, by instance ID, even if it is empty.
+	// Assignments holds the assignments by instance ID and shard. It has an entry for every
+	// assignments/ID znode, even one without children.
 	Assignments map[string]map[int]Assignment
 
 	path    string
@@ -24,7 +25,8 @@ func NewState(path string) *State {
 		Assignments: make(map[string]map[int]Assignment), path: path}
 }
 
-// Load records any change in the group's subtree.
+// Load updates s with a change to any of the group's znodes: a shard lock, an instance's
+// registration or an assignment.
 func (s *State) Load(c *tiers.Change) {
 	s.Apply(c)
 	s.applyInstance(c)

@@ -21,7 +21,8 @@ type Table struct {
 	shards map[int][]claim // sorted by zxid
 }
 
-// claim is a contender for a shard's lock, or the marker of a warm secondary.
+// claim is a child znode of a shard's lock: either a contender for the lock, or a marker by which a
+// secondary announces that it has loaded the shard.
 type claim struct {
 	Endpoint
 	znode  string
@@ -34,7 +35,8 @@ func NewTable(path string) *Table {
 	return &Table{root: TablePath(path), dirs: make(map[int]bool), shards: make(map[int][]claim)}
 }
 
-// Apply records a change, and returns the shard whose route it may affect.
+// Apply updates the routing table with a znode change, and returns the shard whose primary or
+// secondaries may have changed.
 func (t *Table) Apply(c *tiers.Change) (shard int, affected bool) {
 	if c.Path == t.root {
 		t.Exists, t.SpecData = !c.Deleted, c.Data
@@ -52,7 +54,8 @@ func (t *Table) Apply(c *tiers.Change) (shard int, affected bool) {
 	claims := slices.DeleteFunc(t.shards[shard], func(x claim) bool { return x.znode == name })
 	x := claim{znode: name, zxid: c.Stat.Czxid, marker: strings.HasPrefix(name, markerPrefix)}
 	if !c.Deleted && (x.marker || strings.Contains(name, "__lock__")) {
-		// A foreign contender has no endpoint, but still holds the lock.
+		// A lock znode that another client created may not contain a valid Endpoint. Keep it
+		// anyway, because that client can still hold the shard's lock.
 		if json.Unmarshal(c.Data, &x.Endpoint) != nil {
 			x.Endpoint = Endpoint{}
 		}

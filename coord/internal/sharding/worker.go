@@ -27,8 +27,9 @@ type worker struct {
 	session *session.Session
 	id      string
 
-	// alive is canceled by abort, which stops all callbacks at once. active is also canceled when
-	// the member leaves, in which case each primary stops before its replica.
+	// alive is canceled by abort, which stops all application callbacks immediately. active is
+	// canceled then too, and also when the member leaves gracefully, in which case each shard's Own
+	// callback stops before its Replica callback.
 	alive, active context.Context
 	abort         context.CancelCauseFunc
 	release       context.CancelFunc
@@ -109,7 +110,8 @@ func (w *worker) run(shard int) {
 	}
 }
 
-// retire removes the shard's entry and returns true if its goroutine is no longer needed.
+// retire reports whether a shard's goroutine should exit, because the member has no role for the
+// shard or is leaving. If so, it removes the shard from w.duties.
 func (w *worker) retire(shard int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -155,7 +157,8 @@ func (w *worker) host(shard int) {
 	}
 }
 
-// perform fulfills a role with a warm replica until ctx is done.
+// perform acts as the shard's primary, or advertises this member as a ready secondary, until ctx is
+// done. The shard must already be loaded. Errors are retried.
 func (w *worker) perform(ctx context.Context, shard int, role Role, marker *ephemeral) {
 	cfg := &w.member.cfg
 	var backoff retry.Backoff

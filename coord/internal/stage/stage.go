@@ -71,7 +71,8 @@ type Release struct {
 	// AcceptLegacy allows the current stage of the rollout to finish even if some canary hosts run
 	// Strata 0.2.0, which sends no heartbeats.
 	AcceptLegacy bool `json:"accept_legacy,omitempty"`
-	// Private is true if a value was not world-readable when the release began.
+	// Private is true if any of the znodes that the release changes was not world-readable when its
+	// rollout began.
 	Private bool `json:"private,omitempty"`
 }
 
@@ -210,7 +211,8 @@ func Point(release, host string) float64 {
 type Report struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	Addrs  []string          `json:"addrs,omitempty"` // the host's unique IP addresses
-	// Heartbeats is false for applications built with 0.2.0, which send none.
+	// Heartbeats reports whether the host sends periodic health reports. It is false for
+	// applications built with Strata 0.2.0.
 	Heartbeats bool `json:"heartbeats,omitempty"`
 }
 
