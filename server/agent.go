@@ -102,7 +102,7 @@ func (v *agentBackend) close() {
 	}
 }
 
-// current returns nil until the agent is open.
+// current returns the agent, or nil if it is not open yet.
 func (v *agentBackend) current() agentNode {
 	if a := v.node.Load(); a != nil {
 		return *a
@@ -121,7 +121,7 @@ func (v *agentBackend) zkConfig(a agentNode, dir string) zkcompat.Config {
 	}
 }
 
-// readyErr returns nil while a member serves the agent.
+// readyErr returns nil while the agent is connected to a member, and otherwise the reason.
 func (v *agentBackend) readyErr() error {
 	a, openErr := v.current(), v.openErr.Load()
 	switch {

@@ -123,7 +123,8 @@ type FileSync interface {
 	// Start begins updating the files from the given tree. Its watches and reads do not count as
 	// client traffic.
 	Start(tree discovery.Reader)
-	// Status reports the files for /v1/status. It may be called at any time, and must not block.
+	// Status returns the state of the synced files for /v1/status. It may be called at any time,
+	// and must not block.
 	Status() []admin.File
 	// Stop ends the updates without waiting, and Wait waits for those in progress. [Server.Close]
 	// calls both, even if Start was never called.

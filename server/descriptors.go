@@ -4,8 +4,8 @@ package server
 // snapshots, peers and the admin API. An eighth of the open file limit is reserved if that is more.
 const minReservedFiles = 160
 
-// maxClientsFor returns the number of clients that fit into an open file limit. It allows for one
-// in eight using a second descriptor while it is slow.
+// maxClientsFor returns the number of client connections that fit into an open file limit. It
+// leaves room for one client in eight to be slow, which costs a second file descriptor.
 func maxClientsFor(files uint64) int {
 	files = min(files, 1<<30)
 	kept := max(files/8, min(minReservedFiles, files/2))

@@ -22,8 +22,8 @@ type memberBackend struct {
 	polledQuorum atomic.Pointer[admin.Quorum] // see pollVoters
 }
 
-// zkConfig returns the member's part of the ZooKeeper server configuration. Handshakes are refused
-// until the member is ready or serves discovery.
+// zkConfig returns the member's part of the ZooKeeper server configuration. Client handshakes are
+// refused until the member is ready, or can at least serve service discovery.
 func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 	cluster := node.Settings()
 	c := zkcompat.Config{
@@ -42,7 +42,7 @@ func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 	return c
 }
 
-// readyErr returns nil if clients are served.
+// readyErr returns nil if the member is ready to serve clients, and otherwise the reason.
 func (v *memberBackend) readyErr() error {
 	node := v.node.Load()
 	switch {
@@ -56,7 +56,8 @@ func (v *memberBackend) readyErr() error {
 	return node.ReadyErr()
 }
 
-// discoveryErr returns nil if eventual routes are served, which needs no quorum.
+// discoveryErr returns nil if the member can serve the paths on the eventual tier, which service
+// discovery uses and which need no quorum.
 func (v *memberBackend) discoveryErr() error {
 	if err := v.readyErr(); err == nil || v.srv.stopping() || v.node.Load() == nil {
 		return err

@@ -88,7 +88,8 @@ func (v *memberBackend) changeMember(ctx context.Context, name, change string, f
 	return node.ChangeMember(ctx, name, coord.MemberChange(change), force)
 }
 
-// leave removes this member from its cluster and signals Done. Close waits for the response.
+// leave removes this member from its cluster and closes the Server.Done channel. Server.Close waits
+// until the HTTP response to the leave request has been sent.
 func (v *memberBackend) leave(ctx context.Context, force bool) error {
 	node, err := v.opened()
 	if err != nil {
@@ -106,7 +107,7 @@ func (v *memberBackend) leave(ctx context.Context, force bool) error {
 	return nil
 }
 
-// outcome implements /v1/outcome.
+// outcome implements /v1/outcome, which looks up whether an earlier write was applied.
 func (v *memberBackend) outcome(ctx context.Context, q admin.OutcomeQuery) (admin.Outcome, error) {
 	node, err := v.opened()
 	if err != nil {
@@ -174,7 +175,7 @@ func (v *memberBackend) upgrade(ctx context.Context) error {
 	return err
 }
 
-// finalize implements /v1/finalize.
+// finalize implements /v1/finalize, which makes a migration from ZooKeeper irreversible.
 func (v *memberBackend) finalize(ctx context.Context) error {
 	node, err := v.opened()
 	if err != nil {

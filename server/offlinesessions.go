@@ -133,7 +133,8 @@ func (v *offlineSessions) SafeUntil(id tiers.SessionID) time.Time {
 	return v.SafeSessions.SafeUntil(id)
 }
 
-// ownershipFile returns zkcompat.Config.OwnershipFile for an agent's directory, which may be empty.
+// ownershipFile returns the path of the file that records which sessions own ephemeral znodes
+// (zkcompat.Config.OwnershipFile). It returns "" if the agent has no directory.
 func ownershipFile(dir string) string {
 	if dir == "" {
 		return ""
@@ -173,8 +174,8 @@ func (v *offlineSessions) disconnectWhenOnline() {
 	}
 }
 
-// leave unregisters a client connection that enter registered. It returns false if a member issued
-// the lease l instead.
+// leave unregisters a client connection that was served from the cache while no member was
+// reachable. It returns false if l belongs to a regular cluster session instead.
 func (v *offlineSessions) leave(l tiers.Lease) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()

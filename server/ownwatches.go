@@ -28,7 +28,8 @@ func (o *ownWatches) countClients(node *coord.Node) int {
 	return max(n, 0) // a route change moves watches between trees without mu
 }
 
-// ownNode is the view of a member through which the server makes its own requests.
+// ownNode wraps a member for the server's internal requests, so that they do not count as client
+// traffic or client watches.
 type ownNode struct {
 	*coord.Node
 	own *ownWatches

@@ -41,8 +41,8 @@ type Server struct {
 	zkAuth    *zkAuth
 	adminAuth *adminAuth
 
-	// The ports are bound before the node is opened, so that a conflict leaves no data directory.
-	// A disabled listener is nil.
+	// The listeners are bound before the node is opened, so that a start that fails on a port
+	// conflict does not create a data directory. A disabled listener is nil.
 	zkListener, zkTLSListener net.Listener
 	dns                       dnsFrontend
 	admin                     adminFrontend
@@ -52,8 +52,9 @@ type Server struct {
 	// lifecycle serializes opening the node and closing the server.
 	lifecycle sync.Mutex
 	closeNode func() error // nil unless the server opened the node; guarded by lifecycle
-	// The backends are set once, under lifecycle, before the admin handler is published. A
-	// coord.Node that connects like an agent has both.
+	// member and agent implement the admin API for the node's role. They are set once, under the
+	// lifecycle lock, before the admin handler is published. A coord.Node with the role Agent or
+	// Auto has both.
 	member *memberBackend
 	agent  *agentBackend
 
@@ -201,7 +202,7 @@ func (s *Server) shutDown() error {
 	if s.closeNode != nil {
 		errs = append(errs, s.closeNode())
 	}
-	// The admin listener is last, so that probes observe the shutdown.
+	// Close the admin listener last, so that health probes can observe the shutdown.
 	errs = append(errs, s.admin.close(ctx))
 	s.work.Wait()
 	return errors.Join(errs...)

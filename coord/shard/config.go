@@ -27,8 +27,8 @@ var (
 	// ErrLost is wrapped by the cause of a callback's or request's context after a failure, such as
 	// an expired session or a failed health check. Another primary may start at any moment.
 	ErrLost = lock.ErrLost
-	// ErrStalled is wrapped, together with [ErrLost], by the cause of the context of a
-	// Config.Primary that did not call ready within Config.PrepareTimeout.
+	// ErrStalled indicates that Config.Primary did not call ready within Config.PrepareTimeout. Its
+	// context is then canceled with a cause that wraps both ErrStalled and [ErrLost].
 	ErrStalled = errors.New("the Primary function did not call ready within the PrepareTimeout")
 	// ErrMismatch indicates that the group has another [Spec] or key hash, or that lock.Shards uses
 	// its path.
@@ -38,8 +38,8 @@ var (
 	ErrNotPrimary = errors.New("request did not reach the shard's primary")
 )
 
-// Spec is the shape of a group. The first instance stores it permanently, with the name of the key
-// hash.
+// Spec sets a group's number of shards and of secondaries per shard. The first instance to join
+// stores it permanently, along with the name of the hash function that maps keys to shards.
 type Spec struct {
 	Shards      int `json:"shards"`      // from 1 to 10,000
 	Secondaries int `json:"secondaries"` // per shard, from 0 to 8

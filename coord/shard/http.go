@@ -111,7 +111,8 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 func (t *Transport) attempt(
 	limit context.Context, r *http.Request, body io.ReadCloser, route *Route,
 ) (*http.Response, error) {
-	// A Base that reports neither event may have sent the request.
+	// Trace the connection to learn whether a failed request can have been sent. If the Base
+	// transport calls neither hook, assume that it was.
 	var connecting, connected atomic.Bool
 	ctx, cancel := context.WithCancelCause(httptrace.WithClientTrace(r.Context(),
 		&httptrace.ClientTrace{
@@ -143,7 +144,8 @@ func (t *Transport) attempt(
 		route.Primary.Addr, cause)
 }
 
-// send passes r to Base. It returns ErrNotPrimary if the dial failed or r was rejected.
+// send sends r through the Base transport. It returns ErrNotPrimary if the dial failed or the
+// instance rejected r without executing it.
 func (t *Transport) send(r *http.Request, route *Route) (*http.Response, error) {
 	token := strconv.FormatInt(route.Token, 10)
 	if r.Header == nil {
@@ -165,7 +167,7 @@ func (t *Transport) send(r *http.Request, route *Route) (*http.Response, error) 
 		response.Header.Get(RejectedHeader) != token {
 		return response, nil
 	}
-	// Reading the short message lets the connection be reused.
+	// Drain the short body of the rejection, so that the connection can be reused.
 	_, _ = io.CopyN(io.Discard, response.Body, 4<<10)
 	_ = response.Body.Close()
 	return nil, fmt.Errorf("%w: %s rejected it", ErrNotPrimary, route.Primary.Addr)

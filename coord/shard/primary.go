@@ -56,14 +56,15 @@ func (i *Instance) own(assigned context.Context, id string, shard int) error {
 	}
 	cancel(context.Cause(assigned))
 	awaitAll(held.Context(), i.cfg.HandoverTimeout, t.idle, returned)
-	// Release blocks at most until the session ends, which also frees the lock.
+	// Release needs no timeout: it blocks at most until the session ends, which also frees the
+	// lock.
 	_ = held.Release(context.WithoutCancel(ctx))
 	<-returned
 	return nil
 }
 
-// awaitEnd waits until the tenure must end, and closes it. It reports whether the reason is that
-// Primary did not call ready in time.
+// awaitEnd waits until the instance must stop being the shard's primary, and then stops admitting
+// its requests. It reports whether the reason is that Config.Primary did not call ready in time.
 func (i *Instance) awaitEnd(assigned context.Context, shard int, t *tenure) (stalled bool) {
 	deadline := time.NewTimer(i.cfg.PrepareTimeout)
 	defer deadline.Stop()
@@ -98,7 +99,7 @@ func awaitAll(ctx context.Context, timeout time.Duration, channels ...<-chan str
 	}
 }
 
-// open starts to admit requests, unless the tenure is already closed.
+// open starts admitting requests for the shard, unless this term as its primary has already ended.
 func (i *Instance) open(shard int, t *tenure) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -126,7 +127,7 @@ func (i *Instance) finishRequest(t *tenure) {
 	}
 }
 
-// Grant describes the authority under which a request runs.
+// Grant holds the shard of an admitted request, and the fencing token of that shard's primary.
 type Grant struct {
 	Shard int
 	Token int64 // send it with each write to a fenced resource
@@ -158,7 +159,8 @@ func (i *Instance) Admit(
 	}
 	i.mu.Unlock()
 	if t != nil {
-		// State checks the lease itself, in case the process was paused past its deadline.
+		// Call State instead of relying on the context alone: it checks the lock's lease against
+		// the clock, in case the process was paused past the lease's deadline.
 		if t.held.State().Lost == nil && t.ctx.Err() == nil &&
 			(token == 0 || token == t.held.Token()) {
 			ctx = context.WithValue(ctx, grantKey{}, Grant{shard, t.held.Token()})

@@ -201,9 +201,9 @@ func withCause(ctx context.Context, err error) error {
 	return err
 }
 
-// Guard keeps an attempt from waiting for a primary that has been replaced. It calls cancel one
-// second after the shard's token has ceased to be that of route, or when ctx is done. The second
-// lets a response that is already on its way arrive.
+// Guard keeps a request from waiting for a primary that has been replaced. It calls cancel when ctx
+// is done, or one second after the shard's fencing token stops matching route.Token. The delay lets
+// a response that is already in flight arrive.
 //
 // The caller must call stop, typically when the response arrives. After stop has returned, cancel
 // is not called.
@@ -230,7 +230,8 @@ func (r *Router) Guard(
 	return func() { end(); guard.Wait() }
 }
 
-// awaitChange waits until a shard has another token or ctx is done.
+// awaitChange waits until the shard's fencing token differs from old.Token, meaning that its
+// primary has changed, or until ctx is done.
 func (r *Router) awaitChange(ctx context.Context, old *Route) {
 	for ctx.Err() == nil {
 		changed := *r.changed.Load()

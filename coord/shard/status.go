@@ -31,7 +31,7 @@ type InstanceStatus struct {
 	Secondaries int    `json:"secondaries"`
 }
 
-// Move is an assignment that has not taken effect yet.
+// Move is a pending assignment of a shard's primary or secondary role to an instance.
 type Move struct {
 	Shard int    `json:"shard"`
 	Role  string `json:"role"`           // "primary" or "secondary"
@@ -58,7 +58,8 @@ func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
 	if err := steps.CheckPath(path); err != nil {
 		return nil, err
 	}
-	// Check first, so that a wrong path does not load an unrelated subtree.
+	// Check that path holds a shard table before loading its subtree, so that a wrong path does not
+	// load unrelated znodes.
 	view, err := t.Read(ctx,
 		tiers.Query{Path: sharding.TablePath(path), Want: tiers.WantData, Local: true})
 	if err != nil {
@@ -91,7 +92,7 @@ func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
 	return status, nil
 }
 
-// addInstance adds an instance and the moves whose target it is.
+// addInstance adds an instance to the status, along with the shards that are moving to it.
 func (s *Status) addInstance(state *sharding.State, id string) {
 	record := state.Instances[id]
 	in := InstanceStatus{Endpoint: endpointOf(record.Endpoint), Weight: record.Weight}

@@ -113,7 +113,7 @@ func run(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// keyOf is shared by the clients and the servers.
+// keyOf returns the shard key of a request. Clients and servers must use the same function.
 func keyOf(r *http.Request) string { return r.URL.Query().Get("user") }
 
 func increment(ctx context.Context, client *http.Client, user string) error {

@@ -25,7 +25,8 @@ func Issue(ctx context.Context, node lock.Node, store Store) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// If the release fails, the lock has been lost or is released in the background.
+	// Ignore an error from Release: the lock is then already lost, or is released in the
+	// background.
 	defer func() { _ = held.Release(ctx) }()
 	last, err := store.Load(held.Context(), held.Token())
 	if err != nil {

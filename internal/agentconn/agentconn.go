@@ -43,8 +43,8 @@ type Config struct {
 	// MirrorBytes limits the total size of the subtrees that are cached on demand. See
 	// mirror.Options.Room.
 	MirrorBytes int64
-	// OwnIdentity is set if members filter reads by the agent's own identity, so that the cache may
-	// serve every local caller.
+	// OwnIdentity is set if members check read ACLs against the agent's identity rather than each
+	// caller's, so that any local caller may read everything in the cache.
 	OwnIdentity bool
 	// Relay is set if this agent serves other agents from its cache.
 	Relay bool
@@ -56,8 +56,8 @@ type Config struct {
 	// KnownMembers lists further member addresses of the same cluster. A disk cache that was
 	// written for any of them, or for Members, may be reused.
 	KnownMembers []string
-	// Pins, if not nil, wraps the store that remembers which cluster the agent belongs to. That
-	// store is the disk cache.
+	// Pins, if not nil, wraps the store in which the agent records which cluster it belongs to. The
+	// disk cache provides that store.
 	Pins func(remote.PinStore) remote.PinStore
 
 	Logger *slog.Logger

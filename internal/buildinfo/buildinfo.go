@@ -34,7 +34,8 @@ func Read() Info {
 func parse(build *debug.BuildInfo) Info {
 	for _, dep := range build.Deps {
 		if dep.Path == modulePath {
-			// The VCS settings describe the embedding application.
+			// Strata is a dependency, so use only its module version. The build's VCS settings
+			// describe the embedding application.
 			return parseVersion(dep.Version)
 		}
 	}

@@ -263,7 +263,7 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 	if err := f.disk.SyncDir(scratch); err != nil {
 		return err
 	}
-	// fails if the directory already has files
+	// The rename fails if the destination already has files, so no certificate is overwritten.
 	return f.disk.Rename(scratch, filepath.Join(f.Dir, name))
 }
 

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// syncInterval is how often an agent looks for a newer generation, and retries a failed start.
+	// syncInterval is how often an agent checks whether its peers have completed a switch that it
+	// missed, and retries a failed start of ZooKeeper or Strata.
 	syncInterval = time.Second
 	// statusTimeout limits the wait for an agent's record.
 	statusTimeout = 3 * time.Second
@@ -42,7 +43,8 @@ type AgentConfig struct {
 type Agent struct {
 	cfg    AgentConfig
 	record atomic.Pointer[Record] // immutable; replaced only while mu is held
-	// startErr is the error of the last attempt to start the record's system, or nil.
+	// startErr is the error of the last attempt to start ZooKeeper or Strata on this server, or
+	// nil.
 	startErr atomic.Pointer[error]
 
 	mu      sync.Mutex // serializes the steps
@@ -59,7 +61,8 @@ func NewAgent(cfg AgentConfig) (*Agent, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the migration record %s: %w", cfg.File, err)
 	}
-	// ZooKeeper has its own supervisor, whereas Strata runs only while the agent does.
+	// After a restart of the agent, only ZooKeeper can still be running: it has its own supervisor,
+	// whereas Strata stops with the agent.
 	a := &Agent{cfg: cfg, running: r.Started && r.Plan.System == ZooKeeper}
 	a.record.Store(r)
 	return a, nil
@@ -77,7 +80,8 @@ func (a *Agent) save(r Record) error {
 	return nil
 }
 
-// Run starts the current system and follows the peers' generation until ctx is canceled.
+// Run starts ZooKeeper or Strata, whichever the current plan names, and applies any switch that the
+// peers have completed without this agent. It returns when ctx is canceled.
 func (a *Agent) Run(ctx context.Context) {
 	c := Coordinator{Peers: a.cfg.Peers, Transport: a.cfg.Transport}
 	for {
@@ -144,7 +148,8 @@ func (a *Agent) ready(ctx context.Context, q *Request) error {
 	}
 }
 
-// promise records the ballot, and the time at which the switch began.
+// promise durably records a Paxos promise to reject lower ballots. The first promise also records
+// the time at which the switch began.
 func (a *Agent) promise(r *Record, ballot uint64) error {
 	if r.Promised == 0 {
 		r.Stopped = time.Now()
@@ -153,14 +158,16 @@ func (a *Agent) promise(r *Record, ballot uint64) error {
 	return a.save(*r)
 }
 
-// step executes a request that needs mu.
+// step executes a request that must be serialized with the other steps of a switch. Callers hold
+// mu.
 func (a *Agent) step(ctx context.Context, q *Request, p *Response) error {
 	r := *a.record.Load()
 	switch {
 	case q.Step == StepCommit:
 		return a.commit(ctx, r, q)
 	case q.Generation != r.Generation:
-		return fmt.Errorf("the server is in generation %d, not %d", r.Generation, q.Generation)
+		return fmt.Errorf("the server is in generation %d of the migration, but the request is "+
+			"for generation %d", r.Generation, q.Generation)
 	case q.Step == StepPreflight:
 		p.Report = a.cfg.Host.Preflight(ctx, &r.Plan)
 		return nil
@@ -174,7 +181,9 @@ func (a *Agent) step(ctx context.Context, q *Request, p *Response) error {
 	return fmt.Errorf("unknown step %.40q: run the same version of strata on all servers", q.Step)
 }
 
-// prepare promises the ballot even if the server cannot be fenced, so that an abort can proceed.
+// prepare handles the Paxos prepare step: it promises the ballot, fences the running system and
+// reports the position of its log. The promise stands even if fencing fails, so that the switch can
+// still be aborted.
 func (a *Agent) prepare(ctx context.Context, r Record, q *Request, p *Response) error {
 	if q.Ballot == r.Promised {
 		return errSuperseded // two coordinators must not share a ballot
@@ -219,16 +228,17 @@ func (a *Agent) accept(ctx context.Context, r Record, q *Request) error {
 	return a.save(r)
 }
 
-// commit enters the generation of q if it is newer, and starts the system unless a switch is in
-// progress.
+// commit adopts the plan in q if it belongs to a later switch (generation) than the agent's record.
+// It then starts the plan's system, ZooKeeper or Strata, unless a switch is in progress.
 func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 	if q.Generation > r.Generation {
 		if q.Plan.ID != r.Plan.ID {
 			if err := a.fence(ctx, &r.Plan); err != nil {
 				return err
 			}
-			// Without a promise, the agent may have lost its disk after it ran this plan. It must
-			// then not return as the same Raft voter.
+			// Copy the initial state only if this agent has a Paxos promise on record. Otherwise it
+			// may have run this plan before and then lost its disk, and must not rejoin as the same
+			// Raft voter.
 			if r.Promised != 0 && q.Plan.Previous == r.Plan.ID {
 				if err := a.stage(ctx, &q.Plan); err != nil {
 					a.cfg.Logger.Warn("the initial state is unavailable; this server will "+
@@ -277,5 +287,5 @@ func (a *Agent) stage(ctx context.Context, next *Plan) error {
 	})
 }
 
-// Send serves Transport.Fetch.
+// Send writes the state from which q.Plan starts to w. It is the server side of Transport.Fetch.
 func (a *Agent) Send(w io.Writer, q *Request) error { return a.cfg.Host.Send(w, &q.Plan, q.After) }

@@ -16,9 +16,11 @@ const (
 	// minGrace is the least time for which a step waits for the remaining servers once a majority
 	// has completed it. Servers that take longer catch up by themselves.
 	minGrace = 500 * time.Millisecond
-	// readyTimeout limits the wait for the started system to serve clients.
+	// readyTimeout limits the wait for ZooKeeper or Strata to serve clients after a switch starts
+	// it.
 	readyTimeout = 2 * time.Minute
-	// verifyTimeout limits that wait for a command that has not started the system.
+	// verifyTimeout replaces readyTimeout when a command only checks that ZooKeeper or Strata
+	// serves clients, without having started it.
 	verifyTimeout = 10 * time.Second
 )
 
@@ -28,7 +30,8 @@ type Coordinator struct {
 	Transport Transport
 	// Progress, if not nil, is called when a majority has completed a step.
 	Progress func(Step)
-	// Waiting, if not nil, is called before a wait of at most limit for a system to serve clients.
+	// Waiting, if not nil, is called before the coordinator waits for system s to serve clients.
+	// limit is the timeout of that wait.
 	Waiting func(s System, limit time.Duration)
 }
 
@@ -113,7 +116,7 @@ func (c *Coordinator) broadcast(
 	return results
 }
 
-// step broadcasts q, and returns ErrNoMajority unless a majority responded.
+// step sends the request q to all agents, and returns ErrNoMajority unless a majority responded.
 func (c *Coordinator) step(
 	ctx context.Context, q Request, enough func(*Result) bool,
 ) ([]Result, error) {
@@ -164,7 +167,8 @@ func newestRecord(results []Result) (newest Record, ok bool) {
 	return newest, ok
 }
 
-// current returns the newest record of a majority, after bringing the servers to its generation.
+// current queries a majority of the agents and returns the newest of their records. It first
+// commits that record's plan on any agent that has missed the last switch or not started the plan.
 func (c *Coordinator) current(ctx context.Context) (Record, error) {
 	results := c.Status(ctx)
 	if !c.isMajority(results, responded) {
@@ -174,7 +178,8 @@ func (c *Coordinator) current(ctx context.Context) (Record, error) {
 	if slices.ContainsFunc(results, func(x Result) bool {
 		return x.Err == nil && (x.Record.Generation < r.Generation || !x.Record.Started)
 	}) {
-		// A failure does not matter yet: the server is then missing from the next majority.
+		// Ignore the error: a server that fails to catch up just does not count toward the majority
+		// in the next step.
 		_, _ = c.step(ctx, Request{Step: StepCommit, Generation: r.Generation, Plan: r.Plan}, responded)
 	}
 	return r, nil
@@ -224,10 +229,10 @@ func (c *Coordinator) preflight(ctx context.Context, r *Record, partial bool) ([
 	return results, nil
 }
 
-// Switch makes the system to serve clients, resuming an interrupted switch if there is one. Unless
-// partial is set, a new switch requires all servers to respond. Switch returns ErrAborted if it had
-// to restart the previous system. After ErrNoMajority, servers may be stopped: call Switch or Abort
-// again.
+// Switch moves the ensemble to the given system, ZooKeeper or Strata, resuming an interrupted
+// switch if there is one. Unless partial is set, a new switch requires all servers to respond.
+// Switch returns ErrAborted if it had to restart the previous system. After ErrNoMajority, servers
+// may be stopped: call Switch or Abort again.
 func (c *Coordinator) Switch(ctx context.Context, to System, partial bool) (Outcome, error) {
 	r, err := c.current(ctx)
 	switch {
@@ -260,7 +265,7 @@ func (c *Coordinator) Abort(ctx context.Context) (Outcome, error) {
 	return c.decide(ctx, &r, r.Plan.System)
 }
 
-// decide runs one ballot that tries to make the system to serve the next generation.
+// decide runs one Paxos ballot that tries to switch the ensemble to the given system.
 func (c *Coordinator) decide(ctx context.Context, r *Record, to System) (Outcome, error) {
 	start := time.Now()
 	q := Request{Step: StepPrepare, Generation: r.Generation, Ballot: r.Promised + 1}
@@ -277,7 +282,8 @@ func (c *Coordinator) decide(ctx context.Context, r *Record, to System) (Outcome
 	var obstacle error
 	q.Step, q.Plan = StepAccept, r.Plan
 	if accepted := c.possiblyChosen(promises); accepted != nil {
-		q.Plan, obstacle = *accepted, errors.New("an earlier command had already decided that")
+		q.Plan, obstacle = *accepted,
+			errors.New("an earlier command had already decided the outcome of the switch")
 	} else if to != r.Plan.System {
 		q.Plan, obstacle = c.propose(&r.Plan, to, promises)
 	}
@@ -301,7 +307,8 @@ func (c *Coordinator) decide(ctx context.Context, r *Record, to System) (Outcome
 	return done, fmt.Errorf("the switch to %s was completed: %w", q.Plan.System, obstacle)
 }
 
-// ready returns ErrNotServing, with each server's reason, unless a majority serves within wait.
+// ready waits up to the given duration for a majority of the voters to serve clients. Otherwise it
+// returns ErrNotServing with each server's reason.
 func (c *Coordinator) ready(ctx context.Context, p *Plan, wait time.Duration) error {
 	if c.Waiting != nil {
 		c.Waiting(p.System, wait)
@@ -315,8 +322,9 @@ func (c *Coordinator) ready(ctx context.Context, p *Plan, wait time.Duration) er
 	return nil
 }
 
-// possiblyChosen returns the accepted plan with the highest ballot. It returns nil if a majority
-// has accepted nothing, which proves that no plan was chosen.
+// possiblyChosen returns the plan that Paxos may already have chosen: the accepted one with the
+// highest ballot. It returns nil if a majority has accepted nothing, which proves that no plan was
+// chosen.
 func (c *Coordinator) possiblyChosen(promises []Result) *Plan {
 	if c.isMajority(promises, func(r *Result) bool { return r.Record.Accepted == nil }) {
 		return nil
@@ -330,8 +338,8 @@ func (c *Coordinator) possiblyChosen(promises []Result) *Plan {
 	return latest.Accepted
 }
 
-// propose returns a plan that starts the system to from the most advanced voter. If that is
-// impossible, it returns the current plan and the reason.
+// propose returns a plan that starts the given system from the data of the voter with the most
+// advanced log. If that is impossible, it returns the current plan and the reason.
 func (c *Coordinator) propose(current *Plan, to System, promises []Result) (Plan, error) {
 	if !c.isMajority(promises, hasPosition) {
 		return *current, fmt.Errorf("too few servers were fenced: %s", failures(promises))

@@ -10,12 +10,14 @@ import (
 	"github.com/strata-coord/strata/internal/atomicfile"
 )
 
-// fenceTarget is the target of a fence, which can never exist. A missing directory would not do:
-// ZooKeeper would create it, and serve an empty tree.
+// fenceTarget is the target of the dangling symbolic link (the fence) that replaces a data
+// directory, so that no server can start from it. The target can never exist. Just removing the
+// directory would not do: ZooKeeper would create it, and serve an empty tree.
 const fenceTarget = "/dev/null/fenced-by-strata-migrate"
 
-// Dir is the path of a directory that a server uses. While it is fenced, the path is a dangling
-// symbolic link. The data of a plan that is not running is beside it, at Parked.
+// Dir is the path of a server's data directory. Fencing replaces it with a dangling symbolic link,
+// so that the server cannot start. The data of a plan that is not running is kept in a sibling
+// directory; see Parked.
 type Dir string
 
 // Parked returns the location of a plan's data while that plan is not running.
@@ -31,10 +33,12 @@ func isMissing(path string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// Fenced reports whether the directory is fenced.
+// Fenced reports whether the directory has been replaced with a dangling symbolic link, which keeps
+// its server from starting.
 func (d Dir) Fenced() bool { return isFence(string(d)) }
 
-// CheckUnfenced returns an error that explains the fence if the directory is fenced.
+// CheckUnfenced returns a descriptive error if a migration has fenced the directory, that is,
+// replaced it with a dangling symbolic link.
 func (d Dir) CheckUnfenced() error {
 	if d = Dir(filepath.Clean(string(d))); !d.Fenced() {
 		return nil
@@ -47,10 +51,11 @@ func (d Dir) CheckUnfenced() error {
 // InUse reports whether the path exists and is not fenced.
 func (d Dir) InUse() bool { return !d.Fenced() && !isMissing(string(d)) }
 
-// Staged reports whether the plan's data is parked.
+// Staged reports whether a directory with the plan's data exists at Parked.
 func (d Dir) Staged(plan string) bool { return Dir(d.Parked(plan)).InUse() }
 
-// Fence atomically replaces the running plan's directory with a fence, and parks it.
+// Fence atomically moves the running plan's directory to Parked, and leaves a dangling symbolic
+// link in its place, so that the server cannot start.
 func (d Dir) Fence(plan string) (err error) {
 	switch parked := d.Parked(plan); {
 	case d.Fenced():
@@ -70,8 +75,8 @@ func (d Dir) Fence(plan string) (err error) {
 	return atomicfile.SyncDir(filepath.Dir(string(d)))
 }
 
-// Unfence atomically replaces the fence with the plan's parked data, or with an empty directory if
-// there is none. It does nothing if the directory is in use.
+// Unfence atomically replaces the dangling link that Fence left with the plan's data from Parked,
+// or with an empty directory if there is none. It does nothing if the directory is in use.
 func (d Dir) Unfence(plan string) error {
 	if !d.InUse() {
 		err := d.Stage(plan, func(string) error { return nil })
@@ -93,8 +98,8 @@ func (d Dir) Unfence(plan string) error {
 	return atomicfile.SyncDir(filepath.Dir(string(d)))
 }
 
-// Stage atomically parks a directory for the plan, which fill populates, unless there already is
-// one. The files get the owner of the parent directory.
+// Stage atomically creates the plan's directory at Parked, unless it exists, and calls fill to
+// populate it. The files get the owner of the parent directory.
 func (d Dir) Stage(plan string, fill func(dir string) error) error {
 	if d.Staged(plan) {
 		return nil

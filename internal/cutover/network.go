@@ -88,7 +88,8 @@ func (n *Network) post(ctx context.Context, to, endpoint string, q *Request) (io
 	if err != nil {
 		return nil, err
 	}
-	// The name is part of the path, so that one agent is never counted as two voters.
+	// The URL includes the name of the intended agent, so that an agent that is listed under two
+	// names is never counted as two voters.
 	url := "https://" + n.addrs[to] + "/" + to + "/" + endpoint
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(b))
 	if err != nil {

@@ -41,10 +41,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// System identifies the software that serves clients.
+// System identifies the software that serves clients: ZooKeeper or Strata.
 type System string
 
-// The two systems.
+// The systems between which an ensemble can switch.
 const (
 	ZooKeeper System = "zookeeper"
 	Strata    System = "strata"
@@ -63,7 +63,8 @@ type Position struct {
 	Zxid         tiers.Zxid // the last transaction
 	NextZxid     tiers.Zxid // the zxid from which the other system continues
 	Digest       uint64     // a checksum of the znodes, if the system has one
-	// Obstacle explains why this state cannot move to the other system. It is normally empty.
+	// Obstacle explains why this server's data cannot be converted from ZooKeeper to Strata, or
+	// back. It is normally empty.
 	Obstacle string
 }
 
@@ -71,33 +72,35 @@ func (p *Position) compare(q *Position) int {
 	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Index, q.Index))
 }
 
-// Plan describes one run of a system, from its initial state.
+// Plan is the decision that a switch makes: whether ZooKeeper or Strata serves clients next, and
+// from which server's data it starts.
 type Plan struct {
 	ID     string // unique; names the plan's directories
 	System System
-	// Previous is the ID of the plan whose final state on the server Source, which ends at
-	// Position, is this plan's initial state.
+	// Previous, Source and Position identify the data from which this plan starts. Previous is the
+	// ID of the preceding plan, Source is the server whose data is copied, and Position is the end
+	// of that server's log.
 	Previous, Source string
 	Position         Position
 	Key              []byte // the secret of a Strata cluster
 	Time             time.Time
 }
 
-// original is the plan of generation 0.
+// original returns the plan that is in effect before any switch: the existing ZooKeeper ensemble.
 func original() Plan { return Plan{ID: "original", System: ZooKeeper} }
 
 // Record is the durable state of an agent.
 type Record struct {
 	Generation uint64
 	Plan       Plan
-	// Started is set once the plan's system has been started.
+	// Started is set once the system that Plan names, ZooKeeper or Strata, has been started.
 	Started bool
-	// Promised is the highest ballot seen in this generation. If it is not 0, a switch is in
-	// progress. Accepted is the plan that was accepted with AcceptedBallot, or nil.
+	// Promised is the highest Paxos ballot seen since the last completed switch. If it is not 0, a
+	// switch is in progress. Accepted is the plan that was accepted with AcceptedBallot, or nil.
 	Promised       uint64
 	AcceptedBallot uint64
 	Accepted       *Plan
-	// Stopped is the time of the first promise in this generation, which stopped the system.
+	// Stopped is when the switch in progress first asked this agent to stop its server.
 	Stopped time.Time `json:",omitzero"`
 }
 
@@ -111,22 +114,24 @@ type Report struct {
 	Pause            time.Duration // estimated, without the time to stop the servers
 }
 
-// Host controls the two systems on one server. All methods must be idempotent, also after a crash
-// in an earlier call. Only Send and Ready are called concurrently with other methods.
+// Host controls ZooKeeper and Strata on one server. All methods must be idempotent, even after a
+// crash in an earlier call. Only Send and Ready are called concurrently with other methods.
 type Host interface {
-	// Preflight checks whether the running system could be replaced, and prepares for that.
+	// Preflight checks whether this server could switch from the running system, ZooKeeper or
+	// Strata, to the other, and prepares for the switch.
 	Preflight(ctx context.Context, current *Plan) Report
-	// Fence stops the plan's system, and durably prevents it from starting.
+	// Fence stops the system that the plan names, and durably prevents it from restarting.
 	Fence(ctx context.Context, current *Plan) error
-	// Position reads the fenced system's state.
+	// Position returns the end of the log of the system that Fence has stopped.
 	Position(current *Plan) (Position, error)
-	// Stage durably stores the initial state of next, unless it is already stored.
+	// Stage durably stores the data from which the plan next starts, unless it is already stored.
 	Stage(next *Plan, fetch Fetch) error
-	// Send writes the initial state of next, of which this server is the source or has a staged
-	// copy. If after is not 0, it writes only the transactions that follow that zxid, or fails.
+	// Send writes the data from which the plan next starts. This server must be the plan's Source,
+	// or have a copy from Stage. If after is not 0, Send writes only the transactions that follow
+	// that zxid, or fails.
 	Send(w io.Writer, next *Plan, after tiers.Zxid) error
-	// Start lifts the fence and starts the plan's system. If no state was staged, the server starts
-	// empty and replicates from the others.
+	// Start undoes Fence and starts the system that the plan names. If Stage has stored no data for
+	// the plan, the server starts empty and replicates from the others.
 	Start(ctx context.Context, current *Plan) error
 	// Ready waits until the started system serves clients.
 	Ready(ctx context.Context, current *Plan) error
@@ -139,7 +144,8 @@ type Fetch func(after tiers.Zxid, read func(io.Reader) error) error
 // Step is a request type.
 type Step string
 
-// The steps of the protocol, and the requests that change nothing.
+// The request types. StepPrepare, StepAccept and StepCommit are the Paxos phases of a switch; the
+// others check a server.
 const (
 	StepStatus    Step = "status"
 	StepPreflight Step = "preflight"
@@ -168,11 +174,12 @@ type Response struct {
 	Failure  string    // why Position is nil
 	// StartError is why the last attempt to start the system failed, or empty.
 	StartError string
-	// StoppedFor is the age of Record.Stopped when the request arrived, by the agent's clock.
+	// StoppedFor is how long ago the switch stopped this server (Record.Stopped), measured by the
+	// agent's clock when the request arrived.
 	StoppedFor time.Duration
 }
 
-// Transport reaches the agents by name, including the local one.
+// Transport sends requests to the agent on any server, including the local one, by name.
 type Transport interface {
 	Call(ctx context.Context, to string, r *Request) (*Response, error)
 	Fetch(ctx context.Context, from string, r *Request) (io.ReadCloser, error)
@@ -181,7 +188,8 @@ type Transport interface {
 var (
 	// ErrNoMajority indicates that too few voters completed a step.
 	ErrNoMajority = errors.New("no majority of the voters completed the step")
-	// ErrNotServing indicates that the system that should serve clients does not.
+	// ErrNotServing indicates that ZooKeeper or Strata, whichever should be running, is not serving
+	// clients.
 	ErrNotServing = errors.New("not serving clients")
 	// ErrUnreachable accompanies ErrPreflight if a minority of the servers did not respond.
 	ErrUnreachable = errors.New("a minority of the servers did not respond")

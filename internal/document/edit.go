@@ -18,8 +18,9 @@ var (
 // rather than return a document that yields a different value.
 type Editor[T any] struct {
 	Format Format
-	// Defaults returns a new copy of the value that readers decode onto. If it is not nil, empty
-	// fields are written despite omitempty, because a missing key would select the default.
+	// Defaults returns a new T with the default values, into which readers decode the document. If
+	// Defaults is not nil, empty fields are written despite omitempty, because a missing key would
+	// select the default.
 	Defaults func() *T
 }
 
@@ -133,7 +134,8 @@ func (m merger) merge(stored, before, after *Node) (merged *Node, err error) {
 	case after.Kind == Map && sameKind(stored):
 		merged, err = m.mergeMap(stored, before, after)
 	case after.isStruct && sameKind(before) && stored == nil:
-		// Write only the changed fields, so that the others continue to follow readers' defaults.
+		// Write only the changed fields, so that readers keep using their own defaults for the
+		// others.
 		merged, err = m.mergeMap(&Node{Kind: Map}, before, after)
 	case stored != nil && stored.Kind == List && m.hasUnknown(stored, before):
 		// List elements have no identity, so fields that the application does not know cannot be

@@ -36,7 +36,8 @@ func Encode(v any, f Format) (data []byte, err error) {
 	return (&Document{Syntax: f, format: f}).render(merger{format: f}.prune(n))
 }
 
-// toTree converts v to nodes. Empty fields are included and marked if their tags would omit them.
+// toTree converts v to a tree of Nodes. Empty fields that a tag such as omitempty would drop are
+// kept, and marked as omittable.
 func toTree(v any, f Format) (*Node, error) {
 	if _, ok := v.(map[string]string); f == DotEnv && !ok {
 		return nil, fmt.Errorf("cannot encode %T as dotenv: use a map[string]string", v)

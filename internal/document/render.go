@@ -70,7 +70,8 @@ type replacement struct {
 type splicer struct {
 	*Document
 	replacements []replacement
-	// The cursor converts YAML positions to offsets. It only advances, which keeps the cost linear.
+	// line, column and offset are a cursor that converts YAML positions to byte offsets. It only
+	// advances, which keeps the total cost linear.
 	line, column, offset int
 }
 

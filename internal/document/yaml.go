@@ -128,7 +128,8 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 			return &Error{Line: item.Line, Key: key.Value, Err: errDuplicate}
 		}
 	}
-	// Explicit keys override merged keys, and earlier bases override later ones.
+	// Apply the YAML merge key (<<). The mapping's own keys override merged ones, and earlier
+	// merged mappings override later ones.
 	for _, base := range bases {
 		if base.Kind != Map {
 			return &Error{Line: base.Line, Err: errors.New("the YAML merge key << requires a " +

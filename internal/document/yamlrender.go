@@ -144,8 +144,8 @@ var yaml11Scalar = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|<<|=|[-+]?\d[\d_:]
 func setYAMLString(y *yaml.Node, s string) {
 	y.SetString(s) // uses !!binary for invalid UTF-8
 	needsEscape := func(r rune) bool { return r != '\n' && r != '\t' && !unicode.IsPrint(r) }
-	// Avoid block scalars for such strings, because the YAML library would lose their leading white
-	// space and Unicode line breaks.
+	// Avoid block scalars for strings with leading white space or Unicode line breaks, which the
+	// YAML library would lose.
 	if utf8.ValidString(s) && (strings.TrimLeft(s, " \t\n") != s ||
 		strings.ContainsFunc(s, needsEscape) || yaml11Scalar.MatchString(s)) {
 		y.Style = yaml.DoubleQuotedStyle

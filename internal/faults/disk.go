@@ -48,7 +48,7 @@ func (f DiskFull) Kind() string { return "disk full" }
 
 func (f DiskFull) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	one := f.Who.pick(c, r)
-	return setDiskFaults(c, one, simdisk.Faults{Capacity: c.Disk(one).Used() + max(f.Room, 1)}), fmt.Sprintf("of %s, but for %d bytes", one, f.Room)
+	return setDiskFaults(c, one, simdisk.Faults{Capacity: c.Disk(one).Used() + max(f.Room, 1)}), fmt.Sprintf("%s has only %d bytes free", one, f.Room)
 }
 
 // DiskFail makes a member's next writes to the Raft log fail with EIO. Writes is their number, and

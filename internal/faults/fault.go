@@ -55,8 +55,8 @@ type Fault interface {
 	Inject(c Cluster, r *rand.Rand) (heal func() error, story string)
 }
 
-// Who selects the target of a fault when it is injected. It is a member's name or one of the
-// constants below.
+// Who selects the member that a fault affects. It is a member's name, or a constant such as Leader
+// that is resolved when the fault is injected.
 type Who string
 
 const (

@@ -26,8 +26,8 @@ func (k Cut) String() string {
 type Partition struct {
 	Shape Cut
 	Who   Who // the affected member, for all shapes except Symmetric
-	// Link makes a OneWay or Deaf partition drop only the traffic to or from one other member,
-	// instead of all of them.
+	// Link restricts a partition that blocks a single direction (OneWay or Deaf) to the link with
+	// one other member, instead of the links with all of them.
 	Link bool
 }
 

@@ -87,8 +87,8 @@ type LockList struct {
 	Locks []lockState `json:"locks"`
 	Count int         `json:"count"`          // matches, including those not listed
 	Note  string      `json:"note,omitempty"` // describes locks that this process omits
-	// Hidden is the number of unreadable znodes. The search text does not filter it, because that
-	// would reveal their paths.
+	// Hidden is the number of znodes that ACLs made unreadable. It includes those that do not match
+	// the search text, because otherwise repeated searches could reveal their paths.
 	Hidden int `json:"hidden,omitempty"`
 }
 

@@ -20,11 +20,11 @@ type Services struct {
 	handler atomic.Pointer[discoveryhttp.Handler] // nil before Start
 }
 
-// Start starts the handler. It sets the Caller and Operator of c.
+// Start begins to serve HTTP service discovery with c, after overwriting c.Caller and c.Operator.
 //
-// The admin API admits drains, policies and removals only with the change role. Admin users have
-// no ACL identities, so at a member a signed-in user acts as a super user, as for rate limits.
-// Other requests, and all requests at an agent, remain subject to ACLs.
+// Draining or removing an instance, and changing a policy, require the admin role "change". Admin
+// users have no ACL identities, so on a member, a signed-in user bypasses ACLs for those requests.
+// Other requests, and all requests to an agent, remain subject to ACLs.
 func (s *Services) Start(c discoveryhttp.Config, isMember bool) error {
 	c.Caller = func(r *http.Request) string { return callerOf(r).ID }
 	c.Operator = func(r *http.Request) []tiers.Identity {

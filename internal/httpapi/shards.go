@@ -47,7 +47,8 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		response, err = s.list(r.Context())
 	}
 	if err != nil {
-		// Clients take status 404 to mean that the server lacks this endpoint.
+		// Report a missing group as status 400, because clients take 404 to mean that the server
+		// lacks this endpoint.
 		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, shard.ErrMismatch) {
 			err = httpjson.WithStatus(http.StatusBadRequest, fmt.Errorf("not a shard group: %w", err))
 		}
@@ -82,7 +83,7 @@ func (s *Shards) inspect(ctx context.Context, path string) (*shard.Status, error
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	// As for locks, an unreadable ancestor hides the group.
+	// Hide the shard group if ACLs deny reading one of its ancestors, as /v1/locks does for locks.
 	_, hidden, err := filterReadableLocks(ctx, tree.tier, []lock.Standing{{Path: path}})
 	if err != nil {
 		return nil, err

@@ -175,6 +175,7 @@ type RequestRecord struct {
 	BytesOut int          `json:"bytes_out,omitempty"`
 	Error    string       `json:"error,omitempty"`
 	Watch    bool         `json:"watch,omitempty"`
-	// Dropped, if set, is the only field. It counts requests that arrived too fast to be sent.
+	// Dropped counts the requests that were left out of the live request log because they arrived
+	// too fast. A record that sets it has no other fields.
 	Dropped int64 `json:"dropped,omitempty"`
 }

@@ -42,7 +42,8 @@ type shownZnode struct {
 	Size    int32      `json:"size"`
 	Changed time.Time  `json:"changed"`
 	Owner   string     `json:"owner,omitempty"` // the session of an ephemeral znode
-	// Value is a preview of text data. If Cut is set, /v1/tree/value has the rest.
+	// Value is a preview of the znode's data, if that is text. Cut is set if the preview is
+	// truncated; /v1/tree/value returns the complete data.
 	Value  string `json:"value,omitempty"`
 	Cut    bool   `json:"cut,omitempty"`
 	Binary bool   `json:"binary,omitempty"` // the data is not UTF-8

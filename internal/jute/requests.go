@@ -21,7 +21,8 @@ type NodeOp struct {
 // incomplete.
 func (o *NodeOp) Decode(d *Decoder) error {
 	switch o.Op {
-	// ZooKeeper treats a null path here as invalid, not malformed
+	// Decode a null path without an error, because ZooKeeper rejects it in these requests as an
+	// invalid path, not as a malformed record.
 	case OpSetData, OpSetACL, OpCheck:
 		o.Path = d.NullString().S
 	default:
@@ -158,7 +159,7 @@ func (r *AuthRequest) Append(b []byte) []byte {
 type SetWatches struct {
 	Since                 int64 // the last zxid that the client saw
 	Data, Exist, Children []string
-	// Persistent and Recursive are only in setWatches2.
+	// Persistent and Recursive list the paths of persistent watches. Only setWatches2 has them.
 	Persistent, Recursive []string
 }
 

@@ -33,7 +33,8 @@ func Margin(timeout time.Duration) time.Duration { return max(timeout/10, 100*ti
 type Tracker struct {
 	deadline time.Time // the latest report other than Unknown
 
-	// Go's monotonic clock stops while the machine sleeps, but the cluster's clocks keep running.
+	// clock measures how long the machine was suspended. Go's monotonic clock stops during a
+	// suspend, but the session's timeout keeps running in the cluster.
 	clock *sleepclock.Clock
 	slept time.Duration // total sleep at the latest update
 	woke  time.Time     // when sleep was last detected

@@ -25,7 +25,9 @@ func init() { //nolint:gochecknoinits // reverts the init function of a dependen
 	}
 	writer, flags, prefix := saved.Writer, saved.Flags, saved.Prefix
 	if isCapnslog(writer) {
-		// On Windows, capnslog does not import log/syslog and is initialized before package saved.
+		// Package saved ran too late to record the original configuration, so restore Go's
+		// defaults. This happens on Windows, where capnslog does not import log/syslog and is
+		// initialized first.
 		writer, flags, prefix = os.Stderr, log.LstdFlags, ""
 	}
 	log.SetOutput(writer)

@@ -16,8 +16,9 @@ type Phase string
 const (
 	// None means that the cluster was never imported, or that its migration is finalized.
 	None Phase = ""
-	// Reversible means that the cluster holds only state that ZooKeeper can take back. Sessions of
-	// ZooKeeper clients have ZooKeeper's passwords, and are all listed in the replicated tree.
+	// Reversible means that the cluster can still be rolled back to ZooKeeper, because it holds
+	// only state that ZooKeeper can represent. Sessions of ZooKeeper clients have the passwords
+	// that ZooKeeper would issue, and are all listed in the replicated tree.
 	Reversible Phase = "reversible"
 	// Finalizing means that ZooKeeper clients are reconnecting to replace their session passwords,
 	// which a client presents to resume its session. They receive secret passwords from Strata. The

@@ -106,7 +106,8 @@ func AgentOf(c net.Conn) (subject string, anybody bool, err error) {
 // fails, it sends the reason to the agent and returns an error.
 func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	inside, certified := insideTLS(stream), p.opts.Certificates != nil
-	// A cluster that has no cluster key and does not require TLS trusts every peer.
+	// Accept agents without credentials if the cluster has no cluster key and does not require TLS,
+	// because it then trusts every peer.
 	anybody := len(p.opts.Keys) == 0 && (!certified || p.opts.Mixed) && first != agentToken
 	var why string
 	switch {
@@ -179,7 +180,8 @@ func readAcceptance(r io.Reader) error {
 	if _, err := io.ReadFull(r, text); err != nil {
 		return err
 	}
-	// temporary, unlike a Refusal; matched by text across releases
+	// Unlike other rejections, a relay's lack of a connection to the cluster is temporary. All
+	// releases recognize that case by this text.
 	if string(text) == ErrNoWayUp.Error() {
 		return ErrNoWayUp
 	}

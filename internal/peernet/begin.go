@@ -38,15 +38,16 @@ func (p *Port) dial(ctx context.Context, proto Protocol, addr string) (net.Conn,
 	case !p.opts.Mixed:
 		return p.open(ctx, proto, addr, true)
 	case len(p.opts.Keys) > 0:
-		// The key handshake reports whether the peer supports TLS. That is authenticated, so an
-		// attacker cannot force a downgrade.
+		// Start in plaintext, and switch to TLS if the cluster key handshake shows that the peer
+		// supports it. That handshake is authenticated, so an attacker cannot force a downgrade.
 		c, err := p.open(ctx, proto, addr, false)
 		if errors.Is(err, errTakesTLS) {
 			return p.open(ctx, proto, addr, true)
 		}
 		return c, err
 	}
-	// Without a cluster key, plaintext peers are trusted anyway, so a fallback loses no security.
+	// Try TLS, and fall back to plaintext. That loses no security, because a cluster without a key
+	// trusts plaintext peers anyway.
 	c, err := p.open(ctx, proto, addr, true)
 	if errors.Is(err, ErrNoTLS) || errors.Is(err, ErrNoHandshake) {
 		return p.open(ctx, proto, addr, false)

@@ -36,8 +36,8 @@ type secured struct {
 	monitor *certs.Monitor // nil if the peer's credentials are not rechecked
 }
 
-// monitored returns s registered with m, which closes it if the peer's certificate is revoked.
-// The caller must close the result.
+// monitored registers the TLS stream with the monitor m, which closes it if the peer's certificate
+// is revoked. The caller must close the returned stream.
 func (s secured) monitored(m *certs.Monitor, own *certs.Source) secured {
 	state := s.ConnectionState()
 	m.Add(s.NetConn(), func() error { return own.Verify(state) })

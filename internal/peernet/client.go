@@ -108,7 +108,7 @@ func (c *Client) Tell(method byte, body []byte) {
 	defer c.mu.Unlock()
 	if s := c.stream; s != nil {
 		if s.out.unsent() < maxOneWayBacklog {
-			// best effort: a failure is ignored
+			// Ignore a failed send, because one-way messages are best effort.
 			s.out.send(frame{call: oneWayCall, method: method, body: body})
 		}
 		return
@@ -196,7 +196,7 @@ func (s *stream) start(r request) bool {
 		s.calls[r.call] = r.done
 	}
 	s.mu.Unlock()
-	// on failure, Client.lost completes the call
+	// If the send fails, the connection closes, and Client.lost then fails the call.
 	s.out.send(frame{call: r.call, method: r.method, body: r.body})
 	return true
 }

@@ -102,12 +102,13 @@ type writer struct {
 	closed  bool // guarded by mu
 }
 
-// MaxDeferred is the number of replies of an Idle method that the server collects before it writes
-// them. A caller that allows more calls in flight than this never waits for a deferred reply.
+// MaxDeferred is how many empty replies the server batches before it writes them (see Method.Idle).
+// A caller that allows more calls in flight than this never waits for a batched reply.
 const MaxDeferred = 4
 
-// maxDeferral is how long fewer than MaxDeferred replies may wait for another frame. It is long
-// enough that the timer does not fire between the requests of a single busy client.
+// maxDeferral is how long an incomplete batch of empty replies may wait to be written together with
+// another frame. It is long enough that the timer does not fire between the requests of a single
+// busy client.
 const maxDeferral = 20 * time.Millisecond
 
 // maxUnsent is the number of queued bytes above which senders block. maxKept is the largest buffer

@@ -13,8 +13,8 @@ const (
 	// minPeerThroughput is the lowest assumed rate, in bytes per second, at which the peer stores
 	// or applies the data that it receives.
 	minPeerThroughput = 1 << 20
-	// extendTimeoutAfter is the number of bytes awaiting a response above which the TCP user
-	// timeout is extended too.
+	// extendTimeoutAfter is the request size in bytes above which the socket's TCP_USER_TIMEOUT is
+	// extended, in addition to its deadlines.
 	extendTimeoutAfter = 2 << 20
 )
 

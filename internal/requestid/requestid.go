@@ -114,7 +114,8 @@ type Counter struct{ last tiers.RequestID }
 // Next returns a new ID.
 func (c *Counter) Next() tiers.RequestID {
 	if c.last == 0 {
-		// Starting in the lower half of the range rules out overflow.
+		// Start the counter at a random value in the lower half of its range, so that it cannot
+		// overflow.
 		c.last = generated<<formShift | rand.N[tiers.RequestID](1<<(formShift-1))
 	}
 	c.last++

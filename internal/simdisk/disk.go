@@ -232,8 +232,8 @@ func (d *Disk) Spoil(p Part) (mend func()) {
 	}
 }
 
-// reread applies the bit flips in x to the snapshot or log entry that they belong to, after x has
-// changed. Callers hold d.mu.
+// reread updates the stored snapshot or log entry that x corrupts, after the set of flipped bits in
+// x has changed. Callers hold d.mu.
 func (m *mount) reread(x *damage) {
 	data := x.data()
 	for i, s := range m.snapshots {

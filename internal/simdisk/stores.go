@@ -89,7 +89,8 @@ func (s *logStore) StoreLogs(ls []*raft.Log) error {
 	for i, l := range ls {
 		if l.Index != next+uint64(i) {
 			d.mu.Unlock()
-			return fmt.Errorf("simdisk: entry %d stored where %d comes next", l.Index, next+uint64(i))
+			return fmt.Errorf("simdisk: cannot append log entry %d: the next index must be %d",
+				l.Index, next+uint64(i))
 		}
 	}
 	lies := d.faults.Lies

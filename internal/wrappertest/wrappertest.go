@@ -13,8 +13,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Wrapper describes a wrapper type. A non-empty Hides field gives the reason why the wrapper
-// deliberately lacks a capability, and [Check] then verifies that it does.
+// Wrapper describes a type that wraps a tiers.Tier. If the type deliberately omits an optional
+// interface, HidesFeed or HidesUncopied gives the reason, and [Check] verifies the omission.
 type Wrapper struct {
 	// Type is the name of the type that Wrap returns. It must be a string literal.
 	Type string
@@ -111,7 +111,8 @@ func checkUncopied(t *testing.T, w Wrapper) {
 	}
 }
 
-// checkWatches verifies that watches are counted and listed under the caller's own watcher.
+// checkWatches verifies that the wrapper attributes watch counts and lists to the watcher that the
+// caller registered.
 func checkWatches(t *testing.T, w Wrapper) {
 	wrapped, ok := w.Wrap(newProbe()).(interface {
 		tiers.Tier

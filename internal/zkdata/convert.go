@@ -18,8 +18,9 @@ const (
 	ttlMask                        = 1<<40 - 1
 )
 
-// kindOf decodes an ephemeralOwner. Live sessions take precedence, because the IDs that servers 128
-// and 255 issue can resemble TTLs.
+// kindOf decodes a znode's ephemeralOwner field, which denotes a session, a container or a TTL.
+// Live sessions take precedence, because the session IDs from servers with myid 128 or 255 can
+// resemble TTLs.
 func (t *Tree) kindOf(
 	owner tiers.SessionID,
 ) (session tiers.SessionID, container bool, ttl time.Duration) {
@@ -125,7 +126,8 @@ func (t *Tree) adjustments(zxid tiers.Zxid) map[string]*node {
 		}
 	}
 	if config := t.nodes[configPath]; config != nil {
-		// Strata publishes its own members here. The other fields differ between servers.
+		// Reset /zookeeper/config except for its ACL. Strata publishes its own members there, and
+		// the znode's other Stat fields differ between ZooKeeper servers.
 		changed[configPath] = &node{data: []byte{}, acl: config.acl, aversion: config.aversion}
 	}
 	if len(t.quotaStats) == 0 {

@@ -101,8 +101,8 @@ type Server struct {
 	gap         Gap // the first change of epoch, preferably not the start of epoch 1
 }
 
-// NextZxid returns a zxid above all that the server's clients can have seen, which includes the
-// start of an epoch without transactions.
+// NextZxid returns a zxid higher than any that the server's clients can have seen. It starts a new
+// epoch, because clients can also see the initial zxid of an epoch that has no transactions.
 func (s *Server) NextZxid() tiers.Zxid {
 	return tiers.Zxid(max(uint64(s.Zxid>>32), s.Epoch, s.accepted)+1) << 32
 }
@@ -166,7 +166,7 @@ func (s *Server) CatchUp(d Dirs) error {
 }
 
 // logsFrom returns the logs that may contain zxid or later transactions. If first is not 0, the
-// result starts with the log of that name instead.
+// result instead starts with the log whose file name contains that zxid.
 func logsFrom(d Dirs, zxid, first tiers.Zxid) ([]file, error) {
 	logs, err := list(d.Logs, "log.")
 	if err != nil {
@@ -317,7 +317,8 @@ func eachTxn(log io.Reader, f func(txn []byte) error) error {
 func ReadSnapshot(r io.Reader, zxid tiers.Zxid) (*Tree, error) {
 	t, latest, err := readSnapshot(r, zxid)
 	if err == nil && (latest > zxid || len(t.unknownACL) > 0) {
-		return nil, fmt.Errorf("%w: the snapshot is fuzzy", ErrIncomplete)
+		return nil, fmt.Errorf("%w: the snapshot is fuzzy: it was taken while writes were being "+
+			"applied, so it is inconsistent without its transaction log", ErrIncomplete)
 	}
 	return t, err
 }

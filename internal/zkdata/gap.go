@@ -9,9 +9,10 @@ import (
 // firstOfEnsemble is the first transaction of epoch 1.
 const firstOfEnsemble tiers.Zxid = 1<<32 | 1
 
-// Gap is a change of epoch between two replayed transactions. Zxids restart in every epoch, so they
-// cannot show whether transactions are missing there. Only a digest can rule that out, and only a
-// later transaction that contradicts the tree can prove it otherwise.
+// Gap is a change of epoch between two replayed transactions. The zxid counter restarts in every
+// epoch, so zxids cannot show whether transactions are missing there. Only a matching tree digest
+// proves that none are missing. Without a digest, the only evidence of a loss is a later
+// transaction that contradicts the tree.
 type Gap struct{ After, Next tiers.Zxid }
 
 // UnverifiedGap returns the first change of epoch at which a log could be missing unnoticed.
@@ -54,7 +55,8 @@ func (s *Server) advance(next tiers.Zxid) error {
 		if s.gap == (Gap{}) || s.gap == (Gap{0, firstOfEnsemble}) {
 			s.gap = Gap{s.Zxid, next}
 		}
-		// A snapshot that was still being written in the new epoch explains contradictions.
+		// Treat a transaction that contradicts the tree as evidence of missing transactions only if
+		// the fuzzy snapshot contains no changes from the new epoch.
 		s.exact = s.exact || next > s.latest
 	}
 	return nil
@@ -73,8 +75,9 @@ func (s *Server) verifyGap() error {
 		"such as between %v and %v", s.source, ErrIncomplete, evidence, s.gap.After, s.gap.Next)
 }
 
-// expect records the first transaction that ZooKeeper could not have issued for the tree. Servers
-// also change the znodes in /zookeeper without transactions.
+// expect records a conflict, if it is the first, when ok is false: the transaction contradicts the
+// tree, so earlier ones are probably missing. Znodes in /zookeeper are exempt, because servers
+// change them without transactions.
 func (r *replay) expect(ok bool, path, otherwise string) {
 	if !ok && r.exact && r.conflict == "" && !tiers.AtOrBelow(path, "/zookeeper") {
 		r.conflict = fmt.Sprintf("transaction %v cannot apply to %.200q, which %s",

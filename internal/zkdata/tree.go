@@ -35,7 +35,8 @@ type Tree struct {
 
 	nodes map[string]*node
 	owned map[tiers.SessionID]map[string]bool // paths by node.owner
-	// unknownACL and quotaStats are the paths of znodes without an ACL, and of usage znodes.
+	// unknownACL holds the paths of znodes whose ACL is unknown, and quotaStats the paths of the
+	// znodes in which ZooKeeper records quota usage.
 	unknownACL, quotaStats map[string]bool
 	// dirty has the paths that changed since the last Convert. It is nil before the first.
 	dirty map[string]bool
@@ -44,8 +45,9 @@ type Tree struct {
 	digest, asciiDigest uint64
 	mismatch            bool // the last transaction has a digest, and it differs
 	verified            bool // the last transaction has a digest, and it matches
-	// exact is set once a fuzzy snapshot can no longer explain a transaction that contradicts the
-	// tree. conflict describes the first such transaction.
+	// exact is set once the replay is past all changes that the fuzzy snapshot may already contain.
+	// From then on, every transaction must be consistent with the tree, and conflict describes the
+	// first one that is not.
 	exact    bool
 	conflict string
 }

@@ -41,7 +41,8 @@ func follows(last, next tiers.Zxid) bool {
 	return next == last+1 || next>>32 > last>>32 && uint32(next) == 1
 }
 
-// replay applies the parts of one transaction. It is idempotent where a fuzzy snapshot requires it.
+// replay applies the operations of one transaction to a tree. It tolerates changes that are already
+// present, because ZooKeeper keeps applying writes while it takes a snapshot.
 type replay struct {
 	*Tree
 	session tiers.SessionID
@@ -82,8 +83,9 @@ func (t *Tree) apply(txn []byte) error {
 	return nil
 }
 
-// closeSession deletes the listed znodes. With closeSessionTxn.enabled=false, the body has only a
-// digest, which is too short to be a list of two paths.
+// closeSession deletes the ephemeral znodes that a closeSession transaction lists. If ZooKeeper ran
+// with closeSessionTxn.enabled=false, the body holds a digest instead of the list. A digest is too
+// short to be mistaken for a list of two paths.
 func (r *replay) closeSession(d *decoder, body []byte) {
 	if len(body) != digestSize || binary.BigEndian.Uint32(body) != digestVersion {
 		d.list(func() { r.delete(path(d)) })

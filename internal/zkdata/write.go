@@ -40,8 +40,8 @@ func appendACL(b []byte, acl []tiers.ACL) []byte {
 	return b
 }
 
-// Losses describes the data of x that a ZooKeeper server cannot represent. maxData is the server's
-// jute.maxbuffer: it does not start from a snapshot with a larger znode.
+// Losses lists the data in x that would be lost by exporting it to ZooKeeper. maxData is
+// ZooKeeper's jute.maxbuffer: a server refuses to start from a snapshot with a larger znode.
 func Losses(x *migration.Export, maxData int) (losses []string) {
 	for _, prefix := range x.Unreplicated {
 		losses = append(losses, fmt.Sprintf("%s: the route is outside the replicated tree", prefix))

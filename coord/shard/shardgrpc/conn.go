@@ -144,8 +144,8 @@ func (c *Conn) route(
 	return err
 }
 
-// explain replaces the error of an attempt that its guard has canceled. ctx is the attempt's
-// context.
+// explain converts a Canceled error to Unavailable or DeadlineExceeded if [shard.Router.Guard],
+// rather than the caller, canceled the attempt. ctx is the attempt's context.
 func (a *attempt) explain(ctx context.Context, err error) error {
 	switch cause := context.Cause(ctx); {
 	case status.Code(err) != codes.Canceled || a.caller.Err() != nil || cause == nil ||
@@ -176,7 +176,8 @@ func (c *Conn) connect(addr string) (*grpc.ClientConn, error) {
 			delete(c.conns, addr)
 		}
 	}
-	// The explicit scheme keeps a stored address from selecting another resolver.
+	// Force the passthrough resolver, so that an address from the routing table cannot select
+	// another gRPC resolver.
 	conn, err := grpc.NewClient("passthrough:///"+addr, c.options...)
 	if err != nil {
 		return nil, fmt.Errorf("connect to instance %s: %w", addr, err)

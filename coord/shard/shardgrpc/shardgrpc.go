@@ -77,7 +77,7 @@ func admit(
 		}
 	}
 	if admitted, done, err = instance.Admit(ctx, key, token); err != nil {
-		// Without the trailer, the client merely does not retry.
+		// Ignore a failure to set the trailer. The only effect is that the client does not retry.
 		_ = grpc.SetTrailer(ctx, metadata.Pairs(RejectedTrailer, strconv.FormatInt(token, 10)))
 		return nil, nil, status.Error(codes.Unavailable, err.Error())
 	}
