@@ -19,8 +19,8 @@ import (
 )
 
 const usage = `Usage:
-  bench/run [flags]                  compare Strata with ZooKeeper and etcd (under 10 minutes)
-  bench/run full [flags]             also run the slow workloads (about 20 minutes)
+  bench/run [flags]                  compare Strata with ZooKeeper and etcd (under 15 minutes)
+  bench/run full [flags]             also run the slow workloads (about 30 minutes)
   bench/run quick [flags]            run one round without failover (about 2 minutes)
   bench/run compare COMMIT [flags]   compare the working tree with COMMIT (40 seconds per round)
   bench/run report FILE              regenerate RESULTS.md from a results.jsonl file

@@ -85,7 +85,7 @@ func newPlan(mode string, o options) (plan, error) {
 	var optional []group // groups that run only if -only matches none of p.groups
 	switch mode {
 	case modeDefault:
-		p.groups, p.limit = w.defaultGroups(), 9*time.Minute+30*time.Second
+		p.groups, p.limit = w.defaultGroups(), 14*time.Minute
 	case modeFull:
 		p.groups = append(w.defaultGroups(), w.slowGroups()...)
 	case modeQuick:
@@ -173,7 +173,12 @@ func (g group) warmup(system string) []load.Spec {
 	switch system {
 	case report.ZooKeeper:
 		mixed.Duration = 5 * time.Second
-		return append([]load.Spec{mixed}, g.jitWarmup...)
+		specs := append([]load.Spec{mixed}, g.jitWarmup...)
+		if !g.once { // three JVMs on two cores keep compiling for about half a minute
+			mixed.Op, mixed.Duration = "set", 25*time.Second
+			specs = append(specs, mixed)
+		}
+		return specs
 	case report.Etcd:
 		mixed.Op = "set"
 	case report.Strata, report.Baseline:

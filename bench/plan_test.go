@@ -62,7 +62,7 @@ func TestPlansFitTheirTime(t *testing.T) {
 	p := mustPlan(t, modeDefault, options{})
 	t.Logf("default %v, full %v, quick %v", p.estimate(),
 		mustPlan(t, modeFull, options{}).estimate(), mustPlan(t, modeQuick, options{}).estimate())
-	if p.rounds != 3 || p.estimate() > p.limit*95/100 || p.limit > 10*time.Minute {
+	if p.rounds != 3 || p.estimate() > p.limit*95/100 || p.limit > 15*time.Minute {
 		t.Errorf("%d rounds take %v, with a limit of %v", p.rounds, p.estimate(), p.limit)
 	}
 	g := mustPlan(t, modeCompare, options{}).groups[0]

@@ -17,7 +17,7 @@ const (
 	keyCount     = 10_000
 	watcherCount = 10_000
 	million      = 1_000_000
-	offeredLoad  = 10_000 // writes per second: about half of ZooKeeper's maximum on two cores
+	offeredLoad  = 4_000 // writes per second: about half of ZooKeeper's maximum on two cores
 
 	rampUp     = 300 * time.Millisecond  // unmeasured time at the start of each workload
 	idleSettle = 1500 * time.Millisecond // time for startup work to finish

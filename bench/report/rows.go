@@ -39,7 +39,7 @@ func SummaryRows() []Row {
 		{"get 1×1", "get-1x1", "rate", "", zk(1.5)},
 		{"Lock, `coord/lock`", "lock-go", "rate", "lock-recipe", zk(6)},
 		{"Lock, ZooKeeper recipe", "lock-recipe", "rate", "", zk(3)},
-		{"Write p99 at 10,000 writes/s", "write-p99", "p99", "", zk(4)},
+		{"Write p99 at 4,000 writes/s", "write-p99", "p99", "", zk(4)},
 		{"set 64×32, agent", "agent-set-64x32", "rate", "set-64x32", none},
 		{"get 64×32, agent", "agent-get-64x32", "rate", "get-64x32", none},
 		{"set 64×32, TLS", "tls-set-64x32", "rate", "", none},
