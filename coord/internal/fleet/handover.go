@@ -117,7 +117,8 @@ func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, aw
 		defer cancel()
 		if err := i.awaitRelease(ctx, leaderless); err != nil {
 			err = i.HandoverError(err)
-			i.log.Error("stopping without a vote handover", "err", err)
+			i.log.Error("stopping before another instance has replaced this voter, which may "+
+				"cost the cluster its quorum", "err", err)
 			return err
 		}
 		h.mu.Lock()
