@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -33,8 +34,8 @@ Flags:
                    commas. With compare, a TEXT that matches no default workload selects from
                    the others, such as agent, tls or failover
   -rounds N        number of rounds (default 3, or 6 with compare)
-  -duration TIME   length of each throughput measurement (default 1.2s, or 1.4s with compare)
-  -limit TIME      skip workloads that would not finish within TIME (default 9m30s for the first
+  -duration TIME   length of each throughput measurement (default 1.2s, or 1.3s with compare)
+  -limit TIME      skip workloads that would not finish within TIME (default 14m for the first
                    command, otherwise no limit)
   -port PORT       first of the 20 loopback ports that servers use (default 27000)
 `
@@ -149,11 +150,6 @@ func runComparison(ctx context.Context, commit string, args []string) error {
 	if run == nil {
 		return err
 	}
-	for _, s := range run.Samples {
-		if s.Failed != "" && err == nil {
-			err = errors.New("the comparison is incomplete because a workload failed")
-		}
-	}
 	return errors.Join(err, report.WriteComparison(os.Stdout, run, commit))
 }
 
@@ -175,8 +171,13 @@ func execute(ctx context.Context, mode string, o options, env environment) (*rep
 		r.notes = append(r.notes, fmt.Sprintf("The run was interrupted: %v.", err))
 	}
 	run.Samples, run.Notes, run.Took = r.samples, r.notes, time.Since(r.began)
+	if err == nil && slices.ContainsFunc(run.Samples, failed) {
+		err = errors.New("the results are incomplete because a workload failed")
+	}
 	return run, errors.Join(err, os.RemoveAll(work))
 }
+
+func failed(s report.Sample) bool { return s.Failed != "" }
 
 // regeneratePage reads the samples in the named file and writes RESULTS.md next to it.
 func regeneratePage(name string) error {

@@ -133,7 +133,15 @@ func (r *runner) runOnCluster(ctx context.Context, g group, system string, round
 		r.recordFailures(ctx, steps, system, round, err)
 		return nil
 	}
-	defer func() { err = errors.Join(err, d.Stop()) }()
+	earlier := len(r.samples)
+	defer func() {
+		if slices.ContainsFunc(r.samples[earlier:], failed) {
+			dir := filepath.Join(r.env.work, "failed-"+system)
+			r.logf("  saving the servers' logs in %s", dir)
+			err = d.SaveLogs(dir)
+		}
+		err = errors.Join(err, d.Stop())
+	}()
 	warm := false
 	for i, s := range steps {
 		notReady := d.Wait(ctx) // the previous step may have restarted members

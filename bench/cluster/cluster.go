@@ -158,6 +158,16 @@ func (c *Cluster) lastLogLine(i int) string {
 	return s[strings.LastIndexByte(s, '\n')+1:]
 }
 
+// SaveLogs copies each member's log to dir, replacing the logs of an earlier cluster.
+func (c *Cluster) SaveLogs(dir string) error {
+	errs := []error{os.MkdirAll(dir, 0o755)}
+	for i := range c.members {
+		log, err := os.ReadFile(filepath.Join(c.folder(i), "log"))
+		errs = append(errs, err, os.WriteFile(filepath.Join(dir, memberName(i)+".log"), log, 0o644))
+	}
+	return errors.Join(errs...)
+}
+
 // LastWords returns the last log line of each member whose log is not empty.
 func (c *Cluster) LastWords() string {
 	var all []string
