@@ -15,8 +15,8 @@ import (
 // plans caches the rollout plan, the znode that lists the releases being rolled out, for a Value,
 // Group or Reader.
 type plans struct {
-	// tier reads the list of active rollouts. It bypasses an agent's cache, which would otherwise
-	// keep polling that rarely changing znode.
+	// tier is the tier from which the plan is read. It bypasses an agent's cache, because keeping a
+	// cached subtree fresh costs regular traffic, and the plan rarely changes.
 	tier  tiers.Tier
 	beats heartbeats
 

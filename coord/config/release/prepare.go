@@ -33,8 +33,9 @@ type Step struct {
 	Before tiers.Revision // the current version; its Number is None if there is none
 	// Forgets is true if the path's route keeps no history, so the change cannot be rolled back.
 	Forgets bool
-	// ACL applies if the step creates the znode. Prepare makes it private to the caller if
-	// Release.As has digest credentials, and open otherwise. Undo uses the previous ACL.
+	// ACL is the ACL that the znode gets if the step creates it. Prepare sets it: the znode is
+	// private to the caller if Release.As has digest credentials, and open otherwise. When Undo
+	// recreates a deleted znode, it restores that znode's former ACL.
 	ACL     []tiers.ACL
 	version int32 // the znode version that the transaction expects
 }
