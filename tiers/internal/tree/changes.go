@@ -32,7 +32,19 @@ type change struct {
 // edit replaces the znode at path with a new state, or deletes it if that is nil, and records the
 // change in the undo log.
 func (c *changes) edit(path string, now *state) {
-	old := c.set(path, now)
+	c.record(path, c.set(path, now))
+}
+
+// editAt is like edit for an existing znode that the caller has already located.
+func (c *changes) editAt(at cursor[string, packed], now *state) {
+	p := now.pack(c.acls.keyOf(now.acl))
+	old := c.znodes.replace(at, p)
+	c.updateDerived(at.key, old, p)
+	c.record(at.key, old)
+}
+
+// record logs a change to the znode at path, for rollback and for its version history.
+func (c *changes) record(path string, old packed) {
 	c.undo = append(c.undo, change{path: path, old: old})
 	if len(c.pasts.rules) > 0 {
 		c.trackChange(path, old)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"strings"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -420,6 +421,9 @@ func (r *reader) batch(x *Batch) {
 	if n := r.array(minTxnSize); n > 0 {
 		if n > len(r.txns) {
 			r.txns = make([]tiers.Txn, n)
+		}
+		if n >= minSharingTxns && r.paths == nil {
+			r.paths = new(strings.Builder)
 		}
 		x.Txns, r.txns = r.txns[:n:n], r.txns[n:]
 		for i := range x.Txns {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -99,6 +100,7 @@ type reader struct {
 	ops    []tiers.Op       // zeroed memory for the next ops
 	caller []tiers.Identity // the most recently decoded caller
 	raw    []byte           // encoding of caller
+	paths  *strings.Builder // memory for the next paths, or nil; see reader.path
 }
 
 func (r *reader) fail(what string) {
@@ -129,8 +131,12 @@ func (r *reader) byte() byte {
 	return c
 }
 
-// big reads a big-endian integer of n bytes.
+// big reads a big-endian integer of n bytes, where n is at most 8.
 func (r *reader) big(n uint64) (v uint64) {
+	if b := r.b; len(b) >= 8 {
+		r.b = b[n:]
+		return binary.BigEndian.Uint64(b) >> (64 - 8*n)
+	}
 	for _, c := range r.take(n) {
 		v = v<<8 | uint64(c)
 	}

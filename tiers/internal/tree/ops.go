@@ -162,13 +162,19 @@ func (a *txnApplier) delete(op *tiers.Op) error {
 	return nil
 }
 
-// target returns the znode that a setData, setACL or check op addresses, after checking the
-// caller's permission. For setACL, list is the ACL to store.
-func (a *txnApplier) target(op *tiers.Op) (z state, list []tiers.ACL, err error) {
-	there := a.lookup(op.Path, &z) != nil
+// target locates the znode that a setData, setACL or check op addresses, decodes it into z, and
+// checks the caller's permission. For setACL, list is the ACL to store.
+func (a *txnApplier) target(
+	op *tiers.Op, z *state,
+) (at cursor[string, packed], list []tiers.ACL, err error) {
+	at = a.znodes.locate(op.Path)
+	there := at.entry != nil
+	if there {
+		a.unpack(op.Path, at.value, z)
+	}
 	if !there || op.Kind == tiers.OpSetACL { // the path of an existing znode is valid
 		if list, err = wellFormed(op, a.txn.Caller); err != nil {
-			return z, nil, err
+			return at, nil, err
 		}
 	}
 	perm := tiers.PermRead
@@ -181,18 +187,19 @@ func (a *txnApplier) target(op *tiers.Op) (z state, list []tiers.ACL, err error)
 	}
 	switch {
 	case !there:
-		return z, nil, tiers.ErrNoNode
+		return at, nil, tiers.ErrNoNode
 	case !z.acl.Allows(perm, a.txn.Caller):
-		return z, nil, tiers.ErrNoAuth
+		return at, nil, tiers.ErrNoAuth
 	case op.Kind == tiers.OpSetData && op.Path == ConfigPath:
-		return z, nil, fmt.Errorf("%w: only a membership change can write this znode",
+		return at, nil, fmt.Errorf("%w: only a membership change can write this znode",
 			tiers.ErrNoAuth)
 	}
-	return z, list, nil
+	return at, list, nil
 }
 
 func (a *txnApplier) setData(op *tiers.Op, r *tiers.Result) error {
-	z, _, err := a.target(op)
+	var z state
+	at, _, err := a.target(op, &z)
 	if err != nil {
 		return err
 	}
@@ -209,15 +216,17 @@ func (a *txnApplier) setData(op *tiers.Op, r *tiers.Result) error {
 	z.data = op.Data
 	z.version++
 	z.mzxid, z.mtime = a.z, a.at
-	a.edit(op.Path, &z)
-	a.account(op.Path, 0, grows)
-	a.event(tiers.NodeDataChanged, op.Path, &z, a.z)
+	path := at.key // retain the tree's string, because op.Path shares memory; see reader.path
+	a.editAt(at, &z)
+	a.account(path, 0, grows)
+	a.event(tiers.NodeDataChanged, path, &z, a.z)
 	r.Stat = z.stat()
 	return nil
 }
 
 func (a *txnApplier) setACL(op *tiers.Op, r *tiers.Result) error {
-	z, list, err := a.target(op)
+	var z state
+	at, list, err := a.target(op, &z)
 	switch {
 	case err != nil:
 		return err
@@ -226,13 +235,14 @@ func (a *txnApplier) setACL(op *tiers.Op, r *tiers.Result) error {
 	}
 	z.acl = a.acls.intern(list)
 	z.aversion++
-	a.edit(op.Path, &z)
+	a.editAt(at, &z)
 	r.Stat = z.stat()
 	return nil
 }
 
 func (a *txnApplier) check(op *tiers.Op) error {
-	z, _, err := a.target(op)
+	var z state
+	_, _, err := a.target(op, &z)
 	if err == nil && op.Version != tiers.AnyVersion && op.Version != z.version {
 		err = tiers.ErrBadVersion
 	}

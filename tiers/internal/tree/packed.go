@@ -71,12 +71,12 @@ func (p packed) unpack(z *state) (list []byte) {
 		n := varint(&b)
 		list, b = b[:n:n], b[n:]
 	}
-	z.czxid = tiers.Zxid(varint(&b))
-	z.mzxid = z.czxid + tiers.Zxid(varint(&b))
-	z.pzxid = z.czxid + tiers.Zxid(varint(&b))
-	z.ctime = int64(varint(&b))
-	z.mtime = z.ctime + int64(varint(&b))
-	z.version, z.aversion, z.creates = int32(varint(&b)), int32(varint(&b)), int32(varint(&b))
+	var f [8]uint64
+	b = b[varints(b, f[:]):]
+	z.czxid = tiers.Zxid(f[0])
+	z.mzxid, z.pzxid = z.czxid+tiers.Zxid(f[1]), z.czxid+tiers.Zxid(f[2])
+	z.ctime, z.mtime = int64(f[3]), int64(f[3]+f[4])
+	z.version, z.aversion, z.creates = int32(f[5]), int32(f[6]), int32(f[7])
 	switch z.kind {
 	case ephemeral:
 		z.owner = tiers.SessionID(varint(&b))
@@ -189,4 +189,18 @@ func varint(b *packed) uint64 {
 	v, n := binary.Uvarint(p)
 	*b = p[n:]
 	return v
+}
+
+// varints decodes len(to) well-formed unsigned varints from b, and returns their total length.
+func varints(b packed, to []uint64) (n int) {
+	for i := range to {
+		v := uint64(b[n] & 0x7f)
+		for shift := uint(7); b[n] >= 0x80; shift += 7 {
+			n++
+			v |= uint64(b[n]&0x7f) << (shift & 63)
+		}
+		to[i] = v
+		n++
+	}
+	return n
 }

@@ -61,7 +61,8 @@ func (a *txnApplier) dryRun(op *tiers.Op) error {
 	case tiers.OpCheck:
 		return a.check(op)
 	case tiers.OpSetData, tiers.OpSetACL:
-		z, _, err := a.target(op)
+		var z state
+		_, _, err := a.target(op, &z)
 		if err != nil || op.Version == tiers.AnyVersion {
 			return err
 		}

@@ -206,3 +206,27 @@ func (t *table[K, V]) each(f func(K, V) bool) {
 		}
 	}
 }
+
+// cursor points to the entry of one key. It is valid until a key is added to or removed from the
+// table.
+type cursor[K cmp.Ordered, V any] struct {
+	*entry[K, V] // nil if the key is absent
+	shard        int
+}
+
+// locate finds k, so that the caller can read and replace its value with a single lookup.
+func (t *table[K, V]) locate(k K) cursor[K, V] {
+	c := cursor[K, V]{shard: t.shard(k)}
+	s := &t.live[c.shard]
+	if i, ok := s.find(t.mark(k), k); ok {
+		c.entry = &s.entries[i]
+	}
+	return c
+}
+
+// replace sets the value of the existing entry at c, and returns the previous value.
+func (t *table[K, V]) replace(c cursor[K, V], v V) (old V) {
+	old, c.value = c.value, v
+	t.saveOld(c.shard, c.key, old, true)
+	return old
+}

@@ -107,22 +107,50 @@ func appendOp(b []byte, o *tiers.Op) []byte {
 	return b
 }
 
+// noCreateFields is the encoding of an op's unset Mode, TTL and ACL.
+const noCreateFields = "\x00\x00\x90"
+
+// op decodes an op into o, which must be zero.
 func (r *reader) op(o *tiers.Op) {
 	fields := r.array(1)
 	if r.err == nil && fields != opFields && fields != opFields+1 {
 		r.fail("wrong number of fields")
 	}
 	o.Kind = tiers.OpKind(r.small())
-	o.Path = r.string()
+	o.Path = r.path(o.Kind)
 	o.Data = r.bytes()
-	o.Mode = tiers.CreateMode(r.int32())
-	o.TTL = r.milliseconds()
-	o.ACL = r.acl()
+	if len(r.b) >= len(noCreateFields) && string(r.b[:len(noCreateFields)]) == noCreateFields {
+		r.b = r.b[len(noCreateFields):]
+	} else {
+		o.Mode = tiers.CreateMode(r.int32())
+		o.TTL = r.milliseconds()
+		o.ACL = r.acl()
+	}
 	o.Version = r.int32()
 	o.Timeout = r.milliseconds()
 	if fields > opFields {
 		o.AsOf = tiers.Zxid(r.int())
 	}
+}
+
+// sharedPathBytes is the size of the allocations that the paths of setData ops share, in batches of
+// at least minSharingTxns transactions.
+const sharedPathBytes, minSharingTxns = 1 << 10, 32
+
+// path decodes the path of an op. The paths of setData ops may share an allocation, because the
+// tree retains them only in the bounded window of outcomes.
+func (r *reader) path(kind tiers.OpKind) string {
+	text, shared := r.text(), r.paths
+	if shared == nil || kind != tiers.OpSetData || len(text) > sharedPathBytes/8 {
+		return string(text)
+	}
+	if shared.Cap()-shared.Len() < len(text) {
+		shared.Reset()
+		shared.Grow(sharedPathBytes)
+	}
+	start := shared.Len()
+	shared.Write(text)
+	return shared.String()[start:]
 }
 
 func (r *reader) milliseconds() time.Duration {

@@ -32,11 +32,15 @@ type outcome struct {
 	version int32  // see tiers.Outcome.Version; not part of snapshots
 }
 
-// outcomes is the sliding window of recent transaction outcomes. Its elements are immutable.
+// outcomes is the sliding window of recent transaction outcomes. Its elements are immutable until
+// they are evicted.
 type outcomes struct {
 	chunks [][]outcome // all but the last have outcomeChunk elements
 	base   uint64      // number of outcomes evicted from the window
 	whole  bool        // the eviction count is exact since the tree was created
+	// shared is the number of leading chunks that another window may refer to, and that must
+	// therefore not be reused after their eviction.
+	shared int
 }
 
 // outcomeCode is an index into outcomeErrors. The codes are stored in snapshots and must not
@@ -67,23 +71,42 @@ func codeOf(err error) outcomeCode {
 func (w *outcomes) add(o outcome) {
 	last := len(w.chunks) - 1
 	if last < 0 || len(w.chunks[last]) == outcomeChunk {
-		room := outcomeChunk
-		if last < 0 {
-			room = firstOutcomes
-		}
-		w.chunks = append(w.chunks, make([]outcome, 0, room))
-		if len(w.chunks) > outcomesKept/outcomeChunk+1 {
-			w.chunks = slices.Delete(w.chunks, 0, 1)
-			w.base += outcomeChunk
-		}
+		next := w.nextChunk()
+		w.chunks = append(w.chunks, next)
 		last = len(w.chunks) - 1
 	}
 	w.chunks[last] = append(w.chunks[last], o)
 }
 
-// clone returns a view of the window that later additions do not affect.
+// nextChunk returns an empty chunk. If the window is full, it first evicts the oldest chunk, and
+// reuses that if possible.
+func (w *outcomes) nextChunk() []outcome {
+	if len(w.chunks) == 0 {
+		return make([]outcome, 0, firstOutcomes)
+	}
+	if len(w.chunks) > outcomesKept/outcomeChunk {
+		evicted := w.chunks[0]
+		w.chunks = slices.Delete(w.chunks, 0, 1)
+		w.base += outcomeChunk
+		if w.shared == 0 {
+			return evicted[:0]
+		}
+		w.shared--
+	}
+	return make([]outcome, 0, outcomeChunk)
+}
+
+// clone returns a window that shares the chunks of w. Nothing may be added to w afterwards.
 func (w *outcomes) clone() outcomes {
-	return outcomes{chunks: slices.Clone(w.chunks), base: w.base, whole: w.whole}
+	return outcomes{
+		chunks: slices.Clone(w.chunks), base: w.base, whole: w.whole, shared: len(w.chunks),
+	}
+}
+
+// view returns a read-only copy of the window that later additions do not affect.
+func (w *outcomes) view() outcomes {
+	w.shared = len(w.chunks)
+	return w.clone()
 }
 
 // oldest returns the oldest retained outcome, or nil if the window is empty.

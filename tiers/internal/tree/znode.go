@@ -88,10 +88,19 @@ func (c *content) set(path string, now *state) (old packed) {
 func (c *content) put(path string, now packed) (old packed) {
 	if now != nil {
 		old, _ = c.znodes.put(path, now)
-		c.acls.acquire(c.acls.get(now.list()))
-		c.dataBytes += int64(now.size())
 	} else {
 		old, _ = c.znodes.remove(path)
+	}
+	c.updateDerived(path, old, now)
+	return old
+}
+
+// updateDerived updates the indexes and totals after the znode at path has changed. old is nil if
+// the znode was created, and now is nil if it was deleted.
+func (c *content) updateDerived(path string, old, now packed) {
+	if now != nil {
+		c.acls.acquire(c.acls.get(now.list()))
+		c.dataBytes += int64(now.size())
 	}
 	if old != nil {
 		c.acls.release(c.acls.get(old.list()))
@@ -107,7 +116,6 @@ func (c *content) put(path string, now packed) (old packed) {
 			c.siblings(path).count(0, int64(more))
 		}
 	}
-	return old
 }
 
 // index adds a new znode to the derived indexes.
