@@ -17,6 +17,8 @@ import (
 // effect. As in ZooKeeper 3.9, a watcher's scopes on a path are independent: firing a one-shot
 // watch never removes a persistent one. Watchers must be comparable, and are usually pointers.
 type Hub struct {
+	filter filter // written under mu
+
 	mu     sync.Mutex
 	byPath map[string]*watchedPath  // guarded by mu
 	owners map[tiers.Watcher]*owner // guarded by mu
@@ -115,6 +117,9 @@ func (h *Hub) Remove(path string, s tiers.Scope, w tiers.Watcher) bool {
 // watches. A deletion removes both the data watch and the child watch of the znode. Watchers are
 // called in no particular order and without the hub's lock. Calls to Fire must not be concurrent.
 func (h *Hub) Fire(ev tiers.Event) {
+	if !h.filter.mayMatch(ev.Path) {
+		return
+	}
 	to := h.match(ev)
 	for _, w := range to {
 		w.Notify(ev)
@@ -229,6 +234,7 @@ func (h *Hub) reuse(to []tiers.Watcher, more int) []tiers.Watcher {
 func (h *Hub) set(x *watch, to scopes) {
 	more := to.len() - x.has.len()
 	h.watches += more
+	h.filter.byTop[topHash(x.at.path)].Add(int32(more))
 	x.owner.watches += more
 	was, is := x.has&recursive != 0, to&recursive != 0
 	x.has = to
@@ -239,6 +245,9 @@ func (h *Hub) set(x *watch, to scopes) {
 			h.roots.Remove(p.path)
 		} else if is && p.recursive == 1 {
 			h.roots.Set(p.path, p)
+		}
+		if p.path == "/" {
+			h.filter.wholeTree.Store(p.recursive > 0)
 		}
 	}
 }
@@ -284,6 +293,9 @@ func (h *Hub) Below(path string) bool {
 
 // Covers reports whether path has a watch of any scope, or an ancestor with a recursive watch.
 func (h *Hub) Covers(path string) bool {
+	if !h.filter.mayMatch(path) {
+		return false
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.byPath[path] != nil {
