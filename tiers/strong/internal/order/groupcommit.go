@@ -9,6 +9,9 @@ const (
 	// gatherMisses is how many consecutive log entries must be smaller than expected before the
 	// leader lowers the number of transactions that it waits for when batching.
 	gatherMisses = 5
+	// mergeTxns is the number of transactions per commit from which fewer entries matter more than
+	// the latency of one.
+	mergeTxns = 2 * busyTxns
 )
 
 // groupCommit decides how long to delay an entry, while none is in flight, for transactions that
@@ -50,11 +53,17 @@ func (g *groupCommit) arrivedLate(txns int) { g.round += txns }
 func (g *groupCommit) committed(now time.Time) { g.commitLatency = now.Sub(g.lastProposal) }
 
 // wait returns how much longer to delay the next log entry so that more transactions can join it,
-// given how many it has and when the oldest arrived. The total delay never exceeds the commit
-// latency.
+// given how many it has and when the oldest arrived. The delay after the previous commit never
+// exceeds the commit latency.
 func (g *groupCommit) wait(txns int, since, now time.Time) time.Duration {
 	if txns >= g.expected() {
 		return 0
+	}
+	// Under heavy load, wait for the clients of the previous entry even if other transactions have
+	// been waiting since before it committed. The clients would otherwise form two groups that
+	// take turns, which doubles the number of entries.
+	if commit := g.lastProposal.Add(g.commitLatency); g.round >= mergeTxns && commit.After(since) {
+		since = commit
 	}
 	return max(0, min(g.commitLatency, gatherTime)-now.Sub(since))
 }

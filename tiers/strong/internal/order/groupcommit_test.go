@@ -110,8 +110,8 @@ func TestGroupCommit(t *testing.T) {
 	t.Run("waits until the expected transactions have arrived", func(t *testing.T) {
 		var g groupCommit
 		now := time.Unix(1, 0)
-		g.proposed(1000, now)
-		g.committed(now.Add(flightTime))
+		g.proposed(1000, now.Add(-flightTime))
+		g.committed(now)
 		if w := g.wait(1000, now, now); w != 0 {
 			t.Errorf("all expected txns wait %v for more", w)
 		}
@@ -119,4 +119,27 @@ func TestGroupCommit(t *testing.T) {
 			t.Errorf("999 of 1000 txns wait %v, want %v", w, flightTime)
 		}
 	})
+}
+
+func TestHeavyLoadWaitsForPreviousClients(t *testing.T) {
+	for _, test := range []struct {
+		group int // transactions in each of two groups of clients
+		want  time.Duration
+	}{{mergeTxns/2 - 1, 0}, {mergeTxns / 2, flightTime}} {
+		var g groupCommit
+		proposed := time.Unix(1, 0)
+		g.proposed(test.group, proposed)
+		g.arrivedLate(test.group)
+		commit := proposed.Add(flightTime)
+		g.committed(commit)
+		if got := g.wait(test.group, proposed, commit); got != test.want {
+			t.Errorf("a group of %d waits %v after the commit, want %v", test.group, got, test.want)
+		}
+		if got := g.wait(2*test.group, proposed, commit); got != 0 {
+			t.Errorf("both groups of %d wait %v, want 0", test.group, got)
+		}
+		if got := g.wait(test.group, proposed, commit.Add(flightTime)); got != 0 {
+			t.Errorf("a group of %d still waits %v after the limit", test.group, got)
+		}
+	}
 }
