@@ -73,15 +73,19 @@ type segmentFile struct {
 // zeroFillSize is the granularity at which a segment is zero-filled ahead of its writes. The first
 // write to a block also changes file system metadata, which every sync would otherwise have to wait
 // for. PostgreSQL zero-fills its WAL segments for the same reason.
-const zeroFillSize = 64 << 10
+const zeroFillSize = 256 << 10
+
+// maxZeroFilledWrite is the write size from which zero-filling costs more than it saves, because
+// the next write is probably as large.
+const maxZeroFilledWrite = 32 << 10
 
 var zeros [zeroFillSize]byte
 
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	if end := at + int64(len(b)); end > f.cleared {
 		cleared := min(f.size, (end/zeroFillSize+1)*zeroFillSize)
-		if len(b) >= zeroFillSize/2 {
-			cleared = end // the next write is probably as large, and would need new blocks anyway
+		if len(b) >= maxZeroFilledWrite {
+			cleared = end
 		}
 		if cleared > end {
 			if _, err := f.WritableFile.WriteAt(zeros[:cleared-end], end); err != nil {
