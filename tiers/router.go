@@ -188,7 +188,8 @@ func (r *Router) Follow(ctx context.Context, q Query, after *Pending) *Pending {
 	if len(at.mounts(q.Path)) == 0 {
 		return r.order.follow(ctx, t, q, after, nil)
 	}
-	return r.order.follow(ctx, t, q, after, func(v *View) { at.addMounts(&q, v) })
+	captured := q // keeps q itself on the stack
+	return r.order.follow(ctx, t, q, after, func(v *View) { at.addMounts(&captured, v) })
 }
 
 // AddWatch sets a watch in the tier that serves path. A recursive watch is also set in the tiers

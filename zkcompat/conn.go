@@ -174,7 +174,9 @@ const (
 // keep returns b, or a copy of b if it is part of a read buffer that will be reused.
 func (c *conn) keep(b []byte) []byte {
 	if c.borrowed && b != nil {
-		return append([]byte{}, b...)
+		kept := make([]byte, len(b))
+		copy(kept, b)
+		return kept
 	}
 	return b
 }

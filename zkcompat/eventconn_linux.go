@@ -378,8 +378,10 @@ func (e *eventConn) requests(b []byte, wait bool) (rest []byte, waits bool, err 
 		} else if err := c.srv.memory.awaitCapacity(c, n); err != nil {
 			return nil, false, err
 		}
-		if err := c.unservable(); err != nil {
-			return nil, false, err
+		if wait || !heard { // requests that arrived together share one check
+			if err := c.unservable(); err != nil {
+				return nil, false, err
+			}
 		}
 		if ok, err := c.passRateLimits(b[4:n], wait); !ok || err != nil {
 			return b, err == nil, err

@@ -9,7 +9,7 @@ import (
 const (
 	// Buffers and batches that have grown beyond these capacities are discarded instead of being
 	// pooled for reuse.
-	keptBytes, keptItems = 64 << 10, 256
+	keptBytes, keptItems = 192 << 10, 1024
 	// maxBatches is how many batches a writer sends on one connection before it serves other
 	// connections.
 	maxBatches = 4
