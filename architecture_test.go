@@ -150,11 +150,11 @@ var (
 			foreign: []string{"github.com/gopacket/gopacket"},
 		},
 		{
-			folder: "traffic/advice", own: []string{"traffic!"},
+			folder: "traffic/advice", own: []string{"traffic!", "traffic/internal/batch"},
 			foreign: []string{"github.com/hashicorp/golang-lru/v2"},
 		},
 		{
-			folder: "traffic/book", own: []string{"traffic!"},
+			folder: "traffic/book", own: []string{"traffic!", "traffic/internal/batch"},
 			foreign: []string{
 				"github.com/DataDog/sketches-go", "github.com/apache/datasketches-go", "github.com/cespare/xxhash/v2",
 			},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/internal/batch"
 )
 
 const (
@@ -28,6 +29,8 @@ type Live struct {
 	partly  atomic.Int64 // Unix time in nanoseconds when sampling was last active, or 0
 	mu      sync.Mutex
 	adviser *Adviser // guarded by mu
+	// pending holds the requests that adviser has not seen yet. It is guarded by mu.
+	pending batch.Buffer[traffic.Request]
 }
 
 // Beside returns a [Live] that analyzes requests for inefficient access patterns, and also passes
@@ -45,6 +48,13 @@ func (l *Live) Record(r *traffic.Request) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.pending.Add(*r, len(r.Path)+len(r.Identity)+len(r.Tag)) {
+		l.pending.Flush(l.analyze)
+	}
+}
+
+// analyze passes r to the adviser. The caller must hold l.mu.
+func (l *Live) analyze(r *traffic.Request) {
 	if r.Whole {
 		l.adviser.Add(r)
 	} else {
@@ -57,6 +67,7 @@ func (l *Live) RecordLeft(x *traffic.Left) {
 	l.Sink.RecordLeft(x)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.pending.Flush(l.analyze)
 	l.adviser.Left(x)
 }
 
@@ -65,6 +76,7 @@ func (l *Live) RecordLeft(x *traffic.Left) {
 func (l *Live) Findings(last time.Duration, most int) []Finding {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.pending.Flush(l.analyze)
 	if at := l.partly.Load(); at != 0 {
 		l.adviser.partly = time.Unix(0, at)
 	}

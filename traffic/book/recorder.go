@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/internal/batch"
 )
 
 const (
@@ -36,6 +37,15 @@ type Recorder struct {
 	mu     sync.Mutex // guards the fields below
 	levels []level    // ordered from the finest and most recent to the coarsest
 	all    map[*Follower]struct{}
+	// pending holds the samples that levels does not include yet.
+	pending batch.Buffer[sample]
+}
+
+// sample is a sampled request or watch event. The other of the two is zero.
+type sample struct {
+	at      time.Time // when it was recorded
+	request traffic.Request
+	event   traffic.Event
 }
 
 // level stores request statistics at one time resolution, as a ring of equal intervals. Intervals
@@ -97,7 +107,7 @@ func (r *Recorder) Record(x *traffic.Request) {
 		return
 	}
 	r.totals.add(x)
-	r.book(r.noteSample()).Add(x)
+	r.enqueue(sample{at: r.noteSample(), request: *x}, len(x.Path)+len(x.Identity)+len(x.Tag))
 }
 
 // RecordEvent counts a sampled watch event.
@@ -107,7 +117,23 @@ func (r *Recorder) RecordEvent(e *traffic.Event) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.book(r.noteSample()).AddEvent(e)
+	r.enqueue(sample{at: r.noteSample(), event: *e}, len(e.Path))
+}
+
+// enqueue buffers a sample whose strings have the given length. The caller must hold mu.
+func (r *Recorder) enqueue(s sample, bytes int) {
+	if r.pending.Add(s, bytes) {
+		r.pending.Flush(r.count)
+	}
+}
+
+// count adds s to the statistics. The caller must hold mu.
+func (r *Recorder) count(s *sample) {
+	if b := r.book(s.at); s.request.For != 0 {
+		b.Add(&s.request)
+	} else {
+		b.AddEvent(&s.event)
+	}
 }
 
 // RecordLeft implements traffic.Sink. It does nothing, because a Recorder does not count
@@ -175,6 +201,7 @@ func (r *Recorder) expireSlices(now time.Time) {
 func (r *Recorder) Report(last time.Duration, rows int) *Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.pending.Flush(r.count)
 	now, all := time.Now(), New()
 	r.expireSlices(now)
 	for i := range r.levels {
