@@ -7,7 +7,9 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // Wrap returns a connection that behaves like c, but uses this package's Read and Write. It returns
@@ -21,17 +23,26 @@ func Wrap(c net.Conn) net.Conn {
 	if err != nil {
 		return c
 	}
-	return &conn{tcp, raw}
+	return &conn{TCPConn: tcp, raw: raw, opened: time.Now()}
 }
+
+// busyInterval is the time between reads below which a connection uses ordinary reads. The monitor
+// thread then stays awake, which costs little at that rate and shortens the time to wake a thread.
+const busyInterval = 250 * time.Microsecond
 
 type conn struct {
 	*net.TCPConn
-	raw syscall.RawConn
+	raw      syscall.RawConn
+	opened   time.Time
+	lastRead atomic.Int64 // when the last read began, as a Duration since opened
 }
 
 func (c *conn) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
+	}
+	if now := int64(time.Since(c.opened)); now-c.lastRead.Swap(now) < int64(busyInterval) {
+		return c.TCPConn.Read(p)
 	}
 	var n int
 	var failed error
