@@ -53,7 +53,9 @@ type plan struct {
 	length time.Duration // of each measurement; the warm-up is half as long
 }
 
+// Both plans have enough quiet clients to reduce the noisy client to the minimum share of requests
+// in flight, which the target assumes.
 var (
 	full  = plan{quiet: 100, rate: 500, rounds: 3, length: 3 * time.Second}
-	quick = plan{quiet: 10, rate: 200, rounds: 1, length: 200 * time.Millisecond}
+	quick = plan{quiet: 40, rate: 200, rounds: 1, length: 200 * time.Millisecond}
 )
