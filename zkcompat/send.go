@@ -118,7 +118,9 @@ func (q *sender) finishInBackground(rest [][]byte) {
 	}
 	c := q.conn
 	c.srv.work.Go(func() {
-		q := c.srv.writers.sender(c)
+		// A pooled sender's buffers would stay pinned, and uncharged, while the client stalls.
+		q := newSender().(*sender)
+		q.conn = c
 		defer q.recycle()
 		q.writeBlocking(rest)
 	})

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Wrap returns a connection that behaves like c, but uses this package's Read and Write. It returns
-// c itself unless that is a TCP connection.
+// Wrap returns a connection that behaves like c, but uses this package's Write and, unless the
+// connection is busy, its Read. It returns c itself unless that is a TCP connection.
 func Wrap(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {

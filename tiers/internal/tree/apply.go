@@ -42,7 +42,7 @@ func (t *Tree) apply(
 		r, err = a.fail(failed, err)
 	}
 	r.Write = from.write(n)
-	t.writes.recordOutcome(t.at, from, n, txn, &r, failed, err)
+	t.writes.outcomes.add(newOutcome(t.at, from, n, txn, &r, failed, err), t.snapshotting.Load())
 	return r, err
 }
 

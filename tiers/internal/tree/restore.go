@@ -279,6 +279,6 @@ func (l *loader) outcome(r *reader) (ok bool) {
 	}
 	o.code, o.op = outcomeCode(code), uint16(op)
 	base := window.base
-	window.add(o)
+	window.add(o, false)
 	return window.base == base // fail if the snapshot has more outcomes than the window holds
 }

@@ -97,7 +97,7 @@ func TestSessionOpsInOneTxn(t *testing.T) {
 		t.Errorf("%+v %v", s, status)
 	}
 	fails := mk("/none/x", 0)
-	before, told := snapshotOf(t, d.Tree), d.writes.outcomes.view()
+	before, told := snapshotOf(t, d.Tree), d.writes.outcomes.clone()
 	for _, ops := range [][]tiers.Op{
 		{{Kind: tiers.OpOpenSession, Timeout: time.Hour}, mk("/e3", tiers.Ephemeral), fails},
 		{mk("/e3", tiers.Ephemeral), {Kind: tiers.OpCloseSession}, opening},

@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"bytes"
 	"fmt"
 	"reflect"
 	"strings"
@@ -10,38 +11,39 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestChunkReuseKeepsViewsIntact(t *testing.T) {
+func TestChunkReuseKeepsSnapshotsIntact(t *testing.T) {
 	const window = outcomesKept + outcomeChunk
-	var w outcomes
-	var last uint64
-	add := func(n int) {
-		for range n {
-			last++
-			w.add(outcome{number: last})
-		}
+	tree := New()
+	origin := Origin{tree.Register("member", [16]byte{1}), 1}
+	txns := make([]tiers.Txn, window)
+	for i := range txns {
+		txns[i].Ops = []tiers.Op{{Kind: tiers.OpSetData, Path: "/", Version: tiers.AnyVersion}}
 	}
-	check := func(name string, v *outcomes, newest uint64) {
-		t.Helper()
-		v.each(func(o *outcome) bool {
-			if o.number != newest {
-				t.Fatalf("%s has outcome %d in place of %d", name, o.number, newest)
-			}
-			newest--
-			return true
-		})
-		if newest != v.base {
-			t.Errorf("%s ends after outcome %d, want %d", name, newest, v.base)
-		}
+	next := uint64(1)
+	replaceWindow := func() {
+		tree.ApplyBatch(1, &Batch{Origin: origin, First: next, Txns: txns})
+		next += window
 	}
-	for _, before := range []int{10, window, 3*outcomeChunk + 1} {
-		add(before)
-		view, newest := w.view(), last
-		add(2 * window)
-		check("the view", &view, newest)
-		check("the window", &w, last)
+	replaceWindow()
+	want := snapshotOf(t, tree)
+	s, err := tree.Snapshot()
+	if err != nil {
+		t.Fatal(err)
 	}
-	if n := testing.AllocsPerRun(1, func() { add(window) }); n != 0 {
-		t.Errorf("a full window without views allocates %v times, want 0", n)
+	replaceWindow()
+	var got bytes.Buffer
+	if _, err := s.WriteTo(&got); err != nil || !bytes.Equal(got.Bytes(), want) {
+		t.Errorf("later transactions changed the snapshot; error %v", err)
+	}
+	s.Release()
+	oldest := tree.writes.outcomes.oldest()
+	replaceWindow()
+	if tree.writes.outcomes.oldest() != oldest {
+		t.Error("the chunks were not reused after the snapshot's release")
+	}
+	id := origin.write(next - outcomesKept)
+	if o := tree.Outcome(id); o.Fate != tiers.FateApplied || o.Zxid != tiers.Zxid(id.Number) {
+		t.Errorf("the outcome of %v in a reused chunk is %+v", id, o)
 	}
 }
 

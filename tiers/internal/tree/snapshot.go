@@ -101,7 +101,7 @@ func (t *Tree) Snapshot() (*Snapshot, error) {
 	s := &Snapshot{
 		t: t, zxid: t.zxid, level: t.level,
 		znodes: t.znodes, sessions: t.sessions.live, ended: t.sessions.ended.clone(),
-		outcomes: t.writes.outcomes.view(), seals: maps.Clone(t.writes.seals), pasts: t.pasts.all,
+		outcomes: t.writes.outcomes.clone(), seals: maps.Clone(t.writes.seals), pasts: t.pasts.all,
 	}
 	s.encodeHead(&t.content)
 	t.znodes.begin()

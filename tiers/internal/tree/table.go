@@ -15,8 +15,8 @@ const shards = 256
 // the entry's old value. That is cheap because values are slices or pointers that never change in
 // place. Starting a walk takes constant time.
 //
-// The caller must synchronize access. put, remove, begin and end need exclusive access. get, each
-// and step may run concurrently, but only one step at a time.
+// The caller must synchronize access. put, replace, remove, begin and end need exclusive access.
+// get, locate, each and step may run concurrently, but only one step at a time.
 type table[K cmp.Ordered, V any] struct {
 	// hash selects a key's shard. It is the same on every member, so that equal trees produce
 	// identical snapshots.

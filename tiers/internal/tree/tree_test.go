@@ -55,7 +55,7 @@ func TestFailedMultiLeavesNoTrace(t *testing.T) {
 	d := drive(t)
 	d.must(0, mk("/a", 0))
 	d.must(0, mk("/a/old", 0))
-	before, told := snapshotOf(t, d.Tree), d.writes.outcomes.view()
+	before, told := snapshotOf(t, d.Tree), d.writes.outcomes.clone()
 	r, err := d.do(0,
 		mk("/a/s-", tiers.PersistentSequential),
 		tiers.Op{Kind: tiers.OpDelete, Path: "/a/old", Version: tiers.AnyVersion},

@@ -38,9 +38,6 @@ type outcomes struct {
 	chunks [][]outcome // all but the last have outcomeChunk elements
 	base   uint64      // number of outcomes evicted from the window
 	whole  bool        // the eviction count is exact since the tree was created
-	// shared is the number of leading chunks that another window may refer to, and that must
-	// therefore not be reused after their eviction.
-	shared int
 }
 
 // outcomeCode is an index into outcomeErrors. The codes are stored in snapshots and must not
@@ -68,10 +65,11 @@ func codeOf(err error) outcomeCode {
 	return outcomeCode(len(outcomeErrors) - 1)
 }
 
-func (w *outcomes) add(o outcome) {
+// add appends o to the window. pinned must be true while a clone of w is in use.
+func (w *outcomes) add(o outcome, pinned bool) {
 	last := len(w.chunks) - 1
 	if last < 0 || len(w.chunks[last]) == outcomeChunk {
-		next := w.nextChunk()
+		next := w.nextChunk(pinned)
 		w.chunks = append(w.chunks, next)
 		last = len(w.chunks) - 1
 	}
@@ -79,8 +77,8 @@ func (w *outcomes) add(o outcome) {
 }
 
 // nextChunk returns an empty chunk. If the window is full, it first evicts the oldest chunk, and
-// reuses that if possible.
-func (w *outcomes) nextChunk() []outcome {
+// reuses that unless it is pinned.
+func (w *outcomes) nextChunk(pinned bool) []outcome {
 	if len(w.chunks) == 0 {
 		return make([]outcome, 0, firstOutcomes)
 	}
@@ -88,25 +86,17 @@ func (w *outcomes) nextChunk() []outcome {
 		evicted := w.chunks[0]
 		w.chunks = slices.Delete(w.chunks, 0, 1)
 		w.base += outcomeChunk
-		if w.shared == 0 {
+		if !pinned {
 			return evicted[:0]
 		}
-		w.shared--
 	}
 	return make([]outcome, 0, outcomeChunk)
 }
 
-// clone returns a window that shares the chunks of w. Nothing may be added to w afterwards.
+// clone returns a window that shares the chunks of w. It stays valid only while all additions to w
+// are pinned.
 func (w *outcomes) clone() outcomes {
-	return outcomes{
-		chunks: slices.Clone(w.chunks), base: w.base, whole: w.whole, shared: len(w.chunks),
-	}
-}
-
-// view returns a read-only copy of the window that later additions do not affect.
-func (w *outcomes) view() outcomes {
-	w.shared = len(w.chunks)
-	return w.clone()
+	return outcomes{chunks: slices.Clone(w.chunks), base: w.base, whole: w.whole}
 }
 
 // oldest returns the oldest retained outcome, or nil if the window is empty.

@@ -75,7 +75,7 @@ func newWrites() writes {
 	}
 }
 
-// clone returns a copy that later transactions do not affect.
+// clone returns a copy that replaces w, to which no further transaction may be applied.
 func (w *writes) clone() writes {
 	return writes{
 		origins:  maps.Clone(w.origins),
@@ -164,11 +164,10 @@ func (w *writes) last(from Origin) (last uint64, state startState) {
 	return 0, startForgotten
 }
 
-// recordOutcome adds the result of a member's transaction number n to the recent outcomes. If err
-// is not nil, it also records the index of the op that failed.
-func (w *writes) recordOutcome(
+// newOutcome describes the result of a transaction. failed is the index of the op that caused err.
+func newOutcome(
 	at int64, from Origin, n uint64, txn *tiers.Txn, r *tiers.Receipt, failed int, err error,
-) {
+) outcome {
 	o := outcome{
 		origin: from, number: n, session: txn.Session, request: txn.Request,
 		zxid: r.Zxid, at: at, code: codeOf(err),
@@ -186,7 +185,7 @@ func (w *writes) recordOutcome(
 			}
 		}
 	}
-	w.outcomes.add(o)
+	return o
 }
 
 // outcome implements Tree.Outcome.
