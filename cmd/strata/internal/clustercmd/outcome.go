@@ -157,7 +157,7 @@ func outcomeText(o *admin.Outcome) string {
 		return text
 	case "forgotten":
 		return "forgotten: the write may be older than the retained outcomes; if it was sent " +
-			"recently, pass --within"
+			"recently, pass --within or shorten it"
 	}
 	return o.Fate + ": the write has not been applied yet; omit --look for a final result"
 }
