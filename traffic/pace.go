@@ -11,6 +11,9 @@ import (
 // targetSampleRate is the approximate number of requests per second that a Pace samples.
 const targetSampleRate = 1000
 
+// idleTimeout without an adjustment means that no request was sampled for at least a second.
+const idleTimeout = 2 * time.Second
+
 // Pace is an adaptive sampler that keeps the cost of traffic analysis roughly constant. It samples
 // every request at low rates, and a random fraction at high rates. The zero value is ready to use,
 // and its methods may be called concurrently.
@@ -20,6 +23,8 @@ type Pace struct {
 	mu       sync.Mutex
 	added    int       // requests sampled since the last adjustment; guarded by mu
 	adjusted time.Time // time of the last adjustment; guarded by mu
+	// idle calls reset if there is no adjustment for idleTimeout. It is guarded by mu.
+	idle *time.Timer
 }
 
 // Every returns the sampling interval: one in this many requests is sampled. It is a power of 2.
@@ -32,27 +37,19 @@ func (p *Pace) Next() int {
 	if n <= 1 {
 		return 1
 	}
-	dice := rand.Uint32()
-	if dice&(n-1) == 0 {
+	if rand.Uint32()&(n-1) == 0 {
 		return int(n)
-	}
-	if dice>>28 == 0 { // reading the clock for every request would be too slow
-		p.resetIfIdle(time.Now())
 	}
 	return 0
 }
 
-// resetIfIdle resumes sampling every request after the request rate has dropped sharply. Otherwise
-// the interval would not adapt until the next request happened to be sampled.
-func (p *Pace) resetIfIdle(now time.Time) {
-	if !p.mu.TryLock() {
-		return // another goroutine is updating the interval
-	}
+// reset resumes sampling every request after the request rate has dropped sharply. Otherwise the
+// interval would not adapt until the next request happened to be sampled.
+func (p *Pace) reset() {
+	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now.Sub(p.adjusted) > 2*time.Second { // nothing was sampled for at least a second
-		p.every.Store(1)
-		p.added, p.adjusted = 0, now
-	}
+	p.every.Store(1)
+	p.added, p.adjusted = 0, time.Now()
 }
 
 // Chose records that a request was sampled. About once per second it adapts the sampling rate to
@@ -68,5 +65,12 @@ func (p *Pace) Chose(now time.Time) bool {
 	rate := float64(p.added) * float64(p.Every()) / max(passed.Seconds(), 0.01)
 	p.every.Store(1 << bits.Len(uint(min(rate/targetSampleRate, 1<<20))))
 	p.added, p.adjusted = 0, now
+	switch {
+	case p.Every() == 1:
+	case p.idle == nil:
+		p.idle = time.AfterFunc(idleTimeout, p.reset)
+	default:
+		p.idle.Reset(idleTimeout)
+	}
 	return true
 }
