@@ -24,6 +24,9 @@ type Method struct {
 	Handle  Handler
 	Ordered bool
 	Idle    bool
+	// Quick, if not nil, is tried first on the connection's reader goroutine, and must not block.
+	// If ok is false, the call goes to Handle.
+	Quick func(body []byte) (reply []byte, ok bool)
 }
 
 // Server serves RPCs until it is closed.
@@ -118,6 +121,12 @@ func (s *Server) serve(c net.Conn) {
 		send := out.send
 		if f.call == oneWayCall {
 			send = func(frame) bool { return true }
+		}
+		if m.Quick != nil {
+			if body, ok := m.Quick(f.body); ok {
+				send(frame{call: f.call, method: replyOK, body: body})
+				continue
+			}
 		}
 		switch {
 		case !ok:

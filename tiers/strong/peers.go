@@ -10,8 +10,10 @@ import (
 // methods returns the handlers for the RPCs that this member serves to other members.
 func (t *Tier) methods() map[byte]peernet.Method {
 	methods := map[byte]peernet.Method{
-		methodForward:        {Ordered: true, Idle: true, Handle: ackHandler(t.proposer.handle)},
-		methodReadIndex:      {Handle: blockingHandler(t.readIndex.serve)},
+		methodForward: {Ordered: true, Idle: true, Handle: ackHandler(t.proposer.handle)},
+		methodReadIndex: {
+			Handle: blockingHandler(t.readIndex.serve), Quick: t.readIndex.confirmByRequest,
+		},
 		methodTerm:           {Ordered: true, Handle: replyHandler(t.handleTerm)},
 		methodHeartbeats:     {Ordered: true, Handle: replyHandler(t.heartbeats.handle)},
 		methodLastSeen:       {Handle: replyHandler(t.expiry.handleLastSeen)},
@@ -27,6 +29,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		methodStage:          {Handle: blockingHandler(t.restores.handle)},
 		methodTrace:          {Handle: ackHandler(t.traces.handle)},
 	}
+	// confirmByRequest needs no guard, because only an admitted member can be the leader.
 	for id, m := range methods {
 		m.Handle = t.self.admission.guard(m.Handle)
 		methods[id] = m

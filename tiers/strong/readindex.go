@@ -70,17 +70,18 @@ func (x *readIndex) requestBody() []byte {
 	return append(binary.BigEndian.AppendUint64(b, x.raft.CurrentTerm()), x.cfg.Name...)
 }
 
-// confirmByRequest returns the commit index if the leader and the requesting follower are in the
-// same term and form a quorum by themselves. If ok is false, a full ReadIndex round is needed.
-func (x *readIndex) confirmByRequest(body []byte) (index uint64, ok bool) {
+// confirmByRequest responds to a follower's request (see requestBody) with the commit index, if the
+// leader and that follower are in the same term and form a quorum by themselves. It does not block.
+// If ok is false, a full ReadIndex round is needed.
+func (x *readIndex) confirmByRequest(body []byte) (reply []byte, ok bool) {
 	// Check the term before reading the commit index. An index from before the term-start entry
 	// might not cover all earlier terms.
-	if len(body) <= 8 || x.leaderTerm() != binary.BigEndian.Uint64(body) {
-		return 0, false
+	if term := x.leaderTerm(); term == 0 || len(body) <= 8 || term != binary.BigEndian.Uint64(body) {
+		return nil, false
 	}
-	index = x.raft.CommitIndex()
+	reply = binary.BigEndian.AppendUint64(nil, x.raft.CommitIndex())
 	voters, self := x.voters()
-	return index, self && len(voters) <= 2 && slices.Contains(voters, string(body[8:]))
+	return reply, self && len(voters) <= 2 && slices.Contains(voters, string(body[8:]))
 }
 
 // confirm runs the leader's side of a ReadIndex round: it records the commit index and then
@@ -106,14 +107,11 @@ func (x *readIndex) pollTerms(ctx context.Context, moved <-chan struct{}, term u
 	})
 }
 
-// serve handles a follower's ReadIndex request (see requestBody). If the request needs a quorum
-// check, it shares the leader's next round.
-func (x *readIndex) serve(ctx context.Context, body []byte) ([]byte, error) {
+// serve handles a follower's ReadIndex request that confirmByRequest could not answer. The request
+// shares the leader's next round.
+func (x *readIndex) serve(ctx context.Context, _ []byte) ([]byte, error) {
 	if x.leaderTerm() == 0 {
 		return nil, errNoLeader
-	}
-	if index, ok := x.confirmByRequest(body); ok {
-		return binary.BigEndian.AppendUint64(nil, index), nil
 	}
 	type outcome struct {
 		index uint64
