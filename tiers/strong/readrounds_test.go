@@ -31,9 +31,9 @@ func TestFollowerVouches(t *testing.T) {
 		body := func(term uint64, name string) []byte {
 			return append(binary.BigEndian.AppendUint64(nil, term), name...)
 		}
-		if index, ok := leader.tier.readIndex.confirmByRequest(follower.tier.readIndex.requestBody()); !ok ||
-			index != leader.tier.raft.CommitIndex() {
-			t.Errorf("the leader and a voter of its term: %d, %v", index, ok)
+		reply, ok := leader.tier.readIndex.confirmByRequest(follower.tier.readIndex.requestBody())
+		if !ok || binary.BigEndian.Uint64(reply) != leader.tier.raft.CommitIndex() {
+			t.Errorf("the leader and a voter of its term: %d, %v", reply, ok)
 		}
 		for what, b := range map[string][]byte{
 			"an older member, which asks without": nil, "the term alone": body(term, ""),
