@@ -29,13 +29,18 @@ type Live struct {
 	partly  atomic.Int64 // Unix time in nanoseconds when sampling was last active, or 0
 	mu      sync.Mutex
 	adviser *Adviser // guarded by mu
-	// pending holds the requests that adviser has not seen yet. It is guarded by mu.
-	pending batch.Buffer[traffic.Request]
+	// pending holds the requests that adviser has not seen yet. It is guarded by mu, and is a
+	// pointer so that Live stays comparable.
+	pending *batch.Buffer[traffic.Request]
 }
 
 // Beside returns a [Live] that analyzes requests for inefficient access patterns, and also passes
 // them on to the sink s.
-func Beside(s traffic.Sink) *Live { return &Live{Sink: s, adviser: newAdviser(liveCapacity)} }
+func Beside(s traffic.Sink) *Live {
+	return &Live{
+		Sink: s, adviser: newAdviser(liveCapacity), pending: new(batch.Buffer[traffic.Request]),
+	}
+}
 
 // Record implements traffic.Sink.
 func (l *Live) Record(r *traffic.Request) {
