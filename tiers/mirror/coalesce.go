@@ -72,14 +72,17 @@ func (c *Copy) mayHide(path string) bool {
 
 // noteWanted records that path was requested while c, a cache of a whole route, was loading. If the
 // route turns out to be too large, path is then cached by itself.
-func (c *Copy) noteWanted(path string) {
+func (t *Tier) noteWanted(c *Copy, path string) {
 	if !c.coalesced || c.isReady() {
 		return
 	}
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	if len(c.wanted) < maxCopies {
 		c.wanted = append(c.wanted, path)
+	}
+	c.mu.Unlock()
+	if c.ctx.Err() != nil { // c was dropped, and handleEviction may have run already
+		t.use(path)
 	}
 }
 

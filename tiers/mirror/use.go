@@ -84,7 +84,7 @@ func (t *Tier) use(path string) *Copy {
 // cached on the first miss, because the process may need it after a restart.
 func (t *Tier) recordMiss(path string, watches bool) {
 	if c := t.mirror.Find(path); c != nil {
-		c.noteWanted(path)
+		t.noteWanted(c, path)
 		return
 	}
 	tops := t.candidateRoots(path)
@@ -105,7 +105,7 @@ func (t *Tier) recordMiss(path string, watches bool) {
 		}
 	}
 	if c := t.use(path); c != nil {
-		c.noteWanted(path)
+		t.noteWanted(c, path)
 	}
 }
 

@@ -1,0 +1,27 @@
+package mirror
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// A read can find the cache of a whole route just before that is dropped for being too large.
+func TestPathIsCachedWhenRouteIsDroppedConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		contract := memtier.Full
+		contract.Tier, contract.Linearizable = "readonly", false
+		tree := memtier.New(memtier.Options{Contract: contract})
+		defer tree.Close()
+		tier := Over(&far{Tier: tree, tree: tree}, Options{})
+		defer tier.Close()
+		route := newCopy(tier.mirror, "/")
+		route.coalesced = true
+		tier.mirror.refuse(route)
+		tier.noteWanted(route, "/a")
+		if tier.mirror.Find("/a") == nil {
+			t.Error("the path is not cached")
+		}
+	})
+}
