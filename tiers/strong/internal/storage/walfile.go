@@ -95,12 +95,48 @@ func (w *walFile) openWAL(found logScan) (raft.LogStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.current = &segments{next}
+	w.current = &segments{WAL: next}
 	return w.current, nil
 }
 
 // segments wraps a raft-wal log. Writes and DeleteRange must not be called concurrently.
-type segments struct{ *wal.WAL }
+type segments struct {
+	*wal.WAL
+
+	// closing is read-locked during reads, because raft-wal panics if it is closed during one. Raft
+	// reads the log for its metrics on a goroutine that its shutdown does not wait for.
+	closing sync.RWMutex
+	closed  bool // guarded by closing
+}
+
+func (s *segments) FirstIndex() (uint64, error) { return s.readIndex(s.WAL.FirstIndex) }
+func (s *segments) LastIndex() (uint64, error)  { return s.readIndex(s.WAL.LastIndex) }
+
+func (s *segments) readIndex(read func() (uint64, error)) (uint64, error) {
+	s.closing.RLock()
+	defer s.closing.RUnlock()
+	if s.closed {
+		return 0, wal.ErrClosed
+	}
+	return read()
+}
+
+func (s *segments) GetLog(index uint64, to *raft.Log) error {
+	s.closing.RLock()
+	defer s.closing.RUnlock()
+	if s.closed {
+		return wal.ErrClosed
+	}
+	return s.WAL.GetLog(index, to)
+}
+
+// Close waits for the reads in progress, and then closes the log.
+func (s *segments) Close() error {
+	s.closing.Lock()
+	s.closed = true
+	s.closing.Unlock()
+	return s.WAL.Close()
+}
 
 // awaitRotation waits until raft-wal has finished creating the next segment, which it does in the
 // background after a write fills the current one. raft-wal has no API for this, but it waits for
