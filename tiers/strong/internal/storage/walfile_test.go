@@ -2,7 +2,7 @@ package storage
 
 import (
 	"errors"
-	"sync"
+	"runtime"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -10,38 +10,33 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 )
 
-func TestCloseDuringReads(t *testing.T) {
-	for range 50 {
-		inner, err := wal.Open(t.TempDir(), wal.WithSegmentSize(4096),
-			wal.WithLogger(hclog.NewNullLogger()))
-		if err != nil {
-			t.Fatal(err)
+func TestCloseWaitsForReads(t *testing.T) {
+	inner, err := wal.Open(t.TempDir(), wal.WithSegmentSize(4096),
+		wal.WithLogger(hclog.NewNullLogger()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := &segments{WAL: inner}
+	if err := log.StoreLog(&raft.Log{Index: 1}); err != nil {
+		t.Fatal(err)
+	}
+	closed := make(chan error, 1)
+	first, err := log.readIndex(func() (uint64, error) {
+		go func() { closed <- log.Close() }()
+		for len(closed) == 0 && log.closing.TryRLock() { // until Close blocks or returns
+			log.closing.RUnlock()
+			runtime.Gosched()
 		}
-		log := &segments{WAL: inner}
-		if err := log.StoreLog(&raft.Log{Index: 1}); err != nil {
-			t.Fatal(err)
+		return inner.FirstIndex()
+	})
+	if err := errors.Join(err, <-closed); err != nil || first != 1 {
+		t.Errorf("a read during Close returned %d, %v; want 1", first, err)
+	}
+	_, firstErr := log.FirstIndex()
+	_, lastErr := log.LastIndex()
+	for _, err := range []error{firstErr, lastErr, log.GetLog(1, new(raft.Log))} {
+		if !errors.Is(err, wal.ErrClosed) {
+			t.Errorf("a read after Close returned %v, want %v", err, wal.ErrClosed)
 		}
-		var started, readers sync.WaitGroup
-		for _, read := range []func() error{
-			func() error { _, err := log.FirstIndex(); return err },
-			func() error { _, err := log.LastIndex(); return err },
-			func() error { return log.GetLog(1, new(raft.Log)) },
-		} {
-			started.Add(1)
-			readers.Go(func() {
-				err := read()
-				for started.Done(); err == nil; {
-					err = read()
-				}
-				if !errors.Is(err, wal.ErrClosed) {
-					t.Errorf("a read returned %v, want %v", err, wal.ErrClosed)
-				}
-			})
-		}
-		started.Wait()
-		if err := log.Close(); err != nil {
-			t.Error(err)
-		}
-		readers.Wait()
 	}
 }
