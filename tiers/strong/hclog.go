@@ -2,13 +2,13 @@ package strong
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log" //nolint:depguard // hclog's interface names it
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -86,10 +86,10 @@ func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 }
 
 // isLocalClose reports whether arg is the error of a connection that this member has closed, as it
-// does during every shutdown.
+// does during every shutdown. It compares text, because Raft's msgpack codec does not wrap errors.
 func isLocalClose(arg any) bool {
 	err, ok := arg.(error)
-	return ok && errors.Is(err, net.ErrClosed)
+	return ok && strings.HasSuffix(err.Error(), net.ErrClosed.Error())
 }
 
 func (h *hcLog) prefix() string {
