@@ -41,7 +41,8 @@ func parse(name string, text []byte) (*source, error) {
 	return f, nil
 }
 
-// sources parses the Go files below root, as the go command sees them: no vendor, testdata, or hidden folders.
+// sources parses the Go files below root. Like the go command, it skips vendor, testdata and hidden
+// directories.
 func sources(root fs.FS) ([]*source, error) {
 	var files []*source
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
@@ -72,113 +73,93 @@ func sources(root fs.FS) ([]*source, error) {
 	return files, err
 }
 
-// allows tells whether the rule lets a package import that folder of this module.
-func (r *rule) allows(dir string) bool {
-	return slices.ContainsFunc(r.own, func(o string) bool {
-		if alone, ok := strings.CutSuffix(o, "!"); ok {
-			return dir == alone
-		}
-		return in(dir, o)
+// in reports whether name matches any of the patterns. A pattern matches a path and everything
+// below it. With the suffix "!", it matches only that path.
+func in(name string, patterns ...string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		return pattern == name+"!" || pattern == name || strings.HasPrefix(name, pattern+"/")
 	})
 }
 
-// serverInternals are shared by package server and the CLI, and so sit above coord and admin.
-var serverInternals = []string{"internal/authfile", "internal/httpapi", "internal/routespec"}
+// layerOf returns the layer of the package in dir, or the zero layer if there is none.
+func layerOf(dir string) (found layer) {
+	longest := 0
+	for _, l := range layers {
+		for _, pattern := range l.packages {
+			if in(dir, pattern) && len(pattern) > longest {
+				found, longest = l, len(pattern)
+			}
+		}
+	}
+	return found
+}
 
-// check tells what is wrong with f.
+// check returns the architecture violations in f.
 func check(f *source) (violations []string) {
-	bad := func(format string, args ...any) {
+	report := func(format string, args ...any) {
 		violations = append(violations, f.name+": "+fmt.Sprintf(format, args...))
 	}
-	if name := strings.TrimSuffix(f.pkg, "_test"); name == "types" || name == "common" || name == "util" || name == "utils" {
-		bad("a package named %s says nothing about what is in it", f.pkg)
+	if in(strings.TrimSuffix(f.pkg, "_test"), "types", "common", "util", "utils") {
+		report("the package name %s does not describe its contents", f.pkg)
 	}
-	switch i := slices.IndexFunc(rules, func(r rule) bool { return in(f.dir, r.folder) }); {
-	case i >= 0:
-		for _, p := range f.imports {
-			if why := rules[i].refuses(f, p); why != "" {
-				bad("imports %s: %s", p, why)
-			}
-		}
-	case f.dir != ".":
-		bad("has no rule: add its permitted imports to architecture_test.go")
+	if f.dir != "." && layerOf(f.dir).name == "" {
+		report("belongs to no layer: add its package to architecture_test.go")
 	}
-	if !f.test && !in(f.dir, "internal/wire") && slices.Contains(f.imports, "github.com/vmihailenco/msgpack/v5") {
-		bad("imports msgpack, which refuses the records of other releases: use internal/wire")
-	}
-	// What tests import is free, but for the walls that hold for everybody.
 	for _, p := range f.imports {
-		dir, own := strings.CutPrefix(p, module+"/")
-		switch {
-		case !own:
-		case in(f.dir, allTiers...) && in(dir, allTiers...) && !in(dir, tierOf(f.dir)):
-			bad("imports %s: tiers never import each other", p)
-		case in(dir, "internal/zkdata", "internal/cutover") && !in(f.dir, programs...):
-			bad("imports %s: only the strata command links the migration tools", p)
-		case in(f.dir, serverInternals...) && !in(dir, programs...):
-		case in(f.dir, "internal", "tiers", "session") && in(dir, "coord", "zkcompat", "admin"),
-			in(f.dir, "traffic") && in(dir, "zkcompat"):
-			bad("imports %s: it is the other way round", p)
-		case in(dir, programs...) && !in(f.dir, programs...):
-			bad("imports %s: nothing imports programs", p)
+		if reason := checkImport(f, p); reason != "" {
+			report("imports %s: %s", p, reason)
 		}
-	}
-	if in(f.dir, "tiers/eventual/crdt") && !f.test {
-		for _, p := range f.imports {
-			if in(p, "net", "os", "io", "context", "syscall", "math/rand", "crypto/rand", "log") {
-				bad("imports %s: the mergeable map has no clock, no I/O and no chance", p)
-			}
-		}
-		f.calls(func(at token.Position, call string) {
-			switch call {
-			case "time.Now", "time.Since", "time.Until", "time.After", "time.AfterFunc", "time.NewTimer", "time.NewTicker", "time.Tick", "time.Sleep":
-				bad("line %d: calls %s: the mergeable map has no clock", at.Line, call)
-			}
-		})
 	}
 	if !f.test && !in(f.dir, programs...) {
 		f.calls(func(at token.Position, call string) {
 			switch call {
-			case "panic", "os.Exit", "log.Fatal", "log.Fatalf", "log.Fatalln", "log.Panic", "log.Panicf", "log.Panicln":
-				bad("line %d: calls %s: library code returns an error", at.Line, call)
+			case "panic", "os.Exit", "log.Fatal", "log.Fatalf", "log.Fatalln", "log.Panic",
+				"log.Panicf", "log.Panicln":
+				report("line %d: calls %s: library code returns an error", at.Line, call)
+			case "time.Now", "time.Since", "time.Until", "time.After", "time.AfterFunc",
+				"time.NewTimer", "time.NewTicker", "time.Tick", "time.Sleep":
+				if in(f.dir, "tiers/eventual/crdt") {
+					report("line %d: calls %s: the CRDT must be deterministic", at.Line, call)
+				}
 			}
 		})
 	}
 	return append(violations, checkMechanisms(f)...)
 }
 
-// tierOf is the tier that the folder belongs to.
-func tierOf(dir string) string {
-	return allTiers[slices.IndexFunc(allTiers, func(t string) bool { return in(dir, t) })]
-}
-
-// refuses says why the package of f may not import p; empty: it may.
-func (r *rule) refuses(f *source, p string) string {
-	if f.test && !r.tests {
-		return ""
-	}
-	if dir, own := strings.CutPrefix(p, module+"/"); own {
-		if r.allows(dir) || allowsMechanism(f.dir, dir) {
-			return ""
+// checkImport returns the reason why f must not import the package p, or "" if it may.
+func checkImport(f *source, p string) string {
+	dir, own := strings.CutPrefix(p, module+"/")
+	if !own {
+		switch {
+		case f.test:
+		case in(p, "github.com/vmihailenco/msgpack") && !in(f.dir, "internal/wire"):
+			return "msgpack rejects the records of other releases: use internal/wire"
+		case in(f.dir, "tiers/eventual/crdt") &&
+			in(p, "net", "os", "io", "context", "syscall", "math/rand", "crypto/rand", "log"):
+			return "the CRDT must be deterministic"
 		}
-		return fmt.Sprintf("%s may import %s of this module", r.folder, orNothing(r.own))
-	}
-	if first, _, _ := strings.Cut(p, "/"); !strings.Contains(first, ".") || r.foreign == nil || in(p, r.foreign...) {
 		return ""
 	}
-	return fmt.Sprintf("%s may import %s besides the standard library", r.folder, orNothing(r.foreign))
-}
-
-func orNothing(names []string) string {
-	if len(names) == 0 {
-		return "nothing"
+	builtIn := []string{"tiers/strong", "tiers/readonly", "tiers/eventual"}
+	sameTier := func(tier string) bool { return in(f.dir, tier) && in(dir, tier) }
+	from, to := layerOf(f.dir), layerOf(dir)
+	switch {
+	case in(f.dir, builtIn...) && in(dir, builtIn...) && !slices.ContainsFunc(builtIn, sameTier):
+		return "the built-in tiers never import each other"
+	case in(f.dir, "examples") && slices.Contains(strings.Split(dir, "/"), "internal"):
+		return "examples use only public packages"
+	case in(dir, programs...) && !in(f.dir, programs...):
+		return "libraries must not import programs"
+	case !f.test && from.name != to.name && !slices.Contains(from.uses, to.name):
+		return fmt.Sprintf("layer %s must not import layer %s", from.name, to.name)
 	}
-	return strings.ReplaceAll(strings.Join(names, ", "), "!", "")
+	return ""
 }
 
-// calls tells the calls of plain functions and of functions of packages, as written without renaming: "panic", "os.Exit".
+// calls reports each call of an unqualified or imported function, such as "panic" or "os.Exit".
 func (f *source) calls(found func(at token.Position, call string)) {
-	// A renamed import is called by its own name.
+	// A renamed import is reported under its package name.
 	names := make(map[string]string)
 	for i, spec := range f.syntax.Imports {
 		name := path.Base(f.imports[i])
@@ -203,4 +184,19 @@ func (f *source) calls(found func(at token.Position, call string)) {
 		}
 		return true
 	})
+}
+
+// receiver returns the type name in a method's receiver expression.
+func receiver(of ast.Expr) string {
+	switch x := of.(type) {
+	case *ast.StarExpr:
+		return receiver(x.X)
+	case *ast.IndexExpr:
+		return receiver(x.X)
+	case *ast.IndexListExpr:
+		return receiver(x.X)
+	case *ast.Ident:
+		return x.Name
+	}
+	return ""
 }

@@ -4,26 +4,8 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
-	"slices"
 	"testing"
 )
-
-// allowsMechanism reports whether dir is a shared mechanism that the package in importer may use
-// without listing it in its import rule.
-func allowsMechanism(importer, dir string) bool {
-	// Examples must compile outside this module, and the other packages are self-contained.
-	if importer == "tiers" || in(importer, "examples", "tiers/eventual/crdt", "zkcompat/jute") {
-		return false
-	}
-	switch dir {
-	case "internal/align", "internal/atomicfile", "internal/notify", "internal/retry":
-		return true
-	case "internal/httpjson":
-		return in(importer, "admin", "cmd", "server", "coord/config/confighttp",
-			"coord/discovery/discoveryhttp")
-	}
-	return false
-}
 
 // A mechanism has one implementation. Outside the listed files and directories, production code
 // must not contain the construct that marks a handwritten copy.
@@ -54,14 +36,13 @@ var mechanisms = []mechanism{
 	},
 }
 
-// checkMechanisms returns the handwritten copies of shared mechanisms in f. An exception that ends
-// in "!" does not cover subdirectories.
+// checkMechanisms returns the handwritten copies of shared mechanisms in f.
 func checkMechanisms(f *source) (violations []string) {
 	if f.test || in(f.dir, "examples", "e2e", "bench") {
 		return nil
 	}
 	for _, m := range mechanisms {
-		if !in(f.name, m.exceptions...) && !slices.Contains(m.exceptions, f.dir+"!") {
+		if !in(f.name, m.exceptions...) {
 			m.find(f, func(at token.Position) {
 				violations = append(violations, fmt.Sprintf("%s: %s", at, m.remedy))
 			})
