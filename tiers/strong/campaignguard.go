@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
@@ -34,7 +35,7 @@ type campaignGuard struct {
 func newCampaignGuard(e *engine, stable raft.StableStore) (*campaignGuard, error) {
 	g := &campaignGuard{StableStore: stable, engine: e}
 	b, err := stable.Get(storage.JoinIndexKey)
-	if err != nil && err.Error() != "not found" { // Raft's stores share no sentinel
+	if err != nil && !disk.IsNotFound(err) {
 		return nil, fmt.Errorf("strong: read the log index at which this member joined, "+
 			"in %s: %w", e.cfg.Dir, err)
 	}
@@ -60,7 +61,7 @@ func (g *campaignGuard) replaying() bool { return g.engine.lastIndex() < g.joinI
 
 // SetUint64 implements raft.StableStore.
 func (g *campaignGuard) SetUint64(key []byte, value uint64) error {
-	if string(key) == storage.LastVoteTermKey {
+	if string(key) == storage.VoteTermKey {
 		<-g.engine.started
 		if g.replaying() && g.engine.raft.State() == raft.Candidate {
 			return errReplaying

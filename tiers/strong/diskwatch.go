@@ -8,7 +8,7 @@ import (
 )
 
 // watchDisk logs when the disk becomes unhealthy and when it recovers. It shuts Raft down if the
-// member's data turns out to be corrupt or unreadable.
+// member halts.
 func (e *engine) watchDisk(ctx context.Context) {
 	tick := align.NewTicker(e.disk.Deadline() / 2)
 	defer tick.Stop()
@@ -19,7 +19,7 @@ func (e *engine) watchDisk(ctx context.Context) {
 			return
 		case <-e.disk.Spoiled():
 			e.log.Error(
-				"stopping Raft: this member cannot read its data", "why", e.disk.Damage(),
+				"stopping Raft: this member cannot continue safely", "why", e.disk.Damage(),
 				"dir", e.cfg.Dir,
 			)
 			if err := e.raft.Shutdown().Error(); err != nil {

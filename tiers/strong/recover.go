@@ -15,7 +15,6 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
-	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
@@ -292,7 +291,7 @@ func writeSingleMemberState(
 func writeState(
 	s *storage.Stores, t *tree.Tree, c raft.Configuration, index, last, term uint64,
 ) error {
-	if err := s.Stable.SetUint64(disk.CurrentTermKey, term); err != nil {
+	if err := s.Stable.SetUint64([]byte(storage.TermKey), term); err != nil {
 		return err
 	}
 	_, nobody := raft.NewInmemTransport("")

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
@@ -57,7 +58,7 @@ const firstIncarnations = 1 << 19
 // backup assign the same member numbers and must not issue the same session IDs.
 func nextIncarnation(stable raft.StableStore) (uint32, error) {
 	b, err := stable.Get(storage.IncarnationKey)
-	if err != nil && err.Error() != "not found" {
+	if err != nil && !disk.IsNotFound(err) {
 		return 0, err
 	}
 	var n uint32
@@ -103,13 +104,31 @@ func (s *Stores) begin(dir string) error {
 	return nil
 }
 
+// recordedIndex returns the applied index that indexRecorder saved, or 0 if there is none.
+func (s *Stores) recordedIndex() uint64 {
+	b, err := s.Stable.Get(storage.ReachKey)
+	if err != nil || len(b) != 8 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(b)
+}
+
+// lastLogTerm returns the term of the last log entry, or 0 if there is no readable one.
+func (s *Stores) lastLogTerm() uint64 {
+	var x raft.Log
+	if last, err := s.Log.LastIndex(); err != nil || last == 0 || s.Log.GetLog(last, &x) != nil {
+		return 0
+	}
+	return x.Term
+}
+
 // checkLogLength returns ErrCorrupt if the log and snapshots end before the applied index that
 // indexRecorder saved. A voter that has lost acknowledged entries could cause the cluster to lose
 // committed writes.
 func (s *Stores) checkLogLength(dir string) error {
-	b, err := s.Stable.Get(storage.ReachKey)
-	if err != nil || len(b) != 8 {
-		return nil // no index has been saved yet
+	reach := s.recordedIndex()
+	if reach == 0 {
+		return nil
 	}
 	last, err := s.Log.LastIndex()
 	if err != nil {
@@ -122,7 +141,7 @@ func (s *Stores) checkLogLength(dir string) error {
 	if len(snapshots) > 0 {
 		last = max(last, snapshots[0].Index)
 	}
-	if reach := binary.BigEndian.Uint64(b); last < reach {
+	if last < reach {
 		return fmt.Errorf("%w: the log in %s ends at entry %d, but previously reached %d: %s",
 			ErrCorrupt, dir, last, reach, corruptRemedy)
 	}

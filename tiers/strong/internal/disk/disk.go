@@ -219,9 +219,19 @@ var errSkipped = errors.New("the disk write timed out while waiting for earlier 
 // members.
 const StartEmpty = "restart it with an empty directory to replicate from the cluster"
 
-// Spoil permanently halts this member because it cannot read or apply a committed entry. The member
-// applies and stores nothing afterwards, so its state can never diverge from the other replicas.
-// The remedy text is appended to the error as advice for the operator.
+// ErrInvariant indicates that Raft attempted a write that its safety rules forbid.
+var ErrInvariant = errors.New("a Raft safety invariant was violated")
+
+// violated halts this member instead of performing a forbidden write, and returns the cause.
+func (d *Disk) violated(format string, args ...any) error {
+	d.Spoil(fmt.Errorf("%w: %s", ErrInvariant, fmt.Sprintf(format, args...)),
+		"keep a copy of its data directory, report this bug, and "+StartEmpty)
+	return d.Damage()
+}
+
+// Spoil permanently halts this member because it cannot continue safely. The member applies no
+// entry and stores no entry, term or vote afterwards. The remedy text is appended to the error as
+// advice for the operator.
 func (d *Disk) Spoil(why error, remedy string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -283,8 +293,7 @@ func (d *Disk) Close() { d.once.Do(func() { close(d.closing) }) }
 // Closing returns a channel that is closed by Close.
 func (d *Disk) Closing() <-chan struct{} { return d.closing }
 
-// Spoiled returns a channel that is closed when the member halts permanently because of corrupt or
-// unreadable data.
+// Spoiled returns a channel that is closed when the member halts permanently.
 func (d *Disk) Spoiled() <-chan struct{} { return d.spoiled }
 
 // Deadline returns how long a small disk write may take before it counts as stalled.

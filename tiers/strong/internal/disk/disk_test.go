@@ -136,24 +136,27 @@ func TestTermThatCannotBeNoted(t *testing.T) {
 		inner := &failingStable{raft.NewInmemStore(), 20}
 		s := Stable{inner, d}
 		begun := time.Now()
-		if err := s.SetUint64(CurrentTermKey, 7); err != nil {
+		if err := s.SetUint64([]byte(storage.TermKey), 7); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := s.GetUint64(CurrentTermKey); err != nil || n != 7 ||
+		if n, err := s.GetUint64([]byte(storage.TermKey)); err != nil || n != 7 ||
 			time.Since(begun) < time.Second {
 			t.Errorf("after %v the term is %d, %v", time.Since(begun), n, err)
 		}
 		inner.fails = 1
-		if err := s.SetUint64([]byte("LastVoteTerm"), 7); err == nil {
+		if err := s.Set([]byte(storage.VoteCandidateKey), []byte("m1")); err == nil {
 			t.Error("a vote that is not noted would be given")
 		}
 		inner.fails = 1 << 30
 		done := make(chan error, 1)
-		go func() { done <- s.SetUint64(CurrentTermKey, 8) }()
+		go func() { done <- s.SetUint64([]byte(storage.TermKey), 8) }()
 		<-time.After(time.Minute)
 		d.Close()
 		if err := <-done; err != nil {
 			t.Errorf("at the end: %v", err)
+		}
+		if !errors.Is(d.Damage(), syscall.ENOSPC) {
+			t.Errorf("Damage() = %v after the term was not stored, want the member halted", d.Damage())
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,6 +35,7 @@ type Log struct {
 	hasStrayEntries bool          // the store may hold entries unknown to Raft; guarded by writing
 	claimed         atomic.Uint64 // the index that Raft may regard as its last entry
 	cache           entryCache    // recently stored entries
+	sizes           logSizes
 
 	mu    sync.RWMutex  // write-locked while inner is replaced
 	inner raft.LogStore // guarded by mu
@@ -49,6 +51,12 @@ type LogConfig struct {
 	Snapshots raft.SnapshotStore
 	Check     func(command []byte) error // verifies the checksum of a command entry
 
+	// Committed returns an index up to which this member knows the log to be committed.
+	Committed func() uint64
+	// Retain returns the first entry that each catching-up follower needs, and the number of log
+	// bytes that compaction may keep for them.
+	Retain func() (needed []uint64, budget uint64)
+
 	Leads      func() bool              // reports whether this member is the Raft leader
 	Ahead      func([]*raft.Log)        // receives entries before the leader stores them
 	Configured func(raft.Configuration) // receives each configuration before Raft uses it
@@ -60,6 +68,9 @@ type LogConfig struct {
 func NewLog(c LogConfig) (*Log, error) {
 	if c.Check == nil {
 		c.Check = func([]byte) error { return nil }
+	}
+	if c.Committed == nil {
+		c.Committed = func() uint64 { return 0 }
 	}
 	if c.Ahead == nil {
 		c.Ahead = func([]*raft.Log) {}
@@ -201,6 +212,9 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 	if len(xs) == 0 {
 		return nil
 	}
+	if err := l.checkReplaceable(xs[0].Index, math.MaxUint64); err != nil {
+		return err
+	}
 	begin := time.Now()
 	if l.c.Leads() {
 		l.c.Ahead(xs)
@@ -227,6 +241,7 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 		last := xs[len(xs)-1].Index
 		l.claimed.Store(last)
 		l.cache.add(xs)
+		l.sizes.add(xs[0].Index, size+entryOverhead*len(xs))
 		l.c.Stored(last)
 	} else {
 		l.cache.reset()
@@ -238,8 +253,45 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 // checked. Not every store accepts that, so the start is raised to 1, the first valid index.
 func (l *Log) DeleteRange(from, to uint64) error {
 	from = max(from, 1)
+	if to = l.compactionLimit(to); to < from {
+		return nil
+	}
+	if err := l.checkReplaceable(from, to); err != nil {
+		return err
+	}
 	l.cache.reset()
-	return l.write(0, false, func(s raft.LogStore) error { return s.DeleteRange(from, to) })
+	err := l.write(0, false, func(s raft.LogStore) error { return s.DeleteRange(from, to) })
+	if first, firstErr := l.FirstIndex(); firstErr == nil {
+		l.sizes.dropBefore(first)
+	}
+	return err
+}
+
+// checkReplaceable halts the member and returns an error if the given range of entries includes a
+// committed one that no snapshot covers.
+func (l *Log) checkReplaceable(from, to uint64) error {
+	last := min(to, l.c.Committed())
+	if last < from {
+		return nil
+	}
+	covered, err := l.snapshotIndex()
+	if err != nil || last <= covered {
+		return err
+	}
+	return l.c.Disk.violated("Raft tried to delete or overwrite the committed log entries %d to %d",
+		max(from, covered+1), last)
+}
+
+// snapshotIndex returns the last index that a snapshot covers, or 0 if there is no snapshot.
+func (l *Log) snapshotIndex() (index uint64, err error) {
+	metas, err := l.c.Snapshots.List()
+	if err != nil {
+		return 0, fmt.Errorf("list the snapshots: %w", err)
+	}
+	for _, m := range metas {
+		index = max(index, m.Index)
+	}
+	return index, nil
 }
 
 // write runs f, which writes size bytes, with exclusive access to the store. It reopens the store
@@ -304,11 +356,11 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	}
 	// The new entries would leave a gap in the log. That is valid only if a snapshot covers the
 	// missing entries; otherwise acknowledged entries have been lost.
-	snapshots, err := l.c.Snapshots.List()
+	covered, err := l.snapshotIndex()
 	if err != nil {
-		return fmt.Errorf("list the snapshots: %w", err)
+		return err
 	}
-	if len(snapshots) == 0 || snapshots[0].Index+1 < first {
+	if covered+1 < first {
 		return fmt.Errorf(
 			"%w: the log ends at entry %d, but the next entry is %d: restart this member "+
 				"with an empty directory to replicate from the cluster",

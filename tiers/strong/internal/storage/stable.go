@@ -23,13 +23,11 @@ var (
 	JoinIndexKey   = []byte("strata/joinindex")   // log index at which the member joined, 8 bytes
 )
 
-// LastVoteTermKey is the first key that Raft writes when it votes.
-const LastVoteTermKey = "LastVoteTerm"
-
 // These are the keys that hashicorp/raft uses in the stable store.
-var (
-	currentTermKey = []byte("CurrentTerm")
-	raftKeys       = [][]byte{currentTermKey, []byte(LastVoteTermKey), []byte("LastVoteCand")}
+const (
+	TermKey          = "CurrentTerm"
+	VoteTermKey      = "LastVoteTerm"
+	VoteCandidateKey = "LastVoteCand"
 )
 
 // stableState holds the values from the stable store that the startup checks need.
@@ -50,14 +48,17 @@ func readStable(path string) (x stableState, err error) {
 			return err
 		}
 		values := make(map[string][]byte)
-		for _, key := range append([][]byte{IncarnationKey, ReachKey, JoinIndexKey}, raftKeys...) {
+		for _, key := range [][]byte{
+			IncarnationKey, ReachKey, JoinIndexKey,
+			[]byte(TermKey), []byte(VoteTermKey), []byte(VoteCandidateKey),
+		} {
 			b, err := s.Get(key)
 			if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 				return errors.Join(err, s.Close())
 			}
 			values[string(key)] = b
 		}
-		x.term = uintOf(values[string(currentTermKey)])
+		x.term = uintOf(values[TermKey])
 		x.incarnation = uint32(uintOf(values[string(IncarnationKey)]))
 		x.reach = uintOf(values[string(ReachKey)])
 		return s.Close()
