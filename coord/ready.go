@@ -21,7 +21,8 @@ func (n *Node) Ready(ctx context.Context) error { return n.backend.ready(ctx) }
 
 // ReadyErr returns the reason why the node is not ready, or nil if it is. A member stays ready
 // after losing its quorum, because it still serves eventual and readonly routes. See also
-// [Node.QuorumErr].
+// [Node.QuorumErr]. A member is not ready while it lags more than five seconds behind a quorum that
+// it can reach.
 func (n *Node) ReadyErr() error { return n.backend.readyErr() }
 
 // DiscoveryErr returns nil if the node serves the paths on the eventual tier, which service
@@ -42,8 +43,9 @@ func (n *Node) DiscoveryErr() error {
 func (n *Node) Alone() bool { return n.backend.alone() }
 
 // ReadOnly reports whether the member lost its quorum more than ten times Config.Heartbeat ago (two
-// seconds by default), which is longer than an election takes. In read-only mode, writes to strong
-// routes fail, and reads that set tiers.Query.Local return the last known state.
+// seconds by default), which is longer than an election takes, or lags more than five seconds
+// behind the quorum. In read-only mode, writes to strong routes fail, and reads that set
+// tiers.Query.Local return the last known state.
 func (n *Node) ReadOnly() bool { return fromMember(n, (*member).readOnly) }
 
 // ReadOnlyChanged returns a channel that is closed the next time that [Node.ReadOnly] changes.
@@ -111,8 +113,8 @@ func (m *member) readyErr() error {
 		return errors.New("waiting for the leader to register this member")
 	}
 	var disk *strong.DiskError
-	if errors.As(m.strong.DiskErr(), &disk) && disk.Hangs > 0 {
-		return disk // the disk is stalled, so writes through this member get no response
+	if err := m.strong.DiskErr(); err != nil && (!errors.As(err, &disk) || disk.Hangs > 0) {
+		return err // the member has halted or its disk is stalled, so writes get no response
 	}
 	if entry, since := strong.ApplyingAt(m.strong); since > maxApplyStall {
 		return fmt.Errorf("the state machine has been stuck on log entry %d for %v: writes "+
@@ -120,6 +122,9 @@ func (m *member) readyErr() error {
 	}
 	if _, known := m.strong.Freshness(); !known {
 		return errors.New("catching up with the cluster")
+	}
+	if err := m.strong.LagErr(); err != nil {
+		return err
 	}
 	if !m.eventual.Complete() {
 		return errors.New("fetching the znodes of eventual routes from the other members")

@@ -43,7 +43,8 @@ type Config struct {
 	// leader. The default is 10 times Heartbeat.
 	MaxHeartbeat time.Duration
 	// Patience is how long a request waits for a leader before it fails with ErrUnavailable. The
-	// default of 5s lets requests wait out an election.
+	// default of 5s lets requests wait out an election. It is also how far a member may fall behind
+	// the quorum before it counts as lagging; see Tier.LagErr.
 	Patience time.Duration
 	// TouchInterval is how often this member sends its batch of session heartbeats to the voters.
 	// The default is 250ms.

@@ -42,7 +42,8 @@
 //	sender, proposer, timeouts              the write path
 //	notifier, rpcFilter                     injecting and filtering Raft RPCs
 //	readIndex, readRounds, placedReads,     the read path
-//	readPlacer, freshness, readOnlyMode
+//	readPlacer, freshness, readOnlyMode,
+//	lagMonitor
 //	heartbeats, expiry, sessionCleaner      session renewal and expiry
 //	snapshotter, indexRecorder,             snapshots and disk space
 //	spaceMonitor

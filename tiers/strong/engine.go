@@ -40,6 +40,7 @@ type engine struct {
 	disk  *disk.Disk
 	lead  *leadership
 	peers *transport.Peers
+	lag   *lagMonitor
 	guard *campaignGuard // set before Raft starts
 
 	removed   atomic.Bool // the member was removed from the cluster; see SetRemoved
@@ -79,6 +80,14 @@ func (e *engine) isReplaceableLeader() bool {
 	}
 	others, _ := e.voters()
 	return len(others) > 0
+}
+
+// currentTerm returns Raft's current term, or 0 before Raft starts.
+func (e *engine) currentTerm() uint64 {
+	if !e.isRunning() {
+		return 0
+	}
+	return e.raft.CurrentTerm()
 }
 
 // commitIndex returns Raft's commit index, or 0 before Raft starts.
@@ -235,6 +244,7 @@ func (e *engine) dialPeer(ctx context.Context, name string) (net.Conn, error) {
 // requests.
 func (e *engine) unavailable() error {
 	voters, self := e.voters()
+	lag := e.lag.err()
 	switch leader := e.epoch().leader; {
 	case e.removed.Load():
 		return fmt.Errorf(
@@ -250,6 +260,8 @@ func (e *engine) unavailable() error {
 			"%w: this member's disk is unhealthy: %w; use another member", tiers.ErrUnavailable,
 			diskTrouble(e.disk),
 		)
+	case lag != nil && leader != "":
+		return fmt.Errorf("%w: %w; use another member", tiers.ErrUnavailable, lag)
 	case leader == "":
 		return fmt.Errorf(
 			"%w: no leader: a majority of the %d voters must be reachable",

@@ -2,6 +2,7 @@ package strong
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log" //nolint:depguard // hclog's interface names it
@@ -13,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
 // hcLog adapts an slog.Logger to the hclog.Logger interface of HashiCorp's libraries.
@@ -78,18 +81,20 @@ func slogLevel(l hclog.Level) slog.Level {
 // Repeated messages are logged at debug level.
 func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	at := slogLevel(level) - 4
-	if at >= slog.LevelInfo && (slices.ContainsFunc(args, isLocalClose) ||
+	if at >= slog.LevelInfo && (slices.ContainsFunc(args, isDeliberate) ||
 		h.dedup.isRepeat(msg, args)) {
 		at = slog.LevelDebug
 	}
 	h.l.Log(context.Background(), at, h.prefix()+msg, args...)
 }
 
-// isLocalClose reports whether arg is the error of a connection that this member has closed, as it
-// does during every shutdown. It compares text, because Raft's msgpack codec does not wrap errors.
-func isLocalClose(arg any) bool {
+// isDeliberate reports whether arg is an error that this member caused on purpose: the end of a
+// pipeline to a lagging follower, or a connection closed during shutdown. It compares the latter by
+// text, because Raft's msgpack codec does not wrap errors.
+func isDeliberate(arg any) bool {
 	err, ok := arg.(error)
-	return ok && strings.HasSuffix(err.Error(), net.ErrClosed.Error())
+	return ok && (errors.Is(err, transport.ErrLagging) ||
+		strings.HasSuffix(err.Error(), net.ErrClosed.Error()))
 }
 
 func (h *hcLog) prefix() string {

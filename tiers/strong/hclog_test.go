@@ -14,8 +14,8 @@ func TestIsLocalClose(t *testing.T) {
 		errors.New("msgpack decode error: " + net.ErrClosed.Error()): true,
 		io.EOF: false,
 	} {
-		if got := isLocalClose(err); got != want {
-			t.Errorf("isLocalClose(%v) = %v, want %v", err, got, want)
+		if got := isDeliberate(err); got != want {
+			t.Errorf("isDeliberate(%v) = %v, want %v", err, got, want)
 		}
 	}
 }

@@ -118,8 +118,12 @@ func (h *heartbeats) run(ctx context.Context) {
 }
 
 // send sends the heartbeats that arrived since the previous batch, and records which sessions were
-// renewed.
+// renewed. A lagging member sends none: its clients receive no events, so their sessions must move
+// or expire instead of holding up a lock queue.
 func (h *heartbeats) send(ctx context.Context) {
+	if h.lag.lagging.Load() {
+		return
+	}
 	origin := h.self.origin()
 	batch := h.times.takeQueued(func(id tiers.SessionID) bool {
 		info, status := h.tree.Session(id)

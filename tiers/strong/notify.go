@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
@@ -26,6 +27,7 @@ type notifier struct {
 	stored    *watermark           // index of the last stored log entry
 	transport *transport.Transport // set before Raft starts
 	wake      notify.Signal
+	lagging   notify.Signal // set when replication to a follower has left entries unsent
 	last      atomic.Pointer[notification]
 
 	mu    sync.Mutex
@@ -33,7 +35,7 @@ type notifier struct {
 }
 
 func newNotifier(e *engine, stored *watermark) *notifier {
-	return &notifier{engine: e, stored: stored, wake: notify.NewSignal()}
+	return &notifier{engine: e, stored: stored, wake: notify.NewSignal(), lagging: notify.NewSignal()}
 }
 
 // notification announces a new commit index to the followers.
@@ -99,6 +101,22 @@ func (n *notifier) run(ctx context.Context) {
 			if name := string(s.ID); name != n.cfg.Name {
 				n.peers.Get(name).Tell(methodCommitted, body)
 			}
+		}
+	}
+}
+
+// wakeReplication appends an empty entry whenever replication to a follower has left entries
+// unsent, until ctx is canceled. On an idle cluster, Raft would continue only after CommitTimeout.
+func (n *notifier) wakeReplication(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.lagging:
+		}
+		// Do not wait for the commit, which may itself depend on the lagging follower.
+		if b, err := encode(&tree.Entry{At: n.cfg.Clock().UnixMilli()}, 0); err == nil {
+			n.raft.Apply(b, n.cfg.Patience)
 		}
 	}
 }

@@ -69,6 +69,7 @@ func Open(cfg Config) (*Tier, error) {
 	t.stop = cancel
 	for _, run := range []func(context.Context){
 		t.lead.drain, t.terms.watch, t.terms.run, t.elections.run, t.notifier.run,
+		t.notifier.wakeReplication,
 		t.self.run, t.self.seekAdmission,
 		t.backlog.Run, t.sender.run, t.proposer.run, t.timeouts.run,
 		t.rounds.run, t.rounds.stayFresh, t.mode.run,
@@ -104,6 +105,9 @@ func makeSessions(t *Tier) {
 
 func makeReads(t *Tier) {
 	t.fresh = new(freshness)
+	t.lag = &lagMonitor{
+		limit: t.cfg.Patience, opened: time.Now(), fresh: t.fresh, applied: &t.applied,
+	}
 	t.placed = &placedReads{tree: t.tree, outbox: t.outbox, fresh: t.fresh}
 	t.mode = newMode(t.engine, t.tree, t.placed, t.heartbeats.sendNow)
 	t.fresh.onAdvance = t.mode.caughtUp
@@ -145,9 +149,14 @@ func makeWrites(t *Tier) {
 // startRaft creates the transport and starts Raft on the tier's stores. If Raft fails to start, it
 // closes the transport.
 func startRaft(t *Tier) (err error) {
+	recorded := t.stores.recordedIndex()
 	t.raftLog, err = disk.NewLog(disk.LogConfig{
 		Disk: t.disk, Store: t.stores.Log, Reopen: t.stores.Reopen, Snapshots: t.stores.Snapshots,
 		Check: t.checkEntry, Leads: t.isLeader, Configured: t.configured,
+		Committed: func() uint64 { return max(recorded, t.commitIndex()) },
+		Retain: func() ([]uint64, uint64) {
+			return t.transport.Needed(), t.snapshotter.retentionBudget()
+		},
 		Ahead: func(xs []*raft.Log) { t.transport.SendAhead(xs) },
 		Stored: func(last uint64) {
 			t.traces.stored(last)
@@ -170,6 +179,9 @@ func startRaft(t *Tier) (err error) {
 		}
 	}()
 	stable := disk.Stable{StableStore: t.stores.Stable, Disk: t.disk}
+	if err := stable.RepairTerm(t.stores.lastLogTerm()); err != nil {
+		return fmt.Errorf("strong: check the Raft term in %s: %w", t.cfg.Dir, err)
+	}
 	if t.guard, err = newCampaignGuard(t.engine, stable); err != nil {
 		return err
 	}
@@ -214,7 +226,8 @@ func connect(t *Tier, rc *raft.Config) {
 		Log: t.raftLog, Gone: disk.IsPlaceholder,
 		Follows: t.replicatesTo, Unfit: t.disk.Unfit,
 		Admits: t.self.admission.admits, Settled: t.rpcFilter.filter,
-		CommitIndex: t.commitIndex, LastIndex: t.lastIndex,
+		Term: t.currentTerm, CommitIndex: t.commitIndex, LastIndex: t.lastIndex,
+		Wake: t.notifier.lagging.Set,
 	})
 	t.elections.transport = t.transport
 	t.notifier.transport = t.transport

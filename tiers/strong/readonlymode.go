@@ -14,12 +14,14 @@ import (
 )
 
 // readOnlyMode tracks whether this member is in read-only mode. The member enters that mode when no
-// ReadIndex round has confirmed a leader with a quorum for Config.ReadOnlyAfter.
-// readRounds.stayFresh starts several rounds per second, on leaders and followers alike.
+// ReadIndex round has confirmed a leader with a quorum for Config.ReadOnlyAfter, or when it lags
+// (see lagMonitor). readRounds.stayFresh starts several rounds per second, on leaders and followers
+// alike.
 //
-// The member leaves the mode once it has applied the index of a successful round. At that point
-// writes can reach a leader, and linearizable reads have no backlog to wait for. The mode only
-// determines which reads may be served without a quorum; it never affects replicated state.
+// The member leaves the mode once it has applied the index of a successful round and does not lag.
+// At that point writes can reach a leader, and linearizable reads have no backlog to wait for. The
+// mode only determines which reads may be served without a quorum; it never affects replicated
+// state.
 type readOnlyMode struct {
 	*engine
 	tree   *tree.Tree
@@ -46,8 +48,9 @@ func newMode(e *engine, t *tree.Tree, p *placedReads, ended func()) *readOnlyMod
 	}
 }
 
-// confirmed records that a ReadIndex round has confirmed a quorum.
-func (m *readOnlyMode) confirmed() {
+// confirmed records that a ReadIndex round has confirmed a quorum and the given commit index.
+func (m *readOnlyMode) confirmed(index uint64) {
+	m.lag.confirmed.Store(index)
 	m.mu.Lock()
 	m.roundConfirmed = true
 	m.mu.Unlock()
@@ -62,11 +65,11 @@ func (m *readOnlyMode) takeConfirmed() bool {
 }
 
 // begin enters read-only mode and reports whether the mode changed. It does nothing if a ReadIndex
-// round has succeeded since the last tick.
+// round has succeeded since the last tick and the member does not lag.
 func (m *readOnlyMode) begin(since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.roundConfirmed || m.readOnly.Load() {
+	if m.roundConfirmed && !m.lag.lagging.Load() || m.readOnly.Load() {
 		return false
 	}
 	m.change(true, since)
@@ -119,10 +122,10 @@ func (s *silenceTimer) tick(now time.Time, heard bool) time.Duration {
 	return s.sum
 }
 
-// run enters read-only mode whenever no quorum has been confirmed for Config.ReadOnlyAfter. It
-// returns when ctx is canceled.
+// run enters read-only mode whenever no quorum has been confirmed for Config.ReadOnlyAfter or the
+// member lags. It returns when ctx is canceled.
 func (m *readOnlyMode) run(ctx context.Context) {
-	s := silenceTimer{every: m.cfg.ReadOnlyAfter / 8, last: time.Now()}
+	s := silenceTimer{every: min(m.cfg.ReadOnlyAfter/8, m.cfg.Patience/10), last: time.Now()}
 	tick := align.NewTicker(s.every)
 	defer tick.Stop()
 	for {
@@ -132,12 +135,17 @@ func (m *readOnlyMode) run(ctx context.Context) {
 		case <-tick.C:
 		}
 		now := time.Now()
-		silent := s.tick(now, m.takeConfirmed() || m.placed.fresh.at.Load() == nil)
-		if silent >= m.cfg.ReadOnlyAfter && m.begin(now.Add(-silent)) {
-			m.log.Warn(
-				"entering read-only mode: cannot reach a quorum", "for",
-				silent.Round(time.Millisecond), "why", m.unavailable(), "zxid", m.tree.Zxid(),
-			)
+		confirmed := m.takeConfirmed()
+		lagging := m.lag.check(confirmed)
+		_, known := m.placed.fresh.age()
+		silent := s.tick(now, confirmed || !known)
+		if known && (lagging || silent >= m.cfg.ReadOnlyAfter) && m.begin(now.Add(-silent)) {
+			msg := "entering read-only mode: cannot reach a quorum"
+			if silent < m.cfg.ReadOnlyAfter {
+				msg = "entering read-only mode: this member is lagging behind the quorum"
+			}
+			m.log.Warn(msg, "for", m.lag.staleness().Round(time.Millisecond),
+				"why", m.unavailable(), "zxid", m.tree.Zxid())
 			m.releaseLocal()
 		}
 	}
@@ -146,7 +154,7 @@ func (m *readOnlyMode) run(ctx context.Context) {
 // caughtUp leaves read-only mode. It is called when this member has applied the index of a
 // ReadIndex round.
 func (m *readOnlyMode) caughtUp() {
-	if m.readOnly.Load() && m.end() {
+	if !m.lag.advanced() && m.readOnly.Load() && m.end() {
 		m.log.Info(
 			"leaving read-only mode: quorum restored and this member has caught up",
 			"zxid", m.tree.Zxid(),

@@ -274,7 +274,7 @@ func (r *readRounds) run(ctx context.Context) {
 // callbacks, and schedules the reads to complete once this member has applied that index. c may be
 // nil.
 func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, begun time.Time) {
-	r.mode.confirmed()
+	r.mode.confirmed(index)
 	if !r.steady.Swap(true) {
 		r.mode.resetLeaderless()
 	}

@@ -40,10 +40,10 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	select {
 	case <-in.started:
 	default:
-		if m, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
-			in.configured(raft.DecodeConfiguration(m.Configuration))
+		if _, ok := rpc.Command.(*raft.InstallSnapshotRequest); !ok {
+			return false
 		}
-		return false
+		<-in.started // imminent: the transport passes a snapshot only once Raft's main loop runs
 	}
 	applied := in.applied.load()
 	switch m := rpc.Command.(type) {

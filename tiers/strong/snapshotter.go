@@ -22,6 +22,8 @@ const (
 	reclaimInterval = time.Second
 	// znodeBytes is the approximate size of a znode in a snapshot, excluding its data.
 	znodeBytes = 128
+	// minRetention is the retention budget in bytes for a small tree.
+	minRetention = 256 << 20
 	// snapshotWait is how often a backup checks whether the current Raft snapshot has finished. The
 	// tree supports only one snapshot at a time.
 	snapshotWait = 50 * time.Millisecond
@@ -81,6 +83,20 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 	if err := s.raft.Snapshot().Error(); err != nil {
 		s.log.Warn("failed to take a snapshot to reclaim space", "dir", s.cfg.Dir, "err", err)
 	}
+}
+
+// retentionBudget returns how many bytes of log the leader may keep for followers that are catching
+// up. A follower whose link is faster than the write rate needs less log than the size of its
+// snapshot, so twice that size suffices. The log never takes the space of the reserve or of the
+// next snapshot.
+func (s *snapshotter) retentionBudget() uint64 {
+	room, stats := s.space.free.Now(), s.tree.Stats()
+	state := stateBytes(stats) + uint64(stats.PastBytes)
+	budget := max(minRetention, 2*state)
+	if room.Reserve == 0 { // free space is not monitored
+		return budget
+	}
+	return min(budget, room.Less(room.Reserve+state).Free)
 }
 
 // stateBytes estimates the size in bytes of a snapshot of the tree.

@@ -150,7 +150,9 @@ func (t *Tier) Wait(ctx context.Context) error {
 	for {
 		moved := t.lead.changed()
 		err := tiers.Sync(ctx, t, "/")
-		if !errors.Is(err, tiers.ErrUnavailable) {
+		if lag := t.lag.err(); err == nil && lag != nil {
+			err = lag
+		} else if !errors.Is(err, tiers.ErrUnavailable) {
 			return err
 		}
 		select {

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"io"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -52,18 +51,8 @@ func (t *Transport) DecodePeer(b []byte) raft.ServerAddress {
 	return raft.ServerAddress(HostPort(raft.ServerAddress(b)))
 }
 
-// InstallSnapshot implements raft.Transport.
-func (t *Transport) InstallSnapshot(
-	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
-	resp *raft.InstallSnapshotResponse, data io.Reader,
-) error {
-	return t.NetworkTransport.InstallSnapshot(id, t.target(id, target), args, resp, data)
-}
-
 // qualifyCandidate makes Raft record a vote under the candidate's name. Otherwise a second
 // candidate that took over the address of the first would be granted the same vote.
-func qualifyCandidate(rpc raft.RPC) {
-	if req, ok := rpc.Command.(*raft.RequestVoteRequest); ok {
-		req.Addr = []byte(Qualify(string(req.ID), string(req.Addr)))
-	}
+func qualifyCandidate(req *raft.RequestVoteRequest) {
+	req.Addr = []byte(Qualify(string(req.ID), string(req.Addr)))
 }

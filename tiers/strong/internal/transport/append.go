@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -9,43 +11,63 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 )
 
-// AppendEntries sends a request in chunks of limited size. On return, args.Entries holds the
-// entries that the follower has acknowledged, so that Raft continues after them.
+var errDeposed = errors.New("this member is no longer the leader of the request's term")
+
+// AppendEntries implements raft.Transport. Raft calls it for heartbeats, and in a loop for a
+// follower that is not up to date. It does not modify args.
+//
+// Raft's requests have few entries and wait for each other. AppendEntries therefore extends a full
+// request with the entries that follow it, and completes Raft's next requests from the follower's
+// acknowledgement without sending them. Large requests are sent in chunks.
 func (t *Transport) AppendEntries(
 	id raft.ServerID,
 	target raft.ServerAddress,
 	args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse,
 ) error {
-	if err := t.check(args.Entries); err != nil {
+	if isHeartbeat(args) { // Raft retries heartbeats itself, after a short delay
+		return t.NetworkTransport.AppendEntries(id, t.target(id, target), args, resp)
+	}
+	if err := t.check(args); err != nil {
 		return err
 	}
-	t.fill(args)
-	all, rest := args.Entries, *args
-	for done := 0; ; {
-		n := chunk(rest.Entries)
-		part, answer := rest, raft.AppendEntriesResponse{}
-		part.Entries = rest.Entries[:n]
-		err := t.deliver(id, target, &part, &answer)
-		if done > 0 && (err != nil || !answer.Success && answer.Term <= args.Term) {
-			args.Entries = all[:done] // Raft will see the failure on its next request
+	req := *args
+	if match, ok := t.followers.match(id, args.Term); ok && len(req.Entries) > 0 {
+		if match >= lastIndex(&req) {
+			*resp = raft.AppendEntriesResponse{Term: args.Term, LastLog: match, Success: true}
 			return nil
 		}
-		*resp = answer
-		done += n
-		if err != nil || !answer.Success || done == len(all) {
+		if match > req.PrevLogEntry {
+			req = restOf(&req, int(match-req.PrevLogEntry))
+		}
+		if len(args.Entries) >= t.c.EntriesAtOnce {
+			req.Entries = t.readAhead(req.Entries)
+			if err := t.check(&req); err != nil {
+				return err
+			}
+		}
+	}
+	for {
+		part, n := req, chunk(req.Entries)
+		part.Entries = req.Entries[:n]
+		*resp = raft.AppendEntriesResponse{}
+		if err := t.deliver(id, target, &part, resp); err != nil || !resp.Success {
+			t.followers.forget(id, args.Term)
 			return err
 		}
-		if !t.c.Follows(id, args.Term) {
-			args.Entries = all[:done]
+		t.followers.acknowledged(id, args.Term, lastIndex(&part))
+		if lastIndex(&part) >= lastIndex(args) {
 			return nil
 		}
-		rest = restOf(&rest, n)
+		if !t.c.Follows(id, args.Term) {
+			return errDeposed
+		}
+		req = restOf(&req, n)
 	}
 }
 
-// deliver sends one AppendEntries request. Unless it is a heartbeat, it is retried for as long as
-// this member is the leader and the target is in the configuration.
+// deliver sends one AppendEntries request, and retries it for as long as this member is the leader
+// and the target is in the configuration.
 //
 // hashicorp/raft's own backoff grows to 10 s and cannot be interrupted. A member that was down for
 // a minute would receive nothing for seconds after it returned, and the cluster would lose its
@@ -56,12 +78,12 @@ func (t *Transport) deliver(
 	args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse,
 ) error {
-	// Raft retries heartbeats itself, on a separate goroutine and with a short delay.
-	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0
 	backoff := retry.Backoff{Min: t.c.Pause / 16, Max: t.c.Pause, Jitter: retry.NoJitter}
 	for {
+		done := t.followers.begin(id, args.Term, args.PrevLogEntry, false)
 		err := t.NetworkTransport.AppendEntries(id, t.target(id, target), args, resp)
-		if err == nil || heartbeat || !t.c.Follows(id, args.Term) {
+		done(err == nil)
+		if err == nil || !t.c.Follows(id, args.Term) {
 			return err
 		}
 		timer := time.NewTimer(backoff.Next())
@@ -74,13 +96,48 @@ func (t *Transport) deliver(
 	}
 }
 
-// check returns an error if any of xs is a placeholder for a missing entry, which must never be
-// sent.
-func (t *Transport) check(xs []*raft.Log) error {
-	for _, x := range xs {
+// InstallSnapshot implements raft.Transport. The log entries that follow the snapshot count as
+// needed from the start of the transfer; see Needed.
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	if t.c.Term() != args.Term {
+		return errDeposed
+	}
+	done := t.followers.begin(id, args.Term, args.LastLogIndex, true)
+	err := t.NetworkTransport.InstallSnapshot(id, t.target(id, target), args, resp, data)
+	ok := err == nil && resp.Success
+	if done(ok); ok {
+		t.followers.acknowledged(id, args.Term, args.LastLogIndex)
+	}
+	return err
+}
+
+// check returns an error if req must not be sent. It must be called after the request's entries
+// were read from the log.
+//
+// Raft's replication goroutines outlive their term. They can read a log that the next leader has
+// partly rewritten, and would then send new entries after an old predecessor. The log changes only
+// after the term does, so an unchanged term proves that the request is consistent.
+func (t *Transport) check(req *raft.AppendEntriesRequest) error {
+	if t.c.Term() != req.Term {
+		return errDeposed
+	}
+	for _, x := range req.Entries {
 		if t.c.Gone(x) {
 			return fmt.Errorf("strong: log entry %d is no longer available", x.Index)
 		}
 	}
 	return nil
+}
+
+// isHeartbeat reports whether req only asserts its sender's leadership.
+func isHeartbeat(req *raft.AppendEntriesRequest) bool {
+	return req.PrevLogEntry == 0 && len(req.Entries) == 0
+}
+
+// lastIndex returns the last log index that a follower matches if it accepts req.
+func lastIndex(req *raft.AppendEntriesRequest) uint64 {
+	return req.PrevLogEntry + uint64(len(req.Entries))
 }

@@ -1,6 +1,10 @@
 package transport
 
-import "github.com/hashicorp/raft"
+import (
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
 
 // hashicorp/raft puts a fixed number of entries in a request regardless of their size, and records
 // no progress until the whole request is acknowledged. On a slow network, a large request could
@@ -11,7 +15,7 @@ const (
 	chunkBytes = 4 << 20
 	// chunkEntries is the maximum number of log entries in a request that is enlarged to help a
 	// lagging follower catch up.
-	chunkEntries = 256
+	chunkEntries = 2048
 	// heldBytes is the approximate limit on log data that a member reads into memory at once, to
 	// send it to a lagging follower or to apply it.
 	heldBytes = 256 << 20
@@ -41,25 +45,20 @@ func restOf(req *raft.AppendEntriesRequest, n int) raft.AppendEntriesRequest {
 	return rest
 }
 
-// fill appends more log entries to a request that has reached Raft's entry limit but is still
-// small, so that a lagging follower catches up faster.
-func (t *Transport) fill(req *raft.AppendEntriesRequest) {
-	n := len(req.Entries)
-	if n < t.c.EntriesAtOnce || t.c.Log == nil {
-		return
-	}
+// readAhead returns a new slice with xs and the log entries that follow it, up to the size of one
+// chunk.
+func (t *Transport) readAhead(xs []*raft.Log) []*raft.Log {
 	size := 0
-	for _, x := range req.Entries {
+	for _, x := range xs {
 		size += len(x.Data)
 	}
-	next, last := req.Entries[n-1].Index+1, t.c.LastIndex()
-	for ; next <= last && n < chunkEntries && size < chunkBytes; next++ {
+	xs = slices.Clone(xs)
+	for last := t.c.LastIndex(); xs[len(xs)-1].Index < last && len(xs) < chunkEntries; {
 		x := new(raft.Log)
-		// An entry from a later term means that this member is no longer the leader.
-		if t.c.Log.GetLog(next, x) != nil || t.c.Gone(x) || x.Term > req.Term {
-			return
+		if size >= chunkBytes || t.c.Log.GetLog(xs[len(xs)-1].Index+1, x) != nil || t.c.Gone(x) {
+			break
 		}
-		req.Entries = append(req.Entries, x)
-		n, size = n+1, size+len(x.Data)
+		xs, size = append(xs, x), size+len(x.Data)
 	}
+	return xs
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -24,9 +25,9 @@ import (
 // response to that decoder.
 type pipeline struct {
 	inner     raft.AppendPipeline
-	commit    func() uint64           // returns the leader's commit index
-	check     func([]*raft.Log) error // rejects entries that must not be sent; may be nil
-	responses chan raft.AppendFuture  // read by Raft's response decoder
+	commit    func() uint64                          // returns the leader's commit index
+	check     func(*raft.AppendEntriesRequest) error // rejects a request; may be nil
+	responses chan raft.AppendFuture                 // read by Raft's response decoder
 	// ahead holds one batch of entries to send before the leader has stored them. Further batches
 	// are dropped while it is full, and Raft sends them normally.
 	ahead  chan []*raft.Log
@@ -81,15 +82,44 @@ func (a *appendFuture) Start() time.Time                      { return a.begun }
 func (a *appendFuture) Request() *raft.AppendEntriesRequest   { return a.req }
 func (a *appendFuture) Response() *raft.AppendEntriesResponse { return a.resp }
 
-// AppendEntriesPipeline opens a pipeline to a follower.
+// maxPipelineLag is the number of unsent entries above which a follower is not served by a pipeline.
+// Raft's pipeline sends only one request per new entry or CommitTimeout, whereas its loop around
+// AppendEntries runs until the follower has caught up.
+const maxPipelineLag = 256
+
+// ErrLagging closes the pipeline to a follower that has fallen behind. It is not a failure.
+var ErrLagging = errors.New("the follower is too far behind for pipelined replication")
+
+// checkPipelined is like check for a request on a pipeline. If the request leaves entries unsent,
+// it also makes sure that Raft continues promptly.
+func (t *Transport) checkPipelined(req *raft.AppendEntriesRequest) error {
+	if err := t.check(req); err != nil || len(req.Entries) < t.c.EntriesAtOnce {
+		return err
+	}
+	last := t.c.LastIndex()
+	if last > lastIndex(req) {
+		t.c.Wake()
+	}
+	if last > lastIndex(req)+maxPipelineLag {
+		return ErrLagging
+	}
+	return nil
+}
+
+// AppendEntriesPipeline opens a pipeline to a follower, unless the follower is still catching up.
 func (t *Transport) AppendEntriesPipeline(
 	id raft.ServerID, target raft.ServerAddress,
 ) (raft.AppendPipeline, error) {
+	term := t.c.Term()
+	if match, ok := t.followers.match(id, term); ok && t.c.LastIndex() > match+uint64(t.c.EntriesAtOnce) {
+		return nil, raft.ErrPipelineReplicationNotSupported
+	}
+	t.followers.forget(id, term)
 	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, t.target(id, target))
 	if err != nil {
 		return nil, err // not wrapped, because Raft compares this error
 	}
-	p := newPipeline(inner, t.c.CommitIndex, t.check)
+	p := newPipeline(inner, t.c.CommitIndex, t.checkPipelined)
 	t.mu.Lock()
 	t.pipelines = append(t.pipelines, p)
 	t.mu.Unlock()
@@ -124,7 +154,7 @@ func (t *Transport) SendAhead(xs []*raft.Log) {
 }
 
 func newPipeline(
-	inner raft.AppendPipeline, commit func() uint64, check func([]*raft.Log) error,
+	inner raft.AppendPipeline, commit func() uint64, check func(*raft.AppendEntriesRequest) error,
 ) *pipeline {
 	return &pipeline{
 		inner: inner, commit: commit, check: check,
@@ -139,7 +169,7 @@ func (p *pipeline) AppendEntries(
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
 	if p.check != nil {
-		if err := p.check(req.Entries); err != nil {
+		if err := p.check(req); err != nil {
 			return nil, err
 		}
 	}

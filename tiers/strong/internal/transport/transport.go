@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -36,7 +35,7 @@ var (
 )
 
 // Config configures a Transport. Its functions are called concurrently, possibly before Raft has
-// started. All except Follows must not block.
+// started. Only Follows and Settled may block, and only until Raft has started.
 type Config struct {
 	Port      *peernet.Port
 	Advertise string // address at which other members reach Port
@@ -65,9 +64,11 @@ type Config struct {
 	// Settled may modify an incoming RPC before Raft receives it. If it returns true, it has
 	// responded to the RPC, and Raft does not receive it.
 	Settled func(raft.RPC) bool
-	// CommitIndex and LastIndex return Raft's commit index and last log index, or 0 before Raft
-	// starts.
-	CommitIndex, LastIndex func() uint64
+	// Term, CommitIndex and LastIndex return Raft's current term, commit index and last log index,
+	// or 0 before Raft starts.
+	Term, CommitIndex, LastIndex func() uint64
+	// Wake asks the leader to append an entry, which makes Raft resume replication.
+	Wake func()
 }
 
 // Transport is a raft.Transport that also lets the member filter incoming RPCs and inject its own.
@@ -75,6 +76,8 @@ type Transport struct {
 	*raft.NetworkTransport
 	c       Config
 	streams *streams
+
+	followers followers
 
 	injected chan raft.RPC
 	merged   chan raft.RPC            // RPCs from all sources, read by Raft
@@ -101,108 +104,14 @@ func New(c Config) *Transport {
 		injected: make(chan raft.RPC), merged: make(chan raft.RPC), offered: notify.NewSignal(),
 		closed: make(chan struct{}),
 	}
+	t.NetworkTransport.SetHeartbeatHandler(t.handleHeartbeat)
 	t.work.Go(t.merge)
 	return t
 }
 
-// Consumer returns the channel on which Raft receives incoming RPCs.
-func (t *Transport) Consumer() <-chan raft.RPC { return t.merged }
-
-// SetHeartbeatHandler sets Raft's fast path for heartbeats, which bypasses the queue of other RPCs.
-// Heartbeats are still rejected unless Config.Admits accepts them.
-func (t *Transport) SetHeartbeatHandler(f func(raft.RPC)) {
-	if f == nil {
-		t.NetworkTransport.SetHeartbeatHandler(nil)
-		return
-	}
-	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if t.c.Admits(rpc) {
-			f(rpc)
-		} else {
-			rpc.Respond(nil, ErrNotAdmitted)
-		}
-	})
-}
-
-// merge filters the RPCs from the network and from local injection, and delivers them to Raft one
-// at a time.
-func (t *Transport) merge() {
-	for {
-		var rpc raft.RPC
-		select {
-		case rpc = <-t.NetworkTransport.Consumer():
-		case rpc = <-t.injected:
-		case <-t.offered:
-			last := t.offer.Swap(nil)
-			if last == nil {
-				continue
-			}
-			rpc = *last
-		case <-t.closed:
-			return
-		}
-		if a, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-			// Limit the commit index to the last entry that this request proves to match, as the
-			// Raft paper requires. hashicorp/raft would commit up to the end of the follower's log,
-			// which may diverge from the leader's beyond that entry.
-			a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
-		}
-		if !t.c.Admits(rpc) {
-			rpc.Respond(nil, ErrNotAdmitted)
-			continue
-		}
-		qualifyCandidate(rpc)
-		if t.c.Settled(rpc) {
-			continue
-		}
-		select {
-		case t.merged <- rpc:
-		case <-t.closed:
-			return
-		}
-	}
-}
-
-// Offer injects an RPC into Raft without blocking. If Raft is busy, a later Offer may replace it.
-func (t *Transport) Offer(rpc raft.RPC) {
-	select {
-	case t.merged <- rpc:
-		return
-	default:
-	}
-	t.offer.Store(&rpc)
-	t.offered.Set()
-}
-
-// Tell injects an RPC into Raft and waits until Raft has processed it. It returns ErrClosed if the
-// transport is closed, or the error of ctx.
-func (t *Transport) Tell(ctx context.Context, command any) error {
-	answered := make(chan raft.RPCResponse, 1)
-	select {
-	case t.injected <- raft.RPC{RespChan: answered, Command: command}:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-t.closed:
-		return ErrClosed
-	}
-	select {
-	case <-answered:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-t.closed:
-		return ErrClosed
-	}
-}
-
-// Skip answers an InstallSnapshot RPC without installing the snapshot. In the background, it reads
-// and discards the snapshot data and then sends the given response.
-func (t *Transport) Skip(rpc raft.RPC, answer any) {
-	t.work.Go(func() {
-		_, err := io.Copy(io.Discard, rpc.Reader)
-		rpc.Respond(answer, err)
-	})
-}
+// Needed returns the first log entry that each follower needs that is receiving a snapshot or
+// catching up from the log. It omits followers that have stopped responding.
+func (t *Transport) Needed() []uint64 { return t.followers.needed(t.c.Term()) }
 
 // RequestVote implements raft.Transport. It fails without sending if Config.Unfit reports that this
 // member must not lead.

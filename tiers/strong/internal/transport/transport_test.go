@@ -25,6 +25,7 @@ func open(t *testing.T, n *simnet.Net, ip string) (trans *Transport, stop func()
 		Unfit:   func() error { return nil },
 		Admits:  func(raft.RPC) bool { return true },
 		Settled: func(raft.RPC) bool { return false },
+		Term:    func() uint64 { return 1 }, LastIndex: func() uint64 { return 0 },
 	})
 	return trans, func() {
 		if err := trans.Close(); err != nil {
@@ -46,7 +47,7 @@ func TestCommitIndexIsThatOfTheMessage(t *testing.T) {
 			{10, 0, 20, 10}, {10, 3, 20, 13}, {10, 3, 12, 12}, {10, 3, 13, 13},
 			{0, 0, 7, 0}, {0, 2, 1, 1},
 		} {
-			a := &raft.AppendEntriesRequest{PrevLogEntry: x.prev, LeaderCommitIndex: x.commit}
+			a := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: x.prev, LeaderCommitIndex: x.commit}
 			for i := range x.entries {
 				a.Entries = append(a.Entries, &raft.Log{Index: x.prev + 1 + i, Term: 1})
 			}

@@ -1,0 +1,77 @@
+package strong
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// lagMonitor decides whether this member is lagging: it reaches a quorum, but does not apply what
+// the quorum commits, for example because its disk is stalled or it is receiving a snapshot.
+//
+// Its clients would stay connected without seeing any change, so a lagging member behaves as if it
+// had no quorum. It enters read-only mode and stops renewing sessions, which makes clients and
+// agents fail over. It also fails readiness. lagMonitor is safe for concurrent use.
+type lagMonitor struct {
+	limit   time.Duration // staleness from which the member lags
+	opened  time.Time     // start of the member, from which staleness counts until it is known
+	fresh   *freshness
+	applied *watermark
+
+	confirmed atomic.Uint64 // commit index of the latest successful ReadIndex round
+	lagging   atomic.Bool   // written under mu
+
+	mu  sync.Mutex
+	due uint64 // value of confirmed at the previous check; guarded by mu
+}
+
+// staleness returns an upper bound on the age of the local tree.
+func (l *lagMonitor) staleness() time.Duration {
+	if age, known := l.fresh.age(); known {
+		return age
+	}
+	return time.Since(l.opened)
+}
+
+// check updates the state and reports whether the member lags. It must be called periodically, with
+// whether a ReadIndex round has succeeded since the previous call. A member starts to lag only if
+// it has had a whole period to apply an index, because every member is stale for a moment after a
+// quorum outage.
+func (l *lagMonitor) check(hasQuorum bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if hasQuorum && l.applied.load() < l.due && l.staleness() > l.limit {
+		l.lagging.Store(true)
+	}
+	l.due = l.confirmed.Load()
+	return l.lagging.Load()
+}
+
+// advanced is called when the staleness has decreased, and reports whether the member still lags.
+// It must catch up to half the limit, so that the state does not flap.
+func (l *lagMonitor) advanced() bool {
+	if !l.lagging.Load() {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.staleness() < l.limit/2 {
+		l.lagging.Store(false)
+	}
+	return l.lagging.Load()
+}
+
+// err describes the lag, or returns nil if the member does not lag.
+func (l *lagMonitor) err() error {
+	if !l.lagging.Load() {
+		return nil
+	}
+	return fmt.Errorf("this member is lagging: it has applied log entry %d of %d, and was last up to date more than %v ago",
+		l.applied.load(), l.confirmed.Load(), l.limit/2)
+}
+
+// LagErr returns an error if this member reaches a quorum, but its tree has fallen more than
+// Config.Patience behind. Until it has caught up, the member is in read-only mode and renews no
+// sessions.
+func (t *Tier) LagErr() error { return t.lag.err() }
