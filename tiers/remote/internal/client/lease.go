@@ -82,7 +82,7 @@ func (l *leaseState) apply(sent time.Time, s protocol.LeaseReport) (verify bool)
 // znodes. Such a member also reports that when it lacks information, so the check uses a read that
 // needs a quorum.
 func (t *sessionTable) verifyReleased(h *heldSession) {
-	sent, p := time.Now(), new(tiers.Pending)
+	sent, p := time.Now(), new(pendingRead)
 	p.Then(func(r tiers.Receipt, err error) {
 		released := err == nil && !slices.ContainsFunc(r.View.Children, t.isReplicated)
 		t.mu.Lock()

@@ -421,7 +421,7 @@ func (c *Client) confirmResent(w *write, r tiers.Receipt, err error) {
 		w.answer.Complete(r, err)
 		return
 	}
-	read := new(tiers.Pending)
+	read := new(pendingRead)
 	c.sendQuery(protocol.KindRead, &tiers.Query{Path: op.Path, Want: tiers.WantData,
 		Caller: w.txn.Caller}, 0,
 		"", read)

@@ -137,6 +137,7 @@ func (t *sessionTable) attach(
 	x := &call{kind: k, record: &q, link: l}
 	id := tiers.SessionID(q.Session) // 0 for a new session
 	t.countAttaching(id, 1)
+	abandoned := false // accessed only by the inbox goroutine
 	x.done = func(body []byte, err error) {
 		defer t.countAttaching(id, -1)
 		var a protocol.AttachResponse
@@ -165,6 +166,9 @@ func (t *sessionTable) attach(
 		}
 		t.add(h)
 		t.applyReport(lease.ID, x.sent, a.Safe)
+		if k == protocol.KindOpen && abandoned {
+			t.Detach(lease) // otherwise it counts against session limits until it expires
+		}
 		ch <- result{lease: lease}
 	}
 	t.c.rpc.start(x)
@@ -187,7 +191,8 @@ func (t *sessionTable) attach(
 			if r.err == nil {
 				t.Detach(r.lease)
 			}
-		default: // no response yet; any session that was opened will time out
+		default:
+			abandoned = true
 		}
 	})
 	return tiers.Lease{}, sessionError(why)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/wire"
@@ -60,15 +61,33 @@ func (c *Client) readOnce(ctx context.Context, q tiers.Query) (tiers.View, error
 	if ctx.Err() != nil {
 		return tiers.View{}, readError(&q, context.Cause(ctx))
 	}
-	p := new(tiers.Pending)
+	p := new(pendingRead)
 	n := c.sendQuery(protocol.KindRead, &q, 0, tiers.TraceOf(ctx), p)
 	select {
 	case <-p.Done():
-		r, err, _ := p.Result()
-		return r.View, err
 	case <-ctx.Done():
+		p.fail(readError(&q, context.Cause(ctx)))
 		c.rpc.cancel(n)
-		return tiers.View{}, readError(&q, context.Cause(ctx))
+		<-p.Done() // waits only if the response is already being processed
+	}
+	r, err, _ := p.Result()
+	return r.View, err
+}
+
+// pendingRead is the result of a read. Either the response or the caller's cancellation claims it,
+// so that a read never reports a cancellation and also adds a watch.
+type pendingRead struct {
+	tiers.Pending
+	claimed atomic.Bool
+}
+
+// claim reports whether the caller is the first to claim the result, and must complete it.
+func (p *pendingRead) claim() bool { return p.claimed.CompareAndSwap(false, true) }
+
+// fail completes the read with err, unless its result has been claimed.
+func (p *pendingRead) fail(err error) {
+	if p.claim() {
+		p.Complete(tiers.Receipt{}, err)
 	}
 }
 
@@ -79,7 +98,7 @@ func readError(q *tiers.Query, err error) error {
 // sendQuery sends q and completes p with the response. If the caller gives the number of an earlier
 // request, the member orders the read after it. It returns the new request's number.
 func (c *Client) sendQuery(
-	k protocol.Kind, q *tiers.Query, after uint64, trace string, p *tiers.Pending,
+	k protocol.Kind, q *tiers.Query, after uint64, trace string, p *pendingRead,
 ) uint64 {
 	record := protocol.EncodeQuery(q)
 	record.After, record.Trace = after, trace
@@ -93,7 +112,8 @@ func (c *Client) sendQuery(
 		a = c.watches.armForRead(q, &record.Watch)
 	}
 	x := &call{
-		kind: k, record: &record, pending: p, relayable: k == protocol.KindRead && q.IsPiece(),
+		kind: k, record: &record, pending: &p.Pending,
+		relayable: k == protocol.KindRead && q.IsPiece(),
 	}
 	x.done = func(body []byte, err error) {
 		var got protocol.Response
@@ -110,7 +130,7 @@ func (c *Client) sendQuery(
 		}
 		if err != nil {
 			c.watches.confirm(a, false, false)
-			p.Complete(tiers.Receipt{}, readError(q, err))
+			p.fail(readError(q, err))
 			return
 		}
 		if x.link == nil { // a relay's response has no zxid and is handled outside the inbox
@@ -123,14 +143,19 @@ func (c *Client) sendQuery(
 		missing := errors.Is(err, tiers.ErrNoNode)
 		err = c.addTransitTime(q, x.sent, &r.View, err)
 		stale := errors.Is(err, tiers.ErrStale)
-		// A read that fails as stale must not add a watch. If it replaced an existing watch, keep
-		// the new one anyway, because the member has already dropped the old one.
-		c.watches.confirm(a, r.View.Armed && (!stale || record.Watch.Replaces != 0), missing)
+		abandoned := !p.claim()
+		if r.View.Armed && (stale || abandoned) {
+			c.watches.rollBack(a, record.Watch.Replaces, missing)
+		} else {
+			c.watches.confirm(a, r.View.Armed, missing)
+		}
 		c.watches.share(a, &r.View.Stat)
 		if stale {
 			r.View = tiers.View{}
 		}
-		p.Complete(r, err)
+		if !abandoned {
+			p.Complete(r, err)
+		}
 	}
 	return c.rpc.start(x)
 }
@@ -154,7 +179,7 @@ func (c *Client) addTransitTime(q *tiers.Query, asked time.Time, v *tiers.View, 
 
 // Follow implements tiers.Tier.
 func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
-	p := new(tiers.Pending)
+	p := new(pendingRead)
 	behind := uint64(0)
 	if after != nil {
 		at := after.Place()
@@ -166,13 +191,18 @@ func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending
 		}
 	}
 	n := c.sendQuery(protocol.KindFollow, &q, behind, tiers.TraceOf(ctx), p)
-	if ctx.Done() != nil {
-		p.EndWith(ctx)
-		if ctx.Err() != nil {
-			c.rpc.cancel(n)
-		}
+	if ctx.Done() == nil {
+		return &p.Pending
 	}
-	return p
+	abandon := func() { p.fail(p.Unknown(context.Cause(ctx))) }
+	if ctx.Err() != nil {
+		abandon()
+		c.rpc.cancel(n)
+	} else {
+		stop := context.AfterFunc(ctx, abandon)
+		p.Then(func(tiers.Receipt, error) { stop() })
+	}
+	return &p.Pending
 }
 
 // Submit implements tiers.Tier.

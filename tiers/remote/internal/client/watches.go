@@ -172,6 +172,29 @@ func (ws *watchTable) confirm(a *watchEntry, ok, missing bool) *protocol.Link {
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+	ws.confirmLocked(a, ok, missing)
+	return ws.link
+}
+
+// rollBack removes a watch that the member set for a read that then failed in the client. If it
+// replaced a watch that the watcher still has, it is kept instead, because the member has already
+// dropped the replaced one. It does nothing for a nil watch.
+func (ws *watchTable) rollBack(a *watchEntry, replaced uint64, missing bool) {
+	if a == nil {
+		return
+	}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	old := a.owner.live[a.watchKey]
+	keep := old != nil && old.number == replaced
+	ws.confirmLocked(a, keep, missing)
+	if !keep {
+		ws.unwatchAtMember(a.number)
+	}
+}
+
+// confirmLocked activates or deletes an unconfirmed watch. The caller must hold ws.mu.
+func (ws *watchTable) confirmLocked(a *watchEntry, ok, missing bool) {
 	a.owner.unconfirmed--
 	a.missing, a.armedAt = missing, a.owner.events
 	_, waits := ws.byNumber[a.number] // otherwise it has already fired
@@ -185,7 +208,6 @@ func (ws *watchTable) confirm(a *watchEntry, ok, missing bool) *protocol.Link {
 		delete(ws.byNumber, a.number)
 	}
 	ws.pruneOwner(a.owner)
-	return ws.link
 }
 
 // pruneOwner deletes o if it has no watches. Callers hold mu.
