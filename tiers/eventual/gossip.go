@@ -58,6 +58,9 @@ type wireMeta struct {
 	User        []byte
 }
 
+// errLeft is returned after Leave, because memberlist cannot rejoin a cluster that it has left.
+var errLeft = errors.New("this member has left the cluster and must restart to rejoin it")
+
 // gossip wraps memberlist and remembers every member that it has reported. gossip is also
 // memberlist's delegate. The delegate methods only record state, because calling memberlist from a
 // delegate deadlocks.
@@ -68,6 +71,11 @@ type gossip struct {
 	changes   atomic.Uint64 // incremented whenever known changes
 	changed   notify.Signal // signals membership changes to callers of Tier.Changed
 	moved     notify.Signal // signals membership changes to followMembers
+
+	// listLock serializes memberlist's UpdateNode, Leave and Shutdown. Leave panics after Shutdown,
+	// UpdateNode can panic after Leave, and concurrent updates can publish outdated metadata. It is
+	// a channel of capacity 1, and is acquired before mu. The delegate methods never acquire it.
+	listLock chan struct{}
 
 	mu    sync.Mutex
 	known map[string]Member // every member seen, including this one; guarded by mu
@@ -87,9 +95,9 @@ type gossip struct {
 func newGossip(t *Tier) (*gossip, error) {
 	g := &gossip{t: t, changed: notify.NewSignal(), moved: notify.NewSignal(),
 		known: make(map[string]Member), departed: make(map[string]uint64),
-		tried: make(map[string]time.Time)}
+		tried: make(map[string]time.Time), listLock: make(chan struct{}, 1)}
 	if err := g.setMeta(t.cfg.Meta); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("eventual: %w", err)
 	}
 	if err := g.load(); err != nil {
 		return nil, err
@@ -133,7 +141,7 @@ func (g *gossip) setMeta(user []byte) error {
 	b, err := wire.Marshal(&wireMeta{Identity: g.t.cfg.Identity,
 		Incarnation: g.t.origin.Incarnation, User: user})
 	if err != nil {
-		return fmt.Errorf("eventual: encode the member's metadata: %w", err)
+		return fmt.Errorf("encode the member's metadata: %w", err)
 	}
 	g.mu.Lock()
 	g.meta = b
@@ -318,13 +326,41 @@ func (g *gossip) reachable() (alive []Member) {
 	return alive
 }
 
+// checkActive returns an error if this member has started to close or to leave the cluster.
+func (g *gossip) checkActive() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.closed:
+		return errClosed
+	case g.leaving:
+		return errLeft
+	}
+	return nil
+}
+
+// publishMeta replaces this member's metadata and waits up to a second for its broadcast.
+func (g *gossip) publishMeta(user []byte) error {
+	g.listLock <- struct{}{}
+	defer func() { <-g.listLock }()
+	if err := g.checkActive(); err != nil {
+		return err
+	}
+	if err := g.setMeta(user); err != nil {
+		return err
+	}
+	return g.list.UpdateNode(time.Second)
+}
+
+// leave broadcasts this member's departure, and waits for the broadcast until the deadline of ctx.
 func (g *gossip) leave(ctx context.Context) error {
 	g.mu.Lock()
 	g.leaving = true
-	closed := g.closed
 	g.mu.Unlock()
-	if closed {
-		return errClosed
+	g.listLock <- struct{}{}
+	defer func() { <-g.listLock }()
+	if err := g.checkActive(); errors.Is(err, errClosed) {
+		return err
 	}
 	timeout := time.Second
 	if d, ok := ctx.Deadline(); ok {
@@ -339,11 +375,14 @@ func (g *gossip) leave(ctx context.Context) error {
 // interrupt aborts any joins that are in progress.
 func (g *gossip) interrupt() { g.transport.closeStreams() }
 
+// close waits for a departure or metadata update that is in flight, and then stops memberlist.
 func (g *gossip) close() error {
 	g.mu.Lock()
 	g.closed = true
 	g.mu.Unlock()
+	g.listLock <- struct{}{}
 	err := g.list.Shutdown()
+	<-g.listLock
 	return errors.Join(err, g.transport.Shutdown(), g.save())
 }
 
@@ -360,16 +399,13 @@ func (t *Tier) Changed() <-chan struct{} { return t.gossip.changed }
 
 // SetMeta replaces the metadata that this member publishes, which is limited to 256 bytes. It waits
 // up to a second for the update to be broadcast, and returns an error if that takes longer. Other
-// members receive the update asynchronously.
+// members receive the update asynchronously. SetMeta fails after Leave or Close.
 func (t *Tier) SetMeta(meta []byte) error {
 	if len(meta) > maxMeta {
 		return fmt.Errorf("eventual: member metadata has %d bytes, but the limit is %d", len(meta),
 			maxMeta)
 	}
-	if err := t.gossip.setMeta(meta); err != nil {
-		return err
-	}
-	if err := t.gossip.list.UpdateNode(time.Second); err != nil {
+	if err := t.gossip.publishMeta(meta); err != nil {
 		return fmt.Errorf("eventual: publish member metadata: %w", err)
 	}
 	return nil

@@ -51,6 +51,9 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 
 // join checks the member at addr with Config.Vet, and then exchanges membership lists with it.
 func (g *gossip) join(ctx context.Context, addr string) error {
+	if err := g.checkActive(); err != nil {
+		return err
+	}
 	if vet := g.t.cfg.Vet; vet != nil {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()

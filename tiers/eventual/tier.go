@@ -130,7 +130,8 @@ func (t *Tier) Leave(ctx context.Context) error {
 	return t.gossip.leave(ctx)
 }
 
-// Close stops the replica and flushes its journal. Subsequent calls return the same result.
+// Close stops the replica and flushes its journal. It waits for the broadcast of a concurrent Leave
+// or SetMeta. Subsequent calls return the same result.
 func (t *Tier) Close() error {
 	t.once.Do(func() {
 		t.stop()
@@ -309,7 +310,7 @@ func (t *Tier) forget(now time.Time) {
 func (t *Tier) tombstoneHorizon() time.Duration { return t.cfg.TombstoneAge / 10 * 9 }
 
 // Join contacts the member at addr and exchanges membership lists with it. It returns when that
-// exchange is complete; records are synchronized afterwards.
+// exchange is complete; records are synchronized afterwards. Join fails after Leave or Close.
 func (t *Tier) Join(addr string) error {
 	if err := t.gossip.join(context.Background(), addr); err != nil {
 		return fmt.Errorf("eventual: join %s: %w", addr, err)

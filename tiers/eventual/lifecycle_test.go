@@ -1,0 +1,135 @@
+package eventual
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// deadlineHook is a context that calls a function whenever its deadline is read.
+type deadlineHook struct {
+	context.Context
+	onDeadline func()
+}
+
+func (c deadlineHook) Deadline() (time.Time, bool) {
+	c.onDeadline()
+	return c.Context.Deadline()
+}
+
+// memberlist panics if Leave is called after Shutdown. The hook starts Close at the last moment
+// before the call, when the timeout is computed.
+func TestCloseDuringLeaveDoesNotPanic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tier := newCluster(t, 2).members[0].tier
+		var closing sync.WaitGroup
+		defer closing.Wait()
+		ctx := deadlineHook{t.Context(), func() {
+			closing.Go(func() {
+				if err := tier.Close(); err != nil {
+					t.Errorf("Close() = %v, want nil", err)
+				}
+			})
+			synctest.Wait()
+		}}
+		if err := tier.gossip.leave(ctx); err != nil && !errors.Is(err, errClosed) {
+			t.Errorf("leave() = %v, want nil or %v", err, errClosed)
+		}
+	})
+}
+
+func TestConcurrentLeaveSetMetaAndCloseReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tier := newCluster(t, 3).members[0].tier
+		var calls sync.WaitGroup
+		for _, call := range []func() error{
+			func() error { return tier.SetMeta([]byte("a")) },
+			func() error { return tier.SetMeta([]byte("b")) },
+			func() error { return tier.Leave(t.Context()) },
+			func() error { return tier.Leave(t.Context()) },
+		} {
+			calls.Go(func() {
+				err := call()
+				if err != nil && !errors.Is(err, errClosed) && !errors.Is(err, errLeft) {
+					t.Errorf("error = %v, want nil, %q or %q", err, errClosed, errLeft)
+				}
+			})
+		}
+		synctest.Wait()
+		if err := tier.Close(); err != nil {
+			t.Errorf("Close() = %v, want nil", err)
+		}
+		calls.Wait()
+	})
+}
+
+func TestSetMetaAndJoinFailAfterLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		tier := c.members[0].tier
+		if err := tier.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		// After 30 seconds, memberlist deletes its own record, which UpdateNode dereferences.
+		<-time.After(time.Minute)
+		if err := tier.Join(c.members[1].tier.Addr()); !errors.Is(err, errLeft) {
+			t.Errorf("Join() = %v, want %v", err, errLeft)
+		}
+		if err := tier.SetMeta([]byte("voter")); !errors.Is(err, errLeft) {
+			t.Errorf("SetMeta() = %v, want %v", err, errLeft)
+		}
+		if err := tier.Leave(t.Context()); err != nil {
+			t.Errorf("second Leave() = %v, want nil", err)
+		}
+	})
+}
+
+func TestGossipCallsFailAfterClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		tier := c.members[0].tier
+		c.stop(c.members[0])
+		for name, err := range map[string]error{
+			"Join":    tier.Join(c.members[1].tier.Addr()),
+			"SetMeta": tier.SetMeta([]byte("voter")),
+			"Leave":   tier.Leave(t.Context()),
+		} {
+			if !errors.Is(err, errClosed) {
+				t.Errorf("%s() = %v, want %v", name, err, errClosed)
+			}
+		}
+	})
+}
+
+// memberlist's incarnation number restarts at 1, and peers ignore announcements with a lower number
+// than the one that they have recorded (hashicorp/memberlist 311).
+func TestRestartedMemberOverridesHigherIncarnation(t *testing.T) {
+	for _, downtime := range []time.Duration{0, 15 * time.Second, 2 * time.Minute} {
+		t.Run(fmt.Sprint("down for ", downtime), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3)
+				m := c.members[0]
+				for i := range 20 { // each update increments the incarnation number
+					if err := m.tier.SetMeta(fmt.Append(nil, "old ", i)); err != nil {
+						t.Fatal(err)
+					}
+				}
+				c.stop(m)
+				<-time.After(downtime)
+				c.tune = append(c.tune, func(cfg *Config) { cfg.Meta = []byte("new") })
+				m.lonely = true // without seeds, the member depends on its peers to reconnect
+				c.start(m)
+				for _, peer := range c.members[1:] {
+					c.until(peer.name+" has the restarted member's metadata", func() bool {
+						got := peer.sees(m.name)
+						return got.State == Alive && string(got.Meta) == "new"
+					})
+				}
+			})
+		})
+	}
+}
