@@ -134,6 +134,7 @@ func (g *gossip) start() (err error) {
 	if g.list, err = memberlist.Create(c); err != nil {
 		return errors.Join(fmt.Errorf("eventual: start gossip: %w", err), g.transport.Shutdown())
 	}
+	g.transport.start()
 	return nil
 }
 

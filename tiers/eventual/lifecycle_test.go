@@ -8,6 +8,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/simnet"
 )
 
 // deadlineHook is a context that calls a function whenever its deadline is read.
@@ -132,4 +135,34 @@ func TestRestartedMemberOverridesHigherIncarnation(t *testing.T) {
 			})
 		})
 	}
+}
+
+// memberlist processes packets before Create has recorded the local member. An announcement from
+// the member's previous run could then replace that record (hashicorp/memberlist 180).
+func TestTransportDeliversNoPacketBeforeStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const addr = "10.0.0.1:7400"
+		port, err := peernet.Open(simnet.New(1).Host("10.0.0.1"), addr, peernet.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer port.Close()
+		tr := newTransport(port, addr)
+		defer func() {
+			if err := tr.Shutdown(); err != nil {
+				t.Errorf("Shutdown() = %v, want nil", err)
+			}
+		}()
+		if _, err := tr.WriteTo([]byte("early"), addr); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(time.Second)
+		if n := len(tr.PacketCh()); n != 0 {
+			t.Fatalf("%d packets were delivered before start, want 0", n)
+		}
+		tr.start()
+		if p := <-tr.PacketCh(); string(p.Buf) != "early" {
+			t.Errorf("packet = %q, want %q", p.Buf, "early")
+		}
+	})
 }

@@ -43,9 +43,15 @@ func newTransport(port *peernet.Port, advertise string) *transport {
 		packetCh: make(chan *memberlist.Packet, 1024), streamCh: make(chan net.Conn), done: make(chan struct{}),
 		blocked: make(map[string]bool)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
+	return t
+}
+
+// start begins to deliver incoming packets and streams. It must be called after memberlist.Create,
+// which listens before it records the local member. An announcement from this member's previous run
+// could otherwise take the place of that record, and memberlist would consider itself dead.
+func (t *transport) start() {
 	t.work.Go(t.readPackets)
 	t.work.Go(t.acceptStreams)
-	return t
 }
 
 // setBlocked blocks or unblocks gossip packets to and from addr.
