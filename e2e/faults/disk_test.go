@@ -47,7 +47,7 @@ func (b *ballast) fill() error {
 		if err := unix.Statfs(b.dir, &s); err != nil {
 			return err
 		}
-		if free := int(s.Bavail)*int(s.Bsize) - b.left; b.left > 0 && free < size {
+		if free := int(s.Bavail)*int(s.Frsize) - b.left; b.left > 0 && free < size {
 			size = max(free, 0)
 		}
 		_, err := f.Write(make([]byte, size))

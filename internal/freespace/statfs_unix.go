@@ -11,5 +11,13 @@ func Of(dir string) (free, total uint64, err error) {
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return 0, 0, err
 	}
-	return uint64(s.Bavail) * uint64(s.Bsize), uint64(s.Blocks) * uint64(s.Bsize), nil //nolint:unconvert // other systems have other types
+	free, total = convertToBytes(&s)
+	return free, total, nil
+}
+
+// convertToBytes converts the block counts in s to bytes.
+func convertToBytes(s *syscall.Statfs_t) (free, total uint64) {
+	// On FreeBSD, Bavail is signed, and is negative while the superuser's reserve is in use.
+	available := uint64(max(s.Bavail, 0)) //nolint:unconvert // the type depends on the system
+	return available * blockSize(s), s.Blocks * blockSize(s)
 }

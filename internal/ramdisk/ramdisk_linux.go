@@ -3,6 +3,7 @@
 package ramdisk
 
 import (
+	"cmp"
 	"os"
 	"syscall"
 )
@@ -25,7 +26,7 @@ func Use() {
 func Dir() string {
 	var s syscall.Statfs_t
 	if os.Getenv("TMPDIR") != "" || syscall.Statfs(folder, &s) != nil ||
-		s.Bavail < enough/uint64(s.Bsize) || s.Flags&noExec != 0 {
+		s.Bavail < enough/uint64(cmp.Or(s.Frsize, s.Bsize)) || s.Flags&noExec != 0 {
 		return ""
 	}
 	probe, err := os.MkdirTemp(folder, "strata")
