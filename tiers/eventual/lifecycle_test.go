@@ -166,3 +166,22 @@ func TestTransportDeliversNoPacketBeforeStart(t *testing.T) {
 		}
 	})
 }
+
+// memberlist's queue can drop a broadcast (hashicorp/memberlist 263 and 324). The periodic exchange
+// of the full member list must deliver the update instead.
+func TestMetadataArrivesWithoutBroadcast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// Without probes, a suspicion cannot cause another announcement.
+		c := newCluster(t, 3, func(cfg *Config) { cfg.ProbeInterval = time.Hour })
+		m := c.members[0]
+		c.net.SetLoss(1)
+		if err := m.tier.SetMeta([]byte("voter")); err != nil {
+			t.Fatal(err)
+		}
+		for _, peer := range c.members[1:] {
+			c.until(peer.name+" has the new metadata", func() bool {
+				return string(peer.sees(m.name).Meta) == "voter"
+			})
+		}
+	})
+}
