@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
@@ -23,6 +24,10 @@ import (
 func Open(cfg Config) (*Tier, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
+	}
+	for _, lib := range buildinfo.UntestedEngines() {
+		cfg.Logger.Warn("Strata was not tested with this version of a library on which its guarantees depend; pin the tested version in go.mod (see docs/dependencies.md)",
+			"module", lib.Path, "version", lib.Version, "tested", lib.Tested)
 	}
 	open := cfg.Stores
 	if open == nil {
