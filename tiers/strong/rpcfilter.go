@@ -29,7 +29,8 @@ type rpcFilter struct {
 // after each failure. filter therefore applies these rules:
 //
 //   - A snapshot whose last entry is already applied or in the log is acknowledged but not
-//     installed, because installing it would discard the entries that follow it.
+//     installed, because installing it would discard the entries that follow it. The exception is
+//     a log that conflicts with the snapshot; see conflicts.
 //   - For a snapshot that will be installed, its configuration is reported first, because it may
 //     contain voters that this member does not know yet.
 //   - An AppendEntries request that starts before the beginning of the log, which Raft would
@@ -55,7 +56,8 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 		if m.Term < in.raft.CurrentTerm() {
 			return false
 		}
-		if m.LastLogIndex > applied && !in.hasEntry(m.LastLogIndex, m.LastLogTerm) {
+		if m.LastLogIndex > applied && !in.hasEntry(m.LastLogIndex, m.LastLogTerm) ||
+			m.LastLogIndex == applied && in.conflicts(m.LastLogIndex, m.LastLogTerm) {
 			in.configured(raft.DecodeConfiguration(m.Configuration))
 			return false
 		}
@@ -106,6 +108,13 @@ func (in *rpcFilter) candidateID(id []byte) []byte {
 func (in *rpcFilter) hasEntry(index, term uint64) bool {
 	var x raft.Log
 	return in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) && x.Term == term
+}
+
+// conflicts reports whether the log contains an entry with this index but another term. An
+// interrupted snapshot installation leaves such a log, and only another installation deletes it.
+func (in *rpcFilter) conflicts(index, term uint64) bool {
+	var x raft.Log
+	return in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) && x.Term != term
 }
 
 // termOf returns the term of the entry at index, if that entry is in the log or is the last entry

@@ -58,6 +58,11 @@ func readStable(path string) (x stableState, err error) {
 			}
 			values[string(key)] = b
 		}
+		for _, key := range []string{TermKey, VoteTermKey} { // raft-boltdb panics on a short value
+			if b := values[key]; b != nil && len(b) != 8 {
+				return errors.Join(fmt.Errorf("%w: %s has %d bytes", ErrCorrupt, key, len(b)), s.Close())
+			}
+		}
 		x.term = uintOf(values[TermKey])
 		x.incarnation = uint32(uintOf(values[string(IncarnationKey)]))
 		x.reach = uintOf(values[string(ReachKey)])

@@ -1,0 +1,83 @@
+package strong
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
+)
+
+// A follower can crash after it has stored the leader's snapshot, but before it has deleted its
+// divergent log. It must still catch up after the restart (hashicorp/raft 697).
+func TestFollowerCatchesUpAfterCrashDuringSnapshotInstall(t *testing.T) {
+	for _, divergent := range []int{3, 40} { // the log ends before or after the snapshot
+		t.Run(fmt.Sprintf("%d divergent entries", divergent), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { crashDuringSnapshotInstall(t, divergent) })
+		})
+	}
+}
+
+func crashDuringSnapshotInstall(t *testing.T, divergent int) {
+	c := tunedCluster(t, 3, func(c *Config) {
+		c.tune = func(rc *raft.Config) { rc.TrailingLogs = 1 }
+	})
+	c.net.SetDelay(time.Millisecond, time.Millisecond) // a retry loop must advance fake time
+	c.form()
+	follower := c.leader("")
+	for _, m := range c.others(follower) {
+		c.net.Partition([]string{follower.ip}, []string{m.ip})
+	}
+	for range divergent {
+		follower.tier.raft.Apply(tree.AppendEntry(nil, &tree.Entry{}), time.Second)
+	}
+	leader := c.leader(follower.name)
+	c.stop(follower)
+	for i := range 10 {
+		leader.do(t, 0, create(fmt.Sprintf("/n%d", i), "", tiers.Persistent))
+	}
+	snapshot := leader.tier.raft.Snapshot()
+	if err := snapshot.Error(); err != nil {
+		t.Fatal(err)
+	}
+	meta, data, err := snapshot.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, encoder := raft.NewInmemTransport("")
+	sink, err := follower.stores.Snapshots.Create(
+		meta.Version, meta.Index, meta.Term, meta.Configuration, meta.ConfigurationIndex, encoder,
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = io.Copy(sink, data)
+	if err := errors.Join(err, sink.Close(), data.Close()); err != nil {
+		t.Fatal(err)
+	}
+
+	// Restart the other members with compacted logs. A request that the leader built before the
+	// compaction would otherwise overwrite the divergent entries.
+	if err := c.others(leader)[0].tier.raft.Snapshot().Error(); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range c.others(follower) {
+		c.stop(m)
+		c.start(m)
+	}
+	leader = c.leader("")
+	c.net.Heal()
+	c.start(follower)
+	leader.do(t, 0, create("/after", "", tiers.Persistent))
+	want := leader.tier.raft.AppliedIndex()
+	<-time.After(15 * time.Second)
+	if got := follower.tier.raft.AppliedIndex(); got < want {
+		t.Errorf("the follower's applied index is %d, want at least %d", got, want)
+	}
+}
