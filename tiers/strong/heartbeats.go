@@ -118,10 +118,9 @@ func (h *heartbeats) run(ctx context.Context) {
 }
 
 // send sends the heartbeats that arrived since the previous batch, and records which sessions were
-// renewed. A lagging member sends none: its clients receive no events, so their sessions must move
-// or expire instead of holding up a lock queue.
+// renewed.
 func (h *heartbeats) send(ctx context.Context) {
-	if h.lag.lagging.Load() {
+	if h.lag.abandonsSessions() {
 		return
 	}
 	origin := h.self.origin()

@@ -11,8 +11,9 @@ import (
 // the quorum commits, for example because its disk is stalled or it is receiving a snapshot.
 //
 // Its clients would stay connected without seeing any change, so a lagging member behaves as if it
-// had no quorum. It enters read-only mode and stops renewing sessions, which makes clients and
-// agents fail over. It also fails readiness. lagMonitor is safe for concurrent use.
+// had no quorum. It enters read-only mode, which makes clients and agents fail over, and fails
+// readiness. If the lag persists, it also stops renewing sessions. lagMonitor is safe for concurrent
+// use.
 type lagMonitor struct {
 	limit   time.Duration // staleness from which the member lags
 	opened  time.Time     // start of the member, from which staleness counts until it is known
@@ -62,6 +63,14 @@ func (l *lagMonitor) advanced() bool {
 	return l.lagging.Load()
 }
 
+// abandonsSessions reports whether the member lags so far that it must stop renewing its sessions.
+// Clients that cannot fail over receive no events, and would otherwise block a lock queue
+// indefinitely. The threshold is higher than that of read-only mode, so that a disk that is only
+// slow expires no session.
+func (l *lagMonitor) abandonsSessions() bool {
+	return l.lagging.Load() && l.staleness() > 3*l.limit
+}
+
 // err describes the lag, or returns nil if the member does not lag.
 func (l *lagMonitor) err() error {
 	if !l.lagging.Load() {
@@ -72,6 +81,6 @@ func (l *lagMonitor) err() error {
 }
 
 // LagErr returns an error if this member reaches a quorum, but its tree has fallen more than
-// Config.Patience behind. Until it has caught up, the member is in read-only mode and renews no
-// sessions.
+// Config.Patience behind. Until it has caught up, the member is in read-only mode. At three
+// times that lag, it stops renewing sessions.
 func (t *Tier) LagErr() error { return t.lag.err() }

@@ -1,0 +1,42 @@
+package coord
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/internal/polltest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestLaggingMemberIsNotReady(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		c := layLifeCluster(t, 1, 3, dir, nil)
+		c.begin()
+		defer c.close()
+		slow, other := c.members[0].now(), c.members[1].now()
+		if slow.Status().Leader == slow.Name() {
+			slow, other = other, slow
+		}
+		resume := make(chan struct{})
+		hangStateMachine(t, slow.Tier(), resume)
+		if _, err := tiers.Do(t.Context(), other.Tier(), tiers.Txn{Ops: []tiers.Op{create("/a", tiers.Persistent)}}); err != nil {
+			t.Fatal(err)
+		}
+		polltest.Until(t, "read-only mode", 10*time.Millisecond, 6*time.Second, slow.ReadOnly)
+		if slow.ReadyErr() == nil {
+			t.Error("ReadyErr() = nil, want an error")
+		}
+		if !slow.Alone() {
+			t.Error("Alone() = false, want true, so that agents fail over")
+		}
+		if err := other.QuorumErr(); err != nil {
+			t.Errorf("QuorumErr() = %v at a healthy member", err)
+		}
+		close(resume)
+		polltest.Until(t, "recovery", 10*time.Millisecond, time.Second, func() bool {
+			return slow.QuorumErr() == nil
+		})
+	})
+}

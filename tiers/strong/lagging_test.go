@@ -1,0 +1,258 @@
+package strong
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// withoutSnapshots keeps the whole log, so that followers catch up from it.
+func withoutSnapshots(c *Config) {
+	c.tune = func(rc *raft.Config) { rc.SnapshotThreshold, rc.TrailingLogs = 1<<30, 1<<30 }
+}
+
+// writeEntries commits n writes, each in its own log entry.
+func (m *faultMember) writeEntries(t *testing.T, path string, n int) {
+	t.Helper()
+	for range n {
+		if _, err := tiers.Do(t.Context(), m.now(), tiers.Txn{Ops: []tiers.Op{set(path, "x")}}); err != nil {
+			t.Fatalf("set %s at %s: %v", path, m.name, err)
+		}
+	}
+}
+
+// awaitApplied waits until m has applied everything that the leader has committed so far.
+func (m *faultMember) awaitApplied(t *testing.T, leader *faultMember, limit time.Duration) {
+	t.Helper()
+	want := leader.now().raft.CommitIndex()
+	until(t, fmt.Sprint(m.name, " applies entry ", want), limit, func() bool {
+		return m.now() != nil && m.now().applied.load() >= want
+	})
+}
+
+func TestFollowerCatchesUpQuicklyWithoutNewWrites(t *testing.T) {
+	// Every fsync takes 10 ms and every round trip 40 ms, so 64 entries at a time would take 2 s.
+	const missed, limit = 2500, time.Second
+	for name, outage := range map[string]func(*faultCluster, *faultMember) (end func()){
+		"paused": func(c *faultCluster, m *faultMember) func() {
+			c.net.Freeze(m.host)
+			return func() { c.net.Thaw(m.host) }
+		},
+		"stalled disk": func(_ *faultCluster, m *faultMember) func() {
+			m.disk.Set(simdisk.Faults{Stall: true})
+			return func() {}
+		},
+		"restarted": func(c *faultCluster, m *faultMember) func() {
+			c.Kill(m.name, simdisk.TailKept)
+			return func() { _ = c.Start(m.name) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
+				leader := c.leads(t)
+				leader.write(t, "/a")
+				follower := c.others(leader)[0]
+				end := outage(c, follower)
+				leader.writeEntries(t, "/a", missed)
+				c.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
+				follower.disk.Set(simdisk.Faults{Slow: 10 * time.Millisecond})
+				end()
+				follower.awaitApplied(t, leader, limit)
+			})
+		})
+	}
+}
+
+func TestWritesResumeQuicklyIfQuorumNeedsLaggingFollower(t *testing.T) {
+	onDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
+		leader := c.leads(t)
+		leader.write(t, "/a")
+		lagging, current := c.others(leader)[0], c.others(leader)[1]
+		c.net.Freeze(lagging.host)
+		leader.writeEntries(t, "/a", 10_000)
+		c.net.Thaw(lagging.host)
+		c.Kill(current.name, simdisk.TailKept)
+		if took := leader.write(t, "/b"); took > 200*time.Millisecond {
+			t.Errorf("the write took %v, want at most 200ms", took)
+		}
+	})
+}
+
+// slowSnapshotSink counts the snapshots that a member starts to store, and delays each of them.
+type slowSnapshotSink struct {
+	raft.SnapshotStore
+	created *atomic.Int32
+}
+
+func (s slowSnapshotSink) Create(
+	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64,
+	trans raft.Transport,
+) (raft.SnapshotSink, error) {
+	s.created.Add(1)
+	<-time.After(5 * time.Second)
+	return s.SnapshotStore.Create(v, index, term, c, configIndex, trans)
+}
+
+func TestLeaderRetainsLogDuringSnapshotTransfer(t *testing.T) {
+	tune := func(c *Config) {
+		c.tune = func(rc *raft.Config) { rc.SnapshotThreshold, rc.TrailingLogs = 1<<30, 10 }
+	}
+	onDisks(t, 3, tune, func(t *testing.T, c *faultCluster) {
+		leader := c.leads(t)
+		follower := c.others(leader)[0]
+		c.Kill(follower.name, simdisk.TailKept)
+		leader.write(t, "/a")
+		leader.writeEntries(t, "/a", 100)
+		takeSnapshot(t, leader.now())
+
+		var created atomic.Int32
+		follower.mu.Lock()
+		follower.own = func(c *Config) {
+			open := c.Stores
+			c.Stores = func() (*Stores, error) {
+				s, err := open()
+				s.Snapshots = slowSnapshotSink{s.Snapshots, &created}
+				return s, err
+			}
+		}
+		follower.mu.Unlock()
+		if err := c.Start(follower.name); err != nil {
+			t.Fatal(err)
+		}
+		until(t, "the transfer starts", 5*time.Second, func() bool { return created.Load() > 0 })
+		for range 3 {
+			leader.writeEntries(t, "/a", 100)
+			takeSnapshot(t, leader.now())
+		}
+		follower.awaitApplied(t, leader, time.Minute)
+		if n := created.Load(); n != 1 {
+			t.Errorf("the follower received %d snapshots, want 1", n)
+		}
+
+		<-time.After(time.Second)
+		leader.writeEntries(t, "/a", 1)
+		takeSnapshot(t, leader.now())
+		first, _ := leader.now().raftLog.FirstIndex()
+		if n := leader.now().raft.LastIndex() + 1 - first; n > 10 {
+			t.Errorf("the leader keeps %d entries after the follower caught up, want 10", n)
+		}
+	})
+}
+
+// keepSession opens a session with an ephemeral znode at m, and renews it until the test ends.
+func (m *faultMember) keepSession(t *testing.T, id tiers.SessionID, timeout time.Duration) {
+	t.Helper()
+	tier := m.now()
+	for _, op := range []tiers.Op{
+		{Kind: tiers.OpOpenSession, Timeout: timeout},
+		create(fmt.Sprint("/session-", id), "", tiers.Ephemeral),
+	} {
+		if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Session: id, Ops: []tiers.Op{op}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.c.starts.Go(func() {
+		for {
+			tier.Touch(id)
+			select {
+			case <-time.After(timeout / 3):
+			case <-m.c.over:
+				return
+			}
+		}
+	})
+}
+
+func (m *faultMember) sessionID() tiers.SessionID {
+	member, incarnation, _ := m.now().Number()
+	id, _ := tiers.NewSessionID(member, incarnation, 1)
+	return id
+}
+
+func TestSlowFollowerDisksCauseNoElectionOrExpiry(t *testing.T) {
+	for _, slowFollowers := range []int{1, 2} {
+		for _, fsync := range []time.Duration{100 * time.Millisecond, 700 * time.Millisecond, 2 * time.Second} {
+			t.Run(fmt.Sprint(slowFollowers, " with ", fsync), func(t *testing.T) {
+				onDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
+					leader := c.leads(t)
+					leader.write(t, "/a")
+					term := leader.now().raft.CurrentTerm()
+					for _, m := range c.members {
+						m.keepSession(t, m.sessionID(), 4*time.Second)
+					}
+					for _, m := range c.others(leader)[:slowFollowers] {
+						m.disk.Set(simdisk.Faults{Slow: fsync})
+					}
+					for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+						leader.now().Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/a", "x")}})
+						<-time.After(50 * time.Millisecond)
+					}
+					for _, m := range c.members {
+						if got := m.now().raft.CurrentTerm(); got != term {
+							t.Errorf("%s is in term %d, want %d", m.name, got, term)
+						}
+						if _, state := leader.now().Lookup(m.sessionID()); state != SessionLive {
+							t.Errorf("the session at %s expired", m.name)
+						}
+						m.disk.Set(simdisk.Faults{})
+					}
+					<-time.After(fsync) // let the slow writes finish
+				})
+			})
+		}
+	}
+}
+
+func TestStalledFollowerLagsAndReleasesItsSessions(t *testing.T) {
+	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+		leader := c.leads(t)
+		follower := c.others(leader)[0]
+		tier, id := follower.now(), follower.sessionID()
+		follower.keepSession(t, id, 4*time.Second)
+		follower.disk.Set(simdisk.Faults{Stall: true})
+		leader.write(t, "/a")
+		until(t, "the follower enters read-only mode", 6*time.Second, tier.ReadOnly)
+		if err := tier.LagErr(); err == nil || !strings.Contains(err.Error(), "lagging") {
+			t.Errorf("LagErr() = %v, want a report of the lag", err)
+		}
+		until(t, "the follower's session expires", 17*time.Second, func() bool {
+			_, state := leader.now().Lookup(id)
+			return state == SessionEnded
+		})
+		follower.disk.Set(simdisk.Faults{})
+		until(t, "the follower recovers", 2*time.Second, func() bool {
+			return tier.LagErr() == nil && !tier.ReadOnly()
+		})
+	})
+}
+
+// A member that cannot reach a quorum must stay ready, even if it has not applied the last index
+// that it learned of.
+func TestQuorumLossIsNotLag(t *testing.T) {
+	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+		leader := c.leads(t)
+		follower := c.others(leader)[0]
+		follower.disk.Set(simdisk.Faults{Stall: true})
+		leader.write(t, "/a")
+		<-time.After(time.Second)
+		c.net.Partition([]string{follower.host}, []string{leader.host, c.others(leader)[1].host})
+		never := func(d time.Duration) {
+			for end := time.Now().Add(d); time.Now().Before(end); <-time.After(10 * time.Millisecond) {
+				if err := follower.now().LagErr(); err != nil {
+					t.Fatalf("LagErr() = %v, want nil", err)
+				}
+			}
+		}
+		never(20 * time.Second)
+		follower.disk.Set(simdisk.Faults{})
+		c.net.Heal()
+		never(20 * time.Second)
+	})
+}
