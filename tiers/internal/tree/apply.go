@@ -79,8 +79,10 @@ func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 		t.losses.update(&t.changes, by)
 	}
 	t.changes.recordVersions(from, by)
-	for _, ev := range t.changes.events {
-		t.hub.Fire(ev)
+	if t.Quarantined() == nil {
+		for _, ev := range t.changes.events {
+			t.hub.Fire(ev)
+		}
 	}
 	t.changes.reset()
 }

@@ -111,6 +111,7 @@ func (l *loader) add(z *decodedZnode) error {
 		return fmt.Errorf("duplicate znode %q", z.path)
 	}
 	l.tally.znodes++
+	l.znodeSum += z.sum
 	l.acls.acquire(l.acls.get(z.state.list()))
 	l.dataBytes += int64(z.state.size())
 	if strings.HasPrefix(z.path, quotaRoot) {
@@ -152,6 +153,8 @@ func (l *loader) finish() error {
 		}
 	}
 	l.owned = nil
+	l.rehashCluster()
+	l.sessions.ended.recount()
 	for path, kids := range l.lists {
 		kids.names.rehash(0)
 		z := l.znode(path)

@@ -34,6 +34,7 @@ func (t *Tree) SetStandings(ss []Standing) {
 			t.members[s.Member] = m
 		}
 	}
+	t.rehashCluster()
 }
 
 // Configure writes the member list to ConfigPath in a separate commit. As in ZooKeeper, the last

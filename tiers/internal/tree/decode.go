@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,6 +18,7 @@ type decodedZnode struct {
 	hash, mark uint32 // hashes of path for the znode table
 	slash      int    // index of the last slash in path
 	name       uint32 // hash of the base name for the parent's child set
+	sum        uint64 // the znode's term in the checksum
 }
 
 // decoder decodes the znode records of a snapshot. Each goroutine needs its own.
@@ -86,8 +89,9 @@ func (d *decoder) validate(path string, p packed) decodedZnode {
 		return decodedZnode{path: path}
 	}
 	slash := strings.LastIndexByte(path, '/')
+	p = newPacked(nil, p)
 	return decodedZnode{
-		path: path, state: bytes.Clone(p),
+		path: path, state: p, sum: p.hash(xxhash.Sum64String(path)),
 		hash: hashString(path), mark: d.znodes.mark(path),
 		slash: slash, name: markOf(d.znodes.seed, path[slash+1:]),
 	}

@@ -9,20 +9,36 @@ import (
 // endedSet permanently records the ID of every replicated session that has ended. It is a
 // compressed bitmap, and one incarnation of a member issues consecutive IDs, so most IDs take a bit
 // or less.
-type endedSet struct{ ids *roaring64.Bitmap }
+type endedSet struct {
+	ids  *roaring64.Bitmap
+	size uint64 // number of IDs, which the bitmap cannot count in constant time
+}
 
 func newEndedSet() *endedSet {
 	ids := roaring64.New()
 	ids.SetCopyOnWrite(true)
-	return &endedSet{ids}
+	return &endedSet{ids: ids}
 }
 
 func (e *endedSet) has(id tiers.SessionID) bool { return e.ids.Contains(uint64(id)) }
-func (e *endedSet) add(id tiers.SessionID)      { e.ids.Add(uint64(id)) }
-func (e *endedSet) remove(id tiers.SessionID)   { e.ids.Remove(uint64(id)) }
+
+func (e *endedSet) add(id tiers.SessionID) {
+	if e.ids.CheckedAdd(uint64(id)) {
+		e.size++
+	}
+}
+
+func (e *endedSet) remove(id tiers.SessionID) {
+	if e.ids.CheckedRemove(uint64(id)) {
+		e.size--
+	}
+}
+
+// recount must be called after addRun, and after any direct change of e.ids.
+func (e *endedSet) recount() { e.size = e.ids.GetCardinality() }
 
 // clone returns a copy-on-write copy of the set for use by one reader.
-func (e *endedSet) clone() *endedSet { return &endedSet{e.ids.Clone()} }
+func (e *endedSet) clone() *endedSet { return &endedSet{e.ids.Clone(), e.size} }
 
 // maxRun limits how many consecutive session IDs one snapshot record can cover, so that the memory
 // that a restore allocates is proportional to its input.

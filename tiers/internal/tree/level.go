@@ -51,6 +51,7 @@ func (t *Tree) SetSettings(b []byte) {
 	defer t.mu.Unlock()
 	if t.level > FirstLevel {
 		t.settings = bytes.Clone(b)
+		t.rehashCluster()
 	}
 }
 

@@ -52,11 +52,9 @@ func (z *state) pack(list string) packed {
 		b = binary.AppendUvarint(b, uint64(z.ttl))
 	default:
 	}
-	p := make(packed, len(b)+len(z.data))
-	n := copy(p, b)
-	copy(p[n:], z.data)
+	p := newPacked(b, z.data)
 	if z.data != nil {
-		z.data = p[n:len(p):len(p)]
+		z.data = p[len(b):len(p):len(p)]
 	}
 	return p
 }

@@ -13,8 +13,12 @@ import (
 //
 // A failed read registers no watch, except that a WantStat query for a missing znode does, and sets
 // View.Armed along with ErrNoNode. Errors are of type *tiers.OpError and wrap ErrNoNode, ErrNoAuth,
-// ErrBadArguments, ErrNoHistory or ErrNoRevision. View.Zxid is set even on error.
+// ErrBadArguments, ErrNoHistory or ErrNoRevision, or the cause of a quarantine. View.Zxid is set
+// even on error.
 func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
+	if err := t.Quarantined(); err != nil && (q.Want != tiers.WantNothing || q.Watch != nil) {
+		return tiers.View{Zxid: t.Zxid()}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+	}
 	switch q.Want {
 	case tiers.WantEphemerals:
 		return t.ephemeralsOf(q.Session, q.Path), nil

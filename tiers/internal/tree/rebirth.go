@@ -109,12 +109,14 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 		c.sessions.ended = newEndedSet()
 	}
 	c.sessions.ended.ids.Or(old.sessions.ended.ids)
+	c.sessions.ended.recount()
 	old.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
 		c.sessions.ended.add(id)
 		return true
 	})
 	c.level, c.settings = old.level, old.settings
 	c.key, c.members, c.writes = old.key, maps.Clone(old.members), old.writes.clone()
+	c.rehashCluster()
 	if c.level >= Level2 {
 		c.discardStagedValues()
 		c.inheritChunks(old)
@@ -168,7 +170,9 @@ func (c *content) updateAll(f func(path string, z *state)) {
 		var z state
 		c.unpack(path, p, &z)
 		f(path, &z)
-		c.znodes.put(path, z.pack(c.acls.keyOf(z.acl)))
+		now := z.pack(c.acls.keyOf(z.acl))
+		c.znodes.put(path, now)
+		c.updateChecksum(path, p, now)
 		return true
 	})
 }
@@ -251,6 +255,7 @@ func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 	if n := l.member(last); n > last {
 		t.members[n] = Member{Rank: RankRemoved}
 	}
+	t.rehashCluster()
 	t.updateAll(func(_ string, z *state) { z.skipSequence(l) })
 	config := t.znode(ConfigPath)
 	config.data, config.mzxid = []byte{}, t.zxid

@@ -201,6 +201,7 @@ func (l *loader) record(r *reader) (done bool, err error) {
 		_, dup := l.writes.origins[n]
 		ok = !dup
 		l.writes.origins[n] = position{incarnation: r.uint32(), number: r.uint()}
+		l.writes.originSum += l.writes.origins[n].hash(n)
 		l.tally.origins++
 	case recordSession:
 		ok = l.session(r)

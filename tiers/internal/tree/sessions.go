@@ -29,6 +29,7 @@ func (s *session) info(id tiers.SessionID) SessionInfo {
 type sessions struct {
 	live  *table[tiers.SessionID, *session]
 	ended *endedSet
+	sum   uint64 // sum of the hashes of the live sessions; see content.checksum
 	// leftovers holds the paths of ephemeral znodes that ended sessions still own (see
 	// Tree.Ending). It is derived from the znodes.
 	leftovers map[tiers.SessionID]map[string]struct{}
@@ -55,6 +56,7 @@ func (s *sessions) put(id tiers.SessionID, x *session) (old *session) {
 	} else {
 		old, _ = s.live.put(id, x)
 	}
+	s.sum += x.hash(id) - old.hash(id)
 	return old
 }
 

@@ -32,7 +32,7 @@ func (t *Tree) replaceContent(now *content) {
 	t.history.Reset(uint64(now.zxid))
 	t.losses.recordMissed(&old, &t.content)
 	d.compareArea(t.hub.Surveyed(true))
-	if !t.changes.bugs.dropRestoreEvents() {
+	if t.Quarantined() == nil && !t.changes.bugs.dropRestoreEvents() {
 		d.each(t.hub.Fire)
 	}
 	t.mu.Unlock()

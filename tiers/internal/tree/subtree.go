@@ -38,7 +38,7 @@ func describeZnode(t *Tree, path string, at int64) (_ *Znode, names []string) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	z := t.znode(path)
-	if z == nil {
+	if z == nil || t.Quarantined() != nil {
 		return nil, nil
 	}
 	if z.kids.len() > 0 {

@@ -52,7 +52,8 @@ type Tree struct {
 	losses  lossTracker  // guarded by mu
 
 	summary      summary
-	snapshotting atomic.Bool // a Snapshot exists and has not been released
+	snapshotting atomic.Bool           // a Snapshot exists and has not been released
+	quarantine   atomic.Pointer[error] // see Quarantine
 }
 
 // content holds the state that snapshots store, and the indexes derived from it. It is guarded by
@@ -70,13 +71,19 @@ type content struct {
 	pasts    historyStore // previous versions; used only above FirstLevel
 
 	// The following fields are derived from the fields above.
-	lists      map[string]*children // child sets by path, for znodes that have ever had children
-	acls       acls
-	reapable   reapIndex
-	quotas     quotas
-	ruled      ruleIndex
-	dataBytes  int64
-	ephemerals int
+	lists       map[string]*children // child sets by path, for znodes that have ever had children
+	acls        acls
+	reapable    reapIndex
+	quotas      quotas
+	ruled       ruleIndex
+	dataBytes   int64
+	ephemerals  int
+	znodeSum    uint64 // see checksum
+	clusterHash uint64 // see rehashCluster
+
+	// The following fields refer to earlier states, and are discarded when the state is replaced.
+	checkpoints []checkpoint // in ascending order
+	journals    []*Journal
 }
 
 // Member describes a member that is registered in the tree.
@@ -110,6 +117,7 @@ func New() *Tree {
 	t.set("/zookeeper", &state{data: []byte{}, acl: t.acls.open})
 	t.set(ConfigPath, &state{data: []byte{}, acl: t.acls.intern(readOnly), aversion: -1})
 	t.set("/zookeeper/quota", &state{data: []byte{}, acl: t.acls.open})
+	t.rehashCluster()
 	return t
 }
 
@@ -143,6 +151,7 @@ func (t *Tree) SetKey(key []byte) {
 	defer t.mu.Unlock()
 	if t.key == nil && len(key) > 0 {
 		t.key = slices.Clone(key)
+		t.rehashCluster()
 	}
 }
 
@@ -159,6 +168,7 @@ func (t *Tree) Register(name string, identity [16]byte) uint32 {
 		last = max(last, n)
 	}
 	t.members[last+1] = Member{Name: name, Identity: identity}
+	t.rehashCluster()
 	return last + 1
 }
 

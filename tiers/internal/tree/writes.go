@@ -21,6 +21,8 @@ type writes struct {
 	starts   map[uint32][]position // last transactions of earlier incarnations, oldest first
 	seals    map[sealKey]struct{}  // transactions that must never be applied
 	outcomes outcomes
+
+	originSum uint64 // sum of the hashes of origins; see content.checksum
 }
 
 // position identifies the last applied transaction of one incarnation of a member.
@@ -78,10 +80,11 @@ func newWrites() writes {
 // clone returns a copy that replaces w, to which no further transaction may be applied.
 func (w *writes) clone() writes {
 	return writes{
-		origins:  maps.Clone(w.origins),
-		starts:   maps.Clone(w.starts),
-		seals:    maps.Clone(w.seals),
-		outcomes: w.outcomes.clone(),
+		origins:   maps.Clone(w.origins),
+		starts:    maps.Clone(w.starts),
+		seals:     maps.Clone(w.seals),
+		outcomes:  w.outcomes.clone(),
+		originSum: w.originSum,
 	}
 }
 
@@ -107,6 +110,7 @@ func (w *writes) advance(from Origin, n uint64, bugs bugInjector) error {
 		w.endStart(from.Member, old)
 	}
 	w.origins[from.Member] = p
+	w.originSum += p.hash(from.Member) - old.hash(from.Member)
 	return nil
 }
 

@@ -98,6 +98,7 @@ func (c *content) put(path string, now packed) (old packed) {
 // updateDerived updates the indexes and totals after the znode at path has changed. old is nil if
 // the znode was created, and now is nil if it was deleted.
 func (c *content) updateDerived(path string, old, now packed) {
+	c.updateChecksum(path, old, now)
 	if now != nil {
 		c.acls.acquire(c.acls.get(now.list()))
 		c.dataBytes += int64(now.size())

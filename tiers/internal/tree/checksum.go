@@ -1,0 +1,175 @@
+package tree
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// ChecksumVersion identifies the checksum algorithm. Members compare only checksums of the same
+// version. Increment it with any change to what is hashed, to a hash function (hashString included)
+// or to the packed encoding.
+const ChecksumVersion = 1
+
+// Checksum is a digest of the replicated state. It is a function of the state only, not of the log
+// entries or snapshots that produced it. It detects accidents, not forgeries.
+//
+// It omits state that snapshots do not store, and three kinds of bookkeeping about past writes:
+// version histories, the outcome window and seals.
+type Checksum struct {
+	Znodes   uint64 // paths, data, ACLs and stats
+	Sessions uint64 // live sessions, and the number of ended ones
+	// Metadata covers the zxid, the time, the feature level, the settings, the cluster's secret,
+	// the registered members and their last transaction numbers.
+	Metadata uint64
+}
+
+// Sum combines the parts of the checksum.
+func (c Checksum) Sum() uint64 { return hashWords(c.Znodes, c.Sessions, c.Metadata) }
+
+// checksum returns the checksum of the current state in constant time. Each collection keeps the
+// sum of its elements' hashes modulo 2^64, so a change subtracts one hash and adds another.
+func (c *content) checksum() Checksum {
+	return Checksum{
+		Znodes:   c.znodeSum,
+		Sessions: hashWords(c.sessions.sum, c.sessions.ended.size),
+		Metadata: hashWords(
+			uint64(c.zxid), uint64(c.at), uint64(c.level), c.clusterHash, c.writes.originSum),
+	}
+}
+
+// mix is the finalizer of SplitMix64, a bijection in which every input bit affects every output
+// bit.
+func mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+func hashWords(words ...uint64) (h uint64) {
+	for _, w := range words {
+		h = mix(h + w + 0x9e3779b97f4a7c15)
+	}
+	return h
+}
+
+// minCachedHash is the size in bytes from which a packed znode caches its hash, in the 8 bytes of
+// capacity that follow its length. Overwriting a large znode then does not read its old data, and a
+// small znode needs no additional memory.
+const minCachedHash = 256
+
+// newPacked returns the concatenation of head and data. Every packed znode in a tree must come from
+// newPacked.
+func newPacked(head, data []byte) packed {
+	size, spare := len(head)+len(data), 0
+	if size >= minCachedHash {
+		spare = 8
+	}
+	p := make(packed, size, size+spare)
+	copy(p[copy(p, head):], data)
+	if spare > 0 {
+		binary.LittleEndian.PutUint64(p[size:size+spare], xxhash.Sum64(p))
+	}
+	return p
+}
+
+// hash returns the znode's term in the checksum, given the hash of its path. It is 0 if p is nil.
+func (p packed) hash(pathHash uint64) uint64 {
+	switch {
+	case p == nil:
+		return 0
+	case len(p) >= minCachedHash:
+		return mix(pathHash + binary.LittleEndian.Uint64(p[len(p):len(p)+8]))
+	}
+	return mix(pathHash + xxhash.Sum64(p))
+}
+
+// updateChecksum accounts for a change of the znode at path. A nil state means that the znode does
+// not exist.
+func (c *content) updateChecksum(path string, old, now packed) {
+	pathHash := xxhash.Sum64String(path)
+	c.znodeSum += now.hash(pathHash) - old.hash(pathHash)
+	for _, j := range c.journals {
+		j.record(path, old)
+	}
+}
+
+// hash returns the session's term in the checksum. It is 0 if s is nil.
+func (s *session) hash(id tiers.SessionID) uint64 {
+	if s == nil {
+		return 0
+	}
+	return hashWords(uint64(id), uint64(s.timeout.Milliseconds()),
+		uint64(s.host.Member)<<32|uint64(s.host.Incarnation), uint64(s.since))
+}
+
+// hash returns the term of a member's last transaction in the checksum. It is 0 for the zero value.
+func (p position) hash(member uint32) uint64 {
+	return p.number * (mix(uint64(member)<<32|uint64(p.incarnation)) | 1)
+}
+
+// rehashCluster must be called after a change of the secret, the settings or the registered
+// members. It uses a cryptographic hash, so that checksums reveal nothing about the secret.
+func (c *content) rehashCluster() {
+	b := appendString(appendString(nil, string(c.key)), string(c.settings))
+	for _, n := range slices.Sorted(maps.Keys(c.members)) {
+		m := c.members[n]
+		b = appendString(appendUint(b, uint64(n)), m.Name)
+		b = appendUint(append(b, m.Identity[:]...), uint64(m.Rank))
+	}
+	sum := sha256.Sum256(b)
+	c.clusterHash = binary.BigEndian.Uint64(sum[:])
+}
+
+// minCheckpoints is the number of recent log entries whose checksums the tree retains at least.
+const minCheckpoints = 1 << 14
+
+// checkpoint is the checksum of the state after the log entry with the given index.
+type checkpoint struct{ index, sum uint64 }
+
+// Checkpoint records that the current state is the result of the log up to the given index. The
+// apply goroutine calls it after each log entry and after Restore.
+func (t *Tree) Checkpoint(index uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.checkpoints) == 2*minCheckpoints {
+		t.checkpoints = slices.Delete(t.checkpoints, 0, minCheckpoints)
+	}
+	sum := t.checksum()
+	t.checkpoints = append(t.checkpoints, checkpoint{index, sum.Sum()})
+	for _, j := range t.journals {
+		j.mark(index, sum)
+	}
+}
+
+// ChecksumAt returns the Checksum.Sum that was recorded for a log index. It returns false if the
+// index is too old, precedes the last restore, or was never passed to Checkpoint.
+func (t *Tree) ChecksumAt(index uint64) (sum uint64, ok bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	i, ok := slices.BinarySearchFunc(t.checkpoints, index,
+		func(c checkpoint, index uint64) int { return cmp.Compare(c.index, index) })
+	if !ok {
+		return 0, false
+	}
+	return t.checkpoints[i].sum, true
+}
+
+// Quarantine permanently hides the state from clients, because it differs from that of the other
+// members. Reads fail with cause, Walk visits nothing and no watch fires. The tree still applies
+// the log, so that it can be compared with the other members.
+func (t *Tree) Quarantine(cause error) { t.quarantine.CompareAndSwap(nil, &cause) }
+
+// Quarantined returns the cause that was passed to Quarantine, or nil. It takes no lock.
+func (t *Tree) Quarantined() error {
+	if cause := t.quarantine.Load(); cause != nil {
+		return *cause
+	}
+	return nil
+}
