@@ -18,6 +18,9 @@ import (
 // becomes due during the backup, the rest of the backup is buffered in a temporary file, so that a
 // slow w delays the snapshot only briefly. Backup fails if ctx is canceled or w returns an error.
 func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ BackupInfo, err error) {
+	if err := t.diverged(); err != nil {
+		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)
+	}
 	s, err := t.snapshotter.snapshotWhenFree(ctx)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)

@@ -114,7 +114,7 @@ func (el *elections) run(ctx context.Context) {
 		el.adjustRaftTimeouts()
 		now := time.Now()
 		if el.raft.State() != raft.Follower || now.Before(next) || busy.Load() ||
-			el.disk.Unfit() != nil {
+			el.unfit() != nil {
 			continue
 		}
 		gone, why := el.detector.leaderFailed(now)
@@ -360,7 +360,7 @@ func (el *elections) localPreVote(gone bool) preVote {
 	state := el.raft.State()
 	c := preVote{
 		Term: el.raft.CurrentTerm(), Gone: gone && state != raft.Leader,
-		Campaigns: state == raft.Candidate, Unfit: el.disk.Unfit() != nil,
+		Campaigns: state == raft.Candidate, Unfit: el.unfit() != nil,
 		LastIndex: el.raft.LastIndex(),
 	}
 	c.LastTerm, _ = strconv.ParseUint(el.raft.Stats()["last_log_term"], 10, 64)
@@ -400,7 +400,7 @@ func (el *elections) handleCampaign(ctx context.Context, body []byte) ([]byte, e
 	if _, self := el.voters(); !self {
 		return nil, errors.New("cannot start a leader election: this member is not a voter")
 	}
-	if err := el.disk.Unfit(); err != nil {
+	if err := el.unfit(); err != nil {
 		return nil, err
 	}
 	return nil, el.campaign(ctx, binary.BigEndian.Uint64(body))

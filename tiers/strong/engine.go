@@ -42,6 +42,8 @@ type engine struct {
 	peers *transport.Peers
 	lag   *lagMonitor
 	guard *campaignGuard // set before Raft starts
+	// diverged returns an error if this member is quarantined; see quarantine.
+	diverged func() error
 
 	removed   atomic.Bool // the member was removed from the cluster; see SetRemoved
 	reloading sync.Mutex  // serializes updates of Raft's reloadable configuration
@@ -53,6 +55,7 @@ func newEngine(cfg Config) *engine {
 	e := &engine{
 		cfg: cfg, log: cfg.Logger, lead: newLeadership(),
 		started: make(chan struct{}), ended: make(chan struct{}),
+		diverged: func() error { return nil },
 	}
 	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.isReplaceableLeader)
 	e.peers = transport.NewPeers(e.dialPeer)
@@ -114,10 +117,11 @@ func (e *engine) epoch() epoch {
 }
 
 // leaderTerm returns the current term if this member is the leader and has applied the first entry
-// of that term. Otherwise it returns 0.
+// of that term. Otherwise, and during a quarantine, it returns 0.
 func (e *engine) leaderTerm() uint64 {
 	term := e.lead.startedTerm.Load()
-	if term == 0 || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
+	if term == 0 || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term ||
+		e.diverged() != nil {
 		return 0
 	}
 	return term
@@ -251,6 +255,8 @@ func (e *engine) unavailable() error {
 			"%w: this member was removed from the cluster; use another member",
 			tiers.ErrUnavailable,
 		)
+	case e.diverged() != nil:
+		return e.diverged()
 	case len(voters) == 0 && !self:
 		return fmt.Errorf("%w: this member does not belong to a cluster yet", tiers.ErrUnavailable)
 	case e.disk.Damage() != nil:

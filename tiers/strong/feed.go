@@ -21,7 +21,7 @@ type feeds struct {
 // updates its cache. A reader resumes from a zxid, so it can continue at any other member. The feed
 // delivers nothing until the member has caught up with the leader after startup.
 func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	if f.e.removed.Load() {
+	if f.e.removed.Load() || f.e.diverged() != nil {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: f.e.unavailable()}
 	}
 	return f.feeder.Feed(q)

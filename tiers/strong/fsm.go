@@ -30,6 +30,7 @@ type fsm struct {
 	cleaner       *sessionCleaner
 	snapshotter   *snapshotter
 	metrics       *metrics
+	checksums     *checksums
 	sequenceOf    func(n, last uint64, same bool) sequence
 
 	// These buffers are reused across log entries to avoid allocations.
@@ -161,6 +162,7 @@ func (f *fsm) registered(n uint32) {
 }
 
 func (f *fsm) publish(index uint64) {
+	f.tree.Checkpoint(index)
 	f.zxid.advance(uint64(f.tree.Zxid()))
 	f.applied.advance(index)
 }

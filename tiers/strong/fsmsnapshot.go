@@ -176,5 +176,6 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		}
 	}
 	f.publish(meta.Index) // readers wait for this index, and no entry may follow soon
+	f.checksums.compareSoon()
 	return nil
 }

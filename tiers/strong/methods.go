@@ -27,6 +27,8 @@ const (
 	methodVerifyIdentity                 // memberIdentity → empty, if the leader knows it
 	methodStage                          // entry with a tree.Stage → empty, once committed
 	methodTrace                          // tracedTxn → empty
+	methodChecksum                       // checksumRequest → checksumReply
+	methodListing                        // listingRequest → listingReply
 )
 
 // PeerStatus is the Raft and health status that a member reports to other members.
@@ -40,6 +42,9 @@ type PeerStatus struct {
 	// still work, but it cannot take part in an election that needs new ones.
 	// It travels as a second value, because release 0.1.0 rejects a longer record.
 	CertificateExpired bool `msgpack:"-"`
+	// Diverged is set if the member is quarantined; see Tier.DivergenceErr. It travels as a third
+	// value. Disk is then set too, so that no release transfers leadership to the member.
+	Diverged bool `msgpack:"-"`
 }
 
 // ackHandler adapts a function that returns no response body to a peernet.Handler.

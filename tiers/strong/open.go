@@ -52,6 +52,10 @@ func Open(cfg Config) (*Tier, error) {
 	t.space = newSpace(t.engine, t.metrics, func() uint64 { return stateBytes(t.tree.Stats()) })
 	t.space.handover = t.Handover
 	t.outbox, t.queue = order.NewOutbox(), order.NewQueue()
+	makeChecksums(t)
+	if err := t.quarantine.load(); err != nil {
+		return nil, errors.Join(err, stores.close())
+	}
 	makeLeading(t)
 	makeSessions(t)
 	makeReads(t)
@@ -80,10 +84,20 @@ func Open(cfg Config) (*Tier, error) {
 		t.rounds.run, t.rounds.stayFresh, t.mode.run,
 		t.heartbeats.run, t.expiry.run, t.cleaner.run, t.reaper.run,
 		t.watchDisk, t.space.run, t.recorder.run, t.snapshotter.run,
+		t.checksums.run, t.quarantine.run,
 	} {
 		t.work.Go(func() { run(ctx) })
 	}
 	return t, nil
+}
+
+func makeChecksums(t *Tier) {
+	t.diverged = t.tree.Quarantined
+	t.quarantine = &quarantine{t: t, begun: make(chan struct{})}
+	t.checksums = newChecksums(t.engine, t.tree, &t.applied, t.quarantine)
+	t.listings = &listings{
+		engine: t.engine, tree: t.tree, applied: &t.applied, open: make(map[string]*openListing),
+	}
 }
 
 func makeLeading(t *Tier) {
@@ -205,11 +219,12 @@ func startRaft(t *Tier) (err error) {
 	t.fsm = &fsm{
 		engine: t.engine, tree: t.tree, zxid: &t.zxid, applied: &t.applied, self: t.self,
 		backlog: t.backlog, outbox: t.outbox, queue: t.queue, placed: t.placed,
-		notifier: t.notifier, precheck: t.precheck,
+		notifier: t.notifier, precheck: t.precheck, checksums: t.checksums,
 		restores: t.restores, cleaner: t.cleaner, snapshotter: t.snapshotter, metrics: t.metrics,
 		sequenceOf: t.sequenceOf, progress: applyProgress{begun: time.Now()},
 	}
-	t.raft, err = raft.NewRaft(rc, t.fsm, t.raftLog, t.guard, snapshots, t.transport)
+	guarded := guardedSnapshots{snapshots, t.engine}
+	t.raft, err = raft.NewRaft(rc, t.fsm, t.raftLog, t.guard, guarded, t.transport)
 	if err != nil {
 		return fmt.Errorf("strong: start raft from %s: %w", t.cfg.Dir, t.fsm.explainStartError(err))
 	}
@@ -229,7 +244,7 @@ func connect(t *Tier, rc *raft.Config) {
 		Logger: rc.Logger.Named("transport"),
 		Pause:  t.cfg.Heartbeat, EntriesAtOnce: rc.MaxAppendEntries,
 		Log: t.raftLog, Gone: disk.IsPlaceholder,
-		Follows: t.replicatesTo, Unfit: t.disk.Unfit,
+		Follows: t.replicatesTo, Unfit: t.unfit,
 		Admits: t.self.admission.admits, Settled: t.rpcFilter.filter,
 		Term: t.currentTerm, CommitIndex: t.commitIndex, LastIndex: t.lastIndex,
 		Wake: t.notifier.lagging.Set,

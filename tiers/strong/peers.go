@@ -28,6 +28,8 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		methodVerifyIdentity: {Handle: ackHandler(t.self.handleVerifyIdentity)},
 		methodStage:          {Handle: blockingHandler(t.restores.handle)},
 		methodTrace:          {Handle: ackHandler(t.traces.handle)},
+		methodChecksum:       {Handle: blockingHandler(t.checksums.handle)},
+		methodListing:        {Handle: blockingHandler(t.listings.handle)},
 	}
 	// confirmByRequest needs no guard, because only an admitted member can be the leader.
 	for id, m := range methods {
@@ -42,14 +44,18 @@ func (t *Tier) methods() map[byte]peernet.Method {
 
 func (t *Tier) handleStatus([]byte) ([]byte, error) {
 	s := t.peerStatus()
-	return wire.Marshal(s, s.CertificateExpired)
+	return wire.Marshal(s, s.CertificateExpired, s.Diverged)
 }
 
 func (t *Tier) peerStatus() *PeerStatus {
 	cert, ca := t.cfg.Port.Certificates().Expiry()
 	expired := func(at time.Time) bool { return !at.IsZero() && time.Now().After(at) }
-	return &PeerStatus{
+	s := &PeerStatus{
 		Term: t.raft.CurrentTerm(), LastIndex: t.raft.LastIndex(), Applied: t.applied.load(),
 		Disk: t.space.diskStatus(), CertificateExpired: expired(cert) || expired(ca),
 	}
+	if t.diverged() != nil {
+		s.Diverged, s.Disk = true, "the replica has diverged"
+	}
+	return s
 }

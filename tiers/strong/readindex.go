@@ -46,6 +46,9 @@ func newReadIndex(
 // this member's leadership or from the leader. It fails when the given channel is closed to signal
 // a leader change, so that reads do not keep waiting for an unresponsive previous leader.
 func (x *readIndex) runRound(ctx context.Context, moved <-chan struct{}) (uint64, error) {
+	if err := x.diverged(); err != nil {
+		return 0, err
+	}
 	if x.raft.State() == raft.Leader {
 		return x.confirm(ctx, moved)
 	}

@@ -61,6 +61,9 @@ func (k *errWriter) Write(b []byte) (int, error) {
 func (rs *restores) restore(
 	ctx context.Context, steps *restoreSteps, info BackupInfo, r io.ReadSeeker,
 ) (Restored, error) {
+	if err := rs.diverged(); err != nil {
+		return Restored{}, fmt.Errorf("strong: restore a backup: %w: %w", err, ErrNotRestored)
+	}
 	_, err := r.Seek(0, io.SeekStart)
 	if err == nil {
 		_, err = readBackupHeader(r)

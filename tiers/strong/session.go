@@ -49,8 +49,13 @@ func (t *Tier) OnSessionMove(f func(Session)) {
 	t.observers.mu.Unlock()
 }
 
-// Touch records a heartbeat for the session. It is sent to the voters with the next batch.
-func (t *Tier) Touch(id tiers.SessionID) { t.heartbeats.touch(id) }
+// Touch records a heartbeat for the session. It is sent to the voters with the next batch. A
+// quarantined member renews no sessions.
+func (t *Tier) Touch(id tiers.SessionID) {
+	if t.diverged() == nil {
+		t.heartbeats.touch(id)
+	}
+}
 
 // Renewed returns the time of the latest heartbeat that the leader and a quorum have acknowledged
 // for a session attached to this member. The cluster will not expire the session before that time

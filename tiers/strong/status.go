@@ -31,6 +31,8 @@ type Status struct {
 	RoundTrip time.Duration `json:"leader_round_trip_ns"`
 	// Waiting counts the writes that this member has delayed or rejected because of overload.
 	Waiting Waiting `json:"waiting"`
+	// Checksum reports whether this member's replica matches those of the other members.
+	Checksum ChecksumStatus `json:"checksum"`
 }
 
 // Waiting holds backpressure statistics. Writes is the number of transactions that are currently
@@ -52,7 +54,7 @@ func (t *Tier) Status() Status {
 		State: t.raft.State().String(), Leader: leader, Term: t.raft.CurrentTerm(),
 		CommitIndex: t.raft.CommitIndex(), Applied: t.applied.load(), LastIndex: t.raft.LastIndex(),
 		Zxid: t.tree.Zxid(), Number: number, Incarnation: incarnation, Servers: t.Servers(),
-		Disk: t.space.diskStatus(), Waiting: t.backlog.Waiting(),
+		Disk: t.space.diskStatus(), Waiting: t.backlog.Waiting(), Checksum: t.checksums.status(),
 	}
 	if !t.isLeader() { // Raft keeps the value from the time when this member was a follower
 		s.LastContact = t.raft.LastContact()

@@ -15,6 +15,9 @@ import (
 // the errors of its ops, a transaction can fail with ErrTooLarge, ErrUnavailable, ErrNoSpace,
 // ErrUnknownOutcome or ErrClosed.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if err := t.diverged(); err != nil {
+		return t.refused(firstPath(&txn), err)
+	}
 	if t.cleaner.isLargeClose(&txn) {
 		t.precheck.flush(txn.Session)
 		return t.cleaner.close(ctx, txn)
@@ -66,6 +69,9 @@ func (t *Tier) submitChecked(
 func (t *Tier) enter(
 	ctx context.Context, txn tiers.Txn, size int, now time.Time,
 ) *tiers.Pending {
+	if err := t.diverged(); err != nil { // the quarantine began while txn was delayed
+		return t.refused(firstPath(&txn), err)
+	}
 	p := t.enqueue(txn, size, now, t.self.origin())
 	t.traces.register(ctx, p)
 	p.EndWith(ctx)

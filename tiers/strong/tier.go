@@ -69,6 +69,10 @@ type Tier struct {
 	metrics     *metrics
 	traces      *traces // nil if tracing is disabled
 
+	checksums  *checksums
+	quarantine *quarantine
+	listings   *listings
+
 	hooks
 
 	*feeds
@@ -112,6 +116,7 @@ func (t *Tier) Close() error {
 		close(t.ended)
 		errs = append(errs, t.server.Close(), t.peers.Close(), t.transport.Close())
 		t.work.Wait()
+		t.listings.close()
 		t.recorder.record()
 		errs = append(
 			errs, t.disk.Do(disk.OfAll, true, func(*disk.Flight) error { return t.stores.close() }),

@@ -4,6 +4,9 @@ import "github.com/strata-coord/strata/tiers"
 
 // AddWatch registers w to be notified of future changes at path within the given scope.
 func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	if err := t.diverged(); err != nil {
+		return &tiers.OpError{Op: "watch", Path: path, Err: err}
+	}
 	t.tree.Hub().Add(path, scope, w)
 	return nil
 }

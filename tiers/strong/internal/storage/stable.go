@@ -21,6 +21,7 @@ var (
 	IncarnationKey = []byte("strata/incarnation") // counter of the member's starts, 4 bytes
 	ReachKey       = []byte("strata/reach")       // an index that the log has reached, 8 bytes
 	JoinIndexKey   = []byte("strata/joinindex")   // log index at which the member joined, 8 bytes
+	DivergedKey    = []byte("strata/diverged")    // log index of a quarantine, 8 bytes
 )
 
 // These are the keys that hashicorp/raft uses in the stable store.
