@@ -64,6 +64,8 @@ type Config struct {
 	// Members implements GET /v1/members, and ChangeMember implements POST /v1/members/NAME.
 	Members      func(context.Context) ([]MemberStatus, error)
 	ChangeMember ChangeMember
+	// Verify implements GET /v1/verify, which compares the members' replicas.
+	Verify func(ctx context.Context, maxPaths int) (*Comparison, error)
 	// Leave implements POST /v1/leave.
 	Leave Leave
 	// Upgrade implements POST /v1/upgrade, which raises the cluster's feature level.
@@ -237,6 +239,7 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 /v1/access     your user name and role
 /v1/backup     download a backup of the replicated tree
 /v1/members    cluster members and their replication lag
+/v1/verify     compare the members' replicas and list the paths that differ
 /v1/routes     routes from path prefixes to tiers
 /v1/restore    POST a backup to replace the replicated tree
 /v1/leave      POST to remove this member from the cluster permanently

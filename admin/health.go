@@ -88,8 +88,11 @@ func (c Certificate) warning(now time.Time) string {
 
 // warnings derives Status.Warnings from the other fields.
 func (s *Status) warnings(now time.Time) (lines []string) {
+	if s.Checksum != nil {
+		lines = checksumWarnings(s.Checksum)
+	}
 	if s.Quorum != nil {
-		lines = s.Quorum.warnings()
+		lines = append(lines, s.Quorum.warnings()...)
 	}
 	if s.Role == RoleAgent && s.Ready && s.ReadOnly {
 		lines = append(lines,

@@ -4,14 +4,17 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strata-coord/strata/internal/divergence"
 )
 
-// healthMetrics exports the quorum, the certificates and the disk. A series is absent while its
-// value is unknown, so that it does not trigger alerts.
+// healthMetrics exports the quorum, the checksums, the certificates and the disk. A series is
+// absent while its value is unknown, so that it does not trigger alerts.
 type healthMetrics struct {
 	voters, available, wiped, tolerance *prometheus.Desc
 	expiry                              *prometheus.Desc
 	free, reserve, fsync                *prometheus.Desc
+	diverged, conflict, verified        *prometheus.Desc
 }
 
 func newHealthMetrics() *healthMetrics {
@@ -29,12 +32,22 @@ func newHealthMetrics() *healthMetrics {
 		reserve: desc("disk_reserve_bytes",
 			"Free disk space below which this member stops accepting writes."),
 		fsync: desc("fsync_duration_seconds", "Latency of durable writes to the Raft log."),
+		diverged: desc("diverged",
+			"1 if this member is quarantined because its replica differs from the majority, "+
+				"otherwise 0."),
+		conflict: desc("checksum_conflict",
+			"1 if this member's replica differs from that of a voter and no majority agrees, "+
+				"otherwise 0."),
+		verified: desc("checksum_verified_index",
+			"Last log index at which this member's checksum matched a majority of the voters. "+
+				"Absent while there is no match."),
 	}
 }
 
 func (m *healthMetrics) describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.voters, m.available, m.wiped, m.tolerance, m.expiry, m.free, m.reserve, m.fsync,
+		m.diverged, m.conflict, m.verified,
 	} {
 		ch <- d
 	}
@@ -49,6 +62,13 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 		gauge(m.available, float64(q.Available))
 		gauge(m.wiped, float64(q.wiped()))
 		gauge(m.tolerance, float64(q.FailureTolerance))
+	}
+	if c := s.Checksum; c != nil {
+		gauge(m.diverged, boolToFloat(c.State == divergence.Diverged))
+		gauge(m.conflict, boolToFloat(c.State == divergence.Conflict))
+		if c.State == divergence.OK {
+			gauge(m.verified, float64(c.Index))
+		}
 	}
 	for _, c := range s.Certificates {
 		gauge(m.expiry, float64(c.Expires.Unix()), c.Use)

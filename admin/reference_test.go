@@ -59,6 +59,9 @@ var endpoints = [][2]string{
 
 	{"Cluster operations"},
 	{"GET /v1/members", "Lists the members and their replication lag."},
+	{"GET /v1/verify", "Compares the replicas of all members at one log index ('admin.Comparison'). " +
+		"'limit' is the maximum number of differing paths to list (default 100, up to 10000). " +
+		"The status is 200 even if members differ or cannot be compared."},
 	{"POST /v1/members/{name}", "Changes a member with 'change=remove', 'promote' or " +
 		"'demote'. 'force=true' permits removing a live member or risking the quorum. " +
 		"Requires the header 'Strata-Confirm: members'."},

@@ -32,8 +32,11 @@ type Status struct {
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,
 	// which are guessable, are accepted unless it is empty.
 	Migration string `json:"migration,omitempty"`
-	// Warnings describe unavailable voters and certificates that expire within 30 days. The handler
-	// derives them from the other fields.
+	// Checksum reports whether this member's replica matches those of the other members. It is nil
+	// on agents.
+	Checksum *ChecksumStatus `json:"checksum,omitempty"`
+	// Warnings describe replicas that differ, unavailable voters and certificates that expire within
+	// 30 days. The handler derives them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`
 	// Quorum describes the availability of the voters. It is nil on agents and on members that are
 	// not part of a cluster.

@@ -76,6 +76,8 @@ func (m *member) probeVoter(ctx context.Context, x *membership.Peer) VoterStatus
 // voterProblem returns the reason why a responsive member does not count toward a quorum, if any.
 func voterProblem(s *strong.PeerStatus) string {
 	switch {
+	case s.Diverged:
+		return "quarantined"
 	case s.CertificateExpired:
 		return "expired certificate"
 	case s.Disk != "":

@@ -90,6 +90,8 @@ func (m *member) readyErr() error {
 	switch awaited := m.bootstrapper.MissingVoters(); {
 	case m.removal.Err() != nil:
 		return m.removal.Err()
+	case m.strong.DivergenceErr() != nil:
+		return m.strong.DivergenceErr()
 	case m.agreement.Err() != nil:
 		return m.agreement.Err()
 	case registered:

@@ -18,6 +18,9 @@ type Status struct {
 	ReadOnly bool `json:"read_only"`
 	// Disk describes a problem with the member's disk. It is empty if the disk is healthy.
 	Disk string `json:"disk,omitempty"`
+	// Checksum reports whether this member's replica matches those of the other members. It is nil
+	// on an agent.
+	Checksum *strong.ChecksumStatus `json:"checksum,omitempty"`
 	// Notices lists problems that need an operator and prevent this member from connecting to
 	// peers, such as a Join address that belongs to another cluster.
 	Notices []string `json:"notices,omitempty"`
@@ -134,7 +137,7 @@ func (m *member) status() Status {
 	gossip := m.eventual.Stats()
 	s := Status{
 		Member: m.cfg.Name, Role: m.cfg.Role, Address: m.cfg.Advertise, Ready: true,
-		ReadOnly: m.readOnly(), Disk: r.Disk,
+		ReadOnly: m.readOnly(), Disk: r.Disk, Checksum: &r.Checksum,
 		Notices:   m.greeter.Notices.List(true),
 		RaftState: strings.ToLower(r.State), Leader: r.Leader, LeaderAddress: leaderAddr,
 		Term:        r.Term,

@@ -135,7 +135,7 @@ func (s *Server) adminConfig() admin.Config {
 		c.Ready, c.Discovery, c.Quorum = m.readyErr, m.discoveryErr, m.quorumErr
 		c.Members, c.ChangeMember, c.Leave = m.members, m.changeMember, m.leave
 		c.Upgrade, c.ChangeRoutes, c.Outcome = m.upgrade, m.changeRoutes, m.outcome
-		c.Finalize = m.finalize
+		c.Finalize, c.Verify = m.finalize, m.verify
 		if !s.cfg.Admin.DisableBackup {
 			c.Backup = m.backup
 		}

@@ -90,7 +90,7 @@ func (v *memberBackend) status() admin.Status {
 	s.ReadOnly, s.Disk, s.Notices = n.ReadOnly, n.Disk, n.Notices
 	s.Term, s.CommitIndex, s.AppliedIndex, s.Zxid = n.Term, n.CommitIndex, n.AppliedIndex,
 		tiers.Zxid(n.Zxid).String()
-	s.Quorum, s.Migration = v.quorum(), n.Migration
+	s.Quorum, s.Migration, s.Checksum = v.quorum(), n.Migration, n.Checksum
 	s.Certificates = v.srv.certificates("member", n.CertificateExpiry, n.CAExpiry)
 	if n.StalenessKnown {
 		ms := n.Staleness.Milliseconds()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/divergence"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -77,6 +78,37 @@ func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus,
 		list = append(list, x)
 	}
 	return list, nil
+}
+
+// verify implements GET /v1/verify.
+func (v *memberBackend) verify(ctx context.Context, maxPaths int) (*admin.Comparison, error) {
+	node, err := v.opened()
+	if err != nil {
+		return nil, err
+	}
+	return node.CompareMembers(ctx, maxPaths)
+}
+
+// disconnectOnQuarantine disconnects all ZooKeeper clients once if the member is quarantined.
+// Read-only mode would keep read-only clients connected, although their watches no longer fire.
+func (v *memberBackend) disconnectOnQuarantine(ctx context.Context, node *coord.Node) {
+	for {
+		changed := node.ReadOnlyChanged()
+		if node.ReadOnly() {
+			if c := node.Status().Checksum; c != nil && c.State == divergence.Diverged {
+				break
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+	if clients := v.srv.clients.Load(); clients != nil {
+		v.srv.log.Info("this member is quarantined: disconnecting clients so that they fail over",
+			"clients", clients.SendAway())
+	}
 }
 
 // changeMember implements POST /v1/members/{name}.

@@ -157,6 +157,7 @@ func (s *Server) attachNode(node *coord.Node) error {
 	})
 	if err == nil {
 		s.work.Go(func() { s.member.followRoutes(s.running, node) })
+		s.work.Go(func() { s.member.disconnectOnQuarantine(s.running, node) })
 	}
 	return err
 }

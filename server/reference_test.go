@@ -151,7 +151,8 @@ func renderMetrics(t *testing.T) string {
 	defer value.Close()
 
 	common := metricRows(t, statusCollector(t, admin.Status{Role: admin.RoleAgent}, nil))
-	member := allMetricRows(t, statusCollector(t, admin.Status{Quorum: admin.NewQuorum(3, nil)},
+	member := allMetricRows(t, statusCollector(t, admin.Status{Quorum: admin.NewQuorum(3, nil),
+		Checksum: &admin.ChecksumStatus{State: "ok"}},
 		&admin.Disk{Reserve: 1, Histogram: new(admin.Histogram)}))
 	member = slices.DeleteFunc(member, func(row string) bool { return slices.Contains(common, row) })
 	discoveryRows, trafficRows := serverSections(t, node)

@@ -79,7 +79,7 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 	addGroup(root, "Configuration and discovery", configcmd.New(), servicescmd.New())
 	addGroup(root, "Cluster", clustercmd.NewStatus(), clustercmd.NewMembers(),
 		clustercmd.NewRoutes(), clustercmd.NewLeave(), clustercmd.NewUpgrade(),
-		clustercmd.NewOutcome())
+		clustercmd.NewVerify(), clustercmd.NewOutcome())
 	addGroup(root, "Backup and recovery", clustercmd.NewBackup(), clustercmd.NewRestore(),
 		clustercmd.NewRecover())
 	addGroup(root, "Migration from ZooKeeper", migratecmd.NewImport(), migratecmd.NewExport(),

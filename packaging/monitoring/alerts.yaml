@@ -11,13 +11,28 @@ groups:
           or up{job=~".*strata.*", job=~".*agent.*"} == 0 unless on (job) last_over_time(strata_raft_term[1d]))
           or (last_over_time(instance:strata_agent:info[1h]) and on (job, instance) up == 0)
       - alert: StrataNoMajority
-        expr: strata_raft_has_leader == 0 or strata_read_only == 1
+        expr: (strata_raft_has_leader == 0 or strata_read_only == 1) unless strata_diverged == 1
         for: 10s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader: writes to strong paths fail"
           description: The member cannot reach a quorum. Start the other members, or repair the network between them.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanomajority
+      - alert: StrataDiverged
+        expr: strata_diverged == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is quarantined because its replica differs from the majority"
+          description: 'The member serves no replicated routes. Run "strata verify" to list the paths that differ, and then replace its data directory.'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadiverged
+      - alert: StrataChecksumConflict
+        expr: strata_checksum_conflict == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "the replica of {{ $labels.instance }} differs from another voter, and no majority agrees"
+          description: 'Clients may read different data from different members. Start or upgrade the missing voters, and run "strata verify".'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratachecksumconflict
       # The remaining members report this, so it also fires for a voter that is no longer a target.
       # min ignores a partitioned member, which reaches none of the others.
       - alert: StrataVoterUnavailable

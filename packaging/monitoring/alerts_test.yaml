@@ -15,6 +15,41 @@ tests:
               summary: 'one:8080 has no leader: writes to strong paths fail'
               description: 'The member cannot reach a quorum. Start the other members, or repair the network between them.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanomajority'
+  - name: StrataDiverged
+    interval: 1m
+    input_series:
+      - {series: 'strata_diverged{job="strata", instance="one:8080"}', values: '0 1x20'}
+      - {series: 'strata_diverged{job="strata", instance="two:8080"}', values: '0x21'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataDiverged
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
+            exp_annotations:
+              summary: 'one:8080 is quarantined because its replica differs from the majority'
+              description: 'The member serves no replicated routes. Run "strata verify" to list the paths that differ, and then replace its data directory.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadiverged'
+  - name: StrataChecksumConflict
+    interval: 1m
+    input_series:
+      - {series: 'strata_checksum_conflict{job="strata", instance="one:8080"}', values: '0 1x20'}
+      - {series: 'strata_checksum_conflict{job="strata", instance="two:8080"}', values: '0x21'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataChecksumConflict
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
+            exp_annotations:
+              summary: 'the replica of one:8080 differs from another voter, and no majority agrees'
+              description: 'Clients may read different data from different members. Start or upgrade the missing voters, and run "strata verify".'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratachecksumconflict'
+  - name: a quarantine is not reported as a lost quorum
+    interval: 1m
+    input_series:
+      - {series: 'strata_diverged{job="strata", instance="one:8080"}', values: '1x20'}
+      - {series: 'strata_read_only{job="strata", instance="one:8080"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: StrataNoMajority, exp_alerts: []}
   - name: StrataMemberDown
     interval: 1m
     input_series:

@@ -10,6 +10,6 @@ func (e ExitCode) Error() string { return "exit code " + strconv.Itoa(int(e)) }
 // The exit codes other than 0 and 1. "strata outcome" has its own. See docs/reference/cli.md.
 const (
 	ExitNotFound  ExitCode = 3 // the znode, service or release does not exist
-	ExitUnhealthy ExitCode = 3 // the process is not ready, or has no quorum
+	ExitUnhealthy ExitCode = 3 // the process is not ready or has no quorum, or replicas differ
 	ExitRefused   ExitCode = 4 // a rule or a concurrent change rejected the operation
 )

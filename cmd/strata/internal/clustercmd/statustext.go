@@ -26,6 +26,7 @@ func healthLines(s *admin.Status) string {
 		fmt.Fprintf(&b, "quorum    %d of %d voters available, %s\n", q.Available, q.Voters,
 			toleranceText(q, s.Leader != "" && !s.ReadOnly))
 	}
+	b.WriteString(checksumLine(s.Checksum))
 	if d := s.Storage; d != nil {
 		free := "free space unknown"
 		if d.Reserve > 0 {

@@ -1,0 +1,63 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/strata-coord/strata/internal/divergence"
+	"github.com/strata-coord/strata/internal/httpjson"
+)
+
+// ChecksumStatus reports whether a member's replica matches those of the other members. It is the
+// same type as ChecksumStatus in the package tiers/strong, which describes its fields.
+type ChecksumStatus = divergence.Status
+
+// Comparison is the response of GET /v1/verify. It is the same type as Comparison in the package
+// tiers/strong, which describes its fields.
+type Comparison = divergence.Report
+
+// verify serves GET /v1/verify. The parameter limit is the maximum number of paths to list.
+func (h handler) verify(w http.ResponseWriter, r *http.Request) {
+	if h.cfg.Verify == nil {
+		h.notImplemented(w, "comparing members is not supported by this server")
+		return
+	}
+	limit := divergence.DefaultPaths
+	if text := r.URL.Query().Get("limit"); text != "" {
+		var err error
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > divergence.MaxPaths {
+			httpjson.Text(w, http.StatusBadRequest, fmt.Sprintf(
+				"invalid limit=%q: want a number from 1 to %d", text, divergence.MaxPaths))
+			return
+		}
+	}
+	report, err := h.cfg.Verify(r.Context(), limit)
+	if err != nil {
+		httpjson.Error(w, err)
+		return
+	}
+	httpjson.WriteIndented(w, report)
+}
+
+// checksumWarnings returns the entries of Status.Warnings for differences between replicas.
+func checksumWarnings(c *ChecksumStatus) (lines []string) {
+	differing := strings.Join(c.Differing, ", ")
+	switch {
+	case c.State == divergence.Diverged:
+		lines = append(lines, "this member is quarantined because its replica differs from the "+
+			`majority: run "strata verify", and then replace its data directory`)
+	case c.State == divergence.Conflict:
+		lines = append(lines, "replica conflict: this member differs from "+differing+
+			`, and no majority of the voters agrees: run "strata verify"`)
+	case differing != "":
+		lines = append(lines, "this member's replica differs from "+differing+
+			`: run "strata verify"`)
+	}
+	for _, name := range c.Quarantined {
+		lines = append(lines, "member "+name+" is quarantined because its replica differs from "+
+			`the majority: run "strata verify", and then replace its data directory`)
+	}
+	return lines
+}

@@ -1,0 +1,26 @@
+package coord
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// CompareMembers compares the replicated trees of all members at one log index, and lists up to
+// maxPaths paths that differ, regardless of their ACLs. It needs no quorum, does not pause writes,
+// and works on a quarantined member. Members that cannot be compared are reported in the result.
+//
+// It returns [ErrNotMember] on a node without a replica, and otherwise the errors of
+// [strong.Tier.Compare].
+func (n *Node) CompareMembers(ctx context.Context, maxPaths int) (*strong.Comparison, error) {
+	m, err := n.asMember("compare the members")
+	if err != nil {
+		return nil, err
+	}
+	report, err := m.strong.Compare(ctx, maxPaths)
+	if err != nil {
+		return nil, fmt.Errorf("coord: %w", err)
+	}
+	return report, nil
+}
