@@ -195,6 +195,8 @@ func TestUsers(t *testing.T) {
 			header: bearer("token-of-watcher")}, 403},
 		{"a reader saves", asked{method: "GET", path: "/v1/backup", secure: true,
 			header: bearer("token-of-watcher")}, 403},
+		{"the read role cannot compare members", asked{method: "GET", path: "/v1/verify", secure: true,
+			header: bearer("token-of-watcher")}, 403},
 		{"a reader saves by a command", asked{method: "GET", path: "/commands/snap", secure: true,
 			header: bearer("token-of-watcher")}, 403},
 		{"a reader seals", asked{method: "POST", path: seal, secure: true,

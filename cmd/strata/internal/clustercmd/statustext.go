@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/divergence"
 )
 
 // healthLines formats the warnings, the quorum, the disk and the certificates. It omits whatever
@@ -23,8 +24,10 @@ func healthLines(s *admin.Status) string {
 			"\"strata migrate finalize\" completes\n", s.Migration)
 	}
 	if q := s.Quorum; q != nil {
+		// A quarantined member is in read-only mode even if it has a leader.
+		quarantined := s.Checksum != nil && s.Checksum.State == divergence.Diverged
 		fmt.Fprintf(&b, "quorum    %d of %d voters available, %s\n", q.Available, q.Voters,
-			toleranceText(q, s.Leader != "" && !s.ReadOnly))
+			toleranceText(q, s.Leader != "" && (!s.ReadOnly || quarantined)))
 	}
 	b.WriteString(checksumLine(s.Checksum))
 	if d := s.Storage; d != nil {

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/polltest"
+)
+
+// unusedAddress returns a loopback address whose port was free a moment ago.
+func unusedAddress(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return l.Addr().String()
+}
+
+// expectOutput runs a command, and checks its exit code and that it prints each of the texts.
+func expectOutput(t *testing.T, line string, wantCode int, texts ...string) (stdout string) {
+	t.Helper()
+	code, stdout, stderr := strata(strings.Fields(line)...)
+	for _, text := range texts {
+		if !strings.Contains(strings.Join(strings.Fields(stdout+stderr), " "), text) {
+			t.Errorf("strata %s printed:\n%s%swant %q", line, stdout, stderr, text)
+		}
+	}
+	if code != wantCode {
+		t.Fatalf("strata %s exited with %d, want %d:\n%s%s", line, code, wantCode, stdout, stderr)
+	}
+	return stdout
+}
+
+// httpBody returns the status code and the body of a GET request, or the error's text.
+func httpBody(url string) string {
+	r, err := http.Get("http://" + url)
+	if err != nil {
+		return err.Error()
+	}
+	defer r.Body.Close()
+	b, _ := io.ReadAll(r.Body)
+	return fmt.Sprintf("%d %s", r.StatusCode, b)
+}
+
+// TestDivergedMemberIsReportedAndRepaired follows the repair in docs/troubleshooting.md. It creates
+// the divergence by running two copies of a cluster, whose logs then have different entries with the
+// same index and term, and by combining the voter of one copy with the non-voter of the other.
+func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
+	root := t.TempDir()
+	oneAddr, twoAddr, twoAdmin, twoZK := unusedAddress(t), unusedAddress(t), unusedAddress(t), unusedAddress(t)
+	twoFlags := []string{"--bind", twoAddr, "--role", "replica", "--join", oneAddr,
+		"--admin-listen", twoAdmin, "--zk-listen", twoZK}
+	startOne := func(fork string) *member {
+		return startMember(t, "one", filepath.Join(root, fork, "one"), "--bind", oneAddr, "--zk-listen", "127.0.0.1:0")
+	}
+	runCopy := func(fork string, commands ...string) {
+		one := startOne(fork)
+		two := startMember(t, "two", filepath.Join(root, fork, "two"), twoFlags...)
+		for _, line := range commands {
+			expectOutput(t, line+" --members "+twoAddr, 0)
+		}
+		expectOutput(t, "verify --admin "+twoAdmin, 0, "compared 2 of 2 members", "no differences found")
+		two.stop()
+		expectOutput(t, "verify --admin "+one.addrs["admin"], 1, "not compared: the member is unreachable", "incomplete")
+		one.stop()
+	}
+	runCopy("a", "set /value old")
+	if err := os.CopyFS(filepath.Join(root, "b"), os.DirFS(filepath.Join(root, "a"))); err != nil {
+		t.Fatal(err)
+	}
+	runCopy("b", "set /value minority", "set /lost\u202e saved")
+	majority := []string{"set /value majority"}
+	for i := range 10 { // makes this log the longer one
+		majority = append(majority, fmt.Sprintf("set /other %d", i))
+	}
+	runCopy("a", majority...)
+
+	// The quarantined member may never print its ready line, so startMember cannot run it.
+	one, twoDir := startOne("a"), filepath.Join(root, "b", "two")
+	ctx, cancel := context.WithCancel(t.Context())
+	var two sync.WaitGroup
+	defer two.Wait()
+	defer cancel()
+	two.Go(func() {
+		execute(ctx, newRoot(), append([]string{"serve", "--name", "two", "--data-dir", twoDir}, twoFlags...),
+			io.Discard, t.Output())
+	})
+	polltest.Until(t, "the quarantine", 50*time.Millisecond, 20*time.Second, func() bool {
+		return strings.Contains(httpBody(twoAdmin+"/metrics"), "strata_diverged 1") &&
+			strings.Contains(httpBody(one.addrs["admin"]+"/v1/status"), "member two is quarantined")
+	})
+	if got := httpBody(twoAdmin + "/readyz"); !strings.HasPrefix(got, "503") || !strings.Contains(got, "quarantined") {
+		t.Errorf("/readyz = %q, want 503 with the quarantine", got)
+	}
+	if got := httpBody(twoAdmin + "/readyz?for=discovery"); !strings.HasPrefix(got, "200") {
+		t.Errorf("/readyz?for=discovery = %q, want 200", got)
+	}
+	expectOutput(t, "status --admin "+twoAdmin, 3, "checksum diverged from the majority")
+	expectOutput(t, "status --admin "+one.addrs["admin"], 0, "checksum matches the majority", "warning member two")
+	expectOutput(t, "backup --stale "+filepath.Join(root, "backup")+" --admin "+twoAdmin, 1, "quarantined")
+	expectOutput(t, "get /value --members "+twoAddr+","+oneAddr, 0, "majority")
+	expectOutput(t, "set /services/a up --members "+twoAddr, 0)
+	client, _, err := zk.Connect([]string{twoZK, one.addrs["clients"]}, 10*time.Second, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	polltest.Until(t, "a ZooKeeper client's failover", 50*time.Millisecond, 20*time.Second, func() bool {
+		data, _, err := client.Get("/value")
+		if err == nil && string(data) != "majority" {
+			t.Fatalf("/value = %q, want majority", data)
+		}
+		return err == nil
+	})
+
+	expectOutput(t, "verify --admin "+twoAdmin, 3, "quarantined; not confirmed by a majority",
+		`"/lost\u202e" missing one does not exist`, "/value data two version")
+	expectOutput(t, "verify --limit 1 --admin "+twoAdmin, 3, "only the first 1 are listed")
+	expectOutput(t, "verify --limit 0 --admin "+twoAdmin, 1, "--limit 0")
+	var report admin.Comparison
+	out := expectOutput(t, "verify -o json --admin "+one.addrs["admin"], 3)
+	if err := json.Unmarshal([]byte(out), &report); err != nil || report.Paths[0].Path != "/lost\u202e" {
+		t.Errorf("JSON report = %s (%v), want the lost znode first", out, err)
+	}
+
+	cancel()
+	two.Wait()
+	startMember(t, "two", filepath.Join(root, "new"), twoFlags...)
+	expectOutput(t, "verify --admin "+twoAdmin, 0, "compared 2 of 2 members", "no differences found")
+
+	expectOutput(t, "recover --yes --data-dir "+twoDir, 0)
+	salvage := startMember(t, "two", twoDir)
+	expectOutput(t, "get /lost\u202e --members "+salvage.addrs["members"], 0, "saved")
+	expectOutput(t, "get /value --members "+oneAddr, 0, "majority")
+}
