@@ -87,6 +87,35 @@ func TestRaftContractStoresTermBeforeVote(t *testing.T) {
 	})
 }
 
+// The transport relies on this to filter a snapshot against the entries that Raft has stored.
+func TestRaftContractHandlesOneRPCAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stalled, resume := false, make(chan struct{})
+		v := startVoter(t, raft.NewInmemStore(), hookedStable{raft.NewInmemStore(), func(string) error {
+			if stalled {
+				<-resume
+			}
+			return nil
+		}})
+		stalled = true
+		go v.grants("a", 2, 1)
+		synctest.Wait()
+		done := make(chan error, 1)
+		var resp raft.AppendEntriesResponse
+		go func() {
+			barrier := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+			done <- v.client.AppendEntries("voter", "voter", barrier, &resp)
+		}()
+		if synctest.Wait(); len(done) > 0 {
+			t.Error("Raft handled a second RPC during the first")
+		}
+		close(resume)
+		if err := <-done; err != nil || resp.Success || resp.Term != 2 {
+			t.Errorf("request with term 0 = %+v, %v, want a rejection in term 2", resp, err)
+		}
+	})
+}
+
 func TestInterruptedVoteIsNotGrantedToPreviousCandidate(t *testing.T) {
 	for completed := range 4 {
 		t.Run(fmt.Sprint("crash after write ", completed), func(t *testing.T) {
