@@ -81,3 +81,46 @@ func crashDuringSnapshotInstall(t *testing.T, divergent int) {
 		t.Errorf("the follower's applied index is %d, want at least %d", got, want)
 	}
 }
+
+func TestFollowerCatchesUpIfSnapshotEndsAtItsLastConflictingEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tunedCluster(t, 3, func(c *Config) {
+			c.tune = func(rc *raft.Config) { rc.TrailingLogs = 1 }
+		})
+		c.net.SetDelay(time.Millisecond, time.Millisecond) // a retry loop must advance fake time
+		c.form()
+		follower := c.leader("")
+		for _, m := range c.others(follower) {
+			c.net.Partition([]string{follower.ip}, []string{m.ip})
+		}
+		empty := tree.AppendEntry(nil, &tree.Entry{})
+		for range 20 {
+			follower.tier.raft.Apply(empty, time.Second)
+		}
+		<-time.After(2 * time.Second)
+		leader := c.leader(follower.name)
+		for leader.tier.raft.LastIndex() < follower.tier.raft.LastIndex() {
+			if err := leader.tier.raft.Apply(empty, time.Second).Error(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		<-time.After(time.Second)
+		// Restart with compacted logs, so that no request from before the compaction is pending.
+		for _, m := range c.others(follower) {
+			if err := m.tier.raft.Snapshot().Error(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, m := range c.others(follower) {
+			c.stop(m)
+			c.start(m)
+		}
+		leader = c.leader(follower.name)
+		c.net.Heal()
+		leader.do(t, 0, create("/after", "", tiers.Persistent))
+		<-time.After(15 * time.Second)
+		if got, want := follower.tier.applied.load(), leader.tier.applied.load(); got != want {
+			t.Errorf("the follower's applied index is %d, want %d", got, want)
+		}
+	})
+}

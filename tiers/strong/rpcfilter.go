@@ -72,19 +72,28 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 		first, err := in.raftLog.FirstIndex()
 		heartbeat := m.PrevLogEntry == 0 && len(m.Entries) == 0
 		inLog := first > 0 && m.PrevLogEntry >= first
-		if err != nil || heartbeat || inLog || m.PrevLogEntry >= applied ||
-			m.Term < in.raft.CurrentTerm() {
-			return false
-		}
-		if n := applied - m.PrevLogEntry; n <= uint64(len(m.Entries)) {
-			m.PrevLogEntry, m.PrevLogTerm, m.Entries = applied, m.Entries[n-1].Term, m.Entries[n:]
-			return false
-		}
-		if term, ok := in.termOf(applied); ok {
-			m.PrevLogEntry, m.PrevLogTerm, m.Entries = applied, term, nil
+		if err == nil && !heartbeat && !inLog && m.PrevLogEntry <= applied &&
+			m.Term >= in.raft.CurrentTerm() {
+			in.skipApplied(m, applied)
 		}
 	}
 	return false
+}
+
+// skipApplied removes the applied entries from a request that starts before the log.
+func (in *rpcFilter) skipApplied(m *raft.AppendEntriesRequest, applied uint64) {
+	term, known := in.termOf(applied)
+	switch n := applied - m.PrevLogEntry; {
+	case n > uint64(len(m.Entries)) && known:
+		m.PrevLogEntry, m.PrevLogTerm, m.Entries = applied, term, nil
+	case n > 0 && n <= uint64(len(m.Entries)):
+		m.PrevLogEntry, m.PrevLogTerm, m.Entries = applied, m.Entries[n-1].Term, m.Entries[n:]
+	}
+	// After installing a snapshot, Raft still caches the last entry of the log that it has deleted,
+	// and could compare the request with that one. Skip its check if the previous entry matches.
+	if known && m.PrevLogEntry == applied && m.PrevLogTerm == term {
+		m.PrevLogEntry, m.PrevLogTerm = 0, 0
+	}
 }
 
 // candidateID returns the candidate ID to show Raft in a vote request. If this member's
