@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -121,8 +122,12 @@ func TestMemberHaltsInsteadOfTruncatingAppliedEntries(t *testing.T) {
 				t.Errorf("restart = %v: entry %d was replaced", restart, index)
 			}
 			c.net.Heal()
+			synctest.Wait()
 			if err := tiers.Sync(t.Context(), victim.now(), "/"); !errors.Is(err, disk.ErrInvariant) {
 				t.Errorf("restart = %v: Sync = %v, want an error that names the violation", restart, err)
+			}
+			if _, err := victim.now().ReadLocal(tiers.Query{Path: "/a", Want: tiers.WantData}); !errors.Is(err, disk.ErrInvariant) {
+				t.Errorf("restart = %v: ReadLocal = %v, want an error that names the violation", restart, err)
 			}
 			leader.write(t, "/b")
 		})

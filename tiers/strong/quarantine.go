@@ -24,6 +24,9 @@ var errDiverged = errors.New("this member is quarantined")
 // applies the log, so that the cluster keeps its quorum and can compare the replicas.
 //
 // The quarantine is saved in the stable store, and ends only when the data directory is replaced.
+//
+// A member that halts for a violated Raft invariant cannot trust its replica either, and is
+// quarantined until it restarts.
 type quarantine struct {
 	t     *Tier
 	index atomic.Uint64 // log index at which the difference was found
@@ -32,7 +35,8 @@ type quarantine struct {
 }
 
 // DivergenceErr returns nil unless this member is quarantined because its replica differs from that
-// of a majority of the voters. The error wraps ErrUnavailable, and persists across restarts.
+// of a majority of the voters, which persists across restarts, or because Raft attempted to violate
+// a safety invariant. The error wraps ErrUnavailable.
 func (t *Tier) DivergenceErr() error { return t.diverged() }
 
 // unfit returns an error if this member must not become the leader.
@@ -46,7 +50,7 @@ func (e *engine) unfit() error {
 // load resumes a saved quarantine. It must be called before Raft starts.
 func (q *quarantine) load() error {
 	b, err := q.t.stores.Stable.Get(storage.DivergedKey)
-	if err != nil && err.Error() != "not found" { // Raft's stores share no sentinel
+	if err != nil && !disk.IsNotFound(err) {
 		return fmt.Errorf("strong: check whether the member in %s is quarantined: %w",
 			q.t.cfg.Dir, err)
 	}
@@ -70,13 +74,19 @@ func (q *quarantine) begin(index uint64) {
 
 // run waits for a quarantine to begin, and then enforces it until ctx is canceled.
 func (q *quarantine) run(ctx context.Context) {
+	t := q.t
 	select {
 	case <-ctx.Done():
 		return
 	case <-q.begun:
+		t.work.Go(func() { q.save(ctx) }) // separately, because the disk may stall
+	case <-t.disk.Spoiled():
+		if !errors.Is(t.disk.Damage(), disk.ErrInvariant) {
+			return // the replica is intact, and serves stale reads as it would without a quorum
+		}
+		q.index.Store(t.applied.load())
+		t.tree.Quarantine(fmt.Errorf("%w: %w", tiers.ErrUnavailable, t.disk.Damage()))
 	}
-	t := q.t
-	t.work.Go(func() { q.save(ctx) }) // separately, because the disk may stall
 	tick := time.NewTicker(t.cfg.Heartbeat)
 	defer tick.Stop()
 	for {
