@@ -14,7 +14,7 @@ import (
 // A cluster of release 0.1.0 with a key gets this program and certificates by one round of
 // restarts, and takes nothing but TLS after the next. Clients keep their sessions and locks.
 func TestMoveToTLS(t *testing.T) {
-	old := buildRelease(t, firstRelease)
+	old := buildRelease(t, release010)
 	dir := filepath.Join(t.TempDir(), "tls")
 	key, err := run(binary, "key")
 	if err != nil {

@@ -22,8 +22,9 @@ import (
 
 // The commits of earlier releases.
 const (
-	firstRelease    = "6992969" // 0.1.0
-	previousRelease = "318f4e0" // 0.2.0
+	release010 = "6992969"
+	release020 = "318f4e0"
+	release030 = "fa557438"
 )
 
 // buildRelease builds an earlier release out of the repository's history.
@@ -111,12 +112,17 @@ func startWork(t *testing.T, c cluster, idle bool) *work {
 		w.held = append(w.held, x)
 	}
 	for i := range c {
-		writer := connect(t, 10*time.Second, append(c[i:len(c):len(c)], c[:i]...)...)
-		path := fmt.Sprintf("/written-%d", i)
-		writer.makePath(t, path)
-		w.done.Go(func() { w.write(t, writer, path) })
+		w.startWriter(t, fmt.Sprintf("/written-%d", i), append(c[i:len(c):len(c)], c[:i]...)...)
 	}
 	return w
+}
+
+// startWriter adds a client of the given servers that creates znodes below dir until w is stopped.
+func (w *work) startWriter(t *testing.T, dir string, servers ...*member) {
+	t.Helper()
+	writer := connect(t, 10*time.Second, servers...)
+	writer.makePath(t, dir)
+	w.done.Go(func() { w.write(t, writer, dir) })
 }
 
 // write creates one znode after the other until stop, and looks for all of them then.
@@ -224,7 +230,7 @@ func run(program string, args ...string) (string, error) {
 // Members of release 0.1.0 are exchanged for this program and back, one at a time, under load, with
 // a lock and sessions held all the time. Then the level is raised, and 0.1.0 stays outside.
 func TestRollingUpgrade(t *testing.T) {
-	old := buildRelease(t, firstRelease)
+	old := buildRelease(t, release010)
 	roll(t, old, binary, "version 0.1.0", func(t *testing.T, c cluster) {
 		startsNot(t, c[2], old, "was it written by a newer one?")
 		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].bind)

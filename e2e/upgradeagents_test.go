@@ -12,10 +12,24 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// Members, a relay and agents move between 0.2.0 and this build one process at a time, under load.
-// The upgrade and the downgrade use the same order, so each link is tested with either end newer.
+// Members, a relay and agents move between an earlier release and this build one process at a time,
+// under load. The upgrade and the downgrade use the same order, so old agents run with new members
+// and new agents with old members.
 func TestRollingUpgradeWithAgents(t *testing.T) {
-	old, dir := buildRelease(t, previousRelease), t.TempDir()
+	for version, commit := range map[string]string{"0.2.0": release020, "0.3.0": release030} {
+		t.Run(version, func(t *testing.T) {
+			old := buildRelease(t, commit) // before Parallel, so that no build slows down a cluster
+			t.Parallel()
+			rollWithAgents(t, old, commit == release020)
+		})
+	}
+}
+
+// rollWithAgents upgrades a deployment of the binary old, downgrades it and upgrades it again. If
+// lossyAgents is set, old agents can lose watches and acknowledge unapplied writes after a
+// failover, so neither is checked.
+func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
+	dir := t.TempDir()
 	mustRun := func(program string, args ...string) {
 		t.Helper()
 		if out, err := run(program, args...); err != nil {
@@ -45,6 +59,9 @@ func TestRollingUpgradeWithAgents(t *testing.T) {
 	var probes []*agentProbe
 	for _, a := range agents {
 		probes = append(probes, newAgentProbe(t, a))
+		if !lossyAgents {
+			load.startWriter(t, "/written-"+a.name, a)
+		}
 	}
 	for _, program := range []string{binary, old, binary} {
 		for _, m := range slices.Concat(members, agents) {
@@ -55,10 +72,11 @@ func TestRollingUpgradeWithAgents(t *testing.T) {
 			step := fmt.Sprintf("%s runs %s", m.name, filepath.Base(program))
 			load.check(t, step, members)
 			for _, p := range probes {
-				p.check(t, step)
+				p.check(t, step, !lossyAgents || p.agent.program == binary)
 			}
 		}
 	}
+	mustRun(binary, "verify", "--admin", members[0].admin)
 	mustRun(binary, backup...)
 	load.stop()
 	load.done.Wait()
@@ -98,14 +116,14 @@ func (p *agentProbe) watch(t *testing.T) {
 	})
 }
 
-// check verifies that the session, its znodes and its watch survived the step.
-func (p *agentProbe) check(t *testing.T, step string) {
+// check verifies that the session, its znodes and optionally its watch survived the step.
+func (p *agentProbe) check(t *testing.T, step string, checkWatch bool) {
 	t.Helper()
 	until(t, step+": write "+p.value, func() error {
 		_, err := p.Set(p.value, []byte(step), -1)
 		return err
 	})
-	if p.agent.program == binary { // Agents of 0.2.0 can lose a watch when a client reconnects.
+	if checkWatch {
 		select {
 		case e := <-p.event:
 			if e.Type != zk.EventNodeDataChanged {
