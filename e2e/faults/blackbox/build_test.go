@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const previousRelease = "318f4e0" // 0.2.0
+const previousRelease = "fa557438" // 0.3.0
 
 // release is the server and the Go driver of one checkout.
 type release struct{ strata, goDriver string }

@@ -22,7 +22,7 @@ const (
 	viaAgent topology = "agent"  // they connect to agents
 	viaRelay topology = "relay"  // all agents connect to relays
 	auto     topology = "auto"   // the servers are instances with Role Auto
-	mixed    topology = "mixed"  // some members and agents run the previous release
+	mixed    topology = "mixed"  // some members and one Go client run the previous release
 )
 
 var topologies = []topology{mixed, direct, viaAgent, viaRelay, auto}
@@ -53,8 +53,6 @@ func newLayout(seed uint64, chosen topology) layout {
 		l.tls = true // A relay refuses to listen on a routable address without TLS.
 	case auto:
 		l.size += 2
-	case mixed:
-		l.manyWatches = false
 	}
 	return l
 }
@@ -175,12 +173,6 @@ func (d *deployment) edges() []*node {
 		return !n.embedded && (n.targets == nil || d.topology == direct)
 	})
 	return slices.Concat(d.relays, d.agents, clients)
-}
-
-// currentClients returns the clients that are subject to lock and watch checks. The Go client of
-// the previous release is known to violate both.
-func (d *deployment) currentClients() []*node {
-	return filter(d.clients, func(n *node) bool { return !n.previous.Load() })
 }
 
 func addresses(nodes []*node, port string) []string {

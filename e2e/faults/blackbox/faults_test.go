@@ -9,11 +9,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-var (
-	memberTopologies = []topology{direct, viaAgent, viaRelay}
-	// The previous release does not verify the identity of its peers.
-	currentTopologies = []topology{direct, viaAgent, viaRelay, auto}
-)
+var memberTopologies = []topology{direct, viaAgent, viaRelay, mixed}
 
 // majorFaults last longer than a session timeout, or change addresses, membership or stored data.
 // Two at once could destroy a majority of the disks, so a round has only one.
@@ -23,9 +19,9 @@ var majorFaults = []fault{
 	{name: "isolate-agent", inject: isolateAgents},
 	{name: "restore", inject: restoreBackup},
 	{name: "wipe", inject: wipeVoter},
-	{name: "address-reuse", inject: reuseAddress, topologies: currentTopologies},
-	{name: "address-swap", inject: swapAddresses, topologies: currentTopologies},
-	{name: "neighbour", inject: startNeighbour, topologies: currentTopologies, exclusive: true},
+	{name: "address-reuse", inject: reuseAddress},
+	{name: "address-swap", inject: swapAddresses},
+	{name: "neighbour", inject: startNeighbour, exclusive: true},
 	{name: "wipe-founder", inject: wipeFounder, topologies: memberTopologies, exclusive: true},
 	{name: "scale-up", inject: scaleUp, topologies: memberTopologies},
 	{name: "scale-down", inject: scaleDown, topologies: []topology{auto}, exclusive: true},

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -55,7 +54,7 @@ func (r *round) injectUnderLoad(ctx context.Context, plan []plannedFault, rng *r
 	}
 	r.idle = filter(r.clients, func(n *node) bool { return n.targets == nil && rng.IntN(3) == 0 })
 	r.logf("voters, leader first: %v; idle clients: %v", voters, r.idle)
-	stop := r.startWorkloads(ctx, rng, r.lockClients(plan))
+	stop := r.startWorkloads(ctx, rng)
 	err = concurrently(plan, func(p plannedFault) error { return p.execute(ctx, r, voters) })
 	r.logf("all faults healed")
 	sleep(ctx, 2*time.Second)
@@ -78,19 +77,7 @@ func (r *round) awaitConvergence(ctx context.Context) error {
 	return eventually(ctx, func() error { return r.compareBoundValues(ctx) })
 }
 
-// lockClients returns the clients that use locks during plan. There are none if a leader of the
-// previous release may restore a backup, because that release does not wait for leases.
-func (r *round) lockClients(plan []plannedFault) []*node {
-	if r.topology == mixed &&
-		slices.ContainsFunc(plan, func(p plannedFault) bool { return p.name == "restore" }) {
-		return nil
-	}
-	return r.currentClients()
-}
-
-func (r *round) startWorkloads(
-	ctx context.Context, rng *rand.Rand, lockClients []*node,
-) (stop func()) {
+func (r *round) startWorkloads(ctx context.Context, rng *rand.Rand) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var workers sync.WaitGroup
 	spawn := func(work func(*rand.Rand)) {
@@ -100,14 +87,14 @@ func (r *round) startWorkloads(
 	for _, n := range without(r.clients, r.idle...) {
 		spawn(func(rng *rand.Rand) { r.runData(ctx, rng, n) })
 	}
-	for _, n := range without(lockClients, r.idle...) {
+	for _, n := range without(r.clients, r.idle...) {
 		spawn(func(rng *rand.Rand) { r.runSharedLock(ctx, rng, n) })
 		if n.targets == nil && hasShards(*sourceFlag) {
 			r.usedShards = true
 			spawn(func(rng *rand.Rand) { r.runShards(ctx, rng, n) })
 		}
 	}
-	for _, n := range lockClients {
+	for _, n := range r.clients {
 		spawn(func(rng *rand.Rand) { r.runLongLock(ctx, rng, n) })
 	}
 	for _, root := range cacheRoots {

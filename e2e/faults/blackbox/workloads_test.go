@@ -94,8 +94,7 @@ func (r *round) runData(ctx context.Context, rng *rand.Rand, n *node) {
 		switch percent := rng.IntN(100); {
 		case percent < 20:
 			r.read(ctx, n, path)
-		case percent < 45 && !n.previous.Load():
-			// After a failover, 0.2.0 agents can return a wrong version for an unconditional write.
+		case percent < 45:
 			r.write(ctx, n, path, "", -1)
 		case percent < 60:
 			if seen, err := r.read(ctx, n, path); err == nil {
@@ -164,7 +163,7 @@ func (r *round) runLongLock(ctx context.Context, rng *rand.Rand, owner *node) {
 	var rivals sync.WaitGroup
 	defer rivals.Wait()
 	startRivals := sync.OnceFunc(func() {
-		candidates := shuffled(rng, without(without(r.currentClients(), r.idle...), owner))
+		candidates := shuffled(rng, without(without(r.clients, r.idle...), owner))
 		for _, n := range candidates[:min(3, len(candidates))] {
 			rivals.Go(func() {
 				for sleep(ctx, time.Second) {
@@ -204,7 +203,7 @@ func (r *round) compareCaches(ctx context.Context, root string) error {
 	if !tree.ok() {
 		return fmt.Errorf("read %s: %w", root, tree.err())
 	}
-	return concurrently(r.currentClients(), func(n *node) error {
+	return concurrently(r.clients, func(n *node) error {
 		cache := n.call(ctx, "cache", root)
 		if err := cmp.Or(cache.err(), check.CompareCache(cache.fields, tree.fields)); err != nil {
 			return fmt.Errorf("%s at %s: %w", root, n, err)
@@ -225,7 +224,7 @@ func (r *round) compareBoundValues(ctx context.Context) error {
 	if !want.ok() {
 		return fmt.Errorf("read %s: %w", boundPath, want.err())
 	}
-	goClients := filter(r.currentClients(), func(n *node) bool { return n.targets == nil })
+	goClients := filter(r.clients, func(n *node) bool { return n.targets == nil })
 	return concurrently(goClients, func(n *node) error {
 		if got := n.call(ctx, "bound", boundPath); !got.ok() || got.fields[0] != want.fields[0] {
 			return fmt.Errorf("config.Bind at %s has %v, want %s", n, got.fields, want.fields[0])
