@@ -59,6 +59,7 @@ type Disk struct {
 	mounted *mount        // the current process's view of the disk; guarded by mu
 	fsyncs  int64         // guarded by mu
 	trusts  bool          // guarded by mu; see Trust
+	hooks   Hooks         // guarded by mu
 }
 
 // New returns an empty disk with the given fsync latency. The seed determines its torn writes and
@@ -153,7 +154,9 @@ func (d *Disk) Crash(tail Tail) {
 		next.entries[i].loose = next.entries[i].loose || tail == TailKept && i >= flushed
 	}
 	old.ghost = true
+	close(old.crashed)
 	d.mounted = next
+	next.reportChange(true)
 	d.wake()
 }
 
@@ -272,7 +275,8 @@ func (d *Disk) Open() (raft.LogStore, raft.StableStore, raft.SnapshotStore) {
 
 // mount is one process's view of the disk.
 type mount struct {
-	d *Disk
+	d       *Disk
+	crashed chan struct{} // closed when ghost is set
 
 	// d.mu guards all the fields below.
 	ghost     bool // the process has crashed, so its writes do not reach the disk
@@ -305,7 +309,9 @@ type write struct {
 	apply   func(to *mount, some int) // stores the first few entries, or the whole value
 }
 
-func newMount(d *Disk) *mount { return &mount{d: d, stable: make(map[string][]byte)} }
+func newMount(d *Disk) *mount {
+	return &mount{d: d, crashed: make(chan struct{}), stable: make(map[string][]byte)}
+}
 
 // size returns the bytes used by the log and the snapshots. Callers hold d.mu.
 func (m *mount) size() (n int64) {
@@ -358,6 +364,7 @@ func (m *mount) commit(w *write, size int64, toLog bool) error {
 	}
 	m.flying = slices.DeleteFunc(m.flying, func(x *write) bool { return x == w })
 	w.apply(m, len(w.entries))
+	m.reportChange(false)
 	d.mu.Unlock()
 	return nil
 }

@@ -28,20 +28,23 @@ var (
 func (s *logStore) IsMonotonic() bool { return true }
 
 // FirstIndex returns the index of the first entry, or 0 if the log is empty.
-func (s *logStore) FirstIndex() (uint64, error) {
-	s.m.d.mu.Lock()
-	defer s.m.d.mu.Unlock()
-	if len(s.m.entries) == 0 {
-		return 0, nil
-	}
-	return s.m.first, nil
+func (s *logStore) FirstIndex() (first uint64, err error) {
+	err = s.m.read(Call{Op: ReadLog}, func() error {
+		if len(s.m.entries) > 0 {
+			first = s.m.first
+		}
+		return nil
+	})
+	return first, err
 }
 
 // LastIndex returns the index of the last entry, or 0 if the log is empty.
-func (s *logStore) LastIndex() (uint64, error) {
-	s.m.d.mu.Lock()
-	defer s.m.d.mu.Unlock()
-	return s.m.last(), nil
+func (s *logStore) LastIndex() (last uint64, err error) {
+	err = s.m.read(Call{Op: ReadLog}, func() error {
+		last = s.m.last()
+		return nil
+	})
+	return last, err
 }
 
 // last is like LastIndex, for callers that hold d.mu.
@@ -54,13 +57,13 @@ func (m *mount) last() uint64 {
 
 // GetLog reads the entry at index. It returns raft.ErrLogNotFound if there is none.
 func (s *logStore) GetLog(index uint64, to *raft.Log) error {
-	s.m.d.mu.Lock()
-	defer s.m.d.mu.Unlock()
-	if len(s.m.entries) == 0 || index < s.m.first || index > s.m.last() {
-		return raft.ErrLogNotFound
-	}
-	*to = s.m.entries[index-s.m.first].log
-	return nil
+	return s.m.read(Call{Op: ReadLog, Low: index}, func() error {
+		if len(s.m.entries) == 0 || index < s.m.first || index > s.m.last() {
+			return raft.ErrLogNotFound
+		}
+		*to = s.m.entries[index-s.m.first].log
+		return nil
+	})
 }
 
 // StoreLog appends one entry.
@@ -72,6 +75,10 @@ func (s *logStore) StoreLogs(ls []*raft.Log) error {
 	if len(ls) == 0 {
 		return nil
 	}
+	return s.m.run(Call{Op: AppendLog, Entries: ls}, func() error { return s.append(ls) })
+}
+
+func (s *logStore) append(ls []*raft.Log) error {
 	w := &write{}
 	var size int64
 	for _, l := range ls {
@@ -125,7 +132,7 @@ func (s *logStore) DeleteRange(low, high uint64) error {
 			to.entries = slices.Clip(to.entries[:low-to.first])
 		}
 	}}
-	return s.m.commit(w, 0, false)
+	return s.m.write(Call{Op: DeleteLog, Low: low, High: high}, w, 0)
 }
 
 // stableStore is a raft.StableStore.
@@ -136,18 +143,21 @@ var _ raft.StableStore = (*stableStore)(nil)
 // Set stores a value, and returns once it is synced.
 func (s *stableStore) Set(key, value []byte) error {
 	k, v := string(key), bytes.Clone(value)
-	return s.m.commit(&write{apply: func(to *mount, _ int) { to.stable[k] = v }}, int64(len(k)+len(v)), false)
+	w := &write{apply: func(to *mount, _ int) { to.stable[k] = v }}
+	return s.m.write(Call{Op: WriteStable, Key: k, Value: v}, w, int64(len(k)+len(v)))
 }
 
 // Get returns the value for key, or errNotFound.
-func (s *stableStore) Get(key []byte) ([]byte, error) {
-	s.m.d.mu.Lock()
-	defer s.m.d.mu.Unlock()
-	v, ok := s.m.stable[string(key)]
-	if !ok {
-		return nil, errNotFound
-	}
-	return bytes.Clone(v), nil
+func (s *stableStore) Get(key []byte) (value []byte, err error) {
+	err = s.m.read(Call{Op: ReadStable, Key: string(key)}, func() error {
+		v, ok := s.m.stable[string(key)]
+		if !ok {
+			return errNotFound
+		}
+		value = bytes.Clone(v)
+		return nil
+	})
+	return value, err
 }
 
 // SetUint64 stores an integer, and returns once it is synced.
@@ -180,35 +190,43 @@ type snapshotStore struct{ m *mount }
 var _ raft.SnapshotStore = (*snapshotStore)(nil)
 
 // Create starts a snapshot, which becomes visible only when its sink is closed.
-func (s *snapshotStore) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+func (s *snapshotStore) Create(
+	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64,
+	_ raft.Transport,
+) (raft.SnapshotSink, error) {
+	id := fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli())
+	if err := s.m.run(Call{Op: CreateSnapshot, Key: id}, func() error { return nil }); err != nil {
+		return nil, err
+	}
 	return &sink{m: s.m, meta: raft.SnapshotMeta{
-		Version: v, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()), Index: index, Term: term, Configuration: c, ConfigurationIndex: cIndex,
+		Version: v, ID: id, Index: index, Term: term, Configuration: c, ConfigurationIndex: cIndex,
 	}}, nil
 }
 
 // List returns the completed snapshots, newest first.
-func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
-	s.m.d.mu.Lock()
-	defer s.m.d.mu.Unlock()
-	var ms []*raft.SnapshotMeta
-	for _, x := range s.m.snapshots {
-		meta := x.meta
-		ms = append(ms, &meta)
-	}
-	return ms, nil
+func (s *snapshotStore) List() (ms []*raft.SnapshotMeta, err error) {
+	err = s.m.read(Call{Op: ReadSnapshot}, func() error {
+		for _, x := range s.m.snapshots {
+			meta := x.meta
+			ms = append(ms, &meta)
+		}
+		return nil
+	})
+	return ms, err
 }
 
 // Open reads a finished snapshot.
-func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	s.m.d.mu.Lock()
-	defer s.m.d.mu.Unlock()
-	for _, x := range s.m.snapshots {
-		if x.meta.ID == id {
-			meta := x.meta
-			return &meta, io.NopCloser(bytes.NewReader(x.data)), nil
+func (s *snapshotStore) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCloser, err error) {
+	err = s.m.read(Call{Op: ReadSnapshot, Key: id}, func() error {
+		for _, x := range s.m.snapshots {
+			if x.meta.ID == id {
+				meta, r = new(x.meta), io.NopCloser(bytes.NewReader(x.data))
+				return nil
+			}
 		}
-	}
-	return nil, nil, fmt.Errorf("simdisk: no snapshot %s", id)
+		return fmt.Errorf("simdisk: no snapshot %s", id)
+	})
+	return meta, r, err
 }
 
 // sink is a snapshot being written. It is not safe for concurrent use.
@@ -224,7 +242,8 @@ func (s *sink) ID() string { return s.meta.ID }
 // Write buffers b. It fails with ENOSPC if the disk is full, and blocks while the disk is stalled.
 func (s *sink) Write(b []byte) (int, error) {
 	nothing := &write{apply: func(*mount, int) {}}
-	if err := s.m.commit(nothing, int64(len(s.data)+len(b)), false); err != nil {
+	call := Call{Op: WriteSnapshot, Key: s.meta.ID}
+	if err := s.m.write(call, nothing, int64(len(s.data)+len(b))); err != nil {
 		return 0, err
 	}
 	s.data = append(s.data, b...)
@@ -233,9 +252,12 @@ func (s *sink) Write(b []byte) (int, error) {
 
 // Remove removes a snapshot.
 func (s *snapshotStore) Remove(id string) error {
-	return s.m.commit(&write{apply: func(to *mount, _ int) {
-		to.snapshots = slices.DeleteFunc(slices.Clone(to.snapshots), func(x *snapshot) bool { return x.meta.ID == id })
-	}}, 0, false)
+	w := &write{apply: func(to *mount, _ int) {
+		to.snapshots = slices.DeleteFunc(
+			slices.Clone(to.snapshots), func(x *snapshot) bool { return x.meta.ID == id },
+		)
+	}}
+	return s.m.write(Call{Op: RemoveSnapshot, Key: id}, w, 0)
 }
 
 // Close makes the snapshot durable.
@@ -250,7 +272,7 @@ func (s *sink) Close() error {
 		slices.SortStableFunc(all, func(a, b *snapshot) int { return cmp.Compare(b.meta.Index, a.meta.Index) })
 		to.snapshots = all
 	}}
-	return s.m.commit(w, s.meta.Size, false)
+	return s.m.write(Call{Op: CommitSnapshot, Key: s.meta.ID}, w, s.meta.Size)
 }
 
 // Cancel discards the unfinished snapshot.

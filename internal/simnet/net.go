@@ -36,6 +36,8 @@ type Net struct {
 	nextPort  uint16             // guarded by mu
 	healed    chan struct{}      // guarded by mu; closed and replaced when the network changes
 
+	newTap func(dialer, listener string) Tap // guarded by mu; see SetTaps
+
 	names   map[string][]string // guarded by mu; DNS records
 	failing map[string]int      // guarded by mu; active FailName calls by name
 }

@@ -18,6 +18,8 @@ const window = 1 << 20
 type pipe struct {
 	n        *Net
 	from, to string // the IP addresses of the two hosts
+	tap      Tap    // nil if the connection has none
+	reply    bool   // the pipe leads from the listener to the dialer
 
 	mu      sync.Mutex
 	chunks  []chunk       // unread data, including data in transit; guarded by mu
@@ -56,6 +58,7 @@ func (p *pipe) reset() {
 }
 
 func (p *pipe) write(b []byte, d *deadline) (n int, err error) {
+	extra := p.tapDelay(b)
 	for {
 		p.mu.Lock()
 		switch {
@@ -72,7 +75,7 @@ func (p *pipe) write(b []byte, d *deadline) (n int, err error) {
 		}
 		if room := window - p.size; room > 0 && len(b) > 0 {
 			k := min(room, len(b))
-			at := time.Now().Add(p.n.send(p.from, p.to, k))
+			at := time.Now().Add(p.n.send(p.from, p.to, k) + extra)
 			if last := len(p.chunks) - 1; last >= 0 && p.chunks[last].arrives.After(at) {
 				at = p.chunks[last].arrives // data must arrive in order
 			}
@@ -162,7 +165,12 @@ func (n *Net) connect(local, remote string) (here, far *conn) {
 	there, back := newPipe(n, a, b), newPipe(n, b, a)
 	n.mu.Lock()
 	n.streams[there], n.streams[back] = struct{}{}, struct{}{}
+	newTap := n.newTap
 	n.mu.Unlock()
+	if newTap != nil {
+		tap := newTap(a, b)
+		there.tap, back.tap, back.reply = tap, tap, true
+	}
 	here = &conn{n: n, in: back, out: there, local: address(local), remote: address(remote), rd: newDeadline(), wd: newDeadline()}
 	far = &conn{n: n, in: there, out: back, local: address(remote), remote: address(local), rd: newDeadline(), wd: newDeadline()}
 	return here, far
