@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -31,6 +32,12 @@ type faultCluster struct {
 	said    lastWords         // by the members
 	polls   atomic.Int32      // changes of votes that are under way
 
+	// onStart, if not nil, receives each tier that starts. It must not call the cluster's methods.
+	onStart func(name string, tier *Tier)
+	// fastRestarts makes Kill cancel the dials of the process. Otherwise they delay the next start
+	// until they time out.
+	fastRestarts bool
+
 	releases releases
 	history  *History // that the cluster begins with, at the newest level; nil: at the first one
 }
@@ -50,6 +57,7 @@ type faultMember struct {
 	start   uint64        // guarded by mu; counts starts
 	stopped chan struct{} // guarded by mu; closed when the last process has left its port
 	votes   uint64        // guarded by mu; counts what was said about its vote
+	abort   func()        // guarded by mu; cancels the dials of the newest process, if not nil
 	own     func(*Config) // guarded by mu; settings that the others don't have; nil: none
 }
 
@@ -156,6 +164,9 @@ func (c *faultCluster) Kill(name string, tail simdisk.Tail) {
 	m.running = false
 	c.net.Down(m.host)
 	m.disk.Crash(tail)
+	if m.abort != nil {
+		m.abort()
+	}
 	m.stop()
 }
 
@@ -197,7 +208,7 @@ func (c *faultCluster) Stop(name string) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		if err := tier.Handover(ctx); err != nil {
-			c.t.Logf("%s does not hand over: %v", name, err)
+			c.logger().Info("leadership transfer failed", "member", name, "err", err)
 		}
 		if err := errors.Join(tier.Close(), tier.cfg.Port.Close()); err != nil {
 			c.t.Logf("stopping %s: %v", name, err)
@@ -215,7 +226,7 @@ func (c *faultCluster) Handover(name string) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		if err := tier.Handover(ctx); err != nil {
-			c.t.Logf("%s does not hand over: %v", name, err)
+			c.logger().Info("leadership transfer failed", "member", name, "err", err)
 		}
 	})
 }
@@ -300,6 +311,8 @@ func (c *faultCluster) Start(name string) error {
 				m.mu.Lock()
 				if m.tier = tier; !m.running || m.start != start {
 					m.stop() // killed meanwhile
+				} else if c.onStart != nil {
+					c.onStart(name, tier)
 				}
 				m.mu.Unlock()
 				return
@@ -313,8 +326,32 @@ func (c *faultCluster) Start(name string) error {
 	return nil
 }
 
+// processNetwork is the network of one process. Its dials fail once alive is canceled.
+type processNetwork struct {
+	peernet.Network
+	alive context.Context
+}
+
+func (n processNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if err := n.alive.Err(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.alive, cancel)()
+	return n.Network.Dial(ctx, addr)
+}
+
 func (m *faultMember) open() (*Tier, error) {
-	port, err := peernet.Open(m.c.net.Host(m.host), m.host+":7400", peernet.Options{})
+	network := m.c.net.Host(m.host)
+	if m.c.fastRestarts {
+		alive, abort := context.WithCancel(context.Background())
+		network = processNetwork{network, alive}
+		m.mu.Lock()
+		m.abort = abort
+		m.mu.Unlock()
+	}
+	port, err := peernet.Open(network, m.host+":7400", peernet.Options{})
 	if err != nil {
 		return nil, err
 	}
