@@ -59,25 +59,28 @@ func hashWords(words ...uint64) (h uint64) {
 	return h
 }
 
-// minCachedHash is the size in bytes from which a packed znode caches its hash, in the 8 bytes of
-// capacity that follow its length. Overwriting a large znode then does not read its old data, and a
-// small znode needs no additional memory.
-const minCachedHash = 256
+// minCachedHash is the size in bytes from which a packed znode caches its hash, in the last 8
+// bytes of its capacity. Overwriting a large znode then does not read its old data, and a small
+// znode needs no additional memory.
+const minCachedHash = 96
 
 // newPacked returns the concatenation of head and data. Every packed znode in a tree must come from
 // newPacked.
 func newPacked(head, data []byte) packed {
-	size, spare := len(head)+len(data), 0
+	size := len(head) + len(data)
+	capacity := size
 	if size >= minCachedHash {
-		spare = 8
+		capacity = (size+7)&^7 + 8 // aligned, so that the hash never spans two cache lines
 	}
-	p := make(packed, size, size+spare)
+	p := make(packed, size, capacity)
 	copy(p[copy(p, head):], data)
-	if spare > 0 {
-		binary.LittleEndian.PutUint64(p[size:size+spare], xxhash.Sum64(p))
+	if size >= minCachedHash {
+		binary.LittleEndian.PutUint64(p.cachedHash(), xxhash.Sum64(p))
 	}
 	return p
 }
+
+func (p packed) cachedHash() []byte { return p[cap(p)-8 : cap(p)] }
 
 // hash returns the znode's term in the checksum, given the hash of its path. It is 0 if p is nil.
 func (p packed) hash(pathHash uint64) uint64 {
@@ -85,7 +88,7 @@ func (p packed) hash(pathHash uint64) uint64 {
 	case p == nil:
 		return 0
 	case len(p) >= minCachedHash:
-		return mix(pathHash + binary.LittleEndian.Uint64(p[len(p):len(p)+8]))
+		return mix(pathHash + binary.LittleEndian.Uint64(p.cachedHash()))
 	}
 	return mix(pathHash + xxhash.Sum64(p))
 }

@@ -156,8 +156,9 @@ func (p packed) version() int32 {
 
 func (p packed) kind() kind { return kind(p[0] & flagKind) }
 
-// touch reads the first and last byte of p to prefetch it into the CPU cache.
-func (p packed) touch() int { return int(p[0]) + int(p[len(p)-1]) }
+// touch reads the first and last byte of p to prefetch it into the CPU cache. The last byte is that
+// of the cached hash, if there is one; see minCachedHash.
+func (p packed) touch() int { return int(p[0]) + int(p[:cap(p)][cap(p)-1]) }
 
 // size returns the length of the znode's data.
 func (p packed) size() int {
