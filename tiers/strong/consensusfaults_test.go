@@ -1,11 +1,14 @@
 package strong
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
+	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -30,10 +33,11 @@ type faultInjector struct {
 	round    int
 	ctx      context.Context // canceled when the round ends; nil between rounds
 	rules    []faultRule
-	fired    []int            // by rule
-	counts   map[string]int   // the number of random sources per label in this round
-	stalls   map[string]stall // by receiver
-	changing map[string]bool  // the members that are running a membership change
+	fired    []int                // by rule
+	counts   map[string]int       // the number of random sources per label in this round
+	stalls   map[string]stall     // by receiver
+	lags     map[string]time.Time // the end of eventLag, by receiver
+	changing map[string]bool      // the members that are running a membership change
 }
 
 // stall holds back the messages to a member. Like TCP's retransmission timers, it releases each
@@ -47,6 +51,10 @@ type stall struct {
 func (f *faultInjector) stallDelay(s consensusStep) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	lag := time.Until(f.lags[s.peer])
+	if lag > 0 && !s.second && (s.kind == sendAppend || s.kind == sendSnapshot) {
+		return lag
+	}
 	stall, ok := f.stalls[s.peer]
 	if !ok || !time.Now().Before(stall.until) {
 		return 0
@@ -70,7 +78,7 @@ func (f *faultInjector) beginRound(ctx context.Context, rules []faultRule) {
 	f.round++
 	f.ctx, f.rules, f.fired = ctx, rules, make([]int, len(rules))
 	f.counts, f.changing = make(map[string]int), make(map[string]bool)
-	f.stalls = make(map[string]stall)
+	f.stalls, f.lags = make(map[string]stall), make(map[string]time.Time)
 }
 
 // endRound waits until all members are starting and all partitions have healed. The context of
@@ -79,6 +87,7 @@ func (f *faultInjector) endRound() {
 	f.mu.Lock()
 	f.ctx, f.rules = nil, nil
 	clear(f.stalls)
+	clear(f.lags)
 	f.mu.Unlock()
 	f.work.Wait()
 }
@@ -195,13 +204,13 @@ func (f *faultInjector) startEvent(
 	duration := logUniform(r, 30*time.Millisecond, 3*time.Second)
 	switch event {
 	case eventCampaign:
-		f.campaign(ctx, member)
+		f.campaign(ctx, f.pickCandidate(r))
 	case eventRivalCampaigns:
-		for _, i := range r.Perm(len(c.members))[:2+r.IntN(2)] {
-			lag := logUniform(r, 100*time.Microsecond, 50*time.Millisecond)
+		for range 2 + r.IntN(2) {
+			candidate, lag := f.pickCandidate(r), logUniform(r, 100*time.Microsecond, 50*ms)
 			f.work.Go(func() {
 				if pause(ctx, lag) {
-					f.campaign(ctx, c.members[i].name)
+					f.campaign(ctx, candidate)
 				}
 			})
 		}
@@ -221,6 +230,12 @@ func (f *faultInjector) startEvent(
 		f.mu.Lock()
 		f.stalls[string(target)] = s
 		f.mu.Unlock()
+	case eventLag:
+		duration = logUniform(r, 300*ms, 2*time.Second)
+		f.tracef("FAULT stall of the entries for %s for %v", target, duration)
+		f.mu.Lock()
+		f.lags[string(target)] = time.Now().Add(duration)
+		f.mu.Unlock()
 	case eventHeal:
 		f.tracef("HEAL all partitions")
 		c.net.Heal()
@@ -235,6 +250,25 @@ func (f *faultInjector) startEvent(
 	case eventWrite:
 		f.write(string(target))
 	}
+}
+
+// pickCandidate returns a random member. It prefers the one with the shortest log, which the voters
+// must reject.
+func (f *faultInjector) pickCandidate(r *rand.Rand) string {
+	members := slices.Clone(f.cluster.members)
+	r.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
+	if r.IntN(3) > 0 {
+		return members[0].name
+	}
+	lastIndex := func(m *faultMember) uint64 {
+		if tier := m.now(); tier != nil {
+			return tier.raft.LastIndex()
+		}
+		return math.MaxUint64
+	}
+	return slices.MinFunc(members, func(a, b *faultMember) int {
+		return cmp.Compare(lastIndex(a), lastIndex(b))
+	}).name
 }
 
 // campaign sends a member the request with which another member's pre-vote starts an election.

@@ -112,6 +112,7 @@ const (
 	eventHandover
 	eventPartition
 	eventStall // the connections to a member stall, and resume in random order
+	eventLag   // a member receives no entries, but continues to receive heartbeats and to vote
 	eventHeal
 	eventCrash
 	eventStop
@@ -124,7 +125,7 @@ var (
 	effectWeights = []int{effectNone: 2, effectDelay: 6, effectCrash: 4, effectError: 2}
 	eventWeights  = []int{
 		eventCampaign: 5, eventRivalCampaigns: 3, eventHandover: 3, eventPartition: 4,
-		eventStall: 5, eventHeal: 2, eventCrash: 1, eventStop: 1, eventMembership: 3, eventWrite: 2,
+		eventStall: 5, eventLag: 3, eventHeal: 2, eventCrash: 1, eventStop: 1, eventMembership: 3, eventWrite: 2,
 	}
 )
 
@@ -145,8 +146,8 @@ var faultFocuses = []faultFocus{
 		[]clusterEvent{eventCampaign, eventHandover, eventStall},
 	},
 	{
-		"votes", []stepKind{writeVote, sendVote},
-		[]clusterEvent{eventCampaign, eventRivalCampaigns, eventStall},
+		"votes", []stepKind{writeVote},
+		[]clusterEvent{eventCampaign, eventRivalCampaigns, eventLag},
 	},
 	{
 		"truncation", []stepKind{appendEntries, truncateLog, sendAppend, readLog},
@@ -154,7 +155,7 @@ var faultFocuses = []faultFocus{
 	},
 	{
 		"snapshots", []stepKind{truncateLog, compactLog, commitSnapshot, readSnapshot, sendSnapshot},
-		[]clusterEvent{eventPartition},
+		[]clusterEvent{eventPartition, eventLag},
 	},
 	{"membership", []stepKind{appendConfiguration, truncateLog}, []clusterEvent{eventMembership}},
 }
