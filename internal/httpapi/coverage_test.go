@@ -46,6 +46,7 @@ var doors = map[string]string{
 	"GET /v1/disk": operates, "GET /v1/status": operates, "GET /v1/debug": operates,
 	"GET /debug/pprof/{$}": operates, "GET /debug/pprof/{name}": operates,
 	"GET /v1/backup": operates, "GET /v1/outcome": operates, "POST /v1/outcome": operates,
+	"GET /v1/verify":   operates,
 	"POST /v1/restore": operates, "GET /v1/routes": operates, "POST /v1/routes": operates,
 	"GET /v1/members": operates, "POST /v1/members/{name}": operates, "POST /v1/leave": operates,
 	"POST /v1/finalize": operates,
