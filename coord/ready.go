@@ -122,10 +122,7 @@ func (m *member) readyErr() error {
 		return fmt.Errorf("the state machine has been stuck on log entry %d for %v: writes "+
 			"through this member get no response", entry, since.Round(time.Second))
 	}
-	if _, known := m.strong.Freshness(); !known {
-		return errors.New("catching up with the cluster")
-	}
-	if err := m.strong.LagErr(); err != nil {
+	if err := m.strong.CatchUpErr(); err != nil {
 		return err
 	}
 	if !m.eventual.Complete() {

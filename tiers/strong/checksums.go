@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/divergence"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -47,6 +48,12 @@ type checksums struct {
 	applied    *watermark
 	quarantine *quarantine
 	eager      atomic.Int32 // remaining rounds; see eagerChecksumRounds
+	fresh      *freshness
+	wake       notify.Signal // set when the member first catches up
+	// checked is closed by markChecked once the member has caught up after its start, and a
+	// majority has confirmed its checksum or a whole round of comparisons has ended.
+	checked     chan struct{}
+	markChecked func()
 
 	mu    sync.Mutex
 	state string // guarded by mu, like the following fields
@@ -56,8 +63,13 @@ type checksums struct {
 	differing, quarantined map[string]bool
 }
 
-func newChecksums(e *engine, t *tree.Tree, applied *watermark, q *quarantine) *checksums {
+func newChecksums(
+	e *engine, t *tree.Tree, applied *watermark, fresh *freshness, q *quarantine,
+) *checksums {
+	checked := make(chan struct{})
 	c := &checksums{
+		fresh: fresh, wake: notify.NewSignal(),
+		checked: checked, markChecked: sync.OnceFunc(func() { close(checked) }),
 		engine: e, tree: t, applied: applied, quarantine: q, state: divergence.Unverified,
 		differing: make(map[string]bool), quarantined: make(map[string]bool),
 	}
@@ -112,30 +124,45 @@ func (c *checksums) handle(ctx context.Context, body []byte) ([]byte, error) {
 func (c *checksums) run(ctx context.Context) {
 	tick := align.NewTicker(c.cfg.Heartbeat)
 	defer tick.Stop()
+	defer c.markChecked()
 	var compared uint64 // index of the last round
 	for waited := 0; c.diverged() == nil; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			waited++
+		case <-c.wake:
+			waited = idleChecksumInterval
 		}
-		waited++
+		_, caughtUp := c.fresh.age()
 		switch index := c.applied.load(); {
 		case index == 0:
 		case c.eager.Load() > 0, waited >= idleChecksumInterval,
-			waited >= checksumInterval && index != compared:
+			waited >= checksumInterval && (index != compared || c.inConflict()):
 			waited, compared = 0, index
-			c.compare(ctx, index)
+			if c.compare(ctx, index, caughtUp); caughtUp {
+				c.markChecked()
+			}
 		}
 	}
 }
 
-// compare runs one round of comparisons at a log index that this member has applied.
-func (c *checksums) compare(ctx context.Context, index uint64) {
+// compare runs one round of comparisons at a log index that this member has applied. caughtUp
+// reports whether the member had caught up with the leader by that index.
+func (c *checksums) compare(ctx context.Context, index uint64, caughtUp bool) {
 	eager := c.eager.Swap(0)
 	if own, ok := c.tree.ChecksumAt(index); ok {
-		servers := serversOf(c.configuration())
-		switch c.evaluate(index, own, servers, c.collect(ctx, index, servers)) {
+		servers, voters := serversOf(c.configuration()), votersOf(c.configuration())
+		agreeing := boolInt(slices.Contains(voters, c.cfg.Name))
+		replies := c.collect(ctx, index, servers, func(s Server, r checksumReply) {
+			// Do not let an unresponsive member delay the start.
+			agreeing += boolInt(s.Voter && r.Known && r.Sum == own)
+			if caughtUp && agreeing > len(voters)/2 {
+				c.markChecked()
+			}
+		})
+		switch c.evaluate(index, own, servers, replies) {
 		case divergence.OK:
 			return
 		case divergence.Diverged:
@@ -145,10 +172,18 @@ func (c *checksums) compare(ctx context.Context, index uint64) {
 	c.eager.CompareAndSwap(0, max(0, eager-1))
 }
 
+// inConflict reports whether this member differs from a voter, and no checksum has a majority.
+func (c *checksums) inConflict() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.state == divergence.Conflict
+}
+
 // collect requests the other members' checksums, and returns the responses by member name. A voter
-// calls all members, so that its status covers them. A non-voter calls only the voters.
+// calls all members, so that its status covers them. A non-voter calls only the voters. Each
+// response is also passed to a callback, which is never called concurrently.
 func (c *checksums) collect(
-	ctx context.Context, index uint64, servers []Server,
+	ctx context.Context, index uint64, servers []Server, each func(Server, checksumReply),
 ) map[string]checksumReply {
 	body, err := wire.Marshal(&checksumRequest{
 		Version: tree.ChecksumVersion, Cluster: clusterOf(c.tree), Index: index,
@@ -174,6 +209,7 @@ func (c *checksums) collect(
 				mu.Lock()
 				defer mu.Unlock()
 				replies[s.Name] = r
+				each(s, r)
 			}
 		})
 	}

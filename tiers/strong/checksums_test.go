@@ -205,7 +205,7 @@ func TestDivergedLeaderTransfersLeadership(t *testing.T) {
 func TestQuarantinedLeaderSendsNoSnapshot(t *testing.T) {
 	runChecksumCluster(t, 1, func(t *testing.T, c *cluster, leader *member) {
 		leader.compactLog(t)
-		store := guardedSnapshots{leader.stores.Snapshots, leader.tier.engine}
+		store := guardedSnapshots{leader.stores.Snapshots, leader.tier.engine, leader.tier.checksums}
 		list, err := store.List()
 		if err != nil {
 			t.Fatal(err)

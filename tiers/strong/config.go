@@ -44,7 +44,7 @@ type Config struct {
 	MaxHeartbeat time.Duration
 	// Patience is how long a request waits for a leader before it fails with ErrUnavailable. The
 	// default of 5s lets requests wait out an election. It is also how far a member may fall behind
-	// the quorum before it counts as lagging; see Tier.LagErr.
+	// the quorum before it counts as lagging; see Tier.CatchUpErr.
 	Patience time.Duration
 	// TouchInterval is how often this member sends its batch of session heartbeats to the voters.
 	// The default is 250ms.

@@ -12,6 +12,7 @@ type freshness struct {
 	// nil if there is none.
 	at        atomic.Pointer[time.Time]
 	onAdvance func() // called whenever the tree is confirmed to be more up to date
+	onFirst   func() // called when the tree is first confirmed to be up to date; may be nil
 }
 
 // caughtUp records that this member has applied every write that was committed before the given
@@ -24,7 +25,9 @@ func (f *freshness) caughtUp(begun time.Time) {
 		}
 		at := begun // copy here so that the early return does not allocate
 		if f.at.CompareAndSwap(old, &at) {
-			f.onAdvance()
+			if f.onAdvance(); old == nil && f.onFirst != nil {
+				f.onFirst()
+			}
 			return
 		}
 	}

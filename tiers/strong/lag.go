@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -38,11 +39,12 @@ func (l *lagMonitor) staleness() time.Duration {
 // check updates the state and reports whether the member lags. It must be called periodically, with
 // whether a ReadIndex round has succeeded since the previous call. A member starts to lag only if
 // it has had a whole period to apply an index, because every member is stale for a moment after a
-// quorum outage.
-func (l *lagMonitor) check(hasQuorum bool) bool {
+// quorum outage. An unhealthy disk also counts as the cause of staleness, because it can keep the
+// member from learning of a new leader.
+func (l *lagMonitor) check(hasQuorum, diskUnhealthy bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if hasQuorum && l.applied.load() < l.due && l.staleness() > l.limit {
+	if (diskUnhealthy || hasQuorum && l.applied.load() < l.due) && l.staleness() > l.limit {
 		l.lagging.Store(true)
 	}
 	l.due = l.confirmed.Load()
@@ -76,11 +78,24 @@ func (l *lagMonitor) err() error {
 	if !l.lagging.Load() {
 		return nil
 	}
-	return fmt.Errorf("this member is lagging: it has applied log entry %d of %d, and was last up to date more than %v ago",
-		l.applied.load(), l.confirmed.Load(), l.limit/2)
+	return fmt.Errorf("this member is lagging: it has applied log entry %d of at least %d, and was last up to date %v ago",
+		l.applied.load(), l.confirmed.Load(), l.staleness().Round(time.Second))
 }
 
-// LagErr returns an error if this member reaches a quorum, but its tree has fallen more than
-// Config.Patience behind. Until it has caught up, the member is in read-only mode. At three
-// times that lag, it stops renewing sessions.
-func (t *Tier) LagErr() error { return t.lag.err() }
+// CatchUpErr returns nil if this member is up to date, and otherwise the reason why not. After its
+// start, a member must catch up with the leader and compare its checksum with the reachable members.
+//
+// Later, it lags if it reaches a quorum, but its tree falls more than Config.Patience behind. It is
+// then in read-only mode until it has caught up. At three times that lag, it stops renewing
+// sessions. The loss of the quorum is not an error.
+func (t *Tier) CatchUpErr() error {
+	if _, known := t.fresh.age(); !known {
+		return errors.New("catching up with the cluster")
+	}
+	select {
+	case <-t.checksums.checked:
+		return t.lag.err()
+	default:
+		return errors.New("comparing this member's replica with those of the other members")
+	}
+}

@@ -49,6 +49,10 @@ func TestFollowerCatchesUpQuicklyWithoutNewWrites(t *testing.T) {
 			m.disk.Set(simdisk.Faults{Stall: true})
 			return func() {}
 		},
+		"full disk": func(_ *faultCluster, m *faultMember) func() {
+			m.disk.Set(simdisk.Faults{Capacity: 1})
+			return func() {}
+		},
 		"restarted": func(c *faultCluster, m *faultMember) func() {
 			c.Kill(m.name, simdisk.TailKept)
 			return func() { _ = c.Start(m.name) }
@@ -61,6 +65,9 @@ func TestFollowerCatchesUpQuicklyWithoutNewWrites(t *testing.T) {
 				follower := c.others(leader)[0]
 				end := outage(c, follower)
 				leader.writeEntries(t, "/a", missed)
+				if name == "full disk" {
+					<-time.After(12 * time.Second) // Raft's backoff has reached its maximum
+				}
 				c.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
 				follower.disk.Set(simdisk.Faults{Slow: 10 * time.Millisecond})
 				end()
@@ -219,8 +226,8 @@ func TestStalledFollowerLagsAndReleasesItsSessions(t *testing.T) {
 		follower.disk.Set(simdisk.Faults{Stall: true})
 		leader.write(t, "/a")
 		until(t, "the follower enters read-only mode", 6*time.Second, tier.ReadOnly)
-		if err := tier.LagErr(); err == nil || !strings.Contains(err.Error(), "lagging") {
-			t.Errorf("LagErr() = %v, want a report of the lag", err)
+		if err := tier.CatchUpErr(); err == nil || !strings.Contains(err.Error(), "lagging") {
+			t.Errorf("CatchUpErr() = %v, want a report of the lag", err)
 		}
 		until(t, "the follower's session expires", 17*time.Second, func() bool {
 			_, state := leader.now().Lookup(id)
@@ -228,9 +235,38 @@ func TestStalledFollowerLagsAndReleasesItsSessions(t *testing.T) {
 		})
 		follower.disk.Set(simdisk.Faults{})
 		until(t, "the follower recovers", 2*time.Second, func() bool {
-			return tier.LagErr() == nil && !tier.ReadOnly()
+			return tier.CatchUpErr() == nil && !tier.ReadOnly()
 		})
 	})
+}
+
+// These members cannot learn of the new leader, but still reach the voters to renew sessions.
+func TestFollowerWithUnhealthyDiskReleasesSessionsAfterElection(t *testing.T) {
+	for name, fault := range map[string]func(*faultMember){
+		"stalled": func(m *faultMember) { m.disk.Set(simdisk.Faults{Stall: true}) },
+		"failing": func(m *faultMember) { m.disk.Set(simdisk.Faults{FailWrites: 1 << 30, FailAny: true}) },
+		"halted":  func(m *faultMember) { m.now().disk.Spoil(ErrCorrupt, "replace it") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+				leader := c.leads(t)
+				follower, next := c.others(leader)[0], c.others(leader)[1]
+				id := follower.sessionID()
+				follower.keepSession(t, id, 4*time.Second)
+				fault(follower)
+				if err := leader.now().HandoverTo(t.Context(), []string{next.name}); err != nil {
+					t.Fatal(err)
+				}
+				until(t, "the follower's session expires", 25*time.Second, func() bool {
+					_, state := next.now().Lookup(id)
+					return state == SessionEnded
+				})
+				if follower.now().CatchUpErr() == nil {
+					t.Error("CatchUpErr() = nil, want an error")
+				}
+			})
+		})
+	}
 }
 
 // A member that cannot reach a quorum must stay ready, even if it has not applied the last index
@@ -243,15 +279,15 @@ func TestQuorumLossIsNotLag(t *testing.T) {
 		leader.write(t, "/a")
 		<-time.After(time.Second)
 		c.net.Partition([]string{follower.host}, []string{leader.host, c.others(leader)[1].host})
+		follower.disk.Set(simdisk.Faults{})
 		never := func(d time.Duration) {
 			for end := time.Now().Add(d); time.Now().Before(end); <-time.After(10 * time.Millisecond) {
-				if err := follower.now().LagErr(); err != nil {
-					t.Fatalf("LagErr() = %v, want nil", err)
+				if err := follower.now().CatchUpErr(); err != nil {
+					t.Fatalf("CatchUpErr() = %v, want nil", err)
 				}
 			}
 		}
 		never(20 * time.Second)
-		follower.disk.Set(simdisk.Faults{})
 		c.net.Heal()
 		never(20 * time.Second)
 	})

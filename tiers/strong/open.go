@@ -52,6 +52,7 @@ func Open(cfg Config) (*Tier, error) {
 	t.space = newSpace(t.engine, t.metrics, func() uint64 { return stateBytes(t.tree.Stats()) })
 	t.space.handover = t.Handover
 	t.outbox, t.queue = order.NewOutbox(), order.NewQueue()
+	t.fresh = new(freshness)
 	makeChecksums(t)
 	if err := t.quarantine.load(); err != nil {
 		return nil, errors.Join(err, stores.close())
@@ -94,7 +95,8 @@ func Open(cfg Config) (*Tier, error) {
 func makeChecksums(t *Tier) {
 	t.diverged = t.tree.Quarantined
 	t.quarantine = &quarantine{t: t, begun: make(chan struct{})}
-	t.checksums = newChecksums(t.engine, t.tree, &t.applied, t.quarantine)
+	t.checksums = newChecksums(t.engine, t.tree, &t.applied, t.fresh, t.quarantine)
+	t.fresh.onFirst = t.checksums.wake.Set
 	t.listings = &listings{
 		engine: t.engine, tree: t.tree, applied: &t.applied, open: make(map[string]*openListing),
 	}
@@ -123,7 +125,6 @@ func makeSessions(t *Tier) {
 }
 
 func makeReads(t *Tier) {
-	t.fresh = new(freshness)
 	t.lag = &lagMonitor{
 		limit: t.cfg.Patience, opened: time.Now(), fresh: t.fresh, applied: &t.applied,
 	}
@@ -223,7 +224,7 @@ func startRaft(t *Tier) (err error) {
 		restores: t.restores, cleaner: t.cleaner, snapshotter: t.snapshotter, metrics: t.metrics,
 		sequenceOf: t.sequenceOf, progress: applyProgress{begun: time.Now()},
 	}
-	guarded := guardedSnapshots{snapshots, t.engine}
+	guarded := guardedSnapshots{snapshots, t.engine, t.checksums}
 	t.raft, err = raft.NewRaft(rc, t.fsm, t.raftLog, t.guard, guarded, t.transport)
 	if err != nil {
 		return fmt.Errorf("strong: start raft from %s: %w", t.cfg.Dir, t.fsm.explainStartError(err))

@@ -16,7 +16,10 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-var errDiverged = errors.New("this member is quarantined")
+var (
+	errDiverged = errors.New("this member is quarantined")
+	errConflict = errors.New(`the leader sends no snapshot while its replica conflicts with that of another voter: run "strata verify"`)
+)
 
 // quarantine takes a member out of service after its replica has differed from that of a majority
 // of the voters. The member then behaves like one without a quorum, except that it serves no stale
@@ -72,20 +75,31 @@ func (q *quarantine) begin(index uint64) {
 	close(q.begun)
 }
 
-// run waits for a quarantine to begin, and then enforces it until ctx is canceled.
-func (q *quarantine) run(ctx context.Context) {
+// await waits for a quarantine to begin, and returns false if ctx is canceled first. The optional
+// channel is closed when the member halts.
+func (q *quarantine) await(ctx context.Context, halted <-chan struct{}) bool {
 	t := q.t
 	select {
 	case <-ctx.Done():
-		return
+		return false
 	case <-q.begun:
 		t.work.Go(func() { q.save(ctx) }) // separately, because the disk may stall
-	case <-t.disk.Spoiled():
-		if !errors.Is(t.disk.Damage(), disk.ErrInvariant) {
-			return // the replica is intact, and serves stale reads as it would without a quorum
+	case <-halted:
+		err := t.disk.Damage()
+		if !errors.Is(err, disk.ErrInvariant) {
+			return q.await(ctx, nil) // the replica is intact, and serves stale reads
 		}
 		q.index.Store(t.applied.load())
-		t.tree.Quarantine(fmt.Errorf("%w: %w", tiers.ErrUnavailable, t.disk.Damage()))
+		t.tree.Quarantine(fmt.Errorf("%w: %w", tiers.ErrUnavailable, err))
+	}
+	return true
+}
+
+// run waits for a quarantine to begin, and then enforces it until ctx is canceled.
+func (q *quarantine) run(ctx context.Context) {
+	t := q.t
+	if !q.await(ctx, t.disk.Spoiled()) {
+		return
 	}
 	tick := time.NewTicker(t.cfg.Heartbeat)
 	defer tick.Stop()
@@ -127,10 +141,12 @@ func (q *quarantine) save(ctx context.Context) {
 }
 
 // guardedSnapshots keeps a quarantined leader from sending a snapshot before it has transferred
-// leadership. A leader opens snapshots only to send them.
+// leadership. A leader in a conflict sends none either, because the recipient would lose its own
+// replica and then confirm the leader's. A leader opens snapshots only to send them.
 type guardedSnapshots struct {
 	raft.SnapshotStore
-	engine *engine
+	engine    *engine
+	checksums *checksums
 }
 
 // Open implements raft.SnapshotStore.
@@ -140,6 +156,9 @@ func (g guardedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	}
 	if err := g.engine.diverged(); err != nil {
 		return nil, nil, err
+	}
+	if g.checksums.inConflict() {
+		return nil, nil, errConflict
 	}
 	meta, r, err := g.SnapshotStore.Open(id)
 	if err != nil {

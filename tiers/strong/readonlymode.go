@@ -136,7 +136,7 @@ func (m *readOnlyMode) run(ctx context.Context) {
 		}
 		now := time.Now()
 		confirmed := m.takeConfirmed()
-		lagging := m.lag.check(confirmed)
+		lagging := m.lag.check(confirmed, m.disk.Unfit() != nil)
 		_, known := m.placed.fresh.age()
 		silent := s.tick(now, confirmed || !known)
 		if known && (lagging || silent >= m.cfg.ReadOnlyAfter) && m.begin(now.Add(-silent)) {

@@ -25,6 +25,8 @@ type Status struct {
 	LastContact time.Time   `json:"last_contact"` // with the leader; zero on the leader
 	// Disk describes this member's disk problem. It is empty if the disk is healthy.
 	Disk string `json:"disk,omitempty"`
+	// Lagging is set while this member reaches a quorum but is far behind it; see Tier.CatchUpErr.
+	Lagging bool `json:"lagging,omitempty"`
 	// Patience is how long the leader may be unresponsive before this member considers it failed.
 	// RoundTrip is the longest round trip to the leader in the last 30 seconds.
 	Patience  time.Duration `json:"leader_patience_ns"`
@@ -56,6 +58,7 @@ func (t *Tier) Status() Status {
 		Zxid: t.tree.Zxid(), Number: number, Incarnation: incarnation, Servers: t.Servers(),
 		Disk: t.space.diskStatus(), Waiting: t.backlog.Waiting(), Checksum: t.checksums.status(),
 	}
+	s.Lagging = t.lag.lagging.Load()
 	if !t.isLeader() { // Raft keeps the value from the time when this member was a follower
 		s.LastContact = t.raft.LastContact()
 	}

@@ -144,8 +144,8 @@ func (t *Tier) Contract(string) tiers.Contract {
 // on all members and never changes. Key returns nil until this member has applied it.
 func (t *Tier) Key() []byte { return t.tree.Key() }
 
-// Wait blocks until this member is registered and has caught up with the leader, or until ctx is
-// canceled.
+// Wait blocks until this member is registered and has caught up with the leader (see CatchUpErr),
+// or until ctx is canceled.
 func (t *Tier) Wait(ctx context.Context) error {
 	select {
 	case <-t.self.done:
@@ -155,8 +155,20 @@ func (t *Tier) Wait(ctx context.Context) error {
 	for {
 		moved := t.lead.changed()
 		err := tiers.Sync(ctx, t, "/")
-		if lag := t.lag.err(); err == nil && lag != nil {
-			err = lag
+		if err == nil {
+			select {
+			case <-t.checksums.checked:
+				if err = t.diverged(); err == nil {
+					err = t.lag.err()
+				}
+			case <-t.ended:
+				return errClosed
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+			if err == nil {
+				return nil
+			}
 		} else if !errors.Is(err, tiers.ErrUnavailable) {
 			return err
 		}

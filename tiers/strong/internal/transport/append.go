@@ -83,16 +83,26 @@ func (t *Transport) deliver(
 		done := t.followers.begin(id, args.Term, args.PrevLogEntry, false)
 		err := t.NetworkTransport.AppendEntries(id, t.target(id, target), args, resp)
 		done(err == nil)
-		if err == nil || !t.c.Follows(id, args.Term) {
+		switch {
+		case err == nil && !resp.Success && !resp.NoRetryBackoff && resp.Term == args.Term:
+			// The follower failed to store the entries. Raft must see that, but not back off.
+			resp.NoRetryBackoff = t.sleep(t.c.Pause)
+			return nil
+		case err == nil || !t.c.Follows(id, args.Term) || !t.sleep(backoff.Next()):
 			return err
 		}
-		timer := time.NewTimer(backoff.Next())
-		select {
-		case <-timer.C:
-		case <-t.closed:
-			timer.Stop()
-			return err
-		}
+	}
+}
+
+// sleep waits for d, and returns false if the transport is closed first.
+func (t *Transport) sleep(d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-t.closed:
+		return false
 	}
 }
 

@@ -198,3 +198,19 @@ func TestLogIsNeededUntilFollowerStopsResponding(t *testing.T) {
 		check("no response", 1)
 	})
 }
+
+func TestEntriesAreNotSentAheadWithCommitIndexOfLaterTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, _ := openPair(t, 0, 0)
+		inner := new(script)
+		p := newPipeline(inner, func() uint64 { return 20 }, leader.checkPipelined)
+		first := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 10, PrevLogTerm: 1}
+		if _, err := p.AppendEntries(first, new(raft.AppendEntriesResponse)); err != nil {
+			t.Fatal(err)
+		}
+		leader.c.Term = func() uint64 { return 2 }
+		if p.sendNext([]*raft.Log{{Index: 11, Term: 1}}) {
+			t.Errorf("the deposed leader sent %+v, want no request", inner.sent[1].req)
+		}
+	})
+}

@@ -239,7 +239,12 @@ func (p *pipeline) sendNext(xs []*raft.Log) bool {
 	}
 	req := p.head
 	req.PrevLogEntry, req.PrevLogTerm = p.next-1, p.term
-	req.Entries, req.LeaderCommitIndex = xs, p.commit()
+	// Check the term after reading the commit index. That of a later term refers to other entries,
+	// and would make the follower apply these.
+	if req.LeaderCommitIndex = p.commit(); p.check != nil && p.check(&req) != nil {
+		return false
+	}
+	req.Entries = xs
 	_ = p.write(&req, nil) // Raft sees any error on its next request
 	return true
 }

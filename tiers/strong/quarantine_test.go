@@ -1,0 +1,62 @@
+package strong
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/divergence"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestRestartedMemberIsComparedBeforeItIsReady(t *testing.T) {
+	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
+		m := c.others(leader)[0]
+		c.diverge([]*member{m}, set("/a", "wrong"))
+		<-time.After(time.Millisecond)
+		m.compactLog(t)
+		if m.tier.DivergenceErr() != nil {
+			t.Fatal("the member was quarantined before its restart")
+		}
+		c.stop(m)
+		c.start(m)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if err := m.tier.Wait(ctx); !errors.Is(err, errDiverged) {
+			t.Errorf("Wait = %v, want an error that reports the quarantine", err)
+		}
+	})
+}
+
+func TestUnresponsiveMemberDoesNotDelayStart(t *testing.T) {
+	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
+		m, silent := c.others(leader)[0], c.others(leader)[1]
+		c.net.Partition([]string{silent.ip}, []string{m.ip, leader.ip})
+		c.stop(m)
+		c.start(m)
+		until(t, "the member catches up", 5*time.Second, func() bool {
+			_, known := m.tier.Freshness()
+			return known
+		})
+		until(t, "the member is ready", 50*time.Millisecond, func() bool { return m.tier.CatchUpErr() == nil })
+	})
+}
+
+func TestLeaderInConflictSendsNoSnapshot(t *testing.T) {
+	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
+		correct, absent := c.others(leader)[0], c.others(leader)[1]
+		c.stop(absent)
+		c.diverge([]*member{leader}, set("/a", "wrong"))
+		c.expectStates(divergence.Conflict, leader, correct)
+		for range 100 {
+			leader.do(t, 0, create("/n", "", tiers.PersistentSequential))
+		}
+		leader.compactLog(t)
+		c.start(absent)
+		<-time.After(20 * time.Second)
+		if err := correct.tier.DivergenceErr(); err != nil {
+			t.Errorf("the correct member was quarantined: %v", err)
+		}
+	})
+}
