@@ -375,8 +375,8 @@ func (c *raftChecker) recordCommit(name string, index uint64) {
 	}
 	previous := c.lastCommitted().entryID
 	if want := c.committed[min(index, previous.index)].entryID; !c.contains(e, want) {
-		c.failf(stateMachineSafety, "%s committed entry %v, which conflicts with committed entry %v",
-			name, e, want)
+		c.failf(stateMachineSafety,
+			"%s committed entry %v, which conflicts with committed entry %v", name, e, want)
 		return
 	}
 	if index <= previous.index {

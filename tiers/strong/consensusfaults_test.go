@@ -40,7 +40,7 @@ type faultInjector struct {
 	changing map[string]bool      // the members that are running a membership change
 }
 
-// stall holds back the messages to a member. Like TCP's retransmission timers, it releases each
+// stall delays the messages to a member. Like TCP's retransmission timers, it releases each
 // connection at a different time, so that messages overtake each other.
 type stall struct {
 	until  time.Time
@@ -224,7 +224,7 @@ func (f *faultInjector) startEvent(
 			Shape: shapes[r.IntN(len(shapes))], Who: target, Link: r.IntN(2) == 0,
 		}, duration)
 	case eventStall:
-		s := stall{time.Now().Add(duration / 3), logUniform(r, 5*ms, 300*ms)}
+		s := stall{time.Now().Add(duration / 3), logUniform(r, 30*ms, 600*ms)}
 		f.tracef("FAULT stall of the messages to %s for %v and up to %v more",
 			target, duration/3, s.spread)
 		f.mu.Lock()

@@ -73,7 +73,9 @@ func TestRaftCheckerRejectsViolations(t *testing.T) {
 			h.recordStatus("b", raftStatus{term: 1, voters: voters})
 		}},
 		{"second leader", electionSafety, func(h scriptedHistory) { h.recordLeader("b", 2) }},
-		{"leader without votes", electionSafety, func(h scriptedHistory) { h.recordLeader("b", 3) }},
+		{"leader without votes", electionSafety, func(h scriptedHistory) {
+			h.recordLeader("b", 3)
+		}},
 		{"second vote", singleVote, func(h scriptedHistory) {
 			h.recordVote("b", "c", 2, entryID{2, 2})
 		}},

@@ -32,8 +32,8 @@ type consensusMonitor struct {
 	failed  bool
 }
 
-// maxSteps is about 100 times the length of a typical seed.
-const maxSteps = 1_000_000
+// maxSteps is about 40 times the length of a typical seed.
+const maxSteps = 500_000
 
 // traceLine is a line of the schedule, which is formatted only if the seed fails.
 type traceLine struct {
@@ -243,7 +243,8 @@ type describedCall simdisk.Call
 func (c describedCall) String() string {
 	switch {
 	case c.Op == simdisk.AppendLog:
-		return fmt.Sprintf("%v..%v", idOfEntry(c.Entries[0]), idOfEntry(c.Entries[len(c.Entries)-1]))
+		first, last := c.Entries[0], c.Entries[len(c.Entries)-1]
+		return fmt.Sprintf("%v..%v", idOfEntry(first), idOfEntry(last))
 	case c.Op == simdisk.DeleteLog:
 		return fmt.Sprintf("%d..%d", c.Low, c.High)
 	case c.Op == simdisk.ReadLog:

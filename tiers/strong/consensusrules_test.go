@@ -125,7 +125,8 @@ var (
 	effectWeights = []int{effectNone: 2, effectDelay: 6, effectCrash: 4, effectError: 2}
 	eventWeights  = []int{
 		eventCampaign: 5, eventRivalCampaigns: 3, eventHandover: 3, eventPartition: 4,
-		eventStall: 5, eventLag: 3, eventHeal: 2, eventCrash: 1, eventStop: 1, eventMembership: 3, eventWrite: 2,
+		eventStall: 5, eventLag: 3, eventHeal: 2, eventCrash: 1, eventStop: 1,
+		eventMembership: 3, eventWrite: 2,
 	}
 )
 
@@ -150,11 +151,17 @@ var faultFocuses = []faultFocus{
 		[]clusterEvent{eventCampaign, eventRivalCampaigns, eventLag},
 	},
 	{
+		"split votes", []stepKind{writeVote, sendVote},
+		[]clusterEvent{eventRivalCampaigns, eventLag, eventStall},
+	},
+	{"message order", []stepKind{sendVote}, []clusterEvent{eventCampaign, eventStall, eventLag}},
+	{
 		"truncation", []stepKind{appendEntries, truncateLog, sendAppend, readLog},
 		[]clusterEvent{eventPartition},
 	},
 	{
-		"snapshots", []stepKind{truncateLog, compactLog, commitSnapshot, readSnapshot, sendSnapshot},
+		"snapshots",
+		[]stepKind{truncateLog, compactLog, commitSnapshot, readSnapshot, sendSnapshot},
 		[]clusterEvent{eventPartition, eventLag},
 	},
 	{"membership", []stepKind{appendConfiguration, truncateLog}, []clusterEvent{eventMembership}},

@@ -136,18 +136,23 @@ func (x *consensusRun) runRound(r *rand.Rand) {
 
 	var load sync.WaitGroup
 	defer load.Wait()
-	if load1, load2 := r.Uint64(), r.Uint64(); writeGap > 0 {
-		load.Go(func() {
-			r, names := rand.New(rand.NewPCG(load1, load2)), x.cluster.Members()
-			for pause(ctx, time.Duration(r.ExpFloat64()*float64(writeGap))) {
-				x.startWrite(names[r.IntN(len(names))])
-			}
-		})
+	if source := forkRand(r); writeGap > 0 {
+		load.Go(func() { x.generateLoad(ctx, source, writeGap) })
 	}
 	for pause(ctx, time.Duration(r.ExpFloat64()*float64(eventGap))) {
 		event := clusterEvent(pickWeighted(r, weights))
-		source := rand.New(rand.NewPCG(r.Uint64(), r.Uint64()))
-		x.injector.startEvent(ctx, source, event, x.cluster.Leader())
+		x.injector.startEvent(ctx, forkRand(r), event, x.cluster.Leader())
+	}
+}
+
+// forkRand returns an independent random source that is seeded from r.
+func forkRand(r *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), r.Uint64())) }
+
+// generateLoad writes through random members, with the given mean gap, until ctx is canceled.
+func (x *consensusRun) generateLoad(ctx context.Context, r *rand.Rand, gap time.Duration) {
+	names := x.cluster.Members()
+	for pause(ctx, time.Duration(r.ExpFloat64()*float64(gap))) {
+		x.startWrite(names[r.IntN(len(names))])
 	}
 }
 
@@ -208,7 +213,8 @@ func (x *consensusRun) describeMembers() string {
 			continue
 		}
 		s := tier.Status()
-		fmt.Fprintf(&b, "\n%s: %s, leader %q, term %d, last %d, commit %d, applied %d, voters %v %s",
+		fmt.Fprintf(&b,
+			"\n%s: %s, leader %q, term %d, last %d, commit %d, applied %d, voters %v %s",
 			m.name, s.State, s.Leader, s.Term, s.LastIndex, s.CommitIndex, s.Applied,
 			votersOf(tier.configuration()), s.Disk)
 	}
@@ -253,7 +259,7 @@ func (x *consensusRun) checkFinalState() {
 	}
 	ctx, cancel := context.WithTimeout(x.ctx, recoveryLimit)
 	defer cancel()
-	if err := c.agree(ctx); err != nil {
+	if err := c.agree(ctx); err != nil && x.ctx.Err() == nil {
 		x.monitor.failf(convergence, "%v", err)
 	}
 	for _, m := range c.members {
