@@ -7,9 +7,11 @@ import (
 	"maps"
 	legacyrand "math/rand"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/pprof"
 	"slices"
+	"strings"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -90,6 +92,19 @@ func runConsensusSeed(
 		panic(fmt.Sprintf("seed %d is stuck: a busy loop or a mutex has stopped fake time", seed))
 	})
 	defer watchdog.Stop()
+	defer func() {
+		// synctest panics if goroutines remain blocked, which must not end a long search.
+		p := recover()
+		if p == nil {
+			return
+		}
+		if !strings.HasPrefix(fmt.Sprint(p), "deadlock:") {
+			panic(p)
+		}
+		stacks := make([]byte, 1<<20)
+		result.violations = append(result.violations, violation{noLeak, fmt.Sprint(p)})
+		result.report += "Goroutines:\n" + string(stacks[:runtime.Stack(stacks, true)])
+	}()
 	pprof.Do(t.Context(), pprof.Labels("seed", fmt.Sprint(seed)), func(context.Context) {
 		synctest.Test(t, func(t *testing.T) {
 			x := newConsensusRun(t, seed)

@@ -26,6 +26,7 @@ const (
 	acknowledgedWrites property = "acknowledged writes"
 	convergence        property = "convergence"
 	noHalt             property = "no halt"
+	noLeak             property = "no goroutine leak"
 	wireFormat         property = "wire format"
 )
 
