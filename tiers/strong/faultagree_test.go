@@ -32,6 +32,9 @@ func (c *faultCluster) agree(ctx context.Context) error {
 						c.members[0].name, m.name, around(images[0], at), around(images[i], at),
 					)
 				}
+				if s := m.now().Status().Checksum; len(s.Differing)+len(s.Quarantined) > 0 {
+					return fmt.Errorf("%s reports divergence of identical trees: %+v", m.name, s)
+				}
 			}
 			return nil
 		}
