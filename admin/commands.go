@@ -98,6 +98,13 @@ func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
 		name, err = asked, fmt.Errorf("Unknown command: %s", asked)
 	case h.cfg.Command == nil:
 		err = fmt.Errorf("this server does not serve ZooKeeper clients")
+	case name == "dump":
+		// On a quarantined member, the sessions would appear to own no ephemeral znodes.
+		if s := h.cfg.Status(); s.Quarantined() && !s.Ready {
+			err = errors.New(s.Reason)
+			break
+		}
+		fallthrough
 	default:
 		fields, err = h.cfg.Command(name, r.URL.Query().Get)
 	}

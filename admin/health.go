@@ -9,20 +9,24 @@ import (
 // Quorum is the availability of the voters, as seen from one member. Fields may be added.
 type Quorum struct {
 	Voters    int `json:"voters"`    // number of voters in the Raft configuration
-	Available int `json:"available"` // voters that count toward a quorum
+	Available int `json:"available"` // voters that can vote and lead
 	// FailureTolerance is the number of additional voters that can fail without losing the quorum.
 	// It is also 0 if the quorum is already lost.
 	FailureTolerance int                `json:"failure_tolerance"`
 	Unavailable      []UnavailableVoter `json:"unavailable,omitempty"`
 }
 
-// UnavailableVoter is a voter that does not count toward a quorum.
+// UnavailableVoter is a voter that does not count toward Quorum.Available.
 type UnavailableVoter struct {
 	Name    string `json:"name"`
 	Problem string `json:"problem"`
 	// Wiped is true if the member is running but cannot vote, because its data directory is empty.
 	Wiped bool `json:"wiped,omitempty"`
 }
+
+// Quarantined reports whether the voter is quarantined. Such a voter still votes, but cannot lead,
+// so it does not add to the failure tolerance.
+func (v UnavailableVoter) Quarantined() bool { return v.Problem == "quarantined" }
 
 // NewQuorum returns the Quorum of a cluster that has the given total number of voters.
 func NewQuorum(voters int, unavailable []UnavailableVoter) *Quorum {
@@ -33,6 +37,17 @@ func NewQuorum(voters int, unavailable []UnavailableVoter) *Quorum {
 
 // Required returns the number of voters that form a quorum.
 func (q *Quorum) Required() int { return q.Voters/2 + 1 }
+
+// Voting returns the number of voters that are available or quarantined.
+func (q *Quorum) Voting() int {
+	n := q.Available
+	for _, v := range q.Unavailable {
+		if v.Quarantined() {
+			n++
+		}
+	}
+	return n
+}
 
 func (q *Quorum) wiped() (n int) {
 	for _, v := range q.Unavailable {
@@ -49,7 +64,7 @@ func (q *Quorum) warnings() (lines []string) {
 		lines = append(lines, fmt.Sprintf("no quorum: %d of %d voters have lost their data and "+
 			`cannot vote; restore their data directories, or run "strata recover" on a member `+
 			"that still has its data", q.wiped(), q.Voters))
-	case q.Available < q.Required() && q.wiped() > 0:
+	case q.Voting() < q.Required() && q.wiped() > 0:
 		lines = append(lines, "no quorum: members with an empty data directory cannot vote; "+
 			"bring back the other voters, "+
 			`or run "strata recover" if their data is lost too`)
@@ -90,6 +105,10 @@ func (c Certificate) warning(now time.Time) string {
 func (s *Status) warnings(now time.Time) (lines []string) {
 	if s.Checksum != nil {
 		lines = checksumWarnings(s.Checksum)
+	}
+	if s.Lagging {
+		lines = append(lines,
+			"this member is lagging and is read-only until it catches up: check its disk and its link to the leader")
 	}
 	if s.Quorum != nil {
 		lines = append(lines, s.Quorum.warnings()...)

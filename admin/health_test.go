@@ -121,3 +121,16 @@ func TestHealthMetrics(t *testing.T) {
 		}
 	}
 }
+
+func TestLaggingMemberIsReported(t *testing.T) {
+	status := leader()
+	status.ReadOnly, status.Lagging = true, true
+	s := serve(t, admin.Config{Status: func() admin.Status { return status }})
+	for path, want := range map[string]string{
+		"/v1/status": "this member is lagging", "/metrics": "\nstrata_lagging 1\n",
+	} {
+		if _, body := get(t, s, path); !strings.Contains(body, want) {
+			t.Errorf("GET %s = %q, want %q", path, body, want)
+		}
+	}
+}

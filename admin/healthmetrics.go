@@ -21,7 +21,7 @@ func newHealthMetrics() *healthMetrics {
 	return &healthMetrics{
 		voters: desc("voters", "Number of voters in the Raft configuration."),
 		available: desc("voters_available",
-			"Number of voters that are reachable from this member and able to vote."),
+			"Number of voters that are reachable from this member, able to vote and not quarantined."),
 		wiped: desc("voters_wiped",
 			"Number of voters that run with an empty data directory and cannot vote."),
 		tolerance: desc("failure_tolerance",

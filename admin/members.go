@@ -14,6 +14,8 @@ type MemberStatus struct {
 	// Behind is the number of log entries by which the member lags the most up-to-date member. It
 	// is nil if the member did not respond.
 	Behind *uint64 `json:"behind"`
+	// Quarantined is true if the member is known to be quarantined.
+	Quarantined bool `json:"quarantined,omitempty"`
 }
 
 // ChangeMember removes, promotes or demotes a member.

@@ -65,8 +65,11 @@ func newCollector(d *monitor) *collector {
 	gauge(&c.common, "hangs", "Number of stalled operations in this process. Other metrics may "+
 		"be stale while it is not 0.", func(s *sample) float64 { return float64(len(s.Hangs)) })
 	gauge(&c.memberOnly, "read_only",
-		"1 if this member has had no quorum for longer than an election takes, otherwise 0.",
+		"1 if this member has had no quorum for longer than an election takes, is lagging or is quarantined, otherwise 0.",
 		func(s *sample) float64 { return boolToFloat(s.ReadOnly) })
+	gauge(&c.memberOnly, "lagging",
+		"1 if this member is in read-only mode because it has fallen behind the quorum, otherwise 0.",
+		func(s *sample) float64 { return boolToFloat(s.Lagging) })
 	gauge(&c.common, "connections", "Number of open ZooKeeper client connections.",
 		func(s *sample) float64 { return float64(s.Connections) })
 	gauge(&c.common, "agents", "Number of agents connected to this process.",

@@ -20,9 +20,13 @@ type Status struct {
 	// AsOf is when they were last read.
 	Hangs []string   `json:"hangs,omitempty"`
 	AsOf  *time.Time `json:"as_of,omitempty"`
-	// ReadOnly is true if the member has lost its quorum. Clients that accept a read-only server
-	// may then read stale data, even from strongly consistent paths.
+	// ReadOnly is true if the member has lost its quorum or lags. Clients that accept a read-only
+	// server may then read stale data, even from strongly consistent paths. It is also true on a
+	// quarantined member, which serves no such reads.
 	ReadOnly bool `json:"read_only"`
+	// Lagging is true from when the member falls more than five seconds behind a quorum that it can
+	// reach until it has caught up. It is false on agents.
+	Lagging bool `json:"lagging"`
 	// Disk describes the current problem with the member's disk, if any.
 	Disk string `json:"disk,omitempty"`
 	// Notices describe problems that keep this member from reaching others and that need an
@@ -35,8 +39,8 @@ type Status struct {
 	// Checksum reports whether this member's replica matches those of the other members. It is nil
 	// on agents.
 	Checksum *ChecksumStatus `json:"checksum,omitempty"`
-	// Warnings describe replicas that differ, unavailable voters and certificates that expire within
-	// 30 days. The handler derives them from the other fields.
+	// Warnings describe replicas that differ, this member's lag, unavailable voters and
+	// certificates that expire within 30 days. The handler derives them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`
 	// Quorum describes the availability of the voters. It is nil on agents and on members that are
 	// not part of a cluster.

@@ -18,6 +18,11 @@ type ChecksumStatus = divergence.Status
 // tiers/strong, which describes its fields.
 type Comparison = divergence.Report
 
+// Quarantined reports whether the member that s describes is quarantined.
+func (s *Status) Quarantined() bool {
+	return s.Checksum != nil && s.Checksum.State == divergence.Diverged
+}
+
 // verify serves GET /v1/verify. The parameter limit is the maximum number of paths to list.
 func (h handler) verify(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Verify == nil {

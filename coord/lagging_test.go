@@ -28,6 +28,9 @@ func TestLaggingMemberIsNotReady(t *testing.T) {
 		if slow.ReadyErr() == nil {
 			t.Error("ReadyErr() = nil, want an error")
 		}
+		if a, b := slow.Status().Lagging, other.Status().Lagging; !a || b {
+			t.Errorf("Status().Lagging = %v at the slow member and %v at another, want true and false", a, b)
+		}
 		if !slow.Alone() {
 			t.Error("Alone() = false, want true, so that agents fail over")
 		}

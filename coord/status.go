@@ -14,8 +14,12 @@ type Status struct {
 	Address string `json:"address"` // the address advertised to other members
 	Ready   bool   `json:"ready"`
 	Reason  string `json:"reason,omitempty"` // why the node is not ready, if Ready is false
-	// ReadOnly is true if the member has lost its quorum; see Node.ReadOnly.
+	// ReadOnly is true if the member has lost its quorum, lags or is quarantined; see
+	// Node.ReadOnly.
 	ReadOnly bool `json:"read_only"`
+	// Lagging is true from when the member falls more than five seconds behind a quorum that it can
+	// reach until it has caught up.
+	Lagging bool `json:"lagging"`
 	// Disk describes a problem with the member's disk. It is empty if the disk is healthy.
 	Disk string `json:"disk,omitempty"`
 	// Checksum reports whether this member's replica matches those of the other members. It is nil
@@ -137,7 +141,7 @@ func (m *member) status() Status {
 	gossip := m.eventual.Stats()
 	s := Status{
 		Member: m.cfg.Name, Role: m.cfg.Role, Address: m.cfg.Advertise, Ready: true,
-		ReadOnly: m.readOnly(), Disk: r.Disk, Checksum: &r.Checksum,
+		ReadOnly: m.readOnly(), Lagging: r.Lagging, Disk: r.Disk, Checksum: &r.Checksum,
 		Notices:   m.greeter.Notices.List(true),
 		RaftState: strings.ToLower(r.State), Leader: r.Leader, LeaderAddress: leaderAddr,
 		Term:        r.Term,

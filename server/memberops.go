@@ -69,8 +69,11 @@ func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus,
 	for _, m := range ms {
 		last = max(last, m.Applied)
 	}
+	quarantined := v.quarantinedMembers(node)
 	for _, m := range ms {
-		x := admin.MemberStatus{Member: memberOf(m.Member), Leader: m.Leads}
+		x := admin.MemberStatus{
+			Member: memberOf(m.Member), Leader: m.Leads, Quarantined: quarantined[m.Name],
+		}
 		if m.Known {
 			behind := last - m.Applied
 			x.Behind = &behind
@@ -78,6 +81,25 @@ func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus,
 		list = append(list, x)
 	}
 	return list, nil
+}
+
+// quarantinedMembers returns the names of the members that are known to be quarantined. It needs
+// two sources: the probes cover only voters, and the comparison of checksums is less frequent and
+// stops when this member is quarantined.
+func (v *memberBackend) quarantinedMembers(node *coord.Node) map[string]bool {
+	names := make(map[string]bool)
+	if q := v.quorum(); q != nil {
+		for _, x := range q.Unavailable {
+			names[x.Name] = x.Quarantined()
+		}
+	}
+	if c := node.Status().Checksum; c != nil {
+		names[node.Name()] = c.State == divergence.Diverged
+		for _, name := range c.Quarantined {
+			names[name] = true
+		}
+	}
+	return names
 }
 
 // verify implements GET /v1/verify.

@@ -39,8 +39,11 @@ const lag = (m) =>
 
 const kinds = {alive: "good", suspect: "warn"};
 
-// unavailable returns the reason why a voter does not count toward the quorum, if any.
-const unavailable = (m) => now.status.quorum?.unavailable?.find((v) => v.name === m.name)?.problem;
+// unavailable returns the reason why a member is out of service, if any.
+const unavailable = (m) =>
+  now.status.quorum?.unavailable?.find((v) => v.name === m.name)?.problem ||
+  (m.quarantined && "quarantined") ||
+  (m.name === now.status.member && now.status.lagging && "lagging");
 
 const member = (m) =>
   h(
@@ -100,13 +103,18 @@ const tile = (id, name, text, note) =>
     h("p", {class: "soft"}, note),
   );
 
-const tolerance = (q) =>
-  tile(
+// A quarantined voter still votes, but does not add to the failure tolerance.
+function tolerance(q) {
+  const quarantined = q.unavailable?.filter((v) => v.problem === "quarantined").length || 0,
+    voting = q.available + (now.status.leader ? quarantined : 0);
+  return tile(
     "tolerance",
     "Failure tolerance",
-    2 * q.available > q.voters ? count(q.failure_tolerance, "voter") : "no quorum",
-    `${q.available} of ${count(q.voters, "voter")} available`,
+    2 * voting > q.voters ? count(q.failure_tolerance, "voter") : "no quorum",
+    `${q.available} of ${count(q.voters, "voter")} available` +
+      (quarantined ? `, ${quarantined} quarantined` : ""),
   );
+}
 
 // expiry shows the certificate that expires first.
 function expiry(certificates) {

@@ -55,6 +55,9 @@ function health() {
   if (unknown) return ["", "sign-in required"];
   if (!s) return ["", "loading…"];
   if (!s.ready) return ["bad", s.reason];
+  // An instance with Role Auto can be ready in these two states, through another member.
+  if (s.checksum?.state === "diverged") return ["bad", "this member is quarantined"];
+  if (s.lagging) return ["bad", "this member is lagging"];
   if (s.disk) return ["bad", s.disk];
   if (s.read_only || (!isAgent() && !s.leader))
     return ["bad", "no quorum: writes to strong paths fail"];
