@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/divergence"
 	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
@@ -69,9 +71,12 @@ type contenders struct {
 }
 
 // MemberContenders returns a ContenderFinder for a member, which lists the ephemeral znodes of all
-// sessions.
+// sessions. It fails on a quarantined member, whose sessions appear to own no znodes.
 func MemberContenders(node *coord.Node) ContenderFinder {
 	return ContenderFinder{at: func(context.Context, string) (*contenders, error) {
+		if s := node.Status(); s.Checksum != nil && s.Checksum.State == divergence.Diverged {
+			return nil, fmt.Errorf("list the locks: %w", node.ReadyErr())
+		}
 		c := &contenders{tier: tally.Below(node.Tier()), at: make(map[tiers.SessionID]string)}
 		list := node.SessionList()
 		for i := range list {
