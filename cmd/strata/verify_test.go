@@ -113,6 +113,19 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 	expectOutput(t, "status --admin "+twoAdmin, 3, "checksum diverged from the majority")
 	expectOutput(t, "status --admin "+one.addrs["admin"], 0, "checksum matches the majority", "warning member two")
 	expectOutput(t, "backup --stale "+filepath.Join(root, "backup")+" --admin "+twoAdmin, 1, "quarantined")
+	expectOutput(t, "locks --admin "+twoAdmin, 1, "quarantined")
+	for _, path := range []string{"/v1/locks", "/v1/shards", "/v1/shards?path=/value", "/v1/tree?path=/",
+		"/v1/tree/find?below=/&like=value", "/v1/tree/value?path=/value"} {
+		if got := httpBody(twoAdmin + path); !strings.HasPrefix(got, "503") || !strings.Contains(got, "quarantined") {
+			t.Errorf("GET %s = %q, want 503 with the quarantine", path, got)
+		}
+	}
+	if got := httpBody(twoAdmin + "/commands/dump"); !strings.Contains(got, "quarantined") {
+		t.Errorf("GET /commands/dump = %q, want the quarantine's error", got)
+	}
+	for _, addr := range []string{twoAdmin, one.addrs["admin"]} {
+		expectOutput(t, "members --admin "+addr, 0, "two replica alive (quarantined)", "(leader) alive 0")
+	}
 	expectOutput(t, "get /value --members "+twoAddr+","+oneAddr, 0, "majority")
 	expectOutput(t, "set /services/a up --members "+twoAddr, 0)
 	client, _, err := zk.Connect([]string{twoZK, one.addrs["clients"]}, 10*time.Second, zk.WithLogInfo(false))
@@ -129,7 +142,8 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 	})
 
 	expectOutput(t, "verify --admin "+twoAdmin, 3, "quarantined; not confirmed by a majority",
-		`"/lost\u202e" missing one does not exist`, "/value data two version")
+		`missing one does not exist "/lost\u202e"`, "data two version", "8 B /value",
+		"metadata (the zxid")
 	expectOutput(t, "verify --limit 1 --admin "+twoAdmin, 3, "only the first 1 are listed")
 	expectOutput(t, "verify --limit 0 --admin "+twoAdmin, 1, "--limit 0")
 	var report admin.Comparison

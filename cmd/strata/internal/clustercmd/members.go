@@ -27,6 +27,7 @@ replication lag in log entries (BEHIND).
 
 STATE is alive, dead (declared unreachable), stopped (shut down cleanly; "left" in JSON) or
 unknown. A dead or stopped member still belongs to the cluster, and can be restarted.
+"(quarantined)" marks a member whose replica differs from the majority: see "strata verify".
 
 To add a member, start it with --join. To replace a member that has lost its disk, restart it with
 --join and an empty data directory. The subcommands remove members and change which ones vote.`,
@@ -112,6 +113,9 @@ func printMembers(w io.Writer, list []admin.MemberStatus) error {
 			state = "unknown"
 		case "left": // gossip's term for a clean shutdown, unrelated to "strata leave"
 			state = "stopped"
+		}
+		if m.Quarantined {
+			state += " (quarantined)"
 		}
 		if m.Behind != nil {
 			behind = fmt.Sprint(*m.Behind)

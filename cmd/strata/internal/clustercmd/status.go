@@ -158,6 +158,11 @@ func serviceState(s *admin.Status) (text string, healthy bool) {
 		return "stalled: client requests may be delayed", false
 	case s.Leader != "" && !s.ReadOnly, s.Role == admin.RoleAgent:
 		return "clients are served", true
+	// Only an instance with Role Auto is ready in these two states, through its agent connection.
+	case s.Quarantined():
+		return "degraded: this instance's member is quarantined", false
+	case s.Lagging:
+		return "degraded: this instance's member is lagging", false
 	}
 	served := map[string][]string{}
 	for _, r := range s.Routes {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/divergence"
 )
 
 // healthLines formats the warnings, the quorum, the disk and the certificates. It omits whatever
@@ -24,10 +23,8 @@ func healthLines(s *admin.Status) string {
 			"\"strata migrate finalize\" completes\n", s.Migration)
 	}
 	if q := s.Quorum; q != nil {
-		// A quarantined member is in read-only mode even if it has a leader.
-		quarantined := s.Checksum != nil && s.Checksum.State == divergence.Diverged
 		fmt.Fprintf(&b, "quorum    %d of %d voters available, %s\n", q.Available, q.Voters,
-			toleranceText(q, s.Leader != "" && (!s.ReadOnly || quarantined)))
+			toleranceText(s))
 	}
 	b.WriteString(checksumLine(s.Checksum))
 	if d := s.Storage; d != nil {
@@ -49,12 +46,19 @@ func healthLines(s *admin.Status) string {
 
 // toleranceText describes how many more voters can fail without loss of the quorum. It relies on
 // periodic probes, which can show enough voters even while the member has no leader.
-func toleranceText(q *admin.Quorum, hasLeader bool) string {
+func toleranceText(s *admin.Status) string {
+	q := s.Quorum
 	switch {
-	case q.Available < q.Required():
+	case q.Voting() < q.Required():
 		return fmt.Sprintf("%d required", q.Required())
-	case !hasLeader:
+	// A lagging or quarantined member is in read-only mode even if it has a leader.
+	case s.Leader == "", s.ReadOnly && !s.Lagging && !s.Quarantined():
 		return "but this member is still waiting for a leader with a majority"
+	case q.Available < q.Required():
+		return fmt.Sprintf("plus %d quarantined but still voting; tolerates 0 more failures",
+			q.Voting()-q.Available)
+	case s.Lagging:
+		return "but this member is lagging"
 	case q.FailureTolerance == 1:
 		return "tolerates 1 more failure"
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/divergence"
 )
 
 // TestTLSLine: a cluster on its way to TLS says who is missing, and one without says nothing.
@@ -71,5 +72,54 @@ func TestCleanShutdownIsShownAsStopped(t *testing.T) {
 	err := printMembers(&b, []admin.MemberStatus{{Member: admin.Member{State: "left"}}})
 	if err != nil || !strings.Contains(b.String(), "stopped") {
 		t.Errorf("printMembers = %q, %v", b.String(), err)
+	}
+}
+
+func TestQuorumLineExplainsLagAndQuarantine(t *testing.T) {
+	down := admin.UnavailableVoter{Name: "b", Problem: "stopped"}
+	quarantined := admin.UnavailableVoter{Name: "c", Problem: "quarantined"}
+	quorum := func(v ...admin.UnavailableVoter) *admin.Quorum { return admin.NewQuorum(3, v) }
+	for want, s := range map[string]*admin.Status{
+		"3 of 3 voters available, but this member is lagging": {
+			Leader: "a", ReadOnly: true, Lagging: true, Quorum: quorum()},
+		"1 of 3 voters available, plus 1 quarantined but still voting; tolerates 0 more failures": {
+			Leader: "a", Quorum: quorum(down, quarantined)},
+		"1 of 3 voters available, but this member is still waiting for a leader with a majority": {
+			Quorum: quorum(down, quarantined)},
+		"2 of 3 voters available, tolerates 0 more failures": {Leader: "a", Quorum: quorum(quarantined)},
+		"1 of 3 voters available, 2 required":                {Quorum: quorum(down, down)},
+	} {
+		if got := healthLines(s); got != "quorum    "+want+"\n" {
+			t.Errorf("healthLines = %q, want %q", got, want)
+		}
+	}
+}
+
+func TestReadyAutoInstanceNamesItsMembersProblem(t *testing.T) {
+	for want, s := range map[string]*admin.Status{
+		"lagging":     {Lagging: true},
+		"quarantined": {Checksum: &admin.ChecksumStatus{State: divergence.Diverged}},
+	} {
+		s.Ready, s.ReadOnly, s.Leader = true, true, "a"
+		if got, healthy := serviceState(s); healthy || !strings.Contains(got, want) {
+			t.Errorf("serviceState = %q, %v, want %q, false", got, healthy, want)
+		}
+	}
+}
+
+func TestLongPathDoesNotWidenOtherRows(t *testing.T) {
+	long, variants := "/"+strings.Repeat("L", 200), []divergence.Variant{{Members: []string{"a"}}}
+	var b strings.Builder
+	err := printComparison(&b, &divergence.Report{Paths: []divergence.Path{
+		{Path: long, Kind: divergence.Missing, Variants: variants},
+		{Path: "/short", Kind: divergence.Missing, Variants: variants},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(b.String()) {
+		if len(line) > 100 && !strings.Contains(line, long) {
+			t.Errorf("line %q has %d columns, want at most 100", line, len(line))
+		}
 	}
 }

@@ -110,8 +110,8 @@ func printComparison(w io.Writer, r *divergence.Report) error {
 	if r.TotalPaths > len(r.Paths) {
 		summary += fmt.Sprintf("only the first %d are listed: raise --limit\n", len(r.Paths))
 	}
-	if len(r.Other) > 0 {
-		summary += "other state that differs: " + cli.Quote(strings.Join(r.Other, ", ")) + "\n"
+	for _, name := range r.Other {
+		summary += "other state that differs: " + cli.Quote(name) + otherStateHint(name) + "\n"
 	}
 	switch {
 	case r.Differs():
@@ -120,6 +120,17 @@ func printComparison(w io.Writer, r *divergence.Report) error {
 		summary += "no differences found\n"
 	}
 	return errors.Join(err, cli.PrintText(w, summary))
+}
+
+// otherStateHint explains an element of Report.Other.
+func otherStateHint(name string) string {
+	switch name {
+	case "sessions":
+		return " (the live sessions, or the number of closed ones)"
+	case "metadata":
+		return " (the zxid or time of the last write, or the cluster's settings, feature level, secret or member records)"
+	}
+	return ""
 }
 
 func memberResult(m divergence.Member) string {
@@ -136,9 +147,10 @@ func memberResult(m divergence.Member) string {
 	return result
 }
 
-// pathRows returns a table with one row for each variant of each path.
+// pathRows returns a table with one row for each variant of each path. The path is the last column,
+// so that a long path does not widen the other rows.
 func pathRows(paths []divergence.Path) [][]string {
-	rows := [][]string{{"PATH", "DIFFERENCE", "MEMBERS", "ZNODE"}}
+	rows := [][]string{{"DIFFERENCE", "MEMBERS", "ZNODE", "PATH"}}
 	for _, p := range paths {
 		for _, v := range p.Variants {
 			znode := "does not exist"
@@ -146,7 +158,7 @@ func pathRows(paths []divergence.Path) [][]string {
 				znode = fmt.Sprintf("version %d, mzxid %s, %s", v.Version, v.Mzxid,
 					cli.FormatBytes(int64(v.Size)))
 			}
-			rows = append(rows, []string{p.Path, p.Kind, strings.Join(v.Members, ","), znode})
+			rows = append(rows, []string{p.Kind, strings.Join(v.Members, ","), znode, p.Path})
 		}
 	}
 	return rows
