@@ -11,13 +11,21 @@ groups:
           or up{job=~".*strata.*", job=~".*agent.*"} == 0 unless on (job) last_over_time(strata_raft_term[1d]))
           or (last_over_time(instance:strata_agent:info[1h]) and on (job, instance) up == 0)
       - alert: StrataNoMajority
-        expr: (strata_raft_has_leader == 0 or strata_read_only == 1) unless strata_diverged == 1
+        expr: (strata_raft_has_leader == 0 or strata_read_only == 1) unless (strata_diverged == 1 or strata_lagging == 1)
         for: 10s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader: writes to strong paths fail"
           description: The member cannot reach a quorum. Start the other members, or repair the network between them.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanomajority
+      - alert: StrataMemberLagging
+        expr: strata_lagging == 1
+        for: 10s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has fallen behind the quorum"
+          description: The member is read-only until it catches up, and its clients fail over. Check its disk and its link to the leader.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#a-member-lags
       - alert: StrataDiverged
         expr: strata_diverged == 1
         labels: {severity: critical}

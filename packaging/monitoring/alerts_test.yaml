@@ -50,6 +50,23 @@ tests:
       - {series: 'strata_read_only{job="strata", instance="one:8080"}', values: '1x20'}
     alert_rule_test:
       - {eval_time: 8m, alertname: StrataNoMajority, exp_alerts: []}
+  - name: a lagging member is not reported as a lost quorum
+    interval: 1m
+    input_series:
+      - {series: 'strata_lagging{job="strata", instance="one:8080"}', values: '1x20'}
+      - {series: 'strata_lagging{job="strata", instance="two:8080"}', values: '0x20'}
+      - {series: 'strata_diverged{job="strata", instance="one:8080"}', values: '0x20'}
+      - {series: 'strata_read_only{job="strata", instance="one:8080"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: StrataNoMajority, exp_alerts: []}
+      - eval_time: 8m
+        alertname: StrataMemberLagging
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
+            exp_annotations:
+              summary: 'one:8080 has fallen behind the quorum'
+              description: 'The member is read-only until it catches up, and its clients fail over. Check its disk and its link to the leader.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#a-member-lags'
   - name: StrataMemberDown
     interval: 1m
     input_series:
