@@ -219,8 +219,32 @@ func sorted(all []Limit) []Limit {
 // it is called after each update. The last known limits remain in force while the cluster has no
 // leader or is unreachable.
 func Follow(ctx context.Context, t Tree, g *gate.Gate, changed func([]Limit)) error {
-	known, complete := make(map[string]Limit), false
 	var last []Limit
+	err := retry.Do(ctx, steps.Retryable, func() error {
+		return watch(ctx, t, func(all []Limit) error {
+			if slices.Equal(all, last) {
+				return nil
+			}
+			last = all
+			if err := g.Set(all); err != nil {
+				return err // unreachable, because decode has validated the limits
+			}
+			if changed != nil {
+				changed(all)
+			}
+			return nil
+		})
+	})
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// watch calls apply with the cluster's limits, and again after each event, until ctx is done or the
+// watch fails.
+func watch(ctx context.Context, t Tree, apply func([]Limit) error) error {
+	known, complete := make(map[string]Limit), false
 	for e, err := range data.Watch(ctx, t, limitsPath) {
 		if err != nil {
 			return fmt.Errorf("watch the client rate limits: %w", err)
@@ -234,16 +258,11 @@ func Follow(ctx context.Context, t Tree, g *gate.Gate, changed func([]Limit)) er
 		default:
 			delete(known, e.Path)
 		}
-		all := sorted(slices.Collect(maps.Values(known)))
-		if !complete || slices.Equal(all, last) {
+		if !complete {
 			continue
 		}
-		last = all
-		if err := g.Set(all); err != nil {
-			return err // unreachable, because decode has validated the limits
-		}
-		if changed != nil {
-			changed(all)
+		if err := apply(sorted(slices.Collect(maps.Values(known)))); err != nil {
+			return err
 		}
 	}
 	return nil
