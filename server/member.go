@@ -19,6 +19,7 @@ type memberBackend struct {
 
 	openErr      atomic.Pointer[error] // the last error of coord.Open
 	ownWatches   ownWatches
+	quarantined  atomic.Bool                  // see disconnectOnQuarantine
 	polledQuorum atomic.Pointer[admin.Quorum] // see pollVoters
 }
 
@@ -29,7 +30,7 @@ func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 	c := zkcompat.Config{
 		Tier: node.Tier(), Sessions: node.Sessions(), Server: v.srv.serverInfo,
 		Applied: node.Zxid, Ready: v.discoveryErr, ReadOnly: node.ReadOnly, Alone: node.Alone,
-		Gone:         node.Expelled,
+		Gone: node.Expelled, Quarantined: v.quarantined.Load,
 		MajorityOnly: routespec.MajorityOnly(routespec.FromCoord(cluster.Routes)),
 		SessionList:  v.sessionList, EachDataWatch: node.EachDataWatch, WatchesOf: node.WatchesOf,
 		Tick: cluster.Tick, MinTimeout: cluster.MinSessionTimeout,

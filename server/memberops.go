@@ -116,7 +116,9 @@ func (v *memberBackend) verify(ctx context.Context, maxPaths int) (*admin.Compar
 func (v *memberBackend) disconnectOnQuarantine(ctx context.Context, node *coord.Node) {
 	for {
 		changed := node.ReadOnlyChanged()
+		var poll <-chan time.Time
 		if node.ReadOnly() {
+			poll = time.After(time.Second) // a quarantine does not signal if the mode is unchanged
 			if c := node.Status().Checksum; c != nil && c.State == divergence.Diverged {
 				break
 			}
@@ -125,8 +127,10 @@ func (v *memberBackend) disconnectOnQuarantine(ctx context.Context, node *coord.
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-poll:
 		}
 	}
+	v.quarantined.Store(true) // before SendAway, so that no read-only connection remains
 	if clients := v.srv.clients.Load(); clients != nil {
 		v.srv.log.Info("this member is quarantined: disconnecting clients so that they fail over",
 			"clients", clients.SendAway())

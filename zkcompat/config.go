@@ -48,6 +48,10 @@ type Config struct {
 	// client that has seen a newer zxid than the member is then accepted, and served on the routes
 	// that need no quorum. If nil, ReadOnly is used.
 	Alone func() bool
+	// Quarantined reports whether the member refuses even stale reads of the replicated tree. New
+	// connections then do not get read-only service, so that they fail over like all others. It is
+	// called for handshakes, so it must be fast. If nil, the member is never quarantined.
+	Quarantined func() bool
 	// MajorityOnly indicates that every route requires a quorum. In read-only mode, clients that
 	// did not request read-only service are then disconnected, so that they try another member. If
 	// it is false, they stay connected and can use the routes that still work.

@@ -84,7 +84,7 @@ func (s *stream) handshake() (reader bool, err error) {
 func (c *conn) handleConnect(
 	q *jute.ConnectRequest, b []byte, wait bool,
 ) (answer []byte, err error) {
-	c.readOnly = q.ReadOnly
+	c.readOnly = q.ReadOnly && (c.srv.cfg.Quarantined == nil || !c.srv.cfg.Quarantined())
 	begun := time.Now()
 	c.receivedAt = begun
 	lease, err := c.establishSession(q, wait)

@@ -237,3 +237,15 @@ func TestClientsAreSentOnOnceInACut(t *testing.T) {
 		back.do(list("/", false), 0)
 	}
 }
+
+func TestQuarantinedMemberDisconnectsReadOnlyClient(t *testing.T) {
+	w := newMinority(t, func(c *zkcompat.Config) {
+		c.SendOnAfter, c.Quarantined = 50*time.Millisecond, func() bool { return true }
+	})
+	w.tier.SetReadOnly(true)
+	c := w.connectReadOnly()
+	if c.ReadOnly {
+		t.Fatal("the handshake granted read-only service, want an ordinary connection")
+	}
+	c.closed()
+}
