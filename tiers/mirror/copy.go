@@ -33,6 +33,8 @@ type Copy struct {
 
 	// mismatches counts consecutive checksum mismatches with the source. Only run uses it.
 	mismatches int
+	// quarantines is the value of Mirror.quarantines before the last full reload. Only run uses it.
+	quarantines uint32
 
 	// updateMu is held by run while it applies an update, and by other goroutines that read the
 	// fields that run owns. It must be acquired before all other locks.
@@ -138,6 +140,8 @@ var (
 		"member's")
 	// errTooLarge means that the subtree does not fit in the cache size limit.
 	errTooLarge = errors.New("the subtree exceeds the size limit of the agent's cache")
+	// errQuarantine means that the cached data may have come from a diverged replica.
+	errQuarantine = errors.New("a member was quarantined, so the cached subtree must be reloaded")
 )
 
 // run keeps the cache up to date, reopening its feed after errors, until the Copy is dropped.
@@ -239,7 +243,10 @@ func (d *pendingUpdate) add(b *tiers.Batch) {
 // follow opens a change feed and applies its updates until it fails. It returns the cause.
 func (c *Copy) follow(tried func()) error {
 	q := tiers.FeedQuery{Path: c.path, Caller: c.m.cfg.Caller, From: c.from}
-	if c.kind == foreign {
+	// Positions and checksums cannot tell diverged replicas apart if their znodes have equal Stats,
+	// so request the whole subtree after a quarantine. The cache is served in the meantime.
+	quarantines := c.m.quarantines()
+	if c.kind == foreign || c.quarantines != quarantines {
 		q.From = nil
 	} else if c.mismatches < 2 {
 		q.Have = c.digest()
@@ -255,6 +262,9 @@ func (c *Copy) follow(tried func()) error {
 		b, err := f.Next(c.ctx)
 		if err != nil {
 			return err
+		}
+		if c.m.quarantines() != quarantines { // even an idle feed delivers batches
+			return errQuarantine
 		}
 		if d.newFeed { // after the first batch, the source's cluster is known
 			if d.home, err = c.checkOrigin(); err != nil {
@@ -272,7 +282,7 @@ func (c *Copy) follow(tried func()) error {
 			return err
 		case took:
 			tried()
-			c.mismatches = 0
+			c.mismatches, c.quarantines = 0, quarantines
 			d = &pendingUpdate{of: q.Have, nodes: make(map[string]*node)}
 		}
 	}
@@ -306,7 +316,7 @@ func (c *Copy) digest() tiers.Digest {
 func (c *Copy) steps(d *pendingUpdate) (steps []step) {
 	for path, now := range d.nodes {
 		old := c.nodes[path]
-		if old == nil && now == nil || old != nil && now != nil && old.sum == now.sum &&
+		if old == nil && now == nil || old != nil && now != nil && old.equal(now) &&
 			c.kind != foreign {
 			continue
 		}

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -67,7 +68,8 @@ func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 			}
 			continue
 		}
-		if anew || old.Stat.Mzxid != now.Stat.Mzxid || old.Stat.Version != now.Stat.Version {
+		if anew || old.Stat.Mzxid != now.Stat.Mzxid || old.Stat.Version != now.Stat.Version ||
+			!bytes.Equal(old.Data, now.Data) {
 			add(rankChanged, tiers.NodeDataChanged, now, now.Stat.Mzxid)
 		}
 		if anew || old.Stat.Pzxid != now.Stat.Pzxid || old.Stat.Cversion != now.Stat.Cversion {

@@ -167,6 +167,7 @@ func (c *Copy) serve() *feed.Feeder {
 		order := rand.Uint64() // a random ID, so that resume tokens from another Copy are rejected
 		c.feeder = feed.New(feed.Options{
 			Tree: c, Fresh: c.freshNow, Order: func() uint64 { return order },
+			Corrects: true,
 		})
 	}
 	return c.feeder

@@ -141,6 +141,14 @@ func (m *Mirror) Close() {
 	m.work.Wait()
 }
 
+// quarantines returns the source's count of member quarantines, or 0 if it reports none.
+func (m *Mirror) quarantines() uint32 {
+	if source, ok := m.cfg.Source.(interface{ Quarantines() uint32 }); ok {
+		return source.Quarantines()
+	}
+	return 0
+}
+
 // Watched reports whether the cache has a watch at or below path. It scans all watches.
 func (m *Mirror) Watched(path string) bool { return m.hub.Below(path) }
 

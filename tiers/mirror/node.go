@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -33,6 +34,12 @@ func newNode(c *tiers.Change) *node {
 }
 
 func (n *node) size() int64 { return int64(nodeSize + len(n.Path) + len(n.Data)) }
+
+// equal reports whether n and o are the same state of a znode. The checksum covers only the Stat,
+// which diverged replicas may share.
+func (n *node) equal(o *node) bool {
+	return n.sum == o.sum && bytes.Equal(n.Data, o.Data) && slices.Equal(n.ACL, o.ACL)
+}
 
 // readableBy reports whether the caller may read n. It returns false if n is nil.
 func (n *node) readableBy(caller []tiers.Identity) bool {
@@ -106,7 +113,7 @@ func (s *step) compare(t *step) int { return strings.Compare(s.path(), t.path())
 func advances(steps []step) (on bool) {
 	for i := range steps {
 		old, now := steps[i].old, steps[i].now
-		if old == nil || now == nil {
+		if old == nil || now == nil || old.Stat == now.Stat {
 			continue
 		}
 		was, is := &old.Stat, &now.Stat

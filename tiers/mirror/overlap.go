@@ -101,7 +101,7 @@ func (c *Copy) since(before *Copy, own []step) (steps []step) {
 	defer before.mu.RUnlock()
 	for path, old := range before.nodes {
 		now := after[path]
-		if tiers.AtOrBelow(path, c.path) && (now == nil || now.sum != old.sum) {
+		if tiers.AtOrBelow(path, c.path) && (now == nil || !now.equal(old)) {
 			steps = append(steps, step{old, now})
 		}
 	}

@@ -70,6 +70,9 @@ type Options struct {
 	// Order identifies the commit history, so that a reader cannot resume with a position from an
 	// unrelated tree. Two trees with the same Order have the same state at the same position.
 	Order func() uint64
+	// Corrects is set if the tree may replace a znode's data without changing its Stat. Readers then
+	// receive every znode that the History lists, even if its checksum is unchanged.
+	Corrects bool
 }
 
 // Feeder streams the changes to a tree of znodes to readers that subscribe to subtrees. It is safe
@@ -78,6 +81,7 @@ type Feeder struct {
 	tree    Tree
 	fresh   func() (time.Time, bool)
 	order   func() uint64
+	resend  bool // Options.Corrects
 	classes classTable
 	wake    chan struct{} // signaled by the tree's History while run is active
 	ctx     context.Context
@@ -103,7 +107,7 @@ func New(o Options) *Feeder {
 	f := &Feeder{
 		tree: o.Tree, fresh: o.Fresh, order: o.Order, classes: newClasses(),
 		wake: make(chan struct{}, 1), streams: make(map[string]*stream),
-		seen: make(map[string]struct{}),
+		seen: make(map[string]struct{}), resend: o.Corrects,
 	}
 	f.ctx, f.stop = context.WithCancel(context.Background())
 	return f
@@ -259,7 +263,7 @@ func (f *Feeder) advance(also func(Moment)) (readers int) {
 		}
 		up := f.above.Above(c.Path)
 		for s, more := up.Next(); more; s, more = up.Next() {
-			if s.applyChange(&f.classes, c, is) {
+			if s.applyChange(&f.classes, c, is, f.resend && !c.Deleted) {
 				f.changed = append(f.changed, s)
 			}
 		}

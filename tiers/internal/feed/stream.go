@@ -142,12 +142,12 @@ func (s *stream) count(cs *classTable, m znodeSum, by int) {
 	}
 }
 
-// applyChange records the new state of a znode and, if it differs from the old one, adds it to the
-// next update for readers. It reports whether this is that update's first change. The caller must
-// hold Feeder.mu.
-func (s *stream) applyChange(cs *classTable, c *tiers.Change, is znodeSum) (first bool) {
+// applyChange records the new state of a znode and, if it differs from the old one or force is set,
+// adds it to the next update for readers. It reports whether this is that update's first change.
+// The caller must hold Feeder.mu.
+func (s *stream) applyChange(cs *classTable, c *tiers.Change, is znodeSum, force bool) (first bool) {
 	was := s.znodes[c.Path]
-	if was == is {
+	if was == is && !force {
 		return false
 	}
 	secret := len(s.restricted) > 0
