@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/limits"
@@ -28,8 +31,8 @@ func serveAgents(m *member) *remote.Server {
 		},
 		Changed: m.rerouted, Ready: m.discoveryErr, Who: identifyAgent,
 		Members: m.roster.LiveAddresses, Alone: m.alone, AloneChanged: m.readOnlyChanged,
-		Leads: m.strong.Leads,
-		Most:  cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
+		Leads: m.strong.Leads, Quarantined: m.quarantinedMembers,
+		Most: cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
 		Logger: m.log.With("for", "agents"),
 	}
 	if m.cfg.Traffic != nil || m.cfg.Tracer != nil || m.cfg.Limits != nil {
@@ -53,6 +56,37 @@ func (m *member) tierForAgent(from net.Addr, who *remote.Agent) tiers.Tier {
 // Raft log until it has been saved in the data directory.
 func (m *member) clusterName() string {
 	return cmp.Or(m.affiliation.ClusterID(), datadir.ClusterID(m.strong.Key()))
+}
+
+// quarantinedMembers returns the names of the members that this member knows to be quarantined.
+func (m *member) quarantinedMembers() []string {
+	if m.strong.DivergenceErr() != nil {
+		return []string{m.cfg.Name}
+	}
+	return m.quarantines.merge(m.strong.Status().Checksum.Quarantined)
+}
+
+// probedQuarantineAge is how long a quarantine that a probe of the voters found is reported.
+const probedQuarantineAge = 30 * time.Second
+
+// probedQuarantines records the voters that probes have found quarantined. Package server probes
+// every second, whereas idle members compare checksums so rarely that they may miss a quarantine
+// that is repaired quickly.
+type probedQuarantines struct {
+	at sync.Map // time of the last such probe, by member name
+}
+
+func (p *probedQuarantines) note(name string) { p.at.Store(name, time.Now()) }
+
+// merge adds the recently recorded voters to names, and returns the result sorted.
+func (p *probedQuarantines) merge(names []string) []string {
+	for name, at := range p.at.Range {
+		if time.Since(at.(time.Time)) < probedQuarantineAge {
+			names = append(names, name.(string))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // agentFeeder opens the change feeds that keep agents' caches up to date.

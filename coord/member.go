@@ -63,6 +63,8 @@ type member struct {
 	running context.Context // canceled when the shutdown begins
 	stop    context.CancelFunc
 	work    sync.WaitGroup
+
+	quarantines probedQuarantines
 }
 
 var _ backend = (*member)(nil)

@@ -68,7 +68,9 @@ func (m *member) probeVoter(ctx context.Context, x *membership.Peer) VoterStatus
 	case err != nil:
 		v.Problem = "unreachable"
 	default:
-		v.Problem = voterProblem(s)
+		if v.Problem = voterProblem(s); s.Diverged {
+			m.quarantines.note(x.Name)
+		}
 	}
 	return v
 }

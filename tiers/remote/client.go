@@ -180,6 +180,10 @@ func (c *Client) Rerouted() <-chan struct{} { return c.impl().Rerouted() }
 // reconnects, and must not block.
 func (c *Client) OnClusterChange(f func()) { c.impl().OnClusterChange(f) }
 
+// Quarantines returns a counter that increases whenever a member is newly reported as quarantined.
+// Data that was cached before then may have come from that member's diverged replica.
+func (c *Client) Quarantines() uint32 { return c.impl().Quarantines() }
+
 // WatchStream returns the interface through which the cache in package mirror coordinates with the
 // client's watches.
 func (c *Client) WatchStream() watch.Stream { return c.impl().WatchStream() }

@@ -57,6 +57,9 @@ type Host struct {
 	// when that changes.
 	Alone        func() bool
 	AloneChanged func() <-chan struct{}
+	// Quarantined returns the names of the members that are known to be quarantined. Agents reload
+	// their caches when a name is added. It may be nil.
+	Quarantined func() []string
 	// Leads reports whether the member is the Raft leader. Agents prefer to read chunks of large
 	// values from followers.
 	Leads func() bool
@@ -100,7 +103,7 @@ func (h *Host) config() server.Config {
 		FeedsOnly: h.FeedsOnly, Piece: h.Piece, Routes: h.Routes, Changed: h.Changed,
 		Outcome: h.Outcome, Proves: h.Proves, Ready: h.Ready, Members: h.Members, Alone: h.Alone,
 		AloneChanged: h.AloneChanged, Leads: h.Leads, Most: h.Most, MaxTxn: h.MaxTxn,
-		Logger: h.Logger,
+		Quarantined: h.Quarantined, Logger: h.Logger,
 		Who: func(c net.Conn) (server.Agent, error) {
 			a, err := h.Who(c)
 			return server.Agent(a), err

@@ -201,6 +201,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	stop := context.AfterFunc(c.ctx, func() { l.Fail(tiers.ErrClosed) })
 	defer stop()
 	c.topology.setMembers(w.Members, w.Cut) // before receive can apply an update
+	c.topology.setQuarantined(w.Quarantined)
 	if c.txnLimit.Store(maxTxn); w.MaxTxn > 0 {
 		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))
 	}
@@ -226,6 +227,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	if c.connector.recordPath(l, w) {
 		reading.Go(func() { c.connector.probeRelays(ctx, l) })
 	}
+	reading.Go(func() { c.connector.probeQuorum(ctx, l, w.Relayed) })
 	<-l.Done()
 	return l.Err()
 }

@@ -45,6 +45,10 @@ type testCluster struct {
 	reads    []atomic.Int64 // by member
 	// slow serializes reads and holds the duration of each. If nil, reads take no time.
 	slow chan time.Duration
+	// alone is a bit set of the members without a quorum, and quarantined is the name that all
+	// members report as quarantined.
+	alone       atomic.Uint32
+	quarantined atomic.Pointer[string]
 }
 
 // faultyTier counts reads, and delays or fails them as the testCluster specifies.
@@ -96,6 +100,13 @@ func (h *testCluster) start(i int) {
 		Member: fmt.Sprintf("m%d", i+1), Sessions: h.Sessions, Feeder: h.Tier, MaxTxn: h.maxTxn,
 		Tier:  faultyTier{h.Sessions.Tier(), h, &h.reads[i]},
 		Leads: func() bool { return h.leader == i+1 },
+		Alone: func() bool { return h.alone.Load()&(1<<i) != 0 },
+		Quarantined: func() []string {
+			if name := h.quarantined.Load(); name != nil {
+				return []string{*name}
+			}
+			return nil
+		},
 		Routes: func() []string {
 			if more := h.prefixes.Load(); more != nil {
 				return append([]string{"/"}, *more...)

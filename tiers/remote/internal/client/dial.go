@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -76,6 +77,17 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 		select {
 		case d := <-results:
 			under--
+			// Follow a redirect, and look beyond a member without a quorum. A relay does the latter
+			// on behalf of its agents.
+			if w := d.welcome; w != nil && !errors.Is(d.err, errWrongCluster) &&
+				(d.err != nil || w.Alone && !w.Relayed) {
+				for _, a := range w.Members {
+					if !known[a] {
+						known[a] = true
+						addrs = append(addrs, a)
+					}
+				}
+			}
 			switch {
 			case d.err != nil:
 				errs = append(errs, fmt.Errorf("%s: %w", d.addr, d.err))
@@ -83,14 +95,6 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 				c.adoption.logMismatch(&d)
 				if c.cfg.CutOff != nil && errors.Is(d.err, c.cfg.CutOff) {
 					cn.partitioned = append(cn.partitioned, d.addr)
-				}
-				if d.welcome != nil && !errors.Is(d.err, errWrongCluster) { // follow redirects
-					for _, a := range d.welcome.Members {
-						if !known[a] {
-							known[a] = true
-							addrs = append(addrs, a)
-						}
-					}
 				}
 			case !d.welcome.Alone && !(d.welcome.Leads && c.chunksOnly):
 				if second != nil {
@@ -120,6 +124,31 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 		return cn.dialAny()
 	}
 	return nil, nil, errors.Join(errs...)
+}
+
+// quorumProbeInterval is the mean time between probes while the connected member has no quorum.
+const quorumProbeInterval = 5 * time.Second
+
+var errQuorumElsewhere = errors.New("the member has no quorum, but another member has one")
+
+// probeQuorum closes l if its member has no quorum and another member has one. A quarantined member
+// never regains its quorum, so the client cannot wait for that. ctx must end with l.
+func (cn *connector) probeQuorum(ctx context.Context, l *protocol.Link, relayed bool) {
+	c := cn.c
+	for retry.Sleep(ctx, quorumProbeInterval/2+rand.N(quorumProbeInterval)) == nil {
+		_, addrs := c.Whereabouts()
+		addrs = slices.DeleteFunc(slices.Clone(addrs), func(a string) bool { return a == l.Addr })
+		if relayed {
+			addrs = []string{l.Addr} // a new connection leads to the relay's current member
+		}
+		if !c.Alone() || len(addrs) == 0 {
+			continue
+		}
+		d := cn.probe(ctx, addrs[rand.IntN(len(addrs))], c.cfg.Dial)
+		if d.err == nil && !d.welcome.Alone && c.Alone() {
+			l.Fail(errQuorumElsewhere)
+		}
+	}
 }
 
 // ErrNotServing matches the error of a connection attempt that a member answered but declined, for

@@ -2,7 +2,9 @@ package client
 
 import (
 	"net/netip"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -14,6 +16,9 @@ type topology struct {
 	members  []string // addresses; guarded by mu
 	noQuorum bool     // as last reported by the member; guarded by mu
 	cluster  string   // ID of the last verified peer, or empty; guarded by mu
+
+	quarantined []string      // member names, as last reported; guarded by mu
+	quarantines atomic.Uint32 // number of reports that added a name to quarantined
 }
 
 // applyUpdate processes a protocol.Topology from the member.
@@ -27,6 +32,7 @@ func (w *topology) applyUpdate(body []byte, pin *clusterPin) error {
 	}
 	w.setMembers(now.Members, now.Cut)
 	w.setCluster(now.Cluster)
+	w.setQuarantined(now.Quarantined)
 	return nil
 }
 
@@ -35,6 +41,18 @@ func (w *topology) setMembers(members []string, cut bool) {
 	defer w.mu.Unlock()
 	w.members, w.noQuorum = members, cut
 }
+
+func (w *topology) setQuarantined(names []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(w.quarantined, n) }) {
+		w.quarantines.Add(1)
+	}
+	w.quarantined = names
+}
+
+// Quarantines returns a counter that increases whenever a member is newly reported as quarantined.
+func (c *Client) Quarantines() uint32 { return c.topology.quarantines.Load() }
 
 // setCluster records the cluster of a verified peer.
 func (w *topology) setCluster(cluster string) {

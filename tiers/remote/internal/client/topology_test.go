@@ -19,6 +19,7 @@ func TestAlone(t *testing.T) {
 		Members  []string
 		Cluster  string
 		Cut      bool
+		Names    []string
 		More     string
 	}
 	c := new(Client)

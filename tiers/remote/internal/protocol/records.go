@@ -182,6 +182,8 @@ type Welcome struct {
 	From     string // the agent's address as seen by the member
 	WriteIDs bool   // the member can look up qualified write IDs by xid
 	Replaced string // sent by a relay: the cluster that it used before it adopted Cluster
+
+	Quarantined []string // as in Topology
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.
@@ -285,4 +287,6 @@ type Topology struct {
 	Cluster  string
 	// Cut is set if the member has no quorum. Older members omit it.
 	Cut bool
+	// Quarantined names the members that are known to be quarantined. Release 0.3.0 omits it.
+	Quarantined []string
 }

@@ -32,6 +32,7 @@ type Config struct {
 	Members      func() []string
 	Alone        func() bool
 	AloneChanged func() <-chan struct{}
+	Quarantined  func() []string
 	Leads        func() bool
 	Most         int
 	MaxTxn       int

@@ -228,6 +228,7 @@ func (s *Server) welcome() protocol.Welcome {
 	}
 	at := s.topology()
 	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut
+	w.Quarantined = at.Quarantined
 	w.Paths, w.Leads = s.contracts(), s.cfg.Leads != nil && s.cfg.Leads()
 	if up := s.cfg.Upstream; up != nil {
 		w.Replaced = up.PreviousCluster()

@@ -15,6 +15,9 @@ func (s *Server) topology() (w protocol.Topology) {
 	if s.cfg.Cluster != nil {
 		w.Cluster = s.cfg.Cluster()
 	}
+	if s.cfg.Quarantined != nil {
+		w.Quarantined = s.cfg.Quarantined()
+	}
 	w.Cut = s.cfg.Alone != nil && s.cfg.Alone()
 	return w
 }
@@ -22,8 +25,8 @@ func (s *Server) topology() (w protocol.Topology) {
 // topologyInterval is how often the server polls for topology changes.
 const topologyInterval = 2 * time.Second
 
-// broadcastTopology notifies all agents whenever the member addresses, the cluster ID or the quorum
-// state change, until Close.
+// broadcastTopology notifies all agents whenever the member addresses, the cluster ID, the quorum
+// state or the quarantined members change, until Close.
 func (s *Server) broadcastTopology(last protocol.Topology) {
 	tick := align.NewTicker(topologyInterval)
 	defer tick.Stop()
@@ -35,7 +38,8 @@ func (s *Server) broadcastTopology(last protocol.Topology) {
 		}
 		now := s.topology()
 		if now.Cluster == last.Cluster && now.Cut == last.Cut &&
-			slices.Equal(now.Members, last.Members) {
+			slices.Equal(now.Members, last.Members) &&
+			slices.Equal(now.Quarantined, last.Quarantined) {
 			continue
 		}
 		last = now

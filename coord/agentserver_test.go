@@ -1,0 +1,23 @@
+package coord
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestProbedQuarantineIsReportedUntilItExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p probedQuarantines
+		p.note("a")
+		p.note("b")
+		if got, want := p.merge([]string{"b"}), []string{"a", "b"}; !slices.Equal(got, want) {
+			t.Errorf("merge([b]) = %q, want %q", got, want)
+		}
+		<-time.After(probedQuarantineAge)
+		if got := p.merge(nil); len(got) > 0 {
+			t.Errorf("merge(nil) after %v = %q, want none", probedQuarantineAge, got)
+		}
+	})
+}
