@@ -58,7 +58,7 @@ func (f flaw) plant(c *Config) {
 		wrapStable(c, func(s raft.StableStore) raft.StableStore { return unmarked{s} })
 	case flawForgetVote:
 		wrapStable(c, func(s raft.StableStore) raft.StableStore {
-			return &forgetful{s, raft.NewInmemStore()}
+			return &forgetful{StableStore: s, memory: raft.NewInmemStore()}
 		})
 	default:
 		c.bugs.plant = f.change
@@ -187,7 +187,8 @@ func (s unmarked) Get(key []byte) ([]byte, error) {
 // forgetful keeps raft's term and vote in memory only.
 type forgetful struct {
 	raft.StableStore
-	memory *raft.InmemStore
+	memory  *raft.InmemStore
+	started bool // the first write, which would restore the term from the log, was dropped
 }
 
 func (s *forgetful) of(key []byte) raft.StableStore {
@@ -199,5 +200,12 @@ func (s *forgetful) of(key []byte) raft.StableStore {
 
 func (s *forgetful) Set(key, value []byte) error          { return s.of(key).Set(key, value) }
 func (s *forgetful) Get(key []byte) ([]byte, error)       { return s.of(key).Get(key) }
-func (s *forgetful) SetUint64(key []byte, v uint64) error { return s.of(key).SetUint64(key, v) }
 func (s *forgetful) GetUint64(key []byte) (uint64, error) { return s.of(key).GetUint64(key) }
+
+func (s *forgetful) SetUint64(key []byte, v uint64) error {
+	if !s.started {
+		s.started = true
+		return nil
+	}
+	return s.of(key).SetUint64(key, v)
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
 // A follower can crash after it has stored the leader's snapshot, but before it has deleted its
@@ -121,6 +122,55 @@ func TestFollowerCatchesUpIfSnapshotEndsAtItsLastConflictingEntry(t *testing.T) 
 		<-time.After(15 * time.Second)
 		if got, want := follower.tier.applied.load(), leader.tier.applied.load(); got != want {
 			t.Errorf("the follower's applied index is %d, want %d", got, want)
+		}
+	})
+}
+
+func TestVoterComparesCandidateWithInstalledSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.form()
+		voter := c.leader("")
+		for _, m := range c.others(voter) {
+			c.net.Partition([]string{voter.ip}, []string{m.ip})
+		}
+		for range 20 {
+			voter.tier.raft.Apply(tree.AppendEntry(nil, &tree.Entry{}), time.Second)
+		}
+		<-time.After(2 * time.Second)
+		staleIndex, staleTerm := voter.tier.raft.LastIndex(), voter.tier.raft.CurrentTerm()
+
+		// The voter receives the new leader's snapshot, which is shorter than its log.
+		snapshot := c.leader(voter.name).tier.raft.Snapshot()
+		if err := snapshot.Error(); err != nil {
+			t.Fatal(err)
+		}
+		meta, data, err := snapshot.Open()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer data.Close()
+		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
+		installed := make(chan raft.RPCResponse, 1)
+		synctest.Wait()
+		voter.tier.transport.Offer(raft.RPC{RespChan: installed, Reader: data, Command: &raft.InstallSnapshotRequest{
+			RPCHeader: header, SnapshotVersion: meta.Version, Term: meta.Term, Size: meta.Size,
+			LastLogIndex: meta.Index, LastLogTerm: meta.Term,
+			Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
+		}})
+		if r := <-installed; r.Error != nil {
+			t.Fatal(r.Error)
+		}
+
+		if err := voter.tier.transport.Tell(t.Context(), &raft.RequestVoteRequest{
+			RPCHeader: header, Term: meta.Term + 10, LeadershipTransfer: true,
+			LastLogIndex: staleIndex, LastLogTerm: staleTerm,
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if term, _ := voter.stores.Stable.GetUint64([]byte(storage.VoteTermKey)); term == meta.Term+10 {
+			t.Errorf("a candidate with last entry %d@%d got the vote, but the snapshot ends at %d@%d",
+				staleIndex, staleTerm, meta.Index, meta.Term)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -343,7 +344,11 @@ func TestPlanted(t *testing.T) {
 				if clean := p.run(t, seed, flawNone); clean != "" {
 					t.Fatalf("seed %d also fails without the bug: %s", seed, clean)
 				}
-				for _, name := range p.found {
+				found := p.found
+				if slices.Contains(found, "the trees of") { // the members may detect that themselves
+					found = slices.Concat(found, []string{"is quarantined", "invariant was violated"})
+				}
+				for _, name := range found {
 					if strings.Contains(failure, name) {
 						return
 					}

@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -35,16 +36,19 @@ type rpcFilter struct {
 //     contain voters that this member does not know yet.
 //   - An AppendEntries request that starts before the beginning of the log, which Raft would
 //     reject, is trimmed to the entries that are not yet applied.
-//
-// For vote requests, see candidateID.
+//   - A candidate that lacks the last applied entry is presented with an empty log. After installing
+//     a snapshot, Raft would compare it with the last entry of the deleted log. See also
+//     candidateID.
 func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	select {
 	case <-in.started:
 	default:
-		if _, ok := rpc.Command.(*raft.InstallSnapshotRequest); !ok {
+		switch rpc.Command.(type) {
+		case *raft.InstallSnapshotRequest, *raft.RequestVoteRequest:
+			<-in.started // imminent: the transport passes these only once Raft's main loop runs
+		default:
 			return false
 		}
-		<-in.started // imminent: the transport passes a snapshot only once Raft's main loop runs
 	}
 	applied := in.applied.load()
 	switch m := rpc.Command.(type) {
@@ -52,6 +56,10 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 		m.ID = in.candidateID(m.ID)
 	case *raft.RequestVoteRequest:
 		m.ID = in.candidateID(m.ID)
+		if term, ok := in.termOf(applied); ok &&
+			cmp.Or(cmp.Compare(m.LastLogTerm, term), cmp.Compare(m.LastLogIndex, applied)) < 0 {
+			m.LastLogTerm, m.LastLogIndex = 0, 0
+		}
 	case *raft.InstallSnapshotRequest:
 		if m.Term < in.raft.CurrentTerm() {
 			return false
@@ -126,21 +134,18 @@ func (in *rpcFilter) conflicts(index, term uint64) bool {
 	return in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) && x.Term != term
 }
 
-// termOf returns the term of the entry at index, if that entry is in the log or is the last entry
-// of a snapshot.
+// termOf returns the term of the entry at index, if that entry is the last one of a snapshot or is in
+// the log. The snapshot takes precedence; see conflicts.
 func (in *rpcFilter) termOf(index uint64) (term uint64, ok bool) {
-	var x raft.Log
-	if in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) {
-		return x.Term, true
-	}
-	snapshots, err := in.snapshots.List()
-	if err != nil {
-		return 0, false
-	}
+	snapshots, _ := in.snapshots.List() // after an error, the log may still have the entry
 	for _, s := range snapshots {
 		if s.Index == index {
 			return s.Term, true
 		}
+	}
+	var x raft.Log
+	if in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) {
+		return x.Term, true
 	}
 	return 0, false
 }

@@ -89,18 +89,25 @@ func (t *Transport) prepare(rpc raft.RPC) error {
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, lastIndex(req))
 	case *raft.RequestVoteRequest:
 		qualifyCandidate(req)
+		return t.awaitIdle()
 	case *raft.InstallSnapshotRequest:
-		// Installing a snapshot discards the log, so the filter must see the entries that Raft is
-		// still storing. The main loop receives this barrier only after it has finished the
-		// previous RPC, and ignores it because its term is 0.
-		barrier := &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader}
-		select {
-		case t.merged <- raft.RPC{Command: barrier, RespChan: make(chan raft.RPCResponse, 1)}:
-		case <-t.closed:
-			return ErrClosed
-		}
+		return t.awaitIdle()
 	}
 	return nil
+}
+
+// awaitIdle waits until Raft has finished the previous RPC, so that the filter sees the log against
+// which Raft will handle the next one. It sends a request that Raft ignores because its term is 0.
+func (t *Transport) awaitIdle() error {
+	barrier := &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
+	}
+	select {
+	case t.merged <- raft.RPC{Command: barrier, RespChan: make(chan raft.RPCResponse, 1)}:
+		return nil
+	case <-t.closed:
+		return ErrClosed
+	}
 }
 
 // tryDeliver passes rpc to Raft if its main loop is idle, and reports whether it did.

@@ -110,6 +110,9 @@ func TestVotesOverOldConnections(t *testing.T) {
 				for range times {
 					select {
 					case rpc := <-b.Consumer():
+						if _, barrier := rpc.Command.(*raft.AppendEntriesRequest); barrier {
+							rpc = <-b.Consumer()
+						}
 						asked = append(asked, rpc)
 					case err := <-answers:
 						t.Fatalf("asked %s in life %d of the other: %v", what, life+1, err)
