@@ -174,6 +174,7 @@ func startRaft(t *Tier) (err error) {
 		Disk: t.disk, Store: t.stores.Log, Reopen: t.stores.Reopen, Snapshots: t.stores.Snapshots,
 		Check: t.checkEntry, Leads: t.isLeader, Configured: t.configured,
 		Committed: func() uint64 { return max(recorded, t.commitIndex()) },
+		Applied:   t.applied.load,
 		Retain: func() ([]uint64, uint64) {
 			return t.transport.Needed(), t.snapshotter.retentionBudget()
 		},
@@ -216,6 +217,7 @@ func startRaft(t *Tier) (err error) {
 	t.recorder = &indexRecorder{engine: t.engine, stable: stable, applied: &t.applied}
 	t.snapshotter = &snapshotter{
 		engine: t.engine, tree: t.tree, space: t.space, raftLog: t.raftLog, store: snapshots,
+		applied: &t.applied,
 	}
 	t.fsm = &fsm{
 		engine: t.engine, tree: t.tree, zxid: &t.zxid, applied: &t.applied, self: t.self,

@@ -37,6 +37,7 @@ type snapshotter struct {
 	space   *spaceMonitor
 	raftLog *disk.Log
 	store   *disk.Snapshots
+	applied *watermark
 	unsaved replayTracker // cost of the entries applied since the last snapshot
 	backup  backupState   // state of the backup in progress, if any
 }
@@ -53,8 +54,8 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 			"dir", s.cfg.Dir, "err", err)
 		return
 	}
-	if s.store.Receives() {
-		return
+	if len(all) > 0 && all[0].Index > s.applied.load() {
+		return // the newest snapshot is from the leader, and is not installed yet
 	}
 	if len(all) > 0 {
 		if err := s.dropObsolete(all); err != nil {

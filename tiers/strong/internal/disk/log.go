@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,6 +54,8 @@ type LogConfig struct {
 
 	// Committed returns an index up to which this member knows the log to be committed.
 	Committed func() uint64
+	// Applied returns the last index that the state machine has applied.
+	Applied func() uint64
 	// Retain returns the first entry that each catching-up follower needs, and the number of log
 	// bytes that compaction may keep for them.
 	Retain func() (needed []uint64, budget uint64)
@@ -71,6 +74,9 @@ func NewLog(c LogConfig) (*Log, error) {
 	}
 	if c.Committed == nil {
 		c.Committed = func() uint64 { return 0 }
+	}
+	if c.Applied == nil {
+		c.Applied = func() uint64 { return math.MaxUint64 }
 	}
 	if c.Ahead == nil {
 		c.Ahead = func([]*raft.Log) {}
@@ -123,10 +129,20 @@ var placeholderMark = []byte("strata/placeholder")
 // entry. Placeholders must never be sent or stored.
 func IsPlaceholder(x *raft.Log) bool { return bytes.Equal(x.Extensions, placeholderMark) }
 
+// snapshots returns the snapshots that can stand in for log entries. It omits one that was stored
+// but not installed, because of an error in between: Raft still needs the entries that it covers.
+func (l *Log) snapshots() ([]*raft.SnapshotMeta, error) {
+	metas, err := l.c.Snapshots.List()
+	applied := l.c.Applied()
+	return slices.DeleteFunc(
+		slices.Clone(metas), func(m *raft.SnapshotMeta) bool { return m.Index > applied },
+	), err
+}
+
 // snapshotTerm returns the term of the snapshot whose last entry is index, or 0 if there is no such
 // snapshot.
 func (l *Log) snapshotTerm(index uint64) uint64 {
-	metas, err := l.c.Snapshots.List()
+	metas, err := l.snapshots()
 	if err != nil {
 		return 0
 	}
@@ -284,7 +300,7 @@ func (l *Log) checkReplaceable(from, to uint64) error {
 
 // snapshotIndex returns the last index that a snapshot covers, or 0 if there is no snapshot.
 func (l *Log) snapshotIndex() (index uint64, err error) {
-	metas, err := l.c.Snapshots.List()
+	metas, err := l.snapshots()
 	if err != nil {
 		return 0, fmt.Errorf("list the snapshots: %w", err)
 	}

@@ -82,3 +82,21 @@ func TestCompactionRetainsNeededEntriesWithinBudget(t *testing.T) {
 		}
 	}
 }
+
+// Raft would accept the entries after the snapshot, and then panic when it applies those before it.
+func TestUninstalledSnapshotDoesNotReplaceEntries(t *testing.T) {
+	l := newFilledLog(t, false, 150)
+	applied := uint64(60)
+	l.c.Applied = func() uint64 { return applied }
+	next := &raft.Log{Index: 151, Term: 1}
+	if err := l.GetLog(150, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
+		t.Errorf("GetLog(150) = %v before the installation, want ErrLogNotFound", err)
+	}
+	if err := l.StoreLog(next); err == nil {
+		t.Error("an entry after the snapshot was stored before the installation")
+	}
+	applied = 150
+	if err := errors.Join(l.GetLog(150, new(raft.Log)), l.StoreLog(next)); err != nil {
+		t.Errorf("after the installation: %v", err)
+	}
+}

@@ -168,13 +168,6 @@ func (s *Snapshots) Spoiled(id string, why error) {
 	}
 }
 
-// Receives reports whether a snapshot from the leader has been stored but not yet restored.
-func (s *Snapshots) Receives() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.unrestored != ""
-}
-
 func (s *Snapshots) isCorrupt(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
