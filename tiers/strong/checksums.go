@@ -54,6 +54,7 @@ type checksums struct {
 	// majority has confirmed its checksum or a whole round of comparisons has ended.
 	checked     chan struct{}
 	markChecked func()
+	record      conflictRecord // used only by run, once Raft has started
 
 	mu    sync.Mutex
 	state string // guarded by mu, like the following fields
@@ -144,6 +145,7 @@ func (c *checksums) run(ctx context.Context) {
 			if c.compare(ctx, index, caughtUp); caughtUp {
 				c.markChecked()
 			}
+			c.saveConflict()
 		}
 	}
 }

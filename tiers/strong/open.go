@@ -203,6 +203,9 @@ func startRaft(t *Tier) (err error) {
 	if err := stable.RepairTerm(t.stores.lastLogTerm()); err != nil {
 		return fmt.Errorf("strong: check the Raft term in %s: %w", t.cfg.Dir, err)
 	}
+	if err := t.checksums.loadConflict(stable); err != nil {
+		return err
+	}
 	if t.guard, err = newCampaignGuard(t.engine, stable); err != nil {
 		return err
 	}

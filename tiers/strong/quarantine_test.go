@@ -44,6 +44,11 @@ func TestUnresponsiveMemberDoesNotDelayStart(t *testing.T) {
 }
 
 func TestLeaderInConflictSendsNoSnapshot(t *testing.T) {
+	t.Run("running", func(t *testing.T) { testConflictWithoutSnapshot(t, false) })
+	t.Run("restarted", func(t *testing.T) { testConflictWithoutSnapshot(t, true) })
+}
+
+func testConflictWithoutSnapshot(t *testing.T, restart bool) {
 	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
 		correct, absent := c.others(leader)[0], c.others(leader)[1]
 		c.stop(absent)
@@ -54,6 +59,13 @@ func TestLeaderInConflictSendsNoSnapshot(t *testing.T) {
 		}
 		leader.compactLog(t)
 		c.start(absent)
+		if restart {
+			c.stop(correct)
+			c.stop(leader)
+			c.start(leader)
+			<-time.After(20 * time.Second)
+			c.start(correct)
+		}
 		<-time.After(20 * time.Second)
 		if err := correct.tier.DivergenceErr(); err != nil {
 			t.Errorf("the correct member was quarantined: %v", err)
