@@ -142,11 +142,32 @@ func (c *checksums) run(ctx context.Context) {
 		case c.eager.Load() > 0, waited >= idleChecksumInterval,
 			waited >= checksumInterval && (index != compared || c.inConflict()):
 			waited, compared = 0, index
-			if c.compare(ctx, index, caughtUp); caughtUp {
+			if caughtUp {
+				c.compare(ctx, index, true)
 				c.markChecked()
+			} else {
+				c.compareUntilCaughtUp(ctx, index)
 			}
 			c.saveConflict()
 		}
+	}
+}
+
+// compareUntilCaughtUp runs a round while the member is starting. It abandons the round when the
+// member has caught up, so that an unresponsive member does not delay the one that readiness awaits.
+func (c *checksums) compareUntilCaughtUp(ctx context.Context, index uint64) {
+	ctx, cancel := context.WithCancel(ctx)
+	var round sync.WaitGroup
+	defer round.Wait()
+	defer cancel()
+	round.Go(func() {
+		defer cancel()
+		c.compare(ctx, index, false)
+	})
+	select {
+	case <-ctx.Done():
+	case <-c.wake:
+		c.wake.Set() // for run
 	}
 }
 
