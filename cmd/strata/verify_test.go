@@ -58,8 +58,8 @@ func httpBody(url string) string {
 }
 
 // TestDivergedMemberIsReportedAndRepaired follows the repair in docs/troubleshooting.md. It creates
-// the divergence by running two copies of a cluster, whose logs then have different entries with the
-// same index and term, and by combining the voter of one copy with the non-voter of the other.
+// the divergence by running two copies of a cluster, whose logs then have different entries with
+// the same index and term, and by combining the voter of one copy with the non-voter of the other.
 func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 	root := t.TempDir()
 	oneAddr, twoAddr, twoAdmin, twoZK := unusedAddress(t), unusedAddress(t), unusedAddress(t), unusedAddress(t)

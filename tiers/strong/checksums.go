@@ -154,7 +154,8 @@ func (c *checksums) run(ctx context.Context) {
 }
 
 // compareUntilCaughtUp runs a round while the member is starting. It abandons the round when the
-// member has caught up, so that an unresponsive member does not delay the one that readiness awaits.
+// member has caught up, so that an unresponsive member does not delay the one that readiness
+// awaits.
 func (c *checksums) compareUntilCaughtUp(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	var round sync.WaitGroup

@@ -82,6 +82,7 @@ type memberState struct {
 	term, voteTerm uint64
 	log            []entryID
 	snapshot       entryID
+	failedFrom     uint64 // first index of the last append, if it was stored but reported an error
 
 	lastAtTerm map[uint64]entryID // the last entry at the time when each term was stored
 	votes      map[uint64]string  // the candidate that received the vote of each term
@@ -112,6 +113,9 @@ func (m *memberState) lastEntry() entryID {
 	limit := uint64(math.MaxUint64)
 	if m.status.voters != nil {
 		limit = m.status.lastIndex
+		if m.failedFrom != 0 { // Raft's last index is outdated if a truncation preceded the failure
+			limit = min(limit, m.failedFrom-1)
+		}
 	}
 	for _, e := range slices.Backward(m.log) {
 		if e.index <= limit && (e.index >= m.snapshot.index || m.snapshot.index > limit) {
@@ -214,7 +218,9 @@ func (c *raftChecker) recordStatus(name string, s raftStatus) {
 	if s.voters != nil && s.term < m.status.term {
 		c.failf(monotonicTerm, "%s reports term %d after term %d", name, s.term, m.status.term)
 	}
-	m.status = s
+	if m.status = s; s.voters == nil {
+		m.failedFrom = 0 // the next process regards all stored entries as its log
+	}
 	if s.leader {
 		c.recordLeader(name, s.term)
 	}

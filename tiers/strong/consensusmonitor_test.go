@@ -202,7 +202,15 @@ func (o *consensusMonitor) onCall(name string, call simdisk.Call) simdisk.Inject
 		}
 		c.recordEntries(name, call.Entries)
 	})
-	return o.inject(s)
+	fault := o.inject(s)
+	if call.Op == simdisk.AppendLog && call.Done {
+		o.observe(func(c *raftChecker) {
+			if c.members[name].failedFrom = 0; fault.Err != nil {
+				c.members[name].failedFrom = call.Entries[0].Index
+			}
+		})
+	}
+	return fault
 }
 
 // classifyCall returns the kind of a storage call by a member with the given newest snapshot.

@@ -39,8 +39,8 @@ func (s termWriteHook) SetUint64(key []byte, value uint64) error {
 	return s.StableStore.SetUint64(key, value)
 }
 
-// A voter has missed an election. While it stores the term of a second one, a heartbeat arrives from
-// the winner of the first (hashicorp/raft 695).
+// A voter has missed an election. While it stores the term of a second one, a heartbeat arrives
+// from the winner of the first (hashicorp/raft 695).
 func TestHeartbeatDuringTermWriteDoesNotLowerTerm(t *testing.T) {
 	var mu sync.Mutex
 	var during func(member string, term uint64)

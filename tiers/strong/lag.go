@@ -13,8 +13,8 @@ import (
 //
 // Its clients would stay connected without seeing any change, so a lagging member behaves as if it
 // had no quorum. It enters read-only mode, which makes clients and agents fail over, and fails
-// readiness. If the lag persists, it also stops renewing sessions. lagMonitor is safe for concurrent
-// use.
+// readiness. If the lag persists, it also stops renewing sessions. lagMonitor is safe for
+// concurrent use.
 type lagMonitor struct {
 	limit   time.Duration // staleness from which the member lags
 	opened  time.Time     // start of the member, from which staleness counts until it is known
@@ -83,7 +83,8 @@ func (l *lagMonitor) err() error {
 }
 
 // CatchUpErr returns nil if this member is up to date, and otherwise the reason why not. After its
-// start, a member must catch up with the leader and compare its checksum with the reachable members.
+// start, a member must catch up with the leader and compare its checksum with the reachable
+// members.
 //
 // Later, it lags if it reaches a quorum, but its tree falls more than Config.Patience behind. It is
 // then in read-only mode until it has caught up. At three times that lag, it stops renewing

@@ -102,9 +102,9 @@ func (t *Tier) CaughtUp() (at time.Time, known bool) {
 }
 
 // ReadOnly reports whether this member is in read-only mode, which it enters after failing to
-// confirm a quorum for Config.ReadOnlyAfter, or while it lags (see CatchUpErr). In that mode, queries
-// with Local set are served from the local tree. A member that has never caught up since startup
-// does not enter read-only mode, because its state could be arbitrarily old.
+// confirm a quorum for Config.ReadOnlyAfter, or while it lags (see CatchUpErr). In that mode,
+// queries with Local set are served from the local tree. A member that has never caught up since
+// startup does not enter read-only mode, because its state could be arbitrarily old.
 func (t *Tier) ReadOnly() bool { return t.mode.readOnly.Load() }
 
 // ReadOnlyChanged returns a channel that is closed at the next change of ReadOnly.

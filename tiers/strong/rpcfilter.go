@@ -36,8 +36,8 @@ type rpcFilter struct {
 //     contain voters that this member does not know yet.
 //   - An AppendEntries request that starts before the beginning of the log, which Raft would
 //     reject, is trimmed to the entries that are not yet applied.
-//   - A candidate that lacks the last applied entry is presented with an empty log. After installing
-//     a snapshot, Raft would compare it with the last entry of the deleted log. See also
+//   - A candidate that lacks the last applied entry is presented with an empty log. After
+//     installing a snapshot, Raft would compare it with the last entry of the deleted log. See also
 //     candidateID.
 func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	select {
@@ -134,8 +134,8 @@ func (in *rpcFilter) conflicts(index, term uint64) bool {
 	return in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) && x.Term != term
 }
 
-// termOf returns the term of the entry at index, if that entry is the last one of a snapshot or is in
-// the log. The snapshot takes precedence; see conflicts.
+// termOf returns the term of the entry at index, if that entry is the last one of a snapshot or is
+// in the log. The snapshot takes precedence; see conflicts.
 func (in *rpcFilter) termOf(index uint64) (term uint64, ok bool) {
 	snapshots, _ := in.snapshots.List() // after an error, the log may still have the entry
 	for _, s := range snapshots {

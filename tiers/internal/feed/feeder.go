@@ -70,8 +70,8 @@ type Options struct {
 	// Order identifies the commit history, so that a reader cannot resume with a position from an
 	// unrelated tree. Two trees with the same Order have the same state at the same position.
 	Order func() uint64
-	// Corrects is set if the tree may replace a znode's data without changing its Stat. Readers then
-	// receive every znode that the History lists, even if its checksum is unchanged.
+	// Corrects is set if the tree may replace a znode's data without changing its Stat. Readers
+	// then receive every znode that the History lists, even if its checksum is unchanged.
 	Corrects bool
 }
 

@@ -224,3 +224,27 @@ func TestCompactEmpty(t *testing.T) {
 		t.Errorf("the last entry is %d, %v", last, err)
 	}
 }
+
+func TestEntriesOfFailedWriteAreNotPartOfLog(t *testing.T) {
+	l := newFilledLog(t, false, 10)
+	store := &brokenLog{LogStore: l.c.Store, fail: true}
+	l.inner = store
+	l.c.Reopen = func() (raft.LogStore, error) { store.broken = false; return store, nil }
+	if err := l.DeleteRange(100, 100); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.StoreLog(&raft.Log{Index: 100, Term: 2}); err == nil {
+		t.Fatal("the write succeeded, want an error")
+	}
+	// Raft still regards entry 100 of term 1 as its last.
+	var x raft.Log
+	if err := l.GetLog(100, &x); err != nil || !IsPlaceholder(&x) {
+		t.Errorf("GetLog(100) = term %d, %v, want a placeholder", x.Term, err)
+	}
+	if err := l.StoreLog(&raft.Log{Index: 101, Term: 1}); err == nil {
+		t.Error("an entry was stored after that of the failed write")
+	}
+	if err := errors.Join(l.StoreLog(&raft.Log{Index: 100, Term: 2}), l.GetLog(100, &x)); err != nil || x.Term != 2 {
+		t.Errorf("entry 100 after the retry = term %d, %v, want term 2", x.Term, err)
+	}
+}

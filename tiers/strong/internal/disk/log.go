@@ -25,18 +25,21 @@ import (
 //
 // If Raft truncates conflicting entries and the following write fails, Raft does not notice that
 // its log is shorter, and would look for the truncated entries forever. GetLog returns placeholders
-// for them that match no leader's entries, which makes Raft truncate them again.
+// for them that match no leader's entries, which makes Raft truncate them again. It also hides the
+// entries of the failed write, which Raft would acknowledge but disregard in elections.
 type Log struct {
 	c LogConfig
 
 	// writing serializes all writes, including abandoned ones. It is a lock implemented as a
 	// channel of capacity 1, and is acquired before mu.
-	writing         chan struct{}
-	needsReopen     bool          // the store may be unusable; guarded by writing
-	hasStrayEntries bool          // the store may hold entries unknown to Raft; guarded by writing
-	claimed         atomic.Uint64 // the index that Raft may regard as its last entry
-	cache           entryCache    // recently stored entries
-	sizes           logSizes
+	writing     chan struct{}
+	needsReopen bool // the store may be unusable; guarded by writing
+	// strayFrom is the first index of the writes that have failed since the last successful one, or
+	// 0. The store may hold entries from there on, but they are not part of the log.
+	strayFrom atomic.Uint64
+	claimed   atomic.Uint64 // the index that Raft may regard as its last entry
+	cache     entryCache    // recently stored entries
+	sizes     logSizes
 
 	mu    sync.RWMutex  // write-locked while inner is replaced
 	inner raft.LogStore // guarded by mu
@@ -187,13 +190,19 @@ func (l *Log) get(index uint64, to *raft.Log) error {
 	}
 	s, free := l.acquire()
 	defer free()
-	err := s.GetLog(index, to)
+	stray, err := l.strayFrom.Load(), raft.ErrLogNotFound
+	if stray == 0 || index < stray {
+		err = s.GetLog(index, to)
+	}
 	if err == nil && to.Type == raft.LogCommand {
 		err = l.c.Check(to.Data)
 	}
 	if errors.Is(err, raft.ErrLogNotFound) && !l.c.Leads() {
 		first, firstErr := s.FirstIndex()
 		last, lastErr := s.LastIndex()
+		if stray != 0 {
+			last = min(last, stray-1)
+		}
 		if firstErr != nil || lastErr != nil || index <= last && index+1 != first {
 			return err
 		}
@@ -243,9 +252,7 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 		if err := l.alignEnd(s, xs[0].Index); err != nil {
 			return err
 		}
-		err := s.StoreLogs(xs)
-		l.hasStrayEntries = l.hasStrayEntries && err != nil
-		return err
+		return s.StoreLogs(xs)
 	})
 	l.c.Took(time.Since(begin))
 	for _, x := range xs {
@@ -255,11 +262,15 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 	}
 	if err == nil {
 		last := xs[len(xs)-1].Index
+		l.strayFrom.Store(0)
 		l.claimed.Store(last)
 		l.cache.add(xs)
 		l.sizes.add(xs[0].Index, size+entryOverhead*len(xs))
 		l.c.Stored(last)
 	} else {
+		if stray := l.strayFrom.Load(); stray == 0 || xs[0].Index < stray {
+			l.strayFrom.Store(xs[0].Index)
+		}
 		l.cache.reset()
 	}
 	return err
@@ -329,7 +340,7 @@ func (l *Log) write(size int, bounded bool, f func(raft.LogStore) error) error {
 		free() // safe: replacing the store requires the writing lock
 		err := f(s)
 		if !l.c.Disk.Land(at) || err != nil {
-			l.needsReopen, l.hasStrayEntries = true, true
+			l.needsReopen = true
 		}
 		return err
 	})
@@ -359,8 +370,8 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	if err != nil {
 		return err
 	}
-	if last >= first && l.hasStrayEntries {
-		if err := s.DeleteRange(first, last); err != nil {
+	if from := min(first, l.strayFrom.Load()); from != 0 && last >= from {
+		if err := s.DeleteRange(from, last); err != nil {
 			return fmt.Errorf("remove the entries of a failed write from the Raft log: %w", err)
 		}
 		if last, err = s.LastIndex(); err != nil {

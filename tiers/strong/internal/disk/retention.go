@@ -9,8 +9,8 @@ const (
 	// sizeMarkInterval is the number of log bytes between two marks, and thus the accuracy of
 	// logSizes.
 	sizeMarkInterval = 256 << 10
-	// entryOverhead is the approximate number of bytes that the log stores in addition to an entry's
-	// data.
+	// entryOverhead is the approximate number of bytes that the log stores in addition to an
+	// entry's data.
 	entryOverhead = 64
 )
 

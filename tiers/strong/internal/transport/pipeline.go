@@ -82,9 +82,9 @@ func (a *appendFuture) Start() time.Time                      { return a.begun }
 func (a *appendFuture) Request() *raft.AppendEntriesRequest   { return a.req }
 func (a *appendFuture) Response() *raft.AppendEntriesResponse { return a.resp }
 
-// maxPipelineLag is the number of unsent entries above which a follower is not served by a pipeline.
-// Raft's pipeline sends only one request per new entry or CommitTimeout, whereas its loop around
-// AppendEntries runs until the follower has caught up.
+// maxPipelineLag is the number of unsent entries above which a follower is not served by a
+// pipeline. Raft's pipeline sends only one request per new entry or CommitTimeout, whereas its loop
+// around AppendEntries runs until the follower has caught up.
 const maxPipelineLag = 256
 
 // ErrLagging closes the pipeline to a follower that has fallen behind. It is not a failure.
