@@ -45,6 +45,8 @@ type engine struct {
 	// diverged returns an error if this member is quarantined; see quarantine.
 	diverged func() error
 
+	paused atomic.Pointer[chan struct{}] // set during a leadership transfer; see pauseAppends
+
 	removed   atomic.Bool // the member was removed from the cluster; see SetRemoved
 	reloading sync.Mutex  // serializes updates of Raft's reloadable configuration
 
@@ -157,7 +159,28 @@ func (e *engine) commit(x *tree.Entry) error {
 	if err != nil {
 		return err
 	}
-	return e.await(e.raft.Apply(b, e.cfg.Patience))
+	return e.await(e.appendEntry(b))
+}
+
+// appendEntry proposes an encoded log entry. It blocks while appends are paused.
+func (e *engine) appendEntry(b []byte) raft.ApplyFuture {
+	if resumed := e.paused.Load(); resumed != nil {
+		<-*resumed
+	}
+	return e.raft.Apply(b, e.cfg.Patience)
+}
+
+// pauseAppends blocks appendEntry until resume is called. It returns false if appends are already
+// paused.
+func (e *engine) pauseAppends() (resume func(), ok bool) {
+	resumed := make(chan struct{})
+	if !e.paused.CompareAndSwap(nil, &resumed) {
+		return nil, false
+	}
+	return func() {
+		e.paused.Store(nil)
+		close(resumed)
+	}, true
 }
 
 // await waits for a Raft future and returns its error. hashicorp/raft's timeout covers only

@@ -2,11 +2,9 @@ package strong
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -142,80 +140,6 @@ func (t *Tier) Reachable(ctx context.Context, names []string) map[string]bool {
 		there[name] = true
 	}
 	return there
-}
-
-// Handover transfers leadership to the reachable voter with a healthy disk and the longest log. It
-// does nothing if this member is not the leader or is the only voter. It always names the target,
-// because an untargeted transfer in hashicorp/raft can race with a step-down. It fails if no other
-// voter is caught up, the transfer fails or ctx is canceled.
-func (t *Tier) Handover(ctx context.Context) error {
-	voters, _ := t.voters()
-	if len(voters) == 0 {
-		return nil
-	}
-	return t.HandoverTo(ctx, voters)
-}
-
-// HandoverTo is like Handover but chooses the new leader from the given voters.
-func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
-	if t.raft.State() != raft.Leader {
-		return nil
-	}
-	var best string
-	var bestIndex uint64
-	for _, v := range voters {
-		callCtx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
-		s, err := t.members.statusOf(callCtx, v)
-		cancel()
-		if err == nil && s.Disk == "" && (best == "" || s.LastIndex > bestIndex) {
-			best, bestIndex = v, s.LastIndex
-		}
-	}
-	if best == "" {
-		return errors.New(
-			"strong: cannot transfer leadership: no other healthy voter is reachable",
-		)
-	}
-	if err := t.awaitLogIndex(ctx, best, bestIndex, t.raft.LastIndex()); err != nil {
-		return err
-	}
-	addr, err := t.address(best)
-	if err != nil {
-		return err
-	}
-	moved := make(chan error, 1)
-	f := t.raft.LeadershipTransferToServer(raft.ServerID(best), raft.ServerAddress(addr))
-	t.work.Go(func() { moved <- t.await(f) })
-	select {
-	case err = <-moved:
-		if err != nil {
-			return fmt.Errorf("strong: transfer leadership to %s: %w", best, err)
-		}
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("strong: transfer leadership to %s: %w", best, context.Cause(ctx))
-	}
-}
-
-// awaitLogIndex waits up to five heartbeats until the named member's log, which ended at index has,
-// reaches index want. Raft can reject writes permanently after transfers to a lagging member.
-func (t *Tier) awaitLogIndex(ctx context.Context, name string, has, want uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
-	defer cancel()
-	for has < want {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf(
-				"strong: cannot transfer leadership to %s: its log is %d entries behind",
-				name, want-has,
-			)
-		case <-time.After(t.cfg.Heartbeat / 20):
-		}
-		if s, err := t.members.statusOf(ctx, name); err == nil {
-			has = s.LastIndex
-		}
-	}
-	return nil
 }
 
 // Leader returns the name and address of the current leader, or empty strings if this member knows

@@ -116,7 +116,7 @@ func (n *notifier) wakeReplication(ctx context.Context) {
 		}
 		// Do not wait for the commit, which may itself depend on the lagging follower.
 		if b, err := encode(&tree.Entry{At: n.cfg.Clock().UnixMilli()}, 0); err == nil {
-			n.raft.Apply(b, n.cfg.Patience)
+			n.appendEntry(b)
 		}
 	}
 }

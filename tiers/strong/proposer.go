@@ -81,19 +81,16 @@ func (p *proposer) run(ctx context.Context) {
 			p.metrics.proposed(len(b))
 			p.space.wrote(len(b))
 			begun := time.Now()
-			f := p.raft.Apply(b, p.cfg.Patience)
+			f := p.appendEntry(b)
 			release()
 			flights.Go(func() {
 				err := p.awaitFor(f, order.Longer(len(b)))
 				p.traces.committed(e, f, begun, err)
 				<-slots
 				p.queue.Landed()
-				switch {
-				case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-					p.failed() // Raft rejects all entries until the transfer ends
-				case err != nil && !errors.Is(err, raft.ErrRaftShutdown):
-					p.log.Debug("a batch of writes was not committed; the members that sent them "+
-						"will retry",
+				if err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
+					p.log.Debug(
+						"a batch of writes was not committed; the members that sent them will retry",
 						"err", err)
 					p.failed()
 				}

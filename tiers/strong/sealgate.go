@@ -30,7 +30,7 @@ func (g *sealGate) commit(s tree.Sealing) error {
 		return err
 	}
 	g.turn <- struct{}{}
-	f := e.raft.Apply(b, e.cfg.Patience)
+	f := e.appendEntry(b)
 	if s.ByXid() {
 		g.syncedTerm = 0
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -81,6 +82,34 @@ func TestLeaderAcceptsWritesAfterFailedTransfers(t *testing.T) {
 		}
 		if err := write(leader, time.Minute); err != nil {
 			t.Errorf("write after %s was elected again: %v, want success", leader.name, err)
+		}
+	})
+}
+
+// The target's disk stalls after it has reported a complete log, so each handover fails while the
+// leader's writes are paused.
+func TestWriteWaitsForFailingHandover(t *testing.T) {
+	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+		leader := c.leads(t)
+		term := leader.now().Status().Term
+		for i, target := range c.others(leader) {
+			<-time.After(5 * time.Second) // both followers catch up
+			target.disk.Set(simdisk.Faults{Stall: true})
+			result := make(chan error, 1)
+			go func() { result <- leader.now().HandoverTo(t.Context(), []string{target.name}) }()
+			until(t, "writes are paused", time.Second, func() bool {
+				return leader.now().paused.Load() != nil
+			})
+			if took := leader.write(t, fmt.Sprintf("/n%d", i)); took > 2*time.Second {
+				t.Errorf("write during the handover took %v, want at most 2s", took)
+			}
+			if err := <-result; err == nil {
+				t.Errorf("HandoverTo(%s) with a stalled disk succeeded, want an error", target.name)
+			}
+			target.disk.Set(simdisk.Faults{})
+		}
+		if s := leader.now().Status(); s.Term != term || s.State != "Leader" {
+			t.Errorf("state = %s in term %d, want Leader in term %d", s.State, s.Term, term)
 		}
 	})
 }
