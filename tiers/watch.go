@@ -33,7 +33,14 @@ type Event struct {
 	// Data is the znode's new data for NodeCreated and NodeDataChanged, and nil for other events.
 	// It is shared and must not be modified.
 	Data []byte
+	Seq  Seq // the first state that includes the change
 }
+
+// Seq numbers the successive states of a tree without [Contract.ReplicatedZxids], as one member or
+// agent serves it. It orders that tree's events relative to its results, as the zxid does in the
+// replicated tree: a result shows the change of an event if and only if its Seq is at least the
+// event's. Values from different nodes or trees are not comparable. Zero means unknown.
+type Seq uint64
 
 // Scope selects the changes that a watch reports, and whether it fires once or repeatedly.
 type Scope uint8

@@ -1,6 +1,9 @@
 package zkcompat
 
-import "github.com/strata-coord/strata/tiers"
+import (
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
 
 // mayRead reports whether one of the caller's identities may read a znode with that ACL. An empty
 // ACL admits everyone.
@@ -30,4 +33,48 @@ func (o *output) mayRead(acl []tiers.ACL) bool {
 		o.cachedACL, o.cachedMayRead = &acl[0], mayRead(acl, o.caller)
 	}
 	return o.cachedMayRead
+}
+
+// wireACL converts an ACL to its wire form. It never returns nil, because replies must not contain
+// null lists.
+func wireACL(list []tiers.ACL) []jute.ACL {
+	out := make([]jute.ACL, len(list))
+	for i, e := range list {
+		out[i] = jute.ACL{
+			Perms:  int32(e.Perms),
+			Scheme: jute.NullString{S: e.Who.Scheme, Valid: true},
+			ID:     e.Who.ID,
+		}
+	}
+	return out
+}
+
+// storedACL converts the ACL in a request to its tier form, preserving nil. An entry with a null or
+// unsupported scheme gets an empty scheme, and an overlong list is replaced by one such entry.
+// Every tier rejects an empty scheme, so the error is reported at the operation's position in a
+// multi.
+func (c *Config) storedACL(list []jute.ACL, caller []tiers.Identity) []tiers.ACL {
+	if list == nil {
+		return nil
+	}
+	n := len(list)
+	for i := range list {
+		if list[i].Scheme.S == "auth" {
+			n += len(caller) - 1 // an "auth" entry expands to one entry per credential
+		}
+	}
+	if n > tiers.MaxACL {
+		return make([]tiers.ACL, 1)
+	}
+	out := make([]tiers.ACL, len(list))
+	for i, e := range list {
+		out[i] = tiers.ACL{
+			Perms: tiers.Perm(e.Perms),
+			Who:   tiers.Identity{Scheme: e.Scheme.S, ID: e.ID},
+		}
+		if !c.allowsInACL(e.Scheme.S) {
+			out[i].Who.Scheme = ""
+		}
+	}
+	return out
 }

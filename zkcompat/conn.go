@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -246,34 +245,6 @@ func (c *conn) drain(err error) (polite bool) {
 	}
 	c.out.kill(err)
 	return polite
-}
-
-// submit submits a transaction to the tier without waiting. Its result is stored in the reply queue
-// entry s.
-func (c *conn) submit(s *slot, ops ...tiers.Op) error {
-	c.srv.leases.guardCreates(c, ops)
-	if !c.open(s) {
-		return errGone
-	}
-	p := c.srv.cfg.Tier.Submit(context.Background(),
-		tiers.Txn{Session: c.session(), Request: requestID(c.lease.Load().xids.Epoch(), s.xid),
-			Caller: c.out.caller, Ops: ops, Waited: true})
-	c.last = p
-	p.Then(s.answer)
-	return nil
-}
-
-// requestID returns the ID under which the cluster records the outcome of the current request. If
-// the client has restarted its request numbers (xids), the ID includes an epoch, so that the
-// cancellation of an earlier write with the same xid does not affect this one.
-func requestID(epoch requestid.Epoch, xid int32) tiers.RequestID {
-	if xid <= 0 {
-		return 0 // the protocol reserves xids that are not positive
-	}
-	if epoch.Restarted() {
-		return epoch.Qualify(tiers.RequestID(xid))
-	}
-	return tiers.RequestID(xid)
 }
 
 // follow submits a read that is ordered after the connection's earlier requests, and passes the

@@ -1,16 +1,10 @@
 package protocol
 
 import (
-	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
-
-// ViewSize estimates the encoded size of v in bytes.
-func ViewSize(v *tiers.View) int {
-	return 200 + len(v.Data) + 24*len(v.Children) + 200*len(v.History) + lossesSize(v.Losses)
-}
 
 // EncodeIdentities returns the wire form of ids.
 func EncodeIdentities(ids []tiers.Identity) (to []Identity) {
@@ -57,49 +51,6 @@ func (s *Stat) Decode() tiers.Stat {
 	}
 }
 
-func encodeView(v *tiers.View) View {
-	return View{
-		Zxid: int64(v.Zxid), Staleness: int64(v.Staleness), Data: v.Data, Children: v.Children,
-		Count: v.Count, ACL: EncodeACL(v.ACL), Stat: encodeStat(&v.Stat), Armed: v.Armed,
-		History: encodeHistory(v.History), Losses: encodeLosses(v.Losses),
-	}
-}
-
-func encodeHistory(list []tiers.Revision) (to []Revision) {
-	for i := range list {
-		r := &list[i]
-		to = append(to, Revision{
-			Number: r.Number, Zxid: int64(r.Zxid), Time: r.Time.UnixMilli(),
-			Who: EncodeIdentities(r.Who), Member: r.Member, Note: r.Note, Size: int64(r.Size),
-			Deleted: r.Deleted,
-		})
-	}
-	return to
-}
-
-func decodeHistory(list []Revision) (to []tiers.Revision) {
-	for i := range list {
-		r := &list[i]
-		x := tiers.Revision{
-			Number: r.Number, Zxid: tiers.Zxid(r.Zxid), Time: time.UnixMilli(r.Time),
-			Member: r.Member, Note: r.Note, Size: int(r.Size), Deleted: r.Deleted,
-		}
-		for _, id := range r.Who {
-			x.Who = append(x.Who, tiers.Identity{Scheme: id.Scheme, ID: id.ID})
-		}
-		to = append(to, x)
-	}
-	return to
-}
-
-func (v *View) decode() tiers.View {
-	return tiers.View{
-		Zxid: tiers.Zxid(v.Zxid), Staleness: time.Duration(v.Staleness), Data: v.Data,
-		Children: v.Children, Count: v.Count, ACL: DecodeACL(v.ACL), Stat: v.Stat.Decode(),
-		Armed: v.Armed, History: decodeHistory(v.History), Losses: v.Losses.decode(),
-	}
-}
-
 // EncodeWriteID returns the wire form of w.
 func EncodeWriteID(w tiers.WriteID) WriteID {
 	return WriteID{Member: w.Member, Incarnation: w.Incarnation, Number: w.Number}
@@ -110,74 +61,11 @@ func (w *WriteID) Decode() tiers.WriteID {
 	return tiers.WriteID{Member: w.Member, Incarnation: w.Incarnation, Number: w.Number}
 }
 
-// EncodeQuery returns the wire form of q, without its watch.
-func EncodeQuery(q *tiers.Query) Query {
-	return Query{
-		Path: q.Path, Want: uint8(q.Want), Session: int64(q.Session),
-		Caller: EncodeIdentities(q.Caller), Fresh: q.Fresh, Local: q.Local,
-		AtLeast: int64(q.AtLeast),
-		Prefix:  q.Prefix, Revision: q.Revision, Waits: q.Waits,
-	}
-}
-
-// Decode converts q to a tiers.Query, without its watch. The query gets the given identities, which
-// the server has authorized, rather than those that the agent claimed.
-func (q *Query) Decode(caller []tiers.Identity) tiers.Query {
-	return tiers.Query{
-		Path: q.Path, Want: tiers.Want(q.Want), Session: tiers.SessionID(q.Session),
-		Caller: caller, Fresh: q.Fresh, Local: q.Local, AtLeast: tiers.Zxid(q.AtLeast),
-		Prefix: q.Prefix, Revision: q.Revision, Waits: q.Waits,
-	}
-}
-
-// mayThrottle reports whether rate limits may delay the transaction t. See tiers.Txn.Waits.
-func mayThrottle(t *tiers.Txn) bool {
-	creates := func(o tiers.Op) bool { return o.Kind == tiers.OpCreate }
-	return t.Session == 0 || slices.ContainsFunc(t.Ops, creates)
-}
-
-// EncodeTxn returns the wire form of t.
-func EncodeTxn(t *tiers.Txn) Txn {
-	x := Txn{
-		Session: int64(t.Session), Request: uint64(t.Request), Caller: EncodeIdentities(t.Caller),
-		Ops: make([]Op, len(t.Ops)), Note: t.Note,
-	}
-	if mayThrottle(t) {
-		x.Waits, x.Lines = t.Waits, !t.Waits && !t.Waited
-	}
-	for i := range t.Ops {
-		o := &t.Ops[i]
-		x.Ops[i] = Op{
-			Kind: uint8(o.Kind), Path: o.Path, Data: o.Data, Mode: int32(o.Mode), TTL: int64(o.TTL),
-			ACL: EncodeACL(o.ACL), Version: o.Version,
-		}
-	}
-	return x
-}
-
-// Decode converts the record to a tiers.Txn. The transaction gets the given identities, which the
-// server has authorized, rather than those that the agent claimed.
-func (t *Txn) Decode(caller []tiers.Identity) tiers.Txn {
-	x := tiers.Txn{
-		Session: tiers.SessionID(t.Session), Request: tiers.RequestID(t.Request), Caller: caller,
-		Ops: make([]tiers.Op, len(t.Ops)), Note: t.Note, Waits: t.Waits,
-		Waited: !t.Waits && !t.Lines,
-	}
-	for i := range t.Ops {
-		o := &t.Ops[i]
-		x.Ops[i] = tiers.Op{
-			Kind: tiers.OpKind(o.Kind), Path: o.Path, Data: o.Data, Mode: tiers.CreateMode(o.Mode),
-			TTL: time.Duration(o.TTL), ACL: DecodeACL(o.ACL), Version: o.Version,
-		}
-	}
-	return x
-}
-
 // EncodeResponse returns the wire form of a request's result.
 func EncodeResponse(r *tiers.Receipt, err error) Response {
 	a := Response{
 		Err: EncodeError(err), Zxid: int64(r.Zxid), Write: EncodeWriteID(r.Write),
-		View:    encodeView(&r.View),
+		View: encodeView(&r.View), Seq: uint64(r.Seq),
 		Results: make([]Result, len(r.Results)),
 	}
 	for i := range r.Results {
@@ -189,7 +77,10 @@ func EncodeResponse(r *tiers.Receipt, err error) Response {
 
 // Decode is the inverse of EncodeResponse.
 func (a *Response) Decode() (tiers.Receipt, error) {
-	r := tiers.Receipt{Zxid: tiers.Zxid(a.Zxid), Write: a.Write.Decode(), View: a.View.decode()}
+	r := tiers.Receipt{
+		Zxid: tiers.Zxid(a.Zxid), Write: a.Write.Decode(), View: a.View.decode(),
+		Seq: tiers.Seq(a.Seq),
+	}
 	for i := range a.Results {
 		x := &a.Results[i]
 		r.Results = append(r.Results, tiers.Result{

@@ -1,0 +1,103 @@
+package tiers
+
+import "time"
+
+// Want selects the information that a [Query] returns.
+type Want uint8
+
+const (
+	WantStat     Want = iota // reads the Stat only, like ZooKeeper's exists
+	WantData                 // reads the data and the Stat
+	WantChildren             // reads the child names and the Stat
+	// reads the ACL and the Stat; digest IDs are redacted for callers without PermAdmin
+	WantACL
+	WantNothing // reads nothing; used to wait for freshness, like ZooKeeper's sync
+	// WantDescendants returns the number of znodes below Query.Path, at any depth, in View.Count.
+	WantDescendants
+	// WantEphemerals returns the full paths of the ephemeral znodes of Query.Session in
+	// View.Children. Query.Path filters them as a plain string prefix, which need not end at a
+	// component boundary; an empty prefix matches all. No permission is required.
+	WantEphemerals
+	// WantHistory returns the retained versions of the znode's data in View.History, newest first,
+	// even if the znode has been deleted. Versions that Query.Caller may not read are omitted.
+	// View.Stat is set if the znode exists. The read fails with [ErrNoHistory] if the route retains
+	// no history, and with [ErrContract] if the tier does not support history.
+	WantHistory
+	// WantRevision reads the version numbered Query.Revision. View.Data is its data, View.ACL is
+	// the ACL at that time (redacted as for WantACL), and View.History contains only that version.
+	// The read fails like WantHistory, or with [ErrNoRevision].
+	WantRevision
+	// WantLosses returns, in View.Losses, the ephemeral children of the znode that recently
+	// disappeared because their session expired, rather than at a client's request. The znode need
+	// not exist. Deleting it clears the list. Each member keeps its own list in bounded memory. A
+	// tier that keeps none leaves View.Losses nil, or returns an error.
+	WantLosses
+)
+
+// Query is a read request.
+type Query struct {
+	Path    string
+	Want    Want
+	Session SessionID // the reader's session; required for WantEphemerals
+	Caller  []Identity
+	// Watch, if not nil, is set atomically with the read. It is set if the read succeeds, and also
+	// if a WantStat read finds that the znode does not exist.
+	Watch *WatchSpec
+	Fresh bool // return state as recent as a strong read's, even on a route that reads locally
+	// Local permits stale reads from a member in read-only mode, which a member enters after it has
+	// had no quorum for a while. The member then returns its locally applied state, a prefix of the
+	// commit order, and reports its age in View.Staleness. This also applies to reads that are
+	// already waiting for a quorum when the mode begins. Reads that local state cannot satisfy,
+	// because of Fresh or AtLeast, fail immediately with ErrUnavailable.
+	//
+	// Local has no effect while there is a quorum, or on routes that need none. All reads of a
+	// session must use the same value.
+	Local bool
+	// AtLeast delays the read until this zxid has been applied locally, or until the context is
+	// done.
+	AtLeast Zxid
+	// Prefix allows the read to return stale state, provided that it includes all commits up to
+	// AtLeast. On a linearizable route, this saves the round trip to the leader. It is for callers
+	// that know which commit they need to observe. A tier may ignore it.
+	Prefix bool
+	// Revision is the [Revision.Number] of the version to read with WantRevision.
+	Revision int64
+	// Waits declares that the caller retries after a *[LimitedError]; see [Txn.Waits]. An agent's
+	// connection to its member sets it.
+	Waits bool
+}
+
+// WatchSpec describes a watch that is set atomically with a read.
+type WatchSpec struct {
+	Watcher Watcher
+	// Scope must be ScopeData for WantStat and WantData, and ScopeChildren for WantChildren. With
+	// WantNothing, which succeeds for any path, it must be ScopePersistent or ScopeRecursive. The
+	// read then acts as an AddWatch that is ordered like a read, and covers only the tree that
+	// serves the path.
+	Scope Scope
+	// Rearm restores a watch that a ZooKeeper client had before it reconnected. Since is the last
+	// zxid that the client saw. The watch is set only if it would not have fired after Since, and
+	// View.Armed reports whether it was set. A tier that cannot determine this does not set the
+	// watch. ExpectMissing means that the client last saw the znode as nonexistent; Since is then
+	// ignored.
+	Rearm         bool
+	Since         Zxid
+	ExpectMissing bool
+}
+
+// View is the result of a [Query]. Query.Want determines which fields are set.
+type View struct {
+	Zxid      Zxid          // the last zxid of the replicated tree that the member has applied
+	Staleness time.Duration // upper bound on the age of the returned state; 0 if linearizable
+	Data      []byte        // the znode's data; shared, so it must not be modified
+	// Children holds the sorted child names, or full paths for WantEphemerals. It is shared and
+	// must not be modified.
+	Children []string
+	Count    int32 // the number of descendants, for WantDescendants
+	ACL      []ACL
+	Stat     Stat
+	Armed    bool       // the watch in Query.Watch was set
+	History  []Revision // for WantHistory and WantRevision
+	Losses   []Loss     // for WantLosses: oldest first, and non-nil if supported
+	Seq      Seq        // the state that was read; also set with ErrNoNode and ErrNoAuth
+}

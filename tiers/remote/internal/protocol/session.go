@@ -1,0 +1,61 @@
+package protocol
+
+// Attach is the request to open a new session (KindOpen) or to resume an existing one on this
+// connection (KindAttach).
+type Attach struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Session  int64
+	Password []byte
+	Timeout  int64 // nanoseconds
+	Seen     int64 // the highest zxid that the session's client has seen; 0 if unknown
+	Counts   bool  // the session is subject to rate limits; the agent retries if throttled
+}
+
+// CloseSession is the request to close a session. If the session is not attached to this
+// connection, the member first attaches it with the ID and password in the Lease field.
+type CloseSession struct {
+	_msgpack   struct{} `msgpack:",as_array"`
+	Attachment uint64
+	Lease      Attach
+}
+
+// AttachResponse is the response to a request that opens or attaches a session. Later messages
+// refer to the attached session by that request's number.
+type AttachResponse struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Err      Failure
+	Session  int64
+	Password []byte
+	Timeout  int64 // nanoseconds
+	Safe     LeaseReport
+}
+
+// TouchResponse is the response to a batch of session heartbeats. It has one lease report for each
+// session, in the order of the request.
+type TouchResponse struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Safe     []LeaseReport
+}
+
+// LeaseReport states for how long a session is guaranteed not to expire, counted from the request's
+// arrival at the member. The agent counts from the time it sent the request, so its deadline is
+// never too late.
+type LeaseReport struct {
+	_msgpack  struct{} `msgpack:",as_array"`
+	Owns      bool     // the session owns ephemeral znodes, such as locks, that need a lease
+	For       int64    // time until the lease ends, in nanoseconds; may be negative
+	Certainty Certainty
+}
+
+// Certainty states whether the member knows for sure if a session owns ephemeral znodes, as
+// reported in LeaseReport.Owns. The values are part of the wire format.
+type Certainty uint8
+
+const (
+	// CertaintyUnstated comes from members of release 0.2.0. They report that a session owns no
+	// ephemeral znodes even when they merely do not know.
+	CertaintyUnstated Certainty = 0
+	CertaintyKnown    Certainty = 1
+	// CertaintyUnknown means that the member cannot determine what the session owns.
+	CertaintyUnknown Certainty = 2
+)

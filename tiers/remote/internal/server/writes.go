@@ -1,0 +1,123 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
+	var t protocol.Txn
+	if err := wire.Unmarshal(f.Body, &t); err != nil {
+		return err
+	}
+	who, clients, err := ac.auth.callers(t.Caller)
+	asked := t.Decode(who)
+	if len(who) == 0 && ac.auth.agent.Name != "" {
+		asked.Caller = []tiers.Identity{tiers.Tag(ac.auth.agent.Name)}
+	}
+	if len(who) == 0 && len(t.Caller) > 0 {
+		// The agent made this request anonymously. Mark it as Anyone, because an empty caller would
+		// be mistaken for in-process code.
+		asked.Caller = append(asked.Caller, tiers.Anyone)
+	}
+	if err == nil {
+		ac.auth.expandAuthACLs(asked.Ops, who, clients)
+		err = ac.checkSession(asked.Session)
+	}
+	for i := range asked.Ops {
+		if k := asked.Ops[i].Kind; k == tiers.OpOpenSession || k == tiers.OpCloseSession {
+			err = &tiers.OpError{Op: k.String(), Err: tiers.ErrBadArguments}
+		}
+	}
+	if err != nil {
+		r := tiers.Receipt{Results: tiers.FailedResults(len(asked.Ops), 0, err)}
+		ac.respond(f.Number, 100, func() any {
+			a := protocol.EncodeResponse(&r, err)
+			return &a
+		})
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	ctx := withTrace(context.WithoutCancel(ac.ctx), t.Trace)
+	if requestid.IsPlain(asked.Request) {
+		// Have the cluster record this write's outcome even if it fails. After a failover, agents
+		// of release 0.2.0 resend every write without a recorded outcome, even if a later write of
+		// its session was applied, which would reorder the two.
+		ctx = requestid.WithRecord(ctx)
+	}
+	p := ac.tier.Submit(ctx, asked)
+	ac.trackPending(f.Number, p)
+	p.Then(func(r tiers.Receipt, err error) {
+		ac.mu.Lock()
+		delete(ac.pending, f.Number)
+		ac.mu.Unlock()
+		ac.respond(f.Number, 200*(1+len(r.Results)), func() any {
+			a := protocol.EncodeResponse(&r, err)
+			a.Safe = ac.leaseReport(asked.Session, arrival)
+			return &a
+		})
+		ac.finish(&f)
+	})
+	return nil
+}
+
+func (ac *agentConn) outcome(f protocol.Frame) error {
+	var q protocol.OutcomeQuery
+	if err := wire.Unmarshal(f.Body, &q); err != nil {
+		return err
+	}
+	if err := ac.checkOutcomeQuery(&q); err != nil {
+		ac.respond(f.Number, 100, func() any {
+			return &protocol.Outcome{Err: protocol.EncodeError(err)}
+		})
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	ac.work.Go(func() {
+		defer ac.finish(&f)
+		var sent time.Time
+		if q.Sent != 0 {
+			sent = time.UnixMilli(q.Sent)
+		}
+		o, err := ac.cfg.Outcome(
+			ac.ctx, tiers.SessionID(q.Session), tiers.RequestID(q.Request), sent, q.Settle,
+		)
+		if ac.mayBeEarlierWrite(&q, &o) {
+			o = tiers.Outcome{Fate: tiers.FateAmbiguous}
+		}
+		ac.respond(f.Number, 200, func() any {
+			return &protocol.Outcome{
+				Err: protocol.EncodeError(err), Fate: uint8(o.Fate),
+				Write: protocol.EncodeWriteID(o.Write),
+				Zxid:  int64(o.Zxid), Path: o.Path, Op: int32(o.Op),
+				Why:     protocol.EncodeError(o.Err),
+				Version: o.Version,
+			}
+		})
+	})
+	return nil
+}
+
+// mayBeEarlierWrite reports whether the outcome o may belong to an earlier write that used the same
+// ZooKeeper request number (xid). Agents of release 0.2.0 look up writes by xid alone, and clients
+// reuse xids after reconnecting. The outcome is suspect if the agent had already seen its zxid
+// before it failed over.
+func (ac *agentConn) mayBeEarlierWrite(q *protocol.OutcomeQuery, o *tiers.Outcome) bool {
+	decided := o.Fate == tiers.FateApplied || o.Fate == tiers.FateFailed
+	if !decided || !requestid.IsXid(tiers.RequestID(q.Request)) {
+		return false
+	}
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	l, held := ac.leases[ac.held[tiers.SessionID(q.Session)]]
+	return held && !l.counts && o.Zxid <= l.seen
+}
