@@ -96,7 +96,7 @@ func (c *conn) handleConnect(
 	if err == nil {
 		r.Timeout, r.SessionID = int32(lease.Timeout/time.Millisecond), int64(lease.ID)
 		r.Password = lease.Password
-		r.ReadOnly = c.restricted()
+		r.ReadOnly = c.announceMode()
 	}
 	c.srv.totals.received.Add(1)
 	c.srv.totals.sent.Add(1)

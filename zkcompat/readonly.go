@@ -72,3 +72,6 @@ func (c *conn) unservable() error {
 	}
 	return c.srv.gone()
 }
+
+// announceMode returns whether the connect response must report read-only mode.
+func (c *conn) announceMode() (readOnly bool) { return c.restricted() }

@@ -38,6 +38,8 @@ type slot struct {
 
 	floor tiers.Zxid // the connection's highest known zxid when the request arrived
 
+	subject subject // what the request accesses
+
 	// arm is the watch that the request sets. Its scope is 0 if there is none.
 	arm pendingWatch
 
@@ -182,3 +184,6 @@ func (s *slot) tooLong() {
 		errReplyTooLarge, s.length, MaxReply)
 	s.length = s.size()
 }
+
+// subject identifies the tree that a request accesses.
+type subject struct{ path string }

@@ -93,6 +93,9 @@ func createMode(q *jute.NodeOp) (tiers.CreateMode, time.Duration) {
 // entry s.
 func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 	c.srv.leases.guardCreates(c, ops)
+	if len(ops) > 0 {
+		s.subject.path = rooted(ops[0].Path)
+	}
 	if !c.open(s) {
 		return errGone
 	}

@@ -174,8 +174,9 @@ func (m Importer) AdoptWatch(w tiers.Watcher, path string, scope tiers.Scope, ex
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	z, fired := v.znodes[path], false
+	v.seq++ // earlier results precede these events
 	notify := func(what tiers.EventType) {
-		e := tiers.Event{Type: what, Path: path, Zxid: v.zxid(), ACL: tiers.OpenACL}
+		e := tiers.Event{Type: what, Path: path, Zxid: v.zxid(), Seq: v.seq, ACL: tiers.OpenACL}
 		if z != nil {
 			if e.ACL = z.list().Entries; what != tiers.NodeChildrenChanged {
 				e.Data = z.data()

@@ -42,6 +42,7 @@ type view struct {
 	reapable map[string]time.Time
 	totals   totals        // guarded by mu
 	events   []tiers.Event // unfired events of the current change; guarded by mu
+	seq      tiers.Seq     // numbers the states that readers can see; guarded by mu
 	history  *feed.History // nil until the first feed is opened; guarded by mu
 	losses   loss.Table    // guarded by mu
 	// precounted prevents a child list change from being added to Cversion twice. For each parent,
@@ -60,7 +61,7 @@ type totals struct {
 }
 
 func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
-	v := &view{hub: watch.New(), zxid: zxid, records: records, znodes: make(map[string]*znode),
+	v := &view{seq: 1, hub: watch.New(), zxid: zxid, records: records, znodes: make(map[string]*znode),
 		mounts: make(map[string]bool), hosted: make(map[crdt.Origin]map[int64]int),
 		hidden: make(map[crdt.Origin]map[int64]bool), owned: newOwned(),
 		due:      make(map[crdt.Origin]time.Time),
@@ -190,8 +191,11 @@ func (v *view) hide(host crdt.Origin, session int64, hide bool) {
 	of[session] = true
 }
 
+// fire delivers the queued events of a change. The caller must hold v.mu.
 func (v *view) fire() {
+	v.seq++
 	for _, e := range v.events {
+		e.Seq = v.seq
 		v.hub.Fire(e)
 	}
 	v.events = v.events[:0]
@@ -387,7 +391,7 @@ func (v *view) read(q *tiers.Query, a *tiers.View) error {
 
 // readLocked implements read. The caller must hold v.mu.
 func (v *view) readLocked(q *tiers.Query, a *tiers.View) error {
-	a.Zxid = v.zxid()
+	a.Zxid, a.Seq = v.zxid(), v.seq
 	path, w := q.Path, q.Watch
 	if path == "" {
 		path = "/"

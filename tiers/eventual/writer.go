@@ -102,7 +102,7 @@ func (w *writer) write(txn *tiers.Txn) (tiers.Receipt, error) {
 	w.t.publish(wrote)
 	// Read the receipt's zxid only after the write's watch events have received theirs, so that it
 	// is never lower.
-	r.Zxid = v.zxid()
+	r.Zxid, r.Seq = v.zxid(), v.seq
 	if err == nil && len(txn.Ops) > 0 && txn.Ops[0].Kind != tiers.OpDelete {
 		path := txn.Ops[0].Path
 		if r.Results[0].Path != "" {

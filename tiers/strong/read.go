@@ -17,9 +17,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 	}
-	if w := q.Watch; w != nil && w.Rearm && q.Want != tiers.WantData && t.tree.Zxid() >= w.Since {
-		q.Prefix = true // the watch reports later changes, so rearming it needs no quorum
-	}
+	q.Prefix = q.Prefix || t.rearmsLocally(&q)
 	t.precheck.flushBefore(q.Session, nil)
 	follow := t.Follow
 	switch {
@@ -47,11 +45,22 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 // reflects that request and every write that was acknowledged before the call, but no transaction
 // that this member submits later.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+	if t.rearmsLocally(&q) {
+		return t.FollowLocal(ctx, q, after)
+	}
 	t.precheck.flushBefore(q.Session, after)
 	if t.backlog.Busy() {
 		return t.backlog.Follow(ctx, q, after, t.placer.follow)
 	}
 	return t.placer.follow(ctx, q, after)
+}
+
+// rearmsLocally reports whether q only restores a watch, and this member has the state that the
+// watcher has seen. That needs no quorum, because the watch reports all later changes.
+func (t *Tier) rearmsLocally(q *tiers.Query) bool {
+	w := q.Watch
+	return w != nil && w.Rearm && q.Want != tiers.WantData && !q.Fresh && !t.removed.Load() &&
+		t.tree.Zxid() >= w.Since
 }
 
 // ReadLocal reads this member's tree immediately, without contacting a quorum. The result reflects
