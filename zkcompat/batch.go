@@ -1,30 +1,27 @@
 package zkcompat
 
-import (
-	"time"
-
-	"github.com/strata-coord/strata/tiers"
-)
+import "time"
 
 // collectBatch removes the replies, events and ping replies that are ready from their queues, and
 // appends them to batch in sending order, up to about batchBytes. Callers hold mu.
 func (o *output) collectBatch(batch []item) []item {
-	now, held := time.Now(), o.eventsDelayed()
+	now, delayed := time.Now(), o.eventsDelayed()
 	for size := 0; size < batchBytes; {
-		n := 0
-		for !held && n < len(o.events) && size < batchBytes &&
-			o.events[n].after <= o.sent && !o.nextReplyPrecedes(o.events[n].Zxid) {
-			batch = append(batch, item{event: o.events[n].Event})
-			size += eventOverhead + len(o.events[n].Path)
-			n++
+		ready := len(o.slots) > 0 && o.slots[0].filled
+		if !o.events.empty() && (ready || !delayed) { // a reply never overtakes a delayed event
+			if t := o.events.next(o.slots); t != nil {
+				e := o.events.pop(t)
+				o.resetCoalescing()
+				batch = append(batch, item{event: e})
+				size += eventOverhead + len(e.path)
+				continue
+			}
 		}
-		o.drop(n)
-		open := len(o.slots) == 0 || !o.slots[0].filled
-		for len(o.pings) > 0 && (open || o.pings[0] <= o.sent) {
+		for len(o.pings) > 0 && (!ready || o.pings[0] <= o.sent) {
 			o.pings = o.pings[1:]
 			batch = append(batch, item{})
 		}
-		if size >= batchBytes || open {
+		if !ready {
 			break
 		}
 		s := o.slots[0]
@@ -32,17 +29,17 @@ func (o *output) collectBatch(batch []item) []item {
 			o.dead = s.err
 			break
 		}
-		if len(o.events) > 0 {
-			batch = o.appendEventsUpTo(batch, s.position())
+		if o.dead = o.chooseZxid(s); o.dead != nil {
+			break
+		}
+		if !o.interrupted && s.interrupted() {
+			o.interrupt()
 		}
 		o.slots[0] = nil
 		o.slots = o.slots[1:]
 		o.sent = s.seq
 		o.cost -= s.cost
 		o.charge(false)
-		if s.arm.scope != 0 {
-			o.watchSlots--
-		}
 		o.metrics.reply(s, now)
 		if s.length = s.size(); s.length > MaxReply {
 			s.tooLong()
@@ -53,46 +50,17 @@ func (o *output) collectBatch(batch []item) []item {
 	return batch
 }
 
-// nextReplyPrecedes reports whether the next reply is ready and reflects a state older than zxid z.
-// Such a reply must be sent before an event with zxid z. Callers hold mu.
-func (o *output) nextReplyPrecedes(z tiers.Zxid) bool {
-	if len(o.slots) == 0 || !o.slots[0].filled || o.slots[0].fatal {
-		return false
+// chooseZxid sets the zxid to which the reply in s may advance the client, which presents it when
+// it restores its watches. It returns an error if the connection must close instead of sending s.
+// Callers hold mu.
+func (o *output) chooseZxid(s *slot) error {
+	switch o.frozen = o.frozen || s.deferred; {
+	case !o.frozen && s.zxid == zxidOrdinary:
+		s.headerZxid = min(s.position(), o.events.maxZxid())
+	case o.frozen && s.err == nil && len(s.receipt.Results) > 0 &&
+		o.events.treeOf(s.subject.path) == replicatedTree:
+		// The client's zxid must cover every lock that it knows it holds; see leases.resume.
+		return errInterrupted
 	}
-	p := o.slots[0].position()
-	return 0 < p && p < z
-}
-
-// drop removes the first n events from the queue. Callers hold mu.
-func (o *output) drop(n int) {
-	if n > 0 {
-		o.resetCoalescing()
-	}
-	for i := range n {
-		o.bytes -= eventOverhead + len(o.events[i].Path)
-		o.events[i] = event{}
-	}
-	if o.events = o.events[n:]; len(o.events) == 0 {
-		o.events = nil
-	}
-}
-
-// appendEventsUpTo adds to the batch the queued watch events that must precede a reply with zxid z,
-// because that reply already reflects their changes. None of them can belong to a watch that a
-// later request sets, because the later request reads a state at least as new as z. Callers hold
-// mu.
-func (o *output) appendEventsUpTo(batch []item, z tiers.Zxid) []item {
-	o.resetCoalescing()
-	left := o.events[:0]
-	for _, e := range o.events {
-		if e.Zxid > z || e.strict && e.after > o.sent {
-			left = append(left, e)
-			continue
-		}
-		o.bytes -= eventOverhead + len(e.Path)
-		batch = append(batch, item{event: e.Event})
-	}
-	clear(o.events[len(left):])
-	o.events = left
-	return batch
+	return nil
 }

@@ -41,8 +41,9 @@ type Config struct {
 	Ready func() error
 
 	// ReadOnly reports whether the member is in read-only mode because it has had no quorum for
-	// longer than an election takes. It is called for write requests, so it must be fast. If nil,
-	// the server is never read-only.
+	// longer than an election takes. Clients that accept that mode are disconnected when it begins
+	// or ends, so that they learn of it. It is called for write requests, so it must be fast. If
+	// nil, the server is never read-only.
 	ReadOnly func() bool
 	// Alone reports whether the member is unable to catch up because it cannot reach a quorum. A
 	// client that has seen a newer zxid than the member is then accepted, and served on the routes
@@ -59,11 +60,11 @@ type Config struct {
 
 	// SendOnAfter is how long the server waits, once ReadOnly reports that the member has no
 	// quorum, before it disconnects clients so that they look for a member that has one. The
-	// default is 3s.
+	// default is 3s. It does not apply if SessionsWait is set.
 	//
-	// Each client is disconnected only once per outage, and not at all if it requested read-only
-	// service. If it reconnects, it is served, unless it owns ephemeral znodes in the replicated
-	// tree: those may be locks, and the member cannot confirm that their session is still alive.
+	// Each client is disconnected only once per outage. If it reconnects, it is served, unless it
+	// owns ephemeral znodes in the replicated tree: those may be locks, and the member cannot
+	// confirm that their session is still alive.
 	SendOnAfter time.Duration
 
 	// Reconfig changes the cluster's membership, and returns the new contents and Stat of

@@ -22,6 +22,9 @@ const (
 	// side. When the server starts the close (see conn.leave), the replies get only hangUpTimeout.
 	lingerTimeout = 10 * time.Second
 	hangUpTimeout = time.Second
+	// quietPeriod is the minimum time between the last reply and a close that the server starts.
+	// kazoo's watch recipes stay stale if they see the disconnection while handling a reply.
+	quietPeriod = 100 * time.Millisecond
 )
 
 // conn is one client connection. Its reader is either a dedicated goroutine (stream.go) or an event
@@ -38,7 +41,7 @@ type conn struct {
 	event        eventConn  // unused if there is a stream
 
 	out  output
-	seen int64 // the highest zxid sent in a reply; accessed only by the sender
+	seen int64 // the zxid sent in the last reply; accessed only by the sender
 
 	last       *tiers.Pending // the latest tier request; the next read is ordered after it
 	login      login
@@ -91,7 +94,7 @@ func (c *conn) session() tiers.SessionID {
 
 func newConn(s *Server, remote netip.Addr) *conn {
 	c := &conn{srv: s, remote: remote, since: time.Now()}
-	c.out.init(c, nil) // clients.add sets the credentials
+	c.out.init(c, s.contract)
 	c.event.conn = c
 	return c
 }
@@ -242,6 +245,9 @@ func (c *conn) drain(err error) (polite bool) {
 			limit = hangUpTimeout
 		}
 		polite = c.out.finish(limit) && !c.leaving.Load()
+		if c.leaving.Load() {
+			time.Sleep(quietPeriod - c.out.sinceLastReply())
+		}
 	}
 	c.out.kill(err)
 	return polite
@@ -254,7 +260,7 @@ func (c *conn) follow(q tiers.Query, then func(tiers.Receipt, error)) {
 	if !c.hasPendingRequest() {
 		after = nil
 	}
-	q.Caller, q.Session, q.Local = c.out.caller, c.session(), c.readOnly
+	q.Caller, q.Session, q.Local = c.out.caller, c.session(), c.acceptsStale()
 	q.AtLeast = c.out.minReadZxid()
 	c.last = c.srv.cfg.Tier.Follow(context.Background(), q, after)
 	c.last.Then(then)
@@ -288,7 +294,7 @@ func (c *conn) open(s *slot) bool {
 func (c *conn) complete(s *slot, r tiers.Receipt, err error) {
 	why := s.refuseLarge(r.View.Data, err)
 	alive := c.out.fill(s, func() { s.receipt, s.err, s.fatal = r, why, isSessionMoved(why) })
-	if !alive && s.arm.scope != 0 {
+	if !alive && s.subject.watch {
 		// The connection closed while this read was in flight, so the read may have set a watch
 		// after the connection's watches were removed. Remove them again to avoid a leak.
 		c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)

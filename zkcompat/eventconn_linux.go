@@ -122,7 +122,7 @@ func (e *eventConn) handleEvent(ends bool) {
 		}
 	}
 	e.why = err
-	if waits || e.stage != hangingUp && !c.out.killIfIdle(err) {
+	if waits || e.stage != hangingUp && (c.leaving.Load() || !c.out.killIfIdle(err)) {
 		c.srv.runOnWorker(c)
 		return
 	}

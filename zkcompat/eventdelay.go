@@ -46,16 +46,16 @@ func (o *output) delayEvent(ev *tiers.Event) (told bool) {
 		return false
 	}
 	now, d := time.Now(), time.Duration(0)
-	if o.bytes < maxEventBytes/2 {
+	if o.events.bytes < maxEventBytes/2 {
 		d = min(l.readDelay(o.conn.srv.cfg.Gate, ev, now),
 			o.conn.lease.Load().Timeout/maxDelayDivisor)
 	}
 	waits := l.until.After(now)
 	switch {
-	case d <= 0, len(o.events) > 0 && !waits: // sending ev releases all earlier events too
+	case d <= 0, !o.events.empty() && !waits: // sending ev releases all earlier events too
 		l.until, l.queued = time.Time{}, nil
 		return false
-	case len(o.events) == 0:
+	case o.events.empty():
 		l.until, l.queued = now.Add(d), nil
 		l.scheduleFlush(o, d)
 	}

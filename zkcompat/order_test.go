@@ -187,6 +187,8 @@ func TestUnavailable(t *testing.T) {
 		c.want(c.send(jute.OpMulti, jute.AppendMulti(nil, []jute.NodeOp{create("/x", "")})), jute.CodeConnectionLoss)
 		c.want(c.send(jute.OpSync, jute.AppendString(nil, "/x")), jute.CodeConnectionLoss)
 		w.tier.SetUnavailable(nil)
+		c.closed()
+		c = w.resume(c, 0)
 	}
 	c.do(get("/x", false), jute.CodeNoNode)
 	w.tier.SetUnavailable(errors.New("something new"))

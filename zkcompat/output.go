@@ -23,23 +23,12 @@ const (
 	batchBytes    = 128 << 10
 )
 
-// eventOverhead is the approximate cost in bytes of a queued watch event, excluding its path.
-const eventOverhead = 100
-
-// output is a connection's queue of replies and watch events. It enforces ZooKeeper's ordering
-// guarantees.
+// output is a connection's queue of replies and watch events.
 //
-// Replies are sent in request order. Events are sent immediately, ahead of replies that are not
-// ready, subject to these rules:
-//
-//   - An event never overtakes the reply to the request that set its watch, because clients
-//     register a watcher only on that reply. Nor does it overtake a ready reply from an older
-//     state. Later events wait behind it.
-//   - All queued events up to a reply's zxid are sent before that reply. A client therefore never
-//     sees a change before its event, even for its own writes.
-//   - The events of a rate-limited client may be delayed; see eventDelay.
-//   - A ping reply is sent in order if the earlier replies are ready, and immediately otherwise.
-//     Clients accept ping replies out of order, and they show that the server is alive.
+// Replies are sent in request order, and eventQueue places the events between them. The events of a
+// rate-limited client may be delayed; see eventDelay. A ping reply is sent in order if the earlier
+// replies are ready, and immediately otherwise. Clients accept ping replies out of order, and they
+// show that the server is alive.
 type output struct {
 	mu sync.Mutex
 
@@ -51,13 +40,16 @@ type output struct {
 	// and is nil until the reader first waits.
 	changed *sync.Cond
 
-	slots      []*slot  // requests whose replies are unsent, oldest first
-	sent       uint64   // seq of the most recently sent slot
-	cost       int      // total cost of slots, in bytes
-	pings      []uint64 // for each unanswered ping, the seq of the preceding slot
-	events     []event
-	bytes      int   // total size of events
-	watchSlots int32 // the number of slots that set a watch
+	slots  []*slot  // requests whose replies are unsent, oldest first
+	sent   uint64   // seq of the most recently sent slot
+	cost   int      // total cost of slots, in bytes
+	pings  []uint64 // for each unanswered ping, the seq of the preceding slot
+	events eventQueue
+	// frozen is set once a watch could not be restored. Replies then keep reporting the zxid from
+	// which the client must restore it on its next connection.
+	frozen      bool
+	interrupted bool        // a request has failed for lack of service; see closeInterrupted
+	mode        serviceMode // set by announceMode; the reader may read it without mu
 	// claimed is set while one goroutine has the exclusive right to send on the connection. That
 	// goroutine keeps sending until no output is ready.
 	claimed bool
@@ -83,21 +75,14 @@ type output struct {
 	replay *childReplay
 }
 
-// event is a watch event in the output queue.
-type event struct {
-	tiers.Event
-	after  uint64 // seq of a slot whose reply must be sent first, or 0
-	strict bool   // see pendingWatch.strict
-}
-
 // item is one frame to send: a reply, a watch event or a ping reply.
 type item struct {
 	slot  *slot
-	event tiers.Event // used if slot is nil; Type 0 denotes a ping reply
+	event event // used if slot is nil; kind 0 denotes a ping reply
 }
 
-func (o *output) init(c *conn, caller []tiers.Identity) {
-	o.conn, o.caller = c, caller
+func (o *output) init(c *conn, contract func(path string) tiers.Contract) {
+	o.conn, o.events.contract = c, contract
 }
 
 // lastSeq returns the sequence number of the connection's most recent request. Callers hold mu.
@@ -116,16 +101,13 @@ func (o *output) open(s *slot) bool {
 	if o.dead != nil || o.leaving {
 		return false
 	}
-	s.seq, s.floor = o.lastSeq()+1, o.known
+	s.seq, s.floor, s.subject.opened = o.lastSeq()+1, o.known, o.events.arrivals
 	o.metrics.received++
 	o.slots = append(o.slots, s)
 	o.pending++
 	s.cost += s.weight
 	o.cost += s.cost
 	o.charge(true)
-	if s.arm.scope != 0 {
-		o.watchSlots++
-	}
 	return true
 }
 
@@ -172,7 +154,7 @@ func (o *output) retire() {
 			o.cost -= s.cost
 		}
 	}
-	o.slots, o.events, o.retired = nil, nil, true
+	o.slots, o.events.trees, o.retired = nil, nil, true
 	o.charge(false)
 }
 
@@ -184,7 +166,7 @@ func (o *output) fill(s *slot, set func()) (alive bool) {
 	if set != nil {
 		set()
 	}
-	s.filled = true
+	s.filled, s.subject.filled = true, o.events.arrivals
 	o.pending--
 	if s.ticket != nil {
 		s.ticket.Done(time.Now(), s.size())
@@ -194,7 +176,7 @@ func (o *output) fill(s *slot, set func()) (alive bool) {
 		o.charge(false)
 	}
 	o.known = max(o.known, s.position())
-	if len(o.slots) > 0 && o.slots[0] == s {
+	if len(o.slots) > 0 && o.slots[0] == s || !o.events.empty() {
 		o.scheduleWriter()
 	}
 	return o.dead == nil
@@ -237,38 +219,13 @@ func (o *output) notify(ev tiers.Event) (overflow bool) {
 	if o.dead != nil || !o.mayRead(ev.ACL) {
 		return false
 	}
-	ev.ACL, ev.Data = nil, nil // clients receive neither, so do not retain them
 	o.known = max(o.known, ev.Zxid)
 	if o.delayEvent(&ev) {
 		return false
 	}
-	e := event{Event: ev}
-	e.after, e.strict = o.replyBarrier(&ev)
-	// A recursive watch can cover paths in several tiers, whose zxids are not comparable. An event
-	// must wait for the reply that set its watch regardless of zxids only if the event's zxid is
-	// not from the Raft-replicated tree.
-	e.strict = e.strict && (o.conn == nil || !o.conn.srv.cfg.Tier.Contract(ev.Path).ReplicatedZxids)
-	o.events = append(o.events, e)
-	o.bytes += eventOverhead + len(ev.Path)
+	o.events.push(&ev)
 	o.scheduleWriter()
-	return o.bytes > maxEventBytes
-}
-
-// replyBarrier returns the sequence number of the last unsent reply that the event ev must not
-// overtake, or 0 if there is none. That is a reply to a request that sets a watch matching ev. It
-// also reports whether any such watch has pendingWatch.strict set. Callers hold mu.
-func (o *output) replyBarrier(ev *tiers.Event) (after uint64, firm bool) {
-	for i, left := 0, o.watchSlots; left > 0; i++ {
-		w := &o.slots[i].arm
-		if w.scope == 0 {
-			continue
-		}
-		left--
-		if w.matches(ev) {
-			after, firm = max(after, o.slots[i].seq), firm || w.strict
-		}
-	}
-	return after, firm
+	return o.events.bytes > maxEventBytes
 }
 
 // start records the last zxid that the client has seen, from its handshake. It also records whether

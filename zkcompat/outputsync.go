@@ -33,6 +33,13 @@ func (o *output) finish(limit time.Duration) (sent bool) {
 	return sent
 }
 
+// sinceLastReply returns the time since the last reply was sent, which is long if there was none.
+func (o *output) sinceLastReply() time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return max(0, time.Since(time.UnixMilli(o.metrics.lastReply)))
+}
+
 // idle reports whether the reply queue is empty and no goroutine is sending.
 func (o *output) idle() bool {
 	o.mu.Lock()
@@ -139,8 +146,8 @@ func (o *output) letSend() {
 
 // hasOutput reports whether a reply, event or ping reply may be ready to send. Callers hold mu.
 func (o *output) hasOutput() bool {
-	return len(o.events) > 0 && !o.eventsDelayed() || len(o.pings) > 0 ||
-		len(o.slots) > 0 && o.slots[0].filled
+	return len(o.pings) > 0 || len(o.slots) > 0 && o.slots[0].filled ||
+		!o.events.empty() && !o.eventsDelayed() && o.events.next(o.slots) != nil
 }
 
 // scheduleWriter queues the connection for a writer goroutine if output is ready and no other

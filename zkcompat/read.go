@@ -17,8 +17,8 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	query := queryOf(&q)
 	if q.Watch {
 		query.Watch = &tiers.WatchSpec{Watcher: c, Scope: scopeOf(query.Want)}
-		s.arm = c.newPendingWatch(query.Path, query.Watch.Scope)
 	}
+	s.subject.path, s.subject.watch = query.Path, q.Watch
 	respond := s.answer
 	if q.Op == jute.OpGetData {
 		s.reads = query.Path
@@ -99,6 +99,7 @@ func (c *conn) ephemerals(s *slot, d *jute.Decoder) error {
 	if t := strings.TrimFunc(prefix, func(r rune) bool { return r <= ' ' }); t == "" || t == "/" {
 		prefix = ""
 	}
+	s.subject.path = "/"
 	if !c.open(s) {
 		return errGone
 	}

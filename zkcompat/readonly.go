@@ -73,5 +73,33 @@ func (c *conn) unservable() error {
 	return c.srv.gone()
 }
 
-// announceMode returns whether the connect response must report read-only mode.
-func (c *conn) announceMode() (readOnly bool) { return c.restricted() }
+// serviceMode is the mode that a connect response has reported to a client that accepts read-only
+// mode. It is zero for other clients.
+type serviceMode uint8
+
+const (
+	modeReadWrite serviceMode = iota + 1
+	modeReadOnly
+)
+
+// announceMode returns whether the connect response must report read-only mode. The protocol cannot
+// report a later change, so that closes the connection; see closeOutdatedModes.
+func (c *conn) announceMode() (readOnly bool) {
+	if !c.readOnly {
+		return false
+	}
+	mode := modeReadWrite
+	if readOnly = c.restricted(); readOnly {
+		mode = modeReadOnly
+	}
+	c.out.mu.Lock()
+	c.out.mode = mode
+	c.out.mu.Unlock()
+	if readOnly || c.restricted() { // check again, in case a scan has just missed this connection
+		c.srv.checkModes.Store(true)
+	}
+	return readOnly
+}
+
+// acceptsStale reports whether the client knows that it is in read-only mode.
+func (c *conn) acceptsStale() bool { return c.out.mode == modeReadOnly }

@@ -90,32 +90,71 @@ func (c *raw) refusesWrites() {
 	c.want(c.send(jute.OpReconfig, append(jute.AppendInt(jute.AppendInt(jute.AppendInt(nil, -1), -1), -1), make([]byte, 8)...)), jute.CodeNotReadOnly)
 }
 
-// A connection of before the mode is downgraded without a word, and upgraded again.
-func TestLiveConnectionIsDowngradedAndUpgraded(t *testing.T) {
+func TestReadOnlyClientReconnectsWhenModeChanges(t *testing.T) {
 	w := newMinority(t)
 	c := w.connectReadOnly()
 	if c.ReadOnly {
-		t.Error("the response says read-only although there is a majority")
+		t.Error("the handshake reported read-only mode, want read-write")
 	}
 	c.do(create("/a", "1"), 0)
-	c.do(ephemeral("/mine"), 0)
+	c.do(ephemeral("/services/mine"), 0)
+
 	w.tier.SetReadOnly(true)
 	if got := w.ask("isro"); got != "ro" {
-		t.Errorf("isro: %q", got)
+		t.Errorf("isro = %q, want ro", got)
 	}
+	c = w.resumeReadOnly(c, true)
 	c.servesReads()
 	c.refusesWrites()
+
 	w.tier.SetReadOnly(false)
 	if got := w.ask("isro"); got != "rw" {
-		t.Errorf("isro: %q", got)
+		t.Errorf("isro = %q, want rw", got)
 	}
-	if s := c.do(exists("/mine", false), 0).stat(); s.EphemeralOwner != c.SessionID {
-		t.Errorf("the ephemeral is of %x, not %x", s.EphemeralOwner, c.SessionID)
+	c = w.resumeReadOnly(c, false)
+	if s := c.do(exists("/services/mine", false), 0).stat(); s.EphemeralOwner != c.SessionID {
+		t.Errorf("ephemeral owner = %x, want %x", s.EphemeralOwner, c.SessionID)
 	}
-	x := c.node(set("/a", "2"))
-	c.event(changed, "/a") // armed in read-only mode
-	c.want(x, 0)
-	c.want(c.send(jute.OpSync, jute.AppendString(nil, "/a")), 0)
+	c.do(set("/a", "2"), 0)
+}
+
+// resumeReadOnly waits for the server to close old, resumes its session as a client that accepts
+// read-only mode, and checks the mode that the server reports.
+func (w *world) resumeReadOnly(old *raw, wantReadOnly bool) *raw {
+	w.t.Helper()
+	old.closed()
+	c := w.dial()
+	c.greet(jute.ConnectRequest{
+		Timeout: 30000, SessionID: old.SessionID, Password: old.Password[:],
+		HasReadOnly: true, ReadOnly: true,
+	})
+	if c.SessionID != old.SessionID || c.ReadOnly != wantReadOnly {
+		w.t.Fatalf("resumed session %x with read-only = %v, want %x and %v",
+			c.SessionID, c.ReadOnly, old.SessionID, wantReadOnly)
+	}
+	return c
+}
+
+func TestConnectionLossClosesConnectionWhenServiceReturns(t *testing.T) {
+	for name, fail := range map[string]func(*raw){
+		"read":  func(c *raw) { c.do(get("/", false), jute.CodeConnectionLoss) },
+		"write": func(c *raw) { c.do(create("/a", ""), jute.CodeConnectionLoss) },
+		"multiRead": func(c *raw) {
+			c.want(c.send(jute.OpMultiRead, jute.AppendMulti(nil, []jute.NodeOp{get("/", false)})), 0)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newMinority(t, func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
+			c, bystander := w.connect(), w.connect()
+			w.tier.SetReadOnly(true)
+			fail(c)
+			c.do(ephemeral("/services/e"), 0)
+			w.tier.SetReadOnly(false)
+			c.closed()
+			bystander.do(get("/", false), 0)
+			w.resume(c, 0).do(get("/services/e", false), 0)
+		})
+	}
 }
 
 // One that comes during the mode is told of it; its session is an ordinary one.
@@ -175,7 +214,7 @@ func TestMajorityOnly(t *testing.T) {
 	q := jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16), HasReadOnly: true}
 	late.frame(q.Append(nil))
 	late.closed()
-	capable.servesReads()
+	w.resumeReadOnly(capable, true).servesReads()
 	w.tier.SetReadOnly(false)
 	w.resume(before, 0).do(set("/a", "2"), 0)
 }
@@ -221,6 +260,7 @@ func TestClientsAreSentOnOnceInACut(t *testing.T) {
 	for range 2 { // cuts
 		before, content := w.connect(), w.connectReadOnly()
 		w.tier.SetReadOnly(true)
+		content = w.resumeReadOnly(content, true)
 		before.closed()
 		back := w.resume(before, 0)
 		back.do(ephemeral("/services/back"), 0)
@@ -248,4 +288,17 @@ func TestQuarantinedMemberDisconnectsReadOnlyClient(t *testing.T) {
 		t.Fatal("the handshake granted read-only service, want an ordinary connection")
 	}
 	c.closed()
+}
+
+// kazoo's watch recipes stay stale if the connection closes while they handle a response.
+func TestGracefulCloseWaitsAfterLastReply(t *testing.T) {
+	w := newWorld(t)
+	c := w.connect()
+	sent := time.Now()
+	c.do(list("/", true), 0)
+	w.server.SendAway()
+	c.closed()
+	if d := time.Since(sent); d < 90*time.Millisecond {
+		t.Errorf("the connection closed %v after the request, want at least 90ms", d)
+	}
 }

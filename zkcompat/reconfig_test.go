@@ -78,6 +78,8 @@ func TestReconfigOnTheWire(t *testing.T) {
 		answer <- &tiers.OpError{Op: "reconfig", Err: fmt.Errorf("%w: so", e.err)}
 		c.want(x, e.code)
 	}
+	c.closed()
+	c = w.resume(c, 0)
 	if x := c.send(jute.OpReconfig, []byte{0, 0, 0, 1}); c.want(x, jute.CodeMarshallingError).Len() != 0 {
 		t.Error("more than a header")
 	}

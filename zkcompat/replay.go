@@ -157,7 +157,8 @@ func (r *childReplay) read(znode string, want tiers.Want) (tiers.View, error) {
 	for r.awaitCapacity() {
 		ctx, cancel := context.WithTimeout(c.srv.ctx, replayReadTimeout)
 		view, err := c.srv.cfg.Tier.Read(ctx, tiers.Query{
-			Path: znode, Want: want, Caller: c.Identities(), Session: c.session(), Local: c.readOnly,
+			Path: znode, Want: want, Caller: c.Identities(), Session: c.session(),
+			Local: c.acceptsStale(),
 		})
 		cancel()
 		if err == nil || errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) {
@@ -174,7 +175,7 @@ func (r *childReplay) awaitCapacity() bool {
 	o := &r.conn.out
 	for r.conn.srv.ctx.Err() == nil {
 		o.mu.Lock()
-		closed, backlog := o.dead != nil || o.leaving, o.bytes
+		closed, backlog := o.dead != nil || o.leaving, o.events.bytes
 		o.mu.Unlock()
 		if closed || backlog < replayBacklog {
 			return !closed

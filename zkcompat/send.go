@@ -230,17 +230,18 @@ func (q *sender) encode() bool {
 func (q *sender) append(it *item, t *tally) {
 	c, s := q.conn, it.slot
 	switch {
-	case s == nil && it.event.Type == 0:
+	case s == nil && it.event.kind == 0:
 		q.buf = appendPing(q.buf, c.seen)
 		return
 	case s == nil:
-		q.buf = appendEvent(q.buf, it.event.Type, it.event.Path, int64(it.event.Zxid))
-		c.reportEvent(&it.event)
+		q.buf = appendEvent(q.buf, it.event.kind, it.event.path, int64(it.event.zxid))
+		c.reportEvent(it.event.path)
 		return
 	}
-	if s.zxid == zxidOrdinary {
-		c.seen = max(c.seen, int64(s.position()))
+	if s.deferred {
+		c.seen = min(c.seen, int64(s.since))
 	}
+	c.seen = max(c.seen, int64(s.headerZxid))
 	if s.err != nil {
 		c.srv.logLimiter.failure(s.op, s.err, c.logName(), c.session())
 	}

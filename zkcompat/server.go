@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -42,6 +43,10 @@ type Server struct {
 
 	credentials certs.Monitor // see TLS.Reverify
 
+	contract      func(path string) tiers.Contract // Config.Tier.Contract, shared by all connections
+	interruptions notify.Signal                    // wakes closeInterrupted
+	checkModes    atomic.Bool                      // closeOutdatedModes must run at the next tick
+
 	majorityOnly atomic.Bool // see SetMajorityOnly
 	stopCounting func()      // unregisters countUsage from Config.Gate; immutable
 	// signs reports whether a client's host shows TCP activity. It is tcpActivity, except in tests,
@@ -57,7 +62,7 @@ func Listen(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
-	s.signs = tcpActivity
+	s.signs, s.contract, s.interruptions = tcpActivity, cfg.Tier.Contract, notify.NewSignal()
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
 	s.memory.stall.Store(int64(stallTime))
@@ -97,7 +102,8 @@ func Listen(cfg Config) (*Server, error) {
 	if cfg.Gone != nil {
 		s.work.Go(s.disconnectWhenGone)
 	}
-	s.work.Go(s.forceFailover)
+	s.work.Go(s.followMode)
+	s.work.Go(s.closeInterrupted)
 	s.work.Go(s.leases.run)
 	s.stopCounting = func() {}
 	if cfg.Gate != nil {

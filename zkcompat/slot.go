@@ -38,10 +38,7 @@ type slot struct {
 
 	floor tiers.Zxid // the connection's highest known zxid when the request arrived
 
-	subject subject // what the request accesses
-
-	// arm is the watch that the request sets. Its scope is 0 if there is none.
-	arm pendingWatch
+	subject subject // orders the reply relative to watch events
 
 	// Request-specific fields that are needed to encode the reply.
 	path  jute.NullString // for sync: the path to echo
@@ -49,6 +46,9 @@ type slot struct {
 	parts []part          // for multiRead: the result of each operation
 	ops   []jute.Opcode   // for multi: the opcode of each operation
 	late  []lateEvent     // for setWatches: missed events, sent before the reply
+	// deferred is set if setWatches could not restore a watch that was current at zxid since.
+	deferred bool
+	since    tiers.Zxid
 	// silent suppresses the reply frame. It is set on all but the last part of a split setWatches
 	// request.
 	silent bool
@@ -56,13 +56,14 @@ type slot struct {
 	token  []byte           // for sasl: the server's token
 
 	// The result of the request.
-	filled  bool // guarded by output.mu
-	waiting int  // operations still in flight; guarded by output.mu
-	receipt tiers.Receipt
-	err     error
-	code    jute.Code // the reply's error code, if err is nil
-	zxid    zxidRule
-	fatal   bool // close the connection instead of sending this reply
+	filled     bool // guarded by output.mu
+	waiting    int  // operations still in flight; guarded by output.mu
+	receipt    tiers.Receipt
+	err        error
+	code       jute.Code // the reply's error code, if err is nil
+	zxid       zxidRule
+	headerZxid tiers.Zxid // see chooseZxid
+	fatal      bool       // close the connection instead of sending this reply
 }
 
 // newSlot is the New function of Server.slots.
@@ -110,6 +111,16 @@ func (s *slot) result(i int) *tiers.Result {
 		return &s.receipt.Results[i]
 	}
 	return &tiers.Result{}
+}
+
+// interrupted reports whether the request failed for lack of service, in whole or in part.
+func (s *slot) interrupted() bool {
+	for i := range s.parts {
+		if codeOf(s.parts[i].err) == jute.CodeConnectionLoss {
+			return true
+		}
+	}
+	return s.deferred || codeOf(s.err) == jute.CodeConnectionLoss
 }
 
 // size estimates the length of the reply in bytes. It may slightly underestimate.
@@ -184,6 +195,3 @@ func (s *slot) tooLong() {
 		errReplyTooLarge, s.length, MaxReply)
 	s.length = s.size()
 }
-
-// subject identifies the tree that a request accesses.
-type subject struct{ path string }

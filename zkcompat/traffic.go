@@ -50,12 +50,12 @@ func (s *slot) reportTraffic(out int) {
 }
 
 // reportEvent reports a watch event to Config.Traffic, subject to sampling.
-func (c *conn) reportEvent(e *tiers.Event) {
+func (c *conn) reportEvent(path string) {
 	if c.srv.cfg.Traffic == nil {
 		return
 	}
 	if stands, _, _ := c.srv.cfg.Traffic.Sample(uint32(c.session())); stands > 0 {
-		c.srv.cfg.Traffic.RecordEvent(&traffic.Event{For: stands, At: time.Now(), Path: e.Path,
+		c.srv.cfg.Traffic.RecordEvent(&traffic.Event{For: stands, At: time.Now(), Path: path,
 			Client: c.address()})
 	}
 }

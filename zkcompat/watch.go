@@ -39,16 +39,6 @@ func confirmDigest(c *conn, s *slot) error {
 	return nil
 }
 
-// newPendingWatch describes the watch that a request sets, so that its events cannot overtake the
-// request's reply. A recursive watch always has pendingWatch.strict set, because it may receive
-// events from any tier below its path.
-func (c *conn) newPendingWatch(path string, scope tiers.Scope) pendingWatch {
-	return pendingWatch{
-		path: path, scope: scope,
-		strict: scope == tiers.ScopeRecursive || !c.srv.cfg.Tier.Contract(path).ReplicatedZxids,
-	}
-}
-
 // addWatch handles requests for a persistent watch.
 func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	var q jute.PathInt
@@ -60,7 +50,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 		scope = tiers.ScopeRecursive
 		c.out.resetReplay(path)
 	}
-	s.arm = c.newPendingWatch(path, scope)
+	s.subject.watch = true
 	if !c.open(s) {
 		return errGone
 	}
@@ -188,8 +178,8 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 	return arm()
 }
 
-// rearmWatches restores one batch of watches. If the read for a watch fails, the watch fires, so
-// that the client rereads the znode and receives the error itself.
+// rearmWatches restores one batch of watches. A watch whose znode cannot be read is deferred: it
+// stays with the client, which restores it again after the connection closes; see closeInterrupted.
 func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	var all []rearm
 	add := func(paths []string, want tiers.Want, missing bool, found, lost tiers.EventType) {
@@ -203,7 +193,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 						Watcher:       c,
 						Scope:         scopeOf(want),
 						Rearm:         true,
-						Since:         c.rearmSince(rooted(p), tiers.Zxid(q.Since)),
+						Since:         tiers.Zxid(q.Since),
 						ExpectMissing: missing,
 					}},
 				},
@@ -213,6 +203,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	add(q.Data, tiers.WantStat, false, tiers.NodeDataChanged, tiers.NodeDeleted)
 	add(q.Exist, tiers.WantStat, true, tiers.NodeCreated, 0)
 	add(q.Children, tiers.WantChildren, false, tiers.NodeChildrenChanged, tiers.NodeDeleted)
+	s.subject.watch, s.since = true, tiers.Zxid(q.Since)
 	s.late, s.waiting = make([]lateEvent, len(all)), len(all)
 	if !c.open(s) {
 		return errGone
@@ -228,7 +219,13 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	}
 	for i := range all {
 		c.follow(all[i].query, func(r tiers.Receipt, err error) {
-			s.late[i] = lateEvent{missedEvent(c, &all[i], &r.View, err), all[i].query.Path}
+			missed, known := missedEvent(c, &all[i], &r.View, err)
+			s.late[i] = lateEvent{missed, all[i].query.Path}
+			if !known {
+				c.out.mu.Lock()
+				s.deferred = true
+				c.out.mu.Unlock()
+			}
 			if !c.out.fillPart(s, max(r.Zxid, r.View.Zxid)) {
 				// The connection closed while the watch was being restored. Remove its watches
 				// again, so that this one does not leak.
@@ -237,19 +234,6 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 		})
 	}
 	return nil
-}
-
-// rearmSince returns the zxid after which changes to path must fire a watch that a reconnecting
-// client restores. That is normally the client's last seen zxid.
-//
-// On a route of the replicated tree whose reads are not linearizable, the client may have set the
-// watch through a disconnected agent, on cached data older than that zxid. No server can rule this
-// out, so the result is then zero, which fires the watch and makes the client reread.
-func (c *conn) rearmSince(path string, lastZxid tiers.Zxid) tiers.Zxid {
-	if k := c.srv.cfg.Tier.Contract(path); k.ReplicatedZxids && !k.Linearizable {
-		return 0
-	}
-	return lastZxid
 }
 
 // restorePersistentWatches restores the persistent and recursive watches in q. As in ZooKeeper,
@@ -269,21 +253,21 @@ func restorePersistentWatches(c *conn, q *jute.SetWatches) error {
 }
 
 // missedEvent returns the event that the client missed for watch w while it was disconnected, or 0
-// if the watch was restored.
-func missedEvent(c *conn, w *rearm, v *tiers.View, err error) tiers.EventType {
+// if the watch was restored. known is false if the read that restores the watch failed.
+func missedEvent(c *conn, w *rearm, v *tiers.View, err error) (_ tiers.EventType, known bool) {
 	switch {
 	case err == nil && v.Armed:
-		return 0
+		return 0, true
 	case err == nil:
-		return w.found
+		return w.found, true
 	case errors.Is(err, tiers.ErrNoNode):
-		return w.lost
+		return w.lost, true
 	case errors.Is(err, tiers.ErrNoAuth):
 		// The client cannot read the znode now, but may be able to later, and setWatches cannot
 		// report that. Set the watch anyway; its events are filtered by the ACL.
-		if c.srv.cfg.Tier.AddWatch(w.query.Path, w.query.Watch.Scope, c) == nil {
-			return 0
-		}
+		return 0, c.srv.cfg.Tier.AddWatch(w.query.Path, w.query.Watch.Scope, c) == nil
+	case errors.Is(err, tiers.ErrBadArguments), errors.Is(err, tiers.ErrContract):
+		return 0, true // no connection could restore this watch
 	}
-	return w.found
+	return 0, false
 }

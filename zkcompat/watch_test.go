@@ -288,19 +288,27 @@ func (c *raw) recreate(path string) int64 {
 	return c.do(create(path, ""), 0).Zxid
 }
 
-// What can't be found out now counts as missed: the client reads for itself.
-func TestSetWatchesUnavailable(t *testing.T) {
+func TestSetWatchesDefersWatchesWithoutService(t *testing.T) {
 	w := newWorld(t)
 	c := w.connect()
-	z := c.do(create("/a", ""), 0).Zxid
+	seen := c.do(create("/a", ""), 0).Zxid
+	w.connect().do(set("/a", "missed"), 0)
+	c = w.resume(c, seen)
 	w.tier.SetUnavailable(tiers.ErrUnavailable)
-	q := jute.SetWatches{Since: z, Data: []string{"/a"}, Exist: []string{"/b"}, Children: []string{"/a"}}
+	q := jute.SetWatches{
+		Since: seen, Data: []string{"/a"}, Exist: []string{"/b"}, Children: []string{"/a"},
+	}
+	c.sendAs(-8, jute.OpSetWatches, q.Append(nil, false))
+	if got := c.want(-8, 0).Zxid; got != seen {
+		t.Errorf("setWatches reported zxid %d, want the client's zxid %d", got, seen)
+	}
+	w.tier.SetUnavailable(nil)
+	c.closed()
+
+	c = w.resume(c, seen)
 	c.sendAs(-8, jute.OpSetWatches, q.Append(nil, false))
 	c.event(changed, "/a")
-	c.event(created, "/b")
-	c.event(children, "/a")
 	c.want(-8, 0)
-	w.tier.SetUnavailable(nil)
 }
 
 // A watch belongs to its connection: the session's next one has none.

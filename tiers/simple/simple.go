@@ -191,6 +191,7 @@ func (t *Tier) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 	op, res := &txn.Ops[0], &r.Results[0]
 	t.mu.Lock()
 	err := t.apply(op, res)
+	r.Seq = t.Seq()
 	t.mu.Unlock()
 	if err != nil {
 		err = &tiers.OpError{Op: op.Kind.String(), Path: op.Path, Err: err}

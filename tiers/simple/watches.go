@@ -2,6 +2,7 @@ package simple
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
@@ -11,10 +12,13 @@ import (
 // Unwatch methods of [tiers.Tier]. The tier must call [Watches.Arm] from its reads and
 // [Watches.Fire] from its writes while it holds its own lock, so that no change can occur between a
 // read and the setting of its watch.
-type Watches struct{ hub *watch.Hub }
+type Watches struct {
+	hub   *watch.Hub
+	fired *atomic.Uint64 // the number of events so far
+}
 
 // NewWatches returns an empty watch table.
-func NewWatches() Watches { return Watches{watch.New()} }
+func NewWatches() Watches { return Watches{watch.New(), new(atomic.Uint64)} }
 
 // AddWatch sets a watch that reports subsequent changes to path.
 func (w Watches) AddWatch(path string, scope tiers.Scope, to tiers.Watcher) error {
@@ -42,7 +46,15 @@ func (w Watches) EachDataWatch(f func(by tiers.Watcher, path string)) { w.hub.Ea
 
 // Fire delivers an event to the matching watchers. Calls must not overlap, and must return before
 // the transaction's Pending completes.
-func (w Watches) Fire(ev tiers.Event) { w.hub.Fire(ev) }
+func (w Watches) Fire(ev tiers.Event) {
+	w.fired.Add(1)
+	ev.Seq = w.Seq()
+	w.hub.Fire(ev)
+}
+
+// Seq returns the number of the tier's current state. Fire and Arm record it in events and views. A
+// tier should also record it in the Receipt of each transaction, before it releases its lock.
+func (w Watches) Seq() tiers.Seq { return tiers.Seq(w.fired.Load() + 1) }
 
 // Arm sets the watch that q requests, if any, and records that in v.Armed. v and err are the result
 // of the read.
@@ -52,6 +64,7 @@ func (w Watches) Fire(ev tiers.Event) { w.hub.Fire(ev) }
 // missed no change; otherwise the client receives a change event. A tier whose zxids are not those
 // of the replicated tree should leave v.Zxid zero, so that every existing znode counts as changed.
 func (w Watches) Arm(q *tiers.Query, v *tiers.View, err error) {
+	v.Seq = w.Seq()
 	spec, missing := q.Watch, errors.Is(err, tiers.ErrNoNode)
 	switch {
 	case spec == nil, err != nil && !(missing && q.Want == tiers.WantStat):

@@ -1,0 +1,176 @@
+package zkcompat
+
+import (
+	"math"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// eventOverhead is the approximate cost in bytes of a queued watch event, excluding its path.
+const eventOverhead = 100
+
+// eventQueue holds a connection's unsent watch events, and decides their order relative to its
+// replies: an event precedes every reply that shows its change, and follows every reply that does
+// not (ADR 55). In particular, it follows the reply that set its watch.
+//
+// A tier delivers an event before any result that shows the change, but may deliver it before older
+// results too. An event therefore waits until the requests that were in flight when it arrived have
+// results, and is then merged with them by position: the zxid in the replicated tree, and tiers.Seq
+// in others. Trees share no order, so each has its own FIFO, and an event never waits for the
+// result of a request to another tree.
+//
+// output.mu guards it.
+type eventQueue struct {
+	contract func(path string) tiers.Contract // immutable
+	trees    *treeEvents                      // list of the non-empty queues; a pointer keeps idle connections small
+	arrivals uint64                           // the number of events received so far
+	bytes    int                              // total size of the queued events
+}
+
+// treeID identifies a tree: the name of its tier, or replicatedTree.
+type treeID string
+
+const replicatedTree treeID = "/"
+
+type treeEvents struct {
+	id     treeID
+	events []event // oldest first
+	next   *treeEvents
+}
+
+// event is a queued watch event.
+type event struct {
+	kind    tiers.EventType
+	path    string
+	zxid    tiers.Zxid
+	seq     tiers.Seq
+	arrival uint64 // eventQueue.arrivals, including this event
+}
+
+// subject describes a request to the eventQueue.
+type subject struct {
+	path  string // selects the tree that the request accesses; empty if there is no single one
+	tree  treeID // the tree of path; empty until needed
+	watch bool   // the request sets a watch
+	// opened and filled are eventQueue.arrivals when the request and its result arrived.
+	opened, filled uint64
+}
+
+func (q *eventQueue) empty() bool { return q.trees == nil }
+
+func (q *eventQueue) treeOf(path string) treeID {
+	if c := q.contract(path); !c.ReplicatedZxids {
+		return treeID(c.Tier)
+	}
+	return replicatedTree
+}
+
+// push queues ev. Its ACL and data are not retained, because clients receive neither.
+func (q *eventQueue) push(ev *tiers.Event) {
+	q.arrivals++
+	q.bytes += eventOverhead + len(ev.Path)
+	e, id := event{ev.Type, ev.Path, ev.Zxid, ev.Seq, q.arrivals}, q.treeOf(ev.Path)
+	for t := q.trees; t != nil; t = t.next {
+		if t.id == id {
+			t.events = append(t.events, e)
+			return
+		}
+	}
+	q.trees = &treeEvents{id, []event{e}, q.trees}
+}
+
+// next returns the tree with the oldest event that may precede all the given unsent replies, or nil
+// if there is none.
+func (q *eventQueue) next(unsent []*slot) (best *treeEvents) {
+	for t := q.trees; t != nil; t = t.next {
+		if (best == nil || t.events[0].arrival < best.events[0].arrival) &&
+			!q.waits(t.id, &t.events[0], unsent) {
+			best = t
+		}
+	}
+	return best
+}
+
+// pop removes and returns the oldest event of t.
+func (q *eventQueue) pop(t *treeEvents) event {
+	e := t.events[0]
+	t.events[0] = event{}
+	q.bytes -= eventOverhead + len(e.path)
+	if t.events = t.events[1:]; len(t.events) == 0 {
+		link := &q.trees
+		for *link != t {
+			link = &(*link).next
+		}
+		*link = t.next
+	}
+	return e
+}
+
+// waits reports whether one of the unsent replies must, or may yet have to, precede the event e of
+// the given tree.
+func (q *eventQueue) waits(tree treeID, e *event, unsent []*slot) bool {
+	for _, s := range unsent {
+		r := &s.subject
+		if e.arrival <= r.opened {
+			return false // this and all later requests took effect after the change
+		}
+		if r.path != "" && r.tree == "" {
+			r.tree = q.treeOf(r.path)
+		}
+		switch {
+		case r.watch && r.path == "":
+			return true // the reply shows no znodes, and its watches may cover any tree
+		case r.tree != tree && s.op != jute.OpMultiRead:
+			continue
+		case !s.filled:
+			return true
+		}
+		if state, change := s.positionIn(tree), e.positionIn(tree); state > 0 && change > 0 {
+			return state < change // later replies show at least this state
+		}
+		// Without positions, a reply may show every change that was delivered before its result.
+		if e.arrival > r.filled || r.watch && r.path == e.path {
+			return true
+		}
+	}
+	return false
+}
+
+// maxZxid returns the highest zxid that a reply may report. After a reconnect, a client receives no
+// events for changes up to the last zxid that it saw, so that must not pass an unsent event.
+func (q *eventQueue) maxZxid() tiers.Zxid {
+	for t := q.trees; t != nil; t = t.next {
+		if t.id == replicatedTree && t.events[0].zxid > 0 {
+			return t.events[0].zxid - 1
+		}
+	}
+	return math.MaxInt64
+}
+
+// positionIn returns the first state of the tree that includes the change. It is not positive if
+// that is unknown.
+func (e *event) positionIn(tree treeID) int64 {
+	if tree == replicatedTree {
+		return int64(e.zxid)
+	}
+	return int64(e.seq)
+}
+
+// positionIn returns the state of the tree that the result in s shows, or 0 if that is unknown.
+func (s *slot) positionIn(tree treeID) (at int64) {
+	if s.op != jute.OpMultiRead {
+		if tree == replicatedTree {
+			return int64(s.position())
+		}
+		return int64(max(s.receipt.Seq, s.receipt.View.Seq))
+	}
+	for i := range s.parts {
+		if v := &s.parts[i].view; tree != replicatedTree {
+			at = max(at, int64(v.Seq))
+		} else if v.Seq == 0 {
+			at = max(at, int64(v.Zxid))
+		}
+	}
+	return at
+}
