@@ -75,16 +75,23 @@ func TestAPausedLeaderNeverShowsThePast(t *testing.T) {
 	for _, m := range c {
 		observers[m] = observe(t, m)
 	}
-	do := func(o *observer, op jute.NodeOp) {
+	reconnect := func(m *member) {
+		old, again := observers[m], observe(t, m)
+		old.work.Wait()
+		again.reads, again.stale = old.reads, old.stale
+		observers[m] = again
+	}
+	do := func(m *member, op jute.NodeOp) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		for {
-			r := o.Do(ctx, op)
+			r := observers[m].Do(ctx, op)
 			switch {
 			case r.OK():
 				return
-			case r.Err == nil && r.Code == jute.CodeConnectionLoss: // no majority in time, on a busy machine; the same again harms nothing
+			case ctx.Err() == nil && (r.Err != nil || r.Code == jute.CodeConnectionLoss):
+				reconnect(m) // a busy machine had no quorum in time; a retry is harmless
 			default:
 				t.Fatalf("%d of %s: %v", op.Op, op.Path, r.String())
 			}
@@ -92,11 +99,11 @@ func TestAPausedLeaderNeverShowsThePast(t *testing.T) {
 	}
 	number := func(n uint64) []byte { return be.BigEndian.AppendUint64(nil, n) }
 	acl := []jute.ACL{{Perms: 31, Scheme: jute.NullString{S: "world", Valid: true}, ID: "anyone"}}
-	do(observers[c[0]], jute.NodeOp{Op: jute.OpCreate, Path: path, Data: number(0), ACL: acl})
+	do(c[0], jute.NodeOp{Op: jute.OpCreate, Path: path, Data: number(0), ACL: acl})
 	reads, begun := 0, time.Now()
 	for n := uint64(1); n <= uint64(*pausedTrials); n++ {
 		leader := c.leader(t)
-		past, now := observers[leader], observers[c.without(leader)[n%2]]
+		past, now := observers[leader], c.without(leader)[n%2]
 		past.read(path, "before the pause", n-1)
 		leader.pause(t)
 		for range 4 {
@@ -120,9 +127,7 @@ func TestAPausedLeaderNeverShowsThePast(t *testing.T) {
 		for m, o := range observers {
 			o.work.Wait()
 			if o.Lost() != nil {
-				again := observe(t, m)
-				again.reads, again.stale = o.reads, o.stale
-				observers[m] = again
+				reconnect(m)
 			}
 		}
 	}

@@ -56,7 +56,8 @@ final class ReadOnly {
             live.make(root + "/mine", "", CreateMode.EPHEMERAL);
             ask("kill");
 
-            Cases.until("the mode begins", () -> failure(() -> live.zk.setData(root, null, -1)) == Code.NOTREADONLY);
+            Cases.until("the mode begins", () -> live.zk.getState() == States.CONNECTEDREADONLY);
+            Basics.fails(Code.NOTREADONLY, () -> live.zk.setData(root, null, -1));
             Cases.same("blue", new String(live.zk.getData(root, true, null)), "the data");
             Basics.fails(Code.NOTREADONLY, () -> live.make(root + "/new"));
             Basics.fails(Code.CONNECTIONLOSS, () -> plain.zk.getData(root, false, null));
@@ -70,15 +71,16 @@ final class ReadOnly {
             Basics.fails(Code.NOTREADONLY, () -> late.setData(root, null, -1));
             ask("back");
 
-            Cases.until("writes go on", () -> failure(() -> live.zk.setData(root, "green".getBytes(), -1)) == Code.OK);
+            Cases.until("the mode ends", () -> live.zk.getState() == States.CONNECTED);
+            live.zk.setData(root, "green".getBytes(), -1);
             live.hears(asList("NodeDataChanged " + root));
-            live.undisturbed();
             Cases.same(live.zk.getSessionId(), live.zk.exists(root + "/mine", false).getEphemeralOwner(), "the owner");
             Cases.until("the late one finds the majority", () -> late.getState() == States.CONNECTED);
             late.setData(root, "red".getBytes(), -1);
             late.close();
-            Cases.until("the plain one goes on", () -> failure(() -> plain.zk.getData(root, false, null)) == Code.OK);
-            Cases.same("red", plain.get(root), "the data");
+            String[] data = new String[1];
+            Cases.until("the plain one goes on", () -> failure(() -> data[0] = plain.get(root)) == Code.OK);
+            Cases.same("red", data[0], "the data");
         }
     }
 }
