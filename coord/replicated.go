@@ -99,7 +99,9 @@ func (r replicated) OnSessionMove(f func(sessions.Move)) {
 	r.Tier.OnSessionMove(func(s strong.Session) {
 		hosted := r.hosted(s)
 		if _, caughtUp := r.Freshness(); hosted || caughtUp {
-			f(sessions.Move{ID: s.ID, Hosted: hosted, Since: s.Since, AsOf: s.AsOf})
+			f(sessions.Move{
+				ID: s.ID, Hosted: hosted, Since: s.Since, AsOf: s.AsOf, Connection: s.Connection,
+			})
 		}
 	})
 }

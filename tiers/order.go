@@ -3,6 +3,7 @@ package tiers
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 )
 
 // order preserves each session's request order across the independent znode trees of a [Router]. A
@@ -15,6 +16,7 @@ type order struct {
 	// lanes holds the queues of requests that are waiting for results from other trees. A lane is
 	// removed when it becomes empty. Guarded by mu.
 	lanes map[laneKey]*lane
+	count atomic.Int32 // len(lanes), readable without mu
 }
 
 // route records where a router forwarded an in-flight request. Guarded by Pending.mu.
@@ -78,7 +80,7 @@ func (o *order) init() {
 // sent to t's tree. Once t has received txn, submit decrements the inFlight count of the routing
 // table that chose t.
 func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending {
-	if txn.Session != 0 {
+	if txn.Session != 0 && o.count.Load() > 0 {
 		key := laneKey{txn.Session, treeOf(t)}
 		o.mu.Lock()
 		if l := o.lanes[key]; l != nil {
@@ -137,6 +139,8 @@ func (o *order) follow(
 			return o.followWhenComplete(ctx, by, q, after, merge)
 		}
 		after = in
+	} else if o.hasLane(q.Session, t) { // do not overtake the session's queued requests
+		return o.followWhenComplete(ctx, by, q, Completed(Receipt{}, nil), merge)
 	}
 	in := t.Follow(ctx, q, after)
 	if merge == nil {
@@ -146,6 +150,17 @@ func (o *order) follow(
 	p := new(Pending)
 	p.chainTo(by, in, merge)
 	return p
+}
+
+// hasLane reports whether requests of the session are waiting to be sent to t's tree.
+func (o *order) hasLane(session SessionID, t Tier) bool {
+	if o.count.Load() == 0 {
+		return false
+	}
+	key := laneKey{session, treeOf(t)}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lanes[key] != nil
 }
 
 // followWhenComplete orders q after a request that the target tier cannot order itself, by delaying
@@ -168,6 +183,7 @@ func (o *order) followWhenComplete(
 	if l == nil {
 		l = new(lane)
 		o.lanes[key] = l
+		o.count.Add(1)
 	}
 	l.steps = append(l.steps, s)
 	o.mu.Unlock()
@@ -198,7 +214,8 @@ func (o *order) advance(key laneKey, l *lane) {
 		o.mu.Lock()
 	}
 	l.running = false
-	if len(l.steps) == 0 {
+	if len(l.steps) == 0 && o.lanes[key] == l {
 		delete(o.lanes, key)
+		o.count.Add(-1)
 	}
 }

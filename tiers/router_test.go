@@ -422,3 +422,22 @@ func TestTouchReachesEveryTreeOnce(t *testing.T) {
 		t.Errorf("touched %d and %d times", a.n, b.n)
 	}
 }
+
+func TestReadDoesNotOvertakeQueuedWrite(t *testing.T) {
+	r, _, services := three(t)
+	do(t, r, create("/x", "old"))
+	release := services.Hold()
+	const session = 5
+	submit := func(op tiers.Op) *tiers.Pending {
+		return r.Submit(t.Context(), tiers.Txn{Session: session, Ops: []tiers.Op{op}})
+	}
+	q := data("/x")
+	q.Session = session
+	r.Follow(t.Context(), q, submit(create("/services/x", "")))
+	submit(set("/x", "new")) // queued after the read, which waits for the other tree
+	last := r.Follow(t.Context(), q, nil)
+	release()
+	if got, err := last.Wait(t.Context()); err != nil || string(got.View.Data) != "new" {
+		t.Errorf("read after the write = %q, %v; want new", got.View.Data, err)
+	}
+}

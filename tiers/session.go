@@ -16,6 +16,8 @@ type Lease struct {
 	// Grip changes each time the session is attached. It distinguishes the current holder's Lease
 	// from those of previous holders.
 	Grip uint64
+	// Pipeline orders this holder's writes; see [Txn.Pipeline]. A session table may leave it nil.
+	Pipeline *Pipeline
 }
 
 // Sessions is the session table of a member or agent, as used by protocol servers and by recipes
@@ -53,8 +55,9 @@ type Sessions interface {
 	Detach(l Lease)
 
 	// Close closes the session. The result completes once the session's ephemeral znodes have been
-	// deleted from every tier. It fails with ErrSessionMoved if another holder has attached since,
-	// and can also fail with ErrUnavailable or ErrClosed.
+	// deleted from every tier, and members that have a quorum refuse to resume it. It fails with
+	// ErrSessionMoved if another holder has attached since, and can also fail with ErrUnavailable
+	// or ErrClosed.
 	Close(ctx context.Context, l Lease) *Pending
 }
 

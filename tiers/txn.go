@@ -45,7 +45,9 @@ const AnyVersion int32 = -1
 type Op struct {
 	Kind OpKind
 	Path string
-	Data []byte        // for create and setData; nil is ZooKeeper's null, which differs from empty
+	// Data is the value for create and setData; nil is ZooKeeper's null, which differs from empty.
+	// For openSession, the session table uses it to identify the client's connection.
+	Data []byte
 	Mode CreateMode    // for create
 	TTL  time.Duration // for create with a TTL mode: whole milliseconds, from 1ms to MaxTTL
 	ACL  []ACL         // for create and setACL
@@ -103,6 +105,13 @@ type Txn struct {
 	// earlier transactions from the rate limit queue. [Do] sets it after retrying for [MostHeld],
 	// and so do servers that enforce rate limits on their own clients.
 	Waited bool
+	// Pipeline, if set, must be the Lease.Pipeline of Session. Once a write in the replicated tree
+	// has been dropped, all later ones then fail with ErrUnavailable until the session is attached
+	// again, and all writes fail once another holder has attached it. ZooKeeper connections set it.
+	//
+	// If it is nil, a dropped write fails only the writes that are submitted before all of the
+	// session's earlier writes have completed. The session can then write again.
+	Pipeline *Pipeline
 }
 
 // Result is the result of one operation in a transaction.

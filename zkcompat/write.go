@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -99,9 +100,11 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 	if !c.open(s) {
 		return errGone
 	}
-	p := c.srv.cfg.Tier.Submit(context.Background(),
-		tiers.Txn{Session: c.session(), Request: requestID(c.lease.Load().xids.Epoch(), s.xid),
-			Caller: c.out.caller, Ops: ops, Waited: true})
+	l := c.lease.Load()
+	p := writeorder.Submit(context.Background(), c.srv.cfg.Tier, tiers.Txn{
+		Session: l.ID, Request: requestID(l.xids.Epoch(), s.xid), Caller: c.out.caller, Ops: ops,
+		Waited: true, Pipeline: l.Pipeline,
+	})
 	c.last = p
 	p.Then(s.answer)
 	return nil

@@ -114,6 +114,9 @@ func (g *growingBuffer) flush() error {
 
 func (s *snapshot) Release() { s.s.Release() }
 
+var errOvertaken = fmt.Errorf("%w: this member caught up from a snapshot that may include a "+
+	"later write of the session", tiers.ErrUnavailable)
+
 // Restore replaces the tree with a snapshot. Raft calls it at startup, and when this member lags so
 // far behind that the leader has compacted the entries that it needs.
 func (f *fsm) Restore(r io.ReadCloser) error {
@@ -136,6 +139,10 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	meta := disk.MetaOf(r)
 	if meta == nil {
 		meta = new(raft.SnapshotMeta)
+	}
+	for _, read := range f.outbox.TakeOvertaken() {
+		read.Pending.Complete(tiers.Receipt{Zxid: f.tree.Zxid()},
+			&tiers.OpError{Op: "read", Path: read.Query.Path, Err: errOvertaken})
 	}
 	if err := f.tree.Restore(r); err != nil {
 		err = fmt.Errorf("strong: restore a snapshot: %w", err)

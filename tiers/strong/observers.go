@@ -19,12 +19,15 @@ type Session struct {
 	AsOf        tiers.Zxid // tiers.Op.AsOf of that commit; set only for OnSessionMove
 	// Closed is set by Lookup if the session's client has closed it recently.
 	Closed bool
+	// Connection identifies the client connection that registered the session. It is 0 for the
+	// connection that opened the session, or if it is unknown.
+	Connection uint64
 }
 
 // sessionOf converts the tree's session information to the exported type.
 func sessionOf(s *tree.SessionInfo) Session {
 	return Session{
-		ID: s.ID, Timeout: s.Timeout, Ephemerals: s.Ephemerals,
+		ID: s.ID, Timeout: s.Timeout, Ephemerals: s.Ephemerals, Connection: s.Connection,
 		Host: s.Host.Member, Incarnation: s.Host.Incarnation, Since: s.Since, AsOf: s.AsOf,
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
@@ -157,12 +158,16 @@ func (c *prechecker) hold(w *heldWrite, now time.Time) *tiers.Pending {
 
 	var verdict *tiers.Pending
 	read := &order.Read{After: after, QueuedAt: now, Evaluate: func() {
-		if r, err := c.tree.Predict(c.self.origin(), after, &w.txn); err != nil {
+		r, err := c.tree.Predict(c.self.origin(), after, &w.txn)
+		if err != nil && w.txn.Pipeline.Err() == nil {
 			verdict = tiers.Completed(r, err)
 		}
 	}}
 	read.Pending.Then(func(r tiers.Receipt, err error) {
 		if err != nil { // no quorum, or the tier is closed
+			if w.next.Load() == nil { // otherwise the write was submitted, and is not dropped
+				w.txn.Pipeline.Fail(writeorder.ErrGap)
+			}
 			if e := (*tiers.OpError)(nil); errors.As(err, &e) {
 				err = e.Err
 			}

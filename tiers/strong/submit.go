@@ -1,10 +1,12 @@
 package strong
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
@@ -15,8 +17,8 @@ import (
 // the errors of its ops, a transaction can fail with ErrTooLarge, ErrUnavailable, ErrNoSpace,
 // ErrUnknownOutcome or ErrClosed.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	if err := t.diverged(); err != nil {
-		return t.refused(firstPath(&txn), err)
+	if err := cmp.Or(t.diverged(), txn.Pipeline.Err()); err != nil {
+		return t.drop(&txn, err)
 	}
 	if t.cleaner.isLargeClose(&txn) {
 		t.precheck.flush(txn.Session)
@@ -42,7 +44,7 @@ func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	}
 	now := time.Now()
 	if err := t.mode.checkAvailable(now); err != nil {
-		return t.refused(firstPath(&txn), err)
+		return t.drop(&txn, err)
 	}
 	if err := t.space.checkWrite(&txn); err != nil {
 		return t.refused(firstPath(&txn), err)
@@ -70,7 +72,7 @@ func (t *Tier) enter(
 	ctx context.Context, txn tiers.Txn, size int, now time.Time,
 ) *tiers.Pending {
 	if err := t.diverged(); err != nil { // the quarantine began while txn was delayed
-		return t.refused(firstPath(&txn), err)
+		return t.drop(&txn, err)
 	}
 	p := t.enqueue(txn, size, now, t.self.origin())
 	t.traces.register(ctx, p)
@@ -126,6 +128,12 @@ func urgent(t *tree.Tree, txn *tiers.Txn) bool {
 		some = true
 	}
 	return some && data <= urgentBytes && len(txn.Ops) <= maxEphemeralsPerClose
+}
+
+// drop fails txn without evaluating it, and with it the later writes of its pipeline.
+func (t *Tier) drop(txn *tiers.Txn, cause error) *tiers.Pending {
+	txn.Pipeline.Fail(writeorder.ErrGap)
+	return t.refused(firstPath(txn), cause)
 }
 
 func (t *Tier) refused(path string, why error) *tiers.Pending {

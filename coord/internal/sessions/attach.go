@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -35,6 +36,30 @@ type attachRequest struct {
 	// ID, which anyone can compute. Such passwords are accepted during a migration; see
 	// migration.go.
 	guessable bool
+	// connection identifies the client's handshake. reattach is set if that handshake has already
+	// ended, and an agent is moving the session to this member.
+	connection writeorder.Connection
+	reattach   bool
+}
+
+// setConnection sets c.connection to the connection that an agent has named, or to a new one if the
+// argument is zero. c.asOf and c.seen must be set.
+func (c *attachRequest) setConnection(named writeorder.Connection) {
+	c.connection, c.reattach = named, named.AsOf != 0
+	if named == (writeorder.Connection{}) {
+		c.connection = writeorder.NewConnection()
+	}
+	if !c.reattach && c.asOf == 0 { // tiers.Op.AsOf cannot date this handshake
+		c.connection.AsOf = c.seen
+	}
+}
+
+// reattached returns the connection that an agent is reattaching, or zero for a handshake.
+func (c *attachRequest) reattached() writeorder.Connection {
+	if c.reattach {
+		return c.connection
+	}
+	return writeorder.Connection{}
 }
 
 func (m *Manager) authenticate(
@@ -83,6 +108,7 @@ func (m *Manager) attachWith(
 	if c.seen = seen; c.asOf != 0 {
 		c.asOf = max(c.asOf, seen)
 	}
+	c.setConnection(writeorder.ConnectionOf(ctx))
 	var l tiers.Lease
 	if err == nil {
 		l, err = m.attach(ctx, &c, fetch)
@@ -172,7 +198,8 @@ func (m *Manager) fetch(ctx context.Context, c *attachRequest) (tiers.Lease, err
 	case errors.Is(err, errRegistered):
 		return m.attachThroughLog(ctx, c)
 	case err != nil:
-		if !fresh && !errors.Is(err, tiers.ErrSessionExpired) {
+		if !fresh && !errors.Is(err, tiers.ErrSessionExpired) &&
+			!errors.Is(err, writeorder.ErrSuperseded) {
 			return tiers.Lease{}, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
 		}
 		return tiers.Lease{}, err
@@ -192,9 +219,12 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	case m.closed:
 		m.mu.Unlock()
 		return l, nil, tiers.ErrClosed
-	case s != nil && s.closePending:
+	case s != nil && s.closePending, m.closedIDs.has(id):
 		m.mu.Unlock()
 		return l, nil, tiers.ErrSessionExpired
+	case m.superseded(id, c.reattached()):
+		m.mu.Unlock()
+		return l, nil, writeorder.ErrSuperseded
 	case s == nil || s.closing:
 		busy = m.attaching[id]
 		m.mu.Unlock()
@@ -205,6 +235,7 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 		s.loggedTimeout = s.leaseTimeout()
 	}
 	m.setHolder(id, timeout, c.cut)
+	s.setConnection(c.connection, false)
 	s.attached, s.seen = c.arrived, max(s.seen, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// Record this member as the session's host in the log again, because the client may have used
@@ -212,7 +243,7 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	// host the session. That member may also have taken over the session's ephemeral znodes, which
 	// are reclaimed below.
 	s.needsRegistration = s.needsRegistration || s.opened.has(replicated) && (changed || refusesLate)
-	l = tiers.Lease{ID: id, Password: c.password, Timeout: timeout, Grip: s.generation}
+	l = s.lease(c.password)
 	opened := s.opened
 	m.mu.Unlock()
 	m.touch(id, opened)
@@ -237,10 +268,8 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 // takeProvisionally resumes a session of the replicated tree while there is no quorum to record the
 // move. It first asks the reachable members to give the session up.
 func (m *Manager) takeProvisionally(ctx context.Context, c *attachRequest) (tiers.Lease, error) {
-	if m.cfg.Peers != nil {
-		askCtx, cancel := context.WithTimeout(ctx, takeTimeout)
-		m.cfg.Peers.Take(askCtx, c.id, c.asOf, c.lateHandler(m))
-		cancel()
+	if _, err := m.take(ctx, c); err != nil {
+		return tiers.Lease{}, err
 	}
 	return m.attachProvisionally(ctx, c)
 }
@@ -275,12 +304,17 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 		m.mu.Unlock()
 		return tiers.Lease{}, tiers.ErrClosed
 	}
+	if m.closedIDs.has(c.id) {
+		m.mu.Unlock()
+		return tiers.Lease{}, tiers.ErrSessionExpired
+	}
 	if old := m.sessions[c.id]; old != nil && old.closing {
 		// This member started to close the session earlier, but the close was never committed, so
 		// the session is still alive in the replicated tree. Replace the stale table entry.
 		delete(m.sessions, c.id)
 	}
 	s := m.setHolder(c.id, c.timeout, c.cut)
+	s.setConnection(c.connection, true)
 	s.attached, s.seen = c.arrived, max(s.seen, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// Initialize the entry completely before releasing mu, because the client may attach again on
@@ -290,7 +324,7 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 		s.opened |= replicated
 		s.loggedAt, s.owns = how.logged, m.cfg.Replicated.Owns(c.id)
 		s.attached, s.inherited = time.Time{}, false
-		s.since, s.asOf = how.since, how.since
+		s.since, s.asOf, s.claimed = how.since, how.since, true
 	case how.needsRegistration:
 		s.opened |= replicated // only the log may end the session in the replicated tree
 		s.needsRegistration = true
@@ -299,7 +333,7 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 		}
 	}
 	s.opened |= m.all
-	l := tiers.Lease{ID: c.id, Password: c.password, Timeout: c.timeout, Grip: s.generation}
+	l := s.lease(c.password)
 	m.mu.Unlock()
 	if moved {
 		m.cfg.Replicated.Touch(c.id)
@@ -382,13 +416,13 @@ var errRegistered = errors.New("the session is being registered in the replicate
 // fresh indicates that this member's replica is up to date, and therefore lists every member.
 func (m *Manager) takeUnregistered(ctx context.Context, c *attachRequest, fresh bool) error {
 	id := c.id
-	answers := map[string]Answer{}
+	answers, err := m.take(ctx, c)
+	if err != nil {
+		return err
+	}
 	self := ""
 	if m.cfg.Peers != nil {
 		self = m.cfg.Peers.Self()
-		askCtx, cancel := context.WithTimeout(ctx, takeTimeout)
-		answers = m.cfg.Peers.Take(askCtx, id, c.asOf, c.lateHandler(m))
-		cancel()
 	}
 	own, err := m.Give(id, self, 0)
 	if err != nil {

@@ -3,16 +3,26 @@ package sessions
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
 
+// closeTimeout limits each of the waits of a close that deletes no znodes in the replicated tree:
+// for its log entry, and for the responses of other members.
+const closeTimeout = time.Second
+
 // Close ends the session in every tree in which it was opened. It succeeds immediately if the
 // session has already ended or is closing.
 //
-// Close waits for the replicated tree only if the session owns ephemeral znodes there and the
-// member has a quorum. In read-only mode, the close is submitted when the quorum returns. If this
-// member stops before then, the session expires after its timeout.
+// A session that is registered or was ever resumed is closed by a log entry, which no member
+// forgets. Any other session needs no log entry: Close reports it to the other members, and waits
+// for a majority; see closed.go.
+//
+// Without a quorum, Close reports the session to the reachable members, and the log entry is
+// submitted when the quorum returns. If this member stops before then, the session expires after
+// its timeout. However, until this member enters read-only mode, a session that owns ephemeral
+// znodes in the replicated tree is closed only by the log entry.
 func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	m.mu.Lock()
 	s := m.sessions[l.ID]
@@ -34,37 +44,61 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	}
 	s.cut, s.closing = nil, true
 	m.mu.Unlock()
+	return m.closeSession(ctx, s)
+}
+
+// closeSession implements Close for a session that the caller has marked as closing.
+func (m *Manager) closeSession(ctx context.Context, s *session) *tiers.Pending {
 	// Lock s.order so that closing the session cannot overtake a transaction that is opening it in
 	// a tier.
 	s.order.Lock()
 	defer s.order.Unlock()
+	readOnly := m.cfg.Replicated.ReadOnly()
 	m.mu.Lock()
 	opened, owns := s.opened, s.owns
-	m.ended.record(l.ID, !m.openedHere(l.ID))
+	if s.resumed && !opened.has(replicated) {
+		s.requireRegistration()
+	}
+	logged := s.opened.has(replicated)
+	s.closePending = logged && (readOnly || !owns)
+	m.ended.record(s.id, !m.openedHere(s.id))
 	m.mu.Unlock()
-	m.endIn(closeTxn(l.ID), opened)
-	if !opened.has(replicated) {
-		m.forget(s)
-		return tiers.Completed(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil)
-	}
-	if readOnly := m.cfg.Replicated.ReadOnly(); readOnly || !owns {
-		m.mu.Lock()
-		s.closePending = true
-		m.mu.Unlock()
-		if !readOnly {
-			m.submitClose(s)
-		}
-		return tiers.Completed(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil)
-	}
+	m.endIn(closeTxn(s.id), opened)
 	p := new(tiers.Pending)
-	m.cfg.Replicated.Submit(ctx, closeTxn(l.ID)).Then(func(r tiers.Receipt, err error) {
+	switch {
+	case !logged:
+		m.announceClose(s.id, p)
 		m.forget(s)
-		if errors.Is(err, tiers.ErrSessionExpired) {
-			err = nil // the session and its ephemeral znodes are already deleted
-		}
-		p.Complete(r, err)
-	})
+	case readOnly:
+		m.announceClose(s.id, p)
+	case owns:
+		m.submitClose(ctx, s).Then(func(r tiers.Receipt, err error) {
+			p.Complete(r, closeError(err))
+		})
+	default:
+		slow := time.AfterFunc(closeTimeout, func() { m.announceClose(s.id, p) })
+		m.submitClose(context.Background(), s).Then(func(r tiers.Receipt, err error) {
+			switch stopped := slow.Stop(); {
+			case !isRetryable(err):
+				p.Complete(r, closeError(err))
+			case stopped:
+				m.announceClose(s.id, p)
+			}
+		})
+	}
 	return p
+}
+
+// closeError returns the result of a close whose log entry returned err.
+func closeError(err error) error {
+	if errors.Is(err, tiers.ErrSessionExpired) {
+		return nil // the session and its ephemeral znodes are already deleted
+	}
+	return err
+}
+
+func isRetryable(err error) bool {
+	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrUnknownOutcome)
 }
 
 func closeTxn(id tiers.SessionID) tiers.Txn {
@@ -86,36 +120,37 @@ func (m *Manager) submitPending() {
 	}
 	m.mu.Unlock()
 	for _, s := range due {
-		m.submitClose(s)
+		m.submitClose(context.Background(), s)
 	}
 	m.registerPending()
 }
 
-// submitClose submits the log entry that closes the session, unless an entry that closes it or
-// records this member as its host is already in flight.
-func (m *Manager) submitClose(s *session) {
+// submitClose submits the log entry that closes the session. The session leaves the table when that
+// completes, unless the close is to be retried.
+func (m *Manager) submitClose(ctx context.Context, s *session) *tiers.Pending {
+	open, txn := tiers.Txn{}, closeTxn(s.id)
 	m.mu.Lock()
-	if s.submitting {
-		m.mu.Unlock()
-		return
-	}
 	s.submitting = true
-	unlisted, asOf := s.needsRegistration, s.arrivalZxid(m.cfg.Replicated)
-	m.mu.Unlock()
-	if unlisted { // register the session here first, because only its host may close it
-		m.cfg.Replicated.Submit(context.Background(), openTxn(s.id, m.timeouts.Load().max, asOf))
+	if s.needsRegistration { // register the session here first, because only its host may close it
+		open = s.registration(m.cfg.Replicated)
+		open.Pipeline = new(tiers.Pipeline)
+		txn.Pipeline = open.Pipeline
 	}
-	m.cfg.Replicated.Submit(context.Background(), closeTxn(s.id)).Then(
-		func(_ tiers.Receipt, err error) {
-			if !errors.Is(err, tiers.ErrUnavailable) && !errors.Is(err, tiers.ErrUnknownOutcome) {
-				m.forget(s)
-				return
-			}
-			m.mu.Lock()
-			s.submitting = false
-			m.mu.Unlock()
-		},
-	)
+	m.mu.Unlock()
+	if open.Ops != nil {
+		m.cfg.Replicated.Submit(context.Background(), open)
+	}
+	p := m.cfg.Replicated.Submit(ctx, txn)
+	p.Then(func(_ tiers.Receipt, err error) {
+		m.mu.Lock()
+		s.submitting = false
+		retry := s.closePending && isRetryable(err)
+		m.mu.Unlock()
+		if !retry {
+			m.forget(s)
+		}
+	})
+	return p
 }
 
 // expireTxn returns a transaction that ends a session as expired, rather than closed by its client.

@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"errors"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -10,6 +11,10 @@ import (
 // requests that queued up meanwhile. Those requests do not prove that their clients are still
 // connected.
 const backlogDrainTime = time.Second
+
+// catchUpPeriod is how long after a pause or partition a member checks its sessions against the
+// replicated tree on every tick.
+const catchUpPeriod = 30 * time.Second
 
 // forget removes s from the table, unless a newer entry has replaced it.
 func (m *Manager) forget(s *session) {
@@ -24,6 +29,9 @@ func (m *Manager) forget(s *session) {
 // hold mu.
 func (m *Manager) drop(s *session, why error) {
 	delete(m.sessions, s.id)
+	if errors.Is(why, tiers.ErrSessionMoved) {
+		s.pipeline.Fail(why)
+	}
 	disconnectHolder(m, s, why)
 }
 
@@ -63,7 +71,7 @@ func (m *Manager) suspend(s *session) {
 	if others := s.opened &^ replicated; others != 0 {
 		m.enqueue(func() { m.endIn(expireTxn(s.id), others) })
 	}
-	m.moved[s.id] = forwardingRecord{at: time.Now()}
+	m.moved[s.id] = forwardingRecord{at: time.Now(), connection: s.connection.ID}
 	m.drop(s, tiers.ErrSessionMoved)
 }
 
@@ -111,7 +119,16 @@ func (m *Manager) expire(now time.Time) {
 	if readOnly {
 		m.isolatedUntil = now.Add(m.cfg.Tick + backlogDrainTime)
 	}
+	// A snapshot does not report the sessions that were both registered and ended in the part of
+	// the log that it replaces, so look for them while this member may be catching up.
+	catchingUp := !readOnly && now.Sub(m.isolatedUntil) < catchUpPeriod
 	for id, s := range m.sessions {
+		if catchingUp && !s.closing {
+			if state, _ := m.cfg.Replicated.SessionState(id); state == Ended {
+				m.end(s)
+				continue
+			}
+		}
 		s.releaseOwnership(m.cfg.Replicated)
 		replaceZooKeeperPassword(m, s)
 		writes := s.hasPendingWrite()
@@ -137,7 +154,7 @@ func (m *Manager) expire(now time.Time) {
 			m.suspend(s)
 			continue
 		}
-		if writes && s.opened == 0 {
+		if writes && s.opened&^replicated == 0 && !s.owns {
 			// Disconnect the client, but expire the session only after its pending writes complete,
 			// which is the order that the log would impose. The delay blocks no other client,
 			// because the session owns no ephemeral znodes.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,10 +21,15 @@ type Peers interface {
 	// Take requests the session from all reachable members concurrently. The member that holds it
 	// hands it over and removes it from its table. Take returns the responses by member name,
 	// omitting members that did not respond in time. If the session is handed over after Take has
-	// returned, the late callback is called. Manager.Give describes asOf.
+	// returned, the late callback is called. Manager.Give describes asOf. If an agent is
+	// reattaching the session, ctx carries its writeorder.Connection.
 	Take(
 		ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(Answer),
 	) map[string]Answer
+	// ReportClosed notifies all reachable members that a session was closed. It calls done exactly
+	// once: when a majority of the members, including this one, has the report, or no more
+	// responses can arrive, or after a timeout.
+	ReportClosed(id tiers.SessionID, done func())
 	// NameOf returns the name of the member with the given number.
 	NameOf(number uint32) (name string, known bool)
 	// Absence returns how long a member has been unreachable, or 0 if it is reachable. known is
@@ -47,6 +53,9 @@ type Answer struct {
 	// Gone is set by the requester if the connection was refused, which shows that the member is
 	// not running. It is not serialized.
 	Gone bool `msgpack:"-"`
+	// Superseded is set if the responder holds the session for another connection than the one that
+	// an agent is reattaching. It is serialized in an answerExtension.
+	Superseded bool `msgpack:"-"`
 }
 
 // Give handles a Take request from the member named to. If this member holds the session and may
@@ -56,6 +65,13 @@ type Answer struct {
 // Give returns ErrClosed after Stop. It returns ErrUnavailable if this member does not know its own
 // number yet, or if the request is outdated because the client has attached here since.
 func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, error) {
+	return m.give(id, to, asOf, writeorder.Connection{})
+}
+
+// give implements Give. The connection is the one that an agent is reattaching, or zero.
+func (m *Manager) give(
+	id tiers.SessionID, to string, asOf tiers.Zxid, c writeorder.Connection,
+) (Answer, error) {
 	member, incarnation, ok := m.cfg.Replicated.Number()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -64,6 +80,8 @@ func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, 
 		return Answer{}, tiers.ErrClosed
 	case !ok:
 		return Answer{}, tiers.ErrUnavailable
+	case m.closedIDs.has(id):
+		return Answer{Ended: true}, nil
 	case s == nil:
 		was := m.moved[id]
 		if to != "" && was.to == to && !was.reported && time.Since(was.at) < handoverRetryWindow {
@@ -84,6 +102,8 @@ func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, 
 		return a, nil
 	case s.closing:
 		return Answer{Ended: true}, nil
+	case m.superseded(id, c):
+		return Answer{Superseded: true}, nil
 	case s.cut != nil && asOf != 0 && asOf < s.asOf:
 		return Answer{}, tiers.ErrUnavailable
 	case s.opened.has(replicated) && (s.uncertainSince.IsZero() || s.submitting) &&
@@ -97,22 +117,41 @@ func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, 
 	}
 }
 
+// take requests the session from the other members, and returns their responses by name.
+func (m *Manager) take(ctx context.Context, c *attachRequest) (map[string]Answer, error) {
+	if m.cfg.Peers == nil {
+		return map[string]Answer{}, nil
+	}
+	ctx, cancel := context.WithTimeout(writeorder.WithConnection(ctx, c.reattached()), takeTimeout)
+	defer cancel()
+	answers := m.cfg.Peers.Take(ctx, c.id, c.asOf, c.lateHandler(m))
+	for _, a := range answers {
+		if a.Superseded {
+			return nil, writeorder.ErrSuperseded
+		}
+	}
+	return answers, nil
+}
+
 // lateHandler returns the callback for a handover that arrives after the client's attach has
 // stopped waiting.
 func (c *attachRequest) lateHandler(m *Manager) func(Answer) {
-	id, asOf := c.id, c.asOf
-	return func(a Answer) { m.installLate(id, a.Timeout, asOf) }
+	id, asOf, connection := c.id, c.asOf, c.connection
+	return func(a Answer) { m.installLate(id, a.Timeout, asOf, connection) }
 }
 
 // installLate adds a session to the table that was handed over after its client's attach timed out.
 // The previous host has dropped the session, so this member must keep it for the client's retry.
-func (m *Manager) installLate(id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid) {
+func (m *Manager) installLate(
+	id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid, c writeorder.Connection,
+) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.closed || m.sessions[id] != nil {
+	if m.closed || m.sessions[id] != nil || m.closedIDs.has(id) {
 		return
 	}
 	s := m.setHolder(id, m.clamp(timeout), nil)
+	s.setConnection(c, true)
 	s.asOf = asOf
 	s.opened |= m.all | replicated
 	s.needsRegistration, s.uncertainSince = true, time.Now()

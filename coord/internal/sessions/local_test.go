@@ -95,6 +95,23 @@ func TestLocalExpiryBehindWrites(t *testing.T) {
 		again.want(t, tiers.ErrSessionMoved)
 		release()
 		pass(1500 * time.Millisecond) // beyond the next tick
+		c.expire(l.ID)                // the second write has registered the resumed session
+		_, _, err := m.attach(l)
+		wantErr(t, err, tiers.ErrSessionExpired)
+	})
+}
+
+func TestLocalSessionExpiresOnceItsWritesComplete(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		m := c.members[0]
+		l, _ := m.open(5 * time.Second)
+		release := m.strong.hold()
+		m.Tier().Submit(t.Context(), tiers.Txn{
+			Session: l.ID, Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/locks"}},
+		})
+		pass(7 * time.Second)
+		release()
+		pass(1500 * time.Millisecond) // beyond the next tick
 		_, _, err := m.attach(l)
 		wantErr(t, err, tiers.ErrSessionExpired)
 	})

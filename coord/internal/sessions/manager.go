@@ -30,6 +30,12 @@
 // all others: the host hands the session over, or a member reports that it has ended. If no member
 // knows that it ended, for example because members have restarted, the session continues.
 //
+// # Writes and closes
+//
+// A session that was resumed is registered before its first write to the replicated tree, which
+// then rejects the delayed writes of its previous hosts; see claim.go. A close is acknowledged only
+// once other members know of it; see close.go.
+//
 // # Concurrency
 //
 // Manager.mu guards the table. It is never held while submitting to a tier, calling a peer or
@@ -39,17 +45,13 @@
 package sessions
 
 import (
-	"bytes"
 	"context"
-	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
 	"hash"
 	"log/slog"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -143,6 +145,9 @@ type Manager struct {
 	moved  map[tiers.SessionID]forwardingRecord
 	ended  endedSessions // guarded by mu
 	strays strays        // guarded by mu
+	// closedIDs holds the sessions whose close was acknowledged before or without a log entry. It
+	// is guarded by mu.
+	closedIDs closedSet
 	// attaching has an entry for each session that is being fetched from another member. The
 	// channel is closed when the fetch ends. The map is guarded by mu.
 	attaching  map[tiers.SessionID]chan struct{}
@@ -173,6 +178,7 @@ type session struct {
 	touched    time.Time
 	generation uint64      // identifies the current attachment
 	cut        func(error) // disconnects the holder; nil if no client is attached
+	writer
 	// zooKeeperGeneration is the generation of the last connection that was given a
 	// ZooKeeper-compatible session password during a migration, or 0.
 	zooKeeperGeneration uint64
@@ -187,8 +193,8 @@ type session struct {
 	loggedAt time.Time
 	// closing is set once Close has been called. The session then accepts no more requests.
 	closing bool
-	// closePending is set if Close has returned but the replicated tree has not confirmed the
-	// close. submitting is set while a close or registration is in flight.
+	// closePending is set while a close is retried until the replicated tree confirms it.
+	// submitting is set while a close or registration is in flight.
 	closePending, submitting bool
 	// needsRegistration is set until the replicated tree has recorded this member as the session's
 	// host. See register.go.
@@ -203,7 +209,8 @@ type session struct {
 	// if there is none. See moves.go.
 	asOf, since     tiers.Zxid
 	requestedByPeer bool // the client has since tried to attach at another member
-	// latest is the session's most recent write, or nil once that is known to have completed.
+	// latest is the session's most recent write that did not complete immediately, or nil once that
+	// is known to have completed.
 	latest atomic.Pointer[tiers.Pending]
 
 	// order ensures that neither an ephemeral create nor Close overtakes the transaction that opens
@@ -218,6 +225,9 @@ type forwardingRecord struct {
 	at       time.Time
 	timeout  time.Duration // the session's timeout, if this member handed it over
 	reported bool          // the record comes from the host's report, not from a handover
+	// connection is the writeorder.Connection.ID of the last holder on this member, if the session
+	// was suspended.
+	connection uint64
 }
 
 // New creates a session table and starts its task goroutine. The caller must call Stop.
@@ -318,44 +328,6 @@ func (m *Manager) clamp(d time.Duration) time.Duration {
 	return min(max(d, t.min), t.max)
 }
 
-// password derives a session's password, an HMAC of its ID that every member can verify.
-func (m *Manager) password(id tiers.SessionID) (p [16]byte, err error) {
-	m.macMu.Lock()
-	defer m.macMu.Unlock()
-	switch key := m.cfg.Replicated.Key(); {
-	case len(key) == 0:
-		return p, fmt.Errorf("%w: the cluster has not been formed yet", tiers.ErrUnavailable)
-	case !bytes.Equal(key, m.key):
-		m.key, m.mac = key, hmac.New(sha256.New, key)
-	}
-	m.mac.Reset()
-	b := strconv.AppendInt(append(m.macBuf[:0], "strata session "...), int64(id), 10)
-	_, _ = m.mac.Write(b) // hash.Hash.Write never returns an error
-	copy(p[:], m.mac.Sum(b[:0]))
-	return p, nil
-}
-
-// newID returns a session ID that has never been used in the cluster. Callers hold mu.
-func (m *Manager) newID() (tiers.SessionID, error) {
-	member, incarnation, ok := m.cfg.Replicated.Number()
-	if !ok {
-		return 0, fmt.Errorf("%w: this member is not registered with the cluster yet",
-			tiers.ErrUnavailable)
-	}
-	m.counter++
-	id, ok := tiers.NewSessionID(member, incarnation, m.counter)
-	if !ok {
-		return 0, fmt.Errorf(
-			"%w: this member has run out of session IDs: restart it",
-			tiers.ErrUnavailable,
-		)
-	}
-	if m.cfg.isImported(id) {
-		return m.newID()
-	}
-	return id, nil
-}
-
 var errStopped = &tiers.OpError{Op: "session", Err: tiers.ErrClosed}
 
 // Open creates a session that exists only in this member's table, without a Raft write. The cut
@@ -385,7 +357,7 @@ func (m *Manager) Open(
 	}
 	s := m.setHolder(id, m.clamp(timeout), cut)
 	s.asOf = asOf
-	l := tiers.Lease{ID: id, Password: p, Timeout: s.timeout, Grip: s.generation}
+	l := s.lease(p)
 	m.mu.Unlock()
 	return keepReversible(ctx, m, l), nil
 }
@@ -403,9 +375,18 @@ func (m *Manager) setHolder(id tiers.SessionID, timeout time.Duration, cut func(
 	m.generation++
 	s.timeout, s.touched, s.generation, s.cut = timeout, time.Now(), m.generation, cut
 	s.requestedByPeer = false
+	s.pipeline.Fail(tiers.ErrSessionMoved)
+	s.writer = writer{pipeline: new(tiers.Pipeline), resumed: s.resumed}
 	delete(m.moved, id)
 	delete(m.ended, id)
 	return s
+}
+
+// lease returns the lease of the session's current holder. Callers hold Manager.mu.
+func (s *session) lease(password [16]byte) tiers.Lease {
+	return tiers.Lease{
+		ID: s.id, Password: password, Timeout: s.timeout, Grip: s.generation, Pipeline: s.pipeline,
+	}
 }
 
 // Touch records a heartbeat for the session, and forwards it to the trees in which the session is

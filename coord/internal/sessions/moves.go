@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,6 +23,8 @@ type Move struct {
 	Hosted bool       // true if the new host is this member
 	Since  tiers.Zxid // the zxid of the log entry
 	AsOf   tiers.Zxid // the zxid at which the client arrived at the new host, or 0 if unknown
+	// Connection is the writeorder.Connection.ID for which the session moved, or 0 if unknown.
+	Connection uint64
 }
 
 // minClientWait is how long a reconnecting client is assumed to wait for a response before it tries
@@ -32,6 +35,15 @@ const minClientWait = 200 * time.Millisecond
 func openTxn(id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid) tiers.Txn {
 	op := tiers.Op{Kind: tiers.OpOpenSession, Timeout: timeout, AsOf: asOf}
 	return tiers.Txn{Session: id, Ops: []tiers.Op{op}}
+}
+
+// registerTxn is like openTxn for the replicated tree, which also records the client's connection.
+func registerTxn(
+	id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid, c writeorder.Connection,
+) tiers.Txn {
+	txn := openTxn(id, timeout, asOf)
+	txn.Ops[0].Data = c.Encode()
+	return txn
 }
 
 // caughtUpZxid returns the last zxid that this member has applied, or 0 if it has not caught up
@@ -59,12 +71,17 @@ func (m *Manager) attachThroughLog(ctx context.Context, c *attachRequest) (tiers
 	if c.asOf == 0 {
 		c.asOf = caughtUpZxid(m.cfg.Replicated)
 	}
+	if !c.reattach {
+		c.connection.AsOf = 0 // the client is waiting for this handshake
+	}
 	for {
 		sent := time.Now()
-		r, err := tiers.Do(ctx, m.cfg.Replicated, openTxn(c.id, c.timeout, c.asOf))
+		txn := registerTxn(c.id, c.timeout, c.asOf, c.connection)
+		r, err := tiers.Do(ctx, m.cfg.Replicated, txn)
 		switch {
 		case err == nil:
 			return m.install(ctx, c, arrival{logged: sent, since: r.Zxid})
+		case errors.Is(err, writeorder.ErrSuperseded):
 		case errors.Is(err, tiers.ErrSessionMoved) && time.Since(c.arrived) < minClientWait:
 			// the local replica lagged behind the last move; retry
 			c.asOf = caughtUpZxid(m.cfg.Replicated)
@@ -86,16 +103,24 @@ func (m *Manager) movedInLog(to Move) {
 	case to.Hosted:
 		s.opened |= replicated // set it here too, in case the registration's response was lost
 		s.since, s.asOf = to.Since, to.Since
-	case s.cut != nil && !s.closing && !s.requestedByPeer && to.AsOf != 0 &&
-		(to.AsOf < s.asOf || s.since == 0 && to.AsOf == s.asOf):
+	case s.cut != nil && !s.closing && !s.requestedByPeer && s.arrivedAfter(&to):
 		// The move is outdated, because the client attached here after it visited the other member.
-		// Register the session here again.
+		// Register the session here again. The log rejects the writes that precede that entry.
+		s.pipeline.Fail(writeorder.ErrGap)
 		s.opened |= replicated
 		s.needsRegistration, s.asOf = true, to.Since
+		s.claimed, s.claim = false, nil
 		m.enqueue(func() { m.registerNow(s) })
 	default:
 		dropMoved(m, s)
 	}
+}
+
+// arrivedAfter reports whether the session's holder attached here after it requested the move. The
+// connection that opened the session precedes all others. Callers hold Manager.mu.
+func (s *session) arrivedAfter(to *Move) bool {
+	return to.AsOf != 0 && (s.connection.ID != 0 || to.Connection == 0) &&
+		(to.AsOf < s.asOf || s.since == 0 && to.AsOf == s.asOf)
 }
 
 // dropMoved removes a session that the log has moved to another member, and disconnects its holder.

@@ -14,12 +14,14 @@ import (
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
 const (
 	methodTake         byte = 1 // the request is a takeRequest, and the response an Answer
 	methodReportHosted byte = 2 // the request is a hostedReport, and the response is empty
+	methodReportClosed byte = 3 // the request is a closedReport, and the response is empty
 )
 
 type takeRequest struct {
@@ -32,6 +34,16 @@ type takeRequest struct {
 type takeExtension struct {
 	_msgpack struct{}   `msgpack:",as_array"`
 	AsOf     tiers.Zxid // see Manager.Give
+	// Connection and ConnectedAt are the fields of the writeorder.Connection that an agent is
+	// reattaching. Release 0.3.0 neither sends nor reads them.
+	Connection  uint64
+	ConnectedAt tiers.Zxid
+}
+
+// answerExtension is encoded after an Answer. Release 0.3.0 neither sends nor reads it.
+type answerExtension struct {
+	_msgpack   struct{} `msgpack:",as_array"`
+	Superseded bool
 }
 
 // Member describes a cluster member and its reachability.
@@ -87,13 +99,15 @@ func (n *Network) Serve(m *Manager) {
 			if err := wire.Unmarshal(body, &q, &at); err != nil {
 				return nil, fmt.Errorf("malformed session handover request: %w", err)
 			}
-			a, err := m.Give(q.Session, q.Asker, at.AsOf)
+			a, err := m.give(q.Session, q.Asker, at.AsOf,
+				writeorder.Connection{ID: at.Connection, AsOf: at.ConnectedAt})
 			if err != nil {
 				return nil, err
 			}
-			return wire.Marshal(&a)
+			return wire.Marshal(&a, &answerExtension{Superseded: a.Superseded})
 		}},
 		methodReportHosted: {Handle: handleHostedReport(m)},
+		methodReportClosed: {Handle: handleClosedReport(m)},
 	}, n.log)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stop = cancel
@@ -128,7 +142,9 @@ func (n *Network) Take(
 	ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(Answer),
 ) map[string]Answer {
 	answers := make(map[string]Answer)
-	body, err := wire.Marshal(&takeRequest{Session: id, Asker: n.self}, &takeExtension{AsOf: asOf})
+	c := writeorder.ConnectionOf(ctx)
+	body, err := wire.Marshal(&takeRequest{Session: id, Asker: n.self},
+		&takeExtension{AsOf: asOf, Connection: c.ID, ConnectedAt: c.AsOf})
 	if err != nil {
 		n.log.Error("failed to encode a session handover request", "err", err)
 		return answers
@@ -140,7 +156,9 @@ func (n *Network) Take(
 	answered := func(x Member, again bool, b []byte, err error) {
 		var a Answer
 		if err == nil {
-			err = wire.Unmarshal(b, &a)
+			var more answerExtension
+			err = wire.Unmarshal(b, &a, &more)
+			a.Superseded = more.Superseded
 		}
 		var remote *peernet.RemoteError
 		broken := err != nil && !errors.Is(err, syscall.ECONNREFUSED) && !errors.As(err, &remote) &&
@@ -168,7 +186,7 @@ func (n *Network) Take(
 				"member", x.Name, "session", id, "err", err)
 		}
 		left--
-		if left == 0 || a.Held {
+		if left == 0 || a.Held || a.Superseded {
 			enough.Set()
 		}
 	}

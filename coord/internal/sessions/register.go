@@ -71,13 +71,19 @@ func (m *Manager) register(s *session) {
 	s.uncertainSince = time.Time{}
 	known := s.opened.has(replicated)
 	if !known {
-		s.opened |= replicated
-		s.needsRegistration = true
+		s.requireRegistration()
 	}
 	m.mu.Unlock()
 	if !known && !m.cfg.Replicated.ReadOnly() {
 		m.submitRegistration(s)
 	}
+}
+
+// requireRegistration marks a session as one that the log must record with this member as its
+// host. Callers hold Manager.mu.
+func (s *session) requireRegistration() {
+	s.opened |= replicated
+	s.needsRegistration, s.uncertainSince = true, time.Time{}
 }
 
 // registerPending submits a log entry for each session that does not list this member as its host
@@ -131,11 +137,19 @@ func (m *Manager) submitRegistration(s *session) {
 			return
 		}
 	}
+	m.sendRegistration(s, nil)
+}
+
+// sendRegistration submits the session's registration in the given pipeline, which may be nil.
+// Callers hold s.order and mu, and sendRegistration releases mu.
+func (m *Manager) sendRegistration(s *session, pipeline *tiers.Pipeline) *tiers.Pending {
 	s.submitting = true
-	timeout, sent, asOf, attachment := s.timeout, time.Now(),
-		s.arrivalZxid(m.cfg.Replicated), s.generation
+	txn := s.registration(m.cfg.Replicated)
+	txn.Pipeline = pipeline
+	timeout, sent, asOf, attachment := s.timeout, time.Now(), s.asOf, s.generation
 	m.mu.Unlock()
-	m.cfg.Replicated.Submit(context.Background(), openTxn(s.id, timeout, asOf)).Then(
+	p := m.cfg.Replicated.Submit(context.Background(), txn)
+	p.Then(
 		func(_ tiers.Receipt, err error) {
 			owns := err == nil && m.cfg.Replicated.Owns(s.id)
 			m.mu.Lock()
@@ -147,14 +161,15 @@ func (m *Manager) submitRegistration(s *session) {
 				s.uncertainSince, s.loggedAt = time.Time{}, sent
 				s.owns, s.inherited = s.owns || owns, false
 				if s.loggedTimeout = timeout; s.generation == attachment {
-					s.attached, s.loggedTimeout = time.Time{}, 0
+					s.attached, s.loggedTimeout, s.claimed = time.Time{}, 0, true
 				}
 				// If the client reconnected while this log entry was in flight, it may have used
 				// another member in between, so record this member as the session's host again.
-				if s.needsRegistration = s.generation != attachment; s.needsRegistration {
+				if s.needsRegistration = !s.claimed; s.needsRegistration {
 					m.enqueue(func() { m.registerNow(s) })
 				}
-			case errors.Is(err, tiers.ErrSessionMoved) && s.asOf > asOf:
+			case errors.Is(err, tiers.ErrSessionMoved) &&
+				(s.asOf > asOf || s.generation != attachment):
 				m.enqueue(func() { m.registerNow(s) })
 			case errors.Is(err, tiers.ErrSessionMoved):
 				dropMoved(m, s)
@@ -168,4 +183,5 @@ func (m *Manager) submitRegistration(s *session) {
 		},
 	)
 	m.cfg.Replicated.Touch(s.id)
+	return p
 }

@@ -26,9 +26,15 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if txn.Session == 0 {
 		return t.Tier.Submit(ctx, txn)
 	}
-	s, err := t.m.activeSession(txn.Session)
+	s, holder, needsClaim, err := t.m.activeSession(txn.Session)
+	if err == nil {
+		err = s.joinPipeline(&txn, holder)
+	}
 	if err != nil {
 		return t.m.rejectTxn(&txn, err)
+	}
+	if needsClaim {
+		t.m.claimFor(s, &txn)
 	}
 	t.m.registerNow(s)
 	var creates int32 // the number of ephemeral creates in the replicated tree
@@ -46,7 +52,9 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		_ = t.openForCreates(ctx, s, &txn, &creates)
 		p = retryableIfExpired(p)
 	}
-	s.latest.Store(p)
+	if !p.Answered() {
+		s.latest.Store(p)
+	}
 	if n := creates; n > 0 {
 		p.Then(func(_ tiers.Receipt, err error) { t.finishCreates(s, n, err) })
 	}
@@ -63,7 +71,7 @@ func (t *Tier) openForCreates(
 ) error {
 	for i := range txn.Ops {
 		if op := &txn.Ops[i]; createsEphemeral(op) {
-			if err := t.m.openIn(ctx, s, op.Path, creates); err != nil {
+			if err := t.m.openIn(ctx, s, op.Path, txn.Pipeline, creates); err != nil {
 				return err
 			}
 		}
@@ -71,22 +79,24 @@ func (t *Tier) openForCreates(
 	return nil
 }
 
-// activeSession returns the hosted session with the given ID, or an error if it has moved, has
-// ended or is closing.
-func (m *Manager) activeSession(id tiers.SessionID) (*session, error) {
+// activeSession returns the hosted session with the given ID, its holder's pipeline and the result
+// of needsClaim. It returns an error if the session has moved, has ended or is closing.
+func (m *Manager) activeSession(
+	id tiers.SessionID,
+) (s *session, holder *tiers.Pipeline, needsClaim bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := m.sessions[id]
+	s = m.sessions[id]
 	_, moved := m.moved[id]
 	switch {
 	case m.closed:
-		return nil, tiers.ErrClosed
+		return nil, nil, false, tiers.ErrClosed
 	case s == nil && moved:
-		return nil, tiers.ErrSessionMoved
+		return nil, nil, false, tiers.ErrSessionMoved
 	case s == nil || s.closing:
-		return nil, tiers.ErrSessionExpired
+		return nil, nil, false, tiers.ErrSessionExpired
 	}
-	return s, nil
+	return s, s.pipeline, s.needsClaim(), nil
 }
 
 // rejectTxn returns a completed Pending that fails txn with err without attempting any of its
@@ -111,7 +121,9 @@ func (t *Tier) Touch(id tiers.SessionID) { t.m.Touch(id) }
 // openIn submits a transaction that opens the session in the tree that serves path, unless it is
 // already open there. Concurrent callers for the same session block until it has been submitted.
 // openIn increments creates if the caller must call finishCreates.
-func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *int32) error {
+func (m *Manager) openIn(
+	ctx context.Context, s *session, path string, pipeline *tiers.Pipeline, creates *int32,
+) error {
 	_, at := m.cfg.Router.Route(path)
 	bit := m.bitOf(at)
 	if bit == 0 || !at.Contract(path).Ephemeral {
@@ -119,7 +131,7 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 	}
 	s.order.Lock()
 	defer s.order.Unlock()
-	if now, err := m.activeSession(s.id); err != nil {
+	if now, _, _, err := m.activeSession(s.id); err != nil {
 		return err
 	} else if now != s {
 		return tiers.ErrSessionMoved // the session left and returned with a different holder
@@ -139,17 +151,17 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 	}
 	s.opened |= bit
 	s.needsReopen &^= bit
-	timeout, asOf := s.timeout, s.arrivalZxid(m.cfg.Replicated)
+	txn := s.registration(m.cfg.Replicated)
 	if listed {
-		s.loggedAt = time.Now()
+		s.loggedAt, txn.Pipeline = time.Now(), pipeline
 	} else {
-		timeout = m.trees[bit.index()].timeout(timeout)
+		txn = openTxn(s.id, m.trees[bit.index()].timeout(s.timeout), s.asOf)
 	}
+	txn.Ops[0].Path = path
 	m.mu.Unlock()
-	op := tiers.Op{Kind: tiers.OpOpenSession, Path: path, Timeout: timeout, AsOf: asOf}
 	// Submit directly to the tier in which the session was just marked as open. After a concurrent
 	// route change, the router could choose a different tier.
-	p := at.Submit(context.WithoutCancel(ctx), tiers.Txn{Session: s.id, Ops: []tiers.Op{op}})
+	p := at.Submit(context.WithoutCancel(ctx), txn)
 	p.Then(func(_ tiers.Receipt, err error) {
 		if err == nil || errors.Is(err, tiers.ErrUnknownOutcome) {
 			return

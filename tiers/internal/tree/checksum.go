@@ -108,8 +108,12 @@ func (s *session) hash(id tiers.SessionID) uint64 {
 	if s == nil {
 		return 0
 	}
-	return hashWords(uint64(id), uint64(s.timeout.Milliseconds()),
+	h := hashWords(uint64(id), uint64(s.timeout.Milliseconds()),
 		uint64(s.host.Member)<<32|uint64(s.host.Incarnation), uint64(s.since))
+	if s.claim != (claim{}) { // only from Level3, so ChecksumVersion is unaffected
+		h = hashWords(h, s.claim.connection, uint64(s.claim.since))
+	}
+	return h
 }
 
 // hash returns the term of a member's last transaction in the checksum. It is 0 for the zero value.

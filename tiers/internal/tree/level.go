@@ -21,8 +21,10 @@ const (
 	// Level2 adds the replicated behavior introduced after release 0.2.0, which runs at level 1.
 	// docs/upgrades.md lists it.
 	Level2 Level = 2
+	// Level3 records which connection of its client holds a session; see changes.openSession.
+	Level3 Level = 3
 	// NewestLevel is the highest feature level that this release supports.
-	NewestLevel Level = 2
+	NewestLevel Level = 3
 )
 
 // Level returns the cluster's feature level. It takes no lock.

@@ -203,8 +203,8 @@ func (l *loader) record(r *reader) (done bool, err error) {
 		l.writes.origins[n] = position{incarnation: r.uint32(), number: r.uint()}
 		l.writes.originSum += l.writes.origins[n].hash(n)
 		l.tally.origins++
-	case recordSession:
-		ok = l.session(r)
+	case recordSession, recordClaimed:
+		ok = l.session(r, kind == recordClaimed)
 	case recordEnded:
 		first, n := r.uint(), r.uint()
 		ok = l.sessions.ended.addRun(first, n)
@@ -256,11 +256,17 @@ func (l *loader) record(r *reader) (done bool, err error) {
 	return false, err
 }
 
-func (l *loader) session(r *reader) (ok bool) {
+func (l *loader) session(r *reader, claimed bool) (ok bool) {
 	id := tiers.SessionID(r.int())
 	s := &session{
 		timeout: r.milliseconds(), host: Origin{r.uint32(), r.uint32()}, since: tiers.Zxid(r.int()),
 		owned: make(map[string]struct{}),
+	}
+	if claimed {
+		s.claim = claim{connection: r.uint(), since: tiers.Zxid(r.int())}
+		if l.level < Level3 || s.claim.connection == 0 {
+			return false
+		}
 	}
 	l.tally.sessions++
 	return r.err == nil && id != 0 && s.timeout > 0 && l.sessions.put(id, s) == nil

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,6 +26,9 @@ type SessionInfo struct {
 	Since      tiers.Zxid // zxid of the commit that last opened or moved it
 	AsOf       tiers.Zxid // tiers.Op.AsOf of that commit; set only for OnSessionMove
 	Ephemerals int
+	// Connection is the writeorder.Connection.ID that registered the session. Below Level3 it is
+	// set only for OnSessionMove.
+	Connection uint64
 }
 
 // Session returns the status of a session and, if it is live, its details.
@@ -99,20 +103,39 @@ func (t *Tree) Expire(at int64, xs []Expiry) {
 }
 
 // openSession creates a session on the given member, or moves an existing session there, in the
-// commit with zxid z.
+// commit with zxid z. Only that member can then write for the session; see checkSession.
+//
+// Two rules keep a connection that its client has left from taking the session back. Op.AsOf
+// rejects a request that was delayed on its way to the log. From Level3, the connection in Op.Data
+// rejects the request of an agent that reattaches a session after its client has reconnected
+// elsewhere.
 func (c *changes) openSession(
 	id tiers.SessionID, op *tiers.Op, host Origin, z tiers.Zxid,
 ) error {
 	old := c.sessions.get(id)
+	var held claim
+	if old != nil {
+		held = old.claim
+	}
+	conn, named := writeorder.Decode(op.Data)
+	takesOver := named && c.level >= Level3 && conn.ID != held.connection
 	switch {
 	case id == 0 || op.Timeout < time.Millisecond:
 		return tiers.ErrBadArguments
 	case c.sessions.ended.has(id):
 		return tiers.ErrSessionExpired
+	case takesOver && conn.AsOf != 0 && held.since > conn.AsOf:
+		return writeorder.ErrSuperseded
 	case old != nil && old.host != host && op.AsOf != 0 && old.since > op.AsOf:
 		return tiers.ErrSessionMoved
 	}
 	s := &session{timeout: op.Timeout.Truncate(time.Millisecond), host: host, since: z}
+	switch {
+	case !takesOver:
+		s.claim = held
+	case conn.ID != 0:
+		s.claim = claim{conn.ID, z}
+	}
 	if old != nil {
 		s.owned = old.owned
 	} else {
@@ -120,7 +143,7 @@ func (c *changes) openSession(
 	}
 	c.editSession(id, s)
 	info := s.info(id)
-	info.AsOf = op.AsOf
+	info.AsOf, info.Connection = op.AsOf, conn.ID
 	c.callbacks.moved = append(c.callbacks.moved, info)
 	return nil
 }

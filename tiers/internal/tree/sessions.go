@@ -12,15 +12,24 @@ type session struct {
 	timeout time.Duration
 	host    Origin
 	since   tiers.Zxid
+	claim   claim // zero below Level3
 	// owned holds the paths of the session's ephemeral znodes. It is derived from the znodes and
 	// always reflects the current state, even when reached through a snapshot. It is guarded by
 	// Tree.mu.
 	owned map[string]struct{}
 }
 
+// claim records the connection that last registered a session. It is zero for the connection that
+// opened the session, which supersedes no other.
+type claim struct {
+	connection uint64     // see writeorder.Connection
+	since      tiers.Zxid // zxid of that connection's first registration
+}
+
 func (s *session) info(id tiers.SessionID) SessionInfo {
 	return SessionInfo{
 		ID: id, Timeout: s.timeout, Host: s.host, Since: s.since, Ephemerals: len(s.owned),
+		Connection: s.claim.connection,
 	}
 }
 

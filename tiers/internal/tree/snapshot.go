@@ -53,10 +53,11 @@ const (
 	recordPast            // path, packed current revision, number of previous versions
 	recordFormer          // a packed previous version of that path; oldest first
 	recordPasts           // counts of recordPast and recordFormer; follows them
+	recordClaimed         // like recordSession, then connection and its zxid; from Level3
 	recordKinds
 )
 
-var recordFields = [recordKinds]int{4, 4, 4, 6, 3, 15, 6, 3, 4, 6, 3, 11, 3, 3, 2, 4, 2, 3}
+var recordFields = [recordKinds]int{4, 4, 4, 6, 3, 15, 6, 3, 4, 6, 3, 11, 3, 3, 2, 4, 2, 3, 8}
 
 var (
 	// ErrSnapshotting indicates that the previous snapshot has not been released yet.
@@ -199,10 +200,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	untouched := func(*session) int { return 0 }
 	walk(s.t, s.sessions, c, untouched, func(id tiers.SessionID, x *session) {
 		s.tally.sessions++
-		b := appendUint(appendArray(c.buf, recordFields[recordSession]), recordSession)
-		b = appendInt(appendInt(b, int64(id)), x.timeout.Milliseconds())
-		b = appendUint(appendUint(b, uint64(x.host.Member)), uint64(x.host.Incarnation))
-		c.add(appendInt(b, int64(x.since)))
+		c.add(appendSession(c.buf, id, x))
 	})
 	s.ended.runs(func(first, n uint64) bool {
 		s.tally.ended += n
@@ -278,6 +276,21 @@ func (s *Snapshot) writePasts(c *chunker) {
 // incarnation, and the transaction's number n.
 func appendOrigin(b []byte, from Origin, n uint64) []byte {
 	return appendUint(appendUint(appendUint(b, uint64(from.Member)), uint64(from.Incarnation)), n)
+}
+
+func appendSession(b []byte, id tiers.SessionID, s *session) []byte {
+	kind := uint64(recordSession)
+	if s.claim != (claim{}) {
+		kind = recordClaimed
+	}
+	b = appendUint(appendArray(b, recordFields[kind]), kind)
+	b = appendInt(appendInt(b, int64(id)), s.timeout.Milliseconds())
+	b = appendUint(appendUint(b, uint64(s.host.Member)), uint64(s.host.Incarnation))
+	b = appendInt(b, int64(s.since))
+	if kind == recordClaimed {
+		b = appendInt(appendUint(b, s.claim.connection), int64(s.claim.since))
+	}
+	return b
 }
 
 func appendZnode(b []byte, path string, p packed) []byte {

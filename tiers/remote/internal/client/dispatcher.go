@@ -101,13 +101,20 @@ func (d *dispatcher) start(x *call) uint64 {
 	return n
 }
 
-// transmit sends x on l. Callers hold mu, so requests are sent in numerical order.
+// transmit sends x on l, unless it is a write whose pipeline has failed. Callers hold mu, so
+// requests are sent in numerical order.
 func (d *dispatcher) transmit(l *protocol.Link, n uint64, x *call) {
 	m := protocol.Message{Kind: x.kind, Number: n, Size: x.size()}
 	record := x.record
 	if x.write != nil {
+		if err := x.write.refusal(); err != nil {
+			delete(d.calls, n)
+			_, err = refused(&x.write.txn, err)
+			d.c.inbox.put(func() { x.abandon(err) })
+			return
+		}
 		d.c.sessions.claim(&x.write.txn)
-		record = x.write.prepare(d)
+		record = x.write.prepare(d, l)
 	}
 	if record != nil {
 		m.Body = func() []any { return []any{record} }
@@ -255,6 +262,11 @@ func (d *dispatcher) failAll(err error) {
 		if x.link == nil {
 			delete(d.calls, n)
 			calls[n] = x
+		}
+	}
+	for _, x := range calls {
+		if x.write != nil {
+			x.write.failIfDropped(err)
 		}
 	}
 	d.refused = err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -68,13 +69,21 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 	return nil
 }
 
+// reattachment returns the request that attaches the session to another member, unless its client
+// has reconnected elsewhere since its handshake with this agent.
+func (h *heldSession) reattachment() protocol.Attach {
+	return protocol.Attach{
+		Session: int64(h.lease.ID), Password: h.lease.Password[:], Timeout: int64(h.lease.Timeout),
+		Connection: h.connection.ID, ConnectedAt: int64(h.connection.AsOf),
+	}
+}
+
 // reattach attaches one session to the member on connection l, and passes the result to the
 // callback.
 func (t *sessionTable) reattach(l *protocol.Link, h *heldSession, then func(error)) {
-	x := &call{kind: protocol.KindAttach, link: l, record: &protocol.Attach{
-		Session: int64(h.lease.ID), Password: h.lease.Password[:], Timeout: int64(h.lease.Timeout),
-		Seen: int64(t.c.Zxid()), Counts: h.counts,
-	}}
+	q := h.reattachment()
+	q.Seen, q.Counts = int64(t.c.Zxid()), h.counts
+	x := &call{kind: protocol.KindAttach, link: l, record: &q}
 	x.done = func(body []byte, err error) {
 		var a protocol.AttachResponse
 		if err == nil {
@@ -193,6 +202,10 @@ func (t *sessionTable) recordAttachment(l *protocol.Link, h *heldSession, attach
 	t.mu.Lock()
 	held := t.byGrip[h.lease.Grip] == h
 	if held {
+		if h.writes.sentOn == l && h.writes.inFlight > 0 {
+			// The member may reject the writes that were sent for the previous attachment.
+			h.lease.Pipeline.Fail(writeorder.ErrGap)
+		}
 		h.attachment, h.tried, h.unresolved = attachment, false, false
 		t.byAttachment[attachment] = h
 	}
@@ -209,7 +222,7 @@ func (t *sessionTable) notifyLost(h *heldSession, why error) {
 	t.mu.Lock()
 	held := t.byGrip[h.lease.Grip] == h
 	if held {
-		t.remove(h)
+		t.remove(h, why)
 	}
 	t.mu.Unlock()
 	if held {

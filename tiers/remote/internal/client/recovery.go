@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -19,6 +20,9 @@ type write struct {
 	txn    tiers.Txn
 	record protocol.Txn
 	answer *tiers.Pending
+	holder *heldSession // nil if this client does not hold the session
+	// replicated is set if the write goes to the replicated tree, which records its outcome.
+	replicated bool
 	// session and request are the IDs with which the write was last sent, and with which its
 	// outcome is looked up. The field named after is the earliest time at which it can have been
 	// sent, on the members' clocks. Guarded by dispatcher.mu.
@@ -38,9 +42,10 @@ type write struct {
 }
 
 // prepare assigns w a session and a write ID, by which any member can look up its outcome, and
-// returns the record to send. Callers hold dispatcher.mu.
-func (w *write) prepare(d *dispatcher) *protocol.Txn {
+// returns the record to send on l. Callers hold dispatcher.mu.
+func (w *write) prepare(d *dispatcher, l *protocol.Link) *protocol.Txn {
 	r := w.record
+	r.Attachment = d.c.sessions.attachmentFor(w, l)
 	ephemeral := slices.ContainsFunc(w.txn.Ops, func(o tiers.Op) bool {
 		return o.Kind == tiers.OpCreate && o.Mode.IsEphemeral()
 	})
@@ -105,6 +110,7 @@ func (rc *recovery) run(w *protocol.Welcome) error {
 	if err := rc.settle(ctx); err != nil {
 		return fmt.Errorf("look up the outcomes of unanswered writes: %w", err)
 	}
+	c.rpc.failOvertakenReads()
 	return nil
 }
 
@@ -112,23 +118,21 @@ func (rc *recovery) run(w *protocol.Welcome) error {
 // were not applied remain outstanding and are resent.
 func (rc *recovery) settle(ctx context.Context) error {
 	c := rc.c
-	sent, reads := make(map[tiers.SessionID][]uint64), make(map[sessionRead][]uint64)
+	sent := make(map[tiers.SessionID][]uint64)
 	var doubtful []*call
 	c.rpc.mu.Lock()
 	for _, n := range slices.Sorted(maps.Keys(c.rpc.calls)) {
 		x := c.rpc.calls[n]
-		if q, ok := x.record.(*protocol.Query); ok && q.Session != 0 && !x.sent.IsZero() {
-			at := sessionRead{tiers.SessionID(q.Session), q.Path}
-			reads[at] = append(reads[at], n)
-		}
 		switch w := x.write; {
 		case w == nil || x.sent.IsZero():
-		case !c.recordsOutcome(w):
+		case !w.replicated:
+			c.sessions.markApplied(w, n)
 			if w.maybeApplied = true; w.sequential() {
 				doubtful = append(doubtful, x)
 				delete(c.rpc.calls, n)
 			}
 		case w.request == 0:
+			c.sessions.markApplied(w, n)
 			doubtful = append(doubtful, x)
 			delete(c.rpc.calls, n)
 		default:
@@ -140,7 +144,7 @@ func (rc *recovery) settle(ctx context.Context) error {
 		c.inbox.put(func() { x.abandon(errConnLost) })
 	}
 	return runAll(slices.Collect(maps.Values(sent)), func(numbers []uint64) error {
-		return rc.settleSession(ctx, numbers, reads)
+		return rc.settleSession(ctx, numbers)
 	})
 }
 
@@ -149,11 +153,9 @@ func (rc *recovery) settle(ctx context.Context) error {
 // a later write that is still in flight cannot be applied after an earlier one was barred. Once a
 // write is found to have been applied or to have failed, all earlier ones are final too, and are
 // queried concurrently.
-func (rc *recovery) settleSession(
-	ctx context.Context, numbers []uint64, reads map[sessionRead][]uint64,
-) error {
+func (rc *recovery) settleSession(ctx context.Context, numbers []uint64) error {
 	for i, n := range slices.Backward(numbers) {
-		decided, err := rc.settleOne(ctx, n, reads)
+		decided, err := rc.settleOne(ctx, n)
 		if err != nil {
 			return err
 		}
@@ -164,7 +166,7 @@ func (rc *recovery) settleSession(
 			}
 			rc.c.rpc.mu.Unlock()
 			return runAll(numbers[:i], func(n uint64) error {
-				_, err := rc.settleOne(ctx, n, reads)
+				_, err := rc.settleOne(ctx, n)
 				return err
 			})
 		}
@@ -189,12 +191,6 @@ func runAll[T any](all []T, do func(T) error) error {
 	return <-errs
 }
 
-// recordsOutcome reports whether w goes to a tier in which the outcome of a transaction can be
-// looked up after a failover.
-func (c *Client) recordsOutcome(w *write) bool {
-	return len(w.txn.Ops) == 0 || c.Contract(w.txn.Ops[0].Path).ReplicatedZxids
-}
-
 // sequential reports whether w creates a sequential znode, which makes it unsafe to send twice.
 func (w *write) sequential() bool {
 	return slices.ContainsFunc(w.txn.Ops, func(o tiers.Op) bool {
@@ -204,9 +200,7 @@ func (w *write) sequential() bool {
 
 // settleOne looks up the outcome of the write with request number n. It returns true if the write
 // has a final result, and false if it was never applied and must be resent.
-func (rc *recovery) settleOne(
-	ctx context.Context, n uint64, reads map[sessionRead][]uint64,
-) (bool, error) {
+func (rc *recovery) settleOne(ctx context.Context, n uint64) (bool, error) {
 	c, l := rc.c, rc.link
 	c.rpc.mu.Lock()
 	x := c.rpc.calls[n]
@@ -256,7 +250,6 @@ func (rc *recovery) settleOne(
 		if r.Results, err = rc.rebuildResults(ctx, w, &o); errors.Is(err, errSettleInterrupted) {
 			return false, err
 		}
-		rc.failOvertakenReads(w, n, reads)
 	case tiers.FateNever: // the previous member rejected it without a log entry
 		err = &tiers.OpError{Op: "submit", Err: fmt.Errorf(
 			"%w: the write was rejected, and its error was lost with the connection; retry",
@@ -273,48 +266,17 @@ func (rc *recovery) settleOne(
 			Cause: fmt.Errorf("%w; the write's outcome is %v", errConnLost, fate),
 			Write: r.Write,
 		}
+		w.txn.Pipeline.Fail(writeorder.ErrGap)
 	}
+	c.sessions.markApplied(w, n)
 	c.rpc.mu.Lock()
 	delete(c.rpc.calls, n)
 	c.rpc.mu.Unlock()
 	c.inbox.put(func() {
 		c.watches.deferred.resolve(c, o.Zxid)
-		w.answer.Complete(r, err)
+		c.sessions.complete(w, r, err)
 	})
 	return true, nil
-}
-
-// sessionRead identifies the reads of one path by one session.
-type sessionRead struct {
-	session tiers.SessionID
-	path    string
-}
-
-// failOvertakenReads fails the unanswered reads that the session issued before write n on the same
-// paths. If resent, they would wrongly observe that later write.
-func (rc *recovery) failOvertakenReads(w *write, n uint64, reads map[sessionRead][]uint64) {
-	c := rc.c
-	var over []*call
-	c.rpc.mu.Lock()
-	for i := range w.txn.Ops {
-		op := &w.txn.Ops[i]
-		paths := []string{op.Path}
-		if op.Kind == tiers.OpCreate || op.Kind == tiers.OpDelete {
-			paths = append(paths, tiers.ParentPath(op.Path))
-		}
-		for _, at := range paths {
-			for _, r := range reads[sessionRead{w.txn.Session, at}] {
-				if x := c.rpc.calls[r]; x != nil && r < n {
-					over = append(over, x)
-					delete(c.rpc.calls, r)
-				}
-			}
-		}
-	}
-	c.rpc.mu.Unlock()
-	for _, x := range over {
-		c.inbox.put(func() { x.abandon(errConnLost) })
-	}
 }
 
 // errSettleInterrupted means that the connection was lost while write outcomes were being looked
@@ -415,10 +377,10 @@ func (c *Client) confirmResent(w *write, r tiers.Receipt, err error) {
 	op := &w.txn.Ops[0]
 	switch {
 	case len(w.txn.Ops) == 1 && op.Kind == tiers.OpDelete && errors.Is(err, tiers.ErrNoNode):
-		w.answer.Complete(tiers.Receipt{Zxid: r.Zxid, Results: make([]tiers.Result, 1)}, nil)
+		c.sessions.complete(w, tiers.Receipt{Zxid: r.Zxid, Results: make([]tiers.Result, 1)}, nil)
 		return
 	case len(w.txn.Ops) != 1 || op.Kind != tiers.OpCreate || !errors.Is(err, tiers.ErrNodeExists):
-		w.answer.Complete(r, err)
+		c.sessions.complete(w, r, err)
 		return
 	}
 	read := new(pendingRead)
@@ -435,6 +397,6 @@ func (c *Client) confirmResent(w *write, r tiers.Receipt, err error) {
 			r.Results = []tiers.Result{{Path: op.Path, Stat: now.View.Stat}}
 			err = nil
 		}
-		w.answer.Complete(r, err)
+		c.sessions.complete(w, r, err)
 	})
 }

@@ -116,8 +116,9 @@ func TestReadsAheadOfSettledWrites(t *testing.T) {
 		if r, err := x.Wait(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
 			t.Errorf("ahead of the write: %q, %v", r.View.Data, err)
 		}
-		if _, err := y.Wait(t.Context()); err != nil {
-			t.Errorf("of another znode: %v", err)
+		// The write may have released a lock that protects the other znode.
+		if _, err := y.Wait(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("earlier read of another znode returned %v, want ErrUnavailable", err)
 		}
 		if _, err := written.Wait(t.Context()); err != nil {
 			t.Errorf("the write: %v", err)

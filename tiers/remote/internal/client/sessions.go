@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -52,6 +53,9 @@ type sessionTable struct {
 	// timeouts counts the sessions of local clients by timeout value, for minTimeout. Guarded by
 	// mu.
 	timeouts map[time.Duration]int
+	// appliedSessionless and appliedInSession are like writeState.applied, for all writes without
+	// and with a session. They cover the reads that have no holder. Guarded by mu.
+	appliedSessionless, appliedInSession uint64
 }
 
 // heldSession is a session and its local holder. sessionTable.mu guards its fields.
@@ -72,6 +76,8 @@ type heldSession struct {
 	// unresolved is set while the member cannot determine whether the session is alive.
 	unresolved bool
 	xids       requestid.Sequence
+	connection writeorder.Connection // the holder's handshake; immutable
+	writes     writeState
 }
 
 func (t *sessionTable) init(c *Client) {
@@ -120,6 +126,7 @@ func (t *sessionTable) AttachSeen(
 	q := protocol.Attach{
 		Session: int64(id), Password: password, Timeout: int64(timeout),
 		Seen: int64(max(seen, t.c.Zxid())), Counts: !tiers.IsForClient(ctx),
+		Connection: writeorder.NewConnection().ID,
 	}
 	return t.attach(ctx, protocol.KindAttach, nil, q, cut)
 }
@@ -153,10 +160,15 @@ func (t *sessionTable) attach(
 		}
 		lease := tiers.Lease{
 			ID: tiers.SessionID(a.Session), Timeout: time.Duration(a.Timeout), Grip: x.number,
+			Pipeline: new(tiers.Pipeline),
 		}
 		copy(lease.Password[:], a.Password)
 		h := &heldSession{lease: lease, attachment: x.number, cut: cut, holder: l == nil,
 			counts: q.Counts}
+		h.connection.ID, h.connection.AsOf = q.Connection, 1
+		if k == protocol.KindAttach {
+			h.connection.AsOf = max(1, tiers.Zxid(q.Seen), t.c.Zxid())
+		}
 		if k == protocol.KindAttach && x.resent {
 			h.recordLostAttempt()
 		}
@@ -217,19 +229,14 @@ func (t *sessionTable) countAttaching(id tiers.SessionID, n int) {
 func (t *sessionTable) add(h *heldSession) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if old := t.byID[h.lease.ID]; old != nil {
+		old.lease.Pipeline.Fail(tiers.ErrSessionMoved)
+	}
 	t.byGrip[h.lease.Grip], t.byAttachment[h.attachment], t.byID[h.lease.ID] = h, h, h
 	delete(t.taken, h.lease.ID)
 	if h.holder {
 		t.timeouts[h.lease.Timeout]++
 	}
-}
-
-// hasMoved reports whether another agent has taken the session.
-func (t *sessionTable) hasMoved(id tiers.SessionID) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	_, moved := t.taken[id]
-	return moved
 }
 
 // isUnresolved reports whether a locally held session could not be attached at the member yet.
@@ -240,8 +247,10 @@ func (t *sessionTable) isUnresolved(id tiers.SessionID) bool {
 	return h != nil && h.unresolved
 }
 
-// remove deletes h from the table. Callers hold mu.
-func (t *sessionTable) remove(h *heldSession) {
+// remove deletes h from the table. Its writes that are not at a member yet then fail with the
+// cause. Callers hold mu.
+func (t *sessionTable) remove(h *heldSession, cause error) {
+	h.lease.Pipeline.Fail(cause)
 	if h.holder && t.byGrip[h.lease.Grip] == h {
 		if t.timeouts[h.lease.Timeout]--; t.timeouts[h.lease.Timeout] == 0 {
 			delete(t.timeouts, h.lease.Timeout)
@@ -265,7 +274,7 @@ func (t *sessionTable) release(l tiers.Lease) *heldSession {
 	if h == nil || h.lease.ID != l.ID {
 		return nil
 	}
-	t.remove(h)
+	t.remove(h, tiers.ErrSessionMoved)
 	return h
 }
 
@@ -282,7 +291,7 @@ func (t *sessionTable) handleLoss(attachment uint64, why error) {
 		return
 	}
 	if h != nil {
-		t.remove(h)
+		t.remove(h, why)
 		if errors.Is(why, tiers.ErrSessionMoved) && t.byID[h.lease.ID] == nil {
 			if len(t.taken) == maxMoved {
 				clear(t.taken)
@@ -310,9 +319,7 @@ func (t *sessionTable) Close(ctx context.Context, l tiers.Lease) *tiers.Pending 
 		return tiers.Completed(tiers.Receipt{}, sessionError(tiers.ErrSessionMoved))
 	}
 	p := new(tiers.Pending)
-	q := &protocol.CloseSession{Attachment: h.attachment, Lease: protocol.Attach{
-		Session: int64(l.ID), Password: l.Password[:], Timeout: int64(l.Timeout),
-	}}
+	q := &protocol.CloseSession{Attachment: h.attachment, Lease: h.reattachment()}
 	t.c.rpc.start(&call{kind: protocol.KindClose, record: q, done: func(body []byte, err error) {
 		var a protocol.Response
 		if err == nil {

@@ -15,15 +15,8 @@ const maxTxn = protocol.MaxFrame - 1<<20
 
 // Submit implements tiers.Tier.
 func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	refuse := func(err error) *tiers.Pending {
-		e := &tiers.OpError{Op: "txn", Err: err}
-		if len(txn.Ops) > 0 {
-			e.Op, e.Path = txn.Ops[0].Kind.String(), txn.Ops[0].Path
-		}
-		return tiers.Completed(
-			tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, e)}, e,
-		)
-	}
+	refuse := func(err error) *tiers.Pending { return tiers.Completed(refused(&txn, err)) }
+	replicated := len(txn.Ops) == 0 || c.Contract(txn.Ops[0].Path).ReplicatedZxids
 	size, data := 0, 0
 	for i := range txn.Ops {
 		data += len(txn.Ops[i].Data)
@@ -37,17 +30,27 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 			context.Cause(ctx)))
 	case size > maxTxn:
 		return refuse(&tiers.TooLargeError{Size: size, Limit: maxTxn})
-	case data > most && c.Contract(txn.Ops[0].Path).ReplicatedZxids:
+	case data > most && replicated:
 		return refuse(&tiers.TooLargeError{Size: data, Limit: most})
-	case txn.Session != 0 && c.sessions.hasMoved(txn.Session):
-		return refuse(tiers.ErrSessionMoved)
 	}
 	p := new(tiers.Pending)
-	w := &write{txn: txn, record: protocol.EncodeTxn(&txn), answer: p}
+	w := &write{txn: txn, record: protocol.EncodeTxn(&txn), answer: p, replicated: replicated}
+	if err := c.sessions.admit(w); err != nil {
+		return refuse(err)
+	}
 	w.record.Trace = tiers.TraceOf(ctx)
 	c.rpc.start(c.newWriteCall(w, p))
 	p.EndWith(ctx)
 	return p
+}
+
+// refused returns the result of a transaction that was not sent.
+func refused(txn *tiers.Txn, cause error) (tiers.Receipt, error) {
+	e := &tiers.OpError{Op: "txn", Err: cause}
+	if len(txn.Ops) > 0 {
+		e.Op, e.Path = txn.Ops[0].Kind.String(), txn.Ops[0].Path
+	}
+	return tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, e)}, e
 }
 
 // newWriteCall returns the request that sends w. If a Pending is given, the request's number is
@@ -55,12 +58,16 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 	x := &call{kind: protocol.KindSubmit, write: w, pending: placed}
 	x.done = func(body []byte, err error) {
+		if !x.sent.IsZero() {
+			c.sessions.markApplied(w, x.number)
+		}
 		var got protocol.Response
 		if err == nil {
 			err = wire.Unmarshal(body, &got)
 		}
 		if err != nil {
-			w.answer.Complete(tiers.Receipt{}, err)
+			w.failIfDropped(err)
+			c.sessions.complete(w, tiers.Receipt{}, err)
 			return
 		}
 		c.advanceZxid(got.Zxid)
@@ -80,12 +87,13 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 				"session and has no quorum", tiers.ErrUnavailable)
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		}
+		w.failIfDropped(err)
 		c.sessions.applyReport(w.txn.Session, x.sent, got.Safe)
 		if w.maybeApplied && err != nil {
 			c.confirmResent(w, r, err)
 			return
 		}
-		w.answer.Complete(r, err)
+		c.sessions.complete(w, r, err)
 	}
 	return x
 }

@@ -9,6 +9,10 @@ type Attach struct {
 	Timeout  int64 // nanoseconds
 	Seen     int64 // the highest zxid that the session's client has seen; 0 if unknown
 	Counts   bool  // the session is subject to rate limits; the agent retries if throttled
+	// Connection and ConnectedAt are the fields of a writeorder.Connection. ConnectedAt is 0 for a
+	// client's own handshake. Release 0.3.0 neither sends nor reads them.
+	Connection  uint64
+	ConnectedAt int64
 }
 
 // CloseSession is the request to close a session. If the session is not attached to this

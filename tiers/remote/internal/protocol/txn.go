@@ -61,6 +61,11 @@ type Txn struct {
 	Trace    string // see tiers.WithTrace
 	Waits    bool
 	Lines    bool // the member may queue it if throttled: neither Waits nor Waited is set
+	// Attachment, if not 0, is the attachment of Session whose holder submitted the write. Restart
+	// is set if the holder has received the results of all its earlier writes, and continues even
+	// if one was dropped. Release 0.3.0 neither sends nor reads them.
+	Attachment uint64
+	Restart    bool
 }
 
 // Op is the wire form of tiers.Op.

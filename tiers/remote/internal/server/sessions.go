@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -146,10 +147,12 @@ func (ac *agentConn) acquireLease(
 		return ac.cfg.Sessions.Open(ac.ctx, timeout, cut)
 	}
 	id := tiers.SessionID(q.Session)
+	ctx := writeorder.WithConnection(ac.ctx,
+		writeorder.Connection{ID: q.Connection, AsOf: tiers.Zxid(q.ConnectedAt)})
 	if table, ok := ac.cfg.Sessions.(tiers.SeenSessions); ok && q.Seen > 0 {
-		return table.AttachSeen(ac.ctx, tiers.Zxid(q.Seen), id, q.Password, timeout, cut)
+		return table.AttachSeen(ctx, tiers.Zxid(q.Seen), id, q.Password, timeout, cut)
 	}
-	return ac.cfg.Sessions.Attach(ac.ctx, id, q.Password, timeout, cut)
+	return ac.cfg.Sessions.Attach(ctx, id, q.Password, timeout, cut)
 }
 
 // flushThrottled submits the delayed transactions of a session that is leaving this connection.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -28,6 +29,9 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 	if err == nil {
 		ac.auth.expandAuthACLs(asked.Ops, who, clients)
 		err = ac.checkSession(asked.Session)
+	}
+	if err == nil && t.Attachment != 0 {
+		err = ac.joinPipeline(&asked, &t)
 	}
 	for i := range asked.Ops {
 		if k := asked.Ops[i].Kind; k == tiers.OpOpenSession || k == tiers.OpCloseSession {
@@ -52,7 +56,7 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 		// its session was applied, which would reorder the two.
 		ctx = requestid.WithRecord(ctx)
 	}
-	p := ac.tier.Submit(ctx, asked)
+	p := writeorder.Submit(ctx, ac.tier, asked)
 	ac.trackPending(f.Number, p)
 	p.Then(func(r tiers.Receipt, err error) {
 		ac.mu.Lock()
@@ -65,6 +69,21 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 		})
 		ac.finish(&f)
 	})
+	return nil
+}
+
+// joinPipeline assigns txn to the pipeline of the attachment that its record names. It fails if
+// that attachment has lost the session.
+func (ac *agentConn) joinPipeline(txn *tiers.Txn, record *protocol.Txn) error {
+	ac.mu.Lock()
+	l, held := ac.leases[record.Attachment]
+	ac.mu.Unlock()
+	if !held || l.ID != txn.Session {
+		return &tiers.OpError{Op: "session", Err: tiers.ErrSessionMoved}
+	}
+	if txn.Pipeline = l.Pipeline; record.Restart {
+		l.Pipeline.Reset()
+	}
 	return nil
 }
 

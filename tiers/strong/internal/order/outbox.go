@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -29,6 +30,9 @@ type Outbox struct {
 	cursor   uint64 // number of the next transaction to send; guarded by mu
 	answered uint64 // number of the last applied transaction; guarded by mu
 	closed   error  // the error passed to Close; guarded by mu
+	// dropped holds the transactions that Next has withdrawn, until TakeDropped returns them. It is
+	// guarded by mu.
+	dropped []Txn
 	// readsAfter maps a transaction number to the reads that run once it is applied. It is guarded
 	// by mu.
 	readsAfter map[uint64][]*Read
@@ -60,6 +64,8 @@ type Txn struct {
 
 	queuedAt time.Time
 	sentAt   time.Time // zero if it has never been sent
+	// Cause is set in a transaction that was withdrawn because its pipeline had failed.
+	Cause error
 }
 
 // NewOutbox returns an empty outbox whose first transaction gets number 1.
@@ -192,7 +198,8 @@ func (o *Outbox) Rewind() {
 }
 
 // Next returns the next batch to send to the leader and its estimated size in bytes. It returns nil
-// if all pending transactions have been sent.
+// if all pending transactions have been sent. A transaction whose pipeline has failed is withdrawn,
+// unless it has been sent before; see TakeDropped.
 func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -207,8 +214,12 @@ func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int)
 		return nil, 0
 	}
 	b = &tree.Batch{Origin: from, Txns: make([]tiers.Txn, 0, min(len(o.txns)-i, MaxBatchTxns))}
+	dropped := len(o.dropped)
 	for ; i < len(o.txns) && len(b.Txns) < MaxBatchTxns; i++ {
 		t := &o.txns[i]
+		if t.sentAt.IsZero() && t.Txn.Pipeline.Err() != nil {
+			o.dropped = append(o.dropped, o.withdraw(t))
+		}
 		if size+t.size > MaxBatchBytes && len(b.Txns) > 0 {
 			break
 		}
@@ -220,7 +231,18 @@ func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int)
 		b.Txns = append(b.Txns, t.Txn)
 		o.cursor = t.number + 1
 	}
+	if len(o.dropped) > dropped {
+		o.recount()
+	}
 	return b, size
+}
+
+// TakeDropped returns the transactions that Next has withdrawn, for the caller to complete.
+func (o *Outbox) TakeDropped() (dropped []Txn) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	dropped, o.dropped = o.dropped, nil
+	return dropped
 }
 
 // Unheard reports whether the oldest pending transaction was sent to the leader so long ago that it
@@ -239,6 +261,29 @@ func (o *Outbox) Unheard(now time.Time, timeout time.Duration) bool {
 		size += o.txns[i].size
 	}
 	return now.Sub(o.txns[0].sentAt) > timeout+Longer(size)
+}
+
+// TakeOvertaken claims the waiting reads that precede a pending transaction of their session, for
+// the caller to fail before it installs a snapshot. The snapshot may include that transaction.
+func (o *Outbox) TakeOvertaken() (reads []*Read) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	take := func(f *Read) {
+		if !f.taken && f.Evaluate == nil && o.last[f.Query.Session] > max(f.before, f.After) {
+			f.taken = true
+			reads = append(reads, f)
+		}
+	}
+	for _, f := range o.linear {
+		take(f)
+	}
+	for _, fs := range o.readsAfter {
+		for _, f := range fs {
+			take(f)
+		}
+	}
+	o.dropTaken()
+	return reads
 }
 
 // SkipTo removes the transactions up to n after a snapshot from the leader has covered them. They
@@ -266,6 +311,7 @@ func (o *Outbox) SkipTo(n uint64) (unknown []*tiers.Pending, reads []*Read) {
 // Overdue returns the requests that were queued before t, for the caller to complete:
 //
 //   - refused are transactions that were never sent. They are withdrawn and will never be applied.
+//     They include the later transactions of the same pipelines, regardless of their age.
 //   - unknown are transactions that were sent. They stay in the outbox and may still be applied.
 //   - reads are linearizable reads, which the caller must fail.
 //   - orphans are local reads that were waiting for one of those transactions. The caller must run
@@ -278,14 +324,16 @@ func (o *Outbox) Overdue(t time.Time) (
 	defer o.mu.Unlock()
 	for i := range o.txns {
 		x := &o.txns[i]
+		overdue := !x.queuedAt.Add(Longer(x.size)).After(t)
 		switch {
-		case x.queuedAt.Add(Longer(x.size)).After(t) || x.Txn.Request == tree.Withdrawn:
+		case x.Txn.Request == tree.Withdrawn:
+			if !overdue {
+				continue
+			}
+		case x.sentAt.IsZero() && (overdue || x.Txn.Pipeline.Err() != nil):
+			refused = append(refused, o.withdraw(x))
+		case !overdue:
 			continue
-		case x.sentAt.IsZero():
-			refused = append(refused, *x)
-			was := x.size
-			x.withdraw()
-			o.given.Add(int64(x.size - was))
 		default:
 			unknown = append(unknown, x.Pending)
 		}
@@ -304,11 +352,17 @@ func (o *Outbox) Overdue(t time.Time) (
 	return refused, unknown, reads, orphans
 }
 
-// withdraw replaces a transaction that was never sent with a no-op. Its number cannot be reused,
-// because the client already has the write ID and may query its outcome.
-func (x *Txn) withdraw() {
+// withdraw replaces a transaction that was never sent with a no-op, fails its pipeline, and returns
+// the original. Its number cannot be reused, because the client already has the write ID and may
+// query its outcome. The caller must hold o.mu.
+func (o *Outbox) withdraw(x *Txn) Txn {
+	old := *x
+	old.Cause = x.Txn.Pipeline.Err()
+	x.Txn.Pipeline.Fail(writeorder.ErrGap)
 	x.Txn, x.Pending = tiers.Txn{Request: tree.Withdrawn}, new(tiers.Pending)
 	x.size = Size(&tiers.Txn{})
+	o.given.Add(int64(x.size - old.size))
+	return old
 }
 
 // recount recomputes each session's last pending transaction (o.last) after unsent transactions

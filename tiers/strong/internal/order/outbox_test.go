@@ -207,3 +207,50 @@ func TestRunEndsAtPlacedRead(t *testing.T) {
 		t.Errorf("run before a local read has length %d, want 3", n)
 	}
 }
+
+func TestSnapshotFailsOnlyReadsThatPrecedeWriteOfTheirSession(t *testing.T) {
+	o, now := NewOutbox(), time.Unix(1, 0)
+	read := func(s tiers.SessionID) *Read {
+		f := &Read{Query: tiers.Query{Session: s}, After: o.Last(s)}
+		if err := o.FollowLinear(f); err != nil {
+			t.Fatal(err)
+		}
+		return f
+	}
+	write(o, 1, now)
+	linear, local := read(1), &Read{Query: tiers.Query{Session: 1}, After: 1}
+	if _, err := o.FollowLocal(local); err != nil {
+		t.Fatal(err)
+	}
+	read(2)
+	write(o, 1, now)
+	read(1)
+	if got := o.TakeOvertaken(); !slices.Equal(got, []*Read{linear, local}) {
+		t.Errorf("TakeOvertaken returned %d reads, want the two before the second write", len(got))
+	}
+}
+
+func TestWithdrawnWriteStopsItsPipeline(t *testing.T) {
+	o, now, pipeline := NewOutbox(), time.Unix(1, 0), new(tiers.Pipeline)
+	add := func(at time.Time) {
+		o.Add(tiers.Txn{Session: 1, Pipeline: pipeline}, 100, at, origin)
+	}
+	add(now)
+	add(now.Add(time.Second))
+	write(o, 2, now.Add(time.Second))
+	if refused, _, _, _ := o.Overdue(now); len(refused) != 2 {
+		t.Errorf("Overdue refused %d writes, want both writes of the pipeline", len(refused))
+	}
+	add(now.Add(2 * time.Second))
+	b, _ := o.Next(origin, now)
+	var sessions []tiers.SessionID
+	for _, txn := range b.Txns {
+		sessions = append(sessions, txn.Session)
+	}
+	if want := []tiers.SessionID{0, 0, 2, 0}; !slices.Equal(sessions, want) {
+		t.Errorf("sent writes of sessions %v, want %v", sessions, want)
+	}
+	if got := o.TakeDropped(); len(got) != 1 || !errors.Is(got[0].Cause, tiers.ErrUnavailable) {
+		t.Errorf("TakeDropped = %v, want the last write with ErrUnavailable", got)
+	}
+}

@@ -1,0 +1,122 @@
+package sessions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// A session that no member knows continues when its client resumes it, because its host may have
+// crashed. A close that the log does not record is therefore reported to the other members, which
+// remember it in memory.
+
+// maxClosedWords limits each generation of a closedSet.
+const maxClosedWords = 1 << 16
+
+// closedSet is a bounded set of session IDs. It is a sparse bitmap, because a member issues
+// consecutive IDs. It retains at least the last maxClosedWords IDs, and up to 64 times as many.
+type closedSet struct{ current, previous map[uint64]uint64 }
+
+func wordAndBit(id tiers.SessionID) (word, bit uint64) {
+	return uint64(id) / 64, 1 << (uint64(id) % 64)
+}
+
+func (c *closedSet) add(id tiers.SessionID) {
+	if c.current == nil || len(c.current) == maxClosedWords {
+		c.current, c.previous = make(map[uint64]uint64), c.current
+	}
+	word, bit := wordAndBit(id)
+	c.current[word] |= bit
+}
+
+func (c *closedSet) has(id tiers.SessionID) bool {
+	word, bit := wordAndBit(id)
+	return (c.current[word]|c.previous[word])&bit != 0
+}
+
+// announceClose records that the session is closed, reports that to the other members, and then
+// completes p.
+func (m *Manager) announceClose(id tiers.SessionID, p *tiers.Pending) {
+	m.mu.Lock()
+	m.closedIDs.add(id)
+	m.mu.Unlock()
+	done := func() { p.Complete(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil) }
+	switch {
+	case m.cfg.Peers == nil:
+		done()
+	case m.cfg.Replicated.ReadOnly(): // no majority can respond
+		m.cfg.Peers.ReportClosed(id, func() {})
+		done()
+	default:
+		m.cfg.Peers.ReportClosed(id, done)
+	}
+}
+
+// closedElsewhere records another member's report of a closed session. If this member still hosts
+// the session, it disconnects the holder and closes the session too.
+func (m *Manager) closedElsewhere(id tiers.SessionID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.closedIDs.add(id)
+	if s := m.sessions[id]; s != nil && !s.closing {
+		s.closing = true
+		disconnectHolder(m, s, tiers.ErrSessionExpired)
+		m.enqueue(func() { m.closeSession(context.Background(), s) })
+	}
+}
+
+// closedReport is the request of methodReportClosed.
+type closedReport struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Session  tiers.SessionID
+}
+
+// ReportClosed implements Peers. Members of release 0.3.0 and earlier reject the call, which counts
+// as a response.
+func (n *Network) ReportClosed(id tiers.SessionID, done func()) {
+	members := n.members()
+	needed := int32(len(members) / 2)
+	members = slices.DeleteFunc(members, func(x Member) bool { return !x.Alive || x.Name == n.self })
+	body, err := wire.Marshal(&closedReport{Session: id})
+	if err != nil {
+		n.log.Error("failed to encode the report of a closed session", "err", err)
+	}
+	if err != nil || len(members) == 0 {
+		done()
+		return
+	}
+	done = sync.OnceFunc(done)
+	timeout := time.AfterFunc(closeTimeout, done)
+	var responses, finished atomic.Int32
+	for _, x := range members {
+		n.client(x).Go(methodReportClosed, body, func(_ []byte, err error) {
+			var rejected *peernet.RemoteError
+			enough := (err == nil || errors.As(err, &rejected)) && responses.Add(1) == needed
+			if last := int(finished.Add(1)) == len(members); enough || last {
+				timeout.Stop()
+				done()
+			}
+		})
+	}
+}
+
+// handleClosedReport returns the handler for the reports that ReportClosed sends.
+func handleClosedReport(m *Manager) peernet.Handler {
+	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+		var r closedReport
+		if err := wire.Unmarshal(body, &r); err != nil {
+			return nil, fmt.Errorf("malformed report of a closed session: %w", err)
+		}
+		m.closedElsewhere(r.Session)
+		return nil, nil
+	}
+}

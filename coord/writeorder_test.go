@@ -1,0 +1,386 @@
+package coord
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+const orderAgentHost, orderRelayHost = "10.0.1.1", "10.0.1.2"
+
+// orderCluster is a cluster of three members. The follower is the member that tests partition.
+type orderCluster struct {
+	*lifeCluster
+	leader, follower, other *lifeMember
+}
+
+// endpoint is a member or an agent.
+type endpoint struct {
+	tier     tiers.Tier
+	sessions tiers.Sessions
+}
+
+func (m *lifeMember) endpoint() endpoint { return endpoint{m.now().Tier(), m.now().Sessions()} }
+
+// inOrderCluster runs f as a subtest on fake time. If level is below the newest one, one member
+// supports no higher level.
+func inOrderCluster(
+	t *testing.T, name string, level strong.Level, f func(*testing.T, *orderCluster),
+) {
+	t.Run(fmt.Sprintf("%s/level %d", name, level), func(t *testing.T) {
+		disks := t.TempDir()
+		synctest.Test(t, func(t *testing.T) {
+			old := membership.CurrentRelease()
+			old.Newest = level
+			c := &orderCluster{lifeCluster: newLifeCluster(t, 1, 3, disks, func(cfg *Config) {
+				if cfg.Name == "m3" {
+					cfg.releaseOverride = &old
+				}
+			})}
+			t.Cleanup(c.close)
+			putValue(t, c.members[0].now(), "/x", "initial")
+			c.leader = c.member(c.Leader())
+			rest := slices.DeleteFunc(slices.Clone(c.members),
+				func(m *lifeMember) bool { return m == c.leader })
+			c.follower, c.other = rest[0], rest[1]
+			time.Sleep(3 * time.Second) // let the members commit their settings
+			if got := c.leader.now().member().strong.Level(); got != level {
+				t.Fatalf("feature level = %d, want %d", got, level)
+			}
+			f(t, c)
+		})
+	})
+}
+
+// entry returns the follower, or an agent or a relay's agent that is connected to the follower.
+func (c *orderCluster) entry(kind string) endpoint {
+	if kind == "member" {
+		return c.follower.endpoint()
+	}
+	upstream := c.follower.host + ":7400"
+	if kind == "relay" {
+		failOnError(c.t, c.openAgent(orderRelayHost, "", upstream).Ready(c.t.Context()))
+		upstream = orderRelayHost + ":7400"
+	}
+	a := c.openAgent(orderAgentHost, "", upstream)
+	failOnError(c.t, a.Ready(c.t.Context()))
+	return endpoint{a.Tier(), a.Sessions()}
+}
+
+// isolate partitions a host and the agents from all other members.
+func (c *orderCluster) isolate(host string) {
+	inside, outside := []string{orderAgentHost, orderRelayHost}, []string(nil)
+	for _, m := range c.members {
+		if m.host == host {
+			inside = append(inside, m.host)
+		} else {
+			outside = append(outside, m.host)
+		}
+	}
+	c.net.Partition(inside, outside)
+}
+
+// holder is a client that holds a session.
+type holder struct {
+	tiers.Lease
+	t  *testing.T
+	at endpoint
+}
+
+func (c *orderCluster) open(at endpoint) *holder {
+	c.t.Helper()
+	l, err := at.sessions.Open(c.t.Context(), 40*time.Second, func(error) {})
+	failOnError(c.t, err)
+	return &holder{l, c.t, at}
+}
+
+func (h *holder) tryResume(at endpoint) (*holder, error) {
+	l, err := at.sessions.Attach(h.t.Context(), h.ID, h.Password[:], h.Timeout, func(error) {})
+	return &holder{l, h.t, at}, err
+}
+
+// resume attaches the session at another endpoint, retrying as a client would.
+func (h *holder) resume(at endpoint) (next *holder) {
+	h.t.Helper()
+	until(h.t, "the session is resumed", func() bool {
+		var err error
+		if next, err = h.tryResume(at); !errors.Is(err, tiers.ErrUnavailable) {
+			failOnError(h.t, err)
+		}
+		return err == nil
+	})
+	return next
+}
+
+func (h *holder) submit(op tiers.Op) *tiers.Pending {
+	txn := tiers.Txn{Session: h.ID, Pipeline: h.Pipeline, Ops: []tiers.Op{op}}
+	return h.at.tier.Submit(h.t.Context(), txn)
+}
+
+func (h *holder) do(op tiers.Op) error {
+	_, err := h.submit(op).Wait(h.t.Context())
+	return err
+}
+
+func (h *holder) close() {
+	h.t.Helper()
+	_, err := h.at.sessions.Close(h.t.Context(), h.Lease).Wait(h.t.Context())
+	failOnError(h.t, err)
+}
+
+func (c *orderCluster) read(m *lifeMember, want tiers.Want) (v tiers.View) {
+	c.t.Helper()
+	until(c.t, "/x is readable", func() bool {
+		var err error
+		v, err = m.now().Tier().Read(c.t.Context(), tiers.Query{Path: "/x", Want: want})
+		return err == nil
+	})
+	return v
+}
+
+func (c *orderCluster) expectValue(m *lifeMember, want string) {
+	c.t.Helper()
+	if got := string(c.read(m, tiers.WantData).Data); got != want {
+		c.t.Errorf("/x = %q, want %q", got, want)
+	}
+}
+
+func TestAppliedWritesArePrefixAfterOutage(t *testing.T) {
+	for _, kind := range []string{"member", "agent", "relay"} {
+		for _, strict := range []bool{true, false} {
+			for i, outage := range []time.Duration{6500 * time.Millisecond, 7200 * time.Millisecond} {
+				name := fmt.Sprintf("%s/strict %v/%v", kind, strict, outage)
+				inOrderCluster(t, name, strong.Level(2+i), func(t *testing.T, c *orderCluster) {
+					testPrefix(t, c, c.open(c.entry(kind)), strict, outage)
+				})
+			}
+		}
+	}
+}
+
+func testPrefix(t *testing.T, c *orderCluster, h *holder, strict bool, outage time.Duration) {
+	if !strict {
+		h.Pipeline = nil
+	}
+	c.isolate(c.follower.host)
+	time.AfterFunc(outage, c.net.Heal)
+	time.Sleep(time.Second)
+	var names []string
+	for i := range 25 {
+		names = append(names, fmt.Sprintf("%02d", i))
+		h.submit(createOp("/x/"+names[i], ""))
+		time.Sleep(100 * time.Millisecond)
+	}
+	time.Sleep(outage + 5*time.Second)
+	applied := c.read(c.leader, tiers.WantChildren).Children
+	if !slices.Equal(applied, names[:len(applied)]) {
+		t.Fatalf("applied creates = %v, want a prefix of 00 to 24", applied)
+	}
+	err := h.do(setOp("/x", "later"))
+	switch {
+	case !strict:
+		failOnError(t, err)
+	case len(applied) < len(names) && !errors.Is(err, tiers.ErrUnavailable):
+		t.Errorf("write after a dropped write returned %v, want ErrUnavailable", err)
+	default:
+		failOnError(t, h.resume(h.at).do(setOp("/x", "later")))
+	}
+}
+
+func TestEventualWritesContinueAfterDroppedWrite(t *testing.T) {
+	for _, kind := range []string{"member", "agent"} {
+		inOrderCluster(t, kind, 3, func(t *testing.T, c *orderCluster) {
+			h := c.open(c.entry(kind))
+			c.isolate(c.follower.host)
+			time.Sleep(8 * time.Second)
+			if err := h.do(setOp("/x", "dropped")); !errors.Is(err, tiers.ErrUnavailable) {
+				t.Fatalf("write without a quorum returned %v, want ErrUnavailable", err)
+			}
+			failOnError(t, h.do(createOp("/services/a", "")))
+		})
+	}
+}
+
+func TestRejectedWriteDoesNotStopPipeline(t *testing.T) {
+	for _, kind := range []string{"member", "agent"} {
+		inOrderCluster(t, kind, 3, func(t *testing.T, c *orderCluster) {
+			h := c.open(c.entry(kind))
+			rejected := h.submit(createOp("/x", ""))
+			failOnError(t, h.do(setOp("/x", "second")))
+			if _, err := rejected.Wait(t.Context()); !errors.Is(err, tiers.ErrNodeExists) {
+				t.Errorf("create of an existing znode returned %v, want ErrNodeExists", err)
+			}
+		})
+	}
+}
+
+func TestDelayedWriteDoesNotFollowWriteOfNewConnection(t *testing.T) {
+	for _, level := range []strong.Level{2, 3} {
+		for _, resumed := range []bool{false, true} {
+			name := fmt.Sprint("resumed ", resumed)
+			inOrderCluster(t, name, level, func(t *testing.T, c *orderCluster) {
+				h := c.open(c.follower.endpoint())
+				if resumed { // its delayed write is then preceded by a registration
+					h = h.resume(c.follower.endpoint())
+				}
+				c.isolate(c.follower.host)
+				h.submit(setOp("/x", "old"))
+				failOnError(t, h.resume(c.leader.endpoint()).do(setOp("/x", "new")))
+				c.net.Heal()
+				time.Sleep(10 * time.Second)
+				c.expectValue(c.follower, "new")
+			})
+		}
+	}
+}
+
+func TestPreviousHolderCannotWriteAtSameEndpoint(t *testing.T) {
+	for _, kind := range []string{"member", "agent"} {
+		inOrderCluster(t, kind, 2, func(t *testing.T, c *orderCluster) {
+			old := c.open(c.entry(kind))
+			failOnError(t, old.resume(old.at).do(setOp("/x", "new")))
+			for _, op := range []tiers.Op{setOp("/x", "old"), createOp("/services/a", "")} {
+				if err := old.do(op); !errors.Is(err, tiers.ErrSessionMoved) {
+					t.Errorf("write to %s returned %v, want ErrSessionMoved", op.Path, err)
+				}
+			}
+		})
+	}
+}
+
+// The agent does not notice that its client has left, and reattaches the session when it returns.
+func TestReturningAgentDoesNotReplayWrite(t *testing.T) {
+	for _, next := range []string{"same member", "other member", "member that dies"} {
+		inOrderCluster(t, next, 3, func(t *testing.T, c *orderCluster) {
+			old := c.open(c.entry("agent"))
+			c.isolate(orderAgentHost)
+			c.net.Reset(orderAgentHost, c.follower.host)
+			stale := old.submit(setOp("/x", "old"))
+			host := c.other
+			if next == "same member" {
+				host = c.follower
+			}
+			h := old.resume(host.endpoint())
+			failOnError(t, h.do(setOp("/x", "new")))
+			if next == "member that dies" {
+				c.Kill(host.name, 0)
+			}
+			c.net.Heal()
+			if _, err := stale.Wait(t.Context()); !errors.Is(err, tiers.ErrSessionMoved) {
+				t.Errorf("write of the previous connection returned %v, want ErrSessionMoved", err)
+			}
+			c.expectValue(c.leader, "new")
+			if next != "member that dies" {
+				failOnError(t, h.do(setOp("/x", "still held")))
+			}
+		})
+	}
+}
+
+func TestReturningAgentDoesNotTakeSessionFromReader(t *testing.T) {
+	inOrderCluster(t, "agent", 2, func(t *testing.T, c *orderCluster) {
+		old := c.open(c.entry("agent"))
+		c.isolate(orderAgentHost)
+		c.net.Reset(orderAgentHost, c.follower.host)
+		old.submit(setOp("/x", "old"))
+		h := old.resume(c.other.endpoint())
+		c.net.Heal()
+		time.Sleep(8 * time.Second)
+		c.expectValue(c.leader, "initial")
+		failOnError(t, h.do(setOp("/x", "still held")))
+	})
+}
+
+func TestAgentDropsWritesOfDetachedClient(t *testing.T) {
+	inOrderCluster(t, "agent", 2, func(t *testing.T, c *orderCluster) {
+		old := c.open(c.entry("agent"))
+		c.isolate(orderAgentHost)
+		c.net.Reset(orderAgentHost, c.follower.host)
+		old.submit(setOp("/x", "old"))
+		old.at.sessions.Detach(old.Lease)
+		failOnError(t, old.resume(c.follower.endpoint()).do(setOp("/x", "new")))
+		c.net.Heal()
+		time.Sleep(8 * time.Second)
+		c.expectValue(c.leader, "new")
+	})
+}
+
+func TestConnectingReadingAndClosingNeedNoLogEntry(t *testing.T) {
+	inOrderCluster(t, "member", 3, func(t *testing.T, c *orderCluster) {
+		before := c.read(c.leader, tiers.WantStat).Zxid
+		c.open(c.follower.endpoint()).close()
+		h := c.open(c.follower.endpoint()).resume(c.other.endpoint())
+		c.isolate(c.other.host)
+		h = h.resume(c.leader.endpoint())
+		_, err := h.at.tier.Read(t.Context(), tiers.Query{Path: "/x", Session: h.ID})
+		failOnError(t, err)
+		time.Sleep(3 * time.Second)
+		if after := c.read(c.leader, tiers.WantStat).Zxid; after != before {
+			t.Errorf("zxid advanced from %v to %v, want no commit", before, after)
+		}
+	})
+}
+
+func TestClosedSessionCannotBeResumed(t *testing.T) {
+	scenarios := map[string]func(*orderCluster, *holder){
+		"closed after a handover": func(c *orderCluster, h *holder) {
+			h.resume(c.other.endpoint()).close()
+		},
+		"host dies": func(c *orderCluster, h *holder) {
+			h.close()
+			c.Kill(c.follower.name, 0)
+		},
+		"registered": func(c *orderCluster, h *holder) {
+			h = h.resume(h.at)
+			failOnError(c.t, h.do(setOp("/x", "written")))
+			h.close()
+		},
+		"previous host was partitioned": func(c *orderCluster, h *holder) {
+			c.isolate(c.follower.host)
+			h.resume(c.leader.endpoint()).close()
+			c.net.Heal()
+			time.Sleep(10 * time.Second)
+			if err := h.do(createOp("/services/a", "")); err == nil {
+				c.t.Error("the first connection can still write")
+			}
+		},
+		"all members restart": func(c *orderCluster, h *holder) {
+			h.resume(h.at).close()
+			for _, m := range c.members {
+				c.Stop(m.name)
+			}
+			c.begin()
+		},
+		"closed without a quorum": func(c *orderCluster, h *holder) {
+			h = h.resume(h.at)
+			c.isolate(c.follower.host)
+			time.Sleep(4 * time.Second)
+			h.close()
+			c.net.Heal()
+			time.Sleep(10 * time.Second)
+		},
+	}
+	for name, scenario := range scenarios {
+		for i, kind := range []string{"agent", "member"} {
+			inOrderCluster(t, name+"/"+kind, strong.Level(2+i), func(t *testing.T, c *orderCluster) {
+				h := c.open(c.entry(kind))
+				scenario(c, h)
+				for _, m := range []*lifeMember{c.other, c.leader, c.follower} {
+					if !c.Running(m.name) {
+						continue
+					}
+					if _, err := h.tryResume(m.endpoint()); !errors.Is(err, tiers.ErrSessionExpired) {
+						t.Errorf("resuming at %s returned %v, want ErrSessionExpired", m.name, err)
+					}
+				}
+			})
+		}
+	}
+}

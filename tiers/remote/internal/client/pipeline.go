@@ -1,0 +1,135 @@
+package client
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// Each holder of a session has one tiers.Pipeline at the agent and one at the member. The member's
+// pipeline stops the writes that were sent before the agent learned of a dropped write. The agent's
+// stops all others, including those that it would resend after a failover.
+
+// writeState tracks the writes of one holder. sessionTable.mu guards it.
+type writeState struct {
+	inFlight int            // incomplete writes to the replicated tree
+	sentOn   *protocol.Link // the connection on which the last of those was sent
+	// applied is the highest request number of a write that may have been applied.
+	applied uint64
+}
+
+// admit assigns a new write to the holder of its session. It returns an error if the write must not
+// be sent.
+func (t *sessionTable) admit(w *write) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.byID[w.txn.Session]
+	if h == nil {
+		if _, moved := t.taken[w.txn.Session]; moved {
+			return tiers.ErrSessionMoved
+		}
+		return w.refusal()
+	}
+	if w.txn.Pipeline == nil {
+		w.txn.Pipeline = h.lease.Pipeline
+		if w.replicated && h.writes.inFlight == 0 {
+			w.txn.Pipeline.Reset()
+		}
+	}
+	if err := w.refusal(); err != nil {
+		return err
+	}
+	if w.holder = h; w.replicated {
+		w.record.Restart = h.writes.inFlight == 0
+		h.writes.inFlight++
+	}
+	return nil
+}
+
+// refusal returns an error if the pipeline of w does not allow it to be sent.
+func (w *write) refusal() error {
+	if err := w.txn.Pipeline.Err(); w.replicated || !errors.Is(err, tiers.ErrUnavailable) {
+		return err
+	}
+	return nil
+}
+
+// attachmentFor returns the attachment in which w is about to be sent on l, or 0 if this client
+// does not hold its session.
+func (t *sessionTable) attachmentFor(w *write, l *protocol.Link) uint64 {
+	if w.holder == nil {
+		return 0
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w.replicated {
+		w.holder.writes.sentOn = l
+	}
+	return w.holder.attachment
+}
+
+// failIfDropped fails the pipeline of w if err means that w may have been lost.
+func (w *write) failIfDropped(err error) {
+	if w.replicated && writeorder.Dropped(&w.txn, err) {
+		w.txn.Pipeline.Fail(writeorder.ErrGap)
+	}
+}
+
+// complete delivers the result of w.
+func (t *sessionTable) complete(w *write, r tiers.Receipt, err error) {
+	if w.holder != nil && w.replicated {
+		t.mu.Lock()
+		w.holder.writes.inFlight--
+		t.mu.Unlock()
+	}
+	w.answer.Complete(r, err)
+}
+
+// markApplied records that w, whose request number is n, may have been applied. Earlier reads of
+// its session must then not be resent.
+func (t *sessionTable) markApplied(w *write, n uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w.holder != nil {
+		w.holder.writes.applied = max(w.holder.writes.applied, n)
+	}
+	if w.txn.Session == 0 {
+		t.appliedSessionless = max(t.appliedSessionless, n)
+	} else {
+		t.appliedInSession = max(t.appliedInSession, n)
+	}
+}
+
+// isOvertaken reports whether a write that the session sent after request n may have been applied.
+func (t *sessionTable) isOvertaken(id tiers.SessionID, n uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.byID[id]; h != nil {
+		return h.writes.applied > n
+	}
+	if id == 0 {
+		return t.appliedSessionless > n
+	}
+	return t.appliedInSession > n
+}
+
+// failOvertakenReads fails the unanswered ordered reads (Follow) that precede a write of their
+// session that may have been applied. If resent, they could observe that write or its consequences,
+// on any path. The caller must have determined the outcomes of all unanswered writes.
+func (d *dispatcher) failOvertakenReads() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, n := range slices.Sorted(maps.Keys(d.calls)) {
+		x := d.calls[n]
+		q, ok := x.record.(*protocol.Query)
+		if ok && x.kind == protocol.KindFollow && x.link == nil && !x.sent.IsZero() &&
+			d.c.sessions.isOvertaken(tiers.SessionID(q.Session), n) {
+			delete(d.calls, n)
+			d.c.inbox.put(func() { x.abandon(errConnLost) })
+		}
+	}
+}
