@@ -48,6 +48,11 @@ func (p *placedReads) read(f *order.Read) (a answer) {
 		f.Evaluate()
 		return a
 	}
+	if f.Start != nil {
+		if a.err = f.Start(); a.err != nil {
+			return a
+		}
+	}
 	if !f.Shown {
 		a.view, a.err = p.tree.Read(f.Query)
 		return a

@@ -34,7 +34,12 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		}
 		return t.tree.Read(q)
 	}
-	r, err := follow(context.WithoutCancel(ctx), q, nil).Wait(ctx) // Wait handles cancellation
+	// Observing ctx in Wait is cheaper, but does not prevent the read from setting its watch later.
+	reading, waiting := context.WithoutCancel(ctx), ctx
+	if q.Watch != nil {
+		reading, waiting = waiting, reading
+	}
+	r, err := follow(reading, q, nil).Wait(waiting)
 	if r.View.Zxid == 0 {
 		r.View.Zxid = r.Zxid
 	}
@@ -50,7 +55,7 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	}
 	t.precheck.flushBefore(q.Session, after)
 	if t.backlog.Busy() {
-		return t.backlog.Follow(ctx, q, after, t.placer.follow)
+		return t.followBacklog(ctx, q, after, t.placer.follow)
 	}
 	return t.placer.follow(ctx, q, after)
 }
@@ -62,6 +67,9 @@ func (t *Tier) rearmsLocally(q *tiers.Query) bool {
 	return w != nil && w.Rearm && q.Want != tiers.WantData && !q.Fresh && !t.removed.Load() &&
 		t.tree.Zxid() >= w.Since
 }
+
+// ReadsParts implements [tiers.PartsReader].
+func (t *Tier) ReadsParts() bool { return true }
 
 // ReadLocal reads this member's tree immediately, without contacting a quorum. The result reflects
 // a prefix of the commit order, and Freshness bounds its staleness.
@@ -84,7 +92,7 @@ func (t *Tier) FollowLocal(
 ) *tiers.Pending {
 	t.precheck.flushBefore(q.Session, after)
 	if t.backlog.Busy() {
-		return t.backlog.Follow(ctx, q, after, t.placer.followLocal)
+		return t.followBacklog(ctx, q, after, t.placer.followLocal)
 	}
 	return t.placer.followLocal(ctx, q, after)
 }

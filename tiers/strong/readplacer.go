@@ -40,8 +40,8 @@ func (fo *readPlacer) follow(
 	if fo.outbox.Len() > 0 {
 		f.After, _ = fo.placeOf(after, q.Session)
 	}
+	cancelWith(ctx, f)
 	fo.placeLinearizable(f, now)
-	f.Pending.EndWith(ctx)
 	return &f.Pending
 }
 
@@ -68,19 +68,19 @@ func (fo *readPlacer) followReadOnly(
 	}
 	f := &order.Read{Query: q, QueuedAt: time.Now(), Shown: true}
 	f.After, _ = fo.outbox.PlaceOf(after, q.Session)
-	fo.placeLocal(ctx, f)
+	cancelWith(ctx, f)
+	fo.placeLocal(f)
 	return &f.Pending
 }
 
 // placeLocal runs f on the local tree once the preceding transaction has been applied.
-func (fo *readPlacer) placeLocal(ctx context.Context, f *order.Read) {
+func (fo *readPlacer) placeLocal(f *order.Read) {
 	switch waits, err := fo.outbox.FollowLocal(f); {
 	case err != nil:
 		f.Pending.Complete(tiers.Receipt{}, err)
 	case !waits:
 		complete(f, fo.placed.read(f))
 	}
-	f.Pending.EndWith(ctx)
 }
 
 // followLocal starts a local read for Tier.FollowLocal, once overload no longer delays the requests
@@ -94,11 +94,11 @@ func (fo *readPlacer) followLocal(
 	f := &order.Read{Query: q, QueuedAt: time.Now()}
 	number, behindRead := fo.outbox.PlaceOf(after, q.Session)
 	f.After = number
+	cancelWith(ctx, f)
 	if behindRead {
 		fo.placeLinearizable(f, f.QueuedAt)
-		f.Pending.EndWith(ctx)
 	} else {
-		fo.placeLocal(ctx, f)
+		fo.placeLocal(f)
 	}
 	return &f.Pending
 }

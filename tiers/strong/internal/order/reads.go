@@ -17,6 +17,9 @@ type Read struct {
 	QueuedAt time.Time
 	// Evaluate, if not nil, is called instead of executing Query. It must only read the tree.
 	Evaluate func()
+	// Start, if not nil, is called before executing Query. An error means that the caller has
+	// canceled the read, which must then be skipped.
+	Start func() error
 
 	// Shown means that the member has no quorum and serves the read from possibly stale local
 	// state, without a ReadIndex round. The result reports its staleness. Outbox.mu guards Shown
