@@ -33,6 +33,9 @@ func (a *identityTier) Feed(q FeedQuery) (Feed, error) {
 	return FeedOf(a.Tier, q)
 }
 
+// ReadsParts implements [PartsReader].
+func (a *identityTier) ReadsParts() bool { return ReadsParts(a.Tier) }
+
 // WatchesOf implements [WatchCounter].
 func (a *identityTier) WatchesOf(w Watcher) int {
 	if c, ok := a.Tier.(WatchCounter); ok {

@@ -1,7 +1,7 @@
 package tiers
 
-// This file declares the optional capabilities of tiers and nodes. The others are [Feeder] and
-// [SharedTree].
+// This file declares the optional capabilities of tiers and nodes. The others are [Feeder],
+// [PartsReader] and [SharedTree].
 //
 // A wrapper that embeds Tier hides every capability that it does not forward. It must forward
 // Feeder and CacheBypasser, applying its own identity or limits, unless that would break its

@@ -48,6 +48,7 @@
 //     simple.Watches to get both.
 //   - [WantACL], [WantDescendants] and [WantEphemerals]. A tier without ACLs returns [OpenACL], and
 //     a tier without ephemeral znodes returns an empty [View].
+//   - [WantParts], for multiRead. Unless a tier is a [PartsReader], it receives separate reads.
 //
 // Package tiers/tiertest tests that a tier conforms to its Contract.
 package tiers

@@ -32,17 +32,21 @@ const (
 	// not exist. Deleting it clears the list. Each member keeps its own list in bounded memory. A
 	// tier that keeps none leaves View.Losses nil, or returns an error.
 	WantLosses
+	// WantParts executes all of Query.Parts on one state of a tree, and returns their results in
+	// View.Parts. Query.Path is the path of the part with the strictest route, whose guarantees
+	// apply to all parts. Only a [PartsReader] accepts such a query; [FollowParts] builds it.
+	WantParts
 )
 
 // Query is a read request.
 type Query struct {
 	Path    string
-	Want    Want
 	Session SessionID // the reader's session; required for WantEphemerals
 	Caller  []Identity
 	// Watch, if not nil, is set atomically with the read. It is set if the read succeeds, and also
 	// if a WantStat read finds that the znode does not exist.
 	Watch *WatchSpec
+	Want  Want
 	Fresh bool // return state as recent as a strong read's, even on a route that reads locally
 	// Local permits stale reads from a member in read-only mode, which a member enters after it has
 	// had no quorum for a while. The member then returns its locally applied state, a prefix of the
@@ -53,18 +57,19 @@ type Query struct {
 	// Local has no effect while there is a quorum, or on routes that need none. All reads of a
 	// session must use the same value.
 	Local bool
-	// AtLeast delays the read until this zxid has been applied locally, or until the context is
-	// done.
-	AtLeast Zxid
 	// Prefix allows the read to return stale state, provided that it includes all commits up to
 	// AtLeast. On a linearizable route, this saves the round trip to the leader. It is for callers
 	// that know which commit they need to observe. A tier may ignore it.
 	Prefix bool
-	// Revision is the [Revision.Number] of the version to read with WantRevision.
-	Revision int64
 	// Waits declares that the caller retries after a *[LimitedError]; see [Txn.Waits]. An agent's
 	// connection to its member sets it.
 	Waits bool
+	// AtLeast delays the read until this zxid has been applied locally, or until the context is
+	// done.
+	AtLeast Zxid
+	// Revision is the [Revision.Number] of the version to read with WantRevision.
+	Revision int64
+	Parts    []Part // the reads of WantParts
 }
 
 // WatchSpec describes a watch that is set atomically with a read.
@@ -94,10 +99,11 @@ type View struct {
 	// must not be modified.
 	Children []string
 	Count    int32 // the number of descendants, for WantDescendants
+	Armed    bool  // the watch in Query.Watch was set
 	ACL      []ACL
 	Stat     Stat
-	Armed    bool       // the watch in Query.Watch was set
-	History  []Revision // for WantHistory and WantRevision
-	Losses   []Loss     // for WantLosses: oldest first, and non-nil if supported
-	Seq      Seq        // the state that was read; also set with ErrNoNode and ErrNoAuth
+	History  []Revision   // for WantHistory and WantRevision
+	Losses   []Loss       // for WantLosses: oldest first, and non-nil if supported
+	Seq      Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
+	Parts    []PartResult // for WantParts: the result of each part, in order
 }

@@ -126,6 +126,9 @@ func (r *Router) Touch(id SessionID) {
 // them and combines the results.
 func (r *Router) Read(ctx context.Context, q Query) (View, error) {
 	at := r.table.Load()
+	if q.Want == WantParts {
+		return at.readParts(ctx, q)
+	}
 	if ps := at.subqueries(&q); ps != nil {
 		return readAll(ctx, ps)
 	}
@@ -139,6 +142,10 @@ func (r *Router) Read(ctx context.Context, q Query) (View, error) {
 	}
 	return v, err
 }
+
+// ReadsParts implements [PartsReader]. The router splits a [WantParts] query by tree, and sends
+// separate reads to the tiers that do not accept it.
+func (r *Router) ReadsParts() bool { return true }
 
 // checkHistorySupport returns an error if q reads version history and t does not support it.
 func checkHistorySupport(t Tier, q *Query) error {
@@ -178,6 +185,9 @@ func (r *Router) Submit(ctx context.Context, txn Txn) *Pending {
 // read is ordered in each of them.
 func (r *Router) Follow(ctx context.Context, q Query, after *Pending) *Pending {
 	at := r.table.Load()
+	if q.Want == WantParts {
+		return r.order.followParts(ctx, at, q, after)
+	}
 	if ps := at.subqueries(&q); ps != nil {
 		return r.order.followAll(ctx, q.Session, ps, after)
 	}

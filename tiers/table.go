@@ -111,6 +111,14 @@ func (r *table) route(path string) (prefix string, t Tier) {
 // addMounts makes the routes that are mounted directly below q.Path appear as its children, by
 // adding them to the child list and child count in v.
 func (r *table) addMounts(q *Query, v *View) {
+	if q.Want == WantParts {
+		for i := range min(len(q.Parts), len(v.Parts)) {
+			if p := q.Parts[i]; v.Parts[i].Err == nil {
+				r.addMounts(&Query{Path: p.Path, Want: p.Want}, &v.Parts[i].View)
+			}
+		}
+		return
+	}
 	names := r.mounts(q.Path)
 	if len(names) == 0 || q.Want == WantNothing || q.Want == WantEphemerals ||
 		q.Want == WantLosses {

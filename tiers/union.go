@@ -8,10 +8,10 @@ import (
 	"sync"
 )
 
-// Two kinds of read can span several trees: counting the descendants of a path that has mount
-// points below it, and listing a session's ephemeral znodes. A Router queries each tree and
-// combines the results. The combined result is not an atomic snapshot, because the trees share no
-// commit order.
+// Three kinds of read can span several trees: counting the descendants of a path that has mount
+// points below it, listing a session's ephemeral znodes, and a query with parts. A Router queries
+// each tree and combines the results. The combined result is not an atomic snapshot, because the
+// trees share no commit order.
 
 // subquery is the part of a multi-tree read that is sent to one tree.
 type subquery struct {
@@ -20,6 +20,10 @@ type subquery struct {
 	add  func(to *View, answer View)
 	// ignoreMissing treats ErrNoNode from this tree as an empty result.
 	ignoreMissing bool
+	// hidden is set if the subquery reads znodes that a mount point hides. Clients cannot observe
+	// changes to them, so the result does not determine the position of the combined view.
+	hidden bool
+	own    bool // the subquery goes to the tree that serves the path of the original query
 }
 
 // subqueries splits a read that spans several mounted trees into reads of the individual trees. It
@@ -54,13 +58,13 @@ func (r *table) descendants(q *Query) (ps []subquery) {
 		plus := func(to *View, v View) { to.Count += v.Count }
 		minus := func(to *View, v View) { to.Count -= v.Count + 1 }
 		ps = append(ps, subquery{tier: r.routes[prefix], q: below, ignoreMissing: true, add: plus},
-			subquery{tier: hidden, q: below, ignoreMissing: true, add: minus})
+			subquery{tier: hidden, q: below, ignoreMissing: true, hidden: true, add: minus})
 		mounts++
 	}
 	if mounts == 0 {
 		return nil
 	}
-	return append([]subquery{{tier: own, q: *q, add: func(to *View, v View) {
+	return append([]subquery{{tier: own, q: *q, own: true, add: func(to *View, v View) {
 		*to = v
 		to.Count += int32(mounts)
 	}}}, ps...)
@@ -102,8 +106,9 @@ func (r *table) ephemerals(q *Query) (ps []subquery) {
 			ts[i] = treeOf(t)
 		}
 	}
+	_, own := r.route(q.Path)
 	for _, t := range ts {
-		ps = append(ps, subquery{tier: t, q: *q, add: func(to *View, v View) {
+		ps = append(ps, subquery{tier: t, q: *q, own: sameTree(t, own), add: func(to *View, v View) {
 			for _, path := range v.Children {
 				if _, shown := r.route(path); sameTree(shown, t) {
 					to.Children = append(to.Children, path)
@@ -122,11 +127,10 @@ type subqueryResult struct {
 }
 
 // combineResults merges the results of the subqueries, in order, into one view. The view has the
-// highest zxid and the highest staleness of any result.
+// highest staleness of any result.
 func combineResults(ps []subquery, as []subqueryResult) (v View, err error) {
-	var zxid Zxid
+	zxid, seq := combinedPosition(ps, as)
 	for i, a := range as {
-		zxid = max(zxid, a.view.Zxid)
 		switch {
 		case a.err == nil:
 			staleness := max(v.Staleness, a.view.Staleness)
@@ -134,11 +138,32 @@ func combineResults(ps []subquery, as []subqueryResult) (v View, err error) {
 			v.Staleness = staleness
 		case ps[i].ignoreMissing && errors.Is(a.err, ErrNoNode):
 		default:
-			return View{Zxid: zxid}, a.err
+			return View{Zxid: zxid, Seq: seq}, a.err
 		}
 	}
-	v.Zxid = zxid
+	v.Zxid, v.Seq = zxid, seq
 	return v, nil
+}
+
+// combinedPosition returns the zxid at which the subqueries read the replicated tree, and the Seq
+// at which they read the tree of the original query's path. Other trees report the member's current
+// zxid, which may be later, so it counts only if no subquery read the replicated tree.
+func combinedPosition(ps []subquery, as []subqueryResult) (zxid Zxid, seq Seq) {
+	var current Zxid
+	replicated := false
+	for i := range ps {
+		p, v := &ps[i], &as[i].view
+		if current = max(current, v.Zxid); p.own {
+			seq = v.Seq
+		}
+		if !p.hidden && p.tier.Contract(p.q.Path).ReplicatedZxids {
+			zxid, replicated = max(zxid, v.Zxid), true
+		}
+	}
+	if !replicated {
+		return current, seq
+	}
+	return zxid, seq
 }
 
 // readAll executes the subqueries with Read and combines their results.
@@ -169,9 +194,46 @@ func (o *order) followAll(
 			mu.Unlock()
 			if last {
 				v, err := combineResults(ps, as)
-				p.Complete(Receipt{Zxid: v.Zxid, View: v}, err)
+				p.Complete(Receipt{Zxid: v.Zxid, Seq: v.Seq, View: v}, err)
 			}
 		})
 	}
 	return p
+}
+
+// partRoute returns the route of one part of a WantParts query.
+func (r *table) partRoute(path string) partRoute {
+	_, t := r.route(path)
+	route := partRoute{tier: t, contract: t.Contract(path)}
+	if ReadsParts(t) {
+		route.tree = treeOf(t)
+	}
+	return route
+}
+
+// readParts executes a WantParts query with one Read for each tree.
+func (r *table) readParts(ctx context.Context, q Query) (View, error) {
+	if err := q.checkParts(); err != nil {
+		return View{}, err
+	}
+	results := collectParts(len(q.Parts))
+	for _, g := range groupParts(&q, r.partRoute) {
+		v, err := g.tier.Read(ctx, g.q)
+		if err == nil {
+			r.addMounts(&g.q, &v)
+		}
+		results.add(&g, &v, err)
+	}
+	return results.all, nil
+}
+
+// followParts executes a WantParts query with one Follow for each tree.
+func (o *order) followParts(ctx context.Context, at *table, q Query, after *Pending) *Pending {
+	if err := q.checkParts(); err != nil {
+		return Completed(Receipt{}, err)
+	}
+	follow := func(g *partGroup, after *Pending) *Pending {
+		return o.follow(ctx, g.tier, g.q, after, func(v *View) { at.addMounts(&g.q, v) })
+	}
+	return followGroups(groupParts(&q, at.partRoute), after, follow, collectParts(len(q.Parts)))
 }

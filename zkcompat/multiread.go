@@ -1,34 +1,49 @@
 package zkcompat
 
 import (
+	"context"
+
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// multiRead handles a multiRead request by submitting each operation as a separate read with its
-// own result. Watch flags are ignored.
+// multiRead handles a multiRead request. Each operation has its own result, and the operations on
+// one tree show one state of it. Watch flags are ignored.
 func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
-	qs, err := d.Multi(jute.MultiReads)
-	if err != nil {
+	ops, err := d.Multi(jute.MultiReads)
+	switch {
+	case err != nil:
 		return c.replyMalformed(s)
-	}
-	if len(qs) == 0 {
+	case len(ops) == 0:
 		return c.reply(s, jute.CodeOK)
+	case len(ops) > tiers.MaxParts:
+		return c.reply(s, jute.CodeBadArguments)
 	}
-	c.weigh(s, len(qs), readWeight)
-	s.parts, s.waiting = make([]part, len(qs)), len(qs)
+	c.weigh(s, len(ops), readWeight)
+	s.parts = make([]part, len(ops))
+	parts := make([]tiers.Part, len(ops))
+	for i := range ops {
+		q := queryOf(&ops[i])
+		s.parts[i].op, parts[i] = ops[i].Op, tiers.Part{Path: q.Path, Want: q.Want}
+	}
 	if !c.open(s) {
 		return errGone
 	}
-	for i := range qs {
-		p := &s.parts[i]
-		p.op = qs[i].Op
-		c.follow(queryOf(&qs[i]), func(r tiers.Receipt, err error) {
-			if p.view, p.err = r.View, err; err == nil && p.op == jute.OpGetData {
-				p.err = refuseLarge(rooted(qs[i].Path), r.View.Data)
-			}
-			c.out.fillPart(s, max(r.Zxid, r.View.Zxid))
-		})
+	after := c.last
+	if !c.hasPendingRequest() {
+		after = nil
 	}
+	q := tiers.Query{
+		Parts: parts, Caller: c.out.caller, Session: c.session(), Local: c.acceptsStale(),
+		AtLeast: c.out.minReadZxid(),
+	}
+	store := func(i int, v tiers.View, err error) {
+		p := &s.parts[i]
+		if p.view, p.err = v, err; err == nil && p.op == jute.OpGetData {
+			p.err = refuseLarge(parts[i].Path, v.Data)
+		}
+	}
+	c.last = tiers.FollowParts(context.Background(), c.srv.cfg.Tier, q, after, store)
+	c.last.Then(func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	return nil
 }

@@ -51,21 +51,68 @@ func (p *limitedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, erro
 	if !q.Waits || !p.gate.Any() || q.Want == tiers.WantNothing && !q.Fresh {
 		return p.Tier.Read(ctx, q)
 	}
-	ticket, no := p.admit(q.Caller, q.Session, &gate.Request{Op: readOp(q.Want), Path: q.Path,
-		Bytes: headerSize + len(q.Path), Arms: q.Watch != nil})
-	if no != nil {
-		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: no}
+	if q.Want == tiers.WantParts {
+		return p.readParts(ctx, q)
+	}
+	ticket, err := p.admitRead(&q, q.Path, q.Want)
+	if err != nil {
+		return tiers.View{}, err
 	}
 	v, err := p.Tier.Read(ctx, q)
-	if ticket != nil {
-		size := headerSize + len(v.Data)
-		for _, name := range v.Children {
-			size += 4 + len(name)
+	finishRead(ticket, &v)
+	return v, err
+}
+
+// readParts charges each part of q as a single read. It executes q only if all parts are admitted.
+func (p *limitedTier) readParts(ctx context.Context, q tiers.Query) (v tiers.View, err error) {
+	var tickets []*gate.Ticket
+	for _, part := range q.Parts {
+		var ticket *gate.Ticket
+		if ticket, err = p.admitRead(&q, part.Path, part.Want); err != nil {
+			break
 		}
-		ticket.Done(time.Now(), size)
+		tickets = append(tickets, ticket)
+	}
+	if err == nil {
+		v, err = p.Tier.Read(ctx, q)
+	}
+	for i, ticket := range tickets {
+		if i < len(v.Parts) {
+			finishRead(ticket, &v.Parts[i].View)
+		} else {
+			finishRead(ticket, new(tiers.View))
+		}
 	}
 	return v, err
 }
+
+// admitRead checks the read of one path by q's caller against the limits; see admit.
+func (p *limitedTier) admitRead(
+	q *tiers.Query, path string, want tiers.Want,
+) (*gate.Ticket, error) {
+	ticket, no := p.admit(q.Caller, q.Session, &gate.Request{Op: readOp(want), Path: path,
+		Bytes: headerSize + len(path), Arms: q.Watch != nil})
+	if no != nil {
+		return nil, &tiers.OpError{Op: "read", Path: path, Err: no}
+	}
+	return ticket, nil
+}
+
+// finishRead releases the capacity that a read reserved, and charges the size of its result. The
+// ticket is nil if no limit applies.
+func finishRead(ticket *gate.Ticket, v *tiers.View) {
+	if ticket == nil {
+		return
+	}
+	size := headerSize + len(v.Data)
+	for _, name := range v.Children {
+		size += 4 + len(name)
+	}
+	ticket.Done(time.Now(), size)
+}
+
+// ReadsParts implements tiers.PartsReader.
+func (p *limitedTier) ReadsParts() bool { return tiers.ReadsParts(p.Tier) }
 
 // Feed implements tiers.Feeder. Opening a stream of changes counts as one read of its path.
 func (p *limitedTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {

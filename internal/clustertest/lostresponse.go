@@ -78,3 +78,5 @@ func (t *lossyTier) Follow(
 func (t *lossyTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
 
 func (t *lossyTier) Uncopied() tiers.Tier { return &lossyTier{tiers.Uncopied(t.Tier), t.machine} }
+
+func (t *lossyTier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }

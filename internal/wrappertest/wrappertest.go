@@ -41,6 +41,9 @@ func Check(t *testing.T, wrappers ...Wrapper) {
 			if _, ok := wrapped.(tiers.SharedTree); ok {
 				t.Error("TreeOf exposes the tier without the wrapper")
 			}
+			if tiers.ReadsParts(wrapped) {
+				t.Error("wrapper accepts queries with parts, although the wrapped tier does not")
+			}
 			if forwards[tiers.Feeder](t, wrapped, w.HidesFeed) {
 				checkFeed(t, w)
 			}

@@ -380,6 +380,9 @@ func (v *view) setRecord(z *znode, now crdt.Shown) {
 // A reconnecting client that restores a watch on an existing znode is always told that it missed an
 // event, because its last zxid refers to the Raft-replicated tree and says nothing about this tier.
 func (v *view) read(q *tiers.Query, a *tiers.View) error {
+	if q.Want == tiers.WantParts {
+		return v.readParts(q, a)
+	}
 	v.mu.RLock()
 	err := v.readLocked(q, a)
 	v.mu.RUnlock()
@@ -388,6 +391,23 @@ func (v *view) read(q *tiers.Query, a *tiers.View) error {
 	}
 	return nil
 }
+
+// readParts executes all parts of q on one state.
+func (v *view) readParts(q *tiers.Query, a *tiers.View) (err error) {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	a.Zxid, a.Seq = v.zxid(), v.seq
+	a.Parts, err = q.ReadParts(func(q tiers.Query) (part tiers.View, err error) {
+		if err = v.readLocked(&q, &part); err != nil {
+			err = &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+		}
+		return part, err
+	})
+	return err
+}
+
+// ReadsParts implements [tiers.PartsReader].
+func (t *Tier) ReadsParts() bool { return true }
 
 // readLocked implements read. The caller must hold v.mu.
 func (v *view) readLocked(q *tiers.Query, a *tiers.View) error {

@@ -185,6 +185,9 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	return p
 }
 
+// ReadsParts implements [tiers.PartsReader].
+func (t *Tier) ReadsParts() bool { return tiers.ReadsParts(t.writes) }
+
 // Feed opens a feed of the changes that this member applies to the tree.
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.writes, q) }
 

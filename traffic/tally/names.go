@@ -27,6 +27,8 @@ func readOp(q *tiers.Query) string {
 		return "getVersion"
 	case tiers.WantLosses:
 		return "getLosses"
+	case tiers.WantParts:
+		return "multiRead"
 	}
 	if q.Watch != nil {
 		return "addWatch"

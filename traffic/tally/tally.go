@@ -93,6 +93,9 @@ func (t *tier) Uncopied() tiers.Tier { return t.m.Over(tiers.Uncopied(t.below)) 
 // Feed implements tiers.Feeder.
 func (t *tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
 
+// ReadsParts implements tiers.PartsReader.
+func (t *tier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }
+
 func (t *tier) uncounted() tiers.Tier { return t.below }
 
 // Read implements tiers.Tier.
@@ -214,7 +217,25 @@ func (m *Meter) begin() (x sample) {
 	return x
 }
 
+// read records a completed query. Each part of a query counts as a single read.
 func (m *Meter) read(
+	x *sample, from *traffic.Caller, q *tiers.Query, v *tiers.View, err error,
+) {
+	if q.Want != tiers.WantParts {
+		m.readZnode(x, from, q, v, err)
+		return
+	}
+	for i, part := range q.Parts {
+		result := tiers.PartResult{Err: err}
+		if i < len(v.Parts) {
+			result = v.Parts[i]
+		}
+		one := tiers.Query{Path: part.Path, Want: part.Want, Caller: q.Caller}
+		m.readZnode(x, from, &one, &result.View, result.Err)
+	}
+}
+
+func (m *Meter) readZnode(
 	x *sample, from *traffic.Caller, q *tiers.Query, v *tiers.View, err error,
 ) {
 	r := m.request(x, from, q.Caller, readOp(q), q.Path, err)

@@ -68,3 +68,6 @@ func (t *traced) Uncopied() tiers.Tier {
 
 // Feed implements tiers.Feeder.
 func (t *traced) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
+
+// ReadsParts implements tiers.PartsReader.
+func (t *traced) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }

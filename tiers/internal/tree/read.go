@@ -15,33 +15,50 @@ import (
 // View.Armed along with ErrNoNode. Errors are of type *tiers.OpError and wrap ErrNoNode, ErrNoAuth,
 // ErrBadArguments, ErrNoHistory or ErrNoRevision, or the cause of a quarantine. View.Zxid is set
 // even on error.
-func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
-	if err := t.Quarantined(); err != nil && (q.Want != tiers.WantNothing || q.Watch != nil) {
-		return tiers.View{Zxid: t.Zxid()}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
-	}
-	switch q.Want {
-	case tiers.WantEphemerals:
-		return t.ephemeralsOf(q.Session, q.Path), nil
-	case tiers.WantHistory, tiers.WantRevision:
-		return t.readHistory(&q)
-	case tiers.WantLosses:
-		return t.readLosses(&q)
-	default:
+func (t *Tree) Read(q tiers.Query) (v tiers.View, err error) {
+	if t.Quarantined() == nil {
+		switch q.Want {
+		case tiers.WantEphemerals:
+			return t.ephemeralsOf(q.Session, q.Path), nil
+		case tiers.WantHistory, tiers.WantRevision:
+			return t.readHistory(&q)
+		case tiers.WantLosses:
+			return t.readLosses(&q)
+		default:
+		}
 	}
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	v := tiers.View{Zxid: t.zxid}
-	if q.Want == tiers.WantNothing {
-		v.Armed = arm(t.hub, readPath(q.Path), nil, q.Watch)
-		return v, nil
+	v.Zxid = t.zxid
+	// Check under the lock, because a quarantine suppresses the events of later commits.
+	if err := t.Quarantined(); err != nil && (q.Want != tiers.WantNothing || q.Watch != nil) {
+		return v, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
+	if q.Want != tiers.WantParts {
+		err = t.readZnode(&q, &v)
+		return v, err
+	}
+	v.Parts, err = q.ReadParts(func(q tiers.Query) (tiers.View, error) {
+		part := tiers.View{Zxid: t.zxid}
+		err := t.readZnode(&q, &part)
+		return part, err
+	})
+	return v, err
+}
+
+// readZnode executes a query for a single znode and fills in v. The caller must hold t.mu.
+func (t *Tree) readZnode(q *tiers.Query, v *tiers.View) error {
 	path := readPath(q.Path)
+	if q.Want == tiers.WantNothing {
+		v.Armed = arm(t.hub, path, nil, q.Watch)
+		return nil
+	}
 	z := t.znode(path)
-	if err := readable(z, path, &q); err != nil {
+	if err := readable(z, path, q); err != nil {
 		if q.Want == tiers.WantStat && errors.Is(err, tiers.ErrNoNode) {
 			v.Armed = arm(t.hub, path, nil, q.Watch)
 		}
-		return v, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+		return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
 	v.Stat = z.stat()
 	switch q.Want {
@@ -56,7 +73,7 @@ func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
 		v.ACL = z.acl.Redacted(q.Caller)
 	}
 	v.Armed = arm(t.hub, path, z, q.Watch)
-	return v, nil
+	return nil
 }
 
 // readPath maps the empty path to the root, as ZooKeeper does for reads (zk-protocol 6.1).

@@ -89,3 +89,6 @@ func (l *lazy) Uncopied() tiers.Tier {
 
 // Feed implements tiers.Feeder.
 func (l *lazy) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(l.Tier, q) }
+
+// ReadsParts implements [tiers.PartsReader].
+func (l *lazy) ReadsParts() bool { return tiers.ReadsParts(l.Tier) }

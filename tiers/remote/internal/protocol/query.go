@@ -8,7 +8,9 @@ import (
 
 // ViewSize estimates the encoded size of v in bytes.
 func ViewSize(v *tiers.View) int {
-	return 200 + len(v.Data) + 24*len(v.Children) + 200*len(v.History) + lossesSize(v.Losses)
+	parts, _ := partsSize(v.Parts)
+	return 200 + len(v.Data) + 24*len(v.Children) + 200*len(v.History) + lossesSize(v.Losses) +
+		parts
 }
 
 func encodeView(v *tiers.View) View {
@@ -16,6 +18,7 @@ func encodeView(v *tiers.View) View {
 		Zxid: int64(v.Zxid), Staleness: int64(v.Staleness), Data: v.Data, Children: v.Children,
 		Count: v.Count, ACL: EncodeACL(v.ACL), Stat: encodeStat(&v.Stat), Armed: v.Armed,
 		History: encodeHistory(v.History), Losses: encodeLosses(v.Losses), Seq: uint64(v.Seq),
+		Parts: encodePartResults(v.Parts),
 	}
 }
 
@@ -51,7 +54,7 @@ func (v *View) decode() tiers.View {
 		Zxid: tiers.Zxid(v.Zxid), Staleness: time.Duration(v.Staleness), Data: v.Data,
 		Children: v.Children, Count: v.Count, ACL: DecodeACL(v.ACL), Stat: v.Stat.Decode(),
 		Armed: v.Armed, History: decodeHistory(v.History), Losses: v.Losses.decode(),
-		Seq: tiers.Seq(v.Seq),
+		Seq: tiers.Seq(v.Seq), Parts: decodePartResults(v.Parts),
 	}
 }
 
@@ -61,7 +64,7 @@ func EncodeQuery(q *tiers.Query) Query {
 		Path: q.Path, Want: uint8(q.Want), Session: int64(q.Session),
 		Caller: EncodeIdentities(q.Caller), Fresh: q.Fresh, Local: q.Local,
 		AtLeast: int64(q.AtLeast),
-		Prefix:  q.Prefix, Revision: q.Revision, Waits: q.Waits,
+		Prefix:  q.Prefix, Revision: q.Revision, Waits: q.Waits, Parts: encodeParts(q.Parts),
 	}
 }
 
@@ -71,7 +74,7 @@ func (q *Query) Decode(caller []tiers.Identity) tiers.Query {
 	return tiers.Query{
 		Path: q.Path, Want: tiers.Want(q.Want), Session: tiers.SessionID(q.Session),
 		Caller: caller, Fresh: q.Fresh, Local: q.Local, AtLeast: tiers.Zxid(q.AtLeast),
-		Prefix: q.Prefix, Revision: q.Revision, Waits: q.Waits,
+		Prefix: q.Prefix, Revision: q.Revision, Waits: q.Waits, Parts: decodeParts(q.Parts),
 	}
 }
 
@@ -91,6 +94,7 @@ type Query struct {
 	Revision int64
 	Trace    string // see tiers.WithTrace
 	Waits    bool
+	Parts    []Part // not understood by 0.3.0
 }
 
 // View is the wire form of tiers.View.
@@ -106,7 +110,8 @@ type View struct {
 	Armed     bool
 	History   []Revision
 	Losses    LossList
-	Seq       uint64 // not sent by 0.3.0
+	Seq       uint64       // not sent by 0.3.0
+	Parts     []PartResult // not sent by 0.3.0
 }
 
 // Revision is the wire form of tiers.Revision.
