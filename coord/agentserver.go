@@ -4,18 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"net"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
-	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
-	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/tally"
 )
 
 const defaultMaxAgents = 10_000
@@ -24,7 +20,7 @@ const defaultMaxAgents = 10_000
 func serveAgents(m *member) *remote.Server {
 	h := remote.Host{
 		Member: m.cfg.Name, Cluster: m.clusterName, Tier: m.tier, Sessions: m.sessions,
-		Outcome: m.outcomeOf, Proves: m.sessions.Proves, Feeder: &agentFeeder{m},
+		Outcome: m.outcomeOf, Proves: m.sessions.Proves, Feeder: m,
 		Routes: func() []string {
 			s := m.agreement.Current()
 			return s.Prefixes()
@@ -33,23 +29,9 @@ func serveAgents(m *member) *remote.Server {
 		Members: m.roster.LiveAddresses, Alone: m.alone, AloneChanged: m.readOnlyChanged,
 		Leads: m.strong.Leads, Quarantined: m.quarantinedMembers,
 		Most: cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
-		Logger: m.log.With("for", "agents"),
-	}
-	if m.cfg.Traffic != nil || m.cfg.Tracer != nil || m.cfg.Limits != nil {
-		h.TierFor = m.tierForAgent
+		TierFor: m.tierForAgent, Logger: m.log.With("for", "agents"),
 	}
 	return remote.Serve(m.port.Listener(peernet.Agents), h)
-}
-
-// tierForAgent wraps the member's tier for one agent connection. The wrapper throttles the agent's
-// requests according to Config.Limits, and reports completed requests to Config.Traffic.
-func (m *member) tierForAgent(from net.Addr, who *remote.Agent) tiers.Tier {
-	c := tally.Config{Sink: m.cfg.Traffic, Mute: who.Name, Tracer: m.cfg.Tracer,
-		Kind: traffic.Serves}
-	// the zero value means that the client address is unknown
-	c.Client, _ = netip.ParseAddrPort(from.String())
-	return limits.Over(tally.New(c).Over(m.tier), m.cfg.Limits, c.Client.Addr(), who.Name,
-		who.Identities...)
 }
 
 // clusterName returns the cluster ID. In a newly bootstrapped cluster, the ID is derived from the
@@ -89,16 +71,13 @@ func (p *probedQuarantines) merge(names []string) []string {
 	return slices.Compact(names)
 }
 
-// agentFeeder opens the change feeds that keep agents' caches up to date.
-type agentFeeder struct{ m *member }
-
 // Feed opens a stream of changes to the subtree at q.Path, from which an agent fills its cache. It
 // fails if the path's tier does not support feeds, or if another route is mounted below q.Path. The
 // agent then reads from the member instead of caching.
-func (f *agentFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	_, t := f.m.table.Router.Route(q.Path)
+func (m *member) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	_, t := m.table.Router.Route(q.Path)
 	feeder, ok := tiers.TreeOf(t).(tiers.Feeder)
-	for _, r := range f.m.settings().Routes {
+	for _, r := range m.settings().Routes {
 		ok = ok && (r.Prefix == q.Path || !tiers.AtOrBelow(r.Prefix, q.Path))
 	}
 	if !ok {

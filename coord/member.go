@@ -39,7 +39,10 @@ type member struct {
 	peers    *sessions.Network
 	sessions *sessions.Manager
 	owners   *sessions.Checkpoint
-	tier     tiers.Tier // routes requests to all tiers, and tracks sessions
+
+	// The entry points of the request chain; see assembleChain.
+	tier         tiers.Tier
+	tierForAgent func(net.Addr, *remote.Agent) tiers.Tier
 
 	// These fields track the cluster's identity, members and settings, as known to this member.
 	affiliation *membership.Affiliation
@@ -266,9 +269,7 @@ func (m *member) openTiers(
 	register.table.Store(m.sessions)
 	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
-	validating := newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
-	validating.migration = m.agreement.Migration
-	m.tier = &feedingTier{validating, (&agentFeeder{m}).Feed}
+	m.assembleChain()
 	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -20,7 +21,11 @@ import (
 // the cluster's validation rules and Config.CheckValues. Every write through this member passes
 // through it, so no client can bypass validation.
 type validatingTier struct {
-	tiers.Tier
+	// The concrete type lets reads, which neither wrapper handles, go directly to the router.
+	*sessions.Tier
+	// Feeder lets applications open change feeds on members as they do on agents.
+	tiers.Feeder
+
 	strong *strong.Tier
 	custom []customCheck // from Config.CheckValues, sorted by prefix; immutable
 	// migration returns the phase and restrictions of a migration from ZooKeeper. The function may
@@ -50,7 +55,7 @@ type compiledRule struct {
 const maxCompiledRules = 1000
 
 func newValidatingTier(
-	t tiers.Tier, s *strong.Tier, own map[string]func(path string, value []byte) error,
+	t *sessions.Tier, s *strong.Tier, own map[string]func(path string, value []byte) error,
 ) *validatingTier {
 	c := &validatingTier{Tier: t, strong: s, compiled: make(map[string]*compiledRule)}
 	for prefix, f := range own {
@@ -70,6 +75,9 @@ func (c *Config) invalidCheckPrefix() string {
 	}
 	return ""
 }
+
+// ReadsParts implements [tiers.PartsReader].
+func (c *validatingTier) ReadsParts() bool { return tiers.ReadsParts(c.Tier.Tier) }
 
 // Submit rejects a transaction immediately if any of its values is invalid, so no part of it
 // reaches the Raft log.

@@ -3,22 +3,19 @@ package coord
 import (
 	"testing"
 
+	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/wrappertest"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestWrappersForwardCapabilities(t *testing.T) {
+	m := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"}).member()
 	wrappertest.Check(t, wrappertest.Wrapper{
-		Type:          "validatingTier",
-		Wrap:          func(inner tiers.Tier) tiers.Tier { return &validatingTier{Tier: inner} },
-		HidesFeed:     "it wraps only a member's router, which has no feeds",
-		HidesUncopied: "it wraps only a member's router, which has no cache",
-	}, wrappertest.Wrapper{
-		Type: "feedingTier",
+		Type: "validatingTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier {
-			return &feedingTier{inner, func(q tiers.FeedQuery) (tiers.Feed, error) {
-				return tiers.FeedOf(inner, q)
-			}}
+			v := newValidatingTier(&sessions.Tier{Tier: inner}, m.strong, nil)
+			v.Feeder = feederOf{inner}
+			return v
 		},
 		HidesUncopied: "it wraps only a member's router, which has no cache",
 	}, wrappertest.Wrapper{
@@ -29,3 +26,8 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 		HidesUncopied: "the router identifies a tree by one Tier value",
 	})
 }
+
+// feederOf opens the change feeds of a tier.
+type feederOf struct{ tier tiers.Tier }
+
+func (f feederOf) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(f.tier, q) }

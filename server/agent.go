@@ -114,7 +114,7 @@ func (v *agentBackend) current() agentNode {
 func (v *agentBackend) zkConfig(a agentNode, dir string) zkcompat.Config {
 	cert, ca := a.CertificateExpiry()
 	return zkcompat.Config{
-		Tier: offlineGuardTier{redactTier{tally.Below(a.Tier())}, v.offline}, Sessions: v.offline,
+		Tier: agentChain(a, v.offline), Sessions: v.offline,
 		SessionsWait: true, AllowX509ACLs: !cert.IsZero() || !ca.IsZero(),
 		OwnershipFile: ownershipFile(dir), WatchesOf: a.WatchesOf, EachDataWatch: a.EachDataWatch,
 		Applied: a.Zxid, ReadOnly: a.Alone, Alone: func() bool { return a.Member() == "" },

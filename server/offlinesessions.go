@@ -211,31 +211,3 @@ func (v *offlineSessions) isOffline(id tiers.SessionID) bool {
 	defer v.mu.Unlock()
 	return v.ids[id] > 0
 }
-
-// offlineGuardTier rejects writes from clients that connected while no member was reachable,
-// because members do not know their sessions.
-type offlineGuardTier struct {
-	tiers.Tier
-
-	v *offlineSessions
-}
-
-var errOfflineWrite = &tiers.OpError{Op: "write", Err: tiers.ErrUnavailable}
-
-func (t offlineGuardTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	if t.v.isOffline(txn.Session) {
-		return tiers.Completed(
-			tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, errOfflineWrite)},
-			errOfflineWrite,
-		)
-	}
-	return t.Tier.Submit(ctx, txn)
-}
-
-// Uncopied implements tiers.CacheBypasser.
-func (t offlineGuardTier) Uncopied() tiers.Tier {
-	return offlineGuardTier{tiers.Uncopied(t.Tier), t.v}
-}
-
-// Feed implements tiers.Feeder.
-func (t offlineGuardTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }

@@ -9,17 +9,13 @@ import (
 
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
-		Type:      "redactTier",
-		Wrap:      func(inner tiers.Tier) tiers.Tier { return redactTier{inner} },
-		HidesFeed: "a feed would reveal the member addresses that reads redact",
-	}, wrappertest.Wrapper{
 		Type: "ownTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier { return ownTier{inner, new(ownWatches)} },
 	}, wrappertest.Wrapper{
 		Type: "offlineGuardTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier {
-			return offlineGuardTier{inner,
-				new(offlineSessions)}
+			return offlineGuardTier{inner, new(offlineSessions)}
 		},
+		HidesFeed: "a feed would reveal the member addresses that reads redact",
 	})
 }

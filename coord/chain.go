@@ -1,0 +1,40 @@
+package coord
+
+import (
+	"net"
+	"net/netip"
+
+	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/tally"
+)
+
+// assembleChain builds the tiers that a request crosses on a member, from the router outward. In
+// the order of the request, they are:
+//
+//	rate limits     for each agent connection, if Config.Limits is set
+//	traffic         for each agent connection, if Config.Traffic or Config.Tracer is set
+//	validation      writes only
+//	session table   writes only
+//	router          selects the tier of the path's route
+//
+// Requests of the local application enter at validation, after Open has counted them.
+func (m *member) assembleChain() {
+	cfg := &m.cfg
+	validating := newValidatingTier(m.sessions.Tier(), m.strong, cfg.CheckValues)
+	validating.migration, validating.Feeder = m.agreement.Migration, m
+	m.tier = validating
+	m.tierForAgent = func(from net.Addr, who *remote.Agent) tiers.Tier {
+		client, _ := netip.ParseAddrPort(from.String()) // zero if the address is unknown
+		t := m.tier
+		if cfg.Traffic != nil || cfg.Tracer != nil {
+			t = tally.New(tally.Config{
+				Client: client, Sink: cfg.Traffic, Mute: who.Name, Tracer: cfg.Tracer,
+				Kind: traffic.Serves,
+			}).Over(t)
+		}
+		return limits.Over(t, cfg.Limits, client.Addr(), who.Name, who.Identities...)
+	}
+}

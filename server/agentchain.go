@@ -1,0 +1,103 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
+)
+
+// agentChain returns the tiers that a ZooKeeper client's request crosses on an agent:
+//
+//	offlineGuardTier   rejects writes of offline sessions, and hides the members' addresses
+//	mirror.Tier        the cache
+//	remote.Client      the connection to a member
+//
+// The chain omits the application's meter, because the listener counts its clients' requests.
+func agentChain(a agentNode, offline *offlineSessions) tiers.Tier {
+	return offlineGuardTier{tally.Below(a.Tier()), offline}
+}
+
+// offlineGuardTier restricts the ZooKeeper clients of an agent. It rejects writes from clients that
+// connected while no member was reachable, because members do not know their sessions. It also
+// hides the members' client addresses, because Curator would leave the agent and connect to them.
+type offlineGuardTier struct {
+	tiers.Tier
+
+	offline *offlineSessions
+}
+
+var errOfflineWrite = &tiers.OpError{Op: "write", Err: tiers.ErrUnavailable}
+
+func (t offlineGuardTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if t.offline.isOffline(txn.Session) {
+		return tiers.Completed(
+			tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, errOfflineWrite)},
+			errOfflineWrite,
+		)
+	}
+	return t.Tier.Submit(ctx, txn)
+}
+
+func (t offlineGuardTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	v, err := t.Tier.Read(ctx, q)
+	redactConfig(q.Path, q.Parts, &v)
+	return v, err
+}
+
+func (t offlineGuardTier) Follow(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
+	in, path, parts := t.Tier.Follow(ctx, q, after), q.Path, q.Parts
+	isConfig := func(p tiers.Part) bool { return p.Path == configPath }
+	if path != configPath && !slices.ContainsFunc(parts, isConfig) {
+		return in
+	}
+	p := tiers.Relay(in)
+	in.Then(func(r tiers.Receipt, err error) {
+		redactConfig(path, parts, &r.View)
+		p.Complete(r, err)
+	})
+	return p
+}
+
+// Uncopied implements tiers.CacheBypasser.
+func (t offlineGuardTier) Uncopied() tiers.Tier {
+	return offlineGuardTier{tiers.Uncopied(t.Tier), t.offline}
+}
+
+// ReadsParts implements tiers.PartsReader.
+func (t offlineGuardTier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }
+
+// configPath is the znode from which clients learn the member addresses.
+const configPath = "/zookeeper/config"
+
+// redactConfig removes the members' client addresses from v, which is the result of a query with
+// the given path and parts.
+func redactConfig(path string, parts []tiers.Part, v *tiers.View) {
+	if path == configPath {
+		*v = redactClientAddresses(*v)
+	}
+	for i := range min(len(parts), len(v.Parts)) {
+		if p := &v.Parts[i]; parts[i].Path == configPath {
+			p.View = redactClientAddresses(p.View)
+		}
+	}
+}
+
+// redactClientAddresses removes the suffix from lines like
+// server.N=HOST:PORT:PORT:ROLE;CLIENT-ADDRESS.
+func redactClientAddresses(v tiers.View) tiers.View {
+	if len(v.Data) == 0 {
+		return v // ZooKeeper clients distinguish empty data from null
+	}
+	lines := bytes.Split(v.Data, []byte("\n"))
+	for i, line := range lines {
+		lines[i], _, _ = bytes.Cut(line, []byte(";"))
+	}
+	v.Data = bytes.Join(lines, []byte("\n"))
+	v.Stat.DataLength = int32(len(v.Data))
+	return v
+}
