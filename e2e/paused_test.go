@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	bare "github.com/strata-coord/strata/e2e/wire"
+	bare "github.com/strata-coord/strata/internal/faults/wire"
 	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )

@@ -19,6 +19,8 @@ var (
 	ErrExpired = errors.New("the session has ended")
 	// ErrLost: the connection ended before the reply; what became of the request is not known.
 	ErrLost = errors.New("the connection is lost")
+	// ErrOutOfOrder is the cause of ErrLost if a reply did not answer the oldest request.
+	ErrOutOfOrder = errors.New("a reply is out of order")
 )
 
 // maxReply bounds a reply, in bytes.
@@ -33,6 +35,11 @@ type Session struct {
 	Password []byte
 	Timeout  time.Duration // whole milliseconds
 	Seen     int64         // the largest zxid of a reply
+
+	// AllowReadOnly lets the server accept the connection in read-only mode.
+	AllowReadOnly bool
+	// BaseXid precedes the xid of a connection's first request.
+	BaseXid int32
 }
 
 // Reply is the answer to a request.
@@ -58,6 +65,9 @@ type Conn struct {
 	nc     net.Conn
 	reader chan struct{} // closed when the goroutine that reads has ended
 
+	readOnly bool  // set by the handshake
+	answered int32 // the xid of the last reply; owned by the goroutine that reads
+
 	mu      sync.Mutex
 	session Session       // guarded by mu: Seen grows
 	xid     int32         // guarded by mu; the last one
@@ -74,7 +84,7 @@ func Dial(ctx context.Context, dial Dialer, addr string, s Session) (*Conn, erro
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { nc.Close() })
-	c := &Conn{nc: nc, session: s, reader: make(chan struct{})}
+	c := &Conn{nc: nc, session: s, xid: s.BaseXid, answered: s.BaseXid, reader: make(chan struct{})}
 	err = c.greet()
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
@@ -89,7 +99,7 @@ func Dial(ctx context.Context, dial Dialer, addr string, s Session) (*Conn, erro
 
 func (c *Conn) greet() error {
 	q := jute.ConnectRequest{LastZxidSeen: c.session.Seen, Timeout: int32(c.session.Timeout.Milliseconds()), SessionID: c.session.ID,
-		Password: c.session.Password, HasReadOnly: true}
+		Password: c.session.Password, HasReadOnly: true, ReadOnly: c.session.AllowReadOnly}
 	if q.Password == nil {
 		q.Password = make([]byte, jute.PasswordLen)
 	}
@@ -108,8 +118,12 @@ func (c *Conn) greet() error {
 		return ErrExpired
 	}
 	c.session.ID, c.session.Password, c.session.Timeout = r.SessionID, r.Password[:], time.Duration(r.Timeout)*time.Millisecond
+	c.readOnly = r.ReadOnly
 	return nil
 }
+
+// ReadOnly reports whether the server accepted the connection in read-only mode.
+func (c *Conn) ReadOnly() bool { return c.readOnly }
 
 func frame(r io.Reader) ([]byte, error) {
 	var head [4]byte
@@ -180,6 +194,9 @@ func (c *Conn) next(in io.Reader) (Reply, error) {
 				return Reply{}, err
 			}
 		} else if h.Xid != jute.XidPing {
+			if c.answered++; h.Xid != c.answered {
+				return Reply{}, fmt.Errorf("%w: xid %d, want %d", ErrOutOfOrder, h.Xid, c.answered)
+			}
 			return Reply{Zxid: h.Zxid, Code: h.Code, Body: b[len(b)-d.Len():]}, nil
 		}
 	}

@@ -1,0 +1,337 @@
+package sessionorder
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// cursor is a point in a timeline that an ideal server may have reached for a connection.
+type cursor struct {
+	position int
+	unsent   uint // a bit for each event of the write at position that the server has yet to send
+}
+
+// span bounds the position up to which a one-shot watch had not fired on an earlier connection.
+type span struct{ low, high int }
+
+// sequence checks the responses and events that one session received for one group.
+//
+// An ideal server moves forward through the timeline. It answers each request at one position, and
+// sends the events of each write before it responds or moves on. A message does not always identify
+// a position, so sequence tracks every cursor that explains the messages so far. If none is left,
+// no correct server can have sent them.
+type sequence struct {
+	*checker
+	t *timeline
+	// floor is the earliest position that explains the responses, regardless of events.
+	floor int
+	// restored holds the one-shot watches from earlier connections, until a response shows a state.
+	restored map[watch]span
+
+	conn     *connection
+	messages []message
+	index    int      // of the current message
+	cursors  []cursor // sorted
+	watches  watchSet
+	// uncertain is when the server's watches last became unknown, through an error or a violation.
+	// If it is not 0, the server may have more watches than the set.
+	uncertain time.Duration
+}
+
+func (k *checker) checkSequence(t *timeline, session []*connection) {
+	s := &sequence{checker: k, t: t}
+	for _, c := range session {
+		s.begin(c)
+		ceilings := s.ceilings()
+		for i, m := range s.messages {
+			if s.index = i; m.request == nil {
+				s.checkEvent(m)
+			} else {
+				s.checkResponse(m, min(t.limit(m.at), ceilings[m.request]))
+			}
+		}
+	}
+}
+
+// begin moves the session to its next connection.
+func (s *sequence) begin(c *connection) {
+	previous := s.restored
+	for w := range s.watches {
+		first, last := s.cursors[0], s.cursors[len(s.cursors)-1]
+		previous[w] = span{first.position, last.position}
+		if slices.ContainsFunc(s.cursors, func(c cursor) bool { return c.unsent != 0 }) {
+			previous[w] = span{first.position - 1, last.position}
+		}
+	}
+	if s.t.eventual {
+		s.floor = 0 // the handshake carries no position of an eventual route
+	}
+	s.conn, s.messages, s.uncertain = c, nil, 0
+	s.cursors, s.watches, s.restored = []cursor{{position: s.floor}}, watchSet{}, map[watch]span{}
+	if len(c.requests) == 0 {
+		s.restored = previous
+	} else if r := c.requests[0]; r.op == jute.OpSetWatches2 {
+		for _, w := range r.watches {
+			if !w.oneShot() || !s.t.contains(w.path) {
+				continue
+			}
+			s.restored[w] = span{0, math.MaxInt}
+			if known, ok := previous[w]; ok {
+				s.restored[w] = known
+			}
+		}
+	}
+	for _, m := range c.received {
+		r := m.request
+		if (c.left == 0 || m.at < c.left) && (r == nil && s.t.contains(m.event.path) ||
+			r != nil && (r.group == s.t.group || r.op == jute.OpSetWatches2)) {
+			s.messages = append(s.messages, m)
+		}
+	}
+}
+
+// ceilings returns for each request the position before the connection's later writes.
+func (s *sequence) ceilings() map[*request]int {
+	ceilings, ceiling := map[*request]int{}, s.t.last()
+	for _, r := range slices.Backward(s.conn.requests) {
+		if r.group == s.t.group || r.op == jute.OpSetWatches2 {
+			ceilings[r] = ceiling
+		}
+		if p := s.t.positions[r]; p != 0 {
+			ceiling = min(ceiling, p-1)
+		}
+	}
+	return ceilings
+}
+
+// reachable returns the cursors that the server can reach without sending a message.
+func (s *sequence) reachable(limit int) []cursor {
+	all, visited := slices.Clone(s.cursors), 0
+	for _, c := range s.cursors {
+		if c.position < visited {
+			continue
+		}
+		for c.unsent == 0 && c.position < limit {
+			c.position++
+			for i, e := range s.t.writes[c.position].events {
+				if s.watches.covers(e) {
+					c.unsent |= 1 << i
+				}
+			}
+			all = append(all, c)
+		}
+		visited = c.position
+	}
+	return normalize(all)
+}
+
+func normalize(cursors []cursor) []cursor {
+	slices.SortFunc(cursors, func(a, b cursor) int {
+		return cmp.Or(cmp.Compare(a.position, b.position), cmp.Compare(a.unsent, b.unsent))
+	})
+	return slices.Compact(cursors)
+}
+
+func (s *sequence) checkResponse(m message, limit int) {
+	r := m.request
+	if !r.evaluated() {
+		if len(r.watches) > 0 {
+			s.forgetWatches()
+		}
+		return
+	}
+	floor := s.t.firstExplaining(r, s.floor, limit)
+	if floor < 0 {
+		s.failRequestOrder(r, limit)
+		return
+	}
+	s.floor = floor
+	reachable := s.reachable(limit)
+	next := slices.DeleteFunc(slices.Clone(reachable), func(c cursor) bool {
+		return c.unsent != 0 || c.position > limit || !s.t.explains(r, c.position)
+	})
+	if len(next) == 0 {
+		s.failEventOrder(r, reachable[len(reachable)-1], limit)
+		return
+	}
+	s.cursors = next
+	if len(r.shown) > 0 || r.writes() {
+		s.checkRestored()
+	}
+	if r.sent > s.uncertain || r.op == jute.OpRemoveWatches {
+		s.watches.update(m)
+	}
+	for _, w := range r.watches {
+		if r.op == jute.OpRemoveWatches {
+			maps.DeleteFunc(s.restored, func(old watch, _ span) bool { return old.path == w.path })
+		} else if r.op == jute.OpSetWatches2 && !w.oneShot() && s.t.contains(w.path) {
+			s.watches[w] = true
+		}
+	}
+}
+
+// checkRestored verifies that the restored watches have missed no change up to the current
+// response. They are ordinary watches from then on.
+func (s *sequence) checkRestored() {
+	for w, since := range s.restored {
+		changes := []event{{nodeDataChanged, w.path}, {nodeDeleted, w.path}}
+		if w.kind == childWatch {
+			changes = []event{{nodeChildrenChanged, w.path}}
+		}
+		next := slices.DeleteFunc(slices.Clone(s.cursors), func(c cursor) bool {
+			if w.kind == existWatch { // even ZooKeeper misses a znode that was deleted again
+				return s.t.exists(w.path, c.position)
+			}
+			return s.t.happened(since.high, c.position, changes...)
+		})
+		if len(next) == 0 {
+			s.failMissingEvent(w, fmt.Sprintf("the restored watch %v", w))
+			return
+		}
+		s.cursors, s.watches[w] = next, true
+	}
+	clear(s.restored)
+}
+
+func (s *sequence) checkEvent(m message) {
+	e, limit := m.event, s.t.limit(m.at)
+	var next []cursor
+	for _, c := range s.reachable(limit) {
+		if i := slices.Index(s.t.writes[c.position].events, e); i >= 0 && c.unsent&(1<<i) != 0 {
+			next = append(next, cursor{c.position, c.unsent &^ (1 << i)})
+		}
+	}
+	since, restored := s.restored[e.oneShotWatch()]
+	if restored && s.missedWhileDisconnected(e, since, limit) {
+		next = append(next, s.cursors...)
+	}
+	delete(s.restored, e.oneShotWatch())
+	switch {
+	case len(next) > 0:
+		s.cursors = normalize(next)
+		s.watches.update(m)
+	case restored:
+		s.fail(eventsAreTrue, "a restored watch fired without such a change")
+	case s.uncertain != 0 && s.missedWhileDisconnected(e, span{}, limit):
+		s.forgetWatches()
+	case !s.t.happened(0, limit, e):
+		s.fail(eventsAreTrue, "the event reports a change that never happened")
+	case s.watchIsInFlight(e):
+		s.fail(eventOrder, "the event precedes the response that sets its watch")
+	case !s.watches.covers(e):
+		s.fail(eventsAreTrue, "the event has no watch")
+	case s.t.happened(s.cursors[0].position, limit, e):
+		s.fail(eventOrder, "the event precedes the event of an earlier change")
+	default:
+		s.fail(eventsAreTrue, "the event reports no change after the previous message")
+	}
+}
+
+// missedWhileDisconnected reports whether a server may send e when it restores a watch.
+func (s *sequence) missedWhileDisconnected(e event, since span, limit int) bool {
+	causes := []event{e}
+	if e.kind == nodeDataChanged || s.t.eventual && e.kind == nodeChildrenChanged {
+		causes = append(causes, event{nodeCreated, e.path})
+	}
+	if s.t.eventual { // restored watches on existing znodes always fire
+		since.low = 0
+	}
+	return s.t.happened(since.low, limit, causes...)
+}
+
+func (s *sequence) watchIsInFlight(e event) bool {
+	now := s.messages[s.index].at
+	return slices.ContainsFunc(s.conn.requests, func(r *request) bool {
+		if r.sent > now || r.answered != 0 && r.answered < now {
+			return false
+		}
+		return slices.ContainsFunc(r.watches, func(w watch) bool {
+			return w.path == e.path || watchSet{w: true}.covers(e)
+		})
+	})
+}
+
+// failRequestOrder reports a response that is wrong regardless of events.
+func (s *sequence) failRequestOrder(r *request, limit int) {
+	early, late := s.t.firstExplaining(r, 0, s.floor), s.t.firstExplaining(r, limit, s.t.last())
+	partsInOrder := !slices.ContainsFunc(r.shown, func(o observation) bool {
+		return s.t.firstExplaining(&request{shown: []observation{o}}, 0, s.t.last()) < 0
+	})
+	switch {
+	case r.op == jute.OpMultiRead && partsInOrder && early < 0 && late < 0:
+		s.fail(atomicMultiRead, "the results belong to different states")
+	case early >= 0:
+		s.fail(requestOrder, "the response shows an older state than an earlier response")
+	case late >= 0:
+		s.fail(requestOrder, fmt.Sprintf("the response shows position %d, but the write at "+
+			"position %d was sent after the request", late, limit+1))
+	case s.t.owner != nil:
+		s.fail(writePrefix, "no prefix of the group's writes yields the response")
+	default:
+		s.fail(requestOrder, "the response shows a state that never existed")
+	}
+}
+
+// failEventOrder reports a response that contradicts the events. The server cannot get beyond
+// furthest without sending an event.
+func (s *sequence) failEventOrder(r *request, furthest cursor, limit int) {
+	if furthest.unsent == 0 || s.t.firstExplaining(r, furthest.position, limit) < 0 {
+		s.fail(eventOrder, "the response shows an older state than an earlier event")
+		return
+	}
+	e := s.t.writes[furthest.position].events[bits.TrailingZeros(furthest.unsent)]
+	s.failMissingEvent(e.oneShotWatch(), fmt.Sprintf("%v at position %d", e, furthest.position))
+}
+
+// failMissingEvent reports a response that shows a change whose event has not arrived. The event
+// counts as late instead of lost if it arrives before the response to a new request for the watch.
+func (s *sequence) failMissingEvent(w watch, change string) {
+	for _, m := range s.messages[s.index+1:] {
+		if m.request == nil && m.event.oneShotWatch() == w {
+			s.fail(eventOrder, "the response precedes the event for "+change)
+			return
+		}
+		if r := m.request; r != nil && r.sent > s.messages[s.index].at &&
+			slices.ContainsFunc(r.watches, func(other watch) bool { return other.path == w.path }) {
+			break
+		}
+	}
+	s.fail(watchFires, "the response shows a later state, but no event arrived for "+change)
+}
+
+// fail reports a violation at the current message, and starts afresh after it.
+func (s *sequence) fail(r rule, summary string) {
+	const before, after = 12, 3
+	v := violation{rule: r, summary: fmt.Sprintf("%v: %s", s.conn, summary)}
+	for i := max(0, s.index-before); i < min(len(s.messages), s.index+after+1); i++ {
+		marker := "  "
+		if i == s.index {
+			marker = "> "
+		}
+		v.excerpt = append(v.excerpt, marker+s.messages[i].String())
+	}
+	first, last := s.cursors[0].position, s.cursors[len(s.cursors)-1].position
+	v.excerpt = append(v.excerpt,
+		fmt.Sprintf("before the marked message, the position was between %d and %d", first, last))
+	v.excerpt = append(v.excerpt, s.t.excerpt(first)...)
+	v.excerpt = append(v.excerpt, s.handshakes(s.conn)...)
+	s.violations = append(s.violations, v)
+	if r == requestOrder {
+		s.floor = 0
+	}
+	s.forgetWatches()
+}
+
+// forgetWatches stops expecting events for the watches that have been requested so far.
+func (s *sequence) forgetWatches() {
+	clear(s.watches)
+	clear(s.restored)
+	s.cursors, s.uncertain = []cursor{{position: s.floor}}, s.messages[s.index].at
+}

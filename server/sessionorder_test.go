@@ -1,0 +1,101 @@
+package server
+
+import (
+	"context"
+	"flag"
+	"net"
+	"testing"
+	"testing/synctest"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/internal/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/simnet"
+)
+
+var orderSearch = sessionorder.NewSearch(flag.CommandLine, 0, 1)
+
+// TestSessionOrder checks the session ordering rules on fake time. It is in this package because it
+// replaces the server's ZooKeeper listener with one on the simulated network.
+func TestSessionOrder(t *testing.T) {
+	orderSearch.Each(t, func(t *testing.T, s sessionorder.Scenario) {
+		synctest.Test(t, func(t *testing.T) { sessionorder.Run(t, s, newSimulation(t, s)) })
+	})
+}
+
+// simulation is a sessionorder.Deployment with a Server on each node of a simulated cluster.
+type simulation struct {
+	*coordtest.Cluster
+	net *simnet.Net
+}
+
+const simulatedPeerPort, simulatedClientPort = ":7400", ":2181"
+
+func newSimulation(t *testing.T, s sessionorder.Scenario) simulation {
+	c := coordtest.NewCluster(t, s.Members, coordtest.Seed(s.Seed))
+	for i := s.Members; i < s.Nodes(); i++ {
+		c.AddAgent(func(cfg *agent.Config) {
+			cfg.Members = nil
+			for _, upstream := range s.Upstream(i) {
+				cfg.Members = append(cfg.Members, c.Host(upstream)+simulatedPeerPort)
+			}
+			if i < s.Members+s.Relays {
+				cfg.Listen = c.Host(i) + simulatedPeerPort
+			}
+		})
+	}
+	for i := range s.Nodes() {
+		network, addr := c.Network(i), c.Host(i)+simulatedClientPort
+		c.Go(i, func(ctx context.Context) {
+			var node Node
+			if i < s.Members {
+				node = c.Node(i)
+			} else {
+				node = c.Agent(i)
+			}
+			if err := serveSimulated(ctx, node, network, addr); err != nil && ctx.Err() == nil {
+				t.Errorf("serve node %d: %v", i, err)
+			}
+		})
+	}
+	return simulation{c, c.Network(0).(*clustertest.Machine).Net}
+}
+
+// serveSimulated serves ZooKeeper clients until ctx is canceled.
+func serveSimulated(ctx context.Context, node Node, network coordtest.Network, addr string) error {
+	s, err := Listen(Config{})
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if s.zkListener, err = network.Listen(addr); err != nil {
+		return err
+	}
+	if err := s.adopt(node); err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return nil
+}
+
+func (s simulation) Dial(ctx context.Context, node int) (net.Conn, error) {
+	return s.Network(node).Dial(ctx, s.Host(node)+simulatedClientPort)
+}
+
+func (s simulation) Block(links [][2]int) (heal func()) {
+	for _, link := range links {
+		s.net.Cut(s.Host(link[0]), s.Host(link[1]))
+	}
+	return s.net.Heal
+}
+
+func (s simulation) Pause(node int) (resume func()) {
+	s.net.Freeze(s.Host(node))
+	return func() { s.net.Thaw(s.Host(node)) }
+}
+
+// Stop always crashes the node, because coordtest has no graceful shutdown.
+func (s simulation) Stop(node int, _ bool) { s.Crash(node) }
+
+func (s simulation) Start(node int) { s.Restart(node) }
