@@ -332,10 +332,16 @@ func TestACLIds(t *testing.T) {
 		for _, list := range [][]jute.ACL{nil, {}} {
 			c.do(jute.NodeOp{Op: jute.OpSetACL, Path: "/p", Version: -1, ACL: list}, jute.CodeInvalidACL)
 		}
-		// An id that is null can't be read.
-		record := jute.AppendInt(jute.AppendInt(jute.AppendString(nil, "/p"), 1), 31)
-		record = jute.AppendInt(jute.AppendNullString(jute.AppendString(record, "world"), jute.NullString{}), -1)
-		c.want(c.send(jute.OpSetACL, record), jute.CodeMarshallingError)
+		// A null ID is a marshalling error only in a scheme that examines its IDs.
+		for s, want := range map[jute.NullString]jute.Code{
+			scheme("world"): jute.CodeMarshallingError, scheme("digest"): jute.CodeMarshallingError,
+			{}: jute.CodeInvalidACL, scheme(""): jute.CodeInvalidACL,
+			scheme("host"): jute.CodeInvalidACL, scheme("super"): jute.CodeInvalidACL,
+		} {
+			record := jute.AppendInt(jute.AppendInt(jute.AppendString(nil, "/p"), 1), 31)
+			record = jute.AppendNullString(jute.AppendNullString(record, s), jute.NullString{})
+			c.want(c.send(jute.OpSetACL, jute.AppendInt(record, -1)), want)
+		}
 	}
 }
 

@@ -150,7 +150,7 @@ func (d *Decoder) ACLs() []ACL {
 	vs := make([]ACL, n)
 	for i := range vs {
 		vs[i] = ACL{Perms: d.Int(), Scheme: d.NullString()}
-		if id := d.NullString(); id.Valid || vs[i].Scheme.S == "auth" { // "auth" ignores the ID
+		if id := d.NullString(); id.Valid || !parsesID(vs[i].Scheme.S) {
 			vs[i].ID = id.S
 		} else {
 			d.fail(ErrNull)
@@ -160,6 +160,17 @@ func (d *Decoder) ACLs() []ACL {
 		return nil
 	}
 	return vs
+}
+
+// parsesID reports whether ZooKeeper examines the ID of an ACL entry with the given scheme, so that
+// a null ID is a marshalling error. "auth" ignores the ID, and a null or unknown scheme makes the
+// ACL invalid whatever its ID.
+func parsesID(scheme string) bool {
+	switch scheme {
+	case "world", "digest", "ip", "sasl", "x509":
+		return true
+	}
+	return false
 }
 
 // AppendACLs appends a vector of ACL entries. A nil vs is encoded as null.

@@ -60,7 +60,7 @@ func TestBadLengths(t *testing.T) {
 		"null string":         {jute.AppendInt(nil, -1), func(d *jute.Decoder) { _ = d.String() }, jute.ErrNull},
 		"huge vector":         {append(jute.AppendInt(nil, math.MaxInt32), make([]byte, 100)...), func(d *jute.Decoder) { d.Strings() }, jute.ErrLength},
 		"null in a vector":    {[]byte{0, 0, 0, 1, 255, 255, 255, 255}, func(d *jute.Decoder) { d.Strings() }, jute.ErrNull},
-		"a null id":           {[]byte{0, 0, 0, 1, 0, 0, 0, 31, 0, 0, 0, 0, 255, 255, 255, 255}, func(d *jute.Decoder) { d.ACLs() }, jute.ErrNull},
+		"a null id":           {[]byte{0, 0, 0, 1, 0, 0, 0, 31, 0, 0, 0, 2, 'i', 'p', 255, 255, 255, 255}, func(d *jute.Decoder) { d.ACLs() }, jute.ErrNull},
 		"a null in a multi":   {append((&jute.MultiHeader{Op: jute.OpSetData}).Append(nil), 255, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 0), func(d *jute.Decoder) { _, _ = d.Multi(jute.MultiWrites) }, jute.ErrNull},
 		"huge ACL":            {append(jute.AppendInt(nil, 10), make([]byte, 100)...), func(d *jute.Decoder) { d.ACLs() }, jute.ErrLength},
 		"a password too long": {jute.AppendBuffer(make([]byte, 16), make([]byte, 17)), func(d *jute.Decoder) { _ = new(jute.ConnectResponse).Decode(d) }, jute.ErrLength},
