@@ -21,7 +21,7 @@ var mechanisms = []mechanism{
 		find:   findRenames,
 		exceptions: []string{
 			"internal/atomicfile",
-			"internal/lease/file.go",          // must not wait for an fsync; losing the file is safe
+			"internal/lease/leasefile",        // must not wait for an fsync; losing the file is safe
 			"tiers/mirror/disk",               // quarantines cache files
 			"tiers/strong/internal/storage",   // moves directories and databases in its own order
 			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
@@ -94,7 +94,7 @@ func TestMechanismRules(t *testing.T) {
 		{"coord/lock/x.go", rename, 1},
 		{"coord/lock/x_test.go", rename, 0},
 		{"internal/atomicfile/x.go", rename, 0},
-		{"internal/lease/file.go", rename, 0},
+		{"internal/lease/leasefile/file.go", rename, 0},
 		{"internal/lease/x.go", rename, 1},
 		{"coord/lock/x.go", wakeUp, 1},
 		{"coord/lock/x.go", tryLock, 0},

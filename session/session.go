@@ -36,13 +36,14 @@ type Session struct {
 	lease    tiers.Lease
 	tier     tiers.Tier
 	sessions tiers.SafeSessions
+	clock    *sleepclock.Clock
 
 	ctx context.Context
 	end context.CancelCauseFunc // cancels ctx; called by finish
 
 	standingMu     sync.Mutex             // held while observers are called
 	standing       Standing               // guarded by standingMu
-	tracker        lease.Tracker          // guarded by standingMu
+	holder         lease.Holder           // guarded by standingMu
 	observers      map[int]func(Standing) // guarded by standingMu
 	lastObserverID int                    // guarded by standingMu
 
@@ -65,14 +66,14 @@ func openOn(
 	ctx context.Context, t tiers.Tier, sessions tiers.SafeSessions, timeout time.Duration,
 	clock *sleepclock.Clock,
 ) (*Session, error) {
-	s := &Session{tier: t, sessions: sessions, tracker: lease.NewTracker(clock, time.Time{})}
+	s, slept := &Session{tier: t, sessions: sessions, clock: clock}, clock.Slept()
 	s.ctx, s.end = context.WithCancelCause(context.Background())
 	granted, err := sessions.Open(ctx, timeout, s.terminate)
 	if err != nil {
 		s.terminate(err)
 		return nil, fmt.Errorf("open a session: %w", err)
 	}
-	s.lease = granted
+	s.lease, s.holder = granted, lease.NewHolder(time.Time{}, granted.Timeout, slept)
 	s.work.Go(s.keepAlive)
 	return s, nil
 }

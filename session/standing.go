@@ -74,25 +74,13 @@ func (s *Session) refreshStanding() {
 	if s.standing.Ended != nil {
 		return
 	}
-	was := s.standing
-	reported := s.sessions.SafeUntil(s.lease.ID)
-	if reported.IsZero() && s.locks.Load() > 0 {
-		// The session no longer owns any znode, but the application still holds a lock whose znode
-		// was deleted. Treat the lease state as unknown, so that the previous deadline for
-		// canceling the session's context stays in force.
-		reported = lease.Unknown()
-	}
-	safe := s.tracker.Update(reported, s.lease.Timeout)
-	if safe.IsZero() {
-		s.standing = Standing{}
-	} else {
-		s.standing.Renewed = safe.Add(-s.lease.Timeout)
-		s.standing.Until = safe.Add(-s.margin())
-		s.standing.Late = time.Since(s.standing.Renewed) > s.lease.Timeout/3
-	}
-	if !safe.IsZero() && time.Until(s.standing.Until) <= 0 {
+	reported, wasLate := s.sessions.SafeUntil(s.lease.ID), s.standing.Late
+	l := s.holder.Standing(reported, s.locks.Load() > 0,
+		lease.Instant{Slept: s.clock.Slept(), Time: time.Now()})
+	s.standing = Standing{Renewed: l.Renewed, Until: l.Until, Late: l.Late}
+	if l.Lapsed {
 		s.finish(ErrNotRenewed)
-	} else if s.standing.Late != was.Late {
+	} else if l.Late != wasLate {
 		s.notifyObservers()
 	}
 }

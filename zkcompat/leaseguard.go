@@ -13,14 +13,9 @@ var errLeaseUnconfirmed = errors.New("no quorum has confirmed the session, which
 	"ephemeral znodes: connect to a server with a quorum")
 
 // leaseGuard ensures that a client that owns ephemeral znodes, such as locks, does not consider
-// itself connected after its session may have expired (ADR 35). The session's lease is the time
-// until which a quorum has guaranteed that it stays alive.
-//
-// A client considers itself connected for two thirds of the session timeout after any frame that it
-// receives, and the server may be paused or partitioned before it can close the connection. The
-// guard therefore holds all output while less than that remains of the lease. If no renewal is
-// confirmed, it closes the connection shortly before the deadline. Its timer runs only while a
-// renewal is overdue.
+// itself connected after its session may have expired. It holds all output while its [lease.Gate]
+// is closed, and closes the connection if no renewal is confirmed in time. Its timer runs only
+// while a renewal is overdue.
 type leaseGuard struct {
 	conn    *conn       // constant
 	session *attachment // constant
@@ -29,21 +24,10 @@ type leaseGuard struct {
 	holding atomic.Bool
 
 	mu      sync.Mutex // guards the fields below; never held together with output.mu
-	tracker lease.Tracker
-	// readOnly is true if the client connected in read-only mode and no quorum has confirmed its
-	// session since. Such a client knows that its session may have expired, so the server keeps
-	// sending to it.
-	readOnly bool
-	stopped  bool
-	timer    *time.Timer
-	overdue  time.Time // when the remaining lease first became too short; otherwise zero
-	blocked  time.Time // the last attempt to send while the lease was too short
-}
-
-// coversReadTimeout reports whether it is safe to send to a client now: if the client receives
-// nothing further, it notices the disconnection before its session's lease runs out.
-func coversReadTimeout(deadline time.Time, timeout time.Duration) bool {
-	return deadline.IsZero() || time.Until(deadline) >= timeout*2/3
+	gate    lease.Gate
+	stopped bool
+	timer   *time.Timer
+	blocked time.Time // the last attempt to send while the gate was closed
 }
 
 // pollDelay returns the delay until the next check for a lease renewal, which grows with the time
@@ -77,12 +61,9 @@ func (g *leaseGuard) deadline() time.Time {
 // refresh returns the session's current lease deadline, and whether enough time remains to send to
 // the client. Callers hold mu.
 func (g *leaseGuard) refresh() (deadline time.Time, sufficient bool) {
-	a := g.session
-	deadline = g.tracker.Update(g.conn.srv.leases.table.SafeUntil(a.ID), a.Timeout)
-	if sufficient = coversReadTimeout(deadline, a.Timeout); sufficient {
-		g.readOnly, g.overdue = false, time.Time{}
-	}
-	return deadline, sufficient
+	l := &g.conn.srv.leases
+	reported := l.table.SafeUntil(g.session.ID)
+	return g.gate.Update(reported, lease.Instant{Slept: l.clock.Slept(), Time: time.Now()})
 }
 
 // isReadOnly reports whether the session was admitted as read-only and is still unconfirmed. g may
@@ -93,10 +74,10 @@ func (g *leaseGuard) isReadOnly() bool {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.readOnly {
+	if g.gate.ReadOnly {
 		g.refresh()
 	}
-	return g.readOnly
+	return g.gate.ReadOnly
 }
 
 // isHolding reports whether output to the client is withheld until its session's lease is renewed.
@@ -112,7 +93,7 @@ func (g *leaseGuard) hold() bool {
 	}
 	g.mu.Lock()
 	_, sufficient := g.refresh()
-	exempt := g.readOnly || g.stopped
+	exempt := g.gate.ReadOnly || g.stopped
 	g.mu.Unlock()
 	c := g.conn
 	if sufficient || exempt || c.out.closeReason() != nil {
@@ -128,9 +109,7 @@ func (g *leaseGuard) hold() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now, delay := time.Now(), pollDelay(0, 0)
-	if g.overdue.IsZero() {
-		g.overdue = now
-	} else if now.Sub(g.blocked) < 2*delay && !g.stopped {
+	if !g.gate.Block(now) && now.Sub(g.blocked) < 2*delay && !g.stopped {
 		return held // Resetting the timer on every attempt would keep it from firing.
 	}
 	if g.blocked = now; g.timer == nil {
@@ -167,17 +146,11 @@ func (g *leaseGuard) check() (waiting, lapsed bool) {
 	if g.stopped {
 		return false, false
 	}
-	cutoff, sufficient := g.refresh()
+	deadline, sufficient := g.refresh()
 	if sufficient {
 		return false, false
 	}
-	// The connection normally closes a safety margin before the session could expire. If the
-	// renewal became overdue only within that margin, because the client was idle, wait for it
-	// until the session's deadline itself.
-	if early := cutoff.Add(-lease.Margin(g.session.Timeout)); g.overdue.Before(early) {
-		cutoff = early
-	}
-	left := time.Until(cutoff)
+	left := time.Until(g.gate.Cutoff(deadline))
 	if left <= 0 {
 		return false, true
 	}

@@ -21,9 +21,8 @@ const (
 	// ownershipRetention is how long the server remembers whether a disconnected session owned
 	// ephemeral znodes, and whether attempts to resume it were rejected.
 	ownershipRetention = 10 * time.Minute
-	// maxOwnershipRecords limits how many sessions the server remembers as owning no ephemeral
-	// znodes, or as rejected. Further sessions cannot be resumed without a quorum.
-	maxOwnershipRecords = 1 << 18
+	// maxRefusals limits how many rejected attempts to resume sessions the server remembers.
+	maxRefusals = 1 << 18
 )
 
 // leases decides which sessions may be resumed, and which connections need a leaseGuard because
@@ -77,7 +76,8 @@ func (l *leases) run() {
 }
 
 func (l *leases) newGuard(c *conn, a *attachment, deadline time.Time) *leaseGuard {
-	g := &leaseGuard{conn: c, session: a, tracker: lease.NewTracker(l.clock, deadline)}
+	g := &leaseGuard{conn: c, session: a}
+	g.gate.Holder = lease.NewHolder(deadline, a.Timeout, l.clock.Slept())
 	a.guard.Store(g)
 	return g
 }
@@ -106,7 +106,7 @@ func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.
 	case confirmed:
 		return nil
 	case c.readOnly:
-		g.readOnly = true // g is not shared yet
+		g.gate.ReadOnly = true // g is not shared yet
 		return nil
 	case refusedFor > a.Timeout:
 		// For a whole session timeout, the client has been unable to resume its session for lack of
@@ -124,13 +124,13 @@ func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.
 func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Time, bool) {
 	a := g.session
 	for start := time.Now(); ; {
-		deadline, waited := g.deadline(), time.Since(start)
-		if coversReadTimeout(deadline, a.Timeout) {
-			return deadline, true
-		}
-		if l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) ||
+		g.mu.Lock()
+		deadline, confirmed := g.refresh()
+		g.mu.Unlock()
+		waited := time.Since(start)
+		if confirmed || l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) ||
 			g.conn.closeReason() != nil {
-			return deadline, false
+			return deadline, confirmed
 		}
 		l.table.Touch(a.ID)
 		select {
@@ -148,7 +148,7 @@ func (l *leases) trackRefusal(attempt resumeAttempt, refused bool) time.Duration
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r, known := l.refusals[attempt]
-	if !refused || !known && len(l.refusals) >= maxOwnershipRecords {
+	if !refused || !known && len(l.refusals) >= maxRefusals {
 		delete(l.refusals, attempt)
 		return 0
 	}

@@ -39,7 +39,7 @@ func TestCheckpointClassifiesSessionsAfterRestart(t *testing.T) {
 	}
 	want := func(id tiers.SessionID, seen tiers.Zxid, want time.Time) {
 		t.Helper()
-		if got := c.deadline(id, seen); !got.Equal(want) {
+		if got := c.beforeRestart().Deadline(id, seen); !got.Equal(want) {
 			t.Errorf("session %v at zxid %v: deadline %v, want %v", id, seen, got, want)
 		}
 	}
@@ -51,7 +51,7 @@ func TestCheckpointClassifiesSessionsAfterRestart(t *testing.T) {
 	want(reader, 10, time.Time{})
 	want(reader, 11, lease.Unknown())
 
-	for i := range maxCheckpointEnded {
+	for i := range 4096 { // as many as a checkpoint lists
 		log.end(tiers.SessionID(100 + i))
 	}
 	restartAt(20)

@@ -43,7 +43,8 @@ func (m *Manager) SafeUntil(id tiers.SessionID) time.Time {
 	case s.inherited:
 		return lease.Unconfirmed()
 	case !verified:
-		if deadline := m.cfg.Checkpoint.deadline(id, s.seen); !deadline.IsZero() || !s.owns {
+		deadline := m.cfg.Checkpoint.beforeRestart().Deadline(id, s.seen)
+		if !deadline.IsZero() || !s.owns {
 			return deadline
 		}
 	case !s.owns:

@@ -1,4 +1,5 @@
-package lease
+// Package leasefile stores the ownership records of package lease.
+package leasefile
 
 import (
 	"encoding/binary"
