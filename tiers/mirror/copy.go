@@ -381,11 +381,18 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	if older {
 		c.fresh = time.Time{} // the cache is going back in time, so use the source's freshness
 	}
+	verified, complete := c.zxid, c.whole && b.Whole
+	if !c.replicated || c.state == 0 || anew {
+		verified = 0
+	}
 	c.commitState(steps, sum, last, b.Fresh)
 	c.whole = b.Whole
-	for _, e := range c.events(own, anew) {
-		c.m.hub.Fire(e.Event)
+	if c.m.hub.Any() {
+		for _, e := range c.events(own, anew) {
+			c.m.hub.Fire(e.Event)
+		}
 	}
+	c.reportCorrections(own, verified, complete)
 	c.resolveStaleRead(len(steps) > 0)
 	tell := c.releaseBarriers(false)
 	c.mu.Unlock()

@@ -35,9 +35,6 @@ func (a *rankedEvent) compare(b *rankedEvent) int {
 // to c. If anew is set, the previous contents came from another cluster, so versions are not
 // comparable and every znode counts as changed. The caller must hold c.mu.
 func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
-	if !c.m.hub.Any() {
-		return nil
-	}
 	add := func(rank int8, t tiers.EventType, n *node, z tiers.Zxid) {
 		e := rankedEvent{rank: rank, Event: tiers.Event{Type: t, Path: n.Path, Zxid: z, ACL: n.ACL}}
 		if rank == rankChanged {
@@ -72,12 +69,37 @@ func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 			!bytes.Equal(old.Data, now.Data) {
 			add(rankChanged, tiers.NodeDataChanged, now, now.Stat.Mzxid)
 		}
-		if anew || old.Stat.Pzxid != now.Stat.Pzxid || old.Stat.Cversion != now.Stat.Cversion {
+		if anew || old.Stat.Pzxid != now.Stat.Pzxid || old.Stat.Cversion != now.Stat.Cversion ||
+			old.Stat.NumChildren != now.Stat.NumChildren {
 			add(rankChildren, tiers.NodeChildrenChanged, now, now.Stat.Pzxid)
 		}
 	}
 	slices.SortFunc(all, func(a, b rankedEvent) int { return a.compare(&b) })
 	return all
+}
+
+// reportCorrections reports the applied changes that contradict the cache's previous contents,
+// which had all commits up to the zxid verified. Those contents came from a diverged replica, and no
+// member sends events for their repair. Unless the subtree was and is complete, a znode may also
+// appear or disappear because of an ACL. The caller must hold c.mu.
+func (c *Copy) reportCorrections(steps []step, verified tiers.Zxid, complete bool) {
+	if c.m.corrected == nil || verified == 0 || c.nodes[c.path] == nil {
+		return
+	}
+	var suspect []step
+	for _, s := range steps {
+		switch {
+		case !complete && (s.old == nil || s.now == nil):
+		case s.now == nil && c.deletion(s.old) > verified:
+		case s.now == nil || s.now.Stat.Mzxid <= verified || s.now.Stat.Pzxid <= verified:
+			suspect = append(suspect, s)
+		}
+	}
+	for _, e := range c.events(suspect, false) {
+		if e.Zxid <= verified {
+			c.m.corrected(e.Event)
+		}
+	}
 }
 
 // deletion returns an upper bound on the zxid at which n was deleted, because feeds do not report

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // A fallback read is served from the cache because no member is reachable. Its result may lack
@@ -17,9 +18,16 @@ type staleRead struct {
 	invalidate func()    // makes the persistent watchers that existed at that time reread
 }
 
-// readFallback serves q from the cache when no member can. If the cached data later proves
-// outdated, the persistent watches that were set on the member are notified.
-func (t *Tier) readFallback(q *tiers.Query, need Need) (v tiers.View, ok bool, err error) {
+// readFallback serves q from the cache when no member can. Its watch is set on the member later, if
+// it belongs there. If the cached data proves outdated, the persistent watches that were set on the
+// member are notified.
+func (t *Tier) readFallback(
+	q *tiers.Query, contract *tiers.Contract, seen *mark,
+) (v tiers.View, ok bool, err error) {
+	resumes := t.stream != nil && t.armsAtMember(q)
+	if resumes && q.Watch.Rearm && contract.ReplicatedZxids && t.resumeRestored(q) {
+		return tiers.View{Zxid: q.Watch.Since, Armed: true}, true, missingErr(q)
+	}
 	c := t.mirror.Find(q.Path)
 	if c == nil {
 		return v, false, nil
@@ -27,23 +35,75 @@ func (t *Tier) readFallback(q *tiers.Query, need Need) (v tiers.View, ok bool, e
 	c.mu.RLock()
 	state := c.state
 	c.mu.RUnlock()
-	if t.armsAtMember(q) {
-		v, ok, err = t.readAndResume(q, need)
-	} else {
-		v, ok, err = t.mirror.Read(q, need)
+	need := Need{Zxid: seen.zxid, Age: contract.MaxStaleness}
+	if t.noMemberReachable() {
+		need.Zxid = 0
 	}
-	if !ok || t.stream == nil {
-		return v, ok, err
+	if v, ok, err = t.mirror.read(q, need, time.Time{}, !t.armsAtMember(q)); !ok {
+		return v, false, nil
 	}
-	r := &staleRead{t.mirror.clock.Now(), t.stream.Invalidator(c.path, v.Zxid)}
-	c.mu.Lock()
-	c.staleRead = r
-	outdated := c.state != state || c.ctx.Err() != nil
-	c.mu.Unlock()
-	if outdated {
-		r.invalidate()
+	if resumes && v.Armed && !t.join(q, &v, err) && !t.resume(q, seen, &v, err) {
+		return v, false, nil
 	}
+	if t.stream != nil {
+		r := &staleRead{t.mirror.clock.Now(), t.stream.Invalidator(c.path, v.Zxid)}
+		c.mu.Lock()
+		c.staleRead = r
+		outdated := c.state != state || c.ctx.Err() != nil
+		c.mu.Unlock()
+		if outdated {
+			r.invalidate()
+		}
+	}
+	t.position(q, contract, seen, &v)
 	return v, true, err
+}
+
+// resume registers the watch of a cached read, to be set on the next member that can check it. It
+// returns false unless the znode is known to be unchanged up to restoredFrom.
+func (t *Tier) resume(q *tiers.Query, seen *mark, v *tiers.View, err error) bool {
+	r := watch.Resumption{
+		Watcher: q.Watch.Watcher, Path: q.Path, Scope: q.Watch.Scope, Caller: q.Caller,
+		Since: v.Zxid, Reported: t.restoredFrom(q, seen),
+	}
+	if q.Want != tiers.WantNothing {
+		r.State = watch.StateOf(&v.Stat, err)
+	}
+	return t.stream.Resume(r)
+}
+
+// restoredFrom returns the zxid from which another server would restore the watch of q, or zero if
+// none would. A ZooKeeper client that moves presents the last zxid that it has received, and would
+// miss any change between an older cached state and that zxid.
+func (t *Tier) restoredFrom(q *tiers.Query, seen *mark) tiers.Zxid {
+	w := q.Watch
+	if w == nil || !watch.OneShot(w.Scope) || sessionOf(w.Watcher) == 0 ||
+		!t.up.Contract(q.Path).ReplicatedZxids {
+		return 0
+	}
+	return max(seen.reported, w.Since)
+}
+
+// resumeRestored registers the watch that a reconnecting client restores, if the cache is too old
+// to check it. The next member does that instead.
+func (t *Tier) resumeRestored(q *tiers.Query) bool {
+	w := q.Watch
+	if _, ok, _ := t.mirror.read(q, Need{}, time.Time{}, false); ok {
+		return false
+	}
+	t.marks.observe(q.Session, 0, w.Since)
+	return t.stream.Resume(watch.Resumption{
+		Watcher: w.Watcher, Path: q.Path, Scope: w.Scope, Caller: q.Caller, Since: w.Since,
+		State: watch.State{Exists: !w.ExpectMissing, Missing: w.ExpectMissing},
+	})
+}
+
+// missingErr returns the error of a read that has restored its watch.
+func missingErr(q *tiers.Query) error {
+	if q.Watch.ExpectMissing {
+		return &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
+	}
+	return nil
 }
 
 // resolveStaleRead follows up on a read that was served from c while no member was reachable. If

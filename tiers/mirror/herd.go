@@ -116,8 +116,8 @@ func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 	r.result.SetPlace(tiers.Place{Order: r})
 	r.start = sync.OnceValue(func() *tiers.Pending {
 		contract := t.up.Contract(q.Path)
-		seen, _ := t.marks.of(q.Session)
-		if v, ok, err := t.read(&q, &contract, seen); ok {
+		seen := t.marks.of(q.Session)
+		if v, ok, err := t.read(&q, &contract, &seen); ok {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}
 		return t.followMember(ctx, q, nil)

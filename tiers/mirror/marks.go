@@ -27,55 +27,76 @@ type marks struct {
 }
 
 type mark struct {
-	zxid  tiers.Zxid
-	open  int
+	zxid  tiers.Zxid // cached reads must include this commit
+	open  int        // the number of transactions in flight
 	fresh freshness
+	// reported is the highest zxid that a result or event has carried to the session. It can be far
+	// above zxid, because results report the position of their whole tree.
+	reported tiers.Zxid
+	events   uint64 // the number of events that the session has received
 }
 
 // freshness is a session's minimum requirement for cached reads: the cache must contain every write
 // acknowledged before these times. There is one time for the Raft-replicated tree and one for all
 // others.
-type freshness struct{ replicated, other time.Time }
+type freshness struct {
+	replicated, other time.Time
+	seq               tiers.Seq // of the last event that was delivered before other
+}
 
-func (f *freshness) raise(now time.Time, replicated bool) {
-	if f.other = now; replicated {
-		f.replicated = now
+// include raises f to at least g.
+func (f *freshness) include(g *freshness) {
+	if g.replicated.After(f.replicated) {
+		f.replicated = g.replicated
 	}
+	if g.other.After(f.other) {
+		f.other = g.other
+	}
+	f.seq = max(f.seq, g.seq)
+}
+
+// after returns the time up to which a cache of the given kind of tree must contain all writes.
+func (f *freshness) after(replicated bool) time.Time {
+	if replicated {
+		return f.replicated
+	}
+	return f.other
 }
 
 // requireFresh prevents a session, or all sessions if id is zero, from reading cached data that may
 // lack a change made before this call. Caches of the Raft-replicated tree are affected only if the
 // replicated flag is set.
 func (m *marks) requireFresh(id tiers.SessionID, replicated bool) {
-	m.change(id, func(x *mark) {
-		now := time.Now()
-		x.fresh.raise(now, replicated)
-		if m.anyFresh.raise(now, replicated); id == 0 {
-			f := m.anyFresh
-			m.allFresh.Store(&f)
-		}
-	})
+	m.change(id, func(x *mark) { m.raiseFreshness(id, x, replicated, 0) })
 }
 
-// freshAfter returns the time up to which a cache must contain all writes before it may serve the
-// session; see requireFresh.
-func (m *marks) freshAfter(id tiers.SessionID, replicated bool) (at time.Time) {
-	include := func(f freshness) {
-		t := f.other
+// raiseFreshness implements requireFresh. The caller must hold m.mu.
+func (m *marks) raiseFreshness(id tiers.SessionID, x *mark, replicated bool, seq tiers.Seq) {
+	now := freshness{other: time.Now(), seq: seq}
+	if replicated {
+		now.replicated = now.other
+	}
+	x.fresh.include(&now)
+	if m.anyFresh.include(&now); id == 0 {
+		f := m.anyFresh
+		m.allFresh.Store(&f)
+	}
+}
+
+// observeEvent records that a session is about to receive ev, which its cached reads must reflect
+// from now on.
+func (m *marks) observeEvent(id tiers.SessionID, ev *tiers.Event, replicated bool) {
+	if replicated {
+		m.raiseShared(id, ev.Zxid)
+	}
+	m.change(id, func(x *mark) {
+		x.events, x.reported = x.events+1, max(x.reported, ev.Zxid)
 		if replicated {
-			t = f.replicated
+			x.zxid = max(x.zxid, ev.Zxid)
+		} else {
+			m.raiseFreshness(id, x, false, ev.Seq)
 		}
-		if t.After(at) {
-			at = t
-		}
-	}
-	if f := m.allFresh.Load(); f != nil {
-		include(*f)
-	}
-	if id != 0 {
-		include(m.change(id, func(*mark) {}).fresh)
-	}
-	return at
+	})
 }
 
 // generation is the minimum time for which the highest zxid seen by an idle session is remembered.
@@ -99,29 +120,42 @@ func (m *marks) forget() {
 	m.free.Store(0)
 	for _, some := range []map[tiers.SessionID]mark{m.recent, m.older} {
 		for id, x := range some {
-			x.zxid = 0
+			x.zxid, x.reported = 0, 0
 			some[id] = x
 		}
 	}
 }
 
-// of returns the highest zxid that a session has seen, and whether it has transactions in flight.
-func (m *marks) of(id tiers.SessionID) (seen tiers.Zxid, open bool) {
+// of returns the requirements for the cached reads of a session.
+func (m *marks) of(id tiers.SessionID) (x mark) {
 	if id == 0 {
-		return tiers.Zxid(m.all.Load()), false
+		x.zxid = tiers.Zxid(m.all.Load())
+	} else {
+		x = m.change(id, func(*mark) {})
+		x.zxid = max(x.zxid, tiers.Zxid(m.free.Load()))
 	}
-	x := m.change(id, func(*mark) {})
-	return max(x.zxid, tiers.Zxid(m.free.Load())), x.open > 0
+	if f := m.allFresh.Load(); f != nil {
+		x.fresh.include(f)
+	}
+	return x
 }
 
-// observe records that a session has seen zxid z.
-func (m *marks) observe(id tiers.SessionID, z tiers.Zxid) {
-	raise(&m.all, z)
-	if id == 0 {
-		raise(&m.free, z)
-		return
+// observe records a result that shows the commit z and reports the given zxid. It returns the
+// number of events that the session has received.
+func (m *marks) observe(id tiers.SessionID, z, reported tiers.Zxid) (events uint64) {
+	if m.raiseShared(id, z); id == 0 {
+		return 0
 	}
-	m.change(id, func(x *mark) { x.zxid = max(x.zxid, z) })
+	return m.change(id, func(x *mark) {
+		x.zxid, x.reported = max(x.zxid, z), max(x.reported, reported)
+	}).events
+}
+
+// raiseShared records that a session has seen zxid z in the marks that several sessions share.
+func (m *marks) raiseShared(id tiers.SessionID, z tiers.Zxid) {
+	if raise(&m.all, z); id == 0 {
+		raise(&m.free, z)
+	}
 }
 
 // count adjusts the number of a session's in-flight transactions by 1 or -1.

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -16,7 +15,7 @@ import (
 // orders all events and responses. Two rules extend that order to cached reads:
 //
 //   - The cache is never ahead of the events. The feeds of a watch.Stream ensure that.
-//   - A session does not read from a cache that is behind its events. See observeEvent.
+//   - A session does not read from a cache that is behind its events. See readCurrent.
 
 // offlinePoll is how often a read that waits for a member checks whether the cache can take over.
 const offlinePoll = 100 * time.Millisecond
@@ -79,12 +78,11 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 			return
 		}
 	}
-	if t.up.Contract(ev.Path).ReplicatedZxids {
+	replicated := t.up.Contract(ev.Path).ReplicatedZxids
+	if replicated {
 		t.mirror.Shown(ev.Zxid)
-		t.marks.observe(sessionOf(w), ev.Zxid)
-	} else {
-		t.marks.requireFresh(sessionOf(w), false)
 	}
+	t.marks.observeEvent(sessionOf(w), &ev, replicated)
 }
 
 // observeArmed is called when a persistent watch has been set on the member. It ensures that the
@@ -100,28 +98,6 @@ func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 // go to it should use the cache.
 func (t *Tier) offline() bool {
 	return t.stream != nil && t.stream.Offline() || t.noMemberReachable()
-}
-
-// readAndJoin serves q from the cache, without contacting the member, if its one-shot watch can
-// share a watch that the member already has on the same version of the znode.
-func (t *Tier) readAndJoin(q *tiers.Query, need Need) (tiers.View, bool, error) {
-	v, ok, err := t.mirror.read(q, need, time.Time{}, false)
-	ok = ok && err == nil && v.Armed && t.stream != nil && watch.OneShot(q.Watch.Scope) &&
-		t.stream.Join(*q, v.Stat)
-	return v, ok, err
-}
-
-// readAndResume serves q from the cache, and registers its watch to be set on the next member that
-// becomes reachable.
-func (t *Tier) readAndResume(q *tiers.Query, need Need) (tiers.View, bool, error) {
-	v, ok, err := t.mirror.read(q, need, time.Time{}, false)
-	if ok && v.Armed && t.stream != nil {
-		t.stream.Resume(watch.Resumption{
-			Watcher: q.Watch.Watcher, Path: q.Path, Scope: q.Watch.Scope, Caller: q.Caller,
-			Since: v.Zxid, Missing: errors.Is(err, tiers.ErrNoNode),
-		})
-	}
-	return v, ok, err
 }
 
 // cancelWhenOffline aborts a read from the member if the connection is lost before the read
@@ -146,10 +122,12 @@ func (t *Tier) servesOffline(q *tiers.Query) bool {
 	if !t.offline() {
 		return false
 	}
-	seen, writing := t.marks.of(q.Session)
-	need := Need{Zxid: seen, Age: t.up.Contract(q.Path).MaxStaleness}
+	seen := t.marks.of(q.Session)
+	need := Need{
+		Zxid: max(seen.zxid, t.restoredFrom(q, &seen)), Age: t.up.Contract(q.Path).MaxStaleness,
+	}
 	_, ok, _ := t.mirror.read(q, need, time.Time{}, false)
-	return ok && !writing
+	return ok && seen.open == 0
 }
 
 // readUpstream reads from the member. If the connection is lost and the cache can serve q, it fails
@@ -202,7 +180,10 @@ func (t *Tier) moveWatches(c *Copy) {
 			continue // a nested cached subtree still serves this watch
 		}
 		c.mu.RLock()
-		r.Since, r.Missing = c.zxid, c.nodes[r.Path] == nil
+		r.Since, r.State = c.zxid, watch.State{Missing: tiers.AtOrBelow(r.Path, c.path)}
+		if n := c.nodes[r.Path]; n != nil {
+			r.State = watch.StateOf(&n.Stat, nil)
+		}
 		c.mu.RUnlock()
 		r.Caller = identitiesOf(r.Watcher)
 		for r.Scope = tiers.ScopeData; r.Scope < tiers.ScopeAny; r.Scope++ {
@@ -223,17 +204,19 @@ func (t *Tier) moveWatch(r watch.Resumption) {
 		t.stream.Resume(r)
 		return
 	}
-	// This upstream cannot determine which changes the watch missed while it was being moved, so
-	// make the watcher reread.
-	if !watch.OneShot(r.Scope) {
-		if err := t.up.AddWatch(r.Path, r.Scope, r.Watcher); err != nil {
-			t.mirror.log.Error("failed to set a watch on the member after its path left the "+
-				"agent's cache; it may miss events", "path", r.Path, "err", err)
+	if err := t.up.AddWatch(r.Path, r.Scope, r.Watcher); err != nil {
+		t.mirror.log.Error(
+			"failed to set a watch on the member after its path left the agent's cache; it may miss events",
+			"path", r.Path, "err", err)
+	}
+	// This upstream does not report the changes that the watch missed while it was being moved.
+	v, err := t.up.Read(t.mirror.ctx, tiers.Query{Path: r.Path, Caller: r.Caller})
+	now := watch.StateOf(&v.Stat, err)
+	for _, what := range r.State.Missed(&now, r.Scope, 0) {
+		if !watch.OneShot(r.Scope) || t.up.Unwatch(r.Watcher, r.Path, r.Scope) {
+			r.Watcher.Notify(tiers.Event{Type: what, Path: r.Path, Zxid: v.Zxid, ACL: tiers.OpenACL})
 		}
 	}
-	r.Watcher.Notify(tiers.Event{
-		Type: tiers.NodeDataChanged, Path: r.Path, Zxid: t.up.Zxid(), ACL: tiers.OpenACL,
-	})
 }
 
 // EachDataWatch calls f for every watch that sees changes of a znode's data, in the cache or at the

@@ -75,6 +75,8 @@ type Mirror struct {
 	spansRoutes func(path string) bool
 	// watchedUpstream returns the paths of the watches at the member. It is guarded by mu.
 	watchedUpstream func() []string
+	// corrected receives the events that repair data from a diverged replica. It must not block.
+	corrected func(tiers.Event)
 
 	// firing serializes event delivery, so that a watcher receives one event at a time. It must be
 	// acquired before Copy.mu.

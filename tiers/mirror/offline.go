@@ -56,12 +56,12 @@ func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
 // cache. ok is false if none of them can serve it.
 func (t *Tier) readOffline(ctx context.Context, q *tiers.Query) (v tiers.View, ok bool, err error) {
 	c := t.up.Contract(q.Path) // the contract may not have been known when the read began
-	seen, _ := t.marks.of(q.Session)
-	if v, ok, err = t.readCopy(q, &c, seen, true); ok || !t.noMemberReachable() {
+	seen := t.marks.of(q.Session)
+	if v, ok, err = t.readFallback(q, &c, &seen); ok || !t.noMemberReachable() {
 		return v, ok, err
 	}
 	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) {
-		if v, ok, err = t.read(q, &c, seen); ok {
+		if v, ok, err = t.read(q, &c, &seen); ok {
 			return v, ok, err
 		}
 	}
@@ -88,7 +88,7 @@ func (t *Tier) readOffline(ctx context.Context, q *tiers.Query) (v tiers.View, o
 	case <-x.ctx.Done():
 	case <-ctx.Done():
 	}
-	return t.read(q, &c, seen)
+	return t.read(q, &c, &seen)
 }
 
 // Memory returns the cached subtree from which a relay can stream the changes of path to other

@@ -27,7 +27,7 @@ func (m *Mirror) read(
 	q *tiers.Query, need Need, freshAfter time.Time, arm bool,
 ) (v tiers.View, ok bool, err error) {
 	path := readPath(q.Path)
-	if q.Want > tiers.WantNothing || q.Want == tiers.WantACL || q.Fresh || path[0] != '/' {
+	if !cacheable(q) || path[0] != '/' {
 		return v, false, nil
 	}
 	m.mu.RLock()
@@ -57,6 +57,11 @@ func (m *Mirror) read(
 		m.hub.Add(path, q.Watch.Scope, q.Watch.Watcher)
 	}
 	return v, ok, err
+}
+
+// cacheable reports whether q is of a kind that the cache can serve. All others go to the source.
+func cacheable(q *tiers.Query) bool {
+	return q.Want <= tiers.WantNothing && q.Want != tiers.WantACL && !q.Fresh
 }
 
 // zxidNow returns the zxid that cached reads report in View.Zxid. The caller must hold c.mu.

@@ -115,7 +115,7 @@ func Over(up Upstream, o Options) *Tier {
 		t.stream = s.WatchStream()
 		t.stream.Observe(t.observeEvent)
 		t.mirror.mu.Lock()
-		t.mirror.watchedUpstream = t.stream.Paths
+		t.mirror.watchedUpstream, t.mirror.corrected = t.stream.Paths, t.stream.Correct
 		t.mirror.mu.Unlock()
 	}
 	pieceRoom := min(o.Room, localChunkBytes)
@@ -161,13 +161,13 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	t.chunks.invalidateOnFreshRead(&q)
 	c := t.up.Contract(q.Path)
-	seen, _ := t.marks.of(q.Session)
-	v, ok, err := t.read(&q, &c, seen)
+	seen := t.marks.of(q.Session)
+	v, ok, err := t.read(&q, &c, &seen)
 	if !ok && !c.Linearizable && (q.Watch != nil && !t.armsAtMember(&q) || t.up.FeedsOnly()) {
 		// Load the subtree so that the watch is set in the cache. A watcher with watches both in
 		// the cache and on the member would be notified of a change twice.
 		if t.prepare(ctx, q.Path) {
-			v, ok, err = t.read(&q, &c, seen)
+			v, ok, err = t.read(&q, &c, &seen)
 		}
 	}
 	if ok {
@@ -176,7 +176,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	// The member must first reach the session's last zxid, because the session may have seen newer
 	// data from another member.
 	if c.ReplicatedZxids && !c.Linearizable {
-		q.AtLeast = max(q.AtLeast, seen)
+		q.AtLeast = max(q.AtLeast, seen.zxid)
 	}
 	keep := t.keepsWatch(&q)
 	v, err = t.readUpstream(ctx, q)
@@ -229,49 +229,6 @@ func (t *Tier) finishRead(
 	return err
 }
 
-// read tries to serve q from the cache. It returns false if q must go to the member.
-func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen tiers.Zxid) (tiers.View, bool, error) {
-	if c.Linearizable {
-		return tiers.View{}, false, nil
-	}
-	v, ok, err := t.readCopy(q, c, seen, false)
-	if !ok && t.offline() {
-		v, ok, err = t.readCopy(q, c, seen, true)
-	}
-	if !ok {
-		t.recordMiss(q.Path, q.Watch != nil)
-	}
-	return v, ok, err
-}
-
-// readCopy serves q from the cache. The fallback flag is set if the cache is used only because no
-// member is reachable.
-func (t *Tier) readCopy(
-	q *tiers.Query, c *tiers.Contract, seen tiers.Zxid, fallback bool,
-) (v tiers.View, ok bool, err error) {
-	need := Need{Zxid: seen, Age: c.MaxStaleness}
-	if fallback && t.noMemberReachable() {
-		need.Zxid = 0
-	}
-	switch {
-	case fallback:
-		v, ok, err = t.readFallback(q, need)
-	case t.armsAtMember(q):
-		v, ok, err = t.readAndJoin(q, need)
-	default:
-		v, ok, err = t.mirror.read(q, need, t.marks.freshAfter(q.Session, c.ReplicatedZxids), true)
-	}
-	if !ok {
-		return v, false, nil
-	}
-	if c.ReplicatedZxids && err == nil {
-		if z := newest(&v.Stat); z > seen {
-			t.marks.observe(q.Session, z)
-		}
-	}
-	return v, true, err
-}
-
 // newest returns the zxid of the last change to a znode's data or children, or of its creation.
 func newest(s *tiers.Stat) tiers.Zxid { return max(s.Czxid, s.Mzxid, s.Pzxid) }
 
@@ -299,16 +256,21 @@ func (t *Tier) observeRead(
 		}
 	}
 	missing := errors.Is(err, tiers.ErrNoNode)
-	if err != nil && !missing {
+	failed, shown := err != nil && !missing, tiers.Zxid(0)
+	switch {
+	case failed:
+	case !c.ReplicatedZxids:
+		if q.Want > tiers.WantLosses { // the result may show any number of znodes
+			t.marks.requireFresh(q.Session, false)
+		}
+	case missing || q.Fresh || q.Want >= tiers.WantNothing:
+		shown = v.Zxid
+	default:
+		shown = newest(&v.Stat)
+	}
+	if t.marks.observe(q.Session, shown, v.Zxid); failed {
 		done(err)
 		return
-	}
-	if c.ReplicatedZxids {
-		z := newest(&v.Stat)
-		if missing || q.Fresh || q.Want >= tiers.WantNothing {
-			z = v.Zxid
-		}
-		t.marks.observe(q.Session, z)
 	}
 	x := t.mirror.Find(q.Path)
 	if x == nil || c.Linearizable || !missing && q.Want >= tiers.WantNothing {
@@ -338,12 +300,11 @@ func (t *Tier) observeRead(
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	c := t.up.Contract(q.Path)
 	after = t.herds.resolve(after)
-	seen, open := t.marks.of(q.Session)
-	if !open && (after == nil || after.Answered()) {
-		if v, ok, err := t.read(&q, &c, seen); ok {
+	if seen := t.marks.of(q.Session); seen.open == 0 && (after == nil || after.Answered()) {
+		if v, ok, err := t.read(&q, &c, &seen); ok {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}
-		if !c.Linearizable {
+		if !c.Linearizable && cacheable(&q) {
 			return t.followInHerd(ctx, q)
 		}
 	} else if q.Watch != nil && !c.Linearizable {
@@ -358,8 +319,7 @@ func (t *Tier) followMember(
 ) *tiers.Pending {
 	c := t.up.Contract(q.Path)
 	if c.ReplicatedZxids && !c.Linearizable {
-		seen, _ := t.marks.of(q.Session)
-		q.AtLeast = max(q.AtLeast, seen)
+		q.AtLeast = max(q.AtLeast, t.marks.of(q.Session).zxid)
 	}
 	keep := t.keepsWatch(&q)
 	in := t.followUpstream(ctx, q, after)
@@ -398,7 +358,9 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		t.marks.count(txn.Session, -1)
 		t.mirror.Shown(t.up.Zxid())
 		if len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids {
-			t.marks.observe(txn.Session, r.Zxid)
+			t.marks.observe(txn.Session, r.Zxid, r.Zxid)
+		} else {
+			t.marks.observe(txn.Session, 0, r.Zxid)
 		}
 		if errors.Is(err, tiers.ErrUnknownOutcome) {
 			p.Complete(r, err)

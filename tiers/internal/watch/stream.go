@@ -18,8 +18,15 @@ type Stream interface {
 	// whether there was such a watch.
 	Join(q tiers.Query, s tiers.Stat) bool
 	// Resume adds a watch that started from cached state. As soon as a member is reachable, the
-	// watch is armed there and the watcher is notified if it has missed a change.
-	Resume(r Resumption)
+	// watch is armed there and the watcher is notified if it has missed a change. Resume adds
+	// nothing and returns false if the state is not known to be current as of r.Reported.
+	Resume(r Resumption) bool
+	// Coverage returns the highest zxid up to which no watch can have missed a change unnoticed,
+	// which is unlimited while all watches are armed at a member, and whether one is connected.
+	Coverage() (upTo tiers.Zxid, connected bool)
+	// Correct fires the watches that match ev. It is for changes of which members send no event,
+	// because they only repair cached data that came from a diverged replica.
+	Correct(ev tiers.Event)
 	// Invalidator returns a function to call if the cached subtree at root, which was read at the
 	// given zxid, proves outdated. That function tells the persistent watchers that exist now to
 	// read again. It neither blocks nor calls watchers itself.
@@ -44,8 +51,18 @@ type Resumption struct {
 	Scope   tiers.Scope
 	Caller  []tiers.Identity
 	Since   tiers.Zxid // the watcher has seen all changes up to this zxid
-	Missing bool       // the znode did not exist at Since
+	State   State      // the znode at Since
+	// Reported is the zxid from which another server would restore the watch if its client moved
+	// there, or zero if the client cannot move.
+	Reported tiers.Zxid
 }
 
 // OneShot reports whether a watch of scope s is removed by its first event.
 func OneShot(s tiers.Scope) bool { return s == tiers.ScopeData || s == tiers.ScopeChildren }
+
+// Matches reports whether ev fires a watch of scope s on path.
+func Matches(path string, s tiers.Scope, ev *tiers.Event) bool {
+	_, matching := matched(ev.Type)
+	return matching&scopesOf(s) != 0 &&
+		(ev.Path == path || s == tiers.ScopeRecursive && tiers.AtOrBelow(ev.Path, path))
+}

@@ -58,6 +58,7 @@ type Client struct {
 	seen         atomic.Int64 // highest zxid received from a member
 	floor        atomic.Int64 // value of seen when the current connection was established
 	txnLimit     atomic.Int64 // maximum data size of a replicated transaction
+	connected    atomic.Bool  // a member connection takes requests
 	observedAddr atomic.Pointer[netip.Addr]
 
 	rpc       dispatcher
@@ -103,10 +104,10 @@ func open(cfg Config, primary *Client) (*Client, error) {
 	}
 	c.rpc.init(c)
 	c.routes.init(cfg.Contracts)
-	c.connector.c, c.adoption.c, c.watches.c = c, c, c
+	c.connector.c, c.adoption.c = c, c
 	c.txnLimit.Store(maxTxn)
 	c.inbox.init()
-	c.watches.init(c.Contract)
+	c.watches.init(c)
 	c.sessions.init(c)
 	c.feeds.init()
 	c.ctx, c.stop = context.WithCancel(context.Background())
@@ -213,11 +214,8 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	if err := rc.run(w); err != nil {
 		return fmt.Errorf("failover to member %s failed: %w", w.Member, err)
 	}
-	wasCut := c.Cut()
-	c.rpc.activate(l, w)
-	if wasCut || time.Since(c.rpc.lostAt) >= failoverGrace {
-		c.watches.repeatReports(l)
-	}
+	c.activate(l, w)
+	defer c.connected.Store(false)
 	c.sessions.retryUnresolved()
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
@@ -296,7 +294,7 @@ func (c *Client) receive(l *protocol.Link) error {
 			if err := wire.Unmarshal(f.Body, &ev); err != nil {
 				return err
 			}
-			c.inbox.put(func() { c.watches.deliverEvent(&ev, false) })
+			c.inbox.put(func() { c.watches.deliverEvent(&ev) })
 		case protocol.KindSessionLost:
 			var why protocol.Failure
 			if err := wire.Unmarshal(f.Body, &why); err != nil {

@@ -10,7 +10,7 @@
 //   - routeTable and topology cache the contracts and member addresses.
 //   - chunkReader reads chunks of large values over a second connection.
 //
-// For each new connection, a recovery reattaches sessions, rearms watches and settles unanswered
+// For each new connection, a recovery reattaches sessions, restores watches and settles unanswered
 // writes, in that order. Only then does the dispatcher send other requests on it.
 //
 // Open starts Client.run, which owns the connection, inbox.run, sessionTable.run and, with a

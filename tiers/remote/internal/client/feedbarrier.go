@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
@@ -28,6 +30,7 @@ type feedBarrier struct {
 	changed     bool
 	zxid        tiers.Zxid // the highest zxid among the changes
 	rootDeleted bool       // the subtree's root was deleted, so no Stat has that zxid
+	changes     [][]tiers.Change
 }
 
 // add records which changes a batch of the feed contains, so that wait can hold them back until
@@ -35,6 +38,7 @@ type feedBarrier struct {
 func (x *feedBarrier) add(root string, b *tiers.Batch) {
 	x.covered = max(0, x.covered-1)
 	x.changed = x.changed || !protocol.IsQuiet(b)
+	x.changes = append(x.changes, b.Changes)
 	for i := range b.Changes {
 		c := &b.Changes[i]
 		x.zxid = max(x.zxid, c.Stat.Mzxid, c.Stat.Pzxid)
@@ -57,9 +61,10 @@ func (x *feedBarrier) wait(ctx context.Context, f *feed) error {
 			if err != nil {
 				return err
 			}
-			c.inbox.put(func() { c.watches.interruptOrdered() })
+			changes := x.changes
+			c.inbox.put(func() { c.watches.bypass(changes) })
 		}
-		if zxid := int64(x.zxid); c.Contract(f.path).ReplicatedZxids {
+		if zxid := int64(x.zxid); c.connected.Load() && c.Contract(f.path).ReplicatedZxids {
 			if x.rootDeleted {
 				zxid = math.MaxInt64
 			}
@@ -103,24 +108,27 @@ func (x *feedBarrier) syncMember(ctx context.Context, f *feed) bool {
 	return true
 }
 
-// interruptOrdered tells all watchers that need ZooKeeper's ordering to reread, because the cache
-// is about to show changes whose events cannot be delivered. It runs in the inbox goroutine.
-func (ws *watchTable) interruptOrdered() {
-	events := make(map[*watchEntry]tiers.EventType)
+// bypass lets the cache show changes whose events no member can deliver. SessionWatchers lose their
+// watches, and the one-shot watches of other watchers fire if their znodes are among the changes. It
+// runs in the inbox goroutine.
+func (ws *watchTable) bypass(changes [][]tiers.Change) {
+	var lost []subscriber
+	var missed []missedEvent
 	ws.mu.Lock()
-	for _, o := range ws.watchers {
-		if o.ordered {
-			for _, a := range o.live {
-				events[a] = changeEvent(a.scope, a.missing)
+	ws.each(func(s *subscription) { lost = append(lost, s.watchers...) })
+	for _, c := range slices.Concat(changes...) {
+		now := watch.State{Exists: !c.Deleted, Missing: c.Deleted, Stat: c.Stat}
+		for _, s := range ws.byPath[c.Path] {
+			if s.session || !s.once() || s.state == (watch.State{}) {
+				continue
+			}
+			v := tiers.View{Zxid: ws.c.Zxid(), Stat: c.Stat, Data: c.Data}
+			for _, what := range s.state.Missed(&now, s.scope, 0) {
+				missed = append(missed, missedEvent{ws.eventAt(s.path, what, &v, 0), s})
 			}
 		}
 	}
 	ws.mu.Unlock()
-	for a, what := range events {
-		if w, ok := a.owner.watcher.(tiers.SessionWatcher); ok {
-			ws.abandonWatches(w)
-		} else {
-			ws.notifyMissed(a, what, &tiers.View{})
-		}
-	}
+	ws.abandon(lost)
+	ws.reportMissed(missed)
 }

@@ -58,9 +58,8 @@ func FuzzResponses(f *testing.F) {
 		if wire.Unmarshal(body, &e) == nil {
 			c := new(Client)
 			c.routes.init(nil)
-			c.watches.init(c.Contract)
-			c.watches.c = c
-			c.watches.deliverEvent(&e, false)
+			c.watches.init(c)
+			c.watches.deliverEvent(&e)
 		}
 		var w protocol.Welcome
 		if wire.Unmarshal(body, &w) == nil {

@@ -18,7 +18,9 @@ func (c *Client) Stats() Stats {
 	c.rpc.mu.Unlock()
 	c.watches.mu.Lock()
 	defer c.watches.mu.Unlock()
-	s.Watches = len(c.watches.byNumber)
+	for _, o := range c.watches.owners {
+		s.Watches += len(o.watches) + o.unconfirmed
+	}
 	return s
 }
 
@@ -26,8 +28,8 @@ func (c *Client) Stats() Stats {
 func (c *Client) WatchesOf(w tiers.Watcher) int {
 	c.watches.mu.Lock()
 	defer c.watches.mu.Unlock()
-	if o := c.watches.watchers[w]; o != nil {
-		return len(o.live)
+	if o := c.watches.owners[w]; o != nil {
+		return len(o.watches)
 	}
 	return 0
 }

@@ -103,9 +103,9 @@ func (c *Client) sendQuery(
 		// failover.
 		record.AtLeast = max(record.AtLeast, c.floor.Load())
 	}
-	var a *watchEntry
+	var s *subscription
 	if q.Watch != nil {
-		a = c.watches.armForRead(q, &record.Watch)
+		s = c.watches.subscribe(q, &record.Watch)
 	}
 	x := &call{
 		kind: k, record: &record, pending: &p.Pending,
@@ -122,30 +122,24 @@ func (c *Client) sendQuery(
 				c.rpc.start(x)
 				return
 			}
-			got.View.Zxid, got.Zxid = 0, 0
+			got.View.Zxid, got.Zxid, got.View.Seq, got.Seq = 0, 0, 0, 0
 		}
 		if err != nil {
-			c.watches.confirm(a, false, false)
+			c.watches.confirm(s, new(tiers.View), err, false)
 			p.fail(readError(q, err))
 			return
 		}
 		if x.link == nil { // a relay's response has no zxid and is handled outside the inbox
 			c.advanceZxid(got.View.Zxid)
 		}
-		r, err := got.Decode()
-		if q.Watch != nil && a == nil { // the watch was already set
-			r.View.Armed = err == nil
+		r, memberErr := c.decodeResult(&got)
+		if q.Watch != nil && s == nil { // the watch was already set
+			r.View.Armed = memberErr == nil
 		}
-		missing := errors.Is(err, tiers.ErrNoNode)
-		err = c.addTransitTime(q, x.sent, &r.View, err)
+		err = c.addTransitTime(q, x.sent, &r.View, memberErr)
 		stale := errors.Is(err, tiers.ErrStale)
 		abandoned := !p.claim()
-		if r.View.Armed && (stale || abandoned) {
-			c.watches.rollBack(a, record.Watch.Replaces, missing)
-		} else {
-			c.watches.confirm(a, r.View.Armed, missing)
-		}
-		c.watches.share(a, &r.View.Stat)
+		c.watches.confirm(s, &r.View, memberErr, !stale && !abandoned)
 		if stale {
 			r.View = tiers.View{}
 		}

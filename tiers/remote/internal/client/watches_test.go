@@ -1,58 +1,156 @@
 package client
 
 import (
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// Changes on eventual routes do not advance the zxid.
+// scriptedTable is a watch table whose responses and events the test delivers by hand.
+type scriptedTable struct{ *watchTable }
+
+func newScriptedTable(t *testing.T, contract tiers.Contract) scriptedTable {
+	c := new(Client)
+	c.routes.init(map[string]tiers.Contract{"/": contract})
+	c.watches.init(c)
+	near, far := net.Pipe()
+	far.Close()
+	c.watches.link = protocol.NewLink(near, 1)
+	c.watches.link.Fail(io.EOF) // discards requests
+	t.Cleanup(c.watches.link.Wait)
+	return scriptedTable{&c.watches}
+}
+
+// request starts a read of /a with a watch, and returns the watch's number and a function that
+// delivers the response at the given position.
+func (ws scriptedTable) request(w tiers.Watcher, scope tiers.Scope) (uint64, func(at int)) {
+	var spec protocol.WatchSpec
+	q := tiers.Query{Path: "/a", Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}}
+	s := ws.subscribe(&q, &spec)
+	return spec.Number, func(at int) {
+		v := tiers.View{Armed: true, Zxid: tiers.Zxid(at), Stat: tiers.Stat{Mzxid: tiers.Zxid(at)}}
+		ws.confirm(s, &v, nil, true)
+	}
+}
+
+func (ws scriptedTable) arm(w tiers.Watcher, scope tiers.Scope) uint64 {
+	number, respond := ws.request(w, scope)
+	respond(1)
+	return number
+}
+
+// change delivers one event for a change of /a to each of the given watches.
+func (ws scriptedTable) change(zxid int, numbers ...uint64) {
+	for _, n := range numbers {
+		ws.deliverEvent(&protocol.Event{
+			Watches: []uint64{n}, Type: int32(tiers.NodeDataChanged), Path: "/a", Zxid: int64(zxid),
+		})
+	}
+}
+
+// Members of release 0.3.0 give changes on eventual routes no position.
 func TestRearmedWatchFiresAtSameZxid(t *testing.T) {
-	var ws watchTable
-	ws.init(func(string) tiers.Contract { return tiers.Contract{Tier: "eventual"} })
-	w := make(eventChan)
-	arm := func(path string, scope tiers.Scope) *watchEntry {
-		q := tiers.Query{Path: path, Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}}
-		a := ws.arm(&q, new(protocol.WatchSpec))
-		ws.confirm(a, true, false)
-		return a
-	}
-	change := func(watches ...*watchEntry) {
+	ws, w := newScriptedTable(t, tiers.Contract{Tier: "eventual"}), new(changes)
+	change := func(numbers ...uint64) {
 		t.Helper()
-		ev := protocol.Event{Type: int32(tiers.NodeDataChanged), Path: "/a", Zxid: 7}
-		for _, a := range watches {
-			ev.Watches = append(ev.Watches, a.number)
-		}
-		if to, _ := ws.match(&ev, false); len(to) != 1 {
-			t.Errorf("got %d events for one change, want 1", len(to))
+		if ws.change(7, numbers...); w.Swap(0) != 1 {
+			t.Errorf("watches %v: want one event for one change", numbers)
 		}
 	}
-	arm("/other", tiers.ScopeData)
-	change(arm("/a", tiers.ScopeData))
-	change(arm("/a", tiers.ScopeData))
-	persistent := arm("/a", tiers.ScopePersistent)
-	change(persistent, arm("/a", tiers.ScopeData))
-	change(arm("/a", tiers.ScopeData), persistent)
+	ws.arm(w, tiers.ScopeChildren)
+	change(ws.arm(w, tiers.ScopeData))
+	change(ws.arm(w, tiers.ScopeData))
+	persistent := ws.arm(w, tiers.ScopePersistent)
+	change(persistent, ws.arm(w, tiers.ScopeData))
+	change(ws.arm(w, tiers.ScopeData), persistent)
 	change(persistent)
 }
 
-type sessionWatcher struct{ eventChan }
+var replicated = tiers.Contract{Tier: "readonly", ReplicatedZxids: true}
 
-func (sessionWatcher) Session() tiers.SessionID { return 1 }
+// The response to the first read arrives after its event, and after the response to the second.
+func TestLateResponseKeepsNewerWatch(t *testing.T) {
+	ws, w := newScriptedTable(t, replicated), new(changes)
+	first, respondFirst := ws.request(w, tiers.ScopeData)
+	second, respondSecond := ws.request(w, tiers.ScopeData)
+	ws.change(2, first)
+	respondSecond(2)
+	respondFirst(1)
+	if ws.change(3, second); w.Load() != 2 {
+		t.Errorf("got %d events for two changes, want 2", w.Load())
+	}
+}
 
-func (sessionWatcher) WatchesLost(error) {}
+// The member fails after it has sent the event for a read, but not the response.
+func TestResentReadArmsFiredWatchAgain(t *testing.T) {
+	ws, w := newScriptedTable(t, replicated), new(changes)
+	number, respond := ws.request(w, tiers.ScopeData)
+	ws.change(2, number)
+	ws.attach(ws.link)
+	respond(2)
+	if ws.change(3, number); w.Load() != 2 {
+		t.Errorf("got %d events for two changes, want 2", w.Load())
+	}
+}
 
-// The member drops a replaced watch, which would silence every client that had joined it.
-func TestReplacedWatchIsNotShared(t *testing.T) {
-	var ws watchTable
-	ws.init(func(string) tiers.Contract { return tiers.Contract{Tier: "readonly"} })
-	spec := &tiers.WatchSpec{Watcher: sessionWatcher{}, Scope: tiers.ScopeData}
-	q := &tiers.Query{Path: "/a", Watch: spec}
-	first := ws.arm(q, new(protocol.WatchSpec))
-	ws.confirm(first, true, false)
-	ws.arm(q, new(protocol.WatchSpec))
-	if ws.share(first, new(tiers.Stat)); len(ws.joinable) != 0 {
-		t.Error("other clients can join a watch that is being replaced")
+// zxidLog is a watcher that records the zxids of its events.
+type zxidLog []tiers.Zxid
+
+func (l *zxidLog) Notify(ev tiers.Event) { *l = append(*l, ev.Zxid) }
+
+// A model of the member sends responses arbitrarily late, even between the events for one change.
+// Every watcher must receive the events that it would receive at the member, each once.
+func TestWatchesMatchMemberInAnyResponseOrder(t *testing.T) {
+	for seed := range uint64(2000) {
+		r, ws := rand.New(rand.NewPCG(seed, 1)), newScriptedTable(t, replicated)
+		var got, want [4]zxidLog
+		var once, persistent [4]bool // the watches that each watcher would have at the member
+		armed := make(map[uint64]tiers.Scope)
+		var responses []func()
+		respond := func(n int) {
+			for ; n > 0 && len(responses) > 0; n-- {
+				i := r.IntN(len(responses))
+				responses[i]()
+				responses = slices.Delete(responses, i, i+1)
+			}
+		}
+		for zxid := 2; zxid < 12; zxid++ {
+			for range r.IntN(4) {
+				i, scope := r.IntN(len(got)), tiers.ScopeData
+				if r.IntN(6) == 0 {
+					scope, persistent[i] = tiers.ScopePersistent, true
+				}
+				number, confirm := ws.request(&got[i], scope)
+				armed[number], once[i] = scope, true
+				responses = append(responses, func() { confirm(zxid - 1) })
+			}
+			numbers := slices.Sorted(maps.Keys(armed))
+			r.Shuffle(len(numbers), func(i, j int) { numbers[i], numbers[j] = numbers[j], numbers[i] })
+			for _, n := range numbers {
+				respond(r.IntN(3) / 2)
+				if ws.change(zxid, n); armed[n] == tiers.ScopeData {
+					delete(armed, n)
+				}
+			}
+			for i := range want {
+				if once[i] || persistent[i] {
+					want[i], once[i] = append(want[i], tiers.Zxid(zxid)), false
+				}
+			}
+		}
+		if fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Fatalf("seed %d: events = %v, want %v", seed, got, want)
+		}
+		respond(len(responses))
+		if ws.change(12, slices.Sorted(maps.Keys(armed))...); len(ws.byNumber) > 1 {
+			t.Fatalf("seed %d: %d subscriptions remain, want at most 1", seed, len(ws.byNumber))
+		}
 	}
 }

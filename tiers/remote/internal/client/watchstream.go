@@ -1,11 +1,11 @@
 package client
 
 import (
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
-	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
 // failoverGrace is how long reads wait for the next member before the cache may serve them.
@@ -29,72 +29,109 @@ func (s watchStream) Ordered(w tiers.Watcher) bool {
 	ws := &s.c.watches
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	o := ws.watchers[w]
+	o := ws.owners[w]
 	return o != nil && o.ordered
 }
 
 func (s watchStream) Join(q tiers.Query, stat tiers.Stat) bool {
-	key := newGroupKey(watchKey{q.Path, q.Watch.Scope}, q.Caller, &stat)
-	return s.c.watches.join(q.Watch.Watcher, q.Caller, key)
+	w, state := q.Watch.Watcher, watch.StateOf(&stat, nil)
+	return s.c.watches.join(w, keyOf(w, watchKey{q.Path, q.Watch.Scope}, q.Caller), &state)
 }
 
-func (s watchStream) Resume(r watch.Resumption) {
+func (s watchStream) Resume(r watch.Resumption) bool {
 	cluster, _ := s.c.Whereabouts()
-	ws, at := &s.c.watches, watchKey{r.Path, r.Scope}
+	ws, key := &s.c.watches, keyOf(r.Watcher, watchKey{r.Path, r.Scope}, r.Caller)
 	ws.mu.Lock()
-	if o := ws.watchers[r.Watcher]; o != nil && o.live[at] != nil {
-		ws.mu.Unlock()
-		return
+	defer ws.mu.Unlock()
+	same := func(x *subscription) bool {
+		return x.state.Same(&r.State, r.Scope) || x.state.Missing && r.State.Missing
 	}
-	a := ws.add(r.Watcher, at)
-	a.caller, a.missing, a.resumed = r.Caller, r.Missing, &baseline{cluster, int64(r.Since)}
-	a.owner.unconfirmed--
-	a.owner.live[at] = a
-	l := ws.link
-	ws.mu.Unlock()
-	s.c.watches.rearmLate(l, a)
+	// If the watcher has this watch on another version, it needs a second one for this version.
+	if slices.ContainsFunc(ws.find(r.Watcher, r.Path, r.Scope), func(x *subscription) bool {
+		return !x.partial && (!key.once() || same(x) || x.state == r.State)
+	}) {
+		return true
+	}
+	for _, x := range ws.byPath[r.Path] {
+		b := ws.deferred.all[x]
+		if b == nil || b.cluster != cluster || x.subscriptionKey != key || !key.once() || !same(x) {
+			continue
+		}
+		if b.zxid = max(b.zxid, int64(r.Since)); b.zxid >= int64(r.Reported) {
+			x.add(subscriber{ws.owner(r.Watcher, &key), ws.tick()})
+			return true
+		}
+	}
+	if r.Since < r.Reported {
+		return false
+	}
+	x := ws.start(r.Watcher, key, r.Caller)
+	ws.finish(x, true)
+	x.state = r.State
+	ws.postpone(x, cluster, int64(r.Since))
+	ws.restoreSoon(x)
+	return true
+}
+
+func (s watchStream) Coverage() (tiers.Zxid, bool) {
+	return tiers.Zxid(s.c.watches.deferred.covered.Load()), s.c.connected.Load()
+}
+
+func (s watchStream) Correct(ev tiers.Event) {
+	ws := &s.c.watches
+	s.c.inbox.put(func() {
+		var matching []*subscription
+		ws.mu.Lock()
+		for path := ev.Path; ; path = tiers.ParentPath(path) {
+			for _, x := range ws.byPath[path] {
+				if watch.Matches(path, x.scope, &ev) {
+					matching = append(matching, x)
+				}
+			}
+			if path == "/" {
+				break
+			}
+		}
+		ws.mu.Unlock()
+		ws.report(&ev, matching...)
+	})
 }
 
 func (s watchStream) Invalidator(root string, since tiers.Zxid) func() {
-	c := s.c
-	cluster, _ := c.Whereabouts()
-	c.watches.mu.Lock()
-	last := c.watches.last
-	c.watches.mu.Unlock()
+	ws := &s.c.watches
+	cluster, _ := s.c.Whereabouts()
+	ws.mu.Lock()
+	readAt := ws.tick()
+	ws.mu.Unlock()
 	return func() {
-		c.inbox.put(func() {
-			c.watches.invalidateWatches(root, last,
-				&baseline{cluster, int64(since)})
-		})
+		s.c.inbox.put(func() { ws.invalidate(root, readAt, cluster, int64(since)) })
 	}
 }
 
-// invalidateWatches tells persistent watchers that they may have missed changes, because a read of
-// the subtree at root was served from an outdated cache. It affects the watches that overlap that
-// subtree and existed at the time of the read, according to their numbers. It runs in the inbox
-// goroutine.
-func (ws *watchTable) invalidateWatches(root string, last uint64, from *baseline) {
-	var affected []*watchEntry
+// invalidate tells persistent watchers that they may have missed changes after the given zxid,
+// because a read of the subtree at root was served from an outdated cache. It affects the watches
+// that overlap that subtree and existed at the time of the read. It runs in the inbox goroutine.
+func (ws *watchTable) invalidate(root string, readAt uint64, cluster string, zxid int64) {
+	var lost []subscriber
 	ws.mu.Lock()
-	for _, a := range ws.byNumber {
-		if !a.once() && a.number <= last && (tiers.AtOrBelow(a.path, root) ||
-			a.scope == tiers.ScopeRecursive && tiers.AtOrBelow(root, a.path)) {
-			if a.resumed == nil || from.zxid < a.resumed.zxid {
-				a.resumed = from // for the next connection, if this one fails
-			}
-			affected = append(affected, a)
+	ws.each(func(s *subscription) {
+		if s.once() || !tiers.AtOrBelow(s.path, root) &&
+			(s.scope != tiers.ScopeRecursive || !tiers.AtOrBelow(root, s.path)) {
+			return
 		}
-	}
-	l := ws.link
+		affected := slices.DeleteFunc(slices.Clone(s.watchers), func(w subscriber) bool {
+			return w.joined > readAt
+		})
+		if s.session {
+			lost = append(lost, affected...)
+		} else if len(affected) > 0 {
+			s.state = watch.State{}
+			ws.postpone(s, cluster, zxid)
+			ws.restoreSoon(s)
+		}
+	})
 	ws.mu.Unlock()
-	for _, a := range affected {
-		if w, ok := a.owner.watcher.(tiers.SessionWatcher); ok {
-			ws.abandonWatches(w)
-		} else if l != nil {
-			rearmer{c: ws.c, link: l, kind: protocol.KindFollow, done: func() {}}.reportChanges(a,
-				from.zxid)
-		}
-	}
+	ws.abandon(lost)
 }
 
 func (s watchStream) Offline() bool {
@@ -114,11 +151,11 @@ func (s watchStream) Paths() (paths []string) {
 	ws := &s.c.watches
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	for _, a := range ws.byNumber {
-		if a.owner.ordered {
-			paths = append(paths, a.path)
+	ws.each(func(x *subscription) {
+		if slices.ContainsFunc(x.watchers, func(w subscriber) bool { return w.ordered }) {
+			paths = append(paths, x.path)
 		}
-	}
+	})
 	return paths
 }
 
@@ -126,9 +163,9 @@ func (s watchStream) EachData(f func(tiers.Watcher, string)) {
 	ws := &s.c.watches
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	for w, o := range ws.watchers {
-		listed := make(map[string]bool, len(o.live))
-		for at := range o.live {
+	for w, o := range ws.owners {
+		listed := make(map[string]bool, len(o.watches))
+		for at := range o.watches {
 			if at.scope != tiers.ScopeChildren && !listed[at.path] {
 				listed[at.path] = true
 				f(w, at.path)

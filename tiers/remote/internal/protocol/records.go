@@ -25,7 +25,8 @@ type WatchSpec struct {
 	Rearm         bool
 	Since         int64
 	ExpectMissing bool
-	// Replaces is the number of an earlier watch to remove once this one is armed.
+	// Replaces is the number of an earlier watch to remove once this one is armed. Only agents
+	// up to release 0.3.0 set it.
 	Replaces uint64
 }
 

@@ -34,6 +34,7 @@ func (w *agentWatch) Notify(ev tiers.Event) {
 			return []any{&protocol.Event{
 				Watches: []uint64{w.number}, Type: int32(ev.Type), Path: ev.Path,
 				Zxid: int64(ev.Zxid), ACL: protocol.EncodeACL(list), Data: ev.Data,
+				Seq: uint64(ev.Seq),
 			}}
 		},
 	})
@@ -97,13 +98,13 @@ func (ac *agentConn) confirmWatch(w *agentWatch, s *protocol.WatchSpec, ok bool)
 		ac.removeWatch(s.Number)
 	default:
 		ac.mu.Lock()
-		over := ac.watches == nil
-		if ac.watches[w.number] == w { // otherwise it has already fired
+		registered := ac.watches[w.number] == w
+		if registered {
 			w.live = true
 			ac.live++
 		}
 		ac.mu.Unlock()
-		if over { // the connection closed in the meantime
+		if !registered { // it has fired, or was removed before the tier set it
 			ac.tier.Unwatch(w, "", tiers.ScopeAny)
 		}
 		ac.removeWatch(s.Replaces)

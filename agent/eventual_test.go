@@ -1,0 +1,103 @@
+package agent_test
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// eventLog is a SessionWatcher that records its events.
+type eventLog struct {
+	id tiers.SessionID
+
+	mu     sync.Mutex
+	events []tiers.Event
+}
+
+func (l *eventLog) Session() tiers.SessionID { return l.id }
+
+func (l *eventLog) WatchesLost(error) { l.Notify(tiers.Event{}) }
+
+func (l *eventLog) Notify(ev tiers.Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.events = append(l.events, ev)
+}
+
+func (l *eventLog) take() (events []tiers.Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	events, l.events = l.events, nil
+	return events
+}
+
+// Results from the member and from the cache must be positioned between the events that they
+// reflect and those that they do not, on any member. A failover alone must fire nothing.
+func TestEventualPositionsAcrossFailovers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const path = "/services/app/value"
+		c := coordtest.NewCluster(t, 3)
+		a := c.Agent(c.AddAgent())
+		write := func(op tiers.Op) tiers.Seq {
+			t.Helper()
+			op.ACL, op.Version = tiers.OpenACL, tiers.AnyVersion
+			r, err := tiers.Do(t.Context(), a.Tier(), tiers.Txn{Ops: []tiers.Op{op}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return r.Seq
+		}
+		write(tiers.Op{Kind: tiers.OpCreate, Path: "/services/app"})
+		write(tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte("0")})
+		s, err := a.NewSession(t.Context(), 30*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w, previous := &eventLog{id: s.ID()}, tiers.Seq(1)
+		for round := range 9 {
+			var positions []tiers.Seq
+			read := func(spec *tiers.WatchSpec) {
+				t.Helper()
+				q := tiers.Query{Path: path, Want: tiers.WantData, Session: w.id, Watch: spec}
+				r, err := a.Tier().Follow(context.Background(), q, nil).Wait(t.Context())
+				if err != nil || string(r.View.Data) != strconv.Itoa(round) {
+					t.Fatalf("round %d: read %q, %v", round, r.View.Data, err)
+				}
+				positions = append(positions, r.View.Seq)
+			}
+			for range 2 { // at the member, and then from the cache
+				read(&tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData})
+				read(nil)
+				<-time.After(2 * time.Second)
+			}
+			for i := 0; i < 3 && round%3 == 1; i++ {
+				c.Crash(i)
+				<-time.After(3 * time.Second)
+				c.Restart(i)
+				c.WaitReady()
+			}
+			if events := w.take(); len(events) > 0 {
+				t.Fatalf("round %d: got %+v without a change", round, events)
+			}
+			write(tiers.Op{Kind: tiers.OpSetData, Path: path, Data: fmt.Append(nil, round+1)})
+			events := w.take()
+			if len(events) != 1 {
+				t.Fatalf("round %d: got %+v, want one event before the write's result", round, events)
+			}
+			for _, at := range positions {
+				if at < previous || at >= events[0].Seq {
+					t.Errorf("round %d: read at %d, want between the events at %d and %d", round, at,
+						previous, events[0].Seq)
+				}
+			}
+			previous = events[0].Seq
+		}
+	})
+}

@@ -1,0 +1,231 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote"
+)
+
+// result waits for p, and returns its view.
+func result(t *testing.T, p *tiers.Pending) tiers.View {
+	t.Helper()
+	r, err := p.Wait(t.Context())
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+		t.Fatal(err)
+	}
+	return r.View
+}
+
+// read sends a getData without a watch in the session of w.
+func (w *sessionWatcher) read(a *Agent, path string) *tiers.Pending {
+	q := tiers.Query{Path: path, Want: tiers.WantData, Session: w.id}
+	return a.Tier().Follow(context.Background(), q, nil)
+}
+
+func TestFailoverFiresNoWatchOfUnchangedZnode(t *testing.T) {
+	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
+		watchers := make(map[string]*eventCounter)
+		for name, scope := range map[string]tiers.Scope{
+			"data": tiers.ScopeData, "children": tiers.ScopeChildren,
+			"persistent": tiers.ScopePersistent, "recursive": tiers.ScopeRecursive,
+		} {
+			for _, path := range []string{"/strong", "/missing"} {
+				watchers[name+" "+path] = new(eventCounter)
+				addWatch(t, a, path, scope, watchers[name+" "+path])
+			}
+		}
+		<-time.After(time.Second)
+		c.kill(0)
+		c.do(set("/config/b", "unrelated"))
+		c.start(0)
+		<-time.After(5 * time.Second)
+		for name, w := range watchers {
+			if n := w.events.Load(); n != 0 || a.WatchesOf(w) != 1 {
+				t.Errorf("%s: got %d events and %d watches, want 0 and 1", name, n, a.WatchesOf(w))
+			}
+		}
+		c.do(create("/missing", ""), create("/missing/child", ""), set("/strong", "1"),
+			create("/strong/child", ""))
+		<-time.After(time.Second)
+		for name, w := range watchers {
+			if w.events.Load() == 0 {
+				t.Errorf("%s: got no event for a change after the failover", name)
+			}
+		}
+	})
+}
+
+func TestClientsShareWatchesOnStrongAndMissingZnodes(t *testing.T) {
+	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
+		clients := newSessionWatchers(t, a, 20)
+		c.net.SetDelay(time.Millisecond, 3*time.Millisecond)
+		for _, w := range clients {
+			w.watchData(a, "/strong")
+			a.Tier().Follow(context.Background(), tiers.Query{
+				Path: "/missing", Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData},
+			}, nil)
+		}
+		c.wantMemberWatches(2)
+		c.do(set("/strong", "1"), create("/missing", ""))
+		c.wantMemberWatches(0)
+		for i, w := range clients {
+			if n := w.events.Load(); n != 2 {
+				t.Errorf("client %d got %d events, want 2", i, n)
+			}
+		}
+	})
+}
+
+// A client that moves to another server restores its watches from the last zxid that it received.
+// That zxid must not pass a change that its watch on a cached value has missed.
+func TestOfflineWatchIsCoveredBySessionZxid(t *testing.T) {
+	cfg := Config{Mirror: []string{"/config/a"}}
+	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
+		m := new(faultyMember)
+		c.reconfigure(m.install)
+		clients := newSessionWatchers(t, a, 3)
+		ahead, other, moved := clients[0], clients[1], clients[2]
+		m.stale.Store(true)
+		defer m.stale.Store(false)
+		c.do(set("/config/a", "1"))
+		change := result(t, ahead.read(a, "/strong")).Zxid
+		c.kill(0)
+		<-time.After(time.Minute)
+
+		_, err := ahead.watchData(a, "/config/a").Wait(t.Context())
+		if !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("watch of a session that is ahead of the cache: %v, want ErrUnavailable", err)
+		}
+		if v := result(t, ahead.read(a, "/config/a")); string(v.Data) != "0" {
+			t.Errorf("read without a watch = %q, want the cached value", v.Data)
+		}
+		if v := result(t, other.watchData(a, "/config/a")); !v.Armed || v.Zxid >= change {
+			t.Errorf("watch of another session: armed %v at %v, want before %v", v.Armed, v.Zxid,
+				change)
+		}
+		// This client has seen the change at another server.
+		restore := &tiers.WatchSpec{Watcher: moved, Scope: tiers.ScopeData, Rearm: true, Since: change}
+		q := tiers.Query{Path: "/config/a", Session: moved.id, Watch: restore}
+		if !result(t, a.Tier().Follow(context.Background(), q, nil)).Armed {
+			t.Error("an offline agent did not accept a restored watch")
+		}
+
+		c.start(0)
+		m.stale.Store(false)
+		<-time.After(10 * time.Second)
+		if n, m := other.events.Load(), moved.events.Load(); n != 1 || m != 0 {
+			t.Errorf("got %d and %d events after the outage, want 1 and 0", n, m)
+		}
+		c.wantMemberWatches(1)
+	})
+}
+
+// The subtrees have different ages. Reading the newer one must neither pass a watch in the older
+// one nor prevent further watches there.
+func TestOfflineReadsDoNotAdvanceSession(t *testing.T) {
+	cfg := Config{Mirror: []string{"/config/a", "/config/b"}}
+	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
+		w := newSessionWatchers(t, a, 1)[0]
+		<-time.After(time.Second + 100*time.Millisecond)
+		c.do(set("/config/b", "1"))
+		<-time.After(10 * time.Millisecond)
+		c.kill(0)
+		<-time.After(time.Minute)
+		newer := result(t, w.watchData(a, "/config/b"))
+		older := result(t, w.watchData(a, "/config/a"))
+		if string(newer.Data) != "1" || newer.Zxid > older.Zxid || !older.Armed {
+			t.Errorf("read %q at %v, and then armed %v at %v", newer.Data, newer.Zxid, older.Armed,
+				older.Zxid)
+		}
+	})
+}
+
+// divergedFeeder serves feeds whose znodes have the right Stats and the wrong data.
+type divergedFeeder struct{ tiers.Feeder }
+
+func (d divergedFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	f, err := d.Feeder.Feed(q)
+	return divergedFeed{f}, err
+}
+
+type divergedFeed struct{ tiers.Feed }
+
+func (f divergedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
+	b, err := f.Feed.Next(ctx)
+	if err != nil {
+		return nil, err
+	}
+	changes := slices.Clone(b.Changes)
+	for i := range changes {
+		changes[i].Data = []byte("?")
+	}
+	return &tiers.Batch{
+		Renewed: b.Renewed, RenewAll: b.RenewAll, Changes: changes, Complete: b.Complete, At: b.At,
+		Sum: b.Sum, Whole: b.Whole, Fresh: b.Fresh,
+	}, nil
+}
+
+func TestCorrectedCacheFiresWatchesAtMember(t *testing.T) {
+	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
+		c.reconfigure(func(h *remote.Host) { h.Feeder = divergedFeeder{h.Feeder} })
+		clients := newSessionWatchers(t, a, 2)
+		result(t, clients[0].watchData(a, "/config/a"))
+		<-time.After(time.Second)
+		w := clients[1]
+		if v := result(t, w.watchData(a, "/config/a")); string(v.Data) != "?" {
+			t.Fatalf("read %q, want the diverged value from the cache", v.Data)
+		}
+		c.reconfigure(func(h *remote.Host) {
+			h.Quarantined = func() []string { return []string{"diverged"} }
+		})
+		n, v := w.events.Load(), result(t, w.read(a, "/config/a"))
+		if n != 1 || string(v.Data) != "0" {
+			t.Errorf("got %d events and read %q, want 1 event and the corrected value", n, v.Data)
+		}
+	})
+}
+
+// The member cannot confirm that it has sent its events, but the relay still sends changes.
+func TestRelayUpdateFiresOnlyChangedWatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.do(create("/config", ""), create("/config/a", "0"), create("/config/b", "0"))
+		var refuse atomic.Bool
+		c.configure = func(h *remote.Host) { h.Tier = stalledTier{h.Tier, &refuse} }
+		c.kill(0)
+		c.start(0)
+		r := c.relay(0)
+		defer c.closeAgent(r)
+		a := c.open(Config{Members: []string{r.Addr().String()}})
+		var changed, unchanged eventCounter
+		getData(t, a, "/config/a", &changed)
+		getData(t, a, "/config/b", &unchanged)
+		<-time.After(time.Second)
+		refuse.Store(true)
+		c.do(set("/config/a", "1"))
+		<-time.After(20 * time.Second)
+		if n, m := changed.events.Load(), unchanged.events.Load(); n != 1 || m != 0 {
+			t.Errorf("got %d and %d events, want 1 and 0", n, m)
+		}
+	})
+}
+
+// stalledTier fails all reads while stalled is set.
+type stalledTier struct {
+	tiers.Tier
+	stalled *atomic.Bool
+}
+
+func (s stalledTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if s.stalled.Load() {
+		return tiers.View{}, tiers.ErrUnavailable
+	}
+	return s.Tier.Read(ctx, q)
+}

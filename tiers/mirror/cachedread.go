@@ -1,0 +1,100 @@
+package mirror
+
+import (
+	"math"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
+)
+
+// read tries to serve q from the cache, for a session with the given mark. It returns false if q
+// must go to the member.
+func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen *mark) (tiers.View, bool, error) {
+	if c.Linearizable {
+		return tiers.View{}, false, nil
+	}
+	v, ok, err := t.readCurrent(q, c, seen)
+	if !ok && t.offline() {
+		v, ok, err = t.readFallback(q, c, seen)
+	}
+	if !ok {
+		t.recordMiss(q.Path, q.Watch != nil)
+	}
+	return v, ok, err
+}
+
+// readCurrent serves q from the cache if that reflects exactly the events that the session has
+// received. A watch that belongs on the member must be able to share one that is already set there.
+func (t *Tier) readCurrent(
+	q *tiers.Query, c *tiers.Contract, seen *mark,
+) (v tiers.View, ok bool, err error) {
+	atMember, fresh := t.armsAtMember(q), seen.fresh.after(c.ReplicatedZxids)
+	if atMember {
+		fresh = time.Time{} // the shared watch proves that the znode is current
+	}
+	need := Need{Zxid: seen.zxid, Age: c.MaxStaleness}
+	if v, ok, err = t.mirror.read(q, need, fresh, !atMember); !ok {
+		return v, false, nil
+	}
+	// If an event has arrived during the read, it is unknown whether the result reflects it. A watch
+	// in the cache is already set, but is not ordered with that event anyway.
+	exact := t.position(q, c, seen, &v)
+	if atMember {
+		return v, exact && v.Armed && t.join(q, &v, err), err
+	}
+	return v, exact || v.Armed, err
+}
+
+// join sets the one-shot watch of a cached read by sharing one that is set on the member.
+func (t *Tier) join(q *tiers.Query, v *tiers.View, err error) bool {
+	return err == nil && t.stream != nil && watch.OneShot(q.Watch.Scope) && t.stream.Join(*q, v.Stat)
+}
+
+// position sets the position of a cached result, and records that the session has seen it. It
+// returns false if the session has received an event since its mark was taken.
+//
+// The cache applies a change only after its events, and serves a session only once it reflects the
+// events of that session. Outside the replicated tree, a result is therefore positioned at the
+// session's last event.
+func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.View) bool {
+	var shown tiers.Zxid
+	if c.ReplicatedZxids {
+		shown = newest(&v.Stat)
+	} else if t.stream != nil {
+		v.Seq = max(seen.fresh.seq, 1)
+	}
+	if q.Session != 0 && t.stream != nil {
+		v.Zxid = min(v.Zxid, max(t.coveredZxid(), seen.reported))
+	}
+	return t.marks.observe(q.Session, shown, v.Zxid) == seen.events
+}
+
+// coveredZxid returns the highest zxid to which a cached read may advance a session. It passes no
+// watch that a member has yet to check. Without a member, it passes no cached subtree either, so
+// that the session can still set watches in all of them; see restoredFrom.
+func (t *Tier) coveredZxid() tiers.Zxid {
+	covered, connected := t.stream.Coverage()
+	switch {
+	case connected:
+		return covered
+	case t.disk != nil:
+		return 0 // subtrees of any age may still be loaded
+	}
+	return min(covered, t.mirror.oldestZxid())
+}
+
+// oldestZxid returns the lowest zxid among the loaded subtrees of the replicated tree.
+func (m *Mirror) oldestZxid() tiers.Zxid {
+	oldest := tiers.Zxid(math.MaxInt64)
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, c := range m.all {
+		c.mu.RLock()
+		if c.replicated && c.state > 0 {
+			oldest = min(oldest, c.zxid)
+		}
+		c.mu.RUnlock()
+	}
+	return oldest
+}

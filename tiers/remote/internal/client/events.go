@@ -1,0 +1,160 @@
+package client
+
+import (
+	"fmt"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// The functions in this file run in the inbox goroutine.
+
+var errEventsMissed = fmt.Errorf(
+	"%w: watch events may have been missed while the agent was disconnected from the cluster: arm the watches again and reread",
+	tiers.ErrUnavailable)
+
+// sequence converts the tiers.Seq of successive members into one increasing sequence.
+type sequence struct{ offset, highest tiers.Seq }
+
+// restart places the states of the next member after all earlier ones.
+func (q *sequence) restart() { q.offset = q.highest }
+
+// convert converts a member's Seq in place. Zero, which means unknown, is unchanged.
+func (q *sequence) convert(s *tiers.Seq) {
+	if *s != 0 {
+		*s += q.offset
+		q.highest = max(q.highest, *s)
+	}
+}
+
+// decodeResult decodes the response to a read or a transaction, and converts its positions.
+func (c *Client) decodeResult(got *protocol.Response) (tiers.Receipt, error) {
+	r, err := got.Decode()
+	c.watches.seq.convert(&r.Seq)
+	c.watches.seq.convert(&r.View.Seq)
+	return r, err
+}
+
+// Events are ordered within a tree, but not across trees.
+const (
+	replicatedTree = iota
+	otherTrees
+)
+
+func (ws *watchTable) treeOf(path string) int {
+	if ws.c.Contract(path).ReplicatedZxids {
+		return replicatedTree
+	}
+	return otherTrees
+}
+
+// change is one change of a znode. The member reports it once for each matching subscription, with
+// no other change of the same tree in between.
+type change struct {
+	id   uint64 // watchTable.clock when it was first reported
+	what tiers.EventType
+	path string
+	zxid tiers.Zxid
+	seq  tiers.Seq
+}
+
+// identify returns the ID of the change that s has reported with ev. The caller must hold ws.mu.
+func (ws *watchTable) identify(s *subscription, ev *tiers.Event, tree int) uint64 {
+	latest := &ws.latest[tree]
+	// A transaction can make the same change twice, so a subscription's second report is a new one.
+	same := *latest == change{latest.id, ev.Type, ev.Path, ev.Zxid, ev.Seq} &&
+		s.last[tree] != latest.id
+	if tree == otherTrees && ev.Seq == 0 { // without a position, s must predate the change
+		same = same && s.confirmed != 0 && s.confirmed < latest.id
+	}
+	if !same {
+		*latest = change{ws.tick(), ev.Type, ev.Path, ev.Zxid, ev.Seq}
+		for _, t := range ws.byPath[ev.Path] {
+			t.outdated = tree == otherTrees // elsewhere, zxids keep readers from older states
+		}
+	}
+	return latest.id
+}
+
+// deliverEvent notifies the watchers of an event from the member.
+func (ws *watchTable) deliverEvent(e *protocol.Event) {
+	ws.deferred.resolve(ws.c, e.Zxid)
+	ev := tiers.Event{
+		Type: tiers.EventType(e.Type), Path: e.Path, Zxid: tiers.Zxid(e.Zxid),
+		ACL: protocol.DecodeACL(e.ACL), Data: e.Data, Seq: tiers.Seq(e.Seq),
+	}
+	ws.seq.convert(&ev.Seq)
+	tree := ws.treeOf(ev.Path)
+	var to []tiers.Watcher
+	ws.mu.Lock()
+	for _, n := range e.Watches {
+		s := ws.byNumber[n]
+		if s == nil || s.done {
+			continue
+		}
+		if s.once() {
+			s.link = nil // the member has removed its watch
+		}
+		to = ws.fire(to, s, &ev, tree, ws.identify(s, &ev, tree))
+		ws.merge(s)
+	}
+	ws.mu.Unlock()
+	ws.notify(to, &ev, false)
+}
+
+// fire records that s reports the change with the given ID, and appends the watchers that have not
+// received that change yet. The caller must hold ws.mu.
+func (ws *watchTable) fire(
+	to []tiers.Watcher, s *subscription, ev *tiers.Event, tree int, id uint64,
+) []tiers.Watcher {
+	s.last[tree] = id
+	for _, w := range s.watchers {
+		if w.last[tree] != id {
+			w.last[tree], to = id, append(to, w.watcher)
+		}
+	}
+	switch {
+	case !s.once():
+		deleted := ev.Type == tiers.NodeDeleted && ev.Path == s.path
+		s.state = watch.State{Exists: !deleted, Missing: deleted}
+	case s.confirmed == 0:
+		s.done = true // finish drops it
+	default:
+		ws.drop(s)
+	}
+	return to
+}
+
+// report delivers an event that the client has derived itself to the watchers of subscriptions.
+func (ws *watchTable) report(ev *tiers.Event, subscriptions ...*subscription) {
+	var to []tiers.Watcher
+	ws.mu.Lock()
+	tree, id := ws.treeOf(ev.Path), ws.tick()
+	for _, s := range subscriptions {
+		if !s.done {
+			to = ws.fire(to, s, ev, tree, id)
+		}
+	}
+	ws.mu.Unlock()
+	ws.notify(to, ev, true)
+}
+
+func (ws *watchTable) notify(to []tiers.Watcher, ev *tiers.Event, derived bool) {
+	observe := ws.observer.Load()
+	for _, w := range to {
+		if observe != nil {
+			(*observe)(w, *ev, derived)
+		}
+		w.Notify(*ev)
+	}
+}
+
+// abandon removes all watches of the given SessionWatchers, and notifies those that had any.
+func (ws *watchTable) abandon(watchers []subscriber) {
+	for _, w := range watchers {
+		if s, ok := w.watcher.(tiers.SessionWatcher); ok && ws.Unwatch(s, "", tiers.ScopeAny) {
+			s.WatchesLost(errEventsMissed)
+		}
+	}
+}

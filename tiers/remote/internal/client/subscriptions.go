@@ -1,0 +1,298 @@
+package client
+
+import (
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// watchTable holds the client's watches. Each belongs to a subscription, which is one watch at the
+// member:
+//
+//   - Every request that sets a watch starts a new subscription, which the member arms atomically
+//     with the read. Responses and events may then arrive in any order without losing the watch.
+//   - Subscriptions that will report the same changes are merged, so the member keeps one watch for
+//     any number of watchers.
+//   - A subscription that may have missed a change is deferred until a member has checked it; see
+//     deferredWatches.
+//
+// Only the inbox goroutine notifies watchers and merges subscriptions.
+type watchTable struct {
+	c        *Client // immutable
+	observer atomic.Pointer[func(tiers.Watcher, tiers.Event, bool)]
+	ordered  atomic.Int64 // number of watchers that need ordered events; written under mu
+	seq      sequence     // owned by the inbox goroutine
+
+	mu       sync.Mutex     // guards the following fields, all subscriptions and all owners
+	link     *protocol.Link // the latest member connection
+	clock    uint64         // source of watch numbers, change IDs and other local timestamps
+	latest   [2]change      // the latest change in each tree; see treeOf
+	byNumber map[uint64]*subscription
+	byPath   map[string][]*subscription // the confirmed subscriptions
+	owners   map[tiers.Watcher]*watchOwner
+	deferred deferredWatches
+}
+
+type watchKey struct {
+	path  string
+	scope tiers.Scope
+}
+
+func (k watchKey) once() bool { return watch.OneShot(k.scope) }
+
+// subscriptionKey identifies the watches that can share a subscription.
+type subscriptionKey struct {
+	watchKey
+	session     bool   // the watchers are SessionWatchers
+	credentials string // see keyOf
+	// partial marks a recursive watch that was set by a read, and therefore does not cover the
+	// routes mounted below its path.
+	partial bool
+}
+
+// subscription is one watch at the member, and the local watchers that share it.
+type subscription struct {
+	subscriptionKey
+	caller   []tiers.Identity // identities of the request that started it
+	watchers []subscriber
+
+	number uint64         // identifies the watch at the member; 0 if it has none
+	link   *protocol.Link // the connection on which it is armed, or nil
+	// started and confirmed are the values of watchTable.clock when the watch was requested and
+	// when the response arrived. confirmed is 0 until then.
+	started, confirmed uint64
+	// done is set once the subscription has fired for the last time or has no watchers.
+	done bool
+	last [2]uint64 // the ID of the last change that it reported in each tree
+
+	state    watch.State // the znode as the watchers know it
+	position int64       // the zxid or tiers.Seq of the read that returned state
+	outdated bool        // another subscription has reported a later state of the znode
+}
+
+type subscriber struct {
+	*watchOwner
+	joined uint64 // watchTable.clock when it set the watch
+}
+
+// watchOwner is a watcher and its subscriptions.
+type watchOwner struct {
+	watcher tiers.Watcher
+	// watches holds the confirmed subscriptions. One watch has several if they cannot be merged.
+	watches     map[watchKey][]*subscription
+	unconfirmed int
+	ordered     bool      // feeds must not overtake its events; see feedBarrier
+	last        [2]uint64 // the ID of the last change that it received from each tree
+}
+
+func (ws *watchTable) init(c *Client) {
+	ws.c, ws.owners = c, make(map[tiers.Watcher]*watchOwner)
+	ws.byNumber, ws.byPath = make(map[uint64]*subscription), make(map[string][]*subscription)
+	ws.deferred.reset()
+}
+
+// tick returns a new value of the clock. The caller must hold ws.mu.
+func (ws *watchTable) tick() uint64 {
+	ws.clock++
+	return ws.clock
+}
+
+// keyOf returns the key of a watch. The member filters events by the digests that the agent has
+// presented, so watchers with different digests need a request each. A SessionWatcher checks its
+// other identities itself.
+func keyOf(w tiers.Watcher, at watchKey, caller []tiers.Identity) subscriptionKey {
+	_, session := w.(tiers.SessionWatcher)
+	return subscriptionKey{watchKey: at, session: session, credentials: encode(caller, session)}
+}
+
+// encode returns a comparable form of the identities, or of only the digests among them.
+func encode(caller []tiers.Identity, digestsOnly bool) string {
+	var b []byte
+	for _, id := range caller {
+		if !digestsOnly || id.Scheme == "digest" {
+			b = strconv.AppendQuote(append(b, id.Scheme...), id.ID)
+		}
+	}
+	return string(b)
+}
+
+// owner returns the owner for w, which is about to set the given watch. The caller must hold ws.mu.
+func (ws *watchTable) owner(w tiers.Watcher, key *subscriptionKey) *watchOwner {
+	o := ws.owners[w]
+	if o == nil {
+		o = &watchOwner{watcher: w, watches: make(map[watchKey][]*subscription)}
+		ws.owners[w] = o
+	}
+	if !o.ordered && (key.session || key.once() && !ws.c.Contract(key.path).Linearizable) {
+		o.ordered = true
+		ws.ordered.Add(1)
+	}
+	return o
+}
+
+// prune deletes o if it has no watches. The caller must hold ws.mu.
+func (ws *watchTable) prune(o *watchOwner) {
+	if len(o.watches) == 0 && o.unconfirmed == 0 && ws.owners[o.watcher] == o {
+		delete(ws.owners, o.watcher)
+		if o.ordered {
+			ws.ordered.Add(-1)
+		}
+	}
+}
+
+// renumber gives s a new number for a request to the member. The caller must hold ws.mu.
+func (ws *watchTable) renumber(s *subscription) {
+	delete(ws.byNumber, s.number)
+	s.number = ws.tick()
+	s.started, ws.byNumber[s.number] = s.number, s
+}
+
+// start returns an unconfirmed subscription for w. The caller must hold ws.mu.
+func (ws *watchTable) start(
+	w tiers.Watcher, key subscriptionKey, caller []tiers.Identity,
+) *subscription {
+	s, o := &subscription{subscriptionKey: key, caller: caller}, ws.owner(w, &key)
+	ws.renumber(s)
+	o.unconfirmed++
+	s.watchers = []subscriber{{o, s.started}}
+	return s
+}
+
+// finish ends the request that started s, and keeps s if keep is set and s has not fired. It
+// reports whether it did. The caller must hold ws.mu.
+func (ws *watchTable) finish(s *subscription, keep bool) bool {
+	o := s.watchers[0]
+	o.unconfirmed--
+	if s.watchers = s.watchers[:0]; !keep || s.done {
+		ws.drop(s)
+		ws.prune(o.watchOwner)
+		return false
+	}
+	s.confirmed, ws.byPath[s.path] = ws.tick(), append(ws.byPath[s.path], s)
+	s.add(o)
+	return true
+}
+
+// add subscribes a watcher, unless it already is. The caller must hold watchTable.mu.
+func (s *subscription) add(w subscriber) {
+	if own := w.watches[s.watchKey]; !slices.Contains(own, s) {
+		w.watches[s.watchKey], s.watchers = append(own, s), append(s.watchers, w)
+	}
+}
+
+// unlink removes s from the list under the given key.
+func unlink[K comparable](m map[K][]*subscription, key K, s *subscription) {
+	rest := slices.DeleteFunc(m[key], func(x *subscription) bool { return x == s })
+	if len(rest) > 0 {
+		m[key] = rest
+	} else {
+		delete(m, key)
+	}
+}
+
+// leave unsubscribes one watcher from s. The caller must hold ws.mu.
+func (ws *watchTable) leave(s *subscription, o *watchOwner) {
+	s.watchers = slices.DeleteFunc(s.watchers, func(w subscriber) bool { return w.watchOwner == o })
+	if unlink(o.watches, s.watchKey, s); len(s.watchers) == 0 {
+		ws.drop(s)
+	}
+	ws.prune(o)
+}
+
+// drop removes s here and at the member. The caller must hold ws.mu.
+func (ws *watchTable) drop(s *subscription) {
+	if s.link != nil {
+		s.link.Send(protocol.Message{Kind: protocol.KindUnwatch, Number: s.number})
+	}
+	delete(ws.byNumber, s.number)
+	unlink(ws.byPath, s.path, s)
+	ws.deferred.remove(s)
+	for _, w := range s.watchers {
+		unlink(w.watches, s.watchKey, s)
+		ws.prune(w.watchOwner)
+	}
+	s.link, s.watchers, s.done = nil, nil, true
+}
+
+// isLive reports whether s has reported every change up to the current position of the member's
+// stream. The caller must hold ws.mu.
+func (ws *watchTable) isLive(s *subscription) bool {
+	return s.link != nil && s.link == ws.link && ws.deferred.all[s] == nil
+}
+
+// merge moves the watchers of s to another live subscription that will report the same changes from
+// now on, if there is one. It runs in the inbox goroutine, after the response that confirmed s. The
+// caller must hold ws.mu.
+//
+// The member sends an event before any response that shows its change. If two one-shot watches are
+// confirmed and neither has fired, the znode has therefore not changed between their reads.
+func (ws *watchTable) merge(s *subscription) {
+	if !ws.isLive(s) {
+		return
+	}
+	i := slices.IndexFunc(ws.byPath[s.path], func(t *subscription) bool {
+		return t != s && t.subscriptionKey == s.subscriptionKey && ws.isLive(t) && inStep(s, t)
+	})
+	if i < 0 {
+		return
+	}
+	t := ws.byPath[s.path][i]
+	if s.once() && s.position >= t.position {
+		// Keep the member's later watch. A change that an ACL hid may have consumed the earlier one.
+		s.number, t.number = t.number, s.number
+		ws.byNumber[t.number] = t
+		t.confirmed, t.state, t.position, t.outdated = s.confirmed, s.state, s.position, s.outdated
+	}
+	for _, w := range s.watchers {
+		t.add(w)
+	}
+	ws.drop(s)
+}
+
+// inStep reports whether no change has been reported by one subscription and may still be reported
+// by the other.
+func inStep(s, t *subscription) bool {
+	for i := range s.last {
+		if s.last[i] != t.last[i] && max(s.last[i], t.last[i]) > max(s.started, t.started) {
+			return false
+		}
+	}
+	return true
+}
+
+// join adds w to a live subscription without contacting the member, and reports whether there was
+// one. For a one-shot watch, state is the znode as w has read it.
+//
+// A one-shot subscription that has not fired proves that its version of the znode is current. That
+// does not hold for a missing znode: one that an ACL hides can be created and deleted again, which
+// consumes the member's watch without an event or a new version.
+func (ws *watchTable) join(w tiers.Watcher, key subscriptionKey, state *watch.State) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for _, s := range ws.byPath[key.path] {
+		if s.subscriptionKey == key && ws.isLive(s) &&
+			(!key.once() || !s.outdated && s.state.Same(state, key.scope)) {
+			s.add(subscriber{ws.owner(w, &key), ws.tick()})
+			return true
+		}
+	}
+	return false
+}
+
+// each calls f for all confirmed subscriptions. f may drop them. The caller must hold ws.mu.
+func (ws *watchTable) each(f func(*subscription)) {
+	var all []*subscription
+	for _, some := range ws.byPath {
+		all = append(all, some...)
+	}
+	for _, s := range all {
+		if !s.done {
+			f(s)
+		}
+	}
+}
