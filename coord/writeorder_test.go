@@ -306,7 +306,8 @@ func TestAgentDropsWritesOfDetachedClient(t *testing.T) {
 		old.submit(setOp("/x", "old"))
 		old.at.sessions.Detach(old.Lease)
 		failOnError(t, old.resume(c.follower.endpoint()).do(setOp("/x", "new")))
-		c.net.Heal()
+		c.net.Heal() // the agent returns to the member that hosts the session
+		c.net.Partition([]string{orderAgentHost}, []string{c.leader.host, c.other.host})
 		time.Sleep(8 * time.Second)
 		c.expectValue(c.leader, "new")
 	})
@@ -382,5 +383,34 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestEventualWritesArePrefixAfterAgentReconnects(t *testing.T) {
+	for _, strict := range []bool{true, false} {
+		inOrderCluster(t, fmt.Sprint("strict ", strict), 3, func(t *testing.T, c *orderCluster) {
+			h := c.open(c.entry("agent"))
+			if !strict {
+				h.Pipeline = nil
+			}
+			failOnError(t, h.do(createOp("/services/a", "")))
+			c.isolate(orderAgentHost)
+			sequential := createOp("/services/a/n-", "")
+			sequential.Mode = tiers.PersistentSequential
+			first, second := h.submit(sequential), h.submit(createOp("/services/a/ready", ""))
+			time.Sleep(10 * time.Millisecond)
+			c.net.Reset(orderAgentHost, c.follower.host)
+			c.net.Heal()
+			if _, err := first.Wait(t.Context()); !errors.Is(err, tiers.ErrUnknownOutcome) {
+				t.Fatalf("sequential create returned %v, want ErrUnknownOutcome", err)
+			}
+			if _, err := second.Wait(t.Context()); err == nil {
+				t.Error("the write after the lost one succeeded, want an error")
+			}
+			if err := h.do(createOp("/services/b", "")); (err != nil) != strict {
+				t.Errorf("a new write returned %v, want an error only in a strict pipeline", err)
+			}
+			failOnError(t, h.resume(h.at).do(createOp("/services/c", "")))
+		})
 	}
 }

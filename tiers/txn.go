@@ -111,6 +111,8 @@ type Txn struct {
 	//
 	// If it is nil, a dropped write fails only the writes that are submitted before all of the
 	// session's earlier writes have completed. The session can then write again.
+	//
+	// ErrNoSpace and a *[LimitedError] are rejections, and do not affect later writes.
 	Pipeline *Pipeline
 }
 

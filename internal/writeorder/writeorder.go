@@ -21,14 +21,14 @@ var (
 	ErrSuperseded = fmt.Errorf("%w: its client has reconnected since", tiers.ErrSessionMoved)
 )
 
-// Dropped reports whether err means that txn may have been lost, as opposed to applied or rejected.
-// A lack of disk space is a rejection, because the client must still be able to delete znodes. So
-// is throttling, if the caller has declared that it handles that itself.
-func Dropped(txn *tiers.Txn, err error) bool {
+// Dropped reports whether err means that a write may have been lost, as opposed to applied or
+// rejected. A lack of disk space and throttling are rejections, because the session must still be
+// able to delete znodes.
+func Dropped(err error) bool {
 	if err == nil || errors.Is(err, tiers.ErrNoSpace) {
 		return false
 	}
-	if limited := (*tiers.LimitedError)(nil); txn.Waits && errors.As(err, &limited) {
+	if limited := (*tiers.LimitedError)(nil); errors.As(err, &limited) {
 		return false
 	}
 	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrUnknownOutcome) ||
@@ -39,7 +39,7 @@ func Dropped(txn *tiers.Txn, err error) bool {
 // that drops a transaction later must fail the pipeline itself.
 func Submit(ctx context.Context, t tiers.Tier, txn tiers.Txn) *tiers.Pending {
 	p := t.Submit(ctx, txn)
-	if _, err, _ := p.Result(); err != nil && Dropped(&txn, err) && len(txn.Ops) > 0 &&
+	if _, err, _ := p.Result(); Dropped(err) && len(txn.Ops) > 0 &&
 		t.Contract(txn.Ops[0].Path).ReplicatedZxids {
 		txn.Pipeline.Fail(ErrGap)
 	}

@@ -101,13 +101,13 @@ func (d *dispatcher) start(x *call) uint64 {
 	return n
 }
 
-// transmit sends x on l, unless it is a write whose pipeline has failed. Callers hold mu, so
+// transmit sends x on l, unless it is a write that must not be applied. Callers hold mu, so
 // requests are sent in numerical order.
 func (d *dispatcher) transmit(l *protocol.Link, n uint64, x *call) {
 	m := protocol.Message{Kind: x.kind, Number: n, Size: x.size()}
 	record := x.record
 	if x.write != nil {
-		if err := x.write.refusal(); err != nil {
+		if err := d.c.sessions.checkOrder(x.write, n); err != nil {
 			delete(d.calls, n)
 			_, err = refused(&x.write.txn, err)
 			d.c.inbox.put(func() { x.abandon(err) })
@@ -262,11 +262,6 @@ func (d *dispatcher) failAll(err error) {
 		if x.link == nil {
 			delete(d.calls, n)
 			calls[n] = x
-		}
-	}
-	for _, x := range calls {
-		if x.write != nil {
-			x.write.failIfDropped(err)
 		}
 	}
 	d.refused = err

@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -13,11 +14,18 @@ import (
 // Each holder of a session has one tiers.Pipeline at the agent and one at the member. The member's
 // pipeline stops the writes that were sent before the agent learned of a dropped write. The agent's
 // stops all others, including those that it would resend after a failover.
+//
+// Other trees need no quorum, so a failed pipeline does not stop their writes. Those are dropped
+// only with the connection to the member, which the agent tracks separately.
 
 // writeState tracks the writes of one holder. sessionTable.mu guards it.
 type writeState struct {
 	inFlight int            // incomplete writes to the replicated tree
 	sentOn   *protocol.Link // the connection on which the last of those was sent
+	// unreplicated counts the incomplete writes to other trees, and lost is the lowest request
+	// number of such a write that may have been dropped, or 0.
+	unreplicated int
+	lost         uint64
 	// applied is the highest request number of a write that may have been applied.
 	applied uint64
 }
@@ -34,10 +42,13 @@ func (t *sessionTable) admit(w *write) error {
 		}
 		return w.refusal()
 	}
-	if w.txn.Pipeline == nil {
+	if w.strict = w.txn.Pipeline != nil; !w.strict {
 		w.txn.Pipeline = h.lease.Pipeline
-		if w.replicated && h.writes.inFlight == 0 {
+		switch {
+		case w.replicated && h.writes.inFlight == 0:
 			w.txn.Pipeline.Reset()
+		case !w.replicated && h.writes.unreplicated == 0:
+			h.writes.lost = 0
 		}
 	}
 	if err := w.refusal(); err != nil {
@@ -46,6 +57,8 @@ func (t *sessionTable) admit(w *write) error {
 	if w.holder = h; w.replicated {
 		w.record.Restart = h.writes.inFlight == 0
 		h.writes.inFlight++
+	} else {
+		h.writes.unreplicated++
 	}
 	return nil
 }
@@ -56,6 +69,43 @@ func (w *write) refusal() error {
 		return err
 	}
 	return nil
+}
+
+// errReconnect makes a ZooKeeper client reconnect immediately. ErrUnavailable would leave it unable
+// to use eventual routes until a quorum returns.
+var errReconnect = fmt.Errorf("%w: attach the session again, because an earlier write may have "+
+	"been lost with the connection to the member", tiers.ErrSessionMoved)
+
+// checkOrder returns an error if w, whose request number is n, must not be sent or resent.
+func (t *sessionTable) checkOrder(w *write, n uint64) error {
+	if err := w.refusal(); err != nil || w.replicated || w.holder == nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch lost := w.holder.writes.lost; {
+	case lost == 0 || n < lost:
+		return nil
+	case w.strict:
+		return errReconnect
+	}
+	return writeorder.ErrGap
+}
+
+// markLost records that w will get no response from a member. Its request number n is 0 if it was
+// refused before it got one.
+func (t *sessionTable) markLost(w *write, n uint64) {
+	if w.replicated {
+		w.txn.Pipeline.Fail(writeorder.ErrGap)
+		return
+	}
+	if w.holder != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if s, n := &w.holder.writes, max(n, 1); s.lost == 0 || n < s.lost {
+			s.lost = n
+		}
+	}
 }
 
 // attachmentFor returns the attachment in which w is about to be sent on l, or 0 if this client
@@ -72,18 +122,15 @@ func (t *sessionTable) attachmentFor(w *write, l *protocol.Link) uint64 {
 	return w.holder.attachment
 }
 
-// failIfDropped fails the pipeline of w if err means that w may have been lost.
-func (w *write) failIfDropped(err error) {
-	if w.replicated && writeorder.Dropped(&w.txn, err) {
-		w.txn.Pipeline.Fail(writeorder.ErrGap)
-	}
-}
-
 // complete delivers the result of w.
 func (t *sessionTable) complete(w *write, r tiers.Receipt, err error) {
-	if w.holder != nil && w.replicated {
+	if w.holder != nil {
 		t.mu.Lock()
-		w.holder.writes.inFlight--
+		if w.replicated {
+			w.holder.writes.inFlight--
+		} else {
+			w.holder.writes.unreplicated--
+		}
 		t.mu.Unlock()
 	}
 	w.answer.Complete(r, err)

@@ -119,6 +119,14 @@ func (t *sessionTable) movedByOwnAttempt(h *heldSession) bool {
 		t.attaching[h.lease.ID] == 0
 }
 
+// mayReclaim reports whether h, which may be nil, can still hold its session although the member
+// has reported that it moved.
+func (t *sessionTable) mayReclaim(h *heldSession) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return h != nil && t.byID[h.lease.ID] == h && time.Now().Before(h.lateEnds)
+}
+
 // reclaim attaches a session to the current member again. That is needed if the member could not
 // confirm the session earlier, or if one of this client's own delayed attach requests has moved it
 // elsewhere, as can happen after a partition heals.

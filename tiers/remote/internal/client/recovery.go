@@ -23,6 +23,7 @@ type write struct {
 	holder *heldSession // nil if this client does not hold the session
 	// replicated is set if the write goes to the replicated tree, which records its outcome.
 	replicated bool
+	strict     bool // the caller has set txn.Pipeline, so a dropped write stops all later ones
 	// session and request are the IDs with which the write was last sent, and with which its
 	// outcome is looked up. The field named after is the earliest time at which it can have been
 	// sent, on the members' clocks. Guarded by dispatcher.mu.
@@ -128,6 +129,7 @@ func (rc *recovery) settle(ctx context.Context) error {
 		case !w.replicated:
 			c.sessions.markApplied(w, n)
 			if w.maybeApplied = true; w.sequential() {
+				c.sessions.markLost(w, n)
 				doubtful = append(doubtful, x)
 				delete(c.rpc.calls, n)
 			}

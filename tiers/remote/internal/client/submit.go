@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -66,7 +67,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			err = wire.Unmarshal(body, &got)
 		}
 		if err != nil {
-			w.failIfDropped(err)
+			c.sessions.markLost(w, x.number)
 			c.sessions.complete(w, tiers.Receipt{}, err)
 			return
 		}
@@ -82,12 +83,17 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			c.rpc.start(c.newWriteCall(w, nil))
 			return
 		}
-		if isSessionLost(err) && c.sessions.isUnresolved(w.txn.Session) {
+		switch {
+		case isSessionLost(err) && c.sessions.isUnresolved(w.txn.Session):
 			err = fmt.Errorf("%w: the write was not applied: this member does not know the "+
 				"session and has no quorum", tiers.ErrUnavailable)
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
+		case errors.Is(err, tiers.ErrSessionMoved) && c.sessions.mayReclaim(w.holder):
+			r, err = refused(&w.txn, errReclaiming)
 		}
-		w.failIfDropped(err)
+		if w.replicated && writeorder.Dropped(err) {
+			w.txn.Pipeline.Fail(writeorder.ErrGap)
+		}
 		c.sessions.applyReport(w.txn.Session, x.sent, got.Safe)
 		if w.maybeApplied && err != nil {
 			c.confirmResent(w, r, err)
@@ -97,6 +103,9 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 	}
 	return x
 }
+
+var errReclaiming = fmt.Errorf("%w: the write was not applied: the agent is attaching the "+
+	"session again", tiers.ErrUnavailable)
 
 func isSessionLost(err error) bool {
 	return errors.Is(err, tiers.ErrSessionExpired) || errors.Is(err, tiers.ErrSessionMoved)
