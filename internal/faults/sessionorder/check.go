@@ -3,6 +3,7 @@ package sessionorder
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -39,12 +40,22 @@ func (r rule) String() string {
 
 type violation struct {
 	rule    rule
+	conn    *connection
 	summary string
 	excerpt []string
 }
 
 func (v violation) String() string {
-	return fmt.Sprintf("%v: %s\n    %s", v.rule, v.summary, strings.Join(v.excerpt, "\n    "))
+	return fmt.Sprintf("%v: %v: %s\n    %s",
+		v.rule, v.conn, v.summary, strings.Join(v.excerpt, "\n    "))
+}
+
+// particulars matches the numbers, paths and event types in a summary.
+var particulars = regexp.MustCompile(`\d\w*|/\S*|Node\w+`)
+
+// class is equal for violations that probably have the same cause.
+func (v violation) class() string {
+	return fmt.Sprint(v.rule, particulars.ReplaceAllString(v.summary, ""))
 }
 
 type checker struct {
@@ -85,7 +96,7 @@ func check(h *history) []violation {
 
 // report records a violation whose excerpt consists of the given requests.
 func (k *checker) report(r rule, c *connection, summary string, requests ...*request) {
-	v := violation{rule: r, summary: fmt.Sprintf("%v: %s", c, summary)}
+	v := violation{rule: r, conn: c, summary: summary}
 	for _, q := range requests {
 		v.excerpt = append(v.excerpt, q.String())
 	}

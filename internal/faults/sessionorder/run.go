@@ -52,7 +52,7 @@ type run struct {
 }
 
 // Run drives a new deployment with the scenario's clients and faults. It fails the test with the
-// first violation of each rule.
+// first violation of each class.
 func Run(t *testing.T, s Scenario, d Deployment) {
 	r := &run{
 		t: t, scenario: s, deployment: d, shared: new(group),
@@ -67,13 +67,16 @@ func Run(t *testing.T, s Scenario, d Deployment) {
 		t.Fatalf("read the journal: %v", err)
 	}
 	r.logTotals()
-	byRule := map[rule][]violation{}
-	for _, v := range check(&r.history) {
-		byRule[v.rule] = append(byRule[v.rule], v)
+	violations := check(&r.history)
+	counts := map[string]int{}
+	for _, v := range violations {
+		counts[v.class()]++
 	}
-	for broken := requestOrder; broken <= closedStaysClosed; broken++ {
-		if found := byRule[broken]; len(found) > 0 {
-			t.Errorf("seed %d, first of %d violations of %v", s.Seed, len(found), found[0])
+	slices.SortStableFunc(violations, func(a, b violation) int { return int(a.rule - b.rule) })
+	for _, v := range violations {
+		if count := counts[v.class()]; count > 0 {
+			t.Errorf("seed %d, first of %d violations of %v", s.Seed, count, v)
+			delete(counts, v.class())
 		}
 	}
 }

@@ -283,7 +283,7 @@ func (s *sequence) failRequestOrder(r *request, limit int) {
 // furthest without sending an event.
 func (s *sequence) failEventOrder(r *request, furthest cursor, limit int) {
 	if furthest.unsent == 0 || s.t.firstExplaining(r, furthest.position, limit) < 0 {
-		s.fail(eventOrder, "the response shows an older state than an earlier event")
+		s.fail(eventOrder, "a later change's event precedes the response to "+r.op.String())
 		return
 	}
 	e := s.t.writes[furthest.position].events[bits.TrailingZeros(furthest.unsent)]
@@ -309,7 +309,10 @@ func (s *sequence) failMissingEvent(w watch, change string) {
 // fail reports a violation at the current message, and starts afresh after it.
 func (s *sequence) fail(r rule, summary string) {
 	const before, after = 12, 3
-	v := violation{rule: r, summary: fmt.Sprintf("%v: %s", s.conn, summary)}
+	if s.t.eventual {
+		summary += ", on an eventual route"
+	}
+	v := violation{rule: r, conn: s.conn, summary: summary}
 	for i := max(0, s.index-before); i < min(len(s.messages), s.index+after+1); i++ {
 		marker := "  "
 		if i == s.index {
