@@ -126,7 +126,8 @@ func (k *checker) buildTimeline(g *group) *timeline {
 			case t.canApply(r):
 				t.apply(r)
 			case r.succeeded():
-				k.report(requestOrder, g.owner, "a write succeeded that must fail in this order", r)
+				k.report(requestOrder, g.owner, "a write succeeded that must fail in this order",
+					writesUpTo(g.owner, r)...)
 			}
 		}
 		return t
@@ -147,6 +148,16 @@ func (k *checker) buildTimeline(g *group) *timeline {
 		t.apply(r)
 	}
 	return t
+}
+
+// writesUpTo returns a connection's last few writes to the znode of last, ending with last.
+func writesUpTo(c *connection, last *request) (writes []*request) {
+	for _, r := range c.requests[:slices.Index(c.requests, last)+1] {
+		if r.group == last.group && r.writes() && r.steps[0].path == last.steps[0].path {
+			writes = append(writes, r)
+		}
+	}
+	return writes[max(0, len(writes)-4):]
 }
 
 // checkWrites compares a session's writes to the shared group with the journal.

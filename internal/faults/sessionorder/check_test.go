@@ -235,8 +235,16 @@ var cases = []struct {
 	}},
 	{"only a removed watch may stay silent", watchFires, func(c scripted, violate bool) {
 		c.watch(jute.OpAddWatch, watch{persistentWatch, a})
+		c.get(a, nil)
 		c.watch(jute.OpRemoveWatches, watch{dataWatch, either(violate, a, b)})
 		c.get(a, c.change(jute.OpSetData, a))
+	}},
+	{"new persistent watch misses a later write", watchFires, func(c scripted, violate bool) {
+		c.watch(jute.OpAddWatch, watch{persistentWatch, a})
+		c.change(jute.OpSetData, a)
+		write := c.send(jute.OpSetData, either(violate, b, a))
+		c.commit(write)
+		c.respond(write, jute.CodeOK)
 	}},
 	{"restored watch misses a change", watchFires, func(c scripted, violate bool) {
 		c.getAndWatch(a, nil)

@@ -16,6 +16,7 @@ import (
 type cursor struct {
 	position int
 	unsent   uint // a bit for each event of the write at position that the server has yet to send
+	optional uint // likewise for the events that it may omit; see sequence.pending
 }
 
 // span bounds the position up to which a one-shot watch had not fired on an earlier connection.
@@ -40,6 +41,9 @@ type sequence struct {
 	index    int      // of the current message
 	cursors  []cursor // sorted
 	watches  watchSet
+	// pending holds new persistent watches. Their responses show no state, so they may take effect
+	// at any position up to the next response that does.
+	pending watchSet
 	// uncertain is when the server's watches last became unknown, through an error or a violation.
 	// If it is not 0, the server may have more watches than the set.
 	uncertain time.Duration
@@ -75,6 +79,7 @@ func (s *sequence) begin(c *connection) {
 	}
 	s.conn, s.messages, s.uncertain = c, nil, 0
 	s.cursors, s.watches, s.restored = []cursor{{position: s.floor}}, watchSet{}, map[watch]span{}
+	s.pending = watchSet{}
 	if len(c.requests) == 0 {
 		s.restored = previous
 	} else if r := c.requests[0]; r.op == jute.OpSetWatches2 {
@@ -119,10 +124,12 @@ func (s *sequence) reachable(limit int) []cursor {
 			continue
 		}
 		for c.unsent == 0 && c.position < limit {
-			c.position++
+			c = cursor{position: c.position + 1}
 			for i, e := range s.t.writes[c.position].events {
 				if s.watches.covers(e) {
 					c.unsent |= 1 << i
+				} else if s.pending.covers(e) {
+					c.optional |= 1 << i
 				}
 			}
 			all = append(all, c)
@@ -134,7 +141,8 @@ func (s *sequence) reachable(limit int) []cursor {
 
 func normalize(cursors []cursor) []cursor {
 	slices.SortFunc(cursors, func(a, b cursor) int {
-		return cmp.Or(cmp.Compare(a.position, b.position), cmp.Compare(a.unsent, b.unsent))
+		return cmp.Or(cmp.Compare(a.position, b.position), cmp.Compare(a.unsent, b.unsent),
+			cmp.Compare(a.optional, b.optional))
 	})
 	return slices.Compact(cursors)
 }
@@ -154,25 +162,49 @@ func (s *sequence) checkResponse(m message, limit int) {
 	}
 	s.floor = floor
 	reachable := s.reachable(limit)
+	for i, c := range reachable {
+		if c.position == s.t.positions[r] { // the pending watches precede the session's own write
+			reachable[i].unsent |= c.optional
+		}
+	}
 	next := slices.DeleteFunc(slices.Clone(reachable), func(c cursor) bool {
 		return c.unsent != 0 || c.position > limit || !s.t.explains(r, c.position)
 	})
 	if len(next) == 0 {
-		s.failEventOrder(r, reachable[len(reachable)-1], limit)
+		s.failEventOrder(r, reachable, limit)
 		return
 	}
 	s.cursors = next
 	if len(r.shown) > 0 || r.writes() {
+		s.confirmPending()
 		s.checkRestored()
 	}
-	if r.sent > s.uncertain || r.op == jute.OpRemoveWatches {
-		s.watches.update(m)
+	s.updateWatches(m)
+}
+
+// confirmPending makes the pending watches ordinary ones.
+func (s *sequence) confirmPending() {
+	maps.Copy(s.watches, s.pending)
+	clear(s.pending)
+	for i := range s.cursors {
+		s.cursors[i].optional = 0
 	}
+	s.cursors = normalize(s.cursors)
+}
+
+func (s *sequence) updateWatches(m message) {
+	r := m.request
 	for _, w := range r.watches {
-		if r.op == jute.OpRemoveWatches {
+		switch {
+		case r.op == jute.OpRemoveWatches:
+			s.watches.update(m)
+			s.pending.update(m)
 			maps.DeleteFunc(s.restored, func(old watch, _ span) bool { return old.path == w.path })
-		} else if r.op == jute.OpSetWatches2 && !w.oneShot() && s.t.contains(w.path) {
-			s.watches[w] = true
+		case r.sent < s.uncertain || !s.t.contains(w.path):
+		case w.oneShot():
+			s.watches.update(m)
+		default:
+			s.pending[w] = true
 		}
 	}
 }
@@ -204,8 +236,9 @@ func (s *sequence) checkEvent(m message) {
 	e, limit := m.event, s.t.limit(m.at)
 	var next []cursor
 	for _, c := range s.reachable(limit) {
-		if i := slices.Index(s.t.writes[c.position].events, e); i >= 0 && c.unsent&(1<<i) != 0 {
-			next = append(next, cursor{c.position, c.unsent &^ (1 << i)})
+		i := slices.Index(s.t.writes[c.position].events, e)
+		if i >= 0 && (c.unsent|c.optional)&(1<<i) != 0 {
+			next = append(next, cursor{c.position, c.unsent &^ (1 << i), c.optional &^ (1 << i)})
 		}
 	}
 	since, restored := s.restored[e.oneShotWatch()]
@@ -225,7 +258,7 @@ func (s *sequence) checkEvent(m message) {
 		s.fail(eventsAreTrue, "the event reports a change that never happened")
 	case s.watchIsInFlight(e):
 		s.fail(eventOrder, "the event precedes the response that sets its watch")
-	case !s.watches.covers(e):
+	case !s.watches.covers(e) && !s.pending.covers(e):
 		s.fail(eventsAreTrue, "the event has no watch")
 	case s.t.happened(s.cursors[0].position, limit, e):
 		s.fail(eventOrder, "the event precedes the event of an earlier change")
@@ -279,13 +312,16 @@ func (s *sequence) failRequestOrder(r *request, limit int) {
 	}
 }
 
-// failEventOrder reports a response that contradicts the events. The server cannot get beyond
-// furthest without sending an event.
-func (s *sequence) failEventOrder(r *request, furthest cursor, limit int) {
-	if furthest.unsent == 0 || s.t.firstExplaining(r, furthest.position, limit) < 0 {
+// failEventOrder reports a response that contradicts the events.
+func (s *sequence) failEventOrder(r *request, reachable []cursor, limit int) {
+	reachable = slices.DeleteFunc(reachable, func(c cursor) bool {
+		return c.unsent == 0 || s.t.firstExplaining(r, c.position, limit) < 0
+	})
+	if len(reachable) == 0 {
 		s.fail(eventOrder, "a later change's event precedes the response to "+r.op.String())
 		return
 	}
+	furthest := reachable[len(reachable)-1]
 	e := s.t.writes[furthest.position].events[bits.TrailingZeros(furthest.unsent)]
 	s.failMissingEvent(e.oneShotWatch(), fmt.Sprintf("%v at position %d", e, furthest.position))
 }
@@ -335,6 +371,7 @@ func (s *sequence) fail(r rule, summary string) {
 // forgetWatches stops expecting events for the watches that have been requested so far.
 func (s *sequence) forgetWatches() {
 	clear(s.watches)
+	clear(s.pending)
 	clear(s.restored)
 	s.cursors, s.uncertain = []cursor{{position: s.floor}}, s.messages[s.index].at
 }
