@@ -203,6 +203,10 @@ func (c *conn) abort(why error) {
 // Notify queues a watch event for the client, and closes the connection if too many events are
 // unsent. It implements [tiers.Watcher].
 func (c *conn) Notify(ev tiers.Event) {
+	if c.out.ahead && ev.Zxid > 0 && ev.Zxid <= c.lease.Load().resumedAt &&
+		c.srv.contract(ev.Path).ReplicatedZxids {
+		return // the server is catching up with changes that are in the client's past
+	}
 	if c.out.notify(ev) {
 		c.srv.cfg.Logger.Warn("disconnecting a ZooKeeper client that is not reading its watch "+
 			"events; it will reread the watched znodes after reconnecting",

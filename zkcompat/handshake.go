@@ -165,7 +165,7 @@ func (c *conn) establishSession(q *jute.ConnectRequest, wait bool) (*tiers.Lease
 	if err != nil {
 		return nil, err
 	}
-	a := &attachment{Lease: lease}
+	a := &attachment{Lease: lease, resumedAt: tiers.Zxid(q.LastZxidSeen)}
 	a.shown.Store(c.seen)
 	if q.SessionID != 0 {
 		a.xids = requestid.Resumed()

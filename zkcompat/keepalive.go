@@ -18,7 +18,8 @@ import (
 // attachment is the session state of one connection.
 type attachment struct {
 	tiers.Lease
-	xids requestid.Sequence // owned by the reader
+	xids      requestid.Sequence // owned by the reader
+	resumedAt tiers.Zxid         // the last zxid that the client had seen at its handshake; immutable
 	// waited is set when the server pauses reading from the client, for example for a rate limit.
 	// Requests read afterwards may be old, so they do not renew the session until TCP activity
 	// shows that the client is alive, which clears the flag.

@@ -167,7 +167,9 @@ func (o *output) fill(s *slot, set func()) (alive bool) {
 		set()
 	}
 	s.filled, s.subject.filled = true, o.events.arrivals
-	o.pending--
+	if o.pending--; o.pending == 0 && o.changed != nil {
+		o.changed.Broadcast() // for awaitResults
+	}
 	if s.ticket != nil {
 		s.ticket.Done(time.Now(), s.size())
 	}

@@ -98,6 +98,22 @@ func (o *output) waitTurn(s *slot) {
 	}
 }
 
+// hasPending reports whether a queued request has no result yet.
+func (o *output) hasPending() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.pending > 0
+}
+
+// awaitResults blocks until all queued requests have results, or the connection starts to close.
+func (o *output) awaitResults() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for o.dead == nil && !o.leaving && o.pending > 0 {
+		o.wait()
+	}
+}
+
 // wait blocks the connection's reader until the state of the reply queue changes. Writer goroutines
 // send any ready output meanwhile. Callers hold mu.
 func (o *output) wait() {

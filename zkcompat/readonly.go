@@ -35,11 +35,9 @@ func (c *conn) attach(
 	return l, err
 }
 
-// restricted reports whether the connection is in read-only mode: the client accepts that mode, and
-// either the member has no quorum or no quorum has confirmed the session since the handshake.
-//
-// Only writes need to check this, because reads pass Query.Local to the tier. Transactions that
-// were in flight when the mode began are not affected.
+// restricted reports whether the connection belongs in read-only mode: the client accepts that
+// mode, and either the member has no quorum or no quorum has confirmed the session since the
+// handshake. Requests follow the mode that the client was told; see acceptsStale.
 func (c *conn) restricted() bool {
 	return c.readOnly && (c.srv.cfg.ReadOnly() || guardOf(c).isReadOnly())
 }
@@ -47,7 +45,7 @@ func (c *conn) restricted() bool {
 // refuses reports whether read-only mode forbids a write to path. Tiers that accept writes without
 // a quorum stay writable.
 func (c *conn) refuses(path string) bool {
-	return c.restricted() && !c.srv.cfg.Tier.Contract(rooted(path)).MinorityWritable
+	return c.acceptsStale() && !c.srv.cfg.Tier.Contract(rooted(path)).MinorityWritable
 }
 
 // refusesMulti reports whether read-only mode forbids any operation of a multi. An empty multi

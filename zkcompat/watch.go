@@ -85,31 +85,28 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 		return c.replyMalformed(s)
 	}
 	path := rooted(q.Path) // an empty path would make Unwatch remove all watches
-	find := func() error {
-		var has bool
+	// Tiers cannot order this request among others, so earlier ones must complete first, and later
+	// ones must wait.
+	run := func() error {
+		c.out.awaitResults()
+		if !c.open(s) {
+			return errGone
+		}
+		find := c.srv.cfg.Tier.HasWatch
 		if s.op == jute.OpRemoveWatches {
-			has = c.srv.cfg.Tier.Unwatch(c, path, scope)
-		} else {
-			has = c.srv.cfg.Tier.HasWatch(c, path, scope)
+			find = c.srv.cfg.Tier.Unwatch
 		}
-		if !has {
-			return tiers.ErrNoWatcher
+		var err error
+		if !find(c, path, scope) {
+			err = tiers.ErrNoWatcher
 		}
+		c.complete(s, tiers.Receipt{Zxid: s.floor}, err)
 		return nil
 	}
-	if !c.open(s) {
-		return errGone
+	if c.stream == nil && c.out.hasPending() {
+		return c.event.postpone(run)
 	}
-	if !c.hasPendingRequest() {
-		c.complete(s, tiers.Receipt{Zxid: s.floor}, find())
-		return nil
-	}
-	// An earlier request that sets or triggers the watch may still be in flight, so order the check
-	// after it.
-	c.follow(tiers.Query{Path: path, Want: tiers.WantNothing}, func(r tiers.Receipt, _ error) {
-		c.complete(s, tiers.Receipt{Zxid: max(r.Zxid, r.View.Zxid, s.floor)}, find())
-	})
-	return nil
+	return run()
 }
 
 func scopeOfType(t int32) (s tiers.Scope, known bool) {

@@ -1,0 +1,54 @@
+package zkcompat_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/zkcompat"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {
+	w := newWorld(t)
+	c := w.connect()
+	c.do(create("/a", ""), 0)
+	c.do(get("/a", true), 0)
+	release := w.tier.Hold()
+	first := c.node(create("/b", ""))
+	removal := c.send(jute.OpRemoveWatches,
+		jute.AppendInt(jute.AppendString(nil, "/a"), jute.WatchData))
+	write := c.node(set("/a", "1"))
+	read := c.node(get("/a", true))
+	w.until(func() bool { return w.server.Stats().Outstanding > 0 })
+	release()
+	for _, xid := range []int32{first, removal, write, read} {
+		c.want(xid, 0)
+	}
+	write = c.node(set("/a", "2"))
+	c.event(changed, "/a")
+	c.want(write, 0)
+}
+
+// A restarted member replays changes that the client has already seen.
+func TestPersistentWatchSkipsChangesBeforeClientZxid(t *testing.T) {
+	w := newWorld(t, func(c *zkcompat.Config) { c.Alone = func() bool { return true } })
+	writer := w.connect()
+	seen := writer.do(create("/a", ""), 0).Zxid + 2
+	c := w.resume(w.connect(), seen)
+	q := jute.SetWatches{Since: seen, Recursive: []string{"/"}}
+	c.sendAs(-8, jute.OpSetWatches2, q.Append(nil, true))
+	c.want(-8, 0)
+	for _, path := range []string{"/seen1", "/seen2", "/new"} {
+		writer.do(create(path, ""), 0)
+	}
+	c.event(created, "/new")
+}
+
+func TestReadOnlyConnectionRejectsWritesUntilItCloses(t *testing.T) {
+	w := newMinority(t, func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
+	w.tier.SetReadOnly(true)
+	c := w.connectReadOnly()
+	c.do(create("/a", ""), jute.CodeNotReadOnly)
+	w.tier.SetReadOnly(false)
+	c.do(create("/b", ""), jute.CodeNotReadOnly)
+}
