@@ -165,7 +165,7 @@ func TestUnconfirmedOwnerResumesOnlyReadOnly(t *testing.T) {
 		c.do(get("/lock", false), jute.CodeOK)
 		c.do(set("/lock", "x"), jute.CodeNotReadOnly)
 		w.frozen.Store(nil)
-		c.do(set("/lock", "x"), jute.CodeOK)
+		c.closed()
 		if c = w.tryResume(owner, 0, false); c == nil || c.SessionID != owner.SessionID {
 			t.Errorf("handshake with a quorum: %+v", c)
 		}

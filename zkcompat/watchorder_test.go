@@ -35,7 +35,10 @@ func TestPersistentWatchSkipsChangesBeforeClientZxid(t *testing.T) {
 	writer := w.connect()
 	seen := writer.do(create("/a", ""), 0).Zxid + 2
 	c := w.resume(w.connect(), seen)
-	q := jute.SetWatches{Since: seen, Recursive: []string{"/"}}
+	q := jute.SetWatches{
+		Since: seen, Data: []string{}, Exist: []string{}, Children: []string{},
+		Persistent: []string{}, Recursive: []string{"/"},
+	}
 	c.sendAs(-8, jute.OpSetWatches2, q.Append(nil, true))
 	c.want(-8, 0)
 	for _, path := range []string{"/seen1", "/seen2", "/new"} {
