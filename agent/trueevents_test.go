@@ -127,6 +127,27 @@ func TestOfflineWatchIsCoveredBySessionZxid(t *testing.T) {
 	})
 }
 
+// A ZooKeeper client starts at the agent's zxid, which requests that bypass the cache advance too.
+func TestIdleCacheCoversAgentZxid(t *testing.T) {
+	cfg := Config{Mirror: []string{"/config/a"}}
+	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
+		w := newSessionWatchers(t, a, 1)[0]
+		c.do(set("/strong", "1"))
+		_, err := tiers.Uncopied(a.Tier()).Read(t.Context(), tiers.Query{Path: "/strong"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(3 * time.Second)
+		c.kill(0)
+		<-time.After(time.Minute)
+		spec := &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData, Since: a.Zxid()}
+		q := tiers.Query{Path: "/config/a", Session: w.id, Watch: spec}
+		if !result(t, a.Tier().Follow(context.Background(), q, nil)).Armed {
+			t.Error("the watch was not set")
+		}
+	})
+}
+
 // The subtrees have different ages. Reading the newer one must neither pass a watch in the older
 // one nor prevent further watches there.
 func TestOfflineReadsDoNotAdvanceSession(t *testing.T) {

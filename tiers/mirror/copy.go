@@ -448,6 +448,7 @@ func (c *Copy) commitState(steps []step, sum uint64, last tiers.Zxid, fresh time
 	}
 	if c.replicated {
 		c.zxid = max(c.zxid, last, c.m.shown.by(fresh))
+		c.m.Shown(c.m.cfg.Zxid()) // requests that bypass the cache also advance it
 	}
 	if fresh = fresh.Add(c.m.clock.Slept()); fresh.After(c.fresh) {
 		c.fresh = fresh

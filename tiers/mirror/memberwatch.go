@@ -78,11 +78,8 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 			return
 		}
 	}
-	replicated := t.up.Contract(ev.Path).ReplicatedZxids
-	if replicated {
-		t.mirror.Shown(ev.Zxid)
-	}
-	t.marks.observeEvent(sessionOf(w), &ev, replicated)
+	t.mirror.Shown(ev.Zxid)
+	t.marks.observeEvent(sessionOf(w), &ev, t.up.Contract(ev.Path).ReplicatedZxids)
 }
 
 // observeArmed is called when a persistent watch has been set on the member. It ensures that the
