@@ -62,6 +62,50 @@ func TestFailoverFiresNoWatchOfUnchangedZnode(t *testing.T) {
 	})
 }
 
+// recordingWatcher is a sessionWatcher that also sends its events to a channel.
+type recordingWatcher struct {
+	sessionWatcher
+	received chan tiers.Event
+}
+
+func (w *recordingWatcher) Notify(ev tiers.Event) { w.received <- ev }
+
+func TestFailoverReportsFirstMissedChange(t *testing.T) {
+	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
+		w := &recordingWatcher{received: make(chan tiers.Event, 10)}
+		getData(t, a, "/strong", w)
+		c.kill(0)
+		remove := tiers.Op{Kind: tiers.OpDelete, Path: "/strong", Version: tiers.AnyVersion}
+		first, err := tiers.Do(t.Context(), c.Tier, tiers.Txn{Ops: []tiers.Op{remove}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.do(create("/strong", "again"))
+		c.start(0)
+		if ev := <-w.received; ev.Type != tiers.NodeDeleted || ev.Zxid > first.Zxid {
+			t.Errorf("got %v at %v, want NodeDeleted by %v", ev.Type, ev.Zxid, first.Zxid)
+		}
+	})
+}
+
+// The member rejects the read as stale while the session's later write succeeds.
+func TestPipelinedReadDoesNotFallBackPastWrite(t *testing.T) {
+	cfg := Config{Mirror: []string{"/config/a"}}
+	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
+		m := new(faultyMember)
+		c.reconfigure(m.install)
+		w := newSessionWatchers(t, a, 1)[0]
+		c.net.SetDelay(time.Millisecond, time.Millisecond)
+		m.stale.Store(true)
+		defer m.stale.Store(false)
+		read := w.watchData(a, "/config/a")
+		a.Tier().Submit(t.Context(), tiers.Txn{Session: w.id, Ops: []tiers.Op{set("/strong", "1")}})
+		if r, err := read.Wait(t.Context()); !errors.Is(err, tiers.ErrStale) {
+			t.Errorf("read = %q, %v; want ErrStale", r.View.Data, err)
+		}
+	})
+}
+
 func TestClientsShareWatchesOnStrongAndMissingZnodes(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		clients := newSessionWatchers(t, a, 20)

@@ -34,6 +34,7 @@ type mark struct {
 	// above zxid, because results report the position of their whole tree.
 	reported tiers.Zxid
 	events   uint64 // the number of events that the session has received
+	writes   uint64 // the number of transactions that it has submitted
 }
 
 // freshness is a session's minimum requirement for cached reads: the cache must contain every write
@@ -161,7 +162,7 @@ func (m *marks) raiseShared(id tiers.SessionID, z tiers.Zxid) {
 // count adjusts the number of a session's in-flight transactions by 1 or -1.
 func (m *marks) count(id tiers.SessionID, by int) {
 	if id != 0 {
-		m.change(id, func(x *mark) { x.open += by })
+		m.change(id, func(x *mark) { x.open, x.writes = x.open+by, x.writes+uint64(max(by, 0)) })
 	}
 }
 

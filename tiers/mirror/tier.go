@@ -318,8 +318,12 @@ func (t *Tier) followMember(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
 	c := t.up.Contract(q.Path)
-	if c.ReplicatedZxids && !c.Linearizable {
-		q.AtLeast = max(q.AtLeast, t.marks.of(q.Session).zxid)
+	var writes uint64
+	if !c.Linearizable {
+		seen := t.marks.of(q.Session)
+		if writes = seen.writes; c.ReplicatedZxids {
+			q.AtLeast = max(q.AtLeast, seen.zxid)
+		}
 	}
 	keep := t.keepsWatch(&q)
 	in := t.followUpstream(ctx, q, after)
@@ -332,12 +336,17 @@ func (t *Tier) followMember(
 				p.Complete(r, err)
 			})
 		}
-		if !t.mayReadOffline(&q, err) {
+		// The cache cannot order a read with earlier writes that are in flight, or with later ones.
+		ordered := func() bool {
+			now := t.marks.of(q.Session)
+			return now.open == 0 && now.writes == writes
+		}
+		if !t.mayReadOffline(&q, err) || !ordered() {
 			tell()
 			return
 		}
 		t.mirror.work.Go(func() { // in a goroutine, because it may wait for the disk
-			if v, ok, err := t.readOffline(t.mirror.ctx, &q); ok {
+			if v, ok, err := t.readOffline(t.mirror.ctx, &q); ok && ordered() {
 				p.Complete(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 			} else {
 				tell()

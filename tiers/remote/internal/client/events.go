@@ -100,7 +100,7 @@ func (ws *watchTable) deliverEvent(e *protocol.Event) {
 		ws.merge(s)
 	}
 	ws.mu.Unlock()
-	ws.notify(to, &ev, false)
+	ws.notify(to, &ev, ev.Zxid, false)
 }
 
 // fire records that s reports the change with the given ID, and appends the watchers that have not
@@ -127,7 +127,8 @@ func (ws *watchTable) fire(
 }
 
 // report delivers an event that the client has derived itself to the watchers of subscriptions.
-func (ws *watchTable) report(ev *tiers.Event, subscriptions ...*subscription) {
+// Their later reads must include the zxid shown.
+func (ws *watchTable) report(ev *tiers.Event, shown tiers.Zxid, subscriptions ...*subscription) {
 	var to []tiers.Watcher
 	ws.mu.Lock()
 	tree, id := ws.treeOf(ev.Path), ws.tick()
@@ -137,14 +138,15 @@ func (ws *watchTable) report(ev *tiers.Event, subscriptions ...*subscription) {
 		}
 	}
 	ws.mu.Unlock()
-	ws.notify(to, ev, true)
+	ws.notify(to, ev, shown, true)
 }
 
-func (ws *watchTable) notify(to []tiers.Watcher, ev *tiers.Event, derived bool) {
-	observe := ws.observer.Load()
+func (ws *watchTable) notify(to []tiers.Watcher, ev *tiers.Event, shown tiers.Zxid, derived bool) {
+	observe, observed := ws.observer.Load(), *ev
+	observed.Zxid = shown
 	for _, w := range to {
 		if observe != nil {
-			(*observe)(w, *ev, derived)
+			(*observe)(w, observed, derived)
 		}
 		w.Notify(*ev)
 	}

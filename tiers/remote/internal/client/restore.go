@@ -159,6 +159,9 @@ func (ws *watchTable) exchange(ctx context.Context, l *protocol.Link, all []*att
 type missedEvent struct {
 	tiers.Event
 	s *subscription
+	// shown is a zxid whose state includes the change. Event.Zxid is lower if the change has no exact
+	// date, and the watcher orders events with responses.
+	shown tiers.Zxid
 }
 
 // reportMissed delivers missed events in commit order. A watcher receives one event for a change
@@ -166,13 +169,13 @@ type missedEvent struct {
 func (ws *watchTable) reportMissed(all []missedEvent) {
 	order := func(a, b missedEvent) int {
 		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Zxid, b.Zxid),
-			cmp.Compare(a.Type, b.Type), cmp.Compare(a.Path, b.Path))
+			cmp.Compare(a.Type, b.Type), cmp.Compare(a.Path, b.Path), cmp.Compare(a.shown, b.shown))
 	}
 	slices.SortFunc(all, order)
 	var same []*subscription
 	for i := range all {
 		if same = append(same, all[i].s); i+1 == len(all) || order(all[i], all[i+1]) != 0 {
-			ws.report(&all[i].Event, same...)
+			ws.report(&all[i].Event, all[i].shown, same...)
 			same = same[:0]
 		}
 	}
@@ -219,10 +222,19 @@ func (ws *watchTable) conclude(
 		return missed, lost
 	}
 	ws.deferred.remove(s)
-	ws.record(s, v, err)
 	for _, what := range events {
-		missed = append(missed, missedEvent{ws.eventAt(s.path, what, v, since), s})
+		ev := ws.eventAt(s.path, what, v, since)
+		m := missedEvent{ev, s, ev.Zxid}
+		// The Stat dates only the last change, but the event must precede every response that shows
+		// the first one, such as the response to a write that the previous member had applied.
+		only := what == tiers.NodeDataChanged && v.Stat.Version == s.state.Stat.Version+1 ||
+			what == tiers.NodeChildrenChanged && v.Stat.Cversion == s.state.Stat.Cversion+1
+		if s.session && since > 0 && !only {
+			m.Zxid = since + 1
+		}
+		missed = append(missed, m)
 	}
+	ws.record(s, v, err)
 	return missed, lost
 }
 

@@ -93,7 +93,7 @@ func (s watchStream) Correct(ev tiers.Event) {
 			}
 		}
 		ws.mu.Unlock()
-		ws.report(&ev, matching...)
+		ws.report(&ev, ev.Zxid, matching...)
 	})
 }
 
