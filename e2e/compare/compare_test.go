@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -18,23 +19,27 @@ var counter int
 // heard counts what ZooKeeper has said: replies by their code, and other frames.
 var heard = map[string]int{}
 
-// stage plays s to both servers and compares.
-func stage(s *Story) ([]Difference, error) {
+// stage plays s to ZooKeeper and to all targets concurrently, and returns each target's differences
+// from ZooKeeper.
+func stage(s *Story) ([][]Difference, error) {
 	counter++
 	root := fmt.Sprintf("/story%06d", counter)
-	var theirs, own *Transcript
-	failed := make(chan error, 1)
-	go func() {
-		var err error
-		theirs, err = real.Play(s, root)
-		failed <- err
-	}()
-	own, err := ours.Play(s, root)
-	if other := <-failed; other != nil {
-		return nil, fmt.Errorf("ZooKeeper: %w", other)
+	own, errs := make([]*Transcript, len(targets)), make([]error, len(targets))
+	var playing sync.WaitGroup
+	for i, t := range targets {
+		playing.Go(func() { own[i], errs[i] = t.Play(s, root) })
 	}
+	theirs, err := real.Play(s, root)
+	playing.Wait()
 	if err != nil {
-		return nil, fmt.Errorf("Strata: %w", err)
+		return nil, fmt.Errorf("ZooKeeper: %w", err)
+	}
+	differences := make([][]Difference, len(targets))
+	for i, t := range targets {
+		if errs[i] != nil {
+			return nil, fmt.Errorf("%s: %w", t.name, errs[i])
+		}
+		differences[i] = Compare(s, theirs, own[i])
 	}
 	for _, h := range theirs.Heard {
 		for _, f := range h.Frames {
@@ -45,7 +50,7 @@ func stage(s *Story) ([]Difference, error) {
 			}
 		}
 	}
-	return Compare(s, theirs, own), nil
+	return differences, nil
 }
 
 var (
@@ -59,23 +64,26 @@ func TestRandom(t *testing.T) {
 	clear(heard)
 	defer func() { t.Log(heard) }()
 	for seed := *firstSeed; seed < *firstSeed+uint64(*howMany); seed++ {
-		wrong := func(s *Story) []Difference {
+		unexpected := func(s *Story) [][]Difference {
 			ds, err := stage(s)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			l := Ledger{Expected: Expected, Cluster: *members > 1}
-			return l.Unexpected(ds)
+			for i, target := range targets {
+				ds[i] = target.newLedger().Unexpected(ds[i])
+			}
+			return ds
 		}
 		s := Random(seed, *howLong)
-		ds := wrong(s)
-		if len(ds) == 0 {
+		ds := unexpected(s)
+		i := slices.IndexFunc(ds, func(ds []Difference) bool { return len(ds) > 0 })
+		if i < 0 {
 			continue
 		}
-		first := ds[0]
+		first := ds[i][0]
 		same := func(d Difference) bool { return d.Like(&first) }
-		short := Shrink(s, func(s *Story) bool { return slices.ContainsFunc(wrong(s), same) })
-		t.Errorf("%s%v", short.Text(), first)
+		short := Shrink(s, func(s *Story) bool { return slices.ContainsFunc(unexpected(s)[i], same) })
+		t.Errorf("%s: %s%v", targets[i].name, short.Text(), first)
 		if t.Failed() && seed > *firstSeed+20 {
 			break
 		}
@@ -84,7 +92,10 @@ func TestRandom(t *testing.T) {
 
 // TestStories plays all stories.
 func TestStories(t *testing.T) {
-	ledger := Ledger{Expected: Expected, Cluster: *members > 1}
+	var ledgers []*Ledger
+	for _, target := range targets {
+		ledgers = append(ledgers, target.newLedger())
+	}
 	files, err := filepath.Glob("stories/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no stories: %v", err)
@@ -105,16 +116,20 @@ func TestStories(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					for _, d := range ledger.Unexpected(ds) {
-						t.Error(d)
+					for n, target := range targets {
+						for _, d := range ledgers[n].Unexpected(ds[n]) {
+							t.Errorf("%s: %v", target.name, d)
+						}
 					}
 				})
 			}
 		})
 	}
 	if only := flag.Lookup("test.run"); only.Value.String() == "" && !t.Failed() {
-		for _, e := range ledger.Unmet() {
-			t.Errorf("an expected difference does not occur any more, remove it: %+v", e)
+		for n, target := range targets {
+			for _, e := range ledgers[n].Unmet() {
+				t.Errorf("%s: an expected difference no longer occurs, remove it: %+v", target.name, e)
+			}
 		}
 	}
 }

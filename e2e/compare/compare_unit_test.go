@@ -131,7 +131,7 @@ func TestExpectedIsDocumented(t *testing.T) {
 		switch {
 		case e.Why == "":
 			t.Errorf("no reason for %+v", e)
-		case e.Docs == "" && !e.Cluster && !strings.HasPrefix(e.Why, "pending: "):
+		case e.Docs == "" && !e.Cluster && !e.Agent && !strings.HasPrefix(e.Why, "pending: "):
 			t.Errorf("%q is neither pending nor documented", e.Why)
 		case !strings.Contains(section, e.Docs):
 			t.Errorf("docs/zk-compat.md does not say %q among its differences", e.Docs)

@@ -7,12 +7,15 @@
 // session ids can't be equal, only stand in the same relations, and lists the differences. Those
 // that are meant to be are in [Expected], each with its reason.
 //
+// Each story is played to ZooKeeper, to a member and through an agent concurrently. The agent has
+// its own cluster. With several members, agents are used only if -compare.agents is set.
+//
 // What needs the real server (Debian's package zookeeper) is behind the build tag foreign:
 //
 //	go test -tags foreign ./e2e/compare
 //	go test -tags foreign ./e2e/compare -run 'TestStories/sequence'
 //	go test -tags foreign ./e2e/compare -run TestRandom -compare.seed 7 -compare.stories 100
-//	go test -tags foreign ./e2e/compare -compare.members 3
+//	go test -tags foreign ./e2e/compare -compare.members 3 -compare.agents
 //	go test -tags foreign ./e2e/compare -compare.route readonly
 //
 // # The language

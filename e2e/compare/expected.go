@@ -14,10 +14,12 @@ type Expectation struct {
 	// Cluster: it occurs when Strata has several members; they are compared with one ZooKeeper, not
 	// with several.
 	Cluster bool
+	// Agent is set if the difference occurs only through an agent.
+	Agent bool
 	// Maybe: it depends on the moment.
 	Maybe bool
 	// Why says it in short, and Docs are words of docs/zk-compat.md that tell clients; empty for
-	// what is pending, and for what several ZooKeepers do too.
+	// what is pending, for what several ZooKeepers do too, and for differences of agents.
 	Why, Docs string
 }
 
@@ -49,6 +51,7 @@ func (e *Expectation) covers(d *Difference) bool {
 // Ledger sorts differences into expected ones and others, and knows which expectations were met.
 type Ledger struct {
 	Cluster  bool // Strata has several members
+	Agent    bool // clients connect to agents
 	Expected []Expectation
 	met      []bool
 }
@@ -59,7 +62,9 @@ func (l *Ledger) Unexpected(ds []Difference) (bad []Difference) {
 		l.met = make([]bool, len(l.Expected))
 	}
 	for i := range ds {
-		n := slices.IndexFunc(l.Expected, func(e Expectation) bool { return (l.Cluster || !e.Cluster) && e.covers(&ds[i]) })
+		n := slices.IndexFunc(l.Expected, func(e Expectation) bool {
+			return (l.Cluster || !e.Cluster) && (l.Agent || !e.Agent) && e.covers(&ds[i])
+		})
 		if n < 0 {
 			bad = append(bad, ds[i])
 			continue
@@ -75,7 +80,7 @@ func (l *Ledger) Unexpected(ds []Difference) (bad []Difference) {
 // Unmet are the expectations that no difference has met so far.
 func (l *Ledger) Unmet() (es []Expectation) {
 	for i, e := range l.Expected {
-		if !e.Maybe && !e.Cluster && (i >= len(l.met) || !l.met[i]) {
+		if !e.Maybe && !e.Cluster && (l.Agent || !e.Agent) && (i >= len(l.met) || !l.met[i]) {
 			es = append(es, e)
 		}
 	}

@@ -32,13 +32,31 @@ const (
 var (
 	members = flag.Int("compare.members", 1, "members of Strata's cluster; connections A, B, C go to different ones")
 	route   = flag.String("compare.route", "strong", "tier of Strata's znodes")
+	agents  = flag.Bool("compare.agents", false, "play through agents even with several members")
 )
 
-// real and ours play to the servers. Owned by TestMain.
-var real, ours Player
+// A target is a Strata deployment that is compared with ZooKeeper. Each has its own cluster.
+type target struct {
+	Player
+	name  string
+	agent bool // clients connect to agents instead of members
+}
+
+func (t *target) newLedger() *Ledger {
+	return &Ledger{Expected: Expected, Cluster: *members > 1, Agent: t.agent}
+}
+
+// real plays to ZooKeeper. TestMain initializes real and targets.
+var (
+	real    Player
+	targets = []*target{{name: "member"}}
+)
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	if *members == 1 || *agents {
+		targets = append(targets, &target{name: "agent", agent: true})
+	}
 	code, err := withServers(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)
@@ -57,22 +75,27 @@ func withServers(m *testing.M) (int, error) {
 		return 1, err
 	}
 	defer zk.stop()
-	strata, err := startStrata(dir)
-	for _, s := range strata {
-		defer s.stop()
-	}
+	real.Addr = zk.addr
+	bin, err := buildStrata(dir)
 	if err != nil {
 		return 1, err
+	}
+	var strata []*server
+	for _, t := range targets {
+		started, err := t.start(bin, filepath.Join(dir, t.name))
+		for _, s := range started {
+			defer s.stop()
+		}
+		if err != nil {
+			return 1, err
+		}
+		strata = append(strata, started...)
 	}
 	all := append([]*server{zk}, strata...)
 	for _, s := range all {
 		if err := s.serves(); err != nil {
 			return 1, err
 		}
-	}
-	real.Addr, ours.Addr = zk.addr, strata[0].addr
-	for _, s := range strata[1:] {
-		ours.Others = append(ours.Others, s.addr)
 	}
 	code := m.Run()
 	for _, s := range all {
@@ -197,40 +220,68 @@ DigestAuthenticationProvider.superDigest=%s
 	return s, s.start()
 }
 
-// startStrata starts the members of one cluster; on an error too, those that it returns run.
-func startStrata(dir string) ([]*server, error) {
+// buildStrata returns the binary that STRATA_BIN names, or else builds one in dir.
+func buildStrata(dir string) (string, error) {
+	if bin := os.Getenv("STRATA_BIN"); bin != "" {
+		return bin, nil
+	}
 	bin := filepath.Join(dir, "strata")
 	build := exec.Command("go", "build", "-o", bin, "github.com/strata-coord/strata/cmd/strata")
 	if out, err := build.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("build strata: %w\n%s", err, out)
+		return "", fmt.Errorf("build strata: %w\n%s", err, out)
 	}
-	users := filepath.Join(dir, "users.yaml")
+	return bin, nil
+}
+
+// start starts the target's members, and one agent per member if it uses agents. The caller must
+// stop the returned processes, even after an error.
+func (t *target) start(bin, dir string) (started []*server, err error) {
+	users := dir + "-users.yaml"
 	if err := os.WriteFile(users, []byte("bob: secret\n"), 0o600); err != nil {
 		return nil, err
 	}
-	var binds []string
-	for range *members {
-		addr, err := ports.Free()
-		if err != nil {
+	binds := make([]string, *members)
+	for i := range binds {
+		if binds[i], err = ports.Free(); err != nil {
 			return nil, err
 		}
-		binds = append(binds, addr)
 	}
-	var all []*server
-	for i, bind := range binds {
+	run := func(name string, args ...string) error {
 		addr, err := ports.Free()
 		if err != nil {
-			return all, err
+			return err
 		}
-		s := &server{name: fmt.Sprintf("Strata's member %d", i+1), addr: addr}
-		s.cmd = exec.Command(bin, "serve", "--name", fmt.Sprintf("m%d", i+1), "--data-dir", filepath.Join(dir, fmt.Sprintf("data%d", i+1)),
-			"--bind", bind, "--join", strings.Join(binds, ","), "--bootstrap-expect", strconv.Itoa(*members),
-			"--zk-listen", s.addr, "--admin-listen", "", "--route", "/="+*route, "--tick", fmt.Sprintf("%dms", tickMillis),
-			"--container-check-interval", "500ms", "--super-digest", superDigest, "--enforce-quota", "--reconfig-enabled", "--sasl-users", users, "--four-letter-words", "*")
+		s := &server{name: fmt.Sprintf("%s of target %q", name, t.name), addr: addr}
+		s.cmd = exec.Command(bin, append(args, "--zk-listen", addr, "--admin-listen", "",
+			"--super-digest", superDigest, "--sasl-users", users, "--four-letter-words", "*")...)
 		if err := s.start(); err != nil {
-			return all, err
+			return err
 		}
-		all = append(all, s)
+		started = append(started, s)
+		return nil
 	}
-	return all, nil
+	for i, bind := range binds {
+		name := fmt.Sprintf("m%d", i+1)
+		if err := run("member "+name, "serve", "--name", name,
+			"--data-dir", filepath.Join(dir, name), "--bind", bind,
+			"--join", strings.Join(binds, ","), "--bootstrap-expect", strconv.Itoa(*members),
+			"--route", "/="+*route, "--tick", fmt.Sprintf("%dms", tickMillis),
+			"--container-check-interval", "500ms", "--enforce-quota", "--reconfig-enabled",
+		); err != nil {
+			return started, err
+		}
+	}
+	if t.agent {
+		for i, bind := range binds {
+			if err := run(fmt.Sprintf("agent a%d", i+1), "agent", "--members", bind); err != nil {
+				return started, err
+			}
+		}
+	}
+	listeners := started[len(started)-*members:]
+	t.Addr = listeners[0].addr
+	for _, s := range listeners[1:] {
+		t.Others = append(t.Others, s.addr)
+	}
+	return started, nil
 }
