@@ -18,7 +18,13 @@ func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen *mark) (tiers.View, 
 	if !ok && t.offline() {
 		v, ok, err = t.readFallback(q, c, seen)
 	}
-	if !ok {
+	switch {
+	case ok:
+	case q.Want == tiers.WantParts:
+		for _, p := range q.Parts {
+			t.recordMiss(p.Path, false)
+		}
+	default:
 		t.recordMiss(q.Path, q.Watch != nil)
 	}
 	return v, ok, err
@@ -66,6 +72,12 @@ func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.
 	}
 	if q.Session != 0 && t.stream != nil {
 		v.Zxid = min(v.Zxid, max(t.coveredZxid(), seen.reported))
+	}
+	for i := range v.Parts {
+		p := &v.Parts[i].View
+		if p.Zxid, p.Seq = v.Zxid, v.Seq; c.ReplicatedZxids {
+			shown = max(shown, newest(&p.Stat))
+		}
 	}
 	return t.marks.observe(q.Session, shown, v.Zxid) == seen.events
 }

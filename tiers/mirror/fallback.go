@@ -24,6 +24,11 @@ type staleRead struct {
 func (t *Tier) readFallback(
 	q *tiers.Query, contract *tiers.Contract, seen *mark,
 ) (v tiers.View, ok bool, err error) {
+	if q.Want == tiers.WantParts {
+		return t.readPartsOffline(q, true, func(one *tiers.Query) (tiers.View, bool, error) {
+			return t.readFallback(one, contract, seen)
+		})
+	}
 	resumes := t.stream != nil && t.armsAtMember(q)
 	if resumes && q.Watch.Rearm && contract.ReplicatedZxids && t.resumeRestored(q) {
 		return tiers.View{Zxid: q.Watch.Since, Armed: true}, true, missingErr(q)
@@ -35,10 +40,7 @@ func (t *Tier) readFallback(
 	c.mu.RLock()
 	state := c.state
 	c.mu.RUnlock()
-	need := Need{Zxid: seen.zxid, Age: contract.MaxStaleness}
-	if t.noMemberReachable() {
-		need.Zxid = 0
-	}
+	need := t.fallbackNeed(contract, seen)
 	if v, ok, err = t.mirror.read(q, need, time.Time{}, !t.armsAtMember(q)); !ok {
 		return v, false, nil
 	}
@@ -57,6 +59,14 @@ func (t *Tier) readFallback(
 	}
 	t.position(q, contract, seen, &v)
 	return v, true, err
+}
+
+// fallbackNeed returns how recent the cache must be to serve a read that no member can.
+func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) Need {
+	if t.noMemberReachable() {
+		return Need{Age: c.MaxStaleness}
+	}
+	return Need{Zxid: seen.zxid, Age: c.MaxStaleness}
 }
 
 // resume registers the watch of a cached read, to be set on the next member that can check it. It

@@ -55,6 +55,11 @@ func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
 // readOffline serves a read from the in-memory cache, falling back to the relay and then the disk
 // cache. ok is false if none of them can serve it.
 func (t *Tier) readOffline(ctx context.Context, q *tiers.Query) (v tiers.View, ok bool, err error) {
+	if q.Want == tiers.WantParts {
+		return t.readPartsOffline(q, false, func(one *tiers.Query) (tiers.View, bool, error) {
+			return t.readOffline(ctx, one)
+		})
+	}
 	c := t.up.Contract(q.Path) // the contract may not have been known when the read began
 	seen := t.marks.of(q.Session)
 	if v, ok, err = t.readFallback(q, &c, &seen); ok || !t.noMemberReachable() {

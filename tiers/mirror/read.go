@@ -26,31 +26,23 @@ func (m *Mirror) Read(q *tiers.Query, need Need) (v tiers.View, ok bool, err err
 func (m *Mirror) read(
 	q *tiers.Query, need Need, freshAfter time.Time, arm bool,
 ) (v tiers.View, ok bool, err error) {
-	path := readPath(q.Path)
-	if !cacheable(q) || path[0] != '/' {
+	if q.Want == tiers.WantParts {
+		v, ok = m.readParts(q, need, freshAfter)
+		return v, ok, nil
+	}
+	if !cacheable(q) {
 		return v, false, nil
 	}
+	path := readPath(q.Path)
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	c, ok := m.copies.Nearest(path)
-	if !ok {
+	c := m.copyFor(path)
+	if c == nil {
 		return v, false, nil
 	}
-	if !c.used.Load() {
-		c.used.Store(true)
-	}
-	c = m.servingCopy(c)
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	at := c.zxidNow()
-	if !c.canServe() || len(c.barriers) > 0 || c.replicated && at < max(q.AtLeast, need.Zxid) {
-		return v, false, nil
-	}
-	v.Zxid, v.Staleness = at, max(m.clock.Now().Sub(c.fresh), 1)
-	if need.Age > 0 && v.Staleness > need.Age {
-		return v, false, nil
-	}
-	if !freshAfter.IsZero() && !c.fresh.After(freshAfter.Add(m.clock.Slept())) {
+	if !c.isRecent(q, need, freshAfter, &v) {
 		return v, false, nil
 	}
 	if ok, err = c.answer(q, path, &v); v.Armed && arm {
@@ -59,7 +51,37 @@ func (m *Mirror) read(
 	return v, ok, err
 }
 
-// cacheable reports whether q is of a kind that the cache can serve. All others go to the source.
+// copyFor returns the cached subtree that serves reads of path and marks it as used, or returns nil
+// if there is none. The caller must hold m.mu.
+func (m *Mirror) copyFor(path string) *Copy {
+	if path[0] != '/' {
+		return nil
+	}
+	c, ok := m.copies.Nearest(path)
+	if !ok {
+		return nil
+	}
+	if !c.used.Load() {
+		c.used.Store(true)
+	}
+	return m.servingCopy(c)
+}
+
+// isRecent reports whether c is recent enough to serve q, and sets the zxid and the staleness of
+// v. The caller must hold c.mu.
+func (c *Copy) isRecent(q *tiers.Query, need Need, freshAfter time.Time, v *tiers.View) bool {
+	at := c.zxidNow()
+	if !c.canServe() || len(c.barriers) > 0 || c.replicated && at < max(q.AtLeast, need.Zxid) {
+		return false
+	}
+	v.Zxid, v.Staleness = at, max(c.m.clock.Now().Sub(c.fresh), 1)
+	if need.Age > 0 && v.Staleness > need.Age {
+		return false
+	}
+	return freshAfter.IsZero() || c.fresh.After(freshAfter.Add(c.m.clock.Slept()))
+}
+
+// cacheable reports whether q reads one znode in a way that the cache can serve.
 func cacheable(q *tiers.Query) bool {
 	return q.Want <= tiers.WantNothing && q.Want != tiers.WantACL && !q.Fresh
 }

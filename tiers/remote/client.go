@@ -82,6 +82,9 @@ func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending
 	return c.impl().Follow(ctx, q, after)
 }
 
+// ReadsParts implements [tiers.PartsReader].
+func (c *Client) ReadsParts() bool { return c.impl().ReadsParts() }
+
 // Submit implements [tiers.Tier].
 func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return c.impl().Submit(ctx, txn)

@@ -58,6 +58,7 @@ type Client struct {
 	seen         atomic.Int64 // highest zxid received from a member
 	floor        atomic.Int64 // value of seen when the current connection was established
 	txnLimit     atomic.Int64 // maximum data size of a replicated transaction
+	noParts      atomic.Bool  // the last member does not accept tiers.WantParts
 	connected    atomic.Bool  // a member connection takes requests
 	observedAddr atomic.Pointer[netip.Addr]
 
@@ -206,6 +207,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	if c.txnLimit.Store(maxTxn); w.MaxTxn > 0 {
 		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))
 	}
+	c.noParts.Store(!w.Parts)
 	c.routes.replace(decodeRoutes(w.Paths))
 	reading.Go(func() { l.Fail(c.receive(l)) })
 	reading.Go(func() { c.monitor(l) })

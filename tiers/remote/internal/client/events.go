@@ -33,6 +33,9 @@ func (c *Client) decodeResult(got *protocol.Response) (tiers.Receipt, error) {
 	r, err := got.Decode()
 	c.watches.seq.convert(&r.Seq)
 	c.watches.seq.convert(&r.View.Seq)
+	for i := range r.View.Parts {
+		c.watches.seq.convert(&r.View.Parts[i].View.Seq)
+	}
 	return r, err
 }
 

@@ -96,6 +96,10 @@ func readError(q *tiers.Query, err error) error {
 func (c *Client) sendQuery(
 	k protocol.Kind, q *tiers.Query, after uint64, trace string, p *pendingRead,
 ) uint64 {
+	if err := c.checkPartsSize(q); err != nil {
+		p.fail(readError(q, err))
+		return 0
+	}
 	record := protocol.EncodeQuery(q)
 	record.After, record.Trace = after, trace
 	if at := c.Contract(q.Path); at.ReplicatedZxids && !at.Linearizable {

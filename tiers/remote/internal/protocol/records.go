@@ -106,6 +106,7 @@ type Welcome struct {
 	Replaced string // sent by a relay: the cluster that it used before it adopted Cluster
 
 	Quarantined []string // as in Topology
+	Parts       bool     // the member accepts tiers.WantParts; not sent by 0.3.0
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.

@@ -191,6 +191,9 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	if err == nil {
 		err = ac.checkSession(asked.Session)
 	}
+	if err == nil && asked.Want == tiers.WantParts && !tiers.ReadsParts(ac.tier) {
+		err = fmt.Errorf("%w: this member does not accept queries with parts", tiers.ErrBadArguments)
+	}
 	if err != nil {
 		ac.respondError(f.Number, err)
 		return nil

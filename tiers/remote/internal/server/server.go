@@ -180,8 +180,10 @@ func (s *Server) serve(c net.Conn) error {
 			tiers.ErrUnavailable,
 			most)
 	}
+	var parts bool // set before the answer is sent
 	answer := protocol.Message{Kind: protocol.KindResponse, Number: f.Number, Body: func() []any {
 		w := s.welcome()
+		w.Parts = parts
 		w.From, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // empty on error
 		if w.Relayed = who.Relayed; full != nil {
 			w.Err = protocol.EncodeError(full)
@@ -201,6 +203,7 @@ func (s *Server) serve(c net.Conn) error {
 	if s.cfg.TierFor != nil {
 		ac.tier = s.cfg.TierFor(c.RemoteAddr(), &who)
 	}
+	parts = tiers.ReadsParts(ac.tier)
 	// Register the connection and queue the Welcome under one lock. The Welcome is then the first
 	// frame, and every later change is broadcast to the agent.
 	second := 0

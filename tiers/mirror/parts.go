@@ -1,0 +1,100 @@
+package mirror
+
+import (
+	"math"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// ReadsParts implements [tiers.PartsReader].
+func (t *Tier) ReadsParts() bool { return tiers.ReadsParts(t.up) }
+
+// readParts serves a WantParts query if the cache can show one state for all its parts.
+//
+// Each cached subtree holds one state, but subtrees are updated independently. Parts from several
+// subtrees of the replicated tree show the state of the oldest one, unless a part from a newer
+// subtree has changed since. Other trees have no positions that could prove that.
+func (m *Mirror) readParts(
+	q *tiers.Query, need Need, freshAfter time.Time,
+) (v tiers.View, ok bool) {
+	if q.Fresh || q.Watch != nil || len(q.Parts) == 0 || len(q.Parts) > tiers.MaxParts {
+		return v, false
+	}
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	indexes := make(map[*Copy][]int)
+	for i, p := range q.Parts {
+		c := m.copyFor(readPath(p.Path))
+		if c == nil || p.Want > tiers.WantChildren {
+			return v, false
+		}
+		indexes[c] = append(indexes[c], i)
+	}
+	v.Zxid, v.Parts = math.MaxInt64, make([]tiers.PartResult, len(q.Parts))
+	for c, some := range indexes {
+		if !c.answerParts(q, some, need, freshAfter, &v) || !c.replicated && len(indexes) > 1 {
+			return tiers.View{}, false
+		}
+	}
+	for i := range v.Parts {
+		// A missing znode and a changed ACL have no zxid that dates the change.
+		if p := &v.Parts[i]; p.View.Zxid > v.Zxid &&
+			(p.Err != nil || p.View.Stat.Aversion > 0 || newest(&p.View.Stat) > v.Zxid) {
+			return tiers.View{}, false
+		}
+	}
+	return v, true
+}
+
+// answerParts executes the parts of q with the given indexes on one state of c. It stores their
+// results in v, and lowers v.Zxid to that state. It returns false if c cannot serve them all.
+func (c *Copy) answerParts(
+	q *tiers.Query, indexes []int, need Need, freshAfter time.Time, v *tiers.View,
+) bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	var state tiers.View
+	if !c.isRecent(q, need, freshAfter, &state) {
+		return false
+	}
+	v.Zxid, v.Staleness = min(v.Zxid, state.Zxid), max(v.Staleness, state.Staleness)
+	for _, i := range indexes {
+		one := tiers.Query{Path: q.Parts[i].Path, Want: q.Parts[i].Want, Caller: q.Caller}
+		p := &v.Parts[i]
+		var ok bool
+		p.View = state
+		if ok, p.Err = c.answer(&one, readPath(one.Path), &p.View); !ok {
+			return false
+		}
+	}
+	return true
+}
+
+// readPartsOffline serves a WantParts query while no member can, by calling read for each part. The
+// parts show one state if readParts finds one. Otherwise availability takes precedence, and each
+// shows the state of its own subtree. A part that is not cached fails, unless all is set, in which
+// case ok is false.
+func (t *Tier) readPartsOffline(
+	q *tiers.Query, all bool, read func(*tiers.Query) (tiers.View, bool, error),
+) (v tiers.View, ok bool, err error) {
+	served := 0
+	v.Parts, err = q.ReadParts(func(one tiers.Query) (tiers.View, error) {
+		part, cached, err := read(&one)
+		if !cached {
+			return tiers.View{}, &tiers.OpError{Op: "read", Path: one.Path, Err: errOffline}
+		}
+		v.Zxid, v.Staleness = max(v.Zxid, part.Zxid), max(v.Staleness, part.Staleness)
+		served++
+		return part, err
+	})
+	if err != nil || served == 0 || all && served < len(q.Parts) {
+		return tiers.View{}, false, nil
+	}
+	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
+	if whole, ok := t.mirror.readParts(q, t.fallbackNeed(&c, &seen), time.Time{}); ok {
+		t.position(q, &c, &seen, &whole)
+		return whole, true, nil
+	}
+	return v, true, nil
+}
