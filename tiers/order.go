@@ -170,8 +170,14 @@ func (o *order) followWhenComplete(
 ) *Pending {
 	p := new(Pending)
 	p.track(route{session: by.session})
-	p.EndWith(ctx)
-	run := func() { p.chainTo(by, by.tier.Follow(ctx, q, nil), merge) }
+	// Once the read is forwarded, only its tier may cancel it. Otherwise it could both report a
+	// cancellation and set a watch.
+	stop := context.AfterFunc(ctx, func() { p.Complete(Receipt{}, p.Unknown(context.Cause(ctx))) })
+	run := func() {
+		if stop() {
+			p.chainTo(by, by.tier.Follow(ctx, q, nil), merge)
+		}
+	}
 	if by.session == 0 {
 		after.Then(func(Receipt, error) { run() })
 		return p
