@@ -260,14 +260,19 @@ func (c *conn) drain(err error) (polite bool) {
 // follow submits a read that is ordered after the connection's earlier requests, and passes the
 // result to the given callback.
 func (c *conn) follow(q tiers.Query, then func(tiers.Receipt, error)) {
-	after := c.last
-	if !c.hasPendingRequest() {
-		after = nil
+	after := c.prepareRead(&q)
+	c.last = c.srv.cfg.Tier.Follow(context.Background(), q, after)
+	c.last.Then(then)
+}
+
+// prepareRead sets the connection's options in q, and returns the request that q must follow.
+func (c *conn) prepareRead(q *tiers.Query) (after *tiers.Pending) {
+	if c.hasPendingRequest() {
+		after = c.last
 	}
 	q.Caller, q.Session, q.Local = c.out.caller, c.session(), c.acceptsStale()
 	q.AtLeast = c.out.minReadZxid()
-	c.last = c.srv.cfg.Tier.Follow(context.Background(), q, after)
-	c.last.Then(then)
+	return after
 }
 
 // hasPendingRequest reports whether the connection's latest tier request is still in flight.

@@ -29,14 +29,8 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	after := c.last
-	if !c.hasPendingRequest() {
-		after = nil
-	}
-	q := tiers.Query{
-		Parts: parts, Caller: c.out.caller, Session: c.session(), Local: c.acceptsStale(),
-		AtLeast: c.out.minReadZxid(),
-	}
+	q := tiers.Query{Parts: parts}
+	after := c.prepareRead(&q)
 	store := func(i int, v tiers.View, err error) {
 		p := &s.parts[i]
 		if p.view, p.err = v, err; err == nil && p.op == jute.OpGetData {
