@@ -261,8 +261,17 @@ func (c *conn) drain(err error) (polite bool) {
 // result to the given callback.
 func (c *conn) follow(q tiers.Query, then func(tiers.Receipt, error)) {
 	after := c.prepareRead(&q)
-	c.last = c.srv.cfg.Tier.Follow(context.Background(), q, after)
-	c.last.Then(then)
+	c.track(c.srv.cfg.Tier.Follow(context.Background(), q, after), then)
+}
+
+// track orders later reads after the request p, and passes its result to the given callback. A
+// request that was rejected immediately has no place in the order, so they keep following the
+// previous one.
+func (c *conn) track(p *tiers.Pending, then func(tiers.Receipt, error)) {
+	if !p.Answered() || !c.hasPendingRequest() {
+		c.last = p
+	}
+	p.Then(then)
 }
 
 // prepareRead sets the connection's options in q, and returns the request that q must follow.

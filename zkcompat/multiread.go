@@ -37,7 +37,7 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 			p.err = refuseLarge(parts[i].Path, v.Data)
 		}
 	}
-	c.last = tiers.FollowParts(context.Background(), c.srv.cfg.Tier, q, after, store)
-	c.last.Then(func(r tiers.Receipt, err error) { c.complete(s, r, err) })
+	p := tiers.FollowParts(context.Background(), c.srv.cfg.Tier, q, after, store)
+	c.track(p, func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	return nil
 }

@@ -117,6 +117,7 @@ func (c *conn) sync(s *slot, d *jute.Decoder) error {
 	if c.refuses(s.path.S) {
 		return c.notReadOnly(s)
 	}
+	s.subject.path = rooted(s.path.S)
 	if !c.open(s) {
 		return errGone
 	}
