@@ -88,7 +88,7 @@ func TestFailoverReportsFirstMissedChange(t *testing.T) {
 	})
 }
 
-// The member rejects the read as stale while the session's later write succeeds.
+// The member rejects the read as stale while the session's later write is in flight.
 func TestPipelinedReadDoesNotFallBackPastWrite(t *testing.T) {
 	cfg := Config{Mirror: []string{"/config/a"}}
 	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
@@ -99,6 +99,7 @@ func TestPipelinedReadDoesNotFallBackPastWrite(t *testing.T) {
 		m.stale.Store(true)
 		defer m.stale.Store(false)
 		read := w.watchData(a, "/config/a")
+		<-time.After(time.Millisecond)
 		a.Tier().Submit(t.Context(), tiers.Txn{Session: w.id, Ops: []tiers.Op{set("/strong", "1")}})
 		if r, err := read.Wait(t.Context()); !errors.Is(err, tiers.ErrStale) {
 			t.Errorf("read = %q, %v; want ErrStale", r.View.Data, err)
