@@ -17,7 +17,7 @@ func (c *conn) handleWrite(s *slot, d *jute.Decoder) error {
 		return c.replyMalformed(s)
 	}
 	if c.refuses(q.Path) {
-		return c.notReadOnly(s)
+		return c.dropWrite(s)
 	}
 	s.recyclable = true
 	return c.submit(s, c.txnOp(&q))
@@ -30,7 +30,7 @@ func (c *conn) multi(s *slot, d *jute.Decoder) error {
 		return c.replyMalformed(s)
 	}
 	if c.refusesMulti(qs) {
-		return c.notReadOnly(s)
+		return c.dropWrite(s)
 	}
 	c.weigh(s, len(qs), writeWeight)
 	ops := make([]tiers.Op, len(qs))
@@ -39,6 +39,13 @@ func (c *conn) multi(s *slot, d *jute.Decoder) error {
 		ops[i], s.ops[i] = c.txnOp(&qs[i]), qs[i].Op
 	}
 	return c.submit(s, ops...)
+}
+
+// dropWrite refuses a write in read-only mode. Later writes of this connection that need a quorum
+// are dropped too, even if the mode has ended by then.
+func (c *conn) dropWrite(s *slot) error {
+	c.lease.Load().Pipeline.Fail(writeorder.ErrGap)
+	return c.notReadOnly(s)
 }
 
 // txnOp converts a ZooKeeper operation to a tier operation. Invalid arguments stay invalid, so that

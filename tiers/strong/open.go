@@ -147,9 +147,7 @@ func makeWrites(t *Tier) {
 		submit: t.submitChecked, held: make(map[tiers.SessionID][]*heldWrite),
 		logged: make(map[tiers.SessionID]requestid.Epoch),
 	}
-	t.sender = &sender{
-		engine: t.engine, tree: t.tree, self: t.self, outbox: t.outbox, queue: t.queue,
-	}
+	t.sender = &sender{engine: t.engine, self: t.self, outbox: t.outbox, queue: t.queue}
 	gate := &sealGate{engine: t.engine, tree: t.tree, turn: make(chan struct{}, 1)}
 	leases := &leaseGate{
 		engine: t.engine, tree: t.tree, times: t.heartbeats.times, turn: make(chan struct{}, 1),

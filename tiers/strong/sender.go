@@ -23,7 +23,6 @@ const (
 // sender forwards the transactions in the outbox to the leader.
 type sender struct {
 	*engine
-	tree     *tree.Tree
 	self     *registration
 	outbox   *order.Outbox
 	queue    *order.Queue // the local proposal queue, used when this member is the leader
@@ -71,9 +70,6 @@ func (s *sender) run(ctx context.Context) {
 			b, size := s.outbox.Next(from, time.Now())
 			if b == nil {
 				break
-			}
-			if dropped := s.outbox.TakeDropped(); len(dropped) > 0 {
-				failWithdrawn(dropped, s.tree.Zxid(), nil)
 			}
 			if to.leader == s.cfg.Name {
 				if err := s.queue.Add(b); err != nil {

@@ -1,9 +1,7 @@
 package strong
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	"github.com/strata-coord/strata/internal/align"
@@ -41,7 +39,9 @@ func (to *timeouts) failOverdue(before time.Time) {
 	refused, unknown, reads, orphans := to.outbox.Overdue(before)
 	why := to.unavailable()
 	at := tiers.Receipt{Zxid: to.tree.Zxid()}
-	failWithdrawn(refused, at.Zxid, why)
+	for _, x := range refused {
+		x.Pending.Complete(at, &tiers.OpError{Op: "submit", Path: firstPath(&x.Txn), Err: why})
+	}
 	for _, p := range unknown {
 		p.Complete(at, p.Unknown(why))
 	}
@@ -50,18 +50,4 @@ func (to *timeouts) failOverdue(before time.Time) {
 	}
 	completeReads(orphans, to.placed.readAll(orphans))
 	to.rounds.failOverdue(before, why)
-}
-
-// failWithdrawn completes transactions that the outbox has withdrawn. The outage, if there is one,
-// explains a failure better than the gap that it has caused in a pipeline.
-func failWithdrawn(txns []order.Txn, at tiers.Zxid, outage error) {
-	for i := range txns {
-		x := &txns[i]
-		cause := cmp.Or(x.Cause, outage)
-		if outage != nil && errors.Is(cause, tiers.ErrUnavailable) {
-			cause = outage
-		}
-		x.Pending.Complete(tiers.Receipt{Zxid: at},
-			&tiers.OpError{Op: "submit", Path: firstPath(&x.Txn), Err: cause})
-	}
 }

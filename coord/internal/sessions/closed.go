@@ -50,15 +50,11 @@ func (m *Manager) announceClose(id tiers.SessionID, p *tiers.Pending) {
 	m.closedIDs.add(id)
 	m.mu.Unlock()
 	done := func() { p.Complete(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil) }
-	switch {
-	case m.cfg.Peers == nil:
+	if m.cfg.Peers == nil {
 		done()
-	case m.cfg.Replicated.ReadOnly(): // no majority can respond
-		m.cfg.Peers.ReportClosed(id, func() {})
-		done()
-	default:
-		m.cfg.Peers.ReportClosed(id, done)
+		return
 	}
+	m.cfg.Peers.ReportClosed(id, done)
 }
 
 // closedElsewhere records another member's report of a closed session. If this member still hosts
@@ -83,9 +79,13 @@ type closedReport struct {
 // ReportClosed implements Peers. Members of release 0.3.0 and earlier reject the call, which counts
 // as a response.
 func (n *Network) ReportClosed(id tiers.SessionID, done func()) {
-	members := n.members()
-	needed := int32(len(members) / 2)
-	members = slices.DeleteFunc(members, func(x Member) bool { return !x.Alive || x.Name == n.self })
+	all := n.members()
+	needed := int32(len(all) / 2)
+	all = slices.DeleteFunc(all, func(x Member) bool { return x.Name == n.self })
+	members := slices.DeleteFunc(slices.Clone(all), func(x Member) bool { return !x.Alive })
+	if len(members) < int(needed) { // a partition may have healed before gossip has noticed
+		members = all
+	}
 	body, err := wire.Marshal(&closedReport{Session: id})
 	if err != nil {
 		n.log.Error("failed to encode the report of a closed session", "err", err)

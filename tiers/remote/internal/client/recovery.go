@@ -128,7 +128,8 @@ func (rc *recovery) settle(ctx context.Context) error {
 		case w == nil || x.sent.IsZero():
 		case !w.replicated:
 			c.sessions.markApplied(w, n)
-			if w.maybeApplied = true; w.sequential() {
+			// Applying a write twice could reorder it with later ones, or change its result.
+			if w.maybeApplied = true; w.strict || w.sequential() {
 				c.sessions.markLost(w, n)
 				doubtful = append(doubtful, x)
 				delete(c.rpc.calls, n)

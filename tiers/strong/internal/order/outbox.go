@@ -30,9 +30,6 @@ type Outbox struct {
 	cursor   uint64 // number of the next transaction to send; guarded by mu
 	answered uint64 // number of the last applied transaction; guarded by mu
 	closed   error  // the error passed to Close; guarded by mu
-	// dropped holds the transactions that Next has withdrawn, until TakeDropped returns them. It is
-	// guarded by mu.
-	dropped []Txn
 	// readsAfter maps a transaction number to the reads that run once it is applied. It is guarded
 	// by mu.
 	readsAfter map[uint64][]*Read
@@ -64,8 +61,7 @@ type Txn struct {
 
 	queuedAt time.Time
 	sentAt   time.Time // zero if it has never been sent
-	// Cause is set in a transaction that was withdrawn because its pipeline had failed.
-	Cause error
+	dropped  bool      // its pipeline had failed when it was to be sent; see drop
 }
 
 // NewOutbox returns an empty outbox whose first transaction gets number 1.
@@ -198,8 +194,8 @@ func (o *Outbox) Rewind() {
 }
 
 // Next returns the next batch to send to the leader and its estimated size in bytes. It returns nil
-// if all pending transactions have been sent. A transaction whose pipeline has failed is withdrawn,
-// unless it has been sent before; see TakeDropped.
+// if all pending transactions have been sent. A transaction whose pipeline has failed is replaced
+// with a no-op, unless it has been sent before.
 func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -214,12 +210,8 @@ func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int)
 		return nil, 0
 	}
 	b = &tree.Batch{Origin: from, Txns: make([]tiers.Txn, 0, min(len(o.txns)-i, MaxBatchTxns))}
-	dropped := len(o.dropped)
 	for ; i < len(o.txns) && len(b.Txns) < MaxBatchTxns; i++ {
 		t := &o.txns[i]
-		if t.sentAt.IsZero() && t.Txn.Pipeline.Err() != nil {
-			o.dropped = append(o.dropped, o.withdraw(t))
-		}
 		if size+t.size > MaxBatchBytes && len(b.Txns) > 0 {
 			break
 		}
@@ -227,22 +219,18 @@ func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int)
 		if len(b.Txns) == 0 {
 			b.First = t.number
 		}
+		if err := t.Txn.Pipeline.Err(); err != nil && t.sentAt.IsZero() {
+			t.drop(err)
+		}
 		t.sentAt = now
-		b.Txns = append(b.Txns, t.Txn)
+		if t.dropped {
+			b.Txns = append(b.Txns, tiers.Txn{Request: tree.Withdrawn})
+		} else {
+			b.Txns = append(b.Txns, t.Txn)
+		}
 		o.cursor = t.number + 1
 	}
-	if len(o.dropped) > dropped {
-		o.recount()
-	}
 	return b, size
-}
-
-// TakeDropped returns the transactions that Next has withdrawn, for the caller to complete.
-func (o *Outbox) TakeDropped() (dropped []Txn) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	dropped, o.dropped = o.dropped, nil
-	return dropped
 }
 
 // Unheard reports whether the oldest pending transaction was sent to the leader so long ago that it
@@ -311,7 +299,7 @@ func (o *Outbox) SkipTo(n uint64) (unknown []*tiers.Pending, reads []*Read) {
 // Overdue returns the requests that were queued before t, for the caller to complete:
 //
 //   - refused are transactions that were never sent. They are withdrawn and will never be applied.
-//     They include the later transactions of the same pipelines, regardless of their age.
+//     Neither will the unsent transactions of the same pipelines.
 //   - unknown are transactions that were sent. They stay in the outbox and may still be applied.
 //   - reads are linearizable reads, which the caller must fail.
 //   - orphans are local reads that were waiting for one of those transactions. The caller must run
@@ -324,16 +312,14 @@ func (o *Outbox) Overdue(t time.Time) (
 	defer o.mu.Unlock()
 	for i := range o.txns {
 		x := &o.txns[i]
-		overdue := !x.queuedAt.Add(Longer(x.size)).After(t)
 		switch {
-		case x.Txn.Request == tree.Withdrawn:
-			if !overdue {
-				continue
-			}
-		case x.sentAt.IsZero() && (overdue || x.Txn.Pipeline.Err() != nil):
-			refused = append(refused, o.withdraw(x))
-		case !overdue:
+		case x.queuedAt.Add(Longer(x.size)).After(t) || x.Txn.Request == tree.Withdrawn:
 			continue
+		case x.sentAt.IsZero():
+			refused = append(refused, *x)
+			was := x.size
+			x.withdraw()
+			o.given.Add(int64(x.size - was))
 		default:
 			unknown = append(unknown, x.Pending)
 		}
@@ -352,17 +338,25 @@ func (o *Outbox) Overdue(t time.Time) (
 	return refused, unknown, reads, orphans
 }
 
-// withdraw replaces a transaction that was never sent with a no-op, fails its pipeline, and returns
-// the original. Its number cannot be reused, because the client already has the write ID and may
-// query its outcome. The caller must hold o.mu.
-func (o *Outbox) withdraw(x *Txn) Txn {
-	old := *x
-	old.Cause = x.Txn.Pipeline.Err()
+// drop makes the outbox send a no-op instead of x, which then fails with the cause. x keeps its
+// position until then, so that the reads of its session stay in order.
+func (x *Txn) drop(cause error) {
+	result, failure := x.Pending, &tiers.OpError{Op: "submit", Err: cause}
+	if len(x.Txn.Ops) > 0 {
+		failure.Path = x.Txn.Ops[0].Path
+	}
+	x.dropped, x.Pending = true, new(tiers.Pending)
+	x.Pending.Then(func(r tiers.Receipt, _ error) {
+		result.Complete(tiers.Receipt{Zxid: r.Zxid}, failure)
+	})
+}
+
+// withdraw replaces a transaction that was never sent with a no-op, and fails its pipeline. Its
+// number cannot be reused, because the client already has the write ID and may query its outcome.
+func (x *Txn) withdraw() {
 	x.Txn.Pipeline.Fail(writeorder.ErrGap)
 	x.Txn, x.Pending = tiers.Txn{Request: tree.Withdrawn}, new(tiers.Pending)
 	x.size = Size(&tiers.Txn{})
-	o.given.Add(int64(x.size - old.size))
-	return old
 }
 
 // recount recomputes each session's last pending transaction (o.last) after unsent transactions

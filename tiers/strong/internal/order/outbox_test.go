@@ -232,14 +232,14 @@ func TestSnapshotFailsOnlyReadsThatPrecedeWriteOfTheirSession(t *testing.T) {
 
 func TestWithdrawnWriteStopsItsPipeline(t *testing.T) {
 	o, now, pipeline := NewOutbox(), time.Unix(1, 0), new(tiers.Pipeline)
-	add := func(at time.Time) {
-		o.Add(tiers.Txn{Session: 1, Pipeline: pipeline}, 100, at, origin)
+	add := func(at time.Time) *tiers.Pending {
+		return o.Add(tiers.Txn{Session: 1, Pipeline: pipeline}, 100, at, origin)
 	}
 	add(now)
-	add(now.Add(time.Second))
+	second := add(now.Add(time.Second))
 	write(o, 2, now.Add(time.Second))
-	if refused, _, _, _ := o.Overdue(now); len(refused) != 2 {
-		t.Errorf("Overdue refused %d writes, want both writes of the pipeline", len(refused))
+	if refused, _, _, _ := o.Overdue(now); len(refused) != 1 {
+		t.Errorf("Overdue refused %d writes, want 1", len(refused))
 	}
 	add(now.Add(2 * time.Second))
 	b, _ := o.Next(origin, now)
@@ -250,7 +250,12 @@ func TestWithdrawnWriteStopsItsPipeline(t *testing.T) {
 	if want := []tiers.SessionID{0, 0, 2, 0}; !slices.Equal(sessions, want) {
 		t.Errorf("sent writes of sessions %v, want %v", sessions, want)
 	}
-	if got := o.TakeDropped(); len(got) != 1 || !errors.Is(got[0].Cause, tiers.ErrUnavailable) {
-		t.Errorf("TakeDropped = %v, want the last write with ErrUnavailable", got)
+	if second.Answered() {
+		t.Error("the second write failed before its turn, so reads can overtake earlier requests")
+	}
+	pending, _ := o.Answer(2, 2, nil)
+	pending[0].Complete(tiers.Receipt{}, tiers.ErrSealed)
+	if _, err, _ := second.Result(); !errors.Is(err, tiers.ErrUnavailable) {
+		t.Errorf("second write returned %v, want ErrUnavailable", err)
 	}
 }
