@@ -86,7 +86,7 @@ func TestEventualPositionsAcrossFailovers(t *testing.T) {
 			if events := w.take(); len(events) > 0 {
 				t.Fatalf("round %d: got %+v without a change", round, events)
 			}
-			write(tiers.Op{Kind: tiers.OpSetData, Path: path, Data: fmt.Append(nil, round+1)})
+			written := write(tiers.Op{Kind: tiers.OpSetData, Path: path, Data: fmt.Append(nil, round+1)})
 			events := w.take()
 			if len(events) != 1 {
 				t.Fatalf("round %d: got %+v, want one event before the write's result", round, events)
@@ -97,7 +97,9 @@ func TestEventualPositionsAcrossFailovers(t *testing.T) {
 						previous, events[0].Seq)
 				}
 			}
-			previous = events[0].Seq
+			if previous = events[0].Seq; written < previous {
+				t.Errorf("round %d: write at %d, want at least its event's %d", round, written, previous)
+			}
 		}
 	})
 }

@@ -84,7 +84,7 @@ type WatchSpec struct {
 	// zxid that the client saw. The watch is set only if it would not have fired after Since, and
 	// View.Armed reports whether it was set. A tier that cannot determine this does not set the
 	// watch. ExpectMissing means that the client last saw the znode as nonexistent; Since is then
-	// ignored.
+	// ignored. Without Rearm, Since only keeps an agent from setting the watch on older cached data.
 	Rearm         bool
 	Since         Zxid
 	ExpectMissing bool

@@ -200,11 +200,14 @@ func (s *Server) isForeignZxid(ctx context.Context, z tiers.Zxid) bool {
 // read instead. A member still refuses a read-only client in that case, as ZooKeeper does. An agent
 // cannot, because each of its caches has its own zxid, and Config.Applied is reset by a restart.
 func (s *Server) awaitZxid(ctx context.Context, z tiers.Zxid, readOnly bool) (tiers.Zxid, error) {
+	if s.cfg.SessionsWait && s.cfg.Alone() {
+		return z, nil // a later zxid could pass changes that the agent's cache lacks
+	}
 	applied := s.cfg.Applied()
 	if applied >= z {
 		return applied, nil
 	}
-	if s.cfg.Alone() && (!readOnly || s.cfg.SessionsWait) {
+	if s.cfg.Alone() && !readOnly {
 		return z, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)

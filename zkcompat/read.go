@@ -29,6 +29,9 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
+	if q.Watch {
+		query.Watch.Since = s.floor
+	}
 	s.recyclable = true
 	c.follow(query, respond)
 	return nil

@@ -72,7 +72,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			return
 		}
 		c.advanceZxid(got.Zxid)
-		r, err := got.Decode()
+		r, err := c.decodeResult(&got)
 		if err != nil && len(r.Results) == 0 { // rejected before it was decoded
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		}
