@@ -241,7 +241,7 @@ func (m *member) openTiers(
 		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.VetAddress,
 		Accept: m.greeter.AcceptMember, Register: register,
 		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve,
-		ReapInterval: m.cfg.ContainerCheckInterval,
+		ReapInterval: m.cfg.ContainerCheckInterval, MountParents: m.agreement.MountParents,
 	}
 	if m.cfg.gossipParts != nil {
 		m.cfg.gossipParts(&gossip)
@@ -293,6 +293,7 @@ func (m *member) strongConfig() strong.Config {
 		Port: m.port, Advertise: c.Advertise, Established: m.dir.Cluster() != nil,
 		Resolve: m.roster.Address, Logger: m.log.With("tier", "strong"), Guard: true,
 		OnSettings:    m.agreement.OnCommit,
+		MountParents:  m.agreement.MountParents,
 		TouchInterval: min(250*time.Millisecond, heartbeat),
 		ReapInterval:  c.ContainerCheckInterval, EnforceQuota: c.EnforceQuota,
 		MaxTxn: c.MaxTxn, Heartbeat: c.Heartbeat, MaxHeartbeat: c.MaxHeartbeat,

@@ -124,6 +124,9 @@ type Config struct {
 	// ReapInterval is the interval at which empty container znodes and expired TTL znodes are
 	// deleted. The default is 1m.
 	ReapInterval time.Duration
+	// MountParents returns the paths that have a child in another tree. They are not deleted as
+	// empty containers or expired TTL znodes. It may be nil.
+	MountParents func() []string
 	// TombstoneAge is how long tombstones and unreachable members are remembered. A member that has
 	// been absent for longer performs a full reconciliation when it returns, so that deleted znodes
 	// do not reappear. The default is 24h.

@@ -2,6 +2,7 @@ package eventual
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -30,6 +31,10 @@ func (t *Tier) reapLoop(ctx context.Context) {
 // creates a child, the znode remains visible as that child's implicit parent.
 func (t *Tier) reap(now time.Time) {
 	turn := time.Duration(t.membership().rank) * t.cfg.ReapInterval
+	var keep []string
+	if t.cfg.MountParents != nil {
+		keep = t.cfg.MountParents() // before locking: a route change calls SetMounts
+	}
 	v := t.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -40,6 +45,7 @@ func (t *Tier) reap(now time.Time) {
 		idle := wall.Sub(since) - turn
 		switch {
 		case len(z.extra().kids) > 0 || idle < 0, z.record.Container && z.extra().changes == 0:
+		case slices.Contains(keep, path):
 		case z.record.Container || idle > time.Duration(z.record.TTL)*time.Millisecond:
 			wrote = append(wrote, t.writer.endAll(path, now)...)
 		}

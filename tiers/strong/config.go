@@ -58,6 +58,9 @@ type Config struct {
 	// ReapInterval is how often the leader scans for empty containers and expired TTL znodes. The
 	// default is 60s.
 	ReapInterval time.Duration
+	// MountParents returns the paths that have a child in another tree. They are not deleted as
+	// empty containers or expired TTL znodes. It may be nil.
+	MountParents func() []string
 	// EnforceQuota makes writes that exceed a hard quota limit fail with ErrQuotaExceeded while
 	// this member is the leader. If it is false, such writes are only logged. Writes that exceed a
 	// soft limit are always only logged.

@@ -2,6 +2,7 @@ package strong
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -54,13 +55,23 @@ func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	for from, more := 0, true; more && len(due) < limit && ctx.Err() == nil; more = from != 0 {
 		var some []tree.Reaping
 		some, from = r.tree.Due(r.cfg.Clock().UnixMilli(), from)
-		due = append(due, some...)
+		due = append(due, r.withoutMountParents(some)...)
 	}
 	proposed, err := r.propose(ctx, due[:min(len(due), limit)])
 	if err != nil {
 		r.log.Debug("failed to commit the deletion of containers and TTL znodes", "err", err)
 	}
 	return proposed
+}
+
+// withoutMountParents removes the candidates that have a child in another tree. It reads the routes
+// after the scan, so that they reflect any move that has left a candidate empty.
+func (r *reaper) withoutMountParents(due []tree.Reaping) []tree.Reaping {
+	if len(due) == 0 || r.cfg.MountParents == nil {
+		return due
+	}
+	keep := r.cfg.MountParents()
+	return slices.DeleteFunc(due, func(c tree.Reaping) bool { return slices.Contains(keep, c.Path) })
 }
 
 // propose commits the deletion of the given containers, TTL znodes or leftover ephemeral znodes, in

@@ -242,3 +242,17 @@ func EventualMounts(routes []Route) (mounts []string) {
 	}
 	return mounts
 }
+
+// MountParents returns the paths that have a child in another tree under the current routes.
+func (a *Agreement) MountParents() (parents []string) {
+	routes := a.Current().Routes
+	for _, r := range routes {
+		if r.Prefix == "/" {
+			continue
+		}
+		if parent := tiers.ParentPath(r.Prefix); !sameTree(r, Lookup(routes, parent)) {
+			parents = append(parents, parent)
+		}
+	}
+	return parents
+}
