@@ -232,11 +232,11 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	}
 	changed := s.timeout != timeout
 	if changed && s.opened.has(replicated) {
-		s.loggedTimeout = s.leaseTimeout()
+		s.ownership.ChangeTimeout(s.timeout)
 	}
 	m.setHolder(id, timeout, c.cut)
 	s.setConnection(c.connection, false)
-	s.attached, s.seen = c.arrived, max(s.seen, c.seen)
+	s.ownership.Attach(c.arrived, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// Record this member as the session's host in the log again, because the client may have used
 	// another member during a partition. The log then rejects that member's delayed requests to
@@ -315,15 +315,15 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 	}
 	s := m.setHolder(c.id, c.timeout, c.cut)
 	s.setConnection(c.connection, true)
-	s.attached, s.seen = c.arrived, max(s.seen, c.seen)
+	s.ownership.Attach(c.arrived, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// Initialize the entry completely before releasing mu, because the client may attach again on
 	// another connection before this call returns.
 	switch {
 	case moved:
 		s.opened |= replicated
-		s.loggedAt, s.owns = how.logged, m.cfg.Replicated.Owns(c.id)
-		s.attached, s.inherited = time.Time{}, false
+		s.loggedAt = how.logged
+		s.ownership.Register(c.timeout, m.cfg.Replicated.Owns(c.id), true)
 		s.since, s.asOf, s.claimed = how.since, how.since, true
 	case how.needsRegistration:
 		s.opened |= replicated // only the log may end the session in the replicated tree

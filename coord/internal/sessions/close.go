@@ -55,7 +55,7 @@ func (m *Manager) closeSession(ctx context.Context, s *session) *tiers.Pending {
 	defer s.order.Unlock()
 	readOnly := m.cfg.Replicated.ReadOnly()
 	m.mu.Lock()
-	opened, owns := s.opened, s.owns
+	opened, owns := s.opened, s.ownership.Owns()
 	if s.resumed && !opened.has(replicated) {
 		s.requireRegistration()
 	}

@@ -154,7 +154,7 @@ func (m *Manager) expire(now time.Time) {
 			m.suspend(s)
 			continue
 		}
-		if writes && s.opened&^replicated == 0 && !s.owns {
+		if writes && s.opened&^replicated == 0 && !s.ownership.Owns() {
 			// Disconnect the client, but expire the session only after its pending writes complete,
 			// which is the order that the log would impose. The delay blocks no other client,
 			// because the session owns no ephemeral znodes.

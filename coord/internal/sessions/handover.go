@@ -107,7 +107,7 @@ func (m *Manager) give(
 	case s.cut != nil && asOf != 0 && asOf < s.asOf:
 		return Answer{}, tiers.ErrUnavailable
 	case s.opened.has(replicated) && (s.uncertainSince.IsZero() || s.submitting) &&
-		(!m.cfg.Replicated.ReadOnly() || s.owns):
+		(!m.cfg.Replicated.ReadOnly() || s.ownership.Owns()):
 		s.requestedByPeer = true
 		return Answer{Logged: true}, nil
 	default:

@@ -91,3 +91,39 @@ func TestLeaseLastsFromCreateUntilLastDelete(t *testing.T) {
 		}
 	})
 }
+
+// A create that a stale member submits must not hide the locks that the session has acquired
+// through other members: the member knows of no confirmed heartbeat that protects them.
+func TestPendingCreateDoesNotRenewInheritedLock(t *testing.T) {
+	inBubble(t, 2, func(t *testing.T, c *cluster) {
+		a, b := c.members[0], c.members[1]
+		l, _ := a.open(10 * time.Second)
+		a.mustCreate(l.ID, "/locks/1")
+		setOwner := func(owns bool) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.owners[l.ID] = owns
+		}
+		setOwner(false) // b has not applied the create yet
+		b.strong.setReadOnly(true)
+		seen := b.strong.Zxid() + 1
+		_, err := b.AttachSeen(t.Context(), seen, l.ID, l.Password[:], l.Timeout, func(error) {})
+		wantErr(t, err, nil)
+		release := b.strong.hold()
+		b.strong.setReadOnly(false)
+		b.create(l.ID, "/locks/2")
+		pass(tick)
+		setOwner(true)
+		c.mu.Lock()
+		c.zxid = seen
+		c.mu.Unlock()
+		if got := b.SafeUntil(l.ID); got.IsZero() || got.After(time.Now()) {
+			t.Errorf("deadline before any commit = %v, want one in the past", got)
+		}
+		release()
+		pass(2 * tick)
+		if got := b.SafeUntil(l.ID); !got.After(time.Now()) {
+			t.Errorf("deadline after the commit = %v, want one in the future", got)
+		}
+	})
+}

@@ -57,6 +57,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/align"
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
@@ -203,7 +204,7 @@ type session struct {
 	// this member could not determine whether the replicated tree contains it. Otherwise it is
 	// zero.
 	uncertainSince time.Time
-	ownership
+	ownership      lease.Host
 	// asOf is the latest zxid at which the client is known to have been attached here, or 0 if
 	// unknown. since is the zxid of the last log entry that recorded this member as the host, or 0
 	// if there is none. See moves.go.

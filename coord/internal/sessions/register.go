@@ -159,10 +159,8 @@ func (m *Manager) sendRegistration(s *session, pipeline *tiers.Pipeline) *tiers.
 			case m.sessions[s.id] != s:
 			case err == nil:
 				s.uncertainSince, s.loggedAt = time.Time{}, sent
-				s.owns, s.inherited = s.owns || owns, false
-				if s.loggedTimeout = timeout; s.generation == attachment {
-					s.attached, s.loggedTimeout, s.claimed = time.Time{}, 0, true
-				}
+				s.ownership.Register(timeout, owns, s.generation == attachment)
+				s.claimed = s.claimed || s.generation == attachment
 				// If the client reconnected while this log entry was in flight, it may have used
 				// another member in between, so record this member as the session's host again.
 				if s.needsRegistration = !s.claimed; s.needsRegistration {

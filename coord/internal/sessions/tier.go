@@ -40,7 +40,7 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	var creates int32 // the number of ephemeral creates in the replicated tree
 	routed := t.ephemeralTrees(&txn)
 	if err := t.openForCreates(ctx, s, &txn, &creates); err != nil {
-		t.finishCreates(s, creates, nil)
+		t.finishCreates(s, creates, tiers.ErrNotTried)
 		return t.m.rejectTxn(&txn, err)
 	}
 	p := t.Tier.Submit(ctx, txn)
@@ -139,9 +139,8 @@ func (m *Manager) openIn(
 	m.mu.Lock()
 	listed, before := bit == replicated, s.loggedAt
 	if listed {
-		s.verifyOwnership(m.cfg.Replicated) // must precede setting owns, to detect inherited znodes
-		s.owns = true
-		s.creating++
+		s.verifyOwnership(m.cfg.Replicated)
+		s.ownership.BeginCreate()
 		*creates++
 	}
 	if s.opened.has(bit) && !s.needsReopen.has(bit) && (!listed || !before.IsZero()) {
@@ -173,7 +172,7 @@ func (m *Manager) openIn(
 			return
 		}
 		s.loggedAt = before
-		s.needsRegistration = s.opened != replicated || s.inherited
+		s.needsRegistration = s.opened != replicated || s.ownership.Inherited()
 		if !s.needsRegistration && before.IsZero() {
 			s.opened = 0
 		}
