@@ -144,9 +144,8 @@ func TestOfflineWatchIsCoveredBySessionZxid(t *testing.T) {
 		c.kill(0)
 		<-time.After(time.Minute)
 
-		_, err := ahead.watchData(a, "/config/a").Wait(t.Context())
-		if !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("watch of a session that is ahead of the cache: %v, want ErrUnavailable", err)
+		if v := result(t, ahead.watchData(a, "/config/a")); !v.Armed || !v.Behind || v.Zxid >= change {
+			t.Errorf("watch of a session ahead of the cache = %+v, want Behind, before %v", v, change)
 		}
 		if v := result(t, ahead.read(a, "/config/a")); string(v.Data) != "0" {
 			t.Errorf("read without a watch = %q, want the cached value", v.Data)
@@ -167,6 +166,9 @@ func TestOfflineWatchIsCoveredBySessionZxid(t *testing.T) {
 		<-time.After(10 * time.Second)
 		if n, m := other.events.Load(), moved.events.Load(); n != 1 || m != 0 {
 			t.Errorf("got %d and %d events after the outage, want 1 and 0", n, m)
+		}
+		if n := ahead.events.Load(); n != 1 {
+			t.Errorf("the session that was ahead of the cache got %d events, want 1", n)
 		}
 		c.wantMemberWatches(1)
 	})

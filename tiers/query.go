@@ -84,7 +84,7 @@ type WatchSpec struct {
 	// zxid that the client saw. The watch is set only if it would not have fired after Since, and
 	// View.Armed reports whether it was set. A tier that cannot determine this does not set the
 	// watch. ExpectMissing means that the client last saw the znode as nonexistent; Since is then
-	// ignored. Without Rearm, Since only keeps an agent from setting the watch on older cached data.
+	// ignored. Without Rearm, Since only affects View.Behind.
 	Rearm         bool
 	Since         Zxid
 	ExpectMissing bool
@@ -100,10 +100,13 @@ type View struct {
 	Children []string
 	Count    int32 // the number of descendants, for WantDescendants
 	Armed    bool  // the watch in Query.Watch was set
-	ACL      []ACL
-	Stat     Stat
-	History  []Revision   // for WantHistory and WantRevision
-	Losses   []Loss       // for WantLosses: oldest first, and non-nil if supported
-	Seq      Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
-	Parts    []PartResult // for WantParts: the result of each part, in order
+	// Behind means that an agent without a member set the watch on cached data that is older than
+	// WatchSpec.Since or the session's last zxid. Another server must restore the watch from Zxid.
+	Behind  bool
+	ACL     []ACL
+	Stat    Stat
+	History []Revision   // for WantHistory and WantRevision
+	Losses  []Loss       // for WantLosses: oldest first, and non-nil if supported
+	Seq     Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
+	Parts   []PartResult // for WantParts: the result of each part, in order
 }

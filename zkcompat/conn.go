@@ -3,6 +3,7 @@ package zkcompat
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"sync/atomic"
@@ -250,7 +251,7 @@ func (c *conn) drain(err error) (polite bool) {
 		}
 		polite = c.out.finish(limit) && !c.leaving.Load()
 		if c.leaving.Load() {
-			time.Sleep(quietPeriod - c.out.sinceLastReply())
+			<-time.After(quietPeriod - c.out.sinceLastReply())
 		}
 	}
 	c.out.kill(err)
@@ -311,6 +312,15 @@ func (c *conn) open(s *slot) bool {
 // afterwards.
 func (c *conn) complete(s *slot, r tiers.Receipt, err error) {
 	why := s.refuseLarge(r.View.Data, err)
+	if r.View.Behind {
+		// Take the client's zxid back to the cached state, unless that could hide a lock from the
+		// next server; see leases.resume.
+		if guardOf(c).deadline().IsZero() {
+			s.deferred, s.since = true, r.View.Zxid
+		} else {
+			why = fmt.Errorf("%w: %w", tiers.ErrUnavailable, errLeaseUnconfirmed)
+		}
+	}
 	alive := c.out.fill(s, func() { s.receipt, s.err, s.fatal = r, why, isSessionMoved(why) })
 	if !alive && s.subject.watch {
 		// The connection closed while this read was in flight, so the read may have set a watch

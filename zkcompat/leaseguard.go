@@ -102,7 +102,7 @@ func (g *leaseGuard) hold() bool {
 	}
 	// Withhold output until a quorum renews the session, except from a client in read-only mode,
 	// which may keep reading until it is disconnected.
-	held := !c.restricted()
+	held := !c.acceptsStale()
 	if g.holding.Store(held); held {
 		c.out.release() // release before starting the timer, which cannot restart a claimed output
 	}
@@ -131,7 +131,7 @@ func (g *leaseGuard) poll() {
 				"client", c.logName(), "session", c.session().String())
 		}
 		c.abort(errLeaseUnconfirmed)
-	case !waiting || c.restricted():
+	case !waiting:
 		g.holding.Store(false)
 		c.out.restart()
 	}

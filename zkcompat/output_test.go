@@ -7,13 +7,6 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-const (
-	created  = tiers.NodeCreated
-	deleted  = tiers.NodeDeleted
-	changed  = tiers.NodeDataChanged
-	children = tiers.NodeChildrenChanged
-)
-
 func TestMayRead(t *testing.T) {
 	acl := func(perms tiers.Perm, scheme, id string) []tiers.ACL {
 		return []tiers.ACL{{Perms: tiers.PermWrite, Who: tiers.Identity{Scheme: "world", ID: "anyone"}}, {Perms: perms, Who: tiers.Identity{Scheme: scheme, ID: id}}}

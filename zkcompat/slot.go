@@ -46,7 +46,7 @@ type slot struct {
 	parts []part          // for multiRead: the result of each operation
 	ops   []jute.Opcode   // for multi: the opcode of each operation
 	late  []lateEvent     // for setWatches: missed events, sent before the reply
-	// deferred is set if setWatches could not restore a watch that was current at zxid since.
+	// deferred is set if the request leaves a watch that the client must restore from zxid since.
 	deferred bool
 	since    tiers.Zxid
 	// silent suppresses the reply frame. It is set on all but the last part of a split setWatches

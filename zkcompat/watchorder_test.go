@@ -1,9 +1,11 @@
 package zkcompat_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -54,4 +56,26 @@ func TestReadOnlyConnectionRejectsWritesUntilItCloses(t *testing.T) {
 	c.do(create("/a", ""), jute.CodeNotReadOnly)
 	w.tier.SetReadOnly(false)
 	c.do(create("/b", ""), jute.CodeNotReadOnly)
+}
+
+// outdatedCache serves reads with watches as an offline agent does from a cache at zxid 1.
+type outdatedCache struct{ tiers.Tier }
+
+func (o outdatedCache) Follow(ctx context.Context, q tiers.Query, _ *tiers.Pending) *tiers.Pending {
+	v, err := o.Read(ctx, q)
+	if q.Watch != nil {
+		v.Zxid, v.Behind = 1, true
+	}
+	return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
+}
+
+func TestWatchOnOutdatedCacheRewindsClientZxid(t *testing.T) {
+	w := newWorld(t, func(c *zkcompat.Config) { c.Tier = outdatedCache{c.Tier} })
+	c := w.connect()
+	c.do(create("/a", ""), 0)
+	c.do(set("/a", "1"), 0)
+	if got := c.do(get("/a", true), 0).Zxid; got != 1 {
+		t.Errorf("zxid after a watch on outdated data = %d, want 1", got)
+	}
+	c.closed()
 }

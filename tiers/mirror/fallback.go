@@ -44,8 +44,8 @@ func (t *Tier) readFallback(
 	if v, ok, err = t.mirror.read(q, need, time.Time{}, !t.armsAtMember(q)); !ok {
 		return v, false, nil
 	}
-	if resumes && v.Armed && !t.join(q, &v, err) && !t.resume(q, seen, &v, err) {
-		return v, false, nil
+	if resumes && v.Armed && !t.join(q, &v, err) {
+		t.resume(q, seen, &v, err)
 	}
 	if t.stream != nil {
 		r := &staleRead{t.mirror.clock.Now(), t.stream.Invalidator(c.path, v.Zxid)}
@@ -70,8 +70,8 @@ func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) Need {
 }
 
 // resume registers the watch of a cached read, to be set on the next member that can check it. It
-// returns false unless the znode is known to be unchanged up to restoredFrom.
-func (t *Tier) resume(q *tiers.Query, seen *mark, v *tiers.View, err error) bool {
+// sets v.Behind unless the znode is known to be unchanged up to restoredFrom.
+func (t *Tier) resume(q *tiers.Query, seen *mark, v *tiers.View, err error) {
 	r := watch.Resumption{
 		Watcher: q.Watch.Watcher, Path: q.Path, Scope: q.Watch.Scope, Caller: q.Caller,
 		Since: v.Zxid, Reported: t.restoredFrom(q, seen),
@@ -79,7 +79,10 @@ func (t *Tier) resume(q *tiers.Query, seen *mark, v *tiers.View, err error) bool
 	if q.Want != tiers.WantNothing {
 		r.State = watch.StateOf(&v.Stat, err)
 	}
-	return t.stream.Resume(r)
+	if v.Behind = !t.stream.Resume(r); v.Behind {
+		r.Reported = 0
+		t.stream.Resume(r)
+	}
 }
 
 // restoredFrom returns the zxid from which another server would restore the watch of q, or zero if

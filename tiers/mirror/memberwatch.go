@@ -120,9 +120,7 @@ func (t *Tier) servesOffline(q *tiers.Query) bool {
 		return false
 	}
 	seen := t.marks.of(q.Session)
-	need := Need{
-		Zxid: max(seen.zxid, t.restoredFrom(q, &seen)), Age: t.up.Contract(q.Path).MaxStaleness,
-	}
+	need := Need{Zxid: seen.zxid, Age: t.up.Contract(q.Path).MaxStaleness}
 	_, ok, _ := t.mirror.read(q, need, time.Time{}, false)
 	return ok && seen.open == 0
 }
