@@ -273,6 +273,22 @@ var cases = []struct {
 		c.change(jute.OpSetData, either(violate, a, b))
 		c.reconnect(watch{dataWatch, a}).event(nodeDataChanged, a)
 	}},
+	{"only an agent may merge changes", eventsAreTrue, func(c scripted, violate bool) {
+		c.atAgent = !violate
+		c.getAndWatch(flagZnode, c.change(jute.OpCreate, flagZnode))
+		c.change(jute.OpDelete, flagZnode)
+		created := c.change(jute.OpCreate, flagZnode)
+		c.event(nodeDataChanged, flagZnode)
+		c.get(flagZnode, created)
+	}},
+	{"agent misses an existing znode", watchFires, func(c scripted, violate bool) {
+		c.atAgent = true
+		c.watchMissing(flagZnode)
+		if c.change(jute.OpCreate, flagZnode); !violate {
+			c.change(jute.OpDelete, flagZnode)
+		}
+		c.get(a, c.change(jute.OpSetData, a))
+	}},
 	{"event is repeated", eventsAreTrue, func(c scripted, violate bool) {
 		c.watch(jute.OpAddWatch, watch{persistentWatch, a})
 		c.change(jute.OpSetData, a)

@@ -97,6 +97,7 @@ func (c *client) connect(ctx context.Context) (*link, error) {
 		c.node = node
 	}
 	l := &link{connection: &connection{node: c.node, allowReadOnly: c.session.AllowReadOnly}}
+	l.atAgent = l.node >= c.scenario.Members
 	c.mu.Lock()
 	l.dialed = c.now()
 	c.session.BaseXid += c.xidStep

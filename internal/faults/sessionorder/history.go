@@ -44,6 +44,7 @@ func atOrBelow(path, dir string) bool {
 type connection struct {
 	id, node      int
 	session       int64
+	atAgent       bool
 	allowReadOnly bool // the client's flag in the handshake
 	readOnly      bool // the server's flag
 	dialed        time.Duration

@@ -66,14 +66,8 @@ func (k *checker) checkSequence(t *timeline, session []*connection) {
 
 // begin moves the session to its next connection.
 func (s *sequence) begin(c *connection) {
+	s.suspend(watch.oneShot)
 	previous := s.restored
-	for w := range s.watches {
-		first, last := s.cursors[0], s.cursors[len(s.cursors)-1]
-		previous[w] = span{first.position, last.position}
-		if slices.ContainsFunc(s.cursors, func(c cursor) bool { return c.unsent != 0 }) {
-			previous[w] = span{first.position - 1, last.position}
-		}
-	}
 	if s.t.eventual {
 		s.floor = 0 // the handshake carries no position of an eventual route
 	}
@@ -100,6 +94,40 @@ func (s *sequence) begin(c *connection) {
 			s.messages = append(s.messages, m)
 		}
 	}
+}
+
+// suspend treats the matching watches as restored ones, and reports whether there were any.
+func (s *sequence) suspend(match func(watch) bool) (found bool) {
+	for w := range s.watches {
+		if !match(w) {
+			continue
+		}
+		since := span{s.cursors[0].position, s.cursors[len(s.cursors)-1].position}
+		if slices.ContainsFunc(s.cursors, func(c cursor) bool { return c.unsent != 0 }) {
+			since.low--
+		}
+		s.restored[w], found = since, true
+		delete(s.watches, w)
+	}
+	return found
+}
+
+// assumeFailover is called for a message that has no other explanation. An agent that fails over
+// restores its one-shot watches as setWatches does, without notifying its clients. The result
+// reports whether the message should be checked again on that assumption.
+func (s *sequence) assumeFailover(match func(watch) bool) bool {
+	if !s.conn.atAgent || !s.suspend(match) {
+		return false
+	}
+	for i, c := range s.cursors {
+		for bit, e := range s.t.writes[c.position].events {
+			if !s.watches.covers(e) {
+				s.cursors[i].unsent &^= 1 << bit
+			}
+		}
+	}
+	s.cursors = normalize(s.cursors)
+	return true
 }
 
 // ceilings returns for each request the position before the connection's later writes.
@@ -171,7 +199,11 @@ func (s *sequence) checkResponse(m message, limit int) {
 		return c.unsent != 0 || c.position > limit || !s.t.explains(r, c.position)
 	})
 	if len(next) == 0 {
-		s.failEventOrder(r, reachable, limit)
+		if s.assumeFailover(func(w watch) bool { return w.kind == existWatch }) {
+			s.checkResponse(m, limit)
+		} else {
+			s.failEventOrder(r, reachable, limit)
+		}
 		return
 	}
 	s.cursors = next
@@ -250,6 +282,8 @@ func (s *sequence) checkEvent(m message) {
 	case len(next) > 0:
 		s.cursors = normalize(next)
 		s.watches.update(m)
+	case !restored && s.watches[e.oneShotWatch()] && s.assumeFailover(watch.oneShot):
+		s.checkEvent(m)
 	case restored:
 		s.fail(eventsAreTrue, "a restored watch fired without such a change")
 	case s.uncertain != 0 && s.missedWhileDisconnected(e, span{}, limit):
