@@ -121,6 +121,8 @@ func (q *eventQueue) waits(tree treeID, e *event, unsent []*slot) bool {
 		switch {
 		case r.watch && r.path == "":
 			return true // the reply shows no znodes, and its watches may cover any tree
+		case s.op == jute.OpRemoveWatches && s.filled && e.arrival > r.filled:
+			return true
 		case r.tree != tree && s.op != jute.OpMultiRead:
 			continue
 		case !s.filled:
@@ -159,6 +161,9 @@ func (e *event) positionIn(tree treeID) int64 {
 
 // positionIn returns the state of the tree that the result in s shows, or 0 if that is unknown.
 func (s *slot) positionIn(tree treeID) (at int64) {
+	if s.interrupted() {
+		return 0 // the request may have failed ahead of its turn
+	}
 	if s.op != jute.OpMultiRead {
 		if tree == replicatedTree {
 			return int64(s.position())

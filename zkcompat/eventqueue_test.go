@@ -146,6 +146,20 @@ func TestOutputOrdersRepliesAndEvents(t *testing.T) {
 			o.result(2, 9)
 			o.expect("2", "/a@6", "/e@1")
 		},
+		"an event follows an earlier removeWatches": func(o *testOutput) {
+			o.request("", false).op = jute.OpRemoveWatches
+			o.result(1, 4)
+			o.change("/e", 2)
+			o.expect("1", "/e@2")
+		},
+		"a failed request shows no state": func(o *testOutput) {
+			o.request("/a", false).err = tiers.ErrUnavailable
+			o.request("", true)
+			o.change("/a", 5)
+			o.result(1, 9)
+			o.result(2, 9)
+			o.expect("1", "2", "/a@5")
+		},
 		"a multiRead has a position in each tree": func(o *testOutput) {
 			s := o.request("", false)
 			s.op = jute.OpMultiRead

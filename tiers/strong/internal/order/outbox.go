@@ -35,7 +35,8 @@ type Outbox struct {
 	readsAfter map[uint64][]*Read
 	// linear holds the linearizable reads that await a ReadIndex round, in arrival order. It is
 	// guarded by mu.
-	linear []*Read
+	linear       []*Read
+	linearCounts readCounts // guarded by mu
 
 	// Applying ensures that a read never sees a transaction that this member submitted after it. It
 	// is held while a local transaction is applied together with the reads ordered just before it,

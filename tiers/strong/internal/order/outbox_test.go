@@ -259,3 +259,26 @@ func TestWithdrawnWriteStopsItsPipeline(t *testing.T) {
 		t.Errorf("second write returned %v, want ErrUnavailable", err)
 	}
 }
+
+// A request to another tree, or a rejected one, can come between two reads of a session, so that the
+// second does not name the first as its predecessor.
+func TestLocalReadWaitsForLinearizableReadOfItsSession(t *testing.T) {
+	const session, collides = 1, 1 + tiers.SessionID(len(readCounts{}))
+	o := NewOutbox()
+	f := &Read{Query: tiers.Query{Session: session}}
+	if err := o.FollowLinear(f); err != nil {
+		t.Fatal(err)
+	}
+	check := func(id tiers.SessionID, want bool) {
+		t.Helper()
+		reached, _ := o.Reached(nil, id)
+		if _, behind := o.PlaceOf(nil, id); behind != want || reached == want {
+			t.Errorf("session %d: behind a read = %v, reached = %v, want %v and %v",
+				id, behind, reached, want, !want)
+		}
+	}
+	check(session, true)
+	check(collides, false)
+	o.Take(f)
+	check(session, false)
+}

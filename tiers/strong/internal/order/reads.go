@@ -1,6 +1,7 @@
 package order
 
 import (
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -32,34 +33,55 @@ type Read struct {
 
 // PlaceOf returns the number of the transaction that a new read must wait for so that it runs after
 // the request p, or 0 if it need not wait. If p is nil or complete, that is the last pending
-// transaction of the session, if one is given. The boolean is true if p is itself a pending
-// linearizable read, which the new read must not overtake.
+// transaction of the session, if one is given. The boolean is true if p, or another request of the
+// session, is a pending linearizable read, which the new read must not overtake.
 func (o *Outbox) PlaceOf(p *tiers.Pending, session tiers.SessionID) (number uint64, read bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if number, read, found := o.find(p); found || session == 0 {
 		return number, read
 	}
+	read = o.hasLinearRead(session)
 	n := o.last[session]
-	if n == 0 {
-		return 0, false
+	if n == 0 || o.txns[n-o.txns[0].number].Pending.Answered() { // failed with an unknown outcome
+		return 0, read
 	}
-	if _, _, told := o.txns[n-o.txns[0].number].Pending.Result(); told {
-		return 0, false // it has already failed with an unknown outcome
+	return n, read
+}
+
+// readCounts counts the reads in Outbox.linear by a hash of their session. It spares most sessions
+// a search, at less cost to linearizable reads than a map.
+type readCounts [1 << 12]int32
+
+func (c *readCounts) of(session tiers.SessionID) *int32 { return &c[uint64(session)%uint64(len(c))] }
+
+// hasLinearRead reports whether a linearizable read of the session is waiting. The caller must hold
+// o.mu.
+func (o *Outbox) hasLinearRead(session tiers.SessionID) bool {
+	if session == 0 || *o.linearCounts.of(session) == 0 {
+		return false
 	}
-	return n, false
+	for _, f := range slices.Backward(o.linear) {
+		if f.Query.Session == session && !f.taken {
+			return true
+		}
+	}
+	return false
 }
 
 // Reached reports whether a local read can run immediately, because neither the preceding request p
-// nor a transaction of its session is still pending. If p is not nil, the result is conservatively
-// false while any transaction is pending. After Close, it returns the error that was passed to
-// Close.
+// nor a transaction or linearizable read of its session is still pending. If p is not nil, the
+// result is conservatively false while any transaction is pending. After Close, it returns the
+// error that was passed to Close.
 func (o *Outbox) Reached(p *tiers.Pending, session tiers.SessionID) (bool, error) {
 	if p != nil && !p.Answered() {
 		return false, nil
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.closed == nil && o.hasLinearRead(session) {
+		return false, nil
+	}
 	// Even if the preceding request p has completed, it may only have timed out with an unknown
 	// outcome, and its transaction may still be applied. The read must then wait.
 	return o.closed != nil || len(o.txns) == 0 ||
@@ -133,6 +155,7 @@ func (o *Outbox) FollowLinear(f *Read) error {
 	f.Pending.SetPlace(o.placeAt(f.After, placeRound))
 	f.before = o.next - 1
 	o.linear = append(o.linear, f)
+	*o.linearCounts.of(f.Query.Session)++
 	return nil
 }
 
@@ -188,6 +211,7 @@ func (o *Outbox) claim(f *Read) bool {
 func (o *Outbox) dropTaken() {
 	i := 0
 	for i < len(o.linear) && o.linear[i].taken {
+		*o.linearCounts.of(o.linear[i].Query.Session)--
 		o.linear[i] = nil
 		i++
 	}
