@@ -192,6 +192,8 @@ type session struct {
 	// loggedAt is when the session's registration was submitted to the replicated tree. The log
 	// cannot expire the session before loggedAt plus its timeout.
 	loggedAt time.Time
+	// registrations counts the successful results of sendRegistration.
+	registrations uint32
 	// closing is set once Close has been called. The session then accepts no more requests.
 	closing bool
 	// closePending is set while a close is retried until the replicated tree confirms it.

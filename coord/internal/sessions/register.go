@@ -159,6 +159,7 @@ func (m *Manager) sendRegistration(s *session, pipeline *tiers.Pipeline) *tiers.
 			case m.sessions[s.id] != s:
 			case err == nil:
 				s.uncertainSince, s.loggedAt = time.Time{}, sent
+				s.registrations++
 				s.ownership.Register(timeout, owns, s.generation == attachment)
 				s.claimed = s.claimed || s.generation == attachment
 				// If the client reconnected while this log entry was in flight, it may have used

@@ -137,7 +137,7 @@ func (m *Manager) openIn(
 		return tiers.ErrSessionMoved // the session left and returned with a different holder
 	}
 	m.mu.Lock()
-	listed, before := bit == replicated, s.loggedAt
+	listed, before, registrations := bit == replicated, s.loggedAt, s.registrations
 	if listed {
 		s.verifyOwnership(m.cfg.Replicated)
 		s.ownership.BeginCreate()
@@ -171,8 +171,12 @@ func (m *Manager) openIn(
 			s.opened &^= bit
 			return
 		}
+		if s.registrations != registrations {
+			return // an earlier registration, such as a claim, has succeeded in the meantime
+		}
 		s.loggedAt = before
-		s.needsRegistration = s.opened != replicated || s.ownership.Inherited()
+		// If since is set, the log has the session, possibly from a claim whose result was lost.
+		s.needsRegistration = s.opened != replicated || s.ownership.Inherited() || s.since != 0
 		if !s.needsRegistration && before.IsZero() {
 			s.opened = 0
 		}
