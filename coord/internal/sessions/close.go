@@ -78,11 +78,14 @@ func (m *Manager) closeSession(ctx context.Context, s *session) *tiers.Pending {
 	default:
 		slow := time.AfterFunc(closeTimeout, func() { m.announceClose(s.id, p) })
 		m.submitClose(context.Background(), s).Then(func(r tiers.Receipt, err error) {
+			// The log does not record the close if it rejected the session's registration, for
+			// example for lack of disk space.
+			state, _ := m.cfg.Replicated.SessionState(s.id)
 			switch stopped := slow.Stop(); {
-			case !isRetryable(err):
+			case !isRetryable(err) && (err != nil || state == Ended):
 				p.Complete(r, closeError(err))
 			case stopped:
-				m.announceClose(s.id, p)
+				slow.Reset(0) // sending can block, and this may be the Raft apply goroutine
 			}
 		})
 	}
