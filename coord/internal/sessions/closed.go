@@ -58,12 +58,17 @@ func (m *Manager) announceClose(id tiers.SessionID, p *tiers.Pending) {
 }
 
 // closedElsewhere records another member's report of a closed session. If this member still hosts
-// the session, it disconnects the holder and closes the session too.
+// the session, it disconnects the holder and closes the session too. A session that may own locks is
+// left to the log, because the reporter may not know that the client has reconnected here.
 func (m *Manager) closedElsewhere(id tiers.SessionID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	s := m.sessions[id]
+	if s != nil && s.ownership.Owns() {
+		return
+	}
 	m.closedIDs.add(id)
-	if s := m.sessions[id]; s != nil && !s.closing {
+	if s != nil && !s.closing {
 		s.closing = true
 		disconnectHolder(m, s, tiers.ErrSessionExpired)
 		m.enqueue(func() { m.closeSession(context.Background(), s) })

@@ -1,0 +1,30 @@
+package sessions_test
+
+import (
+	"testing"
+	"time"
+)
+
+// A member without a quorum closes a session whose client it has refused for too long. If the
+// client holds a lock at another member by then, only the log may decide.
+func TestReportedCloseKeepsLocksAtHost(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		host, lagging := c.members[0], c.members[1]
+		l, _ := host.open(10 * time.Second)
+		host.mustCreate(l.ID, "/locks/a")
+		lagging.strong.setReadOnly(true)
+		guest, _, err := lagging.attachGuest(l)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, h := host.mustAttach(l)
+		if _, err := lagging.Close(t.Context(), guest).Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(2 * time.Second)
+		h.want(t, nil)
+		if !host.strong.Owns(l.ID) {
+			t.Error("the host deleted the session's lock, want it kept")
+		}
+	})
+}
