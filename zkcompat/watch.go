@@ -66,9 +66,13 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 		Want:  tiers.WantNothing,
 		Watch: &tiers.WatchSpec{Watcher: c, Scope: scope},
 	}
-	c.follow(at, func(r tiers.Receipt, _ error) {
+	previous := c.last
+	c.follow(at, func(r tiers.Receipt, err error) {
 		r.Zxid = max(r.Zxid, r.View.Zxid, s.floor)
-		c.complete(s, r, c.srv.cfg.Tier.AddWatch(path, scope, c))
+		if err == nil || previous.Answered() { // otherwise the read failed ahead of its turn
+			err = c.srv.cfg.Tier.AddWatch(path, scope, c)
+		}
+		c.complete(s, r, err)
 	})
 	return nil
 }

@@ -79,3 +79,23 @@ func TestWatchOnOutdatedCacheRewindsClientZxid(t *testing.T) {
 	}
 	c.closed()
 }
+
+// failingReads fails ordered reads immediately, as a member does that has lost its quorum.
+type failingReads struct{ tiers.Tier }
+
+func (failingReads) Follow(context.Context, tiers.Query, *tiers.Pending) *tiers.Pending {
+	return tiers.Completed(tiers.Receipt{}, tiers.ErrUnavailable)
+}
+
+func TestAddWatchIsNotSetAheadOfEarlierWrite(t *testing.T) {
+	w := newWorld(t, func(c *zkcompat.Config) { c.Tier = failingReads{c.Tier} })
+	c := w.connect()
+	release := w.tier.Hold()
+	write := c.node(create("/a", ""))
+	add := c.send(jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, "/a"), jute.AddPersistent))
+	c.sendAs(jute.XidPing, jute.OpPing, nil)
+	c.want(jute.XidPing, 0)
+	release()
+	c.want(write, 0)
+	c.want(add, jute.CodeConnectionLoss)
+}
