@@ -45,7 +45,8 @@ type engine struct {
 	// diverged returns an error if this member is quarantined; see quarantine.
 	diverged func() error
 
-	paused atomic.Pointer[chan struct{}] // set during a leadership transfer; see pauseAppends
+	paused     atomic.Pointer[chan struct{}] // set during a leadership transfer; see pauseAppends
+	lastAppend atomic.Pointer[time.Time]     // when appendEntry last proposed an entry
 
 	removed   atomic.Bool // the member was removed from the cluster; see SetRemoved
 	reloading sync.Mutex  // serializes updates of Raft's reloadable configuration
@@ -167,6 +168,7 @@ func (e *engine) appendEntry(b []byte) raft.ApplyFuture {
 	if resumed := e.paused.Load(); resumed != nil {
 		<-*resumed
 	}
+	e.lastAppend.Store(new(time.Now()))
 	return e.raft.Apply(b, e.cfg.Patience)
 }
 

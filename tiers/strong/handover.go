@@ -90,9 +90,12 @@ func (t *Tier) transferLeadership(ctx context.Context, term uint64, target strin
 	}
 }
 
-// flushAppends commits an empty entry, bypassing the pause. Afterwards, Raft has no queued entry
-// that could still extend the log.
+// flushAppends waits for the entries that Raft may still add to the log, because the target would
+// lose its election without them. Unless the leader is idle, it commits an empty entry behind them.
 func (t *Tier) flushAppends(ctx context.Context) error {
+	if at := t.lastAppend.Load(); at == nil || time.Since(*at) > t.cfg.Heartbeat {
+		return nil
+	}
 	b, err := encode(&tree.Entry{At: t.cfg.Clock().UnixMilli()}, 0)
 	if err != nil {
 		return err

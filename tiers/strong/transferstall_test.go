@@ -94,6 +94,8 @@ func TestWriteWaitsForFailingHandover(t *testing.T) {
 		term := leader.now().Status().Term
 		for i, target := range c.others(leader) {
 			<-time.After(5 * time.Second) // both followers catch up
+			leader.write(t, fmt.Sprintf("/before%d", i))
+			<-time.After(50 * time.Millisecond)
 			target.disk.Set(simdisk.Faults{Stall: true})
 			result := make(chan error, 1)
 			go func() { result <- leader.now().HandoverTo(t.Context(), []string{target.name}) }()
