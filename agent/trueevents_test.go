@@ -208,7 +208,7 @@ func TestOfflineReadsDoNotAdvanceSession(t *testing.T) {
 		<-time.After(time.Minute)
 		newer := result(t, w.watchData(a, "/config/b"))
 		older := result(t, w.watchData(a, "/config/a"))
-		if string(newer.Data) != "1" || newer.Zxid > older.Zxid || !older.Armed {
+		if string(newer.Data) != "1" || newer.Zxid-newer.Withheld > older.Zxid || !older.Armed {
 			t.Errorf("read %q at %v, and then armed %v at %v", newer.Data, newer.Zxid, older.Armed,
 				older.Zxid)
 		}

@@ -102,11 +102,14 @@ type View struct {
 	Armed    bool  // the watch in Query.Watch was set
 	// Behind means that an agent without a member set the watch on cached data that is older than
 	// WatchSpec.Since or the session's last zxid. Another server must restore the watch from Zxid.
-	Behind  bool
-	ACL     []ACL
-	Stat    Stat
-	History []Revision   // for WantHistory and WantRevision
-	Losses  []Loss       // for WantLosses: oldest first, and non-nil if supported
-	Seq     Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
-	Parts   []PartResult // for WantParts: the result of each part, in order
+	Behind bool
+	// Withheld is how far below Zxid a ZooKeeper client's last zxid must stay. An agent sets it if a
+	// later zxid could pass changes that its cache or its watches have missed.
+	Withheld Zxid
+	ACL      []ACL
+	Stat     Stat
+	History  []Revision   // for WantHistory and WantRevision
+	Losses   []Loss       // for WantLosses: oldest first, and non-nil if supported
+	Seq      Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
+	Parts    []PartResult // for WantParts: the result of each part, in order
 }

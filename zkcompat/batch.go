@@ -56,7 +56,7 @@ func (o *output) collectBatch(batch []item) []item {
 func (o *output) chooseZxid(s *slot) error {
 	switch o.frozen = o.frozen || s.deferred; {
 	case !o.frozen && s.zxid == zxidOrdinary:
-		s.headerZxid = min(s.position(), o.events.maxZxid())
+		s.headerZxid = min(s.reportable(), o.events.maxZxid())
 	case o.frozen && s.err == nil && len(s.receipt.Results) > 0 &&
 		o.events.treeOf(s.subject.path) == replicatedTree:
 		// The client's zxid must cover every lock that it knows it holds; see leases.resume.

@@ -223,6 +223,16 @@ func TestReplyZxidStaysBelowUnsentEvent(t *testing.T) {
 	}
 }
 
+func TestReplyZxidOmitsWithheldChanges(t *testing.T) {
+	o := newTestOutput(t)
+	s := o.request("/a", false)
+	o.fill(s, func() { s.receipt.View = tiers.View{Zxid: 10, Withheld: 3} })
+	o.expect("1")
+	if s.headerZxid != 7 {
+		t.Errorf("header zxid = %d, want 7", s.headerZxid)
+	}
+}
+
 func TestDeferredWatchFreezesReplyZxid(t *testing.T) {
 	o := newTestOutput(t)
 	restore, read, write := o.request("", true), o.request("/a", false), o.request("/a", false)

@@ -177,7 +177,7 @@ func (o *output) fill(s *slot, set func()) (alive bool) {
 		o.cost -= s.cost
 		o.charge(false)
 	}
-	o.known = max(o.known, s.position())
+	o.known = max(o.known, s.reportable())
 	if len(o.slots) > 0 && o.slots[0] == s || !o.events.empty() {
 		o.scheduleWriter()
 	}

@@ -105,6 +105,9 @@ const (
 // position returns the zxid of the request's result, or 0 if it has none.
 func (s *slot) position() tiers.Zxid { return max(s.receipt.Zxid, s.receipt.View.Zxid) }
 
+// reportable returns the highest zxid that the reply may report to the client.
+func (s *slot) reportable() tiers.Zxid { return s.position() - s.receipt.View.Withheld }
+
 // result returns the result of the op at index i.
 func (s *slot) result(i int) *tiers.Result {
 	if i < len(s.receipt.Results) {
@@ -188,7 +191,7 @@ const MaxReply = 64 << 20
 
 // tooLong replaces a reply that exceeds MaxReply with an error.
 func (s *slot) tooLong() {
-	s.receipt = tiers.Receipt{Zxid: s.position()}
+	s.receipt = tiers.Receipt{Zxid: s.reportable()}
 	s.parts, s.late = nil, nil
 	s.err = fmt.Errorf("%w: it would be %d bytes, and the limit is %d: request less data at a "+
 		"time",

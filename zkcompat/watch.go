@@ -227,7 +227,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 				s.deferred = true
 				c.out.mu.Unlock()
 			}
-			if !c.out.fillPart(s, max(r.Zxid, r.View.Zxid)) {
+			if !c.out.fillPart(s, max(r.Zxid, r.View.Zxid)-r.View.Withheld) {
 				// The connection closed while the watch was being restored. Remove its watches
 				// again, so that this one does not leak.
 				c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)

@@ -71,7 +71,7 @@ func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.
 		v.Seq = max(seen.fresh.seq, 1)
 	}
 	if q.Session != 0 && t.stream != nil {
-		v.Zxid = min(v.Zxid, max(t.coveredZxid(), seen.reported))
+		v.Withheld = max(0, v.Zxid-max(t.coveredZxid(), seen.reported))
 	}
 	for i := range v.Parts {
 		p := &v.Parts[i].View
@@ -79,7 +79,7 @@ func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.
 			shown = max(shown, newest(&p.Stat))
 		}
 	}
-	return t.marks.observe(q.Session, shown, v.Zxid) == seen.events
+	return t.marks.observe(q.Session, shown, v.Zxid-v.Withheld) == seen.events
 }
 
 // coveredZxid returns the highest zxid to which a cached read may advance a session. It passes no

@@ -84,7 +84,9 @@ func (t *Tier) readPartsOffline(
 		if !cached {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: one.Path, Err: errOffline}
 		}
+		reportable := max(v.Zxid-v.Withheld, part.Zxid-part.Withheld)
 		v.Zxid, v.Staleness = max(v.Zxid, part.Zxid), max(v.Staleness, part.Staleness)
+		v.Withheld = v.Zxid - reportable
 		served++
 		return part, err
 	})
