@@ -67,6 +67,7 @@ var Expected = []Expectation{
 	{Story: "words hash", At: "3 W text.fields", Real: "text(0=ZXID: DIGEST*)", Ours: "text()", Maybe: true, Why: "a digest for every 128th transaction, if there were so many", Docs: "The word `hash` returns an empty response"},
 
 	{Story: "words *", At: "* W text.*", Real: "Mode: standalone", Ours: "Mode: observer", Agent: true, Why: "an agent serves clients without voting, like an observer"},
+	{Story: "words dump", At: "* W text.*", Real: "*", Ours: "*", Agent: true, Maybe: true, Why: "an agent lists only its connected clients, and ZooKeeper also lists sessions that earlier stories abandoned"},
 	{Story: "from the future", At: "1 A frames", Real: "closed()", Ours: "connect(*", Agent: true, Why: "an agent opens a new session for a client whose zxid is from a cluster that was rebuilt"},
 	{Story: "reconfig", At: "* A reply.err", Real: "-6", Ours: "-123", Agent: true, Why: "only members accept reconfig"},
 
