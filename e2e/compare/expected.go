@@ -18,8 +18,8 @@ type Expectation struct {
 	Agent bool
 	// Maybe: it depends on the moment.
 	Maybe bool
-	// Why says it in short, and Docs are words of docs/zk-compat.md that tell clients; empty for
-	// what is pending, for what several ZooKeepers do too, and for differences of agents.
+	// Why summarizes the cause. Docs quotes the text of docs/zk-compat.md that describes it, and is
+	// empty for pending differences, those that a ZooKeeper ensemble shares, and those of agents.
 	Why, Docs string
 }
 
