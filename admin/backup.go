@@ -98,7 +98,7 @@ type Restored struct {
 }
 
 // Restore replaces all znodes that Raft replicates with those of a backup. If the input is not a
-// valid backup, the error wraps [ErrBadQuestion].
+// valid backup, the error wraps [ErrBadRequest].
 type Restore func(ctx context.Context, backup io.Reader) (Restored, error)
 
 // restore serves POST /v1/restore, which requires the header Strata-Confirm: restore. The body is a
@@ -116,7 +116,7 @@ func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	}
 	done, err := h.cfg.Restore(r.Context(), r.Body)
 	if err != nil {
-		httpjson.Error(w, err, badQuestion)
+		httpjson.Error(w, err, invalidRequest)
 		return
 	}
 	httpjson.WriteIndented(w, done)

@@ -137,7 +137,7 @@ func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
 	}
 	done, err := h.cfg.Restore(r.Context(), r.Body)
 	if err != nil {
-		h.failCommand(w, "restore", httpjson.Status(err, badQuestion), err)
+		h.failCommand(w, "restore", httpjson.Status(err, invalidRequest), err)
 		return
 	}
 	zxid, err := strconv.ParseUint(done.Zxid, 0, 64)

@@ -12,11 +12,16 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// ErrBadQuestion indicates invalid input. If an [OutcomeFunc] or [Restore] returns an error that
+// ErrBadRequest indicates invalid input. If an [OutcomeFunc] or [Restore] returns an error that
 // wraps it, the handler responds with 400 Bad Request.
-var ErrBadQuestion = errors.New("invalid request")
+var ErrBadRequest = errors.New("invalid request")
 
-var badQuestion = httpjson.Mapping{Err: ErrBadQuestion, Status: http.StatusBadRequest}
+// ErrBadQuestion is the previous name of [ErrBadRequest].
+//
+// Deprecated: Use ErrBadRequest.
+var ErrBadQuestion = ErrBadRequest
+
+var invalidRequest = httpjson.Mapping{Err: ErrBadRequest, Status: http.StatusBadRequest}
 
 // OutcomeQuery identifies a write whose result is to be looked up, either by its write ID or by its
 // session and ZooKeeper request ID (xid).
@@ -69,7 +74,7 @@ func (h handler) outcome(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	o, err := h.cfg.Outcome(ctx, q)
 	if err != nil {
-		httpjson.Error(w, err, badQuestion)
+		httpjson.Error(w, err, invalidRequest)
 		return
 	}
 	httpjson.WriteIndented(w, o)

@@ -44,7 +44,7 @@ func TestOutcome(t *testing.T) {
 			t.Errorf("%q: %d %s", bad, code, body)
 		}
 	}
-	for want, err := range map[int]error{400: fmt.Errorf("%w: none", ErrBadQuestion),
+	for want, err := range map[int]error{400: fmt.Errorf("%w: none", ErrBadRequest),
 		503: errors.New("no majority")} {
 		fails = err
 		if code, body := ask(http.MethodGet, "write=1-2-3"); code != want || !strings.Contains(body,

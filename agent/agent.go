@@ -252,10 +252,15 @@ func (a *Agent) Ready(ctx context.Context) error { return a.conn.Client.Ready(ct
 // tiers.ErrUnavailable and gives the cause, such as a cluster ID mismatch. It does not block.
 func (a *Agent) ReadyErr() error { return a.conn.Client.ReadyErr() }
 
-// Alone reports whether the connected member has no quorum, in which case its view of the other
-// members and their service registrations may be out of date. While the agent is disconnected,
-// Alone returns the last reported state.
-func (a *Agent) Alone() bool { return a.conn.Client.Alone() }
+// QuorumLost reports whether the connected member has no quorum, in which case its view of the
+// other members and their service registrations may be out of date. While the agent is
+// disconnected, QuorumLost returns the last reported state.
+func (a *Agent) QuorumLost() bool { return a.conn.Client.Alone() }
+
+// Alone implements [tiers.QuorumReporter].
+//
+// Deprecated: Use [Agent.QuorumLost].
+func (a *Agent) Alone() bool { return a.QuorumLost() }
 
 // Staleness returns an upper bound on the age of the cached data. known is false if nothing is
 // cached.

@@ -180,7 +180,7 @@ func TestIdleCacheCoversAgentZxid(t *testing.T) {
 	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
 		w := newSessionWatchers(t, a, 1)[0]
 		c.do(set("/strong", "1"))
-		_, err := tiers.Uncopied(a.Tier()).Read(t.Context(), tiers.Query{Path: "/strong"})
+		_, err := tiers.Uncached(a.Tier()).Read(t.Context(), tiers.Query{Path: "/strong"})
 		if err != nil {
 			t.Fatal(err)
 		}

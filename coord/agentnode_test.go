@@ -82,7 +82,7 @@ func TestRoleAgent(t *testing.T) {
 			t.Errorf("the members are %q", got)
 		}
 		if s := n.Status(); !s.Ready || s.Role != Agent || s.Zxid == 0 || n.ReadyErr() != nil ||
-			n.DiscoveryErr() != nil || n.Alone() || n.ReadOnly() || n.Expelled() != nil {
+			n.DiscoveryErr() != nil || n.QuorumLost() || n.ReadOnly() || n.Expelled() != nil {
 			t.Errorf("%+v", s)
 		}
 		o, err := n.OutcomeOf(t.Context(), 0, 1, time.Time{}, false)

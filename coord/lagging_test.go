@@ -31,8 +31,8 @@ func TestLaggingMemberIsNotReady(t *testing.T) {
 		if a, b := slow.Status().Lagging, other.Status().Lagging; !a || b {
 			t.Errorf("Status().Lagging = %v at the slow member and %v at another, want true and false", a, b)
 		}
-		if !slow.Alone() {
-			t.Error("Alone() = false, want true, so that agents fail over")
+		if !slow.QuorumLost() {
+			t.Error("QuorumLost() = false, want true, so that agents fail over")
 		}
 		if err := other.QuorumErr(); err != nil {
 			t.Errorf("QuorumErr() = %v at a healthy member", err)

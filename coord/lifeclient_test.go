@@ -131,7 +131,7 @@ func (x *lifeClient) attach(ctx context.Context, n *Node) (tiers.Lease, chan err
 	cut := make(chan error, 1)
 	tell := func(why error) { cut <- why }
 	var err error
-	if n.Zxid() < x.seen && !n.Alone() {
+	if n.Zxid() < x.seen && !n.QuorumLost() {
 		_, err = n.Tier().Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing,
 			AtLeast: x.seen})
 	}
@@ -166,11 +166,11 @@ func (x *lifeClient) work(ctx context.Context) {
 	}
 	// What the majority has decided during a cut, its member learns within a second after that. One
 	// that has started alone can't know what was decided before.
-	if n.Alone() && !n.ReadOnly() {
+	if n.QuorumLost() && !n.ReadOnly() {
 		clear(x.missing)
 	}
 	switch {
-	case n.Alone():
+	case n.QuorumLost():
 		x.joined = time.Time{}
 	case x.joined.IsZero():
 		x.joined = time.Now()

@@ -55,7 +55,7 @@ func TestSessionsTooMany(t *testing.T) {
 			all = append(all, s)
 		}
 		if _, took, err := open(t.Context(), noisy); !limited(err) ||
-			took.Round(time.Second) != tiers.MostHeld {
+			took.Round(time.Second) != tiers.MaxThrottleDelay {
 			t.Errorf("a fourth, after %v: %v", took, err)
 		}
 		short, cancel := context.WithTimeout(t.Context(), 2*time.Second)

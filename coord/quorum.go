@@ -107,7 +107,7 @@ func (n *Node) QuorumErr() error {
 	if m := n.member(); m != nil {
 		return m.quorumErr()
 	}
-	if n.Alone() {
+	if n.QuorumLost() {
 		return errNoQuorum
 	}
 	return nil

@@ -36,11 +36,16 @@ func (n *Node) DiscoveryErr() error {
 	return n.backend.readyErr()
 }
 
-// Alone reports whether this member is unable to reach a quorum. On an agent, it reports the state
-// of the member to which the agent is, or was last, connected. Unlike [Node.ReadOnly], it is also
-// true for a member that has not reached a quorum since it started. Such a member serves no data on
-// strong routes.
-func (n *Node) Alone() bool { return n.backend.alone() }
+// QuorumLost reports whether this member is unable to reach a quorum. On an agent, it reports the
+// state of the member to which the agent is, or was last, connected. Unlike [Node.ReadOnly], it is
+// also true for a member that has not reached a quorum since it started. Such a member serves no
+// data on strong routes.
+func (n *Node) QuorumLost() bool { return n.backend.alone() }
+
+// Alone implements [tiers.QuorumReporter].
+//
+// Deprecated: Use [Node.QuorumLost].
+func (n *Node) Alone() bool { return n.QuorumLost() }
 
 // ReadOnly reports whether the member lost its quorum more than ten times Config.Heartbeat ago (two
 // seconds by default), which is longer than an election takes, or lags more than five seconds

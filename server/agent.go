@@ -117,7 +117,7 @@ func (v *agentBackend) zkConfig(a agentNode, dir string) zkcompat.Config {
 		Tier: agentChain(a, v.offline), Sessions: v.offline,
 		SessionsWait: true, AllowX509ACLs: !cert.IsZero() || !ca.IsZero(),
 		OwnershipFile: ownershipFile(dir), WatchesOf: a.WatchesOf, EachDataWatch: a.EachDataWatch,
-		Applied: a.Zxid, ReadOnly: a.Alone, Alone: func() bool { return a.Member() == "" },
+		Applied: a.Zxid, ReadOnly: a.QuorumLost, Alone: func() bool { return a.Member() == "" },
 	}
 }
 
@@ -147,7 +147,7 @@ func (v *agentBackend) status() admin.Status {
 	}
 	s.Member, s.Zxid, s.Agents = a.Member(), a.Zxid().String(), a.Agents()
 	cert, ca := a.CertificateExpiry()
-	s.ReadOnly, s.Certificates = a.Alone(), v.srv.certificates("agent", cert, ca)
+	s.ReadOnly, s.Certificates = a.QuorumLost(), v.srv.certificates("agent", cert, ca)
 	if age, known := a.Staleness(); known {
 		s.StalenessMS = new(age.Milliseconds())
 	}

@@ -65,7 +65,7 @@ func (t offlineGuardTier) Follow(
 
 // Uncopied implements tiers.CacheBypasser.
 func (t offlineGuardTier) Uncopied() tiers.Tier {
-	return offlineGuardTier{tiers.Uncopied(t.Tier), t.offline}
+	return offlineGuardTier{tiers.Uncached(t.Tier), t.offline}
 }
 
 // ReadsParts implements tiers.PartsReader.

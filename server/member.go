@@ -29,7 +29,7 @@ func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 	cluster := node.Settings()
 	c := zkcompat.Config{
 		Tier: node.Tier(), Sessions: node.Sessions(), Server: v.srv.serverInfo,
-		Applied: node.Zxid, Ready: v.discoveryErr, ReadOnly: node.ReadOnly, Alone: node.Alone,
+		Applied: node.Zxid, Ready: v.discoveryErr, ReadOnly: node.ReadOnly, Alone: node.QuorumLost,
 		Gone: node.Expelled, Quarantined: v.quarantined.Load,
 		MajorityOnly: routespec.MajorityOnly(routespec.FromCoord(cluster.Routes)),
 		SessionList:  v.sessionList, EachDataWatch: node.EachDataWatch, WatchesOf: node.WatchesOf,

@@ -47,7 +47,7 @@ func (v *memberBackend) restore(ctx context.Context, backup io.Reader) (admin.Re
 	done, err := node.Restore(ctx, backup)
 	switch {
 	case errors.Is(err, coord.ErrBackup):
-		return admin.Restored{}, fmt.Errorf("%w: %w", admin.ErrBadQuestion, err)
+		return admin.Restored{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
 	case err != nil:
 		return admin.Restored{}, err
 	}
@@ -182,7 +182,7 @@ func (v *memberBackend) outcome(ctx context.Context, q admin.OutcomeQuery) (admi
 	} else {
 		var id tiers.WriteID
 		if id, err = tiers.ParseWriteID(q.Write); err != nil {
-			return admin.Outcome{}, fmt.Errorf("%w: %w", admin.ErrBadQuestion, err)
+			return admin.Outcome{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
 		}
 		if q.Settle {
 			o, err = node.Outcome(ctx, id)
@@ -192,7 +192,7 @@ func (v *memberBackend) outcome(ctx context.Context, q admin.OutcomeQuery) (admi
 	}
 	switch {
 	case errors.Is(err, tiers.ErrBadArguments):
-		return admin.Outcome{}, fmt.Errorf("%w: %w", admin.ErrBadQuestion, err)
+		return admin.Outcome{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
 	case err != nil:
 		return admin.Outcome{}, err
 	}

@@ -67,7 +67,7 @@ func (t ownTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 
 // Uncopied implements tiers.CacheBypasser.
 func (t ownTier) Uncopied() tiers.Tier {
-	return ownTier{tiers.Uncopied(t.Tier), t.own}
+	return ownTier{tiers.Uncached(t.Tier), t.own}
 }
 
 // Feed implements tiers.Feeder.

@@ -7,7 +7,7 @@ package tiers
 // Feeder and CacheBypasser, applying its own identity or limits, unless that would break its
 // guarantees. It must not forward SharedTree, because TreeOf returns a tier without the wrapper.
 // Since a wrapper has these methods even if the wrapped tier does not, callers use [FeedOf] and
-// [Uncopied] rather than a type assertion.
+// [Uncached] rather than a type assertion.
 
 // Provider supplies the [Tier] on which a recipe, such as a lock, operates. *coord.Node and
 // *agent.Agent implement it.
@@ -33,14 +33,19 @@ type CacheBypasser interface {
 	Uncopied() Tier
 }
 
-// Uncopied returns a tier with the same znodes as t whose reads and watches bypass the local cache.
+// Uncached returns a tier with the same znodes as t whose reads and watches bypass the local cache.
 // It returns t itself if t is not a [CacheBypasser].
-func Uncopied(t Tier) Tier {
+func Uncached(t Tier) Tier {
 	if c, ok := t.(CacheBypasser); ok {
 		return c.Uncopied()
 	}
 	return t
 }
+
+// Uncopied is the previous name of [Uncached].
+//
+// Deprecated: Use Uncached.
+func Uncopied(t Tier) Tier { return Uncached(t) }
 
 // WatchCounter is an optional capability of a tier that can count a watcher's watches. Members use
 // it to enforce watch limits.

@@ -26,9 +26,14 @@ func (e *LimitedError) Error() string {
 }
 func (e *LimitedError) Unwrap() error { return ErrUnavailable }
 
-// MostHeld is the maximum time for which rate limits delay a new session, or a request that sets
-// [Query.Waits] or [Txn.Waits]. An overloaded cluster can delay a transaction for longer.
-const MostHeld = 5 * time.Second
+// MaxThrottleDelay is the maximum time for which rate limits delay a new session, or a request that
+// sets [Query.Waits] or [Txn.Waits]. An overloaded cluster can delay a transaction for longer.
+const MaxThrottleDelay = 5 * time.Second
+
+// MostHeld is the previous name of [MaxThrottleDelay].
+//
+// Deprecated: Use MaxThrottleDelay.
+const MostHeld = MaxThrottleDelay
 
 // AskAgain implements the retry delay for throttled requests. Callers that submit transactions with
 // [Txn.Waits] use it; [Do] calls it itself.
@@ -37,8 +42,8 @@ const MostHeld = 5 * time.Second
 // caller should resend the request. If ctx is done during the sleep, it returns a *LimitedError
 // joined with the context's cause. Any other err is returned unchanged.
 //
-// *left is the request's remaining wait budget. Initialize it to [MostHeld]. AskAgain subtracts
-// each delay, and returns err without sleeping once the budget is exhausted.
+// *left is the request's remaining wait budget. Initialize it to [MaxThrottleDelay]. AskAgain
+// subtracts each delay, and returns err without sleeping once the budget is exhausted.
 func AskAgain(ctx context.Context, err error, left *time.Duration) error {
 	var l *LimitedError
 	if !errors.As(err, &l) || *left <= 0 {

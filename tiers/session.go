@@ -34,7 +34,7 @@ type Lease struct {
 type Sessions interface {
 	// Open starts a session on this member. The timeout is clamped to the configured range. Open
 	// can fail with ErrUnavailable or ErrClosed. On an agent, rate limits can delay it by up to
-	// [MostHeld], after which it fails with a *[LimitedError].
+	// [MaxThrottleDelay], after which it fails with a *[LimitedError].
 	Open(ctx context.Context, timeout time.Duration, cut func(error)) (Lease, error)
 
 	// Attach transfers an existing session to a new holder. If the password is correct, the cut

@@ -65,16 +65,16 @@ func Sync(ctx context.Context, t Tier, path string) error {
 	return err
 }
 
-// Do submits txn and waits for its result. It retries a throttled transaction for up to [MostHeld].
-// If ctx is done while the transaction is still throttled, Do returns a *[LimitedError] and the
-// transaction is never applied.
+// Do submits txn and waits for its result. It retries a throttled transaction for up to
+// [MaxThrottleDelay]. If ctx is done while the transaction is still throttled, Do returns a
+// *[LimitedError] and the transaction is never applied.
 func Do(ctx context.Context, t Tier, txn Txn) (Receipt, error) {
 	if ctx.Err() != nil { // let the tier see that the caller has already given up
 		return t.Submit(ctx, txn).Wait(ctx)
 	}
 	// Submit gets a context without cancellation because Wait already observes ctx. Registering for
 	// cancellation twice would cost more than the rest of this function.
-	for left := MostHeld; ; {
+	for left := MaxThrottleDelay; ; {
 		txn.Waits, txn.Waited = left > 0, left <= 0
 		p := t.Submit(context.WithoutCancel(ctx), txn)
 		r, err := p.Wait(ctx)

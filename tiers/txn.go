@@ -97,13 +97,13 @@ type Txn struct {
 	// the znodes that it deletes or renews.
 	//
 	// An overloaded cluster queues transactions regardless of Waits. It rejects one without a
-	// session after one second if Waits is set, and otherwise after [MostHeld]. A transaction in a
-	// session stays queued until its turn comes or its context is done.
+	// session after one second if Waits is set, and otherwise after [MaxThrottleDelay]. A
+	// transaction in a session stays queued until its turn comes or its context is done.
 	Waits bool
 	// Waited declares that the transaction has already been throttled, and exempts it from rate
 	// limits, though not from queuing in an overloaded cluster. It also releases the session's
-	// earlier transactions from the rate limit queue. [Do] sets it after retrying for [MostHeld],
-	// and so do servers that enforce rate limits on their own clients.
+	// earlier transactions from the rate limit queue. [Do] sets it after retrying for
+	// [MaxThrottleDelay], and so do servers that enforce rate limits on their own clients.
 	Waited bool
 	// Pipeline, if set, must be the Lease.Pipeline of Session. Once a write in the replicated tree
 	// has been dropped, all later ones then fail with ErrUnavailable until the session is attached

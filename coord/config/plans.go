@@ -38,7 +38,7 @@ type plans struct {
 type planUser interface{ planChanged(ev tiers.Event) }
 
 func newPlans(node Node) *plans {
-	return &plans{tier: tiers.Uncopied(node.Tier()), users: make(map[planUser]struct{})}
+	return &plans{tier: tiers.Uncached(node.Tier()), users: make(map[planUser]struct{})}
 }
 
 // enter subscribes u to changes of the rollout plan, until leave is called.
@@ -140,7 +140,7 @@ func (p *plans) value(
 	ctx context.Context, t tiers.Tier, r *stage.Release, change int, at tiers.Zxid,
 ) ([]byte, error) {
 	c := &r.Changes[change]
-	t = tiers.Uncopied(t)
+	t = tiers.Uncached(t)
 	may, err := steps.IsOpen(ctx, p.tier, c.Path, at)
 	if err == nil && !may && !c.Deleted {
 		may, err = stage.Vouched(ctx, t, r.Name, c.Path, at)

@@ -29,7 +29,7 @@ type Reader struct {
 	last *round          // the most recent read attempt
 	uses map[string]*use // the staged releases that affect the values read, by name
 
-	suspect *use // the release that Tell withheld last; nil once the failure is attributed
+	suspect *use // the release that Report withheld last; nil once the failure is attributed
 }
 
 // use is a Reader's state for one rollout that changes values that the Reader reads.
@@ -156,19 +156,24 @@ func (r *Reader) filterReleases(p stage.Plan) (relevant []stage.Release) {
 	return relevant
 }
 
-// ErrServiceDown, passed to [Reader.Tell], reports that the values were accepted but the service
+// ErrServiceDown, passed to [Reader.Report], reports that the values were accepted but the service
 // that uses them is not running. If the service has already run with the new values of a rollout,
 // that release is rolled back. Other rollouts do not count this host as healthy.
 var ErrServiceDown = errors.New("the service that uses the configuration is not running")
 
-// Tell reports to active rollouts whether the application could apply the values of the last Read.
-// Pass nil for success, or else the error. While Tell returns true, the caller must Read, apply and
-// Tell again.
+// Tell is the previous name of [Reader.Report].
+//
+// Deprecated: Use Report.
+func (r *Reader) Tell(ctx context.Context, wrong error) (again bool) { return r.Report(ctx, wrong) }
+
+// Report notifies active rollouts whether the application could apply the values of the last Read.
+// Pass nil for success, or else the error. While Report returns true, the caller must Read, apply
+// and Report again.
 //
 // These repetitions find the faulty release: after each failure, Read hides the new values of one
 // more release. The release whose removal fixes the failure is rolled back on all hosts, and the
 // others become visible again.
-func (r *Reader) Tell(ctx context.Context, wrong error) (again bool) {
+func (r *Reader) Report(ctx context.Context, wrong error) (again bool) {
 	if ctx.Err() != nil || steps.Retryable(wrong) || errors.Is(wrong, large.ErrGone) {
 		return false // the failure is unrelated to the values
 	}

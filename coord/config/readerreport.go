@@ -21,7 +21,7 @@ func (r *Reader) announce(ctx context.Context) error {
 		next := u.usage
 		next.changes = r.last.consumed(u.release)
 		next.healthy = next.healthy && slices.Equal(next.changes, u.usage.changes)
-		if next.expires.IsZero() { // the previous result lapses unless Tell confirms it
+		if next.expires.IsZero() { // the previous result lapses unless Report confirms it
 			next.expires = time.Now().Add(healthTTL)
 		}
 		u.publish(ctx, u.release, next)

@@ -68,7 +68,7 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			// The znode does not exist yet, because a rollout will create it. Return the ACL of the
 			// znode that holds its new value for canaries, which is the ACL that it will have.
 			q.Path, q.AtLeast = stage.ValuePath(x.Name, q.Path), n.at
-			return tiers.Uncopied(n.Tier).Read(ctx, q)
+			return tiers.Uncached(n.Tier).Read(ctx, q)
 		}
 	}
 	if err != nil && !missing || q.Want > tiers.WantChildren ||

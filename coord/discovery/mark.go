@@ -201,7 +201,7 @@ func (m *marking) override(ctx context.Context, cause error) (MarkResult, error)
 }
 
 func (m *marking) settings() settingsStore {
-	return settingsStore{tiers.Uncopied(m.tier), m.dir}
+	return settingsStore{tiers.Uncached(m.tier), m.dir}
 }
 
 // updateSettings applies the given function to the service's settings, which requires a quorum. If

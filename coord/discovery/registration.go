@@ -97,7 +97,7 @@ func Register(
 	r := &Registration{
 		// Bypass an agent's cache, which would otherwise replicate the whole service just to read
 		// one instance.
-		node: node, tier: tiers.Uncopied(node.Tier()),
+		node: node, tier: tiers.Uncached(node.Tier()),
 		service: service, born: time.Now(), check: instance.Check,
 		wake: notify.NewSignal(), past: make(map[tiers.SessionID]struct{}),
 		is: instance, change: 1, step: make(chan struct{}), beats: make(chan error, 1),

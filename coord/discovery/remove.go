@@ -28,7 +28,7 @@ func Remove(ctx context.Context, node Reader, dir, id string) error {
 	if steps.CheckPath(path) != nil || strings.Contains(id, "/") {
 		return &tiers.OpError{Op: "remove", Path: path, Err: tiers.ErrBadArguments}
 	}
-	t := tiers.Uncopied(node.Tier())
+	t := tiers.Uncached(node.Tier())
 	v, err := t.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantLosses, Fresh: true})
 	if errors.Is(err, tiers.ErrNoAuth) || steps.Retryable(err) {
 		return fmt.Errorf("remove %s: %w", path, err)

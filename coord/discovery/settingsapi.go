@@ -45,7 +45,7 @@ func GetSettings(ctx context.Context, node Reader, dir string) (Settings, error)
 	if err := steps.CheckPath(dir); err != nil {
 		return Settings{}, fmt.Errorf("read service settings: %w", err)
 	}
-	t := tiers.Uncopied(node.Tier())
+	t := tiers.Uncached(node.Tier())
 	service, err := t.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantChildren, Local: true})
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return Settings{}, fmt.Errorf("read settings of service %s: %w", dir, err)
@@ -110,7 +110,7 @@ func (s *settings) listDrains(registered []string) []Drain {
 func SetFailClosed(ctx context.Context, node Reader, dir string, failClosed bool) error {
 	err := steps.CheckPath(dir)
 	if err == nil {
-		err = settingsStore{tiers.Uncopied(node.Tier()), dir}.update(ctx, func(s *settings) bool {
+		err = settingsStore{tiers.Uncached(node.Tier()), dir}.update(ctx, func(s *settings) bool {
 			s.failClosed = failClosed
 			return true
 		})

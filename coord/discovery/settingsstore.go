@@ -151,7 +151,7 @@ func (st settingsStore) ensureRoot(ctx context.Context) error {
 // deleteSettings deletes the settings of the service at dir, and reports whether it had any.
 // Without a quorum, it succeeds only if the connected member has no settings for the service.
 func deleteSettings(ctx context.Context, node Reader, dir string) (deleted bool, err error) {
-	store := settingsStore{tiers.Uncopied(node.Tier()), dir}
+	store := settingsStore{tiers.Uncached(node.Tier()), dir}
 	err = tryWithQuorum(ctx, node, func(ctx context.Context) error {
 		return store.update(ctx, func(s *settings) bool {
 			deleted = deleted || !s.isDefault()

@@ -66,14 +66,14 @@ func (l *writeQueues) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 		if txn.Waits {
 			return refused(&txn, no)
 		}
-		x = &writeQueue{why: no, late: time.Now().Add(tiers.MostHeld)}
+		x = &writeQueue{why: no, late: time.Now().Add(tiers.MaxThrottleDelay)}
 	}
 	if l.txns >= maxQueued || l.txns > 0 && l.bytes+s.asked.Bytes > maxQueuedBytes {
 		return refused(&txn, x.why)
 	}
 	if l.of[txn.Session] = x; x.timer == nil {
 		l.any.Store(true)
-		x.timer = time.AfterFunc(min(x.why.After, tiers.MostHeld),
+		x.timer = time.AfterFunc(min(x.why.After, tiers.MaxThrottleDelay),
 			func() { l.advance(txn.Session, x) })
 	}
 	x.steps = append(x.steps, s)
@@ -95,7 +95,7 @@ func (l *writeQueues) advance(id tiers.SessionID, x *writeQueue) {
 			return
 		}
 		l.pop(id, x)
-		x.late = now.Add(tiers.MostHeld)
+		x.late = now.Add(tiers.MaxThrottleDelay)
 		s.send(ticket).Then(func(r tiers.Receipt, err error) { s.answer.Complete(r, err) })
 	}
 }

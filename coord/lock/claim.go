@@ -102,7 +102,7 @@ func (c *claim) path() string {
 // enter creates the znodes of the lock request and sets a watch on each of them.
 func (c *claim) enter(ctx context.Context) error {
 	var backoff retry.Backoff
-	for left := tiers.MostHeld; ; {
+	for left := tiers.MaxThrottleDelay; ; {
 		// The create uses the session's context rather than ctx, so that remove can still learn its
 		// outcome after ctx is canceled.
 		c.create = c.tier.Submit(c.session.Context(), tiers.Txn{Session: c.session.ID(), Ops: c.ops,

@@ -165,7 +165,7 @@ func ExampleLease() {
 	}
 }
 
-func ExampleLease_Look() {
+func ExampleLease_Holder() {
 	ctx := context.Background()
 	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: "data", Bind: "127.0.0.1:7400"})
 	if err != nil {
@@ -174,7 +174,7 @@ func ExampleLease_Look() {
 	}
 	defer node.Close()
 
-	terms, err := lock.NewLease(node, "/locks/import", time.Minute).Look(ctx)
+	terms, err := lock.NewLease(node, "/locks/import", time.Minute).Holder(ctx)
 	switch {
 	case errors.Is(err, lock.ErrFree):
 		fmt.Println("no import is running")

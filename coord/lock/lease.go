@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrFree is returned by [Lease.Look] when the lease has no holder.
+// ErrFree is returned by [Lease.Holder] when the lease has no holder.
 var ErrFree = errors.New("lease is not held")
 
 // Lease is a lock that is held for a limited term and carries data that other clients can read.
@@ -90,7 +90,7 @@ func (l *Lease) begin(
 	return leased, nil
 }
 
-// Terms describes the current holder of a lease, as returned by [Lease.Look].
+// Terms describes the current holder of a lease, as returned by [Lease.Holder].
 type Terms struct {
 	Data  []byte
 	Token int64
@@ -102,9 +102,9 @@ type Terms struct {
 	Renewed, Until time.Time
 }
 
-// Look returns the current holder of the lease, or [ErrFree] if there is none. The read is
+// Holder returns the current holder of the lease, or [ErrFree] if there is none. The read is
 // linearizable, but the holder may change before the call returns.
-func (l *Lease) Look(ctx context.Context) (Terms, error) {
+func (l *Lease) Holder(ctx context.Context) (Terms, error) {
 	s, err := l.queue.node.Session(ctx)
 	if err != nil {
 		return Terms{}, fmt.Errorf("read lease %s: %w", l.queue.path, err)
@@ -120,6 +120,11 @@ func (l *Lease) Look(ctx context.Context) (Terms, error) {
 		}
 	}
 }
+
+// Look is the previous name of [Lease.Holder].
+//
+// Deprecated: Use Holder.
+func (l *Lease) Look(ctx context.Context) (Terms, error) { return l.Holder(ctx) }
 
 func (l *Lease) readTerms(ctx context.Context, t tiers.Tier) (Terms, error) {
 	view, err := t.Read(ctx, tiers.Query{Path: l.queue.path, Want: tiers.WantChildren})

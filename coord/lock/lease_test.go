@@ -26,18 +26,18 @@ func TestLease(t *testing.T) {
 		defer m.Leave()
 		defer other.Leave()
 		l, theirs := lock.NewLease(m, path, time.Minute), lock.NewLease(other, path, time.Minute)
-		if _, err := theirs.Look(t.Context()); !errors.Is(err, lock.ErrFree) {
-			t.Errorf("Look at what nobody ever held: %v", err)
+		if _, err := theirs.Holder(t.Context()); !errors.Is(err, lock.ErrFree) {
+			t.Errorf("Holder of an unused lease: %v", err)
 		}
 		leased := lease(t, l, "10.0.0.5:9090")
 		granted := time.Now()
 		look := func(data string, renewed time.Time) {
 			t.Helper()
-			got, err := theirs.Look(t.Context())
+			got, err := theirs.Holder(t.Context())
 			if err != nil || string(got.Data) != data || got.Token != leased.Token() ||
 				got.Session != m.LastSession().ID() ||
 				!got.Renewed.Equal(renewed) || !got.Until.Equal(renewed.Add(time.Minute)) {
-				t.Errorf("Look = %+v, %v", got, err)
+				t.Errorf("Holder = %+v, %v", got, err)
 			}
 		}
 		look("10.0.0.5:9090", granted)
@@ -82,9 +82,9 @@ func TestLease(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if got, err := l.Look(t.Context()); err != nil || string(got.Data) != "next" ||
+		if got, err := l.Holder(t.Context()); err != nil || string(got.Data) != "next" ||
 			!got.Renewed.Equal(time.Now()) {
-			t.Errorf("Look = %+v, %v: the term begins with the grant", got, err)
+			t.Errorf("Holder = %+v, %v: the term begins with the grant", got, err)
 		}
 		if err := leased.Renew(t.Context()); !errors.Is(err, lock.ErrLost) {
 			t.Errorf("Renew of what was lost = %v", err)
@@ -94,8 +94,8 @@ func TestLease(t *testing.T) {
 		if err := next.Renew(t.Context()); !errors.Is(err, lock.ErrReleased) {
 			t.Errorf("Renew after Release = %v", err)
 		}
-		if _, err := l.Look(t.Context()); !errors.Is(err, lock.ErrFree) {
-			t.Errorf("Look at what was released: %v", err)
+		if _, err := l.Holder(t.Context()); !errors.Is(err, lock.ErrFree) {
+			t.Errorf("Holder of a released lease: %v", err)
 		}
 	})
 }

@@ -77,6 +77,6 @@ func (t *lossyTier) Follow(
 
 func (t *lossyTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
 
-func (t *lossyTier) Uncopied() tiers.Tier { return &lossyTier{tiers.Uncopied(t.Tier), t.machine} }
+func (t *lossyTier) Uncopied() tiers.Tier { return &lossyTier{tiers.Uncached(t.Tier), t.machine} }
 
 func (t *lossyTier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }

@@ -82,7 +82,7 @@ func (s attributedTree) Tier() tiers.Tier { return s.attributedTier }
 
 // Uncopied implements tiers.CacheBypasser.
 func (s attributedTier) Uncopied() tiers.Tier {
-	return attributedTier{tiers.Uncopied(s.Tier), s.who}
+	return attributedTier{tiers.Uncached(s.Tier), s.who}
 }
 
 // Feed implements tiers.Feeder.

@@ -94,7 +94,7 @@ func checkFeed(t *testing.T, w Wrapper) {
 func checkUncopied(t *testing.T, w Wrapper) {
 	p := newProbe()
 	wrapped := w.Wrap(p)
-	view := tiers.Uncopied(wrapped)
+	view := tiers.Uncached(wrapped)
 	if reflect.TypeOf(view) != reflect.TypeOf(wrapped) {
 		t.Errorf("Uncopied returned a %T, which drops the wrapper", view)
 	}
@@ -108,7 +108,7 @@ func checkUncopied(t *testing.T, w Wrapper) {
 	}
 
 	cacheless := newProbe()
-	sendRequests(t, tiers.Uncopied(w.Wrap(plain{cacheless})))
+	sendRequests(t, tiers.Uncached(w.Wrap(plain{cacheless})))
 	if !reflect.DeepEqual(cacheless.seen, p.seen) {
 		t.Errorf("view of a tier without a cache sent %+v, want %+v", cacheless.seen, p.seen)
 	}

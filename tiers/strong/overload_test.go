@@ -141,7 +141,7 @@ func TestRefusedInOverload(t *testing.T) {
 			case err == nil:
 				answered.Add(1)
 			case errors.As(err, &limited) && errors.Is(err, tiers.ErrUnavailable) &&
-				limited.After > 0 && limited.After <= tiers.MostHeld:
+				limited.After > 0 && limited.After <= tiers.MaxThrottleDelay:
 				refused.Add(1)
 			default:
 				t.Error(err)

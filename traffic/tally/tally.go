@@ -88,7 +88,7 @@ type tier struct {
 }
 
 // Uncopied implements tiers.CacheBypasser.
-func (t *tier) Uncopied() tiers.Tier { return t.m.Over(tiers.Uncopied(t.below)) }
+func (t *tier) Uncopied() tiers.Tier { return t.m.Over(tiers.Uncached(t.below)) }
 
 // Feed implements tiers.Feeder.
 func (t *tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }

@@ -63,7 +63,7 @@ func ending(p *tiers.Pending, end func(time.Time, error)) *tiers.Pending {
 
 // Uncopied implements tiers.CacheBypasser.
 func (t *traced) Uncopied() tiers.Tier {
-	return &traced{tiers.Uncopied(t.Tier), t.tracer, t.kind}
+	return &traced{tiers.Uncached(t.Tier), t.tracer, t.kind}
 }
 
 // Feed implements tiers.Feeder.

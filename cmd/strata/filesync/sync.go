@@ -150,7 +150,7 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 	// have replaced the process.
 	if s.serviceExited() {
 		s.cfg.Logger.Warn("service exited", "pid", s.servicePID, "pid_file", s.cfg.PIDFile)
-		s.values.Tell(ctx, fmt.Errorf("%w: process %d exited", config.ErrServiceDown, s.servicePID))
+		s.values.Report(ctx, fmt.Errorf("%w: process %d exited", config.ErrServiceDown, s.servicePID))
 		s.servicePID = 0
 	}
 	for {
@@ -164,7 +164,7 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 		if err == nil && s.cfg.Signal != "" && !s.findService() {
 			result = config.ErrServiceDown
 		}
-		if !s.values.Tell(ctx, result) {
+		if !s.values.Report(ctx, result) {
 			return changed, err
 		}
 		if err != nil {

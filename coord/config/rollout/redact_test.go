@@ -33,7 +33,7 @@ func (f *fleet) render(as tiers.Identity, paths ...string) {
 		notify.NewSignal())
 	defer r.Close()
 	for range 10 {
-		r.Tell(f.Context(), r.Read(f.Context(), func(now tiers.Tier) error {
+		r.Report(f.Context(), r.Read(f.Context(), func(now tiers.Tier) error {
 			text := ""
 			for _, path := range paths {
 				v, err := now.Read(f.Context(), tiers.Query{Path: path, Want: tiers.WantData})
@@ -124,7 +124,7 @@ func TestStagedCreationWithLoginIsPrivate(t *testing.T) {
 			}
 			return err
 		}))
-		r.Tell(f.Context(), nil)
+		r.Report(f.Context(), nil)
 
 		f.expect(rollout.Released, "")
 		f.checkNoLeak("/config", secret)

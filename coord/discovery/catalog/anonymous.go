@@ -38,7 +38,7 @@ func (p public) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 
 // Uncopied implements tiers.CacheBypasser.
 func (p public) Uncopied() tiers.Tier {
-	return public{tiers.Uncopied(p.Tier)}
+	return public{tiers.Uncached(p.Tier)}
 }
 
 // Feed implements tiers.Feeder. It opens the stream of changes as an unauthenticated client.

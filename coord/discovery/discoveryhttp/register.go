@@ -68,7 +68,7 @@ func newRegistrar(node Node, dir string, storage Storage) *registrar {
 
 // Tier implements discovery.Node. It bypasses an agent's cache, which may show a previous owner of
 // an instance.
-func (g *registrar) Tier() tiers.Tier { return tiers.Uncopied(g.Node.Tier()) }
+func (g *registrar) Tier() tiers.Tier { return tiers.Uncached(g.Node.Tier()) }
 
 func (g *registrar) pathOf(at instanceKey) string { return g.dir + "/" + at.service + "/" + at.id }
 

@@ -141,7 +141,7 @@ func (c *Client) Touch(id tiers.SessionID) {
 
 // Uncopied implements tiers.CacheBypasser.
 func (c *Client) Uncopied() tiers.Tier {
-	return c.rec.Client(c.name, c.member, tiers.Uncopied(c.Tier))
+	return c.rec.Client(c.name, c.member, tiers.Uncached(c.Tier))
 }
 
 // Feed implements tiers.Feeder.

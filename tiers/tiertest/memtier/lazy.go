@@ -84,7 +84,7 @@ func (s *Sessions) tierOf(path string) tiers.Tier {
 
 // Uncopied implements tiers.CacheBypasser.
 func (l *lazy) Uncopied() tiers.Tier {
-	return &lazy{tiers.Uncopied(l.Tier), l.sessions}
+	return &lazy{tiers.Uncached(l.Tier), l.sessions}
 }
 
 // Feed implements tiers.Feeder.

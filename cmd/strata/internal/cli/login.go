@@ -128,7 +128,7 @@ func (t *ownerTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 // Uncopied returns a view of t whose reads bypass the agent's cache. It implements
 // tiers.CacheBypasser.
 func (t *ownerTier) Uncopied() tiers.Tier {
-	return &ownerTier{tiers.Uncopied(t.Tier), t.path, t.acl}
+	return &ownerTier{tiers.Uncached(t.Tier), t.path, t.acl}
 }
 
 // Feed opens a stream of changes to a subtree. It implements tiers.Feeder.

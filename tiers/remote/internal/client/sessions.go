@@ -95,7 +95,7 @@ func (t *sessionTable) Open(
 	ctx context.Context, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
 	q := protocol.Attach{Timeout: int64(timeout), Counts: !tiers.IsForClient(ctx)}
-	for p := (throttleBudget{left: tiers.MostHeld}); ; {
+	for p := (throttleBudget{left: tiers.MaxThrottleDelay}); ; {
 		l, err := t.attach(ctx, protocol.KindOpen, nil, q, cut)
 		if err == nil {
 			return l, nil

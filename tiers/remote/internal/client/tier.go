@@ -25,7 +25,7 @@ func (c *Client) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			return v, nil
 		}
 	}
-	for p := (throttleBudget{left: tiers.MostHeld}); ; {
+	for p := (throttleBudget{left: tiers.MaxThrottleDelay}); ; {
 		q.Waits = p.left > 0
 		v, err := c.readOnce(ctx, q)
 		if err == nil {

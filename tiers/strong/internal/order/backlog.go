@@ -150,7 +150,7 @@ func (b *Backlog) Submit(
 		b.count.Writes++
 	}
 	if txn.Session == 0 {
-		most := tiers.MostHeld
+		most := tiers.MaxThrottleDelay
 		if txn.Waits {
 			most = maxRetryableWait
 		}

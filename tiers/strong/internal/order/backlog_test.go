@@ -136,7 +136,7 @@ func TestBacklogRefuses(t *testing.T) {
 			!errors.Is(err, context.Canceled) || errors.Is(err, tiers.ErrUnknownOutcome) {
 			t.Errorf("who waits no more is told: %v", err)
 		}
-		time.Sleep(tiers.MostHeld)
+		time.Sleep(tiers.MaxThrottleDelay)
 		synctest.Wait()
 		if _, err, _ := late.Result(); !errors.As(err, &limited) || limited.After <= 0 {
 			t.Errorf("who has waited for too long is told: %v", err)
