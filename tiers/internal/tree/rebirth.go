@@ -108,8 +108,7 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 	if !same {
 		c.sessions.ended = newEndedSet()
 	}
-	c.sessions.ended.ids.Or(old.sessions.ended.ids)
-	c.sessions.ended.recount()
+	c.sessions.ended.addAll(old.sessions.ended)
 	old.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
 		c.sessions.ended.add(id)
 		return true

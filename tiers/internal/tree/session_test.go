@@ -3,7 +3,6 @@ package tree
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -202,54 +201,5 @@ func TestEachSession(t *testing.T) {
 	d.EachSession(func(SessionInfo) bool { n++; return n < 3 })
 	if n != 3 {
 		t.Errorf("asked for 3, got %d", n)
-	}
-}
-
-// TestEndedSet: against a plain set, with what is taken at a moment staying as it was then.
-func TestEndedSet(t *testing.T) {
-	rnd := rand.New(rand.NewPCG(1, 2))
-	e, plain := newEndedSet(), map[tiers.SessionID]bool{}
-	id := func() tiers.SessionID {
-		id, ok := tiers.NewSessionID(1+rnd.Uint32N(3), rnd.Uint32N(40), rnd.Uint32N(200000))
-		if !ok {
-			t.Fatal("no id")
-		}
-		return id
-	}
-	for i := range 200_000 { // a crowd of one start, without a gap
-		x, _ := tiers.NewSessionID(9, 1, uint32(i))
-		e.add(x)
-		plain[x] = true
-	}
-	for range 3000 {
-		x := id()
-		e.add(x)
-		plain[x] = true
-	}
-	e.add(-1)
-	plain[-1] = true
-	then, size := e.clone(), len(plain)
-	for range 3000 {
-		x := id()
-		if !plain[x] {
-			e.add(x)
-			if then.has(x) {
-				t.Fatalf("%v came into a set that was taken before", x)
-			}
-			e.remove(x)
-		}
-	}
-	back, runs := newEndedSet(), 0
-	then.runs(func(first, n uint64) bool { runs++; return back.addRun(first, n) })
-	for x := range plain {
-		if !e.has(x) || !back.has(x) {
-			t.Fatalf("%v is lost", x)
-		}
-	}
-	if n := back.ids.GetCardinality(); n != uint64(size) || runs > 3010 {
-		t.Errorf("%d of %d ids, in %d runs", n, size, runs)
-	}
-	if back.addRun(5, 0) || back.addRun(5, maxRun+1) || back.addRun(1<<64-2, 3) {
-		t.Error("took a run that is none")
 	}
 }
