@@ -27,7 +27,7 @@ type agentNode interface {
 	Ready(context.Context) error
 	ReadyErr() error
 	ReadErr(context.Context) error
-	Alone() bool
+	QuorumLost() bool
 	Member() string
 	From() netip.Addr
 	Agents() int
