@@ -11,6 +11,22 @@ import (
 // scans all entries.
 const MaxACL = 1000
 
+// Inheritance selects how a new znode's ACL is derived from its parent's; see [Op.Inherit]. The
+// znode gets the parent's entries, and a client that may not create children of the parent never
+// gains a permission. Below an open parent, the znode is open.
+type Inheritance uint8
+
+const (
+	// InheritNone uses Op.ACL unchanged, as ZooKeeper does.
+	InheritNone Inheritance = iota
+	// InheritOwned also lets the creator read and write the znode, and create and delete its
+	// children. It suits values, lock requests and registrations.
+	InheritOwned
+	// InheritShared grants those permissions to every client that may create children of the
+	// parent. It suits znodes that any of several peers may create first, such as a lock's queue.
+	InheritShared
+)
+
 // Admits reports whether an ACL entry for this identity applies to a caller with the given
 // identities. It does not consider superusers, who need no entry; see [IsSuper].
 func (who Identity) Admits(caller []Identity) bool {

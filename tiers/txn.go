@@ -64,6 +64,10 @@ type Op struct {
 	// its client closed. It is set for tiers outside the Raft-replicated tree, so that they can
 	// report the session's ephemeral znodes as expired; see [WantLosses].
 	Expired bool
+	// Inherit, for a create whose ACL is [OpenACL], derives the znode's ACL from its parent's when
+	// the operation is applied. It is ignored below [OwnPath], by tiers without ACLs, and in the
+	// replicated tree below feature level 3.
+	Inherit Inheritance
 }
 
 // RequestID identifies a transaction within its session, so that the caller can look up its outcome

@@ -2,10 +2,12 @@ package eventual
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
 // applyOp validates the single operation of txn against the tree and returns the records that
@@ -159,6 +161,9 @@ func (w *writer) create(
 			return nil, err
 		}
 	}
+	if access.Inherits(op) {
+		acl = w.t.view.inheritedACL(parentPath, txn)
+	}
 	r := w.next(path, now)
 	r.Data, r.Ctime, r.ACL = bytes.Clone(op.Data), r.Mtime, acl
 	r.Container, r.TTL = op.Mode.IsContainer(), op.TTL.Milliseconds()
@@ -171,4 +176,17 @@ func (w *writer) create(
 	}
 	res.Path = path
 	return []*crdt.Record{r}, nil
+}
+
+// inheritedACL returns the ACL to store for the child of parent that txn creates, or nil for the
+// open ACL. An implicit parent has no ACL of its own, so its nearest ancestor with one is used.
+func (v *view) inheritedACL(parent string, txn *tiers.Txn) []tiers.ACL {
+	for v.znodes[parent].record == nil && !v.mounts[parent] && parent != "/" {
+		parent = tiers.ParentPath(parent)
+	}
+	acl := v.znodes[parent].list().Inherited(txn.Ops[0].Inherit, txn.Caller)
+	if slices.Equal(acl, tiers.OpenACL) {
+		return nil
+	}
+	return acl
 }

@@ -33,49 +33,6 @@ func CheckPath(path string) error {
 // Parent returns the parent of path, which is "/" for a top-level znode.
 func Parent(path string) string { return tiers.ParentPath(path) }
 
-// MakeAll creates path and its missing ancestors as empty persistent znodes with an open ACL.
-// Existing znodes require no permission.
-func MakeAll(ctx context.Context, t tiers.Tier, path string) error {
-	return Ensure(ctx, t, path, nil, tiers.OpenACL)
-}
-
-// Ensure creates a persistent znode unless it exists, and missing ancestors as [MakeAll] does.
-// An existing znode is left unchanged and requires no permission.
-func Ensure(ctx context.Context, t tiers.Tier, path string, data []byte, acl []tiers.ACL) error {
-	if path == "/" {
-		return nil
-	}
-	for {
-		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: path,
-			Data: data, Mode: tiers.Persistent, ACL: acl}}})
-		if !errors.Is(err, tiers.ErrNoNode) {
-			return IgnoreExisting(ctx, t, path, err)
-		}
-		if err := MakeAll(ctx, t, Parent(path)); err != nil {
-			return err
-		}
-	}
-}
-
-// IgnoreExisting filters the error of creating path: it returns nil if the znode already exists.
-// As in ZooKeeper, a create checks the parent's ACL first, so ErrNoAuth can mask ErrNodeExists.
-func IgnoreExisting(ctx context.Context, t tiers.Tier, path string, createErr error) error {
-	if errors.Is(createErr, tiers.ErrNodeExists) {
-		return nil
-	}
-	if !errors.Is(createErr, tiers.ErrNoAuth) {
-		return createErr
-	}
-	_, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, Fresh: true})
-	switch {
-	case errors.Is(err, tiers.ErrNoNode):
-		return createErr
-	case errors.Is(err, tiers.ErrNoAuth): // only an existing znode can deny a read
-		return nil
-	}
-	return err
-}
-
 // IsOpen reports whether every client may read and write the znode at path or, if it does not
 // exist, create it. It reads a state no older than the given zxid.
 func IsOpen(ctx context.Context, t tiers.Tier, path string, least tiers.Zxid) (bool, error) {

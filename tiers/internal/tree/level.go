@@ -22,6 +22,7 @@ const (
 	// docs/upgrades.md lists it.
 	Level2 Level = 2
 	// Level3 records which connection of its client holds a session; see changes.openSession.
+	// It also derives ACLs (tiers.Op.Inherit) and authorizes changes to quotas.
 	Level3 Level = 3
 	// NewestLevel is the highest feature level that this release supports.
 	NewestLevel Level = 3

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
 // This file implements the operations on znodes. Each one performs its checks in ZooKeeper's order
@@ -76,6 +77,9 @@ func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 	}
 
 	p := &c.parent
+	if access.Inherits(op) {
+		c.list = p.acl.Inherited(op.Inherit, a.txn.Caller)
+	}
 	if p.creates < math.MaxInt32 {
 		p.creates = cmp.Or(p.creates+1, 1) // an imported counter may be negative; 0 means no children
 	}

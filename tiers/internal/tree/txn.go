@@ -88,12 +88,15 @@ func (r *reader) identities() []tiers.Identity {
 }
 
 // opFields is the number of fields in an encoded op. An op that sets Op.AsOf has one more field,
-// which is never used at feature level 0.
+// which is never used at feature level 0. One that sets Op.Inherit has two more, from Level3.
 const opFields = 8
 
 func appendOp(b []byte, o *tiers.Op) []byte {
 	fields := opFields
-	if o.AsOf != 0 {
+	switch {
+	case o.Inherit != tiers.InheritNone:
+		fields += 2
+	case o.AsOf != 0:
 		fields++
 	}
 	b = appendUint(appendArray(b, fields), uint64(o.Kind))
@@ -104,6 +107,9 @@ func appendOp(b []byte, o *tiers.Op) []byte {
 	if fields > opFields {
 		b = appendInt(b, int64(o.AsOf))
 	}
+	if fields > opFields+1 {
+		b = appendUint(b, uint64(o.Inherit))
+	}
 	return b
 }
 
@@ -113,7 +119,7 @@ const noCreateFields = "\x00\x00\x90"
 // op decodes an op into o, which must be zero.
 func (r *reader) op(o *tiers.Op) {
 	fields := r.array(1)
-	if r.err == nil && fields != opFields && fields != opFields+1 {
+	if r.err == nil && (fields < opFields || fields > opFields+2) {
 		r.fail("wrong number of fields")
 	}
 	o.Kind = tiers.OpKind(r.small())
@@ -130,6 +136,9 @@ func (r *reader) op(o *tiers.Op) {
 	o.Timeout = r.milliseconds()
 	if fields > opFields {
 		o.AsOf = tiers.Zxid(r.int())
+	}
+	if fields > opFields+1 {
+		o.Inherit = tiers.Inheritance(r.small())
 	}
 }
 

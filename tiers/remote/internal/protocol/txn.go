@@ -26,7 +26,7 @@ func EncodeTxn(t *tiers.Txn) Txn {
 		o := &t.Ops[i]
 		x.Ops[i] = Op{
 			Kind: uint8(o.Kind), Path: o.Path, Data: o.Data, Mode: int32(o.Mode), TTL: int64(o.TTL),
-			ACL: EncodeACL(o.ACL), Version: o.Version,
+			ACL: EncodeACL(o.ACL), Version: o.Version, Inherit: uint8(o.Inherit),
 		}
 	}
 	return x
@@ -45,6 +45,7 @@ func (t *Txn) Decode(caller []tiers.Identity) tiers.Txn {
 		x.Ops[i] = tiers.Op{
 			Kind: tiers.OpKind(o.Kind), Path: o.Path, Data: o.Data, Mode: tiers.CreateMode(o.Mode),
 			TTL: time.Duration(o.TTL), ACL: DecodeACL(o.ACL), Version: o.Version,
+			Inherit: tiers.Inheritance(o.Inherit),
 		}
 	}
 	return x
@@ -78,6 +79,7 @@ type Op struct {
 	TTL      int64 // nanoseconds
 	ACL      []ACL
 	Version  int32
+	Inherit  uint8 // release 0.3.0 neither sends nor reads it
 }
 
 // OutcomeQuery requests the outcome of a transaction.

@@ -1,0 +1,91 @@
+package steps
+
+import (
+	"context"
+	"errors"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Create returns the operation that creates a znode that belongs to its creator, such as a value, a
+// lock request or a registration. Its ACL is derived from the parent's; see [tiers.InheritOwned].
+func Create(path string, data []byte, mode tiers.CreateMode) tiers.Op {
+	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data, Mode: mode,
+		ACL: tiers.OpenACL, Inherit: tiers.InheritOwned}
+}
+
+// CreateShared returns the operation that creates a persistent znode that the creator's peers also
+// change, such as a counter. Its ACL is derived from the parent's; see [tiers.InheritShared].
+func CreateShared(path string, data []byte) tiers.Op {
+	op := Create(path, data, tiers.Persistent)
+	op.Inherit = tiers.InheritShared
+	return op
+}
+
+// CreateWithACL is like [Create] for a persistent znode, but uses acl unless it is nil.
+func CreateWithACL(path string, data []byte, acl []tiers.ACL) tiers.Op {
+	op := Create(path, data, tiers.Persistent)
+	if acl != nil {
+		op.ACL, op.Inherit = acl, tiers.InheritNone
+	}
+	return op
+}
+
+// MakeAll creates a directory that peers share, such as a lock's queue, as [EnsureShared] does.
+func MakeAll(ctx context.Context, t tiers.Tier, path string) error {
+	return EnsureShared(ctx, t, path, nil)
+}
+
+// MakeParents creates the missing ancestors of a value with [Create]. Existing znodes require no
+// permission.
+func MakeParents(ctx context.Context, t tiers.Tier, path string) error {
+	return ensure(ctx, t, Create(Parent(path), nil, tiers.Persistent), tiers.InheritOwned)
+}
+
+// EnsureShared creates a znode and its missing ancestors with [CreateShared]. Existing znodes are
+// left unchanged and require no permission.
+func EnsureShared(ctx context.Context, t tiers.Tier, path string, data []byte) error {
+	return ensure(ctx, t, CreateShared(path, data), tiers.InheritShared)
+}
+
+// Ensure is like [EnsureShared], but the znode at path gets the given ACL.
+func Ensure(ctx context.Context, t tiers.Tier, path string, data []byte, acl []tiers.ACL) error {
+	return ensure(ctx, t, CreateWithACL(path, data, acl), tiers.InheritShared)
+}
+
+// ensure applies the create op unless its znode exists, after creating missing ancestors.
+func ensure(ctx context.Context, t tiers.Tier, op tiers.Op, ancestors tiers.Inheritance) error {
+	if op.Path == "/" {
+		return nil
+	}
+	for {
+		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
+		if !errors.Is(err, tiers.ErrNoNode) {
+			return IgnoreExisting(ctx, t, op.Path, err)
+		}
+		parent := Create(Parent(op.Path), nil, tiers.Persistent)
+		parent.Inherit = ancestors
+		if err := ensure(ctx, t, parent, ancestors); err != nil {
+			return err
+		}
+	}
+}
+
+// IgnoreExisting filters the error of creating path: it returns nil if the znode already exists.
+// As in ZooKeeper, a create checks the parent's ACL first, so ErrNoAuth can mask ErrNodeExists.
+func IgnoreExisting(ctx context.Context, t tiers.Tier, path string, createErr error) error {
+	if errors.Is(createErr, tiers.ErrNodeExists) {
+		return nil
+	}
+	if !errors.Is(createErr, tiers.ErrNoAuth) {
+		return createErr
+	}
+	_, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, Fresh: true})
+	switch {
+	case errors.Is(err, tiers.ErrNoNode):
+		return createErr
+	case errors.Is(err, tiers.ErrNoAuth): // only an existing znode can deny a read
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,72 @@
+package access
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestInherited(t *testing.T) {
+	const r, c, use, all = tiers.PermRead, tiers.PermCreate, usePerms, tiers.PermAll
+	var (
+		root    = tiers.Identity{Scheme: "digest", ID: "root:h"}
+		alice   = tiers.Identity{Scheme: "digest", ID: "alice:h"}
+		web     = tiers.Identity{Scheme: "x509", ID: "CN=web"}
+		batch   = tiers.Identity{Scheme: "x509", ID: "CN=batch"}
+		network = tiers.Identity{Scheme: "ip", ID: "10.0.0.0/8"}
+		host    = tiers.Identity{Scheme: "ip", ID: "10.0.0.1"}
+		world   = tiers.Anyone
+	)
+	type acl = []tiers.ACL
+	type ids = []tiers.Identity
+	e := func(who tiers.Identity, p tiers.Perm) tiers.ACL { return tiers.ACL{Perms: p, Who: who} }
+	for _, row := range []struct {
+		name          string
+		parent        acl
+		creator       ids
+		owned, shared acl
+	}{
+		{"open", tiers.OpenACL, ids{web}, tiers.OpenACL, tiers.OpenACL},
+		{"empty", nil, ids{web}, tiers.OpenACL, tiers.OpenACL},
+		{"sufficient", acl{e(root, all), e(web, use), e(world, r)}, ids{web},
+			acl{e(root, all), e(web, use), e(world, r)}, acl{e(root, all), e(web, use), e(world, r)}},
+		{"only create", acl{e(web, c), e(batch, c), e(alice, r)}, ids{host, web},
+			acl{e(web, use), e(batch, c), e(alice, r)}, acl{e(web, use), e(batch, use), e(alice, r)}},
+		{"a login rather than its agent", acl{e(web, c), e(alice, c)}, ids{web, alice},
+			acl{e(web, c), e(alice, use)}, acl{e(web, use), e(alice, use)}},
+		{"authenticated, admitted as anyone", acl{e(world, c)}, ids{web, alice},
+			acl{e(world, c), e(alice, use)}, acl{e(world, use)}},
+		{"admitted by address", acl{e(world, c), e(network, c)}, ids{host},
+			acl{e(world, c), e(network, use)}, acl{e(world, use), e(network, use)}},
+		{"anonymous", acl{e(root, all), e(world, c)}, nil,
+			acl{e(root, all), e(world, use)}, acl{e(root, all), e(world, use)}},
+		{"superuser", acl{e(world, r)}, ids{{Scheme: "super"}}, acl{e(world, r)}, acl{e(world, r)}},
+	} {
+		before := slices.Clone(row.parent)
+		parent := New(row.parent)
+		if got := parent.Inherited(tiers.InheritOwned, row.creator); !slices.Equal(got, row.owned) {
+			t.Errorf("%s: owned ACL = %v, want %v", row.name, got, row.owned)
+		}
+		if got := parent.Inherited(tiers.InheritShared, row.creator); !slices.Equal(got, row.shared) {
+			t.Errorf("%s: shared ACL = %v, want %v", row.name, got, row.shared)
+		}
+		if !slices.Equal(row.parent, before) {
+			t.Errorf("%s: the parent's ACL changed to %v", row.name, row.parent)
+		}
+	}
+}
+
+func TestInheritedStaysWithinMaxACL(t *testing.T) {
+	entries := []tiers.ACL{{Perms: tiers.PermCreate, Who: tiers.Anyone}}
+	for i := 1; i < tiers.MaxACL; i++ {
+		who := tiers.Identity{Scheme: "sasl", ID: "user" + strconv.Itoa(i)}
+		entries = append(entries, tiers.ACL{Perms: tiers.PermRead, Who: who})
+	}
+	creator := []tiers.Identity{{Scheme: "sasl", ID: "new"}}
+	got := New(entries).Inherited(tiers.InheritOwned, creator)
+	if len(got) > tiers.MaxACL || !New(got).allowsUse(creator) {
+		t.Errorf("the ACL has %d entries, and allowsUse = %v", len(got), New(got).allowsUse(creator))
+	}
+}
