@@ -61,6 +61,21 @@ func (x *expiry) run(ctx context.Context) {
 	}
 }
 
+// detectPauses calls sessionTimes.excludePause until ctx is canceled. It is separate from run,
+// which can block for longer than an interval.
+func (x *expiry) detectPauses(ctx context.Context) {
+	tick := align.NewTicker(x.cfg.TouchInterval)
+	defer tick.Stop()
+	for {
+		x.times.excludePause(x.cfg.TouchInterval)
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
 // expireBatch expires as many timed-out sessions as fit in one log entry. It reports whether more
 // sessions may be due.
 func (x *expiry) expireBatch(ctx context.Context) (more bool) {
@@ -75,6 +90,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 		)
 		return false
 	}
+	x.times.excludePause(x.cfg.TouchInterval)
 	var xs []tree.Expiry
 	for _, info := range due { // only these sessions were confirmed with a quorum
 		if !x.times.markExpiring(info.ID, info.Timeout, x.clock()) {
@@ -237,6 +253,7 @@ func (x *expiry) handleLastSeen(body []byte) ([]byte, error) {
 	if len(body)%8 != 0 {
 		return nil, errors.New("received a malformed list of sessions from another member")
 	}
+	x.times.excludePause(x.cfg.TouchInterval)
 	r := lastSeenReply{Term: x.raft.CurrentTerm()}
 	now := time.Now()
 	for ; len(body) > 0; body = body[8:] {

@@ -30,6 +30,9 @@ type sessionTimes struct {
 	// since is when this member started or last learned of a change of voters. It may have missed
 	// earlier heartbeats, so every session counts as seen at that time.
 	since time.Time
+	// ticked is the last time at which this process was known to be running, or zero before the
+	// first check; see excludePause.
+	ticked time.Time
 	// voterSet is the hash of the latest known set of voters, or 0 if none is known.
 	voterSet uint64
 	// suspended makes the leader reject all renewals; see leaseGate.
@@ -148,6 +151,25 @@ func (s *sessionTimes) lastSeenLocked(id tiers.SessionID) time.Time {
 		return at
 	}
 	return s.since
+}
+
+// excludePause extends every session's timeout by the time for which this process was paused, as
+// by SIGSTOP or a virtual machine's migration, because it could receive no heartbeats meanwhile. It
+// must be called once per interval, and before any heartbeat time is used to expire a session.
+func (s *sessionTimes) excludePause(interval time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, previous := time.Now(), s.ticked
+	s.ticked = now
+	pause := now.Sub(previous) - interval
+	if previous.IsZero() || pause < interval {
+		return
+	}
+	extend := func(at time.Time) time.Time { return at.Add(min(pause, now.Sub(at))) }
+	s.since = extend(s.since)
+	for id, at := range s.seen {
+		s.seen[id] = extend(at)
+	}
 }
 
 // start records the Raft configuration at startup, unless a later one has already been recorded.

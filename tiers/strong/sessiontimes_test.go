@@ -2,6 +2,7 @@ package strong
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -86,4 +87,34 @@ func TestHeartbeatsGoAgain(t *testing.T) {
 	if at := s.lastRenewed(2); !at.Equal(now.Add(time.Second)) {
 		t.Errorf("an older batch counts, of %v", at)
 	}
+}
+
+func TestPauseDoesNotCountTowardSessionTimeouts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const interval, timeout = 100 * time.Millisecond, 4 * time.Second
+		s := newSessionTimes()
+		run := func(d time.Duration) {
+			for range d / interval {
+				time.Sleep(interval)
+				s.excludePause(interval)
+			}
+		}
+		run(2 * timeout)
+		s.observe(1, time.Now())
+		run(time.Second)
+		time.Sleep(time.Minute) // the pause
+		s.observe(2, time.Now())
+		run(timeout - time.Second)
+		if s.markExpiring(1, timeout, time.Now()) {
+			t.Error("session 1 expired before the member had run for its timeout")
+		}
+		run(2 * interval)
+		if !s.markExpiring(1, timeout, time.Now()) {
+			t.Error("session 1 did not expire after the member had run for its timeout")
+		}
+		run(time.Second)
+		if !s.markExpiring(2, timeout, time.Now()) {
+			t.Error("session 2 did not expire one timeout after a heartbeat that followed the pause")
+		}
+	})
 }
