@@ -3,32 +3,41 @@ package zkcompat_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	c.do(create("/a", ""), 0)
-	c.do(get("/a", true), 0)
-	release := w.tier.Hold()
-	first := c.node(create("/b", ""))
-	removal := c.send(jute.OpRemoveWatches,
-		jute.AppendInt(jute.AppendString(nil, "/a"), jute.WatchData))
-	write := c.node(set("/a", "1"))
-	read := c.node(get("/a", true))
-	w.until(func() bool { return w.server.Stats().Outstanding > 0 })
-	release()
-	for _, xid := range []int32{first, removal, write, read} {
-		c.want(xid, 0)
-	}
-	write = c.node(set("/a", "2"))
-	c.event(changed, "/a")
-	c.want(write, 0)
+	synctest.Test(t, func(t *testing.T) {
+		tier, pipes := memtier.New(memtier.Options{Contract: memtier.Full}), newPipes()
+		t.Cleanup(tier.Close)
+		newWorldOver(t, tier, tier, func(c *zkcompat.Config) {
+			c.Listen.Close()
+			c.Listen = pipes
+		})
+		c := pipes.connect(t)
+		c.do(create("/a", ""), 0)
+		release := tier.Hold()
+		xids := []int32{
+			c.node(create("/b", "")),
+			c.node(get("/a", true)),
+			c.send(jute.OpRemoveWatches, jute.AppendInt(jute.AppendString(nil, "/a"), jute.WatchData)),
+		}
+		synctest.Wait()
+		release()
+		xids = append(xids, c.node(set("/a", "1")), c.node(get("/a", true)))
+		for _, xid := range xids {
+			c.want(xid, 0)
+		}
+		write := c.node(set("/a", "2"))
+		c.event(changed, "/a")
+		c.want(write, 0)
+	})
 }
 
 // A restarted member replays changes that the client has already seen.
