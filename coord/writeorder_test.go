@@ -129,10 +129,12 @@ func (h *holder) do(op tiers.Op) error {
 	return err
 }
 
-func (h *holder) close() {
+// close closes the session, and reports whether a quorum confirmed that.
+func (h *holder) close() (confirmed bool) {
 	h.t.Helper()
-	_, err := h.at.sessions.Close(h.t.Context(), h.Lease).Wait(h.t.Context())
+	r, err := h.at.sessions.Close(h.t.Context(), h.Lease).Wait(h.t.Context())
 	failOnError(h.t, err)
+	return r.Zxid >= 0
 }
 
 func (c *orderCluster) read(m *lifeMember, want tiers.Want) (v tiers.View) {
@@ -379,6 +381,28 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 					}
 					if _, err := h.tryResume(m.endpoint()); !errors.Is(err, tiers.ErrSessionExpired) {
 						t.Errorf("resuming at %s returned %v, want ErrSessionExpired", m.name, err)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestOnlyQuorumConfirmsClose(t *testing.T) {
+	for _, kind := range []string{"agent", "member"} {
+		for _, outage := range []time.Duration{0, time.Millisecond, 4 * time.Second} {
+			inOrderCluster(t, fmt.Sprint(kind, "/", outage), 3, func(t *testing.T, c *orderCluster) {
+				entry := c.entry(kind)
+				unregistered, registered := c.open(entry), c.open(entry)
+				registered = registered.resume(registered.at)
+				if outage > 0 {
+					c.Kill(c.leader.name, 0)
+					c.Kill(c.other.name, 0)
+					time.Sleep(outage)
+				}
+				for i, h := range []*holder{unregistered, registered} {
+					if got, want := h.close(), outage == 0; got != want {
+						t.Errorf("close of session %d: confirmed = %v, want %v", i, got, want)
 					}
 				}
 			})

@@ -58,6 +58,9 @@ type Sessions interface {
 	// deleted from every tier, and members that have a quorum refuse to resume it. It fails with
 	// ErrSessionMoved if another holder has attached since, and can also fail with ErrUnavailable
 	// or ErrClosed.
+	//
+	// Without a quorum, Close may instead complete with a negative zxid. The session has then ended
+	// for this holder, but other members may resume it until they learn of the close.
 	Close(ctx context.Context, l Lease) *Pending
 }
 

@@ -102,7 +102,10 @@ func (c *conn) finishCloseSession(s *slot, p *tiers.Pending) error {
 		defer cancel()
 		r, err = p.Wait(ctx)
 	}
-	c.ended = err == nil
+	if c.ended = err == nil; c.ended && r.Zxid < 0 {
+		// Success would promise that the session cannot be resumed. Clients close either way.
+		r, err = tiers.Receipt{}, tiers.ErrUnavailable
+	}
 	c.out.markReaderActive()
 	c.complete(s, r, err)
 	return errGracefulClose

@@ -1,6 +1,7 @@
 package zkcompat_test
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -53,6 +54,15 @@ func (w *leaseWorld) SafeUntil(id tiers.SessionID) time.Time {
 		return *frozen
 	}
 	return deadline
+}
+
+// Close reports the close as unconfirmed while ownership is unknown.
+func (w *leaseWorld) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
+	p := w.SafeSessions.Close(ctx, l)
+	if w.unknown.Load() {
+		return tiers.Completed(tiers.Receipt{Zxid: -1}, nil)
+	}
+	return p
 }
 
 // loseQuorum stops confirming renewals and returns the last deadline.
@@ -172,7 +182,7 @@ func TestUnconfirmedOwnerResumesOnlyReadOnly(t *testing.T) {
 	})
 }
 
-func TestHeldOwnerCanCloseSession(t *testing.T) {
+func TestUnconfirmedCloseOfHeldOwnerReturnsConnectionLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLeaseWorld(t, "")
 		owner := w.pipes.connect(t)
@@ -183,7 +193,8 @@ func TestHeldOwnerCanCloseSession(t *testing.T) {
 		synctest.Wait()
 		closed := owner.send(jute.OpCloseSession, nil)
 		owner.want(read, jute.CodeOK)
-		owner.want(closed, jute.CodeOK)
+		owner.want(closed, jute.CodeConnectionLoss)
+		owner.closed()
 	})
 }
 

@@ -19,10 +19,10 @@ const closeTimeout = time.Second
 // forgets. Any other session needs no log entry: Close reports it to the other members, and waits
 // for a majority; see closed.go.
 //
-// Without a quorum, Close reports the session to the reachable members, and the log entry is
-// submitted when the quorum returns. If this member stops before then, the session expires after
-// its timeout. However, until this member enters read-only mode, a session that owns ephemeral
-// znodes in the replicated tree is closed only by the log entry.
+// Without a quorum, Close reports the session to the reachable members, and completes as
+// unconfirmed. The log entry is submitted when the quorum returns. If this member stops before
+// then, the session expires after its timeout. However, until this member enters read-only mode, a
+// session that owns ephemeral znodes in the replicated tree is closed only by the log entry.
 func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	m.mu.Lock()
 	s := m.sessions[l.ID]
@@ -33,6 +33,9 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 		err = tiers.ErrClosed
 	case s == nil && moved, s != nil && s.generation != l.Grip:
 		err = tiers.ErrSessionMoved
+	case s != nil && s.closePending:
+		m.mu.Unlock()
+		return tiers.Completed(unconfirmedClose(), nil)
 	case s == nil || s.closing:
 		m.mu.Unlock()
 		return tiers.Completed(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil)
@@ -67,16 +70,16 @@ func (m *Manager) closeSession(ctx context.Context, s *session) *tiers.Pending {
 	p := new(tiers.Pending)
 	switch {
 	case !logged:
-		m.announceClose(s.id, p)
+		m.announceClose(s.id, owns, p)
 		m.forget(s)
 	case readOnly:
-		m.announceClose(s.id, p)
+		m.announceClose(s.id, owns, p)
 	case owns:
 		m.submitClose(ctx, s).Then(func(r tiers.Receipt, err error) {
 			p.Complete(r, closeError(err))
 		})
 	default:
-		slow := time.AfterFunc(closeTimeout, func() { m.announceClose(s.id, p) })
+		slow := time.AfterFunc(closeTimeout, func() { m.announceClose(s.id, owns, p) })
 		m.submitClose(context.Background(), s).Then(func(r tiers.Receipt, err error) {
 			// The log does not record the close if it rejected the session's registration, for
 			// example for lack of disk space.

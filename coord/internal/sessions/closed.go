@@ -43,15 +43,24 @@ func (c *closedSet) has(id tiers.SessionID) bool {
 	return (c.current[word]|c.previous[word])&bit != 0
 }
 
+// unconfirmedClose is the result of a close that no quorum has recorded; see tiers.Sessions.Close.
+func unconfirmedClose() tiers.Receipt { return tiers.Receipt{Zxid: -1} }
+
 // announceClose records that the session is closed, reports that to the other members, and then
-// completes p.
-func (m *Manager) announceClose(id tiers.SessionID, p *tiers.Pending) {
+// completes p. The report cannot confirm the close of a session that may own locks.
+func (m *Manager) announceClose(id tiers.SessionID, owns bool, p *tiers.Pending) {
 	m.mu.Lock()
 	m.closedIDs.add(id)
 	m.mu.Unlock()
-	done := func() { p.Complete(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil) }
+	done := func(majority bool) {
+		r := unconfirmedClose()
+		if majority && !owns {
+			r.Zxid = m.cfg.Replicated.Zxid()
+		}
+		p.Complete(r, nil)
+	}
 	if m.cfg.Peers == nil {
-		done()
+		done(true)
 		return
 	}
 	m.cfg.Peers.ReportClosed(id, done)
@@ -83,7 +92,7 @@ type closedReport struct {
 
 // ReportClosed implements Peers. Members of release 0.3.0 and earlier reject the call, which counts
 // as a response.
-func (n *Network) ReportClosed(id tiers.SessionID, done func()) {
+func (n *Network) ReportClosed(id tiers.SessionID, done func(majority bool)) {
 	all := n.members()
 	needed := int32(len(all) / 2)
 	all = slices.DeleteFunc(all, func(x Member) bool { return x.Name == n.self })
@@ -96,19 +105,19 @@ func (n *Network) ReportClosed(id tiers.SessionID, done func()) {
 		n.log.Error("failed to encode the report of a closed session", "err", err)
 	}
 	if err != nil || len(members) == 0 {
-		done()
+		done(needed == 0)
 		return
 	}
-	done = sync.OnceFunc(done)
-	timeout := time.AfterFunc(closeTimeout, done)
 	var responses, finished atomic.Int32
+	finish := sync.OnceFunc(func() { done(responses.Load() >= needed) })
+	timeout := time.AfterFunc(closeTimeout, finish)
 	for _, x := range members {
 		n.client(x).Go(methodReportClosed, body, func(_ []byte, err error) {
 			var rejected *peernet.RemoteError
 			enough := (err == nil || errors.As(err, &rejected)) && responses.Add(1) == needed
 			if last := int(finished.Add(1)) == len(members); enough || last {
 				timeout.Stop()
-				done()
+				finish()
 			}
 		})
 	}

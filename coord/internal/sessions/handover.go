@@ -27,9 +27,9 @@ type Peers interface {
 		ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(Answer),
 	) map[string]Answer
 	// ReportClosed notifies all reachable members that a session was closed. It calls done exactly
-	// once: when a majority of the members, including this one, has the report, or no more
-	// responses can arrive, or after a timeout.
-	ReportClosed(id tiers.SessionID, done func())
+	// once: with true when a majority of the members, including this one, has the report, and with
+	// false when no more responses can arrive, or after a timeout.
+	ReportClosed(id tiers.SessionID, done func(majority bool))
 	// NameOf returns the name of the member with the given number.
 	NameOf(number uint32) (name string, known bool)
 	// Absence returns how long a member has been unreachable, or 0 if it is reachable. known is

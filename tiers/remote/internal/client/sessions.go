@@ -330,8 +330,9 @@ func (t *sessionTable) Close(ctx context.Context, l tiers.Lease) *tiers.Pending 
 			return
 		}
 		r, err := a.Decode()
-		if errors.Is(err, tiers.ErrSessionExpired) { // closed by an earlier attempt, or expired
-			err = nil
+		if errors.Is(err, tiers.ErrSessionExpired) {
+			// The session has expired, or an earlier attempt closed it, possibly without a quorum.
+			r, err = tiers.Receipt{Zxid: -1}, nil
 		}
 		p.Complete(r, err)
 	}})
