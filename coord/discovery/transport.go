@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/roundtrip"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -44,16 +44,15 @@ type Transport struct {
 	Port string
 	// Base sends the requests to the chosen instances. If it is nil, http.DefaultTransport is used.
 	// For HTTPS, set ServerName in its TLSClientConfig, unless the certificates are issued for the
-	// instances' addresses.
+	// instances' addresses. Through an HTTP proxy, the Host header is the instance's address.
 	Base http.RoundTripper
 
 	outliers outliers
 }
 
 const (
-	// maxTries limits the attempts for one request. maxSeen limits the attempts that may have
-	// reached an instance, because the request itself might be what crashes the instances.
-	maxTries, maxSeen = 5, 2
+	// maxTries limits the attempts for one request.
+	maxTries = 5
 	// maxPicks is how many load-balanced picks are tried for a suitable instance before all
 	// instances are searched.
 	maxPicks = 16
@@ -64,102 +63,47 @@ var errLeft = errors.New("the instance left the service or failed its health che
 
 // RoundTrip implements http.RoundTripper.
 func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
-	base := t.Base
-	if base == nil {
-		base = http.DefaultTransport
-	}
 	host := t.Host
 	if host == "" {
 		_, host = tiers.SplitPath(t.Service.dir)
 	}
 	if !strings.EqualFold(request.URL.Hostname(), host) {
-		return base.RoundTrip(request)
+		return roundtrip.Forward(t.Base, request)
 	}
-	body, seen := request.Body, 0
+	call := roundtrip.NewCall(t.Base, request)
+	defer call.Close()
+	ctx := request.Context()
 	var tried []string
 	for {
 		a, err := t.beginAttempt(tried)
 		if err != nil {
-			if body != nil {
-				body.Close()
-			}
 			return nil, err
 		}
 		i := a.instance
-		response, err := t.try(base, request, body, i)
-		t.outliers.finish(a, classify(request.Context(), a.start, err))
+		send := roundtrip.Attempt{Addr: i.AddrOf(t.Port)}
+		if call.Replayable() {
+			send.Guard = func(cancel context.CancelCauseFunc) func() { return t.guard(i, cancel) }
+		}
+		response, err := call.Send(send)
+		t.outliers.finish(a, classify(ctx, a.start, err))
 		if err == nil {
 			return response, nil
 		}
-		err = fmt.Errorf("call %s at %s: %w", t.Service.dir, i.Addr, err)
-		if !isDialError(err) {
-			if seen++; seen == maxSeen || !replayable(request) {
-				return nil, err
-			}
-		}
 		tried = append(tried, i.Addr)
-		if len(tried) == maxTries || request.Context().Err() != nil ||
-			deadlinePassed(request.Context()) {
-			return nil, err
+		if !call.CanRetry() || len(tried) == maxTries || ctx.Err() != nil || deadlinePassed(ctx) {
+			return nil, fmt.Errorf("call %s at %s: %w", t.Service.dir, i.Addr, err)
 		}
-		if body == nil || body == http.NoBody {
-			continue
-		}
-		if request.GetBody == nil {
-			return nil, err
-		}
-		again, failed := request.GetBody()
-		if failed != nil {
-			return nil, errors.Join(err, failed)
-		}
-		body = again
 	}
 }
 
-// try sends the request to one instance.
-func (t *Transport) try(
-	base http.RoundTripper, request *http.Request, body io.ReadCloser, i *Instance,
-) (*http.Response, error) {
-	ctx, cancel := context.WithCancelCause(request.Context())
-	stays := func() bool { return true }
-	if replayable(request) {
-		stays = context.AfterFunc(t.Service.stay(i), func() { cancel(errLeft) })
-	}
-	url := *request.URL
-	url.Host = i.AddrOf(t.Port)
-	sent := request.WithContext(ctx)
-	sent.URL, sent.Body = &url, body
-	if sent.Host == "" {
-		sent.Host = request.URL.Host
-	}
-	response, err := base.RoundTrip(sent)
-	// the request was canceled as the response arrived, so its body is unreadable
-	if !stays() && err == nil {
-		response.Body.Close()
-		err = errLeft
-	}
-	if err != nil {
-		if errors.Is(context.Cause(ctx), errLeft) {
-			err = errLeft
+// guard calls cancel if the instance leaves the service before stop is called.
+func (t *Transport) guard(i *Instance, cancel context.CancelCauseFunc) (stop func()) {
+	stayed := context.AfterFunc(t.Service.stay(i), func() { cancel(errLeft) })
+	return func() {
+		if !stayed() {
+			cancel(errLeft) // the function above may not have run yet
 		}
-		cancel(nil)
-		return nil, err
 	}
-	response.Request = request
-	response.Body = ending(response.Body, func() { cancel(nil) })
-	return response, nil
-}
-
-// replayable reports whether a request is safe to send twice, by the same rules as net/http.
-func replayable(r *http.Request) bool {
-	if r.Body != nil && r.Body != http.NoBody && r.GetBody == nil {
-		return false
-	}
-	switch r.Method {
-	case "", http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace:
-		return true
-	}
-	return r.Header.Get("Idempotency-Key") != "" || r.Header.Get("X-Idempotency-Key") != ""
 }
 
 // beginAttempt chooses the instance for the next attempt of a request. It prefers instances that
@@ -218,33 +162,4 @@ func pickMatching(set *Set, accept func(*Instance) bool) *Instance {
 }
 
 // CloseIdleConnections closes the idle connections of Base.
-func (t *Transport) CloseIdleConnections() {
-	if c, ok := t.Base.(interface{ CloseIdleConnections() }); ok {
-		c.CloseIdleConnections()
-	}
-}
-
-// closing wraps a response body and calls a function when the body is closed.
-type closing struct {
-	io.ReadCloser
-	closed func()
-}
-
-func (c closing) Close() error {
-	defer c.closed()
-	return c.ReadCloser.Close()
-}
-
-// duplex is a writable response body, as returned for a protocol upgrade.
-type duplex struct {
-	closing
-	io.Writer
-}
-
-func ending(body io.ReadCloser, closed func()) io.ReadCloser {
-	c := closing{body, closed}
-	if w, ok := body.(io.Writer); ok {
-		return duplex{c, w}
-	}
-	return c
-}
+func (t *Transport) CloseIdleConnections() { roundtrip.CloseIdleConnections(t.Base) }

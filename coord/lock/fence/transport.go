@@ -2,9 +2,10 @@ package fence
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"strconv"
+
+	"github.com/strata-coord/strata/internal/roundtrip"
 )
 
 // Source is a held lock that supplies a fencing token. *lock.Held implements it.
@@ -16,7 +17,7 @@ type Source interface {
 
 // Transport is an [http.RoundTripper] that adds a lock's fencing token to every request. Once the
 // lock is lost, in-flight requests are canceled and new requests fail, with the cause of the lock's
-// context as the error.
+// context as the error. Upgraded connections, such as WebSockets, are closed.
 type Transport struct {
 	Held Source
 	Base http.RoundTripper // if nil, http.DefaultTransport is used
@@ -24,41 +25,24 @@ type Transport struct {
 
 // RoundTrip implements [http.RoundTripper].
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	base := t.Base
-	if base == nil {
-		base = http.DefaultTransport
+	call := roundtrip.NewCall(t.Base, r)
+	defer call.Close()
+	held := t.Held.Context()
+	if held.Err() != nil {
+		return nil, context.Cause(held)
 	}
-	if t.Held.Context().Err() != nil {
-		if r.Body != nil {
-			_ = r.Body.Close() // a RoundTripper must always close the request body
-		}
-		return nil, context.Cause(t.Held.Context())
+	response, err := call.Send(roundtrip.Attempt{
+		Header:   http.Header{Header: {strconv.FormatInt(t.Held.Token(), 10)}},
+		Lifetime: held,
+	})
+	if err != nil && held.Err() != nil {
+		return nil, context.Cause(held)
 	}
-	ctx, stop := Joined(r.Context(), t.Held)
-	r = r.Clone(ctx)
-	r.Header.Set(Header, strconv.FormatInt(t.Held.Token(), 10))
-	resp, err := base.RoundTrip(r)
-	if err != nil {
-		stop()
-		if why := context.Cause(t.Held.Context()); why != nil {
-			return nil, why
-		}
-		return nil, err
-	}
-	resp.Body = &body{ReadCloser: resp.Body, stop: stop}
-	return resp, nil
+	return response, err
 }
 
-// body wraps a response body and releases the request's context when the body is closed.
-type body struct {
-	io.ReadCloser
-	stop func()
-}
-
-func (b *body) Close() error {
-	defer b.stop()
-	return b.ReadCloser.Close()
-}
+// CloseIdleConnections closes the idle connections of Base.
+func (t *Transport) CloseIdleConnections() { roundtrip.CloseIdleConnections(t.Base) }
 
 // Joined returns a child of ctx that is also canceled when the lock's context is done, with the
 // same cause. The caller must call stop to release its resources.

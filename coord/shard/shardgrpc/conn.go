@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -24,8 +23,11 @@ import (
 // unusedTime is how long a disconnected connection is kept after its last use.
 const unusedTime = time.Minute
 
-// Conn is a grpc.ClientConnInterface that sends each call to the primary of its key, with the
-// primary's fencing token. Pass it to a generated client's constructor.
+// Conn is a grpc.ClientConnInterface that sends each call to the primary of its key. Pass it to a
+// generated client's constructor.
+//
+// It sends the primary's fencing token under [TokenKey], and also under fencegrpc.Key unless that
+// holds a lock's token, from the caller's metadata or from an interceptor of package fencegrpc.
 //
 // Under the limits of [shard.Router.Do], it retries unary calls that the server interceptor
 // rejected or that were never sent, and no others. A stream is retried only until it is open; if
@@ -39,6 +41,7 @@ type Conn struct {
 	router  *shard.Router
 	key     KeyFunc
 	options []grpc.DialOption
+	tokens  sharding.TokenSender
 
 	mu    sync.Mutex
 	conns map[string]*connection // by address; nil after Close; guarded by mu
@@ -64,7 +67,7 @@ func (c *Conn) Invoke(
 		var server peer.Peer // stays empty unless the call was given to a connection
 		err := a.conn.Invoke(ctx, method, req, reply,
 			append(slices.Clip(options), grpc.Trailer(&trailer), grpc.Peer(&server))...)
-		return server.Addr != nil && !slices.Contains(trailer[RejectedTrailer], a.token), err
+		return server.Addr != nil && !a.tokens.Rejected(trailer[RejectedTrailer]), err
 	})
 }
 
@@ -73,13 +76,13 @@ func (c *Conn) NewStream(
 	ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption,
 ) (stream grpc.ClientStream, err error) {
 	err = c.route(ctx, method, nil, func(ctx context.Context, a *attempt) (bool, error) {
-		opened, err := a.conn.NewStream(ctx, desc, method,
-			append(slices.Clip(options), grpc.OnFinish(func(error) { a.cancel(errFinished) }))...)
+		opened, err := a.conn.NewStream(ctx, desc, method, options...)
 		if err != nil {
 			return false, err
 		}
 		a.streaming = true
-		stream = &guardedStream{ClientStream: opened, ctx: ctx, router: c.router, attempt: a}
+		stream = &guardedStream{ClientStream: opened, ctx: ctx, desc: desc, router: c.router,
+			attempt: a}
 		return true, nil
 	})
 	return stream, err
@@ -92,7 +95,7 @@ var errFinished = errors.New("the call has finished")
 type attempt struct {
 	caller    context.Context
 	route     shard.Route
-	token     string
+	tokens    sharding.SentTokens
 	conn      *grpc.ClientConn
 	cancel    context.CancelCauseFunc
 	streaming bool // a stream has taken over the duty to call cancel
@@ -118,12 +121,13 @@ func (c *Conn) route(
 		if err != nil {
 			return err
 		}
-		token := strconv.FormatInt(route.Token, 10)
 		md, _ := metadata.FromOutgoingContext(ctx)
 		md = md.Copy()
-		md.Set(fencegrpc.Key, token)
+		tokens := c.tokens.Prepare(sharding.Tokens{Route: md[TokenKey], Fencing: md[fencegrpc.Key]},
+			route.Shard, route.Token)
+		md[TokenKey], md[fencegrpc.Key] = tokens.Route, tokens.Fencing
 		sending, cancel := context.WithCancelCause(metadata.NewOutgoingContext(ctx, md))
-		a := &attempt{caller: ctx, route: route, token: token, conn: conn, cancel: cancel}
+		a := &attempt{caller: ctx, route: route, tokens: tokens, conn: conn, cancel: cancel}
 		stop := c.router.Guard(limit, route, cancel)
 		defer stop() // in case an interceptor panics
 		executed, err := send(sending, a)
@@ -145,9 +149,14 @@ func (c *Conn) route(
 }
 
 // explain converts a Canceled error to Unavailable or DeadlineExceeded if [shard.Router.Guard],
-// rather than the caller, canceled the attempt. ctx is the attempt's context.
+// rather than the caller, canceled the attempt. It also notes a withheld fencing token in the
+// error that a server returns for a missing one. ctx is the attempt's context.
 func (a *attempt) explain(ctx context.Context, err error) error {
 	switch cause := context.Cause(ctx); {
+	case status.Code(err) == codes.InvalidArgument && a.tokens.Withheld:
+		s := status.Convert(err).Proto()
+		s.Message += " (" + sharding.WithheldReason + ")"
+		return status.ErrorProto(s)
 	case status.Code(err) != codes.Canceled || a.caller.Err() != nil || cause == nil ||
 		errors.Is(cause, errFinished):
 		return err

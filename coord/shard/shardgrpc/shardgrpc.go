@@ -5,20 +5,25 @@ package shardgrpc
 
 import (
 	"context"
-	"strconv"
+	"errors"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/lock/fence"
 	"github.com/strata-coord/strata/coord/lock/fence/fencegrpc"
 	"github.com/strata-coord/strata/coord/shard"
 )
 
+// TokenKey is the metadata key under which a [Conn] sends the primary's fencing token. It is
+// separate from fencegrpc.Key, so that a call can also carry the token of a lock.
+const TokenKey = "strata-shard-token"
+
 // RejectedTrailer marks a call that failed with Unavailable and was not executed. It repeats the
-// call's fencing token. Unlike a status, a trailer is not passed on by a handler that returns the
+// call's tokens. Unlike a status, a trailer is not passed on by a handler that returns the
 // error of another call.
 const RejectedTrailer = "strata-shard-rejected"
 
@@ -69,16 +74,21 @@ func StreamServerInterceptor(instance *shard.Instance, key KeyFunc) grpc.StreamS
 func admit(
 	ctx context.Context, instance *shard.Instance, key string,
 ) (admitted context.Context, done func(), err error) {
-	var token int64
-	if values := metadata.ValueFromIncomingContext(ctx, fencegrpc.Key); len(values) > 0 {
-		if token, err = fence.ParseToken(values[0]); err != nil || len(values) > 1 {
-			return nil, nil, status.Errorf(codes.InvalidArgument,
-				"metadata %s must be one positive integer", fencegrpc.Key)
-		}
+	tokens := sharding.Tokens{
+		Route:   metadata.ValueFromIncomingContext(ctx, TokenKey),
+		Fencing: metadata.ValueFromIncomingContext(ctx, fencegrpc.Key),
 	}
-	if admitted, done, err = instance.Admit(ctx, key, token); err != nil {
+	rejection, err := tokens.Admit(func(token int64) (err error) {
+		admitted, done, err = instance.Admit(ctx, key, token)
+		return err
+	})
+	switch {
+	case errors.Is(err, fence.ErrNoToken):
+		return nil, nil, status.Errorf(codes.InvalidArgument,
+			"metadata %s and %s must each be one positive integer", TokenKey, fencegrpc.Key)
+	case err != nil:
 		// Ignore a failure to set the trailer. The only effect is that the client does not retry.
-		_ = grpc.SetTrailer(ctx, metadata.Pairs(RejectedTrailer, strconv.FormatInt(token, 10)))
+		_ = grpc.SetTrailer(ctx, metadata.MD{RejectedTrailer: rejection})
 		return nil, nil, status.Error(codes.Unavailable, err.Error())
 	}
 	return admitted, done, nil

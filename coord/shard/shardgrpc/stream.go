@@ -2,9 +2,13 @@ package shardgrpc
 
 import (
 	"context"
+	"errors"
+	"io"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/strata-coord/strata/coord/shard"
 )
@@ -14,6 +18,7 @@ import (
 type guardedStream struct {
 	grpc.ClientStream
 	ctx     context.Context
+	desc    *grpc.StreamDesc
 	router  *shard.Router
 	attempt *attempt
 }
@@ -30,10 +35,22 @@ func (s *guardedStream) Header() (metadata.MD, error) {
 
 func (s *guardedStream) SendMsg(m any) error {
 	defer s.guard()()
-	return s.attempt.explain(s.ctx, s.ClientStream.SendMsg(m))
+	err := s.ClientStream.SendMsg(m)
+	if err != nil && !errors.Is(err, io.EOF) { // after io.EOF, RecvMsg returns the status
+		s.attempt.cancel(errFinished)
+	}
+	return s.attempt.explain(s.ctx, err)
 }
 
 func (s *guardedStream) RecvMsg(m any) error {
 	defer s.guard()()
-	return s.attempt.explain(s.ctx, s.ClientStream.RecvMsg(m))
+	err := s.ClientStream.RecvMsg(m)
+	if status.Code(err) == codes.Unavailable {
+		// A rejection may identify a 0.3.0 primary, which matters when the caller reopens the stream.
+		s.attempt.tokens.Rejected(s.Trailer()[RejectedTrailer])
+	}
+	if err != nil || !s.desc.ServerStreams {
+		s.attempt.cancel(errFinished)
+	}
+	return s.attempt.explain(s.ctx, err)
 }

@@ -2,6 +2,8 @@ package fencegrpc
 
 import (
 	"context"
+	"errors"
+	"io"
 	"strconv"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -23,11 +25,7 @@ func UnaryClientInterceptor(held fence.Source) grpc.UnaryClientInterceptor {
 		}
 		ctx, stop := fence.Joined(ctx, held)
 		defer stop()
-		err := invoke(withToken(ctx, held), method, req, reply, cc, opts...)
-		if why := context.Cause(held.Context()); err != nil && why != nil {
-			return why
-		}
-		return FromError(err)
+		return callError(held, invoke(withToken(ctx, held), method, req, reply, cc, opts...))
 	}
 }
 
@@ -42,29 +40,54 @@ func StreamClientInterceptor(held fence.Source) grpc.StreamClientInterceptor {
 		s, err := open(withToken(ctx, held), desc, cc, method, opts...)
 		if err != nil {
 			stop()
-			return nil, FromError(err)
+			return nil, callError(held, err)
 		}
-		// The stream's context is done when either side closes the stream.
-		context.AfterFunc(s.Context(), stop)
-		return &clientStream{s, held}, nil
+		// Do not use s.Context to detect the stream's end, because calling it disables retries. Nor
+		// grpc.OnFinish, which reports each attempt of an interceptor that reopens the stream.
+		context.AfterFunc(ctx, stop)
+		return &clientStream{s, held, desc, stop}, nil
 	}
 }
 
+// withToken sets the lock's token in the outgoing metadata. It replaces any other, such as the
+// primary's token that package shardgrpc sends by default.
 func withToken(ctx context.Context, held fence.Source) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, Key, strconv.FormatInt(held.Token(), 10))
+	md, _ := metadata.FromOutgoingContext(ctx)
+	md = md.Copy()
+	md.Set(Key, strconv.FormatInt(held.Token(), 10))
+	return metadata.NewOutgoingContext(ctx, md)
 }
 
+// callError returns the error to report for a call that ended with err.
+func callError(held fence.Source, err error) error {
+	if err != nil && !errors.Is(err, io.EOF) && held.Context().Err() != nil {
+		return context.Cause(held.Context())
+	}
+	return FromError(err)
+}
+
+// clientStream translates a stream's errors, and releases its context when it has ended.
 type clientStream struct {
 	grpc.ClientStream
-	held fence.Source
+	held    fence.Source
+	desc    *grpc.StreamDesc
+	release func()
+}
+
+func (s *clientStream) SendMsg(m any) error {
+	err := s.ClientStream.SendMsg(m)
+	if err != nil && !errors.Is(err, io.EOF) { // after io.EOF, RecvMsg returns the status
+		s.release()
+	}
+	return callError(s.held, err)
 }
 
 func (s *clientStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
-	if why := context.Cause(s.held.Context()); err != nil && why != nil {
-		return why
+	if err != nil || !s.desc.ServerStreams {
+		s.release()
 	}
-	return FromError(err)
+	return callError(s.held, err)
 }
 
 // FromError returns the *fence.StaleTokenError encoded in the details of a gRPC error, or err

@@ -1,0 +1,215 @@
+package shardgrpc_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	health "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/strata-coord/strata/coord/lock/fence"
+	"github.com/strata-coord/strata/coord/lock/fence/fencegrpc"
+	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/coord/shard/shardgrpc"
+	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+type heldLock int64
+
+func (h heldLock) Token() int64           { return int64(h) }
+func (heldLock) Context() context.Context { return context.Background() }
+
+func constantKey(context.Context, string, any) (string, bool) { return "key", true }
+
+// primary is a group's only instance, with a gRPC server.
+type primary struct {
+	t        *testing.T
+	instance *shard.Instance
+	router   *shard.Router
+	listener *bufconn.Listener
+}
+
+func withPrimary(t *testing.T, test func(*testing.T, *primary)) {
+	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
+		node := c.NewNode()
+		defer node.Leave()
+		node.Backend = struct {
+			tiers.Tier
+			tiers.Feeder
+		}{node.Backend, c.Tier}
+		instance, err := shard.Join(t.Context(), node, "/users",
+			shard.Config{Spec: shard.Spec{Shards: 1}, Addr: "a:1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer instance.Close()
+		clustertest.Advance(5 * time.Second)
+		router, err := shard.Follow(t.Context(), node, "/users")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer router.Close()
+		test(t, &primary{t, instance, router, bufconn.Listen(1 << 16)})
+	})
+}
+
+func (p *primary) serve(handler health.HealthServer, options ...grpc.ServerOption) {
+	server := grpc.NewServer(options...)
+	health.RegisterHealthServer(server, handler)
+	go server.Serve(p.listener)
+	p.t.Cleanup(server.Stop)
+}
+
+func (p *primary) client(options ...grpc.DialOption) health.HealthClient {
+	conn := shardgrpc.NewConn(p.router, constantKey, append(options,
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return p.listener.DialContext(ctx)
+		}))...)
+	p.t.Cleanup(func() { conn.Close() })
+	return health.NewHealthClient(conn)
+}
+
+func check(ctx context.Context, client health.HealthClient) error {
+	_, err := client.Check(ctx, &health.HealthCheckRequest{})
+	return err
+}
+
+func watch(ctx context.Context, client health.HealthClient) error {
+	stream, err := client.Watch(ctx, &health.HealthCheckRequest{})
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	return err
+}
+
+func withToken(ctx context.Context, token int64) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, fencegrpc.Key, strconv.FormatInt(token, 10))
+}
+
+func TestRoutingKeepsLockToken(t *testing.T) {
+	for _, fenceFirst := range []bool{false, true} {
+		withPrimary(t, func(t *testing.T, p *primary) {
+			ctx, checker := t.Context(), fence.NewChecker(nil)
+			options := []grpc.ServerOption{
+				grpc.ChainUnaryInterceptor(shardgrpc.UnaryServerInterceptor(p.instance, constantKey)),
+				grpc.ChainStreamInterceptor(shardgrpc.StreamServerInterceptor(p.instance, constantKey)),
+				grpc.ChainUnaryInterceptor(fencegrpc.UnaryServerInterceptor(checker, constantKey)),
+				grpc.ChainStreamInterceptor(fencegrpc.StreamServerInterceptor(checker, constantKey)),
+			}
+			if fenceFirst {
+				options = append(options[2:], options[:2]...)
+			}
+			p.serve(&service{}, options...)
+			for _, token := range []int64{7000, 6999} {
+				plain, intercepted := p.client(), p.client(
+					grpc.WithUnaryInterceptor(fencegrpc.UnaryClientInterceptor(heldLock(token))),
+					grpc.WithStreamInterceptor(fencegrpc.StreamClientInterceptor(heldLock(token))))
+				for name, err := range map[string]error{
+					"call with metadata":      check(withToken(ctx, token), plain),
+					"stream with metadata":    watch(withToken(ctx, token), plain),
+					"call with interceptor":   check(ctx, intercepted),
+					"stream with interceptor": watch(ctx, intercepted),
+				} {
+					stale := errors.Is(fencegrpc.FromError(err), fence.ErrStaleToken)
+					if stale != (token == 6999) || !stale && err != nil {
+						t.Errorf("%s and token %d = %v, want only 6999 to be stale", name, token, err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// busyOnce refuses every other stream.
+type busyOnce struct{ service }
+
+func (b *busyOnce) Watch(_ *health.HealthCheckRequest, stream health.Health_WatchServer) error {
+	if b.calls.Add(1)%2 == 1 {
+		return status.Error(codes.Unavailable, "busy")
+	}
+	return stream.Send(&health.HealthCheckResponse{})
+}
+
+// reopenOnce is an interceptor whose first attempt to open a stream fails.
+func reopenOnce(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string,
+	open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	open(metadata.AppendToOutgoingContext(ctx, "invalid key", ""), desc, cc, method, options...)
+	return open(ctx, desc, cc, method, options...)
+}
+
+func TestFencedStreamIsRetried(t *testing.T) {
+	withPrimary(t, func(t *testing.T, p *primary) {
+		p.serve(&busyOnce{})
+		client := p.client(
+			grpc.WithChainStreamInterceptor(fencegrpc.StreamClientInterceptor(heldLock(7)), reopenOnce),
+			grpc.WithDefaultServiceConfig(`{"methodConfig": [{"name": [{}], "retryPolicy": {
+				"maxAttempts": 2, "initialBackoff": "1s", "maxBackoff": "1s", "backoffMultiplier": 1,
+				"retryableStatusCodes": ["UNAVAILABLE"]}}]}`))
+		if err := watch(t.Context(), client); err != nil {
+			t.Errorf("stream = %v, want success after the retries", err)
+		}
+	})
+}
+
+func TestConnWithOldServer(t *testing.T) {
+	withPrimary(t, func(t *testing.T, p *primary) {
+		// A 0.3.0 server behaves like the current one if it does not see TokenKey.
+		hide := func(ctx context.Context) context.Context {
+			md, _ := metadata.FromIncomingContext(ctx)
+			delete(md, shardgrpc.TokenKey)
+			return metadata.NewIncomingContext(ctx, md)
+		}
+		var fenced atomic.Bool
+		p.serve(&service{},
+			grpc.ChainUnaryInterceptor(
+				func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+					return next(hide(ctx), req)
+				},
+				shardgrpc.UnaryServerInterceptor(p.instance, constantKey),
+				fencegrpc.UnaryServerInterceptor(fence.NewChecker(nil),
+					func(context.Context, string, any) (string, bool) { return "key", fenced.Load() })),
+			grpc.ChainStreamInterceptor(
+				func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+					return next(srv, streamWithContext{s, hide(s.Context())})
+				},
+				shardgrpc.StreamServerInterceptor(p.instance, constantKey)))
+		locked, client := withToken(t.Context(), 7000), p.client()
+		if first, second := watch(locked, client), watch(locked, client); second != nil ||
+			status.Code(first) != codes.Unavailable {
+			t.Errorf("streams with a lock's token = %v and %v, want Unavailable and nil", first, second)
+		}
+		if err := check(locked, p.client()); err != nil {
+			t.Errorf("unfenced call with a lock's token = %v, want nil", err)
+		}
+		fenced.Store(true)
+		if err := check(t.Context(), p.client()); err != nil {
+			t.Errorf("call fenced by the primary's token = %v, want nil", err)
+		}
+		if err := check(locked, p.client()); status.Code(err) != codes.InvalidArgument ||
+			!strings.Contains(err.Error(), "upgrade it") {
+			t.Errorf("fenced call with a lock's token = %v, want advice to upgrade", err)
+		}
+	})
+}
+
+type streamWithContext struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+func (s streamWithContext) Context() context.Context { return s.ctx }

@@ -1,0 +1,87 @@
+package roundtrip
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+)
+
+// destination records in a request's context that its URL was changed to addr, so that a nested
+// transport, which is closer to the network, can choose the Host header again.
+type destination struct{ addr, host string }
+
+type destinationKey struct{}
+
+// serviceHost returns the Host header that r had before any transport changed it.
+func serviceHost(r *http.Request) (host string, readdressed bool) {
+	d, ok := r.Context().Value(destinationKey{}).(destination)
+	if ok && d.addr == r.URL.Host && (r.Host == d.addr || r.Host == d.host) {
+		return d.host, true
+	}
+	return cmp.Or(r.Host, r.URL.Host), false
+}
+
+// address directs r, which it may modify, to addr. If addr is empty, the destination is unchanged.
+func address(base http.RoundTripper, r *http.Request, addr string) *http.Request {
+	host, readdressed := serviceHost(r)
+	if addr != "" {
+		r = r.WithContext(context.WithValue(r.Context(), destinationKey{}, destination{addr, host}))
+		r.URL.Host = addr
+	} else if !readdressed {
+		return r
+	}
+	if r.Host = host; proxyRoutesByHost(base, r) {
+		r.Host = r.URL.Host
+	}
+	return r
+}
+
+// proxyRoutesByHost reports whether base sends r to a forward proxy without a tunnel, in which case
+// net/http requests r.Host from the proxy instead of the host in the URL. A transport of an unknown
+// type is assumed to use the environment's proxy, as http.DefaultTransport does.
+func proxyRoutesByHost(base http.RoundTripper, r *http.Request) bool {
+	choose := http.ProxyFromEnvironment
+	if t, ok := base.(*http.Transport); ok {
+		choose = t.Proxy
+	}
+	if choose == nil || r.URL.Scheme != "http" {
+		return false
+	}
+	proxy, err := choose(r) // base reports the error
+	return err == nil && proxy != nil && !strings.HasPrefix(proxy.Scheme, "socks")
+}
+
+// Forward sends a request that the transport does not apply to, unchanged.
+func Forward(base http.RoundTripper, r *http.Request) (*http.Response, error) {
+	base = Base(base)
+	if _, readdressed := serviceHost(r); readdressed {
+		r = address(base, r.WithContext(r.Context()), "")
+	}
+	return base.RoundTrip(r)
+}
+
+// RedirectedAway reports whether r follows a redirect to a host that the client's original request
+// named neither in its URL nor in its Host header.
+func RedirectedAway(r *http.Request) bool {
+	first := r
+	for first.Response != nil && first.Response.Request != nil {
+		first = first.Response.Request
+	}
+	if first == r {
+		return false
+	}
+	host, _ := serviceHost(r)
+	host = canonicalHost(r.URL.Scheme, host)
+	return host != canonicalHost(first.URL.Scheme, first.URL.Host) &&
+		host != canonicalHost(first.URL.Scheme, first.Host)
+}
+
+// canonicalHost returns host in lower case and without the scheme's default port.
+func canonicalHost(scheme, host string) string {
+	port := ":80"
+	if scheme == "https" {
+		port = ":443"
+	}
+	return strings.ToLower(strings.TrimSuffix(host, port))
+}
