@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -34,6 +36,11 @@ var mechanisms = []mechanism{
 		find:       findWakeUps,
 		exceptions: []string{"internal/notify"},
 	},
+	{
+		remedy:     "opens a TCP listener, which would use MPTCP: use internal/netlisten",
+		find:       findTCPListeners,
+		exceptions: []string{"internal/netlisten"},
+	},
 }
 
 // checkMechanisms returns the handwritten copies of shared mechanisms in f.
@@ -56,6 +63,22 @@ func findRenames(f *source, found func(token.Position)) {
 		if call == "os.Rename" {
 			found(at)
 		}
+	})
+}
+
+// findTCPListeners finds calls of a function or method Listen or ListenTCP with the argument "tcp".
+func findTCPListeners(f *source, found func(token.Position)) {
+	isTCP := func(e ast.Expr) bool {
+		s, ok := e.(*ast.BasicLit)
+		return ok && strings.HasPrefix(s.Value, `"tcp`)
+	}
+	ast.Inspect(f.syntax, func(n ast.Node) bool {
+		if call, ok := n.(*ast.CallExpr); ok && slices.ContainsFunc(call.Args, isTCP) {
+			if s, ok := call.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(s.Sel.Name, "Listen") {
+				found(f.fset.Position(call.Pos()))
+			}
+		}
+		return true
 	})
 }
 
@@ -99,6 +122,8 @@ func TestMechanismRules(t *testing.T) {
 		{"coord/lock/x.go", wakeUp, 1},
 		{"coord/lock/x.go", tryLock, 0},
 		{"internal/notify/x.go", wakeUp, 0},
+		{"server/x.go", `c.Listen(ctx, "tcp", addr)`, 1},
+		{"server/x.go", `c.ListenPacket(ctx, "udp", addr)`, 0},
 	} {
 		f, err := parse(tc.file, []byte(`package p; import "os"; func f() {`+tc.body+"}"))
 		if err != nil {

@@ -49,6 +49,17 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// backupStored serves POST /v1/backup/stored. A complete download does not count as a backup,
+// because the client may still fail to verify or store it.
+func (h handler) backupStored(w http.ResponseWriter, _ *http.Request) {
+	if h.cfg.Backup == nil {
+		h.notImplemented(w, "this member does not allow backups through the admin API")
+		return
+	}
+	h.monitor.lastBackup.Store(time.Now().Unix())
+	httpjson.Text(w, http.StatusOK, "recorded")
+}
+
 // backupStream writes a backup to an HTTP response, with a separate deadline for each chunk.
 type backupStream struct {
 	w       http.ResponseWriter

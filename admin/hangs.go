@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/admin/stacks"
@@ -31,6 +32,8 @@ type monitor struct {
 	hangs     timedCall[[]Hang]
 	traffic   timedCall[Traffic]
 	disk      timedCall[*Disk]
+
+	lastBackup atomic.Int64 // Unix time of the last POST /v1/backup/stored, or 0
 
 	measuring sync.Mutex // held while a request changes the runtime's profiling rates
 

@@ -70,6 +70,9 @@ func newCollector(d *monitor) *collector {
 	gauge(&c.memberOnly, "lagging",
 		"1 if this member is in read-only mode because it has fallen behind the quorum, otherwise 0.",
 		func(s *sample) float64 { return boolToFloat(s.Lagging) })
+	gauge(&c.memberOnly, "last_backup_timestamp_seconds",
+		"Unix time at which a client last reported a verified and stored backup to this member, or 0 if none has since the member started.",
+		func(*sample) float64 { return float64(d.lastBackup.Load()) })
 	gauge(&c.common, "connections", "Number of open ZooKeeper client connections.",
 		func(s *sample) float64 { return float64(s.Connections) })
 	gauge(&c.common, "agents", "Number of agents connected to this process.",

@@ -76,6 +76,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		operators("GET /debug/pprof/{$}", always(BacksUp), h.profileList),
 		operators("GET /debug/pprof/{name}", always(BacksUp), h.profile),
 		operators("GET /v1/backup", always(BacksUp), h.backup),
+		operators("POST /v1/backup/stored", always(BacksUp), h.backupStored),
 		operators("GET /v1/verify", always(BacksUp), h.verify),
 		operators("GET /v1/outcome", always(Reads), h.outcome),
 		operators("POST /v1/outcome", always(Changes), h.outcome),

@@ -79,6 +79,8 @@ var endpoints = [][2]string{
 		"'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},
 	{"GET /v1/backup", "Streams a backup of the replicated tree. 'stale=true' uses the local " +
 		"replica without contacting a quorum."},
+	{"POST /v1/backup/stored", "Records that the caller has verified and stored a backup, in the " +
+		"metric 'strata_last_backup_timestamp_seconds'."},
 	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body. " +
 		"Requires the header 'Strata-Confirm: restore'."},
 	{"GET /v1/outcome", "Reports whether a write was applied. Identify it with 'write=ID', or " +

@@ -6,6 +6,9 @@ import (
 	"net"
 	"strconv"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/peernet"
 )
 
 // ParseAddresses validates member addresses of the form "HOST:PORT" and returns them as a flat
@@ -36,6 +39,20 @@ func ParseAddresses(items []string) (addrs []string, err error) {
 		}
 	}
 	return addrs, nil
+}
+
+// completeAdvertise derives Advertise from the bound address unless it is set, and logs a warning
+// if the peers in Join cannot reach this member.
+func (c *Config) completeAdvertise(bound net.Addr) (err error) {
+	if c.Network == peernet.System() {
+		if err := netlisten.CheckLoopback(c.Bind, c.Advertise, c.Join); err != nil {
+			c.Logger.Warn("members on other hosts cannot reach this member", "err", err)
+		}
+	}
+	if c.Advertise == "" {
+		c.Advertise, err = defaultAdvertiseAddress(bound.String())
+	}
+	return err
 }
 
 // clientAddress returns the address to publish to clients for a listener bound to addr. A specific

@@ -52,10 +52,7 @@ func (h *instanceHost) bind(addr net.Addr) error {
 	if _, taken, _ := net.SplitHostPort(addr.String()); err == nil && port == "0" {
 		h.template.Bind = net.JoinHostPort(host, taken)
 	}
-	if h.template.Advertise == "" {
-		h.template.Advertise, err = defaultAdvertiseAddress(addr.String())
-	}
-	return err
+	return h.template.completeAdvertise(addr)
 }
 
 func (h *instanceHost) Listen(

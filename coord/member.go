@@ -153,10 +153,8 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 	if m.port, err = peernet.Open(m.cfg.Network, m.cfg.Bind, options); err != nil {
 		return fmt.Errorf("coord: %w", err)
 	}
-	if m.cfg.Advertise == "" {
-		if m.cfg.Advertise, err = defaultAdvertiseAddress(m.port.Addr().String()); err != nil {
-			return err
-		}
+	if err := m.cfg.completeAdvertise(m.port.Addr()); err != nil {
+		return err
 	}
 	m.cfg.ClientAddress = clientAddress(m.cfg.ClientAddress, m.cfg.Advertise)
 	own := []string{m.cfg.Advertise, m.cfg.Bind, m.port.Addr().String()}

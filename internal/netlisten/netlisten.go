@@ -9,6 +9,14 @@ import (
 	"syscall"
 )
 
+// Listen opens a TCP listener with the options in c. All of Strata's listeners use it, because it
+// disables Multipath TCP, which Go enables by default: kernels such as Linux 5.15 reject
+// TCP_NODELAY and TCP_USER_TIMEOUT on MPTCP sockets.
+func Listen(ctx context.Context, c net.ListenConfig, addr string) (net.Listener, error) {
+	c.SetMultipathTCP(false)
+	return c.Listen(ctx, "tcp", addr)
+}
+
 // TCP listens on addr, the value of the named flag or field. It returns nil if addr is empty.
 func TCP(flag, addr string) (net.Listener, error) {
 	return listenWith(net.ListenConfig{}, flag, addr)
@@ -24,7 +32,7 @@ func listenWith(c net.ListenConfig, flag, addr string) (net.Listener, error) {
 	if addr == "" {
 		return nil, nil
 	}
-	l, err := c.Listen(context.Background(), "tcp", addr)
+	l, err := Listen(context.Background(), c, addr)
 	if err != nil {
 		return nil, Explain(flag, addr, err)
 	}

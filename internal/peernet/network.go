@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/rawsock"
 )
 
@@ -65,7 +66,7 @@ var (
 )
 
 func (system) Listen(addr string) (net.Listener, error) {
-	l, err := listenConfig.Listen(context.Background(), "tcp", addr)
+	l, err := netlisten.Listen(context.Background(), listenConfig, addr)
 	if err != nil {
 		return nil, err
 	}

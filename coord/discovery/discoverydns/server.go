@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/strata-coord/strata/coord/discovery/catalog"
+	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -142,7 +143,7 @@ func Ports(ctx context.Context, addr string) (net.Listener, net.PacketConn, erro
 	}
 	var c net.ListenConfig
 	for try := 1; ; try++ {
-		tcp, err := c.Listen(ctx, "tcp", addr)
+		tcp, err := netlisten.Listen(ctx, c, addr)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -19,8 +20,7 @@ import (
 )
 
 func NewBackup() *cobra.Command {
-	c := &cli.AdminClient{}
-	stale, file, output := false, &BackupFile{}, ""
+	b := &backupCommand{}
 	cmd := &cobra.Command{
 		Use:        "backup FILE",
 		Short:      "Back up the replicated tree",
@@ -34,66 +34,125 @@ serve it, provided that the cluster has a quorum.
 FILE is written atomically, after the backup is verified. An earlier backup of the same cluster is
 replaced, unless --no-clobber is set. Any other file is kept, unless --overwrite is set.
 
+With --keep, FILE is a directory, which is created if necessary. The backup is stored in it as
+strata-CLUSTER-TIME.strata, and this cluster's oldest backups are then deleted. Other files,
+including the backups of other clusters, are kept.
+
 A backup omits eventual routes (path prefixes that are replicated by gossip instead of Raft, such as
 /services), because their clients register again.
 
 A backup contains the cluster's secret and the password digests in ACLs, so keep it private.`,
 		Example: `  strata backup monday.strata
   strata backup monday.strata --admin http://10.0.0.2:8080
+  strata backup /var/backups/strata --keep 14
   strata backup - | ssh vault 'cat > monday.strata'
   strata backup verify monday.strata`,
 		Args: cobra.MatchAll(cli.Args(1, 1), rejectCommandWord),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := cli.CheckOutput(output); err != nil {
-				return err
-			}
-			if output == "json" && args[0] == "-" {
-				return errors.New(
-					"-o json cannot be used when the backup is written to stdout: specify a FILE")
-			}
-			file.Path = args[0]
-			save := file.Save
-			if file.Path == "-" {
-				save = func(r io.Reader) (coord.BackupInfo, error) {
-					return streamBackup(cli.Unescaped(cmd.OutOrStdout()), r)
-				}
-			} else if err := file.Inspect(); err != nil {
-				return err
-			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
-			defer stop()
-			query := url.Values{}
-			if stale {
-				query.Set("stale", "true")
-			}
-			body, err := c.Do(ctx, http.MethodGet, "/v1/backup", query, nil, nil)
-			if err != nil {
-				return err
-			}
-			defer body.Close()
-			p := &progress{w: cmd.ErrOrStderr(), what: "backup",
-				next: time.Now().Add(cli.ProgressEvery)}
-			info, err := save(io.TeeReader(body, p))
-			if err != nil {
-				return err
-			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", args[0], backupSummary(&info))
-			if output == "json" {
-				return cli.PrintJSON(cmd.OutOrStdout(), backupJSON(&info))
-			}
-			return nil
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return b.run(cmd, args[0]) },
 	}
-	c.Register(cmd.Flags())
-	cli.OutputFlag(cmd.Flags(), &output)
-	cmd.Flags().BoolVar(&stale, "stale", false, "back up the member's local replica without "+
+	f := cmd.Flags()
+	b.admin.Register(f)
+	cli.OutputFlag(f, &b.output)
+	f.BoolVar(&b.stale, "stale", false, "back up the member's local replica without "+
 		"contacting a quorum; recent writes may be missing")
-	cmd.Flags().BoolVar(&file.Overwrite, "overwrite", false,
+	f.BoolVar(&b.file.Overwrite, "overwrite", false,
 		"replace FILE even if it is not an earlier backup of this cluster")
-	cmd.Flags().BoolVar(&file.NoClobber, "no-clobber", false, "fail if FILE exists")
-	cmd.MarkFlagsMutuallyExclusive("overwrite", "no-clobber")
+	f.BoolVar(&b.file.NoClobber, "no-clobber", false, "fail if FILE exists")
+	f.IntVar(&b.keep, "keep", 0,
+		"treat FILE as a directory, add a backup to it, and keep this cluster's newest `N` backups")
+	cmd.MarkFlagsMutuallyExclusive("overwrite", "no-clobber", "keep")
 	cmd.AddCommand(newBackupVerify())
 	return cmd
+}
+
+// backupCommand holds the flags of "strata backup".
+type backupCommand struct {
+	admin  cli.AdminClient
+	file   BackupFile
+	output string
+	stale  bool
+	keep   int
+}
+
+// saveFunc verifies and stores a backup, and returns its path.
+type saveFunc func(io.Reader) (path string, info coord.BackupInfo, err error)
+
+func (b *backupCommand) run(cmd *cobra.Command, target string) error {
+	if err := cli.CheckOutput(b.output); err != nil {
+		return err
+	}
+	save, err := b.destination(cmd, target)
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	query := url.Values{}
+	if b.stale {
+		query.Set("stale", "true")
+	}
+	body, err := b.admin.Do(ctx, http.MethodGet, "/v1/backup", query, nil, nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	p := &progress{w: cmd.ErrOrStderr(), what: "backup", next: time.Now().Add(cli.ProgressEvery)}
+	path, info, err := save(io.TeeReader(body, p))
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", path, backupSummary(&info))
+	b.reportStored(ctx)
+	if b.keep > 0 {
+		if err := backupDir(target).prune(path, info.Cluster, b.keep); err != nil {
+			return err
+		}
+	}
+	if b.output == "json" {
+		result := backupJSON(&info)
+		result["file"] = path
+		return cli.PrintJSON(cmd.OutOrStdout(), result)
+	}
+	return nil
+}
+
+// destination checks target before the download starts, and returns the function that writes to it.
+func (b *backupCommand) destination(cmd *cobra.Command, target string) (saveFunc, error) {
+	rotates := cmd.Flags().Changed("keep")
+	switch {
+	case rotates && b.keep < 1:
+		return nil, fmt.Errorf("--keep %d: want at least 1", b.keep)
+	case rotates && target == "-":
+		return nil, errors.New("--keep cannot be used with stdout: specify a directory")
+	case rotates:
+		return backupDir(target).save, backupDir(target).create()
+	case target == "-" && b.output == "json":
+		return nil, errors.New(
+			"-o json cannot be used when the backup is written to stdout: specify a FILE")
+	case target == "-":
+		return func(r io.Reader) (string, coord.BackupInfo, error) {
+			info, err := streamBackup(cli.Unescaped(cmd.OutOrStdout()), r)
+			return target, info, err
+		}, nil
+	}
+	b.file.Path = target
+	return func(r io.Reader) (string, coord.BackupInfo, error) {
+		info, err := b.file.Save(r)
+		return target, info, err
+	}, b.file.Inspect()
+}
+
+// reportTimeout limits the request that updates the member's backup metric.
+const reportTimeout = 10 * time.Second
+
+// reportStored updates the member's backup metric. A failure is ignored, because the backup is
+// valid, older members lack the endpoint, and a missing update can only raise an alert.
+func (b *backupCommand) reportStored(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	if body, err := b.admin.Do(ctx, http.MethodPost, "/v1/backup/stored", nil, nil, nil); err == nil {
+		body.Close()
+	}
 }
 
 // commandWords are words that a user is more likely to mean as a subcommand than as a file name.

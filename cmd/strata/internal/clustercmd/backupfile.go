@@ -70,7 +70,18 @@ func (b *BackupFile) refuse(reason string) error {
 
 // Save verifies the backup in r and stores it atomically, with mode 0600.
 func (b *BackupFile) Save(r io.Reader) (coord.BackupInfo, error) {
-	f, err := atomicfile.Create(b.Path, filepath.Base(b.Path)+".*.partial")
+	return writeVerified(b.Path, r, b.commit)
+}
+
+// partialPattern follows the destination's name in the name of a temporary file.
+const partialPattern = ".*.partial"
+
+// writeVerified copies the backup in r to a temporary file next to path. If the backup is valid, it
+// calls commit to move that file into place.
+func writeVerified(
+	path string, r io.Reader, commit func(temp string, info *coord.BackupInfo) error,
+) (coord.BackupInfo, error) {
+	f, err := atomicfile.Create(path, filepath.Base(path)+partialPattern)
 	if err != nil {
 		return coord.BackupInfo{}, fmt.Errorf("write backup: %w", err)
 	}
@@ -79,7 +90,7 @@ func (b *BackupFile) Save(r io.Reader) (coord.BackupInfo, error) {
 		// Ignore a failure to sync the directory: it may be write-only, and some file systems
 		// cannot sync one.
 		err = atomicfile.IgnoreDirSync(f.CommitFunc(func(temp, _ string) error {
-			return b.commit(temp, &info)
+			return commit(temp, &info)
 		}))
 	}
 	if err != nil {

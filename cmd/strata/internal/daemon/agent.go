@@ -61,11 +61,10 @@ elsewhere, so that restarting the agent does not empty the service.
 
 // serveAgent runs an agent until ctx is canceled.
 func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer) error {
-	cfg, err := s.Cluster.Config()
+	cfg, err := s.AgentConfig()
 	if err != nil {
 		return err
 	}
-	cfg.Tag, cfg.Listen, cfg.Dir, cfg.Mirror = "strata agent", s.Listen, s.Dir, s.Mirror
 	open := func(ctx context.Context, p *process) (line string, err error) {
 		if cfg.Tracer, err = p.traces.open(s.TraceTo, "agent", p.log); err != nil {
 			return "", err

@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/cutover"
+	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/routespec"
 	"github.com/strata-coord/strata/internal/zkdata"
@@ -77,7 +78,7 @@ func (h *host) checkStopped() error {
 		if addr == "" {
 			continue
 		}
-		l, err := net.Listen("tcp", addr)
+		l, err := netlisten.Listen(context.Background(), net.ListenConfig{}, addr)
 		if err == nil {
 			err = l.Close()
 		}

@@ -1,18 +1,22 @@
 package settings
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"os"
+	"time"
 
 	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/bytesize"
 	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/plaintext"
 	"github.com/strata-coord/strata/internal/validation"
@@ -28,6 +32,10 @@ type Agent struct {
 	Dir     string
 	Mirror  []string
 	config  string
+
+	mirrorBytes     int64
+	sessionTimeout  time.Duration
+	failoverTimeout time.Duration
 }
 
 // Register adds the flags of "strata agent" to f.
@@ -41,6 +49,13 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 		"across restarts")
 	f.StringSliceVar(&s.Mirror, "mirror", nil,
 		"comma-separated `PATHS` whose subtrees are preloaded into the cache")
+	s.mirrorBytes = 64 << 20
+	f.Var(bytesize.Flag{Value: &s.mirrorBytes, Max: math.MaxInt64}, "mirror-bytes",
+		"memory in `BYTES` for subtrees that are cached on demand; 0 caches only --mirror")
+	f.DurationVar(&s.sessionTimeout, "session-timeout", 10*time.Second, "timeout of the agent's "+
+		"own session, which holds its HTTP service registrations, as a `DURATION`")
+	f.DurationVar(&s.failoverTimeout, "failover-timeout", 10*time.Second,
+		"fail requests after no member has been reachable for `DURATION`")
 	s.registerListeners(f)
 	s.registerSync(f)
 	s.registerLimits(f)
@@ -72,8 +87,19 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 	for _, path := range s.Mirror {
 		errs.AddIf(!tiers.ValidPath(path), "--mirror %q: want PATH,... like /config", path)
 	}
+	errs.AddIf(s.sessionTimeout <= 0, "--session-timeout %v: must be positive", s.sessionTimeout)
+	errs.AddIf(s.failoverTimeout <= 0, "--failover-timeout %v: must be positive", s.failoverTimeout)
 	errs.Add(s.complete())
 	return errs.Err()
+}
+
+// AgentConfig returns the agent's configuration.
+func (s *Agent) AgentConfig() (agent.Config, error) {
+	c, err := s.Cluster.Config()
+	c.Tag, c.Listen, c.Dir, c.Mirror = "strata agent", s.Listen, s.Dir, s.Mirror
+	c.MirrorBytes = cmp.Or(s.mirrorBytes, -1) // agent.Config uses 0 for the default
+	c.SessionTimeout, c.Patience = s.sessionTimeout, s.failoverTimeout
+	return c, err
 }
 
 func readAgentFile(path string, flags *pflag.FlagSet) error {

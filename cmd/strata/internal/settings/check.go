@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/routespec"
 	"github.com/strata-coord/strata/internal/validation"
 )
@@ -74,6 +75,9 @@ func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	for _, note := range s.Notes {
 		fmt.Fprintf(stderr, "strata: %s: %s\n", s.ConfigFile, note)
 	}
+	if err := netlisten.CheckLoopback(s.Bind, s.advertise, s.join); err != nil {
+		fmt.Fprintf(stderr, "strata: warning: %v\n", err)
+	}
 	return s.print(stdout, flags)
 }
 
@@ -130,7 +134,12 @@ func (s *Member) describeZeroValue(name string) string {
 		return fmt.Sprintf("%v, two and a half heartbeats", s.heartbeat*5/2)
 	case name == "disk-reserve" && s.diskReserve == 0:
 		return "40 to 64 MiB, depending on the disk size"
-	case name == "max-connections" && s.listeners.ZK.MaxConnections == 0:
+	case name == "session-timeout" && s.sessionTimeout == 0:
+		return "five ticks"
+	case name == "max-txn" && s.maxTxn == 0:
+		return "twice max-frame, at least 4 MiB"
+	case name == "max-connections" && s.listeners.ZK.MaxConnections == 0,
+		name == "max-agents" && s.maxAgents == 0:
 		return "derived from the open file limit"
 	case name == "max-client-connections" && s.listeners.ZK.MaxPerAddress == 0:
 		return "no limit"

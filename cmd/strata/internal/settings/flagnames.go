@@ -44,6 +44,7 @@ var flagOfField = map[string]string{
 	"Config.DNS.Zone":              "--dns-zone",
 	"Config.ConfirmInstances":      "--confirm-instances",
 	"Config.LogSlower":             "--log-slower",
+	"Config.SessionTimeout":        "--session-timeout",
 }
 
 var fieldPattern = regexp.MustCompile(`Config(\.[A-Z]\w*)+`)
@@ -105,5 +106,5 @@ func ExplainMemberError(err error, s *Member) error {
 			return fmt.Errorf("%s: %w", c.flag, err)
 		}
 	}
-	return err
+	return flagNameError{err}
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +28,7 @@ type Member struct {
 	Name            string
 	DataDir         string
 	Bind            string
+	advertise       string
 	join            []string
 	bootstrapExpect int
 	role            string
@@ -46,12 +48,18 @@ type Member struct {
 	maxHeartbeat    time.Duration // 0 means 10 heartbeats
 	diskDeadline    time.Duration // 0 means 2.5 heartbeats
 	diskReserve     int64         // in bytes; 0 selects the default
+	maxTxn          int64         // in bytes; 0 derives it from --max-frame
+	maxAgents       int           // 0 derives it from the open file limit
+	sessionTimeout  time.Duration // 0 means 5 ticks
 	containerCheck  time.Duration
 	enforceQuota    bool
 	autoUpgrade     bool
 	ConfigFile      string
 	Notes           []string // warnings about the --config file
 }
+
+// The bounds of coord.Config.MaxTxn.
+const minTxn, maxTxn = 4 << 20, 63 << 20
 
 var defaultRoutes = []string{"/=strong", "/locks=strong", "/services=eventual",
 	"/config=readonly,history=100,history-age=90d", "/configs=readonly,history=100,history-age=90d"}
@@ -66,6 +74,8 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"`DIR` for this member's Raft log, snapshots and identity; created if missing")
 	f.StringVar(&s.Bind, "bind", "127.0.0.1:7400",
 		"`HOST:PORT` for TCP and UDP traffic from other members and agents")
+	f.StringVar(&s.advertise, "advertise", "", "`HOST:PORT` at which other members and agents "+
+		"reach --bind, over TCP and UDP, behind NAT or a port mapping (default: --bind)")
 	f.StringSliceVar(&s.join, "join", nil,
 		"`HOST:PORT,...` of the members to join; the list may include this member")
 	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "on first start, form a new cluster once "+
@@ -96,6 +106,8 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"minimum session timeout that a client may negotiate, as a `DURATION` (default: 2 ticks)")
 	f.DurationVar(&s.maxSession, "max-session-timeout", 0,
 		"maximum session timeout that a client may negotiate, as a `DURATION` (default: 20 ticks)")
+	f.DurationVar(&s.sessionTimeout, "session-timeout", 0, "timeout of the member's own session, "+
+		"which holds its HTTP service registrations, as a `DURATION` (default: 5 ticks)")
 	f.DurationVar(&s.heartbeat, "heartbeat", 200*time.Millisecond,
 		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, "+
 			"and one whose process has exited is replaced immediately")
@@ -114,6 +126,10 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"reject writes that exceed a hard quota, instead of only logging them")
 	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the feature level automatically once "+
 		"all members support it, which prevents downgrades (see \"strata upgrade\")")
+	f.Var(bytesize.Flag{Value: &s.maxTxn, Max: maxTxn}, "max-txn", "maximum size of a "+
+		"transaction in `BYTES`, from 4 MiB to 63 MiB (default: twice --max-frame, at least 4 MiB)")
+	f.IntVar(&s.maxAgents, "max-agents", 0, "allow at most `N` connected agents (default: a "+
+		"sixteenth of the open file limit, at most 10,000)")
 	s.registerLimits(f)
 	f.BoolVar(&s.listeners.ZK.Reconfig, "reconfig-enabled", false, "allow membership changes "+
 		"through ZooKeeper's reconfig by clients with write access to /zookeeper/config, "+
@@ -172,6 +188,12 @@ func (s *Member) complete() error {
 		"least --heartbeat, %v", s.diskDeadline, s.heartbeat)
 	errs.AddIf(s.diskReserve < 0, "--disk-reserve %d: must not be negative; 0 selects the default",
 		s.diskReserve)
+	errs.AddIf(s.maxTxn != 0 && s.maxTxn < max(minTxn, 2*s.listeners.ZK.MaxFrame),
+		"--max-txn %d: want at least 4 MiB and twice --max-frame", s.maxTxn)
+	errs.AddIf(s.maxAgents < 0, "--max-agents %d: must not be negative; 0 selects the default",
+		s.maxAgents)
+	errs.AddIf(s.sessionTimeout < 0,
+		"--session-timeout %v: must not be negative; 0 selects the default", s.sessionTimeout)
 	errs.AddIf(s.containerCheck <= 0, "--container-check-interval %v: must be positive",
 		s.containerCheck)
 	errs.AddIf(s.tick > 0 && (s.minSession < 0 || s.minSession > s.maxSession),
@@ -185,11 +207,11 @@ func (s *Member) complete() error {
 	return errs.Err()
 }
 
-// peerAddresses returns the --join addresses other than the member's own --bind.
+// peerAddresses returns the --join addresses other than the member's own.
 func (s *Member) peerAddresses() []string {
 	var o []string
 	for _, a := range s.join {
-		if a != s.Bind {
+		if a != s.Bind && a != s.advertise {
 			o = append(o, a)
 		}
 	}
@@ -200,17 +222,29 @@ func (s *Member) checkAddresses() error {
 	var errs validation.Errors
 	host, err := netlisten.HostOf(s.Bind)
 	errs.AddIf(err != nil, "--bind %q: want HOST:PORT (%w)", s.Bind, err)
-	ip := net.ParseIP(host)
-	errs.AddIf(err == nil && len(s.peerAddresses()) > 0 && (host == "" || ip != nil &&
-		ip.IsUnspecified()),
-		"--bind %q: other members cannot connect to a wildcard address: specify an IP address or "+
-			"host name", s.Bind)
+	errs.AddIf(err == nil && isWildcard(host) && s.advertise == "" && len(s.peerAddresses()) > 0,
+		"--bind %q: other members cannot connect to a wildcard address: specify an IP address or host name, or set --advertise",
+		s.Bind)
+	errs.AddIf(s.advertise != "" && !isDialable(s.advertise),
+		"--advertise %q: want one HOST:PORT that other members can connect to, without a wildcard or port 0",
+		s.advertise)
 	errs.AddIf(s.zkAdvertise != "" && s.listeners.ZKListen == "" && s.listeners.ZKTLSListen == "",
 		"--zk-advertise needs --zk-listen or --zk-tls-listen")
 	_, err = netlisten.HostOf(s.zkAdvertise)
 	errs.AddIf(s.zkAdvertise != "" && err != nil,
 		"--zk-advertise %q: want HOST:PORT, or empty for the default (%w)", s.zkAdvertise, err)
 	return errs.Err()
+}
+
+func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+
+// isDialable reports whether addr is a single address with a specific host and port.
+func isDialable(addr string) bool {
+	if list, err := coord.ParseAddresses([]string{addr}); err != nil || !slices.Equal(list, []string{addr}) {
+		return false
+	}
+	host, port, _ := net.SplitHostPort(addr)
+	return !isWildcard(host) && strings.Trim(port, "0") != ""
 }
 
 // registerBackups adds the admin flags that only members have.
@@ -232,12 +266,13 @@ func (s *Member) MemberServerConfig() server.Config {
 // NodeConfig returns the member's coord.Config. routes is the result of Read.
 func (s *Member) NodeConfig(routes []routespec.Route) coord.Config {
 	c := coord.Config{
-		Name: s.Name, Dir: s.DataDir, Bind: s.Bind, Join: s.join,
+		Name: s.Name, Dir: s.DataDir, Bind: s.Bind, Advertise: s.advertise, Join: s.join,
 		BootstrapExpect: s.bootstrapExpect, Role: coord.Role(s.role),
 		KeyFile: s.keyFile, InsecureMembers: s.insecureMembers, TLS: s.memberTLS,
 		Heartbeat: s.heartbeat, MaxHeartbeat: s.maxHeartbeat, DiskDeadline: s.diskDeadline,
 		DiskReserve: uint64(s.diskReserve), ContainerCheckInterval: s.containerCheck,
 		EnforceQuota: s.enforceQuota, AutoUpgrade: s.autoUpgrade, ClientAddress: s.zkAdvertise,
+		MaxTxn: int(s.maxTxn), MaxAgents: s.maxAgents, SessionTimeout: s.sessionTimeout,
 		Tag: "strata",
 	}
 	if s.timeoutsGiven {

@@ -1,0 +1,57 @@
+package netlisten
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// lookupTimeout limits the DNS lookups of one CheckLoopback call.
+const lookupTimeout = 2 * time.Second
+
+// CheckLoopback returns an error if a member's own address resolves only to loopback addresses
+// while one of its peers is remote. Debian and Ubuntu map the host's name to 127.0.1.1, which causes
+// this. advertise may be empty. Names that cannot be resolved are ignored.
+func CheckLoopback(bind, advertise string, peers []string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	return checkLoopback(bind, advertise, peers, func(host string) []netip.Addr {
+		ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+		return ips
+	})
+}
+
+func checkLoopback(bind, advertise string, peers []string, lookup func(string) []netip.Addr) error {
+	resolve := func(addr string) []netip.Addr {
+		host, _, _ := net.SplitHostPort(addr)
+		if host == "" {
+			return nil
+		}
+		if ip, err := netip.ParseAddr(host); err == nil {
+			return []netip.Addr{ip}
+		}
+		return lookup(host)
+	}
+	isRemote := func(ip netip.Addr) bool { return !ip.IsLoopback() }
+	own := []string{bind, advertise}
+	if _, err := netip.ParseAddrPort(bind); err == nil && advertise != "" {
+		own = own[1:] // a local proxy may forward the advertised address to a loopback IP address
+	}
+	for _, addr := range own {
+		ips := resolve(addr)
+		if len(ips) == 0 || slices.ContainsFunc(ips, isRemote) {
+			continue
+		}
+		for _, peer := range peers {
+			if peer != advertise && slices.ContainsFunc(resolve(peer), isRemote) {
+				return fmt.Errorf(
+					"%s resolves to the loopback address %v, which the peer %s cannot reach: use a routable address, or correct /etc/hosts",
+					addr, ips[0].Unmap(), peer)
+			}
+		}
+	}
+	return nil
+}
