@@ -27,7 +27,7 @@ func (c *validatingTier) authorizeServiceSettings(
 	ctx context.Context, op *tiers.Op, caller []tiers.Identity,
 ) error {
 	name, ok := strings.CutPrefix(op.Path, serviceSettingsPath+"/")
-	if !ok || op.Kind == tiers.OpCheck || op.Kind == tiers.OpDelete && tiers.IsSuper(caller) {
+	if !ok || op.Kind.IsReadOnly() || op.Kind == tiers.OpDelete && tiers.IsSuper(caller) {
 		return nil
 	}
 	if level := c.strong.Level(); level < 2 && op.Kind != tiers.OpDelete {

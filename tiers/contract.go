@@ -33,6 +33,10 @@ type Contract struct {
 	// Histories means that previous versions of a znode can be read, provided that its route is
 	// configured to retain them.
 	Histories bool
+	// ExtendedOps means that transactions may contain OpGet, OpCheckMissing, OpCheckMzxid and
+	// OpCheckCzxid. The replicated tree supports them from feature level 3. An agent does not know
+	// the level, so its member may still reject them with [ErrContract].
+	ExtendedOps bool `json:"-" msgpack:"-"`
 	// Generation increases when an agent switches to a cluster that was re-created with a new ID.
 	// Zxids and versions from before and after the switch are not comparable. The counter is local
 	// to the process, and always 0 on a member.
@@ -50,6 +54,28 @@ func (c *Contract) checkQuery(q *Query) error {
 	}
 }
 
+// checkExtended returns a ContractError if op requires ExtendedOps and the tier lacks them.
+func (c *Contract) checkExtended(op *Op) error {
+	if !op.Kind.IsExtended() || c.ExtendedOps && c.Conditional {
+		return nil
+	}
+	e := &ContractError{
+		Tier: c.Tier, Path: op.Path, What: "a zxid condition",
+		Hint: "route the path to the strong or the readonly tier",
+	}
+	switch op.Kind {
+	case OpGet:
+		e.What = "a read in a transaction"
+	case OpCheckMissing:
+		e.What = "an absence check"
+	default:
+	}
+	if c.ReplicatedZxids {
+		e.Hint = `it requires feature level 3: upgrade all members, then run "strata upgrade"`
+	}
+	return e
+}
+
 // Refusal checks txn against the contract. It returns the index of the first unsupported operation
 // and a [ContractError], or a nil error if all operations are supported.
 func (c *Contract) Refusal(txn *Txn) (op int, err error) {
@@ -59,6 +85,11 @@ func (c *Contract) Refusal(txn *Txn) (op int, err error) {
 			Path: txn.Ops[i].Path,
 			What: what,
 			Hint: "route the path to a tier that supports it",
+		}
+	}
+	for i := range txn.Ops {
+		if err := c.checkExtended(&txn.Ops[i]); err != nil {
+			return i, err
 		}
 	}
 	if len(txn.Ops) > 1 && !c.Multi {

@@ -50,5 +50,7 @@
 //     a tier without ephemeral znodes returns an empty [View].
 //   - [WantParts], for multiRead. Unless a tier is a [PartsReader], it receives separate reads.
 //
+// To support data.GetSubtree, pass [WantSubtree] queries to [Query.ReadSubtree].
+//
 // Package tiers/tiertest tests that a tier conforms to its Contract.
 package tiers

@@ -36,6 +36,13 @@ const (
 	// View.Parts. Query.Path is the path of the part with the strictest route, whose guarantees
 	// apply to all parts. Only a [PartsReader] accepts such a query; [FollowParts] builds it.
 	WantParts
+	// WantSubtree reads the znode and its descendants from one state of a tree. View.Children holds
+	// their full paths in depth-first order, with siblings sorted by name, and View.Parts holds the
+	// result of WantData for each. A descendant that the caller may not read has ErrNoAuth, and its
+	// own descendants are omitted. The read fails with [ErrTooLarge] beyond [MaxParts] znodes or
+	// [MaxReadBytes], and with [ErrContract] if another tree is mounted below the path. A tier that
+	// does not support it returns no parts, or an error.
+	WantSubtree
 )
 
 // Query is a read request.
@@ -111,5 +118,5 @@ type View struct {
 	History  []Revision   // for WantHistory and WantRevision
 	Losses   []Loss       // for WantLosses: oldest first, and non-nil if supported
 	Seq      Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
-	Parts    []PartResult // for WantParts: the result of each part, in order
+	Parts    []PartResult // for WantParts and WantSubtree: the result of each part, in order
 }

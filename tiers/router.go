@@ -133,7 +133,7 @@ func (r *Router) Read(ctx context.Context, q Query) (View, error) {
 		return readAll(ctx, ps)
 	}
 	_, t := at.route(q.Path)
-	if err := checkHistorySupport(t, &q); err != nil {
+	if err := at.checkQuery(t, &q); err != nil {
 		return View{}, err
 	}
 	v, err := t.Read(ctx, q)
@@ -147,10 +147,13 @@ func (r *Router) Read(ctx context.Context, q Query) (View, error) {
 // separate reads to the tiers that do not accept it.
 func (r *Router) ReadsParts() bool { return true }
 
-// checkHistorySupport returns an error if q reads version history and t does not support it.
-func checkHistorySupport(t Tier, q *Query) error {
+// checkQuery returns an error if t, the tier that serves q.Path, cannot execute q.
+func (r *table) checkQuery(t Tier, q *Query) error {
 	if q.Want < WantHistory { // fast path for ordinary reads
 		return nil
+	}
+	if q.Want == WantSubtree {
+		return r.checkSubtree(q.Path)
 	}
 	c := t.Contract(q.Path)
 	return c.checkQuery(q)
@@ -192,7 +195,7 @@ func (r *Router) Follow(ctx context.Context, q Query, after *Pending) *Pending {
 		return r.order.followAll(ctx, q.Session, ps, after)
 	}
 	_, t := at.route(q.Path)
-	if err := checkHistorySupport(t, &q); err != nil {
+	if err := at.checkQuery(t, &q); err != nil {
 		return Completed(Receipt{}, err)
 	}
 	if len(at.mounts(q.Path)) == 0 {

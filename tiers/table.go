@@ -171,6 +171,12 @@ func (r *table) tierOf(txn *Txn) (t Tier, refused *Pending) {
 				Hint: "split the transaction, or route its paths to the same tier",
 			})
 		}
+		if op.Kind.IsExtended() { // a custom tier may ignore a kind that it does not know
+			c := u.Contract(op.Path)
+			if err := c.checkExtended(op); err != nil {
+				return nil, rejectTxn(txn, i, err)
+			}
+		}
 		if op.Kind == OpDelete && op.Path != "/" && len(r.mountNames[op.Path]) > 0 {
 			return nil, rejectTxn(txn, i,
 				&OpError{Op: op.Kind.String(), Path: op.Path, Err: ErrNotEmpty})

@@ -16,7 +16,23 @@ const (
 	// to Op.AsOf.
 	OpOpenSession
 	OpCloseSession // closes Txn.Session and deletes its ephemeral znodes
+
+	// The remaining kinds change nothing, and require [Contract.ExtendedOps].
+
+	// OpGet returns the znode's data and Stat as the earlier operations have left them. A missing
+	// znode is not an error; see [Result.Path]. The transaction fails with ErrTooLarge if its reads
+	// exceed [MaxReadBytes].
+	OpGet
+	OpCheckMissing // fails with ErrNodeExists if the znode exists; needs no permission
+	OpCheckMzxid   // like OpCheck, but requires that Stat.Mzxid equals Op.AsOf
+	OpCheckCzxid   // like OpCheck, but requires that Stat.Czxid equals Op.AsOf
 )
+
+// IsExtended reports whether operations of this kind require [Contract.ExtendedOps].
+func (k OpKind) IsExtended() bool { return k >= OpGet && k <= OpCheckCzxid }
+
+// IsReadOnly reports whether operations of this kind change nothing.
+func (k OpKind) IsReadOnly() bool { return k == OpCheck || k.IsExtended() }
 
 func (k OpKind) String() string {
 	switch k {
@@ -34,6 +50,14 @@ func (k OpKind) String() string {
 		return "openSession"
 	case OpCloseSession:
 		return "closeSession"
+	case OpGet:
+		return "get"
+	case OpCheckMissing:
+		return "checkMissing"
+	case OpCheckMzxid:
+		return "checkMzxid"
+	case OpCheckCzxid:
+		return "checkCzxid"
 	}
 	return "unknown op"
 }
@@ -59,6 +83,8 @@ type Op struct {
 	// when the client connected to the submitting member. If the session was opened elsewhere or
 	// moved after that zxid, the operation fails with ErrSessionMoved. Zero moves the session
 	// unconditionally. Only the replicated tree checks AsOf, from feature level 1.
+	//
+	// For checkMzxid and checkCzxid, AsOf is the expected zxid.
 	AsOf Zxid
 	// Expired marks a closeSession operation for a session that timed out, as opposed to one that
 	// its client closed. It is set for tiers outside the Raft-replicated tree, so that they can
@@ -120,10 +146,32 @@ type Txn struct {
 	Pipeline *Pipeline
 }
 
+// SingleOp returns the transaction's only operation, not counting the zxid checks on the same znode
+// that precede it. It returns nil if there is none or more than one. Rate limits and traffic reports
+// treat such a transaction as that operation, rather than as a multi.
+func (t *Txn) SingleOp() *Op {
+	if len(t.Ops) == 0 {
+		return nil
+	}
+	last := &t.Ops[len(t.Ops)-1]
+	for i := range len(t.Ops) - 1 {
+		if op := &t.Ops[i]; op.Kind != OpCheckMzxid && op.Kind != OpCheckCzxid ||
+			op.Path != last.Path {
+			return nil
+		}
+	}
+	return last
+}
+
 // Result is the result of one operation in a transaction.
 type Result struct {
-	Path string // for create: the path of the new znode, including any sequence number
-	Stat Stat   // for create, setData and setACL: the znode's metadata after the operation
+	// Path is the path of the new znode for create, including any sequence number. For get, it is
+	// empty if the znode does not exist.
+	Path string
+	Stat Stat // for create, setData, setACL and get: the znode's metadata after the operation
+	// Data points to the znode's data, for a get that found the znode. The bytes are shared and
+	// must not be modified. A pointer keeps Result comparable.
+	Data *[]byte
 	// Err is set for every operation of a failed transaction. The operation that failed has its own
 	// error, earlier operations have [ErrRolledBack], and later ones have [ErrNotTried].
 	Err error

@@ -108,6 +108,9 @@ func finishRead(ticket *gate.Ticket, v *tiers.View) {
 	for _, name := range v.Children {
 		size += 4 + len(name)
 	}
+	for i := range v.Parts { // the znodes of a subtree
+		size += headerSize + len(v.Parts[i].View.Data)
+	}
 	ticket.Done(time.Now(), size)
 }
 
@@ -151,13 +154,21 @@ func (p *limitedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 func (p *limitedTier) send(ctx context.Context, txn tiers.Txn, t *gate.Ticket) *tiers.Pending {
 	answer := p.Tier.Submit(ctx, txn)
 	if t != nil {
-		answer.Then(func(tiers.Receipt, error) { t.Done(time.Now(), headerSize*len(txn.Ops)) })
+		answer.Then(func(r tiers.Receipt, _ error) {
+			size := headerSize * len(txn.Ops)
+			for i := range r.Results {
+				if data := r.Results[i].Data; data != nil {
+					size += len(*data)
+				}
+			}
+			t.Done(time.Now(), size)
+		})
 	}
 	return answer
 }
 
 func requestOf(txn *tiers.Txn) gate.Request {
-	r := gate.Request{Op: writeOp(txn.Ops), Path: txn.Ops[0].Path}
+	r := gate.Request{Op: writeOp(txn), Path: txn.Ops[0].Path}
 	for i := range txn.Ops {
 		r.Bytes += headerSize + len(txn.Ops[i].Path) + len(txn.Ops[i].Data)
 	}
@@ -248,10 +259,11 @@ func readOp(w tiers.Want) jute.Opcode {
 }
 
 // writeOp returns the ZooKeeper opcode that corresponds to a transaction.
-func writeOp(ops []tiers.Op) jute.Opcode {
-	if len(ops) > 1 {
+func writeOp(txn *tiers.Txn) jute.Opcode {
+	single := txn.SingleOp()
+	if single == nil || single.Kind.IsExtended() {
 		return jute.OpMulti
 	}
-	op, _ := jute.OpcodeOf(ops[0].Kind.String())
+	op, _ := jute.OpcodeOf(single.Kind.String())
 	return op
 }

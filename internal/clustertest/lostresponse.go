@@ -33,7 +33,7 @@ func (m *Machine) losesResponse(txn tiers.Txn, consume bool) bool {
 	defer m.mu.Unlock()
 	i := slices.IndexFunc(m.lose, func(path string) bool {
 		return slices.ContainsFunc(txn.Ops, func(op tiers.Op) bool {
-			return op.Kind != tiers.OpCheck && tiers.AtOrBelow(op.Path, path)
+			return !op.Kind.IsReadOnly() && tiers.AtOrBelow(op.Path, path)
 		})
 	})
 	if i >= 0 && consume {

@@ -49,6 +49,8 @@ func (w *writer) check(txn *tiers.Txn) (acl []tiers.ACL, err error) {
 		}
 	case tiers.OpCheck:
 		return nil, refuse(txn, "a version check", strongHint)
+	case tiers.OpGet, tiers.OpCheckMissing, tiers.OpCheckMzxid, tiers.OpCheckCzxid:
+		return nil, refuse(txn, "a "+op.Kind.String()+" operation", strongHint)
 	case tiers.OpOpenSession, tiers.OpCloseSession:
 	default:
 		return nil, fmt.Errorf("%w: unknown operation %d", tiers.ErrBadArguments, op.Kind)

@@ -380,7 +380,7 @@ func (v *view) setRecord(z *znode, now crdt.Shown) {
 // A reconnecting client that restores a watch on an existing znode is always told that it missed an
 // event, because its last zxid refers to the Raft-replicated tree and says nothing about this tier.
 func (v *view) read(q *tiers.Query, a *tiers.View) error {
-	if q.Want == tiers.WantParts {
+	if q.Want == tiers.WantParts || q.Want == tiers.WantSubtree {
 		return v.readParts(q, a)
 	}
 	v.mu.RLock()
@@ -392,17 +392,21 @@ func (v *view) read(q *tiers.Query, a *tiers.View) error {
 	return nil
 }
 
-// readParts executes all parts of q on one state.
+// readParts executes a WantParts or WantSubtree query on one state.
 func (v *view) readParts(q *tiers.Query, a *tiers.View) (err error) {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	a.Zxid, a.Seq = v.zxid(), v.seq
-	a.Parts, err = q.ReadParts(func(q tiers.Query) (part tiers.View, err error) {
+	readPart := func(q tiers.Query) (part tiers.View, err error) {
 		if err = v.readLocked(&q, &part); err != nil {
 			err = &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 		return part, err
-	})
+	}
+	if q.Want == tiers.WantSubtree {
+		return q.ReadSubtree(a, readPart)
+	}
+	a.Parts, err = q.ReadParts(readPart)
 	return err
 }
 

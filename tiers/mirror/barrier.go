@@ -175,8 +175,15 @@ func reflectsWrite(txn *tiers.Txn, r *tiers.Receipt, err error) func(*Copy) bool
 // must hold c.mu.
 func (c *Copy) hasExpectedVersion(op *tiers.Op) bool {
 	n := c.nodes[op.Path]
-	if n == nil || op.Kind == tiers.OpSetACL {
-		return n != nil && n.Stat.Aversion == op.Version
+	switch {
+	case n == nil:
+		return false
+	case op.Kind == tiers.OpSetACL:
+		return n.Stat.Aversion == op.Version
+	case op.Kind == tiers.OpCheckMzxid:
+		return n.Stat.Mzxid == op.AsOf
+	case op.Kind == tiers.OpCheckCzxid:
+		return n.Stat.Czxid == op.AsOf
 	}
 	return n.Stat.Version == op.Version
 }

@@ -107,6 +107,16 @@ func (t *Tier) Touch(tiers.SessionID) {}
 func (t *Tier) Read(_ context.Context, q tiers.Query) (tiers.View, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+	if q.Want == tiers.WantSubtree {
+		var v tiers.View
+		err := q.ReadSubtree(&v, t.readZnode)
+		return v, err
+	}
+	return t.readZnode(q)
+}
+
+// readZnode executes a query for a single znode. The caller must hold t.mu.
+func (t *Tier) readZnode(q tiers.Query) (tiers.View, error) {
 	v, err := t.read(&q)
 	t.Arm(&q, &v, err)
 	if err != nil {

@@ -249,7 +249,7 @@ func (s *spaceMonitor) run(ctx context.Context) {
 }
 
 // checkWrite returns ErrNoSpace if writes are being rejected for lack of disk space, unless txn
-// only deletes znodes, closes a session or checks versions.
+// only deletes znodes, closes a session, checks or reads.
 func (s *spaceMonitor) checkWrite(txn *tiers.Txn) error {
 	word := s.refusalReason()
 	if word == "" {
@@ -257,7 +257,7 @@ func (s *spaceMonitor) checkWrite(txn *tiers.Txn) error {
 	}
 	for i := range txn.Ops {
 		if k := txn.Ops[i].Kind; k != tiers.OpDelete && k != tiers.OpCloseSession &&
-			k != tiers.OpCheck {
+			!k.IsReadOnly() {
 			return fmt.Errorf("%w: %w: %s", tiers.ErrUnavailable, tiers.ErrNoSpace, word)
 		}
 	}

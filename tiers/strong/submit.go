@@ -29,6 +29,12 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 
 // submit implements Submit for a transaction that does not have to be split across log entries.
 func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if contract := t.Contract(""); !contract.ExtendedOps {
+		if i, err := contract.Refusal(&txn); err != nil {
+			results := tiers.FailedResults(len(txn.Ops), i, err)
+			return tiers.Completed(tiers.Receipt{Zxid: t.tree.Zxid(), Results: results}, err)
+		}
+	}
 	if t.Level() == tree.FirstLevel { // release 0.1.0 cannot decode these fields
 		txn.Note, txn.Ops = "", withoutAsOf(txn.Ops)
 	}
@@ -102,7 +108,7 @@ func (t *Tier) submitInTurn(ctx context.Context, txn tiers.Txn, size int) *tiers
 // writes under overload.
 const urgentBytes = 16 << 10
 
-// urgent reports whether txn may bypass the backlog under overload. Apart from version checks, it
+// urgent reports whether txn may bypass the backlog under overload. Apart from checks and reads, it
 // must be small and affect only sessions, ephemeral znodes or Strata's own settings. This keeps
 // locks responsive and lets an operator set rate limits during an overload.
 func urgent(t *tree.Tree, txn *tiers.Txn) bool {
@@ -111,7 +117,7 @@ func urgent(t *tree.Tree, txn *tiers.Txn) bool {
 		op := &txn.Ops[i]
 		data += len(op.Data)
 		switch {
-		case op.Kind == tiers.OpCheck:
+		case op.Kind.IsReadOnly():
 			continue
 		case op.Kind == tiers.OpOpenSession, op.Kind == tiers.OpCloseSession:
 		case tiers.AtOrBelow(op.Path, tiers.OwnPath) && !tiers.AtOrBelow(op.Path, tiers.PiecesPath):

@@ -27,7 +27,7 @@ func readOp(q *tiers.Query) string {
 		return "getVersion"
 	case tiers.WantLosses:
 		return "getLosses"
-	case tiers.WantParts:
+	case tiers.WantParts, tiers.WantSubtree:
 		return "multiRead"
 	}
 	if q.Watch != nil {
@@ -38,8 +38,8 @@ func readOp(q *tiers.Query) string {
 
 // writeOp returns ZooKeeper's operation name for a transaction.
 func writeOp(txn *tiers.Txn) string {
-	if len(txn.Ops) == 1 {
-		return txn.Ops[0].Kind.String()
+	if op := txn.SingleOp(); op != nil && !op.Kind.IsExtended() {
+		return op.Kind.String()
 	}
 	return "multi"
 }

@@ -9,6 +9,7 @@
 package tally
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -243,6 +244,9 @@ func (m *Meter) readZnode(
 	for _, name := range v.Children {
 		r.Out += 4 + len(name)
 	}
+	for i := range v.Parts { // the znodes of a subtree
+		r.Out += headerSize + len(v.Parts[i].View.Data)
+	}
 	if q.Want == tiers.WantStat && r.Error == "NoNode" {
 		r.Error = "" // a missing znode is a normal result of exists
 	}
@@ -255,18 +259,23 @@ func (m *Meter) wrote(
 	if limited := (*tiers.LimitedError)(nil); txn.Waits && errors.As(err, &limited) {
 		return // the caller will retry, and that attempt is counted
 	}
-	first := &txn.Ops[0]
+	first := cmp.Or(txn.SingleOp(), &txn.Ops[0])
 	r := m.request(x, from, txn.Caller, writeOp(txn), first.Path, err)
 	r.Session, r.Out = int64(txn.Session), headerSize*(1+len(answer.Results))
 	for i := range txn.Ops {
 		r.In += len(txn.Ops[i].Path) + len(txn.Ops[i].Data)
+	}
+	for i := range answer.Results {
+		if data := answer.Results[i].Data; data != nil {
+			r.Out += len(*data)
+		}
 	}
 	if mode := first.Mode; first.Kind == tiers.OpCreate {
 		r.Sequential = mode == tiers.EphemeralSequential || mode == tiers.PersistentSequential
 		r.Ephemeral = mode == tiers.EphemeralSequential || mode == tiers.Ephemeral
 	}
 	if k := first.Kind; k == tiers.OpSetData || k == tiers.OpSetACL || k == tiers.OpDelete {
-		r.Conditional = first.Version != tiers.AnyVersion
+		r.Conditional = first.Version != tiers.AnyVersion || first != &txn.Ops[0]
 	}
 	if x.whole {
 		r.Value = traffic.ValueOf(first.Data)

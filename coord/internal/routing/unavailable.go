@@ -57,6 +57,6 @@ func (r *unavailableTier) Contract(string) tiers.Contract {
 	return tiers.Contract{
 		Tier: TierStrong, Linearizable: true, Conditional: true, Multi: true, Sequential: true,
 		Ephemeral: true, Expiring: true, ACLs: true,
-		ReplicatedZxids: true,
+		ReplicatedZxids: true, ExtendedOps: true,
 	}
 }

@@ -65,7 +65,7 @@ func Applies(txn *tiers.Txn) bool {
 }
 
 func changesControlPlane(op *tiers.Op) bool {
-	return tiers.AtOrBelow(op.Path, tiers.OwnPath) && op.Kind != tiers.OpCheck
+	return tiers.AtOrBelow(op.Path, tiers.OwnPath) && !op.Kind.IsReadOnly()
 }
 
 // Authorize checks that the caller may make every change of txn to Strata's own znodes. If not, it
@@ -165,7 +165,7 @@ func findConflict(state State, ops []tiers.Op) (int, error) {
 	changed := make(map[string]bool)
 	for i := range ops {
 		op := &ops[i]
-		if !tiers.AtOrBelow(op.Path, tiers.OwnPath) || changed[op.Path] {
+		if !tiers.AtOrBelow(op.Path, tiers.OwnPath) || changed[op.Path] || op.Kind.IsExtended() {
 			continue
 		}
 		changed[op.Path] = op.Kind != tiers.OpCheck

@@ -31,7 +31,7 @@ func (t *Tree) apply(
 	}
 	a := txnApplier{
 		changes: &t.changes,
-		at:      t.clock(at), z: t.zxid + 1, from: from, txn: txn, results: results,
+		at:      t.clock(at), z: t.zxid + 1, from: from, txn: t.changes.atLevel(txn), results: results,
 	}
 	failed, err := a.applyOps(n)
 	var r tiers.Receipt
@@ -96,6 +96,8 @@ type txnApplier struct {
 	txn      *tiers.Txn
 	results  []tiers.Result
 	admitted bool // checkSession has passed, and no op has changed the session since
+
+	readBytes int // total size of the results of get ops so far
 }
 
 // fail rolls back the transaction after op i has failed, and builds its receipt and error.
@@ -153,8 +155,10 @@ func (a *txnApplier) applyOp(op *tiers.Op, r *tiers.Result) error {
 		return a.setData(op, r)
 	case tiers.OpSetACL:
 		return a.setACL(op, r)
-	case tiers.OpCheck:
+	case tiers.OpCheck, tiers.OpCheckMissing, tiers.OpCheckMzxid, tiers.OpCheckCzxid:
 		return a.check(op)
+	case tiers.OpGet:
+		return a.get(op, r)
 	case tiers.OpCloseSession:
 		a.admitted = false
 		a.endSession(a.txn.Session, a.z, false)

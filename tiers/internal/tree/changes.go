@@ -17,6 +17,8 @@ type changes struct {
 	callbacks callbacks
 	bugs      bugInjector
 	enforce   bool // whether hard quota limits are enforced
+
+	alwaysExtended bool // see Tree.AllowExtendedOps
 }
 
 // change is an undo log record, used to roll back a transaction when a later op fails.

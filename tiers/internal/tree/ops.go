@@ -166,8 +166,8 @@ func (a *txnApplier) delete(op *tiers.Op) error {
 	return nil
 }
 
-// target locates the znode that a setData, setACL or check op addresses, decodes it into z, and
-// checks the caller's permission. For setACL, list is the ACL to store.
+// target locates the znode that a setData, setACL, check or get op addresses, decodes it into z,
+// and checks the caller's permission. For setACL, list is the ACL to store.
 func (a *txnApplier) target(
 	op *tiers.Op, z *state,
 ) (at cursor[string, packed], list []tiers.ACL, err error) {
@@ -242,13 +242,4 @@ func (a *txnApplier) setACL(op *tiers.Op, r *tiers.Result) error {
 	a.editAt(at, &z)
 	r.Stat = z.stat()
 	return nil
-}
-
-func (a *txnApplier) check(op *tiers.Op) error {
-	var z state
-	_, _, err := a.target(op, &z)
-	if err == nil && op.Version != tiers.AnyVersion && op.Version != z.version {
-		err = tiers.ErrBadVersion
-	}
-	return err
 }

@@ -21,7 +21,7 @@ func (t *Tree) Predict(from Origin, after uint64, txn *tiers.Txn) (tiers.Receipt
 	}
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	a := txnApplier{changes: &t.changes, from: from, txn: txn}
+	a := txnApplier{changes: &t.changes, from: from, txn: t.changes.atLevel(txn)}
 	i, err := a.firstConflict()
 	if err == nil || a.checkSession() != nil ||
 		t.writes.sealed(sealKey{Session: txn.Session, Request: txn.Request}) {
@@ -42,7 +42,7 @@ func (a *txnApplier) firstConflict() (index int, err error) {
 		op := &a.txn.Ops[i]
 		if err := a.dryRun(op); isConflict(err) {
 			return i, err
-		} else if err != nil || op.Kind != tiers.OpCheck {
+		} else if err != nil || !op.Kind.IsReadOnly() {
 			break
 		}
 	}
@@ -58,8 +58,10 @@ func (a *txnApplier) dryRun(op *tiers.Op) error {
 	case tiers.OpDelete:
 		_, err := a.deletable(op)
 		return err
-	case tiers.OpCheck:
+	case tiers.OpCheck, tiers.OpCheckMissing, tiers.OpCheckMzxid, tiers.OpCheckCzxid:
 		return a.check(op)
+	case tiers.OpGet:
+		return a.get(op, new(tiers.Result))
 	case tiers.OpSetData, tiers.OpSetACL:
 		var z state
 		_, _, err := a.target(op, &z)

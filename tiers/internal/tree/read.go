@@ -13,8 +13,8 @@ import (
 //
 // A failed read registers no watch, except that a WantStat query for a missing znode does, and sets
 // View.Armed along with ErrNoNode. Errors are of type *tiers.OpError and wrap ErrNoNode, ErrNoAuth,
-// ErrBadArguments, ErrNoHistory or ErrNoRevision, or the cause of a quarantine. View.Zxid is set
-// even on error.
+// ErrBadArguments, ErrTooLarge, ErrNoHistory or ErrNoRevision, or the cause of a quarantine.
+// View.Zxid is set even on error.
 func (t *Tree) Read(q tiers.Query) (v tiers.View, err error) {
 	if t.Quarantined() == nil {
 		switch q.Want {
@@ -34,15 +34,20 @@ func (t *Tree) Read(q tiers.Query) (v tiers.View, err error) {
 	if err := t.Quarantined(); err != nil && (q.Want != tiers.WantNothing || q.Watch != nil) {
 		return v, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
-	if q.Want != tiers.WantParts {
+	if q.Want != tiers.WantParts && q.Want != tiers.WantSubtree {
 		err = t.readZnode(&q, &v)
 		return v, err
 	}
-	v.Parts, err = q.ReadParts(func(q tiers.Query) (tiers.View, error) {
+	readPart := func(q tiers.Query) (tiers.View, error) {
 		part := tiers.View{Zxid: t.zxid}
 		err := t.readZnode(&q, &part)
 		return part, err
-	})
+	}
+	if q.Want == tiers.WantSubtree {
+		err = q.ReadSubtree(&v, readPart)
+	} else {
+		v.Parts, err = q.ReadParts(readPart)
+	}
 	return v, err
 }
 

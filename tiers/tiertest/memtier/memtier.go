@@ -44,6 +44,7 @@ var Full = tiers.Contract{
 	ACLs:             true,
 	ReplicatedZxids:  true,
 	MinorityWritable: true,
+	ExtendedOps:      true,
 }
 
 // origin is the member ID and restart count with which this single-member tier labels its
@@ -89,6 +90,7 @@ func New(o Options) *Tier {
 		advanced: make(chan struct{}),
 	}
 	t.tree.EnforceQuota(o.EnforceQuota)
+	t.tree.AllowExtendedOps()
 	if o.Histories > 0 {
 		t.contract.Histories = true
 		t.tree.Raise(tree.NewestLevel)

@@ -289,8 +289,8 @@ var errSettleInterrupted = errors.New("the connection to the member was lost whi
 
 // rebuildResults reconstructs the results of an applied transaction whose response was lost. It
 // returns tiers.ErrUnknownOutcome if a sequential create is not the first create, because the
-// cluster records only the first name, or if the version that a setData produced cannot be
-// determined.
+// cluster records only the first name, or if the version that a setData produced or the value that
+// a get read cannot be determined.
 func (rc *recovery) rebuildResults(
 	ctx context.Context, w *write, o *protocol.Outcome,
 ) ([]tiers.Result, error) {
@@ -314,7 +314,13 @@ func (rc *recovery) rebuildResults(
 			first = false
 			rs[i].Path = path
 		}
-		if op.Kind == tiers.OpDelete || op.Kind == tiers.OpCheck {
+		if op.Kind == tiers.OpGet {
+			var err error
+			if rs[i], err = rc.rebuildGet(ctx, w, o, path); err != nil {
+				return nil, err
+			}
+		}
+		if op.Kind == tiers.OpDelete || op.Kind.IsReadOnly() {
 			continue
 		}
 		var got protocol.Response

@@ -71,6 +71,9 @@ func EncodeResponse(r *tiers.Receipt, err error) Response {
 	for i := range r.Results {
 		x := &r.Results[i]
 		a.Results[i] = Result{Path: x.Path, Stat: encodeStat(&x.Stat), Err: EncodeError(x.Err)}
+		if x.Data != nil {
+			a.Results[i].HasData, a.Results[i].Data = true, *x.Data
+		}
 	}
 	return a
 }
@@ -86,6 +89,9 @@ func (a *Response) Decode() (tiers.Receipt, error) {
 		r.Results = append(r.Results, tiers.Result{
 			Path: x.Path, Stat: x.Stat.Decode(), Err: x.Err.Decode(),
 		})
+		if x.HasData {
+			r.Results[i].Data = &x.Data
+		}
 	}
 	return r, a.Err.Decode()
 }

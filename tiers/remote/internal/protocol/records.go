@@ -45,6 +45,8 @@ type Result struct {
 	Path     string
 	Stat     Stat
 	Err      Failure
+	HasData  bool // Data is the result of a get; neither is sent by 0.3.0
+	Data     []byte
 }
 
 // WriteID is the wire form of tiers.WriteID.

@@ -27,6 +27,7 @@ func EncodeTxn(t *tiers.Txn) Txn {
 		x.Ops[i] = Op{
 			Kind: uint8(o.Kind), Path: o.Path, Data: o.Data, Mode: int32(o.Mode), TTL: int64(o.TTL),
 			ACL: EncodeACL(o.ACL), Version: o.Version, Inherit: uint8(o.Inherit),
+			AsOf: int64(o.AsOf),
 		}
 	}
 	return x
@@ -45,10 +46,21 @@ func (t *Txn) Decode(caller []tiers.Identity) tiers.Txn {
 		x.Ops[i] = tiers.Op{
 			Kind: tiers.OpKind(o.Kind), Path: o.Path, Data: o.Data, Mode: tiers.CreateMode(o.Mode),
 			TTL: time.Duration(o.TTL), ACL: DecodeACL(o.ACL), Version: o.Version,
-			Inherit: tiers.Inheritance(o.Inherit),
+			Inherit: tiers.Inheritance(o.Inherit), AsOf: tiers.Zxid(o.AsOf),
 		}
 	}
 	return x
+}
+
+// ResultsSize estimates the encoded size of a transaction's response in bytes.
+func ResultsSize(results []tiers.Result) int {
+	size := 200 * (1 + len(results))
+	for i := range results {
+		if data := results[i].Data; data != nil {
+			size += len(*data)
+		}
+	}
+	return size
 }
 
 // Txn is the wire form of tiers.Txn.
@@ -80,6 +92,7 @@ type Op struct {
 	ACL      []ACL
 	Version  int32
 	Inherit  uint8 // release 0.3.0 neither sends nor reads it
+	AsOf     int64 // used only by op kinds that release 0.3.0 rejects
 }
 
 // OutcomeQuery requests the outcome of a transaction.

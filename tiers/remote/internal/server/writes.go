@@ -62,7 +62,7 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 		ac.mu.Lock()
 		delete(ac.pending, f.Number)
 		ac.mu.Unlock()
-		ac.respond(f.Number, 200*(1+len(r.Results)), func() any {
+		ac.respond(f.Number, protocol.ResultsSize(r.Results), func() any {
 			a := protocol.EncodeResponse(&r, err)
 			a.Safe = ac.leaseReport(asked.Session, arrival)
 			return &a
