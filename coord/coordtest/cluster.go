@@ -1,14 +1,11 @@
 package coordtest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"os"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -34,17 +31,19 @@ const (
 
 // Cluster is a running cluster. Its methods are safe for concurrent use.
 type Cluster struct {
-	t       testing.TB
-	seed    uint64
-	net     *simnet.Net
-	dir     string   // holds the members' data directories
-	members []string // the members' peer addresses
-	created time.Time
+	t         testing.TB
+	seed      uint64
+	net       *simnet.Net
+	dir       string                     // holds the members' data directories
+	configure []func(int, *coord.Config) // the Configure options
+	created   time.Time
 
-	mu    sync.Mutex // guards the fields below, and the mutable fields of each node
-	nodes []*node
+	mu      sync.Mutex // guards the fields below, and the mutable fields of each node
+	nodes   []*node
+	members []string // the members' peer addresses
 	// separated lists the nodes that have been named in a partition since the last Heal.
 	separated  []int
+	cut        bool // Cut has been called since the last Heal
 	minLatency time.Duration
 	maxLatency time.Duration
 	schedule   *rand.Rand // the source of RandomFaults
@@ -69,7 +68,7 @@ func NewCluster(t testing.TB, members int, opts ...Option) *Cluster {
 		}
 	}
 	c := &Cluster{
-		t: t, seed: o.seed, net: simnet.New(o.seed), created: time.Now(),
+		t: t, seed: o.seed, net: simnet.New(o.seed), created: time.Now(), configure: o.configure,
 		schedule:   rand.New(rand.NewPCG(o.seed, 0)),
 		minLatency: defaultMinLatency, maxLatency: defaultMaxLatency,
 	}
@@ -78,47 +77,11 @@ func NewCluster(t testing.TB, members int, opts ...Option) *Cluster {
 		t.Fatalf("coordtest: create the data directories: %v", err)
 	}
 	t.Cleanup(c.close)
-	for i, cfg := range c.addMembers(members, o.configure) {
-		n := c.nodes[i]
-		n.open = func(ctx context.Context) (client, error) { return coord.Open(ctx, cfg) }
+	for _, n := range c.addFounders(members) {
 		c.start("NewCluster", n)
 	}
 	c.WaitReady()
 	return c
-}
-
-// addMembers creates the members' nodes and returns their configurations.
-func (c *Cluster) addMembers(count int, configure []func(int, *coord.Config)) []coord.Config {
-	c.t.Helper()
-	for range count {
-		c.members = append(c.members, net.JoinHostPort(c.addNode().machine.IP, peerPort))
-	}
-	configs, voters := make([]coord.Config, count), 0
-	for i, n := range c.nodes {
-		name, cfg := fmt.Sprint("m", i), &configs[i]
-		*cfg = coord.Config{
-			Name: name, Dir: filepath.Join(c.dir, name), Bind: c.members[i],
-			Join: slices.Clone(c.members), Network: n.machine,
-		}
-		for _, f := range configure {
-			f(i, cfg)
-		}
-		if cfg.Bind != c.members[i] || cfg.Network != n.machine {
-			c.t.Fatalf("coordtest: Configure must not change Bind or Network of member %d", i)
-		}
-		if cfg.Role = cmp.Or(cfg.Role, coord.Voter); cfg.Role == coord.Voter {
-			voters++
-		}
-	}
-	for i := range configs {
-		if cfg := &configs[i]; cfg.Role == coord.Voter && cfg.BootstrapExpect == 0 {
-			cfg.BootstrapExpect = voters
-			if voters == 1 {
-				cfg.Join = nil // otherwise the only voter would wait to be added to a cluster
-			}
-		}
-	}
-	return configs
 }
 
 // addNode adds a node that is about to start. If the network is partitioned, the new node is on the
@@ -139,7 +102,7 @@ func (c *Cluster) addNode() *node {
 func (c *Cluster) AddAgent(configure ...func(*agent.Config)) int {
 	c.t.Helper()
 	n := c.addNode()
-	cfg := agent.Config{Members: slices.Clone(c.members), Network: n.machine}
+	cfg := agent.Config{Members: c.memberAddresses(), Network: n.machine}
 	for _, f := range configure {
 		f(&cfg)
 	}

@@ -234,6 +234,10 @@ func TestMisuse(t *testing.T) {
 			"invalid path":                    func() { c.LoseResponse(0, "x") },
 			"want 0 <= low <= high":           func() { c.SetLatency(2, 1) },
 			"unknown fault":                   func() { c.RandomFaults(time.Second, "x") },
+			"Pause: node 1 is crashed":        func() { c.Pause(1) },
+			"Resume: node 0 is not paused":    func() { c.Resume(0) },
+			"Wipe: node 2 is an agent":        func() { c.Wipe(a) },
+			"Cut: both ends are node 0":       func() { c.Cut(0, 0) },
 			"no leader has a quorum":          func() { c.Leader() },
 		} {
 			r.fatal = ""

@@ -1,5 +1,5 @@
 // Package coordtest runs a Strata cluster inside a test, so that applications can test how they
-// handle partitions, crashes and session loss.
+// handle partitions, pauses, crashes, disk loss and session loss.
 //
 // The members and agents are the production implementations. Their network and Raft storage are in
 // memory, so a cluster opens no sockets, and it runs on fake time in a [testing/synctest] bubble:

@@ -54,14 +54,69 @@ func (c *Cluster) separate(groups [][]int) {
 	c.separated = append(c.separated, named...)
 }
 
-// Heal removes all partitions. It neither restarts crashed nodes nor resets the latency, and does
-// not wait for the nodes to reconnect; see [Cluster.WaitReady].
+// Cut blocks the traffic from one node to another until [Cluster.Heal]. The opposite direction
+// keeps working on established connections. A new connection needs both directions.
+func (c *Cluster) Cut(from, to int) {
+	c.t.Helper()
+	sender, receiver := c.node("Cut", from), c.node("Cut", to)
+	if from == to {
+		c.t.Fatalf("coordtest: Cut: both ends are node %d: want two different nodes", from)
+	}
+	c.logf("cut the link from node %d to node %d", from, to)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cut = true
+	c.net.Cut(sender.machine.IP, receiver.machine.IP)
+}
+
+// Pause makes node i appear to the other nodes as a process that is stopped by SIGSTOP or a long
+// garbage collection: it sends and receives nothing until [Cluster.Resume], and then all delayed
+// messages arrive. Heal does not end a pause, but a crash does.
+//
+// Go cannot suspend goroutines, so the node's timers and its application keep running. For example,
+// the context of a lock is canceled on time. Check fencing with work that ignores that context.
+func (c *Cluster) Pause(i int) {
+	c.t.Helper()
+	c.setPaused("Pause", i, true)
+	c.logf("pause node %d", i)
+}
+
+// Resume ends the pause of node i. It does not wait for the node to catch up; see
+// [Cluster.WaitReady].
+func (c *Cluster) Resume(i int) {
+	c.t.Helper()
+	c.setPaused("Resume", i, false)
+	c.logf("resume node %d", i)
+}
+
+func (c *Cluster) setPaused(op string, i int, paused bool) {
+	c.t.Helper()
+	n := c.node(op, i)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case n.state != running:
+		c.t.Fatalf("coordtest: %s: node %d is %s, but must be %s", op, i, n.state, running)
+	case paused && n.paused:
+		c.t.Fatalf("coordtest: %s: node %d is already paused", op, i)
+	case paused:
+		c.net.Freeze(n.machine.IP)
+	case !n.paused:
+		c.t.Fatalf("coordtest: %s: node %d is not paused", op, i)
+	default:
+		c.net.Thaw(n.machine.IP)
+	}
+	n.paused = paused
+}
+
+// Heal removes all partitions and cuts. It does not restart or resume nodes or reset the latency,
+// and does not wait for the nodes to reconnect; see [Cluster.WaitReady].
 func (c *Cluster) Heal() {
 	c.t.Helper()
 	c.logf("heal the network")
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.separated = nil
+	c.separated, c.cut = nil, false
 	c.net.Heal()
 }
 

@@ -24,6 +24,7 @@ const (
 	running  state = "running"
 	crashing state = "crashing"
 	crashed  state = "crashed"
+	wiping   state = "being wiped"
 )
 
 // node is a machine and the member or agent that runs on it. The goroutine that sets the state to
@@ -33,9 +34,12 @@ type node struct {
 	index   int
 	machine *clustertest.Machine
 	open    func(context.Context) (client, error)
+	config  *coord.Config // nil for a node from AddAgent
+	wiped   bool          // Wipe has been called
 
 	// Cluster.mu guards the fields below.
 	state   state
+	paused  bool
 	process *process                // nil while the node is crashed or starting
 	apps    []func(context.Context) // the functions passed to Go
 }
@@ -144,16 +148,17 @@ func (c *Cluster) stop(n *node) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n.state, n.process = crashed, nil
+	n.state, n.process, n.paused = crashed, nil, false
+	c.net.Thaw(n.machine.IP)
 }
 
-// runningClients returns the clients by index, with nil for each node that is not running.
+// runningClients returns the clients by index, with nil for each node that is crashed or paused.
 func (c *Cluster) runningClients() []client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clients := make([]client, len(c.nodes))
 	for i, n := range c.nodes {
-		if n.state == running {
+		if n.state == running && !n.paused {
 			clients[i] = n.process.client
 		}
 	}

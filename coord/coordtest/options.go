@@ -14,9 +14,9 @@ type options struct {
 // cluster has a random seed. The environment variable COORDTEST_SEED overrides both.
 func Seed(seed uint64) Option { return func(o *options) { o.seed = seed } }
 
-// Configure calls f once for each member, before the cluster starts, to adjust settings such as
-// Routes, SessionTimeout, Role or Logger. f must not change Bind or Network. If f leaves
-// BootstrapExpect at zero, it is set to the number of voters.
+// Configure calls f once for each member, including those of [Cluster.AddMember], to adjust
+// settings such as Routes, SessionTimeout, Role or Logger. f must not change Bind or Network. If f
+// leaves BootstrapExpect of an initial member at zero, it is set to the number of voters.
 func Configure(f func(i int, cfg *coord.Config)) Option {
 	return func(o *options) { o.configure = append(o.configure, f) }
 }

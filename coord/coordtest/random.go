@@ -39,8 +39,8 @@ type step struct {
 
 // RandomFaults injects one random fault after another, and returns after about d, once the last
 // fault is repaired and all nodes are ready. It uses the given kinds of faults, or all kinds if
-// there are none. All nodes must be running, and earlier partitions are healed. If the kinds
-// include [Crashes], run the application with [Cluster.Go].
+// there are none. All nodes must be running, and earlier partitions and cuts are healed. If the
+// kinds include [Crashes], run the application with [Cluster.Go].
 //
 // The schedule depends only on the seed, the number of nodes and the arguments of this and earlier
 // calls. The test's log has each fault and the command that replays the schedule. A replay does not
@@ -61,11 +61,11 @@ func (c *Cluster) RandomFaults(d time.Duration, kinds ...Fault) {
 	}
 	clients := c.runningClients()
 	if i := slices.Index(clients, nil); i >= 0 {
-		c.t.Fatalf("coordtest: RandomFaults: node %d is crashed: call Restart first", i)
+		c.t.Fatalf("coordtest: RandomFaults: node %d is crashed or paused: call Restart or Resume first", i)
 	}
 	c.mu.Lock()
 	steps := plan(c.schedule, len(clients), d, kinds)
-	partitioned := len(c.separated) > 0
+	partitioned := len(c.separated) > 0 || c.cut
 	c.mu.Unlock()
 	c.logf("random faults for %v; replay with: %s=%d go test -run %s", d, seedVariable, c.seed,
 		runPattern(c.t.Name()))

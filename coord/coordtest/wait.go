@@ -16,8 +16,8 @@ const (
 	syncTimeout = 5 * time.Second
 )
 
-// WaitReady waits until every running node reaches a quorum and has caught up with it. It fails the
-// test if that takes more than a minute, as it does during a partition.
+// WaitReady waits until every running node reaches a quorum and has caught up with it. It skips
+// paused nodes. It fails the test if that takes more than a minute, as it does during a partition.
 func (c *Cluster) WaitReady() {
 	c.t.Helper()
 	c.await("WaitReady", func() error {
