@@ -8,7 +8,7 @@
 //
 // The main endpoints are listed below. docs/reference/http-api.md describes all of them.
 //
-//	GET  /healthz          200 while the process is running
+//	GET  /healthz          200 while the process and its node are running
 //	GET  /readyz           200 if clients are served, otherwise 503 with the reason
 //	GET  /metrics          Prometheus metrics
 //	GET  /v1/status        member and cluster status; see [Status]

@@ -42,6 +42,9 @@ type Config struct {
 	// JSON object. arg returns a query parameter, or "" if it is absent. If nil, commands report
 	// that the process serves no ZooKeeper clients.
 	Command func(name string, arg func(string) string) (json.Marshaler, error)
+	// Live returns an error if the process can no longer serve and must be restarted, which fails
+	// /healthz. It must not block. If nil, /healthz always succeeds.
+	Live func() error
 	// Ready returns nil if the process serves clients, or else the reason why it does not. If the
 	// field is nil, readiness is taken from Status.
 	Ready func() error
@@ -250,6 +253,12 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h handler) healthz(w http.ResponseWriter, _ *http.Request) {
+	if h.cfg.Live != nil {
+		if err := h.cfg.Live(); err != nil {
+			httpjson.Text(w, http.StatusServiceUnavailable, err.Error())
+			return
+		}
+	}
 	httpjson.Text(w, http.StatusOK, "ok")
 }
 

@@ -1,7 +1,7 @@
 // Package agent connects an application to a Strata cluster as a client. Unlike a member, an agent
 // needs no listening port or data directory and does not vote, so a cluster can serve many of them.
-// Recipes such as locks, discovery and configuration accept an [Agent] wherever they accept a
-// coord.Node:
+// Like a coord.Node, an [Agent] is a [github.com/strata-coord/strata.Client], which all recipes
+// accept:
 //
 //	c, err := agent.Open(ctx, agent.Config{Members: []string{"10.0.0.1:7400", "10.0.0.2:7400"}})
 //	if err != nil {
@@ -130,6 +130,9 @@ type Agent struct {
 	front tiers.Tier // conn.Tier wrapped by meter, for the application
 	own   *session.Keeper
 	relay *relay // nil without Config.Listen
+
+	running context.Context // canceled by Close
+	stop    context.CancelFunc
 }
 
 // Open connects to a cluster and returns once a member serves the agent. If no member is reachable,
@@ -196,6 +199,7 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 		return nil, fmt.Errorf("agent: %w", err)
 	}
 	a := &Agent{cfg: cfg, certs: own, conn: conn}
+	a.running, a.stop = context.WithCancel(context.Background())
 	a.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: traffic.Asks})
 	a.front = a.meter.Over(simhook.Tier(cfg.Network, a.conn.Tier))
@@ -300,6 +304,11 @@ func (a *Agent) Close() error {
 	return a.disconnect()
 }
 
+// Done returns a channel that is closed when Close has ended the agent's sessions and the agent
+// begins to disconnect.
+func (a *Agent) Done() <-chan struct{} { return a.running.Done() }
+
 func (a *Agent) disconnect() error {
+	a.stop()
 	return errors.Join(a.conn.Close(), a.relay.close())
 }

@@ -59,6 +59,10 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	return err
 }
 
+// Done returns a channel that is closed when Close, Shutdown or Abort has ended the application's
+// sessions and the node begins to stop.
+func (n *Node) Done() <-chan struct{} { return n.running.Done() }
+
 // Abort stops the node immediately, as a crash would: it does not transfer leadership or notify
 // other members. Like Close, it waits at most 15 seconds.
 func (n *Node) Abort() error {

@@ -113,7 +113,7 @@ func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) 
 func (s *Server) adminConfig() admin.Config {
 	api := &s.api
 	c := admin.Config{
-		Status: s.status, Traffic: s.traffic, Command: s.command,
+		Status: s.status, Traffic: s.traffic, Command: s.command, Live: s.liveErr,
 		Access: s.adminAuth.access(), Logger: s.log, Log: s.recentLog,
 		Connections: adminConnections(), Public: api.limits.Throttle,
 		Services: &api.services, Configuration: &api.configuration, Tree: &api.znodes,

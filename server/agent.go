@@ -27,6 +27,7 @@ type agentNode interface {
 	Ready(context.Context) error
 	ReadyErr() error
 	ReadErr(context.Context) error
+	Done() <-chan struct{}
 	QuorumLost() bool
 	Member() string
 	From() netip.Addr
@@ -127,6 +128,8 @@ func (v *agentBackend) readyErr() error {
 	switch {
 	case v.srv.stopping():
 		return errStopping
+	case v.srv.liveErr() != nil:
+		return errNodeClosed
 	case a != nil:
 		return a.ReadyErr()
 	case openErr != nil:

@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/server"
+	"github.com/strata-coord/strata/tiers"
 )
 
 func ExampleStart() {
@@ -67,4 +69,29 @@ func ExampleServer_AdminHandler() {
 	mux.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/strata/healthz", nil))
 	fmt.Print(response.Body)
 	// Output: ok
+}
+
+// A server reports that its node was closed, as does the node's Done channel.
+func ExampleServer_Err() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "strata")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	srv, err := server.Start(ctx, node, server.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer srv.Close()
+
+	node.Close()
+	<-node.Done()
+	<-srv.Done()
+	fmt.Println(errors.Is(srv.Err(), tiers.ErrClosed))
+	// Output: true
 }

@@ -49,6 +49,8 @@ func (v *memberBackend) readyErr() error {
 	switch {
 	case v.srv.stopping():
 		return errStopping
+	case v.srv.liveErr() != nil:
+		return errNodeClosed
 	case node == nil && v.openErr.Load() != nil:
 		return *v.openErr.Load()
 	case node == nil:
@@ -60,7 +62,8 @@ func (v *memberBackend) readyErr() error {
 // discoveryErr returns nil if the member can serve the paths on the eventual tier, which service
 // discovery uses and which need no quorum.
 func (v *memberBackend) discoveryErr() error {
-	if err := v.readyErr(); err == nil || v.srv.stopping() || v.node.Load() == nil {
+	err := v.readyErr()
+	if err == nil || v.srv.stopping() || v.srv.liveErr() != nil || v.node.Load() == nil {
 		return err
 	}
 	return v.node.Load().DiscoveryErr()

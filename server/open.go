@@ -149,6 +149,7 @@ func (s *Server) attachNode(node *coord.Node) error {
 	if s.agent != nil {
 		return s.attachAgent(nodeAgent{node}, s.cfg.Dir)
 	}
+	s.watchNode(node.Done())
 	own := ownNode{node, &s.member.ownWatches}
 	s.api.locks.Start(httpapi.MemberContenders(node))
 	err := s.attach(attachment{
@@ -164,6 +165,7 @@ func (s *Server) attachNode(node *coord.Node) error {
 
 func (s *Server) attachAgent(a agentNode, dir string) error {
 	s.agent.open(a)
+	s.watchNode(a.Done())
 	s.api.locks.Start(httpapi.AgentContenders(tally.Below(a.Tier())))
 	s.api.limits.Gate.Behind(a.From)
 	zk := s.agent.zkConfig(a, dir)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,8 +59,9 @@ type Server struct {
 	member *memberBackend
 	agent  *agentBackend
 
-	attached atomic.Bool
-	clients  atomic.Pointer[zkcompat.Server] // nil until clients are served
+	attached   atomic.Bool
+	nodeClosed atomic.Pointer[<-chan struct{}] // the node's Done channel; nil until it is open
+	clients    atomic.Pointer[zkcompat.Server] // nil until clients are served
 
 	running context.Context // canceled when Close begins
 	stop    context.CancelFunc
@@ -163,12 +165,17 @@ func (s *Server) Logger() *slog.Logger { return s.log }
 func (s *Server) Reload() error { return errors.Join(s.zkAuth.reload(), s.adminAuth.reload()) }
 
 // Done returns a channel that is closed when the application should shut down: a listener has
-// failed, an operator has run "strata leave", or Close was called.
+// failed, an operator has run "strata leave", the node was closed, or Close was called.
 func (s *Server) Done() <-chan struct{} { return s.done.Done() }
 
-// Err returns nil until Done is closed. Then it returns the listener's error, [coord.ErrLeft] or
-// [net.ErrClosed].
-func (s *Server) Err() error { return context.Cause(s.done) }
+// Err returns nil until Done is closed. Then it returns the listener's error, [coord.ErrLeft], an
+// error that matches [tiers.ErrClosed] if the node was closed, or [net.ErrClosed] after Close.
+func (s *Server) Err() error {
+	if err := s.liveErr(); err != nil {
+		s.finish(err) // the goroutine of watchNode may not have run yet
+	}
+	return context.Cause(s.done)
+}
 
 // Close stops the server, and the node if the server opened it. Client sessions stay alive and can
 // move to other members. Later calls return the result of the first.
@@ -179,8 +186,9 @@ func (s *Server) Close() error {
 
 // shutDown stops the components in the order that disturbs clients least.
 func (s *Server) shutDown() error {
+	cause := cmp.Or(s.liveErr(), net.ErrClosed)
 	s.stop() // fails readiness probes, and interrupts OpenNode and OpenAgent
-	s.finish(net.ErrClosed)
+	s.finish(cause)
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
