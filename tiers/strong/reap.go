@@ -18,16 +18,15 @@ const (
 	reapBytes = 1 << 20
 )
 
-// reaper runs on the leader and proposes the deletion of empty containers and expired TTL znodes.
-// The tree checks each candidate again when it applies the entry, because the znode may have gained
-// a child or been recreated in the meantime.
+// reaper runs on the leader and proposes the deletion of empty containers and implicit parents, and
+// of expired TTL znodes. The tree checks each candidate again when it applies the entry, because
+// the znode may have gained a child or been recreated in the meantime.
 type reaper struct {
 	*engine
 	tree *tree.Tree
 }
 
-// run scans for empty containers and expired TTL znodes every Config.ReapInterval until ctx is
-// canceled.
+// run scans for znodes to delete every Config.ReapInterval until ctx is canceled.
 func (r *reaper) run(ctx context.Context) {
 	tick := time.NewTicker(r.cfg.ReapInterval)
 	defer tick.Stop()
@@ -43,6 +42,9 @@ func (r *reaper) run(ctx context.Context) {
 			}
 			if r.leaderTerm() != 0 && left > 0 {
 				left -= r.reapBatch(ctx, left)
+			}
+			if r.leaderTerm() != 0 {
+				r.reapImplicit(ctx)
 			}
 		}
 	}
@@ -64,6 +66,27 @@ func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	return proposed
 }
 
+// reapImplicit deletes the empty implicit parents, and then their implicit ancestors that become
+// empty. It has no rate limit, because it must keep up with applications that use a new lock for
+// each request.
+func (r *reaper) reapImplicit(ctx context.Context) {
+	var due []tree.Reaping
+	for from, more := 0, true; more && ctx.Err() == nil; more = from != 0 {
+		var some []tree.Reaping
+		some, from = r.tree.EmptyImplicit(from)
+		due = append(due, some...)
+	}
+	for len(due) > 0 {
+		due = r.withoutMountParents(due)
+		n, err := r.propose(ctx, due)
+		if err != nil {
+			r.log.Debug("failed to commit the deletion of implicit parents", "err", err)
+			return
+		}
+		due = r.tree.EmptyImplicitAbove(due[:n])
+	}
+}
+
 // withoutMountParents removes the candidates that have a child in another tree. It reads the routes
 // after the scan, so that they reflect any move that has left a candidate empty.
 func (r *reaper) withoutMountParents(due []tree.Reaping) []tree.Reaping {
@@ -74,8 +97,8 @@ func (r *reaper) withoutMountParents(due []tree.Reaping) []tree.Reaping {
 	return slices.DeleteFunc(due, func(c tree.Reaping) bool { return slices.Contains(keep, c.Path) })
 }
 
-// propose commits the deletion of the given containers, TTL znodes or leftover ephemeral znodes, in
-// as many log entries as necessary, and returns how many deletions were committed.
+// propose commits the deletion of the given znodes, in as many log entries as necessary, and
+// returns how many deletions were committed.
 func (r *reaper) propose(ctx context.Context, due []tree.Reaping) (proposed int, err error) {
 	for len(due) > 0 && ctx.Err() == nil && r.leaderTerm() != 0 {
 		n, size := 0, 0
@@ -86,9 +109,7 @@ func (r *reaper) propose(ctx context.Context, due []tree.Reaping) (proposed int,
 		if err := r.commit(&tree.Entry{Reap: due[:n]}); err != nil {
 			return proposed, err
 		}
-		r.log.Debug(
-			"deleted expired container, TTL or ephemeral znodes", "candidates", n,
-		)
+		r.log.Debug("deleted unused or expired znodes", "candidates", n)
 		proposed += n
 		due = due[n:]
 	}

@@ -36,6 +36,14 @@ func MakeAll(ctx context.Context, t tiers.Tier, path string) error {
 	return EnsureShared(ctx, t, path, nil)
 }
 
+// MakeImplicit is like [MakeAll], but the znodes that it creates are deleted when they are no
+// longer used; see [tiers.Implicit]. The caller must retry if its next create fails with ErrNoNode.
+func MakeImplicit(ctx context.Context, t tiers.Tier, path string) error {
+	op := CreateShared(path, nil)
+	op.Version = tiers.Implicit
+	return ensure(ctx, t, op, tiers.InheritShared)
+}
+
 // MakeParents creates the missing ancestors of a value with [Create]. Existing znodes require no
 // permission.
 func MakeParents(ctx context.Context, t tiers.Tier, path string) error {
@@ -64,7 +72,7 @@ func ensure(ctx context.Context, t tiers.Tier, op tiers.Op, ancestors tiers.Inhe
 			return IgnoreExisting(ctx, t, op.Path, err)
 		}
 		parent := Create(Parent(op.Path), nil, tiers.Persistent)
-		parent.Inherit = ancestors
+		parent.Inherit, parent.Version = ancestors, op.Version
 		if err := ensure(ctx, t, parent, ancestors); err != nil {
 			return err
 		}

@@ -104,7 +104,8 @@ func (l *loader) loadPart(p *part) error {
 // add inserts a znode and adds it to its parent's child list. The parent need not have been loaded
 // yet.
 func (l *loader) add(z *decodedZnode) error {
-	if z.state == nil || l.level < Level2 && z.state.overflowed() {
+	if z.state == nil || l.level < Level2 && z.state.overflowed() ||
+		l.level < Level3 && z.state.implicit() {
 		return fmt.Errorf("the snapshot's record of znode %q is invalid", z.path)
 	}
 	if !l.znodes.load(z.hash, z.mark, z.path, z.state) {
@@ -118,6 +119,7 @@ func (l *loader) add(z *decodedZnode) error {
 		l.quotas.update(z.path, true)
 	}
 	l.ruled.update(z.path, true)
+	l.indexImplicit(z.path, nil, z.state)
 	switch kind := z.state.kind(); {
 	case kind == ephemeral:
 		l.owned = append(l.owned, z.path)

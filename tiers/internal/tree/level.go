@@ -23,6 +23,7 @@ const (
 	Level2 Level = 2
 	// Level3 records which connection of its client holds a session; see changes.openSession.
 	// It also derives ACLs (tiers.Op.Inherit) and authorizes changes to quotas.
+	// Implicit parents (tiers.Implicit) exist from this level.
 	Level3 Level = 3
 	// NewestLevel is the highest feature level that this release supports.
 	NewestLevel Level = 3

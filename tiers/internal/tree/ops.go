@@ -84,9 +84,11 @@ func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 		p.creates = cmp.Or(p.creates+1, 1) // an imported counter may be negative; 0 means no children
 	}
 	p.pzxid = a.z
+	p.implicit = p.implicit && op.Version == tiers.Implicit
 	z := state{
 		data: op.Data, acl: a.acls.intern(c.list),
 		czxid: a.z, mzxid: a.z, pzxid: a.z, ctime: a.at, mtime: a.at,
+		implicit: a.createsImplicit(op),
 	}
 	switch {
 	case op.Mode.IsEphemeral():
@@ -217,7 +219,7 @@ func (a *txnApplier) setData(op *tiers.Op, r *tiers.Result) error {
 	if err := a.checkValueWrite(op.Path); err != nil {
 		return err
 	}
-	z.data = op.Data
+	z.data, z.implicit = op.Data, false
 	z.version++
 	z.mzxid, z.mtime = a.z, a.at
 	path := at.key // retain the tree's string, because op.Path shares memory; see reader.path
@@ -237,7 +239,7 @@ func (a *txnApplier) setACL(op *tiers.Op, r *tiers.Result) error {
 	case op.Version != tiers.AnyVersion && op.Version != z.aversion:
 		return tiers.ErrBadVersion
 	}
-	z.acl = a.acls.intern(list)
+	z.acl, z.implicit = a.acls.intern(list), false
 	z.aversion++
 	a.editAt(at, &z)
 	r.Stat = z.stat()

@@ -22,6 +22,8 @@ const (
 	flagKind   = 3      // mask for the znode's kind
 	flagNull   = 1 << 2 // the data is null rather than empty
 	flagListed = 1 << 3 // the znode has an ACL other than the open one
+	// flagImplicit marks an implicit parent, whose kind is plain. It is used only from Level3.
+	flagImplicit = 1 << 4
 )
 
 // pack encodes z with the encoded ACL list, which is empty for the open ACL. Afterwards z.data
@@ -31,6 +33,9 @@ func (z *state) pack(list string) packed {
 	b := append(room[:0], byte(z.kind))
 	if z.data == nil {
 		b[0] |= flagNull
+	}
+	if z.implicit {
+		b[0] |= flagImplicit
 	}
 	b = binary.AppendUvarint(b, uint64(len(z.data)))
 	if list != "" {
@@ -62,7 +67,7 @@ func (z *state) pack(list string) packed {
 // unpack decodes all fields except acl and kids into z. It returns the encoded ACL, or nil for the
 // open ACL.
 func (p packed) unpack(z *state) (list []byte) {
-	z.kind = p.kind()
+	z.kind, z.implicit = p.kind(), p[0]&flagImplicit != 0
 	b := p[1:]
 	size := int(varint(&b))
 	if p[0]&flagListed != 0 {
@@ -91,7 +96,8 @@ func (p packed) unpack(z *state) (list []byte) {
 // valid reports whether p is a well-formed packed state, using isACL to validate its ACL. Data from
 // a snapshot must pass this check, because the other methods do not check bounds.
 func (p packed) valid(isACL func([]byte) bool) bool {
-	if len(p) == 0 || p[0] > flagKind|flagNull|flagListed {
+	if len(p) == 0 || p[0] > flagKind|flagNull|flagListed|flagImplicit ||
+		p.implicit() && p.kind() != plain {
 		return false
 	}
 	u := checkedReader{b: p[1:]}

@@ -6,15 +6,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Reaping is a command that deletes an empty container or an expired TTL znode, provided that its
-// creation zxid is still Czxid. It can also delete a leftover ephemeral znode of an ended session.
+// Reaping is a command that deletes an empty container or implicit parent or an expired TTL znode,
+// provided that its creation zxid is still Czxid. It can also delete a leftover ephemeral znode of
+// an ended session.
 type Reaping struct {
 	Path  string
 	Czxid tiers.Zxid
 }
 
-// reapIndex holds the paths of all containers and TTL znodes in no particular order, so that Due
-// need not walk the whole tree. It is derived from the znodes.
+// reapIndex holds the paths of znodes that are deleted automatically, in no particular order, so
+// that a scan need not walk the whole tree. It is derived from the znodes.
 type reapIndex struct {
 	paths []string
 	at    map[string]int // index of each path in paths
@@ -39,9 +40,9 @@ func (m *reapIndex) remove(path string) {
 
 func (k kind) reapable() bool { return k == container || k == expiring }
 
-// due reports whether the znode should be deleted automatically at the given time (zk-protocol
-// 6.9). It must have no children, and be either a container that once had children or a TTL znode
-// whose data is older than its TTL. The caller must hold Tree.mu at least for reading.
+// due reports whether the znode should be deleted automatically at the given time. It must have no
+// children, and be an implicit parent, a container that once had children, or a TTL znode whose
+// data is older than its TTL. The caller must hold Tree.mu at least for reading.
 func (z *state) due(at int64) bool {
 	switch {
 	case z.kids.len() > 0:
@@ -51,7 +52,7 @@ func (z *state) due(at int64) bool {
 	case z.kind == expiring:
 		return at-z.mtime > z.ttl.Milliseconds()
 	}
-	return false
+	return z.implicit
 }
 
 // reapScan is the number of znodes that one call to Due examines, which blocks writes for only a
@@ -62,10 +63,14 @@ const reapScan = 4096
 // given time, in Unix milliseconds. It is a paginated scan: start with cursor 0, and pass each
 // returned cursor until that is 0. Concurrent changes may hide a znode until the next scan.
 func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
+	return t.scanDue(&t.reapable, at, from)
+}
+
+func (t *Tree) scanDue(index *reapIndex, at int64, from int) (due []Reaping, next int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	at = max(at, t.at)
-	all := t.reapable.paths
+	all := index.paths
 	from = min(from, len(all))
 	next = min(from+reapScan, len(all))
 	for _, path := range all[from:next] {
@@ -79,9 +84,9 @@ func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
 	return due, next
 }
 
-// Reap deletes the given containers and TTL znodes, each in its own commit, and any leftover
-// ephemeral znodes in one further commit. It checks each znode again at the entry's timestamp, and
-// skips those that are no longer due.
+// Reap deletes the given containers, TTL znodes and implicit parents, each in its own commit, and
+// any leftover ephemeral znodes in one further commit. It checks each znode again at the entry's
+// timestamp, and skips those that are no longer due.
 func (t *Tree) Reap(at int64, rs []Reaping) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -120,6 +120,9 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 		c.discardStagedValues()
 		c.inheritChunks(old)
 	}
+	if c.level < Level3 {
+		c.dropImplicit()
+	}
 	c.updateAll(func(path string, z *state) { z.supersede(old.znode(path), c.zxid, l, same) })
 	c.inheritHistories(old)
 	config := old.znode(ConfigPath)

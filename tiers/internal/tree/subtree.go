@@ -14,7 +14,7 @@ type Znode struct {
 	Stat      tiers.Stat
 	Container bool
 	TTL       time.Duration
-	Due       bool // the container or TTL znode is ready for automatic deletion
+	Due       bool // the container, TTL znode or implicit parent is ready for automatic deletion
 }
 
 // Walk visits root and its descendants, parents first. It skips the descendants of a znode for

@@ -73,7 +73,8 @@ type content struct {
 	// The following fields are derived from the fields above.
 	lists       map[string]*children // child sets by path, for znodes that have ever had children
 	acls        acls
-	reapable    reapIndex
+	reapable    reapIndex // containers and TTL znodes
+	implicit    reapIndex // implicit parents
 	quotas      quotas
 	ruled       ruleIndex
 	dataBytes   int64

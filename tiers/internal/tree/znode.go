@@ -33,6 +33,7 @@ type state struct {
 	version, aversion   int32
 	creates             int32 // number of children ever created; the next sequence number
 	kind                kind
+	implicit            bool // the znode is an implicit parent; see tiers.Implicit
 }
 
 // stat returns the znode's ZooKeeper Stat. The caller must hold Tree.mu at least for reading.
@@ -99,6 +100,7 @@ func (c *content) put(path string, now packed) (old packed) {
 // the znode was created, and now is nil if it was deleted.
 func (c *content) updateDerived(path string, old, now packed) {
 	c.updateChecksum(path, old, now)
+	c.indexImplicit(path, old, now)
 	if now != nil {
 		c.acls.acquire(c.acls.get(now.list()))
 		c.dataBytes += int64(now.size())
