@@ -28,12 +28,16 @@ func NewBarrier(node Node, path string) *Barrier {
 // done, in which case the barrier may or may not have been created.
 func (b *Barrier) Create(ctx context.Context) error {
 	err := b.queue.retryWithSession(ctx, func(s *session.Session) error {
-		if err := steps.MakeAll(ctx, s.Tier(), steps.Parent(b.queue.path)); err != nil {
-			return err
+		create := []tiers.Op{steps.CreateShared(b.queue.path, []byte{})}
+		for {
+			_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: create})
+			if !errors.Is(err, tiers.ErrNoNode) {
+				return steps.IgnoreExisting(ctx, s.Tier(), b.queue.path, err)
+			}
+			if err := steps.MakeAll(ctx, s.Tier(), steps.Parent(b.queue.path)); err != nil {
+				return err
+			}
 		}
-		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{{
-			Kind: tiers.OpCreate, Path: b.queue.path, Data: []byte{}, Mode: tiers.Persistent, ACL: tiers.OpenACL}}})
-		return steps.IgnoreExisting(ctx, s.Tier(), b.queue.path, err)
 	})
 	if err != nil {
 		return fmt.Errorf("create barrier %s: %w", b.queue.path, err)

@@ -25,6 +25,7 @@ type claim struct {
 	prefix  string // unique znode name prefix, used to find the znodes after a lost response
 	ops     []tiers.Op
 	policy  policy
+	keepDir bool // see queue.keepDir
 
 	// ctx is canceled when the lock is lost or released: the session ends, one of its znodes is
 	// deleted, or the holder gives it up. It is canceled with mu held.
@@ -70,10 +71,12 @@ func newClaim(s *session.Session, dir, prefix string, p policy, ops ...tiers.Op)
 	return c
 }
 
-// ephemeral returns the operation that creates one ephemeral znode of a lock request.
+// ephemeral returns the operation that creates one ephemeral znode of a lock request. The
+// znode does not prevent the later deletion of an implicit parent, because enter recreates that.
 func ephemeral(dir, name string, data []byte, mode tiers.CreateMode) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCreate, Path: dir + "/" + name, Data: data, Mode: mode,
-		ACL: tiers.OpenACL}
+	op := steps.Create(dir+"/"+name, data, mode)
+	op.Version = tiers.Implicit
+	return op
 }
 
 // Notify implements tiers.Watcher. It marks the lock as lost when one of the holder's own znodes is
@@ -122,7 +125,7 @@ func (c *claim) enter(ctx context.Context) error {
 		if err == nil {
 			c.recordCreated(receipt)
 		} else if errors.Is(err, tiers.ErrNoNode) {
-			err = steps.MakeAll(ctx, c.tier, c.dir)
+			err = c.makeDir(ctx)
 		} else if errors.Is(err, tiers.ErrUnknownOutcome) {
 			// Determine the outcome before retrying. A second create could otherwise leave a
 			// duplicate znode.
@@ -141,6 +144,14 @@ func (c *claim) enter(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// makeDir creates the parent of the lock request's znodes, and its missing ancestors.
+func (c *claim) makeDir(ctx context.Context) error {
+	if c.keepDir {
+		return steps.MakeAll(ctx, c.tier, c.dir)
+	}
+	return steps.MakeImplicit(ctx, c.tier, c.dir)
 }
 
 // watch sets a persistent watch on each znode of the lock request, to detect its deletion.

@@ -38,8 +38,9 @@ func (w *predecessorWatch) Notify(ev tiers.Event) {
 func newContender(q *queue, s *session.Session) *contender {
 	prefix := q.name(newID())
 	op := ephemeral(q.path, prefix, q.identifier, tiers.EphemeralSequential)
-	return &contender{claim: newClaim(s, q.path, prefix, q.policy, op), queue: q,
-		ahead: predecessorWatch{wake: notify.NewSignal()}}
+	c := newClaim(s, q.path, prefix, q.policy, op)
+	c.keepDir = q.keepDir
+	return &contender{claim: c, queue: q, ahead: predecessorWatch{wake: notify.NewSignal()}}
 }
 
 // findPredecessor returns the name of the contender that c must wait for, or "" if c has the lock.

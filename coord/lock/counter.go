@@ -114,8 +114,7 @@ func (c *Counter) write(ctx context.Context, s *session.Session, data []byte, ve
 	marker := c.queue.path + "/" + newID()
 	ops := []tiers.Op{
 		{Kind: tiers.OpSetData, Path: c.queue.path, Data: data, Version: version},
-		{Kind: tiers.OpCreate, Path: marker, Data: []byte{}, Mode: tiers.Ephemeral,
-			ACL: tiers.OpenACL},
+		steps.Create(marker, []byte{}, tiers.Ephemeral),
 	}
 	_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: ops})
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
@@ -174,7 +173,7 @@ func deleteMarker(ctx context.Context, s *session.Session, marker string) {
 
 // create creates the counter's znode with empty data, as kazoo does.
 func (c *Counter) create(ctx context.Context, t tiers.Tier) error {
-	err := steps.Ensure(ctx, t, c.queue.path, []byte{}, tiers.OpenACL)
+	err := steps.EnsureShared(ctx, t, c.queue.path, []byte{})
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
 		// nothing was added, so a retry is safe
 		return fmt.Errorf("%w: create the counter's znode", tiers.ErrUnavailable)

@@ -3,7 +3,8 @@
 //   - [Mutex] and [RWMutex] are exclusive and read-write locks.
 //   - [Semaphore] limits the number of concurrent holders.
 //   - [Lease] is a lock that expires unless the application renews it.
-//   - [Election] elects one leader, which other clients can observe.
+//   - [Election] elects one leader, which other clients can observe. [Election.Run] runs a function
+//     whenever the caller leads.
 //   - [Barrier] and [DoubleBarrier] synchronize groups of processes.
 //   - [Counter] is a shared atomic integer.
 //   - [Shards] divides numbered shards among a changing set of processes.
@@ -53,10 +54,15 @@
 //
 // # Znode layout and ZooKeeper clients
 //
-// A lock is a persistent znode, created on first use. Each contender creates an ephemeral
-// sequential child, and the child with the lowest sequence number holds the lock. Every other
-// contender watches its predecessor, so a release wakes only one waiter. The children are named as
-// ZooKeeper client libraries name them, so those clients can contend for the same lock:
+// A lock is a znode that is created on first use, together with its missing ancestors. The cluster
+// deletes these znodes about a minute after the last contender has left or crashed, unless another
+// client has set their data or ACL or created a child in them; see [tiers.Implicit]. Fencing tokens
+// keep increasing when the lock is recreated.
+//
+// Each contender creates an ephemeral sequential child, and the child with the lowest sequence
+// number holds the lock. Every other contender watches its predecessor, so a release wakes only one
+// waiter. The children are named as ZooKeeper client libraries name them, so those clients can
+// contend for the same lock:
 //
 //	<32 hex digits>__lock__<sequence>   kazoo Lock and WriteLock; the default
 //	_c_<uuid>-lock-<sequence>           Curator InterProcessMutex, go-zookeeper Lock; CuratorNames

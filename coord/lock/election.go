@@ -37,6 +37,7 @@ func NewElection(node Node, path string, opts ...Option) *Election {
 
 // Campaign blocks until the caller is the leader. Cancellation and retries work as in
 // [Mutex.Acquire]. Observers of the election see the given data for as long as the caller leads.
+// To campaign again after each loss, use [Election.Run].
 func (e *Election) Campaign(ctx context.Context, data []byte) (*Leadership, error) {
 	q := e.queue
 	q.identifier = append([]byte{}, data...) // copy, because the tier retains the slice
@@ -99,7 +100,9 @@ type Leader struct {
 // None reports whether l represents the absence of a leader.
 func (l Leader) None() bool { return l.Path == "" }
 
-func (l Leader) same(m Leader) bool { return l.Path == m.Path && slices.Equal(l.Data, m.Data) }
+func (l Leader) same(m Leader) bool {
+	return l.Path == m.Path && l.Token == m.Token && slices.Equal(l.Data, m.Data)
+}
 
 // Leader returns the current leader, or [ErrNoLeader] if there is none. The read is linearizable,
 // but the leadership may change before the call returns, and the winning candidate may not yet know

@@ -55,3 +55,28 @@ func Example() {
 	// second contender is rejected: true
 	// token increased: true
 }
+
+// The function runs again after each loss of the leadership, until it returns while leading.
+func ExampleElection_Run() {
+	ctx := context.Background()
+	tree := memtier.New(memtier.Options{})
+	defer tree.Close()
+	sessions := memtier.NewSessions(tree, time.Second, time.Minute)
+	defer sessions.Stop()
+	s, err := session.Open(ctx, sessions.Tier(), sessions, time.Minute)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer s.Close(ctx)
+
+	election := lock.NewElection(memNode{s}, "/locks/scheduler")
+	err = election.Run(ctx, []byte("worker-1"), func(ctx context.Context, l *lock.Leadership) error {
+		fmt.Println("leading")
+		return writeTo(ctx, "jobs", l.Token()) // ctx is canceled if the leadership is lost
+	})
+	fmt.Println("finished:", err)
+	// Output:
+	// leading
+	// finished: <nil>
+}

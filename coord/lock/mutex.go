@@ -17,7 +17,7 @@ var (
 )
 
 // Node provides the session that owns the znodes of locks and the other types in this package.
-// *coord.Node implements it.
+// It is a subset of [github.com/strata-coord/strata.Client], which nodes and agents implement.
 type Node interface {
 	Session(ctx context.Context) (*session.Session, error)
 }

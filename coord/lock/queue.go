@@ -16,7 +16,8 @@ type queue struct {
 	node Node
 	path string
 	options
-	recipe string // name of the recipe in error messages
+	recipe  string // name of the recipe in error messages
+	keepDir bool   // the znode at path is not deleted after its last contender
 	// name builds a contender's znode name, without the sequence number, from a unique ID.
 	name func(id string) string
 	// predecessor returns the child znode that the named contender must wait for, or "" if that

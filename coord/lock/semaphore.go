@@ -58,8 +58,9 @@ func NewSemaphore(node Node, path string, capacity int, opts ...Option) *Semapho
 		s.pool, turns = path+"/leases", path+"/locks"
 	}
 	o.policy = policy{} // the yield policy applies to the permits, not to the queue's mutex
+	// kazoo's layout is permanent: it stores the capacity, and Survey recognizes it by its queue.
 	s.turn = queue{node: node, path: turns, options: o, recipe: "a semaphore", name: o.mutexName,
-		predecessor: mutexPredecessor}
+		predecessor: mutexPredecessor, keepDir: !o.curator}
 	return s
 }
 
@@ -208,7 +209,7 @@ func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier, granted tie
 // createCapacityZnode creates the semaphore's znode, with the capacity as its data, if it is
 // missing.
 func (s *Semaphore) createCapacityZnode(ctx context.Context, t tiers.Tier) error {
-	return steps.Ensure(ctx, t, s.path, []byte(strconv.Itoa(s.capacity)), tiers.OpenACL)
+	return steps.EnsureShared(ctx, t, s.path, []byte(strconv.Itoa(s.capacity)))
 }
 
 // awaitPermits blocks until the requested number of permits is free. Only the contender at the head

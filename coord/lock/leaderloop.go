@@ -1,0 +1,83 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// resignTimeout is how long Run waits to resign when it is canceled or its function panics. After
+// that, the resignation continues in the background.
+const resignTimeout = time.Second
+
+// Run campaigns with the given data, calls lead while the caller is the leader, and campaigns again
+// whenever the leadership is lost, with a new session if necessary.
+//
+// lead runs on the caller's goroutine. Its context is canceled when the leadership is lost or ctx
+// is done, and it must then return. Run resigns only after lead has returned, and then proceeds as
+// follows:
+//
+//   - If ctx is done, Run returns an error that wraps the cause of ctx and any error of lead.
+//   - If the leadership was lost, Run discards the result of lead and campaigns again.
+//   - Otherwise the work has finished or failed, and Run returns the result of lead. It does the
+//     same if lead itself has resigned.
+//
+// If lead panics, Run resigns and the panic continues. Run also returns if a campaign fails
+// permanently, for example with tiers.ErrClosed after the node was closed, or with tiers.ErrNoAuth.
+func (e *Election) Run(
+	ctx context.Context, data []byte, lead func(ctx context.Context, l *Leadership) error,
+) error {
+	if lead == nil {
+		return fmt.Errorf("run election %s: %w: the function is nil", e.queue.path,
+			tiers.ErrBadArguments)
+	}
+	var backoff retry.Backoff
+	for {
+		l, err := e.Campaign(ctx, data)
+		if err == nil {
+			backoff.Reset()
+			var lost bool
+			if lost, err = l.serve(ctx, lead); !lost && ctx.Err() == nil {
+				return err
+			}
+		} else if !steps.Retryable(err) && !errors.Is(err, tiers.ErrSessionExpired) {
+			return fmt.Errorf("run election %s: %w", e.queue.path, withContextCause(ctx, err))
+		}
+		if ctx.Err() != nil || backoff.Wait(ctx) != nil {
+			if err == nil {
+				err = context.Cause(ctx)
+			}
+			return fmt.Errorf("run election %s: %w", e.queue.path, withContextCause(ctx, err))
+		}
+	}
+}
+
+// serve calls lead and then resigns. It returns the result of lead, and whether the leadership was
+// lost before lead could finish.
+func (l *Leadership) serve(
+	ctx context.Context, lead func(context.Context, *Leadership) error,
+) (lost bool, err error) {
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resignTimeout)
+		defer cancel()
+		_ = l.Resign(ctx) // on failure, the znode is deleted in the background or with the session
+	}()
+	term, stop := joinContexts(ctx, l.Context())
+	defer stop()
+	err = lead(term, l)
+	stop()
+	if lost = l.State().Phase == Lost; lost || err == nil || ctx.Err() != nil {
+		return lost, err
+	}
+	// lead may have failed because of a loss that has not been reported yet, such as during a
+	// partition. The resignation settles that: it succeeds only if the leadership is still valid.
+	resignErr := l.Resign(ctx)
+	return errors.Is(resignErr, ErrLost) ||
+		resignErr != nil && (l.claim.session.Context().Err() != nil ||
+			errors.Is(resignErr, tiers.ErrSessionExpired)), err
+}
