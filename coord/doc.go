@@ -37,10 +37,11 @@
 //   - The readonly tier writes through Raft, but serves possibly stale reads locally.
 //   - The eventual tier accepts writes locally and spreads them by gossip. It needs no quorum.
 //
-// [Node.Get], [Node.Put], [Node.Delete], [Node.Children] and [Node.Watch] work on every tier. For
-// locks, service discovery and configuration, pass the Node to the packages coord/lock,
-// coord/discovery and coord/config. [Node.Tier] and [Node.Sessions] provide low-level access to the
-// tree and to the sessions that own ephemeral znodes.
+// [Node.Get], [Node.Put], [Node.Delete], [Node.Children] and [Node.Watch] work on every tier. A
+// Node is a [github.com/strata-coord/strata.Client], which the recipes accept: the packages
+// coord/lock, coord/data, coord/discovery, coord/config and coord/shard. [Node.Tier] and
+// [Node.Sessions] provide low-level access to the tree and to the sessions that own ephemeral
+// znodes.
 //
 // # Shutting down
 //
