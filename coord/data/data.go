@@ -56,39 +56,9 @@ func read(ctx context.Context, t Tree, what string, q tiers.Query) (tiers.View, 
 	return v, nil
 }
 
-// Condition is a precondition for [Put] or for an operation of a [Txn]. If the path's tier cannot
-// check the condition, the write fails; in particular, the eventual tier cannot compare versions.
-type Condition func(*condition)
-
-type condition struct {
-	version int32
-	missing bool
-}
-
-// conditionOf returns the last of the conditions, or one that always holds if there are none.
-func conditionOf(only []Condition) condition {
-	c := condition{version: tiers.AnyVersion}
-	for _, f := range only {
-		f(&c)
-	}
-	return c
-}
-
-// IfVersion makes Put a compare-and-swap that succeeds only if the znode has the given version,
-// usually the Stat.Version from an earlier Get. Put fails with tiers.ErrBadVersion if the version
-// differs, and with tiers.ErrNoNode if the znode has been deleted.
-func IfVersion(version int32) Condition {
-	return func(c *condition) { *c = condition{version: version} }
-}
-
-// IfMissing makes Put fail with tiers.ErrNodeExists if the znode already exists.
-func IfMissing() Condition {
-	return func(c *condition) { *c = condition{version: tiers.AnyVersion, missing: true} }
-}
-
 // Put sets the value of the znode at path and returns its new metadata. A missing znode and its
-// missing parents are created as persistent znodes with an open ACL. If several conditions are
-// given, only the last one applies.
+// missing parents are created as persistent znodes, with ACLs derived from that of the nearest
+// existing ancestor; see [tiers.InheritOwned].
 //
 // A value that exceeds the transaction size limit (4 MiB, or coord.Config.MaxTxn) is written in
 // chunks by package large. This requires a strong or readonly route and can be slow; use
@@ -99,7 +69,13 @@ func Put(
 	if err := checkPath("put", path); err != nil {
 		return tiers.Stat{}, err
 	}
-	stat, err := putAnySize(ctx, t.Tier(), path, value, conditionOf(only))
+	c := conditionOf(path, only...)
+	if err := c.validate(); err != nil {
+		return tiers.Stat{}, opError("put", path, err)
+	}
+	stat, err := atCurrentLevel(ctx, t.Tier(), path, func() (tiers.Stat, error) {
+		return putAnySize(ctx, t.Tier(), path, value, c)
+	})
 	if err != nil {
 		return tiers.Stat{}, opError("put", path, err)
 	}
@@ -121,35 +97,28 @@ func put(
 	ctx context.Context, t tiers.Tier, path string, value []byte, c condition,
 ) (tiers.Stat, error) {
 	set := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: value, Version: c.version}
-	create := tiers.Op{Kind: tiers.OpCreate, Path: path, Data: value, Mode: tiers.Persistent,
-		ACL: tiers.OpenACL}
 	for {
 		if !c.missing {
-			stat, err := do(ctx, t, set)
-			if !errors.Is(err, tiers.ErrNoNode) || c.version != tiers.AnyVersion {
-				return stat, err
+			r, err := do(ctx, t, set, c.checks...)
+			if !errors.Is(err, tiers.ErrNoNode) || !c.isNone() {
+				return r.Stat, err
 			}
 		}
-		stat, err := do(ctx, t, create)
-		switch {
-		case errors.Is(err, tiers.ErrNoNode):
-			if err := steps.MakeAll(ctx, t, steps.Parent(path)); err != nil {
-				return tiers.Stat{}, err
-			}
-		case errors.Is(err, tiers.ErrNodeExists) && !c.missing: // created concurrently; update it
-		default:
-			return stat, err
+		r, err := create(ctx, t, steps.Create(path, value, tiers.Persistent))
+		if !errors.Is(err, tiers.ErrNodeExists) || c.missing {
+			return r.Stat, err
 		}
+		// The znode was created concurrently, so update it.
 	}
 }
 
-// do applies op as a single-operation transaction.
-func do(ctx context.Context, t tiers.Tier, op tiers.Op) (tiers.Stat, error) {
-	r, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
+// do applies op in a transaction of its own, provided that the given checks hold.
+func do(ctx context.Context, t tiers.Tier, op tiers.Op, checks ...tiers.Op) (tiers.Result, error) {
+	r, err := steps.DoIf(ctx, t, checks, tiers.Txn{Ops: []tiers.Op{op}})
 	if err != nil {
-		return tiers.Stat{}, err
+		return tiers.Result{}, err
 	}
-	return r.Results[0].Stat, nil
+	return r.Results[0], nil
 }
 
 // checkPath returns an error if path is not a valid znode path.

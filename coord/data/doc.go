@@ -6,7 +6,8 @@
 //	for event, err := range data.Watch(ctx, node, "/config", data.Recursive()) { ... }
 //
 // The same operations are available as methods of coord.Node. [Update] performs a
-// read-modify-write of one znode, and a [Txn] changes several znodes atomically.
+// read-modify-write of one znode, a [Txn] reads and changes several znodes atomically, [GetSubtree]
+// reads a subtree at one revision, and [Create] creates sequential and TTL znodes.
 //
 // Consistency depends on the tier that the path is routed to. On a strong route, Get returns the
 // most recently written value. On readonly and eventual routes, it reads the local replica, which
@@ -18,10 +19,11 @@
 // Use errors.Is to test for these errors:
 //
 //	tiers.ErrNoNode          the znode does not exist
-//	tiers.ErrNodeExists      Put with IfMissing: the znode already exists
-//	tiers.ErrBadVersion      Put with IfVersion: another client modified the znode
+//	tiers.ErrNodeExists      Create, or IfMissing: the znode already exists
+//	tiers.ErrBadVersion      IfMzxid or IfVersion: another client modified the znode
 //	tiers.ErrNotEmpty        Delete without Recursive: the znode has children
 //	tiers.ErrNoAuth          the znode's ACL denies the operation
+//	tiers.ErrContract        the path's tier or the feature level does not support the operation
 //	tiers.ErrUnavailable     there has been no quorum for several seconds; nothing was written
 //	tiers.ErrUnknownOutcome  ctx was done during a write, which is applied once or not at all
 package data

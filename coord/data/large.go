@@ -1,8 +1,10 @@
 package data
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/tiers"
@@ -39,6 +41,34 @@ func getLarge(
 	return value, statOf(path, &v), nil
 }
 
+// loadValues replaces the raw data of each znode with a value that the caller owns. It fetches
+// large values, whose chunks never change, so the values remain those of the revision that was read.
+func loadValues(ctx context.Context, t tiers.Tier, znodes []Znode) error {
+	var total int64
+	for i := range znodes {
+		if size, is := large.Size(znodes[i].Path, znodes[i].Value); is {
+			total += min(size, large.Most+1)
+		}
+		if total > large.Most {
+			return fmt.Errorf("the large values total more than %d bytes: read them separately: %w",
+				large.Most, tiers.ErrTooLarge)
+		}
+	}
+	for i := range znodes {
+		z := &znodes[i]
+		if _, is := large.Size(z.Path, z.Value); !is {
+			z.Value = bytes.Clone(z.Value)
+			continue
+		}
+		value, err := large.Read(ctx, t, z.Path, z.Value, nil)
+		if err != nil {
+			return err
+		}
+		z.Value, z.Stat.DataLength = value, int32(len(value))
+	}
+	return nil
+}
+
 // statOf returns the znode's Stat. For a large value, DataLength is the length of the value rather
 // than that of its manifest.
 func statOf(path string, v *tiers.View) tiers.Stat {
@@ -54,7 +84,8 @@ func putLarge(
 	ctx context.Context, t tiers.Tier, path string, value []byte, c condition, refused error,
 ) (tiers.Stat, error) {
 	stat, err := large.Put(ctx, t, large.Write{
-		Path: path, Value: value, Version: c.version, Missing: c.missing, Refused: refused,
+		Path: path, Value: value, Version: c.version, Missing: c.missing, Checks: c.checks,
+		Refused: refused,
 	})
 	if err == nil {
 		stat.DataLength = int32(len(value))

@@ -11,8 +11,8 @@ import (
 )
 
 // Txn is a list of operations that [Txn.Commit] applies atomically and in order. The zero value is
-// an empty transaction. Each method other than Commit appends one operation and returns the Txn,
-// so that calls can be chained. Invalid arguments are reported by Commit.
+// an empty transaction. Each method other than Commit and [Txn.Do] appends one operation and
+// returns the Txn, so that calls can be chained. Invalid arguments are reported by Commit.
 //
 // All paths must be on strong or readonly routes; one transaction can use both. A Txn must not be
 // modified concurrently with any other call.
@@ -23,6 +23,8 @@ type stepKind string
 
 const (
 	stepPut       stepKind = "put"
+	stepGet       stepKind = "get"
+	stepCreate    stepKind = "create"
 	stepEphemeral stepKind = "create ephemeral"
 	stepDelete    stepKind = "delete"
 	stepCheck     stepKind = "check"
@@ -31,24 +33,39 @@ const (
 
 // step is one operation of a Txn.
 type step struct {
-	kind  stepKind
-	path  string
-	value []byte
-	condition
-	lock Lock // set only for stepGuard
+	kind      stepKind
+	path      string
+	value     []byte
+	condition condition
+	creation  creation
+	lock      Lock // set only for stepGuard
 }
 
 func (t *Txn) add(s step, only []Condition) *Txn {
-	s.condition = conditionOf(only)
+	s.condition = conditionOf(s.path, only...)
 	t.steps = append(t.steps, s)
 	return t
 }
 
 // Put sets the value of the znode at path, like the function [Put]. It is unconditional unless
-// [IfVersion] or [IfMissing] is given. A missing znode and its missing parents are created within
-// the transaction, as persistent znodes with an open ACL. Put copies value.
+// a [Condition] is given. A missing znode and its missing parents are created within the
+// transaction. Put copies value.
 func (t *Txn) Put(path string, value []byte, only ...Condition) *Txn {
 	return t.add(step{kind: stepPut, path: path, value: bytes.Clone(value)}, only)
+}
+
+// Get reads the znode at path as the earlier operations have left it. [Txn.Do] returns the result.
+// A missing znode does not fail the transaction. Get requires feature level 3.
+//
+// The paths and values that a transaction reads may total 32 MiB, plus 256 MiB of large values.
+func (t *Txn) Get(path string) *Txn { return t.add(step{kind: stepGet, path: path}, nil) }
+
+// Create creates a znode, like the function [Create]. [Txn.Do] returns the path of a [Sequential]
+// one. Missing parents are created as in [Txn.Put].
+func (t *Txn) Create(path string, value []byte, opts ...CreateOption) *Txn {
+	return t.add(step{
+		kind: stepCreate, path: path, value: bytes.Clone(value), creation: creationOf(opts),
+	}, nil)
 }
 
 // CreateEphemeral creates a znode that is deleted when the node's own session ends. Missing parents
@@ -57,17 +74,20 @@ func (t *Txn) Put(path string, value []byte, only ...Condition) *Txn {
 // The Tree passed to Commit must have a Session method, as *coord.Node and *agent.Agent do. The
 // znode is not recreated after the session has expired; packages lock and discovery handle that.
 func (t *Txn) CreateEphemeral(path string, value []byte) *Txn {
-	return t.add(step{kind: stepEphemeral, path: path, value: bytes.Clone(value)}, nil)
+	return t.add(step{
+		kind: stepEphemeral, path: path, value: bytes.Clone(value),
+		creation: creation{ephemeral: true},
+	}, nil)
 }
 
 // Delete deletes the znode at path, which must exist and have no children. It is unconditional
-// unless [IfVersion] is given. [IfMissing] is not allowed.
+// unless a [Condition] is given. [IfMissing] is not allowed.
 func (t *Txn) Delete(path string, only ...Condition) *Txn {
 	return t.add(step{kind: stepDelete, path: path}, only)
 }
 
-// Check requires that the znode at path exists and, with [IfVersion], that it has that version. It
-// changes nothing. [IfMissing] is not allowed.
+// Check requires that the znode at path exists and meets the given conditions. It changes nothing.
+// With [IfMissing], it requires instead that the znode does not exist, which needs feature level 3.
 func (t *Txn) Check(path string, only ...Condition) *Txn {
 	return t.add(step{kind: stepCheck, path: path}, only)
 }
@@ -115,17 +135,52 @@ func (e *TxnError) Error() string {
 func (e *TxnError) Unwrap() error { return e.Err }
 
 // Commit applies either all operations or none. It returns one Stat per operation: the metadata of
-// the znode after Put and CreateEphemeral, and the zero Stat for the other operations. An empty
-// transaction succeeds without contacting the cluster. Commit does not modify t.
+// the znode after Put, Create, CreateEphemeral and Get, and the zero Stat for the other operations.
+// An empty transaction succeeds without contacting the cluster. Commit does not modify t.
+//
+// Commit takes one round trip, or three if a Put must create its znode or a parent is missing,
+// regardless of the number of operations. It takes more only if other clients create or delete the
+// same znodes meanwhile.
 //
 // If an operation fails, the error is a [*TxnError]. In addition to the errors listed in the
 // package documentation, it can wrap [ErrNotHeld]; tiers.ErrContract, if a path is on an eventual
-// route or the paths are in separate tiers; and tiers.ErrTooLarge, if the operations together
-// exceed the transaction size limit (4 MiB, or coord.Config.MaxTxn).
+// route, the paths are in separate tiers or the feature level is too low; and tiers.ErrTooLarge, if
+// the operations together exceed the transaction size limit (4 MiB, or coord.Config.MaxTxn).
 //
 // Errors that do not belong to one operation, such as tiers.ErrUnavailable, are not a TxnError.
 // After tiers.ErrUnknownOutcome, the whole transaction is applied once or not at all.
 func (t *Txn) Commit(ctx context.Context, tree Tree) ([]tiers.Stat, error) {
+	znodes, err := t.commit(ctx, tree)
+	var stats []tiers.Stat
+	for _, z := range znodes {
+		stats = append(stats, statOf(z.Path, &tiers.View{Data: z.Value, Stat: z.Stat}))
+	}
+	return stats, err
+}
+
+// Do is like [Txn.Commit], but returns one Znode per operation. It has the Path and the Stat after
+// Put, Create and CreateEphemeral, and also the Value after a Get that found its znode. Otherwise
+// it is zero.
+//
+// If the transaction was applied but the values that it read are lost, Do fails with
+// tiers.ErrUnknownOutcome. That can happen if an agent loses its member's response, or if a large
+// value cannot be fetched.
+func (t *Txn) Do(ctx context.Context, tree Tree) ([]Znode, error) {
+	znodes, err := t.commit(ctx, tree)
+	if err != nil {
+		return nil, err
+	}
+	if err := loadValues(ctx, tree.Tier(), znodes); err != nil {
+		// Any other error would tell the caller that nothing was written.
+		return nil, commitError(&tiers.UnknownOutcomeError{
+			Cause: fmt.Errorf("applied, but a large value that it read was not fetched: %w", err),
+		})
+	}
+	return znodes, nil
+}
+
+// commit validates and applies t. The values of its results are raw and shared.
+func (t *Txn) commit(ctx context.Context, tree Tree) ([]Znode, error) {
 	if len(t.steps) == 0 {
 		return nil, nil
 	}
@@ -139,7 +194,9 @@ func (t *Txn) Commit(ctx context.Context, tree Tree) ([]tiers.Stat, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.apply(ctx, tier, id)
+	return atCurrentLevel(ctx, tier, t.steps[0].path, func() ([]Znode, error) {
+		return t.apply(ctx, tier, id)
+	})
 }
 
 // validate returns the errors of s that can be detected without contacting the cluster.
@@ -149,13 +206,16 @@ func (s *step) validate(tier tiers.Tier) error {
 		return opError(what, "", fmt.Errorf("%w: the lock that guards the "+
 			"transaction is nil", tiers.ErrBadArguments))
 	}
-	if err := checkPath(what, s.path); err != nil {
+	if err := s.creation.validate(what, s.path); err != nil {
 		return err
 	}
+	if err := s.condition.validate(); err != nil {
+		return opError(what, s.path, err)
+	}
 	switch c := tier.Contract(s.path); {
-	case s.missing && s.kind != stepPut:
+	case s.condition.missing && s.kind == stepDelete:
 		return opError(what, s.path,
-			fmt.Errorf("%w: IfMissing applies only to Put", tiers.ErrBadArguments))
+			fmt.Errorf("%w: IfMissing applies only to Put and Check", tiers.ErrBadArguments))
 	case !c.Multi || !c.Conditional:
 		return opError(what, s.path, &tiers.ContractError{
 			Tier: c.Tier, Path: s.path, What: "a transaction",

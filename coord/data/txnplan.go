@@ -19,24 +19,18 @@ const maxPlans = 10
 // Tiers have no operation that creates or updates a znode, so a plan has to predict which znodes
 // exist. The first plan needs no reads: it assumes that the znodes to update and all parents exist.
 // A wrong prediction fails the transaction without changing anything, and the next plan is based on
-// reads.
-func (t *Txn) apply(
-	ctx context.Context, tier tiers.Tier, id tiers.SessionID,
-) ([]tiers.Stat, error) {
-	lookup := func(string) (bool, error) { return true, nil }
+// one batch of reads.
+func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([]Znode, error) {
+	lookup := existence(func(string) (bool, error) { return true, nil })
 	backoff := conflictBackoff()
 	for attempt := 1; ; attempt++ {
 		p, err := newPlan(t.steps, lookup)
 		if err != nil {
 			return nil, commitError(err)
 		}
-		r, err := tiers.Do(ctx, tier, tiers.Txn{Session: id, Ops: p.ops})
+		r, err := steps.Do(ctx, tier, tiers.Txn{Session: id, Ops: p.ops})
 		if err == nil {
-			stats := make([]tiers.Stat, len(t.steps))
-			for i, result := range r.Results {
-				stats[p.origins[i]] = result.Stat // a step's own operation follows its parents'
-			}
-			return stats, nil
+			return p.znodes(r.Results, len(t.steps)), nil
 		}
 		failed := p.failedOp(r, err)
 		if failed < 0 {
@@ -47,27 +41,19 @@ func (t *Txn) apply(
 			attempt > 1 && backoff.Wait(ctx) != nil {
 			return nil, t.stepError(p.origins[failed], s.explain(err))
 		}
-		lookup = func(path string) (bool, error) { return existsAt(ctx, tier, path, r.Zxid) }
+		if lookup, err = lookUp(ctx, tier, t.steps); err != nil {
+			return nil, commitError(err)
+		}
 	}
-}
-
-// existsAt reports whether the znode at path exists, using a read that reflects at least the given
-// zxid.
-func existsAt(ctx context.Context, tier tiers.Tier, path string, zxid tiers.Zxid) (bool, error) {
-	_, err := tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, AtLeast: zxid,
-		Prefix: true})
-	switch {
-	case errors.Is(err, tiers.ErrNoNode):
-		return false, nil
-	case errors.Is(err, tiers.ErrNoAuth): // only an existing znode can deny a read
-		return true, nil
-	}
-	return err == nil, err
 }
 
 // upserts reports whether s creates or updates its znode, depending on whether the znode exists.
-func (s *step) upserts() bool {
-	return s.kind == stepPut && !s.missing && s.version == tiers.AnyVersion
+func (s *step) upserts() bool { return s.kind == stepPut && s.condition.isNone() }
+
+// creates reports whether s always creates its znode.
+func (s *step) creates() bool {
+	return s.kind == stepCreate || s.kind == stepEphemeral ||
+		s.kind == stepPut && s.condition.missing
 }
 
 // mispredicted reports whether op, which was planned for s, failed only because the plan was wrong
@@ -84,6 +70,8 @@ func (s *step) explain(err error) error {
 	switch {
 	case s.kind == stepGuard && errors.Is(err, tiers.ErrNoNode):
 		return ErrNotHeld
+	case s.kind == stepGet && errors.Is(err, tiers.ErrTooLarge):
+		return fmt.Errorf("%w: split the transaction", err)
 	case errors.Is(err, tiers.ErrTooLarge):
 		if size := (*tiers.TooLargeError)(nil); errors.As(err, &size) {
 			err = size // an agent attributes the error to the first operation
@@ -98,11 +86,11 @@ type plan struct {
 	ops     []tiers.Op
 	origins []int // for each of ops, the index of its step
 
-	lookup func(path string) (bool, error) // predicts whether a znode exists before ops
-	known  map[string]bool                 // whether a znode exists after ops
+	lookup existence
+	known  map[string]bool // whether a znode exists after ops
 }
 
-func newPlan(list []step, lookup func(path string) (bool, error)) (*plan, error) {
+func newPlan(list []step, lookup existence) (*plan, error) {
 	p := &plan{lookup: lookup, known: map[string]bool{"/": true}}
 	for i := range list {
 		if err := p.addStep(&list[i]); err != nil {
@@ -116,49 +104,52 @@ func newPlan(list []step, lookup func(path string) (bool, error)) (*plan, error)
 }
 
 func (p *plan) addStep(s *step) error {
-	op := tiers.Op{Path: s.path, Data: s.value, Version: s.version}
-	switch s.kind {
-	case stepEphemeral:
-		return p.addCreate(s.path, s.value, tiers.Ephemeral)
-	case stepPut:
-		exists := !s.missing
-		if s.upserts() {
-			var err error
-			if exists, err = p.exists(s.path); err != nil {
-				return err
-			}
+	missing := s.creates()
+	if s.upserts() {
+		exists, err := p.exists(s.path)
+		if err != nil {
+			return err
 		}
-		if !exists {
-			return p.addCreate(s.path, s.value, tiers.Persistent)
-		}
+		missing = !exists
+	}
+	if missing {
+		return p.addCreate(s.creation.op(s.path, s.value))
+	}
+	op := tiers.Op{Path: s.path, Data: s.value, Version: s.condition.version}
+	switch {
+	case s.kind == stepPut:
 		op.Kind = tiers.OpSetData
-	case stepDelete:
+	case s.kind == stepGet:
+		op.Kind = tiers.OpGet
+	case s.kind == stepDelete:
 		op.Kind, p.known[s.path] = tiers.OpDelete, false
-	case stepCheck, stepGuard:
+	case s.condition.missing:
+		op.Kind, p.known[s.path] = tiers.OpCheckMissing, false
+	default:
 		op.Kind = tiers.OpCheck
 	}
-	p.ops = append(p.ops, op)
+	p.ops = append(append(p.ops, s.condition.checks...), op)
 	return nil
 }
 
-// addCreate appends the operations that create the missing ancestors of path, and then path itself.
-func (p *plan) addCreate(path string, value []byte, mode tiers.CreateMode) error {
-	ops := []tiers.Op{
-		{Kind: tiers.OpCreate, Path: path, Data: value, Mode: mode, ACL: tiers.OpenACL},
-	}
+// addCreate appends the operations that create the missing ancestors of a znode, and then create.
+func (p *plan) addCreate(create tiers.Op) error {
+	ops := []tiers.Op{create}
 	// Stop looking up ancestors after tiers.MaxDepth levels, because the tier rejects a deeper path
 	// anyway.
-	for dir := path; dir != "/" && len(ops) <= tiers.MaxDepth; {
+	for dir := create.Path; dir != "/" && len(ops) <= tiers.MaxDepth; {
 		dir = steps.Parent(dir)
 		if exists, err := p.exists(dir); err != nil {
 			return err
 		} else if exists {
 			break
 		}
-		ops = append(ops, tiers.Op{Kind: tiers.OpCreate, Path: dir, ACL: tiers.OpenACL})
+		ops = append(ops, steps.Create(dir, nil, tiers.Persistent))
 	}
 	for _, op := range slices.Backward(ops) {
-		p.ops, p.known[op.Path] = append(p.ops, op), true
+		if p.ops = append(p.ops, op); !op.Mode.IsSequential() {
+			p.known[op.Path] = true
+		}
 	}
 	return nil
 }
@@ -186,7 +177,14 @@ func (p *plan) failedOp(r tiers.Receipt, err error) int {
 			return -1
 		}
 	}
-	if errors.Is(err, tiers.ErrTooLarge) {
+	failed := -1
+	if len(r.Results) == len(p.ops) {
+		failed = slices.IndexFunc(r.Results, func(result tiers.Result) bool {
+			return result.Err != nil && !errors.Is(result.Err, tiers.ErrRolledBack)
+		})
+	}
+	// An oversized request is reported at its first operation, even if that is a get.
+	if errors.Is(err, tiers.ErrTooLarge) && (failed <= 0 || p.ops[failed].Kind != tiers.OpGet) {
 		largest := 0
 		for i := range p.ops {
 			if len(p.ops[i].Data) > len(p.ops[largest].Data) {
@@ -195,10 +193,21 @@ func (p *plan) failedOp(r tiers.Receipt, err error) int {
 		}
 		return largest
 	}
-	if len(r.Results) == len(p.ops) {
-		return slices.IndexFunc(r.Results, func(result tiers.Result) bool {
-			return result.Err != nil && !errors.Is(result.Err, tiers.ErrRolledBack)
-		})
+	return failed
+}
+
+// znodes converts the results of p.ops to those of the n steps.
+func (p *plan) znodes(results []tiers.Result, n int) []Znode {
+	znodes := make([]Znode, n)
+	for i, r := range results {
+		z := Znode{Path: r.Path, Stat: r.Stat}
+		if p.ops[i].Kind == tiers.OpSetData {
+			z.Path = p.ops[i].Path
+		}
+		if r.Data != nil {
+			z.Value = *r.Data
+		}
+		znodes[p.origins[i]] = z // a step's own operation is its last
 	}
-	return -1
+	return znodes
 }

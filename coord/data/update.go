@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // ErrRecreated indicates that [Update] wrote its value to a znode that another client had deleted
 // and created again since the value was read. The write was applied and replaced that client's
-// value.
+// value. It occurs only where zxids cannot be compared: below feature level 3, and in custom tiers
+// without tiers.Contract.ExtendedOps.
 var ErrRecreated = errors.New("another client recreated the znode during the update, and the " +
 	"write replaced its value")
 
@@ -25,21 +27,18 @@ var ErrRecreated = errors.New("another client recreated the znode during the upd
 // If the znode is missing, value is nil and exists is false, and Update creates the znode as [Put]
 // does. If modify returns an error, Update writes nothing and returns an error that wraps it.
 //
-// If another client changes the znode first, Update backs off and calls modify again, until ctx is
-// done. modify should therefore have no side effects. At most one of its results is written: Update
-// returns tiers.ErrUnknownOutcome instead of retrying a write that may have been applied.
+// If another client changes, deletes or recreates the znode first, Update backs off and calls
+// modify again, until ctx is done. modify should therefore have no side effects. At most one of its
+// results is written: Update returns tiers.ErrUnknownOutcome instead of retrying a write that may
+// have been applied.
 //
 // Reading the znode does not settle such a write if other clients also update it, as with a shared
 // counter. If the [tiers.UnknownOutcomeError] has a write ID, pass it to Node.Outcome on a member.
 // An agent cannot look up outcomes, and has no ID if it lost the member's response. To make a retry
 // safe in every case, store a unique request ID in the value, and let modify check for it.
 //
-// The cluster compares only versions, and a recreated znode starts again at version 0. Update
-// checks that the znode is still the same after modify has returned, but a znode can be deleted and
-// brought back to the same version between that check and the write. Update then returns the new
-// metadata and [ErrRecreated].
-//
-// Update fails with tiers.ErrContract on eventual routes, which cannot compare versions.
+// Update fails with tiers.ErrContract on eventual routes, which cannot compare versions. In a
+// cluster below feature level 3, see [ErrRecreated].
 func Update(
 	ctx context.Context, t Tree, path string,
 	modify func(value []byte, exists bool) ([]byte, error),
@@ -67,8 +66,7 @@ func Update(
 		if exists {
 			stat, err = replace(ctx, t.Tier(), path, value, &old)
 		} else {
-			stat, err = putAnySize(ctx, t.Tier(), path, value,
-				condition{version: tiers.AnyVersion, missing: true})
+			stat, err = putAnySize(ctx, t.Tier(), path, value, conditionOf(path, IfMissing()))
 		}
 		if err == nil {
 			return stat, nil
@@ -118,18 +116,11 @@ func getLatest(
 func replace(
 	ctx context.Context, t tiers.Tier, path string, value []byte, old *tiers.Stat,
 ) (tiers.Stat, error) {
-	// Compare zxids before writing, because the version alone does not reveal that the znode was
-	// deleted and recreated.
-	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, Fresh: true})
-	if err != nil {
-		return tiers.Stat{}, err
-	}
-	if v.Stat.Czxid != old.Czxid || v.Stat.Mzxid != old.Mzxid {
-		return tiers.Stat{}, tiers.ErrBadVersion
-	}
-	stat, err := putAnySize(ctx, t, path, value, condition{version: old.Version})
-	if err == nil && stat.Czxid != old.Czxid {
-		return stat, ErrRecreated
+	// The version lets an agent reconstruct the result if the member's response is lost.
+	c := conditionOf(path, IfMzxid(old.Mzxid), IfVersion(old.Version))
+	stat, err := putAnySize(ctx, t, path, value, c)
+	if steps.Unsupported(err) {
+		return replaceByVersion(ctx, t, path, value, old)
 	}
 	return stat, err
 }

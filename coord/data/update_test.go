@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -49,20 +50,36 @@ func TestUpdateRetriesAfterInterference(t *testing.T) {
 	}
 }
 
-func TestUpdateReportsRecreationBeforeWrite(t *testing.T) {
+// recreateBeforeWrite returns a tree on which /t is recreated just before the first write.
+func recreateBeforeWrite(tr *tree) memNode {
+	recreate := sync.OnceFunc(func() {
+		tr.remove("/t")
+		tr.put("/t", "new")
+	})
+	return memNode{&interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+		recreate()
+		return tr.Submit(ctx, txn)
+	}}}
+}
+
+func TestUpdateRetriesAfterRecreationBeforeWrite(t *testing.T) {
 	onStrong(t, func(t *testing.T, tr *tree) {
 		tr.put("/t", "old")
-		racing := &interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-			tr.remove("/t")
-			tr.put("/t", "new")
-			return tr.Submit(ctx, txn)
-		}}
-		stat, err := data.Update(t.Context(), memNode{racing}, "/t", appendX)
-		fails(t, err, data.ErrRecreated, "/t")
-		if stat.Version != 1 {
-			t.Errorf("stat: %+v", stat)
+		if _, err := data.Update(t.Context(), recreateBeforeWrite(tr), "/t", appendX); err != nil {
+			t.Error(err)
 		}
+		wantValues(t, tr, "/t", map[string]string{"/t": "newx"})
 	})
+}
+
+func TestUpdateWithoutZxidChecksReportsRecreation(t *testing.T) {
+	tr := withoutExtendedOps(t)
+	tr.put("/t", "old")
+	stat, err := data.Update(t.Context(), recreateBeforeWrite(tr), "/t", appendX)
+	fails(t, err, data.ErrRecreated, "/t")
+	if stat.Version != 1 {
+		t.Errorf("stat: %+v", stat)
+	}
 }
 
 func TestUpdateStops(t *testing.T) {

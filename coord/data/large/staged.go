@@ -18,9 +18,6 @@ func Stage(ctx context.Context, t tiers.Tier, w Write) (data []byte, err error) 
 	if err := w.checkSupported(ctx, t); err != nil {
 		return nil, opError(w.Path, err)
 	}
-	if w.ACL == nil {
-		w.ACL = tiers.OpenACL
-	}
 	p := &put{Write: w, tier: tiers.As(t, w.Caller...), skipParents: w.SkipParents}
 	_, err = p.run(ctx, func(context.Context) (tiers.Stat, error) {
 		data = p.m.Encode(p.Path)

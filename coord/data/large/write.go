@@ -23,8 +23,11 @@ type Write struct {
 	// unconditional and creates the znode if necessary.
 	Version int32
 	Missing bool // fail if the znode already exists
-	// ACL is used if the znode is created. If nil, the open ACL is used. Missing parents are always
-	// created with the open ACL.
+	// Checks are further conditions on the existing znode, such as tiers.OpCheckMzxid. They are
+	// evaluated before the upload, and again atomically with the write.
+	Checks []tiers.Op
+	// ACL is used if the znode is created. If nil, it is derived from the parent's, as it always is
+	// for missing parents; see tiers.InheritOwned.
 	ACL []tiers.ACL
 	// Caller holds the ACL identities that authorize the write. If it is empty, the application's
 	// own identity is used. The Note field is a message that is stored in the znode's history with
@@ -50,9 +53,6 @@ func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 	if err := w.checkSupported(ctx, t); err != nil {
 		return tiers.Stat{}, opError(w.Path, err)
 	}
-	if w.ACL == nil {
-		w.ACL = tiers.OpenACL
-	}
 	p := &put{Write: w, tier: tiers.As(t, w.Caller...)}
 	stat, err := p.run(ctx, p.commit)
 	if err != nil {
@@ -60,10 +60,15 @@ func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 	}
 	// If the ACL changed during the upload, clients that lost read access may still know the
 	// encryption key of the chunks. Rewrite the value with a new key.
+	rewrite := func(checks []tiers.Op) (tiers.Stat, error) {
+		p.Checks = checks
+		return p.run(ctx, p.commit)
+	}
 	for err == nil && stat.Aversion != p.m.ACL {
 		p.Version, p.Missing = stat.Version, false
+		unchanged := []tiers.Op{steps.Unchanged(p.Path, &stat)}
 		var next tiers.Stat
-		if next, err = p.run(ctx, p.commit); err == nil {
+		if next, err = steps.PreferChecks(unchanged, rewrite); err == nil {
 			stat = next
 		}
 	}
@@ -176,27 +181,29 @@ func (p *put) begin(ctx context.Context) error {
 // op returns the operation that makes the znode refer to the uploaded chunks: a create or an
 // update, depending on whether the znode was last seen to exist.
 func (p *put) op() tiers.Op {
-	op := tiers.Op{
-		Kind: tiers.OpSetData, Path: p.Path, Data: p.m.Encode(p.Path), Version: p.Version,
+	data := p.m.Encode(p.Path)
+	if p.Missing || !p.exists && p.upserts() {
+		return steps.CreateWithACL(p.Path, data, p.ACL)
 	}
-	if p.Missing || !p.exists && p.Version == tiers.AnyVersion {
-		op.Kind, op.Mode, op.ACL = tiers.OpCreate, tiers.Persistent, p.ACL
-	}
-	return op
+	return tiers.Op{Kind: tiers.OpSetData, Path: p.Path, Data: data, Version: p.Version}
+}
+
+// upserts reports whether the write is unconditional, and so creates the znode if necessary.
+func (p *put) upserts() bool {
+	return !p.Missing && p.Version == tiers.AnyVersion && len(p.Checks) == 0
 }
 
 // adjustOp handles a write that failed because the znode was created or deleted concurrently, or
 // its parents are missing. It creates missing parents and reports whether to retry.
 func (p *put) adjustOp(ctx context.Context, err error) (bool, error) {
 	switch {
-	case p.Missing && errors.Is(err, tiers.ErrNoNode),
-		p.Version == tiers.AnyVersion && errors.Is(err, tiers.ErrNoNode):
+	case (p.Missing || p.upserts()) && errors.Is(err, tiers.ErrNoNode):
 		if !p.exists || p.Missing {
-			return true, steps.MakeAll(ctx, p.tier, steps.Parent(p.Path))
+			return true, steps.MakeParents(ctx, p.tier, p.Path)
 		}
 		p.exists = false
 		return true, nil
-	case !p.Missing && p.Version == tiers.AnyVersion && errors.Is(err, tiers.ErrNodeExists):
+	case p.upserts() && errors.Is(err, tiers.ErrNodeExists):
 		p.exists = true
 		return true, nil
 	}
@@ -212,7 +219,7 @@ func (p *put) probeWrite(ctx context.Context) error {
 	for {
 		var r tiers.Receipt
 		err := retryStep(ctx, func() (err error) {
-			r, err = tiers.Do(ctx, p.tier, tiers.Txn{Ops: []tiers.Op{p.op(), never}})
+			r, err = steps.DoIf(ctx, p.tier, p.Checks, tiers.Txn{Ops: []tiers.Op{p.op(), never}})
 			return err
 		})
 		var bad *tiers.ValueError
@@ -296,9 +303,10 @@ func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 	for {
 		var r tiers.Receipt
 		var err error
-		ops := []tiers.Op{check(listPath(&p.m)), p.turn(), p.op()}
+		ops := append([]tiers.Op{check(listPath(&p.m)), p.turn()}, p.Checks...)
+		ops = append(ops, p.op())
 		_ = retryStep(ctx, func() error { // the result is captured in err
-			r, err = tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops, Note: p.Note})
+			r, err = steps.Do(ctx, p.tier, tiers.Txn{Ops: ops, Note: p.Note})
 			if !errors.Is(err, tiers.ErrUnknownOutcome) {
 				return err
 			}

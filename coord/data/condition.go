@@ -1,0 +1,92 @@
+package data
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Condition is a precondition for [Put] or for an operation of a [Txn]. The cluster checks it
+// atomically with the write. If the path's tier cannot check the condition, the write fails with
+// tiers.ErrContract; in particular, the eventual tier cannot compare versions or zxids.
+//
+// All given zxid conditions apply. Of [IfVersion] and [IfMissing], only the last one applies.
+type Condition func(*condition)
+
+type condition struct {
+	path    string
+	version int32
+	missing bool
+	checks  []tiers.Op // the zxid checks that precede the operation
+}
+
+// conditionOf combines the conditions on the znode at path.
+func conditionOf(path string, only ...Condition) condition {
+	c := condition{path: path, version: tiers.AnyVersion}
+	for _, f := range only {
+		f(&c)
+	}
+	return c
+}
+
+// isNone reports whether c always holds.
+func (c *condition) isNone() bool {
+	return !c.missing && c.version == tiers.AnyVersion && len(c.checks) == 0
+}
+
+// validate returns an error if c can never hold.
+func (c *condition) validate() error {
+	if c.missing && len(c.checks) > 0 {
+		return fmt.Errorf("%w: IfMissing cannot be combined with a zxid condition",
+			tiers.ErrBadArguments)
+	}
+	return nil
+}
+
+// IfVersion requires that the znode has the given version, usually the Stat.Version from an earlier
+// Get. The write fails with tiers.ErrBadVersion if the version differs, and with tiers.ErrNoNode if
+// the znode has been deleted. A recreated znode starts again at version 0, so prefer [IfMzxid] for
+// a znode that may be deleted.
+func IfVersion(version int32) Condition {
+	return func(c *condition) { c.version, c.missing = version, false }
+}
+
+// IfMzxid requires that the znode's value was last set at the given zxid, usually the Stat.Mzxid
+// from an earlier read. It corresponds to comparing ModRevision in etcd. The write fails with
+// tiers.ErrBadVersion if the znode has since been modified or recreated, and with tiers.ErrNoNode
+// if it is missing, even if zxid is 0. IfMzxid requires read permission and feature level 3.
+func IfMzxid(zxid tiers.Zxid) Condition { return ifZxid(tiers.OpCheckMzxid, zxid) }
+
+// IfCzxid is like [IfMzxid], but compares Stat.Czxid, etcd's CreateRevision. It holds until the
+// znode is deleted, however often its value changes.
+func IfCzxid(zxid tiers.Zxid) Condition { return ifZxid(tiers.OpCheckCzxid, zxid) }
+
+func ifZxid(kind tiers.OpKind, zxid tiers.Zxid) Condition {
+	return func(c *condition) {
+		c.checks = append(c.checks, tiers.Op{Kind: kind, Path: c.path, AsOf: zxid})
+	}
+}
+
+// IfMissing requires that the znode does not exist. The write fails with tiers.ErrNodeExists if it
+// does.
+func IfMissing() Condition {
+	return func(c *condition) { c.version, c.missing = tiers.AnyVersion, true }
+}
+
+// atCurrentLevel calls write. If that is unsupported, the member may only be behind the cluster's
+// feature level, as it is while starting, so write is called again once the member has caught up.
+func atCurrentLevel[T any](
+	ctx context.Context, t tiers.Tier, path string, write func() (T, error),
+) (T, error) {
+	result, err := write()
+	if !steps.Unsupported(err) || !t.Contract(path).ReplicatedZxids {
+		return result, err
+	}
+	if err := tiers.Sync(ctx, t, path); err != nil {
+		var none T
+		return none, err
+	}
+	return write()
+}

@@ -1,0 +1,110 @@
+package data
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// CreateOption configures [Create] and [Txn.Create].
+type CreateOption func(*creation)
+
+// creation describes the kind of znode to create. The zero value is a persistent znode.
+type creation struct {
+	ephemeral  bool
+	sequential bool
+	expires    bool
+	ttl        time.Duration
+}
+
+// Sequential appends a ten-digit number to the path, which may then end with a slash. The numbers
+// increase in the order in which the parent's children are created. On an eventual route they are
+// unique, but increase only among the znodes created through one member.
+func Sequential() CreateOption { return func(c *creation) { c.sequential = true } }
+
+// TTL makes the cluster delete the znode once it has no children and has not been modified for the
+// given time. Each [Put] renews it. The deletion is never early, but can be late. The time must be
+// positive and at most tiers.MaxTTL, and is rounded up to whole milliseconds.
+func TTL(ttl time.Duration) CreateOption {
+	return func(c *creation) { c.expires, c.ttl = true, ttl }
+}
+
+func creationOf(opts []CreateOption) (c creation) {
+	for _, f := range opts {
+		f(&c)
+	}
+	return c
+}
+
+// validate returns an error if path or the options are invalid.
+func (c *creation) validate(what, path string) error {
+	if c.expires && (c.ttl <= 0 || c.ttl > tiers.MaxTTL) {
+		return opError(what, path, fmt.Errorf("%w: the TTL is %v, want more than 0 and at most %v",
+			tiers.ErrBadArguments, c.ttl, tiers.MaxTTL))
+	}
+	if c.sequential && tiers.ValidPath(path+"0") {
+		return nil
+	}
+	return checkPath(what, path)
+}
+
+// op returns the operation that creates the znode.
+func (c *creation) op(path string, value []byte) tiers.Op {
+	mode := tiers.Persistent
+	switch {
+	case c.ephemeral:
+		mode = tiers.Ephemeral
+	case c.sequential && c.expires:
+		mode = tiers.PersistentSequentialTTL
+	case c.sequential:
+		mode = tiers.PersistentSequential
+	case c.expires:
+		mode = tiers.PersistentTTL
+	}
+	op := steps.Create(path, value, mode)
+	op.TTL = (c.ttl + time.Millisecond - 1).Truncate(time.Millisecond)
+	return op
+}
+
+// Create creates a znode and returns its path, which differs from the given one with [Sequential].
+// It fails with tiers.ErrNodeExists if the znode exists. Missing parents are created as by [Put],
+// and never expire.
+//
+// With an option, the value must fit in one transaction. Do not repeat a sequential create after
+// tiers.ErrUnknownOutcome unless a duplicate is harmless.
+func Create(
+	ctx context.Context, t Tree, path string, value []byte, opts ...CreateOption,
+) (created string, stat tiers.Stat, err error) {
+	const what = "create"
+	c := creationOf(opts)
+	if err := c.validate(what, path); err != nil {
+		return "", tiers.Stat{}, err
+	}
+	r, err := create(ctx, t.Tier(), c.op(path, bytes.Clone(value)))
+	if errors.Is(err, tiers.ErrTooLarge) && c == (creation{}) {
+		r.Path = path
+		r.Stat, err = putLarge(ctx, t.Tier(), path, value, conditionOf(path, IfMissing()), err)
+	}
+	if err != nil {
+		return "", tiers.Stat{}, opError(what, path, err)
+	}
+	return r.Path, r.Stat, nil
+}
+
+// create applies the create op, after creating any missing parents.
+func create(ctx context.Context, t tiers.Tier, op tiers.Op) (tiers.Result, error) {
+	for {
+		r, err := do(ctx, t, op)
+		if !errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrUnknownOutcome) {
+			return r, err
+		}
+		if err := steps.MakeParents(ctx, t, op.Path); err != nil {
+			return tiers.Result{}, err
+		}
+	}
+}

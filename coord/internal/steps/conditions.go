@@ -1,0 +1,77 @@
+package steps
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Unchanged returns the check that the znode at path is still the one that stat describes, with
+// the same data. Unlike a version, a zxid is not repeated when a znode is deleted and recreated.
+func Unchanged(path string, stat *tiers.Stat) tiers.Op {
+	return tiers.Op{Kind: tiers.OpCheckMzxid, Path: path, AsOf: stat.Mzxid}
+}
+
+// Do is like tiers.Do for a transaction that may contain extended operations. If the tier or the
+// cluster does not support one of them, it fails with tiers.ErrContract and changes nothing.
+func Do(ctx context.Context, t tiers.Tier, txn tiers.Txn) (tiers.Receipt, error) {
+	first := slices.IndexFunc(txn.Ops, func(op tiers.Op) bool { return op.Kind.IsExtended() })
+	if first < 0 {
+		return tiers.Do(ctx, t, txn)
+	}
+	op := &txn.Ops[first]
+	// A custom tier may ignore an operation that it does not know, so it must not receive one.
+	contract := t.Contract(op.Path)
+	if contract.ExtendedOps {
+		r, err := tiers.Do(ctx, t, txn)
+		// An agent may have resent the transaction to a member of release 0.3.0.
+		if len(r.Results) <= first || !errors.Is(r.Results[first].Err, tiers.ErrBadArguments) ||
+			!tiers.ValidPath(op.Path) {
+			return r, err
+		}
+		if contract = t.Contract(op.Path); contract.ExtendedOps {
+			return r, err
+		}
+	}
+	_, err := contract.Refusal(&tiers.Txn{Ops: []tiers.Op{*op}})
+	return tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), first, err)}, err
+}
+
+// DoIf is like [Do], but precedes the operations of txn with the given checks. The receipt has no
+// results for the checks.
+func DoIf(
+	ctx context.Context, t tiers.Tier, checks []tiers.Op, txn tiers.Txn,
+) (tiers.Receipt, error) {
+	txn.Ops = slices.Concat(checks, txn.Ops)
+	r, err := Do(ctx, t, txn)
+	r.Results = r.Results[min(len(checks), len(r.Results)):]
+	return r, err
+}
+
+// Unsupported reports whether a write had no effect because its tier does not support it.
+func Unsupported(err error) bool {
+	// An unknown outcome wraps the context's cancellation cause, which can be any error.
+	return errors.Is(err, tiers.ErrContract) && !errors.Is(err, tiers.ErrUnknownOutcome)
+}
+
+// PreferChecks calls write with the given zxid checks. If they are not supported, as below feature
+// level 3, it calls write again without them. write must therefore also compare versions.
+func PreferChecks[T any](checks []tiers.Op, write func(checks []tiers.Op) (T, error)) (T, error) {
+	result, err := write(checks)
+	if len(checks) > 0 && Unsupported(err) {
+		return write(nil)
+	}
+	return result, err
+}
+
+// Swap is the write of a read-modify-write. It commits txn, which must compare versions, and adds
+// the given [Unchanged] checks if they are supported; see [PreferChecks].
+func Swap(
+	ctx context.Context, t tiers.Tier, txn tiers.Txn, checks ...tiers.Op,
+) (tiers.Receipt, error) {
+	return PreferChecks(checks, func(checks []tiers.Op) (tiers.Receipt, error) {
+		return DoIf(ctx, t, checks, txn)
+	})
+}
