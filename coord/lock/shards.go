@@ -91,8 +91,8 @@ func (s *Shards) Join(
 		Campaign: func(ctx context.Context, path string) (sharding.Lock, error) {
 			return NewElection(q.node, path).Campaign(ctx, q.identifier)
 		},
-		Own: func(ctx context.Context, _ string, shard int) error {
-			return s.ownShard(ctx, shard, own)
+		Own: func(ctx context.Context, task *sharding.Task) error {
+			return s.ownShard(ctx, task.Shard, own)
 		},
 		Lost: s.lostError,
 	}).Run(ctx)

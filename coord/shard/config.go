@@ -49,18 +49,22 @@ type Spec struct {
 type Config struct {
 	Spec Spec
 
-	// Name identifies the instance to operators, and defaults to Addr. Addr is the HOST:PORT at
-	// which callers reach it, so it cannot be a URL, a wildcard address or port 0. It may be empty
-	// if no requests are routed. The replicas of a shard are in different zones; an instance
-	// without a Zone is a zone of its own. Each string has at most 255 bytes.
+	// Name is the instance's identity, which operators see, and defaults to Addr. A process that
+	// restarts under the same Name takes over its predecessor's shards instead of counting as
+	// another instance. Addr is the HOST:PORT at which callers and peers reach it, so it cannot be
+	// a URL, a wildcard address or port 0. It may be empty if no requests are routed. The replicas
+	// of a shard are in different zones; an instance without a Zone is a zone of its own. Each
+	// string has at most 255 bytes.
 	Name, Addr, Zone string
 	// Weight is the instance's relative share of the shards, up to 1,000,000. The default is 1.
 	Weight int
 
 	// Replica runs in its own goroutine for as long as the instance is the primary or a secondary
-	// of a shard, across promotions and demotions. It loads the shard, calls ready, and keeps the
-	// data current until ctx is done. If it returns early, the shard's Primary is stopped and
-	// Replica is called again within a second. If nil, replicas are ready immediately.
+	// of a shard, across promotions, demotions and lost sessions. It loads the shard, calls ready,
+	// and keeps the data current until ctx is done. Unless the instance is closed, that happens only
+	// after the copy's replacement is loaded and the shard has a ready primary. If Replica returns
+	// early, the shard's Primary is stopped and Replica is called again within a second. If nil,
+	// replicas are ready immediately. See also [ReadPeers] and [Fail].
 	Replica func(ctx context.Context, shard int, ready func())
 	// Primary runs in its own goroutine while the instance is the primary of a shard, after Replica
 	// is ready. It catches up with the previous primary, calls ready to start receiving requests,
@@ -68,10 +72,14 @@ type Config struct {
 	// [ErrMoved] or [ErrLost] as the cause. token is greater than that of every earlier primary of
 	// the shard. If Primary returns early, it is called again with a new token within a second. If
 	// nil, requests are admitted immediately.
+	//
+	// ready blocks until the cluster has recorded the call, or ctx is done. Until then, the shard's
+	// other copies, including the previous primary's, stay loaded.
 	Primary func(ctx context.Context, shard int, token int64, ready func())
 
-	// Healthy, if not nil, is called every HealthInterval (default 1 s), which is also its timeout.
-	// After three consecutive failures the instance gives up all shards, until three consecutive
+	// Healthy, if not nil, is called by Join and then every HealthInterval (default 1 s), which is
+	// also its timeout. The instance gets no shards until a call has succeeded. After three
+	// consecutive failures it stops its primaries and hands over its copies, until three consecutive
 	// calls have succeeded.
 	Healthy        func(context.Context) error
 	HealthInterval time.Duration
@@ -80,13 +88,17 @@ type Config struct {
 	// the target. The default is 16. Failovers and the replacement of lost secondaries are not
 	// limited.
 	MaxMoves int
-	// PrepareTimeout is how long the instance may take to prepare a shard before the move is
-	// abandoned, and how long Primary may take to call ready before it is canceled with
-	// [ErrStalled] and the shard moves. The default is one minute, and the maximum 24 hours.
+	// PrepareTimeout is how long Replica and Primary each may take to call ready, including all
+	// retries, before the role moves to another instance. Primary is then canceled with
+	// [ErrStalled]. The default is one minute, and the maximum 24 hours.
 	PrepareTimeout time.Duration
 	// HandoverTimeout is how long a planned move waits for the old primary's requests, and then for
 	// its Primary function to return. The default is five seconds, and the maximum 24 hours.
 	HandoverTimeout time.Duration
+	// RestartGrace is how long the instance's shards stay reserved for it after it has been closed
+	// or has lost its session. Meanwhile, loaded secondaries are promoted but no data is copied, so
+	// a shard without another loaded copy is unavailable. The default is 0, and the maximum 24 hours.
+	RestartGrace time.Duration
 
 	// Logger receives warnings about errors that are retried. If nil, they are discarded.
 	Logger *slog.Logger
@@ -99,7 +111,7 @@ const (
 
 // layout applies the defaults to c, validates it and returns the group's storage layout.
 func (c *Config) layout(path string) (*sharding.Records, error) {
-	c.Name, c.Weight = cmp.Or(c.Name, c.Addr, "unnamed"), cmp.Or(c.Weight, 1)
+	c.Name, c.Weight = cmp.Or(c.Name, c.Addr, sharding.Unnamed), cmp.Or(c.Weight, 1)
 	c.HealthInterval, c.MaxMoves = cmp.Or(c.HealthInterval, time.Second), cmp.Or(c.MaxMoves, 16)
 	c.PrepareTimeout = cmp.Or(c.PrepareTimeout, time.Minute)
 	c.HandoverTimeout = cmp.Or(c.HandoverTimeout, 5*time.Second)
@@ -109,10 +121,12 @@ func (c *Config) layout(path string) (*sharding.Records, error) {
 			Shards: c.Spec.Shards, Secondaries: c.Spec.Secondaries, Hash: sharding.HashName,
 		},
 		Self: sharding.Record{
-			Endpoint: sharding.Endpoint{Name: c.Name, Addr: c.Addr, Zone: c.Zone}, Weight: c.Weight,
+			Endpoint: sharding.Endpoint{Name: c.Name, Addr: c.Addr, Zone: c.Zone},
 			MaxMoves: c.MaxMoves, Prepare: c.PrepareTimeout, Handover: c.HandoverTimeout,
+			Grace: c.RestartGrace, Stateful: c.Replica != nil,
 		},
 	}
+	r.Self.Weight = c.Weight
 	if !r.Spec.Valid() {
 		return nil, fmt.Errorf("%w: Spec is %+v: want 1 to %d shards and 0 to %d secondaries",
 			tiers.ErrBadArguments, c.Spec, sharding.MaxShards, sharding.MaxSecondaries)

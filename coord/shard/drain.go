@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/tiers"
 )
 
 const (
@@ -13,8 +16,8 @@ const (
 )
 
 // Drain sets the weight to 0 and waits until all of the instance's shards have moved. The instance
-// serves each shard until its successor is ready, so the last instance of a group waits until ctx
-// is done. Drain then takes up to half a second more to report which shards remain and why. The
+// keeps each shard loaded until its successor is ready, so the last instance of a group waits until
+// ctx is done. Drain then takes up to half a second more to report which shards remain and why. The
 // drain continues; call SetWeight to end it.
 func (i *Instance) Drain(ctx context.Context) error {
 	why := "the cluster has not confirmed the new weight"
@@ -49,7 +52,8 @@ func (i *Instance) explainDrain(ctx context.Context, remaining []int) string {
 		return "the group's status is unavailable"
 	}
 	for _, m := range s.Moves {
-		if _, found := slices.BinarySearch(remaining, m.Shard); found && m.From == i.cfg.Name {
+		if _, found := slices.BinarySearch(remaining, m.Shard); found &&
+			(m.From == i.cfg.Name || m.Step == "starting" && m.To != i.cfg.Name) {
 			return fmt.Sprintf("the move of shard %d to %q is in the step %q", m.Shard, m.To, m.Step)
 		}
 	}
@@ -73,4 +77,26 @@ func (i *Instance) status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	return inspect(ctx, s.Tier(), i.path)
+}
+
+// SetDrained drains the instance with the given name from outside, or ends that drain. It returns
+// once the cluster has stored the request; [Inspect] shows the progress. Unlike [Instance.Drain],
+// the request stays in force when the instance restarts. Draining an absent instance ends its
+// grace period.
+//
+// SetDrained fails with tiers.ErrNoNode if there is no such group, and with tiers.ErrBadArguments
+// if the name is neither an instance's nor drained.
+func SetDrained(ctx context.Context, node tiers.Provider, path, name string, drained bool) error {
+	state, err := readState(ctx, node.Tier(), path)
+	if err == nil && !state.Drained[name] && !slices.ContainsFunc(state.Standings(),
+		func(in sharding.Standing) bool { return in.Name == name }) {
+		err = fmt.Errorf("%w: the group has no instance of that name", tiers.ErrBadArguments)
+	}
+	if err == nil {
+		err = sharding.SetDrained(ctx, node.Tier(), path, name, drained)
+	}
+	if err != nil {
+		return fmt.Errorf("set the drain of instance %.255q in %s: %w", name, path, err)
+	}
+	return nil
 }

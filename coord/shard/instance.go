@@ -32,8 +32,8 @@ type Instance struct {
 // *coord.Node or an *agent.Agent. Join returns once the instance is registered; shards arrive
 // afterwards. It fails with [ErrMismatch] if the group has another Spec.
 //
-// ctx limits only the call. The instance stays in the group until [Instance.Close], and rejoins if
-// its session is lost.
+// ctx limits only the call. The instance stays in the group until [Instance.Close], and rejoins with
+// its loaded shards if its session is lost. It recreates a group that has been deleted.
 func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instance, error) {
 	layout, err := cfg.layout(path)
 	if err = cmp.Or(steps.CheckPath(path), err); err != nil {
@@ -41,17 +41,23 @@ func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instan
 	}
 	i := &Instance{node: node, path: path, cfg: cfg, endpoint: layout.Self.Endpoint,
 		done: make(chan struct{}), serving: make(map[int]*tenure)}
+	var replica func(context.Context, int, func()) error
+	if cfg.Replica != nil {
+		replica = i.runReplica
+	}
 	i.member = sharding.NewMember(sharding.Config{
 		Path: path, Layout: layout, Endpoint: i.endpoint, Weight: cfg.Weight,
+		Prepare: cfg.PrepareTimeout,
 		Health: sharding.Health{
 			Check: cfg.Healthy, Interval: cfg.HealthInterval, Threshold: healthThreshold,
+			Probation: true,
 		},
 		Logger:  cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("group", path),
 		Session: node.Session,
 		Campaign: func(ctx context.Context, path string) (sharding.Lock, error) {
 			return lock.NewElection(node, path).Campaign(ctx, []byte(cfg.Name))
 		},
-		Replica: cfg.Replica, Own: i.own, Moved: ErrMoved, Lost: lostError,
+		Replica: replica, Own: i.own, Moved: ErrMoved, Lost: lostError,
 	})
 	var running context.Context
 	running, i.leave = context.WithCancelCause(context.WithoutCancel(ctx))
@@ -78,8 +84,9 @@ func (i *Instance) SetWeight(ctx context.Context, weight int) error {
 }
 
 // Close leaves the group, and returns when all callbacks have returned. Remaining shards are handed
-// over without waiting for a successor to prepare, so call Drain first. Without a quorum, Close can
-// take up to a session timeout. It returns the error that had ended the membership, if any.
+// over without waiting for a successor to prepare, so call Drain first, unless the instance will
+// restart within Config.RestartGrace. Without a quorum, Close can take up to a session timeout. It
+// returns the error that had ended the membership, if any.
 func (i *Instance) Close() error {
 	i.leave(ErrMoved)
 	<-i.done

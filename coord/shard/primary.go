@@ -27,29 +27,36 @@ type tenure struct {
 }
 
 // own acquires a shard's lock and acts as its primary until assigned is done or the lock is lost.
-func (i *Instance) own(assigned context.Context, id string, shard int) error {
+// It returns the reason if the primary failed.
+func (i *Instance) own(assigned context.Context, task *sharding.Task) error {
+	shard := task.Shard
 	held, err := lock.New(i.node, sharding.LockPath(i.path, shard),
-		lock.Identifier(string(i.endpoint.Encode(id)))).Acquire(assigned)
+		lock.Identifier(string(i.endpoint.Encode(task.ID)))).Acquire(assigned)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(held.Context())
+	missed := task.Start()
+	ctx, call := i.newCallback(held.Context(), shard)
+	cancel := call.cancel
 	t := &tenure{held: held, ctx: ctx, idle: make(chan struct{})}
+	ready := sync.OnceFunc(func() {
+		if err := i.open(task, t); err != nil && ctx.Err() == nil {
+			call.fail(fmt.Errorf("record that the primary is ready: %w", err))
+		}
+	})
 	returned := make(chan struct{})
-	if i.cfg.Primary == nil {
-		i.open(shard, t)
-		close(returned)
-	} else {
-		go func() {
-			defer close(returned)
-			i.cfg.Primary(ctx, shard, held.Token(), func() { i.open(shard, t) })
-			cancel(lostError(errPrimaryReturned))
-		}()
-	}
-	if i.awaitEnd(assigned, shard, t) {
+	go func() {
+		defer close(returned)
+		if i.cfg.Primary == nil {
+			ready()
+			return
+		}
+		if i.cfg.Primary(ctx, shard, held.Token(), ready); ctx.Err() == nil {
+			call.fail(errPrimaryReturned)
+		}
+	}()
+	if i.awaitEnd(assigned, shard, t, missed) {
 		cancel(lostError(fmt.Errorf("%w of %v", ErrStalled, i.cfg.PrepareTimeout)))
-		callbackReturned := i.member.Stalled(shard, i.cfg.PrepareTimeout)
-		defer callbackReturned()
 	}
 	if errors.Is(context.Cause(assigned), ErrMoved) {
 		awaitAll(ctx, i.cfg.HandoverTimeout, t.idle)
@@ -60,14 +67,14 @@ func (i *Instance) own(assigned context.Context, id string, shard int) error {
 	// lock.
 	_ = held.Release(context.WithoutCancel(ctx))
 	<-returned
-	return nil
+	return call.failure()
 }
 
 // awaitEnd waits until the instance must stop being the shard's primary, and then stops admitting
 // its requests. It reports whether the reason is that Config.Primary did not call ready in time.
-func (i *Instance) awaitEnd(assigned context.Context, shard int, t *tenure) (stalled bool) {
-	deadline := time.NewTimer(i.cfg.PrepareTimeout)
-	defer deadline.Stop()
+func (i *Instance) awaitEnd(
+	assigned context.Context, shard int, t *tenure, missed <-chan struct{},
+) (stalled bool) {
 	defer i.close(shard, t)
 	for {
 		select {
@@ -75,7 +82,8 @@ func (i *Instance) awaitEnd(assigned context.Context, shard int, t *tenure) (sta
 			return false
 		case <-t.ctx.Done():
 			return false
-		case <-deadline.C:
+		case <-missed:
+			missed = nil
 		}
 		i.mu.Lock()
 		stalled = !t.opened
@@ -99,14 +107,27 @@ func awaitAll(ctx context.Context, timeout time.Duration, channels ...<-chan str
 	}
 }
 
-// open starts admitting requests for the shard, unless this term as its primary has already ended.
-func (i *Instance) open(shard int, t *tenure) {
+// open records in the cluster that the primary is ready, and then starts admitting requests, unless
+// the tenure has ended. In that order, every primary that has admitted a request is on record.
+func (i *Instance) open(task *sharding.Task, t *tenure) error {
+	i.mu.Lock()
+	closed := t.closed
+	i.mu.Unlock()
+	if closed || t.ctx.Err() != nil {
+		return nil
+	}
+	s, err := i.node.Session(t.ctx)
+	if err == nil {
+		err = sharding.RecordReady(t.ctx, s.Tier(), t.held.Path(),
+			sharding.Served{Endpoint: i.endpoint, Token: t.held.Token()})
+	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if !t.closed {
-		i.serving[shard], t.opened = t, true
-		i.member.Started(shard)
+	if err == nil && !t.closed {
+		i.serving[task.Shard], t.opened = t, true
+		task.Ready()
 	}
+	return err
 }
 
 // close stops admitting requests.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
@@ -18,14 +17,26 @@ type Status struct {
 	Instances []InstanceStatus `json:"instances"` // sorted by name
 	Routes    []Route          `json:"routes"`    // indexed by shard
 	Moves     []Move           `json:"moves"`     // sorted by shard
+	// Errors lists recent failures of callbacks, up to 32 for each instance, sorted by shard.
+	Errors []CallbackError `json:"errors,omitempty"`
+}
+
+// CallbackError is the latest failure of a shard's callback on one instance: an error passed to
+// [Fail], an early return or a missed deadline.
+type CallbackError struct {
+	Shard    int    `json:"shard"`
+	Instance string `json:"instance"` // its name
+	Callback string `json:"callback"` // "Replica" or "Primary"
+	Message  string `json:"message"`
 }
 
 // InstanceStatus describes an instance and counts its assignments.
 type InstanceStatus struct {
 	Endpoint
 	Weight int `json:"weight"`
-	// State is "active", "draining", "drained", "unhealthy", or "stalled" while the instance is
-	// avoided because its Primary function was not ready in time.
+	// State is "active", "draining", "drained", "unhealthy", "stalled" while the instance is avoided
+	// because a callback was not ready in time, "absent" while its shards are reserved for its
+	// return, or "superseded" if it has not responded since another process took its name.
 	State       string `json:"state"`
 	Primaries   int    `json:"primaries"`
 	Secondaries int    `json:"secondaries"`
@@ -38,7 +49,7 @@ type Move struct {
 	From  string `json:"from,omitempty"` // the name of the instance that still has the role
 	To    string `json:"to"`
 	// Step is "preparing" while the target loads the shard, "handover" while it waits for the
-	// previous primary, and "starting" after its Primary function was not ready in time.
+	// previous primary, and "starting" until its Primary function is ready.
 	Step string `json:"step"`
 	// Reason is "unassigned", "failover", "rebalance", "drain", "stalled" or "replicate".
 	Reason string `json:"reason"`
@@ -54,7 +65,8 @@ func Inspect(ctx context.Context, node tiers.Provider, path string) (*Status, er
 	return status, nil
 }
 
-func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
+// readState reads a consistent snapshot of the group at path.
+func readState(ctx context.Context, t tiers.Tier, path string) (*sharding.State, error) {
 	if err := steps.CheckPath(path); err != nil {
 		return nil, err
 	}
@@ -65,8 +77,7 @@ func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	spec, err := sharding.DecodeSpec(view.Data)
-	if err != nil {
+	if _, err := sharding.DecodeSpec(view.Data); err != nil {
 		return nil, err
 	}
 	state := sharding.NewState(path)
@@ -78,60 +89,96 @@ func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
 	}); err != nil {
 		return nil, err
 	}
+	return state, nil
+}
+
+func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
+	state, err := readState(ctx, t, path)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := sharding.DecodeSpec(state.SpecData)
+	if err != nil {
+		return nil, err
+	}
 	status := &Status{Spec: Spec{spec.Shards, spec.Secondaries}, Instances: []InstanceStatus{},
 		Moves: []Move{}}
 	for shard := range spec.Shards {
 		status.Routes = append(status.Routes, routeOf(state.Table, shard))
 	}
-	for _, id := range slices.Sorted(maps.Keys(state.Instances)) {
-		status.addInstance(state, id)
+	for _, in := range state.Standings() {
+		status.addInstance(state, &in)
 	}
 	slices.SortStableFunc(status.Instances,
 		func(a, b InstanceStatus) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortStableFunc(status.Moves, func(a, b Move) int { return cmp.Compare(a.Shard, b.Shard) })
+	slices.SortStableFunc(status.Errors,
+		func(a, b CallbackError) int { return cmp.Compare(a.Shard, b.Shard) })
 	return status, nil
 }
 
-// addInstance adds an instance to the status, along with the shards that are moving to it.
-func (s *Status) addInstance(state *sharding.State, id string) {
-	record := state.Instances[id]
-	in := InstanceStatus{Endpoint: endpointOf(record.Endpoint), Weight: record.Weight}
-	for shard, a := range state.Assignments[id] {
-		move := Move{Shard: shard, Role: string(a.Role), To: in.Name, Step: "preparing",
-			Reason: cmp.Or(a.Reason, "replicate")}
-		pending := !state.Warm(shard, id)
-		switch holder, _ := state.Primary(shard); a.Role {
+// addInstance adds an instance to the status, with its errors and the shards that are moving to it.
+func (s *Status) addInstance(state *sharding.State, standing *sharding.Standing) {
+	in := InstanceStatus{Endpoint: endpointOf(standing.Endpoint), Weight: standing.Weight}
+	for shard, a := range state.Assignments[standing.ID] {
+		switch a.Role {
 		case sharding.Primary:
 			in.Primaries++
-			if pending = holder.ID != id; holder.ID != "" {
-				move.From, move.Step = holder.Name, "handover"
-			}
-			if record.StalledOn(shard) && (holder.ID == "" || holder.ID == id) {
-				move.From, move.Step, move.Reason, pending = "", "starting", "stalled", true
-			}
 		case sharding.Secondary:
 			in.Secondaries++
-			if a.Becomes != "" {
-				move.Role, move.From, pending = string(a.Becomes), state.Instances[a.From].Name, true
-			}
 		default:
 			continue
 		}
-		if pending {
+		if move, pending := moveOf(state, standing, shard, a); pending && !standing.Absent {
 			s.Moves = append(s.Moves, move)
 		}
 	}
+	for _, e := range standing.Errors {
+		callback := "Replica"
+		if e.Role == sharding.Primary {
+			callback = "Primary"
+		}
+		s.Errors = append(s.Errors, CallbackError{e.Shard, in.Name, callback, e.Message})
+	}
+	draining := standing.Weight == 0 || state.Drained[in.Name]
 	switch {
-	case record.Unhealthy:
+	case standing.Absent:
+		in.State = "absent"
+	case standing.Superseded:
+		in.State = "superseded"
+	case standing.Unhealthy:
 		in.State = "unhealthy"
-	case record.Weight > 0 && len(record.Stalled) > 0:
-		in.State = "stalled"
-	case record.Weight > 0:
-		in.State = "active"
-	case in.Primaries+in.Secondaries > 0:
+	case draining && in.Primaries+in.Secondaries > 0:
 		in.State = "draining"
-	default:
+	case draining:
 		in.State = "drained"
+	case standing.Blamed:
+		in.State = "stalled"
+	default:
+		in.State = "active"
 	}
 	s.Instances = append(s.Instances, in)
+}
+
+// moveOf describes an assignment as a move, and reports whether it has yet to be carried out.
+func moveOf(
+	state *sharding.State, to *sharding.Standing, shard int, a sharding.Assignment,
+) (move Move, pending bool) {
+	move = Move{Shard: shard, Role: string(a.Role), To: to.Name, Step: "preparing",
+		Reason: cmp.Or(a.Reason, "replicate")}
+	holder, _ := state.Primary(shard)
+	switch {
+	case a.Becomes != "":
+		move.Role, move.From = string(a.Becomes), state.Instances[a.From].Name
+	case a.Role == sharding.Secondary:
+		return move, !state.Loaded(shard, to.ID)
+	case holder.ID != "" && holder.ID != to.ID:
+		move.From, move.Step = holder.Name, "handover"
+	case to.StalledOn(shard):
+		move.Step, move.Reason = "starting", "stalled"
+	case holder.ID == to.ID:
+		move.Step = "starting"
+		return move, !state.Serving(shard) && to.Process != "" // 0.3.0 does not record readiness
+	}
+	return move, true
 }

@@ -1,6 +1,7 @@
 package sharding
 
 import (
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -26,18 +27,20 @@ func assign(n int, members []share) [][]int {
 	p.observed = instantly{p}
 	byID := func(a, b share) int { return strings.Compare(a.id, b.id) }
 	for _, m := range slices.SortedFunc(slices.Values(members), byID) {
-		p.setInstance(m.id, Record{Weight: m.weight, MaxMoves: math.MaxInt})
+		p.setInstance(m.id, participant{weight: m.weight, maxMoves: math.MaxInt})
 		for _, shard := range slices.Sorted(slices.Values(m.has)) {
 			// If two members list a shard, the first one keeps it.
 			if shard >= 0 && shard < n && m.weight > 0 && p.shards[shard].primary == nil {
-				p.promote(shard, p.instances[m.id], "")
+				p.edit(shard, func(s *placement) {
+					s.primary = p.addCopy(shard, p.instances[m.id]).instance
+				})
 			}
 		}
 	}
 	p.plan(time.Time{})
 	lists := make([][]int, len(members))
 	for i, m := range members {
-		lists[i] = slices.Sorted(slices.Values(p.instances[m.id].primaries.list))
+		lists[i] = slices.Sorted(slices.Values(p.instances[m.id].held.list))
 	}
 	return lists
 }
@@ -46,5 +49,17 @@ func assign(n int, members []share) [][]int {
 // complete, so that one call to plan yields the final assignment.
 type instantly struct{ p *planner }
 
-func (o instantly) holder(shard int) string { return o.p.shards[shard].primary.id }
-func (instantly) Warm(int, string) bool     { return true }
+func (o instantly) holder(shard int) string {
+	if in := o.p.shards[shard].primary; in != nil {
+		return in.id
+	}
+	return ""
+}
+
+func (o instantly) Loaded(shard int, id string) bool {
+	return o.p.shards[shard].copyOn(o.p.instances[id]) != nil
+}
+
+func (instantly) Serving(int) bool              { return true }
+func (instantly) everServed(int) bool           { return true }
+func (instantly) loadedBy(int) iter.Seq[string] { return func(func(string) bool) {} }

@@ -2,241 +2,271 @@ package sharding
 
 import (
 	"cmp"
-	"iter"
-	"math"
-	"math/bits"
 	"slices"
+	"time"
 )
 
-// maxCandidates limits the shards of an instance that are considered for one move.
-const maxCandidates = 64
+// Copies are expensive to move, and in a rolling replacement each arrival is followed by a drain.
+// Balancing the copies after both would move most of them twice. So the planner balances only the
+// primaries promptly, lets copies flow from old instances to new ones, and evens them out later.
+const (
+	// arrivalDelay is how long rebalancing ignores a new instance, in case a drain follows.
+	arrivalDelay = time.Second
+	// evenOutDelay is how long no instance must have arrived or changed its weight before the
+	// numbers of copies are evened out.
+	evenOutDelay = 2 * time.Minute
 
-func (in *instance) eligible() bool { return in.weight > 0 }
-func (in *instance) canMove() bool  { return in.moves < in.maxMoves }
+	// These are fractions of an instance's fair number of copies.
+	nearlyEmpty = 0.6 // below this, it gives up no copy to a newcomer, and is filled by a drain
+	overfill    = 0.5 // how far above the others a drain fills it then
+	overloaded  = 1.7 // above this, it sheds copies without waiting for evenOutDelay
+	tolerance   = 0.2 // a smaller difference between two instances is not worth a copy
+)
 
-// load returns the number of shards for which the instance will be the primary once all moves that
-// are being prepared have completed.
-func (in *instance) load() int   { return len(in.primaries.list) + in.primaryChange }
-func (in *instance) excess() int { return in.load() - in.quota }
-
-// secondaryCost is the amount by which adding (1) or removing (-1) a secondary changes the sum of
-// count²/weight over all instances. Every move reduces that sum, so balancing terminates.
-func (in *instance) secondaryCost(step int) float64 {
-	if !in.eligible() {
-		return math.Inf(1)
-	}
-	return float64(2*(len(in.secondaries.list)+in.secondaryChange)+step) / float64(in.weight)
-}
-
-func (in *instance) moveReason() string {
-	if in.eligible() {
-		return reasonRebalance
-	}
-	return reasonDrain
-}
-
-// rank returns a pseudo-random tie-breaker for placing shard n on the instance. It differs for each
-// shard, so that the secondaries of one instance's shards are spread over many other instances.
-func (in *instance) rank(n int) uint64 {
-	hi, lo := bits.Mul64(in.seed^uint64(n)*0x9e3779b97f4a7c15, 0xd6e8feb86659fd93)
-	return hi ^ lo
-}
-
-func trueFirst(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return -1
-	}
-	return 1
-}
-
-// computeQuotas divides the primaries by weight. Fractional shares are rounded up first for
-// instances that can thereby keep a shard, then for those with the largest remainders.
-func (p *planner) computeQuotas() {
-	total := uint64(0)
+// balance starts planned moves, as far as the instances' limits allow.
+func (p *planner) balance() {
+	draining := slices.ContainsFunc(p.order,
+		func(in *instance) bool { return in.draining() && len(in.held.list) > 0 })
+	inFlux := false // some instance will probably take shards soon
 	for _, in := range p.order {
-		total += uint64(in.weight)
+		in.replacement = draining && p.spec.Secondaries > 0 &&
+			(in.replacement || float64(in.size) < nearlyEmpty*in.fairSize)
+		inFlux = p.pending(in.balancedAt) && !in.draining() || in.absent || in.suspect || inFlux
 	}
-	type fraction struct {
-		*instance
-		remainder uint64
-	}
-	var fractions []fraction
-	left := len(p.shards)
 	for _, in := range p.order {
-		hi, lo := bits.Mul64(uint64(len(p.shards)), uint64(in.weight))
-		whole, remainder := bits.Div64(hi, lo, max(total, 1))
-		in.quota = int(whole)
-		left -= in.quota
-		if remainder > 0 {
-			fractions = append(fractions, fraction{in, remainder})
+		if in.draining() && !in.absent {
+			p.drain(in)
 		}
 	}
-	slices.SortStableFunc(fractions, func(a, b fraction) int {
-		return cmp.Or(trueFirst(a.excess() > 0, b.excess() > 0),
-			cmp.Compare(b.remainder, a.remainder))
-	})
-	for _, f := range fractions[:min(left, len(fractions))] {
-		f.quota++
+	if slices.ContainsFunc(p.order, func(in *instance) bool { return in.draining() && in.moves > 0 }) {
+		return
+	}
+	for p.balancePrimaries(inFlux) {
+	}
+	for !inFlux && p.evenOutCopies() {
 	}
 }
 
-// best returns the acceptable instance with the lowest cost as a replica of shard n, or nil.
-// Instances that are draining or have recently missed a deadline are chosen last.
-func (p *planner) best(
-	n int, among []*instance, acceptable func(*instance) bool, cost func(*instance) float64,
-) (best *instance) {
-	var lowest float64
-	var preferred bool
-	for _, in := range among {
-		if !acceptable(in) {
+// startMove starts a planned move of shard n, which must have none.
+func (p *planner) startMove(n int, m *move) {
+	m.reason = reasonRebalance
+	if m.from.draining() {
+		m.reason = reasonDrain
+	}
+	p.edit(n, func(s *placement) {
+		if s.move = m; s.copyOn(m.to) == nil {
+			p.addCopy(n, m.to)
+			s.copyOn(m.donor).surplus = true
+		} else {
+			m.donor = nil
+		}
+	})
+	p.review(n)
+}
+
+// canTake reports whether a planned move may give the instance a role for shard n.
+func (p *planner) canTake(n int, in *instance, role Role) bool {
+	return in.accepts(role) && !p.cannotLoad(n, in) && (role != Primary || !in.failed(n, Primary))
+}
+
+// drain moves the roles of an instance without weight to other instances. A move waits for its best
+// target, because a second move would cost another copy.
+func (p *planner) drain(from *instance) {
+	if !from.canMove() || !slices.ContainsFunc(p.order, (*instance).available) {
+		return
+	}
+	for _, n := range slices.Clone(from.held.list) {
+		s, role := &p.shards[n], Secondary
+		if s.primary == from {
+			role = Primary
+		}
+		if !from.canMove() {
+			return
+		} else if s.move != nil || role == Secondary && s.copyOn(from).surplus {
 			continue
 		}
-		c, good := cost(in), in.eligible() && !p.avoided(in)
-		if best == nil || good && !preferred ||
-			good == preferred && (c < lowest || c == lowest && in.rank(n) < best.rank(n)) {
-			best, lowest, preferred = in, c, good
+		switch to := p.drainTarget(n, from, role); {
+		case to != nil && to.canMove():
+			p.startMove(n, &move{from: from, to: to, donor: from, role: role})
+		case role == Secondary && p.secure(n) && !slices.ContainsFunc(p.order,
+			func(in *instance) bool { return !in.draining() && s.fits(in, from) }):
+			// The remaining zones cannot hold a replacement.
+			p.edit(n, func(*placement) { p.dropCopy(n, from) })
 		}
 	}
-	return best
 }
 
-// neediest returns the acceptable instance that is furthest below its quota of primaries.
-func (p *planner) neediest(n int, among []*instance, acceptable func(*instance) bool) *instance {
-	return p.best(n, among, acceptable, func(in *instance) float64 { return float64(in.excess()) })
-}
-
-// leastLoaded returns the least loaded instance that can become a secondary of shard n, or nil. If
-// replaced is not nil, it is the secondary whose place the result will take.
-func (p *planner) leastLoaded(n int, replaced *instance) *instance {
-	return p.best(n, p.order,
-		func(in *instance) bool { return in.eligible() && p.fits(n, in, replaced) },
-		func(in *instance) float64 { return in.secondaryCost(1) })
-}
-
-// fits reports whether the instance can host a replica of shard n without sharing a zone with
-// another replica. The secondary that it would replace, if any, does not count.
-func (p *planner) fits(n int, in, replaced *instance) bool {
+// drainTarget returns the instance that should take over a role for shard n, or nil.
+func (p *planner) drainTarget(n int, from *instance, role Role) *instance {
 	s := &p.shards[n]
-	return in != replaced && (s.primary == nil || s.primary.zone != in.zone) &&
-		!slices.ContainsFunc(s.secondaries,
-			func(x *instance) bool { return x != replaced && x.zone == in.zone })
+	cost := func(in *instance) float64 {
+		if in.replacement {
+			return in.excessCopies() - overfill*in.fairSize
+		}
+		return in.excessCopies()
+	}
+	to := pick(n, p.order, func(in *instance) bool { return s.fits(in, from) && p.canTake(n, in, role) },
+		func(a, b *instance) int { return cmp.Compare(cost(a), cost(b)) })
+	for _, c := range s.copies {
+		if role == Primary && p.canTake(n, c.instance, role) &&
+			(to == nil || c.surplus || byPrimaries(c.instance, to) <= 0) {
+			to = c.instance
+		}
+	}
+	return to
 }
 
-// candidates yields up to maxCandidates shards of the set that are not already being moved. If the
-// caller changes the set, it must stop iterating.
-func (p *planner) candidates(set *shardSet) iter.Seq[int] {
-	return func(yield func(int) bool) {
-		left := maxCandidates
-		for _, n := range slices.Backward(set.list) {
-			if p.shards[n].move != nil {
+// imbalance selects the instances that should give up a primary, and those that should gain one.
+type imbalance struct{ source, target func(*instance) bool }
+
+// imbalances returns the ways to bring every instance's primaries within its rounded share, the
+// most useful first.
+func (p *planner) imbalances(inFlux bool) []imbalance {
+	gives := func(in *instance) bool { return !in.draining() && !in.absent && !in.suspect }
+	takes := func(in *instance) bool { return in.accepts(Primary) && !in.balancedAt.After(p.now) }
+	mustGive := func(in *instance) bool { return in.primaries > in.ceil && gives(in) }
+	mayGive := func(in *instance) bool { return in.primaries > in.floor && gives(in) }
+	mustTake := func(in *instance) bool { return in.primaries < in.floor && takes(in) }
+	mayTake := func(in *instance) bool { return in.primaries < in.ceil && takes(in) && !inFlux }
+	return slices.DeleteFunc([]imbalance{{mustGive, mustTake}, {mayGive, mustTake}, {mustGive, mayTake}},
+		func(b imbalance) bool {
+			return !slices.ContainsFunc(p.order, b.source) || !slices.ContainsFunc(p.order, b.target)
+		})
+}
+
+// balancePrimaries starts one move of a primary, and reports whether it did. It copies a shard only
+// if no chain of promotions can improve the balance.
+func (p *planner) balancePrimaries(inFlux bool) bool {
+	imbalances := p.imbalances(inFlux)
+	for _, b := range imbalances {
+		if n, to := p.findPromotion(b, false); to != nil {
+			p.startMove(n, &move{from: p.shards[n].primary, to: to, role: Primary})
+			return true
+		}
+		if _, to := p.findPromotion(b, true); to != nil {
+			return false // wait for the moves that block it
+		}
+	}
+	return len(imbalances) > 0 && p.copyPrimary(imbalances[0])
+}
+
+// findPromotion searches for the shortest chain of promotions that passes a primary from a source
+// to a target. It returns the chain's first step: a shard of the source, and the secondary to
+// promote. Unless blocked is set, it uses only steps that can start now.
+func (p *planner) findPromotion(b imbalance, blocked bool) (shard int, to *instance) {
+	var queue []*instance
+	reached := make(map[*instance]bool)
+	for _, in := range p.order {
+		if b.target(in) && p.spec.Secondaries > 0 {
+			queue, reached[in] = append(queue, in), true
+		}
+	}
+	for ; len(queue) > 0; queue = queue[1:] {
+		to := queue[0]
+		if !blocked && !to.canMove() {
+			continue
+		}
+		for _, n := range to.held.list {
+			s := &p.shards[n]
+			from := s.primary
+			if s.move != nil && s.move.role == Primary {
+				from = s.move.to
+			}
+			if from == nil || reached[from] || s.copyOn(to).surplus || !p.canTake(n, to, Primary) ||
+				!blocked && (s.move != nil || !from.canMove()) {
 				continue
 			}
-			if left--; left < 0 || !yield(n) {
-				return
+			if b.source(from) {
+				return n, to
+			}
+			if reached[from] = true; from.accepts(Primary) && !from.balancedAt.After(p.now) {
+				queue = append(queue, from)
 			}
 		}
 	}
+	return 0, nil
 }
 
-// balancePrimaries starts moves from instances above their quota to instances below it.
-func (p *planner) balancePrimaries() {
-	for _, from := range p.order {
-		for from.excess() > 0 && from.canMove() {
-			if !p.movePrimary(from) {
-				break
-			}
-		}
-	}
-}
-
-// movePrimary starts one move away from an instance, if that is possible now.
-func (p *planner) movePrimary(from *instance) bool {
-	willing := func(in *instance) bool { return in.eligible() && !p.avoided(in) }
-	needy := func(in *instance) bool { return in.excess() < 0 && willing(in) }
-	if !from.eligible() && !slices.ContainsFunc(p.order, needy) {
-		needy = willing // a drain does not wait for an instance that misses its deadlines
-	}
-	available := func(in *instance) bool { return in.canMove() && needy(in) }
-	if !slices.ContainsFunc(p.order, available) {
-		return false
-	}
-	shard := -1
-	var to *instance
-	for n := range p.candidates(&from.primaries) {
-		// Prefer to promote one of the shard's secondaries, which already has the shard's data.
-		shard, to = n, p.neediest(n, p.shards[n].secondaries, available)
-		if to != nil || p.spec.Secondaries == 0 {
-			break
-		}
-	}
-	if shard < 0 {
-		return false
-	}
-	if to == nil {
-		to = p.neediest(shard, p.order, available)
-	}
-	p.prepare(shard,
-		&move{from: from, to: to, role: Primary, reason: from.moveReason(), throttled: true})
-	p.review(shard)
-	return true
-}
-
-// balanceSecondaries starts moves that drain secondaries or even out their numbers. Zones can make
-// an exact balance impossible.
-func (p *planner) balanceSecondaries() {
-	// Moving a primary also changes where the secondaries are, so balance the secondaries only when
-	// no such move is being prepared. Instances that are being drained need not wait.
-	settled := !slices.ContainsFunc(p.order, func(in *instance) bool { return in.primaryChange != 0 })
-	targets := p.secondaryTargets()
-	for _, from := range p.order {
-		for (settled || !from.eligible()) && from.canMove() && p.moveSecondary(from, targets) {
-			targets = p.secondaryTargets()
-		}
-	}
-}
-
-// secondaryTargets returns the instances to which a secondary could be moved now, least loaded
-// first. The list is truncated: a shard's other replicas rule out at most Spec.Secondaries zones,
-// so instances further down would never be chosen.
-func (p *planner) secondaryTargets() []*instance {
-	all := slices.DeleteFunc(slices.Clone(p.order),
-		func(in *instance) bool { return !in.eligible() || !in.canMove() || p.wasLate(in) })
-	slices.SortStableFunc(all,
-		func(a, b *instance) int { return cmp.Compare(a.secondaryCost(1), b.secondaryCost(1)) })
-	var targets []*instance
-	for _, in := range all {
-		if len(targets) <= p.spec.Secondaries &&
-			!slices.ContainsFunc(targets, func(x *instance) bool { return x.zone == in.zone }) {
+// copyPrimary starts to move a primary to an instance that has no copy of the shard yet, and
+// reports whether it did. The copy that this replaces is taken from the oldest possible instance,
+// which a rolling replacement would drain next.
+func (p *planner) copyPrimary(b imbalance) bool {
+	source := func(in *instance) bool { return in != nil && in.canMove() && b.source(in) }
+	var targets, donors []*instance
+	for _, in := range p.order {
+		if b.target(in) && in.canMove() {
 			targets = append(targets, in)
+		} else if source(in) || p.spec.Secondaries > 0 && !in.absent {
+			donors = append(donors, in)
 		}
 	}
-	return targets
-}
-
-// moveSecondary starts one move of a secondary away from an instance, if that is an improvement.
-func (p *planner) moveSecondary(from *instance, targets []*instance) bool {
-	for n := range p.candidates(&from.secondaries) {
-		for i, to := range targets {
-			if to.secondaryCost(1) >= from.secondaryCost(-1) {
-				if i == 0 {
-					return false
+	if len(targets) == 0 || !slices.ContainsFunc(donors, source) {
+		return false
+	}
+	slices.SortStableFunc(targets, byPrimaries)
+	slices.SortStableFunc(donors, func(a, b *instance) int {
+		return cmp.Or(trueFirst(a.overloaded(), b.overloaded()),
+			trueFirst(a.hasSpareCopies(), b.hasSpareCopies()), cmp.Compare(a.joined, b.joined))
+	})
+	for _, to := range targets {
+		for _, donor := range donors {
+			for _, n := range slices.Backward(donor.held.list) {
+				s := &p.shards[n]
+				if s.move == nil && source(s.primary) && !s.copyOn(donor).surplus &&
+					s.fits(to, donor) && p.canTake(n, to, Primary) {
+					p.startMove(n, &move{from: s.primary, to: to, donor: donor, role: Primary})
+					return true
 				}
-				break
-			}
-			if p.fits(n, to, from) {
-				p.prepare(n, &move{from: from, to: to, role: Secondary, reason: from.moveReason(),
-					throttled: true})
-				p.review(n)
-				return true
 			}
 		}
-		if !from.eligible() && p.leastLoaded(n, from) == nil { // no replacement will ever exist
-			p.dropSecondary(n, from)
-			p.review(n)
-			return true
+	}
+	return false
+}
+
+func (in *instance) overloaded() bool { return float64(in.size) > overloaded*in.fairSize }
+
+func (in *instance) hasSpareCopies() bool {
+	return in.size > in.ceil && float64(in.size) > nearlyEmpty*in.fairSize
+}
+
+// evenOutCopies starts one move of a secondary to an instance with fewer copies, and reports
+// whether it did. Each move reduces the sum of the squared excesses, so the moves come to an end.
+// Zones can make an exact balance impossible.
+func (p *planner) evenOutCopies() bool {
+	if p.spec.Secondaries == 0 || len(p.imbalances(false)) > 0 && slices.ContainsFunc(p.order,
+		func(in *instance) bool { return in.moves > 0 }) {
+		return false // moving the primaries also moves copies
+	}
+	settled := !p.pending(p.settledAt)
+	ranked := slices.DeleteFunc(slices.Clone(p.order), (*instance).draining)
+	slices.SortStableFunc(ranked, byCopies)
+	for _, from := range slices.Backward(ranked) {
+		if !from.canMove() || !settled && !from.overloaded() {
+			continue
+		}
+		minGap := max(2, tolerance*from.fairSize)
+		if p.settledAt.IsZero() {
+			minGap = 1 // the shards are being placed for the first time
+		}
+		var blocked []string // zones that can take none of its copies
+		for _, to := range ranked {
+			if from.excessCopies()-to.excessCopies() < minGap+1e-6 {
+				break
+			} else if !to.accepts(Secondary) || slices.Contains(blocked, to.zone) {
+				continue
+			}
+			i := slices.IndexFunc(from.held.list, func(n int) bool {
+				s := &p.shards[n]
+				return s.move == nil && s.primary != from && s.fits(to, from) && p.secure(n) &&
+					p.canTake(n, to, Secondary)
+			})
+			if i >= 0 && to.canMove() {
+				p.startMove(from.held.list[i], &move{from: from, to: to, donor: from, role: Secondary})
+				return true
+			} else if i >= 0 {
+				break // wait for the best target
+			}
+			blocked = append(blocked, to.zone)
 		}
 	}
 	return false

@@ -20,6 +20,8 @@ const (
 	maxSettleTime = 3 * time.Second
 	// txnOps is the number of operations after which a transaction is split.
 	txnOps = 500
+	// A change feed that falls further behind than outageGap indicates an outage of the cluster.
+	outageGap = 3 * time.Second
 )
 
 var errResynchronized = errors.New("the change feed lost its position")
@@ -34,12 +36,14 @@ type coordinator struct {
 	wake    notify.Signal
 
 	mu sync.Mutex // guards the fields below
-	// state mirrors the group's znodes. Once the planner has started, state.Assignments is updated
-	// from this coordinator's own writes instead of from the change feed.
+	// state mirrors the group's znodes. Once the planner has started, its Assignments and Seats are
+	// updated from this coordinator's own writes instead of from the change feed.
 	state    *State
+	roster   roster
 	planner  *planner // nil until the state is complete and has settled
 	lastJoin time.Time
-	departed []string // instances whose assignments must be deleted
+	fresh    time.Time // from the feed's latest update
+	deleted  []slot    // assignments and seats that the feed has reported as deleted
 }
 
 // coordinate assigns the shards while this member is the coordinator. It returns if a write of
@@ -50,12 +54,13 @@ func (r *Records) coordinate(ctx context.Context, t term) error {
 	}
 	// Write a barrier. Once the change feed has delivered it, the feed has also delivered all
 	// assignments that previous coordinators wrote.
-	receipt, err := t.commit(ctx, setOp(r.assignmentsPath(), nil))
+	receipt, err := t.commit(ctx, setOp(r.assignmentsPath(), []byte(barrierData)))
 	if err != nil {
 		return err
 	}
 	c := &coordinator{Records: r, term: t, barrier: receipt.Zxid, began: time.Now(),
-		wake: notify.NewSignal(), state: NewState(r.Path)}
+		wake: notify.NewSignal(), state: NewState(r.Path),
+		roster: roster{recoveredAt: t.since.Add(t.session.Timeout())}}
 	var feed sync.WaitGroup
 	defer feed.Wait()
 	ctx, stop := context.WithCancelCause(ctx)
@@ -66,7 +71,7 @@ func (r *Records) coordinate(ctx context.Context, t term) error {
 			return err
 		}
 	}
-	// No timer is needed for the deadlines of shard moves: the change feed wakes this loop
+	// No timer is needed for the deadlines and grace periods: the change feed wakes this loop
 	// periodically, even if nothing has changed.
 	for err == nil {
 		if err = c.write(ctx); err == nil {
@@ -87,26 +92,40 @@ func (c *coordinator) observe(u Update) (done bool, err error) {
 		}
 		c.state = NewState(c.Path)
 	}
+	if now := time.Now(); !c.fresh.IsZero() && now.Sub(c.fresh) > outageGap {
+		c.roster.recoveredAt = now.Add(c.term.session.Timeout())
+	}
+	c.fresh = u.Fresh
 	for i := range u.Changes {
 		change := &u.Changes[i]
 		shard, routeChanged := c.state.Apply(change)
-		id, instanceChanged := c.state.applyInstance(change)
-		record, registered := c.state.Instances[id]
 		switch {
-		case c.planner == nil && instanceChanged:
+		case c.state.applyInstance(change):
 			c.lastJoin = time.Now()
 		case c.planner == nil:
 			c.state.applyAssignment(change)
 		case routeChanged && shard < c.Spec.Shards:
 			c.planner.dirty.add(shard)
-		case registered:
-			c.planner.setInstance(id, record)
-		case instanceChanged:
-			c.planner.removeInstance(id)
-			c.departed = append(c.departed, id)
+		default:
+			c.observeAssignment(change)
 		}
 	}
 	return false, nil
+}
+
+// observeAssignment notes the changes of assignments and seats that another client may have made.
+// The caller must hold c.mu.
+func (c *coordinator) observeAssignment(change *tiers.Change) {
+	id, shard, ok := c.state.parseAssignmentPath(change.Path)
+	switch {
+	case !ok || c.state.Assignments[id] == nil:
+	case change.Deleted:
+		c.deleted = append(c.deleted, slot{id, shard})
+	case shard < 0:
+		if seat, _ := decodeSeat(change.Data); seat.Closed {
+			c.state.Seats[id] = seat
+		}
+	}
 }
 
 // start creates the planner from the stored assignments. It returns false while the coordinator
@@ -124,25 +143,23 @@ func (c *coordinator) start() bool {
 		return false
 	}
 	c.planner = newPlanner(c.Spec, c.state.Table)
-	for id, record := range c.state.Instances {
-		c.planner.setInstance(id, record)
-	}
-	c.planner.restore(c.state.Assignments, now)
-	for id := range c.state.Assignments {
-		if _, registered := c.state.Instances[id]; !registered {
-			c.departed = append(c.departed, id)
-		}
-	}
+	lineup := c.roster.resolve(c.state, now)
+	lineup.restore(c.planner, c.state)
 	return true
 }
 
-// write runs the planner and stores its decisions.
+// write runs the planner and stores its decisions. An instance gets its seat last, so that another
+// coordinator can complete a takeover of assignments that this one has begun.
 func (c *coordinator) write(ctx context.Context) error {
 	c.mu.Lock()
-	c.planner.plan(time.Now())
-	changes, cleanup := c.changeTxns(), c.cleanupTxns()
+	now := time.Now()
+	lineup := c.roster.resolve(c.state, now)
+	lineup.apply(c.planner)
+	c.planner.plan(now)
+	checks := c.checkTxns()
+	changes, cleanup, seats := c.changeTxns(), c.cleanupTxns(), c.seatTxns(lineup.seats)
 	c.mu.Unlock()
-	for _, ops := range changes {
+	for _, ops := range slices.Concat(checks, changes) {
 		if _, err := c.term.commit(ctx, ops...); err != nil {
 			return err
 		}
@@ -154,7 +171,56 @@ func (c *coordinator) write(ctx context.Context) error {
 			return err
 		}
 	}
+	for _, ops := range seats {
+		if _, err := c.term.commit(ctx, ops...); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+func (c *coordinator) slotPath(s slot) string {
+	if s.shard < 0 {
+		return c.assignmentsPath() + "/" + s.id
+	}
+	return c.assignmentsPath() + "/" + s.id + "/" + strconv.Itoa(s.shard)
+}
+
+// checkTxns returns transactions that fail if another client has deleted an assignment or a seat,
+// which ends the term. The next coordinator reads the actual state. The caller must hold c.mu.
+func (c *coordinator) checkTxns() [][]tiers.Op {
+	var ops []tiers.Op
+	for _, s := range c.deleted {
+		stored := c.state.Assignments[s.id]
+		if _, exists := stored[s.shard]; exists || stored != nil && s.shard < 0 {
+			ops = append(ops, checkOp(c.slotPath(s)))
+		}
+	}
+	c.deleted = nil
+	return slices.Collect(slices.Chunk(ops, txnOps))
+}
+
+// seatTxns returns the transactions that bring the given seats up to date. The caller must hold c.mu.
+func (c *coordinator) seatTxns(seats map[string]Seat) [][]tiers.Op {
+	var ops []tiers.Op
+	for id, want := range seats {
+		if have, ok := c.state.Seats[id]; have.Closed || ok && have.Probe == want.Probe &&
+			have.Weight == want.Weight && have.Unhealthy == want.Unhealthy {
+			continue
+		}
+		c.state.Seats[id] = want
+		ops = append(c.appendParent(ops, id), setOp(c.slotPath(slot{id, -1}), encode(want)))
+	}
+	return slices.Collect(slices.Chunk(ops, txnOps/4)) // seats are larger than assignments
+}
+
+// appendParent appends the creation of the parent of an instance's assignments, if it is missing.
+func (c *coordinator) appendParent(ops []tiers.Op, id string) []tiers.Op {
+	if c.state.Assignments[id] != nil {
+		return ops
+	}
+	c.state.Assignments[id] = make(map[int]Assignment)
+	return append(ops, steps.CreateShared(c.slotPath(slot{id, -1}), nil))
 }
 
 // changeTxns returns the transactions that store the planner's changes. All changes of a shard are
@@ -177,8 +243,7 @@ func (c *coordinator) changeTxns() (txns [][]tiers.Op) {
 
 // appendOps appends the operations that bring one assignment up to date, if any.
 func (c *coordinator) appendOps(ops []tiers.Op, s slot) []tiers.Op {
-	dir, stored := c.assignmentsPath()+"/"+s.id, c.state.Assignments[s.id]
-	path, want := dir+"/"+strconv.Itoa(s.shard), c.planner.assignment(s)
+	path, stored, want := c.slotPath(s), c.state.Assignments[s.id], c.planner.assignment(s)
 	have, exists := stored[s.shard]
 	switch {
 	case have == want:
@@ -192,33 +257,28 @@ func (c *coordinator) appendOps(ops []tiers.Op, s slot) []tiers.Op {
 	}
 	if !c.state.dirs[s.shard] { // saves the instance two round trips
 		c.state.dirs[s.shard] = true
-		ops = append(ops, createOp(LockPath(c.Path, s.shard), nil))
+		ops = append(ops, steps.CreateShared(LockPath(c.Path, s.shard), nil))
 	}
-	if stored == nil {
-		stored = make(map[int]Assignment)
-		c.state.Assignments[s.id] = stored
-		ops = append(ops, createOp(dir, nil))
-	}
-	stored[s.shard] = want
-	return append(ops, createOp(path, encode(want)))
+	ops = c.appendParent(ops, s.id)
+	c.state.Assignments[s.id][s.shard] = want
+	return append(ops, steps.CreateShared(path, encode(want)))
 }
 
 // cleanupTxns returns the transactions that delete the assignments of departed instances. The
 // caller must hold c.mu.
 func (c *coordinator) cleanupTxns() (txns [][]tiers.Op) {
-	for _, id := range c.departed {
-		stored, exists := c.state.Assignments[id]
-		if _, registered := c.state.Instances[id]; registered || !exists {
+	for id, stored := range c.state.Assignments {
+		if c.planner.instances[id] != nil {
 			continue
 		}
-		dir := c.assignmentsPath() + "/" + id
 		var ops []tiers.Op
 		for shard := range stored {
-			ops = append(ops, deleteOp(dir+"/"+strconv.Itoa(shard)))
+			ops = append(ops, deleteOp(c.slotPath(slot{id, shard})))
 		}
-		txns = slices.AppendSeq(txns, slices.Chunk(append(ops, deleteOp(dir)), txnOps))
+		ops = append(ops, deleteOp(c.slotPath(slot{id, -1})))
+		txns = slices.AppendSeq(txns, slices.Chunk(ops, txnOps))
 		delete(c.state.Assignments, id)
+		delete(c.state.Seats, id)
 	}
-	c.departed = nil
 	return txns
 }

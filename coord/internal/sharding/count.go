@@ -69,7 +69,7 @@ func (l *Lists) storeCount(ctx context.Context, t tiers.Tier, replace bool) erro
 			return err
 		}
 	}
-	return steps.Ensure(ctx, t, l.countPath(), []byte(strconv.Itoa(l.Count)), tiers.OpenACL)
+	return steps.EnsureShared(ctx, t, l.countPath(), []byte(strconv.Itoa(l.Count)))
 }
 
 // checkUnpinnedMembers infers the count of running 0.2.0 members, which do not store it, from their

@@ -2,6 +2,7 @@ package sharding
 
 import (
 	"context"
+	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/retry"
@@ -19,27 +20,28 @@ type Lock interface {
 // term is one member's tenure as the coordinator.
 type term struct {
 	session *session.Session
-	znode   string // exists only during the tenure
+	znode   string    // exists only during the tenure
+	since   time.Time // when the member obtained the session
 }
 
 func (t term) tier() tiers.Tier { return t.session.Tier() }
 
 // commit applies ops atomically, unless the term has ended.
 func (t term) commit(ctx context.Context, ops ...tiers.Op) (tiers.Receipt, error) {
-	fenced := append([]tiers.Op{{Kind: tiers.OpCheck, Path: t.znode, Version: tiers.AnyVersion}},
-		ops...)
+	fenced := append([]tiers.Op{checkOp(t.znode)}, ops...)
 	return tiers.Do(ctx, t.tier(), tiers.Txn{Session: t.session.ID(), Ops: fenced})
 }
 
 // lead campaigns to become the coordinator, and coordinates whenever it wins, until ctx is done.
 // After an error it resigns, so that a member with a better connection can take over.
 func (m *Member) lead(ctx context.Context, s *session.Session) {
+	since := time.Now()
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		held, err := m.cfg.Campaign(ctx, m.cfg.Layout.electionPath())
 		if err == nil {
 			leading, stop := steps.JoinContexts(ctx, held.Context())
-			err = m.cfg.Layout.coordinate(leading, term{s, held.Path()})
+			err = m.cfg.Layout.coordinate(leading, term{s, held.Path(), since})
 			stop()
 			// Release blocks at most until the session ends, which also ends the term.
 			_ = held.Release(context.WithoutCancel(ctx))

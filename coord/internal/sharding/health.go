@@ -13,6 +13,8 @@ type Health struct {
 	Check     func(context.Context) error // nil disables the check
 	Interval  time.Duration               // also the timeout of each call
 	Threshold int
+	// Probation makes the first call immediately, and the member unhealthy until a call has passed.
+	Probation bool
 }
 
 // UnhealthyError is passed to Config.Lost when the health check has failed.
@@ -22,19 +24,21 @@ func (e *UnhealthyError) Error() string { return "the health check failed: " + e
 func (e *UnhealthyError) Unwrap() error { return e.Err }
 
 // monitor runs the check until ctx is done. It calls report with the last error when the member
-// becomes unhealthy, and with nil when it recovers.
+// becomes unhealthy, and with nil when it recovers. With Probation, it also reports the first result.
 func (h Health) monitor(ctx context.Context, report func(error)) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	tick := time.NewTicker(h.Interval)
 	defer tick.Stop()
 	var running chan error // the result of a call that has not returned yet
-	healthy, streak := true, 0
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
+	healthy, streak := !h.Probation, 0
+	for first, unproven := h.Probation, h.Probation; ctx.Err() == nil; first = false {
+		if !first {
+			select {
+			case <-tick.C:
+			case <-ctx.Done():
+				return
+			}
 		}
 		attempt, cancel := context.WithTimeout(ctx, h.Interval)
 		if running == nil {
@@ -53,8 +57,8 @@ func (h Health) monitor(ctx context.Context, report func(error)) {
 		if streak++; healthy == (err == nil) {
 			streak = 0
 		}
-		if streak >= h.Threshold && ctx.Err() == nil {
-			healthy, streak = !healthy, 0
+		if (streak >= h.Threshold || first || unproven && err == nil) && ctx.Err() == nil {
+			healthy, streak, unproven = err == nil, 0, unproven && err != nil
 			report(err)
 		}
 	}

@@ -8,9 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/session"
 )
 
 // Lists is the layout of lock.Shards, which members of release 0.2.0 share. The coordinator writes
@@ -31,43 +29,35 @@ type Lists struct {
 func (l *Lists) membersPath() string  { return l.Path + "/members" }
 func (l *Lists) electionPath() string { return l.Path + "/leader" }
 
-func (l *Lists) registration(
-	id string, weight int, unhealthy bool, _ []int,
-) (path string, data []byte) {
-	if unhealthy {
-		weight = 0
+// rewritable reports false, because the coordinator also writes a member's znode, and one of release
+// 0.2.0 notices new members but not new weights.
+func (l *Lists) rewritable() bool { return false }
+
+func (l *Lists) depart(*session.Session, string) {}
+
+func (l *Lists) registration(id string, r report) (path string, data []byte) {
+	if r.Unhealthy {
+		r.Weight = 0
 	}
-	return l.membersPath() + "/" + id, target{Weight: weight, Name: l.Name}.encode()
+	return l.membersPath() + "/" + id, target{Weight: r.Weight, Name: l.Name}.encode()
 }
 
 // follow watches the member's znode and applies each new list of shards.
 func (l *Lists) follow(ctx context.Context, w *worker) error {
-	t, wake := w.session.Tier(), notify.NewSignal()
-	defer t.Unwatch(wake, "", tiers.ScopeAny)
-	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
-	return loop.Run(ctx, func() (bool, error) {
-		view, err := t.Read(ctx, tiers.Query{
-			Path: l.membersPath() + "/" + w.id, Want: tiers.WantData,
-			Watch: &tiers.WatchSpec{Watcher: wake, Scope: tiers.ScopeData},
-		})
-		if errors.Is(err, tiers.ErrNoNode) {
-			return true, errDeregistered
-		} else if err != nil {
-			return false, err
-		}
-		to, err := decodeTarget(view.Data)
+	return watchData(ctx, w.session.Tier(), l.membersPath()+"/"+w.id, func(data []byte) error {
+		to, err := decodeTarget(data)
 		if err != nil {
-			return true, err
+			return err
 		}
 		roles := make(map[int]Role, len(to.Shards))
 		for _, shard := range to.Shards {
 			if shard >= l.Count { // a 0.2.0 coordinator has a larger count
-				return true, l.mismatch(fmt.Sprint("at least ", shard+1))
+				return l.mismatch(fmt.Sprint("at least ", shard+1))
 			}
 			roles[shard] = Primary
 		}
 		w.update(roles, true)
-		return false, nil
+		return nil
 	})
 }
 

@@ -1,13 +1,13 @@
 package sharding
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -24,9 +24,14 @@ type Layout interface {
 	// matches the stored one. If it succeeds, the caller must call release after leaving the group.
 	verify(ctx context.Context, s *session.Session) (release func(), err error)
 	// registration returns the ephemeral znode that represents a member.
-	registration(id string, weight int, unhealthy bool, stalled []int) (path string, data []byte)
+	registration(id string, r report) (path string, data []byte)
+	// rewritable reports whether a member may update that znode. If not, it registers again when
+	// its health changes.
+	rewritable() bool
 	// follow passes a member's assignments to its worker, until ctx is done or an error occurs.
 	follow(ctx context.Context, w *worker) error
+	// depart is called before a member that leaves the group deletes its registration.
+	depart(s *session.Session, id string)
 	electionPath() string
 	// coordinate assigns shards, until ctx is done or an error occurs.
 	coordinate(ctx context.Context, t term) error
@@ -37,20 +42,22 @@ type Layout interface {
 type Config struct {
 	Path     string
 	Layout   Layout
-	Endpoint Endpoint // published for each shard of which the member is a warm secondary
+	Endpoint Endpoint // published for each shard of which the member has a copy
 	Weight   int
+	Prepare  time.Duration // the length of a Task's deadline
 	Health   Health
 	Logger   *slog.Logger
 
 	Session func(context.Context) (*session.Session, error)
 	// Campaign acquires the mutex at path, which makes the member the coordinator.
 	Campaign func(ctx context.Context, path string) (Lock, error)
-	// Replica, if not nil, runs while the member has any role for a shard. It calls ready once the
-	// member could become the primary.
-	Replica func(ctx context.Context, shard int, ready func())
+	// Replica, if not nil, runs while the member has any role for a shard, and continues when the
+	// session is lost. It calls ready once the member could become the primary. It must
+	// return an error if it returns before ctx is done.
+	Replica func(ctx context.Context, shard int, ready func()) error
 	// Own acquires the mutex at LockPath, acts as the primary until ctx is done, and releases the
-	// mutex. id identifies the member's current registration.
-	Own func(ctx context.Context, id string, shard int) error
+	// mutex. It is called again with the same task if it returns early.
+	Own func(ctx context.Context, task *Task) error
 
 	// Moved is the context.Cause that the Own and Replica callbacks see when their shard is
 	// reassigned to another member. It may be nil.
@@ -62,34 +69,36 @@ type Config struct {
 
 // Member is one participant in a group. Its methods are safe for concurrent use.
 type Member struct {
-	cfg  Config
-	wake notify.Signal // the weight, the stalls or the registration have changed
+	cfg     Config
+	process string        // the prefix of its registrations' IDs
+	wake    notify.Signal // the registration may need an update
 
 	mu        sync.Mutex    // guards the fields below
 	changed   chan struct{} // closed and replaced by each update
 	weight    int
-	published int         // the weight in the registration, or unpublished
-	replicas  map[int]int // the number of goroutines, by shard, that may be running a callback
-	stalls    stalls
+	published int // the weight in the registration, or unpublished
+	replicas  map[int]*replica
+	failures  failures
+	probed    string
+	checked   bool        // the member's health is known
 	illness   error       // nil while the member is healthy
-	rejoin    func(error) // ends the current registration; nil before the first one
+	onHealth  func(error) // applies a new illness to the current registration, if any
 	exited    error       // why Run returned; nil until then
 }
 
 const unpublished = -1
 
-var (
-	errDeregistered = errors.New("the member's znode was deleted")
-	errRecovered    = errors.New("the health check passes again")
-)
+var errRecovered = errors.New("the health check passes again")
 
 // NewMember returns a member that joins its group when Run is called.
 func NewMember(cfg Config) *Member {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Member{cfg: cfg, wake: notify.NewSignal(), changed: make(chan struct{}),
-		weight: cfg.Weight, published: unpublished, replicas: make(map[int]int)}
+	return &Member{cfg: cfg, process: rand.Text(), wake: notify.NewSignal(),
+		changed: make(chan struct{}), weight: cfg.Weight, published: unpublished,
+		replicas: make(map[int]*replica), failures: newFailures(),
+		checked: cfg.Health.Check == nil || !cfg.Health.Probation}
 }
 
 // Run keeps the member in its group, across session losses, until ctx is done or a permanent error
@@ -102,10 +111,15 @@ func (m *Member) Run(ctx context.Context) error {
 	if m.cfg.Health.Check != nil {
 		monitor.Go(func() { m.cfg.Health.monitor(inner, m.setIllness) })
 	}
+	// ErrNoNode means that the registration or the group was deleted. Joining recreates both.
 	retryable := func(err error) bool {
-		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired)
+		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired) ||
+			errors.Is(err, tiers.ErrNoNode)
 	}
 	err := retry.Do(ctx, retryable, func() error {
+		if err := m.await(ctx, func() bool { return m.checked }); err != nil {
+			return err
+		}
 		s, err := m.cfg.Session(ctx)
 		if err != nil {
 			return err
@@ -114,13 +128,17 @@ func (m *Member) Run(ctx context.Context) error {
 			// If the node was closed, the next call to Session reports that.
 			m.cfg.Logger.Warn("shard member lost its session", "cause", context.Cause(s.Context()))
 			return tiers.ErrSessionExpired
+		} else if errors.Is(err, tiers.ErrNoNode) {
+			m.cfg.Logger.Warn("shard group or registration was deleted; joining again")
 		}
 		return err
 	})
 	if ctx.Err() != nil {
+		m.stopReplicas(m.cfg.Moved)
 		m.update(func() { m.exited = tiers.ErrClosed })
 		return nil
 	}
+	m.stopReplicas(m.cfg.Lost(err))
 	m.update(func() { m.exited = err })
 	return err
 }
@@ -147,121 +165,125 @@ func (m *Member) runSession(ctx context.Context, s *session.Session) error {
 	campaign.Go(func() { m.lead(inSession, s) })
 	var unhealthy *UnhealthyError
 	return retry.Do(inSession, func(err error) bool {
-		return errors.Is(err, errDeregistered) || errors.Is(err, errRecovered) ||
-			errors.As(err, &unhealthy)
+		return errors.Is(err, errRecovered) || errors.As(err, &unhealthy)
 	}, func() error { return m.register(ctx, s) })
 }
 
 // register registers the member under a new ID and runs its shards. It returns the reason why the
-// registration ended. A change of health ends it, because a coordinator of release 0.2.0 notices
-// new members but not new weights.
+// registration ended.
 func (m *Member) register(ctx context.Context, s *session.Session) error {
 	ended, end := context.WithCancelCause(s.Context())
 	defer end(nil)
-	var weight int
-	var unhealthy bool
-	m.update(func() { weight, unhealthy, m.rejoin = m.weight, m.illness != nil, end })
-	defer m.update(func() { m.published = unpublished })
-	active, stop := steps.JoinContexts(ended, ctx)
-	defer stop()
+	active, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	defer context.AfterFunc(ended, func() { stop(m.cfg.Lost(context.Cause(ended))) })()
 
-	id := rand.Text()
-	path, data := m.cfg.Layout.registration(id, weight, unhealthy, nil)
-	znode := &ephemeral{session: s, path: path}
-	defer znode.remove()
-	err := znode.create(active, data)
-	if errors.Is(err, tiers.ErrNoNode) {
-		if err = steps.MakeAll(active, s.Tier(), steps.Parent(path)); err == nil {
-			err = znode.create(active, data)
+	layout := m.cfg.Layout
+	w := newWorker(active, m, s, m.process+"-"+rand.Text()[:8])
+	var status report
+	m.update(func() {
+		status, _ = m.report()
+		m.onHealth = func(illness error) { end(cmp.Or(illness, errRecovered)) }
+		if layout.rewritable() {
+			m.onHealth = w.setIllness
+			m.onHealth(m.illness)
 		}
+	})
+	path, data := layout.registration(w.id, status)
+	znode := &ephemeral{session: s, path: path}
+	err := w.adopt()
+	if err == nil {
+		err = znode.ensure(active, data)
 	}
-	if active.Err() != nil {
-		return context.Cause(active)
-	} else if err != nil {
-		return err
-	}
-
-	w := newWorker(ctx, m, s, id)
-	var loops sync.WaitGroup
 	fail := func(err error) {
 		if active.Err() == nil {
 			end(err)
 		}
 	}
-	loops.Go(func() { fail(m.cfg.Layout.follow(active, w)) })
-	loops.Go(func() { fail(m.maintain(active, znode, id, weight, unhealthy)) })
-	<-active.Done()
-	// If the registration fails while the shards are stopping gracefully, cancel all their
-	// callbacks immediately.
-	defer context.AfterFunc(ended, func() { w.abort(m.cfg.Lost(context.Cause(ended))) })()
-	loops.Wait()
+	if err == nil {
+		var loops sync.WaitGroup
+		loops.Go(func() { fail(layout.follow(active, w)) })
+		loops.Go(func() { fail(m.maintain(active, znode, w.id, status)) })
+		loops.Wait()
+	} else {
+		fail(err)
+	}
+	m.update(func() { m.published, m.onHealth = unpublished, nil })
+	if ctx.Err() != nil {
+		layout.depart(s, w.id)
+	}
 	// Deregister before waiting for the callbacks, so that reassignment can start. The new
 	// primaries wait for this member's locks.
 	znode.remove()
 	w.wait()
-	return context.Cause(active)
+	return cmp.Or(context.Cause(ctx), context.Cause(ended))
 }
 
-// maintain keeps the member's registration znode up to date with its weight and with the shards
-// that it failed to start in time. It returns errDeregistered if the znode is deleted.
-func (m *Member) maintain(
-	ctx context.Context, znode *ephemeral, id string, written int, unhealthy bool,
-) error {
-	t := znode.session.Tier()
+// report returns the member's current status, and the time at which it changes by itself, or zero.
+// The caller must hold m.mu.
+func (m *Member) report() (r report, expiry time.Time) {
+	r = report{Process: m.process, Weight: m.weight, Unhealthy: m.illness != nil, Probed: m.probed}
+	expiry = m.failures.report(&r, time.Now())
+	return r, expiry
+}
+
+// maintain keeps the member's registration up to date, starting from the status with which it was
+// created. It fails with tiers.ErrNoNode if the znode is deleted.
+func (m *Member) maintain(ctx context.Context, znode *ephemeral, id string, status report) error {
+	t, layout := znode.session.Tier(), m.cfg.Layout
 	defer t.Unwatch(m.wake, "", tiers.ScopeAny)
 	expiry := time.AfterFunc(MaxTimeout, m.wake.Set)
 	defer expiry.Stop()
-	var writtenStalls []int
+	_, written := layout.registration(id, status)
 	loop := notify.Loop{Wake: m.wake, Retryable: steps.Retryable}
-	err := loop.Run(ctx, func() (bool, error) {
+	return loop.Run(ctx, func() (bool, error) {
 		_, err := t.Read(ctx, tiers.Query{Path: znode.path, Want: tiers.WantStat,
 			Watch: &tiers.WatchSpec{Watcher: m.wake, Scope: tiers.ScopeData}})
 		if err != nil {
 			return false, err
 		}
-		var weight int
-		var stalled []int
 		var next time.Time
 		m.update(func() {
-			stalled, next = m.stalls.current(time.Now())
-			if weight = m.weight; weight != written {
-				m.published, written = unpublished, unpublished
+			if status, next = m.report(); status.Weight != m.published {
+				m.published = unpublished
 			}
 		})
 		if !next.IsZero() {
 			expiry.Reset(time.Until(next))
 		}
-		if written == unpublished || !slices.Equal(stalled, writtenStalls) {
-			written = unpublished // a failed write may have been applied
-			_, data := m.cfg.Layout.registration(id, weight, unhealthy, stalled)
+		_, data := layout.registration(id, status)
+		if layout.rewritable() && !bytes.Equal(data, written) {
+			written = nil // a failed write may have been applied
 			if err := znode.submit(ctx, setOp(znode.path, data)); err != nil {
 				return false, err
 			}
-			written, writtenStalls = weight, stalled
+			written = data
 		}
-		m.update(func() { m.published = written })
+		m.update(func() { m.published = status.Weight })
 		return false, nil
 	})
-	if errors.Is(err, tiers.ErrNoNode) {
-		return errDeregistered
-	}
-	return err
 }
 
-// setIllness records a change of the member's health. cause is nil if it has recovered.
+// respondToProbe shows the coordinator that the member is still running; see Seat.Probe.
+func (m *Member) respondToProbe(probe string) {
+	m.update(func() { m.probed = cmp.Or(probe, m.probed) })
+	m.wake.Set()
+}
+
+// setIllness records a change of the member's health. cause is nil if it is healthy.
 func (m *Member) setIllness(cause error) {
-	reason := errRecovered
 	if cause != nil {
-		reason = &UnhealthyError{cause}
-		m.cfg.Logger.Warn("shard member is unhealthy and gives up its shards", "cause", cause)
+		m.cfg.Logger.Warn("shard member is unhealthy and serves no shards", "cause", cause)
+		cause = &UnhealthyError{cause}
 	} else {
-		m.cfg.Logger.Info("shard member is healthy again")
+		m.cfg.Logger.Info("shard member is healthy")
 	}
 	m.update(func() {
-		if m.illness = cause; m.rejoin != nil {
-			m.rejoin(reason)
+		if m.illness, m.checked = cause, true; m.onHealth != nil {
+			m.onHealth(cause)
 		}
 	})
+	m.wake.Set()
 }
 
 // SetWeight changes the weight, which only the [Records] layout supports. It returns once the
@@ -278,27 +300,6 @@ func (m *Member) SetWeight(ctx context.Context, weight int) error {
 // AwaitRegistered blocks until the member is registered with its current weight.
 func (m *Member) AwaitRegistered(ctx context.Context) error {
 	return m.await(ctx, func() bool { return m.published == m.weight })
-}
-
-// AwaitIdle blocks until the member runs no shard.
-func (m *Member) AwaitIdle(ctx context.Context) error {
-	return m.await(ctx, func() bool { return len(m.replicas) == 0 })
-}
-
-// Running returns the shards that the member runs, in order.
-func (m *Member) Running() []int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Sorted(maps.Keys(m.replicas))
-}
-
-// countReplica records the start (1) or the end (-1) of a shard's goroutine.
-func (m *Member) countReplica(shard, change int) {
-	m.update(func() {
-		if m.replicas[shard] += change; m.replicas[shard] == 0 {
-			delete(m.replicas, shard)
-		}
-	})
 }
 
 // update calls change with m.mu held, and wakes the callers of await.

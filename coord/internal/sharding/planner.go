@@ -2,56 +2,48 @@ package sharding
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 )
 
-// The reasons for an assignment, as operators see them.
-const (
-	reasonUnassigned = "unassigned" // the shard has had no primary yet
-	reasonFailover   = "failover"   // the primary has left or failed
-	reasonDrain      = "drain"
-	reasonRebalance  = "rebalance"
-	reasonStalled    = "stalled" // the primary did not start in time
-)
-
-// observer tells the planner how far the instances have got in taking over their assigned shards.
+// observer shows the planner how far the instances have carried out their assignments.
 type observer interface {
 	// holder returns the ID of the instance that holds a shard's lock, or "".
 	holder(shard int) string
-	// Warm reports whether an instance has finished preparing a shard.
-	Warm(shard int, id string) bool
+	// Serving reports whether the holder of a shard's lock has called ready.
+	Serving(shard int) bool
+	// everServed reports whether any primary of a shard has called ready.
+	everServed(shard int) bool
+	// Loaded reports whether an instance has loaded a shard.
+	Loaded(shard int, id string) bool
+	// loadedBy yields the IDs of the instances that have loaded a shard.
+	loadedBy(shard int) iter.Seq[string]
 }
 
-// planner decides which instance has which role. It performs no I/O and reads no clock. Its work
-// depends on the number of instances and of affected shards, but not on the total number of shards.
+// planner decides which instances hold a copy of each shard, and which copy is the primary. It
+// performs no I/O and reads no clock: the same calls produce the same assignments.
 //
-// The replicas of a shard are in different zones, except for the target of a move in preparation.
+// It works in two layers. repair.go keeps each shard available and replicated, and is the only code
+// that drops a copy with data. balance.go starts optional, throttled moves, which repair.go then
+// carries out.
 type planner struct {
 	spec      Spec
 	observed  observer
 	shards    []placement
 	instances map[string]*instance
-	order     []*instance    // sorted by ID
-	zones     map[string]int // the number of instances with a positive weight
+	order     []*instance // sorted by ID
 	now       time.Time
 
-	dirty      shardSet // shards to review
-	short      shardSet // shards that lack replicas until another zone appears
-	moving     shardSet
+	running    bool      // some shard has been assigned
+	settledAt  time.Time // when the membership will count as stable
+	alarm      time.Time // the earliest time at which waiting changes the plan, or zero
+	stale      bool      // an instance has changed, so all shards need a review
+	dirty      shardSet  // shards to review
 	unbalanced bool      // a new move may be necessary or possible
-	alarm      time.Time // the earliest deadline, or zero
 	changes    []slot    // may have duplicates
-}
-
-// placement holds the replicas of a shard.
-type placement struct {
-	primary     *instance
-	secondaries []*instance
-	reason      string // why the primary was or will be chosen
-	move        *move
 }
 
 // slot is an (instance ID, shard) pair, the key of one assignment.
@@ -60,276 +52,165 @@ type slot struct {
 	shard int
 }
 
-type instance struct {
-	id, zone          string
-	seed              uint64 // breaks ties
-	weight, maxMoves  int
-	prepare, handover time.Duration
-	primaries         shardSet
-	secondaries       shardSet
-	primaryChange     int // the effect that moves in preparation will have
-	secondaryChange   int
-	quota             int       // the fair number of primaries
-	moves             int       // throttled moves in which it takes part
-	avoidUntil        time.Time // set after a missed deadline
-	stalled           []int     // see Record.Stalled
-}
-
 func newPlanner(spec Spec, observed observer) *planner {
-	p := &planner{spec: spec, observed: observed, shards: make([]placement, spec.Shards),
-		instances: make(map[string]*instance), zones: make(map[string]int)}
-	for n := range p.shards {
-		p.shards[n].reason = reasonUnassigned
-		p.dirty.add(n)
-	}
-	return p
+	return &planner{spec: spec, observed: observed, shards: make([]placement, spec.Shards),
+		instances: make(map[string]*instance), stale: true}
 }
 
-// setInstance adds an instance or changes its weight.
-func (p *planner) setInstance(id string, r Record) {
+// setInstance adds an instance or updates its description.
+func (p *planner) setInstance(id string, to participant) {
 	in := p.instances[id]
 	if in == nil {
 		// An instance without a zone is a zone of its own.
-		in = &instance{id: id, zone: cmp.Or(r.Zone, "\x00"+id), seed: fnv1a(id)}
+		in = &instance{id: id, zone: cmp.Or(to.zone, "\x00"+id), seed: fnv1a(id), arriving: true,
+			overdue: make(map[taskKey]time.Time)}
 		p.instances[id] = in
 		at, _ := slices.BinarySearchFunc(p.order, id,
 			func(x *instance, id string) int { return strings.Compare(x.id, id) })
 		p.order = slices.Insert(p.order, at, in)
+	} else if in.participant.equal(&to) {
+		return
 	}
-	in.maxMoves, in.prepare, in.handover = r.MaxMoves, r.Prepare, r.Handover
-	if !slices.Equal(in.stalled, r.Stalled) {
-		in.stalled = r.Stalled
-		p.dirty.addAll(&p.moving) // cancels the moves to this instance
-	}
-	if r.Unhealthy {
-		r.Weight = 0
-	}
-	p.setWeight(in, r.Weight)
+	in.resized = in.resized || in.weight != to.weight
+	in.participant, p.stale = to, true
 }
 
-func (p *planner) setWeight(in *instance, weight int) {
-	switch {
-	case in.weight == 0 && weight > 0:
-		if p.zones[in.zone]++; p.zones[in.zone] == 1 {
-			p.dirty.addAll(&p.short)
-		}
-	case in.weight > 0 && weight == 0:
-		if p.zones[in.zone]--; p.zones[in.zone] == 0 {
-			delete(p.zones, in.zone)
-		}
-		p.dirty.addAll(&p.moving) // cancels the moves to this instance
-	}
-	in.weight, p.unbalanced = weight, true
-}
-
-// removeInstance removes an instance with all its roles.
-func (p *planner) removeInstance(id string) {
-	in := p.instances[id]
+// removeInstance removes an instance. Its assignments pass to the instance heirID, if that exists.
+func (p *planner) removeInstance(id, heirID string) {
+	in, heir := p.instances[id], p.instances[heirID]
 	if in == nil {
 		return
 	}
-	p.setWeight(in, 0)
 	delete(p.instances, id)
 	p.order = slices.DeleteFunc(p.order, func(x *instance) bool { return x == in })
-	for _, n := range slices.Concat(in.primaries.list, in.secondaries.list) {
-		s := &p.shards[n]
-		if m := s.move; m != nil && (m.to == in || m.preparing && m.from == in) {
-			p.endMove(n)
-		}
-		if s.primary == in {
-			s.primary, s.reason = nil, reasonFailover
-		} else {
-			p.dropSecondary(n, in)
-		}
-		p.dirty.add(n)
+	for _, n := range slices.Clone(in.held.list) {
+		p.edit(n, func(s *placement) {
+			if m := s.move; m != nil && (m.to == in || m.from == in || m.donor == in) {
+				s.move = nil
+			}
+			if heir != nil && s.copyOn(heir) == nil {
+				s.copyOn(in).instance = heir
+				heir.held.add(n)
+			}
+			if s.primary == in {
+				s.primary, s.reason = heir, reasonFailover
+			}
+			p.dropCopy(n, in)
+		})
 	}
+	p.stale = true
 }
 
-// restore adopts the assignments of a previous coordinator. Their moves get new deadlines.
-func (p *planner) restore(stored map[string]map[int]Assignment, now time.Time) {
-	p.now = now
-	var moves []slot
-	for _, id := range slices.Sorted(maps.Keys(stored)) {
-		in := p.instances[id]
-		for _, n := range slices.Sorted(maps.Keys(stored[id])) {
-			switch a := stored[id][n]; {
-			case n >= len(p.shards) || a.Role == "":
-			case in == nil && p.shards[n].primary == nil:
-				p.shards[n].reason = reasonFailover
-			case in == nil:
-			case a.Role == Primary && p.shards[n].primary == nil:
-				p.promote(n, in, a.Reason)
-			default:
-				p.addSecondary(n, in)
-				if a.Becomes != "" {
-					moves = append(moves, slot{id, n})
+// restore adopts the assignments that a previous coordinator stored for an instance. It must be
+// called after setInstance for all instances. Deadlines start again.
+func (p *planner) restore(id string, stored map[int]Assignment) {
+	in := p.instances[id]
+	for _, n := range slices.Sorted(maps.Keys(stored)) {
+		a := stored[n]
+		if n >= len(p.shards) || a.Role == "" {
+			continue
+		}
+		p.running = true
+		p.edit(n, func(s *placement) {
+			s.reason = cmp.Or(s.reason, reasonFailover)
+			if in == nil {
+				return
+			}
+			if s.copyOn(in) == nil {
+				p.addCopy(n, in)
+			}
+			p.changes = append(p.changes, slot{id, n})
+			from := p.instances[a.From]
+			if a.Role == Primary && s.primary == nil {
+				s.primary, s.reason = in, a.Reason
+			} else if a.Becomes != "" && from != nil && from != in && s.move == nil {
+				s.move = &move{from: from, to: in, role: a.Becomes, reason: a.Reason}
+				if a.Becomes == Secondary {
+					s.move.donor = from
 				}
 			}
-		}
-	}
-	for _, at := range moves {
-		a, s := stored[at.id][at.shard], &p.shards[at.shard]
-		from, to := p.instances[a.From], p.instances[at.id]
-		valid := a.Becomes == Primary && from == s.primary ||
-			a.Becomes == Secondary && slices.Contains(s.secondaries, from)
-		if valid && from != nil && from != to && s.move == nil {
-			p.beginMove(at.shard, &move{from: from, to: to, role: a.Becomes, reason: a.Reason,
-				preparing: true, throttled: true, added: a.Becomes == Secondary}, to.prepare)
-		}
+		})
 	}
 }
 
-// plan updates the shard assignments to account for the instance changes, progress and missed
-// deadlines since the previous call.
+// plan updates the assignments to account for the instance changes, progress and missed deadlines
+// since the previous call.
 func (p *planner) plan(now time.Time) {
 	p.now = now
-	if !p.alarm.IsZero() && now.After(p.alarm) {
-		p.checkDeadlines()
+	if !p.alarm.IsZero() && !now.Before(p.alarm) {
+		p.stale = true
 	}
-	if p.unbalanced {
-		p.revisitStalled()
-	}
-	if dirty := p.dirty.list; len(dirty) > 0 {
-		p.dirty = shardSet{}
-		p.computeQuotas()
-		for _, n := range dirty {
+	if p.stale {
+		p.stale, p.alarm, p.unbalanced, p.dirty = false, time.Time{}, true, shardSet{}
+		p.assessInstances()
+		for n := range p.shards {
 			p.review(n)
 		}
 	}
+	for _, n := range p.dirty.list {
+		p.review(n)
+	}
+	p.dirty = shardSet{}
+	for _, in := range p.order {
+		in.arriving = false
+		p.running = p.running || len(in.held.list) > 0
+	}
 	if p.unbalanced {
-		p.computeQuotas()
-		p.balancePrimaries()
-		p.balanceSecondaries()
+		p.balance()
 		p.unbalanced = false
 	}
 }
 
-// review replans shard n: it advances any move in progress, and replaces missing or failed
-// replicas. Unlike rebalancing, these repairs ignore the limit on concurrent moves.
-func (p *planner) review(n int) {
-	s := &p.shards[n]
-	p.advance(n)
-	if s.primary == nil {
-		p.failOver(n)
-	}
-	if s.primary != nil && s.primary.stalledOn(n) && (s.move == nil || !s.move.preparing) {
-		p.replacePrimary(n)
-		p.advance(n)
-	}
-	if s.move == nil || !s.move.preparing {
-		p.trim(n)
-	}
-	if p.fill(n) {
-		p.short.remove(n)
-	} else {
-		p.short.add(n)
-	}
-	if s.primary != nil && s.move == nil && p.observed.holder(n) != s.primary.id {
-		p.beginMove(n, &move{to: s.primary, role: Primary}, s.primary.prepare)
-	}
-}
-
-// failOver chooses a primary for a shard that has none, preferably a warm secondary.
-func (p *planner) failOver(n int) {
-	s := &p.shards[n]
-	if s.move != nil {
-		p.endMove(n)
-	}
-	to := p.successor(n, func(in *instance) bool { return len(in.stalled) == 0 })
-	if to == nil {
-		to = p.successor(n, func(*instance) bool { return true })
-	}
-	if to != nil {
-		p.promote(n, to, s.reason)
-	}
-}
-
-// successor returns the acceptable instance that can take over a shard soonest, or nil.
-func (p *planner) successor(n int, acceptable func(*instance) bool) *instance {
-	warm := func(in *instance) bool { return acceptable(in) && p.observed.Warm(n, in.id) }
-	eligible := func(in *instance) bool { return acceptable(in) && in.eligible() }
-	to := p.neediest(n, p.shards[n].secondaries, warm)
-	if to == nil {
-		to = p.neediest(n, p.shards[n].secondaries, eligible)
-	}
-	if to == nil {
-		to = p.neediest(n, p.order, eligible)
-	}
-	return to
-}
-
-// trim drops the secondaries that are surplus or share a zone with another replica.
-func (p *planner) trim(n int) {
-	s := &p.shards[n]
-	if s.primary == nil {
-		return
-	}
-	ranked := slices.Clone(s.secondaries)
-	slices.SortStableFunc(ranked, func(a, b *instance) int {
-		return cmp.Or(
-			trueFirst(a.eligible(), b.eligible()),
-			trueFirst(p.observed.Warm(n, a.id), p.observed.Warm(n, b.id)),
-			cmp.Compare(a.secondaryCost(-1), b.secondaryCost(-1)),
-		)
-	})
-	zones := []string{s.primary.zone}
-	for _, in := range ranked {
-		if len(zones) > p.spec.Secondaries || slices.Contains(zones, in.zone) {
-			p.dropSecondary(n, in)
-		} else {
-			zones = append(zones, in.zone)
-		}
-	}
-}
-
-// fill adds missing secondaries, and reports whether the shard has all its replicas.
-func (p *planner) fill(n int) bool {
-	s := &p.shards[n]
-	if s.primary == nil {
+// pending reports whether the time t is in the future. If so, all shards are reviewed at t.
+func (p *planner) pending(t time.Time) bool {
+	if !t.After(p.now) {
 		return false
 	}
-	want := p.spec.Secondaries
-	if m := s.move; m != nil && m.added {
-		want++
-	}
-	for len(s.secondaries) < want {
-		to := p.leastLoaded(n, nil)
-		if to == nil {
-			return false
-		}
-		p.addSecondary(n, to)
+	if p.alarm.IsZero() || t.Before(p.alarm) {
+		p.alarm = t
 	}
 	return true
 }
 
-// promote makes an instance the primary of a shard, and the previous primary a secondary.
-func (p *planner) promote(n int, to *instance, reason string) {
+// edit changes the placement of shard n. All changes go through it, so that it can keep the
+// instances' counts current and record the assignments that may have changed. While change runs,
+// the counts exclude the shard.
+func (p *planner) edit(n int, change func(*placement)) {
 	s := &p.shards[n]
-	p.dropSecondary(n, to)
-	if from := s.primary; from != nil {
-		from.primaries.remove(n)
-		p.addSecondary(n, from)
+	var buffer [MaxSecondaries + 1 + maxExtraCopies]*instance
+	before := buffer[:0]
+	for _, c := range s.copies {
+		before = append(before, c.instance)
 	}
-	s.primary, s.reason = to, reason
-	to.primaries.add(n)
-}
-
-func (p *planner) addSecondary(n int, in *instance) {
-	p.shards[n].secondaries = append(p.shards[n].secondaries, in)
-	in.secondaries.add(n)
-	p.touch(n, in)
-}
-
-func (p *planner) dropSecondary(n int, in *instance) {
-	s := &p.shards[n]
-	s.secondaries = slices.DeleteFunc(s.secondaries, func(x *instance) bool { return x == in })
-	in.secondaries.remove(n)
-	p.touch(n, in)
-}
-
-func (p *planner) touch(n int, in *instance) {
-	p.changes = append(p.changes, slot{in.id, n})
+	primary, move, step := s.primary, s.move, s.handingOver()
+	s.count(-1)
+	change(s)
+	s.count(1)
+	if primary == s.primary && move == s.move && step == s.handingOver() &&
+		slices.EqualFunc(before, s.copies,
+			func(in *instance, c *shardCopy) bool { return in == c.instance }) {
+		return
+	}
+	for _, c := range s.copies {
+		before = append(before, c.instance)
+	}
+	for _, in := range before {
+		p.changes = append(p.changes, slot{in.id, n})
+	}
 	p.unbalanced = true
+}
+
+func (p *planner) addCopy(n int, in *instance) *shardCopy {
+	c := &shardCopy{instance: in}
+	p.shards[n].copies = append(p.shards[n].copies, c)
+	in.held.add(n)
+	return c
+}
+
+func (p *planner) dropCopy(n int, in *instance) {
+	s := &p.shards[n]
+	s.copies = slices.DeleteFunc(s.copies, func(c *shardCopy) bool { return c.instance == in })
+	in.held.remove(n)
 }
 
 // takeChanges returns the (instance, shard) pairs whose assignment may have changed since the
@@ -343,7 +224,7 @@ func (p *planner) takeChanges() []slot {
 	return slices.Compact(changes)
 }
 
-// assignment returns the current assignment of a present instance.
+// assignment returns the current assignment of an instance that the planner knows.
 func (p *planner) assignment(at slot) Assignment {
 	in, s := p.instances[at.id], &p.shards[at.shard]
 	switch m := s.move; {
@@ -351,7 +232,7 @@ func (p *planner) assignment(at slot) Assignment {
 		return Assignment{Role: Primary, Reason: s.reason}
 	case m != nil && m.to == in:
 		return Assignment{Role: Secondary, Reason: m.reason, Becomes: m.role, From: m.from.id}
-	case slices.Contains(s.secondaries, in):
+	case s.copyOn(in) != nil:
 		return Assignment{Role: Secondary}
 	}
 	return Assignment{}

@@ -2,220 +2,272 @@ package sharding
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 )
 
-// simulation plays the instances: each step completes the assignments of the previous one.
-type simulation struct {
-	*planner
-	t      *testing.T
-	clock  time.Time
-	stored map[slot]Assignment
-	done   map[slot]Role   // assignments that the instances have carried out
-	broken map[string]bool // instances that never become warm
-	writes int
-}
-
-func newSimulation(t *testing.T, spec Spec) *simulation {
-	s := &simulation{t: t, clock: time.Unix(1, 0), stored: make(map[slot]Assignment),
-		done: make(map[slot]Role), broken: make(map[string]bool)}
-	s.planner = newPlanner(spec, s)
-	return s
-}
-
-func (s *simulation) Warm(n int, id string) bool { return s.done[slot{id, n}] != "" }
-
-func (s *simulation) holder(n int) string {
-	if in := s.shards[n].primary; in != nil && s.done[slot{in.id, n}] == Primary {
-		return in.id
-	}
-	return ""
-}
-
-func (s *simulation) join(id, zone string, weight int) {
-	s.setInstance(id, Record{Endpoint: Endpoint{Zone: zone}, Weight: weight, MaxMoves: 3,
-		Prepare: time.Minute, Handover: time.Second})
-}
-
-// step plans once, checks the invariants and reports whether any assignment has changed.
-func (s *simulation) step() (changed bool) {
-	s.t.Helper()
-	s.clock = s.clock.Add(time.Millisecond)
-	s.plan(s.clock)
-	for _, at := range s.takeChanges() {
-		a := s.assignment(at)
-		if a == s.stored[at] {
-			continue
-		}
-		planned := a.Reason == reasonDrain || a.Reason == reasonRebalance
-		if a.Role == Primary && planned && !s.Warm(at.shard, at.id) {
-			s.t.Fatalf("%v was promoted before it was warm", at)
-		}
-		s.stored[at], changed = a, true
-		s.writes++
-		if !s.broken[at.id] {
-			s.done[at] = a.Role
-			s.dirty.add(at.shard)
-		}
-	}
-	for _, in := range s.order {
-		if in.moves < 0 || in.moves > in.maxMoves {
-			s.t.Fatalf("%s takes part in %d moves", in.id, in.moves)
-		}
-	}
-	return changed
-}
-
-func (s *simulation) settle() {
-	s.t.Helper()
-	for i := 0; s.step(); i++ {
-		if i > 5000 {
-			s.t.Fatal("the planner does not converge")
-		}
+// forSeeds runs a property on groups of random sizes.
+func forSeeds(t *testing.T, seeds uint64, property func(*simulation)) {
+	t.Helper()
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			spec := Spec{Shards: 1 + int(seed*37%90), Secondaries: int(seed % 3)}
+			property(newSimulation(t, spec, seed))
+		})
 	}
 }
 
-// failOverCoordinator replaces the planner with one that knows only the stored assignments.
-func (s *simulation) failOverCoordinator() {
-	old := s.order
-	s.planner = newPlanner(s.spec, s)
-	for _, in := range old {
-		s.join(in.id, in.zone, in.weight)
-	}
-	stored := make(map[string]map[int]Assignment)
-	for at, a := range s.stored {
-		if stored[at.id] == nil {
-			stored[at.id] = make(map[int]Assignment)
-		}
-		stored[at.id][at.shard] = a
-	}
-	s.restore(stored, s.clock)
-}
-
-func (s *simulation) checkPlacement() {
-	s.t.Helper()
-	total := 0
-	for _, in := range s.order {
-		total += in.weight
-	}
-	if total == 0 {
-		return
-	}
-	for _, in := range s.order {
-		share, got := len(s.shards)*in.weight, len(in.primaries.list)
-		if got < share/total || got > (share+total-1)/total ||
-			in.weight == 0 && len(in.secondaries.list) > 0 {
-			s.t.Fatalf("%s has weight %d of %d, %d primaries and %d secondaries", in.id, in.weight,
-				total, got, len(in.secondaries.list))
-		}
-	}
-	for n, shard := range s.shards {
-		zones := map[string]bool{shard.primary.zone: true}
-		for _, in := range shard.secondaries {
-			zones[in.zone] = true
-		}
-		want := min(s.spec.Secondaries+1, len(s.zones))
-		if shard.move != nil || len(zones) != want || len(shard.secondaries) != want-1 ||
-			s.stored[slot{shard.primary.id, n}].Role != Primary {
-			s.t.Fatalf("shard %d is %+v, want %d replicas in different zones", n, shard, want)
-		}
-	}
-}
-
+// The simulation also checks that no copy is dropped without a ready primary elsewhere, and that no
+// empty instance is preferred to a loaded one.
 func TestPlannerConvergesAfterRandomChanges(t *testing.T) {
-	for seed := range uint64(40) {
-		rng := rand.New(rand.NewPCG(seed, 1))
-		s := newSimulation(t, Spec{Shards: 1 + rng.IntN(90), Secondaries: rng.IntN(3)})
+	forSeeds(t, 60, func(s *simulation) {
+		s.grace = time.Duration(s.rng.IntN(2)) * 20 * time.Second
 		for i := range 40 {
-			switch k := rng.IntN(6); {
-			case k < 3 || len(s.order) == 0:
-				s.join(fmt.Sprint("i", i), []string{"a", "b", "c", ""}[rng.IntN(4)], 1+rng.IntN(3))
+			switch k := s.rng.IntN(10); {
+			case k < 3 || len(s.processes) == 0:
+				s.start(fmt.Sprint("i", i), []string{"a", "b", "c", ""}[s.rng.IntN(4)], 1+s.rng.IntN(3))
 			case k == 3:
-				s.removeInstance(s.order[rng.IntN(len(s.order))].id)
+				s.kill(s.anyProcess())
 			case k == 4:
-				s.setWeight(s.order[rng.IntN(len(s.order))], rng.IntN(3))
+				s.setWeight(s.anyProcess(), s.rng.IntN(3))
+			case k == 5:
+				s.expire(s.anyProcess())
+			case k == 6:
+				p := s.anyProcess()
+				p.Unhealthy = !p.Unhealthy
+				s.publish(p)
+			case k == 7:
+				p := s.anyProcess()
+				s.kill(p)
+				s.start(p.Name, p.Zone, 1)
 			default:
-				s.failOverCoordinator()
+				s.replaceCoordinator()
 			}
-			if rng.IntN(2) == 0 { // the next change interrupts the moves
+			if s.rng.IntN(3) > 0 { // the next change interrupts the moves
+				s.clock = s.clock.Add(arrivalDelay)
+				s.step()
 				s.step()
 				continue
 			}
-			s.settle()
+			for _, p := range s.processes {
+				if p.Unhealthy = false; p.id == "" {
+					s.register(p)
+				}
+				s.publish(p)
+			}
+			s.run(s.grace + time.Second)
+			s.run(time.Duration(s.rng.IntN(2))*evenOutDelay + 2*arrivalDelay)
 			s.checkPlacement()
 		}
+	})
+}
+
+func TestRollingReplacementMovesLittle(t *testing.T) {
+	for _, c := range []struct {
+		shards, secondaries, instances, zones int
+		pause                                 bool // the group rebalances before each drain
+	}{
+		{120, 1, 6, 0, false}, {120, 1, 6, 3, false}, {120, 0, 6, 0, false}, {120, 2, 6, 3, false},
+		{120, 1, 6, 0, true}, {120, 1, 6, 3, true}, {120, 1, 6, 2, true}, {120, 2, 6, 0, true},
+		{120, 2, 6, 3, true}, {60, 1, 3, 0, true}, {64, 1, 4, 2, true}, {256, 1, 12, 3, true},
+	} {
+		var ratios []string
+		for seed := range uint64(3) {
+			s := newSimulation(t, Spec{Shards: c.shards, Secondaries: c.secondaries}, seed)
+			s.startGroup(c.instances, c.zones)
+			old := slices.Clone(s.processes)
+			if seed == 1 {
+				slices.Reverse(old)
+			} else if seed > 1 {
+				s.rng.Shuffle(len(old), func(i, j int) { old[i], old[j] = old[j], old[i] })
+			}
+			for i, p := range old {
+				if s.start(fmt.Sprint("new", i), p.Zone, 1); c.pause {
+					s.settle()
+				}
+				s.setWeight(p, 0)
+				s.settle()
+				s.checkPlacement()
+				s.kill(p)
+				s.replaceCoordinator()
+			}
+			s.run(2 * evenOutDelay)
+			s.checkPlacement()
+			ratio := float64(s.loads) / float64(c.shards*(c.secondaries+1))
+			limit := 1.25
+			if c.pause && seed > 0 {
+				limit = 1.35 // each newcomer takes its first copies from an instance that stays
+			}
+			if ratios = append(ratios, fmt.Sprintf("%.2f", ratio)); ratio > limit {
+				t.Errorf("%+v, seed %d: loaded %.2f times the minimum, want at most %v", c, seed, ratio,
+					limit)
+			}
+		}
+		t.Logf("%+v: oldest first, newest first and random orders: %v", c, ratios)
 	}
 }
 
+func TestRestartWithinGraceLoadsOnlyOwnCopies(t *testing.T) {
+	forSeeds(t, 60, func(s *simulation) {
+		s.grace = time.Minute
+		s.startGroup(3+s.rng.IntN(5), []int{0, 3}[s.rng.IntN(2)])
+		for _, p := range slices.Clone(s.processes) {
+			s.loads = 0
+			s.kill(p)
+			if s.rng.IntN(2) == 0 {
+				s.replaceCoordinator()
+			}
+			s.run(s.grace / 2)
+			if s.spec.Secondaries > 0 && len(s.serving) != len(s.shards) {
+				s.t.Fatalf("during the restart, %d of %d shards are served", len(s.serving), len(s.shards))
+			}
+			restarted := s.start(p.Name, p.Zone, 1)
+			s.run(2 * evenOutDelay)
+			s.checkPlacement()
+			if s.loads != p.copies() || !slices.Equal(restarted.loaded, p.loaded) {
+				s.t.Fatalf("the restart loaded %d copies, want only its own %d", s.loads, p.copies())
+			}
+		}
+	})
+}
+
+func TestOutageLoadsNothing(t *testing.T) {
+	forSeeds(t, 30, func(s *simulation) {
+		s.startGroup(6, 3)
+		for _, p := range s.processes {
+			s.expire(p)
+		}
+		s.roster.recoveredAt = s.clock.Add(20 * time.Second)
+		s.replaceCoordinator()
+		for _, i := range s.rng.Perm(len(s.processes)) {
+			s.register(s.processes[i])
+			s.settle()
+		}
+		s.run(2 * evenOutDelay)
+		if s.checkPlacement(); s.loads != 0 {
+			s.t.Errorf("the outage loaded %d copies, want 0", s.loads)
+		}
+	})
+}
+
+func TestCrashLoopCountsAsOneInstance(t *testing.T) {
+	forSeeds(t, 12, func(s *simulation) {
+		s.startGroup(3, 0)
+		stable, crashed := slices.Clone(s.processes[:2]), []*process{s.processes[2]}
+		for range 12 {
+			// A crashed process keeps its session for three more restarts.
+			if crashed = append(crashed, s.start(crashed[0].Name, "", 1)); len(crashed) > 4 {
+				s.kill(crashed[0])
+				crashed = crashed[1:]
+			}
+			s.settle()
+			served := 0
+			for _, p := range s.locks {
+				if slices.Contains(stable, p) {
+					served++
+				}
+			}
+			if want := len(s.shards) / 3 * 2; served < want {
+				s.t.Fatalf("the stable instances serve %d shards, want at least %d", served, want)
+			}
+		}
+	})
+}
+
+// The simulated instances report no failures, so this also covers instances of release 0.3.0.
+func TestFailingInstanceIsReplaced(t *testing.T) {
+	forSeeds(t, 30, func(s *simulation) {
+		broken := s.start("broken", "", 1)
+		broken.cannotLoad = s.rng.IntN(2) == 0
+		broken.cannotLead = !broken.cannotLoad
+		for i := range 3 {
+			s.start(fmt.Sprint("i", i), "", 1)
+		}
+		s.run(90 * time.Second)
+		for n := range s.shards {
+			if copies := len(slices.Collect(s.loadedBy(n))); !s.serving[n] || copies <= s.spec.Secondaries {
+				s.t.Fatalf("shard %d: served = %t with %d copies", n, s.serving[n], copies)
+			}
+		}
+	})
+}
+
+func TestShardThatFailsEverywhereBlamesNoInstance(t *testing.T) {
+	forSeeds(t, 12, func(s *simulation) {
+		s.poisoned[0] = true
+		for i := range 8 {
+			s.start(fmt.Sprint("i", i), "", 1)
+		}
+		for range 8 {
+			s.settle()
+			if p := s.locks[0]; p != nil {
+				p.Stalled = []int{0}
+				s.publish(p)
+			}
+			if got, limit := len(s.shards[0].copies), s.spec.Secondaries+1+maxExtraCopies; got > limit {
+				s.t.Fatalf("the failing shard has %d copies, want at most %d", got, limit)
+			}
+		}
+		newcomer := s.start("newcomer", "", 1)
+		s.settle()
+		if slices.ContainsFunc(s.order, func(in *instance) bool { return in.avoidPrimaries }) {
+			s.t.Error("an instance is avoided because of the failing shard")
+		}
+		if got, want := s.instances[newcomer.id].primaries, len(s.shards)/9; got < want {
+			s.t.Errorf("a new instance has %d primaries, want at least %d", got, want)
+		}
+	})
+}
+
+func TestCopiesAreEventuallyEven(t *testing.T) {
+	forSeeds(t, 12, func(s *simulation) {
+		s.startGroup(3, 0)
+		for i := range 4 {
+			s.start(fmt.Sprint("new", i), "", 1)
+			s.settle()
+		}
+		s.run(2 * evenOutDelay)
+		var sizes []int
+		for _, p := range s.processes {
+			sizes = append(sizes, p.copies())
+		}
+		if limit := max(2, int(tolerance*s.order[0].fairSize)); slices.Max(sizes)-slices.Min(sizes) > limit {
+			s.t.Errorf("copies by instance = %v, want a difference of at most %d", sizes, limit)
+		}
+	})
+}
+
 func TestPlannerChangesOnlyAffectedShards(t *testing.T) {
-	s := newSimulation(t, Spec{Shards: 2000, Secondaries: 1})
-	for i := range 40 {
-		s.join(fmt.Sprint("i", i), fmt.Sprint(i%4), 1)
-	}
-	s.settle()
-	lost := s.order[0]
+	s := newSimulation(t, Spec{Shards: 2000, Secondaries: 1}, 1)
+	s.startGroup(40, 4)
+	lost := s.instances[s.processes[0].id]
 	heirs := make(map[int]*instance)
-	for _, n := range lost.primaries.list {
-		heirs[n] = s.shards[n].secondaries[0]
+	for _, n := range lost.held.list {
+		for _, c := range s.shards[n].copies {
+			if s.shards[n].primary == lost && c.instance != lost {
+				heirs[n] = c.instance
+			}
+		}
 	}
-	s.writes = 0
-	s.removeInstance(lost.id)
-	s.plan(s.clock)
+	s.kill(s.processes[0])
+	s.step()
 	distinct := make(map[*instance]bool)
 	for n, heir := range heirs {
-		distinct[heir] = true
-		if s.shards[n].primary != heir {
+		if distinct[heir] = true; s.shards[n].primary != heir {
 			t.Errorf("shard %d did not fail over to its secondary", n)
 		}
 	}
 	if len(distinct) < 15 {
 		t.Errorf("only %d instances took over %d primaries", len(distinct), len(heirs))
 	}
-	s.settle()
-	s.checkPlacement()
-	if s.writes > 400 {
-		t.Errorf("losing 100 replicas caused %d writes", s.writes)
+	s.run(2 * evenOutDelay)
+	if s.checkPlacement(); s.writes > 400 {
+		t.Errorf("losing 100 copies caused %d writes", s.writes)
 	}
 	s.writes = 0
-	s.failOverCoordinator()
+	s.replaceCoordinator()
 	if s.settle(); s.writes != 0 {
 		t.Errorf("a new coordinator caused %d writes", s.writes)
-	}
-}
-
-func TestPlannerAvoidsInstanceThatMissesDeadlines(t *testing.T) {
-	s := newSimulation(t, Spec{Shards: 6})
-	s.broken["broken"] = true
-	for _, id := range []string{"a", "b", "broken"} {
-		s.join(id, "", 1)
-	}
-	s.settle()
-	s.setWeight(s.instances["a"], 0)
-	for range 5 {
-		s.clock = s.clock.Add(40 * time.Second)
-		s.settle()
-	}
-	for n := range s.shards {
-		if holder := s.holder(n); holder != "b" {
-			t.Errorf("shard %d is held by %q", n, holder)
-		}
-	}
-}
-
-// TestShardOf pins the hash to the test vectors in docs/sharding.md, and checks its distribution.
-func TestShardOf(t *testing.T) {
-	got := []int{ShardOf("", 10_000), ShardOf("a", 10_000), ShardOf("foobar", 10_000)}
-	if !slices.Equal(got, []int{641, 864, 233}) {
-		t.Errorf("test vectors = %v", got)
-	}
-	counts := make([]int, 64)
-	for i := range 64_000 {
-		counts[ShardOf(fmt.Sprint("user-", i), 64)]++
-	}
-	if slices.Min(counts) < 850 || slices.Max(counts) > 1150 {
-		t.Errorf("uneven distribution: %v", counts)
 	}
 }

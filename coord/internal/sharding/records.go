@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -18,14 +20,19 @@ import (
 const ElectionName = "shard-coordinator"
 
 // Records is the layout of package shard. Each role has its own znode, so that the cost of a change
-// is proportional to the shards that move. Every znode has a single writer.
+// is proportional to the shards that move.
 //
 //	shards                 the Spec
-//	shards/N               the lock of shard N; each contender's data is an Endpoint
-//	shards/N/secondary-ID  ephemeral; the Endpoint of a warm secondary
+//	shards/N               the lock of shard N, with a Served; each contender's data is an Endpoint
+//	shards/N/loading-ID    ephemeral; the Endpoint of an instance that is loading the shard
+//	shards/N/secondary-ID  ephemeral; the Endpoint of an instance that has loaded it
 //	instances/ID           ephemeral; a Record
+//	assignments/ID         a Seat, written by the coordinator
 //	assignments/ID/N       an Assignment, written by the coordinator
+//	drained/NAME           an operator's drain of the instance whose name is NAME in hexadecimal
 //	shard-coordinator      the election of the coordinator
+//
+// An ID identifies one registration, which lasts at most as long as its session.
 type Records struct {
 	Path string
 	Spec Spec
@@ -50,14 +57,36 @@ func (e Endpoint) Encode(id string) []byte {
 // not depend on which instance is the coordinator.
 type Record struct {
 	Endpoint
-	Weight    int           `json:"weight"`
-	Unhealthy bool          `json:"unhealthy,omitempty"`
-	MaxMoves  int           `json:"max_moves"`
-	Prepare   time.Duration `json:"prepare_ns"`
-	Handover  time.Duration `json:"handover_ns"`
-	// Stalled lists, in ascending order, the shards for which this instance recently failed to
-	// become a ready primary within the Prepare timeout.
-	Stalled []int `json:"stalled,omitempty"`
+	report
+	MaxMoves int           `json:"max_moves"`
+	Prepare  time.Duration `json:"prepare_ns"`
+	Handover time.Duration `json:"handover_ns"`
+	Grace    time.Duration `json:"grace_ns,omitempty"`
+	Stateful bool          `json:"stateful,omitempty"` // it has a Replica callback
+
+	created, modified tiers.Zxid
+}
+
+// report is the part of a registration that the [Member] provides.
+type report struct {
+	// Process is the same in all registrations of one member. Release 0.3.0 does not set it.
+	Process   string `json:"process,omitempty"`
+	Weight    int    `json:"weight"`
+	Unhealthy bool   `json:"unhealthy,omitempty"`
+	// Stalled and Unloadable list, in ascending order, the shards for which the instance recently
+	// missed the deadline to become a ready primary, and to load the shard.
+	Stalled    []int        `json:"stalled,omitempty"`
+	Unloadable []int        `json:"unloadable,omitempty"`
+	Errors     []ShardError `json:"errors,omitempty"`
+	Probed     string       `json:"probed,omitempty"` // the latest Seat.Probe
+}
+
+// ShardError is the latest error of the Primary callback (role Primary) or the Replica callback
+// (role Secondary) of a shard.
+type ShardError struct {
+	Shard   int    `json:"shard"`
+	Role    Role   `json:"role"`
+	Message string `json:"message"`
 }
 
 // StalledOn reports whether r.Stalled contains the shard.
@@ -72,7 +101,8 @@ const MaxTimeout = 24 * time.Hour
 // Valid reports whether all numbers in r are within their limits.
 func (r *Record) Valid() bool {
 	return r.Weight >= 0 && r.Weight <= MaxWeight && r.MaxMoves > 0 &&
-		min(r.Prepare, r.Handover) > 0 && max(r.Prepare, r.Handover) <= MaxTimeout
+		min(r.Prepare, r.Handover) > 0 && r.Grace >= 0 &&
+		max(r.Prepare, r.Handover, r.Grace) <= MaxTimeout
 }
 
 // Assignment is the role of an instance for one shard.
@@ -95,21 +125,25 @@ func decodeAssignment(c *tiers.Change) Assignment {
 	return a
 }
 
-const markerPrefix = "secondary-"
-
-func markerPath(path string, shard int, id string) string {
-	return LockPath(path, shard) + "/" + markerPrefix + id
-}
-
 func (r *Records) electionPath() string    { return r.Path + "/" + ElectionName }
 func (r *Records) assignmentsPath() string { return r.Path + "/assignments" }
 
-func (r *Records) registration(
-	id string, weight int, unhealthy bool, stalled []int,
-) (path string, data []byte) {
+func (r *Records) instancePath(id string) string { return r.Path + "/instances/" + id }
+func (r *Records) rewritable() bool              { return true }
+
+func (r *Records) registration(id string, status report) (path string, data []byte) {
 	self := r.Self
-	self.Weight, self.Unhealthy, self.Stalled = weight, unhealthy, stalled
-	return r.Path + "/instances/" + id, encode(self)
+	self.report = status
+	return r.instancePath(id), encode(self)
+}
+
+// depart marks the seat of an instance that has no grace period, so that a coordinator that is
+// recovering from an outage does not wait for it. A failure only delays the reassignment.
+func (r *Records) depart(s *session.Session, id string) {
+	if r.Self.Stateful && r.Self.Grace == 0 {
+		_, _ = tiers.Do(s.Context(), s.Tier(), tiers.Txn{Session: s.ID(),
+			Ops: []tiers.Op{setOp(r.assignmentsPath()+"/"+id, encode(Seat{Closed: true}))}})
+	}
 }
 
 // verify checks this member's Spec (shard count, secondaries and hash) against the stored one, and
@@ -123,7 +157,7 @@ func (r *Records) verify(ctx context.Context, s *session.Session) (release func(
 		if err == nil {
 			return nil, fmt.Errorf("%w: the path is used by lock.Shards", ErrMismatch)
 		} else if errors.Is(err, tiers.ErrNoNode) {
-			err = steps.Ensure(ctx, t, query.Path, encode(r.Spec), tiers.OpenACL)
+			err = steps.EnsureShared(ctx, t, query.Path, encode(r.Spec))
 		}
 		if err == nil {
 			view, err = t.Read(ctx, query)
@@ -140,18 +174,60 @@ func (r *Records) verify(ctx context.Context, s *session.Session) (release func(
 	return func() {}, err
 }
 
-// follow applies the changes in the instance's own directory of assignments.
+// follow applies the instance's assignments. It fails with tiers.ErrNoNode if the group or the
+// registration has been deleted.
 func (r *Records) follow(ctx context.Context, w *worker) error {
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	t := w.session.Tier()
+	helpers.Go(func() {
+		stop(watchData(ctx, t, TablePath(r.Path), func(data []byte) error {
+			if stored, err := DecodeSpec(data); err != nil || stored != r.Spec {
+				return tiers.ErrNoNode // the group has been replaced
+			}
+			return nil
+		}))
+	})
+	unseated, seated := context.WithCancel(ctx)
+	defer seated()
+	if len(w.member.Running()) > 0 {
+		helpers.Go(func() {
+			if r.awaitOldCoordinator(unseated, t) {
+				w.dropRetained()
+			}
+		})
+	}
 	dir := r.assignmentsPath() + "/" + w.id
-	return Follow(ctx, w.session.Tier(), dir, func(u Update) (bool, error) {
-		roles := make(map[int]Role)
+	stop(Follow(ctx, t, dir, func(u Update) (bool, error) {
+		roles, removes := make(map[int]Role), u.Reset
+		var seat Seat
 		for i := range u.Changes {
-			name := strings.TrimPrefix(u.Changes[i].Path, dir+"/")
-			if shard, ok := parseShard(name); ok && shard < r.Spec.Shards {
-				roles[shard] = decodeAssignment(&u.Changes[i]).Role
+			c := &u.Changes[i]
+			if c.Path == dir {
+				seat, _ = decodeSeat(c.Data)
+			} else if n, ok := parseShard(strings.TrimPrefix(c.Path, dir+"/")); ok && n < r.Spec.Shards {
+				roles[n], removes = decodeAssignment(c).Role, removes || c.Deleted
+			}
+		}
+		if removes {
+			// The coordinator also deletes the assignments of an expired session, perhaps before this
+			// process notices the expiry. That must not unload any shard.
+			if err := retry.Do(ctx, steps.Retryable, func() error {
+				_, err := t.Read(ctx, tiers.Query{Path: r.instancePath(w.id)})
+				return err
+			}); err != nil {
+				return true, err
 			}
 		}
 		w.update(roles, u.Reset)
+		if seat.Process != "" {
+			seated()
+			w.dropRetained()
+			w.member.respondToProbe(seat.Probe)
+		}
 		return false, nil
-	})
+	}))
+	return context.Cause(ctx)
 }

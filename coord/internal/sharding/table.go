@@ -3,6 +3,7 @@ package sharding
 import (
 	"cmp"
 	"encoding/json"
+	"iter"
 	"slices"
 	"strings"
 
@@ -18,21 +19,28 @@ type Table struct {
 
 	root   string
 	dirs   map[int]bool
+	served map[int]Served
 	shards map[int][]claim // sorted by zxid
 }
 
-// claim is a child znode of a shard's lock: either a contender for the lock, or a marker by which a
-// secondary announces that it has loaded the shard.
+// The prefixes of the markers by which an instance announces its copy of a shard.
+const (
+	loadingPrefix = "loading-"
+	loadedPrefix  = "secondary-"
+)
+
+// claim is a child znode of a shard's lock: either a contender for the lock, or a marker.
 type claim struct {
 	Endpoint
-	znode  string
-	zxid   tiers.Zxid
-	marker bool
+	znode           string
+	zxid            tiers.Zxid
+	marker, loading bool
 }
 
 // NewTable returns an empty table for the group at path.
 func NewTable(path string) *Table {
-	return &Table{root: TablePath(path), dirs: make(map[int]bool), shards: make(map[int][]claim)}
+	return &Table{root: TablePath(path), dirs: make(map[int]bool), served: make(map[int]Served),
+		shards: make(map[int][]claim)}
 }
 
 // Apply updates the routing table with a znode change, and returns the shard whose primary or
@@ -48,11 +56,12 @@ func (t *Table) Apply(c *tiers.Change) (shard int, affected bool) {
 		return 0, false
 	}
 	if name == "" {
-		t.dirs[shard] = !c.Deleted
-		return 0, false
+		t.dirs[shard], t.served[shard] = !c.Deleted, decodeServed(c.Data)
+		return shard, true
 	}
 	claims := slices.DeleteFunc(t.shards[shard], func(x claim) bool { return x.znode == name })
-	x := claim{znode: name, zxid: c.Stat.Czxid, marker: strings.HasPrefix(name, markerPrefix)}
+	x := claim{znode: name, zxid: c.Stat.Czxid, loading: strings.HasPrefix(name, loadingPrefix)}
+	x.marker = x.loading || strings.HasPrefix(name, loadedPrefix)
 	if !c.Deleted && (x.marker || strings.Contains(name, "__lock__")) {
 		// A lock znode that another client created may not contain a valid Endpoint. Keep it
 		// anyway, because that client can still hold the shard's lock.
@@ -77,12 +86,12 @@ func (t *Table) Primary(shard int) (holder Endpoint, token int64) {
 	return claims[i].Endpoint, int64(claims[i].zxid)
 }
 
-// Secondaries returns the warm secondaries of a shard.
+// Secondaries returns the secondaries that have loaded a shard.
 func (t *Table) Secondaries(shard int) []Endpoint {
 	var all []Endpoint
 	primary := t.holder(shard)
 	for _, x := range t.shards[shard] {
-		if x.marker && x.ID != "" && x.ID != primary { // a promoted secondary keeps its marker
+		if x.marker && !x.loading && x.ID != "" && x.ID != primary { // a primary has a marker too
 			all = append(all, x.Endpoint)
 		}
 	}
@@ -94,7 +103,26 @@ func (t *Table) holder(shard int) string {
 	return holder.ID
 }
 
-// Warm reports whether an instance has finished preparing a shard.
-func (t *Table) Warm(shard int, id string) bool {
-	return slices.ContainsFunc(t.shards[shard], func(x claim) bool { return x.ID == id })
+// Serving reports whether the holder of a shard's lock has called ready. Instances of release 0.3.0
+// do not publish that.
+func (t *Table) Serving(shard int) bool {
+	_, token := t.Primary(shard)
+	return token != 0 && t.served[shard].Token == token
+}
+
+func (t *Table) everServed(shard int) bool { return t.served[shard].Token != 0 }
+
+// Loaded reports whether an instance has loaded a shard.
+func (t *Table) Loaded(shard int, id string) bool {
+	return slices.ContainsFunc(t.shards[shard], func(x claim) bool { return x.ID == id && !x.loading })
+}
+
+func (t *Table) loadedBy(shard int) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, x := range t.shards[shard] {
+			if !x.loading && !yield(x.ID) {
+				return
+			}
+		}
+	}
 }

@@ -2,7 +2,8 @@ package sharding
 
 import (
 	"context"
-	"errors"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -19,24 +20,22 @@ const (
 	Secondary Role = "secondary"
 )
 
-var errReplicaReturned = errors.New("the Replica function returned")
+// retained is the role for a copy from an earlier registration, until the coordinator has decided
+// on it. The worker treats it like Secondary. It is never stored.
+const retained Role = "retained"
 
-// worker runs the shards of one registration, with one goroutine per shard.
+// worker carries out the assignments of one registration, with one goroutine per shard. When the
+// registration ends, it stops the primaries and leaves the replicas to its successor.
 type worker struct {
 	member  *Member
 	session *session.Session
 	id      string
+	active  context.Context // its cause is passed on to the primaries
+	running sync.WaitGroup
 
-	// alive is canceled by abort, which stops all application callbacks immediately. active is
-	// canceled then too, and also when the member leaves gracefully, in which case each shard's Own
-	// callback stops before its Replica callback.
-	alive, active context.Context
-	abort         context.CancelCauseFunc
-	release       context.CancelFunc
-	running       sync.WaitGroup
-
-	mu     sync.Mutex
-	duties map[int]duty // has an entry for each running goroutine; guarded by mu
+	mu      sync.Mutex    // guards the fields below
+	duties  map[int]*duty // has an entry for each running goroutine
+	illness error         // while it is set, no primary runs
 }
 
 // duty is the current role for a shard. Its context is canceled when the role changes.
@@ -46,28 +45,44 @@ type duty struct {
 	cancel context.CancelCauseFunc
 }
 
-// newWorker returns a worker that stops gracefully when ctx is done. The caller must call wait.
-func newWorker(ctx context.Context, m *Member, s *session.Session, id string) *worker {
-	w := &worker{member: m, session: s, id: id, duties: make(map[int]duty)}
-	w.alive, w.abort = context.WithCancelCause(context.WithoutCancel(ctx))
-	w.active, w.release = steps.JoinContexts(ctx, w.alive)
-	return w
+// newWorker returns a worker that stops when active is done. The caller must then call wait.
+func newWorker(active context.Context, m *Member, s *session.Session, id string) *worker {
+	return &worker{member: m, session: s, id: id, active: active, duties: make(map[int]*duty)}
 }
 
-// wait blocks until all shards have stopped. No call to update may follow.
-func (w *worker) wait() {
-	w.running.Wait()
-	w.release()
-	w.abort(nil)
+// wait blocks until all shards' goroutines have exited. No call to update may follow.
+func (w *worker) wait() { w.running.Wait() }
+
+// adopt takes over the replicas of earlier registrations, and returns once it has published them.
+// The member registers afterwards, so that the coordinator sees it together with its copies.
+func (w *worker) adopt() error {
+	replicas := w.member.currentReplicas()
+	shards := slices.Collect(maps.Keys(replicas))
+	return steps.Each(len(shards), func(i int) error {
+		shard, r := shards[i], replicas[shards[i]]
+		mark := newMarker(w.session, &w.member.cfg, shard, w.id)
+		var err error
+		if r.ctx.Err() == nil {
+			err = mark.publish(w.active, r.isLoaded())
+		}
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.duties[shard] = w.newDuty(retained)
+		w.running.Go(func() { w.run(shard, r, mark) })
+		return err
+	})
 }
 
-// update changes the roles for the given shards. If complete is set, it removes all other roles.
+// update changes the roles for the given shards. If complete is set, it removes all other assigned
+// roles.
 func (w *worker) update(roles map[int]Role, complete bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if complete {
-		for shard := range w.duties {
-			w.setRole(shard, roles[shard])
+		for shard, d := range w.duties {
+			if d.role != retained {
+				w.setRole(shard, roles[shard])
+			}
 		}
 	}
 	for shard, role := range roles {
@@ -75,43 +90,64 @@ func (w *worker) update(roles map[int]Role, complete bool) {
 	}
 }
 
-// setRole changes one role. The caller must hold w.mu.
-func (w *worker) setRole(shard int, role Role) {
-	d, running := w.duties[shard]
-	switch {
-	case d.role == role:
-		return
-	case running:
-		d.cancel(w.member.cfg.Moved)
-	default:
-		w.member.countReplica(shard, 1)
-		w.running.Go(func() { w.run(shard) })
-	}
-	d.role = role
-	d.ctx, d.cancel = context.WithCancelCause(w.active)
-	w.duties[shard] = d
-}
-
-func (w *worker) duty(shard int) duty {
+// dropRetained unloads the copies from earlier registrations that have not been assigned again.
+func (w *worker) dropRetained() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.duties[shard]
-}
-
-// run hosts a shard until the member has no role for it, and restarts a replica that fails.
-func (w *worker) run(shard int) {
-	defer w.member.countReplica(shard, -1)
-	var backoff retry.Backoff
-	for !w.retire(shard) {
-		w.host(shard)
-		if d := w.duty(shard); d.role != "" {
-			_ = backoff.Wait(d.ctx)
+	for shard, d := range w.duties {
+		if d.role == retained {
+			w.setRole(shard, "")
 		}
 	}
 }
 
+// setIllness stops all primaries because of the given cause, or lets them start if it is nil.
+func (w *worker) setIllness(cause error) {
+	if cause != nil {
+		cause = w.member.cfg.Lost(cause)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.illness = cause
+	for shard, d := range w.duties {
+		if d.role == Primary {
+			d.cancel(cause)
+			w.duties[shard] = w.newDuty(Primary)
+		}
+	}
+}
+
+// setRole changes one role. The caller must hold w.mu.
+func (w *worker) setRole(shard int, role Role) {
+	switch d := w.duties[shard]; {
+	case d == nil && role == "", d != nil && d.role == role:
+		return
+	case d != nil:
+		d.cancel(w.member.cfg.Moved)
+	default:
+		w.running.Go(func() { w.run(shard, nil, newMarker(w.session, &w.member.cfg, shard, w.id)) })
+	}
+	w.duties[shard] = w.newDuty(role)
+}
+
+func (w *worker) newDuty(role Role) *duty {
+	ctx, cancel := context.WithCancelCause(w.active)
+	return &duty{role, ctx, cancel}
+}
+
+// duty returns a shard's current duty. An unhealthy member acts as a secondary instead of a primary.
+func (w *worker) duty(shard int) duty {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	d := *w.duties[shard]
+	if d.role == Primary && w.illness != nil {
+		d.role = Secondary
+	}
+	return d
+}
+
 // retire reports whether a shard's goroutine should exit, because the member has no role for the
-// shard or is leaving. If so, it removes the shard from w.duties.
+// shard or the registration has ended. If so, it removes the shard from w.duties.
 func (w *worker) retire(shard int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -124,55 +160,105 @@ func (w *worker) retire(shard int) bool {
 	return true
 }
 
-// host runs one replica of a shard, through any number of promotions and demotions.
-func (w *worker) host(shard int) {
-	cfg := &w.member.cfg
-	replica, stop := context.WithCancelCause(w.alive)
-	warm := make(chan struct{})
-	var callback sync.WaitGroup
-	defer callback.Wait()
-	if cfg.Replica == nil {
-		close(warm)
-	} else {
-		callback.Go(func() {
-			cfg.Replica(replica, shard, sync.OnceFunc(func() { close(warm) }))
-			stop(cfg.Lost(errReplicaReturned))
-		})
+func (w *worker) newTask(shard int, role Role) *Task {
+	return &Task{ID: w.id, Shard: shard, member: w.member, key: taskKey{shard, role}}
+}
+
+// run hosts a shard until the member has no role for it, and restarts a replica that fails. r is
+// the replica of an earlier registration, or nil.
+func (w *worker) run(shard int, r *replica, mark *marker) {
+	load := w.newTask(shard, Secondary)
+	defer load.end()
+	var backoff retry.Backoff
+	for {
+		if r == nil {
+			r = w.load(load, mark)
+		}
+		if r != nil {
+			w.host(load, r, mark)
+		}
+		// Withdraw the copy before its callback returns, which may take long.
+		mark.remove()
+		if r != nil && (w.active.Err() == nil || w.member.cfg.Replica == nil) {
+			if w.member.stopReplica(shard, r, w.member.cfg.Moved); r.err != nil {
+				load.Fail(r.err)
+			}
+		}
+		r = nil
+		if d := w.duty(shard); d.role != "" {
+			_ = backoff.Wait(d.ctx)
+		}
+		if w.retire(shard) {
+			return
+		}
 	}
-	marker := &ephemeral{session: w.session, path: markerPath(cfg.Path, shard, w.id)}
-	defer marker.remove()
-	defer stop(cfg.Moved)
-	for replica.Err() == nil && w.active.Err() == nil {
-		d := w.duty(shard)
+}
+
+// load starts a replica. It returns nil if the shard is no longer assigned, or after an error.
+func (w *worker) load(task *Task, mark *marker) *replica {
+	d := w.duty(task.Shard)
+	if d.role == "" || d.role == retained || w.active.Err() != nil {
+		return nil
+	}
+	if w.member.cfg.Replica != nil {
+		// List the copy before the callback starts. A primary that starts concurrently then either
+		// sees the copy, or is seen by it.
+		task.Start()
+		if err := mark.publish(d.ctx, false); err != nil {
+			if d.ctx.Err() == nil {
+				task.Fail(err)
+			}
+			return nil
+		}
+	}
+	return w.member.startReplica(w.active, task.Shard)
+}
+
+// host follows a replica through any number of promotions and demotions. It returns when the replica
+// has failed, the shard is no longer assigned or the registration has ended.
+func (w *worker) host(load *Task, r *replica, mark *marker) {
+	if !r.isLoaded() {
+		load.Start()
+	}
+	for r.ctx.Err() == nil && w.active.Err() == nil {
+		d := w.duty(load.Shard)
 		if d.role == "" {
 			return
 		}
-		ctx, release := steps.JoinContexts(d.ctx, replica)
+		ctx, release := steps.JoinContexts(d.ctx, r.ctx)
 		select {
-		case <-warm:
-			w.perform(ctx, shard, d.role, marker)
+		case <-r.loaded:
+			load.Ready()
+			w.perform(ctx, load.Shard, d.role, mark)
 		case <-ctx.Done():
 		}
 		release()
 	}
 }
 
-// perform acts as the shard's primary, or advertises this member as a ready secondary, until ctx is
-// done. The shard must already be loaded. Errors are retried.
-func (w *worker) perform(ctx context.Context, shard int, role Role, marker *ephemeral) {
+// perform advertises a loaded shard and, if that is the role, acts as its primary, until ctx is
+// done. Errors are published and retried.
+func (w *worker) perform(ctx context.Context, shard int, role Role, mark *marker) {
 	cfg := &w.member.cfg
+	if role != Primary {
+		role = Secondary
+	}
+	task := w.newTask(shard, role)
+	defer task.end()
 	var backoff retry.Backoff
-	for logged := false; ctx.Err() == nil; _ = backoff.Wait(ctx) {
+	for ; ctx.Err() == nil; _ = backoff.Wait(ctx) {
 		var err error
-		if role == Primary {
-			err = cfg.Own(ctx, w.id, shard)
-		} else if err = marker.create(ctx, cfg.Endpoint.Encode(w.id)); err == nil {
-			<-ctx.Done()
+		if role != Primary || cfg.Replica != nil {
+			err = mark.publish(ctx, true)
 		}
-		if err != nil && ctx.Err() == nil && !logged {
-			logged = true
-			cfg.Logger.Warn("cannot take over shard; retrying", "shard", shard, "role", role,
-				"error", err)
+		if err == nil && role == Primary {
+			err = cfg.Own(ctx, task)
+		} else if err == nil {
+			task.Ready()
+			err = mark.loaded.awaitDeletion(ctx)
+		}
+		if err != nil && ctx.Err() == nil {
+			task.Fail(err)
 		}
 	}
 }

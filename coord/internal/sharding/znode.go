@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -12,23 +13,63 @@ import (
 
 // ephemeral is an ephemeral znode with a unique name, so that its creation is idempotent.
 type ephemeral struct {
-	session  *session.Session
-	path     string
-	mayExist bool
+	session          *session.Session
+	path             string
+	exists, mayExist bool
 }
 
 // create creates the znode, and retries transient errors until ctx is done. After any result, the
 // caller must call remove.
 func (e *ephemeral) create(ctx context.Context, data []byte) error {
-	op := createOp(e.path, data)
-	op.Mode = tiers.Ephemeral
 	return retry.Do(ctx, steps.Retryable, func() error {
-		err := e.submit(ctx, op)
+		err := e.submit(ctx, steps.Create(e.path, data, tiers.Ephemeral))
 		if errors.Is(err, tiers.ErrNodeExists) {
 			err = nil
 		}
+		e.exists = err == nil
 		e.mayExist = e.mayExist || err == nil || errors.Is(err, tiers.ErrUnknownOutcome)
 		return err
+	})
+}
+
+// ensure is like create, but also creates missing ancestors, and does nothing if it has succeeded
+// before.
+func (e *ephemeral) ensure(ctx context.Context, data []byte) error {
+	if e.exists {
+		return nil
+	}
+	err := e.create(ctx, data)
+	if errors.Is(err, tiers.ErrNoNode) {
+		if err = steps.MakeAll(ctx, e.session.Tier(), steps.Parent(e.path)); err == nil {
+			err = e.create(ctx, data)
+		}
+	}
+	return err
+}
+
+// awaitDeletion returns nil when another client has deleted the znode.
+func (e *ephemeral) awaitDeletion(ctx context.Context) error {
+	err := watchData(ctx, e.session.Tier(), e.path, func([]byte) error { return nil })
+	if errors.Is(err, tiers.ErrNoNode) {
+		e.exists = false
+		return nil
+	}
+	return err
+}
+
+// watchData calls apply with a znode's data, and again after each change. It returns when ctx is
+// done, apply fails or the znode does not exist.
+func watchData(ctx context.Context, t tiers.Tier, path string, apply func([]byte) error) error {
+	wake := notify.NewSignal()
+	defer t.Unwatch(wake, "", tiers.ScopeAny)
+	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
+	return loop.Run(ctx, func() (bool, error) {
+		view, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData,
+			Watch: &tiers.WatchSpec{Watcher: wake, Scope: tiers.ScopeData}})
+		if err == nil {
+			err = apply(view.Data)
+		}
+		return false, err
 	})
 }
 
@@ -37,7 +78,7 @@ func (e *ephemeral) remove() {
 	if ctx := e.session.Context(); e.mayExist && ctx.Err() == nil {
 		_ = retry.Do(ctx, steps.Retryable, func() error { return e.submit(ctx, deleteOp(e.path)) })
 	}
-	e.mayExist = false
+	e.exists, e.mayExist = false, false
 }
 
 func (e *ephemeral) submit(ctx context.Context, op tiers.Op) error {
@@ -46,9 +87,8 @@ func (e *ephemeral) submit(ctx context.Context, op tiers.Op) error {
 	return err
 }
 
-func createOp(path string, data []byte) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data, Mode: tiers.Persistent,
-		ACL: tiers.OpenACL}
+func checkOp(path string) tiers.Op {
+	return tiers.Op{Kind: tiers.OpCheck, Path: path, Version: tiers.AnyVersion}
 }
 
 func setOp(path string, data []byte) tiers.Op {

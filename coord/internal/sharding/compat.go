@@ -1,0 +1,30 @@
+package sharding
+
+import (
+	"context"
+	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// barrierData is what a coordinator writes into the parent of all assignments at the start of its
+// term. A coordinator of release 0.3.0 writes no data.
+const barrierData = `{"seats":true}`
+
+// awaitOldCoordinator reports true once a coordinator of release 0.3.0 has had time to assign shards
+// to a new registration. Such a coordinator writes no [Seat], and ignores the copies that an instance
+// has retained. It reports false when ctx is done.
+func (r *Records) awaitOldCoordinator(ctx context.Context, t tiers.Tier) bool {
+	const interval = time.Second
+	for seen := time.Duration(0); seen <= 2*maxSettleTime; seen += interval {
+		if retry.Sleep(ctx, interval) != nil {
+			return false
+		}
+		view, err := t.Read(ctx, tiers.Query{Path: r.assignmentsPath(), Want: tiers.WantData})
+		if err != nil || len(view.Data) > 0 {
+			seen = 0
+		}
+	}
+	return true
+}

@@ -1,0 +1,179 @@
+package sharding
+
+import (
+	"cmp"
+	"maps"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// participant describes an instance to the planner.
+type participant struct {
+	zone                string     // empty if it has none
+	joined              tiers.Zxid // orders the instances by age
+	weight, maxMoves    int
+	prepare             time.Duration
+	stalled, unloadable []int // see Record
+	unhealthy           bool  // it cannot be a primary
+	absent              bool  // it has no session, but its copies are reserved
+	suspect             bool  // it has a session, but has probably crashed
+	legacy              bool  // it runs release 0.3.0
+}
+
+func (a *participant) equal(b *participant) bool {
+	return a.weight == b.weight && a.maxMoves == b.maxMoves && a.prepare == b.prepare &&
+		a.unhealthy == b.unhealthy && a.absent == b.absent && a.suspect == b.suspect &&
+		slices.Equal(a.stalled, b.stalled) && slices.Equal(a.unloadable, b.unloadable)
+}
+
+// instance is the planner's state for a participant.
+type instance struct {
+	participant
+	id, zone string
+	seed     uint64 // breaks ties
+	held     shardSet
+
+	// These counts anticipate the completion of all moves; see placement.count.
+	primaries int
+	size      int // copies in either role
+	moves     int // throttled moves in which it takes part
+
+	share       float64 // its fair number of primaries
+	floor, ceil int     // share, rounded
+	fairSize    float64 // its fair number of copies
+
+	arriving    bool      // the copies that it brought along have not been adopted yet
+	resized     bool      // its weight has changed since the previous plan
+	balancedAt  time.Time // rebalancing leaves it alone until then
+	replacement bool      // it was nearly empty while another instance was draining
+
+	overdue map[taskKey]time.Time // deadlines that the planner saw it miss, and when each is forgiven
+	// The planner avoids an instance that is to blame for a missed deadline; see blame.
+	avoidPrimaries, avoidCopies bool
+}
+
+func (in *instance) draining() bool { return in.weight == 0 }
+func (in *instance) canMove() bool  { return in.moves < in.maxMoves }
+func (in *instance) canLead() bool  { return !in.absent && !in.unhealthy }
+
+// available reports whether the instance can be given a copy in a repair.
+func (in *instance) available() bool { return !in.draining() && !in.absent && !in.suspect }
+
+// accepts reports whether the instance can be the target of a planned move of a role.
+func (in *instance) accepts(role Role) bool {
+	return in.available() && !in.avoidCopies && (role != Primary || !in.avoidPrimaries)
+}
+
+func (in *instance) excessPrimaries() float64 { return float64(in.primaries) - in.share }
+func (in *instance) excessCopies() float64    { return float64(in.size) - in.fairSize }
+
+// reported returns the shards for which the instance reports a missed deadline in a role.
+func (in *instance) reported(role Role) []int {
+	if role == Primary {
+		return in.stalled
+	}
+	return in.unloadable
+}
+
+// failed reports whether the instance has recently missed the deadline to load shard n (Secondary)
+// or to become its ready primary (Primary).
+func (in *instance) failed(n int, role Role) bool {
+	_, reported := slices.BinarySearch(in.reported(role), n)
+	_, overdue := in.overdue[taskKey{n, role}]
+	return reported || overdue
+}
+
+// rank returns a pseudo-random tie-breaker for placing shard n on the instance. It differs for each
+// shard, so that the secondaries of one instance's shards are spread over many other instances.
+func (in *instance) rank(n int) uint64 {
+	hi, lo := bits.Mul64(in.seed^uint64(n)*0x9e3779b97f4a7c15, 0xd6e8feb86659fd93)
+	return hi ^ lo
+}
+
+// assessInstances derives each instance's shares and penalties from the whole group.
+func (p *planner) assessInstances() {
+	total, zones := uint64(0), make(map[string]bool)
+	for _, in := range p.order {
+		if total += uint64(in.weight); !in.draining() {
+			zones[in.zone] = true
+		}
+		if in.resized && p.running {
+			in.balancedAt, p.settledAt = p.now.Add(arrivalDelay), p.now.Add(evenOutDelay)
+		}
+		in.resized = false
+		maps.DeleteFunc(in.overdue, func(_ taskKey, until time.Time) bool { return !p.pending(until) })
+	}
+	total = max(total, 1)
+	stalled, unloadable := blame(p.failures(Primary)), blame(p.failures(Secondary))
+	for _, in := range p.order {
+		hi, lo := bits.Mul64(uint64(len(p.shards)), uint64(in.weight))
+		whole, remainder := bits.Div64(hi, lo, total)
+		in.floor, in.ceil = int(whole), int(whole+min(remainder, 1))
+		in.share = float64(whole) + float64(remainder)/float64(total)
+		in.fairSize = in.share * float64(min(p.spec.Secondaries+1, len(zones)))
+		in.avoidPrimaries, in.avoidCopies = stalled[in.id], unloadable[in.id]
+	}
+}
+
+// failures returns, by instance ID, the shards for which failed reports true.
+func (p *planner) failures(role Role) map[string][]int {
+	all := make(map[string][]int)
+	for _, in := range p.order {
+		shards := slices.Clone(in.reported(role))
+		for key := range in.overdue {
+			if key.role == role {
+				shards = append(shards, key.shard)
+			}
+		}
+		slices.Sort(shards)
+		all[in.id] = slices.Compact(shards)
+	}
+	return all
+}
+
+// blame takes the shards on which each instance has failed, and returns the instances that are at
+// fault: those that are the only one to have failed on some shard. A shard that fails on several
+// instances is probably at fault itself.
+func blame(failures map[string][]int) map[string]bool {
+	counts := make(map[int]int)
+	for _, shards := range failures {
+		for _, n := range shards {
+			counts[n]++
+		}
+	}
+	blamed := make(map[string]bool)
+	for id, shards := range failures {
+		blamed[id] = slices.ContainsFunc(shards, func(n int) bool { return counts[n] == 1 })
+	}
+	return blamed
+}
+
+// pick returns the acceptable instance that comes first in the given order, or nil. Ties are broken
+// differently for each shard n.
+func pick(
+	n int, among []*instance, acceptable func(*instance) bool, order func(a, b *instance) int,
+) (best *instance) {
+	for _, in := range among {
+		if acceptable(in) &&
+			(best == nil || cmp.Or(order(in, best), cmp.Compare(in.rank(n), best.rank(n))) < 0) {
+			best = in
+		}
+	}
+	return best
+}
+
+func byPrimaries(a, b *instance) int { return cmp.Compare(a.excessPrimaries(), b.excessPrimaries()) }
+func byCopies(a, b *instance) int    { return cmp.Compare(a.excessCopies(), b.excessCopies()) }
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}

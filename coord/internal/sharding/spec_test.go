@@ -1,0 +1,22 @@
+package sharding
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+// TestShardOf pins the hash to the test vectors in docs/sharding.md, and checks its distribution.
+func TestShardOf(t *testing.T) {
+	got := []int{ShardOf("", 10_000), ShardOf("a", 10_000), ShardOf("foobar", 10_000)}
+	if !slices.Equal(got, []int{641, 864, 233}) {
+		t.Errorf("test vectors = %v", got)
+	}
+	counts := make([]int, 64)
+	for i := range 64_000 {
+		counts[ShardOf(fmt.Sprint("user-", i), 64)]++
+	}
+	if slices.Min(counts) < 850 || slices.Max(counts) > 1150 {
+		t.Errorf("uneven distribution: %v", counts)
+	}
+}

@@ -1,0 +1,213 @@
+package sharding
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// A member reports a missed deadline for a while after the assignment has ended, so that the
+	// coordinator avoids it: for the length of the timeout after a load, and for stallPenalty times
+	// as long after a primary's start, because each further attempt makes a shard unavailable.
+	stallPenalty = 10
+	// maxPenaltyDoublings limits the growth of that time over consecutive rounds of failures.
+	maxPenaltyDoublings = 5
+	// These limit the errors in a registration.
+	maxErrors      = 32
+	maxErrorLength = 256
+)
+
+// taskKey identifies the loading of a shard (Secondary), or the start of its primary (Primary).
+type taskKey struct {
+	shard int
+	role  Role
+}
+
+// Task tracks the readiness of one assignment across the retries of its callback. Its methods are
+// safe for concurrent use.
+type Task struct {
+	ID    string // the member's registration
+	Shard int
+
+	member *Member
+	key    taskKey
+	// Member.mu guards these fields. Both are nil unless the deadline is running.
+	timer  *time.Timer
+	missed chan struct{}
+}
+
+// Start starts the deadline, unless it is running. The channel is closed if it is missed; the next
+// call then starts a new one.
+func (t *Task) Start() (missed <-chan struct{}) {
+	m := t.member
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t.timer == nil {
+		c := make(chan struct{})
+		t.missed, t.timer = c, time.AfterFunc(m.cfg.Prepare, func() { t.miss(c) })
+	}
+	return t.missed
+}
+
+func (t *Task) miss(c chan struct{}) {
+	m := t.member
+	m.mu.Lock()
+	current := t.missed == c
+	if current {
+		t.stopTimer()
+		m.failures.miss(t.key)
+		close(c)
+	}
+	m.mu.Unlock()
+	if current {
+		m.wake.Set()
+		m.cfg.Logger.Warn("shard was not ready in time", "shard", t.Shard, "role", t.key.role,
+			"timeout", m.cfg.Prepare)
+	}
+}
+
+// Ready stops the deadline, and withdraws the task's failure.
+func (t *Task) Ready() {
+	t.change(func(f *failures) bool {
+		t.stopTimer()
+		return f.clear(t.key)
+	})
+}
+
+// Fail publishes the error of an attempt. The deadline keeps running.
+func (t *Task) Fail(err error) {
+	if t.change(func(f *failures) bool { return f.setError(t.key, err) }) {
+		t.member.cfg.Logger.Warn("shard callback failed; retrying", "shard", t.Shard,
+			"role", t.key.role, "error", err)
+	}
+}
+
+// end must be called when the assignment has ended and its callback has returned.
+func (t *Task) end() {
+	t.change(func(f *failures) bool {
+		t.stopTimer()
+		return f.release(t.key, time.Now(), t.member.cfg.Prepare)
+	})
+}
+
+// change calls f with Member.mu held, and updates the registration if f reports a change.
+func (t *Task) change(f func(*failures) bool) (changed bool) {
+	m := t.member
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if changed = f(&m.failures); changed {
+		m.wake.Set()
+	}
+	return changed
+}
+
+func (t *Task) stopTimer() {
+	if t.timer != nil {
+		t.timer.Stop()
+	}
+	t.timer, t.missed = nil, nil
+}
+
+// failures holds a member's recent failures.
+type failures struct {
+	byTask map[taskKey]*failure
+	missed map[Role]int // the number of entries with a missed deadline
+	rounds map[Role]int // consecutive rounds of missed deadlines
+}
+
+type failure struct {
+	message string
+	missed  bool
+	until   time.Time // when it expires; zero while the assignment lasts
+}
+
+func newFailures() failures {
+	return failures{make(map[taskKey]*failure), make(map[Role]int), make(map[Role]int)}
+}
+
+func (f *failures) entry(key taskKey) *failure {
+	if f.byTask[key] == nil {
+		f.byTask[key] = &failure{}
+	}
+	f.byTask[key].until = time.Time{}
+	return f.byTask[key]
+}
+
+func (f *failures) setError(key taskKey, err error) (changed bool) {
+	e, text := f.entry(key), err.Error()
+	text = strings.ToValidUTF8(text[:min(len(text), maxErrorLength)], "")
+	changed, e.message = e.message != text, text
+	return changed
+}
+
+func (f *failures) miss(key taskKey) {
+	e := f.entry(key)
+	e.message = cmp.Or(e.message, "ready was not called within the PrepareTimeout")
+	if !e.missed {
+		e.missed = true
+		if f.missed[key.role]++; f.missed[key.role] == 1 {
+			f.rounds[key.role]++
+		}
+	}
+}
+
+func (f *failures) remove(key taskKey) (changed bool) {
+	e := f.byTask[key]
+	if e != nil && e.missed {
+		f.missed[key.role]--
+	}
+	delete(f.byTask, key)
+	return e != nil
+}
+
+func (f *failures) clear(key taskKey) (changed bool) {
+	if changed = f.remove(key); f.missed[key.role] == 0 {
+		f.rounds[key.role] = 0
+	}
+	return changed
+}
+
+// release starts the time after which a task's failure expires.
+func (f *failures) release(key taskKey, now time.Time, timeout time.Duration) (changed bool) {
+	e := f.byTask[key]
+	if e == nil || !e.until.IsZero() {
+		return false
+	}
+	if e.missed {
+		timeout <<= min(f.rounds[key.role]-1, maxPenaltyDoublings)
+		if key.role == Primary {
+			timeout *= stallPenalty
+		}
+	}
+	e.until = now.Add(timeout)
+	return true
+}
+
+// report adds the failures to r, and discards expired ones. It returns the earliest expiry, or zero
+// if none is set.
+func (f *failures) report(r *report, now time.Time) (next time.Time) {
+	for _, key := range slices.SortedFunc(maps.Keys(f.byTask), func(a, b taskKey) int {
+		return cmp.Or(cmp.Compare(a.shard, b.shard), cmp.Compare(a.role, b.role))
+	}) {
+		e := f.byTask[key]
+		if !e.until.IsZero() && !e.until.After(now) {
+			f.remove(key)
+			continue
+		}
+		if !e.until.IsZero() && (next.IsZero() || e.until.Before(next)) {
+			next = e.until
+		}
+		if e.missed && key.role == Primary {
+			r.Stalled = append(r.Stalled, key.shard)
+		} else if e.missed {
+			r.Unloadable = append(r.Unloadable, key.shard)
+		}
+		if len(r.Errors) < maxErrors {
+			r.Errors = append(r.Errors, ShardError{key.shard, key.role, e.message})
+		}
+	}
+	return next
+}
