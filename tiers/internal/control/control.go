@@ -1,5 +1,5 @@
 // Package control authorizes changes to the control plane: the znodes at and below
-// [tiers.OwnPath].
+// [tiers.OwnPath], and those that store quotas.
 //
 // A control-plane znode acts on other paths, so the permission to change it derives from the
 // current ACLs of those paths. Super users may make any change. For other callers, every change

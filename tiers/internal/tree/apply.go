@@ -60,6 +60,11 @@ func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
 			return i, err
 		}
 	}
+	if a.level >= Level3 {
+		if i, err := control.AuthorizeQuotas(controlState{a.content}, a.txn); err != nil {
+			return i, err
+		}
+	}
 	for i := range a.txn.Ops {
 		if err := a.applyOp(&a.txn.Ops[i], &a.results[i]); err != nil {
 			return i, err

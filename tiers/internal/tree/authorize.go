@@ -7,28 +7,36 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
-// Preauthorize prepares a transaction that changes Strata's own znodes, on the member that receives
-// it. It may replace txn.Ops to record the sender of rollout health reports.
+// Preauthorize prepares a transaction that changes Strata's own znodes or a quota, on the member
+// that receives it. It may replace txn.Ops to record the sender of rollout health reports.
 //
-// From feature level 2 on, Apply authorizes the transaction. At lower levels Apply must match
-// earlier releases, so Preauthorize evaluates the same policy against the local replica, and
-// returns the receipt and error of a denied transaction.
-func (t *Tree) Preauthorize(txn *tiers.Txn) (tiers.Receipt, error) {
-	if !control.Applies(txn) {
+// Apply authorizes changes to Strata's own znodes from feature level 2 on, and to quotas from level
+// 3 on. At lower levels Apply must match earlier releases, so Preauthorize evaluates the same
+// policy against the local replica, and returns the receipt and error of a denied transaction.
+func (t *Tree) Preauthorize(txn *tiers.Txn) (_ tiers.Receipt, err error) {
+	if !needsAuthorization(txn) {
 		return tiers.Receipt{}, nil
 	}
 	txn.Ops = control.RecordSender(txn)
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if t.level >= Level2 {
-		return tiers.Receipt{}, nil
+	i := 0
+	if t.level < Level2 {
+		i, err = control.Authorize(controlState{&t.content}, txn)
 	}
-	i, err := control.Authorize(controlState{&t.content}, txn)
+	if t.level < Level3 && err == nil {
+		i, err = control.AuthorizeQuotas(controlState{&t.content}, txn)
+	}
 	if err == nil {
 		return tiers.Receipt{}, nil
 	}
 	return tiers.Receipt{Zxid: t.zxid, Results: tiers.FailedResults(len(txn.Ops), i, err)},
 		&tiers.OpError{Op: txn.Ops[i].Kind.String(), Path: txn.Ops[i].Path, Err: err}
+}
+
+// needsAuthorization reports whether txn depends on the ACLs of paths other than its own.
+func needsAuthorization(txn *tiers.Txn) bool {
+	return control.Applies(txn) || control.ChangesQuotas(txn)
 }
 
 // isControlRoot reports whether path may be created regardless of its parent's ACL. Clients create

@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
 // Predict returns the receipt and error with which txn would fail if it were applied to the current
@@ -16,7 +15,7 @@ import (
 // The prediction is only as fresh as this replica. It may be reported to a client only if the
 // replica has applied every write that was acknowledged before the client's request.
 func (t *Tree) Predict(from Origin, after uint64, txn *tiers.Txn) (tiers.Receipt, error) {
-	if control.Applies(txn) {
+	if needsAuthorization(txn) {
 		return tiers.Receipt{}, nil
 	}
 	t.mu.RLock()

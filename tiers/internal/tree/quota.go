@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/control"
 	"github.com/strata-coord/strata/tiers/internal/paths"
 )
 
@@ -14,9 +15,9 @@ import (
 // other quota state, so if a client overwrites the usage, the tree continues counting from the new
 // value.
 const (
-	quotaRoot  = "/zookeeper/quota"
-	limitsName = "/zookeeper_limits"
-	statsName  = "/zookeeper_stats"
+	quotaRoot  = control.QuotaRoot
+	limitsName = control.LimitsName
+	statsName  = control.StatsName
 )
 
 // quotaPath returns the path to which a quota znode applies. name is limitsName or statsName, and

@@ -1,0 +1,55 @@
+package tree
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestQuotaChangesRequireAdminOnTheirPath(t *testing.T) {
+	const q, limits = quotaRoot, "count=-1,bytes=1"
+	owner := []tiers.Identity{alice}
+	setACL := func(path string, acl ...tiers.ACL) tiers.Op {
+		return tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: acl, Version: tiers.AnyVersion}
+	}
+	readOnly := tiers.ACL{Perms: tiers.PermRead, Who: tiers.Anyone}
+	quota := func(path string) []tiers.Op {
+		return []tiers.Op{put(q+path, ""), put(q+path+limitsName, limits), put(q+path+statsName, "")}
+	}
+	one := func(op tiers.Op) []tiers.Op { return []tiers.Op{op} }
+	for _, row := range []struct {
+		name    string
+		caller  []tiers.Identity
+		ops     []tiers.Op
+		allowed bool
+	}{
+		{"open path", nil, quota("/open"), true},
+		{"protected path", nil, quota("/apps"), false},
+		{"missing path below a protected one", nil, quota("/future"), false},
+		{"directory for a missing path", nil, one(put(q+"/future", "")), false},
+		{"own path below a protected one", owner,
+			append(one(put(q+"/apps", "")), quota("/apps/mine")...), true},
+		{"own path below another quota", owner, quota("/capped/mine"), false},
+		{"private directory", owner, one(putPrivate(q+"/apps", "")), false},
+		{"set limits", owner, one(overwrite(q+"/capped"+limitsName, limits)), false},
+		{"set usage", owner, one(overwrite(q+"/capped"+statsName, "")), false},
+		{"delete limits", owner, one(deleteAny(q + "/capped" + limitsName)), false},
+		{"set the ACL of the limits", owner, one(setACL(q+"/capped"+limitsName, readOnly)), false},
+		{"set the ACL of the quota root", owner, one(setACL(q, readOnly)), false},
+		{"superuser", []tiers.Identity{{Scheme: "super"}}, quota("/apps"), true},
+	} {
+		for level := range NewestLevel + 1 {
+			d := drive(t)
+			d.must(0, put("/open", ""), put("/apps", ""), putPrivate("/apps/mine", ""),
+				put("/capped", ""), putPrivate("/capped/mine", ""))
+			d.must(0, quota("/capped")...)
+			d.must(0, setACL("/apps", readOnly), setACL("/capped", readOnly), setACL("/", readOnly))
+			d.Raise(level)
+			err := d.submitAs(row.caller, row.ops...)
+			if row.allowed && err != nil || !row.allowed && !errors.Is(err, tiers.ErrNoAuth) {
+				t.Errorf("level %d: %s: err = %v, want allowed = %v", level, row.name, err, row.allowed)
+			}
+		}
+	}
+}
