@@ -235,12 +235,8 @@ func (w *writer) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 		return r, err
 	}
 	list := op.ACL
-	if own := w.own(); list == nil && !slices.Equal(own, tiers.OpenACL) {
-		// Create the parents with the open ACL first, because the znode itself gets a private one.
-		if err := steps.MakeAll(ctx, w.asCaller(), steps.Parent(op.Path)); err != nil {
-			return tiers.Receipt{}, err
-		}
-		list = own
+	if list == nil || op.Inherit != tiers.InheritNone {
+		list = w.own()
 	}
 	stat, err := large.Put(ctx, w.tier, large.Write{
 		Path: op.Path, Value: op.Data, Version: op.Version, Missing: op.Kind == tiers.OpCreate,
@@ -249,7 +245,7 @@ func (w *writer) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	return tiers.Receipt{Results: []tiers.Result{{Stat: stat}}}, err
 }
 
-// own returns the ACL for a znode that the writer creates.
+// own returns the ACL for a znode that the writer creates, or nil to derive it.
 func (w *writer) own() []tiers.ACL { return revert.CreatorACL(w.as) }
 
 // asCaller returns the tier with the writer's identities.
@@ -258,11 +254,10 @@ func (w *writer) asCaller() tiers.Tier { return tiers.As(w.tier, w.as...) }
 func (w *writer) create(
 	ctx context.Context, path string, data []byte, list []tiers.ACL,
 ) (tiers.Receipt, error) {
-	if err := steps.MakeAll(ctx, w.asCaller(), steps.Parent(path)); err != nil {
+	if err := steps.MakeParents(ctx, w.asCaller(), path); err != nil {
 		return tiers.Receipt{}, err
 	}
-	return w.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data,
-		Mode: tiers.Persistent, ACL: list})
+	return w.do(ctx, steps.CreateWithACL(path, data, list))
 }
 
 // recreate restores a deleted znode from an earlier version, along with its missing parents.
@@ -277,11 +272,11 @@ func (w *writer) recreate(ctx context.Context, path string, old *tiers.View) err
 		return err
 	}
 	for _, parent := range parents {
-		op := tiers.Op{Kind: tiers.OpCreate, Path: parent}
-		if op.ACL, err = revert.ParentACL(ctx, t, parent); err != nil {
+		parentACL, err := revert.ParentACL(ctx, t, parent)
+		if err != nil {
 			return err
 		}
-		if _, err := w.do(ctx, op); err != nil {
+		if _, err := w.do(ctx, steps.CreateWithACL(parent, nil, parentACL)); err != nil {
 			return err
 		}
 	}

@@ -224,22 +224,21 @@ func (c Change[T]) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	return r, err
 }
 
-// acl returns the ACL to use if this Value creates its znode.
+// acl returns the ACL to use if this Value creates its znode, or nil to derive it from the parent.
 func (v *Value[T]) acl() []tiers.ACL {
 	if len(v.identities) > 0 {
 		return []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
 	}
-	return tiers.OpenACL
+	return nil
 }
 
-// create creates the znode. Missing parents are created with the open ACL.
+// create creates the znode and its missing parents.
 func (c Change[T]) create(ctx context.Context, data []byte) (tiers.Receipt, error) {
 	v := c.v
-	if err := steps.MakeAll(ctx, v.tier, steps.Parent(v.path)); err != nil {
+	if err := steps.MakeParents(ctx, v.tier, v.path); err != nil {
 		return tiers.Receipt{}, err
 	}
-	return c.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: v.path, Data: data,
-		Mode: tiers.Persistent, ACL: v.acl()})
+	return c.do(ctx, steps.CreateWithACL(v.path, data, v.acl()))
 }
 
 // written stores the result of this Value's own write, so that Load reflects it without waiting for

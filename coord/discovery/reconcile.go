@@ -244,8 +244,7 @@ func (r *Registration) takeOver(ctx context.Context, s *session.Session, want *w
 }
 
 func (r *Registration) createOp(want *wanted) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCreate, Path: r.path, Data: want.data, Mode: tiers.Ephemeral,
-		ACL: tiers.OpenACL}
+	return steps.Create(r.path, want.data, tiers.Ephemeral)
 }
 
 // remove deletes the instance's znode unless another session owns it. If final data is given, it is

@@ -91,9 +91,7 @@ func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool
 	if err != nil {
 		return err
 	}
-	_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{
-		Kind: tiers.OpCreate, Path: path, Data: data, ACL: tiers.OpenACL,
-	}}})
+	_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{steps.Create(path, data, tiers.Persistent)}})
 	if errors.Is(err, tiers.ErrNodeExists) {
 		return errRegistered
 	} else if err != nil {

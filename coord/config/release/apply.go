@@ -147,11 +147,11 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 				return txn, err
 			}
 			txn.Ops = append(txn.Ops, parents...)
-			op = tiers.Op{Kind: tiers.OpCreate, Path: s.Path, Data: s.Value, Mode: tiers.Persistent,
-				ACL: s.ACL}
-			if op.ACL == nil {
-				op.ACL = revert.CreatorACL(p.As)
+			acl := s.ACL
+			if acl == nil {
+				acl = revert.CreatorACL(p.As)
 			}
+			op = steps.CreateWithACL(s.Path, s.Value, acl)
 		}
 		made[s.Path] = true
 		if op.Kind != tiers.OpCheck {
@@ -179,13 +179,13 @@ func (p *Plan) parents(
 		return nil, err
 	}
 	for _, parent := range missing {
-		op := tiers.Op{Kind: tiers.OpCreate, Path: parent, ACL: tiers.OpenACL}
+		var acl []tiers.ACL
 		if p.undid != "" {
-			if op.ACL, err = revert.ParentACL(ctx, p.asCaller(), parent); err != nil {
+			if acl, err = revert.ParentACL(ctx, p.asCaller(), parent); err != nil {
 				return nil, err
 			}
 		}
-		ops = append(ops, op)
+		ops = append(ops, steps.CreateWithACL(parent, nil, acl))
 	}
 	return ops, nil
 }

@@ -34,8 +34,9 @@ type Step struct {
 	// Forgets is true if the path's route keeps no history, so the change cannot be rolled back.
 	Forgets bool
 	// ACL is the ACL that the znode gets if the step creates it. Prepare sets it: the znode is
-	// private to the caller if Release.As has digest credentials, and open otherwise. When Undo
-	// recreates a deleted znode, it restores that znode's former ACL.
+	// private to the caller if Release.As has digest credentials. Otherwise ACL is nil, and the
+	// znode's ACL is derived from its parent's. When Undo recreates a deleted znode, it restores
+	// that znode's former ACL.
 	ACL     []tiers.ACL
 	version int32 // the znode version that the transaction expects
 }

@@ -251,7 +251,7 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		case c.Protected:
 			create(to, s.Value, denyAllACL())
 			all = append(all, s.Again())
-		case !s.Exists:
+		case !s.Exists && s.ACL != nil:
 			create(to, s.Value, s.ACL) // promotion copies this ACL to the new znode
 		case !c.Deleted:
 			create(to, s.Value, tiers.OpenACL)
@@ -317,7 +317,7 @@ func (r *Record) newEntry(
 		s := byPath[c.Path]
 		in.Changes = append(in.Changes,
 			stage.Change{Path: c.Path, Deleted: c.Deleted, Created: !s.Exists})
-		in.Private = in.Private || !s.Exists && !slices.Equal(s.ACL, tiers.OpenACL)
+		in.Private = in.Private || !s.Exists && s.ACL != nil && !slices.Equal(s.ACL, tiers.OpenACL)
 	}
 	in.Private = !in.IsPublic(ctx, t)
 	in.While, err = r.conditions()

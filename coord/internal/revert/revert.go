@@ -21,12 +21,12 @@ import (
 )
 
 // CreatorACL returns the ACL for a restored znode that has no earlier ACL: private to the caller if
-// the caller has digest credentials, and open otherwise.
+// the caller has digest credentials. Otherwise it is nil, which means derived from the parent.
 func CreatorACL(caller []tiers.Identity) []tiers.ACL {
 	if slices.ContainsFunc(caller, func(id tiers.Identity) bool { return id.Scheme == "digest" }) {
 		return []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
 	}
-	return tiers.OpenACL
+	return nil
 }
 
 // ReadVersion returns one version of path with its ACL. The view has exactly one History entry.
@@ -92,14 +92,14 @@ func RecreateACL(
 	return nil, recreateDenied(path) // The deletion is hidden from the caller.
 }
 
-// ParentACL returns the ACL with which to recreate the missing parent at path. It is the open ACL
-// if the parent has no history.
+// ParentACL returns the ACL with which to recreate the missing parent at path. If that has no
+// history, the ACL is nil, which means derived from the next ancestor.
 func ParentACL(ctx context.Context, t tiers.Tier, path string) ([]tiers.ACL, error) {
 	log, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
 	switch {
 	case errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoHistory),
 		errors.Is(err, tiers.ErrContract):
-		return tiers.OpenACL, nil
+		return nil, nil
 	case err != nil:
 		return nil, err
 	case len(log.History) == 0 || !log.History[0].Deleted:

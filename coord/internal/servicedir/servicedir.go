@@ -18,15 +18,16 @@ const Root = "/services"
 // Prometheus's serverset discovery would treat any JSON znode as a scrape target.
 const marker = "strata-service"
 
-// Create creates the znode of a service and its missing ancestors, with open ACLs.
+// Create creates the znode of a service and its missing ancestors, which all clients that may
+// create them share.
 func Create(ctx context.Context, t tiers.Tier, dir string) error {
 	if !strings.HasPrefix(dir, Root+"/") {
 		return steps.MakeAll(ctx, t, dir)
 	}
 	for {
-		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{
-			Kind: tiers.OpCreate, Path: dir, Data: []byte(marker), ACL: tiers.OpenACL,
-		}}})
+		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{
+			steps.CreateShared(dir, []byte(marker)),
+		}})
 		if !errors.Is(err, tiers.ErrNoNode) {
 			return steps.IgnoreExisting(ctx, t, dir, err)
 		}
