@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/fileowner"
 )
 
 // fenceTarget is the target of the dangling symbolic link (the fence) that replaces a data
@@ -107,13 +108,12 @@ func (d Dir) Stage(plan string, fill func(dir string) error) error {
 	temp := d.Parked("tmp")
 	err := os.RemoveAll(temp)
 	if err == nil {
-		err = os.Mkdir(temp, 0o700)
-	}
-	if err == nil {
-		err = fill(temp)
-	}
-	if err == nil {
-		err = inheritOwner(temp)
+		err = fileowner.Adopt(temp, func() error {
+			if err := os.Mkdir(temp, 0o700); err != nil {
+				return err
+			}
+			return fill(temp)
+		})
 	}
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(temp))

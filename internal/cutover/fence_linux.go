@@ -1,9 +1,7 @@
 package cutover
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -16,21 +14,6 @@ func exchange(a, b string) error {
 		return &os.LinkError{Op: "exchange", Old: a, New: b, Err: err}
 	}
 	return nil
-}
-
-// inheritOwner gives the files in dir to the owner of its parent if the process runs as root, so
-// that the server's user can write them.
-func inheritOwner(dir string) error {
-	if os.Geteuid() != 0 {
-		return nil
-	}
-	var parent unix.Stat_t
-	if err := unix.Stat(filepath.Dir(dir), &parent); err != nil {
-		return err
-	}
-	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-		return errors.Join(err, os.Lchown(path, int(parent.Uid), int(parent.Gid)))
-	})
 }
 
 // checkNotMounted rejects a mount point, which cannot be renamed.

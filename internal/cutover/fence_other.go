@@ -11,6 +11,4 @@ func exchange(_, _ string) error {
 	return fmt.Errorf("%w: fencing a directory requires Linux", errors.ErrUnsupported)
 }
 
-func inheritOwner(string) error { return nil }
-
 func checkNotMounted(string) error { return nil }
