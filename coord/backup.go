@@ -37,8 +37,9 @@ var ErrBackup = strong.ErrBackup
 // without contacting other members. An instance with Role Auto that has no vote streams the backup
 // from a voter.
 //
-// Data on eventual routes is not included, because its owners register it again. A backup contains
-// the cluster's secret and the password digests in ACLs, so protect it like the data directory.
+// Of the eventual routes, a backup includes only the persistent znodes that an ACL protects, because
+// owners register the rest again. It contains the cluster's secret and the password digests in
+// ACLs, so protect it like the data directory.
 //
 // Backup returns [tiers.ErrUnavailable] if there is no quorum, or the error of ctx or w.
 func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo, error) {
@@ -60,7 +61,16 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 	} else if err := checkLogReplayed(m.strong); err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: take a stale backup: %w", err)
 	}
-	info, err := m.strong.Backup(ctx, w, m.affiliation.ClusterID())
+	if !stale && !m.eventual.Complete() {
+		if err := m.ready(ctx); err != nil {
+			return BackupInfo{}, err
+		}
+	}
+	acls, err := m.saveEventualACLs()
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("coord: back up the ACLs of eventual routes: %w", err)
+	}
+	info, err := strong.BackupWith(ctx, m.strong, w, m.affiliation.ClusterID(), acls)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: %w", err)
 	}
@@ -104,6 +114,8 @@ var (
 //   - Zxids, and therefore fencing tokens, as well as versions and sequence numbers, continue above
 //     the highest values in either tree. Watches fire for the znodes that differ.
 //   - The membership, the member numbers and the cluster's secret do not change.
+//   - On eventual routes, the znodes in the backup get their ACLs back, and are created if they are
+//     missing. Nothing else changes there.
 //
 // Restore returns [ErrBackup], [ErrRestoring], or [ErrNotRestored] with the cause. It returns
 // [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.
@@ -125,6 +137,10 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 	done, err := m.strong.RestoreStream(ctx, r, f)
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
+	}
+	// The tree has been replaced, so finish even if the caller has stopped waiting.
+	if err := m.restoreEventualACLs(m.running, strong.BackupAttachment(&done.Backup)); err != nil {
+		return done, fmt.Errorf("coord: the tree was restored, but not the ACLs of eventual routes: %w: restore again", err)
 	}
 	return done, nil
 }

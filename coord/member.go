@@ -116,7 +116,7 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	if err := m.dir.Claim(); err != nil {
 		return m, err
 	}
-	if err := m.openTiers(keys, greetings, offers); err != nil {
+	if err := m.openTiers(ctx, keys, greetings, offers); err != nil {
 		return m, err
 	}
 	m.start()
@@ -192,7 +192,8 @@ type simulatedDisk interface {
 // of the peers in Config.Join, and offers holds the cluster settings that they reported. Both come
 // from preflight.
 func (m *member) openTiers(
-	keys peernet.Keys, greetings map[string]membership.Greeting, offers routing.Offers,
+	ctx context.Context, keys peernet.Keys, greetings map[string]membership.Greeting,
+	offers routing.Offers,
 ) error {
 	// Opening the strong tier modifies its files, so validate the other files first.
 	eventualDir := filepath.Join(m.cfg.Dir, "eventual")
@@ -248,6 +249,10 @@ func (m *member) openTiers(
 		return err
 	}
 	m.roster.SetGossip(m.eventual)
+	restoreACLs := func(acls []byte) error { return m.restoreEventualACLs(ctx, acls) }
+	if err := m.dir.ApplyPendingACLs(restoreACLs); err != nil {
+		return err
+	}
 	if m.table, err = routing.NewTable(m.tableConfig(), &settings); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -44,14 +45,24 @@ func (im importer) Write(
 	identity := &datadir.ClusterIdentity{
 		Cluster: datadir.ClusterID(c.Key), Key: c.Key, Number: uint32(i + 1), Settings: settings,
 	}
-	return datadir.Create(dir, name, c.Identity(name), importLevel, identity,
-		func(dir string) error { return im.Plant(dir, c, sessions, settings) })
+	return fileowner.Adopt(dir, func() error {
+		return datadir.Create(dir, name, c.Identity(name), importLevel, identity,
+			func(dir string) error { return im.Plant(dir, c, sessions, settings) })
+	})
 }
 
 // ExportDir reads the replicated state of the stopped member whose data directory is dir. It
 // returns [ErrNoState] if there is none. It supports "strata export" and is not intended for
 // applications.
-func ExportDir(dir string) (_ *migration.Export, err error) {
+func ExportDir(dir string) (x *migration.Export, err error) {
+	err = fileowner.Adopt(dir, func() (err error) { // opening the directory can create its lock file
+		x, err = exportDir(dir)
+		return err
+	})
+	return x, err
+}
+
+func exportDir(dir string) (_ *migration.Export, err error) {
 	d, err := datadir.Open(dir, "")
 	if err != nil {
 		return nil, err

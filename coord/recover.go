@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -34,11 +35,20 @@ var (
 //
 // If the backup is corrupt, nothing is written. RestoreDir fails if cfg is invalid, or with
 // [ErrBackup], [ErrNotEmpty], [ErrDirInUse] or the error of r.
-func RestoreDir(_ context.Context, r io.Reader, cfg Config) (_ Restored, err error) {
+// If the process runs as root, the new files get the owner of the directory.
+func RestoreDir(_ context.Context, r io.Reader, cfg Config) (done Restored, err error) {
 	cfg.Role = Voter
 	if err := cfg.complete(); err != nil {
 		return Restored{}, err
 	}
+	err = fileowner.Adopt(cfg.Dir, func() (err error) {
+		done, err = restoreDir(r, &cfg)
+		return err
+	})
+	return done, err
+}
+
+func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	d, err := datadir.Open(cfg.Dir, cfg.Name)
 	if errors.Is(err, ErrForeignDir) || errors.Is(err, ErrOtherName) || err == nil && !d.IsNew() {
 		err = fmt.Errorf("coord: %s: %w: restore into an empty directory, so that no data is "+
@@ -64,6 +74,9 @@ func RestoreDir(_ context.Context, r io.Reader, cfg Config) (_ Restored, err err
 	})
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
+	}
+	if err := d.SavePendingACLs(strong.BackupAttachment(&seed.Info)); err != nil {
+		return Restored{}, err
 	}
 	// Mark the directory as a member's only after the restore is complete. Otherwise, an
 	// interrupted restore could later start as an empty cluster.
@@ -99,21 +112,29 @@ type Remains struct {
 // entry. All other members, including survivors, must join with empty directories. The lost members
 // must never run again.
 //
-// dir may also be the Config.Dir of a voter with Role Auto.
+// dir may also be the Config.Dir of a voter with Role Auto. If the process runs as root, the new
+// files get the owner of the directory.
 //
 // If Recover returns [ErrDirInUse], [ErrForeignDir], [ErrCorruptDir], [ErrNoState] or
 // [ErrLostState], the directory is unchanged.
-func Recover(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid, err error) {
+func Recover(dir string, dry bool, log *slog.Logger) (found Remains, zxid tiers.Zxid, err error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	switch parent, name := filepath.Split(filepath.Clean(dir)); {
-	case datadir.IsInstance(dir):
-		return recoverInstance(dir, false, dry, log)
-	case name == fleet.MemberDir && datadir.IsInstance(parent):
-		return recoverInstance(filepath.Clean(parent), true, dry, log)
+	parent, name := filepath.Split(filepath.Clean(dir))
+	nested := name == fleet.MemberDir && !datadir.IsInstance(dir) && datadir.IsInstance(parent)
+	if nested {
+		dir = filepath.Clean(parent)
 	}
-	return recoverMember(dir, dry, log)
+	err = fileowner.Adopt(dir, func() (err error) {
+		if datadir.IsInstance(dir) {
+			found, zxid, err = recoverInstance(dir, nested, dry, log)
+		} else {
+			found, zxid, err = recoverMember(dir, dry, log)
+		}
+		return err
+	})
+	return found, zxid, err
 }
 
 // recoverMember implements Recover for a member's data directory.

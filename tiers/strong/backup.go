@@ -3,8 +3,6 @@ package strong
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,7 +15,15 @@ import (
 // If the member is writing a Raft snapshot, Backup waits for it to finish. If a Raft snapshot
 // becomes due during the backup, the rest of the backup is buffered in a temporary file, so that a
 // slow w delays the snapshot only briefly. Backup fails if ctx is canceled or w returns an error.
-func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ BackupInfo, err error) {
+func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (BackupInfo, error) {
+	return BackupWith(ctx, t, w, cluster, nil)
+}
+
+// BackupWith is like [Tier.Backup], and also stores an attachment, which is opaque to the tier.
+// Strata members use it for the ACLs of other tiers; applications do not need it.
+func BackupWith(
+	ctx context.Context, t *Tier, w io.Writer, cluster string, attachment []byte,
+) (_ BackupInfo, err error) {
 	if err := t.diverged(); err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)
 	}
@@ -34,15 +40,14 @@ func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ Backu
 	info := BackupInfo{
 		Cluster: cluster, Member: t.cfg.Name, Zxid: s.Zxid(), Time: t.cfg.Clock().UTC(),
 	}
-	header, err := json.Marshal(&info)
+	header, err := encodeBackupHeader(&info, attachment)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: encode backup header: %w", err)
 	}
 	kept := &spool{s: t.snapshotter, w: w}
 	defer func() { err = errors.Join(err, kept.end()) }()
 	out := &backupWriter{ctx, kept, checksumWriter{sum: sha256.New()}}
-	head := binary.BigEndian.AppendUint32([]byte(backupMagic), uint32(len(header)))
-	if _, err = out.Write(append(head, header...)); err == nil {
+	if _, err = out.Write(header); err == nil {
 		_, err = s.WriteTo(out)
 	}
 	if err == nil {

@@ -23,9 +23,15 @@ import (
 //	header (JSON)
 //	snapshot of the tree (see package tree)
 //	SHA-256 of all preceding bytes (32 bytes)
+//
+// The two format versions differ only in the limit on the header's size. Version 2 is written only
+// for a header that needs it, because release 0.3.0 cannot read it.
 const (
 	backupMagic     = "stratab\x01"
 	maxBackupHeader = 1 << 16
+
+	largeBackupVersion   = 2
+	maxLargeBackupHeader = 1 << 30
 )
 
 // ErrBackup indicates that a backup is truncated, corrupt or in a format that this release cannot
@@ -45,6 +51,32 @@ type BackupInfo struct {
 	// LastEntry is the leader's timestamp of the last change in the backup, or zero if there is
 	// none.
 	LastEntry time.Time `json:"-"`
+
+	attachment string // see BackupAttachment; a string keeps BackupInfo comparable
+}
+
+// backupHeader is the JSON header of a backup file.
+type backupHeader struct {
+	BackupInfo
+	Attachment []byte `json:"attachment,omitempty"`
+}
+
+// BackupAttachment returns the data that was passed to [BackupWith], for a backup that was read.
+func BackupAttachment(info *BackupInfo) []byte { return []byte(info.attachment) }
+
+// encodeBackupHeader returns everything that precedes the tree in a backup file.
+func encodeBackupHeader(info *BackupInfo, attachment []byte) ([]byte, error) {
+	header, err := json.Marshal(&backupHeader{*info, attachment})
+	if err != nil {
+		return nil, err
+	}
+	head := []byte(backupMagic)
+	if len(header) > maxLargeBackupHeader {
+		return nil, &tiers.TooLargeError{Size: len(header), Limit: maxLargeBackupHeader}
+	} else if len(header) > maxBackupHeader {
+		head[len(head)-1] = largeBackupVersion
+	}
+	return append(binary.BigEndian.AppendUint32(head, uint32(len(header))), header...), nil
 }
 
 // ReadBackup reads and verifies a complete backup and returns its description. It needs as much
@@ -108,22 +140,24 @@ func readBackupHeader(r io.Reader) (info BackupInfo, err error) {
 	switch {
 	case string(head[:version]) != backupMagic[:version]:
 		return info, fmt.Errorf("%w: file does not start with the backup signature", ErrBackup)
-	case head[version] != backupMagic[version]:
+	case head[version] != backupMagic[version] && head[version] != largeBackupVersion:
 		return info, fmt.Errorf(
 			"%w: unsupported format version %d, possibly from a newer release", ErrBackup,
 			head[version],
 		)
-	case size > maxBackupHeader:
+	case size > maxLargeBackupHeader, size > maxBackupHeader && head[version] != largeBackupVersion:
 		return info, fmt.Errorf("%w: header size of %d bytes exceeds the limit", ErrBackup, size)
 	}
-	header := make([]byte, size)
-	if _, err := io.ReadFull(r, header); err != nil {
+	var text bytes.Buffer
+	if _, err := io.CopyN(&text, r, int64(size)); err != nil {
 		return info, fmt.Errorf("%w: file is truncated: %w", ErrBackup, err)
 	}
-	if err := json.Unmarshal(header, &info); err != nil {
+	var header backupHeader
+	if err := json.Unmarshal(text.Bytes(), &header); err != nil {
 		return info, fmt.Errorf("%w: invalid header: %w", ErrBackup, err)
 	}
-	return info, nil
+	header.attachment = string(header.Attachment)
+	return header.BackupInfo, nil
 }
 
 // checksumWriter computes the size and checksum of the data written to it.

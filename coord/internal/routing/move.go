@@ -145,6 +145,10 @@ func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MoveP
 			return err
 		}
 	}
+	protect := func() error { return r.table.protectMounts(paused.Move.From, paused.Move.To) }
+	if err := r.fenced(paused, protect); err != nil {
+		return err
+	}
 	known := r.table.importer.Known()
 	replies, err := r.confirmPatiently(ctx,
 		&moveRequest{Revision: paused.Revision, Await: encodeVector(known), Adopt: true})

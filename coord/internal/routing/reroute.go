@@ -156,6 +156,9 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 	if r.raft.Status().Term != term {
 		return nil, errSuperseded
 	}
+	if err := r.table.protectMounts(was.Routes, now.Routes); err != nil {
+		return nil, errors.Join(err, r.committer.reopen())
+	}
 	now.Revision++
 	if err := r.committer.Commit(&now); err != nil {
 		return nil, err
