@@ -246,6 +246,25 @@ def changes_are_asked_for_twice_and_audited():
             "PUT /v1/services/api/127.0.0.1%3A9090/drain?why=a+new+disk", "DELETE /v1/tree?path=%2Fconfig%2Fapp")
 
 
+def large_directories_are_paged() -> None:
+    member = three()[0]
+    client = KazooClient(member.zk)
+    client.start()
+    client.create("/many")
+    for result in [client.create_async("/many/n%03d" % i) for i in range(450)]:
+        result.get()
+    client.stop()
+    client.close()
+    with Browser(1280, 1000) as page:
+        page.driver.get("http://%s/#/znodes/many" % member.admin)
+        for button, shown, name in (("Next", "201–400", "n200"), ("Next", "401–450", "n449"),
+                                    ("Previous", "201–400", "n399"), ("Previous", "1–200", "n000")):
+            page.click("pages", button)
+            page.shows("pages", shown + " of 450")
+            page.shows("children", name)
+        assert not page.errors(), page.errors()
+
+
 def long_values_go_by_file():
     member = with_users()
     files = scratch("files")
@@ -337,4 +356,4 @@ def who_asks_too_much_is_held_back():
 
 if __name__ == "__main__":
     sys.exit(harness.run([the_cluster_at_a_glance, changes_are_asked_for_twice_and_audited, long_values_go_by_file,
-                          who_asks_too_much_is_held_back], sys.argv[1:]))
+                          who_asks_too_much_is_held_back, large_directories_are_paged], sys.argv[1:]))

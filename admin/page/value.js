@@ -11,11 +11,15 @@ let shown = {}; // path, znode, log, why; compared: the version whose change is 
 const shownVersions = 30;
 
 // load reads a znode, unless somebody has gone elsewhere meanwhile. It returns the znode.
-export async function load(path, like = "") {
+// children holds the parameters of /v1/tree that select its children.
+export async function load(path, children = {}) {
   if (shown.path !== path) shown = {path};
   const here = shown;
   try {
-    const [znode, log] = await Promise.all([ask(query("/v1/tree", {path, like})), versions(path)]);
+    const [znode, log] = await Promise.all([
+      ask(query("/v1/tree", {path, ...children})),
+      versions(path),
+    ]);
     Object.assign(here, {znode, log, why: undefined});
   } catch (why) {
     if (!(why instanceof Refusal)) throw why;

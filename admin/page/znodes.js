@@ -9,6 +9,7 @@ export const title = "Znodes";
 
 const shownNames = 200;
 let znode; // where one is
+let cursors = []; // the last child name of each page before the current one
 let wanted = ""; // what is searched below it
 let found; // the answer of the search; undefined: there is none yet
 let failed; // why there is none
@@ -17,9 +18,31 @@ const pathOf = (place) => "/" + place.rest;
 
 export async function load(place) {
   const path = pathOf(place);
-  if (znode?.path !== path) [znode, wanted, found] = [undefined, "", undefined];
-  const read = await value.load(path);
-  if (pathOf(now.place) === path) znode = read;
+  if (znode?.path !== path) [znode, wanted, found, cursors] = [undefined, "", undefined, []];
+  const pages = cursors;
+  const read = await value.load(path, {limit: shownNames, after: pages.at(-1) ?? ""});
+  if (pathOf(now.place) === path && pages === cursors) znode = read;
+}
+
+async function turnTo(pages) {
+  cursors = pages;
+  await load(now.place);
+  page.draw();
+}
+
+function pager(z) {
+  const before = z.child_offset ?? 0,
+    last = before + z.children.length;
+  if (!cursors.length && last === z.child_count) return undefined;
+  const [from, to, all] = [before + 1, last, z.child_count].map((n) => n.toLocaleString("en"));
+  const earlier = cursors;
+  return h(
+    "nav",
+    {id: "pages", class: "row", "aria-label": "Pages of children"},
+    h("span", {class: "soft wide"}, last > before ? `${from}–${to} of ${all}` : "No more children."),
+    earlier.length > 0 && button("Previous", () => turnTo(earlier.slice(0, -1))),
+    last < z.child_count && button("Next", () => turnTo([...earlier, z.children.at(-1)])),
+  );
 }
 
 const search = typing(async () => {
@@ -81,17 +104,11 @@ const children = (z) => [
   h(
     "ul",
     {id: "children", class: "rows"},
-    z.children
-      .slice(0, shownNames)
-      .map((name) =>
-        h(
-          "li",
-          {key: name},
-          h("a", {class: "row", href: link("znodes", join(z.path, name))}, name),
-        ),
-      ),
+    z.children.map((name) =>
+      h("li", {key: name}, h("a", {class: "row", href: link("znodes", join(z.path, name))}, name)),
+    ),
   ),
-  more(z.child_count - shownNames, "use the search box to find them"),
+  pager(z),
   !z.child_count && nothing("This znode has no children."),
 ];
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -47,13 +49,16 @@ type shownZnode struct {
 	Value  string `json:"value,omitempty"`
 	Cut    bool   `json:"cut,omitempty"`
 	Binary bool   `json:"binary,omitempty"` // the data is not UTF-8
-	// Children holds the first 10,000 sorted child names, and ChildCount is their total number.
-	Children   []string `json:"children"`
-	ChildCount int      `json:"child_count"`
+	// Children holds one page of the sorted child names, and ChildCount is their total number.
+	// ChildOffset is the number of names that precede the page.
+	Children    []string `json:"children"`
+	ChildCount  int      `json:"child_count"`
+	ChildOffset int      `json:"child_offset,omitempty"`
 }
 
 // ServeHTTP serves /v1/tree?path=PATH, for world-readable znodes. like=TEXT lists only the children
-// whose names contain TEXT. See find, remove and sendValue for the other endpoints.
+// whose names contain TEXT; see childPage for paging. See find, remove and sendValue for the other
+// endpoints.
 func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	t := z.tree.Load()
 	if t == nil {
@@ -94,6 +99,10 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 		names = slices.DeleteFunc(names,
 			func(name string) bool { return !strings.Contains(strings.ToLower(name), like) })
 	}
+	first, end, err := childPage(r.URL.Query(), names)
+	if err != nil {
+		return nil, err
+	}
 	v, err := t.Tier().Read(r.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 	if err != nil {
 		return nil, err
@@ -105,8 +114,8 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 	z := &shownZnode{
 		Path: path, Version: v.Stat.Version, Size: stat.DataLength,
 		Changed:    time.UnixMilli(v.Stat.Mtime).UTC(),
-		Children:   append([]string{}, names[:min(len(names), shownChildren)]...),
-		ChildCount: len(names),
+		Children:   append([]string{}, names[first:end]...),
+		ChildCount: len(names), ChildOffset: first,
 	}
 	z.ACL = readShownACL(r.Context(), t, path)
 	if v.Stat.EphemeralOwner != 0 {
@@ -125,6 +134,23 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 		z.Value = string(begin)
 	}
 	return z, nil
+}
+
+// childPage returns the bounds of the page that a request selects from the sorted names: at most
+// limit=N names, starting after=NAME. A name, unlike an offset, stays valid while children change.
+func childPage(query url.Values, names []string) (first, end int, err error) {
+	limit := shownChildren
+	if text := query.Get("limit"); text != "" {
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > shownChildren {
+			return 0, 0, fmt.Errorf("limit=%q: want 1 to %d: %w", text, shownChildren,
+				tiers.ErrBadArguments)
+		}
+	}
+	first, found := slices.BinarySearch(names, query.Get("after"))
+	if found {
+		first++
+	}
+	return first, min(len(names), first+limit), nil
 }
 
 // readShownACL returns the redacted ACL of a znode, or nil if it is unavailable. A partitioned

@@ -45,6 +45,10 @@ func TestTreeOverHTTP(t *testing.T) {
 	z.Start(treeNode{tier})
 	for _, x := range []struct{ method, at, has string }{
 		{"GET", "?path=/a", `"children":["Limits","x"],"child_count":2}`},
+		{"GET", "?path=/a&limit=1", `"children":["Limits"],"child_count":`},
+		{"GET", "?path=/a&limit=1&after=Limits", `,"child_offset":1}`},
+		{"GET", "?path=/a&after=~", `"children":[],`},
+		{"GET", "?path=/a&limit=0", "400 limit="},
 		{"GET", "?path=/a&like=LIM", `"children":["Limits"],"child_count":1}`},
 		{"GET", "?path=a", "400 "},
 		{"GET", "/value?path=/a/x/limits", "200 max: 1"},
