@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/fileowner"
 )
 
 // backupDir is a directory of scheduled backups, named strata-CLUSTER-TIME.strata. Retention is per
@@ -35,7 +36,8 @@ func backupPrefix(cluster string) string {
 }
 
 func (d backupDir) create() error {
-	if err := os.MkdirAll(string(d), 0o700); err != nil {
+	err := fileowner.Adopt(string(d), func() error { return os.MkdirAll(string(d), 0o700) })
+	if err != nil {
 		return fmt.Errorf("create the backup directory: %w", err)
 	}
 	return nil
@@ -43,12 +45,15 @@ func (d backupDir) create() error {
 
 // save verifies the backup in r and adds it to the directory.
 func (d backupDir) save(r io.Reader) (path string, info coord.BackupInfo, err error) {
-	info, err = writeVerified(filepath.Join(string(d), pendingBackup), r,
-		func(temp string, info *coord.BackupInfo) error {
-			path = filepath.Join(string(d),
-				backupPrefix(info.Cluster)+time.Now().UTC().Format(backupTimeLayout)+backupSuffix)
-			return (&BackupFile{Path: path}).commit(temp, info)
-		})
+	commit := func(temp string, info *coord.BackupInfo) error {
+		path = filepath.Join(string(d),
+			backupPrefix(info.Cluster)+time.Now().UTC().Format(backupTimeLayout)+backupSuffix)
+		return (&BackupFile{Path: path}).commit(temp, info)
+	}
+	err = fileowner.Adopt(string(d), func() (err error) {
+		info, err = writeVerified(filepath.Join(string(d), pendingBackup), r, commit)
+		return err
+	})
 	return path, info, err
 }
 

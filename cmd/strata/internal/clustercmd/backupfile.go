@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/fileowner"
 )
 
 // ErrNotReplaced reports that the destination of a backup exists and must be kept.
@@ -69,8 +70,12 @@ func (b *BackupFile) refuse(reason string) error {
 }
 
 // Save verifies the backup in r and stores it atomically, with mode 0600.
-func (b *BackupFile) Save(r io.Reader) (coord.BackupInfo, error) {
-	return writeVerified(b.Path, r, b.commit)
+func (b *BackupFile) Save(r io.Reader) (info coord.BackupInfo, err error) {
+	err = fileowner.Adopt(b.Path, func() (err error) {
+		info, err = writeVerified(b.Path, r, b.commit)
+		return err
+	})
+	return info, err
 }
 
 // partialPattern follows the destination's name in the name of a temporary file.

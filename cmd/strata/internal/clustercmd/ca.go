@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/internal/validation"
 )
 
@@ -70,7 +71,7 @@ agents). Within seconds, they close the connections that use the revoked certifi
 			}
 			// Print which certificates were issued, renewed or revoked, even if a later step fails.
 			var done strings.Builder
-			err = r.execute(&done, holders)
+			err = fileowner.Adopt(r.dir, func() error { return r.execute(&done, holders) })
 			_, failed := io.WriteString(cmd.OutOrStdout(), done.String())
 			return errors.Join(err, cli.WrapWriteError(failed))
 		},

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -18,21 +17,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// aclBatchSize is the number of znodes that a recursive ACL command visits concurrently.
-const aclBatchSize = 64
+// systemPath is the parent of the system znodes, whose ACLs a recursive command leaves alone:
+// members authorize changes there against the paths that the changes affect.
+const systemPath = "/zookeeper"
 
 // aclCommand implements "strata acl get" and "strata acl set".
 type aclCommand struct {
 	cli.ZnodeCommand
 	recursive bool
+	skipped   []string // the children of systemPath that walk did not visit
 }
 
 func NewACL() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acl",
 		Short: "Show and set the access control lists of znodes",
-		Long: `Show and set access control lists (ACLs). As in ZooKeeper, ACLs are not inherited, and the parent's
-ACL governs creation and deletion: an open parent lets anyone replace a protected child.`,
+		Long: `Show and set access control lists (ACLs). As in ZooKeeper, a change affects only one znode, and the
+parent's ACL governs creation and deletion: an open parent lets anyone replace a protected child.
+Znodes that Strata creates start with their parent's ACL.`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -41,7 +43,7 @@ ACL governs creation and deletion: an open parent lets anyone replace a protecte
 		Use:   "get PATH",
 		Short: "Print the ACL of a znode",
 		Long: `Print one line per znode with its path and ACL. This requires read or admin permission. Without
-admin permission, password hashes are shown as x. With -r, unreadable znodes are skipped and counted.`,
+admin permission, password hashes are shown as x. With -r, skipped znodes are listed on stderr.`,
 		Example: "  strata acl get -r /config --login admin.login",
 		Args:    cli.Args(1, 1),
 		RunE:    get.Run(get.printACLs),
@@ -62,7 +64,7 @@ Keep admin permission for yourself, or only a super user can change the ACL agai
 
 With -r, the command replaces the ACL of every descendant too, even if that ACL is stricter. The
 change is not atomic. If a znode denies access, the command continues with the others, and then
-exits with 1.`,
+exits with 1. Skipped znodes are listed on stderr.`,
 		Example: "  strata acl set -r /config auth::cdrwa x509:CN=web:r --login admin.login",
 		Args:    cli.Args(2, 1+tiers.MaxACL),
 		RunE:    set.Run(set.replaceACLs),
@@ -102,12 +104,14 @@ func (c *aclCommand) printACLs(
 		return &tiers.OpError{Op: "get ACL", Path: args[0], Err: tiers.ErrNoAuth}
 	}
 	defer cli.ReportHidden(cmd, len(denied))
+	defer c.reportSkipped(cmd, denied)
 	slices.SortFunc(znodes, func(a, b znodeACL) int { return cmp.Compare(a.Path, b.Path) })
 	if c.Output == "json" {
 		return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
-			Znodes []znodeACL `json:"znodes"`
-			Hidden int        `json:"hidden,omitempty"`
-		}{znodes, len(denied)})
+			Znodes  []znodeACL `json:"znodes"`
+			Hidden  int        `json:"hidden,omitempty"`
+			Skipped []string   `json:"skipped,omitempty"`
+		}{znodes, len(denied), slices.Concat(c.skipped, denied)})
 	}
 	var text strings.Builder
 	for _, z := range znodes {
@@ -134,6 +138,7 @@ func (c *aclCommand) replaceACLs(
 		}})
 		return err
 	})
+	c.reportSkipped(cmd, denied)
 	if err == nil && len(denied) > 0 {
 		err = &tiers.OpError{Op: "set ACL", Path: denied[0], Err: tiers.ErrNoAuth}
 	}
@@ -145,53 +150,44 @@ func (c *aclCommand) replaceACLs(
 		return fmt.Errorf("%d changed, %d denied: %w", changed, len(denied), err)
 	case err == nil && c.Output == "json":
 		return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
-			Path    string `json:"path"`
-			Changed int    `json:"changed"`
-		}{args[0], changed})
+			Path    string   `json:"path"`
+			Changed int      `json:"changed"`
+			Skipped []string `json:"skipped,omitempty"`
+		}{args[0], changed, c.skipped})
 	}
 	return err
 }
 
+// reportSkipped lists on stderr the subtrees that a recursive command did not cover.
+func (c *aclCommand) reportSkipped(cmd *cobra.Command, denied []string) {
+	if !c.recursive {
+		return
+	}
+	for _, path := range c.skipped {
+		fmt.Fprintf(cmd.ErrOrStderr(), "strata: skipped %s and its descendants: members control access to system znodes\n", cli.Quote(path))
+	}
+	for _, path := range denied {
+		fmt.Fprintf(cmd.ErrOrStderr(), "strata: skipped %s or its descendants: permission denied\n",
+			cli.Quote(path))
+	}
+}
+
 // walk calls visit concurrently for root and, with -r, its descendants. It returns the number of
 // successful visits and the paths that denied the visit or the listing of their children.
-// Descendants that are deleted meanwhile are ignored.
 func (c *aclCommand) walk(
 	ctx context.Context, t tiers.Tier, root string, visit func(path string) error,
 ) (visited int, denied []string, err error) {
-	if !tiers.ValidPath(root) {
-		return 0, nil, fmt.Errorf("invalid path %q: want a path like /config", root)
-	}
-	for queue := []string{root}; len(queue) > 0 && err == nil; {
-		batch := queue[:min(len(queue), aclBatchSize)]
-		queue = queue[len(batch):]
-		results := make([]aclVisit, len(batch))
-		var work sync.WaitGroup
-		for i, p := range batch {
-			work.Go(func() { results[i] = c.visitZnode(ctx, t, p, visit) })
-		}
-		work.Wait()
-		for i, r := range results {
-			if r.visitErr == nil {
-				visited++
-			}
-			switch e := cmp.Or(r.visitErr, r.listErr); {
-			case errors.Is(e, tiers.ErrNoAuth):
-				denied = append(denied, batch[i])
-			case !errors.Is(e, tiers.ErrNoNode) || batch[i] == root:
-				err = cmp.Or(err, e)
-			}
+	paths, denied, err := walkTree(root, func(path string) visitResult {
+		r := c.visitZnode(ctx, t, path, visit)
+		if path == systemPath {
 			for _, name := range r.children {
-				queue = append(queue, path.Join(batch[i], name))
+				c.skipped = append(c.skipped, path+"/"+name)
 			}
+			r.children = nil
 		}
-	}
-	return visited, denied, err
-}
-
-// aclVisit is the result of visiting one znode.
-type aclVisit struct {
-	children          []string
-	visitErr, listErr error
+		return r
+	})
+	return len(paths), denied, err
 }
 
 // visitZnode applies the ACL command to one znode, and lists its children both before and
@@ -199,9 +195,9 @@ type aclVisit struct {
 // which includes all children created under the old ACL.
 func (c *aclCommand) visitZnode(
 	ctx context.Context, t tiers.Tier, path string, visit func(path string) error,
-) aclVisit {
-	if !c.recursive || path == "/zookeeper" {
-		return aclVisit{visitErr: visit(path)}
+) visitResult {
+	if !c.recursive {
+		return visitResult{visitErr: visit(path)}
 	}
 	q := tiers.Query{Path: path, Want: tiers.WantChildren, Fresh: true}
 	v, listErr := t.Read(ctx, q)
@@ -209,5 +205,5 @@ func (c *aclCommand) visitZnode(
 	if after, err := t.Read(ctx, q); !errors.Is(err, tiers.ErrNoAuth) {
 		v, listErr = after, err
 	}
-	return aclVisit{v.Children, visitErr, listErr}
+	return visitResult{v.Children, visitErr, listErr}
 }

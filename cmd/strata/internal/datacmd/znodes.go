@@ -51,7 +51,7 @@ func NewSet() *cobra.Command {
 		Use:   "set PATH VALUE",
 		Short: "Set the value of a znode",
 		Long: `Set the value of a znode, creating it and its parents if necessary. With --login,
-only that user can access a new znode. New parents are open to everyone.
+only that user can access a new znode. Otherwise, new znodes inherit their parent's ACL.
 
 VALUE is the literal value, not a file name. "-" reads up to 256 MiB from stdin verbatim, including
 any trailing newline. Put "--" before a value that starts with a dash: strata set /a -- -1`,
@@ -92,36 +92,6 @@ any trailing newline. Put "--" before a value that starts with a dash: strata se
 		"`VERSION`, as shown by \"strata stat\"; -1 matches any version")
 	cmd.SetFlagErrorFunc(cli.ValueFlagError)
 	return cmd
-}
-
-func NewList() *cobra.Command {
-	c := &cli.ZnodeCommand{}
-	return c.Register(&cobra.Command{
-		Use:     "ls PATH",
-		Short:   "List the children of a znode",
-		Long:    "Print the names of a znode's children in sorted order, one per line.",
-		Example: "  strata ls /services/api",
-		Args:    cli.Args(1, 1),
-		RunE: c.Run(func(
-			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
-		) error {
-			names, err := data.Children(ctx, t, args[0])
-			if err != nil {
-				return err
-			}
-			if c.Output == "json" {
-				return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
-					Path     string   `json:"path"`
-					Children []string `json:"children"`
-				}{args[0], append([]string{}, names...)})
-			}
-			var lines strings.Builder
-			for _, name := range names {
-				lines.WriteString(name + "\n")
-			}
-			return cli.PrintText(cmd.OutOrStdout(), lines.String())
-		}),
-	})
 }
 
 func NewStat() *cobra.Command {

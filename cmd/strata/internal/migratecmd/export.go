@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/zkdata"
 )
@@ -105,6 +106,21 @@ func (s *exportSettings) read(ctx context.Context) (*migration.Export, error) {
 	return coord.ExportBackup(body)
 }
 
+// write saves x as a ZooKeeper snapshot in dir, and marks the dataDir as an export.
+func (s *exportSettings) write(dir string, x *migration.Export) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := zkdata.SaveSnapshot(dir, x); err != nil {
+		return err
+	}
+	marker, err := markerFor(dir, zkdata.SnapshotName(x.Zxid))
+	if err != nil {
+		return err
+	}
+	return atomicfile.WriteFile(filepath.Join(s.to, exportMarker), []byte(marker), 0o600)
+}
+
 func (s *exportSettings) run(cmd *cobra.Command) error {
 	if s.to == "" {
 		return errors.New("--to is required: specify a new ZooKeeper dataDir")
@@ -130,18 +146,7 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 		return fmt.Errorf("ZooKeeper cannot represent the %d listed items: remove them, or pass "+
 			"--force to export the rest", len(losses))
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	if err := zkdata.SaveSnapshot(dir, x); err != nil {
-		return err
-	}
-	name := zkdata.SnapshotName(x.Zxid)
-	marker, err := markerFor(dir, name)
-	if err == nil {
-		err = atomicfile.WriteFile(filepath.Join(s.to, exportMarker), []byte(marker), 0o600)
-	}
-	if err != nil {
+	if err := fileowner.Adopt(s.to, func() error { return s.write(dir, x) }); err != nil {
 		return err
 	}
 	znodes, ttls := 0, 0
@@ -151,7 +156,7 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 		}
 	}
 	text := fmt.Sprintf("exported %d znodes and %d sessions to %s\n", znodes, len(x.Sessions),
-		filepath.Join(dir, name))
+		filepath.Join(dir, zkdata.SnapshotName(x.Zxid)))
 	if ttls > 0 {
 		text += fmt.Sprintf("start ZooKeeper with extendedTypesEnabled=true, or it deletes the %d "+
 			"TTL znodes\n", ttls)
