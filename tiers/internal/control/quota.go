@@ -25,7 +25,7 @@ func ChangesQuotas(txn *tiers.Txn) bool {
 }
 
 func changesQuota(op *tiers.Op) bool {
-	return tiers.AtOrBelow(op.Path, QuotaRoot) && op.Kind != tiers.OpCheck
+	return tiers.AtOrBelow(op.Path, QuotaRoot) && !op.Kind.IsReadOnly()
 }
 
 // AuthorizeQuotas checks that the caller has admin permission on every path whose quota txn
