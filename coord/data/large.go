@@ -42,7 +42,7 @@ func getLarge(
 }
 
 // loadValues replaces the raw data of each znode with a value that the caller owns. It fetches
-// large values, whose chunks never change, so the values remain those of the revision that was read.
+// large values, whose chunks never change, so all values belong to the revision that was read.
 func loadValues(ctx context.Context, t tiers.Tier, znodes []Znode) error {
 	var total int64
 	for i := range znodes {

@@ -59,6 +59,7 @@ type Client struct {
 	floor        atomic.Int64 // value of seen when the current connection was established
 	txnLimit     atomic.Int64 // maximum data size of a replicated transaction
 	noParts      atomic.Bool  // the last member does not accept tiers.WantParts
+	noExtended   atomic.Bool  // the last member does not know extended operations
 	connected    atomic.Bool  // a member connection takes requests
 	observedAddr atomic.Pointer[netip.Addr]
 
@@ -208,6 +209,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))
 	}
 	c.noParts.Store(!w.Parts)
+	c.noExtended.Store(!w.ExtendedOps)
 	c.routes.replace(decodeRoutes(w.Paths))
 	reading.Go(func() { l.Fail(c.receive(l)) })
 	reading.Go(func() { c.monitor(l) })

@@ -12,10 +12,10 @@ import (
 // sendsExtendedOps reports whether the client may send extended operations on a route with the
 // given contract. The member then decides, because only it knows the feature level.
 //
-// Members of release 0.3.0, which accept no parts either, would pass these operations to a custom
-// tier unchecked. Their replicated tree rejects them, so a write may be resent to such a member.
+// Members of release 0.3.0 would pass these operations to a custom tier unchecked. Their replicated
+// tree rejects them, so a write to it may be resent to such a member.
 func (c *Client) sendsExtendedOps(route *tiers.Contract) bool {
-	return route.ReplicatedZxids && c.ReadsParts()
+	return route.ReplicatedZxids && !c.noExtended.Load()
 }
 
 // checkExtendedOps returns the index and the error of an extended operation that must not be sent.

@@ -35,7 +35,8 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		return refuse(&tiers.TooLargeError{Size: data, Limit: most})
 	}
 	if i, err := c.checkExtendedOps(&txn); err != nil {
-		return tiers.Completed(tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), i, err)}, err)
+		results := tiers.FailedResults(len(txn.Ops), i, err)
+		return tiers.Completed(tiers.Receipt{Results: results}, err)
 	}
 	p := new(tiers.Pending)
 	w := &write{txn: txn, record: protocol.EncodeTxn(&txn), answer: p, replicated: replicated}

@@ -227,7 +227,7 @@ func (s *Server) serve(c net.Conn) error {
 func (s *Server) welcome() protocol.Welcome {
 	w := protocol.Welcome{
 		Err: protocol.EncodeError(s.cfg.Ready()), Member: s.cfg.Member, Now: time.Now().UnixMilli(),
-		MaxTxn: s.cfg.MaxTxn, WriteIDs: true,
+		MaxTxn: s.cfg.MaxTxn, WriteIDs: true, ExtendedOps: true,
 	}
 	at := s.topology()
 	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut
