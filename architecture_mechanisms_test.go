@@ -41,6 +41,10 @@ var mechanisms = []mechanism{
 		find:       findTCPListeners,
 		exceptions: []string{"internal/netlisten"},
 	},
+	{
+		remedy: "creates a descriptor that child processes inherit: set close-on-exec atomically",
+		find:   findInheritedDescriptors,
+	},
 }
 
 // checkMechanisms returns the handwritten copies of shared mechanisms in f.
@@ -79,6 +83,17 @@ func findTCPListeners(f *source, found func(token.Position)) {
 			}
 		}
 		return true
+	})
+}
+
+// findInheritedDescriptors finds the system calls that cannot set close-on-exec.
+func findInheritedDescriptors(f *source, found func(token.Position)) {
+	f.calls(func(at token.Position, call string) {
+		for _, name := range []string{"Dup", "Dup2", "Pipe", "Accept", "EpollCreate", "InotifyInit"} {
+			if call == "syscall."+name || strings.HasSuffix(call, "unix."+name) {
+				found(at)
+			}
+		}
 	})
 }
 
@@ -124,8 +139,9 @@ func TestMechanismRules(t *testing.T) {
 		{"internal/notify/x.go", wakeUp, 0},
 		{"server/x.go", `c.Listen(ctx, "tcp", addr)`, 1},
 		{"server/x.go", `c.ListenPacket(ctx, "udp", addr)`, 0},
+		{"zkcompat/x.go", "syscall.Dup(3)", 1},
 	} {
-		f, err := parse(tc.file, []byte(`package p; import "os"; func f() {`+tc.body+"}"))
+		f, err := parse(tc.file, []byte(`package p; import ("os"; "syscall"); func f() {`+tc.body+"}"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -468,11 +467,10 @@ func (e *eventConn) handshake(b []byte, wait bool) (rest []byte, waits bool, err
 // goroutine. b is the input that has already been read.
 func (e *eventConn) becomeStream(b []byte) error {
 	c := e.conn
-	dup, err := syscall.Dup(e.fd)
+	f, err := e.duplicate()
 	if err != nil {
-		return fmt.Errorf("duplicate the socket descriptor: %w", err)
+		return err
 	}
-	f := os.NewFile(uintptr(dup), "client")
 	defer f.Close()
 	nc, err := net.FileConn(f)
 	if err != nil {

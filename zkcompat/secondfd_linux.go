@@ -14,13 +14,22 @@ func (e *eventConn) blockingWriter() (io.WriteCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	fd, err := syscall.Dup(e.fd)
+	f, err := e.duplicate()
 	if err != nil {
 		release()
-		return nil, fmt.Errorf("duplicate the socket descriptor: %w", err)
+		return nil, err
 	}
-	// os.NewFile registers the descriptor with Go's network poller.
-	return &secondFD{os.NewFile(uintptr(fd), "client"), release}, nil
+	return &secondFD{f, release}, nil
+}
+
+// duplicate returns a second descriptor for the socket, registered with Go's network poller. Unlike
+// dup(2), it sets close-on-exec, so that child processes do not inherit the connection.
+func (e *eventConn) duplicate() (*os.File, error) {
+	fd, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(e.fd), syscall.F_DUPFD_CLOEXEC, 0)
+	if errno != 0 {
+		return nil, fmt.Errorf("duplicate the socket descriptor: %w", errno)
+	}
+	return os.NewFile(fd, "client"), nil
 }
 
 // secondFD is a duplicate of a connection's file descriptor. Closing it releases its reservation.
