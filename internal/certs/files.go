@@ -149,6 +149,9 @@ func (p *Pair) check(f Files, member bool) error {
 		return fmt.Errorf("%w: %s is an agent certificate, because it lacks the DNS name %s: "+
 			"issue a member certificate with \"strata ca --member\"", ErrFile, f.Cert, MemberName)
 	}
+	if _, err := AgentSubject(leaf); err != nil && !member {
+		return fmt.Errorf("%w: %s: %w", ErrFile, f.Cert, err)
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"crypto/x509"
 	"encoding/asn1"
 	"encoding/hex"
 	"errors"
@@ -33,7 +34,10 @@ var keywords = map[string]string{
 	"0.9.2342.19200300.100.1.1":  "UID",
 }
 
-var errName = errors.New("the subject is not a valid DER-encoded name")
+var (
+	errName         = errors.New("the subject is not a valid DER-encoded name")
+	errEmptySubject = errors.New("the certificate's subject is empty, but it is the agent's identity in ACLs: issue a certificate with a common name (commonName in cert-manager)")
+)
 
 // Subject formats a certificate's RawSubject according to RFC 2253. The result must match Java's
 // X500Principal.getName exactly, because x509 ACLs compare subjects as strings.
@@ -55,6 +59,16 @@ func Subject(der []byte) (string, error) {
 		}
 	}
 	return b.String(), nil
+}
+
+// AgentSubject is like Subject for the certificate of an agent. It rejects an empty subject, which
+// no ACL can name.
+func AgentSubject(c *x509.Certificate) (string, error) {
+	subject, err := Subject(c.RawSubject)
+	if err == nil && subject == "" {
+		err = errEmptySubject
+	}
+	return subject, err
 }
 
 func (a *attribute) appendTo(b *strings.Builder) {

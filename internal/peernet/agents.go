@@ -93,11 +93,8 @@ func AgentOf(c net.Conn) (subject string, anybody bool, err error) {
 	if cert == nil {
 		return "", false, fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
 	}
-	if subject, err = certs.Subject(cert.RawSubject); err == nil && subject == "" {
-		err = errors.New("the certificate's subject is empty")
-	}
-	if err != nil {
-		return "", false, fmt.Errorf("the subject of the certificate from %v: %w", c.RemoteAddr(), err)
+	if subject, err = certs.AgentSubject(cert); err != nil {
+		return "", false, fmt.Errorf("identify the agent at %v: %w", c.RemoteAddr(), err)
 	}
 	return subject, false, nil
 }
@@ -111,7 +108,7 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	anybody := len(p.opts.Keys) == 0 && (!certified || p.opts.Mixed) && first != agentToken
 	var why string
 	switch {
-	case !inside && anybody:
+	case !inside && (anybody || p.opts.AnonymousAgents && first != agentToken):
 		return stream, nil
 	case !inside && !certified:
 		why = lacksCertificates
@@ -131,7 +128,11 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	case PeerCertificate(stream) == nil:
 		why = wantsProof
 	default:
-		return stream, nil
+		_, err := certs.AgentSubject(PeerCertificate(stream))
+		if err == nil {
+			return stream, nil
+		}
+		why = err.Error()
 	}
 	refuse(stream, encodeResponse(why))
 	return nil, fmt.Errorf("%w: %s", errAgent, why)

@@ -29,6 +29,8 @@ type Options struct {
 	// AgentByToken, if not nil, returns the name of the agent that a token authenticates. Tokens
 	// are accepted only over TLS, and are checked again every second while the stream is open.
 	AgentByToken func(token string) (name string, ok bool)
+	// AnonymousAgents accepts agents without credentials even if Keys is set.
+	AnonymousAgents bool
 	// Only restricts the Port to the listed protocols. If it is empty, all are accepted.
 	Only []Protocol
 	// Verifier checks the peers of streams between members. If nil, the Port does not support the
