@@ -32,7 +32,13 @@ type stamp struct {
 	info os.FileInfo // nil if the file does not exist
 }
 
+// isPipe reports whether the file can be read only once.
+func (s stamp) isPipe() bool { return s.info != nil && s.info.Mode()&os.ModeNamedPipe != 0 }
+
 func (s stamp) equal(o stamp) bool {
+	if s.isPipe() && o.isPipe() {
+		return true
+	}
 	if s.info == nil || o.info == nil {
 		return s.info == o.info
 	}
@@ -41,7 +47,7 @@ func (s stamp) equal(o stamp) bool {
 }
 
 // New calls load to obtain the initial value. The result of load must depend only on the listed
-// files.
+// files. If one of them is a pipe, the value is never reloaded.
 func New[T any](files []string, load func() (T, error), log *slog.Logger) (*Value[T], error) {
 	v := &Value[T]{files: files, load: load, log: log, checkedAt: time.Now()}
 	v.stamps = v.statFiles()
@@ -83,6 +89,11 @@ func (v *Value[T]) Reload() error {
 
 // reload replaces the value. Callers hold mu.
 func (v *Value[T]) reload() error {
+	// A second read of a pipe would block, or return nothing.
+	if i := slices.IndexFunc(v.stamps, stamp.isPipe); i >= 0 {
+		return fmt.Errorf("reload %q: %s is a pipe, which is read only at startup", v.files,
+			v.files[i])
+	}
 	value, err := v.load()
 	if err != nil {
 		return fmt.Errorf("load %q: %w", v.files, err)
