@@ -11,6 +11,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // Role is a set of permissions on the admin API. Roles are nested: [Changes] includes [BacksUp],
@@ -67,9 +70,9 @@ type User struct {
 // Access is the authorization policy of the admin API. /healthz, /readyz and /metrics never require
 // authorization.
 //
-// While no users are defined, loopback clients have full access and remote clients have the role in
-// the Strangers field. Once a user exists, every client must authenticate, and remote clients must
-// use TLS.
+// While no users are defined, remote clients have the role in the Strangers field, and loopback
+// clients have full access unless LocalToken is set. Once a user exists, every client must
+// authenticate, and remote clients must use TLS.
 type Access struct {
 	// Users returns the current users. It is called concurrently for each request. If nil, no users
 	// are defined.
@@ -84,61 +87,87 @@ type Access struct {
 	// Hosts lists the Host headers that loopback requests may use, in addition to localhost and IP
 	// addresses. Rejecting other names prevents DNS rebinding attacks.
 	Hosts []string
+	// LocalToken, if not empty, makes loopback clients authenticate even while no users are
+	// defined. A loopback client that sends this token has the role [Changes]. LocalTokenFile names
+	// the file that contains it, and is reported to loopback clients that fail to authenticate.
+	LocalToken, LocalTokenFile string
+	// Identities returns the ACL identities of an authenticated user; see [IdentitiesOf]. If nil,
+	// users have none.
+	Identities func(User) []tiers.Identity
 }
+
+// localUser is the name of the caller who presents Access.LocalToken.
+const localUser = "local-admin"
 
 // refusal is the HTTP status and message for a request that is denied.
 type refusal struct {
-	code int
-	text string
+	code      int
+	text      string
+	tokenFile string // see Access.LocalTokenFile
 }
 
 func refuse(code int, format string, args ...any) *refusal {
-	return &refusal{code, fmt.Sprintf(format, args...)}
+	return &refusal{code: code, text: fmt.Sprintf(format, args...)}
 }
 
-// authorize checks that the caller has the required role. It returns the caller's name and whether
-// the caller authenticated as a user. Both may be set even if the request is denied.
-func (a *Access) authorize(r *http.Request, need Role) (name string, signedIn bool, no *refusal) {
+// authorize checks that the caller has the required role. It may identify the caller even if the
+// request is denied.
+func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 	if a == nil {
-		return "anybody", false, nil
+		return caller{name: "anybody", role: Changes}, nil
 	}
 	var users []User
 	if a.Users != nil {
 		users = a.Users()
 	}
 	here := isLocal(r)
+	if here && a.LocalToken != "" {
+		users = append(slices.Clip(users), User{Name: localUser, Role: Changes, Token: a.LocalToken})
+	}
 	switch {
 	case len(users) == 0 && here:
-		return "local", false, a.checkHost(r)
+		return caller{name: "local", role: Changes}, a.checkHost(r)
 	case len(users) == 0 && a.Strangers.includes(need):
-		return "stranger", false, nil
+		return caller{name: "stranger", role: a.Strangers}, nil
 	case len(users) == 0:
-		return "", false, refuse(http.StatusForbidden, "remote access to this endpoint requires "+
+		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires "+
 			"TLS and admin users: connect over loopback on the server's host "+
 			"(--admin-listen must include loopback), or start the server with "+
 			"--admin-users, --admin-tls-cert and --admin-tls-key")
 	case r.TLS == nil && !here:
-		return "", false, refuse(http.StatusForbidden,
+		return caller{}, refuse(http.StatusForbidden,
 			"remote clients must send credentials over TLS: use https")
 	}
-	u := identify(r, users)
-	switch {
-	case u != nil && !u.Role.includes(need):
-		return u.Name, true, refuse(http.StatusForbidden,
+	u, found := identify(r, users)
+	if !found {
+		return caller{}, a.unauthenticated(r)
+	}
+	c := caller{name: u.Name, role: u.Role, signedIn: true}
+	if !u.Role.includes(need) {
+		return c, refuse(http.StatusForbidden,
 			"permission denied: user %s has role %q, but this request requires role %q",
 			u.Name, u.Role, need)
-	case u != nil:
-		return u.Name, true, nil
-	case r.Header.Get("Authorization") != "":
-		return "", false, refuse(http.StatusUnauthorized,
-			"authentication failed: no user has this token")
-	case certificate(r) != nil:
-		return "", false, refuse(http.StatusUnauthorized,
-			"authentication failed: no user has the certificate %q",
-			subject(certificate(r)))
 	}
-	return "", false, refuse(http.StatusUnauthorized,
-		"authentication required: send a bearer token or a client certificate")
+	if a.Identities != nil {
+		c.identities = a.Identities(u)
+	}
+	return c, nil
+}
+
+// unauthenticated returns the refusal for a request that matches no user.
+func (a *Access) unauthenticated(r *http.Request) *refusal {
+	text := "authentication required: send a bearer token or a client certificate"
+	if r.Header.Get("Authorization") != "" {
+		text = "authentication failed: no user has this token"
+	} else if c := certificate(r); c != nil {
+		text = fmt.Sprintf("authentication failed: no user has the certificate %q", subject(c))
+	}
+	no := &refusal{code: http.StatusUnauthorized, text: text}
+	if isLocal(r) && a.LocalTokenFile != "" && a.checkHost(r) == nil {
+		no.tokenFile = a.LocalTokenFile
+		no.text += fmt.Sprintf("; root can read a token from %s", no.tokenFile)
+	}
+	return no
 }
 
 // admitsAnonymous reports whether Access.Discovery allows a request without credentials.
@@ -183,9 +212,8 @@ func (a *Access) checkHost(r *http.Request) *refusal {
 		host, host)
 }
 
-// identify returns the user whose token or certificate the request presents, or nil if none
-// matches.
-func identify(r *http.Request, users []User) (found *User) {
+// identify returns the user whose token or certificate the request presents.
+func identify(r *http.Request, users []User) (u User, found bool) {
 	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"),
 		" "); strings.EqualFold(scheme, "Bearer") {
 		// Compare fixed-size digests with every user, so that timing reveals nothing about tokens.
@@ -193,20 +221,23 @@ func identify(r *http.Request, users []User) (found *User) {
 		for i := range users {
 			own := sha256.Sum256([]byte(users[i].Token))
 			if subtle.ConstantTimeCompare(given[:], own[:]) == 1 && users[i].Token != "" {
-				found = &users[i]
+				u, found = users[i], true
 			}
 		}
-		return found
+		return u, found
 	}
 	if c := certificate(r); c != nil {
-		name := subject(c)
-		for i := range users {
-			if users[i].Subject != "" && users[i].Subject == name {
-				return &users[i]
+		// Files that were written for earlier releases have the subject in Go's format.
+		for _, name := range []string{goSubject(c), subject(c)} {
+			i := slices.IndexFunc(users, func(u User) bool { return u.Subject == name })
+			if i >= 0 && name != "" {
+				u = users[i]
+				u.Subject = subject(c)
+				return u, true
 			}
 		}
 	}
-	return nil
+	return User{}, false
 }
 
 // certificate returns the request's verified client certificate, or nil if there is none.
@@ -217,8 +248,15 @@ func certificate(r *http.Request) *x509.Certificate {
 	return r.TLS.VerifiedChains[0][0]
 }
 
-// subject returns the certificate's subject in RFC 2253 form, preserving its attribute order.
+// subject returns the certificate's subject as ACLs name it, or "" if it is malformed.
 func subject(c *x509.Certificate) string {
+	id, _ := identity.Certificate(c)
+	return id.ID
+}
+
+// goSubject formats the certificate's subject as package pkix does, preserving its attribute order.
+// The result differs from that of subject for some attributes, such as DC.
+func goSubject(c *x509.Certificate) string {
 	var parts pkix.RDNSequence
 	if _, err := asn1.Unmarshal(c.RawSubject, &parts); err != nil {
 		return c.Subject.String()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/localtoken"
 )
 
 // guard wraps next with authorization and writes an audit record for requests that modify state.
@@ -20,33 +21,36 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 		return
 	}
 	began := time.Now()
-	who, signedIn, no := h.cfg.Access.authorize(r, role)
+	who, no := h.cfg.Access.authorize(r, role)
 	if no != nil && role != Changes && h.cfg.Access.admitsAnonymous(r) {
-		who, signedIn, no = "anonymous", false, nil
+		who, no = caller{name: "anonymous"}, nil
 	}
 	audited := &statusRecorder{ResponseWriter: w, code: http.StatusOK}
-	if (role == Changes || role == Registers) && who != "" {
+	if (role == Changes || role == Registers) && who.name != "" {
 		w = audited
 		defer func() {
 			level := slog.LevelInfo
 			if r.Method == http.MethodPut && audited.code == http.StatusNoContent {
 				level = slog.LevelDebug // registration renewals arrive every few seconds
 			}
-			h.cfg.Logger.Log(r.Context(), level, "audit: change requested", "who", who,
+			h.cfg.Logger.Log(r.Context(), level, "audit: change requested", "who", who.name,
 				"from", r.RemoteAddr,
 				"what", r.Method+" "+r.URL.RequestURI(), "status", audited.code, "took",
 				time.Since(began).Round(time.Millisecond))
 		}()
 	}
 	if no != nil {
-		h.auditDenial(r, who, no)
+		h.auditDenial(r, who.name, no)
 		if no.code == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="strata"`)
+		}
+		if no.tokenFile != "" {
+			w.Header().Set(localtoken.Header, no.tokenFile)
 		}
 		httpjson.Text(w, no.code, no.text)
 		return
 	}
-	next(w, withUser(r, user{who, signedIn}))
+	next(w, withCaller(r, who))
 }
 
 // crossSite reports whether r is a cross-origin browser request that must be rejected. Plain links

@@ -60,6 +60,8 @@ type Config struct {
 	// even though it is not ready. If the field is nil, only the Ready and Discovery callbacks
 	// decide that probe.
 	Reads func() error
+	// SecurityWarnings implements GET /v1/security. If nil, there are no warnings.
+	SecurityWarnings func(context.Context) []string
 	// Backup implements GET /v1/backup.
 	Backup Backup
 	// Outcome implements /v1/outcome, which reports whether a write was applied.
@@ -240,6 +242,7 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 /v1/shards     shard owners and pending moves
 /v1/disk       free disk space and fsync latency
 /v1/access     your user name and role
+/v1/security   what is open to clients without credentials
 /v1/backup     download a backup of the replicated tree
 /v1/members    cluster members and their replication lag
 /v1/verify     compare the members' replicas and list the paths that differ

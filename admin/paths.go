@@ -70,6 +70,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		open("GET /metrics", metrics.ServeHTTP),
 
 		operators("GET /v1/access", always(Reads), h.access),
+		operators("GET /v1/security", always(Reads), h.security),
 		operators("GET /v1/disk", always(Reads), h.disk),
 		operators("GET /v1/status", always(Reads), h.status),
 		operators("GET /v1/debug", always(BacksUp), h.debug),

@@ -25,7 +25,8 @@ Members and agents serve these endpoints on the admin listener ('--admin-listen'
 - **Roles.** Each endpoint lists the admin role that its caller needs.
   The 'backup' and 'register' roles each include 'read', and 'change'
   includes all roles. Send a token as 'Authorization: Bearer TOKEN', or use a client certificate. Without
-  '--admin-users', loopback clients have every role. See [security](../security.md).
+  '--admin-users', loopback clients have every role,
+  unless '--trust-loopback=false' is set. See [security](../security.md).
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
   services. A request that is still throttled after one second fails with status 429 and a 'Retry-After' header. See
   [rate limiting](../rate-limiting.md).
@@ -50,6 +51,7 @@ var endpoints = [][2]string{
 	{"Status and diagnostics"},
 	{"GET /v1/status", "Returns the status of the process and its cluster ('admin.Status')."},
 	{"GET /v1/access", "Returns the caller's user name and role."},
+	{"GET /v1/security", "Returns warnings about what is open to clients without credentials."},
 	{"GET /v1/disk", "Returns the free disk space and fsync latency, or 'null' if unknown."},
 	{"GET /v1/debug", "Returns goroutine stacks, contended mutexes, memory usage and recent log " +
 		"messages. It responds even while the member is stalled."},

@@ -16,25 +16,20 @@ type AccessAnswer struct {
 }
 
 func (h handler) access(w http.ResponseWriter, r *http.Request) {
-	role, signedIn := h.cfg.Access.callerRole(r)
-	httpjson.WriteIndented(w, AccessAnswer{User: UserOf(r), Role: role.String(), SignedIn: signedIn})
+	c := callerOf(r)
+	httpjson.WriteIndented(w, AccessAnswer{User: c.name, Role: c.role.String(), SignedIn: c.signedIn})
 }
 
-// callerRole returns the role of an authorized caller, and whether the caller is a signed-in user.
-func (a *Access) callerRole(r *http.Request) (role Role, signedIn bool) {
-	if a == nil {
-		return Changes, false
+// Security is the response of /v1/security. Fields may be added.
+type Security struct {
+	// Warnings describe what is open to clients without credentials, each with its remedy.
+	Warnings []string `json:"warnings"`
+}
+
+func (h handler) security(w http.ResponseWriter, r *http.Request) {
+	s := Security{Warnings: []string{}}
+	if h.cfg.SecurityWarnings != nil {
+		s.Warnings = append(s.Warnings, h.cfg.SecurityWarnings(r.Context())...)
 	}
-	if a.Users != nil {
-		if users := a.Users(); len(users) > 0 {
-			if u := identify(r, users); u != nil {
-				return u.Role, true
-			}
-			return 0, false // the user was removed after the request was authorized
-		}
-	}
-	if isLocal(r) {
-		return Changes, false
-	}
-	return a.Strangers, false
+	httpjson.WriteIndented(w, s)
 }

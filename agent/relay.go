@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror"
@@ -131,7 +132,7 @@ func authenticateAgent(c net.Conn) (remote.Agent, error) {
 	if err != nil || anybody {
 		return remote.Agent{Trusted: anybody}, err
 	}
-	a := remote.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: subject}}}
+	a := remote.Agent{Identities: []tiers.Identity{identity.Subject(subject)}}
 	a.From, _, err = net.SplitHostPort(c.RemoteAddr().String())
 	return a, err
 }

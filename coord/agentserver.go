@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
@@ -25,7 +26,7 @@ func serveAgents(m *member) *remote.Server {
 			s := m.agreement.Current()
 			return s.Prefixes()
 		},
-		Changed: m.rerouted, Ready: m.discoveryErr, Who: identifyAgent,
+		Changed: m.rerouted, Ready: m.discoveryErr, Who: m.identifyAgent,
 		Members: m.roster.LiveAddresses, Alone: m.alone, AloneChanged: m.readOnlyChanged,
 		Leads: m.strong.Leads, Quarantined: m.quarantinedMembers,
 		Most: cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
@@ -87,23 +88,29 @@ func (m *member) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	return feeder.Feed(q)
 }
 
-// identifyAgent returns the identity of the agent on connection c. Unauthenticated agent
-// connections are accepted only in clusters that trust every host that can reach the peer port.
-func identifyAgent(c net.Conn) (remote.Agent, error) {
-	subject, anybody, err := peernet.AgentOf(c)
-	if err != nil || anybody {
-		a := remote.Agent{Trusted: anybody, Relayed: peernet.Relayed(c)}
-		if host, _, err := net.SplitHostPort(c.RemoteAddr().String()); err == nil && !a.Relayed {
+// identifyAgent returns the identity of the agent on connection c. An agent without credentials is
+// trusted if the cluster trusts every host that can reach the peer port. At a standalone member, it
+// has only the identity of its address.
+func (m *member) identifyAgent(c net.Conn) (remote.Agent, error) {
+	subject, anonymous, err := peernet.AgentOf(c)
+	if err != nil {
+		return remote.Agent{}, err
+	}
+	a := remote.Agent{Relayed: peernet.Relayed(c)}
+	host, _, err := net.SplitHostPort(c.RemoteAddr().String())
+	if anonymous && !m.cfg.Standalone {
+		a.Trusted = true
+		if !a.Relayed {
 			a.Name = host
 		}
-		return a, err
+		return a, nil
 	}
-	a := remote.Agent{
-		Identities: []tiers.Identity{{Scheme: "x509", ID: subject}}, Relayed: peernet.Relayed(c),
+	a.From = host
+	if !anonymous {
+		a.Identities = identity.SuperUsers(m.cfg.SuperUsers).Resolve(identity.Subject(subject))
 	}
-	a.From, _, err = net.SplitHostPort(c.RemoteAddr().String())
-	if err == nil && !a.Relayed { // a relayed connection has the relay's IP address
-		a.Identities = append(a.Identities, tiers.Identity{Scheme: "ip", ID: a.From})
+	if !a.Relayed { // a relayed connection has the relay's IP address
+		a.Identities = append(a.Identities, identity.Address(host))
 	}
 	return a, err
 }

@@ -180,6 +180,14 @@ type Config struct {
 	// InsecureMembers allows a Bind that other machines can reach without a KeyFile. Use it only on
 	// a fully trusted network.
 	InsecureMembers bool
+	// Standalone protects a single member without KeyFile from the other users of its host. No
+	// process can join it, and agents, which still need no credentials, cannot claim the identities
+	// of other clients. It requires the role Voter and a loopback Bind, and excludes KeyFile, TLS,
+	// Join and InsecureMembers.
+	Standalone bool
+	// SuperUsers lists the agents that bypass all ACLs, by identities such as x509:CN=admin. Use
+	// the same list on all members.
+	SuperUsers []tiers.Identity
 	// AgentByToken, if not nil, authenticates agents that present a token instead of a certificate.
 	// It returns the agent's name, or false if the token is invalid. In ACLs, the agent has the
 	// identity x509:CN=NAME, as if it had a certificate. AgentByToken requires TLS, and may be
@@ -231,6 +239,9 @@ const minHeartbeat = 20 * time.Millisecond
 func (c *Config) complete() error {
 	if c.Role == "" {
 		c.Role = Voter
+	}
+	if err := c.checkAccess(); err != nil {
+		return err
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

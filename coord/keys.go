@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
@@ -33,6 +34,9 @@ func (c *Config) keys() (peernet.Keys, error) {
 		return keys, nil
 	}
 	if !peernet.Reachable(c.Network, c.Bind) {
+		if c.Standalone { // generate a key that no other process has
+			return peernet.ParseKeys([]byte(NewKey()))
+		}
 		return nil, nil
 	}
 	if !c.InsecureMembers {
@@ -42,6 +46,18 @@ func (c *Config) keys() (peernet.Keys, error) {
 	c.Logger.Warn("the peer port is unauthenticated and other machines can reach it: use it only "+
 		"on a trusted network, or configure a cluster key", "address", c.Bind)
 	return nil, nil
+}
+
+// checkAccess validates Standalone and SuperUsers.
+func (c *Config) checkAccess() error {
+	if c.Standalone && (c.Role != Voter || c.KeyFile != "" || c.TLS != TLS{} || len(c.Join) > 0 ||
+		c.InsecureMembers) {
+		return errors.New("coord: Config.Standalone requires the role Voter, and excludes KeyFile, TLS, Join and InsecureMembers")
+	}
+	if err := identity.SuperUsers(c.SuperUsers).Check(); err != nil {
+		return fmt.Errorf("coord: Config.SuperUsers: %w", err)
+	}
+	return nil
 }
 
 // CheckKey validates Config.Bind, Config.KeyFile and Config.InsecureMembers as [Open] would,

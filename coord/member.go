@@ -149,6 +149,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 	options := peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
 		Verifier: m.greeter.Verifier(), AgentByToken: m.cfg.AgentByToken, Logger: m.log,
+		AnonymousAgents: m.cfg.Standalone,
 	}
 	if m.port, err = peernet.Open(m.cfg.Network, m.cfg.Bind, options); err != nil {
 		return fmt.Errorf("coord: %w", err)

@@ -95,6 +95,9 @@ func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) 
 	if asAgent {
 		s.agent = &agentBackend{srv: s, members: strings.Join(members, ",")}
 	}
+	if err := s.adminAuth.issueLocalToken(s.admin.listener, s.log); err != nil {
+		return fmt.Errorf("start the admin API: %w", err)
+	}
 	h, err := admin.Handler(s.adminConfig())
 	if err != nil {
 		s.admin.metrics.unregisterAll()
@@ -114,7 +117,8 @@ func (s *Server) adminConfig() admin.Config {
 	api := &s.api
 	c := admin.Config{
 		Status: s.status, Traffic: s.traffic, Command: s.command, Live: s.liveErr,
-		Access: s.adminAuth.access(), Logger: s.log, Log: s.recentLog,
+		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
+		Logger: s.log, Log: s.recentLog,
 		Connections: adminConnections(), Public: api.limits.Throttle,
 		Services: &api.services, Configuration: &api.configuration, Tree: &api.znodes,
 		Locks: &api.locks, Shards: &api.shards, Requests: api.requests, Limits: &api.limits,

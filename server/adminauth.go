@@ -10,6 +10,9 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/localtoken"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
@@ -24,10 +27,12 @@ type adminAuth struct {
 	cfg   *AdminConfig
 	certs *zkcompat.Certificates      // nil without TLS
 	users *reload.Value[[]admin.User] // nil without a users file
+	super identity.SuperUsers
+	local *localtoken.Token // nil unless loopback clients need a token; see issueLocalToken
 }
 
 func loadAdminAuth(c *Config, log *slog.Logger) (a *adminAuth, err error) {
-	a = &adminAuth{cfg: &c.Admin}
+	a = &adminAuth{cfg: &c.Admin, super: c.SuperUsers}
 	if a.cfg.CertFile != "" {
 		a.certs, err = zkcompat.LoadCertificates(zkcompat.CertificateFiles{
 			Cert: a.cfg.CertFile, Key: a.cfg.KeyFile, CA: a.cfg.CAFile,
@@ -70,10 +75,66 @@ func (a *adminAuth) reload() error {
 	return errors.Join(errs...)
 }
 
-// access returns the authorization policy of the admin API.
-func (a *adminAuth) access() *admin.Access {
+// issueLocalToken creates the token for local clients of the listener l, if one is configured. If
+// the token cannot be stored, local clients lose their access but the server still starts, because
+// the cause may be a full disk.
+func (a *adminAuth) issueLocalToken(l net.Listener, log *slog.Logger) (err error) {
+	if a.cfg.LocalTokenDir == "" {
+		return nil
+	}
+	a.local, err = localtoken.New(a.cfg.LocalTokenDir, l.Addr().(*net.TCPAddr).AddrPort())
+	if err != nil {
+		return err
+	}
+	if err := a.local.Write(); err != nil {
+		log.Error("failed to write the local admin token: local commands cannot authenticate until the next start",
+			"err", err)
+	}
+	return nil
+}
+
+// close deletes the local token.
+func (a *adminAuth) close() {
+	if a.local != nil {
+		_ = a.local.Remove() // a token that remains on disk is no longer valid
+	}
+}
+
+// currentUsers returns the users of the file, followed by the super users' certificates.
+func (a *adminAuth) currentUsers() (users []admin.User) {
+	if a.users != nil {
+		users = slices.Clip(a.users.Get())
+	}
+	for _, id := range a.super {
+		if id.Scheme == identity.X509 && a.cfg.CAFile != "" {
+			users = append(users, admin.User{Name: id.ID, Role: admin.Changes, Subject: id.ID})
+		}
+	}
+	return users
+}
+
+// identitiesOf returns the ACL identities that a user has at a member.
+func (a *adminAuth) identitiesOf(u admin.User) []tiers.Identity {
+	return a.super.AdminUser(u.Subject, u.Role == admin.Changes)
+}
+
+// allIdentities returns the ACL identities of each user at a member.
+func (a *adminAuth) allIdentities() (all [][]tiers.Identity) {
+	for _, u := range a.currentUsers() {
+		all = append(all, a.identitiesOf(u))
+	}
+	if a.local != nil {
+		all = append(all, a.identitiesOf(admin.User{Role: admin.Changes}))
+	}
+	return all
+}
+
+// access returns the authorization policy of the admin API. Users have ACL identities only at a
+// member. The requests of an agent have the agent's own, because members do not trust its claims.
+func (a *adminAuth) access(isMember bool) *admin.Access {
 	access := &admin.Access{
 		Hosts: slices.Clone(a.cfg.Hosts), Discovery: discoveryRoles[a.cfg.OpenDiscovery],
+		Users: a.currentUsers,
 	}
 	if a.cfg.RemoteReads {
 		access.Strangers = admin.Reads
@@ -81,22 +142,26 @@ func (a *adminAuth) access() *admin.Access {
 	if host, err := os.Hostname(); err == nil {
 		access.Hosts = append(access.Hosts, host)
 	}
-	if a.users != nil {
-		access.Users = a.users.Get
+	if a.local != nil {
+		access.LocalToken, access.LocalTokenFile = a.local.Value, a.local.File
+	}
+	if isMember {
+		access.Identities = a.identitiesOf
 	}
 	return access
 }
 
 // warnIfRestricted logs a warning if other hosts can connect to addr, but cannot authenticate.
 func (a *adminAuth) warnIfRestricted(addr net.Addr, log *slog.Logger) {
-	if tcp, ok := addr.(*net.TCPAddr); ok && tcp.IP.IsLoopback() {
+	if isLoopback(addr) {
 		return
 	}
+	noUsers := len(a.currentUsers()) == 0
 	var missing string
 	switch {
-	case a.users == nil && a.certs == nil:
+	case noUsers && a.certs == nil:
 		missing = "--admin-users, --admin-tls-cert and --admin-tls-key"
-	case a.users == nil:
+	case noUsers:
 		missing = "--admin-users"
 	case a.certs == nil:
 		missing = "--admin-tls-cert and --admin-tls-key"

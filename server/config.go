@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 
 	"github.com/strata-coord/strata/admin"
@@ -27,6 +28,12 @@ type Config struct {
 	ZK    ZKConfig
 	Admin AdminConfig
 	DNS   DNSConfig
+
+	// SuperUsers lists the identities that administer the cluster on every listener, such as
+	// x509:CN=admin or sasl:ops. They bypass all ACLs. With Admin.CAFile, the certificates among
+	// them are also admin users with the role "change". [Server.OpenNode] passes the list to the
+	// node; with [Start], set coord.Config.SuperUsers too.
+	SuperUsers []tiers.Identity
 
 	// Dir stores HTTP service registrations across restarts. The default is the data directory of
 	// a voter or replica, or the Dir passed to [Server.OpenAgent]. Otherwise nothing is stored.
@@ -59,8 +66,9 @@ type ZKConfig struct {
 	// Kerberos, if not nil, enables SASL GSSAPI. It is called with the server's logger to load the
 	// service's keys. Set it to the Load method of a Config from package zkcompat/kerberos.
 	Kerberos func(*slog.Logger) (zkcompat.GSSAPI, error)
-	// These identities bypass all ACLs: a digest of the form "super:BASE64", a certificate subject
-	// in RFC 2253 form, and a DIGEST-MD5 user or Kerberos identity.
+	// These identities bypass all ACLs, on the ZooKeeper listeners only: a digest of the form
+	// "USER:BASE64", a certificate subject in RFC 2253 form, and a DIGEST-MD5 user or Kerberos
+	// identity. See also Config.SuperUsers.
 	SuperDigest, X509SuperUser, SASLSuperUser string
 	// EnforceAuthSchemes rejects clients that authenticate with none of the listed schemes:
 	// "digest", "sasl" or "x509".
@@ -88,6 +96,10 @@ type AdminConfig struct {
 	// UsersFile is a YAML file of users with a role and a token or certificate. With it, every
 	// client must authenticate, and remote clients must use TLS.
 	UsersFile string
+	// LocalTokenDir, if not empty, makes loopback clients authenticate. The server writes a token
+	// with the role "change" to the private file admin-PORT.token in this directory, which may be
+	// the node's. The strata command uses that token if it can read the file.
+	LocalTokenDir string
 	// CertFile and KeyFile enable TLS on Config.AdminListen. CAFile holds the CAs that sign the
 	// users' certificates.
 	CertFile, KeyFile, CAFile string

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/agent"
@@ -45,6 +46,7 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 		return nil, err
 	}
 	s.completeNodeConfig(&cfg)
+	s.peerPortWarning.Store(peerPortWarning(&cfg))
 	node, err := coord.Open(ctx, cfg)
 	if err != nil {
 		s.member.openErr.Store(&err)
@@ -60,6 +62,7 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 func (s *Server) completeNodeConfig(cfg *coord.Config) {
 	cfg.Traffic, cfg.Limits = s.api.requests.Sink, s.api.limits.Gate
 	cfg.Logger = cmp.Or(cfg.Logger, s.log)
+	cfg.SuperUsers = slices.Concat(cfg.SuperUsers, s.cfg.SuperUsers)
 	cfg.MaxTxn = cmp.Or(cfg.MaxTxn, 2*int(s.cfg.ZK.MaxFrame))
 	if files, known := openFiles(); known {
 		cfg.MaxAgents = cmp.Or(cfg.MaxAgents, maxAgentsFor(files))
@@ -193,10 +196,14 @@ func (s *Server) attach(a attachment) error {
 	if a.dir != "" {
 		storage = discoveryhttp.Storage{Dir: filepath.Join(a.dir, "registrations"), Logger: s.log}
 	}
+	var users [][]tiers.Identity
+	if s.agent == nil {
+		users = s.adminAuth.allIdentities()
+	}
 	err := s.api.services.Start(discoveryhttp.Config{
 		Node: a.own, Options: s.discoveryOptions(), Storage: storage,
 		MaxWaiting: adminConnections() / 2, // leaves half of the connections for other requests
-	}, s.agent == nil)
+	}, users)
 	if err != nil {
 		return err
 	}

@@ -59,6 +59,8 @@ type Server struct {
 	member *memberBackend
 	agent  *agentBackend
 
+	peerPortWarning atomic.Value // a string, set by OpenNode
+
 	attached   atomic.Bool
 	nodeClosed atomic.Pointer[<-chan struct{}] // the node's Done channel; nil until it is open
 	clients    atomic.Pointer[zkcompat.Server] // nil until clients are served
@@ -212,6 +214,7 @@ func (s *Server) shutDown() error {
 	}
 	// Close the admin listener last, so that health probes can observe the shutdown.
 	errs = append(errs, s.admin.close(ctx))
+	s.adminAuth.close()
 	s.work.Wait()
 	return errors.Join(errs...)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/zkcompat"
@@ -23,6 +24,9 @@ func (c Config) Validate() error {
 		c.LogSlower)
 	wrong.Add(c.validateZKAuth())
 	wrong.Add(c.validateAdmin())
+	if err := identity.SuperUsers(c.SuperUsers).Check(); err != nil {
+		wrong.Add(fmt.Errorf("Config.SuperUsers: %w", err))
+	}
 	wrong.AddIf(c.DNS.Zone != "" && c.DNSListen == "", "Config.DNS.Zone needs Config.DNSListen")
 	if dns, err := discoverydns.New(c.DNS.serverConfig()); err != nil {
 		wrong.Add(fmt.Errorf("Config.DNS.Domain, Config.DNS.NameServers: %w", err))
@@ -143,8 +147,10 @@ func (c *Config) validateAdmin() error {
 		"Config.Admin.CertFile and Config.Admin.KeyFile must be set together")
 	wrong.AddIf(a.CAFile != "" && a.CertFile == "", "Config.Admin.CAFile needs "+
 		"Config.Admin.CertFile and Config.Admin.KeyFile: client certificates require TLS")
-	wrong.AddIf(a.CAFile != "" && a.UsersFile == "", "Config.Admin.CAFile needs "+
-		"Config.Admin.UsersFile, which assigns roles to certificates")
+	wrong.AddIf(a.CAFile != "" && a.UsersFile == "" && len(c.SuperUsers) == 0,
+		"Config.Admin.CAFile needs Config.Admin.UsersFile, which assigns roles to certificates")
+	wrong.AddIf(c.AdminListen == "" && a.LocalTokenDir != "",
+		"Config.Admin.LocalTokenDir needs the admin listener: set Config.AdminListen")
 	wrong.AddIf(c.AdminListen == "" && a.CertFile != "",
 		"Config.Admin.CertFile needs the admin listener: set Config.AdminListen")
 	return wrong.Err()

@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
@@ -19,13 +20,14 @@ var clientAuths = map[string]zkcompat.ClientAuth{
 // zkAuth holds the certificates and SASL credentials of the ZooKeeper listeners.
 type zkAuth struct {
 	cfg      *ZKConfig
+	super    []tiers.Identity                 // see Config.SuperUsers
 	certs    *zkcompat.Certificates           // nil without TLS
 	users    *reload.Value[map[string]string] // nil without DIGEST-MD5
 	kerberos zkcompat.GSSAPI                  // nil without Kerberos
 }
 
 func loadZKAuth(c *Config, log *slog.Logger) (a *zkAuth, err error) {
-	a = &zkAuth{cfg: &c.ZK}
+	a = &zkAuth{cfg: &c.ZK, super: c.SuperUsers}
 	if c.usesZKTLS() {
 		a.certs, err = zkcompat.LoadCertificates(zkcompat.CertificateFiles{
 			Cert: c.ZK.CertFile, Key: c.ZK.KeyFile, CA: c.ZK.CAFile,
@@ -67,7 +69,7 @@ func (a *zkAuth) reload() error {
 
 // apply sets the authentication fields of c. tlsListener may be nil.
 func (a *zkAuth) apply(c *zkcompat.Config, tlsListener net.Listener) {
-	c.SuperDigest, c.EnforceAuth = a.cfg.SuperDigest, a.cfg.EnforceAuthSchemes
+	c.SuperUsers, c.SuperDigest, c.EnforceAuth = a.super, a.cfg.SuperDigest, a.cfg.EnforceAuthSchemes
 	if a.users != nil || a.kerberos != nil {
 		c.SASL = &zkcompat.SASL{SuperUser: a.cfg.SASLSuperUser, GSSAPI: a.kerberos}
 	}

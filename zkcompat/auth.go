@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -60,6 +61,30 @@ func (c *Config) satisfiesEnforceAuth(caller []tiers.Identity) bool {
 			func(id tiers.Identity) bool { return slices.Contains(c.EnforceAuth, id.Scheme) })
 }
 
+// superUsers returns the identities that bypass ACLs on this server.
+func (c *Config) superUsers() identity.SuperUsers {
+	all := append(slices.Clip(c.SuperUsers),
+		tiers.Identity{Scheme: identity.Digest, ID: c.SuperDigest})
+	if c.SASL != nil {
+		all = append(all, identity.Principal(c.SASL.SuperUser))
+	}
+	if c.TLS != nil {
+		all = append(all, identity.Subject(c.TLS.SuperUser))
+	}
+	return all
+}
+
+// authenticate adds the ACL identities of a verified credential to the connection. It returns false
+// if the connection has too many.
+func (c *conn) authenticate(proved tiers.Identity) bool {
+	for _, id := range c.srv.cfg.superUsers().Resolve(proved) {
+		if !c.out.identify(id) {
+			return false
+		}
+	}
+	return true
+}
+
 // login handles a connection's authentication requests. The resulting identities are stored in
 // output.caller.
 type login struct {
@@ -78,13 +103,7 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 	ok := false
 	switch q.Scheme {
 	case "digest":
-		if ok = q.Auth != nil; ok {
-			id := digestOf(q.Auth)
-			ok = c.out.identify(id)
-			if super := c.srv.cfg.SuperDigest; super != "" && id.ID == super {
-				ok = c.out.identify(tiers.Identity{Scheme: "super"}) && ok
-			}
-		}
+		ok = q.Auth != nil && c.authenticate(identity.Login(string(q.Auth)))
 	case "tag": // a label that the client chooses; it grants no permissions
 		if tag := string(q.Auth); tag != "" && len(tag) <= maxTag && utf8.ValidString(tag) {
 			ok = c.out.identify(tiers.Tag(tag))
@@ -136,14 +155,8 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	if err != nil {
 		return l.refuse(s, failed, "sasl", err.Error())
 	}
-	if user != "" {
-		ok := c.out.identify(tiers.Identity{Scheme: "sasl", ID: user})
-		if user == cfg.SuperUser {
-			ok = c.out.identify(tiers.Identity{Scheme: "super"}) && ok
-		}
-		if !ok {
-			return l.refuse(s, failed, "sasl", "the connection has too many credentials")
-		}
+	if user != "" && !c.authenticate(identity.Principal(user)) {
+		return l.refuse(s, failed, "sasl", "the connection has too many credentials")
 	}
 	s.token, s.zxid = reply, zxidNone
 	return c.reply(s, jute.CodeOK)
@@ -182,21 +195,10 @@ func (l *login) refuse(s *slot, code jute.Code, scheme, why string) error {
 
 // CheckSuperDigest returns an error if s is not a valid [Config.SuperDigest].
 func CheckSuperDigest(s string) error {
-	sum, ok := strings.CutPrefix(s, "super:")
+	_, sum, ok := strings.Cut(s, ":")
 	if b, err := base64.StdEncoding.DecodeString(sum); !ok || err != nil || len(b) != sha1.Size {
-		return fmt.Errorf("%q: want super:BASE64, the base64-encoded SHA-1 of "+
-			"\"super:PASSWORD\"; generate it with: printf super:PASSWORD | openssl sha1 -binary "+
-			"| base64", s)
+		return fmt.Errorf("%q: want USER:BASE64, where BASE64 encodes the SHA-1 of \"USER:PASSWORD\"; generate it with: printf USER:PASSWORD | openssl sha1 -binary | base64",
+			s)
 	}
 	return nil
-}
-
-// digestOf returns the identity in the digest scheme for a "user:password" credential.
-func digestOf(credential []byte) tiers.Identity {
-	user, _, _ := strings.Cut(string(credential), ":")
-	sum := sha1.Sum(credential)
-	return tiers.Identity{
-		Scheme: "digest",
-		ID:     user + ":" + base64.StdEncoding.EncodeToString(sum[:]),
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -97,7 +98,7 @@ func (a *clients) add(c *conn) error {
 	o := a.from[c.remote]
 	switch {
 	case o == nil:
-		o = &origin{caller: []tiers.Identity{{Scheme: "ip", ID: c.remote.String()}}}
+		o = &origin{caller: []tiers.Identity{identity.Address(c.remote.String())}}
 		a.from[c.remote] = o
 	case a.srv.cfg.MaxPerAddress > 0 && o.n >= a.srv.cfg.MaxPerAddress:
 		return fmt.Errorf("per-address limit reached: %d connections from %v are open: close "+

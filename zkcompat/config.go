@@ -114,10 +114,13 @@ type Config struct {
 	// It must be fast. If nil, watch limits are not enforced.
 	WatchesOf func(tiers.Watcher) int
 
-	// SuperDigest is the superuser's credential, in the form "super:<base64 of SHA-1>". A client
+	// SuperDigest is the superuser's credential, in the form "USER:<base64 of SHA-1>". A client
 	// that authenticates with it bypasses all ACL checks. If it is empty, there is no digest
 	// superuser.
 	SuperDigest string
+	// SuperUsers lists further identities that bypass all ACL checks, in any scheme with which
+	// clients authenticate.
+	SuperUsers []tiers.Identity
 
 	TLS  *TLS  // if nil, only plaintext connections are accepted
 	SASL *SASL // if nil, SASL authentication is disabled

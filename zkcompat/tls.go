@@ -7,8 +7,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/internal/identity"
 )
 
 // TLS configures encrypted client connections. They support the same features as plaintext
@@ -109,18 +108,14 @@ func (s *stream) addCertificateIdentity(state tls.ConnectionState) error {
 	if len(state.VerifiedChains) == 0 {
 		return nil
 	}
-	name, err := certs.Subject(state.PeerCertificates[0].RawSubject)
+	id, err := identity.Certificate(state.PeerCertificates[0])
 	if err != nil {
 		return fmt.Errorf("parse the subject of the client's certificate: %w", err)
 	}
 	if srv := s.conn.srv; srv.cfg.TLS.reverifies() {
 		srv.credentials.Add(s.nc, func() error { return srv.cfg.TLS.Config.VerifyConnection(state) })
 	}
-	out := &s.conn.out
-	out.identify(tiers.Identity{Scheme: "x509", ID: name}) // cannot fail on a new connection
-	if super := s.conn.srv.cfg.TLS.SuperUser; super != "" && name == super {
-		out.identify(tiers.Identity{Scheme: "super"})
-	}
+	s.conn.authenticate(id) // cannot fail on a new connection
 	return nil
 }
 

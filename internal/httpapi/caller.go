@@ -1,6 +1,9 @@
 package httpapi
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"hash/crc32"
 	"net"
 	"net/http"
@@ -9,7 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -32,12 +35,36 @@ func withCaller(r *http.Request) *http.Request {
 		from.Identities = append(from.Identities, "user:"+admin.UserOf(r))
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 { // as for ZooKeeper clients
-		name, err := certs.Subject(r.TLS.VerifiedChains[0][0].RawSubject)
-		if err == nil {
-			from.Identities = append(from.Identities, "x509:"+name)
+		if id, err := identity.Certificate(r.TLS.VerifiedChains[0][0]); err == nil {
+			from.Identities = append(from.Identities, id.Scheme+":"+id.ID)
 		}
 	}
 	return r.WithContext(traffic.WithCaller(r.Context(), from))
+}
+
+// asCaller returns a view of t with the ACL identities of the client that sent r.
+func asCaller(r *http.Request, t tiers.Provider) tiers.Provider {
+	ids := admin.IdentitiesOf(r)
+	if len(ids) == 0 {
+		return t
+	}
+	return &bareTree{tiers.As(t.Tier(), ids...)}
+}
+
+// permissionKey returns a name that is equal for callers with the same ACL permissions, and safe in
+// a file name. It is empty for callers without identities.
+func permissionKey(ids []tiers.Identity) string {
+	switch {
+	case len(ids) == 0:
+		return ""
+	case tiers.IsSuper(ids):
+		return "super"
+	}
+	h := sha256.New()
+	for _, id := range ids {
+		fmt.Fprintf(h, "%q%q", id.Scheme, id.ID)
+	}
+	return hex.EncodeToString(h.Sum(nil)[:16])
 }
 
 // exchange wraps a ResponseWriter to record an HTTP request once in the traffic statistics, however

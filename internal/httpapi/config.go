@@ -13,26 +13,27 @@ import (
 
 // Config serves /v1/config. The zero value is ready to use.
 type Config struct {
-	handler atomic.Pointer[confighttp.Handler] // nil before Start
+	node atomic.Pointer[config.Node] // nil before Start
 }
 
 // Start begins to serve node. Changes are attributed to the admin user.
-func (c *Config) Start(node config.Node) {
-	c.handler.Store(confighttp.New(confighttp.Config{Node: node,
-		Caller: func(r *http.Request) []tiers.Identity {
-			who := []tiers.Identity{callerOf(r)}
-			if tag := traffic.CallerOf(r.Context()).Tag; tag != "" {
-				who = append(who, tiers.Tag(tag))
-			}
-			return who
-		}}))
-}
+func (c *Config) Start(node config.Node) { c.node.Store(&node) }
 
-// ServeHTTP implements http.Handler.
+// ServeHTTP implements http.Handler. Reads and writes have the caller's ACL identities.
 func (c *Config) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if h := c.handler.Load(); h != nil {
-		h.ServeHTTP(w, r)
+	node := c.node.Load()
+	if node == nil {
+		httpjson.Error(w, errNoCluster)
 		return
 	}
-	httpjson.Error(w, errNoCluster)
+	confighttp.New(confighttp.Config{Node: asCaller(r, *node), Caller: authorTags}).ServeHTTP(w, r)
+}
+
+// authorTags returns the tags under which the version history records the changes that r makes.
+func authorTags(r *http.Request) []tiers.Identity {
+	who := []tiers.Identity{callerOf(r)}
+	if tag := traffic.CallerOf(r.Context()).Tag; tag != "" {
+		who = append(who, tiers.Tag(tag))
+	}
+	return who
 }

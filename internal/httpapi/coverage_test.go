@@ -45,6 +45,7 @@ var doors = map[string]string{
 	"GET /readyz": operates, "GET /metrics": operates, "GET /v1/access": operates,
 	"GET /v1/disk": operates, "GET /v1/status": operates, "GET /v1/debug": operates,
 	"GET /debug/pprof/{$}": operates, "GET /debug/pprof/{name}": operates,
+	"GET /v1/security": operates, "POST /v1/backup/stored": operates,
 	"GET /v1/backup": operates, "GET /v1/outcome": operates, "POST /v1/outcome": operates,
 	"GET /v1/verify":   operates,
 	"POST /v1/restore": operates, "GET /v1/routes": operates, "POST /v1/routes": operates,

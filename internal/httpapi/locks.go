@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/divergence"
@@ -39,7 +40,13 @@ type Locks struct {
 	Clients *atomic.Pointer[zkcompat.Server] // holds nil without a ZooKeeper listener
 
 	mu    sync.Mutex
-	known map[string]cachedScan // by ContenderFinder.within; guarded by mu
+	known map[scanKey]cachedScan // guarded by mu
+}
+
+// scanKey identifies the callers that may share a scan.
+type scanKey struct {
+	within      string // see ContenderFinder.within
+	permissions string // see permissionKey
 }
 
 // cachedScan is the cached result of a scan for locks.
@@ -125,7 +132,7 @@ type claimant struct {
 // ServeHTTP serves /v1/locks?like=TEXT: the locks whose path contains TEXT, longest wait first.
 func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	like := r.URL.Query().Get("like")
-	all, err := l.cachedSurvey(r.Context(), like)
+	all, err := l.cachedSurvey(r, like)
 	if err != nil {
 		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
 		return
@@ -141,39 +148,40 @@ func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // cachedSurvey returns the result of a recent scan for locks, or runs a new one. Concurrent callers
-// share the result.
-func (l *Locks) cachedSurvey(ctx context.Context, like string) (LockList, error) {
+// with the same permissions share the result.
+func (l *Locks) cachedSurvey(r *http.Request, like string) (LockList, error) {
 	find := l.find.Load()
 	if find == nil {
 		return LockList{}, errNoCluster
 	}
-	within := ""
+	ids := admin.IdentitiesOf(r)
+	key := scanKey{permissions: permissionKey(ids)}
 	if find.within != nil {
-		within = find.within(like)
+		key.within = find.within(like)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	begun := time.Now()
-	maps.DeleteFunc(l.known, func(_ string, s cachedScan) bool { return !begun.Before(s.until) })
-	if s, ok := l.known[within]; ok {
+	maps.DeleteFunc(l.known, func(_ scanKey, s cachedScan) bool { return !begun.Before(s.until) })
+	if s, ok := l.known[key]; ok {
 		return s.LockList, s.err
 	}
-	if len(l.known) == maxSurveys {
+	if find.within != nil && len(l.known) == maxSurveys {
 		return LockList{}, errSurveys
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), surveyTimeout)
 	defer cancel()
 	var s cachedScan
-	s.LockList, s.err = l.survey(ctx, find, within)
+	s.LockList, s.err = l.survey(ctx, find, key.within, ids)
 	now, stays := time.Now(), minSurveyTTL
 	if s.err == nil {
 		stays = max(stays, surveyShare*now.Sub(begun))
 	}
 	s.until = now.Add(stays)
 	if l.known == nil {
-		l.known = make(map[string]cachedScan)
+		l.known = make(map[scanKey]cachedScan)
 	}
-	l.known[within] = s
+	l.known[key] = s
 	return s.LockList, s.err
 }
 
@@ -181,17 +189,18 @@ var errSurveys = errors.New(
 	"too many recent lock searches under different paths: retry in a minute")
 
 func (l *Locks) survey(
-	ctx context.Context, find *ContenderFinder, within string,
+	ctx context.Context, find *ContenderFinder, within string, caller []tiers.Identity,
 ) (LockList, error) {
 	there, err := find.at(ctx, within)
 	if err != nil {
 		return LockList{}, err
 	}
-	found, err := lock.Survey(ctx, there.tier, slices.Values(there.paths))
+	tier := tiers.As(there.tier, caller...)
+	found, err := lock.Survey(ctx, tier, slices.Values(there.paths))
 	if err != nil {
 		return LockList{}, err
 	}
-	found, hidden, err := filterReadableLocks(ctx, there.tier, found)
+	found, hidden, err := filterReadableLocks(ctx, tier, found)
 	if err != nil {
 		return LockList{}, err
 	}

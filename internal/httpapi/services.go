@@ -2,13 +2,17 @@ package httpapi
 
 import (
 	"context"
+	"maps"
 	"net/http"
-	"sync/atomic"
+	"os"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,52 +20,110 @@ import (
 const drainTime = 2 * time.Second
 
 // Services serves HTTP service discovery. The zero value is ready to use.
+//
+// A discoveryhttp.Handler watches services and maintains registrations in the background, with
+// fixed ACL identities. Services therefore runs one for the callers without identities, and one for
+// each set of permissions that an admin user has used.
 type Services struct {
-	handler atomic.Pointer[discoveryhttp.Handler] // nil before Start
+	mu       sync.Mutex
+	cfg      discoveryhttp.Config              // guarded by mu
+	handlers map[string]*discoveryhttp.Handler // by permissionKey; nil before Start; guarded by mu
+	stopped  bool                              // guarded by mu
 }
 
-// Start begins to serve HTTP service discovery with c, after overwriting c.Caller and c.Operator.
-//
-// Draining or removing an instance, and changing a policy, require the admin role "change". Admin
-// users have no ACL identities, so on a member, a signed-in user bypasses ACLs for those requests.
-// Other requests, and all requests to an agent, remain subject to ACLs.
-func (s *Services) Start(c discoveryhttp.Config, isMember bool) error {
+// Start begins to serve HTTP service discovery with c, after overwriting c.Caller. It restores the
+// stored registrations of callers without identities, and those of the given users.
+func (s *Services) Start(c discoveryhttp.Config, users [][]tiers.Identity) error {
 	c.Caller = func(r *http.Request) string { return callerOf(r).ID }
-	c.Operator = func(r *http.Request) []tiers.Identity {
-		if isMember && admin.SignedIn(r) {
-			return []tiers.Identity{{Scheme: "super"}}
+	s.mu.Lock()
+	s.cfg, s.handlers = c, make(map[string]*discoveryhttp.Handler)
+	s.mu.Unlock()
+	_, err := s.handlerFor(nil)
+	for _, ids := range users {
+		if _, missing := os.Stat(storageDir(&c, ids)); missing == nil && err == nil {
+			_, err = s.handlerFor(ids)
 		}
-		return nil
+	}
+	return err
+}
+
+// storageDir returns the directory for the registrations that are made with the given identities.
+// It is empty if registrations are not stored.
+func storageDir(c *discoveryhttp.Config, ids []tiers.Identity) string {
+	if c.Storage.Dir == "" || len(ids) == 0 {
+		return c.Storage.Dir
+	}
+	return c.Storage.Dir + "-" + permissionKey(ids)
+}
+
+// handlerFor returns the handler for a caller's identities, and starts it if necessary.
+func (s *Services) handlerFor(ids []tiers.Identity) (*discoveryhttp.Handler, error) {
+	key := permissionKey(ids)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch h := s.handlers[key]; {
+	case h != nil:
+		return h, nil
+	case s.handlers == nil, s.stopped:
+		return nil, errNoCluster
+	}
+	if tiers.IsSuper(ids) { // super users share the handler, so omit this one's certificate
+		ids = []tiers.Identity{identity.Super()}
+	}
+	c := s.cfg
+	if len(ids) > 0 {
+		c.Node = identifiedNode{c.Node, tiers.As(c.Node.Tier(), ids...)}
+		c.Storage.Dir = storageDir(&s.cfg, ids)
 	}
 	h, err := discoveryhttp.New(c)
-	if err != nil {
-		return err
+	if err == nil {
+		s.handlers[key] = h
 	}
-	s.handler.Store(h)
-	return nil
+	return h, err
 }
 
-// ServeHTTP implements http.Handler.
+// identifiedNode is a node whose requests have additional ACL identities.
+type identifiedNode struct {
+	discoveryhttp.Node
+	tier tiers.Tier
+}
+
+func (n identifiedNode) Tier() tiers.Tier { return n.tier }
+
+// Alone implements tiers.QuorumReporter.
+func (n identifiedNode) Alone() bool { return tiers.Alone(n.Node) }
+
+// ServeHTTP implements http.Handler. Requests have the caller's ACL identities.
 func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if h := s.handler.Load(); h != nil {
-		h.ServeHTTP(w, r)
+	h, err := s.handlerFor(admin.IdentitiesOf(r))
+	if err != nil {
+		httpjson.Error(w, err)
 		return
 	}
-	httpjson.Error(w, errNoCluster)
+	h.ServeHTTP(w, r)
+}
+
+func (s *Services) running() []*discoveryhttp.Handler {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.handlers))
 }
 
 // Drain marks the instances that were registered through this process as draining.
 func (s *Services) Drain(ctx context.Context) {
-	if h := s.handler.Load(); h != nil {
-		ctx, cancel := context.WithTimeout(ctx, drainTime)
-		defer cancel()
+	ctx, cancel := context.WithTimeout(ctx, drainTime)
+	defer cancel()
+	for _, h := range s.running() {
 		h.Drain(ctx)
 	}
 }
 
 // Stop completes pending long polls. Registrations remain, so that they can be renewed elsewhere.
 func (s *Services) Stop() {
-	if h := s.handler.Load(); h != nil {
+	s.mu.Lock()
+	s.stopped = true
+	s.mu.Unlock()
+	for _, h := range s.running() {
 		h.Close()
 	}
 }

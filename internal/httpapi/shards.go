@@ -24,7 +24,7 @@ type Shards struct {
 	tree  atomic.Pointer[bareTree] // nil before Start
 }
 
-// bareTree is a tiers.Provider whose requests do not count as traffic.
+// bareTree is a tiers.Provider for a fixed tier.
 type bareTree struct{ tier tiers.Tier }
 
 func (b *bareTree) Tier() tiers.Tier { return b.tier }
@@ -42,9 +42,9 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var response any
 	var err error
 	if path := r.URL.Query().Get("path"); path != "" {
-		response, err = s.inspect(r.Context(), path)
+		response, err = s.inspect(r, path)
 	} else {
-		response, err = s.list(r.Context())
+		response, err = s.list(r)
 	}
 	if err != nil {
 		// Report a missing group as status 400, because clients take 404 to mean that the server
@@ -58,8 +58,8 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	httpjson.Write(w, response)
 }
 
-func (s *Shards) list(ctx context.Context) (*ShardGroups, error) {
-	all, err := s.Locks.cachedSurvey(ctx, "")
+func (s *Shards) list(r *http.Request) (*ShardGroups, error) {
+	all, err := s.Locks.cachedSurvey(r, "")
 	if err != nil {
 		return nil, httpjson.WithStatus(http.StatusServiceUnavailable, err)
 	}
@@ -73,7 +73,7 @@ func (s *Shards) list(ctx context.Context) (*ShardGroups, error) {
 	return &ShardGroups{groups}, nil
 }
 
-func (s *Shards) inspect(ctx context.Context, path string) (*shard.Status, error) {
+func (s *Shards) inspect(r *http.Request, path string) (*shard.Status, error) {
 	tree := s.tree.Load()
 	if tree == nil {
 		return nil, httpjson.WithStatus(http.StatusServiceUnavailable, errNoCluster)
@@ -81,15 +81,16 @@ func (s *Shards) inspect(ctx context.Context, path string) (*shard.Status, error
 	if !tiers.ValidPath(path) {
 		return nil, &tiers.OpError{Op: "inspect shards at", Path: path, Err: tiers.ErrBadArguments}
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), surveyTimeout)
 	defer cancel()
+	view := asCaller(r, tree)
 	// Hide the shard group if ACLs deny reading one of its ancestors, as /v1/locks does for locks.
-	_, hidden, err := filterReadableLocks(ctx, tree.tier, []lock.Standing{{Path: path}})
+	_, hidden, err := filterReadableLocks(ctx, view.Tier(), []lock.Standing{{Path: path}})
 	if err != nil {
 		return nil, err
 	}
 	if hidden > 0 {
 		return nil, &tiers.OpError{Op: "inspect shards at", Path: path, Err: tiers.ErrNoAuth}
 	}
-	return shard.Inspect(ctx, tree, path)
+	return shard.Inspect(ctx, view, path)
 }

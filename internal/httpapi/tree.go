@@ -56,17 +56,18 @@ type shownZnode struct {
 	ChildOffset int      `json:"child_offset,omitempty"`
 }
 
-// ServeHTTP serves /v1/tree?path=PATH, for world-readable znodes. like=TEXT lists only the children
-// whose names contain TEXT; see childPage for paging. See find, remove and sendValue for the other
-// endpoints.
+// ServeHTTP serves /v1/tree?path=PATH, with the caller's ACL identities. like=TEXT lists only the
+// children whose names contain TEXT; see childPage for paging. See find, remove and sendValue for
+// the other endpoints.
 func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	t := z.tree.Load()
-	if t == nil {
+	tree := z.tree.Load()
+	if tree == nil {
 		httpjson.Error(w, errNoCluster)
 		return
 	}
+	t := asCaller(r, *tree)
 	if r.URL.Path == "/v1/tree/value" {
-		if err := sendValue(w, r, *t); err != nil {
+		if err := sendValue(w, r, t); err != nil {
 			httpjson.Error(w, err)
 		}
 		return
@@ -78,7 +79,7 @@ func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Path == "/v1/tree/find":
 		answer = z.find
 	}
-	found, err := answer(r, *t)
+	found, err := answer(r, t)
 	if err != nil {
 		httpjson.Error(w, err)
 		return

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/localtoken"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
@@ -22,11 +23,11 @@ var volumeFiles = []string{
 }
 
 // IsEmpty reports whether a directory has no member data. It may contain the lock file, an agent's
-// disk cache, and entries that file systems create, such as lost+found.
+// disk cache, local admin tokens, and entries that file systems create, such as lost+found.
 func IsEmpty(entries []fs.DirEntry) bool {
 	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		return e.Name() != lockFile && e.Name() != disk.Folder &&
-			!slices.Contains(volumeFiles, e.Name())
+			!localtoken.IsFile(e.Name()) && !slices.Contains(volumeFiles, e.Name())
 	})
 }
 

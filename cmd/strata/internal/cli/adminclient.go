@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/localtoken"
 )
 
 const defaultAdmin = "http://127.0.0.1:8080"
@@ -50,7 +50,7 @@ func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
 	f.StringVar(&c.cert, "admin-cert", "",
 		"PEM `FILE` of a client certificate for the admin API (env STRATA_ADMIN_CERT)")
 	f.StringVar(&c.key, "admin-key", "",
-		"PEM `FILE` of the private key for --admin-cert (env STRATA_ADMIN_KEY)")
+		"PEM `FILE` of the private key for --admin-cert (default: key.pem in the same directory, with ca.pem as --admin-ca; env STRATA_ADMIN_KEY)")
 }
 
 // URL returns the base URL of the admin API, from --admin or STRATA_ADMIN.
@@ -68,53 +68,6 @@ func (c *AdminClient) URL() (*url.URL, error) {
 		return nil, fmt.Errorf("%s %q: want a URL like %s", from, base, defaultAdmin)
 	}
 	return u, nil
-}
-
-// token returns the bearer token, or "" if there is none.
-func (c *AdminClient) token() (string, error) {
-	if token := os.Getenv("STRATA_ADMIN_TOKEN"); token != "" && c.tokenFile == "" {
-		return strings.TrimSpace(token), nil
-	}
-	file := cmp.Or(c.tokenFile, os.Getenv("STRATA_ADMIN_TOKEN_FILE"))
-	if file == "" {
-		return "", nil
-	}
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return "", fmt.Errorf("--admin-token-file: %w", err)
-	}
-	token := strings.TrimSpace(string(b))
-	if token == "" || strings.ContainsAny(token, "\r\n") {
-		return "", fmt.Errorf("--admin-token-file %s: want one line with the token", file)
-	}
-	return token, nil
-}
-
-// transport returns a transport with the configured CA and client certificate.
-func (c *AdminClient) transport() (*http.Transport, error) {
-	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
-	if ca := cmp.Or(c.ca, os.Getenv("STRATA_ADMIN_CA")); ca != "" {
-		pem, err := os.ReadFile(ca)
-		if err != nil {
-			return nil, fmt.Errorf("--admin-ca: %w", err)
-		}
-		t.TLSClientConfig.RootCAs = x509.NewCertPool()
-		if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--admin-ca %s: no PEM certificate found", ca)
-		}
-	}
-	cert, key := cmp.Or(c.cert, os.Getenv("STRATA_ADMIN_CERT")),
-		cmp.Or(c.key, os.Getenv("STRATA_ADMIN_KEY"))
-	if cert == "" && key == "" {
-		return t, nil
-	}
-	pair, err := tls.LoadX509KeyPair(cert, key)
-	if err != nil {
-		return nil, fmt.Errorf("--admin-cert %q with --admin-key %q: %w", cert, key, err)
-	}
-	t.TLSClientConfig.Certificates = []tls.Certificate{pair}
-	return t, nil
 }
 
 // request builds an authenticated request. It refuses to send a token unencrypted to another host.
@@ -162,35 +115,12 @@ func (c *AdminClient) Do(
 	if err != nil {
 		return nil, err
 	}
-	transport, err := c.transport()
+	host := r.URL.Host
+	a, err := c.send(r)
 	if err != nil {
 		return nil, err
 	}
-	// The transport serves one request, so close its connection once that becomes idle.
-	defer transport.CloseIdleConnections()
-	host := r.URL.Host
-	// Do not follow redirects: members never send them, and the token must not reach another host.
-	client := &http.Client{Transport: transport,
-		CheckRedirect: func(*http.Request,
-			[]*http.Request) error {
-			return http.ErrUseLastResponse
-		}}
-	a, err := client.Do(r)
-	var unknown *tls.CertificateVerificationError
-	switch {
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the "+
-			"admin API of another member", host)
-	case errors.As(err, &unknown):
-		return nil, fmt.Errorf(
-			"the certificate of %s is not trusted: pass its CA with --admin-ca: %w", host, err)
-	case err != nil && ctx.Err() == nil && method == http.MethodGet:
-		return nil,
-			fmt.Errorf("admin API request to %s failed: %w: check that --admin is an "+
-				"--admin-listen address, not a --bind or ZooKeeper client address", host, err)
-	case err != nil:
-		return nil, fmt.Errorf("admin API request to %s failed: %w", host, err)
-	case a.StatusCode == http.StatusOK:
+	if a.StatusCode == http.StatusOK {
 		return a.Body, nil
 	}
 	defer a.Body.Close()
@@ -208,6 +138,71 @@ func (c *AdminClient) Do(
 			host, message)
 	}
 	return nil, fmt.Errorf("the member at %s responded: %s", host, cmp.Or(message, a.Status))
+}
+
+// send sends r. If the server is on this host and requires its local admin token, send adds that.
+func (c *AdminClient) send(r *http.Request) (*http.Response, error) {
+	first := r
+	if r.Body != nil && r.Header.Get("Authorization") == "" && isLoopbackHost(r.URL.Hostname()) {
+		// A body cannot be sent twice, so find out beforehand whether a token is needed.
+		var err error
+		first, err = c.request(r.Context(), http.MethodGet, "/v1/access", nil, nil, nil)
+		if err != nil {
+			return nil, err
+		}
+	}
+	response, err := c.roundTrip(first, nil)
+	if err != nil {
+		return nil, err
+	}
+	token, err := localTokenFor(first, response)
+	if first == r && token == nil && err == nil {
+		return response, nil
+	}
+	response.Body.Close()
+	if err != nil {
+		return nil, err
+	}
+	return c.roundTrip(r.Clone(r.Context()), token)
+}
+
+// roundTrip sends r once, with the local admin token if that is not nil.
+func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http.Response, error) {
+	transport, err := c.transport(r.URL.Hostname())
+	if err != nil {
+		return nil, err
+	}
+	// The transport serves one request, so close its connection once that becomes idle.
+	defer transport.CloseIdleConnections()
+	if token != nil {
+		useLocalToken(r, transport, token)
+	}
+	// Do not follow redirects: members never send them, and the token must not reach another host.
+	client := &http.Client{
+		Transport:     transport,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	response, err := client.Do(r)
+	host := r.URL.Host
+	var unknown *tls.CertificateVerificationError
+	switch {
+	case err == nil:
+		return response, nil
+	case errors.Is(err, errForeignToken):
+		return nil, fmt.Errorf("authentication required at %s: see --admin-token-file and --admin-cert (%w)",
+			host, errors.Unwrap(err))
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the "+
+			"admin API of another member", host)
+	case errors.As(err, &unknown):
+		return nil, fmt.Errorf(
+			"the certificate of %s is not trusted: pass its CA with --admin-ca: %w", host, err)
+	case r.Context().Err() == nil && r.Method == http.MethodGet:
+		return nil,
+			fmt.Errorf("admin API request to %s failed: %w: check that --admin is an "+
+				"--admin-listen address, not a --bind or ZooKeeper client address", host, err)
+	}
+	return nil, fmt.Errorf("admin API request to %s failed: %w", host, err)
 }
 
 // Get decodes the JSON response of a GET request.

@@ -50,6 +50,11 @@ func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
 	if beside := cmp.Or(t.Cert, t.Token); beside != "" {
 		t.CA = cmp.Or(t.CA, filepath.Join(filepath.Dir(beside), certs.CAName))
 	}
+	for _, file := range []*string{&t.Cert, &t.Key, &t.Token, &t.CA} {
+		var err error
+		*file, err = rereadablePath(*file) // every connection attempt reads the files
+		errs.Add(err)
+	}
 	return t, errs.Err()
 }
 

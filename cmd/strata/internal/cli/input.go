@@ -33,8 +33,13 @@ func readValue(stdin io.Reader) ([]byte, error) {
 		"in the znode", FormatSize(large.Most))
 	known := int64(0)
 	if f, ok := stdin.(*os.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-			known = info.Size()
+		if info, err := f.Stat(); err == nil {
+			if err := checkUnread(info); err != nil {
+				return nil, err
+			}
+			if info.Mode().IsRegular() {
+				known = info.Size()
+			}
 		}
 	}
 	if known > large.Most {

@@ -13,10 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/internal/plaintext"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -26,15 +25,12 @@ import (
 // LoginFlag adds --login, for commands on znodes that ACLs may protect.
 func LoginFlag(f *pflag.FlagSet, file *string) {
 	f.StringVar(file, "login", "",
-		"`FILE` containing USER:PASSWORD, for access to znodes with digest ACLs")
+		"`FILE` containing USER:PASSWORD, for access to znodes with digest ACLs; - reads standard input")
 }
 
 // ReadLogin reads the USER:PASSWORD file given by --login. Its errors never include the password.
 func ReadLogin(file string) ([]tiers.Identity, error) {
-	if err := authfile.CheckPrivate(file); err != nil {
-		return nil, err
-	}
-	text, err := os.ReadFile(file)
+	text, err := ReadSecret(file)
 	if err == nil {
 		text, err = plaintext.Read(text)
 	}
@@ -42,11 +38,11 @@ func ReadLogin(file string) ([]tiers.Identity, error) {
 		return nil, err
 	}
 	line := strings.TrimSuffix(string(text), "\n")
-	user, password, ok := strings.Cut(line, ":")
+	user, _, ok := strings.Cut(line, ":")
 	if !ok || user == "" || strings.Contains(line, "\n") {
 		return nil, errors.New(file + ": want one line USER:PASSWORD")
 	}
-	return []tiers.Identity{config.Digest(user, password)}, nil
+	return []tiers.Identity{identity.Login(line)}, nil
 }
 
 // LogIn returns a tier that sends requests to t as the user in the given USER:PASSWORD file, and

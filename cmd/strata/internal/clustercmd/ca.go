@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/fileowner"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/validation"
 )
 
@@ -30,6 +30,8 @@ type caRequest struct {
 	keyFile string
 	years   int
 	renew   bool
+
+	key []byte // the content of keyFile
 }
 
 func NewCA() *cobra.Command {
@@ -98,9 +100,8 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 	var errs validation.Errors
 	errs.AddIf(r.years < 1 || r.years > 100, "--years %d: want 1 to 100", r.years)
 	if r.keyFile != "" {
-		if err := coord.CheckKey("127.0.0.1:0", r.keyFile, false); err != nil {
-			errs.AddIf(true, "--key-file: %w", err)
-		}
+		err := r.readKey()
+		errs.AddIf(err != nil, "--key-file: %w", err)
 	}
 	named := make(map[string]bool)
 	add := func(flag, value string, member bool) {
@@ -135,6 +136,17 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 		add("--agent", a, false)
 	}
 	return holders, errs.Err()
+}
+
+// readKey reads and validates --key-file.
+func (r *caRequest) readKey() (err error) {
+	if r.key, err = cli.ReadSecret(r.keyFile); err != nil {
+		return err
+	}
+	if _, err := peernet.ParseKeys(r.key); err != nil {
+		return fmt.Errorf("%w: %s: %w", coord.ErrKeyFile, r.keyFile, err)
+	}
+	return nil
 }
 
 func expirySuffix(t time.Time) string { return ", valid until " + t.Format(time.DateOnly) + "\n" }
@@ -192,8 +204,7 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 	}
 	for _, h := range holders {
 		if h.Member {
-			fmt.Fprintf(w, "Start member %[1]s with --key-file %[1]s/%[2]s --member-tls-cert "+
-				"%[1]s/%[3]s\n", h.Name, certs.ClusterKeyName, certs.CertName)
+			fmt.Fprintf(w, "Start member %[1]s with --tls-dir %[1]s, or with --key-file %[1]s/%[2]s --member-tls-cert %[1]s/%[3]s\n", h.Name, certs.ClusterKeyName, certs.CertName)
 		} else {
 			fmt.Fprintf(w, "Start agent %[1]s with --member-tls-cert %[1]s/%[2]s\n", h.Name,
 				certs.CertName)
@@ -204,13 +215,7 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 
 // open loads the CA from --dir, or creates one if there is none.
 func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
-	var key []byte
-	if r.keyFile != "" {
-		var err error
-		if key, err = os.ReadFile(r.keyFile); err != nil {
-			return nil, fmt.Errorf("--key-file: %w", err)
-		}
-	}
+	key := r.key
 	folder, err := certs.OpenFolder(r.dir)
 	switch {
 	case err == nil && key != nil && string(folder.ClusterKey) != string(key):

@@ -36,6 +36,7 @@ func NewStatus() *cobra.Command {
 		Long: `Show the status of a member and its cluster: readiness, the leader, how many more
 voters may fail, replication lag, free disk space, fsync latency, certificate expiry, sessions and
 znodes. A stalled member still responds within a second, and reports the operation that is blocked.
+Warnings name what is open to clients without credentials, and how to close it.
 
 --debug adds process diagnostics: goroutines, contended mutexes and their likely holders, disk and
 memory usage, and recent log messages.
@@ -77,9 +78,10 @@ func (c *statusCommand) queryAndPrint(ctx context.Context, out io.Writer) error 
 		return body.Close()
 	}
 	var s struct {
-		Status  admin.Status         `json:"status"`
-		Members []admin.MemberStatus `json:"members"`
-		Debug   *admin.Debug         `json:"debug,omitempty"`
+		Status   admin.Status         `json:"status"`
+		Members  []admin.MemberStatus `json:"members"`
+		Debug    *admin.Debug         `json:"debug,omitempty"`
+		Security *admin.Security      `json:"security,omitempty"`
 	}
 	err := c.admin.Get(ctx, "/v1/status", &s.Status)
 	if err != nil {
@@ -98,6 +100,12 @@ func (c *statusCommand) queryAndPrint(ctx context.Context, out io.Writer) error 
 	if err != nil && s.Status.Ready && len(s.Status.Hangs) == 0 {
 		return err
 	}
+	if len(s.Status.Hangs) == 0 {
+		s.Security = c.querySecurity(ctx)
+	}
+	if s.Security != nil && c.output != "json" {
+		s.Status.Warnings = append(s.Status.Warnings, s.Security.Warnings...)
+	}
 	switch {
 	case c.output == "json":
 		err = cli.PrintJSON(out, s)
@@ -115,6 +123,16 @@ func (c *statusCommand) queryAndPrint(ctx context.Context, out io.Writer) error 
 		return cli.ExitUnhealthy
 	}
 	return err
+}
+
+// querySecurity returns the security warnings. It returns nil if they are unavailable, as in
+// release 0.3.0, because the status is useful without them.
+func (c *statusCommand) querySecurity(ctx context.Context) *admin.Security {
+	var s admin.Security
+	if c.admin.Get(ctx, "/v1/security", &s) != nil {
+		return nil
+	}
+	return &s
 }
 
 // debugText formats the output of --debug.

@@ -39,6 +39,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
 	}
 	s.recordGiven(flags)
 	errs.Add(s.adoptExistingData(flags))
+	errs.Add(s.completeSecurity(flags))
 	errs.Add(s.complete())
 	routes, err := routespec.ParseAll(s.routes)
 	errs.Add(err)

@@ -20,6 +20,7 @@ import (
 type Common struct {
 	listeners server.Config // holds the raw flag values; see ServerConfig
 	kerberos  kerberosSettings
+	security  securitySettings
 	logLevel  slog.Level
 	logFormat string
 	TraceTo   string // empty disables tracing
@@ -43,6 +44,7 @@ func (s *Common) registerListeners(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.AdminListen, "admin-listen", "127.0.0.1:8080",
 		"`HOST:PORT` for the admin API, console, health checks and metrics; empty disables the "+
 			"listener")
+	s.security.registerTrust(f)
 	s.registerAdmin(f)
 	s.registerDNS(f)
 	f.DurationVar(&s.listeners.ConfirmInstances, "confirm-instances", 0,
@@ -107,7 +109,7 @@ func (s *Common) registerZKAuth(f *pflag.FlagSet) {
 	f.BoolVar(&s.listeners.ZK.PortUnification, "zk-port-unification", false,
 		"accept both TLS and plaintext connections on --zk-listen (client.portUnification)")
 	f.StringVar(&s.listeners.ZK.SuperDigest, "super-digest", "", "digest credential that bypasses "+
-		"all ACLs, as `super:BASE64`, where BASE64 encodes the SHA-1 of \"super:PASSWORD\" "+
+		"all ACLs, as `USER:BASE64`, where BASE64 encodes the SHA-1 of \"USER:PASSWORD\" "+
 		"(superDigest)")
 	f.StringVar(&s.listeners.ZK.X509SuperUser, "x509-super-user", "",
 		"certificate subject `DN` that bypasses all ACLs, in RFC 2253 form, such as "+

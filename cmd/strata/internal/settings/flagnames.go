@@ -18,6 +18,7 @@ var flagOfField = map[string]string{
 	"Config.ZKTLSListen":           "--zk-tls-listen",
 	"Config.AdminListen":           "--admin-listen",
 	"Config.DNSListen":             "--dns-listen",
+	"Config.SuperUsers":            "--super-user",
 	"Config.ZK.CertFile":           "--tls-cert",
 	"Config.ZK.KeyFile":            "--tls-key",
 	"Config.ZK.CAFile":             "--tls-ca",

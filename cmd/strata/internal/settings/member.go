@@ -86,6 +86,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"key\", identical on all members; required unless --bind is a loopback address")
 	f.BoolVar(&s.insecureMembers, "insecure-members", false, "allow a non-loopback --bind without "+
 		"--key-file; any host that can connect is then trusted as a member")
+	s.security.registerMember(f)
 	registerMemberTLS(&s.memberTLS, f)
 	f.StringVar(&s.AgentTokens, "agent-tokens", "", "YAML `FILE` of NAME: TOKEN entries for "+
 		"agents that authenticate without a certificate; reloaded on change")
@@ -275,6 +276,7 @@ func (s *Member) NodeConfig(routes []routespec.Route) coord.Config {
 		MaxTxn: int(s.maxTxn), MaxAgents: s.maxAgents, SessionTimeout: s.sessionTimeout,
 		Tag: "strata",
 	}
+	s.protectPeerPort(&c)
 	if s.timeoutsGiven {
 		c.Tick, c.MinSessionTimeout, c.MaxSessionTimeout = s.tick, s.minSession, s.maxSession
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -76,27 +77,30 @@ func (r *authorizer) callers(
 	return slices.Concat(r.agent.Identities, clients, tags), clients, nil
 }
 
-// expandAuthACLs replaces "auth" entries in the ACLs of ops with concrete identities. It uses the
-// client's credentials if there are any, rather than the agent's, which all its clients share.
+// expandAuthACLs replaces "auth" entries in the ACLs of ops with authenticated identities. It uses
+// the client's credentials if there are any, rather than the agent's, which all its clients share.
+// Without any, it keeps the entries, so that the tier rejects the ACL.
 func (r *authorizer) expandAuthACLs(ops []tiers.Op, all, clients []tiers.Identity) {
 	if len(clients) == 0 {
 		clients = all
 	}
+	if r.agent.Trusted || !slices.ContainsFunc(clients, identity.IsAuthenticated) {
+		return
+	}
+	isAuth := func(e tiers.ACL) bool { return e.Who.Scheme == "auth" }
 	for i := range ops {
-		list := ops[i].ACL
-		auth := func(e tiers.ACL) bool { return e.Who.Scheme == "auth" }
-		if !slices.ContainsFunc(list, auth) {
+		if !slices.ContainsFunc(ops[i].ACL, isAuth) {
 			continue
 		}
 		var whole []tiers.ACL
-		for _, e := range list {
+		for _, e := range ops[i].ACL {
 			switch {
 			case len(whole) > tiers.MaxACL:
-			case !auth(e) || r.agent.Trusted:
+			case !isAuth(e):
 				whole = append(whole, e)
 			default:
 				for _, who := range clients {
-					if who.Scheme != "ip" {
+					if identity.IsAuthenticated(who) {
 						whole = append(whole, tiers.ACL{Perms: e.Perms, Who: who})
 					}
 				}
@@ -110,7 +114,7 @@ func (r *authorizer) expandAuthACLs(ops []tiers.Op, all, clients []tiers.Identit
 // clients read the znode, nil if all clients may read it, or false if none may. Digests that the
 // agent has not presented must stay secret, because knowing a digest suffices to assert it.
 func (r *authorizer) visibleACL(list []tiers.ACL) ([]tiers.ACL, bool) {
-	if r.agent.Trusted || len(list) == 0 {
+	if r.agent.Trusted || len(list) == 0 || tiers.IsSuper(r.agent.Identities) {
 		return list, true
 	}
 	var part []tiers.ACL
@@ -137,7 +141,7 @@ func (r *authorizer) visibleACL(list []tiers.ACL) ([]tiers.ACL, bool) {
 func (r *authorizer) mayOmit(list []tiers.ACL) (omits bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.overflowed {
+	if !r.overflowed || tiers.IsSuper(r.agent.Identities) {
 		return false
 	}
 	for _, e := range list {

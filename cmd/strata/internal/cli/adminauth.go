@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/localtoken"
+)
+
+// token returns the bearer token that the user has configured, or "" if there is none.
+func (c *AdminClient) token() (string, error) {
+	if token := os.Getenv("STRATA_ADMIN_TOKEN"); token != "" && c.tokenFile == "" {
+		return strings.TrimSpace(token), nil
+	}
+	file := cmp.Or(c.tokenFile, os.Getenv("STRATA_ADMIN_TOKEN_FILE"))
+	if file == "" {
+		return "", nil
+	}
+	b, err := readCredential(file)
+	if err != nil {
+		return "", fmt.Errorf("--admin-token-file: %w", err)
+	}
+	token := strings.TrimSpace(string(b))
+	if token == "" || strings.ContainsAny(token, "\r\n") {
+		return "", fmt.Errorf("--admin-token-file %s: want one line with the token", file)
+	}
+	return token, nil
+}
+
+// tlsFiles returns the names of the TLS files. Without a key, the certificate is taken to be in a
+// directory from "strata ca", which also provides the default CA.
+func (c *AdminClient) tlsFiles() certs.Files {
+	f := certs.Files{
+		Cert: cmp.Or(c.cert, os.Getenv("STRATA_ADMIN_CERT")),
+		Key:  cmp.Or(c.key, os.Getenv("STRATA_ADMIN_KEY")),
+		CA:   cmp.Or(c.ca, os.Getenv("STRATA_ADMIN_CA")),
+	}
+	if dir := filepath.Dir(f.Cert); f.Cert != "" && f.Key == "" {
+		f.Key = filepath.Join(dir, certs.KeyName)
+		f.CA = cmp.Or(f.CA, filepath.Join(dir, certs.CAName))
+	}
+	return f
+}
+
+// transport returns a transport to host with the configured CA and client certificate.
+func (c *AdminClient) transport(host string) (*http.Transport, error) {
+	t := http.DefaultTransport.(*http.Transport).Clone()
+	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+	f := c.tlsFiles()
+	if f.Cert != "" || f.Key != "" {
+		pair, err := loadKeyPair(f)
+		if err != nil {
+			return nil, fmt.Errorf("--admin-cert %q with --admin-key %q: %w", f.Cert, f.Key, err)
+		}
+		t.TLSClientConfig.Certificates = []tls.Certificate{pair}
+	}
+	if f.CA == "" {
+		return t, nil
+	}
+	pem, err := readCredential(f.CA)
+	if err != nil {
+		return nil, fmt.Errorf("--admin-ca: %w", err)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("--admin-ca %s: no PEM certificate found", f.CA)
+	}
+	t.TLSClientConfig.InsecureSkipVerify = true // verifyServer replaces the default verification
+	t.TLSClientConfig.VerifyConnection = func(s tls.ConnectionState) error {
+		return verifyServer(s.PeerCertificates, roots, host)
+	}
+	return t, nil
+}
+
+func loadKeyPair(f certs.Files) (tls.Certificate, error) {
+	cert, err := readCredential(f.Cert)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := readCredential(f.Key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
+// verifyServer accepts a certificate that is valid for host. Like an agent, it accepts a member
+// certificate at any address, such as that of a Kubernetes Service or a forwarded port.
+func verifyServer(chain []*x509.Certificate, roots *x509.CertPool, host string) error {
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), DNSName: host}
+	for _, c := range chain[1:] { // crypto/tls rejects a server without a certificate
+		options.Intermediates.AddCert(c)
+	}
+	if certs.IsMember(chain[0]) {
+		options.DNSName = certs.MemberName
+	}
+	if _, err := chain[0].Verify(options); err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+	}
+	return nil
+}
+
+// localTokenFor returns the local admin token that a server has named in its response to a request
+// without credentials. It returns nil if the server is not on this host or has no such token.
+func localTokenFor(r *http.Request, response *http.Response) (*localtoken.Token, error) {
+	file := response.Header.Get(localtoken.Header)
+	if response.StatusCode != http.StatusUnauthorized || file == "" ||
+		r.Header.Get("Authorization") != "" || !isLoopbackHost(r.URL.Hostname()) {
+		return nil, nil
+	}
+	token, err := localtoken.Read(file)
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return nil, fmt.Errorf("authentication required at %s: run this command as root or as the service's user, or see --admin-token-file and --admin-cert (%w)",
+			r.URL.Host, err)
+	case err != nil: // the port may be forwarded from another host or a container
+		return nil, nil
+	}
+	return token, nil
+}
+
+// useLocalToken authenticates r with token, and restricts t to the listener that issued it.
+func useLocalToken(r *http.Request, t *http.Transport, token *localtoken.Token) {
+	r.Header.Set("Authorization", "Bearer "+token.Value)
+	t.Proxy = nil
+	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err == nil && !token.IsFor(conn.RemoteAddr().(*net.TCPAddr).AddrPort()) {
+			return nil, errors.Join(fmt.Errorf("%w: %q", errForeignToken, token.File), conn.Close())
+		}
+		return conn, err
+	}
+}
+
+var errForeignToken = errors.New("the server has named a local admin token that belongs to another listener")

@@ -1,0 +1,113 @@
+package settings
+
+import (
+	"cmp"
+	"log/slog"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// securitySettings holds the flags that apply to several listeners.
+type securitySettings struct {
+	trustLoopback bool
+	superUsers    []string // members only
+	tlsDir        string   // members only
+
+	// trustsByDefault is set for an installation that trusts loopback without having chosen to.
+	trustsByDefault bool
+}
+
+func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
+	f.BoolVar(&s.trustLoopback, "trust-loopback", true,
+		"give every user on this host full access to the admin API. If false, they need a credential, and root finds a token in the data directory automatically")
+}
+
+func (s *securitySettings) registerMember(f *pflag.FlagSet) {
+	f.StringVar(&s.tlsDir, "tls-dir", "",
+		"this member's `DIR` from \"strata ca\": the default for the cluster key and the TLS files of all listeners; implies --trust-loopback=false")
+	f.StringArrayVar(&s.superUsers, "super-user", nil,
+		"`IDENTITY` of an administrator, such as x509:CN=admin or sasl:ops, who bypasses ACLs on every listener and has the admin role change; repeatable; implies --trust-loopback=false")
+}
+
+// completeTrust applies --trust-loopback. dir is the directory for the local admin token.
+func (s *Common) completeTrust(flags *pflag.FlagSet, dir string) error {
+	a := &s.listeners.Admin
+	if s.listeners.AdminListen == "" {
+		return nil
+	}
+	if s.security.trustLoopback {
+		// A process without a configuration file that listens only on loopback is a developer's.
+		installed := flags.Lookup("config").Value.String() != "" ||
+			isPublicIP(s.listeners.AdminListen)
+		s.security.trustsByDefault = installed && a.UsersFile == "" &&
+			!cli.FlagGiven(flags.Lookup("trust-loopback"))
+		return nil
+	}
+	a.LocalTokenDir = dir
+	var errs validation.Errors
+	errs.AddIf(dir == "" && a.UsersFile == "",
+		"--trust-loopback=false needs --dir for the local admin token, or --admin-users")
+	return errs.Err()
+}
+
+// WarnIfLoopbackTrusted logs a warning for an installation that predates --trust-loopback.
+func (s *Common) WarnIfLoopbackTrusted(log *slog.Logger) {
+	if s.security.trustsByDefault {
+		log.Warn("every user and proxy on this host has full access to the admin API: set trust-loopback to false; root then needs no extra steps")
+	}
+}
+
+// completeSecurity applies --super-user, --tls-dir and --trust-loopback.
+func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
+	var errs validation.Errors
+	for _, text := range s.security.superUsers {
+		scheme, id, _ := strings.Cut(text, ":")
+		s.listeners.SuperUsers = append(s.listeners.SuperUsers,
+			tiers.Identity{Scheme: scheme, ID: id})
+	}
+	if s.security.tlsDir != "" {
+		s.useTLSDir()
+	}
+	if s.security.tlsDir != "" || len(s.security.superUsers) > 0 {
+		errs.AddIf(s.security.trustLoopback && cli.FlagGiven(flags.Lookup("trust-loopback")),
+			"--trust-loopback cannot be combined with --tls-dir or --super-user: remove it")
+		s.security.trustLoopback = false
+	}
+	errs.Add(s.completeTrust(flags, s.DataDir))
+	return errs.Err()
+}
+
+// useTLSDir sets the files of each enabled listener that has no certificate of its own.
+func (s *Member) useTLSDir() {
+	file := func(name string) string { return filepath.Join(s.security.tlsDir, name) }
+	cert, key, ca := file(certs.CertName), file(certs.KeyName), file(certs.CAName)
+	s.keyFile = cmp.Or(s.keyFile, file(certs.ClusterKeyName))
+	s.memberTLS.Cert = cmp.Or(s.memberTLS.Cert, cert)
+	c := &s.listeners
+	if zk := &c.ZK; zk.CertFile == "" && (c.ZKTLSListen != "" || zk.PortUnification) {
+		zk.CertFile, zk.KeyFile, zk.CAFile = cert, key, cmp.Or(zk.CAFile, ca)
+	}
+	if a := &c.Admin; a.CertFile == "" && c.AdminListen != "" {
+		a.CertFile, a.KeyFile = cert, key
+		if a.UsersFile != "" || len(c.SuperUsers) > 0 {
+			a.CAFile = cmp.Or(a.CAFile, ca)
+		}
+	}
+}
+
+// protectPeerPort extends --trust-loopback=false to the peer port of a single member that has no
+// cluster key.
+func (s *Member) protectPeerPort(c *coord.Config) {
+	if !s.security.trustLoopback && c.KeyFile == "" && c.TLS == (coord.TLS{}) &&
+		!c.InsecureMembers && len(s.peerAddresses()) == 0 {
+		c.Standalone, c.Join = true, nil
+	}
+}

@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/localtoken"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// httpStatus sends a request with an optional bearer token, and returns the status and the body.
+func httpStatus(t *testing.T, c *http.Client, method, url, token, body string) (int, string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if token != "" {
+		r.Header.Set("Authorization", "Bearer "+token)
+	}
+	r.Header.Set("Strata-Confirm", "delete")
+	response, err := c.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return response.StatusCode, string(text)
+}
+
+func tokenFileOf(dir, addr string) string {
+	_, port, _ := net.SplitHostPort(addr)
+	return filepath.Join(dir, "admin-"+port+".token")
+}
+
+func TestUntrustedLoopbackNeedsCredentialBeyondProbes(t *testing.T) {
+	t.Parallel()
+	m := startMember(t, "one", t.TempDir(), "--trust-loopback=false")
+	agentAddrs, stop := startAgent(t, "--members", m.addrs["members"], "--trust-loopback=false",
+		"--dir", t.TempDir())
+	defer stop()
+	open := map[string]bool{"/healthz": true, "/readyz": true, "/metrics": true}
+	for _, addr := range []string{m.addrs["admin"], agentAddrs["admin"]} {
+		for _, p := range admin.Paths() {
+			method, path, ok := strings.Cut(p.Pattern, " ")
+			if !ok {
+				method, path = http.MethodGet, p.Pattern
+			}
+			if strings.HasPrefix(path, "/page/") { // the console's static files
+				continue
+			}
+			path = strings.NewReplacer("{$}", "", "{", "", "}", "").Replace(path)
+			want := http.StatusUnauthorized
+			if open[path] {
+				want = http.StatusOK
+			}
+			got, _ := httpStatus(t, http.DefaultClient, method, "http://"+addr+path, "", "")
+			if got != want {
+				t.Errorf("%s %s without a credential: status %d, want %d", method, path, got, want)
+			}
+		}
+		if out := expectCommand(t, "status --admin "+addr, 0, ""); strings.Contains(out, "this host") {
+			t.Errorf("status warns about local users:\n%s", out)
+		}
+	}
+}
+
+func TestCommandsFindLocalToken(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "data")
+	m := startMember(t, "one", dir, "--trust-loopback=false")
+	at, backup := " --admin "+m.addrs["admin"], filepath.Join(t.TempDir(), "backup")
+	expectCommand(t, "backup "+backup+at, 0, "znodes")
+	expectCommand(t, "restore "+backup+" --yes"+at, 0, "") // a request with a body
+	file := tokenFileOf(dir, m.addrs["admin"])
+	expectCommand(t, "members --admin-token-file "+file+at, 0, "one")
+	token, err := localtoken.Read(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// A server on another port does not receive the token by naming its file.
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "" {
+			t.Error("the command sent the token to another listener")
+		}
+		w.Header().Set(localtoken.Header, file)
+		w.WriteHeader(http.StatusUnauthorized)
+	}))
+	defer other.Close()
+	expectCommand(t, "status --admin "+other.URL, 1, "belongs to another listener")
+
+	m.stop()
+	if _, err := os.Stat(file); !os.IsNotExist(err) {
+		t.Errorf("token file after the member has stopped: %v, want it deleted", err)
+	}
+	m = startMember(t, "one", dir, "--trust-loopback=false")
+	url := "http://" + m.addrs["admin"] + "/v1/status"
+	if got, _ := httpStatus(t, http.DefaultClient, "GET", url, token.Value, ""); got != 401 {
+		t.Errorf("token of the previous start: status %d, want 401", got)
+	}
+}
+
+func TestUntrustedLoopbackProtectsPeerPort(t *testing.T) {
+	t.Parallel()
+	for _, trusted := range []bool{true, false} {
+		m := startMember(t, "one", t.TempDir(), fmt.Sprint("--trust-loopback=", trusted))
+		members, login := " --members "+m.addrs["members"], loginArgs(t, "alice")
+		expectCommand(t, "set /secret 7"+members+login, 0, "")
+		expectCommand(t, "get /secret"+members+login, 0, "7")
+		expectCommand(t, "acl set / world:anyone:r auth::cdrwa"+members, 1, "requires --login")
+
+		a, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer a.Close()
+		_, err = a.Tier().Read(t.Context(), tiers.Query{Path: "/secret", Want: tiers.WantData,
+			Caller: []tiers.Identity{identity.Super()}})
+		if (err == nil) != trusted {
+			t.Errorf("trusted=%v: read as a super user without credentials: %v", trusted, err)
+		}
+		if trusted {
+			expectCommand(t, "status --admin "+m.addrs["admin"], 0, "set --trust-loopback=false")
+			continue
+		}
+		replica, err := coord.Open(t.Context(), coord.Config{Name: "two", Dir: t.TempDir(),
+			Bind: "127.0.0.1:0", Role: coord.Replica, Join: []string{m.addrs["members"]}})
+		if err == nil {
+			defer replica.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if replica.Ready(ctx) == nil {
+				t.Error("a replica without credentials has joined")
+			}
+		}
+	}
+}
+
+func TestConflictingSecuritySettingsAreRejected(t *testing.T) {
+	for line, want := range map[string]string{
+		"serve --check --super-user admin":                           "--super-user: entry 1",
+		"serve --check --super-user sasl:ops --trust-loopback":       "cannot be combined",
+		"serve --check --tls-dir missing":                            "missing",
+		"agent --check --members 127.0.0.1:1 --trust-loopback=false": "needs --dir",
+	} {
+		expectCommand(t, line, 1, want)
+	}
+}

@@ -1,0 +1,113 @@
+// Package localtoken implements the credential with which root and the service's user administer a
+// process on their own host.
+//
+// A process writes a new token to a private file each time it starts, so permission to read that
+// file is permission to administer the process. The token contains the address of the admin
+// listener, and clients send it nowhere else. Another user who listens on a local port can
+// therefore obtain only the token of a process that has exited, which is worthless.
+package localtoken
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// Header is the response header in which the admin listener names its token file to local clients.
+const Header = "Strata-Token-File"
+
+const (
+	// A token has the form "strata-local/ADDRESS/SECRET".
+	prefix = "strata-local/"
+	// maxSize is the maximum size of a token file in bytes.
+	maxSize = 256
+)
+
+// Token is the local credential of one admin listener.
+type Token struct {
+	Value string
+	File  string
+	addr  netip.AddrPort
+}
+
+// New generates a token for the listener at addr, to be stored in dir. The file is named after the
+// port, so that a second process that is started with the same directory cannot replace it.
+func New(dir string, addr netip.AddrPort) (*Token, error) {
+	file, err := filepath.Abs(filepath.Join(dir, fmt.Sprintf("admin-%d.token", addr.Port())))
+	if err != nil {
+		return nil, fmt.Errorf("locate the local admin token in %s: %w", dir, err)
+	}
+	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
+	return &Token{Value: prefix + addr.String() + "/" + rand.Text(), File: file, addr: addr}, nil
+}
+
+// IsFile reports whether a directory entry has the name of a token file.
+func IsFile(name string) bool {
+	return strings.HasPrefix(name, "admin-") && strings.HasSuffix(name, ".token")
+}
+
+// Write stores the token, and creates its directory if necessary. It does not sync the file, which
+// is useless after a crash.
+func (t *Token) Write() error {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(t.File), 0o700), t.Remove()); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(t.File, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(t.Value + "\n")
+	return errors.Join(err, f.Close())
+}
+
+// Remove deletes the token's file, if it exists.
+func (t *Token) Remove() error {
+	if err := os.Remove(t.File); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Read loads a token. The name of the file may come from an untrusted server, so Read rejects every
+// other kind of file, and its errors contain nothing from the file.
+func Read(file string) (*Token, error) {
+	errNotToken := fmt.Errorf("%q is not a local admin token", file)
+	if !IsFile(filepath.Base(file)) {
+		return nil, errNotToken
+	}
+	if info, err := os.Lstat(file); err != nil {
+		return nil, err
+	} else if !info.Mode().IsRegular() {
+		return nil, errNotToken
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxSize))
+	if err != nil {
+		return nil, err
+	}
+	t := &Token{Value: strings.TrimSpace(string(b)), File: file}
+	rest, ok := strings.CutPrefix(t.Value, prefix)
+	addr, _, _ := strings.Cut(rest, "/")
+	if t.addr, err = netip.ParseAddrPort(addr); !ok || err != nil {
+		return nil, errNotToken
+	}
+	return t, nil
+}
+
+// IsFor reports whether a connection to peer reaches the listener that issued the token.
+func (t *Token) IsFor(peer netip.AddrPort) bool {
+	ip, listens := peer.Addr().Unmap(), t.addr.Addr()
+	// Go reports a listener on all IPv4 and IPv6 addresses as "::".
+	covered := listens == ip || listens.IsUnspecified() && (listens.Is6() || ip.Is4())
+	return ip.IsLoopback() && peer.Port() == t.addr.Port() && covered
+}

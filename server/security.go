@@ -1,0 +1,124 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
+)
+
+const (
+	// aclSurveyTimeout and maxSurveyedACLs bound the search for world-writable znodes.
+	aclSurveyTimeout = time.Second
+	maxSurveyedACLs  = 200
+	// maxNamedPaths limits the paths in a warning.
+	maxNamedPaths = 5
+)
+
+// securityWarnings implements /v1/security.
+func (s *Server) securityWarnings(ctx context.Context) (warnings []string) {
+	warnIf := func(open bool, text string) {
+		if open {
+			warnings = append(warnings, text)
+		}
+	}
+	a := s.adminAuth
+	noUsers := len(a.currentUsers()) == 0
+	warnIf(noUsers && a.cfg.LocalTokenDir == "",
+		"every user and proxy on this host has full access to the admin API: set --trust-loopback=false")
+	warnIf(noUsers && a.cfg.RemoteReads,
+		"other hosts can read the status without credentials: set --admin-users")
+	warnIf(a.cfg.OpenDiscovery == "register",
+		"clients without credentials can register and deregister service instances: set --admin-open-discovery to read or none")
+	warnIf(s.zkListener != nil && !isLoopback(s.zkListener.Addr()),
+		"other hosts can use the ZooKeeper port without TLS: replace --zk-listen with --zk-tls-listen")
+	peers, _ := s.peerPortWarning.Load().(string)
+	warnIf(peers != "", peers)
+	if s.actsAsMember() {
+		acls := aclWarning(ctx, s.member.node.Load())
+		warnIf(acls != "", acls)
+	}
+	return warnings
+}
+
+func isLoopback(addr net.Addr) bool {
+	tcp, ok := addr.(*net.TCPAddr)
+	return ok && tcp.IP.IsLoopback()
+}
+
+// peerPortWarning describes what is open on the peer port of a node, or returns "".
+func peerPortWarning(c *coord.Config) string {
+	remote := peernet.Reachable(peernet.System(), c.Bind)
+	switch {
+	case c.Role == coord.Agent, c.Standalone:
+		return ""
+	case c.KeyFile == "" && !remote && len(c.Join) == 0:
+		return "every user on this host can act as a member and bypass ACLs: set --trust-loopback=false, or --key-file"
+	case c.KeyFile == "":
+		return "every client that can reach --bind can act as a member and bypass ACLs: set --key-file"
+	case c.TLS.Cert == "" && remote:
+		return "connections between members are not encrypted: set --member-tls-cert"
+	}
+	return ""
+}
+
+// aclWarning names the znodes that every client may change, or returns "". It checks the root, its
+// children and the route prefixes. The node is nil while it is being opened.
+func aclWarning(ctx context.Context, node *coord.Node) string {
+	if node == nil || node.ReadyErr() != nil || node.ReadOnly() {
+		return "" // the status already reports these states
+	}
+	ctx, cancel := context.WithTimeout(ctx, aclSurveyTimeout)
+	defer cancel()
+	paths := []string{"/"}
+	for _, r := range node.Settings().Routes {
+		paths = append(paths, r.Prefix)
+	}
+	open, err := worldWritable(ctx, tiers.As(tally.Below(node.Tier()), identity.Super()), paths)
+	switch {
+	case len(open) == 0 && err != nil:
+		return fmt.Sprintf("the ACLs could not be checked: %v", err)
+	case len(open) == 0:
+		return ""
+	case len(open) > maxNamedPaths:
+		open = append(open[:maxNamedPaths], "and more")
+	}
+	return fmt.Sprintf(`every client can change %s: restrict access with "strata acl set -r"`,
+		strings.Join(open, ", "))
+}
+
+// worldWritable returns the znodes, among paths and the children of the root, whose ACL grants
+// everyone more than read permission.
+func worldWritable(ctx context.Context, t tiers.Tier, paths []string) (open []string, err error) {
+	root, err := t.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantChildren})
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range root.Children[:min(len(root.Children), maxSurveyedACLs)] {
+		paths = append(paths, path.Join("/", name))
+	}
+	slices.Sort(paths)
+	for _, p := range slices.Compact(paths) {
+		v, err := t.Read(ctx, tiers.Query{Path: p, Want: tiers.WantACL})
+		switch {
+		case errors.Is(err, tiers.ErrNoNode):
+		case err != nil:
+			return open, err
+		case len(v.ACL) == 0, slices.ContainsFunc(v.ACL, func(e tiers.ACL) bool {
+			return e.Who == tiers.Anyone && e.Perms&^tiers.PermRead != 0
+		}):
+			open = append(open, p)
+		}
+	}
+	return open, nil
+}
