@@ -21,9 +21,11 @@ const Subdir = "version-2"
 // Dirs locates a server's files.
 type Dirs struct {
 	Snapshots, Logs string // the directories that contain the files, normally named Subdir
-	// Live indicates that the server may be writing. The result is then unverified, and must be
-	// completed with Server.CatchUp after the server has stopped.
+	// Live indicates that the server may be writing. The result is then unverified (see
+	// Server.Verify), and must be completed with Server.CatchUp after the server has stopped.
 	Live bool
+	// Until, if not 0, ends the replay before the first transaction with a higher zxid.
+	Until tiers.Zxid
 	// Progress, if not nil, is called with the path of each file before it is read.
 	Progress func(path string)
 }
@@ -155,7 +157,7 @@ func (s *Server) CatchUp(d Dirs) error {
 	}
 	for i, f := range logs {
 		d.report(f.path)
-		if err := s.replayLog(f, d.Live && i == len(logs)-1); err != nil {
+		if err := s.replayLog(f, d.Live && i == len(logs)-1, d.Until); err != nil {
 			return fmt.Errorf("%s: %w", f.path, err)
 		}
 	}
@@ -183,7 +185,7 @@ func logsFrom(d Dirs, zxid, first tiers.Zxid) ([]file, error) {
 
 // replayLog applies the new transactions of a log. If the log is live, an invalid record may be a
 // write in progress, and ends it.
-func (s *Server) replayLog(f file, live bool) error {
+func (s *Server) replayLog(f file, live bool, until tiers.Zxid) error {
 	if s.Zxid == 0 { // the name is evidence even if the log is empty
 		if err := s.checkStart(f.zxid); err != nil {
 			return err
@@ -210,6 +212,8 @@ func (s *Server) replayLog(f file, live bool) error {
 			return err
 		case zxidOf(txn) <= s.Zxid:
 			continue
+		case until != 0 && zxidOf(txn) > until:
+			return nil
 		}
 		if err := s.advance(zxidOf(txn)); err != nil {
 			return err

@@ -4,12 +4,9 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/migration"
@@ -19,19 +16,6 @@ import (
 // electionTime is the time allowed for Strata's first leader election when estimating the downtime
 // of a cutover.
 const electionTime = 600 * time.Millisecond
-
-// checkUnchanged returns an error message if the ensemble's configuration has changed since "strata
-// migrate run" started, and otherwise "".
-func (h *host) checkUnchanged() string {
-	now, err := settings.ReadZooKeeper(h.config)
-	switch {
-	case err != nil:
-		return err.Error()
-	case !reflect.DeepEqual(now.Servers, h.zoo.Servers):
-		return `the ensemble was reconfigured: restart "strata migrate run" on all servers`
-	}
-	return ""
-}
 
 func (h *host) Preflight(_ context.Context, current *cutover.Plan) (r cutover.Report) {
 	if current.System == cutover.Strata {
@@ -79,64 +63,6 @@ func (h *host) checkRollback(r *cutover.Report) {
 	}
 }
 
-// withoutHonoredKeys removes dataLogDir and peerType from the warning about ignored zoo.cfg keys,
-// because a migration handles both: it reads dataLogDir and locks ZooKeeper out of it, and turns an
-// observer into a replica.
-func withoutHonoredKeys(notes []string) (kept []string) {
-	for _, note := range notes {
-		if list, ok := strings.CutPrefix(note, settings.IgnoredKeysNote); ok {
-			keys := slices.DeleteFunc(strings.Fields(list), func(key string) bool {
-				return key == "dataLogDir" || key == "peerType"
-			})
-			if len(keys) == 0 {
-				continue
-			}
-			note = settings.IgnoredKeysNote + strings.Join(keys, " ")
-		}
-		kept = append(kept, note)
-	}
-	return kept
-}
-
-// hasCredentials reports whether the member can authenticate clients with the scheme.
-func (h *host) hasCredentials(scheme string) bool {
-	return scheme == "sasl" && h.hasSASL ||
-		scheme == "x509" && h.member.MemberServerConfig().ZK.CertFile != ""
-}
-
-// checkSettings reports the settings that Strata does not support, and credentials to convert.
-func (h *host) checkSettings(r *cutover.Report) {
-	shared := h.sharedSettings()
-	r.Settings = fmt.Sprintf("tickTime %v, session timeouts from %v to %v, extendedTypesEnabled "+
-		"%v and members %v", shared.tick, shared.shortest, shared.longest, shared.ttls, h.members)
-	r.Warnings = withoutHonoredKeys(h.member.Notes)
-	if changed := h.checkUnchanged(); changed != "" {
-		r.Problems = append(r.Problems, changed)
-	}
-	for _, key := range slices.Sorted(maps.Keys(h.zoo.Keys)) {
-		value := strings.ToLower(h.zoo.Keys[key])
-		switch {
-		case strings.HasPrefix(key, "group."), strings.HasPrefix(key, "weight."), key == "oraclePath":
-			r.Problems = append(r.Problems, key+": only majority quorums are supported")
-		case key == "skipACL" && (value == "yes" || value == "true"):
-			r.Problems = append(r.Problems, key+": Strata always enforces ACLs")
-		case key == "localSessionsEnabled" && value == "true":
-			r.Warnings = append(r.Warnings, key+": local sessions are not on disk, and will expire")
-		case key == "readonlymode.enabled" && value == "true":
-			r.Warnings = append(r.Warnings, key+": a server that misses the cutover can serve old data")
-		case key == "jaasLoginRenew" && h.hasSASL:
-		case strings.HasSuffix(value, ".saslauthenticationprovider") && h.hasCredentials("sasl"):
-		case strings.HasSuffix(value, ".x509authenticationprovider") && h.hasCredentials("x509"):
-		case strings.HasPrefix(key, "authProvider."), key == "jaasLoginRenew":
-			r.Warnings = append(r.Warnings, key+": credentials are not migrated: convert JAAS "+
-				"users and key stores, and pass them to \"strata migrate run\"")
-		case key == "sslQuorum" && value == "true", key == "quorum.auth.enableSasl" && value == "true":
-			r.Warnings = append(r.Warnings, key+": members authenticate with the cluster key; "+
-				"for TLS between them, set --member-tls-cert")
-		}
-	}
-}
-
 // checkData test-converts the running ZooKeeper server's files and adds the findings to r. It keeps
 // the converted data in h.preload, to speed up the cutover.
 func (h *host) checkData(r *cutover.Report) error {
@@ -165,19 +91,6 @@ func (h *host) checkData(r *cutover.Report) error {
 				"session timeout, so clients may give up their sessions")
 		}
 	}
-	for _, scheme := range server.Schemes() {
-		switch scheme {
-		case "world", "digest", "ip":
-		case "sasl", "x509":
-			if h.hasCredentials(scheme) {
-				continue
-			}
-			r.Warnings = append(r.Warnings, fmt.Sprintf("ACLs use the scheme %s: convert its "+
-				"credentials, and pass them to \"strata migrate run\"", scheme))
-		default:
-			r.Warnings = append(r.Warnings, fmt.Sprintf("ACLs use the scheme %.40q, with which "+
-				"no client can authenticate to Strata", scheme))
-		}
-	}
+	h.checkSchemes(r, server.Schemes())
 	return nil
 }
