@@ -66,7 +66,7 @@ func (w *writer) set(txn *tiers.Txn, acl []tiers.ACL, now time.Time) ([]*crdt.Re
 	switch {
 	case z == nil:
 		return nil, tiers.ErrNoNode
-	case !z.list().Allows(perm, txn.Caller):
+	case !w.t.view.writeACL(op.Path).Allows(perm, txn.Caller):
 		return nil, tiers.ErrNoAuth
 	}
 	r := w.next(op.Path, now)
@@ -76,6 +76,8 @@ func (w *writer) set(txn *tiers.Txn, acl []tiers.ACL, now time.Time) ([]*crdt.Re
 		r.Ctime, r.Version, r.ACL, r.Aversion = old.Ctime, old.Version, old.ACL, old.Aversion
 		r.Container, r.TTL = old.Container, old.TTL
 		r.Session, r.Timeout, r.Host, r.Attached = old.Session, old.Timeout, old.Host, old.Attached
+	} else {
+		r.ACL = storedACL(w.t.view.writeACL(op.Path).Entries)
 	}
 	if op.Kind == tiers.OpSetData {
 		r.Data = bytes.Clone(op.Data)
@@ -95,9 +97,9 @@ func (w *writer) delete(txn *tiers.Txn, now time.Time) ([]*crdt.Record, error) {
 	if v.mounts[path] || path == "/" {
 		return nil, tiers.ErrBadArguments
 	}
-	z, parent := v.znodes[path], v.znodes[tiers.ParentPath(path)]
+	z, parent := v.znodes[path], tiers.ParentPath(path)
 	switch {
-	case parent != nil && !parent.list().Allows(tiers.PermDelete, txn.Caller):
+	case v.znodes[parent] != nil && !v.writeACL(parent).Allows(tiers.PermDelete, txn.Caller):
 		return nil, tiers.ErrNoAuth
 	case z == nil:
 		return nil, tiers.ErrNoNode
@@ -148,7 +150,7 @@ func (w *writer) create(
 	switch {
 	case parent == nil:
 		return nil, tiers.ErrNoNode
-	case !parent.list().Allows(tiers.PermCreate, txn.Caller):
+	case !w.t.view.writeACL(parentPath).Allows(tiers.PermCreate, txn.Caller):
 		return nil, tiers.ErrNoAuth
 	case !op.Mode.IsSequential() && w.t.view.znodes[path] != nil:
 		return nil, tiers.ErrNodeExists
@@ -162,7 +164,7 @@ func (w *writer) create(
 		}
 	}
 	if access.Inherits(op) {
-		acl = w.t.view.inheritedACL(parentPath, txn)
+		acl = storedACL(w.t.view.writeACL(parentPath).Inherited(op.Inherit, txn.Caller))
 	}
 	r := w.next(path, now)
 	r.Data, r.Ctime, r.ACL = bytes.Clone(op.Data), r.Mtime, acl
@@ -178,13 +180,23 @@ func (w *writer) create(
 	return []*crdt.Record{r}, nil
 }
 
-// inheritedACL returns the ACL to store for the child of parent that txn creates, or nil for the
-// open ACL. An implicit parent has no ACL of its own, so its nearest ancestor with one is used.
-func (v *view) inheritedACL(parent string, txn *tiers.Txn) []tiers.ACL {
-	for v.znodes[parent].record == nil && !v.mounts[parent] && parent != "/" {
-		parent = tiers.ParentPath(parent)
+// writeACL returns the ACL that governs changes to an existing znode and to its list of children.
+// An implicit parent has none of its own, and counts as a shared child of its nearest ancestor that
+// has. Otherwise a deletion that raced with a create on another member would leave it open.
+func (v *view) writeACL(path string) *access.List {
+	at := path
+	for v.znodes[at].record == nil && !v.mounts[at] && at != "/" {
+		at = tiers.ParentPath(at)
 	}
-	acl := v.znodes[parent].list().Inherited(txn.Ops[0].Inherit, txn.Caller)
+	list := v.znodes[at].list()
+	if at == path || list == openList {
+		return list
+	}
+	return access.New(list.Inherited(tiers.InheritShared, nil))
+}
+
+// storedACL returns acl as a record stores it, which is nil for the open ACL.
+func storedACL(acl []tiers.ACL) []tiers.ACL {
 	if slices.Equal(acl, tiers.OpenACL) {
 		return nil
 	}
