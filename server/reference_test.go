@@ -21,6 +21,8 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
+	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic"
@@ -113,7 +115,7 @@ func exerciseDiscovery(t *testing.T, m *discoveryprom.Metrics, node memoryNode) 
 }
 
 // serverSections returns the rows of the collectors that a server adds to the admin handler's own.
-func serverSections(t *testing.T, node memoryNode) (discoveryRows, trafficRows []string) {
+func serverSections(t *testing.T, node memoryNode) (discoveryRows, shardRows, trafficRows []string) {
 	t.Helper()
 	s, err := Listen(Config{})
 	if err != nil {
@@ -129,13 +131,19 @@ func serverSections(t *testing.T, node memoryNode) (discoveryRows, trafficRows [
 			Op: "getData", Path: "/a", Tag: "web", Client: netip.MustParseAddrPort("10.0.0.7:1")})
 	}
 	for _, c := range s.adminConfig().Metrics {
-		if _, ok := c.(*discoveryprom.Metrics); ok {
+		switch c := c.(type) {
+		case *discoveryprom.Metrics:
 			discoveryRows = allMetricRows(t, c)
-		} else {
+		case *httpapi.ShardMetrics:
+			c.Groups = func(context.Context) map[string]*shard.Status {
+				return map[string]*shard.Status{"/locks/users": {}}
+			}
+			shardRows = allMetricRows(t, c)
+		default:
 			trafficRows = append(trafficRows, allMetricRows(t, c)...)
 		}
 	}
-	return discoveryRows, trafficRows
+	return discoveryRows, shardRows, trafficRows
 }
 
 func renderMetrics(t *testing.T) string {
@@ -155,7 +163,7 @@ func renderMetrics(t *testing.T) string {
 		Checksum: &admin.ChecksumStatus{State: "ok"}},
 		&admin.Disk{Reserve: 1, Histogram: new(admin.Histogram)}))
 	member = slices.DeleteFunc(member, func(row string) bool { return slices.Contains(common, row) })
-	discoveryRows, trafficRows := serverSections(t, node)
+	discoveryRows, shardRows, trafficRows := serverSections(t, node)
 
 	text := metricsIntro
 	section := func(title, intro string, rows []string) {
@@ -173,6 +181,8 @@ func renderMetrics(t *testing.T) string {
 		"first 100 services by name have their own series. Applications can export the metrics "+
 		"with\npackage "+
 		"`coord/discovery/discoveryprom`.", discoveryRows)
+	section("Shard groups", "Members export these metrics for the first 100 [shard groups](../sharding.md) "+
+		"by path that have a running instance\nand that every client may read.", shardRows)
 	section("Dynamic configuration", "Applications export these metrics with package "+
 		"`coord/config/configprom`.", allMetricRows(t, configprom.New(group)))
 	return text

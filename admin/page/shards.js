@@ -1,4 +1,4 @@
-// The Shards tab: the groups, and the instances, pending moves and owners of the selected one.
+// The Shards tab: the groups, and the instances, errors, moves and owners of the selected one.
 import {ask, query} from "./ask.js";
 import {link, page, seldom} from "./page.js";
 import {finder, h, more, nothing, panel, soft, state} from "./parts.js";
@@ -6,7 +6,15 @@ import {finder, h, more, nothing, panel, soft, state} from "./parts.js";
 export const title = "Shards";
 
 const maxRows = 100;
-const kinds = {active: "good", draining: "warn", drained: "warn", unhealthy: "bad", stalled: "bad"};
+const kinds = {
+  active: "good",
+  draining: "warn",
+  drained: "warn",
+  absent: "warn",
+  superseded: "warn",
+  unhealthy: "bad",
+  stalled: "bad",
+};
 
 let groups; // the paths from /v1/shards
 let loaded; // the path and status of the group that was read last
@@ -53,6 +61,8 @@ const move = (m) =>
     soft(`${m.step} · ${m.reason}`),
   );
 
+const failure = (e) => row(`Shard ${e.shard}: ${e.message}`, soft(`${e.instance} · ${e.callback}`));
+
 const secondaries = (r) => (r.secondaries || []).map((s) => s.name);
 
 const route = (r) =>
@@ -72,6 +82,7 @@ function group({path, status}) {
     "shard-group",
     path,
     list("Instances", status.instances, instance),
+    status.errors && list("Errors", status.errors, failure),
     list("Pending moves", status.moves, move),
     list("Owners", status.routes.filter(matches), route, "search for them"),
   );

@@ -2,7 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
+	"io"
+	"net/http"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -34,7 +38,9 @@ func TestShardsCommand(t *testing.T) {
 	}
 	defer old.Close()
 	prints(`0 +old +\d+\n1 +old`, "/locks/users")
-	cfg.Name, cfg.Replica = "slow", func(ctx context.Context, _ int, _ func()) { <-ctx.Done() }
+	cfg.Name, cfg.Replica = "slow", func(ctx context.Context, _ int, _ func()) {
+		shard.Fail(ctx, errors.New("disk\x1b is full"))
+	}
 	slow, err := shard.Join(t.Context(), a, "/locks/users", cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -42,6 +48,22 @@ func TestShardsCommand(t *testing.T) {
 	defer slow.Close()
 	prints(`primary +old +slow +preparing +rebalance`, "/locks/users")
 	prints(`"reason": "rebalance"`, "/locks/users", "-o", "json")
+	prints(`slow +Replica +"disk\\x1b is full"`, "/locks/users")
+	polltest.Until(t, "the group's metrics", time.Second, time.Minute, func() bool {
+		response, err := http.Get("http://" + m.addrs["admin"] + "/metrics")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		body, _ := io.ReadAll(response.Body)
+		return strings.Contains(string(body), `strata_shard_callback_errors{group="/locks/users"} 1`)
+	})
+	members := "--members=" + m.addrs["members"]
+	prints(`slow is draining`, "drain", "/locks/users", "slow", members)
+	prints(`slow +drained`, "/locks/users")
+	prints(`slow is no longer drained`, "drain", "/locks/users", "slow", "--undo", members)
+	prints(`slow +active`, "/locks/users")
+	strataFails(t, []string{"no instance of that name"}, "shards", "drain", "/locks/users", "x", members)
 	prints(`^/locks/users\n$`)
 	strataFails(t, []string{"not a shard group"}, "shards", "/locks/other")
 	strataFails(t, []string{"want a path like /locks/users"}, "shards", "users")

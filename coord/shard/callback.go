@@ -87,12 +87,14 @@ type Peers struct {
 func ReadPeers(ctx context.Context) (Peers, error) {
 	c, ok := ctx.Value(callbackKey{}).(*callback)
 	if !ok {
-		return Peers{}, fmt.Errorf("read shard peers: %w: want the context of a Replica or Primary callback",
+		return Peers{}, fmt.Errorf(
+			"read shard peers: %w: want the context of a Replica or Primary callback",
 			tiers.ErrBadArguments)
 	}
 	stored, err := c.instance.member.ReadPeers(ctx, c.shard)
 	if err != nil {
-		return Peers{}, fmt.Errorf("read the peers of shard %d of %s: %w", c.shard, c.instance.path, err)
+		return Peers{}, fmt.Errorf("read the peers of shard %d of %s: %w", c.shard,
+			c.instance.path, err)
 	}
 	peers := Peers{Primary: endpointOf(stored.Primary), Token: stored.Token,
 		LastPrimary: endpointOf(stored.Last.Endpoint), LastToken: stored.Last.Token}

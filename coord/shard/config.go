@@ -61,10 +61,10 @@ type Config struct {
 
 	// Replica runs in its own goroutine for as long as the instance is the primary or a secondary
 	// of a shard, across promotions, demotions and lost sessions. It loads the shard, calls ready,
-	// and keeps the data current until ctx is done. Unless the instance is closed, that happens only
-	// after the copy's replacement is loaded and the shard has a ready primary. If Replica returns
-	// early, the shard's Primary is stopped and Replica is called again within a second. If nil,
-	// replicas are ready immediately. See also [ReadPeers] and [Fail].
+	// and keeps the data current until ctx is done. Unless the instance is closed, that happens
+	// only after the copy's replacement is loaded and the shard has a ready primary. If Replica
+	// returns early, the shard's Primary is stopped and Replica is called again within a second. If
+	// nil, replicas are ready immediately. See also [ReadPeers] and [Fail].
 	Replica func(ctx context.Context, shard int, ready func())
 	// Primary runs in its own goroutine while the instance is the primary of a shard, after Replica
 	// is ready. It catches up with the previous primary, calls ready to start receiving requests,
@@ -79,8 +79,8 @@ type Config struct {
 
 	// Healthy, if not nil, is called by Join and then every HealthInterval (default 1 s), which is
 	// also its timeout. The instance gets no shards until a call has succeeded. After three
-	// consecutive failures it stops its primaries and hands over its copies, until three consecutive
-	// calls have succeeded.
+	// consecutive failures it stops its primaries and hands over its copies, until three
+	// consecutive calls have succeeded.
 	Healthy        func(context.Context) error
 	HealthInterval time.Duration
 
@@ -97,7 +97,8 @@ type Config struct {
 	HandoverTimeout time.Duration
 	// RestartGrace is how long the instance's shards stay reserved for it after it has been closed
 	// or has lost its session. Meanwhile, loaded secondaries are promoted but no data is copied, so
-	// a shard without another loaded copy is unavailable. The default is 0, and the maximum 24 hours.
+	// a shard without another loaded copy is unavailable. The default is 0, and the maximum 24
+	// hours.
 	RestartGrace time.Duration
 
 	// Logger receives warnings about errors that are retried. If nil, they are discarded.

@@ -32,8 +32,8 @@ type Instance struct {
 // *coord.Node or an *agent.Agent. Join returns once the instance is registered; shards arrive
 // afterwards. It fails with [ErrMismatch] if the group has another Spec.
 //
-// ctx limits only the call. The instance stays in the group until [Instance.Close], and rejoins with
-// its loaded shards if its session is lost. It recreates a group that has been deleted.
+// ctx limits only the call. The instance stays in the group until [Instance.Close], and rejoins
+// with its loaded shards if its session is lost. It recreates a group that has been deleted.
 func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instance, error) {
 	layout, err := cfg.layout(path)
 	if err = cmp.Or(steps.CheckPath(path), err); err != nil {

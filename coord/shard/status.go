@@ -34,9 +34,9 @@ type CallbackError struct {
 type InstanceStatus struct {
 	Endpoint
 	Weight int `json:"weight"`
-	// State is "active", "draining", "drained", "unhealthy", "stalled" while the instance is avoided
-	// because a callback was not ready in time, "absent" while its shards are reserved for its
-	// return, or "superseded" if it has not responded since another process took its name.
+	// State is "active", "draining", "drained", "unhealthy", "stalled" while the instance is
+	// avoided because a callback was not ready in time, "absent" while its shards are reserved for
+	// its return, or "superseded" if it has not responded since another process took its name.
 	State       string `json:"state"`
 	Primaries   int    `json:"primaries"`
 	Secondaries int    `json:"secondaries"`

@@ -105,7 +105,8 @@ func (p *planner) drainTarget(n int, from *instance, role Role) *instance {
 		}
 		return in.excessCopies()
 	}
-	to := pick(n, p.order, func(in *instance) bool { return s.fits(in, from) && p.canTake(n, in, role) },
+	to := pick(n, p.order,
+		func(in *instance) bool { return s.fits(in, from) && p.canTake(n, in, role) },
 		func(a, b *instance) int { return cmp.Compare(cost(a), cost(b)) })
 	for _, c := range s.copies {
 		if role == Primary && p.canTake(n, c.instance, role) &&
@@ -128,10 +129,10 @@ func (p *planner) imbalances(inFlux bool) []imbalance {
 	mayGive := func(in *instance) bool { return in.primaries > in.floor && gives(in) }
 	mustTake := func(in *instance) bool { return in.primaries < in.floor && takes(in) }
 	mayTake := func(in *instance) bool { return in.primaries < in.ceil && takes(in) && !inFlux }
-	return slices.DeleteFunc([]imbalance{{mustGive, mustTake}, {mayGive, mustTake}, {mustGive, mayTake}},
-		func(b imbalance) bool {
-			return !slices.ContainsFunc(p.order, b.source) || !slices.ContainsFunc(p.order, b.target)
-		})
+	all := []imbalance{{mustGive, mustTake}, {mayGive, mustTake}, {mustGive, mayTake}}
+	return slices.DeleteFunc(all, func(b imbalance) bool {
+		return !slices.ContainsFunc(p.order, b.source) || !slices.ContainsFunc(p.order, b.target)
+	})
 }
 
 // balancePrimaries starts one move of a primary, and reports whether it did. It copies a shard only

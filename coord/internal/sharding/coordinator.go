@@ -200,7 +200,8 @@ func (c *coordinator) checkTxns() [][]tiers.Op {
 	return slices.Collect(slices.Chunk(ops, txnOps))
 }
 
-// seatTxns returns the transactions that bring the given seats up to date. The caller must hold c.mu.
+// seatTxns returns the transactions that bring the given seats up to date. The caller must hold
+// c.mu.
 func (c *coordinator) seatTxns(seats map[string]Seat) [][]tiers.Op {
 	var ops []tiers.Op
 	for id, want := range seats {

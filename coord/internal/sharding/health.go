@@ -24,7 +24,8 @@ func (e *UnhealthyError) Error() string { return "the health check failed: " + e
 func (e *UnhealthyError) Unwrap() error { return e.Err }
 
 // monitor runs the check until ctx is done. It calls report with the last error when the member
-// becomes unhealthy, and with nil when it recovers. With Probation, it also reports the first result.
+// becomes unhealthy, and with nil when it recovers. With Probation, it also reports the first
+// result.
 func (h Health) monitor(ctx context.Context, report func(error)) {
 	var calls sync.WaitGroup
 	defer calls.Wait()

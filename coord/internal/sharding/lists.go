@@ -29,8 +29,8 @@ type Lists struct {
 func (l *Lists) membersPath() string  { return l.Path + "/members" }
 func (l *Lists) electionPath() string { return l.Path + "/leader" }
 
-// rewritable reports false, because the coordinator also writes a member's znode, and one of release
-// 0.2.0 notices new members but not new weights.
+// rewritable reports false, because the coordinator also writes a member's znode, and one of
+// release 0.2.0 notices new members but not new weights.
 func (l *Lists) rewritable() bool { return false }
 
 func (l *Lists) depart(*session.Session, string) {}

@@ -93,7 +93,7 @@ func (p *planner) removeInstance(id, heirID string) {
 				heir.held.add(n)
 			}
 			if s.primary == in {
-				s.primary, s.reason = heir, reasonFailover
+				s.promote(heir, reasonFailover)
 			}
 			p.dropCopy(n, in)
 		})

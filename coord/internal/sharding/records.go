@@ -23,8 +23,8 @@ const ElectionName = "shard-coordinator"
 // is proportional to the shards that move.
 //
 //	shards                 the Spec
-//	shards/N               the lock of shard N, with a Served; each contender's data is an Endpoint
-//	shards/N/loading-ID    ephemeral; the Endpoint of an instance that is loading the shard
+//	shards/N               the lock of shard N, with a Served; a contender has an Endpoint
+//	shards/N/loading-ID    ephemeral; the Endpoint of an instance that is loading it
 //	shards/N/secondary-ID  ephemeral; the Endpoint of an instance that has loaded it
 //	instances/ID           ephemeral; a Record
 //	assignments/ID         a Seat, written by the coordinator
@@ -194,7 +194,7 @@ func (r *Records) follow(ctx context.Context, w *worker) error {
 	defer seated()
 	if len(w.member.Running()) > 0 {
 		helpers.Go(func() {
-			if r.awaitOldCoordinator(unseated, t) {
+			if r.awaitOldCoordinator(unseated, w.session) {
 				w.dropRetained()
 			}
 		})
@@ -205,15 +205,16 @@ func (r *Records) follow(ctx context.Context, w *worker) error {
 		var seat Seat
 		for i := range u.Changes {
 			c := &u.Changes[i]
+			n, isShard := parseShard(strings.TrimPrefix(c.Path, dir+"/"))
 			if c.Path == dir {
 				seat, _ = decodeSeat(c.Data)
-			} else if n, ok := parseShard(strings.TrimPrefix(c.Path, dir+"/")); ok && n < r.Spec.Shards {
+			} else if isShard && n < r.Spec.Shards {
 				roles[n], removes = decodeAssignment(c).Role, removes || c.Deleted
 			}
 		}
 		if removes {
-			// The coordinator also deletes the assignments of an expired session, perhaps before this
-			// process notices the expiry. That must not unload any shard.
+			// The coordinator also deletes the assignments of an expired session, perhaps before
+			// this process notices the expiry. That must not unload any shard.
 			if err := retry.Do(ctx, steps.Retryable, func() error {
 				_, err := t.Read(ctx, tiers.Query{Path: r.instancePath(w.id)})
 				return err

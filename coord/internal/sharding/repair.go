@@ -285,7 +285,9 @@ func (p *planner) checkDeadlines(n int) {
 		}
 	}
 	in, holder := s.primary, p.observed.holder(n)
-	if in != nil && in.canLead() && p.loaded(n, in) && (holder == "" || holder == in.id) {
+	// Once it has started, the primary's deadline also covers reloading the shard.
+	if in != nil && in.canLead() && (holder == "" || holder == in.id) &&
+		(p.loaded(n, in) || !s.deadline.IsZero()) {
 		p.track(&s.deadline, in, taskKey{n, Primary}, p.ready(n))
 	} else {
 		s.deadline = time.Time{}

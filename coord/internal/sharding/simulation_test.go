@@ -32,8 +32,8 @@ func (p *process) copies() (count int) {
 	return count
 }
 
-// simulation plays a group's instances for a roster and a planner. In each step, the instances carry
-// out a random part of their assignments. It checks the safety rules after every plan.
+// simulation plays a group's instances for a roster and a planner. In each step, the instances
+// carry out a random part of their assignments. It checks the safety rules after every plan.
 type simulation struct {
 	*planner
 	t          *testing.T
@@ -150,7 +150,8 @@ func (s *simulation) replaceCoordinator() {
 	l.restore(s.planner, s.state)
 }
 
-// step plans once and lets the instances work. It reports whether anything happened or remains to do.
+// step plans once and lets the instances work. It reports whether anything happened or remains to
+// do.
 func (s *simulation) step() (busy bool) {
 	s.t.Helper()
 	s.clock = s.clock.Add(10 * time.Millisecond)

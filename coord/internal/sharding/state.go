@@ -37,8 +37,8 @@ func (s *State) Load(c *tiers.Change) {
 	s.applyAssignment(c)
 }
 
-// applyInstance records the change, and reports true, if it concerns a registration or an operator's
-// drain. An invalid registration counts as missing.
+// applyInstance records the change, and reports true, if it concerns a registration or an
+// operator's drain. An invalid registration counts as missing.
 func (s *State) applyInstance(c *tiers.Change) (affected bool) {
 	if encoded, ok := strings.CutPrefix(c.Path, drainedPath(s.path)+"/"); ok {
 		name, err := hex.DecodeString(encoded)
@@ -62,8 +62,8 @@ func (s *State) applyInstance(c *tiers.Change) (affected bool) {
 	return true
 }
 
-// parseAssignmentPath splits the path of an assignment. For the parent of an instance's assignments,
-// shard is -1.
+// parseAssignmentPath splits the path of an assignment. For the parent of an instance's
+// assignments, shard is -1.
 func (s *State) parseAssignmentPath(path string) (id string, shard int, ok bool) {
 	rest, ok := strings.CutPrefix(path, s.path+"/assignments/")
 	id, name, nested := strings.Cut(rest, "/")

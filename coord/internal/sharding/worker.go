@@ -135,7 +135,8 @@ func (w *worker) newDuty(role Role) *duty {
 	return &duty{role, ctx, cancel}
 }
 
-// duty returns a shard's current duty. An unhealthy member acts as a secondary instead of a primary.
+// duty returns a shard's current duty. An unhealthy member acts as a secondary instead of a
+// primary.
 func (w *worker) duty(shard int) duty {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -214,8 +215,8 @@ func (w *worker) load(task *Task, mark *marker) *replica {
 	return w.member.startReplica(w.active, task.Shard)
 }
 
-// host follows a replica through any number of promotions and demotions. It returns when the replica
-// has failed, the shard is no longer assigned or the registration has ended.
+// host follows a replica through any number of promotions and demotions. It returns when the
+// replica has failed, the shard is no longer assigned or the registration has ended.
 func (w *worker) host(load *Task, r *replica, mark *marker) {
 	if !r.isLoaded() {
 		load.Start()

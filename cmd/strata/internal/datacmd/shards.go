@@ -2,6 +2,7 @@ package datacmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
@@ -24,7 +26,7 @@ func NewShards() *cobra.Command {
 		Use:   "shards [PATH]",
 		Short: "Show shard owners and pending moves",
 		Long: `Show the primary and secondaries of each shard in the group at PATH, the group's instances,
-and the pending moves with their reasons.
+the pending moves with their reasons, and the errors of the instances' callbacks.
 
 Without PATH, list the shard groups that have running instances. If --admin points to a member, the
 list covers the whole tree. If it points to an agent, the list covers only /locks, because an agent
@@ -69,6 +71,38 @@ must fetch a subtree to search it.`,
 	}
 	client.Register(cmd.Flags())
 	cli.OutputFlag(cmd.Flags(), &output)
+	cmd.AddCommand(newShardsDrain())
+	return cmd
+}
+
+func newShardsDrain() *cobra.Command {
+	c, undo := &cli.ZnodeCommand{}, false
+	cmd := c.Register(&cobra.Command{
+		Use:   "drain PATH NAME",
+		Short: "Move all shards away from an instance",
+		Long: `Drain the instance NAME of the shard group at PATH: its shards move to other instances, and it
+receives no new ones. The drain lasts until you lift it with --undo, even if the instance restarts.
+
+The command returns once the cluster has stored the request. "strata shards PATH" lists the instance
+as "drained" when its last shard has moved.`,
+		Example: "  strata shards drain /locks/users users-3\n  strata shards drain /locks/users users-3 --undo",
+		Args:    cli.Args(2, 2),
+		RunE: c.Run(func(ctx context.Context, t data.Tree, cmd *cobra.Command, args []string) error {
+			if err := shard.SetDrained(ctx, t, args[0], args[1], !undo); err != nil {
+				return err
+			}
+			if c.Output == "json" {
+				return cli.PrintJSONLine(cmd.OutOrStdout(),
+					map[string]any{"path": args[0], "name": args[1], "drained": !undo})
+			}
+			result := " is draining: its shards move to other instances\n"
+			if undo {
+				result = " is no longer drained\n"
+			}
+			return cli.PrintText(cmd.OutOrStdout(), cli.Quote(args[1])+result)
+		}),
+	})
+	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain, so that the instance receives shards again")
 	return cmd
 }
 
@@ -99,8 +133,12 @@ func printShards(w io.Writer, s *shard.Status) error {
 		moves = append(moves,
 			[]string{strconv.Itoa(m.Shard), m.Role, m.From, m.To, m.Step, m.Reason})
 	}
+	failures := [][]string{{"FAILING", "INSTANCE", "CALLBACK", "ERROR"}}
+	for _, e := range s.Errors {
+		failures = append(failures, []string{strconv.Itoa(e.Shard), e.Instance, e.Callback, e.Message})
+	}
 	err := cli.PrintTable(w, routes)
-	for _, table := range [][][]string{instances, moves} {
+	for _, table := range [][][]string{instances, moves, failures} {
 		if err == nil && len(table) > 1 {
 			err = cmp.Or(cli.PrintText(w, "\n"), cli.PrintTable(w, table))
 		}
