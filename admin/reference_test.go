@@ -110,7 +110,8 @@ var endpoints = [][2]string{
 	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version."},
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', " +
 		"most recently changed first. 'values=true' omits empty znodes."},
-	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version'. 'below=true' also " +
+	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version' and its last " +
+		"change has the optional 'changed_zxid' from 'GET /v1/tree'. 'below=true' also " +
 		"deletes its descendants. Requires the header 'Strata-Confirm: delete'."},
 	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. " +
 		"'like' filters the paths by a substring."},

@@ -95,7 +95,8 @@ function remove() {
       ),
     ],
     act: async () => {
-      const values = {path, version: znode.version, ...(below && {below: true})};
+      const {version, changed_zxid} = znode;
+      const values = {path, version, changed_zxid, ...(below && {below: true})};
       await ask(query("/v1/tree", values), {
         method: "DELETE",
         headers: {"Strata-Confirm": "delete"},

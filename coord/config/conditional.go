@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -75,7 +76,7 @@ func PutIf(
 		if missing {
 			r, err = t.create(ctx, path, op.Data, t.own())
 		} else {
-			r, err = t.do(ctx, op)
+			r, err = t.do(ctx, op, steps.Unchanged(path, &stat))
 		}
 		switch {
 		case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNoNode),

@@ -205,7 +205,7 @@ func rollback(
 			err = t.recreate(ctx, path, &old)
 		} else if err = revert.CheckOverwrite(ctx, t.asCaller(), path, &old); err == nil {
 			_, err = t.do(ctx, tiers.Op{Kind: tiers.OpSetData, Path: path, Data: old.Data,
-				Version: now.Stat.Version})
+				Version: now.Stat.Version}, steps.Unchanged(path, &now.Stat))
 		}
 		switch {
 		case err == nil:
@@ -229,8 +229,17 @@ type writer struct {
 	as      []tiers.Identity
 }
 
-func (w *writer) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
-	r, err := tiers.Do(ctx, w.tier, tiers.Txn{Caller: w.as, Ops: []tiers.Op{op}, Note: w.message})
+// do applies op, together with the given checks where they are supported.
+func (w *writer) do(ctx context.Context, op tiers.Op, checks ...tiers.Op) (tiers.Receipt, error) {
+	return steps.PreferChecks(checks, func(checks []tiers.Op) (tiers.Receipt, error) {
+		return w.doIf(ctx, checks, op)
+	})
+}
+
+// doIf applies op if the checks hold. It writes a value in chunks if necessary.
+func (w *writer) doIf(ctx context.Context, checks []tiers.Op, op tiers.Op) (tiers.Receipt, error) {
+	r, err := steps.DoIf(ctx, w.tier, checks,
+		tiers.Txn{Caller: w.as, Ops: []tiers.Op{op}, Note: w.message})
 	if !errors.Is(err, tiers.ErrTooLarge) {
 		return r, err
 	}
@@ -240,7 +249,7 @@ func (w *writer) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	}
 	stat, err := large.Put(ctx, w.tier, large.Write{
 		Path: op.Path, Value: op.Data, Version: op.Version, Missing: op.Kind == tiers.OpCreate,
-		ACL: list, Caller: w.as, Note: w.message, Refused: err,
+		Checks: checks, ACL: list, Caller: w.as, Note: w.message, Refused: err,
 	})
 	return tiers.Receipt{Results: []tiers.Result{{Stat: stat}}}, err
 }

@@ -134,7 +134,7 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 		r, err = c.create(ctx, data)
 	} else {
 		r, err = c.do(ctx, tiers.Op{Kind: tiers.OpSetData, Path: v.path, Data: data,
-			Version: view.Stat.Version})
+			Version: view.Stat.Version}, steps.Unchanged(v.path, &view.Stat))
 	}
 	switch {
 	case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNodeExists),
@@ -216,12 +216,15 @@ func (v *Value[T]) encode(t T) ([]byte, error) {
 	return data, nil
 }
 
-func (c Change[T]) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
-	r, err := tiers.Do(ctx, c.v.tier, tiers.Txn{Ops: []tiers.Op{op}, Note: c.message})
-	if errors.Is(err, tiers.ErrTooLarge) {
-		return c.doLarge(ctx, op, err)
-	}
-	return r, err
+// do applies op, together with the given checks where they are supported.
+func (c Change[T]) do(ctx context.Context, op tiers.Op, checks ...tiers.Op) (tiers.Receipt, error) {
+	return steps.PreferChecks(checks, func(checks []tiers.Op) (tiers.Receipt, error) {
+		r, err := steps.DoIf(ctx, c.v.tier, checks, tiers.Txn{Ops: []tiers.Op{op}, Note: c.message})
+		if errors.Is(err, tiers.ErrTooLarge) {
+			return c.doLarge(ctx, op, checks, err)
+		}
+		return r, err
+	})
 }
 
 // acl returns the ACL to use if this Value creates its znode, or nil to derive it from the parent.

@@ -111,3 +111,23 @@ func TestUpdateNeedsVersions(t *testing.T) {
 		t.Errorf("Update = %v", err)
 	}
 }
+
+func TestUpdateRetriesAfterRecreation(t *testing.T) {
+	inBubble(t, func(t *testing.T, n node) {
+		n.write(t, `{"checkout":"old"}`)
+		v := bind(t, n)
+		defer v.Close()
+		calls := 0
+		err := v.Update(t.Context(), func(f *features) error {
+			if calls++; calls == 1 {
+				n.remove(t)
+				n.write(t, `{"checkout":"new"}`) // has version 0 again
+			}
+			f.Limit = 7
+			return nil
+		})
+		if got := v.Load(); err != nil || got.Checkout != "new" || got.Limit != 7 {
+			t.Errorf("Update = %v, with the value %+v; want an update of the new znode", err, got)
+		}
+	})
+}

@@ -96,8 +96,8 @@ func (m *marking) write(
 	if t.Contract(path).Conditional {
 		version = v.Stat.Version
 	}
-	if _, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: path,
-		Data: data, Version: version}}}); err != nil {
+	if _, err = steps.Swap(ctx, t, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: path,
+		Data: data, Version: version}}}, steps.Unchanged(path, &v.Stat)); err != nil {
 		return fmt.Errorf("mark instance %s: %w", path, err)
 	}
 	m.writes++

@@ -114,7 +114,11 @@ func (st settingsStore) write(ctx context.Context, s *settings, previous *tiers.
 	default:
 		op.Kind, op.Data, op.Version = tiers.OpSetData, data, previous.Version
 	}
-	_, err = tiers.Do(ctx, st.tier, tiers.Txn{Ops: []tiers.Op{op}})
+	var checks []tiers.Op
+	if previous != nil {
+		checks = append(checks, steps.Unchanged(op.Path, previous))
+	}
+	_, err = steps.Swap(ctx, st.tier, tiers.Txn{Ops: []tiers.Op{op}}, checks...)
 	return err
 }
 

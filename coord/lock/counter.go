@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -82,7 +83,7 @@ func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int
 			Hint: "route the path to the strong tier"}
 	}
 	for {
-		n, version, err := c.read(ctx, t, nil)
+		n, stat, err := c.read(ctx, t, nil)
 		if errors.Is(err, tiers.ErrNoNode) {
 			if err := c.create(ctx, t); err != nil {
 				return 0, err
@@ -99,7 +100,7 @@ func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int
 		if err != nil {
 			return 0, err
 		}
-		err = c.write(ctx, s, data, version)
+		err = c.write(ctx, s, data, &stat)
 		if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
 			continue // another client updated or deleted the counter; read it again
 		}
@@ -107,16 +108,22 @@ func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int
 	}
 }
 
-// write sets the counter's data if its version still matches. The same transaction creates an
+// write sets the counter's data if its znode still matches stat. The same transaction creates an
 // ephemeral marker below the counter. If the response is lost, the marker shows whether the write
 // was applied, regardless of later writes. The marker is then deleted in the background.
-func (c *Counter) write(ctx context.Context, s *session.Session, data []byte, version int32) error {
+func (c *Counter) write(
+	ctx context.Context, s *session.Session, data []byte, stat *tiers.Stat,
+) error {
 	marker := c.queue.path + "/" + newID()
 	ops := []tiers.Op{
-		{Kind: tiers.OpSetData, Path: c.queue.path, Data: data, Version: version},
+		{Kind: tiers.OpSetData, Path: c.queue.path, Data: data, Version: stat.Version},
 		steps.Create(marker, []byte{}, tiers.Ephemeral),
 	}
-	_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: ops})
+	// A recreated counter can reach the same version, but has another Czxid.
+	sameZnode := []tiers.Op{{Kind: tiers.OpCheckCzxid, Path: c.queue.path, AsOf: stat.Czxid}}
+	_, err := steps.PreferChecks(sameZnode, func(checks []tiers.Op) (tiers.Receipt, error) {
+		return steps.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: slices.Concat(ops, checks)})
+	})
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
 		err = c.resolveOutcome(ctx, s, marker, err)
 	}
@@ -181,16 +188,16 @@ func (c *Counter) create(ctx context.Context, t tiers.Tier) error {
 	return err
 }
 
-// read returns the counter's value and znode version, or tiers.ErrNoNode if the znode is missing.
+// read returns the counter's value and metadata, or tiers.ErrNoNode if the znode is missing.
 func (c *Counter) read(
 	ctx context.Context, t tiers.Tier, watch *tiers.WatchSpec,
-) (int64, int32, error) {
+) (int64, tiers.Stat, error) {
 	view, err := t.Read(ctx, tiers.Query{Path: c.queue.path, Want: tiers.WantData, Watch: watch})
 	if err != nil {
-		return 0, 0, err
+		return 0, tiers.Stat{}, err
 	}
 	n, err := decodeCount(view.Data, c.queue.curator)
-	return n, view.Stat.Version, err
+	return n, view.Stat, err
 }
 
 // Watch yields the counter's current value and then each new value, until ctx is done. A slow

@@ -184,6 +184,33 @@ func (d *deaf) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		Write: tiers.WriteID{Member: 1, Incarnation: 2, Number: 3}})
 }
 
+// beforeSetTier calls before ahead of every transaction that starts with a setData.
+type beforeSetTier struct {
+	tiers.Tier
+	before func()
+}
+
+func (b *beforeSetTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if txn.Ops[0].Kind == tiers.OpSetData {
+		b.before()
+	}
+	return b.Tier.Submit(ctx, txn)
+}
+
+func TestAddDoesNotOverwriteRecreatedCounter(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		reset := sync.OnceFunc(func() {
+			c.do(0, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})
+			c.do(0, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte("100"), ACL: tiers.OpenACL})
+		})
+		m := c.member(func(below tiers.Tier) tiers.Tier { return &beforeSetTier{below, reset} })
+		defer m.Leave()
+		if sum, err := lock.NewCounter(m, path).Add(t.Context(), 1); sum != 101 || err != nil {
+			t.Errorf("Add = %d, %v; want 101", sum, err)
+		}
+	})
+}
+
 // TestAddWhoseSessionEndsUnanswered: that is said, and it is not tried again.
 func TestAddWhoseSessionEndsUnanswered(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {

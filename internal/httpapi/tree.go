@@ -43,7 +43,9 @@ type shownZnode struct {
 	Version int32      `json:"version"`
 	Size    int32      `json:"size"`
 	Changed time.Time  `json:"changed"`
-	Owner   string     `json:"owner,omitempty"` // the session of an ephemeral znode
+	// ChangedZxid is the hexadecimal zxid of the last change to the data.
+	ChangedZxid string `json:"changed_zxid"`
+	Owner       string `json:"owner,omitempty"` // the session of an ephemeral znode
 	// Value is a preview of the znode's data, if that is text. Cut is set if the preview is
 	// truncated; /v1/tree/value returns the complete data.
 	Value  string `json:"value,omitempty"`
@@ -114,7 +116,7 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 	}
 	z := &shownZnode{
 		Path: path, Version: v.Stat.Version, Size: stat.DataLength,
-		Changed:    time.UnixMilli(v.Stat.Mtime).UTC(),
+		Changed: time.UnixMilli(v.Stat.Mtime).UTC(), ChangedZxid: v.Stat.Mzxid.String(),
 		Children:   append([]string{}, names[first:end]...),
 		ChildCount: len(names), ChildOffset: first,
 	}

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -11,7 +12,8 @@ import (
 )
 
 // remove serves DELETE /v1/tree?path=PATH&version=N, which requires the header "Strata-Confirm:
-// delete". N is the expected version. With below=true, descendants are deleted first.
+// delete". N is the expected version, and the optional changed_zxid is the expected zxid of the
+// last change. With below=true, descendants are deleted first.
 func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	q := r.URL.Query()
 	path := q.Get("path")
@@ -43,23 +45,49 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 		return nil, fmt.Errorf("%s has %d children: add below=true to delete them too: %w", path,
 			len(names), tiers.ErrNotEmpty)
 	}
-	op := tiers.Op{Kind: tiers.OpCheck, Path: path, Version: int32(version)}
-	if c := t.Tier().Contract(path); !c.Conditional {
-		op.Version = tiers.AnyVersion
-	} else if _, err := tiers.Do(r.Context(), as.attributedTier,
-		tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
-		return nil, err
+	op := tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
+	var checks []tiers.Op
+	if t.Tier().Contract(path).Conditional {
+		op.Version = int32(version)
+		if checks, err = checkUnchanged(r, t.Tier(), &op); err != nil {
+			return nil, err
+		}
 	}
 	for _, name := range names {
 		if err := data.Delete(r.Context(), as, path+"/"+name, data.Recursive()); err != nil {
 			return nil, err
 		}
 	}
-	op.Kind = tiers.OpDelete
-	_, err = tiers.Do(r.Context(), as.attributedTier, tiers.Txn{Ops: []tiers.Op{op}})
+	_, err = tiers.Do(r.Context(), as.attributedTier, tiers.Txn{Ops: append(checks, op)})
+	if len(checks) > 0 && errors.Is(err, tiers.ErrContract) { // below feature level 3
+		_, err = tiers.Do(r.Context(), as.attributedTier, tiers.Txn{Ops: []tiers.Op{op}})
+	}
 	return struct {
 		Deleted string `json:"deleted"`
 	}{path}, err
+}
+
+// checkUnchanged compares the znode that op deletes with the request's version and zxid, before any
+// descendant is deleted. It returns the checks that keep op from deleting a recreated znode.
+func checkUnchanged(r *http.Request, t tiers.Tier, op *tiers.Op) ([]tiers.Op, error) {
+	v, err := t.Read(r.Context(), tiers.Query{Path: op.Path, Want: tiers.WantStat, Fresh: true})
+	if err != nil {
+		return nil, err
+	}
+	zxid := int64(v.Stat.Mzxid)
+	if text := r.URL.Query().Get("changed_zxid"); text != "" {
+		if zxid, err = strconv.ParseInt(text, 0, 64); err != nil {
+			return nil, fmt.Errorf("changed_zxid=%q: want a zxid like 0x1f: %w", text,
+				tiers.ErrBadArguments)
+		}
+	}
+	switch {
+	case v.Stat.Version != op.Version || v.Stat.Mzxid != tiers.Zxid(zxid):
+		return nil, &tiers.OpError{Op: "delete", Path: op.Path, Err: tiers.ErrBadVersion}
+	case !t.Contract(op.Path).ExtendedOps:
+		return nil, nil
+	}
+	return []tiers.Op{{Kind: tiers.OpCheckMzxid, Path: op.Path, AsOf: v.Stat.Mzxid}}, nil
 }
 
 // attributedTier adds the admin user's identity to every write, so that the version history shows

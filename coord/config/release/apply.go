@@ -52,10 +52,16 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 	if err != nil {
 		return Record{}, fmt.Errorf("release %s: %w", p.Name, err)
 	}
+	var checks []tiers.Op
+	for i := range p.Steps {
+		if s := &p.Steps[i]; s.Exists {
+			checks = append(checks, s.Unchanged())
+		}
+	}
 	var backoff retry.Backoff
 	var lost error // non-nil once a response has been lost
 	for begun := time.Now(); ; {
-		receipt, err := tiers.Do(ctx, p.tier, txn)
+		receipt, err := steps.SwapAfterFirst(ctx, p.tier, txn, checks)
 		switch {
 		case err == nil:
 			record.Time = timeOf(&receipt.Results[0].Stat)
@@ -212,7 +218,7 @@ func (p *Plan) failure(ctx context.Context, err error) error {
 			return nil
 		})
 		for i := range p.Steps {
-			if s := &p.Steps[i]; now[i].Number != s.Before.Number {
+			if s := &p.Steps[i]; now[i].Number != s.Before.Number || now[i].Zxid != s.Before.Zxid {
 				changed.Changes = append(changed.Changes,
 					Difference{s.Path, s.Before.Number, now[i]})
 			}

@@ -38,7 +38,8 @@ type Step struct {
 	// znode's ACL is derived from its parent's. When Undo recreates a deleted znode, it restores
 	// that znode's former ACL.
 	ACL     []tiers.ACL
-	version int32 // the znode version that the transaction expects
+	version int32      // the znode version that the transaction expects
+	mzxid   tiers.Zxid // the znode's Stat.Mzxid, which tells it from a recreated znode
 }
 
 // Same reports whether the step leaves the path unchanged.
@@ -65,6 +66,10 @@ func (s *Step) After() int64 {
 func (s *Step) Again() tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: s.Path, Data: s.Was, Version: s.version}
 }
+
+// Unchanged returns a check that fails if the path's existing value has been modified or recreated
+// since Prepare. It requires tiers.Contract.ExtendedOps.
+func (s *Step) Unchanged() tiers.Op { return steps.Unchanged(s.Path, &tiers.Stat{Mzxid: s.mzxid}) }
 
 // Changes returns the number of paths that the plan changes.
 func (p *Plan) Changes() (n int) {
@@ -149,7 +154,7 @@ func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err er
 		default:
 			s.Before = log.History[0]
 		}
-		s.Exists, s.Was, s.version = true, v.Data, v.Stat.Version
+		s.Exists, s.Was, s.version, s.mzxid = true, v.Data, v.Stat.Version, v.Stat.Mzxid
 		return s, nil
 	}
 	return s, fmt.Errorf("read %s for the release: %w: other clients keep changing "+

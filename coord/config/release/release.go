@@ -109,10 +109,13 @@ func (e *ChangedError) Error() string {
 	var list []string
 	for _, d := range e.Changes {
 		text := d.Path
-		if d.Is.Number != None {
-			text += fmt.Sprintf(" is at version %d, not %d", d.Is.Number, d.Want)
-		} else {
+		switch d.Is.Number {
+		case None:
 			text += " has been deleted"
+		case d.Want:
+			text += " has been recreated"
+		default:
+			text += fmt.Sprintf(" is at version %d, not %d", d.Is.Number, d.Want)
 		}
 		for _, id := range d.Is.Who {
 			text += ", by " + printable(id.ID)

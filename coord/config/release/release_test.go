@@ -223,3 +223,25 @@ func TestRelease(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestApplyRejectsRecreatedValue(t *testing.T) {
+	n, ctx := member(t), t.Context()
+	for name, path := range map[string]string{"history": "/config/a", "plain": "/app/a"} {
+		if _, err := n.Put(ctx, path, []byte("old")); err != nil {
+			t.Fatal(err)
+		}
+		p, err := release.Prepare(ctx, n, release.Release{
+			Name: name, Changes: []release.Change{{Path: path, Value: []byte("released")}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := new(data.Txn).Delete(path).Put(path, []byte("new")).Commit(ctx, n); err != nil {
+			t.Fatal(err)
+		}
+		var changed *release.ChangedError
+		if _, err := p.Apply(ctx); !errors.As(err, &changed) {
+			t.Errorf("Apply after %s was recreated = %v, want a ChangedError", path, err)
+		}
+	}
+}

@@ -232,7 +232,7 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 	if err != nil {
 		return err
 	}
-	var all []tiers.Op
+	var all, protected []tiers.Op // protected holds the checks of the values that are rewritten
 	create := func(path string, data []byte, list []tiers.ACL) {
 		all = append(all, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data,
 			Mode: tiers.Persistent, ACL: list})
@@ -250,7 +250,7 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		switch to := stage.ValuePath(r.Name, c.Path); {
 		case c.Protected:
 			create(to, s.Value, denyAllACL())
-			all = append(all, s.Again())
+			all, protected = append(all, s.Again()), append(protected, s.Unchanged())
 		case !s.Exists && s.ACL != nil:
 			create(to, s.Value, s.ACL) // promotion copies this ACL to the new znode
 		case !c.Deleted:
@@ -267,8 +267,10 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		if err != nil {
 			return err
 		}
-		_, err = tiers.Do(ctx, tier, tiers.Txn{Caller: p.As, Ops: append(slices.Clone(all), set),
-			Note: "release " + r.Name + " staged: value unchanged"})
+		_, err = steps.SwapAfterFirst(ctx, tier, tiers.Txn{
+			Caller: p.As, Ops: append(slices.Clone(all), set),
+			Note: "release " + r.Name + " staged: value unchanged",
+		}, protected)
 		switch {
 		case errors.Is(err, tiers.ErrNodeExists):
 			there, err := Get(ctx, t, r.Name)
@@ -279,6 +281,9 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		case errors.Is(err, tiers.ErrBadVersion):
 			if changed := unchanged(ctx, t, p); changed != nil {
 				return changed
+			}
+			if op := (*tiers.OpError)(nil); errors.As(err, &op) && op.Path != stage.PlanPath {
+				return err // a value was recreated with the same version, so a retry would fail too
 			}
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 		default:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -90,7 +91,7 @@ func Set(
 	}
 	stat, err := data.Put(ctx, t, tiers.RulePath(prefix), record)
 	if err == nil {
-		err = enforce(ctx, t.Tier(), tiers.RulePath(prefix), stat.Version)
+		err = enforce(ctx, t.Tier(), tiers.RulePath(prefix), &stat)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("rule for %s: %w", prefix, err)
@@ -102,7 +103,7 @@ func Set(
 // enforce makes the cluster reject writes from lagging members that have not yet seen the given
 // version of a rule. To mark that version as enforced, it creates and deletes a child of the rule's
 // znode: a rule counts as enforced once the znode's Pzxid is later than its Mzxid.
-func enforce(ctx context.Context, t tiers.Tier, path string, version int32) error {
+func enforce(ctx context.Context, t tiers.Tier, path string, stat *tiers.Stat) error {
 	wait := time.NewTimer(propagationDelay)
 	defer wait.Stop()
 	select {
@@ -111,11 +112,11 @@ func enforce(ctx context.Context, t tiers.Tier, path string, version int32) erro
 		return context.Cause(ctx)
 	}
 	child := path + "/known"
-	_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{
-		{Kind: tiers.OpCheck, Path: path, Version: version},
+	_, err := steps.Swap(ctx, t, tiers.Txn{Ops: []tiers.Op{
+		{Kind: tiers.OpCheck, Path: path, Version: stat.Version},
 		{Kind: tiers.OpCreate, Path: child, Mode: tiers.Persistent, ACL: tiers.OpenACL},
 		{Kind: tiers.OpDelete, Path: child, Version: tiers.AnyVersion},
-	}})
+	}}, steps.Unchanged(path, stat))
 	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
 		return fmt.Errorf("another client modified the validation rule at the same time: %w", err)
 	}

@@ -75,3 +75,15 @@ func Swap(
 		return DoIf(ctx, t, checks, txn)
 	})
 }
+
+// SwapAfterFirst is like [Swap] for a transaction whose first operation must fail if it is applied
+// twice. It inserts the checks after that operation, and their results into the receipt.
+func SwapAfterFirst(
+	ctx context.Context, t tiers.Tier, txn tiers.Txn, checks []tiers.Op,
+) (tiers.Receipt, error) {
+	ops := txn.Ops
+	return PreferChecks(checks, func(checks []tiers.Op) (tiers.Receipt, error) {
+		txn.Ops = slices.Concat(ops[:1], checks, ops[1:])
+		return Do(ctx, t, txn)
+	})
+}
