@@ -157,12 +157,15 @@ func (cn *connector) probeRelays(ctx context.Context, l *protocol.Link) {
 		case <-ctx.Done():
 			return
 		}
-		d := cn.dial(ctx, c.cfg.Members[rand.IntN(len(c.cfg.Members))], c.cfg.Dial)
-		if d.err != nil {
-			continue
-		}
-		if d.link.Fail(errUnused); d.welcome.Relayed {
-			l.Fail(errRelayBack)
+		for _, i := range rand.Perm(len(c.cfg.Members)) {
+			d := cn.dial(ctx, c.cfg.Members[i], c.cfg.Dial)
+			if d.err != nil {
+				continue
+			}
+			if d.link.Fail(errUnused); d.welcome.Relayed {
+				l.Fail(errRelayBack)
+				return
+			}
 		}
 	}
 }
