@@ -66,7 +66,7 @@ func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 			continue
 		}
 		if anew || old.Stat.Mzxid != now.Stat.Mzxid || old.Stat.Version != now.Stat.Version ||
-			!bytes.Equal(old.Data, now.Data) {
+			!bytes.Equal(old.Data, now.Data) && !isQuotaUsage(now.Path) {
 			add(rankChanged, tiers.NodeDataChanged, now, now.Stat.Mzxid)
 		}
 		if anew || old.Stat.Pzxid != now.Stat.Pzxid || old.Stat.Cversion != now.Stat.Cversion ||
@@ -76,6 +76,12 @@ func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 	}
 	slices.SortFunc(all, func(a, b rankedEvent) int { return a.compare(&b) })
 	return all
+}
+
+// isQuotaUsage reports whether the znode at path holds the usage of a quota. Members update that
+// without a new version or an event, so feeds report only the updates that change its length.
+func isQuotaUsage(path string) bool {
+	return strings.HasPrefix(path, "/zookeeper/quota/") && strings.HasSuffix(path, "/zookeeper_stats")
 }
 
 // reportCorrections reports the applied changes that contradict the cache's previous contents,

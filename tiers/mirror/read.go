@@ -119,6 +119,9 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 	v.Stat = n.Stat
 	switch q.Want {
 	case tiers.WantData:
+		if isQuotaUsage(path) {
+			return false, nil
+		}
 		v.Data = n.Data
 	case tiers.WantChildren:
 		if l := c.lists[path]; l != nil {
