@@ -24,11 +24,11 @@ type agentConn struct {
 	work   sync.WaitGroup
 	feeds  feedTable
 
+	pending inFlight
+
 	mu sync.Mutex
-	// pending holds the in-flight transactions and ordered reads (Follow), and cancels holds the
-	// cancel functions of all in-flight reads. Both are keyed by request number and allocated on
-	// first use. Guarded by mu.
-	pending map[uint64]*tiers.Pending
+	// cancels holds the cancel functions of the reads in flight, by request number. It is allocated
+	// on first use. Guarded by mu.
 	cancels map[uint64]context.CancelFunc
 	watches map[uint64]*agentWatch     // by number; guarded by mu
 	live    int                        // number of confirmed watches; guarded by mu
@@ -221,7 +221,6 @@ func (ac *agentConn) read(f protocol.Frame) error {
 		ac.finish(&f)
 	}
 	ac.mu.Lock()
-	after := ac.pending[q.After]
 	if ac.cancels == nil {
 		ac.cancels = make(map[uint64]context.CancelFunc)
 	}
@@ -230,7 +229,6 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	forget := func() {
 		ac.mu.Lock()
 		delete(ac.cancels, f.Number)
-		delete(ac.pending, f.Number)
 		ac.mu.Unlock()
 	}
 	if f.Kind == protocol.KindRead {
@@ -241,9 +239,10 @@ func (ac *agentConn) read(f protocol.Frame) error {
 		})
 		return nil
 	}
-	p := ac.tier.Follow(ctx, asked, after)
-	ac.trackPending(f.Number, p)
+	p := ac.tier.Follow(ctx, asked, ac.pending.predecessor(asked.Session, q.After))
+	ac.pending.add(asked.Session, f.Number, p)
 	p.Then(func(r tiers.Receipt, err error) {
+		ac.pending.remove(asked.Session, f.Number)
 		forget()
 		done(r, err)
 	})
@@ -272,18 +271,6 @@ func (ac *agentConn) readChunk(f protocol.Frame) error {
 		})
 	})
 	return nil
-}
-
-// trackPending records p until it completes, so that a Follow can be ordered after it.
-func (ac *agentConn) trackPending(call uint64, p *tiers.Pending) {
-	if !p.Answered() {
-		ac.mu.Lock()
-		if ac.pending == nil {
-			ac.pending = make(map[uint64]*tiers.Pending)
-		}
-		ac.pending[call] = p
-		ac.mu.Unlock()
-	}
 }
 
 // withTrace adds the request's parent span, if any, to ctx.

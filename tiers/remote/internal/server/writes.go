@@ -57,11 +57,9 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 		ctx = requestid.WithRecord(ctx)
 	}
 	p := writeorder.Submit(ctx, ac.tier, asked)
-	ac.trackPending(f.Number, p)
+	ac.pending.add(asked.Session, f.Number, p)
 	p.Then(func(r tiers.Receipt, err error) {
-		ac.mu.Lock()
-		delete(ac.pending, f.Number)
-		ac.mu.Unlock()
+		ac.pending.remove(asked.Session, f.Number)
 		ac.respond(f.Number, protocol.ResultsSize(r.Results), func() any {
 			a := protocol.EncodeResponse(&r, err)
 			a.Safe = ac.leaseReport(asked.Session, arrival)
