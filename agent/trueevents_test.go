@@ -82,8 +82,9 @@ func TestFailoverReportsFirstMissedChange(t *testing.T) {
 		}
 		c.do(create("/strong", "again"))
 		c.start(0)
-		if ev := <-w.received; ev.Type != tiers.NodeDeleted || ev.Zxid > first.Zxid {
-			t.Errorf("got %v at %v, want NodeDeleted by %v", ev.Type, ev.Zxid, first.Zxid)
+		if ev := <-w.received; ev.Type != tiers.NodeDeleted || ev.Zxid > first.Zxid ||
+			ev.Until < first.Zxid {
+			t.Errorf("got %+v, want NodeDeleted in a range that includes %v", ev, first.Zxid)
 		}
 	})
 }
@@ -144,8 +145,9 @@ func TestOfflineWatchIsCoveredBySessionZxid(t *testing.T) {
 		c.kill(0)
 		<-time.After(time.Minute)
 
-		if v := result(t, ahead.watchData(a, "/config/a")); !v.Armed || !v.Behind || v.Zxid >= change {
-			t.Errorf("watch of a session ahead of the cache = %+v, want Behind, before %v", v, change)
+		if v := result(t, ahead.watchData(a, "/config/a")); !v.Armed || !v.Unchecked ||
+			v.Zxid >= change {
+			t.Errorf("watch of a session ahead of the cache = %+v, want Unchecked, before %v", v, change)
 		}
 		if v := result(t, ahead.read(a, "/config/a")); string(v.Data) != "0" {
 			t.Errorf("read without a watch = %q, want the cached value", v.Data)
@@ -197,7 +199,7 @@ func TestIdleCacheCoversAgentZxid(t *testing.T) {
 
 // The subtrees have different ages. Reading the newer one must neither pass a watch in the older
 // one nor prevent further watches there.
-func TestOfflineReadsDoNotAdvanceSession(t *testing.T) {
+func TestOfflineReadsAreUncheckedUntilReconnect(t *testing.T) {
 	cfg := Config{Mirror: []string{"/config/a", "/config/b"}}
 	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
 		w := newSessionWatchers(t, a, 1)[0]
@@ -208,9 +210,13 @@ func TestOfflineReadsDoNotAdvanceSession(t *testing.T) {
 		<-time.After(time.Minute)
 		newer := result(t, w.watchData(a, "/config/b"))
 		older := result(t, w.watchData(a, "/config/a"))
-		if string(newer.Data) != "1" || newer.Zxid-newer.Withheld > older.Zxid || !older.Armed {
-			t.Errorf("read %q at %v, and then armed %v at %v", newer.Data, newer.Zxid, older.Armed,
-				older.Zxid)
+		if string(newer.Data) != "1" || !newer.Unchecked || !older.Unchecked || !older.Armed {
+			t.Errorf("read %+v and then %+v, want both Unchecked and armed", newer, older)
+		}
+		c.start(0)
+		<-time.After(10 * time.Second)
+		if v := result(t, w.read(a, "/config/a")); v.Unchecked {
+			t.Errorf("read after the reconnect = %+v, want it checked", v)
 		}
 	})
 }

@@ -180,9 +180,8 @@ func (r *partResults) add(g *partGroup, v *View, err error) {
 		errors.Is(err, ErrNoNode) || errors.Is(err, ErrNoAuth) || errors.Is(err, ErrBadArguments)) {
 		err = &OpError{Op: "read", Path: g.q.Path, Err: errPartsIgnored}
 	}
-	reportable := max(r.all.Zxid-r.all.Withheld, v.Zxid-v.Withheld)
 	r.all.Zxid, r.all.Staleness = max(r.all.Zxid, v.Zxid), max(r.all.Staleness, v.Staleness)
-	r.all.Seq, r.all.Withheld = v.Seq, r.all.Zxid-reportable
+	r.all.Seq, r.all.Unchecked = v.Seq, r.all.Unchecked || v.Unchecked
 	if r.added++; r.added > 1 {
 		r.all.Seq = 0 // only the parts have exact positions
 	}

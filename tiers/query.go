@@ -91,7 +91,7 @@ type WatchSpec struct {
 	// zxid that the client saw. The watch is set only if it would not have fired after Since, and
 	// View.Armed reports whether it was set. A tier that cannot determine this does not set the
 	// watch. ExpectMissing means that the client last saw the znode as nonexistent; Since is then
-	// ignored. Without Rearm, Since only affects View.Behind.
+	// ignored.
 	Rearm         bool
 	Since         Zxid
 	ExpectMissing bool
@@ -107,16 +107,13 @@ type View struct {
 	Children []string
 	Count    int32 // the number of descendants, for WantDescendants
 	Armed    bool  // the watch in Query.Watch was set
-	// Behind means that an agent without a member set the watch on cached data that is older than
-	// WatchSpec.Since or the session's last zxid. Another server must restore the watch from Zxid.
-	Behind bool
-	// Withheld is how far below Zxid a ZooKeeper client's last zxid must stay. An agent sets it if a
-	// later zxid could pass changes that its cache or its watches have missed.
-	Withheld Zxid
-	ACL      []ACL
-	Stat     Stat
-	History  []Revision   // for WantHistory and WantRevision
-	Losses   []Loss       // for WantLosses: oldest first, and non-nil if supported
-	Seq      Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
-	Parts    []PartResult // for WantParts and WantSubtree: the result of each part, in order
+	// Unchecked means that an agent served the read from its cache, and that no member has checked
+	// the session's watches up to Zxid. A watch that the read has set is complete only up to Zxid.
+	Unchecked bool
+	ACL       []ACL
+	Stat      Stat
+	History   []Revision   // for WantHistory and WantRevision
+	Losses    []Loss       // for WantLosses: oldest first, and non-nil if supported
+	Seq       Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
+	Parts     []PartResult // for WantParts and WantSubtree: the result of each part, in order
 }

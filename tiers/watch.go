@@ -34,6 +34,9 @@ type Event struct {
 	// It is shared and must not be modified.
 	Data []byte
 	Seq  Seq // the first state that includes the change
+	// Until is not zero if the change has no exact date, because an agent missed it during a
+	// failover. It then happened between Zxid and Until, inclusive.
+	Until Zxid
 }
 
 // Seq numbers the successive states of a tree without [Contract.ReplicatedZxids], as one member or

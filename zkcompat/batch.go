@@ -11,6 +11,10 @@ func (o *output) collectBatch(batch []item) []item {
 		if !o.events.empty() && (ready || !delayed) { // a reply never overtakes a delayed event
 			if t := o.events.next(o.slots); t != nil {
 				e := o.events.pop(t)
+				if e.until != 0 {
+					h := o.needHorizon()
+					h.reported = max(h.reported, e.until)
+				}
 				o.resetCoalescing()
 				batch = append(batch, item{event: e})
 				size += eventOverhead + len(e.path)
@@ -29,9 +33,7 @@ func (o *output) collectBatch(batch []item) []item {
 			o.dead = s.err
 			break
 		}
-		if o.dead = o.chooseZxid(s); o.dead != nil {
-			break
-		}
+		o.chooseZxid(s)
 		if !o.interrupted && s.interrupted() {
 			o.interrupt()
 		}
@@ -48,19 +50,4 @@ func (o *output) collectBatch(batch []item) []item {
 		batch = append(batch, item{slot: s})
 	}
 	return batch
-}
-
-// chooseZxid sets the zxid to which the reply in s may advance the client, which presents it when
-// it restores its watches. It returns an error if the connection must close instead of sending s.
-// Callers hold mu.
-func (o *output) chooseZxid(s *slot) error {
-	switch o.frozen = o.frozen || s.deferred; {
-	case !o.frozen && s.zxid == zxidOrdinary:
-		s.headerZxid = min(s.reportable(), o.events.maxZxid())
-	case o.frozen && s.err == nil && len(s.receipt.Results) > 0 &&
-		o.events.treeOf(s.subject.path) == replicatedTree:
-		// The client's zxid must cover every lock that it knows it holds; see leases.resume.
-		return errInterrupted
-	}
-	return nil
 }

@@ -44,7 +44,6 @@ type conn struct {
 	out  output
 	seen int64 // the zxid sent in the last reply; accessed only by the sender
 
-	last       *tiers.Pending // the latest tier request; the next read is ordered after it
 	login      login
 	receivedAt time.Time // when the current batch of requests arrived
 	throttle   *throttle // rate-limiting state; nil until a limit exists; written under out.mu
@@ -260,37 +259,24 @@ func (c *conn) drain(err error) (polite bool) {
 
 // follow submits a read that is ordered after the connection's earlier requests, and passes the
 // result to the given callback.
-func (c *conn) follow(q tiers.Query, then func(tiers.Receipt, error)) {
+func (c *conn) follow(s *slot, q tiers.Query, then func(tiers.Receipt, error)) {
 	after := c.prepareRead(&q)
-	c.track(c.srv.cfg.Tier.Follow(context.Background(), q, after), then)
+	c.track(s, c.srv.cfg.Tier.Follow(context.Background(), q, after), then)
 }
 
-// track orders later reads after the request p, and passes its result to the given callback. A
-// request that was rejected immediately has no place in the order, so they keep following the
-// previous one.
-func (c *conn) track(p *tiers.Pending, then func(tiers.Receipt, error)) {
-	if !p.Answered() || !c.hasPendingRequest() {
-		c.last = p
+// track orders later reads after the request p of s, and passes its result to the given callback.
+func (c *conn) track(s *slot, p *tiers.Pending, then func(tiers.Receipt, error)) {
+	if !p.Answered() {
+		s.request = p
 	}
 	p.Then(then)
 }
 
 // prepareRead sets the connection's options in q, and returns the request that q must follow.
 func (c *conn) prepareRead(q *tiers.Query) (after *tiers.Pending) {
-	if c.hasPendingRequest() {
-		after = c.last
-	}
 	q.Caller, q.Session, q.Local = c.out.caller, c.session(), c.acceptsStale()
 	q.AtLeast = c.out.minReadZxid()
-	return after
-}
-
-// hasPendingRequest reports whether the connection's latest tier request is still in flight.
-func (c *conn) hasPendingRequest() bool {
-	if c.last == nil {
-		return false
-	}
-	return !c.last.Answered()
+	return c.out.lastInFlight()
 }
 
 // open appends s to the connection's reply queue. It returns false if the connection is closed.
@@ -312,21 +298,31 @@ func (c *conn) open(s *slot) bool {
 // afterwards.
 func (c *conn) complete(s *slot, r tiers.Receipt, err error) {
 	why := s.refuseLarge(r.View.Data, err)
-	if r.View.Behind {
-		// Take the client's zxid back to the cached state, unless that could hide a lock from the
-		// next server; see leases.resume.
-		if guardOf(c).deadline().IsZero() {
-			s.deferred, s.since = true, r.View.Zxid
-		} else {
-			why = fmt.Errorf("%w: %w", tiers.ErrUnavailable, errLeaseUnconfirmed)
-		}
+	g := guardOf(c)
+	if len(r.Results) > 0 {
+		g.recordWrite(r.Zxid)
 	}
-	alive := c.out.fill(s, func() { s.receipt, s.err, s.fatal = r, why, isSessionMoved(why) })
+	unchecked := s.subject.path != "" && c.isUnchecked(s.subject.path, &r.View)
+	if unchecked && !g.allowsRewind(r.View.Zxid) {
+		why, unchecked = fmt.Errorf("%w: %w", tiers.ErrUnavailable, errLeaseUnconfirmed), false
+	}
+	alive := c.out.fill(s, func() {
+		s.receipt, s.err, s.fatal = r, why, isSessionMoved(why)
+		if unchecked {
+			c.out.markUnchecked(s, r.View.Zxid)
+		}
+	})
 	if !alive && s.subject.watch {
 		// The connection closed while this read was in flight, so the read may have set a watch
 		// after the connection's watches were removed. Remove them again to avoid a leak.
 		c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)
 	}
+}
+
+// isUnchecked reports whether the read of path has set a watch in the replicated tree that a member
+// has yet to check.
+func (c *conn) isUnchecked(path string, v *tiers.View) bool {
+	return v.Unchecked && v.Armed && c.srv.contract(path).ReplicatedZxids
 }
 
 // reply queues a reply with the given result code for a request that the server answers itself,

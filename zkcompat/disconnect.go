@@ -2,7 +2,6 @@ package zkcompat
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/strata-coord/strata/internal/align"
@@ -17,8 +16,6 @@ const (
 	serviceProbeInterval = 250 * time.Millisecond
 	serviceProbeTimeout  = 5 * time.Second
 )
-
-var errInterrupted = errors.New("service has returned, so the client must reconnect")
 
 // interrupt records that a request has failed for lack of service. Callers hold mu.
 func (o *output) interrupt() {

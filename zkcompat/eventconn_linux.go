@@ -79,9 +79,6 @@ func (e *eventConn) resume() {
 // event while the caller had the connection; epoll then reports the socket again.
 func (e *eventConn) park(missed bool) bool {
 	c := e.conn
-	if c.last != nil && c.last.Answered() {
-		c.last = nil // release the completed request and its result
-	}
 	ending := c.closeReason
 	if e.stage == hangingUp {
 		ending = func() error {

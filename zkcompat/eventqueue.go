@@ -44,6 +44,7 @@ type event struct {
 	kind    tiers.EventType
 	path    string
 	zxid    tiers.Zxid
+	until   tiers.Zxid // see tiers.Event.Until
 	seq     tiers.Seq
 	arrival uint64 // eventQueue.arrivals, including this event
 }
@@ -70,7 +71,7 @@ func (q *eventQueue) treeOf(path string) treeID {
 func (q *eventQueue) push(ev *tiers.Event) {
 	q.arrivals++
 	q.bytes += eventOverhead + len(ev.Path)
-	e, id := event{ev.Type, ev.Path, ev.Zxid, ev.Seq, q.arrivals}, q.treeOf(ev.Path)
+	e, id := event{ev.Type, ev.Path, ev.Zxid, ev.Until, ev.Seq, q.arrivals}, q.treeOf(ev.Path)
 	for t := q.trees; t != nil; t = t.next {
 		if t.id == id {
 			t.events = append(t.events, e)

@@ -223,33 +223,6 @@ func TestReplyZxidStaysBelowUnsentEvent(t *testing.T) {
 	}
 }
 
-func TestReplyZxidOmitsWithheldChanges(t *testing.T) {
-	o := newTestOutput(t)
-	s := o.request("/a", false)
-	o.fill(s, func() { s.receipt.View = tiers.View{Zxid: 10, Withheld: 3} })
-	o.expect("1")
-	if s.headerZxid != 7 {
-		t.Errorf("header zxid = %d, want 7", s.headerZxid)
-	}
-}
-
-func TestDeferredWatchFreezesReplyZxid(t *testing.T) {
-	o := newTestOutput(t)
-	restore, read, write := o.request("", true), o.request("/a", false), o.request("/a", false)
-	restore.deferred = true
-	write.receipt.Results = make([]tiers.Result, 1)
-	for n := range 3 {
-		o.result(n+1, 9)
-	}
-	o.expect("1", "2")
-	if restore.headerZxid != 0 || read.headerZxid != 0 {
-		t.Errorf("replies advance the zxid to %d and %d, want 0", restore.headerZxid, read.headerZxid)
-	}
-	if err := o.closeReason(); !errors.Is(err, errInterrupted) {
-		t.Errorf("closeReason() after a write = %v, want %v", err, errInterrupted)
-	}
-}
-
 // Requests take effect in order within their tree, and their results arrive late and in any order.
 // The frames of each tree must come out in the order of their states.
 func TestOutputMergesRandomSchedules(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/tiers"
 )
 
 var errLeaseUnconfirmed = errors.New("no quorum has confirmed the session, which may own " +
@@ -22,6 +23,7 @@ type leaseGuard struct {
 	// holding is set while output is withheld until the session's lease is renewed. It avoids
 	// waking writer goroutines that could send nothing.
 	holding atomic.Bool
+	written atomic.Int64 // the zxid of the connection's latest write
 
 	mu      sync.Mutex // guards the fields below; never held together with output.mu
 	gate    lease.Gate
@@ -56,6 +58,21 @@ func (g *leaseGuard) deadline() time.Time {
 	defer g.mu.Unlock()
 	deadline, _ := g.refresh()
 	return deadline
+}
+
+// recordWrite records the zxid of a write, which may have acquired a lock. g may be nil.
+func (g *leaseGuard) recordWrite(z tiers.Zxid) {
+	for g != nil {
+		if old := g.written.Load(); int64(z) <= old || g.written.CompareAndSwap(old, int64(z)) {
+			return
+		}
+	}
+}
+
+// allowsRewind reports whether the client's zxid may go back to z. That must not hide a lock from
+// the next server; see leases.resume. g may be nil.
+func (g *leaseGuard) allowsRewind(z tiers.Zxid) bool {
+	return g.deadline().IsZero() || z >= max(g.session.resumedAt, tiers.Zxid(g.written.Load()))
 }
 
 // refresh returns the session's current lease deadline, and whether enough time remains to send to

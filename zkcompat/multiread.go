@@ -38,6 +38,6 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 		}
 	}
 	p := tiers.FollowParts(context.Background(), c.srv.cfg.Tier, q, after, store)
-	c.track(p, func(r tiers.Receipt, err error) { c.complete(s, r, err) })
+	c.track(s, p, func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	return nil
 }

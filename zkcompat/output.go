@@ -40,14 +40,12 @@ type output struct {
 	// and is nil until the reader first waits.
 	changed *sync.Cond
 
-	slots  []*slot  // requests whose replies are unsent, oldest first
-	sent   uint64   // seq of the most recently sent slot
-	cost   int      // total cost of slots, in bytes
-	pings  []uint64 // for each unanswered ping, the seq of the preceding slot
-	events eventQueue
-	// frozen is set once a watch could not be restored. Replies then keep reporting the zxid from
-	// which the client must restore it on its next connection.
-	frozen      bool
+	slots       []*slot  // requests whose replies are unsent, oldest first
+	sent        uint64   // seq of the most recently sent slot
+	cost        int      // total cost of slots, in bytes
+	pings       []uint64 // for each unanswered ping, the seq of the preceding slot
+	events      eventQueue
+	horizon     *horizon    // nil unless a watch may have missed changes
 	interrupted bool        // a request has failed for lack of service; see closeInterrupted
 	mode        serviceMode // set by announceMode; the reader may read it without mu
 	// claimed is set while one goroutine has the exclusive right to send on the connection. That
@@ -66,7 +64,7 @@ type output struct {
 	// cachedACL identifies the last long ACL that was checked against the client's credentials, so
 	// that further watch events with the same ACL skip the check. It may be nil.
 	cachedACL *tiers.ACL
-	known     tiers.Zxid // the highest zxid in any result or event on this connection
+	known     tiers.Zxid // the highest zxid that the results and events have covered
 	dead      error      // the reason why the output was closed, or nil while it is open
 	metrics   metrics
 	// replay generates the child events that CuratorCache needs on eventually consistent paths; see
@@ -87,6 +85,21 @@ func (o *output) init(c *conn, contract func(path string) tiers.Contract) {
 
 // lastSeq returns the sequence number of the connection's most recent request. Callers hold mu.
 func (o *output) lastSeq() uint64 { return o.sent + uint64(len(o.slots)) }
+
+// lastInFlight returns the connection's latest incomplete tier request, or nil. That need not be
+// its latest request, because a rejected write completes ahead of its turn. Only the reader calls it.
+func (o *output) lastInFlight() *tiers.Pending {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for i, left := len(o.slots)-1, o.pending; i >= 0 && left > 0; i-- {
+		if s := o.slots[i]; !s.filled {
+			if left--; s.request != nil && !s.request.Answered() {
+				return s.request
+			}
+		}
+	}
+	return nil
+}
 
 // open appends s to the reply queue, blocking while the queue is full. It returns false if the
 // connection is closed or closing.
@@ -177,7 +190,9 @@ func (o *output) fill(s *slot, set func()) (alive bool) {
 		o.cost -= s.cost
 		o.charge(false)
 	}
-	o.known = max(o.known, s.reportable())
+	if !s.receipt.View.Unchecked {
+		o.known = max(o.known, s.position())
+	}
 	if len(o.slots) > 0 && o.slots[0] == s || !o.events.empty() {
 		o.scheduleWriter()
 	}
@@ -221,7 +236,7 @@ func (o *output) notify(ev tiers.Event) (overflow bool) {
 	if o.dead != nil || !o.mayRead(ev.ACL) {
 		return false
 	}
-	o.known = max(o.known, ev.Zxid)
+	o.known = max(o.known, ev.Zxid-1) // further events of its transaction may follow
 	if o.delayEvent(&ev) {
 		return false
 	}

@@ -29,11 +29,8 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	if q.Watch {
-		query.Watch.Since = s.floor
-	}
 	s.recyclable = true
-	c.follow(query, respond)
+	c.follow(s, query, respond)
 	return nil
 }
 
@@ -106,7 +103,7 @@ func (c *conn) ephemerals(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	c.follow(tiers.Query{Path: prefix, Want: tiers.WantEphemerals},
+	c.follow(s, tiers.Query{Path: prefix, Want: tiers.WantEphemerals},
 		func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	return nil
 }
@@ -124,7 +121,7 @@ func (c *conn) sync(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	c.follow(tiers.Query{Path: rooted(s.path.S), Want: tiers.WantNothing, Fresh: true},
+	c.follow(s, tiers.Query{Path: rooted(s.path.S), Want: tiers.WantNothing, Fresh: true},
 		func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	return nil
 }

@@ -35,8 +35,8 @@ func (c *conn) reconfig(s *slot, d *jute.Decoder) error {
 		Session: c.session(), Caller: c.out.caller, Joining: q.Joining.S, Leaving: q.Leaving.S,
 		Whole: q.Members.Valid, Members: q.Members.S, Version: q.Version,
 	}
-	before, p := c.last, new(tiers.Pending)
-	c.last = p // order later reads after the reconfiguration
+	before, p := c.out.lastInFlight(), new(tiers.Pending)
+	s.request = p // order later reads after the reconfiguration
 	p.Then(func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	c.srv.work.Go(func() { p.Complete(c.srv.reconfigure(before, r)) })
 	return nil

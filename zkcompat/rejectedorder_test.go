@@ -9,16 +9,15 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// rejectingTier rejects writes immediately, and delays a read of /slow until /last is read.
+// rejectingTier answers writes with the given result, and delays a read of /slow until /last is
+// read.
 type rejectingTier struct {
 	*memtier.Tier
-	slow    *tiers.Pending
-	ordered chan bool // whether the read of /last followed the read of /slow
+	write, slow *tiers.Pending
+	ordered     chan bool // whether the read of /last followed the read of /slow
 }
 
-func (r *rejectingTier) Submit(context.Context, tiers.Txn) *tiers.Pending {
-	return tiers.Completed(tiers.Receipt{}, tiers.ErrBadArguments)
-}
+func (r *rejectingTier) Submit(context.Context, tiers.Txn) *tiers.Pending { return r.write }
 
 func (r *rejectingTier) Follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
@@ -33,15 +32,27 @@ func (r *rejectingTier) Follow(
 	return r.Tier.Follow(ctx, q, after)
 }
 
+// A member rejects a write immediately. Through an agent, the rejection arrives later.
 func TestReadFollowsRequestBeforeRejectedWrite(t *testing.T) {
-	tier := &rejectingTier{memtier.New(memtier.Options{}), new(tiers.Pending), make(chan bool, 1)}
-	t.Cleanup(tier.Close)
-	c := newWorldOver(t, tier.Tier, tier).connect()
-	slow, write, last := c.node(get("/slow", false)), c.node(set("/", "")), c.node(get("/last", false))
-	if !<-tier.ordered {
-		t.Error("the last read was not ordered after the read in flight")
+	for _, immediate := range []bool{true, false} {
+		tier := &rejectingTier{
+			memtier.New(memtier.Options{}), new(tiers.Pending), new(tiers.Pending), make(chan bool, 1),
+		}
+		t.Cleanup(tier.Close)
+		if immediate {
+			tier.write.Complete(tiers.Receipt{}, tiers.ErrBadArguments)
+		}
+		c := newWorldOver(t, tier.Tier, tier).connect()
+		slow, write := c.node(get("/slow", false)), c.node(set("/", ""))
+		c.sendAs(jute.XidPing, jute.OpPing, nil)
+		c.want(jute.XidPing, 0)
+		tier.write.Complete(tiers.Receipt{}, tiers.ErrBadArguments)
+		last := c.node(get("/last", false))
+		if !<-tier.ordered {
+			t.Errorf("immediate %t: the last read was not ordered after the read in flight", immediate)
+		}
+		c.want(slow, jute.CodeNoNode)
+		c.want(write, jute.CodeBadArguments)
+		c.want(last, jute.CodeNoNode)
 	}
-	c.want(slow, jute.CodeNoNode)
-	c.want(write, jute.CodeBadArguments)
-	c.want(last, jute.CodeNoNode)
 }

@@ -238,8 +238,8 @@ func (q *sender) append(it *item, t *tally) {
 		c.reportEvent(it.event.path)
 		return
 	}
-	if s.deferred {
-		c.seen = min(c.seen, int64(s.since))
+	if s.gap != (watchGap{}) {
+		c.seen = min(c.seen, int64(s.gap.since))
 	}
 	c.seen = max(c.seen, int64(s.headerZxid))
 	if s.err != nil {

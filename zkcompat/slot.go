@@ -38,6 +38,8 @@ type slot struct {
 
 	floor tiers.Zxid // the connection's highest known zxid when the request arrived
 
+	request *tiers.Pending // the slot's latest tier request; only the reader accesses it
+
 	subject subject // orders the reply relative to watch events
 
 	// Request-specific fields that are needed to encode the reply.
@@ -46,9 +48,7 @@ type slot struct {
 	parts []part          // for multiRead: the result of each operation
 	ops   []jute.Opcode   // for multi: the opcode of each operation
 	late  []lateEvent     // for setWatches: missed events, sent before the reply
-	// deferred is set if the request leaves a watch that the client must restore from zxid since.
-	deferred bool
-	since    tiers.Zxid
+	gap   watchGap        // set if the request leaves a watch that may have missed changes
 	// silent suppresses the reply frame. It is set on all but the last part of a split setWatches
 	// request.
 	silent bool
@@ -105,9 +105,6 @@ const (
 // position returns the zxid of the request's result, or 0 if it has none.
 func (s *slot) position() tiers.Zxid { return max(s.receipt.Zxid, s.receipt.View.Zxid) }
 
-// reportable returns the highest zxid that the reply may report to the client.
-func (s *slot) reportable() tiers.Zxid { return s.position() - s.receipt.View.Withheld }
-
 // result returns the result of the op at index i.
 func (s *slot) result(i int) *tiers.Result {
 	if i < len(s.receipt.Results) {
@@ -123,7 +120,7 @@ func (s *slot) interrupted() bool {
 			return true
 		}
 	}
-	return s.deferred || codeOf(s.err) == jute.CodeConnectionLoss
+	return s.gap.lastUnchecked == untilReconnect || codeOf(s.err) == jute.CodeConnectionLoss
 }
 
 // size estimates the length of the reply in bytes. It may slightly underestimate.
@@ -191,7 +188,7 @@ const MaxReply = 64 << 20
 
 // tooLong replaces a reply that exceeds MaxReply with an error.
 func (s *slot) tooLong() {
-	s.receipt = tiers.Receipt{Zxid: s.reportable()}
+	s.receipt = tiers.Receipt{Zxid: s.position()}
 	s.parts, s.late = nil, nil
 	s.err = fmt.Errorf("%w: it would be %d bytes, and the limit is %d: request less data at a "+
 		"time",

@@ -213,9 +213,6 @@ func (s *stream) awaitInput() error {
 		return nil
 	}
 	s.putReader()
-	if !s.conn.hasPendingRequest() {
-		s.conn.last = nil // release the completed request and its result
-	}
 	if err := s.raw.Read(s.ready); err != nil {
 		return err
 	}

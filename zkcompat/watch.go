@@ -22,7 +22,7 @@ func (c *conn) WatchesLost(cause error) { c.abort(cause) }
 // confirmDigest reads an ACL, which is never served from a cache, and ignores the result.
 func confirmDigest(c *conn, s *slot) error {
 	cfg := &c.srv.cfg
-	if !cfg.SessionsWait || !c.hasPendingRequest() && cfg.WatchesOf(c) == 0 {
+	if !cfg.SessionsWait || c.out.lastInFlight() == nil && cfg.WatchesOf(c) == 0 {
 		return c.reply(s, jute.CodeOK)
 	}
 	q := tiers.Query{Path: "/", Want: tiers.WantACL, Caller: c.out.caller, Prefix: true}
@@ -54,7 +54,8 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	if !c.hasPendingRequest() {
+	previous := c.out.lastInFlight()
+	if previous == nil {
 		c.complete(s, tiers.Receipt{Zxid: s.floor}, c.srv.cfg.Tier.AddWatch(path, scope, c))
 		return nil
 	}
@@ -66,8 +67,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 		Want:  tiers.WantNothing,
 		Watch: &tiers.WatchSpec{Watcher: c, Scope: scope},
 	}
-	previous := c.last
-	c.follow(at, func(r tiers.Receipt, err error) {
+	c.follow(s, at, func(r tiers.Receipt, err error) {
 		r.Zxid = max(r.Zxid, r.View.Zxid, s.floor)
 		if err == nil || previous.Answered() { // otherwise the read failed ahead of its turn
 			err = c.srv.cfg.Tier.AddWatch(path, scope, c)
@@ -183,6 +183,7 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 // stays with the client, which restores it again after the connection closes; see closeInterrupted.
 func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	var all []rearm
+	since := tiers.Zxid(q.Since)
 	add := func(paths []string, want tiers.Want, missing bool, found, lost tiers.EventType) {
 		for _, p := range paths {
 			all = append(
@@ -194,7 +195,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 						Watcher:       c,
 						Scope:         scopeOf(want),
 						Rearm:         true,
-						Since:         tiers.Zxid(q.Since),
+						Since:         since,
 						ExpectMissing: missing,
 					}},
 				},
@@ -204,7 +205,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	add(q.Data, tiers.WantStat, false, tiers.NodeDataChanged, tiers.NodeDeleted)
 	add(q.Exist, tiers.WantStat, true, tiers.NodeCreated, 0)
 	add(q.Children, tiers.WantChildren, false, tiers.NodeChildrenChanged, tiers.NodeDeleted)
-	s.subject.watch, s.since = true, tiers.Zxid(q.Since)
+	s.subject.watch = true
 	s.late, s.waiting = make([]lateEvent, len(all)), len(all)
 	if !c.open(s) {
 		return errGone
@@ -219,15 +220,21 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 		return nil
 	}
 	for i := range all {
-		c.follow(all[i].query, func(r tiers.Receipt, err error) {
+		c.follow(s, all[i].query, func(r tiers.Receipt, err error) {
 			missed, known := missedEvent(c, &all[i], &r.View, err)
 			s.late[i] = lateEvent{missed, all[i].query.Path}
-			if !known {
+			if !known || c.isUnchecked(all[i].query.Path, &r.View) {
 				c.out.mu.Lock()
-				s.deferred = true
+				if c.out.markUnchecked(s, since); !known {
+					s.gap.lastUnchecked = untilReconnect
+				}
 				c.out.mu.Unlock()
 			}
-			if !c.out.fillPart(s, max(r.Zxid, r.View.Zxid)-r.View.Withheld) {
+			at := max(r.Zxid, r.View.Zxid)
+			if r.View.Unchecked {
+				at = 0
+			}
+			if !c.out.fillPart(s, at) {
 				// The connection closed while the watch was being restored. Remove its watches
 				// again, so that this one does not leak.
 				c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)

@@ -73,7 +73,7 @@ type outdatedCache struct{ tiers.Tier }
 func (o outdatedCache) Follow(ctx context.Context, q tiers.Query, _ *tiers.Pending) *tiers.Pending {
 	v, err := o.Read(ctx, q)
 	if q.Watch != nil {
-		v.Zxid, v.Behind = 1, true
+		v.Zxid, v.Unchecked = 1, true
 	}
 	return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 }
@@ -86,7 +86,9 @@ func TestWatchOnOutdatedCacheRewindsClientZxid(t *testing.T) {
 	if got := c.do(get("/a", true), 0).Zxid; got != 1 {
 		t.Errorf("zxid after a watch on outdated data = %d, want 1", got)
 	}
-	c.closed()
+	if got := c.do(create("/b", ""), 0).Zxid; got <= 1 {
+		t.Errorf("zxid after the agent has reconnected = %d, want that of the write", got)
+	}
 }
 
 // failingReads fails ordered reads immediately, as a member does that has lost its quorum.

@@ -112,7 +112,7 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 		Session: l.ID, Request: requestID(l.xids.Epoch(), s.xid), Caller: c.out.caller, Ops: ops,
 		Waited: true, Pipeline: l.Pipeline,
 	})
-	c.track(p, s.answer)
+	c.track(s, p, s.answer)
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"math"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -70,43 +69,12 @@ func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.
 	} else if t.stream != nil {
 		v.Seq = max(seen.fresh.seq, 1)
 	}
-	if q.Session != 0 && t.stream != nil {
-		v.Withheld = max(0, v.Zxid-max(t.coveredZxid(), seen.reported))
-	}
+	v.Unchecked = t.stream != nil && !t.stream.Covers(v.Zxid)
 	for i := range v.Parts {
 		p := &v.Parts[i].View
 		if p.Zxid, p.Seq = v.Zxid, v.Seq; c.ReplicatedZxids {
 			shown = max(shown, newest(&p.Stat))
 		}
 	}
-	return t.marks.observe(q.Session, shown, v.Zxid-v.Withheld) == seen.events
-}
-
-// coveredZxid returns the highest zxid to which a cached read may advance a session. It passes no
-// watch that a member has yet to check. Without a member, it passes no cached subtree either, so
-// that the session can still set watches in all of them; see restoredFrom.
-func (t *Tier) coveredZxid() tiers.Zxid {
-	covered, connected := t.stream.Coverage()
-	switch {
-	case connected:
-		return covered
-	case t.disk != nil:
-		return 0 // subtrees of any age may still be loaded
-	}
-	return min(covered, t.mirror.oldestZxid())
-}
-
-// oldestZxid returns the lowest zxid among the loaded subtrees of the replicated tree.
-func (m *Mirror) oldestZxid() tiers.Zxid {
-	oldest := tiers.Zxid(math.MaxInt64)
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	for _, c := range m.all {
-		c.mu.RLock()
-		if c.replicated && c.state > 0 {
-			oldest = min(oldest, c.zxid)
-		}
-		c.mu.RUnlock()
-	}
-	return oldest
+	return t.marks.observe(q.Session, shown) == seen.events
 }

@@ -31,7 +31,7 @@ func (t *Tier) readFallback(
 	}
 	resumes := t.stream != nil && t.armsAtMember(q)
 	if resumes && q.Watch.Rearm && contract.ReplicatedZxids && t.resumeRestored(q) {
-		return tiers.View{Zxid: q.Watch.Since, Armed: true}, true, missingErr(q)
+		return tiers.View{Zxid: q.Watch.Since, Armed: true, Unchecked: true}, true, missingErr(q)
 	}
 	c := t.mirror.Find(q.Path)
 	if c == nil {
@@ -45,7 +45,7 @@ func (t *Tier) readFallback(
 		return v, false, nil
 	}
 	if resumes && v.Armed && !t.join(q, &v, err) {
-		t.resume(q, seen, &v, err)
+		t.resume(q, &v, err)
 	}
 	if t.stream != nil {
 		r := &staleRead{t.mirror.clock.Now(), t.stream.Invalidator(c.path, v.Zxid)}
@@ -58,6 +58,7 @@ func (t *Tier) readFallback(
 		}
 	}
 	t.position(q, contract, seen, &v)
+	v.Unchecked = true
 	return v, true, err
 }
 
@@ -69,32 +70,15 @@ func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) Need {
 	return Need{Zxid: seen.zxid, Age: c.MaxStaleness}
 }
 
-// resume registers the watch of a cached read, to be set on the next member that can check it. It
-// sets v.Behind unless the znode is known to be unchanged up to restoredFrom.
-func (t *Tier) resume(q *tiers.Query, seen *mark, v *tiers.View, err error) {
+// resume registers the watch of a cached read, to be set on the next member that can check it.
+func (t *Tier) resume(q *tiers.Query, v *tiers.View, err error) {
 	r := watch.Resumption{
-		Watcher: q.Watch.Watcher, Path: q.Path, Scope: q.Watch.Scope, Caller: q.Caller,
-		Since: v.Zxid, Reported: t.restoredFrom(q, seen),
+		Watcher: q.Watch.Watcher, Path: q.Path, Scope: q.Watch.Scope, Caller: q.Caller, Since: v.Zxid,
 	}
 	if q.Want != tiers.WantNothing {
 		r.State = watch.StateOf(&v.Stat, err)
 	}
-	if v.Behind = !t.stream.Resume(r); v.Behind {
-		r.Reported = 0
-		t.stream.Resume(r)
-	}
-}
-
-// restoredFrom returns the zxid from which another server would restore the watch of q, or zero if
-// none would. A ZooKeeper client that moves presents the last zxid that it has received, and would
-// miss any change between an older cached state and that zxid.
-func (t *Tier) restoredFrom(q *tiers.Query, seen *mark) tiers.Zxid {
-	w := q.Watch
-	if w == nil || !watch.OneShot(w.Scope) || sessionOf(w.Watcher) == 0 ||
-		!t.up.Contract(q.Path).ReplicatedZxids {
-		return 0
-	}
-	return max(seen.reported, w.Since)
+	t.stream.Resume(r)
 }
 
 // resumeRestored registers the watch that a reconnecting client restores, if the cache is too old
@@ -104,11 +88,11 @@ func (t *Tier) resumeRestored(q *tiers.Query) bool {
 	if _, ok, _ := t.mirror.read(q, Need{}, time.Time{}, false); ok {
 		return false
 	}
-	t.marks.observe(q.Session, 0, w.Since)
-	return t.stream.Resume(watch.Resumption{
+	t.stream.Resume(watch.Resumption{
 		Watcher: w.Watcher, Path: q.Path, Scope: w.Scope, Caller: q.Caller, Since: w.Since,
 		State: watch.State{Exists: !w.ExpectMissing, Missing: w.ExpectMissing},
 	})
+	return true
 }
 
 // missingErr returns the error of a read that has restored its watch.

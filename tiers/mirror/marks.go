@@ -27,14 +27,11 @@ type marks struct {
 }
 
 type mark struct {
-	zxid  tiers.Zxid // cached reads must include this commit
-	open  int        // the number of transactions in flight
-	fresh freshness
-	// reported is the highest zxid that a result or event has carried to the session. It can be far
-	// above zxid, because results report the position of their whole tree.
-	reported tiers.Zxid
-	events   uint64 // the number of events that the session has received
-	writes   uint64 // the number of transactions that it has submitted
+	zxid   tiers.Zxid // cached reads must include this commit
+	open   int        // the number of transactions in flight
+	fresh  freshness
+	events uint64 // the number of events that the session has received
+	writes uint64 // the number of transactions that it has submitted
 }
 
 // freshness is a session's minimum requirement for cached reads: the cache must contain every write
@@ -87,13 +84,14 @@ func (m *marks) raiseFreshness(id tiers.SessionID, x *mark, replicated bool, seq
 // observeEvent records that a session is about to receive ev, which its cached reads must reflect
 // from now on.
 func (m *marks) observeEvent(id tiers.SessionID, ev *tiers.Event, replicated bool) {
+	shown := max(ev.Zxid, ev.Until)
 	if replicated {
-		m.raiseShared(id, ev.Zxid)
+		m.raiseShared(id, shown)
 	}
 	m.change(id, func(x *mark) {
-		x.events, x.reported = x.events+1, max(x.reported, ev.Zxid)
+		x.events++
 		if replicated {
-			x.zxid = max(x.zxid, ev.Zxid)
+			x.zxid = max(x.zxid, shown)
 		} else {
 			m.raiseFreshness(id, x, false, ev.Seq)
 		}
@@ -121,7 +119,7 @@ func (m *marks) forget() {
 	m.free.Store(0)
 	for _, some := range []map[tiers.SessionID]mark{m.recent, m.older} {
 		for id, x := range some {
-			x.zxid, x.reported = 0, 0
+			x.zxid = 0
 			some[id] = x
 		}
 	}
@@ -141,15 +139,13 @@ func (m *marks) of(id tiers.SessionID) (x mark) {
 	return x
 }
 
-// observe records a result that shows the commit z and reports the given zxid. It returns the
-// number of events that the session has received.
-func (m *marks) observe(id tiers.SessionID, z, reported tiers.Zxid) (events uint64) {
+// observe records a result that shows the commit z. It returns the number of events that the
+// session has received.
+func (m *marks) observe(id tiers.SessionID, z tiers.Zxid) (events uint64) {
 	if m.raiseShared(id, z); id == 0 {
 		return 0
 	}
-	return m.change(id, func(x *mark) {
-		x.zxid, x.reported = max(x.zxid, z), max(x.reported, reported)
-	}).events
+	return m.change(id, func(x *mark) { x.zxid = max(x.zxid, z) }).events
 }
 
 // raiseShared records that a session has seen zxid z in the marks that several sessions share.

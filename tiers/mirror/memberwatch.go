@@ -78,7 +78,7 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 			return
 		}
 	}
-	t.mirror.Shown(ev.Zxid)
+	t.mirror.Shown(max(ev.Zxid, ev.Until))
 	t.marks.observeEvent(sessionOf(w), &ev, t.up.Contract(ev.Path).ReplicatedZxids)
 }
 

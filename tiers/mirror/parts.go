@@ -84,18 +84,18 @@ func (t *Tier) readPartsOffline(
 		if !cached {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: one.Path, Err: errOffline}
 		}
-		reportable := max(v.Zxid-v.Withheld, part.Zxid-part.Withheld)
 		v.Zxid, v.Staleness = max(v.Zxid, part.Zxid), max(v.Staleness, part.Staleness)
-		v.Withheld = v.Zxid - reportable
 		served++
 		return part, err
 	})
 	if err != nil || served == 0 || all && served < len(q.Parts) {
 		return tiers.View{}, false, nil
 	}
+	v.Unchecked = true
 	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
 	if whole, ok := t.mirror.readParts(q, t.fallbackNeed(&c, &seen), time.Time{}); ok {
 		t.position(q, &c, &seen, &whole)
+		whole.Unchecked = true
 		return whole, true, nil
 	}
 	return v, true, nil

@@ -268,7 +268,7 @@ func (t *Tier) observeRead(
 	default:
 		shown = newest(&v.Stat)
 	}
-	if t.marks.observe(q.Session, shown, v.Zxid); failed {
+	if t.marks.observe(q.Session, shown); failed {
 		done(err)
 		return
 	}
@@ -367,9 +367,7 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		t.marks.count(txn.Session, -1)
 		t.mirror.Shown(t.up.Zxid())
 		if len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids {
-			t.marks.observe(txn.Session, r.Zxid, r.Zxid)
-		} else {
-			t.marks.observe(txn.Session, 0, r.Zxid)
+			t.marks.observe(txn.Session, r.Zxid)
 		}
 		if errors.Is(err, tiers.ErrUnknownOutcome) {
 			p.Complete(r, err)

@@ -18,12 +18,11 @@ type Stream interface {
 	// whether there was such a watch.
 	Join(q tiers.Query, s tiers.Stat) bool
 	// Resume adds a watch that started from cached state. As soon as a member is reachable, the
-	// watch is armed there and the watcher is notified if it has missed a change. Resume adds
-	// nothing and returns false if the state is not known to be current as of r.Reported.
-	Resume(r Resumption) bool
-	// Coverage returns the highest zxid up to which no watch can have missed a change unnoticed,
-	// which is unlimited while all watches are armed at a member, and whether one is connected.
-	Coverage() (upTo tiers.Zxid, connected bool)
+	// watch is armed there and the watcher is notified if it has missed a change.
+	Resume(r Resumption)
+	// Covers reports whether a member is connected, and every watch has reported the changes that
+	// it missed up to and including z.
+	Covers(z tiers.Zxid) bool
 	// Correct fires the watches that match ev. It is for changes of which members send no event,
 	// because they only repair cached data that came from a diverged replica.
 	Correct(ev tiers.Event)
@@ -52,9 +51,6 @@ type Resumption struct {
 	Caller  []tiers.Identity
 	Since   tiers.Zxid // the watcher has seen all changes up to this zxid
 	State   State      // the znode at Since
-	// Reported is the zxid from which another server would restore the watch if its client moved
-	// there, or zero if the client cannot move.
-	Reported tiers.Zxid
 }
 
 // OneShot reports whether a watch of scope s is removed by its first event.

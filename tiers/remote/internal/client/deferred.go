@@ -44,7 +44,7 @@ type baseline struct {
 	armFirst bool
 }
 
-func (d *deferredWatches) reset() {
+func (d *deferredWatches) init() {
 	d.all = make(map[*subscription]*baseline)
 	d.covered.Store(math.MaxInt64)
 }
@@ -52,7 +52,7 @@ func (d *deferredWatches) reset() {
 func (d *deferredWatches) remove(s *subscription) {
 	if n := len(d.all); n > 0 {
 		if delete(d.all, s); len(d.all) == 0 {
-			d.reset()
+			d.all = make(map[*subscription]*baseline) // release the memory
 		}
 	}
 }
@@ -106,6 +106,7 @@ func (ws *watchTable) attach(l *protocol.Link) {
 	defer ws.mu.Unlock()
 	for _, s := range ws.byNumber {
 		s.done = false // an unanswered read is resent, and arms its watch even if that has fired
+		s.since = tiers.Zxid(ws.c.floor.Load())
 	}
 	ws.each(func(s *subscription) {
 		b := ws.deferred.all[s]
@@ -203,6 +204,13 @@ func (d *deferredWatches) resolve(c *Client, zxid int64) {
 		return b.blocks && b.zxid < zxid
 	})
 	ws.giveUp(ws.restore(c.ctx, due, nil))
+	ws.raiseCovered()
+}
+
+// raiseCovered recomputes deferredWatches.covered. It runs in the inbox goroutine, after the missed
+// events of the restored subscriptions have been delivered.
+func (ws *watchTable) raiseCovered() {
+	d := &ws.deferred
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	covered := int64(math.MaxInt64)

@@ -93,7 +93,7 @@ func (ws *watchTable) deliverEvent(e *protocol.Event) {
 	ws.mu.Lock()
 	for _, n := range e.Watches {
 		s := ws.byNumber[n]
-		if s == nil || s.done {
+		if s == nil || s.done || tree == replicatedTree && s.isReplay(ev.Zxid) {
 			continue
 		}
 		if s.once() {
@@ -103,8 +103,12 @@ func (ws *watchTable) deliverEvent(e *protocol.Event) {
 		ws.merge(s)
 	}
 	ws.mu.Unlock()
-	ws.notify(to, &ev, ev.Zxid, false)
+	ws.notify(to, &ev, false)
 }
+
+// isReplay reports whether a change precedes the persistent subscription s. A member that has
+// restarted or lags sends events for such changes while it catches up.
+func (s *subscription) isReplay(z tiers.Zxid) bool { return !s.once() && z > 0 && z <= s.since }
 
 // fire records that s reports the change with the given ID, and appends the watchers that have not
 // received that change yet. The caller must hold ws.mu.
@@ -130,8 +134,7 @@ func (ws *watchTable) fire(
 }
 
 // report delivers an event that the client has derived itself to the watchers of subscriptions.
-// Their later reads must include the zxid shown.
-func (ws *watchTable) report(ev *tiers.Event, shown tiers.Zxid, subscriptions ...*subscription) {
+func (ws *watchTable) report(ev *tiers.Event, subscriptions ...*subscription) {
 	var to []tiers.Watcher
 	ws.mu.Lock()
 	tree, id := ws.treeOf(ev.Path), ws.tick()
@@ -141,15 +144,14 @@ func (ws *watchTable) report(ev *tiers.Event, shown tiers.Zxid, subscriptions ..
 		}
 	}
 	ws.mu.Unlock()
-	ws.notify(to, ev, shown, true)
+	ws.notify(to, ev, true)
 }
 
-func (ws *watchTable) notify(to []tiers.Watcher, ev *tiers.Event, shown tiers.Zxid, derived bool) {
-	observe, observed := ws.observer.Load(), *ev
-	observed.Zxid = shown
+func (ws *watchTable) notify(to []tiers.Watcher, ev *tiers.Event, derived bool) {
+	observe := ws.observer.Load()
 	for _, w := range to {
 		if observe != nil {
-			(*observe)(w, observed, derived)
+			(*observe)(w, *ev, derived)
 		}
 		w.Notify(*ev)
 	}

@@ -124,8 +124,7 @@ func (ws *watchTable) bypass(changes [][]tiers.Change) {
 			}
 			v := tiers.View{Zxid: ws.c.Zxid(), Stat: c.Stat, Data: c.Data}
 			for _, what := range s.state.Missed(&now, s.scope, 0) {
-				ev := ws.eventAt(s.path, what, &v, 0)
-				missed = append(missed, missedEvent{ev, s, ev.Zxid})
+				missed = append(missed, missedEvent{ws.eventAt(s.path, what, &v, 0), s})
 			}
 		}
 	}

@@ -52,6 +52,7 @@ func (ws *watchTable) restore(
 	ws.mu.Unlock()
 	ws.abandon(lost)
 	ws.reportMissed(missed)
+	ws.raiseCovered()
 	if len(attempts) > 0 {
 		ws.c.inbox.put(func() { // the responses have overtaken the inbox
 			ws.mu.Lock()
@@ -92,6 +93,7 @@ func (ws *watchTable) prepare(all []*subscription) (*protocol.Link, []*attempt, 
 		if s.link == nil {
 			ws.renumber(s)
 		}
+		s.since = tiers.Zxid(k.from.zxid)
 		k.number, attempts = s.number, append(attempts, k)
 	}
 	return ws.link, attempts, lost
@@ -159,9 +161,6 @@ func (ws *watchTable) exchange(ctx context.Context, l *protocol.Link, all []*att
 type missedEvent struct {
 	tiers.Event
 	s *subscription
-	// shown is a zxid whose state includes the change. Event.Zxid is lower if the change has no exact
-	// date, and the watcher orders events with responses.
-	shown tiers.Zxid
 }
 
 // reportMissed delivers missed events in commit order. A watcher receives one event for a change
@@ -169,13 +168,13 @@ type missedEvent struct {
 func (ws *watchTable) reportMissed(all []missedEvent) {
 	order := func(a, b missedEvent) int {
 		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Zxid, b.Zxid),
-			cmp.Compare(a.Type, b.Type), cmp.Compare(a.Path, b.Path), cmp.Compare(a.shown, b.shown))
+			cmp.Compare(a.Type, b.Type), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Until, b.Until))
 	}
 	slices.SortFunc(all, order)
 	var same []*subscription
 	for i := range all {
 		if same = append(same, all[i].s); i+1 == len(all) || order(all[i], all[i+1]) != 0 {
-			ws.report(&all[i].Event, all[i].shown, same...)
+			ws.report(&all[i].Event, same...)
 			same = same[:0]
 		}
 	}
@@ -223,14 +222,13 @@ func (ws *watchTable) conclude(
 	}
 	ws.deferred.remove(s)
 	for _, what := range events {
-		ev := ws.eventAt(s.path, what, v, since)
-		m := missedEvent{ev, s, ev.Zxid}
+		m := missedEvent{ws.eventAt(s.path, what, v, since), s}
 		// The Stat dates only the last change, but the event must precede every response that shows
 		// the first one, such as the response to a write that the previous member had applied.
 		only := what == tiers.NodeDataChanged && v.Stat.Version == s.state.Stat.Version+1 ||
 			what == tiers.NodeChildrenChanged && v.Stat.Cversion == s.state.Stat.Cversion+1
 		if s.session && since > 0 && !only {
-			m.Zxid = since + 1
+			m.Zxid, m.Until = since+1, m.Zxid
 		}
 		missed = append(missed, m)
 	}

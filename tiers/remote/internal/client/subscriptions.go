@@ -66,6 +66,7 @@ type subscription struct {
 	// started and confirmed are the values of watchTable.clock when the watch was requested and
 	// when the response arrived. confirmed is 0 until then.
 	started, confirmed uint64
+	since              tiers.Zxid // its watchers need no events for changes up to this zxid
 	// done is set once the subscription has fired for the last time or has no watchers.
 	done bool
 	last [2]uint64 // the ID of the last change that it reported in each tree
@@ -93,7 +94,7 @@ type watchOwner struct {
 func (ws *watchTable) init(c *Client) {
 	ws.c, ws.owners = c, make(map[tiers.Watcher]*watchOwner)
 	ws.byNumber, ws.byPath = make(map[uint64]*subscription), make(map[string][]*subscription)
-	ws.deferred.reset()
+	ws.deferred.init()
 }
 
 // tick returns a new value of the clock. The caller must hold ws.mu.
@@ -157,6 +158,7 @@ func (ws *watchTable) start(
 	w tiers.Watcher, key subscriptionKey, caller []tiers.Identity,
 ) *subscription {
 	s, o := &subscription{subscriptionKey: key, caller: caller}, ws.owner(w, &key)
+	s.since = tiers.Zxid(ws.c.floor.Load())
 	ws.renumber(s)
 	o.unconfirmed++
 	s.watchers = []subscriber{{o, s.started}}

@@ -38,7 +38,7 @@ func (s watchStream) Join(q tiers.Query, stat tiers.Stat) bool {
 	return s.c.watches.join(w, keyOf(w, watchKey{q.Path, q.Watch.Scope}, q.Caller), &state)
 }
 
-func (s watchStream) Resume(r watch.Resumption) bool {
+func (s watchStream) Resume(r watch.Resumption) {
 	cluster, _ := s.c.Whereabouts()
 	ws, key := &s.c.watches, keyOf(r.Watcher, watchKey{r.Path, r.Scope}, r.Caller)
 	ws.mu.Lock()
@@ -50,31 +50,26 @@ func (s watchStream) Resume(r watch.Resumption) bool {
 	if slices.ContainsFunc(ws.find(r.Watcher, r.Path, r.Scope), func(x *subscription) bool {
 		return !x.partial && (!key.once() || same(x) || x.state == r.State)
 	}) {
-		return true
+		return
 	}
 	for _, x := range ws.byPath[r.Path] {
 		b := ws.deferred.all[x]
 		if b == nil || b.cluster != cluster || x.subscriptionKey != key || !key.once() || !same(x) {
 			continue
 		}
-		if b.zxid = max(b.zxid, int64(r.Since)); b.zxid >= int64(r.Reported) {
-			x.add(subscriber{ws.owner(r.Watcher, &key), ws.tick()})
-			return true
-		}
-	}
-	if r.Since < r.Reported {
-		return false
+		b.zxid = max(b.zxid, int64(r.Since))
+		x.add(subscriber{ws.owner(r.Watcher, &key), ws.tick()})
+		return
 	}
 	x := ws.start(r.Watcher, key, r.Caller)
 	ws.finish(x, true)
 	x.state = r.State
 	ws.postpone(x, cluster, int64(r.Since))
 	ws.restoreSoon(x)
-	return true
 }
 
-func (s watchStream) Coverage() (tiers.Zxid, bool) {
-	return tiers.Zxid(s.c.watches.deferred.covered.Load()), s.c.connected.Load()
+func (s watchStream) Covers(z tiers.Zxid) bool {
+	return s.c.connected.Load() && int64(z) < s.c.watches.deferred.covered.Load()
 }
 
 func (s watchStream) Correct(ev tiers.Event) {
@@ -93,7 +88,7 @@ func (s watchStream) Correct(ev tiers.Event) {
 			}
 		}
 		ws.mu.Unlock()
-		ws.report(&ev, ev.Zxid, matching...)
+		ws.report(&ev, matching...)
 	})
 }
 

@@ -1,0 +1,109 @@
+package zkcompat
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+var errUnordered = fmt.Errorf("%w: the result cannot be ordered with the events that the "+
+	"connection's watches have missed; reconnect", tiers.ErrUnavailable)
+
+// horizon bounds the states of the replicated tree that a connection's replies may show, after its
+// watches may have missed changes. Most connections never need one. output.mu guards it.
+//
+// A client restores its watches from the last zxid that it received, so that zxid must not pass a
+// change that a watch has missed. The next server also uses it to avoid older states, so a reply
+// that shows a later change fails. Only an agent without a member sends such replies, because its
+// cache must stay readable.
+type horizon struct {
+	checked tiers.Zxid // all watches are known to have reported the changes up to this zxid
+	// lastUnchecked is the last request whose result does not prove that the watches have been
+	// checked since.
+	lastUnchecked uint64
+	// reported is a zxid that includes all changes whose events have been sent without an exact date.
+	reported tiers.Zxid
+}
+
+// watchGap describes a watch that is complete only up to a zxid. The zero value means that there is
+// no such watch.
+type watchGap struct {
+	since tiers.Zxid
+	// lastUnchecked is the connection's last request when the watch was set, if an agent checks the
+	// watch later. It is untilReconnect if the client has to restore the watch.
+	lastUnchecked uint64
+}
+
+const untilReconnect = math.MaxUint64
+
+// needHorizon returns the connection's horizon, and creates it if necessary. Callers hold mu.
+func (o *output) needHorizon() *horizon {
+	if o.horizon == nil {
+		o.horizon = &horizon{checked: math.MaxInt64}
+	}
+	return o.horizon
+}
+
+// markUnchecked records that s has set a watch that an agent has yet to check for changes after the
+// given zxid. Callers hold mu.
+func (o *output) markUnchecked(s *slot, since tiers.Zxid) {
+	s.gap = watchGap{since, max(s.gap.lastUnchecked, o.lastSeq())}
+}
+
+// chooseZxid sets the zxid to which the reply in s may advance the client. It fails the request if
+// its result lies outside the horizon. Callers hold mu.
+func (o *output) chooseZxid(s *slot) {
+	if s.gap != (watchGap{}) {
+		h := o.needHorizon()
+		h.checked = min(h.checked, s.gap.since)
+		h.lastUnchecked = max(h.lastUnchecked, s.gap.lastUnchecked)
+	}
+	limit, unchecked := o.events.maxZxid(), s.receipt.View.Unchecked
+	if unchecked { // a needlessly high zxid would have to go back for a watch on older cached data
+		limit = min(limit, o.lastChangeShown(s))
+	}
+	if h := o.horizon; h != nil {
+		if !unchecked {
+			o.checkHorizon(s)
+		}
+		limit = min(limit, h.checked)
+	}
+	if s.zxid == zxidOrdinary {
+		s.headerZxid = min(s.position(), limit)
+	}
+}
+
+// checkHorizon advances the horizon to a result for which the tier has checked its watches, and
+// fails the request if the result is still outside. Callers hold mu.
+func (o *output) checkHorizon(s *slot) {
+	h := o.horizon
+	if s.seq > h.lastUnchecked {
+		if h.checked = max(h.checked, s.receipt.View.Zxid); len(s.receipt.Results) > 0 {
+			h.checked = max(h.checked, s.receipt.Zxid)
+		}
+	}
+	if at := o.replicatedPosition(s); at > 0 && (at < h.reported || o.lastChangeShown(s) > h.checked) {
+		s.err, s.receipt, s.parts = errUnordered, tiers.Receipt{}, nil
+	}
+}
+
+// replicatedPosition returns the state of the replicated tree that s shows, or 0 if it shows none.
+func (o *output) replicatedPosition(s *slot) tiers.Zxid {
+	if path := s.subject.path; s.op != jute.OpMultiRead &&
+		(path == "" || o.events.treeOf(path) != replicatedTree) {
+		return 0
+	}
+	return tiers.Zxid(s.positionIn(replicatedTree))
+}
+
+// lastChangeShown returns a zxid that includes every change of the replicated tree that s shows.
+func (o *output) lastChangeShown(s *slot) tiers.Zxid {
+	at := o.replicatedPosition(s)
+	if stat := &s.receipt.View.Stat; s.err == nil && (s.op == jute.OpExists ||
+		s.op == jute.OpGetData || s.op == jute.OpGetChildren || s.op == jute.OpGetChildren2) {
+		return min(at, max(stat.Mzxid, stat.Pzxid))
+	}
+	return at
+}

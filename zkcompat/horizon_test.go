@@ -1,0 +1,87 @@
+package zkcompat
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// read queues a getData of /a that has returned v.
+func (o *testOutput) read(v tiers.View) *slot {
+	s := o.request("/a", v.Armed)
+	s.op = jute.OpGetData
+	o.fill(s, func() {
+		if s.receipt.View = v; v.Unchecked && v.Armed {
+			o.markUnchecked(s, v.Zxid)
+		}
+	})
+	return s
+}
+
+// write queues a write of /a that was applied at z.
+func (o *testOutput) write(z tiers.Zxid) *slot {
+	s := o.request("/a", false)
+	o.fill(s, func() { s.receipt = tiers.Receipt{Zxid: z, Results: make([]tiers.Result, 1)} })
+	return s
+}
+
+// wantReply checks the zxid and the error with which s is sent.
+func (o *testOutput) wantReply(s *slot, zxid tiers.Zxid, err error) {
+	o.t.Helper()
+	o.collect()
+	if s.headerZxid != zxid || !errors.Is(s.err, err) {
+		o.t.Errorf("reply %d has zxid %d and error %v, want %d and %v", s.seq, s.headerZxid, s.err,
+			zxid, err)
+	}
+}
+
+func TestUnrestoredWatchFailsRepliesThatShowLaterChanges(t *testing.T) {
+	o := newTestOutput(t)
+	o.request("", true).gap = watchGap{5, untilReconnect}
+	o.result(1, 9)
+	o.wantReply(o.requests[0], 5, nil)
+	o.wantReply(o.read(tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 5}}), 5, nil)
+	o.wantReply(o.read(tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 6}}), 0, errUnordered)
+	o.wantReply(o.write(10), 0, errUnordered)
+	eventual := o.request("/e", false)
+	o.fill(eventual, func() { eventual.receipt.View = tiers.View{Zxid: 10, Seq: 1} })
+	o.wantReply(eventual, 5, nil)
+}
+
+func TestOfflineWatchLimitsZxidUntilChecked(t *testing.T) {
+	o := newTestOutput(t)
+	newer := tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 7}, Unchecked: true}
+	o.wantReply(o.read(newer), 7, nil)
+	o.wantReply(o.read(tiers.View{Zxid: 5, Armed: true, Unchecked: true}), 0, nil)
+	o.wantReply(o.read(newer), 5, nil)
+	o.wantReply(o.write(10), 10, nil)
+	if o.interrupted {
+		t.Error("the connection is marked for closing, want it to stay open")
+	}
+}
+
+func TestReplyFailsIfUndatedEventMayBeLater(t *testing.T) {
+	o := newTestOutput(t)
+	for range 3 {
+		o.request("/a", false)
+	}
+	o.notify(tiers.Event{Type: tiers.NodeDataChanged, Path: "/b", Zxid: 5, Until: 8})
+	for i, at := range []int64{4, 6, 8} {
+		o.result(i+1, at)
+	}
+	o.expect("1", "/b@5", "2", "3")
+	o.wantReply(o.requests[0], 4, nil)
+	o.wantReply(o.requests[1], 0, errUnordered)
+	o.wantReply(o.requests[2], 8, nil)
+}
+
+// The server answers some requests itself, possibly between two events of one transaction.
+func TestLocalReplyDoesNotPassTransactionInProgress(t *testing.T) {
+	o := newTestOutput(t)
+	o.change("/a", 5)
+	if s := o.request("", false); s.floor != 4 {
+		t.Errorf("zxid of a local reply = %d, want 4", s.floor)
+	}
+}
