@@ -4,14 +4,18 @@ import (
 	"context"
 	"flag"
 	"net"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/internal/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
 )
 
 var orderSearch = sessionorder.NewSearch(flag.CommandLine, 0, 1)
@@ -27,7 +31,8 @@ func TestSessionOrder(t *testing.T) {
 // simulation is a sessionorder.Deployment with a Server on each node of a simulated cluster.
 type simulation struct {
 	*coordtest.Cluster
-	net *simnet.Net
+	net     *simnet.Net
+	running *sync.Map // the latest sessionOpener of each node
 }
 
 const simulatedPeerPort, simulatedClientPort = ":7400", ":2181"
@@ -45,6 +50,7 @@ func newSimulation(t *testing.T, s sessionorder.Scenario) simulation {
 			}
 		})
 	}
+	running := new(sync.Map)
 	for i := range s.Nodes() {
 		network, addr := c.Network(i), c.Host(i)+simulatedClientPort
 		c.Go(i, func(ctx context.Context) {
@@ -54,12 +60,13 @@ func newSimulation(t *testing.T, s sessionorder.Scenario) simulation {
 			} else {
 				node = c.Agent(i)
 			}
+			running.Store(i, node)
 			if err := serveSimulated(ctx, node, network, addr); err != nil && ctx.Err() == nil {
 				t.Errorf("serve node %d: %v", i, err)
 			}
 		})
 	}
-	return simulation{c, c.Network(0).(*clustertest.Machine).Net}
+	return simulation{c, c.Network(0).(*clustertest.Machine).Net, running}
 }
 
 // serveSimulated serves ZooKeeper clients until ctx is canceled.
@@ -81,6 +88,20 @@ func serveSimulated(ctx context.Context, node Node, network coordtest.Network, a
 
 func (s simulation) Dial(ctx context.Context, node int) (net.Conn, error) {
 	return s.Network(node).Dial(ctx, s.Host(node)+simulatedClientPort)
+}
+
+type sessionOpener interface {
+	NewSession(ctx context.Context, timeout time.Duration) (*session.Session, error)
+}
+
+func (s simulation) NewSession(
+	ctx context.Context, node int, timeout time.Duration,
+) (*session.Session, error) {
+	running, ok := s.running.Load(node)
+	if !ok {
+		return nil, tiers.ErrUnavailable
+	}
+	return running.(sessionOpener).NewSession(ctx, timeout)
 }
 
 func (s simulation) Block(links [][2]int) (heal func()) {

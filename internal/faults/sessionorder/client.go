@@ -155,7 +155,7 @@ func (c *client) work(ctx context.Context, l *link) {
 	for l.wire.Lost() == nil {
 		c.mu.Lock()
 		now, size := c.now(), 1
-		busy := (c.scenario.faults == 0 || now%period < busyTime) && l.inFlight < maxInFlight
+		busy := c.isBusy(now) && l.inFlight < maxInFlight
 		done := l.inFlight > 0 && now-l.progress > timeout ||
 			now-l.dialed > lifetime && !l.mustClose && (busy || l.inFlight == 0)
 		if busy {
@@ -168,14 +168,22 @@ func (c *client) work(ctx context.Context, l *link) {
 		}
 		c.mu.Unlock()
 		c.send(l, requests...)
-		pause := between(c.rng, 0, 10*time.Millisecond)
-		if !busy {
-			pause = min(between(c.rng, 0, 200*time.Millisecond), period-now%period)
-		}
-		if done || !sleep(ctx, pause) {
+		if done || !sleep(ctx, c.pause(busy)) {
 			return
 		}
 	}
+}
+
+func (c *client) isBusy(now time.Duration) bool {
+	return c.scenario.faults == 0 || now%period < busyTime
+}
+
+// pause returns the time until the next burst.
+func (c *client) pause(busy bool) time.Duration {
+	if busy {
+		return between(c.rng, 0, 10*time.Millisecond)
+	}
+	return min(between(c.rng, 0, 200*time.Millisecond), period-time.Since(c.start)%period)
 }
 
 // send records requests and sends them. Only one goroutine at a time may send on a link.
@@ -189,7 +197,7 @@ func (c *client) send(l *link, requests ...*request) {
 		if l.inFlight++; l.inFlight == 1 {
 			l.progress = r.sent
 		}
-		record := encode(r, c.session.Seen)
+		record := encode(r, c.operations(r), c.session.Seen)
 		c.mu.Unlock()
 		l.wire.Send(r.op, record, func(reply wire.Reply) { c.complete(l, r, reply) })
 	}
@@ -212,8 +220,18 @@ func (c *client) complete(l *link, r *request, reply wire.Reply) {
 	}
 	r.answered = c.now()
 	l.progress = r.answered
-	if l.left == 0 {
-		c.session.Seen = max(c.session.Seen, reply.Zxid)
+	if l.left == 0 && reply.Zxid > 0 {
+		l.heldBack = l.heldBack || l.atAgent && reply.Zxid < c.session.Seen
+		c.session.Seen = reply.Zxid
+	}
+	if r.group != nil && !r.group.eventual && reply.Zxid < r.modified {
+		if l.heldBack = l.atAgent; !l.atAgent {
+			l.protocolErr = fmt.Errorf("the response's zxid %#x is lower than that of its data: %v",
+				reply.Zxid, r)
+		}
+	}
+	if r.code == jute.CodeNoAuth {
+		l.protocolErr = fmt.Errorf("an authorized request was denied: %v", r)
 	}
 	if r.code == jute.CodeConnectionLoss || wrongMode(l.connection, r) {
 		l.mustClose = true

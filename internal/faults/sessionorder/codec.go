@@ -2,10 +2,14 @@ package sessionorder
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/internal/faults/wire"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -18,26 +22,56 @@ const (
 // journalEntry is the format of a journal znode's name: the write's ID, before the sequence number.
 const journalEntry = "%d-"
 
-func nodeOp(s step, id int) jute.NodeOp {
+// credentials are the digest credentials that can access protected znodes.
+var credentials = []string{"alice:first", "bob:second"}
+
+func identityOf(credential string) tiers.Identity {
+	user, password, _ := strings.Cut(credential, ":")
+	return config.Digest(user, password)
+}
+
+// aclOf returns the ACL with which a znode is created.
+func (r *run) aclOf(znode string) (list []jute.ACL) {
+	grant := func(scheme, id string) {
+		list = append(list, jute.ACL{Perms: 31, Scheme: jute.NullString{S: scheme, Valid: true}, ID: id})
+	}
+	if !r.scenario.protected || path.Dir(znode) == "/" {
+		grant("world", "anyone")
+		return list
+	}
+	for _, c := range credentials {
+		grant("digest", identityOf(c).ID)
+	}
+	return list
+}
+
+func (r *run) nodeOp(s step, id int) jute.NodeOp {
 	op := jute.NodeOp{Op: s.op, Path: s.path, Data: []byte(value(id)), Version: -1}
-	op.ACL = []jute.ACL{{Perms: 31, Scheme: jute.NullString{S: "world", Valid: true}, ID: "anyone"}}
-	if s.op == jute.OpCreate && s.path != ephemeralDir && atOrBelow(s.path, ephemeralDir) {
+	if s.op != jute.OpCreate {
+		return op
+	}
+	if op.ACL = r.aclOf(s.path); s.path != ephemeralDir && atOrBelow(s.path, ephemeralDir) {
 		op.Flags = ephemeralFlag
 	}
 	return op
 }
 
-// encode returns the record of a request. lastZxid is needed only for setWatches.
-func encode(r *request, lastZxid int64) []byte {
-	var ops []jute.NodeOp
-	for _, s := range r.steps {
-		ops = append(ops, nodeOp(s, r.id))
+// operations returns the operations of a request, including its journal entry.
+func (r *run) operations(q *request) (ops []jute.NodeOp) {
+	for _, s := range q.steps {
+		ops = append(ops, r.nodeOp(s, q.id))
 	}
-	if r.writes() && r.group != nil && r.group.owner == nil {
-		entry := nodeOp(step{jute.OpCreate, journalDir + "/" + fmt.Sprintf(journalEntry, r.id)}, 0)
+	if q.writes() && q.group != nil && q.group.owner == nil {
+		entry := r.nodeOp(step{jute.OpCreate, journalDir + "/" + fmt.Sprintf(journalEntry, q.id)}, 0)
 		entry.Flags = sequentialFlag
 		ops = append(ops, entry)
 	}
+	return ops
+}
+
+// encode returns the record of a request with the given operations. lastZxid is needed only for
+// setWatches.
+func encode(r *request, ops []jute.NodeOp, lastZxid int64) []byte {
 	switch r.op {
 	case jute.OpCloseSession:
 		return nil
@@ -131,5 +165,8 @@ func (r *request) observe(s step, code jute.Code, d *jute.Decoder) {
 	default:
 		return
 	}
-	r.shown = append(r.shown, o)
+	if s.op == jute.OpGetChildren2 && code == jute.CodeOK {
+		_ = stat.Decode(d)
+	}
+	r.shown, r.modified = append(r.shown, o), max(r.modified, stat.Mzxid, stat.Pzxid)
 }

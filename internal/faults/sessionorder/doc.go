@@ -1,8 +1,8 @@
 // Package sessionorder checks the session ordering rules of docs/guarantees.md against the messages
-// that ZooKeeper clients send and receive.
+// that ZooKeeper and Go clients send and receive.
 //
 // [Run] drives a [Deployment] with seeded clients and faults, and records a history. The checker is
-// a pure function of that history. It ignores zxids: each written value and created name identifies
+// a pure function of that history. It does not order by zxids: each written value and created name identifies
 // its write, and the order of the writes is known independently (see type group).
 //
 // TestSessionOrder in package server runs the scenarios on fake time, and e2e/faults/sessionorder

@@ -47,7 +47,10 @@ type connection struct {
 	atAgent       bool
 	allowReadOnly bool // the client's flag in the handshake
 	readOnly      bool // the server's flag
-	dialed        time.Duration
+	// heldBack is set if the zxid of a response was lower than that of an earlier one, or than that
+	// of its data. Only an agent without a member may do that.
+	heldBack bool
+	dialed   time.Duration
 	// left is when the client stopped using the connection's responses and events, or 0 if it has
 	// not. The connection may stay open, and send further writes.
 	left     time.Duration
@@ -87,6 +90,7 @@ type request struct {
 	answered time.Duration // 0 if there was no response
 	code     jute.Code     // for a multi, the code of the operation that failed
 	shown    []observation
+	modified int64 // the highest zxid in the Stats of the response
 }
 
 // step is an operation on one znode. A create or setData writes the value of its request's ID.

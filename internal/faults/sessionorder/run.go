@@ -91,6 +91,13 @@ func (r *run) drive(ctx context.Context) {
 		c := &client{run: r, rng: fork(rng), created: map[string]string{}}
 		r.workers.Go(func() { c.loop(ctx) })
 	}
+	if nodes, ok := r.deployment.(Embedded); ok {
+		for range goClients {
+			c := &goClient{nodes: nodes}
+			c.client = client{run: r, rng: fork(rng), created: map[string]string{}}
+			r.workers.Go(func() { c.loop(ctx) })
+		}
+	}
 	(&nemesis{r, ctx, rng}).injectAll()
 	// Let the clients observe the recovery, and the servers close the connections that they must.
 	deadline := time.Now().Add(2 * streakDuration)
@@ -136,12 +143,19 @@ func (r *run) logTotals() {
 		len(r.history.connections), len(r.history.journal), events, codes)
 }
 
+// dial connects to a node. If the znodes are protected, it authenticates the connection.
 func (r *run) dial(ctx context.Context, node int, s wire.Session) (*wire.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	return wire.Dial(ctx, func(ctx context.Context, _ string) (net.Conn, error) {
+	conn, err := wire.Dial(ctx, func(ctx context.Context, _ string) (net.Conn, error) {
 		return r.deployment.Dial(ctx, node)
 	}, "", s)
+	if err == nil && r.scenario.protected {
+		user := credentials[uint64(conn.Session().ID)%uint64(len(credentials))]
+		auth := jute.AuthRequest{Scheme: "digest", Auth: []byte(user)}
+		conn.Send(jute.OpAuth, auth.Append(nil), func(wire.Reply) {})
+	}
+	return conn, err
 }
 
 // retry sends unrecorded requests in a new session, until all of them succeed or find that their
@@ -158,7 +172,7 @@ func (r *run) retry(ctx context.Context, node int, requests ...*request) (wire.R
 		defer context.AfterFunc(ctx, conn.Close)()
 		for _, q := range requests {
 			replies := make(chan wire.Reply, 1)
-			conn.Send(q.op, encode(q, 0), func(reply wire.Reply) { replies <- reply })
+			conn.Send(q.op, encode(q, r.operations(q), 0), func(reply wire.Reply) { replies <- reply })
 			reply = <-replies
 			if err := errors.Join(reply.Err, decode(q, reply)); err != nil {
 				return reply, err

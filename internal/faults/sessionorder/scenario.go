@@ -18,6 +18,8 @@ type Scenario struct {
 
 	routes []string
 	faults int // the number of faults
+	// protected makes all znodes below the routes accessible only with digest credentials.
+	protected bool
 
 	// zookeeper makes the clients avoid two cases in which ZooKeeper 3.8 itself breaks the rules
 	// when a session moves with writes in flight. It matches commits to requests by session and
@@ -29,7 +31,7 @@ type Scenario struct {
 // newScenario derives a scenario from a seed. Any 12 consecutive seeds cover every combination of
 // topology and routes, and every fifth seed has no faults.
 func newScenario(seed uint64) Scenario {
-	s := Scenario{Seed: seed, Members: 3, faults: 3}
+	s := Scenario{Seed: seed, Members: 3, faults: 3, protected: seed%7 < 2}
 	s.routes = [][]string{
 		{strongRoute, readonlyRoute, eventualRoute}, {strongRoute}, {readonlyRoute},
 		{strongRoute, readonlyRoute},
@@ -89,8 +91,8 @@ func (s Scenario) connectionLifetime() time.Duration {
 }
 
 func (s Scenario) String() string {
-	return fmt.Sprintf("seed %d: %d members, %d relays, %d agents, routes %v, %d faults",
-		s.Seed, s.Members, s.Relays, s.Agents, s.routes, s.faults)
+	return fmt.Sprintf("seed %d: %d members, %d relays, %d agents, routes %v, %d faults, ACLs %t",
+		s.Seed, s.Members, s.Relays, s.Agents, s.routes, s.faults, s.protected)
 }
 
 // interval returns the integers from low up to, but not including, high.

@@ -71,6 +71,11 @@ func (s *sequence) begin(c *connection) {
 	if s.t.eventual {
 		s.floor = 0 // the handshake carries no position of an eventual route
 	}
+	if s.conn != nil && s.conn.heldBack { // the client's zxid precedes changes that it has read
+		for w, since := range previous {
+			previous[w] = span{0, since.high}
+		}
+	}
 	s.conn, s.messages, s.uncertain = c, nil, 0
 	s.cursors, s.watches, s.restored = []cursor{{position: s.floor}}, watchSet{}, map[watch]span{}
 	s.pending = watchSet{}
@@ -119,6 +124,12 @@ func (s *sequence) assumeFailover(match func(watch) bool) bool {
 	if !s.conn.atAgent || !s.suspend(match) {
 		return false
 	}
+	s.dropUnwatched()
+	return true
+}
+
+// dropUnwatched stops expecting the unsent events that no watch covers any longer.
+func (s *sequence) dropUnwatched() {
 	for i, c := range s.cursors {
 		for bit, e := range s.t.writes[c.position].events {
 			if !s.watches.covers(e) {
@@ -127,7 +138,6 @@ func (s *sequence) assumeFailover(match func(watch) bool) bool {
 		}
 	}
 	s.cursors = normalize(s.cursors)
-	return true
 }
 
 // ceilings returns for each request the position before the connection's later writes.
@@ -195,8 +205,10 @@ func (s *sequence) checkResponse(m message, limit int) {
 			reachable[i].unsent |= c.optional
 		}
 	}
+	// removeWatches shows no znode, so its response may come between two events of one write.
+	atomic := r.op != jute.OpRemoveWatches
 	next := slices.DeleteFunc(slices.Clone(reachable), func(c cursor) bool {
-		return c.unsent != 0 || c.position > limit || !s.t.explains(r, c.position)
+		return c.unsent != 0 && atomic || c.position > limit || !s.t.explains(r, c.position)
 	})
 	if len(next) == 0 {
 		if s.assumeFailover(func(w watch) bool { return w.kind == existWatch }) {
@@ -212,6 +224,9 @@ func (s *sequence) checkResponse(m message, limit int) {
 		s.checkRestored()
 	}
 	s.updateWatches(m)
+	if !atomic {
+		s.dropUnwatched()
+	}
 }
 
 // confirmPending makes the pending watches ordinary ones.

@@ -113,7 +113,7 @@ func (c *client) read(g *group, dir string) *request {
 func (c *client) watchedRead(g *group, op jute.Opcode, znode string) *request {
 	r, w := single(g, op, znode), watch{dataWatch, znode}
 	if op == jute.OpGetChildren || op == jute.OpGetChildren2 {
-		w.kind = childWatch
+		r, w.kind = single(g, jute.OpGetChildren2, znode), childWatch // its Stat dates the list
 	}
 	if !c.watches[w] || c.rng.IntN(4) == 0 {
 		r.watches = []watch{w}

@@ -1,0 +1,242 @@
+package sessionorder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// Embedded is a [Deployment] whose nodes run in this process, so that clients can use the Go API.
+type Embedded interface {
+	// NewSession opens a session at a member or an agent. It may be called concurrently.
+	NewSession(ctx context.Context, node int, timeout time.Duration) (*session.Session, error)
+}
+
+const (
+	goClients = 2
+	// goSessionBursts is the maximum number of bursts in one session.
+	goSessionBursts = 200
+)
+
+// goClient is an application that sends bursts of pipelined requests through the tiers API, and
+// waits for the results of each. It sets no watches.
+//
+// A Go session can write again once its pending writes have completed, as a ZooKeeper session can
+// after a reconnect. The history therefore has a new connection after each failed write.
+type goClient struct {
+	client
+	nodes   Embedded
+	current *session.Session
+	conn    *connection
+}
+
+// goRequest is a request in flight.
+type goRequest struct {
+	*request
+	conn   *connection
+	result *tiers.Pending
+	parts  []tiers.PartResult // the results of a multiRead
+}
+
+func (c *goClient) loop(ctx context.Context) {
+	for sleep(ctx, between(c.rng, 0, 300*time.Millisecond)) {
+		c.node = pick(c.rng, c.scenario.endpoints()...)
+		openCtx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+		s, err := c.nodes.NewSession(openCtx, c.node, 20*time.Second)
+		if cancel(); err != nil {
+			continue
+		}
+		c.current, c.conn = s, nil
+		for left := c.rng.IntN(goSessionBursts); left > 0 && s.Context().Err() == nil; left-- {
+			if !c.await(ctx, c.sendBurst()) || !sleep(ctx, c.pause(c.isBusy(time.Since(c.start)))) {
+				break
+			}
+		}
+		closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		_ = s.Close(closeCtx) // the session expires if its node is unreachable
+		cancel()
+	}
+}
+
+func (c *goClient) sendBurst() (sent []*goRequest) {
+	c.mu.Lock()
+	requests := c.burst(1 + c.rng.IntN(6))
+	c.mu.Unlock()
+	for _, r := range requests {
+		if r.op == jute.OpRemoveWatches {
+			continue
+		}
+		c.mu.Lock()
+		if r.watches = nil; r.id == 0 {
+			r.id = c.nextID()
+		}
+		r.sent = c.now()
+		c.mu.Unlock()
+		q := c.startRequest(r, lastInFlight(sent))
+		c.mu.Lock()
+		if c.conn == nil || slices.ContainsFunc(sent, c.endsConnection) {
+			c.conn = &connection{
+				id: len(c.history.connections), node: c.node, session: int64(c.current.ID()),
+				atAgent: c.node >= c.scenario.Members, dialed: r.sent,
+			}
+			c.history.connections = append(c.history.connections, c.conn)
+		}
+		q.conn, c.conn.requests = c.conn, append(c.conn.requests, r)
+		c.mu.Unlock()
+		sent = append(sent, q)
+	}
+	return sent
+}
+
+func lastInFlight(sent []*goRequest) *tiers.Pending {
+	for _, q := range slices.Backward(sent) {
+		if !q.result.Answered() {
+			return q.result
+		}
+	}
+	return nil
+}
+
+// endsConnection reports whether q is a write of the current connection that may have been dropped.
+func (c *goClient) endsConnection(q *goRequest) bool {
+	_, err, _ := q.result.Result()
+	return q.conn == c.conn && q.writes() && codeOf(err) == jute.CodeSystemError
+}
+
+// startRequest sends r. Nothing cancels it, because the rules do not apply to canceled writes.
+func (c *goClient) startRequest(r *request, after *tiers.Pending) *goRequest {
+	ctx, tier, q := context.Background(), c.current.Tier(), &goRequest{request: r}
+	query := tiers.Query{Session: c.current.ID()}
+	if c.scenario.protected {
+		query.Caller = []tiers.Identity{identityOf(pick(c.rng, credentials...))}
+	}
+	switch {
+	case r.writes():
+		txn := tiers.Txn{Session: query.Session, Caller: query.Caller}
+		for _, op := range c.operations(r) {
+			txn.Ops = append(txn.Ops, tierOp(&op))
+		}
+		q.result = tier.Submit(ctx, txn)
+	case r.op == jute.OpMultiRead:
+		for _, s := range r.steps {
+			query.Parts = append(query.Parts, tiers.Part{Path: s.path, Want: wantOf(s.op)})
+		}
+		q.parts = make([]tiers.PartResult, len(r.steps))
+		q.result = tiers.FollowParts(ctx, tier, query, after, func(i int, v tiers.View, err error) {
+			q.parts[i] = tiers.PartResult{View: v, Err: err}
+		})
+	default:
+		query.Path, query.Want, query.Fresh = r.steps[0].path, wantOf(r.op), r.op == jute.OpSync
+		q.result = tier.Follow(ctx, query, after)
+	}
+	return q
+}
+
+// await records the results in request order. It returns false if ctx is done first.
+func (c *goClient) await(ctx context.Context, sent []*goRequest) bool {
+	for _, q := range sent {
+		select {
+		case <-q.result.Done():
+		case <-ctx.Done():
+			return false
+		}
+		c.mu.Lock()
+		q.decodeResult()
+		if _, err, _ := q.result.Result(); errors.Is(err, tiers.ErrNoAuth) {
+			q.conn.protocolErr = fmt.Errorf("an authorized request was denied: %w", err)
+		}
+		q.answered = c.now()
+		q.conn.received = append(q.conn.received, message{at: q.answered, request: q.request})
+		c.mu.Unlock()
+	}
+	if slices.ContainsFunc(sent, c.endsConnection) {
+		c.conn = nil
+	}
+	return true
+}
+
+// decodeResult stores the code and the observations of the completed request.
+func (q *goRequest) decodeResult() {
+	receipt, err, _ := q.result.Result()
+	q.code = codeOf(err)
+	switch {
+	case q.op == jute.OpMultiRead && err == nil:
+		for i := range q.parts {
+			p := &q.parts[i]
+			if q.observeView(q.steps[i], &p.View, p.Err); codeOf(p.Err) == jute.CodeSystemError {
+				q.code = jute.CodeSystemError
+			}
+		}
+	case q.op != jute.OpMultiRead && len(q.steps) > 0: // only the first step of a write can fail
+		q.observeView(q.steps[0], &receipt.View, err)
+	}
+}
+
+func (q *goRequest) observeView(s step, v *tiers.View, err error) {
+	o := observation{path: s.path}
+	switch code := codeOf(err); {
+	case code == jute.CodeNoNode:
+		o.aspect = missing
+	case code == jute.CodeNodeExists:
+		o.aspect = present
+	case code != jute.CodeOK || q.writes() || s.op == jute.OpSync:
+		return
+	case s.op == jute.OpGetData:
+		o.aspect, o.text = data, string(v.Data)
+	case s.op == jute.OpExists:
+		o.aspect, o.text = length, strconv.Itoa(int(v.Stat.DataLength))
+	default:
+		o.aspect, o.text = children, formatNames(slices.Clone(v.Children))
+	}
+	q.shown = append(q.shown, o)
+}
+
+// codeOf returns SystemError for all failures that show no state. ConnectionLoss would oblige the
+// server to close a connection.
+func codeOf(err error) jute.Code {
+	switch {
+	case err == nil:
+		return jute.CodeOK
+	case errors.Is(err, tiers.ErrNoNode):
+		return jute.CodeNoNode
+	case errors.Is(err, tiers.ErrNodeExists):
+		return jute.CodeNodeExists
+	}
+	return jute.CodeSystemError
+}
+
+func wantOf(op jute.Opcode) tiers.Want {
+	switch op {
+	case jute.OpGetData:
+		return tiers.WantData
+	case jute.OpExists:
+		return tiers.WantStat
+	case jute.OpSync:
+		return tiers.WantNothing
+	default:
+		return tiers.WantChildren
+	}
+}
+
+func tierOp(op *jute.NodeOp) tiers.Op {
+	to := tiers.Op{Kind: tiers.OpSetData, Path: op.Path, Data: op.Data, Version: tiers.AnyVersion}
+	switch op.Op {
+	case jute.OpDelete:
+		to.Kind, to.Data = tiers.OpDelete, nil
+	case jute.OpCreate:
+		to.Kind, to.Mode = tiers.OpCreate, tiers.CreateMode(op.Flags)
+		for _, entry := range op.ACL {
+			who := tiers.Identity{Scheme: entry.Scheme.S, ID: entry.ID}
+			to.ACL = append(to.ACL, tiers.ACL{Perms: tiers.Perm(entry.Perms), Who: who})
+		}
+	default:
+	}
+	return to
+}
