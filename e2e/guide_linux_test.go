@@ -42,6 +42,7 @@ func TestGuideDeployment(t *testing.T) {
 
 func TestGuideSecurity(t *testing.T) {
 	readGuide(t, securityGuide).check(t, map[string]func(*testing.T, *guide){
+		"short path": testShortPath,
 		"cluster":    testSecuredCluster,
 		"clients":    testClientAuthentication,
 		"revocation": testTokenAndRevocation,
@@ -154,20 +155,14 @@ func testContainerVolume(t *testing.T, g *guide) {
 
 func testSecuredCluster(t *testing.T, g *guide) {
 	c := newGuideCluster(t, g)
-	var servers []*guideProcess
-	for _, h := range c.members {
-		servers = append(servers, h.run(forHost(g.block(t, "strata serve --name one"), h)))
-	}
-	for _, s := range servers {
-		s.awaitReady()
-	}
+	servers := c.startMembers(t, g)
 	c.web.run(g.block(t, "export STRATA_MEMBERS")).awaitReady()
 	c.members[0].await("strata status", "tls       between all members")
 	// The agent has no client TLS, but its clients can name its certificate in an ACL.
 	c.web.shell(kazooScript("", `k.create("/x509", acl=[make_acl("x509", "CN=web", all=True)])`))
 
 	c.web.shell("strata set /services/db policy")
-	for _, key := range []string{"> admin.login", "acl set -r / ", "acl set -r /locks", "# denied"} {
+	for _, key := range []string{"> admin.login", "acl set -r / auth::cdrwa world", "acl set -r /locks", "# denied"} {
 		c.web.run(g.block(t, key))
 	}
 	c.web.await("strata get /services/db", "policy")
@@ -193,7 +188,7 @@ func testSecuredCluster(t *testing.T, g *guide) {
 	applyToAll("scp new-ca/one/ca.pem")
 	c.admin.run(g.block(t, "mv new-ca"))
 	c.admin.shell("cmp strata-ca/one/strata.key old-ca/one/strata.key")
-	const get = "strata get /config/limits --members 10.0.0.1:7400 --member-tls-cert "
+	const get = "strata get /config/web/limits --members 10.0.0.1:7400 --member-tls-cert "
 	c.admin.await(get+"strata-ca/web/cert.pem", "100")
 	c.admin.await(get+"old-ca/web/cert.pem --member-tls-ca both.pem", "all members rejected this agent")
 }
@@ -207,7 +202,7 @@ k = KazooClient("127.0.0.1:2181", %s); k.start(); %s'`, options, statements)
 
 func testClientAuthentication(t *testing.T, g *guide) {
 	h := newGuideNetwork(t).addHost("one", 1)
-	server := h.run(g.block(t, "--zk-tls-listen")).awaitReady()
+	server := h.run(g.block(t, "--tls-cert one/cert.pem --tls-key")).awaitReady()
 	h.run(g.block(t, "use_ssl=True"))
 	h.run(g.block(t, "openssl pkcs12"))
 	server.stop()
@@ -217,8 +212,8 @@ func testClientAuthentication(t *testing.T, g *guide) {
 	h.await(kazooScript("", `k.get("/mine")`), "NoAuthError")
 	server.stop()
 
-	server = h.run(g.block(t, "--super-digest")).awaitReady()
-	h.shell(kazooScript(`auth_data=[("digest", "super:PASSWORD")]`, `k.get("/mine")`))
+	server = h.run(g.block(t, "strata serve --super-digest")).awaitReady()
+	h.shell(kazooScript(`auth_data=[("digest", "ops:PASSWORD")]`, `k.get("/mine")`))
 	server.stop()
 
 	h.run(g.block(t, "> alice.token")).awaitReady()

@@ -163,3 +163,19 @@ func TestConflictingSecuritySettingsAreRejected(t *testing.T) {
 		expectCommand(t, line, 1, want)
 	}
 }
+
+func TestInstallationThatTrustsLoopbackIsWarned(t *testing.T) {
+	for config, want := range map[string]bool{
+		"name: one": true, "trust-loopback: true": false, "trust-loopback: false": false,
+	} {
+		s, _, err := parse(t, config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var log strings.Builder
+		s.WarnIfLoopbackTrusted(s.Logger(&log))
+		if got := strings.Contains(log.String(), "set trust-loopback to false"); got != want {
+			t.Errorf("configuration %q: log = %q, want a warning: %v", config, log.String(), want)
+		}
+	}
+}

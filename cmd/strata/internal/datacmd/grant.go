@@ -1,0 +1,115 @@
+package datacmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func newGrant() *cobra.Command {
+	c := &aclCommand{recursive: true}
+	return c.Register(&cobra.Command{
+		Use:   "grant ENTRY PATH...",
+		Short: "Add an entry to the ACLs of subtrees",
+		Long: `Add ENTRY to the ACL of each PATH and of its descendants, and keep their other entries. A missing
+PATH is created with its parent's ACL first. See "strata acl set --help" for the form of ENTRY.
+
+This requires admin permission. The change is not atomic, and can be repeated.`,
+		Example: "  strata acl grant x509:CN=web:cdrw /locks/web /services/web /config/web",
+		Args:    cli.Args(2, 1+maxGrantPaths),
+		RunE:    c.Run(c.grant),
+	})
+}
+
+// maxGrantPaths is the maximum number of paths in one "strata acl grant".
+const maxGrantPaths = 1000
+
+func (c *aclCommand) grant(
+	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+) error {
+	entries, err := ParseACL(args[:1])
+	if err != nil {
+		return err
+	}
+	paths, tier, total := args[1:], t.Tier(), 0
+	for _, path := range paths {
+		if !tiers.ValidPath(path) {
+			return fmt.Errorf("invalid path %q: want a path like /config", path)
+		}
+	}
+	for _, root := range paths {
+		if _, err = data.Stat(ctx, t, root); errors.Is(err, tiers.ErrNoNode) {
+			_, err = data.Put(ctx, t, root, nil, data.IfMissing())
+		}
+		// Admin permission suffices for an existing znode, even without read permission.
+		if err != nil && !errors.Is(err, tiers.ErrNodeExists) && !errors.Is(err, tiers.ErrNoAuth) {
+			return err
+		}
+		createErr := err
+		changed, denied, err := c.walk(ctx, tier, root, func(path string) error {
+			return addEntries(ctx, tier, path, entries)
+		})
+		total += changed
+		if errors.Is(err, tiers.ErrNoNode) && createErr != nil {
+			return createErr
+		}
+		if err == nil && len(denied) > 0 {
+			err = &tiers.OpError{Op: "set ACL", Path: denied[0], Err: tiers.ErrNoAuth}
+		}
+		c.reportSkipped(cmd, denied)
+		c.skipped = nil
+		if err != nil {
+			return fmt.Errorf("%d changed, %d denied: %w", total, len(denied), err)
+		}
+	}
+	if c.Output != "json" {
+		return nil
+	}
+	return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
+		Paths   []string `json:"paths"`
+		Changed int      `json:"changed"`
+	}{paths, total})
+}
+
+// addEntries adds entries to the ACL of one znode. On a route with conditional writes, it does not
+// overwrite a concurrent change.
+func addEntries(ctx context.Context, t tiers.Tier, path string, entries []tiers.ACL) error {
+	for {
+		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, Fresh: true})
+		if err != nil {
+			return err
+		}
+		op := tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: mergeACL(v.ACL, entries),
+			Version: tiers.AnyVersion}
+		if t.Contract(path).Conditional {
+			op.Version = v.Stat.Aversion
+		}
+		_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
+		if !errors.Is(err, tiers.ErrBadVersion) {
+			return err
+		}
+	}
+}
+
+// mergeACL returns acl with the permissions of entries added.
+func mergeACL(acl, entries []tiers.ACL) []tiers.ACL {
+	if len(acl) == 0 {
+		acl = tiers.OpenACL // an empty ACL allows everything
+	}
+	acl = slices.Clone(acl)
+	for _, e := range entries {
+		if i := slices.IndexFunc(acl, func(x tiers.ACL) bool { return x.Who == e.Who }); i >= 0 {
+			acl[i].Perms |= e.Perms
+		} else {
+			acl = append(acl, e)
+		}
+	}
+	return acl
+}
