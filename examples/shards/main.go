@@ -1,29 +1,36 @@
-// Shards runs a sharded counter service on three instances, and replaces each of them while clients
-// send increments. No request fails, and every increment is applied exactly once.
+// Shards runs a replicated in-memory key-value store on three instances, and replaces each of them
+// while a client writes. It then reads back every acknowledged write.
 //
 //	go run ./examples/shards
 //
-// For brevity, everything runs in one process and shares a single-member cluster.
+// Strata places the shards and chooses their primaries. The store replicates the data:
+//
+//   - replica.go holds a copy of a shard, and rejects the messages of previous primaries.
+//   - insync.go records which replicas have all acknowledged writes.
+//   - primary.go takes over from one of those replicas, and sends each write to all of them.
+//
+// A write is acknowledged once at least two replicas have it. It survives outages, partitions and
+// crashes as long as one in-sync replica does. If none does, the shard stays unavailable instead of
+// serving old data; deleting its in-sync znode restarts it empty.
+//
+// For brevity, everything runs in one process and shares a single-member cluster. The tests run the
+// store on a simulated cluster with faults.
 package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
-	"sync/atomic"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/shard"
 )
-
-const group = "/locks/counters"
 
 func main() {
 	if err := run(context.Background(), os.Stdout); err != nil {
@@ -47,53 +54,44 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	defer node.Close()
 
-	store, zones := new(storage), []string{"a", "b", "c"}
-	servers := make(map[string]*server)
-	for _, zone := range zones {
-		s, err := startServer(ctx, node, store, zone+"-v1", zone)
+	transport := new(http.Transport)
+	defer transport.CloseIdleConnections()
+	start := func(name, zone string) (*server, error) {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
+			return nil, err
+		}
+		return startServer(ctx, node, listener, transport, shard.Config{Name: name, Zone: zone})
+	}
+	zones, servers := []string{"a", "b", "c"}, make(map[string]*server)
+	for _, zone := range zones {
+		if servers[zone], err = start(zone+"-v1", zone); err != nil {
 			return err
 		}
-		defer s.close()
-		servers[zone] = s
+		defer servers[zone].close()
 	}
 	router, err := shard.Follow(ctx, node, group)
 	if err != nil {
 		return err
 	}
 	defer router.Close()
+	store := newClient(router, transport)
 
-	base := new(http.Transport)
-	defer base.CloseIdleConnections()
-	client := &http.Client{Transport: &shard.Transport{Router: router, Key: keyOf, Base: base}}
-	var sent atomic.Int64
-	var finished atomic.Bool
-	var clients errgroup.Group
-	stopClients := func() error {
-		finished.Store(true)
-		return clients.Wait()
-	}
-	defer func() { _ = stopClients() }() // an earlier error takes precedence
-	firstResponse := make(chan struct{})
-	for range 4 {
-		clients.Go(func() error {
-			for ; !finished.Load(); time.Sleep(2 * time.Millisecond) {
-				n := sent.Add(1)
-				err := increment(ctx, client, fmt.Sprint("user-", n%1000))
-				if n == 1 {
-					close(firstResponse)
-				}
-				if err != nil {
-					return err
-				}
+	var acknowledged []string
+	var writer sync.WaitGroup
+	writing, stopWriting := context.WithCancel(ctx)
+	defer writer.Wait()
+	defer stopWriting()
+	writer.Go(func() {
+		for i := 0; sleep(writing, 5*time.Millisecond); i++ {
+			if key := fmt.Sprint("user-", i); store.put(writing, key, "value of "+key) == nil {
+				acknowledged = append(acknowledged, key)
 			}
-			return nil
-		})
-	}
-	<-firstResponse
+		}
+	})
 
 	for _, zone := range zones {
-		s, err := startServer(ctx, node, store, zone+"-v2", zone)
+		s, err := start(zone+"-v2", zone)
 		if err != nil {
 			return err
 		}
@@ -101,33 +99,18 @@ func run(ctx context.Context, out io.Writer) error {
 		if err := servers[zone].shutdown(ctx); err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "replaced %s-v1 with %s-v2 after %d requests\n", zone, zone, sent.Load())
+		fmt.Fprintf(out, "replaced %s-v1 with %s-v2\n", zone, zone)
 	}
-	if err := stopClients(); err != nil {
-		return err
-	}
-	if total := store.total(); total != sent.Load() {
-		return fmt.Errorf("sent %d increments, but %d were applied", sent.Load(), total)
-	}
-	fmt.Fprintf(out, "%d requests, none failed, each applied once\n", sent.Load())
-	return nil
-}
+	stopWriting()
+	writer.Wait()
 
-// keyOf returns the shard key of a request. Clients and servers must use the same function.
-func keyOf(r *http.Request) string { return r.URL.Query().Get("user") }
-
-func increment(ctx context.Context, client *http.Client, user string) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://counters/?user="+user, nil)
-	if err != nil {
-		return err
+	for _, key := range acknowledged {
+		if value, err := store.get(ctx, key); err != nil {
+			return fmt.Errorf("read %s: %w", key, err)
+		} else if value != "value of "+key {
+			return fmt.Errorf("read %s: unexpected value %q", key, value)
+		}
 	}
-	response, err := client.Do(r)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return errors.New("increment failed: " + response.Status)
-	}
+	fmt.Fprintf(out, "%d acknowledged writes, none lost\n", len(acknowledged))
 	return nil
 }

@@ -10,7 +10,8 @@ func TestRun(t *testing.T) {
 	if err := run(t.Context(), &out); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
-	if strings.Count(out.String(), "replaced") != 3 {
+	if strings.Count(out.String(), "replaced") != 3 ||
+		strings.Contains(out.String(), "\n0 acknowledged") {
 		t.Errorf("output:\n%s", out.String())
 	}
 }
