@@ -187,3 +187,14 @@ func TestReadPeersRequiresCallbackContext(t *testing.T) {
 		t.Errorf("ReadPeers = %v, want ErrBadArguments", err)
 	}
 }
+
+// While a group is being deleted, an instance can recreate the Spec's znode without data.
+func TestGroupRestoresEmptiedSpec(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 4}, func(t *testing.T, g *group) {
+		g.join("a", shard.Config{})
+		router := g.router()
+		g.expect(router, "a:4")
+		g.store(map[string]string{"/shards": ""})
+		g.expect(router, "a:4")
+	})
+}

@@ -24,7 +24,10 @@ const (
 	outageGap = 3 * time.Second
 )
 
-var errResynchronized = errors.New("the change feed lost its position")
+var (
+	errResynchronized     = errors.New("the change feed lost its position")
+	errAssignmentsDeleted = errors.New("another client deleted the assignments")
+)
 
 // coordinator connects the planner to the [Records] layout. It reads the group once, and then works
 // only on the changes.
@@ -109,6 +112,9 @@ func (c *coordinator) observe(u Update) (done bool, err error) {
 		default:
 			c.observeAssignment(change)
 		}
+	}
+	if c.state.barrier < c.barrier && u.Fresh.After(c.began) {
+		return true, errAssignmentsDeleted // the barrier will never arrive
 	}
 	return false, nil
 }

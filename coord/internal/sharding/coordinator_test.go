@@ -1,6 +1,7 @@
 package sharding
 
 import (
+	"errors"
 	"testing"
 	"time"
 )
@@ -21,5 +22,17 @@ func TestCoordinatorWaitsForInstances(t *testing.T) {
 	c.lastJoin = time.Now().Add(-settleTime)
 	if !c.start() {
 		t.Fatal("the coordinator did not start after settleTime")
+	}
+}
+
+func TestCoordinatorResignsIfItsBarrierWasDeleted(t *testing.T) {
+	c := &coordinator{Records: &Records{Path: "/shards"}, barrier: 7, began: time.Unix(10, 0)}
+	if _, err := c.observe(Update{Reset: true, Fresh: c.began.Add(-time.Second)}); err != nil {
+		t.Errorf("observe from before the barrier = %v, want nil", err)
+	}
+	c.fresh = time.Time{}
+	_, err := c.observe(Update{Fresh: c.began.Add(time.Second)})
+	if !errors.Is(err, errAssignmentsDeleted) {
+		t.Errorf("observe without the barrier = %v, want errAssignmentsDeleted", err)
 	}
 }

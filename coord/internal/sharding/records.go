@@ -37,6 +37,8 @@ type Records struct {
 	Path string
 	Spec Spec
 	Self Record
+
+	verified bool // the group has had this Spec; used only by verify
 }
 
 // Endpoint identifies an instance to routers.
@@ -166,11 +168,22 @@ func (r *Records) verify(ctx context.Context, s *session.Session) (release func(
 	if err != nil {
 		return nil, err
 	}
+	if r.verified && len(view.Data) == 0 {
+		// The group was deleted, and an instance has recreated the znode as the parent of a lock.
+		restore := setOp(query.Path, encode(r.Spec))
+		restore.Version = view.Stat.Version
+		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{restore}})
+		if err != nil && !errors.Is(err, tiers.ErrBadVersion) {
+			return nil, err
+		}
+		return r.verify(ctx, s)
+	}
 	stored, err := DecodeSpec(view.Data)
 	if err == nil && stored != r.Spec {
 		err = fmt.Errorf("%w: this instance has %v, but the group has %v: correct the "+
 			"configuration, or use another path", ErrMismatch, r.Spec, stored)
 	}
+	r.verified = err == nil
 	return func() {}, err
 }
 
