@@ -20,6 +20,9 @@ type sequence struct{ offset, highest tiers.Seq }
 // restart places the states of the next member after all earlier ones.
 func (q *sequence) restart() { q.offset = q.highest }
 
+// skip places the member's current state after all positions that have been converted.
+func (q *sequence) skip() { q.offset++ }
+
 // convert converts a member's Seq in place. Zero, which means unknown, is unchanged.
 func (q *sequence) convert(s *tiers.Seq) {
 	if *s != 0 {

@@ -39,6 +39,9 @@ func (ws *watchTable) restore(
 	}
 	ws.abandon(lost)
 	ws.exchange(ctx, l, attempts, progress)
+	// A cached result is positioned at its session's last event, although an offline cache may lack
+	// that state. The changes that its watch has missed need a later position.
+	ws.seq.skip()
 	var missed []missedEvent
 	lost = nil
 	ws.mu.Lock()
