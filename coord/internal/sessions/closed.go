@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -93,13 +92,8 @@ type closedReport struct {
 // ReportClosed implements Peers. Members of release 0.3.0 and earlier reject the call, which counts
 // as a response.
 func (n *Network) ReportClosed(id tiers.SessionID, done func(majority bool)) {
-	all := n.members()
-	needed := int32(len(all) / 2)
-	all = slices.DeleteFunc(all, func(x Member) bool { return x.Name == n.self })
-	members := slices.DeleteFunc(slices.Clone(all), func(x Member) bool { return !x.Alive })
-	if len(members) < int(needed) { // a partition may have healed before gossip has noticed
-		members = all
-	}
+	members, quorum := n.recipients()
+	needed := int32(quorum)
 	body, err := wire.Marshal(&closedReport{Session: id})
 	if err != nil {
 		n.log.Error("failed to encode the report of a closed session", "err", err)

@@ -3,6 +3,8 @@ package sessions_test
 import (
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/tiers"
 )
 
 // A member without a quorum closes a session whose client it has refused for too long. If the
@@ -26,5 +28,28 @@ func TestReportedCloseKeepsLocksAtHost(t *testing.T) {
 		if !host.strong.Owns(l.ID) {
 			t.Error("the host deleted the session's lock, want it kept")
 		}
+	})
+}
+
+// A partition has healed, but gossip still reports the members that know of the close as dead.
+func TestClosedSessionStaysClosedWhileGossipLags(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		host, other, returning := c.members[0], c.members[1], c.members[2]
+		setDead := func(members ...*member) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			clear(c.away)
+			for _, m := range members {
+				c.away[m.name] = time.Now().Add(-time.Second)
+			}
+		}
+		setDead(returning)
+		l, _ := host.open(10 * time.Second)
+		if _, err := host.Close(t.Context(), l).Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		setDead(host, other)
+		_, _, err := returning.attach(l)
+		wantErr(t, err, tiers.ErrSessionExpired)
 	})
 }

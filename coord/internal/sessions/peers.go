@@ -136,6 +136,20 @@ func (n *Network) Absence(name string) (absent time.Duration, known bool) {
 	return 0, false
 }
 
+// recipients returns the other members to contact, and how many of them form a majority with this
+// one. It omits those that gossip reports as dead, unless too few would remain: a partition may have
+// healed before gossip has noticed.
+func (n *Network) recipients() (members []Member, needed int) {
+	all := n.members()
+	needed = len(all) / 2
+	all = slices.DeleteFunc(all, func(x Member) bool { return x.Name == n.self })
+	members = slices.DeleteFunc(slices.Clone(all), func(x Member) bool { return !x.Alive })
+	if len(members) < needed {
+		return all, needed
+	}
+	return members, needed
+}
+
 // Take implements Peers. If the connection to a member breaks, Take retries once on a new
 // connection, where a refusal shows that the member is no longer running.
 func (n *Network) Take(
@@ -197,8 +211,7 @@ func (n *Network) Take(
 			func(b []byte, err error) { answered(x, again, b, err) },
 		)
 	}
-	members := slices.DeleteFunc(n.members(),
-		func(x Member) bool { return !x.Alive || x.Name == n.self })
+	members, _ := n.recipients()
 	left = len(members)
 	for _, x := range members {
 		ask(x, false)
