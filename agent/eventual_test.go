@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -100,6 +101,65 @@ func TestEventualPositionsAcrossFailovers(t *testing.T) {
 			if previous = events[0].Seq; written < previous {
 				t.Errorf("round %d: write at %d, want at least its event's %d", round, written, previous)
 			}
+		}
+	})
+}
+
+// hookedLog is an eventLog that calls first when it receives its first event.
+type hookedLog struct {
+	eventLog
+	once  sync.Once
+	first func()
+}
+
+func (l *hookedLog) Notify(ev tiers.Event) {
+	l.once.Do(l.first)
+	l.eventLog.Notify(ev)
+}
+
+// The session receives a missed event while the agent recovers, and then sets a watch on cached data
+// that lacks a change of the same state.
+func TestMissedEventualEventFollowsCachedResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const first, second = "/services/first", "/services/second"
+		c := coordtest.NewCluster(t, 1)
+		node := c.AddAgent(func(cfg *agent.Config) { cfg.Mirror = []string{second} })
+		a := c.Agent(node)
+		writeBoth := func(kind tiers.OpKind) {
+			for _, path := range []string{first, second} {
+				op := tiers.Op{Kind: kind, Path: path, ACL: tiers.OpenACL, Version: tiers.AnyVersion}
+				_, err := tiers.Do(t.Context(), c.Node(0).Tier(), tiers.Txn{Ops: []tiers.Op{op}})
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		writeBoth(tiers.OpCreate)
+		s, err := a.NewSession(t.Context(), 30*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w := &hookedLog{eventLog: eventLog{id: s.ID()}}
+		watch := func(path string) *tiers.Pending {
+			spec := &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}
+			return a.Tier().Follow(context.Background(),
+				tiers.Query{Path: path, Session: w.id, Watch: spec}, nil)
+		}
+		cached := make(chan *tiers.Pending, 1)
+		w.first = func() { cached <- watch(second) }
+		watch(first)
+		<-time.After(2 * time.Second)
+		c.Isolate(node)
+		writeBoth(tiers.OpSetData)
+		<-time.After(5 * time.Second)
+		c.Heal()
+		r, err := (<-cached).Wait(t.Context())
+		if err != nil || r.View.Stat.Version != 0 {
+			t.Fatalf("read = %+v, %v; want the cached version 0", r.View, err)
+		}
+		<-time.After(time.Second)
+		if events := w.take(); len(events) != 2 || events[1].Seq <= r.View.Seq {
+			t.Errorf("events = %+v, want the second one after the read at %d", events, r.View.Seq)
 		}
 	})
 }
