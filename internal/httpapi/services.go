@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -31,10 +32,11 @@ type Services struct {
 	stopped  bool                              // guarded by mu
 }
 
-// Start begins to serve HTTP service discovery with c, after overwriting c.Caller. It restores the
-// stored registrations of callers without identities, and those of the given users.
+// Start begins to serve HTTP service discovery with c, after overwriting c.Caller and c.Operator.
+// It restores the stored registrations of callers without identities, and those of the given users.
 func (s *Services) Start(c discoveryhttp.Config, users [][]tiers.Identity) error {
 	c.Caller = func(r *http.Request) string { return callerOf(r).ID }
+	c.Operator = admin.IdentitiesOf
 	s.mu.Lock()
 	s.cfg, s.handlers = c, make(map[string]*discoveryhttp.Handler)
 	s.mu.Unlock()
@@ -95,7 +97,13 @@ func (n identifiedNode) Alone() bool { return tiers.Alone(n.Node) }
 
 // ServeHTTP implements http.Handler. Requests have the caller's ACL identities.
 func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h, err := s.handlerFor(admin.IdentitiesOf(r))
+	ids := admin.IdentitiesOf(r)
+	if strings.HasSuffix(r.Pattern, "/drain") {
+		// During a partition, an operator drains the last known instances that applications see.
+		// The request gets its identities from Config.Operator.
+		ids = nil
+	}
+	h, err := s.handlerFor(ids)
 	if err != nil {
 		httpjson.Error(w, err)
 		return
