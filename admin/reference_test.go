@@ -106,7 +106,8 @@ var endpoints = [][2]string{
 
 	{"Znodes and locks"},
 	{"GET /v1/tree", "Returns the metadata, ACL, children and first 64 KiB of the znode 'path'. " +
-		"'like' filters the children by a substring."},
+		"'like' filters the children by a substring. 'limit' (at most 10,000) and 'after=NAME' " +
+		"select a page of them."},
 	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version."},
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', " +
 		"most recently changed first. 'values=true' omits empty znodes."},
