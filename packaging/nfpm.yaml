@@ -20,9 +20,16 @@ contents:
   - {src: "${DIST}/completion/fish", dst: /usr/share/fish/vendor_completions.d/strata.fish, expand: true}
   - {src: packaging/systemd/strata.service, dst: /usr/lib/systemd/system/strata.service}
   - {src: packaging/systemd/strata-agent.service, dst: /usr/lib/systemd/system/strata-agent.service}
+  - {src: packaging/systemd/strata-backup.service, dst: /usr/lib/systemd/system/strata-backup.service}
+  - {src: packaging/systemd/strata-backup.timer, dst: /usr/lib/systemd/system/strata-backup.timer}
   - {src: packaging/systemd/sysusers.conf, dst: /usr/lib/sysusers.d/strata.conf}
-  - {src: packaging/etc/strata.yaml, dst: /etc/strata/strata.yaml, type: config|noreplace}
-  - {src: packaging/etc/agent.yaml, dst: /etc/strata/agent.yaml, type: config|noreplace}
+  # The configuration files are not conffiles: postinstall copies them once, and an upgrade neither
+  # replaces them nor prompts. Without the ghosts, rpm would remove the files of earlier releases.
+  - {src: packaging/etc/strata.yaml, dst: /usr/share/strata/strata.yaml}
+  - {src: packaging/etc/agent.yaml, dst: /usr/share/strata/agent.yaml}
+  - {dst: /etc/strata, type: dir}
+  - {dst: /etc/strata/strata.yaml, type: ghost, packager: rpm}
+  - {dst: /etc/strata/agent.yaml, type: ghost, packager: rpm}
   - {src: packaging/monitoring/alerts.yaml, dst: /usr/share/strata/alerts.yaml}
   - {src: packaging/monitoring/dashboard.json, dst: /usr/share/strata/dashboard.json}
   - {src: LICENSE, dst: /usr/share/doc/strata/copyright}

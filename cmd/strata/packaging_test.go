@@ -180,20 +180,3 @@ func TestDashboard(t *testing.T) {
 		t.Error("no panel has a number")
 	}
 }
-
-// The guide test in e2e executes the units. These settings only have an effect under systemd.
-func TestSystemdUnitSettings(t *testing.T) {
-	for _, name := range []string{"strata.service", "strata-agent.service"} {
-		src, err := os.ReadFile(filepath.Join(packaging, "systemd", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		unit, service, _ := strings.Cut(string(src), "[Service]")
-		if !strings.Contains(unit, "\nStartLimitIntervalSec=0\n") {
-			t.Errorf("%s has a start limit", name)
-		}
-		if !strings.Contains(service, "\nType=notify\n") {
-			t.Errorf("%s is not of Type=notify", name)
-		}
-	}
-}

@@ -8,8 +8,10 @@ members: [127.0.0.1:7400]
 # Directory of the disk cache, which the agent serves if no member is reachable at startup.
 dir: /var/lib/strata-agent
 
-# Other hosts can read /metrics, /healthz and /readyz. Administration is restricted to this host.
+# Anyone can read /metrics, /healthz and /readyz. All other endpoints need a credential, even from
+# this host. Commands that run as root or as the user strata find one automatically.
 admin-listen: 0.0.0.0:8080
+trust-loopback: false
 
 # If a member on this host uses ports 2181 and 8080, change admin-listen to port 8081 and set:
 #zk-listen: 127.0.0.1:2182

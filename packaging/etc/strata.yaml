@@ -5,8 +5,10 @@
 
 data-dir: /var/lib/strata
 
-# Other hosts can read /metrics, /healthz and /readyz. Administration is restricted to this host.
+# Anyone can read /metrics, /healthz and /readyz. All other endpoints need a credential, even from
+# this host. Commands that run as root or as the user strata find one automatically.
 admin-listen: 0.0.0.0:8080
+trust-loopback: false
 
 # For three members, uncomment these keys, adjusting name, bind and the file names on each host.
 # Create the cluster key and the certificates with "strata ca".

@@ -155,6 +155,18 @@ groups:
           summary: "{{ $labels.instance }} has less free disk space than its reserve"
           description: The cluster rejects writes, except deletes, once a majority of the voters are below their reserve. Free some space or enlarge the volume.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadiskfull
+      # A member resets the timestamp when it restarts, so the rule considers past samples too. The
+      # second condition gives a new cluster time for its first backup.
+      - alert: StrataBackupOld
+        expr: >-
+          max by (job) (max_over_time(strata_last_backup_timestamp_seconds[26h])) < time() - 26 * 3600
+          and on (job) last_over_time(strata_last_backup_timestamp_seconds[1d] offset 26h)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has not been backed up for 26 hours"
+          description: Check the log of the backup timer or CronJob, or schedule backups.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratabackupold
       - alert: StrataSlowFsync
         expr: histogram_quantile(0.99, rate(strata_fsync_duration_seconds_bucket[5m])) > 0.25
         for: 10m

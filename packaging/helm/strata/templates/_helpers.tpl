@@ -1,0 +1,97 @@
+{{/* The prefix of all object names. It contains "strata", as the alert rules expect of a job. */}}
+{{- define "strata.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-strata" .Release.Name) (contains "strata" .Release.Name) -}}
+{{- if gt (len $name) 45 -}}
+{{- fail (printf "the name %s is too long for a CronJob: want at most 45 characters" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{/*
+The labels of a component, given as (list $ COMPONENT). They are also the selectors, which are
+immutable, so a label must never be added here.
+*/}}
+{{- define "strata.labels" -}}
+{app.kubernetes.io/name: {{ include "strata.name" (first .) }}, app.kubernetes.io/component: {{ last . }}}
+{{- end -}}
+
+{{/* The addresses of the first three members, which bootstrap the cluster. */}}
+{{- define "strata.seeds" -}}
+{{- $name := include "strata.name" . -}}
+{{- range $i := until (int (min .Values.members.replicas 3)) -}}
+{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $name }}-members:7400
+{{- end -}}
+{{- end -}}
+
+{{/* The fields that all pods share, given as (list $ VALUES-OF-THE-COMPONENT). */}}
+{{- define "strata.pod" -}}
+{{- $values := (first .).Values -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext: {{- toYaml $values.podSecurityContext | nindent 2 }}
+{{- with $values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- range $key, $value := pick (last .) "nodeSelector" "priorityClassName" "tolerations" }}
+{{- if $value }}
+{{ dict $key $value | toYaml }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* The fields that all containers share, given as (list $ VALUES-OF-THE-COMPONENT). */}}
+{{- define "strata.container" -}}
+{{- $image := (first .).Values.image -}}
+image: {{ printf "%s:%v" $image.repository $image.tag }}
+imagePullPolicy: {{ $image.pullPolicy }}
+resources: {{- toYaml (last .).resources | nindent 2 }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end -}}
+
+{{/* The annotations of a pod that serves metrics, given the values of the component. */}}
+{{- define "strata.annotations" -}}
+{{ merge (dict) .podAnnotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8080") | toYaml }}
+{{- end -}}
+
+{{/* The name of a component's Secret, given as (list $ COMPONENT). */}}
+{{- define "strata.secret" -}}
+{{- $default := printf "%s-%s" (include "strata.name" (first .)) (last .) -}}
+{{ get (first .).Values.tls (printf "%sSecret" (last .)) | default $default }}
+{{- end -}}
+
+{{/* The volume with a component's files under the names of "strata ca", given as (list $ COMPONENT). */}}
+{{- define "strata.certificates" -}}
+{{- $certManager := (first .).Values.tls.certManager -}}
+- name: certificates
+{{- if $certManager.enabled }}
+  projected:
+    defaultMode: 0440
+    sources:
+      - secret:
+          name: {{ include "strata.secret" . }}
+          items:
+            - {key: tls.crt, path: cert.pem}
+            - {key: tls.key, path: key.pem}
+            - {key: ca.crt, path: ca.pem}
+      {{- if eq (last .) "member" }}
+      - secret:
+          name: {{ $certManager.clusterKeySecret | default (printf "%s-key" (include "strata.name" (first .))) }}
+          items:
+            - {key: strata.key, path: strata.key}
+      {{- end }}
+{{- else }}
+  secret: {secretName: {{ include "strata.secret" . }}, defaultMode: 0440}
+{{- end }}
+{{- end -}}
+
+{{/* The spec of a volume claim, given its storage values. */}}
+{{- define "strata.claim" -}}
+accessModes: [ReadWriteOnce]
+resources: {requests: {storage: {{ .size }}}}
+{{- with .className }}
+storageClassName: {{ . }}
+{{- end }}
+{{- end -}}

@@ -1,0 +1,67 @@
+{{- if .Values.backup.enabled }}
+{{- $name := include "strata.name" . }}
+{{- $labels := include "strata.labels" (list . "backup") }}
+{{- $backup := .Values.backup -}}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}-backup
+  labels: {{ $labels }}
+spec:
+  schedule: {{ quote $backup.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 4
+      # A job that hangs must not block the following ones.
+      activeDeadlineSeconds: 3600
+      template:
+        metadata:
+          labels: {{ $labels }}
+          {{- with $backup.podAnnotations }}
+          annotations: {{- toYaml . | nindent 12 }}
+          {{- end }}
+        spec:
+          restartPolicy: Never
+          {{- include "strata.pod" (list . $backup) | nindent 10 }}
+          containers:
+            - name: strata
+              {{- include "strata.container" (list . $backup) | nindent 14 }}
+              args:
+                - backup
+                - /backups
+                - --keep={{ int $backup.keep }}
+                - --admin=https://{{ $name }}-admin:8080
+                - --admin-cert=/etc/strata/cert.pem
+                - --admin-key=/etc/strata/key.pem
+                - --admin-ca=/etc/strata/ca.pem
+              volumeMounts:
+                - {name: backups, mountPath: /backups}
+                - {name: certificates, mountPath: /etc/strata, readOnly: true}
+          volumes:
+            - name: backups
+              persistentVolumeClaim:
+                claimName: {{ $backup.existingClaim | default (printf "%s-backups" $name) }}
+            {{- include "strata.certificates" (list . "backup") | nindent 12 }}
+{{- if not $backup.existingClaim }}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ $name }}-backups
+  labels: {{ $labels }}
+  annotations: {helm.sh/resource-policy: keep}
+spec: {{- include "strata.claim" $backup.storage | nindent 2 }}
+{{- end }}
+{{- if not .Values.members.adminUsersSecret }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-users
+  labels: {{ $labels }}
+data:
+  users.yaml: |
+    backup: {role: backup, certificate: "CN=backup"}
+{{- end }}
+{{- end }}

@@ -1,0 +1,102 @@
+# NAME below is the release's name, with "-strata" appended unless it contains "strata".
+
+image:
+  repository: strata
+  tag: latest
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # such as [{name: registry}]
+
+# On OpenShift, which assigns them, set runAsUser and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  fsGroup: 65532
+  seccompProfile: {type: RuntimeDefault}
+
+tls:
+  # Secrets with a directory from "strata ca". The defaults are NAME-member, NAME-agent and
+  # NAME-backup.
+  memberSecret: ""
+  agentSecret: ""
+  backupSecret: ""
+  certManager:
+    # If true, those Secrets have cert-manager's keys: tls.crt, tls.key and ca.crt.
+    enabled: false
+    # If set, the chart requests the certificates. Use a CA that serves only this cluster, such as
+    # {name: strata-ca, kind: Issuer}.
+    issuerRef: {}
+    duration: 8760h
+    # Renew before the alert StrataCertificateExpiring fires, which it does 30 days before expiry.
+    renewBefore: 1440h
+    # The Secret with the cluster key in strata.key. The default is NAME-key.
+    clusterKeySecret: ""
+
+members:
+  # To lower this, remove one member at a time, as docs/kubernetes.md describes.
+  replicas: 3
+  # Kubernetes cannot change the storage of an existing StatefulSet.
+  storage: {size: 10Gi, className: ""}
+  # If false, several members may run on one node, which is only suitable for a trial.
+  onePerNode: true
+  # Identities that bypass ACLs and administer the cluster, such as x509:CN=alice.
+  superUsers: []
+  # A Secret with an --admin-users file in users.yaml. With backup.enabled, it must contain
+  #   backup: {role: backup, certificate: "CN=backup"}
+  adminUsersSecret: ""
+  extraArgs: []
+  resources:
+    requests: {cpu: 500m, memory: 512Mi}
+    limits: {memory: 2Gi}
+  podAnnotations: {}
+  priorityClassName: ""
+  nodeSelector: {}
+  tolerations: []
+
+agents:
+  enabled: true
+  # Access to HTTP service discovery without credentials: none, read or register.
+  openDiscovery: none
+  extraArgs: []
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 512Mi}
+  podAnnotations: {}
+  priorityClassName: ""
+  nodeSelector: {}
+  # The Service routes only to the local agent, so tainted nodes need one too.
+  tolerations:
+    - operator: Exists
+
+backup:
+  enabled: false
+  schedule: "17 */6 * * *"
+  keep: 28
+  # Use storage that survives the loss of the members' volumes. Without existingClaim, the chart
+  # creates the claim NAME-backups, which "helm uninstall" keeps.
+  existingClaim: ""
+  storage: {size: 20Gi, className: ""}
+  # Verifying a backup needs enough memory for the tree.
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 2Gi}
+  podAnnotations: {}
+  priorityClassName: ""
+  nodeSelector: {}
+  tolerations: []
+
+networkPolicy:
+  enabled: false
+  # The peers that may connect as clients, with any protocol. The default is the release's
+  # namespace. An empty list admits none.
+  clients:
+    - podSelector: {}
+  # Additional peers that may use the HTTP port, such as Prometheus.
+  monitoring:
+    - namespaceSelector:
+        matchLabels: {kubernetes.io/metadata.name: monitoring}
+
+podMonitor:
+  # Requires the Prometheus Operator.
+  enabled: false
+  interval: 15s
+  labels: {}
