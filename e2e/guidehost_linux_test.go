@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/e2e/internal/guide"
 )
 
 // guideProfile precedes every command. Its scp copies to the home directory of another guideHost.
@@ -48,7 +50,6 @@ type guideHost struct {
 	name, addr, home string
 	pid              int    // of the process that keeps the namespaces alive
 	profile          string // includes the export commands that have run
-	units            map[string]*guideUnit
 }
 
 func newGuideNetwork(t *testing.T) *guideNetwork {
@@ -73,7 +74,7 @@ func (n *guideNetwork) isolate(name, addr string) *guideHost {
 		holder.Wait()
 	})
 	h := &guideHost{t: t, name: name, addr: addr, home: filepath.Join(n.homes, addr),
-		pid: holder.Process.Pid, profile: guideProfile, units: make(map[string]*guideUnit)}
+		pid: holder.Process.Pid, profile: guideProfile}
 	if err := os.Mkdir(h.home, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -142,14 +143,10 @@ func (h *guideHost) await(script, want string) {
 func (h *guideHost) run(block string) (server *guideProcess) {
 	h.t.Helper()
 	isServer := regexp.MustCompile(`^strata (serve|agent)\b`)
-	for _, command := range splitCommands(h.t, block) {
+	for _, command := range guide.SplitCommands(h.t, block) {
 		switch {
 		case strings.HasPrefix(command, "export "):
 			h.profile += command
-		case strings.HasPrefix(command, "systemctl "):
-			h.systemctl(strings.Fields(command)[1:])
-		case strings.HasPrefix(command, "docker run "):
-			server = h.dockerRun(command)
 		case isServer.MatchString(command) && !strings.Contains(command, "--check"):
 			server = h.start("exec " + command)
 		case strings.Contains(command, "# denied"):

@@ -7,12 +7,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/e2e/internal/guide"
 )
 
 // startMembers starts the three members as the security guide does.
-func (c *guideCluster) startMembers(t *testing.T, g *guide) (servers []*guideProcess) {
+func (c *guideCluster) startMembers(t *testing.T, g *guide.Page) (servers []*guideProcess) {
 	for _, h := range c.members {
-		servers = append(servers, h.run(forHost(g.block(t, "strata serve --name one"), h)))
+		servers = append(servers, h.run(guide.ForHost(g.Block(t, "strata serve --name one"), h.name, h.addr)))
 	}
 	for _, s := range servers {
 		s.awaitReady()
@@ -22,18 +24,18 @@ func (c *guideCluster) startMembers(t *testing.T, g *guide) (servers []*guidePro
 
 // testShortPath runs the guide's ten commands, and then checks what each identity may do on each
 // interface.
-func testShortPath(t *testing.T, g *guide) {
-	count := func(key string) int { return len(splitCommands(t, g.block(t, key))) }
+func testShortPath(t *testing.T, g *guide.Page) {
+	count := func(key string) int { return len(guide.SplitCommands(t, g.Block(t, key))) }
 	if n := count("scp -r strata-ca/one") + 3*count("strata serve --name one") +
 		count("strata acl grant"); n > 10 {
 		t.Errorf("the short path has %d commands, want at most 10", n)
 	}
 	c := newGuideCluster(t, g)
 	c.startMembers(t, g)
-	status := g.block(t, "--admin-cert strata-ca")
+	status := g.Block(t, "--admin-cert strata-ca")
 	c.admin.await(status, "every client can change /, ")
-	c.admin.run(g.block(t, "strata acl grant"))
-	c.web.run(g.block(t, "export STRATA_MEMBERS")).awaitReady()
+	c.admin.run(g.Block(t, "strata acl grant"))
+	c.web.run(g.Block(t, "export STRATA_MEMBERS")).awaitReady()
 	for _, h := range c.members { // ACLs on eventual routes spread by gossip
 		h.await("strata status > status && ! grep warning status && echo closed", "closed")
 	}

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/e2e/internal/guide"
 )
 
 // These tests run each tutorial as one Bash script, on free loopback ports. A code block that
@@ -86,7 +88,7 @@ func tutorialScript(t *testing.T, page string) string {
 		}
 		return addresses[a]
 	})
-	blocks := codeBlocks(page)
+	blocks := guide.CodeBlocks(page)
 	if len(blocks) < 2 || !strings.HasPrefix(blocks[0], "git clone ") {
 		t.Fatal("the tutorial must start with an installation block, followed by its steps")
 	}
@@ -113,4 +115,13 @@ func tutorialScript(t *testing.T, page string) string {
 		}
 	}
 	return script.String()
+}
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
 }

@@ -1,6 +1,5 @@
-//go:build foreign
-
-package e2e
+// Package guide extracts the code blocks of a manual page, so that tests can run them.
+package guide
 
 import (
 	"maps"
@@ -13,31 +12,27 @@ import (
 	"testing"
 )
 
-// guide holds the code blocks of a manual page, and records which ones a test has used.
-type guide struct {
+// Page holds the code blocks of a manual page, and records which ones a test has used.
+type Page struct {
 	blocks []string
 
 	mu   sync.Mutex
 	used map[string]bool
 }
 
-func readGuide(t *testing.T, path string) *guide {
+// Read parses the page at path.
+func Read(t *testing.T, path string) *Page {
 	t.Helper()
-	return &guide{blocks: codeBlocks(readText(t, path)), used: make(map[string]bool)}
-}
-
-func readText(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
+	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(b)
+	return &Page{blocks: CodeBlocks(string(text)), used: make(map[string]bool)}
 }
 
-// codeBlocks returns the fenced and indented code blocks of a Markdown page, without their
+// CodeBlocks returns the fenced and indented code blocks of a Markdown page, without their
 // indentation. A blank line ends an indented block.
-func codeBlocks(page string) (blocks []string) {
+func CodeBlocks(page string) (blocks []string) {
 	var indent string
 	fenced, indented, afterBlank := false, false, true
 	for line := range strings.Lines(page) {
@@ -60,8 +55,8 @@ func codeBlocks(page string) (blocks []string) {
 	return blocks
 }
 
-// block returns the only block that contains key, and marks it as used.
-func (g *guide) block(t *testing.T, key string) string {
+// Block returns the only block that contains key, and marks it as used.
+func (g *Page) Block(t *testing.T, key string) string {
 	t.Helper()
 	matches := slices.DeleteFunc(slices.Clone(g.blocks),
 		func(b string) bool { return !strings.Contains(b, key) })
@@ -74,13 +69,13 @@ func (g *guide) block(t *testing.T, key string) string {
 	return matches[0]
 }
 
-// check runs the scenarios, then fails for each block that none of them has used. skipped maps a
+// Check runs the scenarios, then fails for each block that none of them has used. skipped maps a
 // key of each block that cannot run to the reason.
-func (g *guide) check(
-	t *testing.T, scenarios map[string]func(*testing.T, *guide), skipped map[string]string,
+func (g *Page) Check(
+	t *testing.T, scenarios map[string]func(*testing.T, *Page), skipped map[string]string,
 ) {
 	for _, key := range slices.Sorted(maps.Keys(skipped)) {
-		g.block(t, key)
+		g.Block(t, key)
 		t.Logf("not run: %q: %s", key, skipped[key])
 	}
 	selected := 0
@@ -103,8 +98,8 @@ func (g *guide) check(
 	})
 }
 
-// splitCommands splits a block into shell commands, which may span several lines.
-func splitCommands(t *testing.T, block string) (commands []string) {
+// SplitCommands splits a block into shell commands, which may span several lines.
+func SplitCommands(t *testing.T, block string) (commands []string) {
 	t.Helper()
 	pending := ""
 	for line := range strings.Lines(block) {
@@ -123,19 +118,10 @@ func splitCommands(t *testing.T, block string) (commands []string) {
 	return commands
 }
 
-// forHost adapts a block that is written for member one, as the guides instruct the reader to. An
+// ForHost adapts a block that is written for member one, as the guides instruct the reader to. An
 // address that is part of a list is left unchanged.
-func forHost(block string, h *guideHost) string {
-	block = regexp.MustCompile(`\bone\b`).ReplaceAllString(block, h.name)
+func ForHost(block string, name, addr string) string {
+	block = regexp.MustCompile(`\bone\b`).ReplaceAllString(block, name)
 	return regexp.MustCompile(`([ =])10\.0\.0\.1:(\w*[\s/])`).
-		ReplaceAllString(block, "${1}"+h.addr+":${2}")
-}
-
-func TestGuideCodeBlocks(t *testing.T) {
-	page := "text\n\n    a \\\n      b\n\n1. item\n    continued\n\n       c\n\n" +
-		"   ```sh\n   d\n\n   e\n   ```\n"
-	want := []string{"a \\\n  b\n", "c\n", "d\n\ne\n"}
-	if got := codeBlocks(page); !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
+		ReplaceAllString(block, "${1}"+addr+":${2}")
 }

@@ -1,0 +1,172 @@
+//go:build foreign
+
+package ops
+
+import (
+	"os/exec"
+	"regexp"
+	"testing"
+
+	"github.com/strata-coord/strata/e2e/internal/guide"
+)
+
+const (
+	// dpkg fails at a conffile prompt, because its standard input is empty.
+	installDeb    = "dpkg -i dist/*.deb"
+	installOldDeb = "dpkg -i /mnt/tools/dist-0.3.0/*.deb"
+	// The machine has no rpm database that could provide /bin/sh.
+	installRPM    = "rpm -U --nodeps dist/*.rpm"
+	installOldRPM = "rpm -U --nodeps /mnt/tools/dist-0.3.0/*.rpm"
+)
+
+func testPackagedCluster(t *testing.T, g *guide.Page) {
+	machines := bootNetwork(t, "one", "two", "three", "web")
+	one, web := machines[0], machines[3]
+	for _, m := range machines {
+		m.run(g.Block(t, "apt install ./dist"))
+	}
+	one.run("strata ca --member one=10.0.0.1 --member two=10.0.0.2 --member three=10.0.0.3 --agent web")
+	for _, m := range machines {
+		check(t, exec.Command("cp", "-a", one.path("/root/strata-ca/"+m.name), m.path("/root")).Run())
+	}
+	if out := one.run("systemd-analyze verify --man=no /usr/lib/systemd/system/strata*"); out != "" {
+		t.Errorf("systemd-analyze verify: %s", out)
+	}
+	startMember := func(m *machine) {
+		m.run(guide.ForHost(g.Block(t, "-m 0750 /etc/strata/one"), m.name, m.addr))
+		m.run(guide.ForHost(g.Block(t, "cat >> /etc/strata/strata.yaml"), m.name, m.addr))
+	}
+
+	// Without a quorum, both units complete their startup and survive a reload.
+	startMember(one)
+	web.run(g.Block(t, "-m 0750 /etc/strata/web"))
+	one.expect("systemctl status strata", "Not ready: waiting")
+	web.expect("systemctl status strata-agent", "Not ready")
+	one.run(g.Block(t, "systemctl reload"))
+	web.run("systemctl reload strata-agent")
+	one.expectFailure("strata get /", "member one is running (not ready: waiting")
+
+	startMember(machines[1])
+	startMember(machines[2])
+	for _, m := range machines {
+		unit := "strata"
+		if m == web {
+			unit = "strata-agent"
+		}
+		m.await("systemctl show -P StatusText "+unit, "Started")
+		m.expect("systemctl show -p NRestarts "+unit, "=0\n")
+		m.expect("systemctl show -p StartLimitIntervalUSec "+unit, "=0\n")
+		m.await("strata status", "")
+		m.expect(asNobody+httpStatus("127.0.0.1:8080/v1/status"), "401")
+	}
+	one.expectFailure("strata get /", "--members 10.0.0.1:7400 or STRATA_MEMBERS")
+	one.await(g.Block(t, "export STRATA_MEMBERS"), "100")
+
+	// Another host can scrape, but not administer, every process.
+	scrapeConfig := g.Block(t, "static_configs")
+	one.write("/root/prometheus.yaml", []byte(scrapeConfig))
+	one.run("promtool check config prometheus.yaml")
+	targets := regexp.MustCompile(`[\d.]+:8080`).FindAllString(scrapeConfig, -1)
+	if len(targets) != len(machines) {
+		t.Fatalf("targets %v do not cover the members and the agent", targets)
+	}
+	for i, target := range targets {
+		other := machines[(i+1)%len(machines)]
+		other.run("curl -sf " + target + "/metrics | promtool check metrics")
+		other.expect(httpStatus(target+"/v1/status"), "403")
+		other.expect(httpStatus(target+"/v1/debug"), "403")
+	}
+
+	one.run("systemctl kill --signal KILL strata")
+	one.await("systemctl show -P NRestarts strata", "1")
+	one.await("strata status", "")
+	one.expect("systemctl stop strata; systemctl show -P Result strata", "success")
+}
+
+func testBackupTimer(t *testing.T, g *guide.Page) {
+	m := boot(t, "one")
+	m.run(installDeb + "; systemctl start strata")
+	m.await("strata set /kept yes", "")
+	m.expectFailure(asNobody+"strata backup -", "token")
+
+	m.run(g.Block(t, "strata-backup.timer"))
+	m.expect("systemctl list-timers", "strata-backup.service")
+	m.run("curl -sf 127.0.0.1:8080/metrics | grep '^strata_last_backup_timestamp_seconds [1-9]'")
+	m.expectFailure(asNobody+"ls /var/lib/strata-backup", "Permission denied")
+
+	// Let the timer fire every second, until retention has deleted the first backup.
+	m.run(g.Block(t, "BACKUP_KEEP"))
+	m.write("/etc/systemd/system/strata-backup.timer.d/often.conf",
+		[]byte("[Timer]\nOnCalendar=*:*:*\nRandomizedDelaySec=0\nAccuracySec=1ms\n"))
+	m.write("/etc/systemd/system/strata-backup.service.d/short.conf",
+		[]byte("[Unit]\nStartLimitIntervalSec=0\n[Service]\nEnvironment=BACKUP_KEEP=2\n"))
+	m.run("systemctl daemon-reload; systemctl start strata-backup; ls /srv/backups/*.strata > first")
+	m.run("systemctl restart strata-backup.timer")
+	m.await("test ! -e $(head -1 first)", "")
+	m.run("systemctl stop strata-backup.timer; systemctl start strata-backup")
+	m.run("test $(ls /srv/backups | wc -l) = 2")
+
+	m.run("strata rm /kept; strata restore --yes $(ls /srv/backups/* | tail -1)")
+	m.expect("strata get /kept", "yes")
+
+	m.run("systemctl start strata-backup.timer; dpkg --purge strata")
+	m.expectFailure("systemctl is-active strata strata-backup.timer", "inactive")
+	m.run("test ! -e /etc/strata/strata.yaml; ls /var/lib/strata/strata.json /var/lib/strata-backup/*")
+}
+
+// An upgrade keeps both an edited and an unedited configuration file, and with them the trust in
+// local clients that existing scripts rely on.
+func TestUpgradeFromRelease(t *testing.T) {
+	t.Parallel()
+	for format, install := range map[string][2]string{
+		"deb": {installOldDeb, installDeb}, "rpm": {installOldRPM, installRPM},
+	} {
+		t.Run(format, func(t *testing.T) {
+			t.Parallel()
+			m := boot(t, "one")
+			m.run(install[0])
+			m.run("echo 'log-format: json' >> /etc/strata/strata.yaml; cp -a /etc/strata before")
+			m.run("systemctl enable --now strata")
+			m.await("strata set /kept yes", "")
+
+			m.run(install[1])
+			m.run("diff -r before /etc/strata; systemctl is-enabled strata")
+			m.run("cmp /proc/$(systemctl show -P MainPID strata)/exe dist/strata_linux_*/strata")
+			m.await("strata get /kept", "yes")
+			m.run(asNobody + "strata backup /tmp/backup")
+			m.expect("systemctl start strata-backup; ls /var/lib/strata-backup", ".strata")
+
+			if format == "deb" {
+				m.run(installDeb + "; dpkg --remove strata; " + installDeb)
+				m.run("diff -r before /etc/strata")
+			} else {
+				m.run("rpm -e strata; cmp before/strata.yaml /etc/strata/strata.yaml.rpmsave")
+				m.run(installRPM + "; cmp packaging/etc/strata.yaml /etc/strata/strata.yaml")
+			}
+		})
+	}
+}
+
+func TestMemberAddressOnDebianHost(t *testing.T) {
+	t.Parallel()
+	m := bootNetwork(t, "one")[0]
+	m.run(installDeb + "; echo 127.0.1.1 one >> /etc/hosts; ip addr add 10.0.0.2/24 dev eth0")
+	const (
+		serve   = "strata serve --insecure-members"
+		byName  = serve + " --bind one:7400 --join one:7400,10.0.0.2:7400"
+		warning = "one:7400 resolves to the loopback address 127.0.1.1"
+	)
+	m.expect(byName+" --check", warning)
+	m.run("systemd-run --unit by-name " + byName + " --data-dir /a")
+	m.await("journalctl --unit by-name", warning)
+
+	m.run("systemctl stop by-name")
+	m.run("systemd-run " + serve + " --bind 0.0.0.0:7400 --advertise 10.0.0.2:7400 --data-dir /b")
+	m.await("strata members", "10.0.0.2:7400")
+}
+
+func TestAlertRules(t *testing.T) {
+	t.Parallel()
+	boot(t, "prometheus").run(
+		"cd packaging/monitoring; promtool check rules alerts.yaml; promtool test rules *_test.yaml")
+}
