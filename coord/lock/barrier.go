@@ -31,6 +31,12 @@ func (b *Barrier) Create(ctx context.Context) error {
 		create := []tiers.Op{steps.CreateShared(b.queue.path, []byte{})}
 		for {
 			_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: create})
+			if errors.Is(err, tiers.ErrNodeExists) {
+				if err = b.keep(ctx, s); errors.Is(err, tiers.ErrNoNode) {
+					continue
+				}
+				return err
+			}
 			if !errors.Is(err, tiers.ErrNoNode) {
 				return steps.IgnoreExisting(ctx, s.Tier(), b.queue.path, err)
 			}
@@ -43,6 +49,22 @@ func (b *Barrier) Create(ctx context.Context) error {
 		return fmt.Errorf("create barrier %s: %w", b.queue.path, err)
 	}
 	return nil
+}
+
+// keep makes the existing znode permanent if a lock may have created it as a parent; see
+// [tiers.Implicit]. It creates and deletes a child, because setting the data would consume the
+// watches of kazoo's waiters.
+func (b *Barrier) keep(ctx context.Context, s *session.Session) error {
+	view, err := s.Tier().Read(ctx, tiers.Query{Path: b.queue.path, Want: tiers.WantStat})
+	if err == nil && view.Stat.Cversion != 0 && view.Stat.Version == 0 {
+		child := steps.Create(b.queue.path+"/barrier-"+s.ID().String(), nil, tiers.Persistent)
+		_, err = tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
+			child, {Kind: tiers.OpDelete, Path: child.Path, Version: tiers.AnyVersion}}})
+	}
+	if errors.Is(err, tiers.ErrNoAuth) { // the barrier belongs to another client
+		return nil
+	}
+	return err
 }
 
 // Remove deletes the barrier, if it exists, and wakes all waiters. It retries transient errors

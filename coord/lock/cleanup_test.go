@@ -193,3 +193,13 @@ func TestMutexExcludesWhileCleanupRacesWithContenders(t *testing.T) {
 		}
 	})
 }
+
+func TestBarrierAtParentOfLockIsKept(t *testing.T) {
+	withAgent(t, func(t *testing.T, _ *coordtest.Cluster, a strata.Client) {
+		lockOnce(t, lock.New(a, "/locks/barrier/mutex").Acquire)
+		noError(t, lock.NewBarrier(a, "/locks/barrier").Create(t.Context()))
+		time.Sleep(3 * cleanupInterval)
+		wantChildren(t, a, "/locks", "barrier")
+		wantChildren(t, a, "/locks/barrier")
+	})
+}

@@ -16,7 +16,8 @@ import (
 const resignTimeout = time.Second
 
 // Run campaigns with the given data, calls lead while the caller is the leader, and campaigns again
-// whenever the leadership is lost, with a new session if necessary.
+// whenever the leadership is lost, with a new session if necessary. With the [Healthy] option, it
+// waits for the check to pass before each campaign.
 //
 // lead runs on the caller's goroutine. Its context is canceled when the leadership is lost or ctx
 // is done, and it must then return. Run resigns only after lead has returned, and then proceeds as
@@ -38,6 +39,9 @@ func (e *Election) Run(
 	}
 	var backoff retry.Backoff
 	for {
+		if err := e.awaitHealthy(ctx); err != nil {
+			return fmt.Errorf("run election %s: %w", e.queue.path, err)
+		}
 		l, err := e.Campaign(ctx, data)
 		if err == nil {
 			backoff.Reset()
@@ -55,6 +59,23 @@ func (e *Election) Run(
 			return fmt.Errorf("run election %s: %w", e.queue.path, withContextCause(ctx, err))
 		}
 	}
+}
+
+// awaitHealthy blocks until the health check, if any, passes in time.
+func (e *Election) awaitHealthy(ctx context.Context) error {
+	p := &e.queue.policy
+	for p.check != nil {
+		round, cancel := context.WithTimeout(ctx, p.every)
+		passed := p.check(round) == nil && round.Err() == nil
+		if !passed {
+			<-round.Done()
+		}
+		cancel()
+		if passed || ctx.Err() != nil {
+			break
+		}
+	}
+	return context.Cause(ctx)
 }
 
 // serve calls lead and then resigns. It returns the result of lead, and whether the leadership was

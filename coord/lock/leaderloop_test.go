@@ -138,3 +138,22 @@ func TestRunReturnsPermanentErrors(t *testing.T) {
 		}
 	})
 }
+
+func TestRunCampaignsOnlyWhileHealthy(t *testing.T) {
+	withAgent(t, func(t *testing.T, _ *coordtest.Cluster, a strata.Client) {
+		recovery := time.Now().Add(time.Minute)
+		check := func(context.Context) error {
+			if time.Now().Before(recovery) {
+				return errWork
+			}
+			return nil
+		}
+		e := lock.NewElection(a, "/locks/e", lock.Healthy(check, time.Second, 2))
+		noError(t, e.Run(t.Context(), nil, func(context.Context, *lock.Leadership) error {
+			if left := time.Until(recovery); left > 0 {
+				t.Errorf("elected %v before the health check passed", left)
+			}
+			return nil
+		}))
+	})
+}
