@@ -24,16 +24,23 @@ type Call struct {
 	base    http.RoundTripper
 	request *http.Request
 
-	bodyUsed   bool // an attempt has consumed request.Body
-	bodyLost   bool // GetBody has failed
-	unsent     bool // the last attempt was certainly not executed
-	deliveries int  // attempts that may have been executed
+	bodyUsed bool // an attempt has consumed request.Body
+	bodyLost bool // GetBody has failed
+	unsent   bool // the last attempt was certainly not executed
+	// deliveries counts the attempts that may have been executed. Nested calls share it.
+	deliveries *atomic.Int32
 }
+
+type deliveriesKey struct{}
 
 // NewCall returns a call that sends r through base, and never modifies r. The caller must call
 // [Call.Close].
 func NewCall(base http.RoundTripper, r *http.Request) *Call {
-	return &Call{base: Base(base), request: r}
+	deliveries, nested := r.Context().Value(deliveriesKey{}).(*atomic.Int32)
+	if !nested {
+		deliveries = new(atomic.Int32)
+	}
+	return &Call{base: Base(base), request: r, deliveries: deliveries}
 }
 
 // Base returns base, or http.DefaultTransport if base is nil.
@@ -76,7 +83,9 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 		return nil, err
 	}
 	var progress connectionTrace
-	ctx, cancel := context.WithCancelCause(progress.attach(c.request.Context()))
+	delivered := c.deliveries.Load()
+	ctx := context.WithValue(c.request.Context(), deliveriesKey{}, c.deliveries)
+	ctx, cancel := context.WithCancelCause(progress.attach(ctx))
 	release := func() { cancel(nil) }
 	if a.Lifetime != nil {
 		stop := context.AfterFunc(a.Lifetime, func() { cancel(context.Cause(a.Lifetime)) })
@@ -92,9 +101,10 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 	cause := context.Cause(ctx)
 	c.unsent = err != nil && progress.provesUnsent(c.request, err, cause != nil)
 	if !c.unsent {
-		c.deliveries++
+		c.deliveries.CompareAndSwap(delivered, delivered+1) // unless a nested call has counted it
 	}
 	if err == nil && (cause == nil || a.Guard == nil) {
+		restoreLocation(sent, response)
 		if response.Request != nil {
 			sent = response.Request // a nested transport may have added headers
 		}
@@ -146,7 +156,7 @@ func (c *Call) nextBody() (io.ReadCloser, error) {
 // the request.
 func (c *Call) Discard(response *http.Response) {
 	c.unsent = true
-	c.deliveries--
+	c.deliveries.Add(-1)
 	if response.Body != nil {
 		// Drain a short body, so that the connection can be reused.
 		_, _ = io.CopyN(io.Discard, response.Body, 4<<10)
@@ -163,7 +173,7 @@ func (c *Call) Replayable() bool { return c.rewindable() && idempotent(c.request
 // CanRetry reports whether another attempt may follow a failed one. The caller must limit the
 // attempts that are not executed.
 func (c *Call) CanRetry() bool {
-	return c.rewindable() && (c.unsent || c.Replayable() && c.deliveries < maxDeliveries)
+	return c.rewindable() && (c.unsent || c.Replayable() && c.deliveries.Load() < maxDeliveries)
 }
 
 // Close closes the request's body if no attempt has used it, as a RoundTripper must.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/http/httptrace"
 	"net/url"
 	"strings"
@@ -94,5 +95,46 @@ func TestRedirectedAway(t *testing.T) {
 		if got := roundtrip.RedirectedAway(r); got != want {
 			t.Errorf("RedirectedAway(%s) = %v, want %v", location, got, want)
 		}
+	}
+}
+
+func TestNestedCallsShareDeliveryLimit(t *testing.T) {
+	retrying := func(base http.RoundTripper) http.RoundTripper {
+		return transportFunc(func(r *http.Request) (*http.Response, error) {
+			call := roundtrip.NewCall(base, r)
+			for {
+				if response, err := call.Send(roundtrip.Attempt{}); err == nil || !call.CanRetry() {
+					return response, err
+				}
+			}
+		})
+	}
+	deliveries := 0
+	r, _ := http.NewRequest("GET", "http://users/", nil)
+	retrying(retrying(transportFunc(func(*http.Request) (*http.Response, error) {
+		deliveries++
+		return nil, io.ErrUnexpectedEOF
+	}))).RoundTrip(r)
+	if deliveries != 2 {
+		t.Errorf("%d deliveries, want 2", deliveries)
+	}
+}
+
+func TestRedirectThroughProxyKeepsServiceName(t *testing.T) {
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, "http://"+r.Host+"/next?a=1", http.StatusFound)
+	}))
+	defer proxy.Close()
+	proxyURL, _ := url.Parse(proxy.URL)
+	base := &http.Transport{Proxy: http.ProxyURL(proxyURL)}
+	defer base.CloseIdleConnections()
+	r, _ := http.NewRequest("GET", "http://users/", nil)
+	response, err := roundtrip.NewCall(base, r).Send(roundtrip.Attempt{Addr: "instance:1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if got, want := response.Header.Get("Location"), "http://users/next?a=1"; got != want {
+		t.Errorf("Location = %q, want %q", got, want)
 	}
 }

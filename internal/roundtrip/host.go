@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"net/url"
 	"strings"
 )
 
@@ -50,6 +51,19 @@ func proxyRoutesByHost(base http.RoundTripper, r *http.Request) bool {
 	}
 	proxy, err := choose(r) // base reports the error
 	return err == nil && proxy != nil && !strings.HasPrefix(proxy.Scheme, "socks")
+}
+
+// restoreLocation puts the service's name back into a redirect that a server has built from a Host
+// header that was changed for a proxy. Otherwise the redirected request would not be routed.
+func restoreLocation(sent *http.Request, response *http.Response) {
+	host, readdressed := serviceHost(sent)
+	if !readdressed || sent.Host == host {
+		return
+	}
+	if to, err := url.Parse(response.Header.Get("Location")); err == nil && to.Host == sent.Host {
+		to.Host = host
+		response.Header.Set("Location", to.String())
+	}
 }
 
 // Forward sends a request that the transport does not apply to, unchanged.
