@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tree provides access to the znode tree. *coord.Node implements it.
+// Tree provides access to the znode tree. Nodes and agents implement it.
 type Tree tiers.Provider
 
 // Get returns the value and metadata of the znode at path. The caller may modify the returned
