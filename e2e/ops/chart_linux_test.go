@@ -47,7 +47,7 @@ func testManifests(t *testing.T, g *guide.Page) {
 	k.startPods("daemonset/strata-agent", "agent")
 	k.await("podman exec agent strata get /kept", "yes")
 	k.await(podmanExec(g.Block(t, "-- strata status")), "")
-	k.expect(httpStatus(podAddresses["agent"]+":8080/v1/services"), "200")
+	k.expect(httpStatus(podAddresses["agent"]+":8080/v1/services"), "403")
 	k.expectLoopbackNeedsCredential("strata-0", "agent")
 
 	// The chart can take over the same objects, and back up with the existing member certificate.

@@ -66,7 +66,7 @@ spec:
             - --admin-listen=0.0.0.0:8080
             - --trust-loopback=false
             # Access to HTTP service discovery without credentials: none, read or register.
-            - --admin-open-discovery=register
+            - --admin-open-discovery=none
             - --dns-listen=0.0.0.0:5353
           # Defaults for strata commands that are run with kubectl exec.
           env:
