@@ -303,3 +303,29 @@ func (s stalledTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 	}
 	return s.Tier.Read(ctx, q)
 }
+
+// The client restores a watch at an offline agent, and then sets it again on older cached data.
+func TestWatchSetTwiceOfflineFiresOnce(t *testing.T) {
+	cfg := Config{Mirror: []string{"/config/a"}}
+	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
+		w := newSessionWatchers(t, a, 1)[0]
+		<-time.After(2 * time.Second)
+		c.kill(0)
+		seen, err := tiers.Do(t.Context(), c.Tier, tiers.Txn{Ops: []tiers.Op{set("/strong", "1")}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(5 * time.Second)
+		restore := &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData, Rearm: true, Since: seen.Zxid}
+		q := tiers.Query{Path: "/config/a", Session: w.id, Watch: restore}
+		result(t, a.Tier().Follow(context.Background(), q, nil))
+		result(t, w.watchData(a, "/config/a"))
+		c.do(tiers.Op{Kind: tiers.OpDelete, Path: "/config/a", Version: tiers.AnyVersion})
+		c.start(0)
+		<-time.After(10 * time.Second)
+		// If the relay returns first, its update disconnects the client instead.
+		if n, lost := w.events.Load(), w.lost.Load(); n+lost != 1 {
+			t.Errorf("got %d events and %d disconnects, want one of either", n, lost)
+		}
+	})
+}

@@ -136,18 +136,18 @@ func (ws *watchTable) fire(
 	return to
 }
 
-// report delivers an event that the client has derived itself to the watchers of subscriptions.
-func (ws *watchTable) report(ev *tiers.Event, subscriptions ...*subscription) {
-	var to []tiers.Watcher
+// fireDerived fires subscriptions for an event that the client has derived itself, and returns the
+// watchers to notify.
+func (ws *watchTable) fireDerived(ev *tiers.Event, all ...*subscription) (to []tiers.Watcher) {
 	ws.mu.Lock()
+	defer ws.mu.Unlock()
 	tree, id := ws.treeOf(ev.Path), ws.tick()
-	for _, s := range subscriptions {
+	for _, s := range all {
 		if !s.done {
 			to = ws.fire(to, s, ev, tree, id)
 		}
 	}
-	ws.mu.Unlock()
-	ws.notify(to, ev, true)
+	return to
 }
 
 func (ws *watchTable) notify(to []tiers.Watcher, ev *tiers.Event, derived bool) {

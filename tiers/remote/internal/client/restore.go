@@ -166,20 +166,28 @@ type missedEvent struct {
 	s *subscription
 }
 
-// reportMissed delivers missed events in commit order. A watcher receives one event for a change
-// that several of its subscriptions have missed.
+// reportMissed delivers missed events in commit order. A watcher receives only the earliest event of
+// each type for a znode, even if several of its subscriptions have missed one.
 func (ws *watchTable) reportMissed(all []missedEvent) {
-	order := func(a, b missedEvent) int {
+	slices.SortFunc(all, func(a, b missedEvent) int {
 		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Zxid, b.Zxid),
-			cmp.Compare(a.Type, b.Type), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Until, b.Until))
+			cmp.Compare(a.Type, b.Type), cmp.Compare(a.Path, b.Path), cmp.Compare(b.Until, a.Until))
+	})
+	type delivery struct {
+		to   tiers.Watcher
+		what tiers.EventType
+		path string
 	}
-	slices.SortFunc(all, order)
-	var same []*subscription
+	delivered := make(map[delivery]bool)
 	for i := range all {
-		if same = append(same, all[i].s); i+1 == len(all) || order(all[i], all[i+1]) != 0 {
-			ws.report(&all[i].Event, same...)
-			same = same[:0]
-		}
+		ev := &all[i].Event
+		to := slices.DeleteFunc(ws.fireDerived(ev, all[i].s), func(w tiers.Watcher) bool {
+			d := delivery{w, ev.Type, ev.Path}
+			again := delivered[d]
+			delivered[d] = true
+			return again
+		})
+		ws.notify(to, ev, true)
 	}
 }
 

@@ -88,7 +88,7 @@ func (s watchStream) Correct(ev tiers.Event) {
 			}
 		}
 		ws.mu.Unlock()
-		ws.report(&ev, matching...)
+		ws.notify(ws.fireDerived(&ev, matching...), &ev, true)
 	})
 }
 
