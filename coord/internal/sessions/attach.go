@@ -234,6 +234,7 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	if changed && s.opened.has(replicated) {
 		s.ownership.ChangeTimeout(s.timeout)
 	}
+	s.contested = s.contested || s.attachedAt.Before(m.isolatedUntil)
 	m.setHolder(id, timeout, c.cut)
 	s.setConnection(c.connection, false)
 	s.ownership.Attach(c.arrived, c.seen)

@@ -67,3 +67,28 @@ func TestAHostThatWasAwayKnowsOfNoEnd(t *testing.T) {
 		})
 	}
 }
+
+// A client leaves a partitioned member, which keeps the session, and later returns to it. The member
+// that served the client in between must not expire its own copy.
+func TestSessionSurvivesReturnToPartitionedHost(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		host, other := c.members[0], c.members[1]
+		l, _ := host.open(10 * time.Second)
+		host.strong.setReadOnly(true)
+		c.setAway(host, true)
+		pass(3 * time.Second)
+		away, _ := other.mustAttach(l)
+		host.strong.setReadOnly(false)
+		c.setAway(host, false)
+		pass(3 * time.Second)
+		other.Detach(away)
+		host.mustAttach(l)
+		for range 15 {
+			pass(time.Second)
+			host.Touch(l.ID)
+		}
+		c.setAway(host, true)
+		pass(time.Second)
+		other.mustAttach(l)
+	})
+}

@@ -131,6 +131,7 @@ func (m *Manager) expire(now time.Time) {
 		}
 		s.releaseOwnership(m.cfg.Replicated)
 		replaceZooKeeperPassword(m, s)
+		m.withdrawCopies(s)
 		writes := s.hasPendingWrite()
 		if s.closing || now.Sub(s.touched) < s.timeout {
 			continue

@@ -194,6 +194,10 @@ type session struct {
 	loggedAt time.Time
 	// registrations counts the successful results of sendRegistration.
 	registrations uint32
+	// attachedAt is when the current holder attached. contested is set if another member may have a
+	// copy of this local session; see Manager.withdrawCopies.
+	attachedAt time.Time
+	contested  bool
 	// closing is set once Close has been called. The session then accepts no more requests.
 	closing bool
 	// closePending is set while a close is retried until the replicated tree confirms it.
@@ -377,7 +381,7 @@ func (m *Manager) setHolder(id tiers.SessionID, timeout time.Duration, cut func(
 	}
 	m.generation++
 	s.timeout, s.touched, s.generation, s.cut = timeout, time.Now(), m.generation, cut
-	s.requestedByPeer = false
+	s.attachedAt, s.requestedByPeer = s.touched, false
 	s.pipeline.Fail(tiers.ErrSessionMoved)
 	s.writer = writer{pipeline: new(tiers.Pipeline), resumed: s.resumed}
 	delete(m.moved, id)
