@@ -23,6 +23,8 @@ const (
 	// syncInterval is how often an agent checks whether its peers have completed a switch that it
 	// missed, and retries a failed start of ZooKeeper or Strata.
 	syncInterval = time.Second
+	// readyInterval is how often an agent probes a server that is starting.
+	readyInterval = 25 * time.Millisecond
 	// statusTimeout limits the wait for an agent's record.
 	statusTimeout = 3 * time.Second
 	// stepTimeout limits a step on one server, including the operator's commands.
@@ -43,9 +45,9 @@ type AgentConfig struct {
 type Agent struct {
 	cfg    AgentConfig
 	record atomic.Pointer[Record] // immutable; replaced only while mu is held
-	// startErr is the error of the last attempt to start ZooKeeper or Strata on this server, or
-	// nil.
-	startErr atomic.Pointer[error]
+	// startErr and stopErr are the errors of the last attempts to start and to stop ZooKeeper or
+	// Strata on this server, or nil.
+	startErr, stopErr atomic.Pointer[error]
 
 	mu      sync.Mutex // serializes the steps
 	running bool       // the record's system has been started; guarded by mu
@@ -86,7 +88,7 @@ func (a *Agent) Run(ctx context.Context) {
 	c := Coordinator{Peers: a.cfg.Peers, Transport: a.cfg.Transport}
 	for {
 		r := *a.record.Load()
-		if newest, ok := newestRecord(c.Status(ctx)); ok && newest.Generation > r.Generation {
+		if newest, ok := newestRecord(c.status(ctx, false)); ok && newest.Generation > r.Generation {
 			r = newest
 		}
 		_, err := a.Handle(ctx, &Request{
@@ -95,6 +97,9 @@ func (a *Agent) Run(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			a.cfg.Logger.Warn("failed to start the server; will retry",
 				"system", r.Plan.System, "err", err)
+		}
+		if r := a.record.Load(); r.Tentative {
+			_ = a.observe(ctx, &r.Plan) // observe records a success
 		}
 		if retry.Sleep(ctx, syncInterval) != nil {
 			return
@@ -112,12 +117,15 @@ func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	var err error
-	p := new(Response)
+	p := &Response{Version: protocolVersion}
 	if stopped := a.record.Load().Stopped; !stopped.IsZero() {
 		p.StoppedFor = time.Since(stopped)
 	}
 	switch q.Step {
 	case StepStatus:
+		if q.Observe {
+			p.Observed = new(a.cfg.Host.Observe(ctx, a.record.Load().Plan.System))
+		}
 	case StepReady:
 		err = a.ready(ctx, q)
 	default:
@@ -129,6 +137,9 @@ func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 	if failed := a.startErr.Load(); failed != nil {
 		p.StartError = (*failed).Error()
 	}
+	if failed := a.stopErr.Load(); failed != nil {
+		p.StopError = (*failed).Error()
+	}
 	return p, err
 }
 
@@ -138,14 +149,30 @@ func (a *Agent) ready(ctx context.Context, q *Request) error {
 		if failed := a.startErr.Load(); failed != nil {
 			return fmt.Errorf("failed to start: %w", *failed)
 		}
-		attempt, cancel := context.WithTimeout(ctx, syncInterval)
-		err := a.cfg.Host.Ready(attempt, &q.Plan)
-		expired := attempt.Err() != nil
-		cancel()
-		if err == nil || !expired || ctx.Err() != nil || !time.Now().Before(deadline) {
+		err := a.observe(ctx, &q.Plan)
+		if err == nil || !time.Now().Before(deadline) || retry.Sleep(ctx, readyInterval) != nil {
 			return err
 		}
 	}
+}
+
+// observe returns nil if the plan's system serves clients. The plan is then no longer tentative.
+func (a *Agent) observe(ctx context.Context, p *Plan) error {
+	if o := a.cfg.Host.Observe(ctx, p.System); !o.Serves() {
+		return fmt.Errorf("%s: %s", o.State, o.Detail)
+	}
+	// Do not wait for a step in progress: Run observes a tentative plan again.
+	if !a.record.Load().Tentative || !a.mu.TryLock() {
+		return nil
+	}
+	defer a.mu.Unlock()
+	if r := *a.record.Load(); r.Plan.ID == p.ID {
+		r.Tentative = false
+		if err := a.save(r); err != nil {
+			a.cfg.Logger.Warn("failed to record that the server is serving; will retry", "err", err)
+		}
+	}
+	return nil
 }
 
 // promise durably records a Paxos promise to reject lower ballots. The first promise also records
@@ -168,17 +195,39 @@ func (a *Agent) step(ctx context.Context, q *Request, p *Response) error {
 	case q.Generation != r.Generation:
 		return fmt.Errorf("the server is in generation %d of the migration, but the request is "+
 			"for generation %d", r.Generation, q.Generation)
-	case q.Step == StepPreflight:
-		p.Report = a.cfg.Host.Preflight(ctx, &r.Plan)
-		return nil
-	case q.Ballot < r.Promised, q.Ballot == 0:
-		return errSuperseded
-	case q.Step == StepPrepare:
-		return a.prepare(ctx, r, q, p)
-	case q.Step == StepAccept:
+	}
+	switch q.Step {
+	case StepPreflight, StepListen, StepProbe, StepRehearse, StepFinalize:
+		if r.Promised != 0 {
+			return errSwitching
+		}
+		return a.stepWhileServing(ctx, &r.Plan, q, p)
+	case StepPrepare, StepAccept:
+		if q.Ballot < r.Promised || q.Ballot == 0 {
+			return errSuperseded
+		} else if q.Step == StepPrepare {
+			return a.prepare(ctx, r, q, p)
+		}
 		return a.accept(ctx, r, q)
 	}
 	return fmt.Errorf("unknown step %.40q: run the same version of strata on all servers", q.Step)
+}
+
+// stepWhileServing executes a request that does not stop the current system.
+func (a *Agent) stepWhileServing(ctx context.Context, current *Plan, q *Request, p *Response) error {
+	switch h := a.cfg.Host; q.Step {
+	case StepPreflight:
+		p.Report = h.Preflight(ctx, current)
+	case StepListen:
+		p.Report = h.Listen(ctx, q.Token)
+	case StepProbe:
+		p.Report = h.Probe(ctx, q.Token, q.Addresses)
+	case StepRehearse:
+		p.Report = h.Rehearse(ctx, &q.Plan, a.fetcher(ctx, &q.Plan))
+	default:
+		return h.Finalize(ctx)
+	}
+	return nil
 }
 
 // prepare handles the Paxos prepare step: it promises the ballot, fences the running system and
@@ -207,7 +256,12 @@ func (a *Agent) prepare(ctx context.Context, r Record, q *Request, p *Response) 
 func (a *Agent) fence(ctx context.Context, current *Plan) error {
 	a.running = false
 	a.startErr.Store(nil)
-	return a.cfg.Host.Fence(ctx, current)
+	if err := a.cfg.Host.Fence(ctx, current); err != nil {
+		a.stopErr.Store(&err)
+		return err
+	}
+	a.stopErr.Store(nil)
+	return nil
 }
 
 func (a *Agent) accept(ctx context.Context, r Record, q *Request) error {
@@ -220,7 +274,7 @@ func (a *Agent) accept(ctx context.Context, r Record, q *Request) error {
 		if err := a.fence(ctx, &r.Plan); err != nil {
 			return err
 		}
-		if err := a.stage(ctx, &q.Plan); err != nil {
+		if err := a.cfg.Host.Stage(&q.Plan, a.fetcher(ctx, &q.Plan), q.Overrule); err != nil {
 			return err
 		}
 	}
@@ -233,6 +287,7 @@ func (a *Agent) accept(ctx context.Context, r Record, q *Request) error {
 func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 	if q.Generation > r.Generation {
 		if q.Plan.ID != r.Plan.ID {
+			r.Tentative = !q.Plan.Fallback
 			if err := a.fence(ctx, &r.Plan); err != nil {
 				return err
 			}
@@ -240,13 +295,13 @@ func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 			// may have run this plan before and then lost its disk, and must not rejoin as the same
 			// Raft voter.
 			if r.Promised != 0 && q.Plan.Previous == r.Plan.ID {
-				if err := a.stage(ctx, &q.Plan); err != nil {
+				if err := a.cfg.Host.Stage(&q.Plan, a.fetcher(ctx, &q.Plan), true); err != nil {
 					a.cfg.Logger.Warn("the initial state is unavailable; this server will "+
 						"replicate from the others", "err", err)
 				}
 			}
 		}
-		r, a.running = Record{Generation: q.Generation, Plan: q.Plan}, false
+		r, a.running = Record{Generation: q.Generation, Plan: q.Plan, Tentative: r.Tentative}, false
 		if err := a.save(r); err != nil {
 			return err
 		}
@@ -264,8 +319,9 @@ func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 	return a.save(r)
 }
 
-func (a *Agent) stage(ctx context.Context, next *Plan) error {
-	return a.cfg.Host.Stage(next, func(after tiers.Zxid, read func(io.Reader) error) error {
+// fetcher returns the function that downloads the data of the plan next.
+func (a *Agent) fetcher(ctx context.Context, next *Plan) Fetch {
+	return func(after tiers.Zxid, read func(io.Reader) error) error {
 		from := []string{next.Source}
 		for _, p := range a.cfg.Peers {
 			if after == 0 && p.Name != next.Source && p.Name != a.cfg.Name {
@@ -284,7 +340,7 @@ func (a *Agent) stage(ctx context.Context, next *Plan) error {
 			errs = errors.Join(errs, fmt.Errorf("fetch the state from %s: %w", name, err))
 		}
 		return errs
-	})
+	}
 }
 
 // Send writes the state from which q.Plan starts to w. It is the server side of Transport.Fetch.

@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -46,6 +49,8 @@ type world struct {
 	crashAt                      int
 	agentCrashes, commandCrashes bool
 	commandDown                  bool
+	// afterCall, if not nil, can inspect a request and change its response.
+	afterCall func(*fakeHost, *Request, *Response)
 }
 
 type fakeHost struct {
@@ -56,9 +61,34 @@ type fakeHost struct {
 	logs    map[string]uint64 // by plan
 	active  Plan              // the plan whose directory is in place, or the zero Plan
 	running bool
-	// startErr makes Start fail. If hung is set, the system never becomes ready.
-	startErr error
-	hung     bool
+	// faults holds the Host methods that fail, as "Method system". A system for which Observe fails
+	// runs, and accepts writes only if acksUnobserved is set.
+	faults         map[string]bool
+	acksUnobserved bool
+	used           map[string]bool // the plans under which this server was part of a quorum
+	content        uint64          // the fingerprint of ZooKeeper's data
+	stops          int             // counts the calls of Fence
+	finalized      bool
+}
+
+func (h *fakeHost) fault(method string, s System) error {
+	if h.faults[method+" "+string(s)] {
+		return fmt.Errorf("injected failure of %s", method)
+	}
+	return nil
+}
+
+// inject makes a method fail for system s on the named hosts.
+func (w *world) inject(method string, s System, names ...string) {
+	for _, name := range names {
+		w.hosts[name].faults[method+" "+string(s)] = true
+	}
+}
+
+func (w *world) repair() {
+	for _, h := range w.hosts {
+		clear(h.faults)
+	}
 }
 
 func newWorld(t *testing.T) *world {
@@ -66,6 +96,7 @@ func newWorld(t *testing.T) *world {
 	for _, p := range peers {
 		h := &fakeHost{
 			w: w, name: p.Name, logs: map[string]uint64{"original": 0}, active: original(), running: true,
+			faults: make(map[string]bool), used: make(map[string]bool), content: 1,
 		}
 		w.hosts[p.Name] = h
 		h.restart()
@@ -89,7 +120,8 @@ func (w *world) write() (serving System) {
 	quorums := make(map[string][]*fakeHost)
 	for _, name := range []string{"c", "b", "a"} {
 		h := w.hosts[name]
-		if h.running = h.running || h.active.System == ZooKeeper; h.running {
+		h.running = h.running || h.active.System == ZooKeeper
+		if h.running && (h.acksUnobserved || h.fault("Observe", h.active.System) == nil) {
 			quorums[h.active.ID] = append(quorums[h.active.ID], h)
 		}
 	}
@@ -101,6 +133,7 @@ func (w *world) write() (serving System) {
 			w.t.Errorf("%s serves %d writes, but %d were acknowledged", plan, end, w.acked)
 		}
 		w.acked++
+		hosts[0].used[plan], hosts[1].used[plan] = true, true
 		hosts[0].logs[plan], hosts[1].logs[plan] = w.acked, w.acked
 		serving = hosts[0].active.System
 	}
@@ -128,23 +161,66 @@ func (h *fakeHost) do(f func()) error {
 	return nil
 }
 
-func (h *fakeHost) Preflight(context.Context, *Plan) Report { return Report{} }
+func (h *fakeHost) report(method string, to System) (r Report) {
+	if err := h.fault(method, to); err != nil {
+		r.Problems = []string{err.Error()}
+	}
+	return r
+}
 
-func (h *fakeHost) Fence(context.Context, *Plan) error {
+func (h *fakeHost) Preflight(_ context.Context, p *Plan) Report {
+	r := h.report("Preflight", p.System.other())
+	r.Position = &Position{Fingerprint: Fingerprint{Content: h.content}}
+	return r
+}
+
+func (h *fakeHost) Listen(context.Context, string) Report { return h.report("Listen", Strata) }
+
+func (h *fakeHost) Probe(context.Context, string, map[string][]string) Report {
+	return h.report("Probe", Strata)
+}
+
+func (h *fakeHost) Rehearse(_ context.Context, next *Plan, _ Fetch) Report {
+	r := h.report("Rehearse", next.System)
+	if r.Content = h.content; h.hasDiverged(next) {
+		r.Differences = "/orders"
+	}
+	return r
+}
+
+func (h *fakeHost) hasDiverged(next *Plan) bool {
+	theirs := next.Position.Fingerprint.Content
+	return next.System == Strata && theirs != 0 && h.content != 0 && h.content != theirs
+}
+
+func (h *fakeHost) Finalize(context.Context) error { h.finalized = true; return nil }
+
+func (h *fakeHost) Fence(_ context.Context, p *Plan) error {
+	h.stops++
+	if err := h.fault("Fence", p.System); err != nil {
+		return err
+	}
 	return errors.Join(
 		h.do(func() { h.running = false }),
 		h.do(func() { h.active, h.running = Plan{}, false }))
 }
 
 func (h *fakeHost) Position(p *Plan) (at Position, err error) {
-	err = h.do(func() { at.Index = h.logs[p.ID] })
-	return at, err
+	err = h.do(func() {
+		at = Position{Index: h.logs[p.ID], Unused: !h.used[p.ID], Fingerprint: Fingerprint{Content: h.content}}
+	})
+	return at, errors.Join(err, h.fault("Position", p.System))
 }
 
-func (h *fakeHost) Stage(p *Plan, fetch Fetch) error {
+func (h *fakeHost) Stage(p *Plan, fetch Fetch, overrule bool) error {
 	var staged bool
 	if err := h.do(func() { _, staged = h.logs[p.ID] }); err != nil || staged {
 		return err
+	}
+	if err := h.fault("Stage", p.System); err != nil {
+		return err
+	} else if h.hasDiverged(p) && !overrule {
+		return errors.New("/orders differs")
 	}
 	return fetch(0, func(r io.Reader) error {
 		var end uint64
@@ -166,18 +242,22 @@ func (h *fakeHost) Send(w io.Writer, p *Plan, _ tiers.Zxid) error {
 }
 
 func (h *fakeHost) Start(_ context.Context, p *Plan) error {
-	if h.startErr != nil {
-		return h.startErr
+	if err := h.fault("Start", p.System); err != nil {
+		return err
 	}
 	return errors.Join(h.do(func() { h.active = *p }), h.do(func() { h.running = true }))
 }
 
-func (h *fakeHost) Ready(ctx context.Context, _ *Plan) error {
-	if h.hung {
-		<-ctx.Done()
-		return errors.New("no quorum")
-	}
-	return h.do(func() {})
+func (h *fakeHost) Observe(_ context.Context, s System) Observation {
+	o := Observation{State: NotRunning}
+	h.do(func() {
+		if !h.running || h.active.System != s {
+			return
+		} else if o.State = Serving; h.fault("Observe", s) != nil {
+			o = Observation{State: NotServing, Detail: "no quorum"}
+		}
+	})
+	return o
 }
 
 func (w *world) Call(ctx context.Context, to string, q *Request) (*Response, error) {
@@ -187,6 +267,9 @@ func (w *world) Call(ctx context.Context, to string, q *Request) (*Response, err
 		return nil, errDown
 	}
 	r, err := h.agent.Handle(ctx, q)
+	if w.afterCall != nil {
+		w.afterCall(h, q, r)
+	}
 	return r, errors.Join(err, h.do(func() {}))
 }
 
@@ -277,46 +360,6 @@ func TestConcurrentCommands(t *testing.T) {
 	}
 }
 
-func TestFailedStartIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, ctx := newWorld(t), t.Context()
-		c := Coordinator{Peers: peers, Transport: w}
-		if _, err := c.Switch(ctx, Strata, false); err != nil {
-			t.Fatal(err)
-		}
-		set := func(startErr error, hung bool) {
-			w.hosts["a"].startErr, w.hosts["b"].startErr = startErr, startErr
-			for _, h := range w.hosts {
-				h.hung = hung
-			}
-		}
-		expect := func(reason string, limit time.Duration, errs ...func() error) {
-			for i, f := range errs {
-				start := time.Now()
-				err := f()
-				if took := time.Since(start); !strings.Contains(fmt.Sprint(err), reason) || took > limit {
-					t.Errorf("command %d: %v after %v, want %q", i, err, took, reason)
-				}
-			}
-		}
-		rollback := func() error { _, err := c.Switch(ctx, ZooKeeper, false); return err }
-		abort := func() error { _, err := c.Abort(ctx); return err }
-		check := func() error { _, err := c.Preflight(ctx); return err }
-
-		set(errors.New("exit status 5"), true)
-		expect("b: failed to start: exit status 5", 2*time.Second, rollback, abort, check, rollback)
-		if got := c.Status(ctx)[0].StartError; got != "exit status 5" {
-			t.Errorf("the status has the start error %q", got)
-		}
-		set(nil, true) // the start succeeds, but nothing serves
-		expect("no quorum", verifyTimeout+time.Second, abort, check)
-		set(nil, false)
-		if err := errors.Join(abort(), check()); err != nil || c.Status(ctx)[0].StartError != "" {
-			t.Errorf("after the repair: %v", err)
-		}
-	})
-}
-
 func TestPauseIncludesInterruption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -359,6 +402,37 @@ func TestFenceAndUnfence(t *testing.T) {
 			t.Fatalf("plan %s: %q, %v", plan, got, err)
 		}
 		err = d.Fence(plan)
+	}
+}
+
+func TestStageRestoresOwnerAndMode(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("fences require Linux")
+	}
+	d := Dir(filepath.Join(t.TempDir(), "version-2"))
+	const mode = 0o750 | fs.ModeSetgid
+	err := os.Mkdir(string(d), 0o700)
+	if os.Geteuid() == 0 {
+		err = errors.Join(err, os.Chown(string(d), 61001, 61000))
+	}
+	err = errors.Join(err, os.Chmod(string(d), mode), d.Fence("original"), d.Stage("new", func(dir string) error {
+		return os.WriteFile(filepath.Join(dir, "snapshot.1"), nil, 0o600)
+	}), d.Unfence("new"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	owner := func(path string) string {
+		out, err := exec.Command("stat", "-c", "%u:%g", path).Output()
+		return fmt.Sprint(string(out), err)
+	}
+	for name, want := range map[string]fs.FileMode{".": mode | fs.ModeDir, "snapshot.1": 0o640} {
+		path := filepath.Join(string(d), name)
+		if info, err := os.Stat(path); err != nil || info.Mode() != want {
+			t.Errorf("stat %s = %v, %v; want mode %v", name, info, err, want)
+		}
+		if got, want := owner(path), owner(d.Parked("original")); got != want {
+			t.Errorf("the owner of %s is %s, want %s", name, got, want)
+		}
 	}
 }
 

@@ -100,25 +100,55 @@ func (d Dir) Unfence(plan string) error {
 }
 
 // Stage atomically creates the plan's directory at Parked, unless it exists, and calls fill to
-// populate it. The files get the owner of the parent directory.
+// populate it. The result has the owner and the mode of the directory that preceded the migration
+// or, if there was none, the owner of the parent directory.
 func (d Dir) Stage(plan string, fill func(dir string) error) error {
 	if d.Staged(plan) {
 		return nil
 	}
 	temp := d.Parked("tmp")
+	create := func() error {
+		if err := os.Mkdir(temp, 0o700); err != nil {
+			return err
+		}
+		return fill(temp)
+	}
 	err := os.RemoveAll(temp)
-	if err == nil {
-		err = fileowner.Adopt(temp, func() error {
-			if err := os.Mkdir(temp, 0o700); err != nil {
-				return err
-			}
-			return fill(temp)
-		})
+	if err != nil {
+		return err
+	}
+	if model := d.model(); model == nil {
+		err = fileowner.Adopt(temp, create)
+	} else if err = create(); err == nil {
+		err = copyAccess(temp, model)
 	}
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(temp))
 	}
 	return atomicfile.Rename(temp, d.Parked(plan))
+}
+
+// model returns the directory that the server used before the migration, or nil.
+func (d Dir) model() fs.FileInfo {
+	for _, path := range []string{d.Parked(original().ID), string(d)} {
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			return info
+		}
+	}
+	return nil
+}
+
+// Rehearse stages a directory with fill, passes its path to use, and removes it.
+func (d Dir) Rehearse(fill, use func(dir string) error) error {
+	dir := d.Parked(RehearsalID)
+	err := os.RemoveAll(dir) // an interrupted rehearsal may have left it
+	if err == nil {
+		err = d.Stage(RehearsalID, fill)
+	}
+	if err == nil {
+		err = use(dir)
+	}
+	return errors.Join(err, os.RemoveAll(dir))
 }
 
 // Probe verifies that the directory can be fenced, without touching it.

@@ -5,6 +5,7 @@ package cutover
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 )
 
 func exchange(_, _ string) error {
@@ -12,3 +13,5 @@ func exchange(_, _ string) error {
 }
 
 func checkNotMounted(string) error { return nil }
+
+func copyAccess(string, fs.FileInfo) error { return nil }

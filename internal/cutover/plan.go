@@ -18,6 +18,10 @@
 //  4. Commit. The agent records the new generation, moves the plan's directory into place and
 //     starts its system. Agents that missed this step learn the generation from their peers.
 //
+// A rehearsal precedes the first step, and runs the same Host code while the current system still
+// serves. If no majority accepts a plan, the coordinator aborts. If the system of a chosen plan does
+// not serve, the coordinator falls back: it switches once more, to the previous system.
+//
 // # Safety
 //
 // An agent lifts a fence only for a chosen plan, and Paxos chooses one plan per generation. A new
@@ -29,13 +33,14 @@
 // reported positions after it was fenced. The most advanced of those logs contains the write, by
 // the election rule of both Zab and Raft. The state of a chosen plan is on the disks of a majority,
 // so it survives the loss of a minority.
+//
+// A fallback is an ordinary switch, with one shortcut. If a fenced majority reports that the failed
+// system never had a quorum, that system acknowledged nothing, and the previous one resumes from
+// its own directories.
 package cutover
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"io"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -50,6 +55,13 @@ const (
 	Strata    System = "strata"
 )
 
+func (s System) other() System {
+	if s == Strata {
+		return ZooKeeper
+	}
+	return Strata
+}
+
 // Peer is a server of the ensemble.
 type Peer struct {
 	Name  string
@@ -62,10 +74,23 @@ type Position struct {
 	Epoch, Index uint64
 	Zxid         tiers.Zxid // the last transaction
 	NextZxid     tiers.Zxid // the zxid from which the other system continues
-	Digest       uint64     // a checksum of the znodes, if the system has one
+	Digest       uint64     // ZooKeeper's checksum of the znodes, which release 0.3.0 compares
+	// Fingerprint identifies a ZooKeeper server's data. It is zero for Strata, whose members
+	// compare their data themselves.
+	Fingerprint Fingerprint `json:",omitzero"`
+	// Unused is set if this server has not been part of a quorum since the current plan began.
+	Unused bool `json:",omitempty"`
 	// Obstacle explains why this server's data cannot be converted from ZooKeeper to Strata, or
 	// back. It is normally empty.
 	Obstacle string
+}
+
+// Fingerprint holds two checksums of a ZooKeeper server's data.
+type Fingerprint struct {
+	// Content covers the znodes and their ACLs. Servers that differ in it have diverged.
+	Content uint64
+	// Exact also covers the details in which healthy servers can differ, such as pzxid.
+	Exact uint64
 }
 
 func (p *Position) compare(q *Position) int {
@@ -84,7 +109,15 @@ type Plan struct {
 	Position         Position
 	Key              []byte // the secret of a Strata cluster
 	Time             time.Time
+	// Fallback is set if the preceding plan never served. A fallback has no fallback of its own.
+	Fallback bool `json:",omitempty"`
+	// Resumed is set if a fallback continues the plan with the same ID from its parked directories.
+	// Source and Position are then empty.
+	Resumed bool `json:",omitempty"`
 }
+
+// RehearsalID is the ID of the plan that a rehearsal stages, and never starts.
+const RehearsalID = "rehearsal"
 
 // original returns the plan that is in effect before any switch: the existing ZooKeeper ensemble.
 func original() Plan { return Plan{ID: "original", System: ZooKeeper} }
@@ -95,6 +128,9 @@ type Record struct {
 	Plan       Plan
 	// Started is set once the system that Plan names, ZooKeeper or Strata, has been started.
 	Started bool
+	// Tentative is set from the commit of a new plan until this agent has observed it serving. A
+	// coordinator falls back only from a tentative plan.
+	Tentative bool `json:",omitempty"`
 	// Promised is the highest Paxos ballot seen since the last completed switch. If it is not 0, a
 	// switch is in progress. Accepted is the plan that was accepted with AcceptedBallot, or nil.
 	Promised       uint64
@@ -103,100 +139,3 @@ type Record struct {
 	// Stopped is when the switch in progress first asked this agent to stop its server.
 	Stopped time.Time `json:",omitzero"`
 }
-
-// Report is the result of a server's preflight check.
-type Report struct {
-	Problems, Warnings []string // problems prevent a switch
-	// Settings describes the local settings that must be the same on all servers.
-	Settings         string
-	Znodes, Sessions int
-	ShortestTimeout  time.Duration // 0 if there are no sessions
-	Pause            time.Duration // estimated, without the time to stop the servers
-}
-
-// Host controls ZooKeeper and Strata on one server. All methods must be idempotent, even after a
-// crash in an earlier call. Only Send and Ready are called concurrently with other methods.
-type Host interface {
-	// Preflight checks whether this server could switch from the running system, ZooKeeper or
-	// Strata, to the other, and prepares for the switch.
-	Preflight(ctx context.Context, current *Plan) Report
-	// Fence stops the system that the plan names, and durably prevents it from restarting.
-	Fence(ctx context.Context, current *Plan) error
-	// Position returns the end of the log of the system that Fence has stopped.
-	Position(current *Plan) (Position, error)
-	// Stage durably stores the data from which the plan next starts, unless it is already stored.
-	Stage(next *Plan, fetch Fetch) error
-	// Send writes the data from which the plan next starts. This server must be the plan's Source,
-	// or have a copy from Stage. If after is not 0, Send writes only the transactions that follow
-	// that zxid, or fails.
-	Send(w io.Writer, next *Plan, after tiers.Zxid) error
-	// Start undoes Fence and starts the system that the plan names. If Stage has stored no data for
-	// the plan, the server starts empty and replicates from the others.
-	Start(ctx context.Context, current *Plan) error
-	// Ready waits until the started system serves clients.
-	Ready(ctx context.Context, current *Plan) error
-}
-
-// Fetch calls read with the output of another server's Host.Send. It tries the servers in turn
-// until read succeeds. If after is not 0, it tries only the source.
-type Fetch func(after tiers.Zxid, read func(io.Reader) error) error
-
-// Step is a request type.
-type Step string
-
-// The request types. StepPrepare, StepAccept and StepCommit are the Paxos phases of a switch; the
-// others check a server.
-const (
-	StepStatus    Step = "status"
-	StepPreflight Step = "preflight"
-	StepPrepare   Step = "prepare"
-	StepAccept    Step = "accept"
-	StepCommit    Step = "commit"
-	StepReady     Step = "ready"
-)
-
-// Request is a message to an agent.
-type Request struct {
-	Step       Step
-	Peers      []Peer // the sender's view of the ensemble, which must match the agent's
-	Generation uint64
-	Ballot     uint64
-	Plan       Plan
-	After      tiers.Zxid    // see Host.Send
-	Wait       time.Duration // limits StepReady
-}
-
-// Response is an agent's response.
-type Response struct {
-	Record   Record
-	Report   Report
-	Position *Position // nil if the server could not be fenced or read
-	Failure  string    // why Position is nil
-	// StartError is why the last attempt to start the system failed, or empty.
-	StartError string
-	// StoppedFor is how long ago the switch stopped this server (Record.Stopped), measured by the
-	// agent's clock when the request arrived.
-	StoppedFor time.Duration
-}
-
-// Transport sends requests to the agent on any server, including the local one, by name.
-type Transport interface {
-	Call(ctx context.Context, to string, r *Request) (*Response, error)
-	Fetch(ctx context.Context, from string, r *Request) (io.ReadCloser, error)
-}
-
-var (
-	// ErrNoMajority indicates that too few voters completed a step.
-	ErrNoMajority = errors.New("no majority of the voters completed the step")
-	// ErrNotServing indicates that ZooKeeper or Strata, whichever should be running, is not serving
-	// clients.
-	ErrNotServing = errors.New("not serving clients")
-	// ErrUnreachable accompanies ErrPreflight if a minority of the servers did not respond.
-	ErrUnreachable = errors.New("a minority of the servers did not respond")
-	// ErrPreflight indicates that a switch was not attempted because a check failed.
-	ErrPreflight = errors.New("preflight check failed")
-	// ErrAborted indicates that a switch was aborted, and the previous system was restarted.
-	ErrAborted = errors.New("the switch was aborted")
-
-	errSuperseded = errors.New("another command has taken over the switch")
-)

@@ -3,17 +3,13 @@ package migratecmd
 import (
 	"errors"
 	"fmt"
-	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/cutover"
-	"github.com/strata-coord/strata/internal/retry"
 )
 
 // NewMigrate returns "strata migrate".
@@ -29,7 +25,7 @@ later either "rollback" or "finalize". If a cutover or rollback is interrupted, 
 to resume it, or run "abort".`,
 		Example: `  strata migrate check   --config zoo.cfg --key-file strata.key
   strata migrate cutover --config zoo.cfg --key-file strata.key
-  strata migrate finalize --yes`,
+  strata migrate finalize --config zoo.cfg --key-file strata.key --yes`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return cli.UnknownSubcommand(cmd, args[0])
@@ -41,30 +37,30 @@ to resume it, or run "abort".`,
 	cmd.AddCommand(
 		newRun(),
 		coordinating("check", "Check whether the ensemble can be switched",
-			`Check whether a cutover to Strata can succeed, while ZooKeeper keeps serving. The
-command converts each server's data as a dry run. It reports settings that Strata does not support,
-SASL and TLS credentials that you must convert to Strata's formats yourself, and the shortest
-session timeout. It also estimates how long the cutover would leave clients disconnected under the
-current load.
+			`Rehearse a cutover to Strata while ZooKeeper keeps serving. Each server loads and verifies
+its data, compares it with the other servers', binds the ports that ZooKeeper does not hold, reaches
+its peers, starts a private member from the converted data, and exports that data again. The command
+reports each problem with its remedy, and estimates how long the cutover would leave clients
+disconnected under the current load.
 
-After a cutover, the command checks whether a rollback to ZooKeeper is possible instead. The exit
-code is 1 if a problem prevents the cutover or rollback, or if the current system is not serving
-clients.`, printPreflight),
+After a cutover, the command rehearses a rollback to ZooKeeper instead. The exit code is 1 if a
+problem prevents the cutover or rollback, or if the current system is not serving clients.`, printPreflight),
 		switching("cutover", cutover.Strata, "Stop ZooKeeper and start Strata in its place",
 			`Switch the ensemble from ZooKeeper to Strata. The command runs "strata migrate check",
 stops all ZooKeeper servers, and fences them: it replaces their data directories with dangling
 symbolic links, so that they cannot restart. It then starts Strata from the most up-to-date data
-among a majority of the voting ZooKeeper servers. Repeat the command to resume an interrupted
-cutover.`),
+among a majority of the voting ZooKeeper servers. If Strata does not serve, the command returns to
+ZooKeeper. Repeat the command to resume an interrupted cutover.`),
 		switching("rollback", cutover.ZooKeeper, "Stop Strata and start ZooKeeper from its state",
 			`Switch the ensemble from Strata back to ZooKeeper. The command stops all Strata
 members, and fences them: it replaces their data directories with dangling symbolic links, so that
 they cannot restart. It then starts ZooKeeper from the most up-to-date data among a majority of the
-voting members. ZooKeeper clients keep their sessions. Repeat the command to resume an interrupted
-rollback.`),
+voting members. ZooKeeper clients keep their sessions. If ZooKeeper does not serve, the command
+returns to Strata. Repeat the command to resume an interrupted rollback.`),
 		coordinating("abort", "Abort an interrupted cutover or rollback",
 			`Cancel an interrupted cutover or rollback, and restart the system (ZooKeeper or Strata)
-that served clients before it. The exit code is 1 if neither system serves clients afterwards.
+that served clients before it. This includes a switch whose new system was started but has never
+served. The exit code is 1 if neither system serves clients afterwards.
 
 If a majority of the servers may already have agreed to start the new system, canceling is unsafe.
 The command then completes the switch instead, and exits with 1. To switch back, run
@@ -74,8 +70,9 @@ The command then completes the switch instead, and exits with 1. To switch back,
 				return printOutcome(cmd, &done, err)
 			}),
 		coordinating("status", "Show the migration state of each server",
-			`Show which system each server runs, and whether a switch is in progress. The exit code is 1
-if a server is unreachable or has failed to start its system.`, printStatus),
+			`Probe each server, and show whether its system serves clients, whether a switch is in
+progress, and whether the migration can be rolled back. The exit code is 1 if a server is
+unreachable, has failed to start or stop its system, or is not serving outside of a switch.`, printStatus),
 		newFinalize(),
 	)
 	return cmd
@@ -90,31 +87,38 @@ func coordinating(
 	cmd := &cobra.Command{
 		Use: name, Short: short, Long: long, Args: cli.Args(0, 0),
 		Example: "  strata migrate " + name + " --config zoo.cfg --key-file strata.key",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			network, err := s.open()
-			if err != nil {
-				return err
-			}
-			defer network.Close()
-			return withRemedy(run(cmd, &cutover.Coordinator{
-				Peers: s.peers, Transport: network, Progress: func(step cutover.Step) {
-					fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s %s done\n", name,
-						time.Now().Format("15:04:05.000"), step)
-				},
-				Waiting: func(s cutover.System, limit time.Duration) {
-					fmt.Fprintf(cmd.ErrOrStderr(), "%s: waiting up to %v for %s to serve clients\n",
-						name, limit, s)
-				},
-			}))
-		},
+		RunE:    func(cmd *cobra.Command, _ []string) error { return coordinate(cmd, s, run) },
 	}
 	s.register(cmd.Flags())
 	return cmd
 }
 
+// coordinate calls run with a coordinator for the ensemble s, which reports progress on stderr.
+func coordinate(cmd *cobra.Command, s *site, run func(*cobra.Command, *cutover.Coordinator) error) error {
+	network, err := s.open()
+	if err != nil {
+		return err
+	}
+	defer network.Close()
+	report := func(format string, args ...any) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cmd.Name(), fmt.Sprintf(format, args...))
+	}
+	return withRemedy(run(cmd, &cutover.Coordinator{
+		Peers: s.peers, Transport: network,
+		Progress: func(step cutover.Step) { report("%s %s done", time.Now().Format("15:04:05.000"), step) },
+		Waiting: func(s cutover.System, limit time.Duration) {
+			report("waiting up to %v for %s to serve clients", limit.Round(time.Second), s)
+		},
+		Warn: func(text string) { report("warning: %s", text) },
+	}), cmd)
+}
+
 // withRemedy adds advice to the errors that several commands share.
-func withRemedy(err error) error {
+func withRemedy(err error, cmd *cobra.Command) error {
 	switch {
+	case errors.Is(err, cutover.ErrUnresolved):
+		return fmt.Errorf("%w: fix the cause, and then run: %s", err, abortCommand(cmd))
+	case errors.Is(err, cutover.ErrAborted):
 	case errors.Is(err, cutover.ErrNotServing):
 		return fmt.Errorf("%w: see the logs of the servers and of \"strata migrate run\", which "+
 			"retries a failed start every second", err)
@@ -123,6 +127,21 @@ func withRemedy(err error) error {
 			"the cutover or rollback", err)
 	}
 	return err
+}
+
+// abortCommand returns the "strata migrate abort" command line for the ensemble that cmd addresses.
+func abortCommand(cmd *cobra.Command) string {
+	line := "strata migrate abort"
+	for _, name := range []string{"config", "key-file", "peers"} {
+		if f := cmd.Flag(name); f.Changed {
+			value := f.Value.String()
+			if name == "peers" {
+				value = strings.Trim(value, "[]")
+			}
+			line += fmt.Sprintf(" --%s '%s'", name, strings.ReplaceAll(value, "'", `'\''`))
+		}
+	}
+	return line
 }
 
 func switching(name string, to cutover.System, short, long string) *cobra.Command {
@@ -138,9 +157,6 @@ func switching(name string, to cutover.System, short, long string) *cobra.Comman
 
 func printOutcome(cmd *cobra.Command, done *cutover.Outcome, err error) error {
 	switch {
-	case errors.Is(err, cutover.ErrNoMajority):
-		return fmt.Errorf("%w: servers may be stopped: fix the cause, and then repeat the command "+
-			"or run \"strata migrate abort\"", err)
 	case err != nil:
 		return err
 	case done.Pause == 0:
@@ -174,91 +190,4 @@ func printPreflight(cmd *cobra.Command, c *cutover.Coordinator) error {
 		}
 	}
 	return errors.Join(cli.PrintText(cmd.OutOrStdout(), b.String()), failed)
-}
-
-func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
-	rows := [][]string{{"SERVER", "SYSTEM", "GENERATION", "STATE"}}
-	var failures []string
-	for _, r := range c.Status(cmd.Context()) {
-		if r.Err != nil {
-			rows = append(rows, []string{r.Name, "-", "-", "unreachable"})
-			failures = append(failures, fmt.Sprintf("%s: %v", r.Name, r.Err))
-			continue
-		}
-		state := "started"
-		switch {
-		case r.Record.Accepted != nil:
-			state = "switch in progress, ready to start " + string(r.Record.Accepted.System)
-		case r.Record.Promised != 0:
-			state = "switch in progress"
-		case r.StartError != "":
-			state = "failed to start"
-			failures = append(failures, r.Name+": failed to start: "+r.StartError)
-		case !r.Record.Started:
-			state = "starting"
-		}
-		rows = append(rows, []string{
-			r.Name, string(r.Record.Plan.System), strconv.FormatUint(r.Record.Generation, 10), state,
-		})
-	}
-	if err := cli.PrintTable(cmd.OutOrStdout(), rows); err != nil || len(failures) == 0 {
-		return err
-	}
-	return errors.New(strings.Join(failures, "; "))
-}
-
-func newFinalize() *cobra.Command {
-	c, yes := new(cli.AdminClient), false
-	cmd := &cobra.Command{
-		Use:   "finalize",
-		Short: "End the period in which a migration can be rolled back",
-		Long: `End the migration of a cluster that "strata migrate cutover" or "strata import"
-created. Afterwards, the cluster can never be rolled back to ZooKeeper.
-
-Finalizing enables the features whose data the original ZooKeeper could not store: eventual routes
-(path prefixes that are replicated by gossip instead of Raft), values too large for one transaction,
-and container and TTL znodes if that ZooKeeper did not support them.
-
-After a cutover, finalize only when "strata migrate status" shows every server as started on Strata,
-because this command does not check that. On a server that missed the cutover, nothing prevents
-ZooKeeper from running. It cannot accept writes, but serves old data if its read-only mode is
-enabled.
-
-ZooKeeper clients are disconnected once, and receive secret session passwords when they reconnect.
-The command then waits for the longest session timeout, after which ZooKeeper's guessable passwords
-are rejected. The cluster completes the finalization even if the command is interrupted.`,
-		Example: `  strata migrate finalize --yes`,
-		Args:    cli.Args(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !yes {
-				return errors.New("a finalized migration cannot be rolled back: after a cutover, " +
-					"check that \"strata migrate status\" shows every server as started on Strata, " +
-					"and then pass --yes to confirm")
-			}
-			ctx := cmd.Context()
-			body, err := c.Do(ctx, http.MethodPost, "/v1/finalize", nil,
-				http.Header{"Strata-Confirm": {"finalize"}}, nil)
-			if err != nil {
-				return err
-			}
-			defer body.Close()
-			fmt.Fprintln(cmd.ErrOrStderr(), "finalize: waiting for the longest session timeout, "+
-				"so that all clients can reconnect and get new session passwords")
-			for {
-				var s admin.Status
-				if err := c.Get(ctx, "/v1/status", &s); err != nil {
-					return err
-				}
-				if s.Ready && s.Migration == "" {
-					return cli.PrintText(cmd.OutOrStdout(), "the migration is finalized\n")
-				}
-				if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
-					return err
-				}
-			}
-		},
-	}
-	c.Register(cmd.Flags())
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the migration cannot be rolled back")
-	return cmd
 }

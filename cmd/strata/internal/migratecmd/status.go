@@ -1,0 +1,76 @@
+package migratecmd
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/cutover"
+	"github.com/strata-coord/strata/internal/migration"
+)
+
+func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
+	rows := [][]string{{"SERVER", "SYSTEM", "GENERATION", "STATE", "MIGRATION"}}
+	var failures []string
+	for _, r := range c.Status(cmd.Context()) {
+		if r.Err != nil {
+			rows = append(rows, []string{r.Name, "-", "-", "unreachable", "-"})
+			failures = append(failures, fmt.Sprintf("%s: %v", r.Name, r.Err))
+			continue
+		}
+		state, reasons := describeState(r.Response)
+		for _, reason := range reasons {
+			failures = append(failures, r.Name+": "+reason)
+		}
+		rows = append(rows, []string{
+			r.Name, string(r.Record.Plan.System), strconv.FormatUint(r.Record.Generation, 10), state,
+			describeProgress(r.Response),
+		})
+	}
+	if err := cli.PrintTable(cmd.OutOrStdout(), rows); err != nil || len(failures) == 0 {
+		return err
+	}
+	return errors.New(strings.Join(failures, "; "))
+}
+
+// describeState returns what was observed on a server, and the failures among the observations.
+func describeState(r *cutover.Response) (state string, failures []string) {
+	state = "not observed" // by release 0.3.0
+	if o := r.Observed; o != nil {
+		state = string(o.State)
+		if !o.Serves() && r.Record.Promised == 0 && r.StartError == "" {
+			failures = append(failures, state+": "+o.Detail)
+		}
+	}
+	if r.StartError != "" {
+		state, failures = state+", failed to start", append(failures, "failed to start: "+r.StartError)
+	}
+	if r.StopError != "" {
+		state, failures = state+", failed to stop", append(failures, "failed to stop: "+r.StopError)
+	}
+	return state, failures
+}
+
+// describeProgress returns the stage of the migration on a server.
+func describeProgress(r *cutover.Response) string {
+	switch {
+	case r.Record.Accepted != nil:
+		return "switch in progress, ready to start " + string(r.Record.Accepted.System)
+	case r.Record.Promised != 0:
+		return "switch in progress"
+	case isFinalized(r):
+		return "finalized"
+	case r.Observed != nil && r.Observed.Phase != "":
+		return r.Observed.Phase
+	}
+	return "-"
+}
+
+func isFinalized(r *cutover.Response) bool {
+	return r.Record.Plan.System == cutover.Strata && r.Observed != nil && r.Observed.Serves() &&
+		r.Observed.Phase == string(migration.None)
+}
