@@ -120,31 +120,44 @@ func (p *process) printed(prefix string) (rests []string) {
 // server is a ZooKeeper server and the "strata migrate run" beside it.
 type server struct {
 	dir, client, admin string
+	quorum             string // empty for a standalone server
 	agent              *process
 }
 
 func (s *server) file(name string) string { return filepath.Join(s.dir, name) }
 
-func (s *server) serves() bool {
+func (s *server) serves() bool { return s.system() != "" }
+
+// system returns "zookeeper" or "strata", whichever serves clients, or "".
+func (s *server) system() string {
 	conn, err := net.DialTimeout("tcp", s.client, time.Second)
 	if err != nil {
-		return false
+		return ""
 	}
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(time.Second))
 	io.WriteString(conn, "srvr")
 	text, _ := io.ReadAll(conn)
-	return strings.Contains(string(text), "Mode: ")
+	if version, rest, _ := strings.Cut(string(text), "\n"); !strings.Contains(rest, "Mode: ") {
+		return ""
+	} else if strings.Contains(version, "strata") {
+		return "strata"
+	}
+	return "zookeeper"
 }
 
-// newServer writes the configuration and the scripts of a server. peers are its server.N lines.
-func newServer(t *testing.T, jars string, id int, peers string) *server {
+// newServer writes the configuration and the scripts of a server. lines are added to its zoo.cfg,
+// in which ADMIN_PORT stands for a free port.
+func newServer(t *testing.T, jars string, id int, lines string, jvm []string) *server {
 	s := &server{dir: t.TempDir(), client: freeAddr(t), admin: freeAddr(t)}
+	if !strings.Contains(lines, "ADMIN_PORT") {
+		lines += "admin.enableServer=false\n"
+	}
 	for name, text := range map[string]string{
 		"myid": fmt.Sprintln(id),
 		"zoo.cfg": fmt.Sprintf("tickTime=2000\ninitLimit=30\nsyncLimit=10\ndataDir=%s\n"+
 			"dataLogDir=%[1]s/log\nclientPortAddress=127.0.0.1\nclientPort=%s\n"+
-			"admin.enableServer=false\n%s", s.dir, portOf(s.client), peers),
+			"%s", s.dir, portOf(s.client), strings.ReplaceAll(lines, "ADMIN_PORT", portOf(s.admin))),
 		"start": fmt.Sprintf("cd %s\njava %s -cp '%s/*' "+
 			"org.apache.zookeeper.server.quorum.QuorumPeerMain %[1]s/zoo.cfg >>out 2>&1 &\necho $! >pid\n",
 			s.dir, strings.Join(jvm, " "), jars),
@@ -164,26 +177,46 @@ func newServer(t *testing.T, jars string, id int, peers string) *server {
 	return s
 }
 
-// ensemble is three servers.
+// layout describes an ensemble.
+type layout struct {
+	voters, observers int      // a single voter is a standalone server
+	lines             string   // see newServer
+	jvm               []string // override the default options
+	// flags returns additional flags of "strata migrate run". It may be nil.
+	flags func(*testing.T, *server) []string
+}
+
+// ensemble is the running servers of a layout.
 type ensemble struct {
+	layout        layout
 	binary, hosts string
 	servers       []*server
 	flags         []string // of all migrate commands, apart from --config
 }
 
-func newEnsemble(t *testing.T, binary, jars string) *ensemble {
-	e := &ensemble{binary: binary}
-	var peers string
+func newEnsemble(t *testing.T, binary, jars string, l layout) *ensemble {
+	e := &ensemble{binary: binary, layout: l}
+	n, lines := l.voters+l.observers, l.lines
 	var agents, clients []string
-	for id := 1; id <= 3; id++ {
-		peers += fmt.Sprintf("server.%d=%s:%s\n", id, freeAddr(t), portOf(freeAddr(t)))
+	quorum := make([]string, n)
+	for id := 1; id <= n && n > 1; id++ {
+		quorum[id-1] = freeAddr(t)
+		lines += fmt.Sprintf("server.%d=%s:%s", id, quorum[id-1], portOf(freeAddr(t)))
+		if id > l.voters {
+			lines += ":observer"
+		}
+		lines += "\n"
 		agents = append(agents, fmt.Sprintf("%d=%s", id, freeAddr(t)))
+	}
+	if n == 1 {
+		agents = []string{"0=" + freeAddr(t)}
 	}
 	key := filepath.Join(t.TempDir(), "key")
 	check(t, os.WriteFile(key, []byte(run(t, binary, "key")), 0o600))
 	e.flags = []string{"--key-file", key, "--peers", strings.Join(agents, ",")}
-	for id := 1; id <= 3; id++ {
-		s := newServer(t, jars, id, peers)
+	for id := 1; id <= n; id++ {
+		s := newServer(t, jars, id, lines, slices.Concat(jvm, l.jvm))
+		s.quorum = quorum[id-1]
 		e.servers, clients = append(e.servers, s), append(clients, s.client)
 		run(t, "sh", s.file("start"))
 		e.startAgent(t, s)
@@ -205,14 +238,50 @@ func (e *ensemble) args(s *server, command string, more ...string) []string {
 }
 
 func (e *ensemble) startAgent(t *testing.T, s *server) {
-	s.agent = start(t, e.binary, e.args(s, "run", "--admin-listen", s.admin,
-		"--stop-command", "sh "+s.file("stop"), "--start-command", "sh "+s.file("start"))...)
+	args := e.args(s, "run", "--admin-listen", s.admin,
+		"--stop-command", "sh "+s.file("stop"), "--start-command", "sh "+s.file("start"))
+	if s.quorum == "" {
+		args = append(args, "--bind", freeAddr(t))
+	}
+	if e.layout.flags != nil {
+		args = append(args, e.layout.flags(t, s)...)
+	}
+	s.agent = start(t, e.binary, args...)
 	until(t, "the agent is ready", func() bool { return len(s.agent.printed("ready ")) > 0 })
+}
+
+// eagerHosts is a zk.HostProvider that reconnects every 10 ms, instead of every second.
+type eagerHosts struct {
+	hosts []string
+	next  int
+}
+
+func (h *eagerHosts) Init(hosts []string) error { h.hosts = hosts; return nil }
+
+func (h *eagerHosts) Len() int { return len(h.hosts) }
+
+func (h *eagerHosts) Connected() {}
+
+func (h *eagerHosts) Next() (host string, retryStart bool) {
+	time.Sleep(10 * time.Millisecond)
+	h.next++
+	// Pending requests fail only after retryStart.
+	return h.hosts[h.next%len(h.hosts)], h.next%3000 == 0
+}
+
+// dialServing connects only to a server that serves. A standalone ZooKeeper server never responds
+// on a connection that it accepts early in its start.
+func dialServing(network, addr string, timeout time.Duration) (net.Conn, error) {
+	if s := (server{client: addr}); !s.serves() {
+		return nil, fmt.Errorf("%s is not serving", addr)
+	}
+	return net.DialTimeout(network, addr, timeout)
 }
 
 func connect(t *testing.T, hosts string) *zk.Conn {
 	t.Helper()
 	conn, _, err := zk.Connect(strings.Split(hosts, ","), 30*time.Second,
+		zk.WithHostProvider(new(eagerHosts)), zk.WithDialer(dialServing), zk.WithMaxConnBufferSize(4<<20),
 		zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)))
 	check(t, err)
 	t.Cleanup(conn.Close)

@@ -35,12 +35,21 @@ func strataBinary(t *testing.T) string {
 
 // fetch returns a directory with the jars of a Maven project and its compiled source file.
 func fetch(t *testing.T, pom, source string, properties ...string) string {
-	dir := t.TempDir()
-	run(t, "mvn", append(properties, "-q", "-B", "-f", pom, "-Dlib="+dir,
-		"dependency:copy-dependencies")...)
+	dir := fetchJars(t, pom, properties...)
 	run(t, "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none",
 		"-Xlint:all,-path,-options,-classfile", "-Werror", "-d", dir, "-cp", dir+"/*", source)
 	return dir
+}
+
+func fetchJars(t *testing.T, pom string, properties ...string) string {
+	dir := t.TempDir()
+	run(t, "mvn", append(properties, "-q", "-B", "-f", pom, "-Dlib="+dir,
+		"dependency:copy-dependencies")...)
+	return dir
+}
+
+func serverJars(t *testing.T) string {
+	return fetchJars(t, "pom.xml", "-Dzookeeper="+*version, "-Dcurator=5.9.0")
 }
 
 func java(t *testing.T, jars string, args ...string) *process {
@@ -60,7 +69,7 @@ func TestRoundTrips(t *testing.T) {
 		clientJars = fetch(t, "pom.xml", "Load.java", "-Dzookeeper=3.5.10", "-Dcurator=2.13.0")
 		parents = "persistent"
 	}
-	e := newEnsemble(t, strataBinary(t), jars)
+	e := newEnsemble(t, strataBinary(t), jars, layout{voters: 3})
 	fill(t, e, *znodes)
 	loads := map[string]*process{
 		"/kazoo":   start(t, "/usr/bin/python3", "load.py", e.hosts),
@@ -166,7 +175,7 @@ func checkExport(t *testing.T, e *ensemble, jars string) {
 	check(t, err)
 	_, want, err := conn.Get("/exported")
 	check(t, err)
-	s := newServer(t, jars, 1, "")
+	s := newServer(t, jars, 1, "", jvm)
 	run(t, e.binary, "export", "--admin", e.servers[0].admin, "--to", s.dir)
 	run(t, "sh", s.file("start"))
 	until(t, "ZooKeeper serves the export", s.serves)

@@ -70,6 +70,8 @@ type Export struct {
 	Sessions Sessions
 	// Znodes yields parents before their children. The Znode is valid until the next iteration.
 	Znodes iter.Seq2[string, *Znode]
+	// Unordered, if not nil, yields the same znodes in any order, which is faster.
+	Unordered iter.Seq2[string, *Znode]
 	// Term and Index identify the last log entry, and Voters lists the last Raft configuration.
 	// They are zero for a backup.
 	Term, Index uint64
@@ -79,4 +81,12 @@ type Export struct {
 	Settings     []byte
 	State        State
 	Unreplicated []string
+}
+
+// All yields the znodes in any order.
+func (x *Export) All() iter.Seq2[string, *Znode] {
+	if x.Unordered != nil {
+		return x.Unordered
+	}
+	return x.Znodes
 }

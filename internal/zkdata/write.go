@@ -46,7 +46,7 @@ func Losses(x *migration.Export, maxData int) (losses []string) {
 	for _, prefix := range x.Unreplicated {
 		losses = append(losses, fmt.Sprintf("%s: the route is outside the replicated tree", prefix))
 	}
-	for path, z := range x.Znodes {
+	for path, z := range x.All() {
 		switch {
 		case manifest.Is(path, z.Data):
 			losses = append(losses, fmt.Sprintf("%s: a large value, stored in chunks", path))
@@ -55,6 +55,7 @@ func Losses(x *migration.Export, maxData int) (losses []string) {
 				path, len(z.Data), maxData))
 		}
 	}
+	slices.Sort(losses)
 	return losses
 }
 
@@ -68,7 +69,7 @@ func WriteSnapshot(w io.Writer, x *migration.Export) error {
 	}
 	keys := make(map[string]int64)
 	var table, acl []byte
-	for _, z := range x.Znodes {
+	for _, z := range x.All() {
 		if acl = appendACL(acl[:0], z.ACL); keys[string(acl)] == 0 {
 			key := int64(len(keys) + 1)
 			keys[string(acl)] = key

@@ -3,6 +3,7 @@ package tree
 import (
 	"errors"
 	"io"
+	"runtime"
 	"slices"
 	"sync"
 
@@ -81,21 +82,46 @@ func Export(t *Tree) *migration.Export {
 		x.Sessions[id] = s.timeout
 		return true
 	})
+	// convert fills in z, unless the znode is omitted.
+	convert := func(s *state, z *migration.Znode) bool {
+		*z = migration.Znode{
+			Data: s.data, ACL: s.acl.Entries, Czxid: s.czxid, Mzxid: s.mzxid, Pzxid: s.pzxid,
+			Ctime: s.ctime, Mtime: s.mtime, Version: s.version, Aversion: s.aversion,
+			Creates: s.creates, Owner: s.owner, Container: s.kind == container, TTL: s.ttl,
+		}
+		return s.kind != ephemeral || x.Sessions[s.owner] != 0
+	}
+	x.Unordered = func(yield func(string, *migration.Znode) bool) {
+		var z migration.Znode
+		var batch []entry[string, packed]
+		for shard := range shards {
+			batch = batch[:0]
+			t.znodes.eachInShard(shard, func(path string, p packed) {
+				batch = append(batch, entry[string, packed]{key: path, value: p})
+			})
+			touched := 0
+			for i := range batch { // lets the CPU load many znodes in parallel; see walk
+				touched += batch[i].value.touch()
+			}
+			runtime.KeepAlive(touched)
+			for i := range batch {
+				var s state
+				s.acl = t.acls.get(batch[i].value.unpack(&s))
+				if convert(&s, &z) && !yield(batch[i].key, &z) {
+					return
+				}
+			}
+		}
+	}
 	x.Znodes = func(yield func(string, *migration.Znode) bool) {
 		var z migration.Znode
 		for stack := []string{"/"}; len(stack) > 0; {
 			path := stack[len(stack)-1]
 			stack = stack[:len(stack)-1]
 			s := t.znode(path)
-			if s.kind == ephemeral && x.Sessions[s.owner] == 0 {
+			if !convert(s, &z) {
 				continue
-			}
-			z = migration.Znode{
-				Data: s.data, ACL: s.acl.Entries, Czxid: s.czxid, Mzxid: s.mzxid, Pzxid: s.pzxid,
-				Ctime: s.ctime, Mtime: s.mtime, Version: s.version, Aversion: s.aversion,
-				Creates: s.creates, Owner: s.owner, Container: s.kind == container, TTL: s.ttl,
-			}
-			if !yield(path, &z) {
+			} else if !yield(path, &z) {
 				return
 			}
 			if path != "/" {

@@ -150,7 +150,7 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 		return err
 	}
 	znodes, ttls := 0, 0
-	for _, z := range x.Znodes {
+	for _, z := range x.All() {
 		if znodes++; z.TTL > 0 {
 			ttls++
 		}

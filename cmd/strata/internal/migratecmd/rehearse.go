@@ -147,7 +147,7 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 // snapshotEstimate returns the approximate size of x as a ZooKeeper snapshot.
 func snapshotEstimate(x *migration.Export) (size uint64) {
 	const recordOverhead = 76
-	for path, z := range x.Znodes {
+	for path, z := range x.All() {
 		size += uint64(len(path) + len(z.Data) + recordOverhead)
 	}
 	return size
