@@ -61,8 +61,12 @@ type Config struct {
 	Advertise string
 	// ClientAddress is the "host:port" of this member's ZooKeeper listener, or empty if it has
 	// none. The address is published in /zookeeper/config, so it must be reachable by clients. A
-	// wildcard host is replaced by one of this machine's addresses.
+	// wildcard host is replaced by one of this machine's addresses. [NoClientAddress] publishes none.
 	ClientAddress string
+	// ServerSpec, if not empty, is published in /zookeeper/config instead of the member's own
+	// addresses. It is the value of a "server.N" line in a zoo.cfg, HOST:PORT:PORT[;[HOST:]PORT].
+	// ClientAddress overrides the part after the semicolon. Together they are limited to 200 bytes.
+	ServerSpec string
 	// Join lists addresses of members, and may include this one. One reachable address suffices to
 	// join an existing cluster. A new cluster is bootstrapped only when every address responds.
 	Join []string
@@ -309,6 +313,7 @@ func (c *Config) completeAuto() error {
 
 // checkMember validates the settings that only members use.
 func (c *Config) checkMember() error {
+	_, listingErr := membership.NewListing(c.ServerSpec, c.ClientAddress)
 	switch {
 	case c.Name == "":
 		return errors.New("coord: Config.Name is empty: give the member a name that is unique in " +
@@ -322,9 +327,11 @@ func (c *Config) checkMember() error {
 		return errors.New("coord: Config.Bind is empty: specify the address to listen on for " +
 			"other members, " +
 			`like "127.0.0.1:7400"`)
-	case c.ClientAddress != "" && !membership.ValidClientAddress(c.ClientAddress):
+	case c.ClientAddress != "" && c.ClientAddress != NoClientAddress && !membership.ValidClientAddress(c.ClientAddress):
 		return fmt.Errorf("coord: Config.ClientAddress %q: want HOST:PORT, of at most %d bytes",
 			c.ClientAddress, membership.MaxClientAddress)
+	case listingErr != nil:
+		return fmt.Errorf("coord: Config.ServerSpec: %w", listingErr)
 	case c.BootstrapExpect < 0:
 		return fmt.Errorf("coord: Config.BootstrapExpect is %d: it must not be negative",
 			c.BootstrapExpect)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -110,15 +111,15 @@ type Metrics struct {
 	SnapshotTime time.Time  // time of that snapshot; zero if none was taken
 }
 
-// Number returns the named member's number, which is its server ID in ZooKeeper's configuration. It
-// returns 0 if the member is unknown.
+// Number returns the named member's server ID in ZooKeeper's configuration: N for a member named
+// "server.N", and otherwise assigned by the cluster. It returns 0 if the member is unknown.
 func (n *Node) Number(name string) (number int64) {
 	registered := fromMember(n, func(m *member) []strong.Registered { return m.strong.Registered() })
 	for _, r := range registered {
 		if r.Name == name {
 			// Use the last match: a member that reuses a name with a new data directory gets a new
 			// number.
-			number = int64(r.Number)
+			number = membership.ServerIDs(registered)[r.Number]
 		}
 	}
 	return number

@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
@@ -15,7 +16,11 @@ const persistRetryInterval = 10 * time.Second
 
 // meta returns this member's metadata for gossip.
 func (m *member) meta() ([]byte, error) {
-	return m.greeter.GossipMeta(membership.Role(m.cfg.Role), m.cfg.ClientAddress)
+	listing, err := membership.NewListing(m.cfg.ServerSpec, m.cfg.ClientAddress)
+	if err != nil {
+		return nil, fmt.Errorf("coord: Config.ServerSpec and Config.ClientAddress: %w", err)
+	}
+	return m.greeter.GossipMeta(membership.Role(m.cfg.Role), listing)
 }
 
 // number returns the permanent server ID that the cluster has assigned to this member, and whether

@@ -12,6 +12,10 @@ import (
 
 const configNodePath = "/zookeeper/config"
 
+// NoClientAddress is the [Config.ClientAddress] of a member that publishes no client address, so
+// that clients such as Curator keep their own connect string.
+const NoClientAddress = membership.NoClient
+
 // Reconfig changes the cluster's membership like ZooKeeper's reconfig operation, and returns the
 // new contents and Stat of /zookeeper/config. It may be called on any member, including one that it
 // removes. Members are changed one at a time, voters first. If a step fails, earlier steps are not

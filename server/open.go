@@ -67,7 +67,7 @@ func (s *Server) completeNodeConfig(cfg *coord.Config) {
 	if files, known := openFiles(); known {
 		cfg.MaxAgents = cmp.Or(cfg.MaxAgents, maxAgentsFor(files))
 	}
-	if l := cmp.Or(s.zkListener, s.zkTLSListener); l != nil {
+	if l := cmp.Or(s.zkListener, s.zkTLSListener); l != nil && cfg.ServerSpec == "" {
 		cfg.ClientAddress = cmp.Or(cfg.ClientAddress, l.Addr().String())
 	}
 }

@@ -45,10 +45,14 @@ func (p *plan) voters() (names []string) {
 type planner struct {
 	seats      []Seat // the Raft configuration, with wantVote equal to Votes
 	registered []strong.Registered
+	ids        map[uint32]int64 // see ServerIDs
 	// find locates a running member that is not in the Raft configuration. It uses the given
 	// registry entry if the request names a known server ID, and otherwise the addresses in s.
 	find func(s ensemble.Server, before *strong.Registered) (Seat, error)
 }
+
+// hasID reports whether the member with the given number has the server ID id.
+func (g *planner) hasID(number uint32, id int64) bool { return number != 0 && g.ids[number] == id }
 
 // draft computes the members that result from the reconfiguration request r. It returns
 // tiers.ErrBadArguments, or the error from locating a new member.
@@ -70,7 +74,7 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 					tiers.ErrBadArguments, err)
 			}
 			for _, s := range g.seats {
-				if int64(s.number) == number {
+				if g.hasID(s.number, number) {
 					delete(want, s.Name)
 				}
 			}
@@ -117,20 +121,20 @@ func (g *planner) resolve(spec ensemble.Server, want map[string]Seat) (Seat, err
 			func(p ensemble.Peer) bool { return p.Addr() == s.Addr })
 	}
 	for _, s := range want {
-		if at(s) && int64(s.number) != spec.ID && slices.ContainsFunc(g.registered,
-			func(r strong.Registered) bool { return int64(r.Number) == spec.ID }) {
+		if at(s) && !g.hasID(s.number, spec.ID) && slices.ContainsFunc(g.registered,
+			func(r strong.Registered) bool { return g.hasID(r.Number, spec.ID) }) {
 			return Seat{}, fmt.Errorf("%w: server.%d: the member at %s is server.%d",
-				tiers.ErrBadArguments, spec.ID, s.Addr, s.number)
+				tiers.ErrBadArguments, spec.ID, s.Addr, g.ids[s.number])
 		}
 	}
 	for _, s := range g.seats {
-		if s.number != 0 && int64(s.number) == spec.ID {
+		if g.hasID(s.number, spec.ID) {
 			return s, nil
 		}
 	}
 	var before *strong.Registered
 	for i := range g.registered {
-		if int64(g.registered[i].Number) == spec.ID {
+		if g.hasID(g.registered[i].Number, spec.ID) {
 			before = &g.registered[i]
 		}
 	}

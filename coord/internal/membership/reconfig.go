@@ -81,6 +81,7 @@ func (ms *Manager) Reconfigure(ctx context.Context, call *ReconfigRequest) *peer
 func (ms *Manager) planFor(ctx context.Context, call *ReconfigRequest) (*plan, error) {
 	authorized := ms.raft.MayConfigure(call.Reconfig.Caller)
 	g := &planner{seats: ms.roster.Seats(), registered: ms.raft.Registered()}
+	g.ids = ServerIDs(g.registered)
 	g.find = func(s ensemble.Server, before *strong.Registered) (Seat, error) {
 		if m, ok := ms.findInGossip(s, before); ok {
 			return m, nil

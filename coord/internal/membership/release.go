@@ -16,7 +16,7 @@ const (
 	legacyVersion = "0.1.0"
 	// maxMeta is the size limit of a member's gossip metadata, in bytes.
 	maxMeta = 256
-	// MaxClientAddress limits the length of a client address, so that the metadata fits maxMeta.
+	// MaxClientAddress limits the total length of a Listing, so that the metadata fits maxMeta.
 	MaxClientAddress = 200
 )
 
@@ -54,8 +54,8 @@ func (r Release) checkLevel(l strong.Level) error {
 		"the cluster is at level %d: upgrade the member", r.VersionString(), r.Newest, l)
 }
 
-// gossipMeta is the metadata that gossip carries for a member. It is followed by its Release. The
-// field order is part of the wire format.
+// gossipMeta is the metadata that gossip carries for a member. It is followed by its Release and,
+// if it has one, its Listing.Spec. The field order is part of the wire format.
 type gossipMeta struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Role     Role
@@ -64,15 +64,19 @@ type gossipMeta struct {
 }
 
 // GossipMeta returns this member's current gossip metadata.
-func (g *Greeter) GossipMeta(role Role, clientAddress string) ([]byte, error) {
-	x := gossipMeta{Role: role, Cluster: g.affiliation.AnnouncedID(), Client: clientAddress}
-	return encodeMeta(&x, g.release)
+func (g *Greeter) GossipMeta(role Role, l Listing) ([]byte, error) {
+	x := gossipMeta{Role: role, Cluster: g.affiliation.AnnouncedID(), Client: l.Client}
+	return encodeMeta(&x, g.release, l.Spec)
 }
 
-// encodeMeta encodes m and r, truncating the version to fit maxMeta.
-func encodeMeta(m *gossipMeta, r Release) ([]byte, error) {
+// encodeMeta encodes a member's metadata, truncating the version to fit maxMeta.
+func encodeMeta(m *gossipMeta, r Release, spec string) ([]byte, error) {
+	values := []any{m, &r}
+	if spec != "" {
+		values = append(values, &spec)
+	}
 	for {
-		b, err := wire.Marshal(m, &r)
+		b, err := wire.Marshal(values...)
 		if err != nil {
 			return nil, fmt.Errorf("coord: encode the member's metadata: %w", err)
 		}

@@ -2,13 +2,11 @@ package membership
 
 import (
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
@@ -37,6 +35,7 @@ type Peer struct {
 	WantedRole Role      // its configured role; empty if gossip has no metadata
 	Identity   [16]byte  // of its data directory; zero if unknown
 	cluster    string    // its announced cluster ID, if any
+	spec       string    // see Listing.Spec
 	release    Release   // valid if WantedRole is set
 	lastAlive  time.Time // when gossip last saw it alive, or zero
 }
@@ -76,7 +75,7 @@ func (r *Roster) Members() []Peer {
 			m.Address = g.Addr
 		}
 		var meta gossipMeta
-		if len(g.Meta) > 0 && wire.Unmarshal(g.Meta, &meta, &m.release) == nil {
+		if len(g.Meta) > 0 && wire.Unmarshal(g.Meta, &meta, &m.release, &m.spec) == nil {
 			m.WantedRole, m.cluster, m.Client = meta.Role, meta.Cluster, meta.Client
 			m.Version, m.Newest = m.release.VersionString(), int(m.release.Newest)
 			m.TLS = m.release.TLS
@@ -197,47 +196,6 @@ func (r *Roster) seatOf(name string) Seat {
 	return x
 }
 
-// ensembleServers returns the Raft configuration in ZooKeeper's notation. Client addresses that
-// gossip lacks are taken from the previous content of /zookeeper/config, which the caller passes.
-// complete is false if data is still missing.
-func (r *Roster) ensembleServers(before string) (specs []ensemble.Server, complete bool) {
-	known := make(map[string]Peer)
-	for _, m := range r.Members() {
-		known[m.Name] = m
-	}
-	old, err := ensemble.ParseList(before)
-	if err != nil {
-		r.log.Error("failed to parse /zookeeper/config", "err", err)
-	}
-	published := make(map[int64]ensemble.Server, len(old))
-	for _, s := range old {
-		published[s.ID] = s
-	}
-	registered := r.raft.Registered()
-	complete = true
-	for _, server := range r.raft.Servers() {
-		m := known[server.Name]
-		number := NumberOf(registered, server.Name, m.Identity)
-		host, port, err := net.SplitHostPort(m.Address)
-		if number == 0 || err != nil || !ensemble.IsHost(host) || !ensemble.IsPort(port) {
-			complete = false
-			continue
-		}
-		s := ensemble.Server{ID: int64(number), Peers: []ensemble.Peer{{Host: host, Quorum: port,
-			Election: ensemble.ElectionPort(port)}}, Observer: !server.Voter}
-		switch {
-		case m.WantedRole == "" && published[s.ID].ID != 0:
-			s.Client = published[s.ID].Client
-		case m.WantedRole == "":
-			complete = false
-		case ValidClientAddress(m.Client):
-			s.Client = m.Client
-		}
-		specs = append(specs, s)
-	}
-	return specs, complete
-}
-
 // RankOf returns the rank of m in the given member registry, which records whether the cluster has
 // removed m or overridden its role. It returns strong.RankOwn if m is not registered.
 func RankOf(registered []strong.Registered, m Peer) strong.Rank {
@@ -250,7 +208,7 @@ func RankOf(registered []strong.Registered, m Peer) strong.Rank {
 	return strong.RankOwn
 }
 
-// NumberOf returns the server ID of the member with the given name and data directory ID, or 0 if
+// NumberOf returns the number of the member with the given name and data directory ID, or 0 if
 // there is none. If the directory ID is zero, it selects the latest member of that name, preferring
 // those that have not been removed.
 func NumberOf(registered []strong.Registered, name string, identity [16]byte) (number uint32) {
