@@ -57,6 +57,8 @@ type ZKConfig struct {
 	// CertFile and KeyFile hold the server's PEM certificate chain and key. CAFile holds the CAs
 	// that sign client certificates.
 	CertFile, KeyFile, CAFile string
+	// PEMReader, if not nil, reads those three files, so that they can have another format.
+	PEMReader zkcompat.PEMReader
 	// ClientAuth is "need", "want" or "none". The default is "need" with CAFile, otherwise "none".
 	ClientAuth string
 	// PortUnification also accepts TLS on Config.ZKListen.
@@ -66,6 +68,8 @@ type ZKConfig struct {
 	// Kerberos, if not nil, enables SASL GSSAPI. It is called with the server's logger to load the
 	// service's keys. Set it to the Load method of a Config from package zkcompat/kerberos.
 	Kerberos func(*slog.Logger) (zkcompat.GSSAPI, error)
+	// DigestAlgorithm is the hash of the digest scheme, such as "SHA-256". The default is SHA-1.
+	DigestAlgorithm string
 	// These identities bypass all ACLs, on the ZooKeeper listeners only: a digest of the form
 	// "USER:BASE64", a certificate subject in RFC 2253 form, and a DIGEST-MD5 user or Kerberos
 	// identity. See also Config.SuperUsers.

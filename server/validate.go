@@ -130,6 +130,8 @@ func (c *Config) validateZKAuth() error {
 	}
 	wrong.AddIf(c.ZK.SASLSuperUser != "" && !c.usesSASL(),
 		"Config.ZK.SASLSuperUser needs Config.ZK.SASLUsersFile or Config.ZK.Kerberos")
+	_, err := identity.ParseAlgorithm(c.ZK.DigestAlgorithm)
+	wrong.AddIf(err != nil, "Config.ZK.DigestAlgorithm: %w", err)
 	if c.ZK.SuperDigest != "" {
 		err := zkcompat.CheckSuperDigest(c.ZK.SuperDigest)
 		wrong.AddIf(err != nil, "Config.ZK.SuperDigest: %w", err)

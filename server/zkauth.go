@@ -31,7 +31,7 @@ func loadZKAuth(c *Config, log *slog.Logger) (a *zkAuth, err error) {
 	if c.usesZKTLS() {
 		a.certs, err = zkcompat.LoadCertificates(zkcompat.CertificateFiles{
 			Cert: c.ZK.CertFile, Key: c.ZK.KeyFile, CA: c.ZK.CAFile,
-			ClientAuth: clientAuths[c.ZK.ClientAuth],
+			ClientAuth: clientAuths[c.ZK.ClientAuth], Reader: c.ZK.PEMReader,
 		}, log)
 		if err != nil {
 			return nil, fmt.Errorf(
@@ -70,6 +70,7 @@ func (a *zkAuth) reload() error {
 // apply sets the authentication fields of c. tlsListener may be nil.
 func (a *zkAuth) apply(c *zkcompat.Config, tlsListener net.Listener) {
 	c.SuperUsers, c.SuperDigest, c.EnforceAuth = a.super, a.cfg.SuperDigest, a.cfg.EnforceAuthSchemes
+	c.DigestAlgorithm = a.cfg.DigestAlgorithm
 	if a.users != nil || a.kerberos != nil {
 		c.SASL = &zkcompat.SASL{SuperUser: a.cfg.SASLSuperUser, GSSAPI: a.kerberos}
 	}

@@ -1,8 +1,6 @@
 package zkcompat
 
 import (
-	"crypto/sha1" // the digest scheme is defined by it
-	"encoding/base64"
 	"fmt"
 	"slices"
 	"strings"
@@ -103,7 +101,7 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 	ok := false
 	switch q.Scheme {
 	case "digest":
-		ok = q.Auth != nil && c.authenticate(identity.Login(string(q.Auth)))
+		ok = q.Auth != nil && c.authenticate(c.srv.cfg.digest.Login(string(q.Auth)))
 	case "tag": // a label that the client chooses; it grants no permissions
 		if tag := string(q.Auth); tag != "" && len(tag) <= maxTag && utf8.ValidString(tag) {
 			ok = c.out.identify(tiers.Tag(tag))
@@ -195,9 +193,8 @@ func (l *login) refuse(s *slot, code jute.Code, scheme, why string) error {
 
 // CheckSuperDigest returns an error if s is not a valid [Config.SuperDigest].
 func CheckSuperDigest(s string) error {
-	_, sum, ok := strings.Cut(s, ":")
-	if b, err := base64.StdEncoding.DecodeString(sum); !ok || err != nil || len(b) != sha1.Size {
-		return fmt.Errorf("%q: want USER:BASE64, where BASE64 encodes the SHA-1 of \"USER:PASSWORD\"; generate it with: printf USER:PASSWORD | openssl sha1 -binary | base64",
+	if identity.HashSize(s) == 0 {
+		return fmt.Errorf("%q: want USER:BASE64, where BASE64 encodes the hash of \"USER:PASSWORD\"; for SHA-1, generate it with: printf USER:PASSWORD | openssl sha1 -binary | base64",
 			s)
 	}
 	return nil

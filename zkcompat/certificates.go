@@ -23,6 +23,16 @@ type CertificateFiles struct {
 	// ClientAuth determines whether clients must present a certificate. It is ignored if CA is
 	// empty.
 	ClientAuth ClientAuth
+	// Reader, if not nil, reads the files, so that they can have a format other than PEM.
+	Reader PEMReader
+}
+
+// PEMReader reads TLS files and converts them to PEM. It is called again when the files change.
+type PEMReader interface {
+	// ReadKeyStore reads the server's certificate chain, its private key, or both.
+	ReadKeyStore(path string) ([]byte, error)
+	// ReadTrustStore reads the certificate authorities.
+	ReadTrustStore(path string) ([]byte, error)
 }
 
 // ClientAuth is the policy for client certificates. It corresponds to ZooKeeper's ssl.clientAuth.
@@ -92,7 +102,11 @@ func (c *Certificates) Expiry() (cert, ca time.Time) {
 }
 
 func (f *CertificateFiles) load() (*loadedTLS, error) {
-	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	readKeys, readCA := os.ReadFile, os.ReadFile
+	if f.Reader != nil {
+		readKeys, readCA = f.Reader.ReadKeyStore, f.Reader.ReadTrustStore
+	}
+	pair, err := f.loadPair(readKeys)
 	if err != nil {
 		return nil, fmt.Errorf("load certificate %s and key %s: %w", f.Cert, f.Key, err)
 	}
@@ -103,7 +117,7 @@ func (f *CertificateFiles) load() (*loadedTLS, error) {
 	if f.CA == "" || f.ClientAuth == NoCertificate {
 		return config, nil
 	}
-	pem, err := os.ReadFile(f.CA)
+	pem, err := readCA(f.CA)
 	if err != nil {
 		return nil, fmt.Errorf("read the client CA file: %w", err)
 	}
@@ -125,6 +139,18 @@ func (f *CertificateFiles) load() (*loadedTLS, error) {
 	// that the new CA rejects.
 	config.SessionTicketsDisabled = true
 	return config, nil
+}
+
+func (f *CertificateFiles) loadPair(read func(string) ([]byte, error)) (tls.Certificate, error) {
+	cert, err := read(f.Cert)
+	key := cert
+	if err == nil && f.Key != f.Cert {
+		key, err = read(f.Key)
+	}
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }
 
 var errNoPEM = errors.New("no PEM certificate found")

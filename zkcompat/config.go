@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -114,7 +115,11 @@ type Config struct {
 	// It must be fast. If nil, watch limits are not enforced.
 	WatchesOf func(tiers.Watcher) int
 
-	// SuperDigest is the superuser's credential, in the form "USER:<base64 of SHA-1>". A client
+	// DigestAlgorithm is the Java name of the hash that turns a "USER:PASSWORD" credential into a
+	// digest identity, such as "SHA-256". The default is SHA-1.
+	DigestAlgorithm string
+	digest          identity.Algorithm // DigestAlgorithm, parsed
+	// SuperDigest is the superuser's credential, in the form "USER:<base64 of hash>". A client
 	// that authenticates with it bypasses all ACL checks. If it is empty, there is no digest
 	// superuser.
 	SuperDigest string
@@ -218,6 +223,11 @@ func (c *Config) setDefaults() error {
 	if c.SASL != nil && c.SASL.Users == nil && c.SASL.GSSAPI == nil {
 		return errors.New("zkcompat: SASL.Users or SASL.GSSAPI is required")
 	}
+	digest, err := identity.ParseAlgorithm(c.DigestAlgorithm)
+	if err != nil {
+		return fmt.Errorf("zkcompat: %w", err)
+	}
+	c.digest = digest
 	if c.SuperDigest != "" {
 		if err := CheckSuperDigest(c.SuperDigest); err != nil {
 			return fmt.Errorf("zkcompat: invalid super digest: %w", err)

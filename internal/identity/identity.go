@@ -7,9 +7,7 @@
 package identity
 
 import (
-	"crypto/sha1" // ZooKeeper's digest scheme requires SHA-1
 	"crypto/x509"
-	"encoding/base64"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,14 +28,6 @@ func Super() tiers.Identity { return tiers.Identity{Scheme: "super"} }
 
 // Address returns the identity of a client that connects from the given IP address.
 func Address(ip string) tiers.Identity { return tiers.Identity{Scheme: "ip", ID: ip} }
-
-// Login returns the identity of a "USER:PASSWORD" credential. Every password is valid, and yields a
-// different identity.
-func Login(credential string) tiers.Identity {
-	user, _, _ := strings.Cut(credential, ":")
-	sum := sha1.Sum([]byte(credential))
-	return tiers.Identity{Scheme: Digest, ID: user + ":" + base64.StdEncoding.EncodeToString(sum[:])}
-}
 
 // Principal returns the identity of a SASL user, which is a DIGEST-MD5 user or a Kerberos principal
 // after name mapping.

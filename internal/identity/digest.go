@@ -1,0 +1,73 @@
+package identity
+
+import (
+	"crypto"
+	_ "crypto/md5" // these imports register the hashes in digestHashes
+	_ "crypto/sha1"
+	_ "crypto/sha256"
+	_ "crypto/sha3"
+	_ "crypto/sha512"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// digestHashes are the hashes of the digest scheme. The first is the default.
+var digestHashes = []crypto.Hash{
+	crypto.SHA1, crypto.SHA224, crypto.SHA256, crypto.SHA384, crypto.SHA512, crypto.SHA512_224,
+	crypto.SHA512_256, crypto.SHA3_224, crypto.SHA3_256, crypto.SHA3_384, crypto.SHA3_512, crypto.MD5,
+}
+
+// Algorithm is a hash of the digest scheme. The zero value is SHA-1.
+type Algorithm struct{ index int }
+
+// ParseAlgorithm parses an algorithm's Java name, ignoring case and hyphens. "" is SHA-1.
+func ParseAlgorithm(name string) (Algorithm, error) {
+	plain := func(s string) string { return strings.ToUpper(strings.ReplaceAll(s, "-", "")) }
+	if name == "" || plain(name) == "SHA" {
+		return Algorithm{}, nil
+	}
+	for i, h := range digestHashes {
+		if plain(h.String()) == plain(name) {
+			return Algorithm{i}, nil
+		}
+	}
+	return Algorithm{}, fmt.Errorf("unsupported digest algorithm %q: want one of %v", name, digestHashes)
+}
+
+// AlgorithmOfSize returns the most common algorithm whose hashes have the given size in bytes.
+func AlgorithmOfSize(size int) (_ Algorithm, ok bool) {
+	i := slices.IndexFunc(digestHashes, func(h crypto.Hash) bool { return h.Size() == size })
+	return Algorithm{max(i, 0)}, i >= 0
+}
+
+func (a Algorithm) String() string { return digestHashes[a.index].String() }
+
+// Size returns the size of the algorithm's hashes in bytes.
+func (a Algorithm) Size() int { return digestHashes[a.index].Size() }
+
+// Login returns the identity of a "USER:PASSWORD" credential. Every password is valid, and yields a
+// different identity.
+func (a Algorithm) Login(credential string) tiers.Identity {
+	user, _, _ := strings.Cut(credential, ":")
+	h := digestHashes[a.index].New()
+	_, _ = h.Write([]byte(credential)) // hash.Hash.Write never returns an error
+	return tiers.Identity{Scheme: Digest, ID: user + ":" + base64.StdEncoding.EncodeToString(h.Sum(nil))}
+}
+
+// Login is [Algorithm.Login] with the default algorithm.
+func Login(credential string) tiers.Identity { return Algorithm{}.Login(credential) }
+
+// HashSize returns the size of the hash in a digest ID of the form USER:BASE64, or 0 if no
+// algorithm yields that ID.
+func HashSize(id string) int {
+	_, text, _ := strings.Cut(id, ":")
+	sum, err := base64.StdEncoding.DecodeString(text)
+	if _, ok := AlgorithmOfSize(len(sum)); err != nil || !ok {
+		return 0
+	}
+	return len(sum)
+}
