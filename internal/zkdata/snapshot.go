@@ -14,6 +14,7 @@ import (
 
 	"github.com/klauspost/compress/snappy"
 
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -133,7 +134,7 @@ func (t *Tree) readZnodes(d *decoder) (latest tiers.Zxid) {
 		}
 		switch {
 		case d.err != nil, n.czxid > t.Zxid:
-		case !tiers.ValidPath(path):
+		case !migration.ValidPath(path):
 			d.fail(corruptf("invalid path %.200q", path))
 		case path != "/" && t.nodes[tiers.ParentPath(path)] == nil:
 			d.fail(corruptf("znode %.200q has no parent", path))

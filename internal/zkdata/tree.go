@@ -45,6 +45,7 @@ type Tree struct {
 	digest, asciiDigest uint64
 	mismatch            bool // the last transaction has a digest, and it differs
 	verified            bool // the last transaction has a digest, and it matches
+	skewed              bool // ZooKeeper's digests have been wrong since a child counter overflowed
 	// exact is set once the replay is past all changes that the fuzzy snapshot may already contain.
 	// From then on, every transaction must be consistent with the tree, and conflict describes the
 	// first one that is not.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -48,6 +49,8 @@ type replay struct {
 	session tiers.SessionID
 	zxid    tiers.Zxid
 	time    int64
+	// overflows has the child counters that this transaction takes past 2^31-1, by parent path.
+	overflows map[string]int32
 }
 
 // apply applies an encoded transaction. After an error, the tree must be discarded.
@@ -75,7 +78,15 @@ func (t *Tree) apply(txn []byte) error {
 	}
 	t.Zxid, t.mismatch, t.verified = r.zxid, false, false
 	if body.Len() == digestSize && d.int32() == digestVersion {
+		// Releases that log digests stop a child counter at its maximum. They compute the digests as
+		// if it had wrapped around, until no write is in flight.
 		t.compareDigest(uint64(d.int64()))
+		t.skewed = t.mismatch && (t.skewed || len(r.overflows) > 0)
+		t.mismatch = t.mismatch && !t.skewed
+	} else { // before 3.6, the counter wraps around
+		for parent, creates := range r.overflows {
+			r.countChild(parent, creates)
+		}
 	}
 	if d.err != nil {
 		return corruptf("transaction %v: %v", r.zxid, d.err)
@@ -113,7 +124,7 @@ func (r *replay) multi(d *decoder) {
 // path reads and validates a path. After an error it returns "", which no znode has.
 func path(d *decoder) string {
 	p := d.string()
-	if !tiers.ValidPath(p) {
+	if !migration.ValidPath(p) {
 		d.fail(corruptf("invalid path %.200q", p))
 		return ""
 	}
@@ -131,12 +142,12 @@ func (r *replay) op(kind int32, d *decoder) {
 	case txnSetData, txnReconfig:
 		p, data, version := path(d), d.buffer(), d.int32()
 		old := r.nodes[p]
-		r.expect(old != nil && version-old.version <= 1, p, "is missing or lacks earlier updates")
+		r.expect(old != nil && isAtMostNext(old.version, version), p, "is missing or lacks earlier updates")
 		r.update(p, func(n *node) { n.data, n.version, n.mzxid, n.mtime = data, version, r.zxid, r.time })
 	case txnSetACL:
 		p, acl, version := path(d), d.acl(), d.int32()
 		old := r.nodes[p]
-		r.expect(old != nil && version-old.aversion <= 1, p, "is missing or lacks earlier updates")
+		r.expect(old != nil && isAtMostNext(old.aversion, version), p, "is missing or lacks earlier updates")
 		r.update(p, func(n *node) { n.acl, n.aversion = acl, version })
 	case txnCheck:
 		d.string()
@@ -173,15 +184,31 @@ func (r *replay) create(kind int32, d *decoder) {
 		return
 	}
 	r.expect(r.nodes[p] == nil, p, "already exists")
-	r.expect(creates-old.creates <= 1, p, "lacks earlier siblings")
-	r.update(tiers.ParentPath(p), func(parent *node) {
-		if creates-parent.creates > 0 { // the subtraction allows for counters that overflow
-			parent.creates = creates
+	if creates < old.creates && creates-old.creates > 0 {
+		if r.overflows == nil {
+			r.overflows = make(map[string]int32)
 		}
-		parent.pzxid = max(parent.pzxid, r.zxid)
-	})
+		r.overflows[tiers.ParentPath(p)] = creates
+	} else {
+		r.expect(creates-old.creates <= 1, p, "lacks earlier siblings")
+		r.countChild(tiers.ParentPath(p), creates)
+	}
 	r.set(p, n)
 }
+
+// countChild updates a parent for the creation of a child that advances its counter to creates.
+func (r *replay) countChild(parent string, creates int32) {
+	r.update(parent, func(n *node) {
+		if creates-n.creates > 0 { // the subtraction allows for counters that wrap around
+			n.creates = creates
+		}
+		n.pzxid = max(n.pzxid, r.zxid)
+	})
+}
+
+// isAtMostNext reports whether no version lies between old and version. Versions wrap around, and
+// newer releases skip -1, which means "any version" in a request.
+func isAtMostNext(old, version int32) bool { return version-old <= 1 || old == -2 && version == 0 }
 
 func (r *replay) delete(p string) {
 	if len(p) > 1 {

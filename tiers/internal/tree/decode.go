@@ -6,6 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -85,7 +86,7 @@ func (d *decoder) oldZnodeOf(r *reader) decodedZnode {
 // validate checks a path and a packed state from a snapshot, and returns them with their hashes.
 // The result has a nil state if either is invalid.
 func (d *decoder) validate(path string, p packed) decodedZnode {
-	if !tiers.ValidPath(path) || !p.valid(d.isACL) {
+	if !migration.ValidPath(path) || !p.valid(d.isACL) {
 		return decodedZnode{path: path}
 	}
 	slash := strings.LastIndexByte(path, '/')

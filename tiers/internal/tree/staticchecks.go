@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
@@ -28,7 +29,7 @@ func wellFormed(op *tiers.Op, caller []tiers.Identity) (list []tiers.ACL, err er
 		switch {
 		case !hasParent(op.Path) || isReserved(op.Path):
 			return nil, tiers.ErrBadArguments
-		case !tiers.ValidPath(tiers.ParentPath(op.Path)):
+		case !migration.ValidPath(tiers.ParentPath(op.Path)): // any imported znode can be deleted
 			return nil, tiers.ErrNoNode
 		}
 		return nil, nil
