@@ -151,6 +151,7 @@ var environment = [][2]string{
 	{"STRATA_MEMBER_TLS_KEY", "Default for an agent's `--member-tls-key`."},
 	{"STRATA_MEMBER_TLS_CA", "Default for an agent's `--member-tls-ca`."},
 	{"STRATA_MEMBER_TOKEN_FILE", "Default for an agent's `--member-token-file`."},
+	{"STRATA_DIGEST_ALGORITHM", "The hash of a `--login` password, if the servers set `--digest-algorithm`."},
 	{"STRATA_HOST", "The host's name in rollouts and templates. The default is the host name."},
 	{"STRATA_LABELS", "The host's labels in rollouts and templates, as `KEY=VALUE,...`."},
 	{"KRB5_CONFIG", "The `krb5.conf` whose default realm applies with `--jaas-config`. The " +

@@ -1,12 +1,14 @@
 package zkdata
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -70,15 +72,33 @@ func (t *Tree) Features() (containers, ttls bool) {
 	return containers, ttls
 }
 
+// Scheme is an authentication scheme in an ACL.
+type Scheme struct {
+	Name string
+	// HashSize is the size of a digest entry's hash in bytes, which reveals the algorithm. It is 0
+	// for other schemes and for malformed hashes.
+	HashSize int
+}
+
 // Schemes returns the sorted authentication schemes that the ACLs use.
-func (t *Tree) Schemes() []string {
-	schemes := make(map[string]bool)
+func (t *Tree) Schemes() []Scheme {
+	identities := make(map[tiers.Identity]bool)
 	for _, n := range t.nodes {
 		for _, entry := range n.acl {
-			schemes[entry.Who.Scheme] = true
+			identities[entry.Who] = true
 		}
 	}
-	return slices.Sorted(maps.Keys(schemes))
+	schemes := make(map[Scheme]bool)
+	for id := range identities {
+		s := Scheme{Name: id.Scheme}
+		if id.Scheme == identity.Digest {
+			s.HashSize = identity.HashSize(id.ID)
+		}
+		schemes[s] = true
+	}
+	return slices.SortedFunc(maps.Keys(schemes), func(a, b Scheme) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.HashSize, b.HashSize))
+	})
 }
 
 // Convert puts the znodes into b as a starting server would serve them: it deletes ephemeral znodes

@@ -2,13 +2,13 @@ package migratecmd
 
 import (
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/internal/cutover"
+	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/zkdata"
 )
 
 // checkUnchanged returns an error message if the ensemble's configuration has changed since "strata
@@ -24,78 +24,71 @@ func (h *host) checkUnchanged() string {
 	return ""
 }
 
-// withoutHonoredKeys removes dataLogDir and peerType from the warning about ignored zoo.cfg keys,
-// because a migration handles both: it reads dataLogDir and locks ZooKeeper out of it, and turns an
-// observer into a replica.
-func withoutHonoredKeys(notes []string) (kept []string) {
-	for _, note := range notes {
-		if list, ok := strings.CutPrefix(note, settings.IgnoredKeysNote); ok {
-			keys := slices.DeleteFunc(strings.Fields(list), func(key string) bool {
-				return key == "dataLogDir" || key == "peerType"
-			})
-			if len(keys) == 0 {
-				continue
-			}
-			note = settings.IgnoredKeysNote + strings.Join(keys, " ")
-		}
-		kept = append(kept, note)
+// block adds a problem to r, or only a warning if the operator has accepted it by name.
+func (h *host) block(r *cutover.Report, name, reason string) {
+	if slices.Contains(h.accepted, name) {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("%.200q is accepted: %s", name, reason))
+		return
 	}
-	return kept
+	r.Problems = append(r.Problems, fmt.Sprintf(
+		`%.200q: %s; to migrate regardless, restart "strata migrate run" with --accept %.200[1]q`, name, reason))
 }
 
-// hasCredentials reports whether the member can authenticate clients with the scheme.
-func (h *host) hasCredentials(scheme string) bool {
-	return scheme == "sasl" && h.hasSASL ||
-		scheme == "x509" && h.member.MemberServerConfig().ZK.CertFile != ""
-}
-
-// checkSettings reports the settings that Strata does not support, and credentials to convert.
+// checkSettings reports the differences between the member's behavior and ZooKeeper's.
 func (h *host) checkSettings(r *cutover.Report) {
-	shared := h.sharedSettings()
-	r.Settings = fmt.Sprintf("tickTime %v, session timeouts from %v to %v, extendedTypesEnabled "+
-		"%v and members %v", shared.tick, shared.shortest, shared.longest, shared.ttls, h.members)
-	r.Warnings = withoutHonoredKeys(h.member.Notes)
+	shared, members := h.sharedSettings(), slices.Clone(h.members)
+	if len(members) > 0 && isWildcard(h.zoo.Self.Peers[0].Host) {
+		for i := range members { // the file does not have the name by which the others know this server
+			members[i].Address = "0.0.0.0"
+		}
+	}
+	r.Settings = fmt.Sprintf("tickTime %v, session timeouts from %v to %v, extendedTypesEnabled %v and members %v",
+		shared.tick, shared.shortest, shared.longest, shared.ttls, members)
 	if changed := h.checkUnchanged(); changed != "" {
 		r.Problems = append(r.Problems, changed)
 	}
-	for _, key := range slices.Sorted(maps.Keys(h.zoo.Keys)) {
-		value := strings.ToLower(h.zoo.Keys[key])
-		switch {
-		case strings.HasPrefix(key, "group."), strings.HasPrefix(key, "weight."), key == "oraclePath":
-			r.Problems = append(r.Problems, key+": only majority quorums are supported")
-		case key == "skipACL" && (value == "yes" || value == "true"):
-			r.Problems = append(r.Problems, key+": Strata always enforces ACLs")
-		case key == "localSessionsEnabled" && value == "true":
-			r.Warnings = append(r.Warnings, key+": local sessions are not on disk, and will expire")
-		case key == "readonlymode.enabled" && value == "true":
-			r.Warnings = append(r.Warnings, key+": a server that misses the cutover can serve old data")
-		case key == "jaasLoginRenew" && h.hasSASL:
-		case strings.HasSuffix(value, ".saslauthenticationprovider") && h.hasCredentials("sasl"):
-		case strings.HasSuffix(value, ".x509authenticationprovider") && h.hasCredentials("x509"):
-		case strings.HasPrefix(key, "authProvider."), key == "jaasLoginRenew":
-			r.Warnings = append(r.Warnings, key+": credentials are not migrated: convert JAAS "+
-				"users and key stores, and pass them to \"strata migrate run\"")
-		case key == "sslQuorum" && value == "true", key == "quorum.auth.enableSasl" && value == "true":
-			r.Warnings = append(r.Warnings, key+": members authenticate with the cluster key; "+
-				"for TLS between them, set --member-tls-cert")
+	for _, f := range h.member.Findings {
+		switch f.Severity {
+		case settings.Caveat:
+			r.Warnings = append(r.Warnings, f.Key+": "+f.Reason)
+		case settings.Blocking:
+			h.block(r, f.Key, f.Reason)
+		case settings.Fatal:
+			r.Problems = append(r.Problems, fmt.Sprintf("%.200q: %s", f.Key, f.Reason))
 		}
 	}
 }
 
 // checkSchemes reports the ACL schemes in ZooKeeper's data with which no client could authenticate.
-func (h *host) checkSchemes(r *cutover.Report, schemes []string) {
-	for _, scheme := range schemes {
-		switch scheme {
-		case "world", "digest", "ip":
-		case "sasl", "x509":
-			if h.hasCredentials(scheme) {
-				continue
-			}
-			r.Warnings = append(r.Warnings, fmt.Sprintf("ACLs use the scheme %s: convert its "+
-				"credentials, and pass them to \"strata migrate run\"", scheme))
-		default:
-			r.Warnings = append(r.Warnings, fmt.Sprintf("ACLs use the scheme %.40q, with which "+
-				"no client can authenticate to Strata", scheme))
+func (h *host) checkSchemes(r *cutover.Report, schemes []zkdata.Scheme) {
+	for _, s := range schemes {
+		if remedy := h.unsatisfiable(s); remedy != "" {
+			h.block(r, "scheme:"+s.Name, "no client could satisfy the ACL entries with this scheme: "+remedy)
 		}
 	}
+}
+
+// unsatisfiable returns the remedy if no client can authenticate with s, and otherwise "".
+func (h *host) unsatisfiable(s zkdata.Scheme) string {
+	zk := h.member.MemberServerConfig().ZK
+	switch s.Name {
+	case "world", "ip":
+	case identity.Digest:
+		configured, _ := identity.ParseAlgorithm(zk.DigestAlgorithm) // validated at startup
+		if likely, ok := identity.AlgorithmOfSize(s.HashSize); ok && s.HashSize != configured.Size() {
+			return fmt.Sprintf("some have the size of %v hashes, but the algorithm is %v: set --digest-algorithm to ZooKeeper's digestAlg",
+				likely, configured)
+		}
+	case identity.SASL:
+		if !h.hasSASL {
+			return settings.SASLRemedy
+		}
+	case identity.X509:
+		if zk.CAFile == "" || zk.ClientAuth == "none" {
+			return "set --tls-ca to ZooKeeper's trust store, and let a TLS port request client certificates"
+		}
+	default:
+		return "change them to digest, sasl, x509 or ip"
+	}
+	return ""
 }

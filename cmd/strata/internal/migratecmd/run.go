@@ -1,9 +1,11 @@
 package migratecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -44,6 +46,8 @@ finalization, replace it with "strata serve" and the same flags, one server at a
 	f.StringVar(&h.stopCommand, "stop-command", "", "shell `COMMAND` that stops this ZooKeeper server")
 	f.StringVar(&h.startCommand, "start-command", "",
 		"shell `COMMAND` that starts this ZooKeeper server in the background")
+	f.StringSliceVar(&h.accepted, "accept", nil,
+		"`NAMES` of zoo.cfg keys, and of ACL schemes as scheme:NAME, that Strata does not honor but that must not block the cutover")
 	h.registerPeers(f)
 	h.member.Register(f)
 	return cmd
@@ -57,6 +61,11 @@ func (h *host) configure(cmd *cobra.Command) (err error) {
 	}
 	if h.routes, err = h.member.Read(cmd.Flags()); err != nil {
 		return err
+	}
+	for i, m := range h.members {
+		if m.Name == h.name && isWildcard(h.zoo.Self.Peers[0].Host) {
+			h.members[i].Address = cmp.Or(h.member.NodeConfig(nil).Advertise, h.member.Bind)
+		}
 	}
 	h.hasSASL = slices.ContainsFunc([]string{"jaas-config", "kerberos-keytab", "sasl-users"},
 		func(name string) bool { return cmd.Flag(name).Value.String() != "" })
@@ -75,6 +84,16 @@ func (h *host) configure(cmd *cobra.Command) (err error) {
 	return h.member.CheckFiles()
 }
 
+// listenAddress returns the address for the other migrate commands. Unless --peers specifies it, it
+// covers all interfaces if the member's does.
+func (h *host) listenAddress() string {
+	bound, _, _ := net.SplitHostPort(h.member.Bind)
+	if isWildcard(bound) && len(h.zoo.Servers) > 0 && h.overrides[fmt.Sprint(h.zoo.Self.ID)] == "" {
+		return net.JoinHostPort(bound, defaultPort)
+	}
+	return h.addrs[h.name]
+}
+
 func (h *host) run(cmd *cobra.Command) (err error) {
 	h.config, h.keyFile = h.member.ConfigFile, cmd.Flag("key-file").Value.String()
 	network, err := h.open()
@@ -87,7 +106,7 @@ func (h *host) run(cmd *cobra.Command) (err error) {
 	}
 	h.log = h.member.Logger(cmd.ErrOrStderr())
 	// Holding this port also keeps a second "strata migrate run" from using the same progress file.
-	listener, err := netlisten.TCP("--peers", h.addrs[h.name])
+	listener, err := netlisten.TCP("--peers", h.listenAddress())
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ const defaultPort = "7390"
 type site struct {
 	config, keyFile string
 	overrides       map[string]string // addresses of the agents, by server ID
+	accepted        []string          // the zoo.cfg keys and ACL schemes that do not block a cutover
 
 	zoo     *settings.ZooKeeper
 	name    string // of this server
@@ -73,3 +74,5 @@ func (s *site) open() (_ *cutover.Network, err error) {
 	}
 	return cutover.NewNetwork(s.keyFile, s.addrs)
 }
+
+func isWildcard(host string) bool { return net.ParseIP(host).IsUnspecified() }

@@ -22,8 +22,7 @@ import (
 func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
 	var errs validation.Errors
 	if s.ConfigFile != "" {
-		var err error
-		if s.Notes, err = readFile(s.ConfigFile, flags); err != nil {
+		if err := s.readFile(s.ConfigFile, flags); err != nil {
 			errs.Add(err)
 			return nil, errs // further errors would only be consequences of this one
 		}
@@ -33,13 +32,16 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
 			var again Member
 			flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 			again.Register(flags)
-			_, err := readFile(s.ConfigFile, flags)
+			err := again.readFile(s.ConfigFile, flags)
 			return again.Sync, err
 		}
 	}
 	s.recordGiven(flags)
 	errs.Add(s.adoptExistingData(flags))
 	errs.Add(s.completeSecurity(flags))
+	if s.zoo != nil {
+		s.classifyZooKeys()
+	}
 	errs.Add(s.complete())
 	routes, err := routespec.ParseAll(s.routes)
 	errs.Add(err)

@@ -21,6 +21,7 @@ type Common struct {
 	listeners server.Config // holds the raw flag values; see ServerConfig
 	kerberos  kerberosSettings
 	security  securitySettings
+	stores    keyStores
 	logLevel  slog.Level
 	logFormat string
 	TraceTo   string // empty disables tracing
@@ -98,18 +99,21 @@ func (s *Common) registerZKAuth(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.ZKTLSListen, "zk-tls-listen", "",
 		"`HOST:PORT` for ZooKeeper clients that use TLS (secureClientPort) (default: disabled)")
 	f.StringVar(&s.listeners.ZK.CertFile, "tls-cert", "",
-		"PEM `FILE` of the certificate chain presented to ZooKeeper clients; reloaded on change")
+		"PEM, PKCS12 or JKS `FILE` of the certificate chain presented to ZooKeeper clients; reloaded on change")
 	f.StringVar(&s.listeners.ZK.KeyFile, "tls-key", "",
-		"PEM `FILE` of the private key for --tls-cert")
-	f.StringVar(&s.listeners.ZK.CAFile, "tls-ca", "", "PEM `FILE` of the CA that verifies "+
+		"PEM, PKCS12 or JKS `FILE` of the private key for --tls-cert")
+	f.StringVar(&s.listeners.ZK.CAFile, "tls-ca", "", "PEM, PKCS12 or JKS `FILE` of the CA that verifies "+
 		"ZooKeeper client certificates; a certificate's subject becomes the client's x509 ACL "+
 		"identity. See also --tls-client-auth")
+	s.stores.register(f)
 	f.StringVar(&s.listeners.ZK.ClientAuth, "tls-client-auth", "", "client certificate `POLICY`: "+
 		"need, want or none (default: need with --tls-ca, otherwise none)")
 	f.BoolVar(&s.listeners.ZK.PortUnification, "zk-port-unification", false,
 		"accept both TLS and plaintext connections on --zk-listen (client.portUnification)")
+	f.StringVar(&s.listeners.ZK.DigestAlgorithm, "digest-algorithm", "SHA-1",
+		"`HASH` of the passwords in digest ACLs, such as SHA-256 or SHA3-256; must be the same on all members and agents (digestAlg)")
 	f.StringVar(&s.listeners.ZK.SuperDigest, "super-digest", "", "digest credential that bypasses "+
-		"all ACLs, as `USER:BASE64`, where BASE64 encodes the SHA-1 of \"USER:PASSWORD\" "+
+		"all ACLs, as `USER:BASE64`, where BASE64 encodes the hash of \"USER:PASSWORD\" "+
 		"(superDigest)")
 	f.StringVar(&s.listeners.ZK.X509SuperUser, "x509-super-user", "",
 		"certificate subject `DN` that bypasses all ACLs, in RFC 2253 form, such as "+
@@ -163,6 +167,9 @@ func (s *Common) registerDNS(f *pflag.FlagSet) {
 // ServerConfig returns the configuration of the listeners.
 func (s *Common) ServerConfig() server.Config {
 	c := s.listeners
+	if c.ZK.CertFile != "" {
+		c.ZK.PEMReader = s.stores
+	}
 	if s.kerberos.config.Keytab != "" {
 		c.ZK.Kerberos = s.kerberos.config.Load
 	}

@@ -19,21 +19,26 @@ import (
 
 // readFile sets the flags that are not on the command line from a YAML file whose keys are flag
 // names. A value is a scalar, or a list for a repeatable flag. Errors name the file, line and key.
-func readFile(path string, flags *pflag.FlagSet) (notes []string, err error) {
+// The file may also be a zoo.cfg.
+func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
 	src, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("--config: %w", err)
+		return fmt.Errorf("--config: %w", err)
 	}
 	if src, err = plaintext.Read(src); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return fmt.Errorf("%s: %w", path, err)
 	}
 	if IsZooCfg(src) {
-		return readZooCfg(path, src, flags)
+		if s.zoo, err = readZooCfg(path, src, flags); err == nil && hasTLS(s.zoo) {
+			s.stores.keys.text = s.zoo.get("ssl.keyStore.password")
+			s.stores.trust.text = s.zoo.get("ssl.trustStore.password")
+		}
+		return err
 	}
 	if plaintext.Blank(src) {
-		notes = append(notes, "the configuration file contains no settings")
+		s.Notes = append(s.Notes, "the configuration file contains no settings")
 	}
-	return notes, ReadYAML(path, src, flags)
+	return ReadYAML(path, src, flags)
 }
 
 // ReadYAML sets the flags that are not on the command line from src, the content of a YAML file.

@@ -24,6 +24,7 @@ var flagOfField = map[string]string{
 	"Config.ZK.CAFile":             "--tls-ca",
 	"Config.ZK.ClientAuth":         "--tls-client-auth",
 	"Config.ZK.PortUnification":    "--zk-port-unification",
+	"Config.ZK.DigestAlgorithm":    "--digest-algorithm",
 	"Config.ZK.SuperDigest":        "--super-digest",
 	"Config.ZK.X509SuperUser":      "--x509-super-user",
 	"Config.ZK.SASLUsersFile":      "--sasl-users",

@@ -24,7 +24,7 @@ type loginModule struct {
 
 // applyJAAS fills in the Kerberos settings that have no value from the JAAS file.
 func (s *kerberosSettings) applyJAAS(hasUsers bool) error {
-	text, err := readJavaFile(s.jaasFile)
+	text, err := readLimited(s.jaasFile, maxJavaFile)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ var defaultRealmLine = regexp.MustCompile(`(?m)^[ \t]*default_realm[ \t]*=[ \t]*
 // include directives.
 func systemRealm() (string, error) {
 	for _, path := range filepath.SplitList(cmp.Or(os.Getenv("KRB5_CONFIG"), "/etc/krb5.conf")) {
-		text, err := readJavaFile(path)
+		text, err := readLimited(path, maxJavaFile)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", fmt.Errorf("find the default realm: %w: set --kerberos-realm", err)
 		}
@@ -147,15 +147,16 @@ func systemRealm() (string, error) {
 	return "", nil
 }
 
-func readJavaFile(path string) (string, error) {
+// readLimited reads a file of at most limit bytes.
+func readLimited(path string, limit int) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxJavaFile+1))
-	if len(b) > maxJavaFile {
-		return "", fmt.Errorf("%s is larger than %d bytes", path, maxJavaFile)
+	b, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
+	if len(b) > limit {
+		return "", fmt.Errorf("%s is larger than %d bytes", path, limit)
 	}
 	return string(b), err
 }

@@ -3,11 +3,9 @@ package settings
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/pflag"
 
-	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/zkcompat/kerberos"
 )
 
@@ -53,73 +51,4 @@ func (s *kerberosSettings) complete(hasUsers bool) error {
 			"a Krb5LoginModule")
 	}
 	return nil
-}
-
-// zooKerberosKeys lists the zoo.cfg keys that apply if Kerberos is enabled. ZooKeeper ignores them
-// if they have the prefix "zookeeper.", so Strata must ignore them too to derive equal identities.
-var zooKerberosKeys = []struct {
-	key, flag string
-	value     func(string) (string, error)
-}{
-	{"kerberos.removeHostFromPrincipal", "kerberos-remove-host", lowerCaseBoolean},
-	{"kerberos.removeRealmFromPrincipal", "kerberos-remove-realm", lowerCaseBoolean},
-	{"security.auth_to_local", "kerberos-auth-to-local", unchanged},
-	{"sasl.serverconfig", "jaas-section", unchanged},
-	{"superUser", "sasl-super-user", unchanged},
-}
-
-// setKerberos converts the zoo.cfg keys that determine the identities of Kerberos clients to flags.
-func (z *zooFile) setKerberos() error {
-	if !z.flags.Changed("kerberos-keytab") && !z.flags.Changed("jaas-config") {
-		return nil
-	}
-	var errs validation.Errors
-	for _, k := range zooKerberosKeys {
-		if z.get(k.key) == "" {
-			continue
-		}
-		text, err := k.value(z.get(k.key))
-		if err == nil {
-			err = z.set(k.flag, text)
-		}
-		errs.Add(z.annotateError(k.key, err))
-	}
-	for _, key := range z.p.Keys() {
-		if isSASLProvider(key, z.p.GetString(key, "")) {
-			z.used[key] = true
-		}
-	}
-	return errs.Err()
-}
-
-// missingSASLNote returns a warning if the zoo.cfg enables SASL but the flags supply no
-// credentials.
-func (z *zooFile) missingSASLNote() string {
-	if z.flags.Changed("kerberos-keytab") || z.flags.Changed("jaas-config") ||
-		z.flags.Changed("sasl-users") {
-		return ""
-	}
-	for _, key := range z.p.Keys() {
-		if strings.HasPrefix(key, "kerberos.") || isSASLProvider(key, z.p.GetString(key, "")) {
-			return key + " indicates that clients use SASL, but they will be rejected: for " +
-				"Kerberos, pass the file in ZooKeeper's -Djava.security.auth.login.config as " +
-				"--jaas-config; for DIGEST-MD5, set --sasl-users"
-		}
-	}
-	return ""
-}
-
-func isSASLProvider(key, value string) bool {
-	return strings.HasPrefix(key, "authProvider.") &&
-		strings.HasSuffix(strings.TrimSpace(value), ".SASLAuthenticationProvider")
-}
-
-// lowerCaseBoolean converts a zoo.cfg boolean. It rejects spellings that ZooKeeper might interpret
-// differently than the user expects.
-func lowerCaseBoolean(text string) (string, error) {
-	if text != "true" && text != "false" {
-		return "", fmt.Errorf("%q: want true or false in lower case; ZooKeeper reads this value "+
-			"as false", text)
-	}
-	return text, nil
 }

@@ -51,7 +51,7 @@ func TestKerberosFromZooKeeperFiles(t *testing.T) {
 		t.Errorf("settings %+v and %+v", s.kerberos.config, zk)
 	}
 	if len(s.Notes) != 1 ||
-		!strings.HasSuffix(s.Notes[0], ": zookeeper.kerberos.removeRealmFromPrincipal") {
+		!strings.HasSuffix(s.Notes[0], " zookeeper.kerberos.removeRealmFromPrincipal") {
 		t.Errorf("notes %q", s.Notes)
 	}
 

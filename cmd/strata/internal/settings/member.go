@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/bytesize"
 	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/routespec"
@@ -37,6 +38,7 @@ type Member struct {
 	memberTLS       coord.TLS
 	AgentTokens     string
 	zkAdvertise     string
+	zkServerSpec    string
 	backup, restore bool
 	routes          []string
 	routesGiven     bool // if false, the member adopts the cluster's routes
@@ -55,7 +57,9 @@ type Member struct {
 	enforceQuota    bool
 	autoUpgrade     bool
 	ConfigFile      string
-	Notes           []string // warnings about the --config file
+	Notes           []string  // warnings about the --config file
+	Findings        []Finding // about the --config file, if it is a zoo.cfg
+	zoo             *zooFile  // nil unless the --config file is a zoo.cfg
 }
 
 // The bounds of coord.Config.MaxTxn.
@@ -93,9 +97,10 @@ func (s *Member) Register(f *pflag.FlagSet) {
 	s.registerListeners(f)
 	s.registerSync(f)
 	s.registerBackups(f)
-	f.StringVar(&s.zkAdvertise, "zk-advertise", "", "client `HOST:PORT` to publish for this "+
-		"member in /zookeeper/config (default: --zk-listen, with a wildcard replaced by an "+
-		"address of this host)")
+	f.StringVar(&s.zkAdvertise, "zk-advertise", "",
+		"client `HOST:PORT` to publish for this member in /zookeeper/config, or none (default: as in --zk-server-spec; otherwise --zk-listen, with a wildcard replaced by an address of this host)")
+	f.StringVar(&s.zkServerSpec, "zk-server-spec", "",
+		"publish `SPEC` for this member in /zookeeper/config, in the form of a server.N value: HOST:PORT:PORT, optionally followed by ;HOST:PORT for clients (default: the member's line in zoo.cfg)")
 	f.StringArrayVar(&s.routes, "route", defaultRoutes, "route a path prefix to a tier, as "+
 		"`PREFIX=TIER`; repeatable, and the longest prefix wins. TIER is strong, eventual or "+
 		"readonly[,max-staleness=DURATION]. Strong and readonly routes can keep a version "+
@@ -229,11 +234,15 @@ func (s *Member) checkAddresses() error {
 	errs.AddIf(s.advertise != "" && !isDialable(s.advertise),
 		"--advertise %q: want one HOST:PORT that other members can connect to, without a wildcard or port 0",
 		s.advertise)
-	errs.AddIf(s.zkAdvertise != "" && s.listeners.ZKListen == "" && s.listeners.ZKTLSListen == "",
+	publishes := s.zkAdvertise != "" && s.zkAdvertise != coord.NoClientAddress
+	errs.AddIf(publishes && s.listeners.ZKListen == "" && s.listeners.ZKTLSListen == "",
 		"--zk-advertise needs --zk-listen or --zk-tls-listen")
 	_, err = netlisten.HostOf(s.zkAdvertise)
-	errs.AddIf(s.zkAdvertise != "" && err != nil,
+	errs.AddIf(publishes && err != nil,
 		"--zk-advertise %q: want HOST:PORT, or empty for the default (%w)", s.zkAdvertise, err)
+	_, err = ensemble.Parse("server.0=" + s.zkServerSpec)
+	errs.AddIf(s.zkServerSpec != "" && err != nil,
+		"--zk-server-spec %q: want HOST:PORT:PORT, optionally followed by ;HOST:PORT", s.zkServerSpec)
 	return errs.Err()
 }
 
@@ -274,7 +283,7 @@ func (s *Member) NodeConfig(routes []routespec.Route) coord.Config {
 		DiskReserve: uint64(s.diskReserve), ContainerCheckInterval: s.containerCheck,
 		EnforceQuota: s.enforceQuota, AutoUpgrade: s.autoUpgrade, ClientAddress: s.zkAdvertise,
 		MaxTxn: int(s.maxTxn), MaxAgents: s.maxAgents, SessionTimeout: s.sessionTimeout,
-		Tag: "strata",
+		Tag: "strata", ServerSpec: s.zkServerSpec,
 	}
 	s.protectPeerPort(&c)
 	if s.timeoutsGiven {

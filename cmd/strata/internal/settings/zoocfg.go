@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,8 +16,6 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/validation"
 )
 
@@ -31,42 +27,36 @@ func latin1(text []byte) ([]byte, error) {
 	return charmap.ISO8859_1.NewDecoder().Bytes(text)
 }
 
-// IsZooCfg distinguishes a Java properties file from YAML by its first significant line.
+// IsZooCfg distinguishes a Java properties file from YAML. It is one if its first significant line
+// has the form KEY=VALUE or, since both formats allow KEY: VALUE, if it has several of ZooKeeper's
+// keys and none of Strata's.
 func IsZooCfg(src []byte) bool {
+	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	new(Member).Register(flags)
+	first, known := true, 0
 	for line := range bytes.Lines(src) {
 		line = bytes.TrimSpace(line)
 		if len(line) == 0 || line[0] == '#' || line[0] == '!' {
 			continue
 		}
-		i := bytes.IndexAny(line, "=: ")
-		return i > 0 && line[i] != ':' && bytes.HasPrefix(bytes.TrimSpace(line[i:]), []byte("="))
+		i := bytes.IndexAny(line, "=: \t")
+		switch {
+		case i <= 0:
+		case first && bytes.HasPrefix(bytes.TrimSpace(line[i:]), []byte("=")):
+			return true
+		case flags.Lookup(string(line[:i])) != nil:
+			return false
+		case ruleFor(string(line[:i])) != nil:
+			known++
+		}
+		first = false
 	}
-	return false
+	return known > 1
 }
 
-// zooKeys maps zoo.cfg keys to equivalent flags, with a conversion for the value.
-var zooKeys = map[string]struct {
-	flag  string
-	value func(string) (string, error)
-}{
-	"tickTime":                        {"tick", milliseconds},
-	"minSessionTimeout":               {"min-session-timeout", milliseconds},
-	"maxSessionTimeout":               {"max-session-timeout", milliseconds},
-	"maxClientCnxns":                  {"max-client-connections", unchanged},
-	"maxCnxns":                        {"max-connections", unchanged},
-	"jute.maxbuffer":                  {"max-frame", integer},
-	"4lw.commands.whitelist":          {"four-letter-words", unchanged},
-	"znode.container.checkIntervalMs": {"container-check-interval", milliseconds},
-	"enforceQuota":                    {"enforce-quota", boolean},
-	"reconfigEnabled":                 {"reconfig-enabled", boolean},
-	"DigestAuthenticationProvider.superDigest": {"super-digest", unchanged},
-	"X509AuthenticationProvider.superUser":     {"x509-super-user", unchanged},
-	"client.portUnification":                   {"zk-port-unification", boolean},
-	"admin.snapshot.enabled":                   {"admin-backup", boolean},
-	"admin.restore.enabled":                    {"admin-restore", boolean},
-	"ssl.clientAuth":                           {"tls-client-auth", lower},
-	"ssl.trustStore.location":                  {"tls-ca", pemFile},
-}
+// zooPrefix turns a zoo.cfg key into the name of a JVM property. ZooKeeper adds it to most keys, and
+// therefore ignores a key that already has it.
+const zooPrefix = "zookeeper."
 
 // These zoo.cfg keys do not map directly to one flag.
 const (
@@ -87,45 +77,43 @@ const (
 
 // zooFile holds the state of translating a zoo.cfg into flags.
 type zooFile struct {
-	path    string
-	src     []byte // the file's content, converted to UTF-8
-	flags   *pflag.FlagSet
-	p       *properties.Properties
-	used    map[string]bool // the keys that were applied
-	servers []ensemble.Server
+	path  string
+	src   []byte // the file's content, converted to UTF-8
+	flags *pflag.FlagSet
+	p     *properties.Properties
+	used  map[string]bool // the keys that were applied
 }
 
-// readZooCfg sets the flags that are not on the command line from a zoo.cfg. It returns
-// warnings, such as the keys that Strata ignores. Errors name the file and the key.
-func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (notes []string, err error) {
+// parseZooCfg parses a zoo.cfg, and merges the dynamic configuration file that it names.
+func parseZooCfg(path string, src []byte) (_ *zooFile, err error) {
 	if src, err = latin1(src); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	z := &zooFile{path: path, src: src, flags: flags, used: make(map[string]bool)}
+	z := &zooFile{path: path, src: src, used: make(map[string]bool)}
 	load := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}
 	if z.p, err = load.LoadBytes(src); err != nil {
 		return nil, fmt.Errorf("%s is not a zoo.cfg: %w", path, err)
 	}
+	return z, z.mergeDynamicFile(&load)
+}
+
+// readZooCfg sets the flags that are not on the command line from a zoo.cfg. Errors name the file
+// and the key.
+func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (*zooFile, error) {
+	z, err := parseZooCfg(path, src)
+	if err != nil {
+		return nil, err
+	}
+	z.flags = flags
 	errs := z.misspelt()
-	if err := z.mergeDynamicFile(&load); err != nil {
-		errs.Add(err)
-		return nil, errs
-	}
-	for _, key := range z.p.Keys() {
-		k, ok := zooKeys[strings.TrimPrefix(key, "zookeeper.")]
-		if !ok {
-			continue
-		}
-		text, err := k.value(z.get(key))
-		if err == nil {
-			err = z.set(k.flag, text)
-		}
-		errs.Add(z.annotateError(key, err))
-	}
-	for _, f := range []func() error{z.setData, z.setClients, z.setSecure, z.setEnforced,
-		z.setKerberos, z.setAdmin, z.setMembers} {
+	for _, f := range []func() error{z.setData, z.setClients, z.setEnforced, z.setAdmin, z.setMembers} {
 		errs.Add(f())
 	}
+	// The conditions of the later rules depend on the flags that the earlier ones set.
+	for i := range zooRules {
+		errs.Add(z.apply(&zooRules[i]))
+	}
+	errs.Add(z.setKeyStore())
 	if len(errs) == 0 && len(z.used) == 0 {
 		errs.AddIf(true, "%s: the file has zoo.cfg syntax but contains no supported keys: check "+
 			"the --config path", path)
@@ -140,30 +128,58 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (notes []string, 
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	var ignored []string
-	for _, key := range z.p.Keys() {
-		if !z.used[key] {
-			ignored = append(ignored, key)
-		}
-	}
-	if len(ignored) > 0 {
-		notes = append(notes, IgnoredKeysNote+strings.Join(ignored, " "))
-	}
-	if note := z.missingSASLNote(); note != "" {
-		notes = append(notes, note)
-	}
-	return notes, nil
+	return z, nil
 }
 
-// IgnoredKeysNote starts the note that lists the unused keys of a zoo.cfg, separated by spaces.
-const IgnoredKeysNote = "ignoring unsupported zoo.cfg keys: "
+// apply sets the flag of a rule, if it has one and the file has its key.
+func (z *zooFile) apply(r *zooRule) error {
+	if r.flag == "" || r.when != nil && !r.when(z) {
+		return nil
+	}
+	var errs validation.Errors
+	for _, key := range z.p.Keys() {
+		if key != r.keys && (!r.strict || key != zooPrefix+r.keys) {
+			continue
+		}
+		text := z.get(key)
+		if z.flags.Changed(r.flag) || text == "" && !r.strict {
+			continue
+		}
+		var err error
+		if r.value != nil {
+			text, err = r.value(text)
+		}
+		if err == nil {
+			err = z.set(r.flag, text)
+		}
+		errs.Add(z.annotateError(key, err))
+	}
+	return errs.Err()
+}
 
-// get returns the value of a key and marks the key as used.
+// peek returns the value of a key, or "".
+func (z *zooFile) peek(key string) string { return strings.TrimSpace(z.p.GetString(key, "")) }
+
+// get is like peek, and marks the key as used.
 func (z *zooFile) get(key string) string {
 	if _, ok := z.p.Get(key); ok {
 		z.used[key] = true
 	}
-	return strings.TrimSpace(z.p.GetString(key, ""))
+	return z.peek(key)
+}
+
+func (z *zooFile) flagValue(name string) string { return z.flags.Lookup(name).Value.String() }
+
+// overridden reports whether a flag is on the command line, and if so marks the keys that it
+// replaces as used, whatever their values.
+func (z *zooFile) overridden(flag string, keys ...string) bool {
+	if !z.flags.Changed(flag) {
+		return false
+	}
+	for _, key := range keys {
+		z.get(key)
+	}
+	return true
 }
 
 // set sets a flag unless it is on the command line.
@@ -198,16 +214,14 @@ func (z *zooFile) annotateError(key string, err error) error {
 // misspelt returns an error for each zoo.cfg key that differs from a supported key only in case or
 // syntax, and would otherwise be ignored.
 func (z *zooFile) misspelt() (errs validation.Errors) {
-	known := []string{
-		zooDataDir, zooClientPort, zooClientAddress, zooSecurePort, zooSecureAddress, zooAdminPort,
-		zooAdminAddress, zooAdminEnabled,
-		zooKeyStore, zooDynamicFile, zooNeedSASL, zooEnforced, zooSchemes,
-	}
-	for key := range zooKeys {
-		known = append(known, key)
+	var known []string
+	for _, r := range zooRules {
+		if r.strict {
+			known = append(known, strings.Fields(r.keys)...)
+		}
 	}
 	for _, key := range z.p.Keys() {
-		bare := strings.TrimPrefix(key, "zookeeper.")
+		bare := strings.TrimPrefix(key, zooPrefix)
 		if slices.Contains(known, bare) {
 			continue
 		}
@@ -263,7 +277,7 @@ func (z *zooFile) mergeDynamicFile(load *properties.Loader) error {
 // setData sets the data directory to a subdirectory of the zoo.cfg's dataDir, which leaves
 // ZooKeeper's own files untouched.
 func (z *zooFile) setData() error {
-	if dir := z.get(zooDataDir); dir != "" {
+	if dir := z.get(zooDataDir); dir != "" && !z.overridden("data-dir") {
 		if strings.Contains(dir, " #") {
 			return z.annotateError(zooDataDir, fmt.Errorf("%q", dir))
 		}
@@ -273,21 +287,30 @@ func (z *zooFile) setData() error {
 }
 
 func (z *zooFile) setClients() error {
-	port, err := z.port(zooClientPort)
+	return errors.Join(z.setListener("zk-listen", zooClientAddress, zooClientPort),
+		z.setListener("zk-tls-listen", zooSecureAddress, zooSecurePort))
+}
+
+func (z *zooFile) setListener(flag, hostKey, portKey string) error {
+	if z.overridden(flag, hostKey, portKey) {
+		return nil
+	}
+	port, err := z.port(portKey)
 	if port == "" || err != nil {
 		return err
 	}
-	return z.set("zk-listen", net.JoinHostPort(z.get(zooClientAddress), port))
+	return z.set(flag, net.JoinHostPort(strings.Trim(z.get(hostKey), "[]"), port))
 }
 
-func (z *zooFile) setSecure() error {
-	port, err := z.port(zooSecurePort)
-	if err != nil {
-		return err
+// setKeyStore configures the server's certificate, if a port accepts TLS.
+func (z *zooFile) setKeyStore() error {
+	if !hasTLS(z) {
+		return nil
 	}
-	if port != "" {
-		if err := z.set("zk-tls-listen", net.JoinHostPort(z.get(zooSecureAddress),
-			port)); err != nil {
+	// The default plaintext listener would admit local clients without a certificate.
+	if z.get(zooSecurePort) != "" && !cli.FlagGiven(z.flags.Lookup("zk-listen")) &&
+		z.flagValue("zk-port-unification") != "true" {
+		if err := z.set("zk-listen", ""); err != nil {
 			return err
 		}
 	}
@@ -295,15 +318,15 @@ func (z *zooFile) setSecure() error {
 	if store == "" {
 		return nil
 	}
-	if store, err = pemFile(store); err != nil {
-		return z.annotateError(zooKeyStore, err)
-	}
 	return errors.Join(z.set("tls-cert", store), z.set("tls-key", store))
 }
 
 // setEnforced converts the zoo.cfg keys that make authentication mandatory to flags. Ignoring them
 // would admit unauthenticated clients.
 func (z *zooFile) setEnforced() error {
+	if z.overridden("enforce-auth-schemes", zooNeedSASL, zooEnforced, zooSchemes) {
+		return nil
+	}
 	var schemes []string
 	needed, err := z.getBool(zooNeedSASL)
 	enforced, enforcedErr := z.getBool(zooEnforced)
@@ -313,12 +336,12 @@ func (z *zooFile) setEnforced() error {
 	if needed {
 		schemes = append(schemes, "sasl")
 	}
-	if list := z.get(zooSchemes); enforced {
-		if list == "" {
+	if list := splitList(z.get(zooSchemes)); enforced {
+		if len(list) == 0 {
 			return z.annotateError(zooEnforced, fmt.Errorf(
 				"authentication is enforced, but %s lists no scheme", zooSchemes))
 		}
-		schemes = append(schemes, list)
+		schemes = append(schemes, list...)
 	}
 	if len(schemes) == 0 {
 		return nil
@@ -327,6 +350,9 @@ func (z *zooFile) setEnforced() error {
 }
 
 func (z *zooFile) setAdmin() error {
+	if z.overridden("admin-listen", zooAdminEnabled, zooAdminAddress, zooAdminPort) {
+		return nil
+	}
 	if enabled, err := z.getBool(zooAdminEnabled); err != nil || !enabled &&
 		z.get(zooAdminEnabled) != "" {
 		return errors.Join(err, z.set("admin-listen", ""))
@@ -346,113 +372,4 @@ func (z *zooFile) setAdmin() error {
 		host = "127.0.0.1"
 	}
 	return z.set("admin-listen", net.JoinHostPort(host, port))
-}
-
-// setMembers derives the membership from the server.N lines and the myid file.
-func (z *zooFile) setMembers() error {
-	for _, key := range z.p.Keys() {
-		if strings.HasPrefix(key, "server.") {
-			s, err := ensemble.Parse(key + "=" + z.get(key))
-			if err != nil {
-				return z.annotateError(key, err)
-			}
-			z.servers = append(z.servers, s)
-		}
-	}
-	if len(z.servers) == 0 {
-		return nil
-	}
-	me, err := z.localServer()
-	if err != nil {
-		return fmt.Errorf("%s: %w", z.path, err)
-	}
-	var join []string
-	voters := 0
-	for _, s := range z.servers {
-		if !s.Observer { // bootstrap waits for every join address, so omit observers
-			join = append(join, s.Peers[0].Addr())
-			voters++
-		}
-	}
-	role, expect := string(coord.Voter), voters
-	if me.Observer {
-		role, expect = string(coord.Replica), 1
-	}
-	for _, f := range [][2]string{
-		{"name", "server." + strconv.FormatInt(me.ID, 10)}, {"bind", me.Peers[0].Addr()},
-		{"join", strings.Join(join, ",")}, {"bootstrap-expect", strconv.Itoa(expect)},
-		{"role", role},
-	} {
-		if err := z.set(f[0], f[1]); err != nil {
-			return err
-		}
-	}
-	if me.Client != "" && z.get(zooClientPort) == "" {
-		return z.set("zk-listen", me.Client)
-	}
-	return nil
-}
-
-// localServer returns the server.N entry whose ID is stored in dataDir/myid.
-func (z *zooFile) localServer() (ensemble.Server, error) {
-	path := filepath.Join(z.get(zooDataDir), "myid")
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return ensemble.Server{}, fmt.Errorf(
-			"the file has server.ID lines, so %s must exist and contain this server's ID", path)
-	}
-	if err != nil {
-		return ensemble.Server{}, fmt.Errorf("read this server's ID: %w", err)
-	}
-	id, err := ensemble.ParseID(string(b))
-	if err != nil {
-		return ensemble.Server{}, fmt.Errorf("%s: %w", path, err)
-	}
-	i := slices.IndexFunc(z.servers, func(s ensemble.Server) bool { return s.ID == id })
-	if i < 0 {
-		return ensemble.Server{}, fmt.Errorf(
-			"%s contains ID %d, but there is no server.%d line", path,
-			id, id)
-	}
-	return z.servers[i], nil
-}
-
-func unchanged(text string) (string, error) { return text, nil }
-
-// boolean accepts true and false in any case. Java would read other words as false.
-func boolean(text string) (string, error) {
-	if !strings.EqualFold(text, "true") && !strings.EqualFold(text, "false") {
-		return "", fmt.Errorf("%q: want true or false", text)
-	}
-	return strings.ToLower(text), nil
-}
-
-func lower(text string) (string, error) { return strings.ToLower(text), nil }
-
-func milliseconds(text string) (string, error) {
-	if n, err := strconv.ParseInt(text, 10, 32); err == nil {
-		if n == -1 { // in ZooKeeper, -1 selects the default
-			n = 0
-		}
-		return strconv.FormatInt(n, 10) + "ms", nil
-	}
-	return "", fmt.Errorf("%q is not a number of milliseconds", text)
-}
-
-// integer converts a decimal or hexadecimal Java integer to decimal.
-func integer(text string) (string, error) {
-	n, err := strconv.ParseInt(text, 0, 32)
-	if err != nil {
-		return "", fmt.Errorf("%q is not a number", text)
-	}
-	return strconv.FormatInt(n, 10), nil
-}
-
-// pemFile rejects key stores that are not PEM files.
-func pemFile(path string) (string, error) {
-	if !strings.EqualFold(filepath.Ext(path), ".pem") {
-		return "", fmt.Errorf("%s: Strata reads PEM files: convert the store (keytool -exportcert "+
-			"-rfc, openssl pkcs12)", path)
-	}
-	return path, nil
 }

@@ -131,8 +131,6 @@ func TestMistakesInAZooCfgAreNamed(t *testing.T) {
 		{"no myid", "dataDir=/does/not/exist\nserver.1=10.0.0.1:1:2\n", []string{"myid"}},
 		{"no dynamic file", "dynamicConfigFile=/does/not/exist\n", []string{"dynamicConfigFile",
 			"/does/not/exist"}},
-		{"store", "ssl.keyStore.location=/etc/keys.jks\n", []string{"ssl.keyStore.location",
-			"keys.jks", "PEM"}},
 	} {
 		_, _, err := parse(t, strings.Replace(c.file, "DIR", zooDir(t, "7"), 1))
 		if err == nil {
@@ -150,9 +148,14 @@ func TestMistakesInAZooCfgAreNamed(t *testing.T) {
 func TestZooKeysHaveFlags(t *testing.T) {
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	new(Member).Register(flags)
-	for key, k := range zooKeys {
-		if flags.Lookup(k.flag) == nil {
-			t.Errorf("%s: there is no flag --%s", key, k.flag)
+	for i, r := range zooRules {
+		if r.flag != "" && flags.Lookup(r.flag) == nil {
+			t.Errorf("%s: there is no flag --%s", r.keys, r.flag)
+		}
+		for key := range strings.FieldsSeq(r.keys) {
+			if ruleFor(key) != &zooRules[i] {
+				t.Errorf("%s is shadowed by an earlier rule", key)
+			}
 		}
 	}
 	for _, name := range []string{"zk-tls-listen", "tls-cert", "tls-key"} {
@@ -167,7 +170,8 @@ func TestWhatIsAZooCfg(t *testing.T) {
 		"": false, "# a=b\n": false, "name: one\n": false, "route: [\"/a=strong\"]\n": false,
 		"tickTime=2000\n":                true,
 		"\n! comment\n dataDir = /x:y\n": true, "server.1=a:1:2\n": true, "just words\n": false,
-		"=x": false,
+		"=x": false, "tickTime: 2000\ndataDir: /x\n": true, "tickTime 2000\ndataDir\t/x\n": true,
+		"dataDir: /x\n": false, "tickTime: 2000\ndataDir: /x\nname: one\n": false,
 	} {
 		if IsZooCfg([]byte(text)) != want {
 			t.Errorf("%q: want %t", text, want)
@@ -180,14 +184,14 @@ func FuzzZooCfg(f *testing.F) {
 	f.Add("server.1=[::1]:1:2:observer;[::1]:3\ndataDir=x\n")
 	f.Add("dynamicConfigFile=\nssl.keyStore.location=a.pem\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		if strings.Contains(text, zooDynamicFile) || !IsZooCfg([]byte(text)) {
+		if strings.Contains(text, zooDynamicFile) || strings.Contains(text, "quorumListen") ||
+			!IsZooCfg([]byte(text)) {
 			return
 		}
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 		new(Member).Register(flags)
-		ignored, err := readZooCfg("zoo.cfg", []byte(text), flags)
-		if err != nil && len(ignored) > 0 {
-			t.Errorf("%q are ignored, and there is an error: %v", ignored, err)
+		if z, err := readZooCfg("zoo.cfg", []byte(text), flags); err == nil {
+			(&Member{zoo: z}).classifyZooKeys()
 		}
 	})
 }
