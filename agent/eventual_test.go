@@ -118,8 +118,14 @@ func (l *hookedLog) Notify(ev tiers.Event) {
 }
 
 // The session receives a missed event while the agent recovers, and then sets a watch on cached data
-// that lacks a change of the same state.
-func TestMissedEventualEventFollowsCachedResult(t *testing.T) {
+// that lacks a change of the same state. The read waits for the member, unless the outage was so
+// long that requests fail immediately.
+func TestEventualReadDuringRecoveryIsOrderedWithMissedEvents(t *testing.T) {
+	t.Run("short", func(t *testing.T) { testReadDuringRecovery(t, 5*time.Second, false) })
+	t.Run("long", func(t *testing.T) { testReadDuringRecovery(t, 20*time.Second, true) })
+}
+
+func testReadDuringRecovery(t *testing.T, outage time.Duration, fromCache bool) {
 	synctest.Test(t, func(t *testing.T) {
 		const first, second = "/services/first", "/services/second"
 		c := coordtest.NewCluster(t, 1)
@@ -151,11 +157,14 @@ func TestMissedEventualEventFollowsCachedResult(t *testing.T) {
 		<-time.After(2 * time.Second)
 		c.Isolate(node)
 		writeBoth(tiers.OpSetData)
-		<-time.After(5 * time.Second)
+		<-time.After(outage)
 		c.Heal()
 		r, err := (<-cached).Wait(t.Context())
-		if err != nil || r.View.Stat.Version != 0 {
-			t.Fatalf("read = %+v, %v; want the cached version 0", r.View, err)
+		if err != nil || (r.View.Stat.Version == 0) != fromCache {
+			t.Fatalf("read = %+v, %v; want the outdated version: %t", r.View, err, fromCache)
+		}
+		if !fromCache {
+			return
 		}
 		<-time.After(time.Second)
 		if events := w.take(); len(events) != 2 || events[1].Seq <= r.View.Seq {

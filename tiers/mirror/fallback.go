@@ -40,8 +40,8 @@ func (t *Tier) readFallback(
 	c.mu.RLock()
 	state := c.state
 	c.mu.RUnlock()
-	need := t.fallbackNeed(contract, seen)
-	if v, ok, err = t.mirror.read(q, need, time.Time{}, !t.armsAtMember(q)); !ok {
+	need, fresh := t.fallbackNeed(contract, seen), t.fallbackFreshness(contract, seen)
+	if v, ok, err = t.mirror.read(q, need, fresh, !t.armsAtMember(q)); !ok {
 		return v, false, nil
 	}
 	if resumes && v.Armed && !t.join(q, &v, err) {
@@ -68,6 +68,15 @@ func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) Need {
 		return Need{Age: c.MaxStaleness}
 	}
 	return Need{Zxid: seen.zxid, Age: c.MaxStaleness}
+}
+
+// fallbackFreshness returns the time up to which such a cache must contain all writes, or zero. The
+// events that a session receives during a failover precede the member's first responses.
+func (t *Tier) fallbackFreshness(c *tiers.Contract, seen *mark) time.Time {
+	if c.ReplicatedZxids || t.noMemberReachable() {
+		return time.Time{}
+	}
+	return seen.resynced
 }
 
 // resume registers the watch of a cached read, to be set on the next member that can check it.

@@ -78,6 +78,9 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 			return
 		}
 	}
+	if id := sessionOf(w); resync && id != 0 && !t.up.Contract(ev.Path).ReplicatedZxids {
+		t.marks.change(id, func(x *mark) { x.resynced = time.Now() })
+	}
 	t.mirror.Shown(max(ev.Zxid, ev.Until))
 	t.marks.observeEvent(sessionOf(w), &ev, t.up.Contract(ev.Path).ReplicatedZxids)
 }
@@ -120,8 +123,9 @@ func (t *Tier) servesOffline(q *tiers.Query) bool {
 		return false
 	}
 	seen := t.marks.of(q.Session)
-	need := Need{Zxid: seen.zxid, Age: t.up.Contract(q.Path).MaxStaleness}
-	_, ok, _ := t.mirror.read(q, need, time.Time{}, false)
+	c := t.up.Contract(q.Path)
+	need := Need{Zxid: seen.zxid, Age: c.MaxStaleness}
+	_, ok, _ := t.mirror.read(q, need, t.fallbackFreshness(&c, &seen), false)
 	return ok && seen.open == 0
 }
 
