@@ -255,7 +255,7 @@ func openStream(t *testing.T, client *http.Client) io.ReadCloser {
 // openUpgrade returns an upgraded connection, to which it has written "ping".
 func openUpgrade(t *testing.T, client *http.Client) io.ReadCloser {
 	ctx, cancel := context.WithCancel(t.Context())
-	r, _ := http.NewRequestWithContext(ctx, "GET", "http://users/upgrade", nil)
+	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://users/upgrade", nil)
 	r.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"echo"}}
 	response, err := client.Do(r)
 	cancel() // WebSocket libraries limit only the handshake
@@ -325,7 +325,7 @@ func TestMiddlewareTokens(t *testing.T) {
 			{"0.3.0 client with a malformed token", "", "x", "400 []"},
 			{"forwarded by a 0.3.0 client", "1", current, "200 []"},
 		} {
-			r, _ := http.NewRequest("GET", "http://"+primaryAddr, nil)
+			r, _ := http.NewRequest(http.MethodGet, "http://"+primaryAddr, nil)
 			r.Header.Set(fence.Header, tc.fencing)
 			if tc.route != "" {
 				r.Header.Set(shard.TokenHeader, tc.route)
@@ -345,7 +345,7 @@ func TestMiddlewareTokens(t *testing.T) {
 
 func TestTransportReplacesForwardedTokens(t *testing.T) {
 	withWeb(t, func(t *testing.T, w *web) {
-		r, _ := http.NewRequest("GET", "http://users/", nil)
+		r, _ := http.NewRequest(http.MethodGet, "http://users/", nil)
 		r.Header = http.Header{shard.TokenHeader: {"1"}, fence.Header: {"1"}}
 		w.serve(primaryAddr, w.instance.Middleware(constantKey, describe("new")))
 		response, err := w.client("shard", w.direct()).Do(r)

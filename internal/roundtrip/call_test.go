@@ -75,7 +75,7 @@ func TestHostHeaderChangesOnlyForForwardProxy(t *testing.T) {
 		if tc.scheme == "https" {
 			calls++ // a tunnel needs no check
 		}
-		r, _ := http.NewRequest("GET", tc.scheme+"://users/", nil)
+		r, _ := http.NewRequest(http.MethodGet, tc.scheme+"://users/", nil)
 		roundtrip.NewCall(base, r).Send(roundtrip.Attempt{Addr: "a:1"})
 		if got != tc.want {
 			t.Errorf("%s through a %s proxy: Host = %q, want %q", tc.scheme, tc.proxy, got, tc.want)
@@ -84,13 +84,13 @@ func TestHostHeaderChangesOnlyForForwardProxy(t *testing.T) {
 }
 
 func TestRedirectedAway(t *testing.T) {
-	first, _ := http.NewRequest("GET", "http://users/", nil)
+	first, _ := http.NewRequest(http.MethodGet, "http://users/", nil)
 	first.Host = "users.example"
 	for location, want := range map[string]bool{
 		"http://USERS:80/": false, "https://users/": false, "http://users.example/": false,
 		"http://users:81/": true, "http://other/": true,
 	} {
-		r, _ := http.NewRequest("GET", location, nil)
+		r, _ := http.NewRequest(http.MethodGet, location, nil)
 		r.Response = &http.Response{Request: first}
 		if got := roundtrip.RedirectedAway(r); got != want {
 			t.Errorf("RedirectedAway(%s) = %v, want %v", location, got, want)
@@ -110,7 +110,7 @@ func TestNestedCallsShareDeliveryLimit(t *testing.T) {
 		})
 	}
 	deliveries := 0
-	r, _ := http.NewRequest("GET", "http://users/", nil)
+	r, _ := http.NewRequest(http.MethodGet, "http://users/", nil)
 	retrying(retrying(transportFunc(func(*http.Request) (*http.Response, error) {
 		deliveries++
 		return nil, io.ErrUnexpectedEOF
@@ -128,7 +128,7 @@ func TestRedirectThroughProxyKeepsServiceName(t *testing.T) {
 	proxyURL, _ := url.Parse(proxy.URL)
 	base := &http.Transport{Proxy: http.ProxyURL(proxyURL)}
 	defer base.CloseIdleConnections()
-	r, _ := http.NewRequest("GET", "http://users/", nil)
+	r, _ := http.NewRequest(http.MethodGet, "http://users/", nil)
 	response, err := roundtrip.NewCall(base, r).Send(roundtrip.Attempt{Addr: "instance:1"})
 	if err != nil {
 		t.Fatal(err)
