@@ -63,12 +63,35 @@ func (r *request) authorizeQuota(op *tiers.Op) error {
 		return r.require(tiers.PermAdmin, "admin", counted)
 	}
 	// The administrator of /a/b must be able to create and remove the directory for /a, which has
-	// no effect while it is empty and open.
-	if op.Kind == tiers.OpDelete ||
-		createsOpen(op) && op.Mode == tiers.Persistent && len(op.Data) == 0 && r.exists(path) {
+	// no effect while it is empty and open. ZooKeeper's tools do that in a request of its own.
+	err := r.require(tiers.PermAdmin, "admin", path)
+	harmless := op.Kind == tiers.OpDelete ||
+		createsOpen(op) && op.Mode == tiers.Persistent && len(op.Data) == 0
+	if err != nil && harmless && r.exists(path) &&
+		(r.repeated("quota directory", path) || r.mayAdministerBelow(path)) {
 		return nil
 	}
-	return r.require(tiers.PermAdmin, "admin", path)
+	return err
+}
+
+// maxQuotaSearch limits the znodes that mayAdministerBelow visits, because any client can make
+// every member run it.
+const maxQuotaSearch = 1000
+
+// mayAdministerBelow reports whether the caller has admin permission on a descendant of path, or
+// there are too many descendants to rule that out. The order of the search does not affect that.
+func (r *request) mayAdministerBelow(path string) bool {
+	for queue, i := []string{path}, 0; i < len(queue); i++ {
+		for name := range r.state.Children(queue[i]) {
+			child := queue[i] + "/" + name
+			z, ok := r.state.Lookup(child)
+			if len(queue) > maxQuotaSearch || ok && z.ACL.Allows(tiers.PermAdmin, r.caller) {
+				return true
+			}
+			queue = append(queue, child)
+		}
+	}
+	return false
 }
 
 // enclosingQuota returns the nearest ancestor of path that has a quota.

@@ -2,6 +2,7 @@ package tree
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
@@ -28,9 +29,15 @@ func TestQuotaChangesRequireAdminOnTheirPath(t *testing.T) {
 		{"protected path", nil, quota("/apps"), false},
 		{"missing path below a protected one", nil, quota("/future"), false},
 		{"directory for a missing path", nil, one(put(q+"/future", "")), false},
+		{"directory for a protected path", nil, one(put(q+"/apps", "")), false},
+		{"directory above an own path", owner, one(put(q+"/apps", "")), true},
+		{"delete the directory for a protected path", nil, one(deleteAny(q + "/capped/mine")), false},
+		{"delete the directory for an own path", owner, one(deleteAny(q + "/capped/mine")), true},
+		{"delete the directory above an own path", owner,
+			[]tiers.Op{put(q+"/apps", ""), deleteAny(q + "/apps")}, true},
 		{"own path below a protected one", owner,
 			append(one(put(q+"/apps", "")), quota("/apps/mine")...), true},
-		{"own path below another quota", owner, quota("/capped/mine"), false},
+		{"own path below another quota", owner, quota("/capped/mine")[1:], false},
 		{"private directory", owner, one(putPrivate(q+"/apps", "")), false},
 		{"set limits", owner, one(overwrite(q+"/capped"+limitsName, limits)), false},
 		{"set usage", owner, one(overwrite(q+"/capped"+statsName, "")), false},
@@ -43,13 +50,33 @@ func TestQuotaChangesRequireAdminOnTheirPath(t *testing.T) {
 			d := drive(t)
 			d.must(0, put("/open", ""), put("/apps", ""), putPrivate("/apps/mine", ""),
 				put("/capped", ""), putPrivate("/capped/mine", ""))
-			d.must(0, quota("/capped")...)
+			d.must(0, append(quota("/capped"), put(q+"/capped/mine", ""))...)
 			d.must(0, setACL("/apps", readOnly), setACL("/capped", readOnly), setACL("/", readOnly))
 			d.Raise(level)
 			err := d.submitAs(row.caller, row.ops...)
 			if row.allowed && err != nil || !row.allowed && !errors.Is(err, tiers.ErrNoAuth) {
 				t.Errorf("level %d: %s: err = %v, want allowed = %v", level, row.name, err, row.allowed)
 			}
+		}
+	}
+}
+
+func TestQuotaCanBeSetBelowLargeProtectedSubtree(t *testing.T) {
+	d := drive(t)
+	d.must(0, put("/apps", ""))
+	readOnly := []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}
+	for i := range 2000 {
+		op := put(fmt.Sprint("/apps/", i), "")
+		op.ACL = readOnly
+		d.must(0, op)
+	}
+	d.must(0, putPrivate("/apps/mine", ""),
+		tiers.Op{Kind: tiers.OpSetACL, Path: "/apps", ACL: readOnly, Version: tiers.AnyVersion})
+	d.Raise(NewestLevel)
+	// Like zkCli.sh, create one znode per request.
+	for _, path := range []string{"/apps", "/apps/mine", "/apps/mine" + limitsName} {
+		if err := d.submitAs([]tiers.Identity{alice}, put(quotaRoot+path, "")); err != nil {
+			t.Errorf("create %s: %v", quotaRoot+path, err)
 		}
 	}
 }
