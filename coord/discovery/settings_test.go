@@ -363,3 +363,54 @@ func TestSettingsAreNotStoredAtLegacyMember(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyWritersOfServiceOverrideDrain(t *testing.T) {
+	ops := tiers.ACL{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "ops:hash"}}
+	public := tiers.ACL{Perms: tiers.PermRead, Who: tiers.Anyone}
+	app := tiers.Identity{Scheme: "x509", ID: "CN=app"}
+	for name, c := range map[string]struct {
+		onService tiers.Perm // the application's permissions
+		want      discovery.State
+	}{
+		"writer of the instance": {tiers.PermRead, discovery.Draining},
+		"creator of instances":   {tiers.PermCreate, discovery.Draining},
+		"writer of the service":  {tiers.PermCreate | tiers.PermWrite, discovery.Passing},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSettings(t, func(t *testing.T, f *settingsFixture) {
+				f.create(0, "a", `{"addr":"a:1"}`, tiers.Persistent)
+				for path, perms := range map[string]tiers.Perm{
+					service: c.onService, service + "/a": tiers.PermWrite,
+				} {
+					f.do(0, tiers.Op{Kind: tiers.OpSetACL, Path: path, Version: tiers.AnyVersion,
+						ACL: []tiers.ACL{ops, public, {Perms: perms, Who: app}}})
+				}
+				backend := f.operator.Backend
+				f.operator.Backend = tiers.As(backend, ops.Who)
+				f.setState("a", discovery.Draining)
+				f.wantState("drained", "a", discovery.Draining)
+
+				f.noQuorum.Store(true)
+				f.operator.Backend = tiers.As(backend, app)
+				err := discovery.Mark(t.Context(), f.operator, service, "a", discovery.Passing, "", "")
+				if (err == nil) != (c.want == discovery.Passing) {
+					t.Errorf("lift without a quorum: err = %v, want the state %v", err, c.want)
+				}
+				forged := fmt.Sprintf(`{"addr":"a:1","by":"ops","since":%q}`,
+					time.Now().Add(time.Hour).Format(time.RFC3339))
+				if _, err := tiers.Do(t.Context(), tiers.As(backend, app), tiers.Txn{Ops: []tiers.Op{{
+					Kind: tiers.OpSetData, Path: service + "/a", Data: []byte(forged),
+					Version: tiers.AnyVersion,
+				}}}); err != nil {
+					t.Fatal(err)
+				}
+				f.wantState("after the application's write", "a", c.want)
+
+				f.noQuorum.Store(false)
+				f.operator.Backend = tiers.As(backend, ops.Who)
+				f.setState("a", discovery.Passing)
+				f.wantState("lifted", "a", discovery.Passing)
+			})
+		})
+	}
+}
