@@ -116,3 +116,35 @@ func TestACLGrant(t *testing.T) {
 	expectCommand(t, "acl grant ip:127.0.0.1:r /first second"+alice, 1, "invalid path")
 	expectCommand(t, "get /first"+alice, 3, "")
 }
+
+func TestFailedGrantLeavesNoZnodes(t *testing.T) {
+	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
+	expectCommand(t, "set /app 1", 0, "")
+	expectCommand(t, "acl set /app world:anyone:cdrw", 0, "")
+	for _, c := range []struct{ entry, parent, want string }{
+		{"x509:web:r", "/config", "x509:CN=web"},
+		{"ip:localhost:r", "/config", "ip:10.0.0.0/8"},
+		{"auth::r", "/config", "requires --login"},
+		{"auth::r", "/services", "requires --login"},
+		{"world:anyone:a", "/app", "permission denied"},
+	} {
+		expectCommand(t, "acl grant "+c.entry+" "+c.parent+"/typo/a", 1, c.want)
+		expectCommand(t, "stat "+c.parent+"/typo", 3, "")
+	}
+	expectCommand(t, "get /app", 0, "1")
+}
+
+func TestDenialNamesTheCaller(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expectCommand(t, "ca --dir . --member one=127.0.0.1 --agent web", 0, "")
+	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir(), "--tls-dir", "one").addrs["members"])
+	t.Setenv("STRATA_MEMBER_TLS_CERT", "web/cert.pem")
+	expectCommand(t, "set /app/secret 1"+loginArgs(t, "alice"), 0, "")
+	for line, code := range map[string]int{"get /app/secret": 1, "ls -r /app": 0,
+		"lock /app/secret -- true": 1} {
+		if out := expectCommand(t, line, code, "as x509:CN=web"); strings.Contains(out, "--login") {
+			t.Errorf("%s: %q advises --login to a caller with a certificate", line, out)
+		}
+	}
+	expectCommand(t, "get /app/secret"+loginArgs(t, "bob"), 1, "as digest:bob and x509:CN=web:")
+}

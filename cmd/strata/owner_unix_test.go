@@ -42,3 +42,50 @@ func TestCommandsAsRootAdoptTheDirectoryOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestDaemonAsRootReturnsFilesToTheDirectoryOwner(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("changing the owner of a file requires root")
+	}
+	const service = 61001
+	give := func(dir string) string {
+		if err := os.Chown(dir, service, service); err != nil {
+			t.Fatal(err)
+		}
+		return dir
+	}
+	countFiles := func(dir string, uid uint32) (n int) {
+		err := filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+			if err == nil && info.Sys().(*syscall.Stat_t).Uid == uid {
+				n++
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	data, cache, backup := give(t.TempDir()), give(t.TempDir()), t.TempDir()+"/backup"
+	m := startMember(t, "one", data)
+	expectCommand(t, "set /config/a 1 --members "+m.addrs["members"], 0, "")
+	_, stop := startAgent(t, "--members", m.addrs["members"], "--dir", cache, "--mirror", "/config")
+	expectCommand(t, "backup "+backup+" --admin "+m.addrs["admin"], 0, "")
+	stop()
+	m.stop()
+	for _, dir := range []string{data, cache} {
+		if n := countFiles(dir, 0); n > 0 {
+			t.Errorf("root owns %d files in %s, want none", n, dir)
+		}
+	}
+	expectCommand(t, "restore "+backup+" --name one --data-dir "+give(t.TempDir()), 0,
+		"start it as the user 61001")
+
+	// An installation that has always run as root keeps its files.
+	data = t.TempDir()
+	startMember(t, "one", data).stop()
+	startMember(t, "one", give(data)).stop()
+	if n := countFiles(data, service); n != 1 {
+		t.Errorf("the directory's owner has %d files, want only the directory", n)
+	}
+}

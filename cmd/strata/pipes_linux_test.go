@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 )
 
 // pipeWith returns the name of a pipe that contains text.
@@ -75,5 +77,28 @@ func TestLoginFromStandardInput(t *testing.T) {
 		if code, out, errs := strata(c.args...); code != c.code || code == 0 && out != "7" {
 			t.Errorf("%q: exit code %d, output %q %q, want %d", c.args, code, out, errs, c.code)
 		}
+	}
+}
+
+func TestTimeoutInterruptsCredentialPipe(t *testing.T) {
+	m := startMember(t, "one", t.TempDir())
+	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
+	t.Setenv("STRATA_ADMIN", m.addrs["admin"])
+	for _, line := range []string{"get / --login", "services --login", "get / --member-token-file",
+		"members --admin-token-file", "members --admin-ca"} {
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		watchdog := time.AfterFunc(5*time.Second, func() { w.Close() })
+		code, _, errs := strata(strings.Fields(
+			fmt.Sprintf("%s /proc/self/fd/%d --timeout 300ms", line, r.Fd()))...)
+		if !watchdog.Stop() || code != 1 || !strings.Contains(errs, "timed out after 300ms") {
+			t.Errorf("%s: exit code %d, %q, want a timeout while the pipe is open", line, code, errs)
+		}
+		w.Close()
+		// Keep the pipe open until the abandoned read has finished with it.
+		expectCommand(t, "get / --login "+pipeWith(t, "bob:secret"), 0, "")
+		r.Close()
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"net"
+	"strings"
 	"testing"
 )
 
@@ -35,12 +36,16 @@ func TestPathCompletion(t *testing.T) {
 		expectCommand(t, "set "+path+" 1", 0, "")
 	}
 	for line, want := range map[string]string{
-		"get /app/d":        "/app/db\n/app/dns\n:",
-		"acl get /ap":       "/app\n/app/\n:",
-		"config log /app/w": "/app/web\n:",
-		"ls /missing/":      ":",
+		"get /app/d":           "/app/db\n/app/dns\n:",
+		"acl get /ap":          "/app\n/app/\n:",
+		"config log /app/w":    "/app/web\n:",
+		"ls /missing/":         ":",
+		"lock /app/w":          "/app/web\n:",
+		"lock /app/web /app/w": ":",
+		"acl grant /app/w":     ":",
+		"acl grant world:anyone:r /app/db /app/w": "/app/web\n:",
 	} {
-		if got := expectCommand(t, "__complete "+line, 0, ""); got[:len(want)] != want {
+		if got := expectCommand(t, "__complete "+line, 0, ""); !strings.HasPrefix(got, want) {
 			t.Errorf("completions of %q = %q, want %q", line, got, want)
 		}
 	}

@@ -179,3 +179,29 @@ func TestInstallationThatTrustsLoopbackIsWarned(t *testing.T) {
 		}
 	}
 }
+
+func TestAgentWarnsThatZooKeeperClientsGetItsIdentity(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expectCommand(t, "ca --dir . --member one=127.0.0.1 --agent web", 0, "")
+	m := startMember(t, "one", t.TempDir(), "--tls-dir", "one")
+	if err := os.WriteFile("users.yaml", []byte("bob: secret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const tls = "--zk-listen= --zk-tls-listen 127.0.0.1:0 --tls-cert one/cert.pem --tls-key one/key.pem"
+	for flags, want := range map[string]bool{
+		"":                              true,
+		"--enforce-auth-schemes digest": true, // every password is accepted
+		tls:                             true,
+		tls + " --tls-ca one/ca.pem":    false,
+		"--zk-listen=":                  false,
+		"--enforce-auth-schemes sasl --sasl-users users.yaml": false,
+	} {
+		addrs, stop := startAgent(t, append([]string{"--members", m.addrs["members"], "--dir", t.TempDir(),
+			"--member-tls-cert", "web/cert.pem", "--trust-loopback=false"}, strings.Fields(flags)...)...)
+		out := expectCommand(t, "status --admin "+addrs["admin"], 0, "")
+		if got := strings.Contains(out, "has this agent's permissions"); got != want {
+			t.Errorf("agent %s: status = %q, want a warning: %v", flags, out, want)
+		}
+		stop()
+	}
+}

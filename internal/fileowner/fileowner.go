@@ -37,7 +37,7 @@ func Adopt(path string, write func() error) error {
 		return write()
 	}
 	writeErr := write()
-	if err := errors.Join(a.each(a.chown), a.root.Close()); err != nil {
+	if err := a.finish(); err != nil {
 		return errors.Join(writeErr, fmt.Errorf("give the files in %s to its owner: %w: run "+
 			"\"chown -R %d:%d\" on %s, and run this command as that user in future",
 			dir, err, a.owner.uid, a.owner.gid, filepath.Join(dir, entry)))
@@ -68,6 +68,7 @@ type adoption struct {
 	entry    string
 	owner    owner
 	existing map[version]bool // root's files from before the write
+	hadFiles bool             // existing includes more than directories, such as lost+found
 }
 
 // begin records the state of entry in dir. It returns nil if root owns dir.
@@ -86,6 +87,7 @@ func begin(dir, entry string) (*adoption, error) {
 	err = a.each(func(_ string, info fs.FileInfo) error {
 		_, v, _ := inspect(info)
 		a.existing[v] = true
+		a.hadFiles = a.hadFiles || !info.IsDir()
 		return nil
 	})
 	if err != nil {
@@ -93,6 +95,9 @@ func begin(dir, entry string) (*adoption, error) {
 	}
 	return a, nil
 }
+
+// finish gives the new files to the directory's owner, and releases the directory.
+func (a *adoption) finish() error { return errors.Join(a.each(a.chown), a.root.Close()) }
 
 // each visits root's regular files and directories. It skips those that disappear meanwhile.
 func (a *adoption) each(visit func(name string, info fs.FileInfo) error) error {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/aclid"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -121,7 +122,7 @@ func (a *List) Redacted(caller []tiers.Identity) []tiers.ACL {
 // here. A listener that does not offer them rejects them itself.
 func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok bool) {
 	if len(list) == 1 && list[0].Who.Scheme != "auth" {
-		return list, validIdentity(list[0].Who)
+		return list, aclid.Valid(list[0].Who)
 	}
 	seen := make(map[tiers.ACL]struct{}, len(list))
 	for _, e := range list {
@@ -130,7 +131,7 @@ func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok
 		}
 		seen[e] = struct{}{}
 		if e.Who.Scheme != "auth" {
-			if !validIdentity(e.Who) {
+			if !aclid.Valid(e.Who) {
 				return nil, false
 			}
 			stored = append(stored, e)
@@ -149,22 +150,4 @@ func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok
 		}
 	}
 	return stored, len(stored) > 0
-}
-
-// validIdentity reports whether who may appear in an ACL entry (zk-protocol 8.1).
-func validIdentity(who tiers.Identity) bool {
-	switch who.Scheme {
-	case "world":
-		return who.ID == "anyone"
-	case "digest":
-		return strings.Count(strings.TrimRight(who.ID, ":"), ":") == 1
-	case "ip":
-		_, ok := tiers.ParseNetwork(who.ID)
-		return ok
-	case "sasl":
-		return kerberosName(who.ID)
-	case "x509":
-		return distinguishedName(who.ID)
-	}
-	return false
 }

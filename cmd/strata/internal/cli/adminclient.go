@@ -87,7 +87,7 @@ func (c *AdminClient) request(
 	for k, vs := range header {
 		r.Header[k] = vs
 	}
-	token, err := c.token()
+	token, err := awaitCredentials(ctx, c.token)
 	switch {
 	case err != nil:
 		return nil, err
@@ -168,7 +168,9 @@ func (c *AdminClient) send(r *http.Request) (*http.Response, error) {
 
 // roundTrip sends r once, with the local admin token if that is not nil.
 func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http.Response, error) {
-	transport, err := c.transport(r.URL.Hostname())
+	transport, err := awaitCredentials(r.Context(), func() (*http.Transport, error) {
+		return c.transport(r.URL.Hostname())
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -69,9 +69,22 @@ func (c *ClusterClient) Config() (agent.Config, error) {
 	return agent.Config{Members: members, TLS: tls}, err
 }
 
+// load is like Config, but gives up once ctx is done. It also reads the command's --login, so that
+// no later step waits for a pipe.
+func (c *ClusterClient) load(ctx context.Context) (agent.Config, error) {
+	return awaitCredentials(ctx, func() (agent.Config, error) {
+		if file := flagValue(c.flags, "login"); file != "" {
+			if _, err := ReadSecret(file); err != nil {
+				return agent.Config{}, fmt.Errorf("--login: %w", err)
+			}
+		}
+		return c.Config()
+	})
+}
+
 // Connect connects to one of the members, or fails within connectTimeout.
 func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
-	config, err := c.Config()
+	config, err := c.load(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +126,9 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 
 // Wait retries Connect until it succeeds. It returns nil, nil if ctx is canceled first.
 func (c *ClusterClient) Wait(ctx context.Context, reporter *ErrorReporter) (*agent.Agent, error) {
-	if _, err := c.Config(); err != nil {
+	if _, err := c.load(ctx); ctx.Err() != nil {
+		return nil, nil
+	} else if err != nil {
 		return nil, err
 	}
 	for {

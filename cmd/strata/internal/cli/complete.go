@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"path"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -20,27 +21,41 @@ const (
 	maxCompletions = 1000
 )
 
-// completePath completes a command's first argument with the paths of znodes. It offers nothing if
-// the cluster is unreachable or the parent is unreadable.
-func (c *ZnodeCommand) completePath(
-	cmd *cobra.Command, args []string, typed string,
-) ([]cobra.Completion, cobra.ShellCompDirective) {
-	const directive = cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
-	if len(args) > 0 {
+// CompletePaths completes the arguments that cmd.Use calls PATH with the paths of znodes.
+func (c *ClusterClient) CompletePaths(cmd *cobra.Command) {
+	params := strings.Fields(cmd.Use)[1:]
+	first := slices.IndexFunc(params, func(p string) bool { return strings.HasPrefix(p, "PATH") })
+	if first < 0 {
+		return
+	}
+	cmd.ValidArgsFunction = func(
+		cmd *cobra.Command, args []string, typed string,
+	) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) == first || len(args) > first && params[first] == "PATH..." {
+			return c.completePath(cmd, typed)
+		}
 		return nil, cobra.ShellCompDirectiveDefault
 	}
+}
+
+// completePath returns the paths that start with typed. It offers nothing if the cluster is
+// unreachable or the parent is unreadable.
+func (c *ClusterClient) completePath(
+	cmd *cobra.Command, typed string,
+) ([]cobra.Completion, cobra.ShellCompDirective) {
+	const directive = cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	if typed == "" {
 		typed = "/"
 	}
 	dir, prefix := path.Split(typed)
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	a, err := c.Cluster.Connect(ctx)
+	a, err := c.Connect(ctx)
 	if err != nil {
 		return nil, directive
 	}
 	defer a.Close()
-	t, _, err := LogIn(a, c.login, slog.New(slog.DiscardHandler))
+	t, _, err := LogIn(a, flagValue(c.flags, "login"), slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, directive
 	}

@@ -133,8 +133,8 @@ func (t *ownerTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.F
 // ReportHidden prints to stderr how many znodes a listing skipped because of their ACLs, if any.
 func ReportHidden(cmd *cobra.Command, n int) {
 	if n > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "strata: %d hidden by ACLs: use --login with a user who "+
-			"has read permission\n", n)
+		fmt.Fprintf(cmd.ErrOrStderr(), "strata: %d hidden by ACLs: %s\n", n,
+			denialHint(cmd.Flags()))
 	}
 }
 

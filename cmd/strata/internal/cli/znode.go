@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 	"unicode/utf8"
@@ -34,9 +33,7 @@ type ZnodeCommand struct {
 // Register adds the common flags and help text to cmd, and returns it.
 func (c *ZnodeCommand) Register(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += ZnodeHelp
-	if strings.HasPrefix(cmd.Use, cmd.Name()+" PATH") {
-		cmd.ValidArgsFunction = c.completePath
-	}
+	c.Cluster.CompletePaths(cmd)
 	c.Cluster.Register(cmd.Flags())
 	LoginFlag(cmd.Flags(), &c.login)
 	OutputFlag(cmd.Flags(), &c.Output)

@@ -154,8 +154,9 @@ func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
 		return err
 	}
 	text := fmt.Sprintf("restored %d znodes as of zxid %v into %s; new writes continue from zxid "+
-		"%v\nstart it: strata serve --name %s --data-dir %s --bind %s\n",
-		done.Backup.Tree.Znodes, done.Backup.Zxid, s.dataDir, done.Zxid, s.name, s.dataDir, s.bind)
+		"%v\n%s",
+		done.Backup.Tree.Znodes, done.Backup.Zxid, s.dataDir, done.Zxid,
+		cli.StartHint(s.name, s.dataDir, s.bind))
 	return cli.PrintAs(cmd.OutOrStdout(), s.output, admin.Restored{
 		Znodes: done.Backup.Tree.Znodes, BackupZxid: done.Backup.Zxid.String(),
 		Zxid: done.Zxid.String(),

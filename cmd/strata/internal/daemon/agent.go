@@ -84,7 +84,7 @@ func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer
 		}
 		return line, nil
 	}
-	return runProcess(ctx, &s.Common, s.ServerConfig(), stdout, stderr, open)
+	return runProcess(ctx, &s.Common, s.ServerConfig(), s.Dir, stdout, stderr, open)
 }
 
 // openAgent retries until a member responds, and periodically reports that none does.

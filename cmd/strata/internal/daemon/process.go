@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/sdnotify"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/server"
 )
 
@@ -41,10 +42,11 @@ type process struct {
 type openFunc func(context.Context, *process) (string, error)
 
 // runProcess runs the lifecycle of "strata serve" and "strata agent". It returns nil when ctx is
-// canceled, even during startup, and when the member leaves its cluster.
+// canceled, even during startup, and when the member leaves its cluster. dir is the data
+// directory, if there is one.
 func runProcess(
-	ctx context.Context, s *settings.Common, cfg server.Config, stdout, stderr io.Writer,
-	open openFunc,
+	ctx context.Context, s *settings.Common, cfg server.Config, dir string,
+	stdout, stderr io.Writer, open openFunc,
 ) (err error) {
 	started := time.Now()
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
@@ -56,6 +58,7 @@ func runProcess(
 
 	p := new(process)
 	cfg.Logger, cfg.FileSync = s.Logger(stderr), &p.files
+	defer fileowner.AdoptAtExit(dir, cfg.Logger)()
 	if p.srv, err = server.Listen(cfg); err != nil {
 		return settings.WithFlagNames(err)
 	}

@@ -114,7 +114,7 @@ func serve(
 		gc.Started()
 		return fmt.Sprintf("member=%s members=%s", s.Name, node.Addr()), nil
 	}
-	return runProcess(ctx, &s.Common, s.MemberServerConfig(), stdout, stderr, open)
+	return runProcess(ctx, &s.Common, s.MemberServerConfig(), s.DataDir, stdout, stderr, open)
 }
 
 func (p *process) openMember(

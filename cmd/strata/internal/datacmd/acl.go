@@ -144,8 +144,7 @@ func (c *aclCommand) replaceACLs(
 	}
 	switch {
 	case errors.Is(err, tiers.ErrInvalidACL):
-		return fmt.Errorf("%w: check the IDs in the ACL; the auth scheme requires --login, a "+
-			"certificate or a token", err)
+		return explainInvalidACL(err)
 	case err != nil && c.recursive:
 		return fmt.Errorf("%d changed, %d denied: %w", changed, len(denied), err)
 	case err == nil && c.Output == "json":

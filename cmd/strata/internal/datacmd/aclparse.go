@@ -8,12 +8,26 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/aclid"
 	"github.com/strata-coord/strata/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // aclSeparator matches a comma between entries. Commas within an x509 subject precede "KEY=".
 var aclSeparator = regexp.MustCompile(`,\s*(\w+:)`)
+
+// idForms describes the valid IDs of each scheme.
+var idForms = map[string]string{
+	"world": "anyone, as in world:anyone:r",
+	"ip":    "an address or a network, as in ip:10.0.0.0/8:r",
+	"x509":  "a certificate subject with its CN=, as in x509:CN=web:r",
+	"sasl":  "a user or a Kerberos principal, as in sasl:bob:r",
+}
+
+// explainInvalidACL adds the remedy if members have rejected an ACL that ParseACL accepted.
+func explainInvalidACL(err error) error {
+	return fmt.Errorf("%w: the auth scheme requires --login, a certificate or a token", err)
+}
 
 // ParseACL parses arguments that each have one or more comma-separated entries. Errors identify an
 // entry by position, because a malformed one may contain a password.
@@ -46,7 +60,11 @@ func parseACLEntry(text string) (e tiers.ACL, err error) {
 		e.Perms |= 1 << bit
 	}
 	switch e.Who.Scheme {
-	case "world", "ip", "x509", "sasl": // members validate the ID
+	case "world", "ip", "x509", "sasl":
+		if !aclid.Valid(e.Who) {
+			return e, fmt.Errorf("invalid ID for the scheme %s: want %s", e.Who.Scheme,
+				idForms[e.Who.Scheme])
+		}
 	case "auth":
 		if e.Who.ID != "" {
 			return e, errors.New("the ACL scheme auth stands for the caller and takes no ID: " +

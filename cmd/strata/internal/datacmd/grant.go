@@ -45,27 +45,25 @@ func (c *aclCommand) grant(
 		}
 	}
 	for _, root := range paths {
-		if _, err = data.Stat(ctx, t, root); errors.Is(err, tiers.ErrNoNode) {
-			_, err = data.Put(ctx, t, root, nil, data.IfMissing())
-		}
-		// Admin permission suffices for an existing znode, even without read permission.
-		if err != nil && !errors.Is(err, tiers.ErrNodeExists) && !errors.Is(err, tiers.ErrNoAuth) {
+		created, err := createMissing(ctx, t, root)
+		if err != nil {
+			deleteUnused(ctx, tier, created)
 			return err
 		}
-		createErr := err
 		changed, denied, err := c.walk(ctx, tier, root, func(path string) error {
 			return addEntries(ctx, tier, path, entries)
 		})
 		total += changed
-		if errors.Is(err, tiers.ErrNoNode) && createErr != nil {
-			return createErr
-		}
 		if err == nil && len(denied) > 0 {
 			err = &tiers.OpError{Op: "set ACL", Path: denied[0], Err: tiers.ErrNoAuth}
 		}
 		c.reportSkipped(cmd, denied)
 		c.skipped = nil
+		if errors.Is(err, tiers.ErrInvalidACL) {
+			err = explainInvalidACL(err)
+		}
 		if err != nil {
+			deleteUnused(ctx, tier, created)
 			return fmt.Errorf("%d changed, %d denied: %w", total, len(denied), err)
 		}
 	}
@@ -76,6 +74,41 @@ func (c *aclCommand) grant(
 		Paths   []string `json:"paths"`
 		Changed int      `json:"changed"`
 	}{paths, total})
+}
+
+// createMissing creates path and its missing ancestors. It returns those that it has created, from
+// the top down, even if it fails.
+func createMissing(ctx context.Context, t data.Tree, path string) (created []string, err error) {
+	switch _, err = data.Stat(ctx, t, path); {
+	case errors.Is(err, tiers.ErrNoAuth): // admin permission suffices, even without read permission
+		return nil, nil
+	case !errors.Is(err, tiers.ErrNoNode) || path == "/":
+		return nil, err
+	}
+	if created, err = createMissing(ctx, t, tiers.ParentPath(path)); err != nil {
+		return created, err
+	}
+	switch _, err = data.Put(ctx, t, path, nil, data.IfMissing()); {
+	case err == nil:
+		return append(created, path), nil
+	case errors.Is(err, tiers.ErrNodeExists):
+		return created, nil
+	}
+	return created, err
+}
+
+// deleteUnused rolls back createMissing. It stops at a znode that another client has started to
+// use, or that the caller may not delete.
+func deleteUnused(ctx context.Context, t tiers.Tier, created []string) {
+	for _, path := range slices.Backward(created) {
+		op := tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
+		if t.Contract(path).Conditional {
+			op.Version = 0
+		}
+		if _, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+			return
+		}
+	}
 }
 
 // addEntries adds entries to the ACL of one znode. On a route with conditional writes, it does not

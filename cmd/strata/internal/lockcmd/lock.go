@@ -92,6 +92,7 @@ COMMAND was not found, and 1 on any other failure.`,
 	}
 	f := cmd.Flags()
 	o.cluster.Register(f)
+	o.cluster.CompletePaths(cmd)
 	cli.LoginFlag(f, &o.login)
 	f.DurationVar(&o.wait, "wait", 0,
 		"exit with 75 if the lock is not acquired within this `DURATION`; unlimited if omitted")

@@ -174,8 +174,8 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 	if err := importer.Write(s.dataDir, s.name, c, server.Sessions); err != nil {
 		return err
 	}
-	return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("imported %sstart it: strata serve "+
-		"--name %s --data-dir %s --bind %s\n", summary, s.name, s.dataDir, s.bind))
+	return cli.PrintText(cmd.OutOrStdout(),
+		"imported "+summary+cli.StartHint(s.name, s.dataDir, s.bind))
 }
 
 // admitTimeouts widens the cluster's range of session timeouts, so that every imported session

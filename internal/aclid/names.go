@@ -1,4 +1,4 @@
-package access
+package aclid
 
 import (
 	"encoding/asn1"
