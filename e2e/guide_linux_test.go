@@ -97,6 +97,7 @@ func testClientAuthentication(t *testing.T, g *guide.Page) {
 	h := newGuideNetwork(t).addHost("one", 1)
 	server := h.run(g.Block(t, "--tls-cert one/cert.pem --tls-key")).awaitReady()
 	h.run(g.Block(t, "use_ssl=True"))
+	h.await(kazooScript("", `k.get_children("/locks/bob")`), "NoAuthError")
 	h.run(g.Block(t, "openssl pkcs12"))
 	server.stop()
 

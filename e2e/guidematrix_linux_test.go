@@ -76,7 +76,7 @@ call web/http -X PUT -d '{"address": "10.0.0.4:80"}' && call web/http && echo " 
 	one := c.members[0]
 	checkOperations(t, c.web, "ZooKeeper client of the agent", zkOperations(localZK), isOwn)
 	checkOperations(t, c.web, "local user of the agent", httpOperations(local, ""), none)
-	checkOperations(t, one, "local ZooKeeper client", zkOperations(localZK), none)
+	one.await("(echo ruok > /dev/tcp/127.0.0.1/2181) 2>&1 || true", "refused")
 	checkOperations(t, one, "local user", httpOperations(local, ""), none)
 	checkOperations(t, one, "root", httpOperations(local, localToken), all)
 	checkOperations(t, c.admin, "remote user", httpOperations("http://10.0.0.1:8080", ""), none)

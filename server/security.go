@@ -42,6 +42,8 @@ func (s *Server) securityWarnings(ctx context.Context) (warnings []string) {
 		"clients without credentials can register and deregister service instances: set --admin-open-discovery to read or none")
 	warnIf(s.zkListener != nil && !isLoopback(s.zkListener.Addr()),
 		"other hosts can use the ZooKeeper port without TLS: replace --zk-listen with --zk-tls-listen")
+	warnIf(s.sharesAgentIdentity(),
+		`every user who can reach the ZooKeeper port has this agent's permissions: set --zk-listen "", or --sasl-users with --enforce-auth-schemes sasl; on a TLS port, require client certificates`)
 	peers, _ := s.peerPortWarning.Load().(string)
 	warnIf(peers != "", peers)
 	if s.actsAsMember() {
@@ -49,6 +51,22 @@ func (s *Server) securityWarnings(ctx context.Context) (warnings []string) {
 		warnIf(acls != "", acls)
 	}
 	return warnings
+}
+
+// sharesAgentIdentity reports whether the server is an agent with a certificate or token that
+// admits ZooKeeper clients without a credential. A digest is none, as every password is accepted.
+func (s *Server) sharesAgentIdentity() bool {
+	if s.agent == nil || s.actsAsMember() || s.agent.current() == nil {
+		return false
+	}
+	if cert, ca := s.agent.current().CertificateExpiry(); cert.IsZero() && ca.IsZero() {
+		return false
+	}
+	zk := &s.cfg.ZK
+	if len(zk.EnforceAuthSchemes) > 0 && !slices.Contains(zk.EnforceAuthSchemes, identity.Digest) {
+		return false
+	}
+	return s.zkListener != nil || s.zkTLSListener != nil && zk.ClientAuth != "need"
 }
 
 func isLoopback(addr net.Addr) bool {
