@@ -61,10 +61,11 @@ type Config struct {
 
 	// Replica runs in its own goroutine for as long as the instance is the primary or a secondary
 	// of a shard, across promotions, demotions and lost sessions. It loads the shard, calls ready,
-	// and keeps the data current until ctx is done. Unless the instance is closed, that happens
-	// only after the copy's replacement is loaded and the shard has a ready primary. If Replica
-	// returns early, the shard's Primary is stopped and Replica is called again within a second. If
-	// nil, replicas are ready immediately. See also [ReadPeers] and [Fail].
+	// and keeps the data current until ctx is done. Unless the instance is closed or the group is
+	// scaled down, that happens only after the copy's replacement is loaded and the shard has a
+	// ready primary. If Replica returns early, the shard's Primary is stopped and Replica is called
+	// again within a second. If nil, replicas are ready immediately. See also [ReadPeers] and
+	// [Fail].
 	Replica func(ctx context.Context, shard int, ready func())
 	// Primary runs in its own goroutine while the instance is the primary of a shard, after Replica
 	// is ready. It catches up with the previous primary, calls ready to start receiving requests,
@@ -79,8 +80,8 @@ type Config struct {
 
 	// Healthy, if not nil, is called by Join and then every HealthInterval (default 1 s), which is
 	// also its timeout. The instance gets no shards until a call has succeeded. After three
-	// consecutive failures it stops its primaries and hands over its copies, until three
-	// consecutive calls have succeeded.
+	// consecutive failures it stops its primaries and hands over the copies that other instances can
+	// take, until three consecutive calls have succeeded.
 	Healthy        func(context.Context) error
 	HealthInterval time.Duration
 
@@ -90,7 +91,8 @@ type Config struct {
 	MaxMoves int
 	// PrepareTimeout is how long Replica and Primary each may take to call ready, including all
 	// retries, before the role moves to another instance. Primary is then canceled with
-	// [ErrStalled]. The default is one minute, and the maximum 24 hours.
+	// [ErrStalled]. Once a callback has failed after calling ready, it must stay ready this long to
+	// reset the deadline. The default is one minute, and the maximum 24 hours.
 	PrepareTimeout time.Duration
 	// HandoverTimeout is how long a planned move waits for the old primary's requests, and then for
 	// its Primary function to return. The default is five seconds, and the maximum 24 hours.

@@ -19,6 +19,9 @@ const (
 // keeps each shard loaded until its successor is ready, so the last instance of a group waits until
 // ctx is done. Drain then takes up to half a second more to report which shards remain and why. The
 // drain continues; call SetWeight to end it.
+//
+// If the remaining instances have too few zones for the Spec, Drain scales the group down: it drops
+// the copies that they cannot hold, and succeeds.
 func (i *Instance) Drain(ctx context.Context) error {
 	why := "the cluster has not confirmed the new weight"
 	err := i.member.SetWeight(ctx, 0)
@@ -85,10 +88,10 @@ func (i *Instance) status(ctx context.Context) (*Status, error) {
 // grace period.
 //
 // SetDrained fails with tiers.ErrNoNode if there is no such group, and with tiers.ErrBadArguments
-// if the name is neither an instance's nor drained.
+// if the name is not an instance's, or if there is no such request to end.
 func SetDrained(ctx context.Context, node tiers.Provider, path, name string, drained bool) error {
 	state, err := readState(ctx, node.Tier(), path)
-	if err == nil && !state.Drained[name] && !slices.ContainsFunc(state.Standings(),
+	if err == nil && drained && !state.Drained[name] && !slices.ContainsFunc(state.Standings(),
 		func(in sharding.Standing) bool { return in.Name == name }) {
 		err = fmt.Errorf("%w: the group has no instance of that name", tiers.ErrBadArguments)
 	}

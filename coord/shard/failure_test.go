@@ -178,6 +178,10 @@ func TestOperatorDrainSurvivesRestart(t *testing.T) {
 		if err := shard.SetDrained(t.Context(), operator, path, "a", false); err != nil {
 			t.Fatal(err)
 		}
+		err = shard.SetDrained(t.Context(), operator, path, "b", false)
+		if !errors.Is(err, tiers.ErrBadArguments) {
+			t.Errorf("ending a drain that was never requested = %v, want ErrBadArguments", err)
+		}
 		g.expect(router, "a:2 b:2")
 	})
 }

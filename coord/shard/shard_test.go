@@ -256,7 +256,7 @@ func TestHandoverDeadlines(t *testing.T) {
 	})
 }
 
-func TestUnhealthyInstanceGivesUpItsShards(t *testing.T) {
+func TestUnhealthyInstanceGivesUpItsPrimaries(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 4, Secondaries: 1}, func(t *testing.T, g *group) {
 		var failing atomic.Bool
 		g.join("a", shard.Config{Healthy: func(context.Context) error {
@@ -270,8 +270,8 @@ func TestUnhealthyInstanceGivesUpItsShards(t *testing.T) {
 		g.expect(router, "a:2 b:2")
 		failing.Store(true)
 		g.expect(router, "b:4")
-		if in := g.status().Instances[0]; in.State != "unhealthy" || in.Secondaries != 0 {
-			t.Errorf("instance = %+v", in)
+		if in := g.status().Instances[0]; in.State != "unhealthy" || in.Secondaries != 4 {
+			t.Errorf("instance = %+v, want it unhealthy with the copies that have no replacement", in)
 		}
 		failing.Store(false)
 		g.expect(router, "a:2 b:2")

@@ -104,7 +104,7 @@ func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
 	status := &Status{Spec: Spec{spec.Shards, spec.Secondaries}, Instances: []InstanceStatus{},
 		Moves: []Move{}}
 	for shard := range spec.Shards {
-		status.Routes = append(status.Routes, routeOf(state.Table, shard))
+		status.Routes = append(status.Routes, inspectRoute(state, shard))
 	}
 	for _, in := range state.Standings() {
 		status.addInstance(state, &in)
@@ -115,6 +115,18 @@ func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
 	slices.SortStableFunc(status.Errors,
 		func(a, b CallbackError) int { return cmp.Compare(a.Shard, b.Shard) })
 	return status, nil
+}
+
+// inspectRoute returns a shard's route. The assigned primary of a shard without a lock holder is
+// between two attempts, so it is listed as a move, and not among the secondaries.
+func inspectRoute(state *sharding.State, shard int) Route {
+	route := routeOf(state.Table, shard)
+	for i, e := range slices.Backward(state.Secondaries(shard)) {
+		if route.Token == 0 && state.Assignments[e.ID][shard].Role == sharding.Primary {
+			route.Secondaries = slices.Delete(route.Secondaries, i, i+1)
+		}
+	}
+	return route
 }
 
 // addInstance adds an instance to the status, with its errors and the shards that are moving to it.
@@ -179,6 +191,8 @@ func moveOf(
 	case holder.ID == to.ID:
 		move.Step = "starting"
 		return move, !state.Serving(shard) && to.Process != "" // 0.3.0 does not record readiness
+	case state.Loaded(shard, to.ID):
+		move.Step = "starting"
 	}
 	return move, true
 }

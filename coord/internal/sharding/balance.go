@@ -17,8 +17,8 @@ const (
 	evenOutDelay = 2 * time.Minute
 
 	// These are fractions of an instance's fair number of copies.
-	nearlyEmpty = 0.6 // below this, it gives up no copy to a newcomer, and is filled by a drain
-	overfill    = 0.5 // how far above the others a drain fills it then
+	nearlyEmpty = 0.6 // below this, it gives no copy to a newcomer; a new one is filled by a drain
+	overfill    = 1.0 // how far above the others a drain fills it then
 	overloaded  = 1.7 // above this, it sheds copies without waiting for evenOutDelay
 	tolerance   = 0.2 // a smaller difference between two instances is not worth a copy
 )
@@ -30,8 +30,8 @@ func (p *planner) balance() {
 	inFlux := false // some instance will probably take shards soon
 	for _, in := range p.order {
 		in.replacement = draining && p.spec.Secondaries > 0 &&
-			(in.replacement || float64(in.size) < nearlyEmpty*in.fairSize)
-		inFlux = p.pending(in.balancedAt) && !in.draining() || in.absent || in.suspect || inFlux
+			(in.replacement || p.awaitsFilling(in))
+		inFlux = p.held(in) && !in.draining() || in.absent || in.suspect || inFlux
 	}
 	for _, in := range p.order {
 		if in.draining() && !in.absent {
@@ -45,6 +45,19 @@ func (p *planner) balance() {
 	}
 	for !inFlux && p.evenOutCopies() {
 	}
+}
+
+// awaitsFilling reports whether the instance is nearly empty because it is new, and not because it
+// has given its copies to newer instances.
+func (p *planner) awaitsFilling(in *instance) bool {
+	filled := func(in *instance) bool { return float64(in.size) >= nearlyEmpty*in.fairSize }
+	return !filled(in) && !slices.ContainsFunc(p.order,
+		func(x *instance) bool { return x.joined > in.joined && !x.draining() && filled(x) })
+}
+
+// held reports whether rebalancing must not give the instance primaries yet.
+func (p *planner) held(in *instance) bool {
+	return p.pending(in.balancedAt) || p.pending(in.heldUntil)
 }
 
 // startMove starts a planned move of shard n, which must have none.
@@ -66,7 +79,8 @@ func (p *planner) startMove(n int, m *move) {
 
 // canTake reports whether a planned move may give the instance a role for shard n.
 func (p *planner) canTake(n int, in *instance, role Role) bool {
-	return in.accepts(role) && !p.cannotLoad(n, in) && (role != Primary || !in.failed(n, Primary))
+	return in.accepts(role) && !p.cannotLoad(n, in) && !in.unstable(n, Secondary) &&
+		(role != Primary || !in.failed(n, Primary))
 }
 
 // drain moves the roles of an instance without weight to other instances. A move waits for its best
@@ -88,9 +102,10 @@ func (p *planner) drain(from *instance) {
 		switch to := p.drainTarget(n, from, role); {
 		case to != nil && to.canMove():
 			p.startMove(n, &move{from: from, to: to, donor: from, role: role})
-		case role == Secondary && p.secure(n) && !slices.ContainsFunc(p.order,
-			func(in *instance) bool { return !in.draining() && s.fits(in, from) }):
-			// The remaining zones cannot hold a replacement.
+		case role == Secondary && from.retiring && !slices.ContainsFunc(p.order,
+			func(in *instance) bool { return !in.retiring && s.fits(in, from) }) &&
+			p.dispensable(n, from):
+			// The group is being scaled down to zones that cannot hold a replacement.
 			p.edit(n, func(*placement) { p.dropCopy(n, from) })
 		}
 	}
@@ -124,7 +139,7 @@ type imbalance struct{ source, target func(*instance) bool }
 // most useful first.
 func (p *planner) imbalances(inFlux bool) []imbalance {
 	gives := func(in *instance) bool { return !in.draining() && !in.absent && !in.suspect }
-	takes := func(in *instance) bool { return in.accepts(Primary) && !in.balancedAt.After(p.now) }
+	takes := func(in *instance) bool { return in.accepts(Primary) && !p.held(in) }
 	mustGive := func(in *instance) bool { return in.primaries > in.ceil && gives(in) }
 	mayGive := func(in *instance) bool { return in.primaries > in.floor && gives(in) }
 	mustTake := func(in *instance) bool { return in.primaries < in.floor && takes(in) }
@@ -180,7 +195,7 @@ func (p *planner) findPromotion(b imbalance, blocked bool) (shard int, to *insta
 			if b.source(from) {
 				return n, to
 			}
-			if reached[from] = true; from.accepts(Primary) && !from.balancedAt.After(p.now) {
+			if reached[from] = true; from.accepts(Primary) && !p.held(from) {
 				queue = append(queue, from)
 			}
 		}
@@ -258,8 +273,8 @@ func (p *planner) evenOutCopies() bool {
 			}
 			i := slices.IndexFunc(from.held.list, func(n int) bool {
 				s := &p.shards[n]
-				return s.move == nil && s.primary != from && s.fits(to, from) && p.secure(n) &&
-					p.canTake(n, to, Secondary)
+				return s.move == nil && s.primary != from && !s.copyOn(from).surplus &&
+					s.fits(to, from) && p.secure(n) && p.canTake(n, to, Secondary)
 			})
 			if i >= 0 && to.canMove() {
 				p.startMove(from.held.list[i], &move{from: from, to: to, donor: from, role: Secondary})

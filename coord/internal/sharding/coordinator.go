@@ -212,7 +212,8 @@ func (c *coordinator) seatTxns(seats map[string]Seat) [][]tiers.Op {
 	var ops []tiers.Op
 	for id, want := range seats {
 		if have, ok := c.state.Seats[id]; have.Closed || ok && have.Probe == want.Probe &&
-			have.Weight == want.Weight && have.Unhealthy == want.Unhealthy {
+			have.Weight == want.Weight && have.Unhealthy == want.Unhealthy &&
+			have.Excused.equal(want.Excused) {
 			continue
 		}
 		c.state.Seats[id] = want

@@ -12,21 +12,30 @@ import (
 
 // participant describes an instance to the planner.
 type participant struct {
-	zone                string     // empty if it has none
-	joined              tiers.Zxid // orders the instances by age
-	weight, maxMoves    int
-	prepare             time.Duration
-	stalled, unloadable []int // see Record
-	unhealthy           bool  // it cannot be a primary
-	absent              bool  // it has no session, but its copies are reserved
-	suspect             bool  // it has a session, but has probably crashed
-	legacy              bool  // it runs release 0.3.0
+	zone                              string     // empty if it has none
+	joined                            tiers.Zxid // orders the instances by age
+	weight, maxMoves                  int
+	prepare                           time.Duration
+	stalled, unloadable               []int // see Record
+	unstablePrimaries, unstableCopies []int // see Record
+	excused                           Excuses
+	heldUntil                         time.Time // rebalancing gives it no primaries until then; see history
+	flapping                          bool      // heldUntil is due to a crash loop
+	stateful                          bool      // see Record
+	retiring                          bool      // it has no weight on request, as opposed to temporarily
+	unhealthy                         bool      // it cannot be a primary
+	absent                            bool      // it has no session, but its copies are reserved
+	suspect                           bool      // it has a session, but has probably crashed
+	legacy                            bool      // it runs release 0.3.0
 }
 
 func (a *participant) equal(b *participant) bool {
 	return a.weight == b.weight && a.maxMoves == b.maxMoves && a.prepare == b.prepare &&
 		a.unhealthy == b.unhealthy && a.absent == b.absent && a.suspect == b.suspect &&
-		slices.Equal(a.stalled, b.stalled) && slices.Equal(a.unloadable, b.unloadable)
+		slices.Equal(a.stalled, b.stalled) && slices.Equal(a.unloadable, b.unloadable) &&
+		slices.Equal(a.unstablePrimaries, b.unstablePrimaries) &&
+		slices.Equal(a.unstableCopies, b.unstableCopies) && a.excused.equal(b.excused) &&
+		a.heldUntil.Equal(b.heldUntil) && a.flapping == b.flapping && a.retiring == b.retiring
 }
 
 // instance is the planner's state for a participant.
@@ -48,10 +57,10 @@ type instance struct {
 	arriving    bool      // the copies that it brought along have not been adopted yet
 	resized     bool      // its weight has changed since the previous plan
 	balancedAt  time.Time // rebalancing leaves it alone until then
-	replacement bool      // it was nearly empty while another instance was draining
+	replacement bool      // it awaited filling while another instance was draining
 
 	overdue map[taskKey]time.Time // deadlines that the planner saw it miss, and when each is forgiven
-	// The planner avoids an instance that is to blame for a missed deadline; see blame.
+	// The planner avoids an instance that is to blame for a missed deadline; see blame.go.
 	avoidPrimaries, avoidCopies bool
 }
 
@@ -81,9 +90,22 @@ func (in *instance) reported(role Role) []int {
 // failed reports whether the instance has recently missed the deadline to load shard n (Secondary)
 // or to become its ready primary (Primary).
 func (in *instance) failed(n int, role Role) bool {
-	_, reported := slices.BinarySearch(in.reported(role), n)
 	_, overdue := in.overdue[taskKey{n, role}]
-	return reported || overdue
+	return overdue || contains(in.reported(role), n)
+}
+
+// unstable reports whether the instance's callback for a role has recently failed after calling
+// ready, and has not been ready for long since.
+func (in *instance) unstable(n int, role Role) bool {
+	if role == Primary {
+		return contains(in.unstablePrimaries, n)
+	}
+	return contains(in.unstableCopies, n)
+}
+
+func contains(sorted []int, n int) bool {
+	_, found := slices.BinarySearch(sorted, n)
+	return found
 }
 
 // rank returns a pseudo-random tie-breaker for placing shard n on the instance. It differs for each
@@ -107,14 +129,16 @@ func (p *planner) assessInstances() {
 		maps.DeleteFunc(in.overdue, func(_ taskKey, until time.Time) bool { return !p.pending(until) })
 	}
 	total = max(total, 1)
-	stalled, unloadable := blame(p.failures(Primary)), blame(p.failures(Secondary))
+	stalled, unloadable := p.failures(Primary), p.failures(Secondary)
+	sharedStalls, sharedLoads := countFailures(stalled), countFailures(unloadable)
 	for _, in := range p.order {
 		hi, lo := bits.Mul64(uint64(len(p.shards)), uint64(in.weight))
 		whole, remainder := bits.Div64(hi, lo, total)
 		in.floor, in.ceil = int(whole), int(whole+min(remainder, 1))
 		in.share = float64(whole) + float64(remainder)/float64(total)
 		in.fairSize = in.share * float64(min(p.spec.Secondaries+1, len(zones)))
-		in.avoidPrimaries, in.avoidCopies = stalled[in.id], unloadable[in.id]
+		in.avoidPrimaries = sharedStalls.blames(stalled[in.id], in.excused.Primaries)
+		in.avoidCopies = sharedLoads.blames(unloadable[in.id], in.excused.Copies)
 	}
 }
 
@@ -132,23 +156,6 @@ func (p *planner) failures(role Role) map[string][]int {
 		all[in.id] = slices.Compact(shards)
 	}
 	return all
-}
-
-// blame takes the shards on which each instance has failed, and returns the instances that are at
-// fault: those that are the only one to have failed on some shard. A shard that fails on several
-// instances is probably at fault itself.
-func blame(failures map[string][]int) map[string]bool {
-	counts := make(map[int]int)
-	for _, shards := range failures {
-		for _, n := range shards {
-			counts[n]++
-		}
-	}
-	blamed := make(map[string]bool)
-	for id, shards := range failures {
-		blamed[id] = slices.ContainsFunc(shards, func(n int) bool { return counts[n] == 1 })
-	}
-	return blamed
 }
 
 // pick returns the acceptable instance that comes first in the given order, or nil. Ties are broken

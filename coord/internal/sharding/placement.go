@@ -20,6 +20,7 @@ type placement struct {
 	primary  *instance
 	reason   string    // why the primary was chosen
 	deadline time.Time // when the primary must be ready; zero if it is, or cannot start yet
+	stableAt time.Time // when it will have been secure for stableTime; zero unless it is secure
 	move     *move
 }
 

@@ -40,6 +40,7 @@ type planner struct {
 	running    bool      // some shard has been assigned
 	settledAt  time.Time // when the membership will count as stable
 	alarm      time.Time // the earliest time at which waiting changes the plan, or zero
+	batchAt    time.Time // shards that become secure until then share one alarm
 	stale      bool      // an instance has changed, so all shards need a review
 	dirty      shardSet  // shards to review
 	unbalanced bool      // a new move may be necessary or possible

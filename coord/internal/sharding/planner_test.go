@@ -58,54 +58,75 @@ func TestPlannerConvergesAfterRandomChanges(t *testing.T) {
 			}
 			s.run(s.grace + time.Second)
 			s.run(time.Duration(s.rng.IntN(2))*evenOutDelay + 2*arrivalDelay)
+			for _, in := range s.order {
+				s.run(in.heldUntil.Sub(s.clock))
+			}
+			s.settle()
 			s.checkPlacement()
 		}
 	})
 }
 
 func TestRollingReplacementMovesLittle(t *testing.T) {
-	for _, c := range []struct {
-		shards, secondaries, instances, zones int
-		pause                                 bool // the group rebalances before each drain
-	}{
-		{120, 1, 6, 0, false}, {120, 1, 6, 3, false}, {120, 0, 6, 0, false}, {120, 2, 6, 3, false},
-		{120, 1, 6, 0, true}, {120, 1, 6, 3, true}, {120, 1, 6, 2, true}, {120, 2, 6, 0, true},
-		{120, 2, 6, 3, true}, {60, 1, 3, 0, true}, {64, 1, 4, 2, true}, {256, 1, 12, 3, true},
+	for _, c := range []struct{ shards, secondaries, instances, zones int }{
+		{120, 0, 6, 0}, {60, 0, 3, 0}, {120, 0, 12, 0}, {120, 1, 6, 0}, {120, 1, 6, 3}, {120, 1, 6, 2},
+		{120, 2, 6, 0}, {120, 2, 6, 3}, {60, 1, 3, 0}, {64, 1, 4, 2}, {256, 1, 12, 3},
 	} {
-		var ratios []string
-		for seed := range uint64(3) {
-			s := newSimulation(t, Spec{Shards: c.shards, Secondaries: c.secondaries}, seed)
-			s.startGroup(c.instances, c.zones)
-			old := slices.Clone(s.processes)
-			if seed == 1 {
-				slices.Reverse(old)
-			} else if seed > 1 {
-				s.rng.Shuffle(len(old), func(i, j int) { old[i], old[j] = old[j], old[i] })
-			}
-			for i, p := range old {
-				if s.start(fmt.Sprint("new", i), p.Zone, 1); c.pause {
-					s.settle()
+		for _, pause := range []time.Duration{0, 20 * time.Second, time.Minute} {
+			var ratios []string
+			for order := range uint64(3) {
+				s := newSimulation(t, Spec{Shards: c.shards, Secondaries: c.secondaries}, order)
+				s.startGroup(c.instances, c.zones)
+				ratio, limit := s.replaceAll(order, pause), 1.25
+				if pause > replacementDelay && c.secondaries == 0 {
+					limit = 1.85 // each arrival is a scale-up, and each drain a scale-down
+				} else if pause > replacementDelay && order > 0 {
+					limit = 1.28 // each newcomer takes its first copies from an instance that stays
 				}
-				s.setWeight(p, 0)
-				s.settle()
-				s.checkPlacement()
-				s.kill(p)
-				s.replaceCoordinator()
+				if ratios = append(ratios, fmt.Sprintf("%.2f", ratio)); ratio > limit {
+					t.Errorf("%+v, pause %v, order %d: loaded %.2f times the minimum, want at most %v",
+						c, pause, order, ratio, limit)
+				}
 			}
-			s.run(2 * evenOutDelay)
-			s.checkPlacement()
-			ratio := float64(s.loads) / float64(c.shards*(c.secondaries+1))
-			limit := 1.25
-			if c.pause && seed > 0 {
-				limit = 1.35 // each newcomer takes its first copies from an instance that stays
-			}
-			if ratios = append(ratios, fmt.Sprintf("%.2f", ratio)); ratio > limit {
-				t.Errorf("%+v, seed %d: loaded %.2f times the minimum, want at most %v", c, seed, ratio,
-					limit)
-			}
+			t.Logf("%+v, pause %v: oldest first, newest first and random orders: %v", c, pause, ratios)
 		}
-		t.Logf("%+v: oldest first, newest first and random orders: %v", c, ratios)
 	}
+}
+
+// replaceAll replaces the instances oldest first (order 0), newest first (1) or in random order,
+// with a pause before each drain. It returns the copies loaded, relative to the minimum.
+func (s *simulation) replaceAll(order uint64, pause time.Duration) float64 {
+	old := slices.Clone(s.processes)
+	if order == 1 {
+		slices.Reverse(old)
+	} else if order > 1 {
+		s.rng.Shuffle(len(old), func(i, j int) { old[i], old[j] = old[j], old[i] })
+	}
+	for i, p := range old {
+		if s.start(fmt.Sprint("new", i), p.Zone, 1); pause > 0 {
+			s.run(pause)
+		}
+		s.setWeight(p, 0)
+		s.settle()
+		s.checkPlacement()
+		s.kill(p)
+		s.replaceCoordinator()
+	}
+	s.run(2 * evenOutDelay)
+	s.checkPlacement()
+	return float64(s.loads) / float64(len(s.shards)*(s.spec.Secondaries+1))
+}
+
+func TestScaleUpAfterReplacementIsDelayedBriefly(t *testing.T) {
+	s := newSimulation(t, Spec{Shards: 12}, 1)
+	s.startGroup(3, 0)
+	s.setWeight(s.processes[0], 0)
+	s.settle()
+	s.kill(s.processes[0])
+	s.start("new", "", 1)
+	s.run(replacementDelay)
+	s.settle()
+	s.checkPlacement()
 }
 
 func TestRestartWithinGraceLoadsOnlyOwnCopies(t *testing.T) {
@@ -142,7 +163,7 @@ func TestOutageLoadsNothing(t *testing.T) {
 		s.replaceCoordinator()
 		for _, i := range s.rng.Perm(len(s.processes)) {
 			s.register(s.processes[i])
-			s.settle()
+			s.run(2 * arrivalDelay)
 		}
 		s.run(2 * evenOutDelay)
 		if s.checkPlacement(); s.loads != 0 {

@@ -77,10 +77,13 @@ type report struct {
 	Unhealthy bool   `json:"unhealthy,omitempty"`
 	// Stalled and Unloadable list, in ascending order, the shards for which the instance recently
 	// missed the deadline to become a ready primary, and to load the shard.
-	Stalled    []int        `json:"stalled,omitempty"`
-	Unloadable []int        `json:"unloadable,omitempty"`
-	Errors     []ShardError `json:"errors,omitempty"`
-	Probed     string       `json:"probed,omitempty"` // the latest Seat.Probe
+	Stalled    []int `json:"stalled,omitempty"`
+	Unloadable []int `json:"unloadable,omitempty"`
+	// These list the shards whose Primary and Replica callback is unstable; see Task.
+	UnstablePrimaries []int        `json:"unstable_primaries,omitempty"`
+	UnstableCopies    []int        `json:"unstable_copies,omitempty"`
+	Errors            []ShardError `json:"errors,omitempty"`
+	Probed            string       `json:"probed,omitempty"` // the latest Seat.Probe
 }
 
 // ShardError is the latest error of the Primary callback (role Primary) or the Replica callback

@@ -12,6 +12,10 @@ const (
 	deadlineSlack = 2 * time.Second
 	// maxExtraCopies limits the copies that a failing shard gets beyond the Spec.
 	maxExtraCopies = 2
+	// stableTime is how long a shard must have been secure before it loses a copy with data, in
+	// case a callback fails just after it has called ready. It is extended by up to stableBatch.
+	stableTime  = 3 * time.Second
+	stableBatch = 250 * time.Millisecond
 )
 
 // review replans shard n. Unlike planned moves, its repairs are not throttled.
@@ -22,6 +26,7 @@ func (p *planner) review(n int) {
 		p.choosePrimary(n)
 		p.replaceStalled(n)
 		p.fill(n)
+		p.trackStability(n)
 		p.trim(n)
 		p.checkDeadlines(n)
 	})
@@ -35,13 +40,23 @@ func (p *planner) loaded(n int, in *instance) bool {
 // hasData is like loaded, but assumes that an absent instance will return with its copy.
 func (p *planner) hasData(n int, in *instance) bool { return in.absent || p.loaded(n, in) }
 
-// cannotLoad reports whether the instance has missed the deadline to load shard n.
-func (p *planner) cannotLoad(n int, in *instance) bool {
-	return in.failed(n, Secondary) && !p.hasData(n, in)
+// reliable is like hasData, but excludes a copy whose callback is unstable.
+func (p *planner) reliable(n int, in *instance) bool {
+	return p.hasData(n, in) && !in.unstable(n, Secondary)
 }
 
-// ready reports whether the assigned primary of shard n serves it.
+// cannotLoad reports whether the instance has missed the deadline to load shard n.
+func (p *planner) cannotLoad(n int, in *instance) bool {
+	return in.failed(n, Secondary) && !p.reliable(n, in)
+}
+
+// ready is like serving, but excludes a primary whose callback is unstable.
 func (p *planner) ready(n int) bool {
+	return p.serving(n) && !p.shards[n].primary.unstable(n, Primary)
+}
+
+// serving reports whether the assigned primary of shard n serves it now.
+func (p *planner) serving(n int) bool {
 	in := p.shards[n].primary
 	return in != nil && in.canLead() && p.observed.holder(n) == in.id &&
 		(p.observed.Serving(n) || in.legacy && !slices.Contains(in.stalled, n))
@@ -65,7 +80,7 @@ func (p *planner) advance(n int) {
 	case m == nil || m.handover:
 	case !p.viable(n, m):
 		p.cancelMove(n)
-	case !p.loaded(n, m.to):
+	case !p.reliable(n, m.to):
 	case m.role == Secondary:
 		s.move = nil
 	default:
@@ -143,7 +158,8 @@ func (p *planner) bySuitability(n int) func(a, b *instance) int {
 	s := &p.shards[n]
 	capable := func(in *instance) bool { return !in.failed(n, Primary) && !p.cannotLoad(n, in) }
 	trusted := func(in *instance) bool {
-		return !in.avoidPrimaries && !in.suspect && (!in.avoidCopies || p.loaded(n, in))
+		return !in.avoidPrimaries && !in.suspect && !in.flapping && !in.unstable(n, Secondary) &&
+			(!in.avoidCopies || p.loaded(n, in))
 	}
 	return func(a, b *instance) int {
 		return cmp.Or(trueFirst(capable(a), capable(b)), trueFirst(trusted(a), trusted(b)),
@@ -187,7 +203,8 @@ func (p *planner) makeRoom(n int) bool {
 	}
 	for i, c := range slices.Backward(s.copies) {
 		busy := c.instance == s.primary || s.move != nil && s.move.to == c.instance
-		if !busy && (p.cannotLoad(n, c.instance) || i > p.spec.Secondaries && c.failed(n, Primary)) {
+		failed := p.cannotLoad(n, c.instance) || i > p.spec.Secondaries && c.failed(n, Primary)
+		if !busy && failed && (i > p.spec.Secondaries || !p.hasData(n, c.instance)) {
 			p.dropCopy(n, c.instance)
 			return true
 		}
@@ -209,7 +226,7 @@ func (p *planner) selectCopies(n int) (staying int) {
 		return cmp.Or(trueFirst(a.instance == target, b.instance == target),
 			trueFirst(a.instance == s.primary, b.instance == s.primary),
 			trueFirst(!a.draining(), !b.draining()),
-			trueFirst(p.hasData(n, a.instance), p.hasData(n, b.instance)),
+			trueFirst(p.reliable(n, a.instance), p.reliable(n, b.instance)),
 			trueFirst(!a.surplus, !b.surplus), byCopies(a.instance, b.instance))
 	})
 	for i, c := range ranked {
@@ -243,13 +260,30 @@ func (p *planner) fill(n int) {
 	}
 }
 
-// secure reports whether shard n has a ready primary, and data in all copies that are to stay. Only
-// then may it lose a copy that has data.
+// secure reports whether shard n has a ready primary, and reliable data in all copies that are to
+// stay.
 func (p *planner) secure(n int) bool { return p.ready(n) && p.replicated(n) }
 
 func (p *planner) replicated(n int) bool {
 	return !slices.ContainsFunc(p.shards[n].copies,
-		func(c *shardCopy) bool { return !c.surplus && !p.hasData(n, c.instance) })
+		func(c *shardCopy) bool { return !c.surplus && !p.reliable(n, c.instance) })
+}
+
+func (p *planner) trackStability(n int) {
+	if s := &p.shards[n]; !p.secure(n) {
+		s.stableAt = time.Time{}
+	} else if s.stableAt.IsZero() {
+		if p.now.After(p.batchAt) {
+			p.batchAt = p.now.Add(stableBatch)
+		}
+		s.stableAt = p.batchAt.Add(stableTime)
+	}
+}
+
+// dispensable reports whether shard n may lose the loaded copy on the instance. Without a Replica
+// callback, the copy has no data that would be worth waiting for.
+func (p *planner) dispensable(n int, in *instance) bool {
+	return p.secure(n) && (!in.stateful || !p.pending(p.shards[n].stableAt))
 }
 
 // trim drops the surplus copies of shard n whose replacements are ready. A copy that has missed its
@@ -267,9 +301,9 @@ func (p *planner) trim(n int) {
 		}
 	}
 	for _, c := range slices.Clone(s.copies) {
-		replaced := len(zones) > p.spec.Secondaries || slices.Contains(zones, c.zone) || c.draining()
+		replaced := len(zones) > p.spec.Secondaries || slices.Contains(zones, c.zone) || c.retiring
 		busy := c.instance == s.primary || s.move != nil && s.move.to == c.instance
-		if c.surplus && replaced && !busy && (p.ready(n) || !p.hasData(n, c.instance)) {
+		if c.surplus && replaced && !busy && (!p.hasData(n, c.instance) || p.dispensable(n, c.instance)) {
 			p.dropCopy(n, c.instance)
 		}
 	}
@@ -288,7 +322,7 @@ func (p *planner) checkDeadlines(n int) {
 	// Once it has started, the primary's deadline also covers reloading the shard.
 	if in != nil && in.canLead() && (holder == "" || holder == in.id) &&
 		(p.loaded(n, in) || !s.deadline.IsZero()) {
-		p.track(&s.deadline, in, taskKey{n, Primary}, p.ready(n))
+		p.track(&s.deadline, in, taskKey{n, Primary}, p.serving(n))
 	} else {
 		s.deadline = time.Time{}
 	}

@@ -18,7 +18,8 @@ type Seat struct {
 	Record
 	// Probe is the ID of a newer registration with the same name. An instance that is still running
 	// responds by copying it into its own registration.
-	Probe string `json:"probe,omitempty"`
+	Probe   string  `json:"probe,omitempty"`
+	Excused Excuses `json:"excused,omitzero"`
 	// Closed is written by an instance that will not return.
 	Closed bool `json:"closed,omitempty"`
 }
@@ -35,6 +36,7 @@ type roster struct {
 	// last lacked contact with the cluster. Until then, a missing instance may merely be late.
 	recoveredAt time.Time
 	absentSince map[string]time.Time
+	history     history
 }
 
 // lineup is the result of [roster.resolve]. Its keys are registration IDs.
@@ -107,6 +109,8 @@ func (r *roster) resolve(s *State, now time.Time) lineup {
 		returned[id] = true
 		return id
 	})
+	l.excuse(s)
+	r.history.hold(s, now, &l)
 	return l
 }
 
@@ -140,8 +144,9 @@ func (r *roster) resolveAbsent(
 func (s *State) participant(r *Record) participant {
 	in := participant{zone: r.Zone, joined: r.created, weight: r.Weight, maxMoves: r.MaxMoves,
 		prepare: r.Prepare, stalled: r.Stalled, unloadable: r.Unloadable, unhealthy: r.Unhealthy,
-		legacy: r.Process == ""}
-	if r.Unhealthy || s.Drained[r.Name] {
+		unstablePrimaries: r.UnstablePrimaries, unstableCopies: r.UnstableCopies,
+		stateful: r.Stateful, retiring: r.Weight == 0 || s.Drained[r.Name], legacy: r.Process == ""}
+	if r.Unhealthy || in.retiring {
 		in.weight = 0
 	}
 	return in

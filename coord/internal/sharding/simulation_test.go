@@ -194,6 +194,11 @@ func (s *simulation) store(at slot) (changed bool) {
 			s.t.Fatalf("%v was dropped while the shard had no other ready primary", at)
 		}
 	}
+	if a.Role == "" && loaded && !s.poisoned[n] && !s.instances[at.id].retiring {
+		if left := len(s.shards[n].copies); left <= s.spec.Secondaries && s.registered[at.id].Zone == "" {
+			s.t.Fatalf("%v was dropped without a replacement, which leaves %d copies", at, left)
+		}
+	}
 	if a == stored[n] {
 		return false
 	}
@@ -260,7 +265,7 @@ func (s *simulation) run(d time.Duration) {
 // settle waits until the primaries have been rebalanced.
 func (s *simulation) settle() {
 	s.t.Helper()
-	s.run(2 * arrivalDelay)
+	s.run(2*arrivalDelay + 2*stableTime)
 }
 
 // checkPlacement requires balanced, ready primaries and fully replicated shards.

@@ -28,68 +28,123 @@ type taskKey struct {
 
 // Task tracks the readiness of one assignment across the retries of its callback. Its methods are
 // safe for concurrent use.
+//
+// A callback that fails after it has called ready is unstable. From then on, ready stops the
+// deadline and withdraws the failure only once it has lasted for the length of the deadline.
 type Task struct {
 	ID    string // the member's registration
 	Shard int
 
 	member *Member
 	key    taskKey
-	// Member.mu guards these fields. Both are nil unless the deadline is running.
-	timer  *time.Timer
-	missed chan struct{}
+
+	// Member.mu guards the fields below.
+	timer   *time.Timer   // nil unless the deadline is running
+	missed  chan struct{} // likewise
+	overdue bool          // the deadline passed while the current attempt was ready
+	brief   bool          // the latest attempt that was ready failed before it had proved stable
+	readyAt time.Time     // zero unless the current attempt is ready
+	sustain *time.Timer   // fires when it has been ready for long enough
 }
 
-// Start starts the deadline, unless it is running. The channel is closed if it is missed; the next
-// call then starts a new one.
+// Start begins an attempt, and starts the deadline unless it is running. The channel is closed if
+// the deadline is missed; the next call then starts a new one.
 func (t *Task) Start() (missed <-chan struct{}) {
 	m := t.member
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t.timer == nil {
 		c := make(chan struct{})
-		t.missed, t.timer = c, time.AfterFunc(m.cfg.Prepare, func() { t.miss(c) })
+		t.missed, t.timer = c, time.AfterFunc(m.cfg.Prepare, func() { t.expire(c) })
 	}
 	return t.missed
 }
 
-func (t *Task) miss(c chan struct{}) {
-	m := t.member
-	m.mu.Lock()
-	current := t.missed == c
-	if current {
+func (t *Task) expire(c chan struct{}) {
+	if t.change(func(f *failures) bool {
+		if t.missed != c {
+			return false
+		}
 		t.stopTimer()
-		m.failures.miss(t.key)
+		if t.overdue = !t.readyAt.IsZero(); t.overdue {
+			return false
+		}
+		f.miss(t.key)
 		close(c)
-	}
-	m.mu.Unlock()
-	if current {
-		m.wake.Set()
-		m.cfg.Logger.Warn("shard was not ready in time", "shard", t.Shard, "role", t.key.role,
-			"timeout", m.cfg.Prepare)
+		return true
+	}) {
+		t.member.cfg.Logger.Warn("shard was not ready in time", "shard", t.Shard, "role", t.key.role,
+			"timeout", t.member.cfg.Prepare)
 	}
 }
 
-// Ready stops the deadline, and withdraws the task's failure.
+// Ready stops the deadline and withdraws the task's failure, unless the task is unstable.
 func (t *Task) Ready() {
 	t.change(func(f *failures) bool {
+		if t.readyAt.IsZero() {
+			now := time.Now()
+			t.readyAt, t.sustain = now, time.AfterFunc(t.member.cfg.Prepare, func() { t.confirm(now) })
+		}
+		if f.unstable(t.key) {
+			return false
+		}
 		t.stopTimer()
+		return f.remove(t.key)
+	})
+}
+
+// confirm is called when the attempt that became ready at the given time has proved stable.
+func (t *Task) confirm(readyAt time.Time) {
+	t.change(func(f *failures) bool {
+		if !t.readyAt.Equal(readyAt) {
+			return false
+		}
+		t.stopTimer()
+		t.overdue = false
 		return f.clear(t.key)
 	})
 }
 
-// Fail publishes the error of an attempt. The deadline keeps running.
-func (t *Task) Fail(err error) {
+// finish ends an attempt. If it has failed, err is published, and the deadline keeps running.
+func (t *Task) finish(err error) {
+	t.change(func(f *failures) bool {
+		relapsed := err != nil && !t.readyAt.IsZero()
+		if relapsed {
+			t.brief = time.Since(t.readyAt) < t.member.cfg.Prepare
+			if f.entry(t.key).unstable = true; t.overdue {
+				f.miss(t.key)
+			}
+		}
+		t.stopSustain()
+		return relapsed
+	})
+	if err != nil {
+		t.publish(err)
+	}
+}
+
+// publish reports an error without ending the attempt.
+func (t *Task) publish(err error) {
 	if t.change(func(f *failures) bool { return f.setError(t.key, err) }) {
 		t.member.cfg.Logger.Warn("shard callback failed; retrying", "shard", t.Shard,
 			"role", t.key.role, "error", err)
 	}
 }
 
-// end must be called when the assignment has ended and its callback has returned.
+// end must be called when the assignment has ended and its callback has returned. A task that was
+// only briefly ready, and has not recovered, then counts as a miss. Otherwise, the coordinator
+// could keep trying the member with other shards, and no deadline would ever pass.
 func (t *Task) end() {
 	t.change(func(f *failures) bool {
+		now := time.Now()
+		missed := t.brief && f.unstable(t.key) &&
+			(t.readyAt.IsZero() || now.Sub(t.readyAt) < stableTime)
+		if missed {
+			f.miss(t.key)
+		}
 		t.stopTimer()
-		return f.release(t.key, time.Now(), t.member.cfg.Prepare)
+		t.stopSustain()
+		return f.release(t.key, now, t.member.cfg.Prepare) || missed
 	})
 }
 
@@ -111,6 +166,13 @@ func (t *Task) stopTimer() {
 	t.timer, t.missed = nil, nil
 }
 
+func (t *Task) stopSustain() {
+	if t.sustain != nil {
+		t.sustain.Stop()
+	}
+	t.sustain, t.readyAt, t.overdue = nil, time.Time{}, false
+}
+
 // failures holds a member's recent failures.
 type failures struct {
 	byTask map[taskKey]*failure
@@ -119,9 +181,10 @@ type failures struct {
 }
 
 type failure struct {
-	message string
-	missed  bool
-	until   time.Time // when it expires; zero while the assignment lasts
+	message  string
+	missed   bool
+	unstable bool      // see Task
+	until    time.Time // when it expires; zero while the assignment lasts
 }
 
 func newFailures() failures {
@@ -134,6 +197,10 @@ func (f *failures) entry(key taskKey) *failure {
 	}
 	f.byTask[key].until = time.Time{}
 	return f.byTask[key]
+}
+
+func (f *failures) unstable(key taskKey) bool {
+	return f.byTask[key] != nil && f.byTask[key].unstable
 }
 
 func (f *failures) setError(key taskKey, err error) (changed bool) {
@@ -204,6 +271,11 @@ func (f *failures) report(r *report, now time.Time) (next time.Time) {
 			r.Stalled = append(r.Stalled, key.shard)
 		} else if e.missed {
 			r.Unloadable = append(r.Unloadable, key.shard)
+		}
+		if e.unstable && key.role == Primary {
+			r.UnstablePrimaries = append(r.UnstablePrimaries, key.shard)
+		} else if e.unstable {
+			r.UnstableCopies = append(r.UnstableCopies, key.shard)
 		}
 		if len(r.Errors) < maxErrors {
 			r.Errors = append(r.Errors, ShardError{key.shard, key.role, e.message})

@@ -182,7 +182,7 @@ func (w *worker) run(shard int, r *replica, mark *marker) {
 		mark.remove()
 		if r != nil && (w.active.Err() == nil || w.member.cfg.Replica == nil) {
 			if w.member.stopReplica(shard, r, w.member.cfg.Moved); r.err != nil {
-				load.Fail(r.err)
+				load.finish(r.err)
 			}
 		}
 		r = nil
@@ -204,10 +204,11 @@ func (w *worker) load(task *Task, mark *marker) *replica {
 	if w.member.cfg.Replica != nil {
 		// List the copy before the callback starts. A primary that starts concurrently then either
 		// sees the copy, or is seen by it.
+		task.finish(nil) // the previous attempt, if the shard was unloaded and assigned again
 		task.Start()
 		if err := mark.publish(d.ctx, false); err != nil {
 			if d.ctx.Err() == nil {
-				task.Fail(err)
+				task.publish(err)
 			}
 			return nil
 		}
@@ -230,7 +231,7 @@ func (w *worker) host(load *Task, r *replica, mark *marker) {
 		select {
 		case <-r.loaded:
 			load.Ready()
-			w.perform(ctx, load.Shard, d.role, mark)
+			w.perform(ctx, load, d.role, mark)
 		case <-ctx.Done():
 		}
 		release()
@@ -239,13 +240,12 @@ func (w *worker) host(load *Task, r *replica, mark *marker) {
 
 // perform advertises a loaded shard and, if that is the role, acts as its primary, until ctx is
 // done. Errors are published and retried.
-func (w *worker) perform(ctx context.Context, shard int, role Role, mark *marker) {
-	cfg := &w.member.cfg
-	if role != Primary {
-		role = Secondary
+func (w *worker) perform(ctx context.Context, load *Task, role Role, mark *marker) {
+	cfg, task := &w.member.cfg, load
+	if role == Primary {
+		task = w.newTask(load.Shard, Primary)
+		defer task.end()
 	}
-	task := w.newTask(shard, role)
-	defer task.end()
 	var backoff retry.Backoff
 	for ; ctx.Err() == nil; _ = backoff.Wait(ctx) {
 		var err error
@@ -253,13 +253,16 @@ func (w *worker) perform(ctx context.Context, shard int, role Role, mark *marker
 			err = mark.publish(ctx, true)
 		}
 		if err == nil && role == Primary {
-			err = cfg.Own(ctx, task)
+			if err = cfg.Own(ctx, task); ctx.Err() == nil {
+				task.finish(err)
+			}
+			continue
 		} else if err == nil {
 			task.Ready()
 			err = mark.loaded.awaitDeletion(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
-			task.Fail(err)
+			task.publish(err)
 		}
 	}
 }
