@@ -124,7 +124,7 @@ func (s *Server) adminConfig() admin.Config {
 		Locks: &api.locks, Shards: &api.shards, Requests: api.requests, Limits: &api.limits,
 		Metrics: []prometheus.Collector{
 			s.dns.metrics, &api.limits, trafficprom.New(api.requests.Recorder, api.requests.Advice),
-			&httpapi.ShardMetrics{Groups: api.shards.PublicGroups},
+			&httpapi.ShardMetrics{Groups: api.shards.LabeledGroups},
 		},
 	}
 	if s.cfg.Registerer != nil {

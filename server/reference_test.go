@@ -135,8 +135,8 @@ func serverSections(t *testing.T, node memoryNode) (discoveryRows, shardRows, tr
 		case *discoveryprom.Metrics:
 			discoveryRows = allMetricRows(t, c)
 		case *httpapi.ShardMetrics:
-			c.Groups = func(context.Context) map[string]*shard.Status {
-				return map[string]*shard.Status{"/locks/users": {}}
+			c.Groups = func(context.Context) map[string][]*shard.Status {
+				return map[string][]*shard.Status{"/locks/users": {{}}}
 			}
 			shardRows = allMetricRows(t, c)
 		default:
@@ -182,7 +182,8 @@ func renderMetrics(t *testing.T) string {
 		"with\npackage "+
 		"`coord/discovery/discoveryprom`.", discoveryRows)
 	section("Shard groups", "Members export these metrics for the first 100 [shard groups](../sharding.md) "+
-		"by path that have a running instance\nand that every client may read.", shardRows)
+		"by path that have a running instance.\n"+
+		"The groups that not every client may read are summed under an empty `group` label.", shardRows)
 	section("Dynamic configuration", "Applications export these metrics with package "+
 		"`coord/config/configprom`.", allMetricRows(t, configprom.New(group)))
 	return text

@@ -49,22 +49,36 @@ func TestShardsCommand(t *testing.T) {
 	prints(`primary +old +slow +preparing +rebalance`, "/locks/users")
 	prints(`"reason": "rebalance"`, "/locks/users", "-o", "json")
 	prints(`slow +Replica +"disk\\x1b is full"`, "/locks/users")
-	polltest.Until(t, "the group's metrics", time.Second, time.Minute, func() bool {
-		response, err := http.Get("http://" + m.addrs["admin"] + "/metrics")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer response.Body.Close()
-		body, _ := io.ReadAll(response.Body)
-		return strings.Contains(string(body), `strata_shard_callback_errors{group="/locks/users"} 1`)
-	})
+	exports := func(series string) (metrics string) {
+		t.Helper()
+		polltest.Until(t, "the metric "+series, time.Second, time.Minute, func() bool {
+			response, err := http.Get("http://" + m.addrs["admin"] + "/metrics")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer response.Body.Close()
+			body, _ := io.ReadAll(response.Body)
+			metrics = string(body)
+			return strings.Contains(metrics, series)
+		})
+		return metrics
+	}
+	exports(`strata_shard_callback_errors{group="/locks/users"} 1`)
 	members := "--members=" + m.addrs["members"]
 	prints(`slow is draining`, "drain", "/locks/users", "slow", members)
 	prints(`slow +drained`, "/locks/users")
 	prints(`slow is no longer drained`, "drain", "/locks/users", "slow", "--undo", members)
+	strataFails(t, []string{"no operator has drained"}, "shards", "drain", "/locks/users", "old", "--undo", members)
 	prints(`slow +active`, "/locks/users")
 	strataFails(t, []string{"no instance of that name"}, "shards", "drain", "/locks/users", "x", members)
 	prints(`^/locks/users\n$`)
 	strataFails(t, []string{"not a shard group"}, "shards", "/locks/other")
 	strataFails(t, []string{"want a path like /locks/users"}, "shards", "users")
+
+	if code, _, stderr := strata("acl", "set", "/locks/users", "world:anyone:a", members); code != 0 {
+		t.Fatalf("protecting the group failed: %s", stderr)
+	}
+	if metrics := exports(`strata_shard_shards{group=""} 2`); strings.Contains(metrics, `group="/`) {
+		t.Errorf("the metrics name a protected group:\n%s", metrics)
+	}
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/tiers"
 )
 
 const (
@@ -38,7 +40,8 @@ func shardDesc(name, help string, labels ...string) *prometheus.Desc {
 
 // ShardMetrics is a prometheus.Collector for shard groups. Set Groups before use.
 type ShardMetrics struct {
-	Groups func(context.Context) map[string]*shard.Status // by path
+	// Groups returns the groups by the value of their label. Groups that share one are summed.
+	Groups func(context.Context) map[string][]*shard.Status
 
 	mu     sync.Mutex // guards the fields below
 	cached []prometheus.Metric
@@ -61,8 +64,8 @@ func (m *ShardMetrics) Collect(ch chan<- prometheus.Metric) {
 		ctx, cancel := context.WithTimeout(context.Background(), shardMetricsTimeout)
 		defer cancel()
 		m.cached = nil
-		for path, status := range m.Groups(ctx) {
-			m.addGroup(path, status)
+		for label, groups := range m.Groups(ctx) {
+			m.addGroups(label, groups)
 		}
 		m.until = time.Now().Add(shardMetricsTTL)
 	}
@@ -71,7 +74,39 @@ func (m *ShardMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (m *ShardMetrics) addGroup(path string, s *shard.Status) {
+// shardTotals holds the values of the metrics for one group label.
+type shardTotals struct {
+	shards, down, short, errors int
+	instances, moves            map[string]int
+}
+
+func (t *shardTotals) add(s *shard.Status) {
+	t.shards += s.Spec.Shards
+	t.errors += len(s.Errors)
+	for i := range s.Instances {
+		t.instances[s.Instances[i].State]++
+	}
+	starting := make(map[int]bool)
+	for _, move := range s.Moves {
+		t.moves[move.Reason]++
+		starting[move.Shard] = starting[move.Shard] || move.Step == "starting"
+	}
+	for i := range s.Routes {
+		r := &s.Routes[i]
+		copies := len(r.Secondaries)
+		if r.Token != 0 || starting[r.Shard] {
+			copies++
+		}
+		if r.Token == 0 || starting[r.Shard] {
+			t.down++
+		}
+		if copies <= s.Spec.Secondaries {
+			t.short++
+		}
+	}
+}
+
+func (m *ShardMetrics) addGroups(path string, groups []*shard.Status) {
 	gauge := func(d *prometheus.Desc, value int, labels ...string) {
 		// A path that is not valid UTF-8 cannot be a label.
 		if metric, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, float64(value),
@@ -82,43 +117,27 @@ func (m *ShardMetrics) addGroup(path string, s *shard.Status) {
 	// Only these label values are exported, because the reason of a move is read from a znode.
 	states := []string{"active", "draining", "drained", "unhealthy", "stalled", "absent", "superseded"}
 	reasons := []string{"unassigned", "failover", "rebalance", "drain", "stalled", "replicate"}
-	instances, moves, starting := make(map[string]int), make(map[string]int), make(map[int]bool)
-	for i := range s.Instances {
-		instances[s.Instances[i].State]++
+	t := shardTotals{instances: make(map[string]int), moves: make(map[string]int)}
+	for _, s := range groups {
+		t.add(s)
 	}
-	for _, move := range s.Moves {
-		moves[move.Reason]++
-		starting[move.Shard] = starting[move.Shard] || move.Step == "starting"
-	}
-	down, short := 0, 0
-	for i := range s.Routes {
-		r := &s.Routes[i]
-		copies := len(r.Secondaries)
-		if r.Token != 0 {
-			copies++
-		}
-		if r.Token == 0 || starting[r.Shard] {
-			down++
-		}
-		if copies <= s.Spec.Secondaries {
-			short++
-		}
-	}
-	gauge(shardCount, s.Spec.Shards)
-	gauge(shardsDown, down)
-	gauge(shardsShort, short)
-	gauge(shardErrors, len(s.Errors))
+	gauge(shardCount, t.shards)
+	gauge(shardsDown, t.down)
+	gauge(shardsShort, t.short)
+	gauge(shardErrors, t.errors)
 	for _, state := range states {
-		gauge(shardInstances, instances[state], state)
+		gauge(shardInstances, t.instances[state], state)
 	}
 	for _, reason := range reasons {
-		gauge(shardMoves, moves[reason], reason)
+		gauge(shardMoves, t.moves[reason], reason)
 	}
 }
 
-// PublicGroups returns the status of the running groups that every client may read. It omits the
-// groups that it cannot read in time. On an agent, which would have to fetch them, it returns none.
-func (s *Shards) PublicGroups(ctx context.Context) map[string]*shard.Status {
+// LabeledGroups returns the status of the running groups for [ShardMetrics]. A group that every
+// client may read is labeled with its path. The others share the empty label, because metrics need
+// no credentials. It omits the groups that it cannot read in time. On an agent, which would have to
+// fetch them, it returns none.
+func (s *Shards) LabeledGroups(ctx context.Context) map[string][]*shard.Status {
 	find, tree := s.Locks.find.Load(), s.tree.Load()
 	if find == nil || find.within != nil || tree == nil {
 		return nil
@@ -133,20 +152,21 @@ func (s *Shards) PublicGroups(ctx context.Context) map[string]*shard.Status {
 			running[group] = true
 		}
 	}
-	var candidates []lock.Standing
-	for _, path := range slices.Sorted(maps.Keys(running)) {
-		candidates = append(candidates, lock.Standing{Path: path})
-	}
-	readable, _, err := filterReadableLocks(ctx, tree.tier,
-		candidates[:min(len(candidates), maxShardGroups)])
-	if err != nil {
-		return nil
-	}
-	groups := make(map[string]*shard.Status)
-	for i := range readable {
-		if status, err := shard.Inspect(ctx, tree, readable[i].Path); err == nil {
-			groups[readable[i].Path] = status
+	paths := slices.Sorted(maps.Keys(running))
+	privileged := &bareTree{tiers.As(tree.tier, identity.Super())}
+	groups := make(map[string][]*shard.Status)
+	for _, path := range paths[:min(len(paths), maxShardGroups)] {
+		status, err := shard.Inspect(ctx, privileged, path)
+		if err != nil {
+			continue
 		}
+		label := ""
+		public, _, err := filterReadableLocks(ctx, tree.tier,
+			[]lock.Standing{{Path: path + "/shards"}}) // the routing table and its ancestors
+		if err == nil && len(public) > 0 {
+			label = path
+		}
+		groups[label] = append(groups[label], status)
 	}
 	return groups
 }
