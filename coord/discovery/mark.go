@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -114,8 +113,7 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 	case err != nil:
 		return MarkResult{}, err
 	}
-	record := drainRecord{Since: stamp(time.Now()), By: m.by, Why: m.why,
-		Sealed: !m.writersMayLift(ctx)}
+	record := drainRecord{Since: stamp(time.Now()), By: m.by, Why: m.why}
 	if i != nil && i.markedByOperator() {
 		record.Since = stampAfter(i.Since) // otherwise the existing mark would override the record
 	}
@@ -145,33 +143,6 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 		return MarkResult{}, err
 	}
 	return MarkResult{NotDurable: recordErr}, nil
-}
-
-// writersMayLift reports whether every client that may create or write the instance's znode also
-// has write permission on the service, which lifting a drain requires. If in doubt, it is false.
-func (m *marking) writersMayLift(ctx context.Context) bool {
-	service, err := m.tier.Read(ctx, tiers.Query{Path: m.dir, Want: tiers.WantACL})
-	if err != nil {
-		return errors.Is(err, tiers.ErrNoNode)
-	}
-	instance, err := m.tier.Read(ctx, tiers.Query{Path: m.path, Want: tiers.WantACL})
-	mayLift := func(who tiers.Identity) bool {
-		return len(service.ACL) == 0 || slices.ContainsFunc(service.ACL, func(e tiers.ACL) bool {
-			return e.Perms&tiers.PermWrite != 0 && e.Who == who
-		})
-	}
-	switch {
-	case mayLift(tiers.Anyone):
-		return true
-	case err != nil && !errors.Is(err, tiers.ErrNoNode), err == nil && len(instance.ACL) == 0:
-		return false
-	}
-	allLift := func(acl []tiers.ACL, perm tiers.Perm) bool {
-		return !slices.ContainsFunc(acl, func(e tiers.ACL) bool {
-			return e.Perms&perm != 0 && !mayLift(e.Who)
-		})
-	}
-	return allLift(service.ACL, tiers.PermCreate) && allLift(instance.ACL, tiers.PermWrite)
 }
 
 // lift ends an operator's drain. It deletes the drain from the service's settings, if it is there,
@@ -204,7 +175,7 @@ func (m *marking) lift(ctx context.Context) (MarkResult, error) {
 }
 
 // override ends a drain when the service's settings cannot be updated. It writes a newer state to
-// the instance's znode, which takes precedence over a drain in the settings that is not sealed.
+// the instance's znode, which takes precedence over the drain in the settings.
 func (m *marking) override(ctx context.Context, cause error) (MarkResult, error) {
 	var skip func(*Instance) bool
 	// Check whether the member's replica of the service's settings lists a drain for this instance.
@@ -215,7 +186,7 @@ func (m *marking) override(ctx context.Context, cause error) (MarkResult, error)
 		if _, listed := s.drains[m.id]; recorded || listed {
 			// Only Strata's own format stores when a state was set, which is needed to override the
 			// drain.
-			if i, err := m.readInstance(ctx); err != nil || i.Form != FormStrata || record.Sealed {
+			if i, err := m.readInstance(ctx); err != nil || i.Form != FormStrata {
 				return MarkResult{}, fmt.Errorf(
 					"undrain instance %s: update the service's settings: %w", m.path, cause)
 			}

@@ -39,9 +39,6 @@ type drainRecord struct {
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"`
 	Why   string    `json:"why,omitempty"`
-	// Sealed is set if a client may write the instance's znode, but may not lift the drain. That
-	// znode then cannot override the drain. Release 0.3.0 ignores and drops this field.
-	Sealed bool `json:"sealed,omitempty"`
 }
 
 // drainKey identifies an instance in the settings without disclosing its ID.
@@ -82,9 +79,6 @@ func (s *settings) apply(i *Instance) *Instance {
 // instance's znode. Operators do that when there is no quorum to update the settings, or when they
 // use release 0.2.0.
 func (d *drainRecord) overriddenBy(i *Instance) bool {
-	if d.Sealed {
-		return false
-	}
 	// Decode the znode's data again to get the state as it was stored. In i, the watcher may have
 	// filled in missing fields, such as Since.
 	stored, _ := decode(i.ID, i.Data)
