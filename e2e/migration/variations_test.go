@@ -5,6 +5,7 @@ package migration
 import (
 	"bytes"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -75,6 +76,14 @@ var variations = []variation{
 	{
 		name: "large znode with --max-frame", prepare: createLarge,
 		layout: layout{voters: 1, jvm: bigBuffer, flags: withFlags("--max-frame", "3145728")},
+	},
+	{name: "dynamic configuration", layout: layout{voters: 2, lines: "reconfigEnabled=true\n"}},
+	{name: "Java properties syntax", layout: layout{voters: 1, lines: "snapCount: 1000\n4lw.commands.whitelist srvr, ruok,\n"}},
+	{name: "unknown key", layout: layout{voters: 1, lines: "mystery=1\n"}, refusal: `--accept "mystery"`},
+	{name: "accepted key", layout: layout{voters: 1, lines: "mystery=1\n", flags: withFlags("--accept", "mystery")}},
+	{
+		name: "digestAlg differs from the ACLs", refusal: "--digest-algorithm",
+		layout: layout{voters: 1, flags: withFlags("--digest-algorithm", "SHA-256")},
 	},
 	{name: "digest mismatch", layout: standalone, prepare: alterLog("value-bbb"), refusal: "digest"},
 	{
@@ -260,6 +269,11 @@ func (c *clients) view(t *testing.T) map[string]string {
 	for name, conn := range map[string]*zk.Conn{"owner": c.owner, "anonymous": c.anonymous} {
 		until(t, name+" is connected", func() bool { _, err := conn.Sync("/app"); return err == nil })
 		view[name] = fmt.Sprint("session ", conn.SessionID())
+		if config, _, err := conn.Get("/zookeeper/config"); !errors.Is(err, zk.ErrNoNode) {
+			check(t, err)
+			servers, _, _ := strings.Cut(string(config), "version=")
+			view[name+" servers"] = servers
+		}
 		children, _, err := conn.Children("/app")
 		check(t, err)
 		for _, child := range append(children, "") {

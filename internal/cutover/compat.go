@@ -1,5 +1,7 @@
 package cutover
 
+import "slices"
+
 // protocolVersion is the Version in an agent's responses. Release 0.3.0 sends none.
 const protocolVersion = 1
 
@@ -7,3 +9,17 @@ const protocolVersion = 1
 func (r *Response) rehearses() bool { return r.Version >= 1 }
 
 const noRehearsalWarning = "this server runs release 0.3.0, which cannot rehearse a switch or compare its data: restart \"strata migrate run\" with the current release"
+
+// allUseConfig reports whether all servers are known to import Position.Config. Release 0.3.0
+// ignores it, and would start with a tree that differs from the others.
+func allUseConfig(results []Result) bool {
+	return !slices.ContainsFunc(results, func(r Result) bool { return r.Err != nil || !r.rehearses() })
+}
+
+// settingsOf returns a server's settings in the form in which all of the given servers report them.
+func settingsOf(r *Report, results []Result) string {
+	if slices.ContainsFunc(results, func(r Result) bool { return r.Err == nil && r.Report.Shared == "" }) {
+		return r.Settings
+	}
+	return r.Shared
+}

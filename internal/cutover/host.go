@@ -11,8 +11,9 @@ import (
 // Report is the result of a server's rehearsal.
 type Report struct {
 	Problems, Warnings []string // problems prevent a switch
-	// Settings describes the local settings that must be the same on all servers.
-	Settings         string
+	// Shared describes the local settings that must be the same on all servers. Settings is the form
+	// that release 0.3.0 compares, which includes addresses that can differ between zoo.cfg files.
+	Shared, Settings string
 	Znodes, Sessions int
 	ShortestTimeout  time.Duration // 0 if there are no sessions
 	Pause            time.Duration // estimated, without the time to stop the servers

@@ -78,6 +78,9 @@ type Position struct {
 	// Fingerprint identifies a ZooKeeper server's data. It is zero for Strata, whose members
 	// compare their data themselves.
 	Fingerprint Fingerprint `json:",omitzero"`
+	// Config is the content of /zookeeper/config on a ZooKeeper server. If a plan lacks it, Strata's
+	// first leader publishes the same servers with a new version.
+	Config string `json:",omitempty"`
 	// Unused is set if this server has not been part of a quorum since the current plan began.
 	Unused bool `json:",omitempty"`
 	// Obstacle explains why this server's data cannot be converted from ZooKeeper to Strata, or

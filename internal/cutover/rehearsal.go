@@ -146,9 +146,10 @@ func (x *rehearsal) verdict(problems []string, partial bool) error {
 	first := "" // the first server's settings
 	for _, s := range x.results {
 		if s.Err == nil {
-			if first = cmp.Or(first, s.Report.Settings); s.Report.Settings != first {
+			settings := settingsOf(&s.Report, x.results)
+			if first = cmp.Or(first, settings); settings != first {
 				problems = append(problems, fmt.Sprintf("%s has %s, but another server has %s: give all servers the same settings",
-					s.Name, s.Report.Settings, first))
+					s.Name, settings, first))
 			}
 			for _, p := range s.Report.Problems {
 				problems = append(problems, s.Name+": "+p)

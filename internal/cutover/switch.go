@@ -256,5 +256,8 @@ func (c *Coordinator) propose(r *Record, promises []Result) (Plan, error) {
 	}
 	p := newPlan(strings.ToLower(rand.Text()[:12]), &r.Plan, best)
 	p.Fallback = r.Tentative
+	if !allUseConfig(promises) {
+		p.Position.Config = ""
+	}
 	return p, nil
 }

@@ -38,6 +38,8 @@ type Cluster struct {
 	Time    time.Time
 	Members []Member
 	State   State
+	// Config is the initial content of /zookeeper/config, including the version line, or empty.
+	Config string
 
 	Tick, MinSessionTimeout, MaxSessionTimeout time.Duration
 }

@@ -146,8 +146,8 @@ func (t *Tree) adjustments(zxid tiers.Zxid) map[string]*node {
 		}
 	}
 	if config := t.nodes[configPath]; config != nil {
-		// Reset /zookeeper/config except for its ACL. Strata publishes its own members there, and
-		// the znode's other Stat fields differ between ZooKeeper servers.
+		// Reset /zookeeper/config except for its ACL. ZooKeeper writes it without transactions, so
+		// the files of its servers differ. The content comes from migration.Cluster.Config.
 		changed[configPath] = &node{data: []byte{}, acl: config.acl, aversion: config.aversion}
 	}
 	if len(t.quotaStats) == 0 {

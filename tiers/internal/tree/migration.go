@@ -5,6 +5,8 @@ import (
 	"io"
 	"runtime"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/strata-coord/strata/internal/migration"
@@ -45,6 +47,7 @@ func (b *Builder) Tree(c *migration.Cluster, live migration.Sessions, settings [
 	t := b.t
 	t.zxid, t.at, t.key = c.Zxid, c.Time.UnixMilli(), c.Key
 	t.level, t.settings = Level2, settings
+	b.setConfig(c.Config)
 	clear(t.members)
 	for _, m := range c.Members {
 		t.Register(m.Name, c.Identity(m.Name))
@@ -54,6 +57,22 @@ func (b *Builder) Tree(c *migration.Cluster, live migration.Sessions, settings [
 		t.sessions.put(id, &session{timeout: timeout, since: c.Zxid})
 	}
 	return t
+}
+
+// setConfig sets the content of ConfigPath. As in ZooKeeper, its mzxid is the version in that text.
+func (b *Builder) setConfig(text string) {
+	p, ok := b.t.znodes.get(ConfigPath)
+	if !ok {
+		return // loading the snapshot reports it
+	}
+	var z state
+	list := p.unpack(&z)
+	z.data, z.version, z.mzxid = []byte(text), 0, 0
+	if _, hex, found := strings.Cut(text, "\nversion="); found {
+		version, _ := strconv.ParseInt(hex, 16, 64) // 0 is the version of a static configuration
+		z.version, z.mzxid = -1, tiers.Zxid(version)
+	}
+	b.t.znodes.put(ConfigPath, z.pack(string(list)))
 }
 
 // Verify returns an error if a snapshot of the znodes and the given sessions cannot be loaded.

@@ -17,6 +17,7 @@ func (h *host) cluster(p *cutover.Plan, tree *zkdata.Tree) *migration.Cluster {
 	if len(h.zoo.Servers) == 0 {
 		c.Members = []migration.Member{{Name: h.name, Address: h.member.Bind, Voter: true}}
 	}
+	c.Config = p.Position.Config
 	shared := h.sharedSettings()
 	containers, ttls := tree.Features()
 	c.State = migration.State{

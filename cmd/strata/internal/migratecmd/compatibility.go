@@ -36,14 +36,10 @@ func (h *host) block(r *cutover.Report, name, reason string) {
 
 // checkSettings reports the differences between the member's behavior and ZooKeeper's.
 func (h *host) checkSettings(r *cutover.Report) {
-	shared, members := h.sharedSettings(), slices.Clone(h.members)
-	if len(members) > 0 && isWildcard(h.zoo.Self.Peers[0].Host) {
-		for i := range members { // the file does not have the name by which the others know this server
-			members[i].Address = "0.0.0.0"
-		}
-	}
-	r.Settings = fmt.Sprintf("tickTime %v, session timeouts from %v to %v, extendedTypesEnabled %v and members %v",
-		shared.tick, shared.shortest, shared.longest, shared.ttls, members)
+	const format = "tickTime %v, session timeouts from %v to %v, extendedTypesEnabled %v and members %v"
+	s := h.sharedSettings()
+	r.Shared = fmt.Sprintf(format, s.tick, s.shortest, s.longest, s.ttls, h.peers)
+	r.Settings = fmt.Sprintf(format, s.tick, s.shortest, s.longest, s.ttls, h.members)
 	if changed := h.checkUnchanged(); changed != "" {
 		r.Problems = append(r.Problems, changed)
 	}

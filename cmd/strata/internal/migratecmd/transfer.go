@@ -86,7 +86,7 @@ func (h *host) zooKeeperPosition(current *cutover.Plan) (at cutover.Position, _ 
 	switch p, err := h.catchUp(d); {
 	case err == nil:
 		at = p.position()
-		at.Obstacle = h.checkUnchanged()
+		at.Config, at.Obstacle = h.zoo.Published(), h.checkUnchanged()
 	case unused: // a server that fails while it starts can leave its only snapshot truncated
 		at.Obstacle = err.Error()
 	default:

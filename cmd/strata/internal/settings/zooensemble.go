@@ -53,6 +53,27 @@ func ReadZooKeeper(path string) (*ZooKeeper, error) {
 	return c, nil
 }
 
+// Published returns the content of /zookeeper/config on this ZooKeeper server.
+func (c *ZooKeeper) Published() string {
+	if len(c.Servers) == 0 ||
+		len(c.Servers) == 1 && !strings.EqualFold(c.Keys["standaloneEnabled"], "false") {
+		return ""
+	}
+	servers := slices.Clone(c.Servers)
+	for i, s := range servers {
+		if strings.HasPrefix(s.Client, ":") {
+			servers[i].Client = "0.0.0.0" + s.Client
+		}
+	}
+	// A reconfiguration records its version in the name of the dynamic configuration file.
+	_, suffix, _ := strings.Cut(filepath.Base(c.Keys[zooDynamicFile]), ".dynamic.")
+	version, err := strconv.ParseUint(suffix, 16, 63)
+	if err != nil {
+		version = 0
+	}
+	return fmt.Sprintf("%s\nversion=%x", ensemble.Format(servers), version)
+}
+
 // servers returns the server.N lines, and the one for this server.
 func (z *zooFile) servers() (all []ensemble.Server, self ensemble.Server, err error) {
 	for _, key := range z.p.Keys() {

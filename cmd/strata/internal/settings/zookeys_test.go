@@ -1,6 +1,8 @@
 package settings
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -94,6 +96,27 @@ func TestOwnServerLine(t *testing.T) {
 		if got := s.NodeConfig(nil); err != nil || got.Bind != c.bind || got.Advertise != c.advertise ||
 			got.ServerSpec != c.spec || got.ClientAddress != c.client || len(s.peerAddresses()) != 1 {
 			t.Errorf("%+v: config %+v, error %v", c, got, err)
+		}
+	}
+}
+
+func TestPublishedConfiguration(t *testing.T) {
+	dir := zooDir(t, "1")
+	dynamic := filepath.Join(dir, "zoo.cfg.dynamic.10000000a")
+	if err := os.WriteFile(dynamic, []byte("server.5=b:1:2:observer\nserver.1=a:1:2;3"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for lines, want := range map[string]string{
+		"server.1=a:1:2": "",
+		"server.1=a:1:2\nstandaloneEnabled=false": "server.1=a:1:2:participant\nversion=0",
+		"dynamicConfigFile=" + dynamic:            "server.1=a:1:2:participant;0.0.0.0:3\nserver.5=b:1:2:observer\nversion=10000000a",
+	} {
+		c, err := ReadZooKeeper(tempFile(t, "dataDir="+dir+"\n"+lines))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Published(); got != want {
+			t.Errorf("%q: Published() = %q, want %q", lines, got, want)
 		}
 	}
 }
