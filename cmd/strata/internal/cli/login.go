@@ -42,7 +42,11 @@ func ReadLogin(file string) ([]tiers.Identity, error) {
 	if !ok || user == "" || strings.Contains(line, "\n") {
 		return nil, errors.New(file + ": want one line USER:PASSWORD")
 	}
-	return []tiers.Identity{identity.Login(line)}, nil
+	algorithm, err := identity.ParseAlgorithm(os.Getenv("STRATA_DIGEST_ALGORITHM"))
+	if err != nil {
+		return nil, fmt.Errorf("STRATA_DIGEST_ALGORITHM: %w", err)
+	}
+	return []tiers.Identity{algorithm.Login(line)}, nil
 }
 
 // LogIn returns a tier that sends requests to t as the user in the given USER:PASSWORD file, and

@@ -1,8 +1,6 @@
 package datacmd
 
 import (
-	"crypto/sha1"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"regexp"
@@ -10,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/aclid"
 	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -73,8 +72,7 @@ func parseACLEntry(text string) (e tiers.ACL, err error) {
 	case "digest":
 		// Require a valid password hash. Members would accept a plain password or a redacted hash,
 		// and the user would be locked out.
-		_, hash, _ := strings.Cut(e.Who.ID, ":")
-		if sum, err := base64.StdEncoding.DecodeString(hash); err != nil || len(sum) != sha1.Size {
+		if identity.HashSize(e.Who.ID) == 0 {
 			return e, errors.New(`invalid digest: want USER:HASH; see "strata acl set --help"`)
 		}
 	default:
