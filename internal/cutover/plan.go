@@ -19,8 +19,8 @@
 //     starts its system. Agents that missed this step learn the generation from their peers.
 //
 // A rehearsal precedes the first step, and runs the same Host code while the current system still
-// serves. If no majority accepts a plan, the coordinator aborts. If the system of a chosen plan does
-// not serve, the coordinator falls back: it switches once more, to the previous system.
+// serves. If no majority accepts a plan, the coordinator aborts. If the system of a chosen plan
+// does not serve, the coordinator falls back: it switches once more, to the previous system.
 //
 // # Safety
 //

@@ -109,8 +109,8 @@ func (c *Coordinator) run(ctx context.Context, r *Record, to System) (Outcome, e
 	return done, fmt.Errorf("the switch to %s was completed: %w", b.plan.System, b.obstacle)
 }
 
-// awaitServing waits until the plan of r serves clients, and otherwise falls back if r is tentative.
-// stopped is when the pause began, or zero if this command has stopped nothing.
+// awaitServing waits until the plan of r serves clients, and otherwise falls back if r is
+// tentative. stopped is when the pause began, or zero if this command has stopped nothing.
 func (c *Coordinator) awaitServing(
 	ctx context.Context, r *Record, stopped time.Time, wait time.Duration,
 ) (Outcome, error) {

@@ -18,7 +18,8 @@ import (
 const logSegment = 16 << 20
 
 // checkSpace verifies that the disks can hold a switch to the given system and, for Strata, the
-// rollback. size is that of one snapshot. Each system writes a second one before it frees the first.
+// rollback. size is that of one snapshot. Each system writes a second one before it frees the
+// first.
 func (h *host) checkSpace(to cutover.System, size uint64) error {
 	zooDir := filepath.Dir(string(h.dirs(cutover.ZooKeeper)[0]))
 	free, zooTotal, err := freespace.Of(zooDir)

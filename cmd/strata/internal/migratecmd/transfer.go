@@ -242,8 +242,8 @@ type comparison struct {
 	differences string
 }
 
-// reconcile returns the data from which the plan next starts. That is local, which may be nil, if it
-// is identical to the source's data, and otherwise a download.
+// reconcile returns the data from which the plan next starts. That is local, which may be nil, if
+// it is identical to the source's data, and otherwise a download.
 func reconcile(local *preload, next *cutover.Plan, fetch cutover.Fetch) (_ *preload, c comparison, _ error) {
 	at := &next.Position
 	if local != nil {
