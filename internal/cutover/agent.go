@@ -99,7 +99,7 @@ func (a *Agent) Run(ctx context.Context) {
 				"system", r.Plan.System, "err", err)
 		}
 		if r := a.record.Load(); r.Tentative {
-			_ = a.observe(ctx, &r.Plan) // observe records a success
+			a.observe(ctx, &r.Plan)
 		}
 		if retry.Sleep(ctx, syncInterval) != nil {
 			return
@@ -143,27 +143,33 @@ func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 	return p, err
 }
 
-// ready waits until the system serves clients. It gives up as soon as a start has failed.
+// ready waits until the system serves clients. It gives up as soon as a start has failed, or when
+// no server process has been observed for a third of the wait.
 func (a *Agent) ready(ctx context.Context, q *Request) error {
-	for deadline := time.Now().Add(q.Wait); ; {
+	start := time.Now()
+	for alive := start; ; {
 		if failed := a.startErr.Load(); failed != nil {
 			return fmt.Errorf("failed to start: %w", *failed)
 		}
-		err := a.observe(ctx, &q.Plan)
-		if err == nil || !time.Now().Before(deadline) || retry.Sleep(ctx, readyInterval) != nil {
-			return err
+		o := a.observe(ctx, &q.Plan)
+		if o.Serves() {
+			return nil
+		} else if o.State != NotRunning {
+			alive = time.Now()
+		}
+		if time.Since(start) >= q.Wait || time.Since(alive) >= q.Wait/3 ||
+			retry.Sleep(ctx, readyInterval) != nil {
+			return fmt.Errorf("%s: %s", o.State, o.Detail)
 		}
 	}
 }
 
-// observe returns nil if the plan's system serves clients. The plan is then no longer tentative.
-func (a *Agent) observe(ctx context.Context, p *Plan) error {
-	if o := a.cfg.Host.Observe(ctx, p.System); !o.Serves() {
-		return fmt.Errorf("%s: %s", o.State, o.Detail)
-	}
+// observe probes the plan's system. If that serves clients, the plan is no longer tentative.
+func (a *Agent) observe(ctx context.Context, p *Plan) Observation {
+	o := a.cfg.Host.Observe(ctx, p.System)
 	// Do not wait for a step in progress: Run observes a tentative plan again.
-	if !a.record.Load().Tentative || !a.mu.TryLock() {
-		return nil
+	if !o.Serves() || !a.record.Load().Tentative || !a.mu.TryLock() {
+		return o
 	}
 	defer a.mu.Unlock()
 	if r := *a.record.Load(); r.Plan.ID == p.ID {
@@ -172,7 +178,7 @@ func (a *Agent) observe(ctx context.Context, p *Plan) error {
 			a.cfg.Logger.Warn("failed to record that the server is serving; will retry", "err", err)
 		}
 	}
-	return nil
+	return o
 }
 
 // promise durably records a Paxos promise to reject lower ballots. The first promise also records

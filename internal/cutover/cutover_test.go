@@ -251,7 +251,7 @@ func (h *fakeHost) Start(_ context.Context, p *Plan) error {
 func (h *fakeHost) Observe(_ context.Context, s System) Observation {
 	o := Observation{State: NotRunning}
 	h.do(func() {
-		if !h.running || h.active.System != s {
+		if !h.running || h.active.System != s || h.fault("Run", s) != nil {
 			return
 		} else if o.State = Serving; h.fault("Observe", s) != nil {
 			o = Observation{State: NotServing, Detail: "no quorum"}

@@ -120,6 +120,18 @@ func TestFallbackResumesOnlyIfNothingWasAcknowledged(t *testing.T) {
 	}
 }
 
+func TestFallbackDoesNotWaitForServerThatHasExited(t *testing.T) {
+	inWorld(t, ZooKeeper, func(t *testing.T, w *world, c *Coordinator) {
+		w.inject("Run", ZooKeeper, "a", "b", "c")
+		done, err := c.Switch(t.Context(), ZooKeeper, false)
+		wantError(t, "rollback", err, ErrAborted, string(NotRunning))
+		if done.Pause > 11*time.Second {
+			t.Errorf("the pause was %v, want about 10s", done.Pause)
+		}
+		w.wantServing(t, Strata)
+	})
+}
+
 func TestAbortRecoversFromFailedFallback(t *testing.T) {
 	for _, to := range []System{Strata, ZooKeeper} {
 		for _, second := range []struct {
