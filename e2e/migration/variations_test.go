@@ -72,7 +72,10 @@ var variations = []variation{
 		name: "little disk space", refusal: "free some space",
 		layout: layout{voters: 1, flags: withFlags("--disk-reserve", fmt.Sprint(int64(1)<<60))},
 	},
-	{name: "large znode", layout: layout{voters: 1, jvm: bigBuffer}, prepare: createLarge, refusal: "--max-frame"},
+	{
+		name: "large znode", prepare: createLarge, refusal: "--max-frame",
+		layout: layout{voters: 1, jvm: bigBuffer, lines: "jute.maxbuffer=3145728\n"},
+	},
 	{
 		name: "large znode with --max-frame", prepare: createLarge,
 		layout: layout{voters: 1, jvm: bigBuffer, flags: withFlags("--max-frame", "3145728")},

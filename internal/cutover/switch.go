@@ -139,6 +139,9 @@ func (c *Coordinator) awaitServing(
 	c.warn(fmt.Sprintf("returning to %s, because %v", previous, cause))
 	now.Tentative = true
 	done, err := c.run(ctx, &now, previous)
+	if done.Plan.ID != "" && !stopped.IsZero() {
+		done.Pause = time.Since(stopped)
+	}
 	switch {
 	case err == nil:
 		return done, fmt.Errorf("%w, and %s serves again: %w", ErrAborted, previous, cause)

@@ -25,7 +25,10 @@ type host struct {
 	routes                    []routespec.Route
 	stopCommand, startCommand string
 	log                       *slog.Logger
-	hasSASL                   bool // the flags supply SASL credentials
+	// maxBuffer is ZooKeeper's jute.maxbuffer according to --max-frame, or 0 for the default. The
+	// key in zoo.cfg is no evidence, because ZooKeeper reads only the JVM option.
+	maxBuffer int64
+	hasSASL   bool // the flags supply SASL credentials
 
 	node       atomic.Pointer[coord.Node] // nil unless the member runs
 	stopMember func() error

@@ -67,6 +67,9 @@ func (h *host) configure(cmd *cobra.Command) (err error) {
 			h.members[i].Address = cmp.Or(h.member.NodeConfig(nil).Advertise, h.member.Bind)
 		}
 	}
+	if cmd.Flags().Changed("max-frame") {
+		h.maxBuffer = h.member.MemberServerConfig().ZK.MaxFrame
+	}
 	h.hasSASL = slices.ContainsFunc([]string{"jaas-config", "kerberos-keytab", "sasl-users"},
 		func(name string) bool { return cmd.Flag(name).Value.String() != "" })
 	switch {

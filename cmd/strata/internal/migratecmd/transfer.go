@@ -101,11 +101,9 @@ func (h *host) canResume(s cutover.System, plan string) bool {
 	return !slices.ContainsFunc(h.dirs(s), func(d cutover.Dir) bool { return !d.Staged(plan) })
 }
 
-// checkExport returns an error unless this server's ZooKeeper can load x. It takes --max-frame as
-// ZooKeeper's jute.maxbuffer, which is a JVM option and therefore invisible.
+// checkExport returns an error unless this server's ZooKeeper can load x.
 func (h *host) checkExport(x *migration.Export) error {
-	limit := cmp.Or(h.member.MemberServerConfig().ZK.MaxFrame, defaultMaxBuffer)
-	losses := zkdata.Losses(x, int(limit))
+	losses := zkdata.Losses(x, int(cmp.Or(h.maxBuffer, defaultMaxBuffer)))
 	if len(losses) == 0 {
 		return nil
 	}
