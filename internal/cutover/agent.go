@@ -144,7 +144,7 @@ func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 }
 
 // ready waits until the system serves clients. It gives up as soon as a start has failed, or when
-// no server process has been observed for a third of the wait.
+// no server process has been observed for half of the wait.
 func (a *Agent) ready(ctx context.Context, q *Request) error {
 	start := time.Now()
 	for alive := start; ; {
@@ -157,7 +157,7 @@ func (a *Agent) ready(ctx context.Context, q *Request) error {
 		} else if o.State != NotRunning {
 			alive = time.Now()
 		}
-		if time.Since(start) >= q.Wait || time.Since(alive) >= q.Wait/3 ||
+		if time.Since(start) >= q.Wait || time.Since(alive) >= q.Wait/2 ||
 			retry.Sleep(ctx, readyInterval) != nil {
 			return fmt.Errorf("%s: %s", o.State, o.Detail)
 		}

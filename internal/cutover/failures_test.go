@@ -125,8 +125,8 @@ func TestFallbackDoesNotWaitForServerThatHasExited(t *testing.T) {
 		w.inject("Run", ZooKeeper, "a", "b", "c")
 		done, err := c.Switch(t.Context(), ZooKeeper, false)
 		wantError(t, "rollback", err, ErrAborted, string(NotRunning))
-		if done.Pause > 11*time.Second {
-			t.Errorf("the pause was %v, want about 10s", done.Pause)
+		if done.Pause > 16*time.Second {
+			t.Errorf("the pause was %v, want about 15s", done.Pause)
 		}
 		w.wantServing(t, Strata)
 	})
