@@ -19,8 +19,34 @@ func TestManifestsAreCurrent(t *testing.T) {
 	if _, err := m.try("diff -r generated packaging/kubernetes"); err != nil {
 		t.Errorf("the manifests are stale: run packaging/helm/generate: %v", err)
 	}
-	m.expectFailure("helm template"+chart+"--set backup.keep=0", "keep")
-	m.expectFailure("helm template"+chart+"--set bakup.enabled=true", "bakup")
+}
+
+func TestChartValidatesValues(t *testing.T) {
+	t.Parallel()
+	m := boot(t, "values")
+	const template = "helm template" + chart
+	for flags, want := range map[string]string{
+		"--set backup.keep=0":                           "keep",
+		"--set bakup.enabled=true":                      "bakup",
+		"--set backup.enable=true":                      "'enable'",
+		"--set tls.certManager.issuerRef.nme=ca":        "nme",
+		"--set members.resources.limit.cpu=1":           "'limit'",
+		"--set networkPolicy.clients[0].podSelectr.a=b": "podSelectr",
+		"--set-string networkPolicy.enabled=false":      "want boolean",
+		"--set image.tag=20261226":                      "want string",
+		"--set-json image.tag=1.10":                     "want string",
+		"--set image.tag=null":                          "tag",
+	} {
+		m.expectFailure(template+flags, want)
+	}
+	for flags, want := range map[string]string{
+		"--set-string image.tag=1.10":                                "image: strata:1.10",
+		"--set-string tls.memberSecret=123":                          `secretName: "123"`,
+		`--set 'members.podAnnotations.prometheus\.io/scrape=false'`: `prometheus.io/scrape: "false"`,
+		`--set 'agents.podAnnotations.prometheus\.io/port='`:         `prometheus.io/port: ""`,
+	} {
+		m.expect(template+flags, want)
+	}
 }
 
 // testManifests upgrades an installation of release 0.3.0, whose Secrets stay as they are.
@@ -50,8 +76,20 @@ func testManifests(t *testing.T, g *guide.Page) {
 	k.expect(httpStatus(podAddresses["agent"]+":8080/v1/services"), "403")
 	k.expectLoopbackNeedsCredential("strata-0", "agent")
 
-	// The chart can take over the same objects, and back up with the existing member certificate.
+	// The chart takes over the same objects only if it keeps their settings.
+	k.run(`kubectl scale statefulset/strata --replicas=5
+		sed s/open-discovery=none/open-discovery=read/ packaging/kubernetes/agents.yaml | kubectl apply -f -`)
+	const takeOver = "helm install strata" + chart + "--take-ownership --server-side=false "
+	k.expectFailure(takeOver, "5 replicas (members.replicas)")
+	k.expectFailure(takeOver, "--admin-open-discovery=read (agents.openDiscovery)")
+	k.write("/root/values.yaml", []byte(g.Block(t, "openDiscovery: read")))
+	k.run(g.Block(t, "kubectl diff")) // fails if there is a difference
+	k.expectFailure(takeOver+"-f values.yaml --set image.tag=other", "the image strata:latest")
 	k.apply(g.Block(t, "--take-ownership"))
+	k.expectFailure("helm upgrade strata"+chart+"--reset-values", "can lose the quorum")
+	k.expect("kubectl get statefulset/strata -o jsonpath={.spec.replicas}", "5")
+
+	// It backs up with the existing member certificate.
 	k.expect("kubectl get pdb strata-members -o jsonpath={.spec.maxUnavailable}", "1")
 	k.run("strata ca --agent backup")
 	k.apply(g.Block(t, "backup.enabled=true"))
@@ -77,7 +115,7 @@ func testChart(t *testing.T, g *guide.Page) {
 	k.run(g.Block(t, "--agent node"))
 	k.apply(g.Block(t, "secret generic strata-agent"))
 	for _, key := range []string{
-		"--set image.repository", "backup.enabled=true", "networkPolicy.enabled", "podMonitor.enabled",
+		"image.repository=strata", "backup.enabled=true", "networkPolicy.enabled", "podMonitor.enabled",
 	} {
 		k.apply(g.Block(t, key))
 	}
@@ -118,7 +156,7 @@ func testChart(t *testing.T, g *guide.Page) {
 	k.apply("helm install other" + chart + "--set backup.enabled=true,networkPolicy.enabled=true " +
 		"--set-json networkPolicy.clients=[] --set-json networkPolicy.monitoring=[] " +
 		"--set podSecurityContext.runAsUser=null,podSecurityContext.fsGroup=null " +
-		"--set members.adminUsersSecret=users,members.nodeSelector.disk=ssd,image.tag=1")
+		"--set members.adminUsersSecret=users,members.nodeSelector.disk=ssd,image.tag=v1")
 	k.expect("kubectl get statefulset/other-strata -o jsonpath={.spec.selector}", `"other-strata"`)
 	k.run(`test -z "$(kubectl get networkpolicy/other-strata-agent -o jsonpath={.spec.ingress})"`)
 	k.run("helm uninstall other; kubectl get pvc/other-strata-backups")
@@ -130,6 +168,7 @@ func testCertManager(t *testing.T, g *guide.Page) {
 	k := bootKubernetes(t)
 	k.defineResource("Certificate", "cert-manager.io")
 	k.apply(g.Block(t, "tls.certManager.enabled"))
+	k.apply("helm upgrade strata" + chart + "--reuse-values --set members.replicas=2")
 	k.apply("helm upgrade strata" + chart + "--reuse-values --set members.replicas=1," +
 		"backup.enabled=true --set members.superUsers={x509:CN=node}")
 

@@ -2,6 +2,7 @@
 
 image:
   repository: strata
+  # Quote a tag that looks like a number, such as "1.10", or use --set-string.
   tag: latest
   pullPolicy: IfNotPresent
   pullSecrets: [] # such as [{name: registry}]

@@ -42,7 +42,7 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{/* The fields that all containers share, given as (list $ VALUES-OF-THE-COMPONENT). */}}
 {{- define "strata.container" -}}
 {{- $image := (first .).Values.image -}}
-image: {{ printf "%s:%v" $image.repository $image.tag }}
+image: {{ printf "%s:%s" $image.repository $image.tag }}
 imagePullPolicy: {{ $image.pullPolicy }}
 resources: {{- toYaml (last .).resources | nindent 2 }}
 securityContext:
@@ -53,13 +53,23 @@ securityContext:
 
 {{/* The annotations of a pod that serves metrics, given the values of the component. */}}
 {{- define "strata.annotations" -}}
-{{ merge (dict) .podAnnotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8080") | toYaml }}
+{{ include "strata.strings" (list (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8080") .podAnnotations) }}
+{{- end -}}
+
+{{/*
+A map of strings, given a list of maps of which later ones take precedence. Helm's "merge" would
+skip the values false and "".
+*/}}
+{{- define "strata.strings" -}}
+{{- $all := dict -}}
+{{- range . }}{{ range $key, $value := . }}{{ $_ := set $all $key (toString $value) }}{{ end }}{{ end -}}
+{{ toYaml $all }}
 {{- end -}}
 
 {{/* The name of a component's Secret, given as (list $ COMPONENT). */}}
 {{- define "strata.secret" -}}
 {{- $default := printf "%s-%s" (include "strata.name" (first .)) (last .) -}}
-{{ get (first .).Values.tls (printf "%sSecret" (last .)) | default $default }}
+{{ get (first .).Values.tls (printf "%sSecret" (last .)) | default $default | toYaml }}
 {{- end -}}
 
 {{/* The volume with a component's files under the names of "strata ca", given as (list $ COMPONENT). */}}
@@ -78,7 +88,7 @@ securityContext:
             - {key: ca.crt, path: ca.pem}
       {{- if eq (last .) "member" }}
       - secret:
-          name: {{ $certManager.clusterKeySecret | default (printf "%s-key" (include "strata.name" (first .))) }}
+          name: {{ $certManager.clusterKeySecret | default (printf "%s-key" (include "strata.name" (first .))) | toYaml }}
           items:
             - {key: strata.key, path: strata.key}
       {{- end }}
@@ -92,6 +102,6 @@ securityContext:
 accessModes: [ReadWriteOnce]
 resources: {requests: {storage: {{ .size }}}}
 {{- with .className }}
-storageClassName: {{ . }}
+storageClassName: {{ toYaml . }}
 {{- end }}
 {{- end -}}

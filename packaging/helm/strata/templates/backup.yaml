@@ -19,7 +19,7 @@ spec:
         metadata:
           labels: {{ $labels }}
           {{- with $backup.podAnnotations }}
-          annotations: {{- toYaml . | nindent 12 }}
+          annotations: {{- include "strata.strings" (list .) | nindent 12 }}
           {{- end }}
         spec:
           restartPolicy: Never
@@ -41,7 +41,7 @@ spec:
           volumes:
             - name: backups
               persistentVolumeClaim:
-                claimName: {{ $backup.existingClaim | default (printf "%s-backups" $name) }}
+                claimName: {{ $backup.existingClaim | default (printf "%s-backups" $name) | toYaml }}
             {{- include "strata.certificates" (list . "backup") | nindent 12 }}
 {{- if not $backup.existingClaim }}
 ---

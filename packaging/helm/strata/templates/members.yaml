@@ -144,7 +144,7 @@ spec:
         {{- include "strata.certificates" (list . "member") | nindent 8 }}
         {{- if $members.adminUsersSecret }}
         - name: users
-          secret: {secretName: {{ $members.adminUsersSecret }}, defaultMode: 0440}
+          secret: {secretName: {{ toYaml $members.adminUsersSecret }}, defaultMode: 0440}
         {{- else if $hasUsers }}
         - name: users
           configMap: {name: {{ $name }}-users, defaultMode: 0440}

@@ -5,7 +5,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
-  labels: {{- merge (dict) .Values.podMonitor.labels (dict "app.kubernetes.io/name" $name) | toYaml | nindent 4 }}
+  labels: {{- include "strata.strings" (list (dict "app.kubernetes.io/name" $name) .Values.podMonitor.labels) | nindent 4 }}
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}

@@ -1,0 +1,44 @@
+{{- /*
+Creates no object. It fails an installation or upgrade that would drop members, or silently reset
+the settings of workloads that Helm takes over. "helm template" cannot see the running objects.
+*/}}
+{{- $name := include "strata.name" . }}
+{{- $workloads := dict "members.yaml" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- if .Values.agents.enabled }}
+{{- $_ := set $workloads "agents.yaml" (lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-agent" $name)) }}
+{{- end }}
+{{- $resets := list }}
+{{- range $file, $live := $workloads }}
+{{- if $live }}
+  {{- /* The workload is the last document of its file. */}}
+  {{- $new := include (printf "%s/%s" $.Template.BasePath $file) $ | splitList "\n---\n" | last | fromYaml }}
+  {{- $from := int $live.spec.replicas }}
+  {{- $to := int $new.spec.replicas }}
+  {{- if dig "annotations" "meta.helm.sh/release-name" "" $live.metadata }}
+    {{- if gt (sub $from $to) 1 }}
+      {{- fail (printf "members.replicas is %d, but %s has %d members: dropping several voters can lose the quorum. Set members.replicas=%d, or remove one member at a time as docs/kubernetes.md describes" $to $name $from $from) }}
+    {{- end }}
+  {{- else }}
+    {{- if ne $from $to }}
+      {{- $resets = append $resets (printf "%d replicas (members.replicas)" $from) }}
+    {{- end }}
+    {{- $wanted := first $new.spec.template.spec.containers }}
+    {{- range $live.spec.template.spec.containers }}
+    {{- if eq .name $wanted.name }}
+      {{- if ne .image $wanted.image }}
+        {{- $resets = append $resets (printf "the image %s (image.repository, image.tag)" .image) }}
+      {{- end }}
+      {{- range .args }}
+      {{- if not (has . $wanted.args) }}
+        {{- $value := hasPrefix "--admin-open-discovery=" . | and (eq $file "agents.yaml") | ternary "openDiscovery" "extraArgs" }}
+        {{- $resets = append $resets (printf "%s (%s.%s)" . (trimSuffix ".yaml" $file) $value) }}
+      {{- end }}
+      {{- end }}
+    {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+{{- with uniq $resets }}
+{{- fail (printf "taking over %s would reset its settings: %s. Set the values in parentheses to match, and make changes with a later helm upgrade" $name (join "; " .)) }}
+{{- end }}
