@@ -13,8 +13,9 @@ import (
 const lookupTimeout = 2 * time.Second
 
 // CheckLoopback returns an error if a member's own address resolves only to loopback addresses
-// while one of its peers is remote. Debian and Ubuntu map the host's name to 127.0.1.1, which causes
-// this. advertise may be empty. Names that cannot be resolved are ignored.
+// while one of its peers is remote, as when Debian and Ubuntu map the host's name to 127.0.1.1. It
+// also returns one if the member binds to loopback but advertises another address. advertise may be
+// empty. Peers that cannot be resolved are ignored.
 func CheckLoopback(bind, advertise string, peers []string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
@@ -36,20 +37,30 @@ func checkLoopback(bind, advertise string, peers []string, lookup func(string) [
 		return lookup(host)
 	}
 	isRemote := func(ip netip.Addr) bool { return !ip.IsLoopback() }
-	own := []string{bind, advertise}
-	if _, err := netip.ParseAddrPort(bind); err == nil && advertise != "" {
-		own = own[1:] // a local proxy may forward the advertised address to a loopback IP address
-	}
-	for _, addr := range own {
+	loopbackOf := func(addr string) (ip netip.Addr, ok bool) {
 		ips := resolve(addr)
 		if len(ips) == 0 || slices.ContainsFunc(ips, isRemote) {
+			return ip, false
+		}
+		return ips[0].Unmap(), true
+	}
+	if ip, ok := loopbackOf(bind); ok && advertise != "" {
+		if _, local := loopbackOf(advertise); !local {
+			return fmt.Errorf(
+				"the member advertises %s, but its bind address %s is the loopback address %v, which only a local proxy can forward to: bind to a routable address or a wildcard",
+				advertise, bind, ip)
+		}
+	}
+	for _, addr := range []string{bind, advertise} {
+		ip, ok := loopbackOf(addr)
+		if !ok {
 			continue
 		}
 		for _, peer := range peers {
 			if peer != advertise && slices.ContainsFunc(resolve(peer), isRemote) {
 				return fmt.Errorf(
 					"%s resolves to the loopback address %v, which the peer %s cannot reach: use a routable address, or correct /etc/hosts",
-					addr, ips[0].Unmap(), peer)
+					addr, ip, peer)
 			}
 		}
 	}
