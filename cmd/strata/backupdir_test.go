@@ -50,15 +50,16 @@ func TestBackupKeepsNewestOfItsCluster(t *testing.T) {
 	create(dir+"/strata-pending.2.partial", 48*time.Hour)
 	check(otherCluster, manual, inFlight, backUp(m), backUp(m))
 
-	// The new backup is kept even if the clock was set back.
-	create(prefix+"29980101T000000.000Z.strata", 0)
+	// Backups that are dated in the future are reported, and do not displace current ones.
 	future := create(prefix+"29990101T000000.000Z.strata", 0)
-	latest := backUp(m)
-	check(otherCluster, manual, inFlight, future, latest)
+	expectCommand(t, "backup "+dir+" --keep 2 --admin "+m.addrs["admin"], 0,
+		future+" is dated in the future")
+	previous, latest := backUp(m), backUp(m)
+	check(otherCluster, manual, inFlight, future, previous, latest)
 
 	m.stop()
 	strataFails(t, nil, "backup", dir, "--keep", "1", "--admin", m.addrs["admin"])
-	check(otherCluster, manual, inFlight, future, latest)
+	check(otherCluster, manual, inFlight, future, previous, latest)
 	strataFails(t, []string{"at least 1"}, "backup", dir, "--keep", "0", "--admin", m.addrs["admin"])
 	strataFails(t, []string{"directory"}, "backup", "-", "--keep", "1", "--admin", m.addrs["admin"])
 }

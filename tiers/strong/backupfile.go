@@ -89,6 +89,29 @@ func ReadBackup(r io.Reader) (BackupInfo, error) {
 
 // readBackup is like ReadBackup but also returns the decoded tree.
 func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
+	source := &backupSource{r: r}
+	info, im, err := decodeBackup(source)
+	if source.err != nil {
+		return BackupInfo{}, nil, fmt.Errorf("transfer the backup: %w", source.err)
+	}
+	return info, im, err
+}
+
+// backupSource records a failure of its reader, which does not mean that the backup is invalid.
+type backupSource struct {
+	r   io.Reader
+	err error
+}
+
+func (s *backupSource) Read(p []byte) (int, error) {
+	n, err := s.r.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		s.err = err
+	}
+	return n, err
+}
+
+func decodeBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	b := bufio.NewReaderSize(r, 1<<16)
 	sum := &checksumWriter{sum: sha256.New()}
 	summed := io.TeeReader(b, sum)

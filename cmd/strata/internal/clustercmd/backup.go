@@ -99,12 +99,17 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 	p := &progress{w: cmd.ErrOrStderr(), what: "backup", next: time.Now().Add(cli.ProgressEvery)}
 	path, info, err := save(io.TeeReader(body, p))
 	if err != nil {
-		return err
+		return b.explainFullDisk(err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", path, backupSummary(&info))
 	b.reportStored(ctx)
 	if b.keep > 0 {
-		if err := backupDir(target).prune(path, info.Cluster, b.keep); err != nil {
+		future, err := backupDir(target).prune(path, info.Cluster, b.keep)
+		for _, name := range future {
+			fmt.Fprintf(cmd.ErrOrStderr(), "strata: warning: %s is dated in the future, so --keep neither counts nor deletes it: check the clock, or delete the file\n",
+				name)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -114,6 +119,18 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 		return cli.PrintJSON(cmd.OutOrStdout(), result)
 	}
 	return nil
+}
+
+// explainFullDisk adds the remedy to an error that is caused by a lack of space.
+func (b *backupCommand) explainFullDisk(err error) error {
+	switch {
+	case !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT):
+		return err
+	case b.keep > 0:
+		return fmt.Errorf("%w: delete old backups or enlarge the volume; --keep %d needs space for %d backups, because it deletes only after storing the new one",
+			err, b.keep, b.keep+1)
+	}
+	return fmt.Errorf("%w: free some space, or choose another destination", err)
 }
 
 // destination checks target before the download starts, and returns the function that writes to it.

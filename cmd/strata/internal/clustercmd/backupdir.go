@@ -58,14 +58,19 @@ func (d backupDir) save(r io.Reader) (path string, info coord.BackupInfo, err er
 }
 
 // prune deletes abandoned temporary files, and the oldest backups of cluster until keep remain. It
-// never deletes latest, even if the clock was set back.
-func (d backupDir) prune(latest, cluster string, keep int) error {
+// never deletes latest. Backups that are dated in the future are neither counted nor deleted, since
+// either their date or the clock is wrong; prune returns their paths.
+func (d backupDir) prune(latest, cluster string, keep int) (future []string, err error) {
 	entries, err := os.ReadDir(string(d)) // sorted by name, and therefore by time
 	var older, obsolete []string
 	for _, e := range entries {
-		switch name := e.Name(); {
+		name := e.Name()
+		taken, isBackup := backupTime(cluster, name)
+		switch {
 		case !e.Type().IsRegular() || name == filepath.Base(latest):
-		case isBackupOf(cluster, name):
+		case isBackup && taken.After(time.Now()):
+			future = append(future, filepath.Join(string(d), name))
+		case isBackup:
 			older = append(older, name)
 		case isAbandoned(e):
 			obsolete = append(obsolete, name)
@@ -77,15 +82,16 @@ func (d backupDir) prune(latest, cluster string, keep int) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the backup was written, but old backups were not deleted: %w", err)
+		err = fmt.Errorf("the backup was written, but old backups were not deleted: %w", err)
 	}
-	return nil
+	return future, err
 }
 
-func isBackupOf(cluster, name string) bool {
+// backupTime returns the time in name, or false if that is not the name of a backup of cluster.
+func backupTime(cluster, name string) (time.Time, bool) {
 	stamp, hasPrefix := strings.CutPrefix(name, backupPrefix(cluster))
-	_, err := time.Parse(backupTimeLayout+backupSuffix, stamp)
-	return hasPrefix && err == nil
+	taken, err := time.Parse(backupTimeLayout+backupSuffix, stamp)
+	return taken, hasPrefix && err == nil
 }
 
 func isAbandoned(e os.DirEntry) bool {
