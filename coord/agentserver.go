@@ -90,7 +90,7 @@ func (m *member) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 
 // identifyAgent returns the identity of the agent on connection c. An agent without credentials is
 // trusted if the cluster trusts every host that can reach the peer port. At a standalone member, it
-// has only the identity of its address.
+// has only the identity of its address, and is a super user if it presents the local admin token.
 func (m *member) identifyAgent(c net.Conn) (remote.Agent, error) {
 	subject, anonymous, err := peernet.AgentOf(c)
 	if err != nil {
@@ -108,6 +108,9 @@ func (m *member) identifyAgent(c net.Conn) (remote.Agent, error) {
 	a.From = host
 	if !anonymous {
 		a.Identities = identity.SuperUsers(m.cfg.SuperUsers).Resolve(identity.Subject(subject))
+	}
+	if peernet.IsLocalAdmin(c) {
+		a.Identities = append(a.Identities, identity.Super())
 	}
 	if !a.Relayed { // a relayed connection has the relay's IP address
 		a.Identities = append(a.Identities, identity.Address(host))

@@ -186,8 +186,9 @@ type Config struct {
 	InsecureMembers bool
 	// Standalone protects a single member without KeyFile from the other users of its host. No
 	// process can join it, and agents, which still need no credentials, cannot claim the identities
-	// of other clients. It requires the role Voter and a loopback Bind, and excludes KeyFile, TLS,
-	// Join and InsecureMembers.
+	// of other clients. Strata commands that can read a private token file in Dir bypass ACLs. It
+	// requires the role Voter and a loopback Bind, and excludes KeyFile, TLS, Join and
+	// InsecureMembers.
 	Standalone bool
 	// SuperUsers lists the agents that bypass all ACLs, by identities such as x509:CN=admin. Use
 	// the same list on all members.

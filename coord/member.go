@@ -151,6 +151,9 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 		Verifier: m.greeter.Verifier(), AgentByToken: m.cfg.AgentByToken, Logger: m.log,
 		AnonymousAgents: m.cfg.Standalone,
 	}
+	if m.cfg.Standalone {
+		options.LocalTokenDir = m.cfg.Dir
+	}
 	if m.port, err = peernet.Open(m.cfg.Network, m.cfg.Bind, options); err != nil {
 		return fmt.Errorf("coord: %w", err)
 	}

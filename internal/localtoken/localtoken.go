@@ -2,9 +2,9 @@
 // process on their own host.
 //
 // A process writes a new token to a private file each time it starts, so permission to read that
-// file is permission to administer the process. The token contains the address of the admin
-// listener, and clients send it nowhere else. Another user who listens on a local port can
-// therefore obtain only the token of a process that has exited, which is worthless.
+// file is permission to administer the process. The token contains the address of the
+// listener that issued it, and clients send it nowhere else. Another user who listens on a local
+// port can therefore obtain only the token of a process that has exited, which is worthless.
 package localtoken
 
 import (
@@ -29,7 +29,7 @@ const (
 	maxSize = 256
 )
 
-// Token is the local credential of one admin listener.
+// Token is the local credential of one listener.
 type Token struct {
 	Value string
 	File  string

@@ -59,6 +59,11 @@ const (
 // the peer must present a member certificate, but its host name is not checked. DialAgent returns a
 // *Refusal, ErrCertificate or a network error.
 func DialAgent(ctx context.Context, n Network, addr string, own *certs.Source) (net.Conn, error) {
+	if local, ok := n.(localAdminNetwork); ok && own == nil {
+		if c, err := dialLocalAdmin(ctx, local.Network, addr); err == nil {
+			return c, nil
+		}
+	}
 	return NewDialer(n, Options{Certificates: own}).Dial(ctx, Agents, addr)
 }
 
@@ -134,7 +139,7 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 		}
 		why = err.Error()
 	}
-	refuse(stream, encodeResponse(why))
+	refuse(stream, encodeText(why))
 	return nil, fmt.Errorf("%w: %s", errAgent, why)
 }
 
@@ -166,31 +171,36 @@ func readToken(r io.Reader) (string, error) {
 // readAcceptance reads the listener's response to an agent. It returns a *Refusal if the agent was
 // rejected.
 func readAcceptance(r io.Reader) error {
-	var size [2]byte
-	if _, err := io.ReadFull(r, size[:]); err != nil {
-		return certs.Explain(err)
-	}
-	n := binary.BigEndian.Uint16(size[:])
-	if n == 0 {
-		return nil
-	}
-	if n > maxRefusal {
-		return fmt.Errorf("%w: the member's handshake response is too long (%d bytes)", ErrFrame, n)
-	}
-	text := make([]byte, n)
-	if _, err := io.ReadFull(r, text); err != nil {
+	text, err := readText(r)
+	if err != nil || text == "" {
 		return err
 	}
 	// Unlike other rejections, a relay's lack of a connection to the cluster is temporary. All
 	// releases recognize that case by this text.
-	if string(text) == ErrNoWayUp.Error() {
+	if text == ErrNoWayUp.Error() {
 		return ErrNoWayUp
 	}
-	return &Refusal{string(text)}
+	return &Refusal{text}
 }
 
-// encodeResponse encodes the listener's response to an agent. An empty text accepts the agent.
-func encodeResponse(text string) []byte {
+// readText reads a handshake response of at most maxRefusal bytes.
+func readText(r io.Reader) (string, error) {
+	var size [2]byte
+	if _, err := io.ReadFull(r, size[:]); err != nil {
+		return "", certs.Explain(err)
+	}
+	n := binary.BigEndian.Uint16(size[:])
+	if n > maxRefusal {
+		return "", fmt.Errorf("%w: the member's handshake response is too long (%d bytes)",
+			ErrFrame, n)
+	}
+	text := make([]byte, n)
+	_, err := io.ReadFull(r, text)
+	return string(text), err
+}
+
+// encodeText encodes a text in an agent's handshake. An empty response accepts the agent.
+func encodeText(text string) []byte {
 	return append(binary.BigEndian.AppendUint16(nil, uint16(len(text))), text...)
 }
 

@@ -151,10 +151,14 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 		}
 	}
 	var proto Protocol
-	if first == Agents || first == agentToken {
+	switch first {
+	case Agents, agentToken:
 		proto = Agents
 		stream, err = p.admitAgent(stream, first)
-	} else {
+	case localAdmin:
+		proto = Agents
+		stream, err = p.admitLocalAdmin(stream)
+	default:
 		proto, err = p.admit(stream, first)
 	}
 	if err == nil && proto != Agents && Relayed(c) {
@@ -169,7 +173,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 		err = fmt.Errorf("protocol %v is not accepted on this port", proto)
 	}
 	if err == nil && proto == Agents {
-		_, err = stream.Write(encodeResponse(""))
+		_, err = stream.Write(encodeText(""))
 	}
 	if err != nil {
 		return stream, 0, err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/localtoken"
 )
 
 // backlog is the maximum number of streams per protocol that wait to be accepted.
@@ -31,6 +32,9 @@ type Options struct {
 	AgentByToken func(token string) (name string, ok bool)
 	// AnonymousAgents accepts agents without credentials even if Keys is set.
 	AnonymousAgents bool
+	// LocalTokenDir, if not empty, is the directory for a token that identifies the administrators
+	// of this host; see IsLocalAdmin.
+	LocalTokenDir string
 	// Only restricts the Port to the listed protocols. If it is empty, all are accepted.
 	Only []Protocol
 	// Verifier checks the peers of streams between members. If nil, the Port does not support the
@@ -48,6 +52,8 @@ type Port struct {
 	tcp     net.Listener
 	udp     net.PacketConn
 	done    chan struct{} // closed by Close
+
+	localToken *localtoken.Token // nil without Options.LocalTokenDir
 
 	monitor  certs.Monitor
 	verified verifiedConns
@@ -81,6 +87,7 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	p := &Port{network: n, opts: o, log: o.Logger, tcp: tcp, udp: udp,
 		listeners: make(map[Protocol]*listener), hellos: make(map[net.Conn]struct{}),
 		warned: make(map[warningKey]time.Time), done: make(chan struct{})}
+	p.issueLocalToken()
 	p.work.Go(p.accept)
 	if o.Certificates != nil {
 		p.work.Go(func() { p.monitor.Run(p.done, p.log) })
@@ -221,6 +228,9 @@ func (p *Port) Close() error {
 		c.Close()
 	}
 	p.mu.Unlock()
+	if p.localToken != nil {
+		_ = p.localToken.Remove() // a token that remains on disk is no longer valid
+	}
 	err := errors.Join(p.tcp.Close(), p.udp.Close())
 	p.work.Wait()
 	return err

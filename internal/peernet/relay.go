@@ -186,7 +186,7 @@ func (r *Relay) serve(c net.Conn) error {
 	case err != nil:
 		return err
 	case first != tlsHandshake && r.opts.Certificates != nil:
-		refuse(c, encodeResponse(wantsTLSHere))
+		refuse(c, encodeText(wantsTLSHere))
 		return errNotTLS
 	}
 	select {
@@ -201,7 +201,7 @@ func (r *Relay) serve(c net.Conn) error {
 		if first == tlsHandshake {
 			refuse(c, noWayUp)
 		} else {
-			refuse(c, encodeResponse(ErrNoWayUp.Error()))
+			refuse(c, encodeText(ErrNoWayUp.Error()))
 		}
 		return err
 	}
@@ -268,12 +268,12 @@ func (r *Relay) admit(c net.Conn) error {
 			return certs.Explain(err)
 		}
 		if PeerCertificate(t) == nil {
-			refuse(t, encodeResponse(wantsProof))
+			refuse(t, encodeText(wantsProof))
 			return fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
 		}
 		stream = t.monitored(&r.monitor, r.opts.Certificates)
 	}
-	_, err := stream.Write(encodeResponse(""))
+	_, err := stream.Write(encodeText(""))
 	if err == nil {
 		err = c.SetDeadline(time.Time{})
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -89,6 +90,9 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 		return nil, err
 	}
 	config.Tag = LocalUser().ID
+	if login := c.flags.Lookup("login"); login == nil || login.Value.String() == "" {
+		config.Network = peernet.AsLocalAdmin(peernet.System())
+	}
 	at := strings.Join(config.Members, ", ")
 	if !anyListens(ctx, config.Members) {
 		if !FlagGiven(c.flags.Lookup("members")) && os.Getenv("STRATA_MEMBERS") == "" {

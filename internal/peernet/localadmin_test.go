@@ -1,0 +1,80 @@
+package peernet
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"testing"
+)
+
+func openWithLocalToken(t *testing.T, dir string) *Port {
+	t.Helper()
+	p, err := Open(System(), "127.0.0.1:0", Options{LocalTokenDir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { p.Close() })
+	return p
+}
+
+func TestLocalAdminNeedsTheTokenFile(t *testing.T) {
+	expect := func(name string, p *Port, n Network, want bool) {
+		t.Helper()
+		c, err := DialAgent(t.Context(), n, p.Addr().String(), nil)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		defer c.Close()
+		accepted, err := p.Listener(Agents).Accept()
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		defer accepted.Close()
+		if got := IsLocalAdmin(accepted); got != want {
+			t.Errorf("%s: IsLocalAdmin = %v, want %v", name, got, want)
+		}
+	}
+	p, admin := openWithLocalToken(t, t.TempDir()), AsLocalAdmin(System())
+	expect("readable token", p, admin, true)
+	expect("ordinary agent", p, System(), false)
+	expect("member without a token", openWithLocalToken(t, ""), admin, false)
+
+	wrong := *p.localToken
+	wrong.Value += "x"
+	if err := wrong.Write(); err != nil {
+		t.Fatal(err)
+	}
+	expect("wrong token", p, admin, false)
+	if err := wrong.Remove(); err != nil {
+		t.Fatal(err)
+	}
+	expect("unreadable token", p, admin, false)
+}
+
+func TestLocalTokenIsSentOnlyToItsPort(t *testing.T) {
+	p := openWithLocalToken(t, t.TempDir())
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	received := make(chan []byte, 1)
+	go func() {
+		defer close(received)
+		if c, err := other.Accept(); err == nil {
+			defer c.Close()
+			_, _ = c.Write(encodeText(p.localToken.File))
+			b, _ := io.ReadAll(c)
+			received <- b
+		}
+	}()
+	_, err = dialLocalAdmin(t.Context(), System(), other.Addr().String())
+	if got := <-received; !errors.Is(err, errNoLocalToken) || string(got) != "L" {
+		t.Errorf("dial another port: sent %q, %v; want no token", got, err)
+	}
+	p.Close()
+	if _, err := os.Stat(p.localToken.File); !os.IsNotExist(err) {
+		t.Errorf("token file after Close: %v, want it deleted", err)
+	}
+}
