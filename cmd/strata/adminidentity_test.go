@@ -99,7 +99,12 @@ db: {role: backup, certificate: "CN=db"}`)
 }
 
 func TestACLGrant(t *testing.T) {
-	m := startMember(t, "one", t.TempDir(), "--trust-loopback=false") // for ip identities
+	dir := t.TempDir()
+	m := startMember(t, "one", dir, "--trust-loopback=false") // for ip identities
+	// Without the local token, commands run as they would for an ordinary user.
+	if err := os.Remove(tokenFileOf(dir, m.addrs["members"])); err != nil {
+		t.Fatal(err)
+	}
 	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
 	alice := loginArgs(t, "alice")
 	expectCommand(t, "set /app/old 1", 0, "")

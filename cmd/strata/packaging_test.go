@@ -135,8 +135,8 @@ func TestKubernetesProbesAndAgentAccess(t *testing.T) {
 	if !slices.ContainsFunc(agents.Tolerations, toleratesAll) {
 		t.Errorf("agents do not run on all tainted nodes: tolerations %v", agents.Tolerations)
 	}
-	if !slices.Contains(agents.Containers[0].Args, "--admin-open-discovery=register") {
-		t.Error("pods cannot use the agents' HTTP discovery")
+	if !slices.Contains(agents.Containers[0].Args, "--admin-open-discovery=none") {
+		t.Error("the agents' HTTP discovery is open to pods without a credential")
 	}
 }
 
