@@ -194,7 +194,8 @@ func (m *Manager) fetch(ctx context.Context, c *attachRequest) (tiers.Lease, err
 		}
 		return m.attachThroughLog(ctx, c)
 	}
-	switch err := m.takeUnregistered(ctx, c, fresh); {
+	silentHost, err := m.takeUnregistered(ctx, c, fresh)
+	switch {
 	case errors.Is(err, errRegistered):
 		return m.attachThroughLog(ctx, c)
 	case err != nil:
@@ -204,7 +205,8 @@ func (m *Manager) fetch(ctx context.Context, c *attachRequest) (tiers.Lease, err
 		}
 		return tiers.Lease{}, err
 	}
-	return m.install(ctx, c, arrival{needsRegistration: !fresh, uncertain: !fresh})
+	return m.install(ctx, c,
+		arrival{needsRegistration: !fresh, uncertain: !fresh, silentHost: silentHost})
 }
 
 // attachLocal attaches a new connection to a session in this member's table, and disconnects the
@@ -234,7 +236,6 @@ func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan stru
 	if changed && s.opened.has(replicated) {
 		s.ownership.ChangeTimeout(s.timeout)
 	}
-	s.contested = s.contested || s.attachedAt.Before(m.isolatedUntil)
 	m.setHolder(id, timeout, c.cut)
 	s.setConnection(c.connection, false)
 	s.ownership.Attach(c.arrived, c.seen)
@@ -294,6 +295,7 @@ type arrival struct {
 	since             tiers.Zxid // the zxid of that log entry
 	needsRegistration bool       // the move still has to be registered; see register.go
 	uncertain         bool       // it is unknown whether the replicated tree has the session
+	silentHost        string     // the previous host, if it did not respond
 }
 
 // install adds a session that moved from another member to the table, and takes over its ephemeral
@@ -316,6 +318,7 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 	}
 	s := m.setHolder(c.id, c.timeout, c.cut)
 	s.setConnection(c.connection, true)
+	s.silentHost, s.movedAt = how.silentHost, s.touched
 	s.ownership.Attach(c.arrived, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// Initialize the entry completely before releasing mu, because the client may attach again on
@@ -412,14 +415,17 @@ var errRegistered = errors.New("the session is being registered in the replicate
 
 // takeUnregistered asks all members about a session that the replicated tree does not contain. It
 // returns nil if the session may continue here: either its host handed it over, or no member knows
-// that it ended and its last host is not merely slow to respond.
+// that it ended and its last host is not merely slow to respond. If that host is unreachable,
+// its name is returned.
 //
 // fresh indicates that this member's replica is up to date, and therefore lists every member.
-func (m *Manager) takeUnregistered(ctx context.Context, c *attachRequest, fresh bool) error {
+func (m *Manager) takeUnregistered(
+	ctx context.Context, c *attachRequest, fresh bool,
+) (silentHost string, err error) {
 	id := c.id
 	answers, err := m.take(ctx, c)
 	if err != nil {
-		return err
+		return "", err
 	}
 	self := ""
 	if m.cfg.Peers != nil {
@@ -427,30 +433,30 @@ func (m *Manager) takeUnregistered(ctx context.Context, c *attachRequest, fresh 
 	}
 	own, err := m.Give(id, self, 0)
 	if err != nil {
-		return err
+		return "", err
 	}
 	answers[self] = own
 	ended := false
 	for _, a := range answers {
 		switch {
 		case a.Held:
-			return nil
+			return "", nil
 		case a.Logged:
-			return errRegistered
+			return "", errRegistered
 		}
 		ended = ended || a.Ended
 	}
 	if ended {
-		return tiers.ErrSessionExpired
+		return "", tiers.ErrSessionExpired
 	}
 	if c.guessable {
-		return unknownSessionError(fresh)
+		return "", unknownSessionError(fresh)
 	}
 	// No responding member holds the session or knows that it ended. Find its last known host by
 	// starting at the member that opened it, and following each member's record of where it moved
 	// next.
 	if m.cfg.Peers == nil {
-		return nil
+		return "", nil
 	}
 	number, _ := id.Home()
 	holder, known := m.cfg.Peers.NameOf(number)
@@ -462,12 +468,15 @@ func (m *Manager) takeUnregistered(ctx context.Context, c *attachRequest, fresh 
 		holder = a.MovedTo
 	}
 	if !known && fresh {
-		return tiers.ErrSessionExpired // the session ID names a member that never existed
+		return "", tiers.ErrSessionExpired // the session ID names a member that never existed
 	}
 	_, answered := answers[holder]
 	if absent, known := m.cfg.Peers.Absence(holder); known && absent == 0 && !answered {
-		return fmt.Errorf("%w: member %s, which may hold the session, is not responding",
+		return "", fmt.Errorf("%w: member %s, which may hold the session, is not responding",
 			tiers.ErrUnavailable, holder)
 	}
-	return nil
+	if !answered {
+		return holder, nil
+	}
+	return "", nil
 }

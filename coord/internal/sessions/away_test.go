@@ -74,11 +74,9 @@ func TestSessionSurvivesReturnToPartitionedHost(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		host, other := c.members[0], c.members[1]
 		l, _ := host.open(10 * time.Second)
-		host.strong.setReadOnly(true)
 		c.setAway(host, true)
 		pass(3 * time.Second)
 		away, _ := other.mustAttach(l)
-		host.strong.setReadOnly(false)
 		c.setAway(host, false)
 		pass(3 * time.Second)
 		other.Detach(away)

@@ -131,7 +131,6 @@ func (m *Manager) expire(now time.Time) {
 		}
 		s.releaseOwnership(m.cfg.Replicated)
 		replaceZooKeeperPassword(m, s)
-		m.withdrawCopies(s)
 		writes := s.hasPendingWrite()
 		if s.closing || now.Sub(s.touched) < s.timeout {
 			continue
@@ -149,7 +148,8 @@ func (m *Manager) expire(now time.Time) {
 			state == Live {
 			continue
 		}
-		if s.touched.Before(m.isolatedUntil) && (s.needsRegistration || !s.opened.has(replicated)) {
+		if (s.touched.Before(m.isolatedUntil) || m.mayHaveReturned(s)) &&
+			(s.needsRegistration || !s.opened.has(replicated)) {
 			m.log.Info("suspending a timed-out session: its client may have moved to another "+
 				"member", "session", id)
 			m.suspend(s)

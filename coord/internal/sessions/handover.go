@@ -133,22 +133,15 @@ func (m *Manager) take(ctx context.Context, c *attachRequest) (map[string]Answer
 	return answers, nil
 }
 
-// withdrawCopies makes the other members drop a local session whose client has reconnected here
-// after this member was partitioned or paused. One of them may have resumed the session without a
-// handover meanwhile, and would report it as ended once its copy timed out. Callers hold mu.
-func (m *Manager) withdrawCopies(s *session) {
-	if !s.contested || s.cut == nil || !s.touched.After(m.isolatedUntil) {
-		return
+// mayHaveReturned reports whether the client of a timed-out session may have returned to its
+// previous host unnoticed. A host that missed the move keeps the session for one timeout, and
+// resumes it without asking this member. Callers hold mu.
+func (m *Manager) mayHaveReturned(s *session) bool {
+	if s.silentHost == "" || s.touched.Sub(s.movedAt) > s.timeout {
+		return false
 	}
-	if s.contested = false; s.opened.has(replicated) || m.cfg.Peers == nil {
-		return
-	}
-	id, asOf := s.id, s.asOf
-	m.enqueue(func() {
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // send the requests without waiting for the responses
-		m.cfg.Peers.Take(ctx, id, asOf, func(Answer) {})
-	})
+	absent, known := m.cfg.Peers.Absence(s.silentHost)
+	return known && absent < time.Since(s.movedAt)
 }
 
 // lateHandler returns the callback for a handover that arrives after the client's attach has

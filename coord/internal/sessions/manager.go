@@ -194,10 +194,9 @@ type session struct {
 	loggedAt time.Time
 	// registrations counts the successful results of sendRegistration.
 	registrations uint32
-	// attachedAt is when the current holder attached. contested is set if another member may have a
-	// copy of this local session; see Manager.withdrawCopies.
-	attachedAt time.Time
-	contested  bool
+	// silentHost is the previous host, if it did not respond when the session moved here at movedAt.
+	silentHost string
+	movedAt    time.Time
 	// closing is set once Close has been called. The session then accepts no more requests.
 	closing bool
 	// closePending is set while a close is retried until the replicated tree confirms it.
@@ -381,7 +380,7 @@ func (m *Manager) setHolder(id tiers.SessionID, timeout time.Duration, cut func(
 	}
 	m.generation++
 	s.timeout, s.touched, s.generation, s.cut = timeout, time.Now(), m.generation, cut
-	s.attachedAt, s.requestedByPeer = s.touched, false
+	s.requestedByPeer = false
 	s.pipeline.Fail(tiers.ErrSessionMoved)
 	s.writer = writer{pipeline: new(tiers.Pipeline), resumed: s.resumed}
 	delete(m.moved, id)
