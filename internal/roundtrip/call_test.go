@@ -128,13 +128,18 @@ func TestRedirectThroughProxyKeepsServiceName(t *testing.T) {
 	proxyURL, _ := url.Parse(proxy.URL)
 	base := &http.Transport{Proxy: http.ProxyURL(proxyURL)}
 	defer base.CloseIdleConnections()
-	r, _ := http.NewRequest(http.MethodGet, "http://users/", nil)
-	response, err := roundtrip.NewCall(base, r).Send(roundtrip.Attempt{Addr: "instance:1"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	if got, want := response.Header.Get("Location"), "http://users/next?a=1"; got != want {
-		t.Errorf("Location = %q, want %q", got, want)
+	forwarder := transportFunc(func(r *http.Request) (*http.Response, error) {
+		return roundtrip.Forward(base, r)
+	})
+	for _, next := range []http.RoundTripper{base, forwarder} {
+		r, _ := http.NewRequest(http.MethodGet, "http://users/", nil)
+		response, err := roundtrip.NewCall(next, r).Send(roundtrip.Attempt{Addr: "instance:1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		if got, want := response.Header.Get("Location"), "http://users/next?a=1"; got != want {
+			t.Errorf("Location through %T = %q, want %q", next, got, want)
+		}
 	}
 }

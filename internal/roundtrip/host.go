@@ -69,10 +69,15 @@ func restoreLocation(sent *http.Request, response *http.Response) {
 // Forward sends a request that the transport does not apply to, unchanged.
 func Forward(base http.RoundTripper, r *http.Request) (*http.Response, error) {
 	base = Base(base)
-	if _, readdressed := serviceHost(r); readdressed {
-		r = address(base, r.WithContext(r.Context()), "")
+	if _, readdressed := serviceHost(r); !readdressed {
+		return base.RoundTrip(r)
 	}
-	return base.RoundTrip(r)
+	r = address(base, r.WithContext(r.Context()), "")
+	response, err := base.RoundTrip(r)
+	if err == nil {
+		restoreLocation(r, response)
+	}
+	return response, err
 }
 
 // RedirectedAway reports whether r follows a redirect to a host that the client's original request
