@@ -11,6 +11,9 @@ func (o *output) collectBatch(batch []item) []item {
 		if !o.events.empty() && (ready || !delayed) { // a reply never overtakes a delayed event
 			if t := o.events.next(o.slots); t != nil {
 				e := o.events.pop(t)
+				if o.horizon.withholds(t.id, &e) {
+					continue
+				}
 				if e.until != 0 {
 					h := o.needHorizon()
 					h.reported = max(h.reported, e.until)

@@ -46,6 +46,14 @@ func (o *output) needHorizon() *horizon {
 	return o.horizon
 }
 
+// withholds reports whether e must be discarded, because it could overtake the event of a watch that
+// was not restored. The connection closes when service returns, and the client then restores its
+// watches from a zxid that precedes e. h may be nil.
+func (h *horizon) withholds(tree treeID, e *event) bool {
+	return h != nil && h.lastUnchecked == untilReconnect && tree == replicatedTree &&
+		e.zxid > h.checked
+}
+
 // markUnchecked records that s has set a watch that an agent has yet to check for changes after the
 // given zxid. Callers hold mu.
 func (o *output) markUnchecked(s *slot, since tiers.Zxid) {

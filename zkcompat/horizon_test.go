@@ -50,6 +50,15 @@ func TestUnrestoredWatchFailsRepliesThatShowLaterChanges(t *testing.T) {
 	o.wantReply(eventual, 5, nil)
 }
 
+func TestUnrestoredWatchWithholdsLaterEvents(t *testing.T) {
+	o := newTestOutput(t)
+	o.request("", true).gap = watchGap{5, untilReconnect}
+	o.change("/a", 5)
+	o.change("/a", 6)
+	o.result(1, 5)
+	o.expect("1", "/a@5")
+}
+
 func TestOfflineWatchLimitsZxidUntilChecked(t *testing.T) {
 	o := newTestOutput(t)
 	newer := tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 7}, Unchecked: true}
