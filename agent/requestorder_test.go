@@ -75,6 +75,24 @@ func TestPersistentWatchSkipsChangesThatMemberReplays(t *testing.T) {
 	})
 }
 
+func TestPersistentWatchIsLostIfMemberIsBehindServedCache(t *testing.T) {
+	inEachTopology(t, Config{Mirror: []string{"/config/a"}}, func(t *testing.T, c *cluster, a *Agent) {
+		<-time.After(time.Second)
+		c.kill(0)
+		<-time.After(time.Minute)
+		getData(t, a, "/config/a", nil)
+		c.configure = func(h *remote.Host) { h.Tier = replayingMember{h.Tier} }
+		c.start(0)
+		<-time.After(10 * time.Second)
+		w := new(sessionWatcher)
+		addWatch(t, a, "/config/a", tiers.ScopePersistent, w)
+		<-time.After(2 * time.Second)
+		if lost, events := w.lost.Load(), w.events.Load(); lost != 1 || events != 0 {
+			t.Errorf("%d losses and %d events, want one loss and no event", lost, events)
+		}
+	})
+}
+
 func TestQuotaUsageIsCurrentAndFiresNoWatch(t *testing.T) {
 	const stats = "/zookeeper/quota/config/zookeeper_stats"
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {

@@ -69,6 +69,9 @@ func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.
 	} else if t.stream != nil {
 		v.Seq = max(seen.fresh.seq, 1)
 	}
+	if c.ReplicatedZxids && t.stream != nil {
+		t.stream.Served(v.Zxid)
+	}
 	v.Unchecked = t.stream != nil && !t.stream.Covers(v.Zxid)
 	for i := range v.Parts {
 		p := &v.Parts[i].View

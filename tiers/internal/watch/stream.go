@@ -23,6 +23,8 @@ type Stream interface {
 	// Covers reports whether a member is connected, and every watch has reported the changes that
 	// it missed up to and including z.
 	Covers(z tiers.Zxid) bool
+	// Served records that the cache has served the state z of the replicated tree.
+	Served(z tiers.Zxid)
 	// Correct fires the watches that match ev. It is for changes of which members send no event,
 	// because they only repair cached data that came from a diverged replica.
 	Correct(ev tiers.Event)

@@ -176,6 +176,7 @@ func (a *adoption) adopt(w *protocol.Welcome) {
 	for _, f := range hooks {
 		f()
 	}
+	c.watches.cachedZxid.Store(0)
 	// Increment the count of cluster switches last, so that a caller that sees the new count cannot
 	// read the old cluster's data from the cache.
 	a.generation.Add(1)

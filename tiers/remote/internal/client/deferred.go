@@ -116,7 +116,7 @@ func (ws *watchTable) attach(l *protocol.Link) {
 		s.link = nil
 		ws.postpone(s, b.cluster, b.zxid)
 	})
-	ws.link, ws.latest = l, [2]change{}
+	ws.link, ws.latest, ws.mayLag = l, [2]change{}, true
 }
 
 // rearm restores the watches on a new connection, before that takes requests. The persistent

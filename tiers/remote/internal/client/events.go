@@ -93,10 +93,18 @@ func (ws *watchTable) deliverEvent(e *protocol.Event) {
 	ws.seq.convert(&ev.Seq)
 	tree := ws.treeOf(ev.Path)
 	var to []tiers.Watcher
+	var lost []subscriber
 	ws.mu.Lock()
+	behind := tree == replicatedTree && ws.isBehindCache(e.Zxid)
 	for _, n := range e.Watches {
 		s := ws.byNumber[n]
-		if s == nil || s.done || tree == replicatedTree && s.isReplay(ev.Zxid) {
+		switch {
+		case s == nil || s.done:
+			continue
+		case behind && s.session && !s.once():
+			lost = append(lost, s.watchers...)
+			continue
+		case tree == replicatedTree && s.isReplay(ev.Zxid):
 			continue
 		}
 		if s.once() {
@@ -106,7 +114,16 @@ func (ws *watchTable) deliverEvent(e *protocol.Event) {
 		ws.merge(s)
 	}
 	ws.mu.Unlock()
+	ws.abandon(lost)
 	ws.notify(to, &ev, false)
+}
+
+// isBehindCache reports whether a new member is still catching up with the states that the cache has
+// served, given the zxid of its event. A persistent watch there does not continue from what its
+// session has read. The caller must hold ws.mu.
+func (ws *watchTable) isBehindCache(zxid int64) bool {
+	ws.mayLag = ws.mayLag && zxid <= ws.cachedZxid.Load()
+	return ws.mayLag && zxid > 0
 }
 
 // isReplay reports whether a change precedes the persistent subscription s. A member that has

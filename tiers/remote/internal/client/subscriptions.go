@@ -27,6 +27,8 @@ type watchTable struct {
 	observer atomic.Pointer[func(tiers.Watcher, tiers.Event, bool)]
 	ordered  atomic.Int64 // number of watchers that need ordered events; written under mu
 	seq      sequence     // owned by the inbox goroutine
+	// cachedZxid is the highest zxid of the replicated tree that the cache has served.
+	cachedZxid atomic.Int64
 
 	mu       sync.Mutex     // guards the following fields, all subscriptions and all owners
 	link     *protocol.Link // the latest member connection
@@ -36,6 +38,8 @@ type watchTable struct {
 	byPath   map[string][]*subscription // the confirmed subscriptions
 	owners   map[tiers.Watcher]*watchOwner
 	deferred deferredWatches
+	// mayLag is set until the latest member has sent an event for a change after cachedZxid.
+	mayLag bool
 }
 
 type watchKey struct {

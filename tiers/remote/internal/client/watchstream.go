@@ -72,6 +72,13 @@ func (s watchStream) Covers(z tiers.Zxid) bool {
 	return s.c.connected.Load() && int64(z) < s.c.watches.deferred.covered.Load()
 }
 
+func (s watchStream) Served(z tiers.Zxid) {
+	highest := &s.c.watches.cachedZxid
+	for old := highest.Load(); old < int64(z) && !highest.CompareAndSwap(old, int64(z)); {
+		old = highest.Load()
+	}
+}
+
 func (s watchStream) Correct(ev tiers.Event) {
 	ws := &s.c.watches
 	s.c.inbox.put(func() {
