@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -23,6 +24,8 @@ const (
 	// syncInterval is how often an agent checks whether its peers have completed a switch that it
 	// missed, and retries a failed start of ZooKeeper or Strata.
 	syncInterval = time.Second
+	// restartDelay is how long a started server may remain unobserved before it is started again.
+	restartDelay = 30 * time.Second
 	// readyInterval is how often an agent probes a server that is starting.
 	readyInterval = 25 * time.Millisecond
 	// statusTimeout limits the wait for an agent's record.
@@ -51,6 +54,7 @@ type Agent struct {
 
 	mu      sync.Mutex // serializes the steps
 	running bool       // the record's system has been started; guarded by mu
+	started time.Time  // when Host.Start last succeeded; guarded by mu
 }
 
 // NewAgent loads the agent's record. The caller must start Run.
@@ -60,7 +64,9 @@ func NewAgent(cfg AgentConfig) (*Agent, error) {
 	if err == nil {
 		err = json.Unmarshal(b, r)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("read the migration record: %w: run as the user who ran \"strata migrate run\" before, or use chown to give this user that file and Strata's data directory; do not remove it", err)
+	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the migration record %s: %w", cfg.File, err)
 	}
 	// After a restart of the agent, only ZooKeeper can still be running: it has its own supervisor,
@@ -73,7 +79,7 @@ func NewAgent(cfg AgentConfig) (*Agent, error) {
 func (a *Agent) save(r Record) error {
 	b, err := json.MarshalIndent(r, "", "  ")
 	if err == nil {
-		err = atomicfile.WriteFile(a.cfg.File, b, 0o600)
+		err = fileowner.Adopt(a.cfg.File, func() error { return atomicfile.WriteFile(a.cfg.File, b, 0o600) })
 	}
 	if err != nil {
 		return fmt.Errorf("write the migration record: %w", err)
@@ -98,7 +104,7 @@ func (a *Agent) Run(ctx context.Context) {
 			a.cfg.Logger.Warn("failed to start the server; will retry",
 				"system", r.Plan.System, "err", err)
 		}
-		if r := a.record.Load(); r.Tentative {
+		if r := a.record.Load(); r.Tentative || r.StartPending {
 			a.observe(ctx, &r.Plan)
 		}
 		if retry.Sleep(ctx, syncInterval) != nil {
@@ -154,6 +160,8 @@ func (a *Agent) ready(ctx context.Context, q *Request) error {
 		o := a.observe(ctx, &q.Plan)
 		if o.Serves() {
 			return nil
+		} else if o.StartError != "" {
+			return fmt.Errorf("failed to start: %s", o.StartError)
 		} else if o.State != NotRunning {
 			alive = time.Now()
 		}
@@ -164,16 +172,17 @@ func (a *Agent) ready(ctx context.Context, q *Request) error {
 	}
 }
 
-// observe probes the plan's system. If that serves clients, the plan is no longer tentative.
+// observe probes the plan's system. If that serves clients, its start has succeeded, and the plan
+// is no longer tentative.
 func (a *Agent) observe(ctx context.Context, p *Plan) Observation {
 	o := a.cfg.Host.Observe(ctx, p.System)
-	// Do not wait for a step in progress: Run observes a tentative plan again.
-	if !o.Serves() || !a.record.Load().Tentative || !a.mu.TryLock() {
+	// Do not wait for a step in progress: Run observes the plan again.
+	if r := a.record.Load(); !o.Serves() || !r.Tentative && !r.StartPending || !a.mu.TryLock() {
 		return o
 	}
 	defer a.mu.Unlock()
 	if r := *a.record.Load(); r.Plan.ID == p.ID {
-		r.Tentative = false
+		r.Tentative, r.StartPending = false, false
 		if err := a.save(r); err != nil {
 			a.cfg.Logger.Warn("failed to record that the server is serving; will retry", "err", err)
 		}
@@ -307,12 +316,29 @@ func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 				}
 			}
 		}
-		r, a.running = Record{Generation: q.Generation, Plan: q.Plan, Tentative: r.Tentative}, false
+		r, a.running = Record{
+			Generation: q.Generation, Plan: q.Plan, Tentative: r.Tentative,
+			StopPending: q.Plan.ID == r.Plan.ID && (r.StopPending || r.Promised != 0),
+		}, false
 		if err := a.save(r); err != nil {
 			return err
 		}
 	}
-	if a.running || r.Promised != 0 {
+	if r.Promised != 0 {
+		return nil
+	}
+	return a.ensureRunning(ctx, r)
+}
+
+// ensureRunning starts the record's system, unless it has been started. It starts it again if it is
+// observed not to run while a stop or a start is pending. Callers hold mu.
+func (a *Agent) ensureRunning(ctx context.Context, r Record) error {
+	overdue := r.StartPending && time.Since(a.started) >= restartDelay
+	if (r.StopPending || overdue) && a.cfg.Host.Observe(ctx, r.Plan.System).State == NotRunning {
+		a.stopErr.Store(nil)
+		a.running, r.StopPending = false, false
+	}
+	if a.running {
 		return nil
 	}
 	a.cfg.Logger.Info("starting the server", "system", r.Plan.System, "generation", r.Generation)
@@ -321,7 +347,8 @@ func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 		return fmt.Errorf("failed to start: %w", err)
 	}
 	a.startErr.Store(nil)
-	a.running, r.Started = true, true
+	a.running, a.started = true, time.Now()
+	r.Started, r.StartPending = true, true
 	return a.save(r)
 }
 

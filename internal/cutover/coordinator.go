@@ -8,12 +8,16 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
 	// minGrace is the least time for which a step waits for the remaining servers once a majority
 	// has completed it. Servers that take longer catch up by themselves.
 	minGrace = 500 * time.Millisecond
+	// slowStep is how long a step runs before the coordinator looks for commands that hang.
+	slowStep = 3 * time.Second
 	// readyTimeout limits the wait for ZooKeeper or Strata to serve clients after a start, if there
 	// is no other system to fall back to.
 	readyTimeout = 2 * time.Minute
@@ -31,8 +35,8 @@ type Coordinator struct {
 	// Waiting, if not nil, is called before the coordinator waits for system s to serve clients.
 	// limit is the timeout of that wait.
 	Waiting func(s System, limit time.Duration)
-	// Warn, if not nil, is called with each warning of the rehearsal that precedes a switch, and
-	// with the reason for a fallback.
+	// Warn, if not nil, is called with each warning of the rehearsal that precedes a switch, with
+	// each stop command that is slow to return, and with the reason for a fallback.
 	Warn func(text string)
 }
 
@@ -129,12 +133,19 @@ func (c *Coordinator) multicast(
 func (c *Coordinator) step(
 	ctx context.Context, q Request, enough func(*Result) bool,
 ) ([]Result, error) {
+	var watcher sync.WaitGroup
+	watching, stopWatching := context.WithCancel(ctx)
+	if q.Step == StepPrepare || q.Step == StepAccept {
+		watcher.Go(func() { c.warnOfSlowCommands(watching) })
+	}
 	results := c.broadcast(ctx, q, enough, func(took time.Duration) time.Duration {
 		if q.Step == StepReady {
 			return 0
 		}
 		return max(minGrace, took)
 	})
+	stopWatching()
+	watcher.Wait()
 	if !c.isMajority(results, responded) {
 		return results, fmt.Errorf("%s: %w: %s", q.Step, ErrNoMajority, failures(results))
 	}
@@ -142,6 +153,17 @@ func (c *Coordinator) step(
 		c.Progress(q.Step)
 	}
 	return results, nil
+}
+
+// warnOfSlowCommands names the commands that delay a step, at growing intervals, until ctx ends.
+func (c *Coordinator) warnOfSlowCommands(ctx context.Context) {
+	for wait := slowStep; retry.Sleep(ctx, wait) == nil; wait *= 2 {
+		for _, r := range c.Status(ctx) {
+			if r.Err == nil && r.Observed != nil && r.Observed.Command != "" {
+				c.warn(r.Name + ": " + r.Observed.Command)
+			}
+		}
+	}
 }
 
 func failures(results []Result) string {

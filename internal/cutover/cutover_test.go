@@ -49,6 +49,7 @@ type world struct {
 	crashAt                      int
 	agentCrashes, commandCrashes bool
 	commandDown                  bool
+	unsupervised                 bool // no supervisor restarts ZooKeeper
 	// afterCall, if not nil, can inspect a request and change its response.
 	afterCall func(*fakeHost, *Request, *Response)
 }
@@ -120,7 +121,7 @@ func (w *world) write() (serving System) {
 	quorums := make(map[string][]*fakeHost)
 	for _, name := range []string{"c", "b", "a"} {
 		h := w.hosts[name]
-		h.running = h.running || h.active.System == ZooKeeper
+		h.running = h.running || h.active.System == ZooKeeper && !w.unsupervised
 		if h.running && (h.acksUnobserved || h.fault("Observe", h.active.System) == nil) {
 			quorums[h.active.ID] = append(quorums[h.active.ID], h)
 		}

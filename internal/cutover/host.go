@@ -45,6 +45,10 @@ const (
 type Observation struct {
 	State  State
 	Detail string // the evidence, unless State is Serving
+	// Command describes a stop or start command that has not returned yet, or is empty.
+	Command string `json:",omitempty"`
+	// StartError is why a server that is NotRunning failed to start, even after Host.Start returned.
+	StartError string `json:",omitempty"`
 	// Phase is the migration.Phase of a serving Strata member.
 	Phase string
 }
@@ -82,7 +86,8 @@ type Host interface {
 	// that zxid, or fails.
 	Send(w io.Writer, next *Plan, after tiers.Zxid) error
 	// Start undoes Fence and starts the system that the plan names. If Stage has stored no data for
-	// the plan, the server starts empty and replicates from the others.
+	// the plan, the server starts empty and replicates from the others. Start does not wait for
+	// the server to serve, and does not start a second one.
 	Start(ctx context.Context, current *Plan) error
 	// Observe probes the local server of system s once.
 	Observe(ctx context.Context, s System) Observation

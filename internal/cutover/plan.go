@@ -134,6 +134,12 @@ type Record struct {
 	// Tentative is set from the commit of a new plan until this agent has observed it serving. A
 	// coordinator falls back only from a tentative plan.
 	Tentative bool `json:",omitempty"`
+	// StopPending is set if an aborted switch tried to stop the server, until it is observed not to
+	// run: a stop that seemed to fail can take effect at any later time. StartPending is set from a
+	// start until the server is observed serving. The agent restarts the server only while either is
+	// set, so that the operator can otherwise stop ZooKeeper.
+	StopPending  bool `json:",omitempty"`
+	StartPending bool `json:",omitempty"`
 	// Promised is the highest Paxos ballot seen since the last completed switch. If it is not 0, a
 	// switch is in progress. Accepted is the plan that was accepted with AcceptedBallot, or nil.
 	Promised       uint64

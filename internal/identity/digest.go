@@ -9,7 +9,6 @@ import (
 	_ "crypto/sha512"
 	"encoding/base64"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/strata-coord/strata/tiers"
@@ -38,10 +37,14 @@ func ParseAlgorithm(name string) (Algorithm, error) {
 	return Algorithm{}, fmt.Errorf("unsupported digest algorithm %q: want one of %v", name, digestHashes)
 }
 
-// AlgorithmOfSize returns the most common algorithm whose hashes have the given size in bytes.
-func AlgorithmOfSize(size int) (_ Algorithm, ok bool) {
-	i := slices.IndexFunc(digestHashes, func(h crypto.Hash) bool { return h.Size() == size })
-	return Algorithm{max(i, 0)}, i >= 0
+// AlgorithmsOfSize returns the algorithms whose hashes have the given size in bytes.
+func AlgorithmsOfSize(size int) (all []Algorithm) {
+	for i, h := range digestHashes {
+		if h.Size() == size {
+			all = append(all, Algorithm{i})
+		}
+	}
+	return all
 }
 
 func (a Algorithm) String() string { return digestHashes[a.index].String() }
@@ -66,7 +69,7 @@ func Login(credential string) tiers.Identity { return Algorithm{}.Login(credenti
 func HashSize(id string) int {
 	_, text, _ := strings.Cut(id, ":")
 	sum, err := base64.StdEncoding.DecodeString(text)
-	if _, ok := AlgorithmOfSize(len(sum)); err != nil || !ok {
+	if err != nil || len(AlgorithmsOfSize(len(sum))) == 0 {
 		return 0
 	}
 	return len(sum)

@@ -26,7 +26,7 @@ func (h *host) checkUnchanged() string {
 
 // block adds a problem to r, or only a warning if the operator has accepted it by name.
 func (h *host) block(r *cutover.Report, name, reason string) {
-	if slices.Contains(h.accepted, name) {
+	if slices.Contains(h.member.Accepted, name) {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%.200q is accepted: %s", name, reason))
 		return
 	}
@@ -60,8 +60,19 @@ func (h *host) checkSchemes(r *cutover.Report, schemes []zkdata.Scheme) {
 	for _, s := range schemes {
 		if remedy := h.unsatisfiable(s); remedy != "" {
 			h.block(r, "scheme:"+s.Name, "no client could satisfy the ACL entries with this scheme: "+remedy)
+		} else if len(identity.AlgorithmsOfSize(s.HashSize)) > 1 && h.zoo.Keys[digestKey] == "" {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("cannot verify --digest-algorithm, because the digest ACLs have %s", describeHashes(s.HashSize)))
 		}
 	}
+}
+
+// digestKey is the zoo.cfg key that selects the hash of the digest scheme.
+const digestKey = "DigestAuthenticationProvider.digestAlg"
+
+// describeHashes lists the algorithms of a hash size, and explains how to choose among them.
+func describeHashes(size int) string {
+	return fmt.Sprintf("hashes that fit any of %v, and the wrong one locks clients out: --digest-algorithm must be the value of -Dzookeeper.%s in ZooKeeper's JVM options (see its command line, java.env, or SERVER_JVMFLAGS), which defaults to SHA-1",
+		identity.AlgorithmsOfSize(size), digestKey)
 }
 
 // unsatisfiable returns the remedy if no client can authenticate with s, and otherwise "".
@@ -71,9 +82,8 @@ func (h *host) unsatisfiable(s zkdata.Scheme) string {
 	case "world", "ip":
 	case identity.Digest:
 		configured, _ := identity.ParseAlgorithm(zk.DigestAlgorithm) // validated at startup
-		if likely, ok := identity.AlgorithmOfSize(s.HashSize); ok && s.HashSize != configured.Size() {
-			return fmt.Sprintf("some have the size of %v hashes, but the algorithm is %v: set --digest-algorithm to ZooKeeper's digestAlg",
-				likely, configured)
+		if s.HashSize != 0 && s.HashSize != configured.Size() {
+			return fmt.Sprintf("the algorithm is %v, but some have %s", configured, describeHashes(s.HashSize))
 		}
 	case identity.SASL:
 		if !h.hasSASL {

@@ -47,7 +47,7 @@ func TestUnsupportedSettingsBlockUnlessAccepted(t *testing.T) {
 		check(t, err)
 		problems := func(accepted ...string) string {
 			var r cutover.Report
-			h.accepted = accepted
+			h.member.Accepted = accepted
 			h.checkSettings(&r)
 			if c.scheme.Name != "" {
 				h.checkSchemes(&r, []zkdata.Scheme{c.scheme})

@@ -30,6 +30,10 @@ type host struct {
 	maxBuffer int64
 	hasSASL   bool // the flags supply SASL credentials
 
+	// stopping is the run of --stop-command in progress, and starting is the last run of
+	// --start-command since ZooKeeper was stopped. Either may be nil.
+	stopping, starting atomic.Pointer[command]
+
 	node       atomic.Pointer[coord.Node] // nil unless the member runs
 	stopMember func() error
 	// preload is ZooKeeper's data, loaded ahead of a cutover to shorten the downtime. frozen caches
@@ -89,11 +93,10 @@ func (h *host) Fence(ctx context.Context, current *cutover.Plan) error {
 	}
 	// A process supervisor may have restarted ZooKeeper before its data directories were fenced
 	// (made inaccessible), so check again that it is stopped.
-	err := checkFree(h.zooKeeperAddrs())
-	for attempt := 0; err != nil && attempt < stopAttempts; attempt++ {
-		err = h.stopZooKeeper(ctx)
+	if checkFree(h.zooKeeperAddrs()) != nil {
+		return h.stopZooKeeper(ctx)
 	}
-	return err
+	return nil
 }
 
 func (h *host) Start(ctx context.Context, current *cutover.Plan) error {
@@ -121,8 +124,7 @@ func (h *host) Start(ctx context.Context, current *cutover.Plan) error {
 
 func (h *host) Observe(ctx context.Context, s cutover.System) cutover.Observation {
 	if s == cutover.ZooKeeper {
-		o, _ := h.observeZooKeeper(ctx)
-		return o
+		return h.observeWithCommands(ctx)
 	}
 	node := h.node.Load()
 	if node == nil {

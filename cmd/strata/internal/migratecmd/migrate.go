@@ -72,7 +72,8 @@ The command then completes the switch instead, and exits with 1. To switch back,
 		coordinating("status", "Show the migration state of each server",
 			`Probe each server, and show whether its system serves clients, whether a switch is in
 progress, and whether the migration can be rolled back. The exit code is 1 if a server is
-unreachable, has failed to start or stop its system, or is not serving outside of a switch.`, printStatus),
+unreachable, has failed to start or stop its system, or is not serving, either outside of a switch
+or while its stop or start command has not returned.`, printStatus),
 		newFinalize(),
 	)
 	return cmd
@@ -120,8 +121,7 @@ func withRemedy(err error, cmd *cobra.Command) error {
 		return fmt.Errorf("%w: fix the cause, and then run: %s", err, abortCommand(cmd))
 	case errors.Is(err, cutover.ErrAborted):
 	case errors.Is(err, cutover.ErrNotServing):
-		return fmt.Errorf("%w: see the logs of the servers and of \"strata migrate run\", which "+
-			"retries a failed start every second", err)
+		return fmt.Errorf("%w: see the logs of the servers and of \"strata migrate run\", which keeps starting a server that a switch has stopped; start any other server yourself", err)
 	case errors.Is(err, cutover.ErrUnreachable):
 		return fmt.Errorf("%w: start \"strata migrate run\" there, or pass --allow-missing to "+
 			"the cutover or rollback", err)

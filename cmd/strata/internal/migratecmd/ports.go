@@ -75,7 +75,7 @@ func (h *host) startResponder(ctx context.Context, token string) error {
 	bind := h.member.Bind
 	udp, err := new(net.ListenConfig).ListenPacket(ctx, "udp", bind)
 	if err != nil {
-		return fmt.Errorf("UDP: %w", netlisten.Explain("--bind", bind, err))
+		return fmt.Errorf("UDP: %w", h.explainBind(err))
 	}
 	// The kernel completes TCP handshakes, so the listener need not accept.
 	tcp, err := netlisten.Listen(ctx, net.ListenConfig{}, bind)
@@ -83,7 +83,7 @@ func (h *host) startResponder(ctx context.Context, token string) error {
 		err = nil
 	}
 	if err = errors.Join(err, udp.SetDeadline(time.Now().Add(responderLifetime))); err != nil {
-		return errors.Join(netlisten.Explain("--bind", bind, err), udp.Close())
+		return errors.Join(h.explainBind(err), udp.Close())
 	}
 	h.responder = &responder{udp: udp}
 	h.responder.work.Go(func() {
@@ -101,6 +101,16 @@ func (h *host) startResponder(ctx context.Context, token string) error {
 		}
 	})
 	return nil
+}
+
+// explainBind adds the remedy to a failure to bind --bind. In an ensemble, the peers take the
+// member's port from their zoo.cfg, so another --bind would be unreachable.
+func (h *host) explainBind(err error) error {
+	if len(h.zoo.Servers) == 0 || !isInUse(err) {
+		return netlisten.Explain("--bind", h.member.Bind, err)
+	}
+	return fmt.Errorf("the member's address %s is in use: stop the process that listens on it, or change the first port of %s in the ZooKeeper configuration of every server, and restart ZooKeeper and \"strata migrate run\" on each",
+		h.member.Bind, h.name)
 }
 
 // mayHoldQuorumPort reports whether the local ZooKeeper server can be the process that listens on
@@ -159,7 +169,7 @@ func (h *host) Probe(ctx context.Context, token string, addresses map[string][]s
 		probes.Go(func() {
 			for _, addr := range addresses[name] {
 				if err := probe(ctx, addr, token, name); err != nil {
-					errs[i] = fmt.Errorf("cannot reach the member of %s at %s: %w: allow TCP and UDP to that port; if the name of %[1]s resolves to a loopback address on that host, correct its /etc/hosts, or give it a routable --bind and --advertise",
+					errs[i] = fmt.Errorf("cannot reach the member of %s at %s: %w: allow TCP and UDP to that port, which must lead to --bind; if the name of %[1]s resolves to a loopback address on that host, correct its /etc/hosts, or give it a routable --bind and --advertise",
 						name, addr, err)
 					return
 				}

@@ -44,8 +44,8 @@ func (h *host) Preflight(ctx context.Context, current *cutover.Plan) (r cutover.
 		}
 	}
 	// The commands cannot run yet, but the shell can parse them.
-	addProblem(&r, runShell(ctx, "parsing --stop-command", "-n", "-c", h.stopCommand))
-	addProblem(&r, runShell(ctx, "parsing --start-command", "-n", "-c", h.startCommand))
+	addProblem(&r, checkSyntax(ctx, "--stop-command", h.stopCommand))
+	addProblem(&r, checkSyntax(ctx, "--start-command", h.startCommand))
 	if current.System == cutover.Strata {
 		h.checkCluster(&r)
 		addProblem(&r, h.checkZooKeeperPorts())

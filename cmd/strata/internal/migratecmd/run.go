@@ -36,7 +36,8 @@ other migrate commands request. Start it on every server, including observers, u
 
 It changes nothing until the cutover. From then on, it is the server's Strata member, on ZooKeeper's
 client and quorum ports. It accepts the flags of "strata serve", except those for file sync. After
-finalization, replace it with "strata serve" and the same flags, one server at a time.`,
+finalization, replace it with "strata serve", one server at a time. Keep all flags except
+--stop-command, --start-command and --peers.`,
 		Example: `  strata migrate run --config /etc/zookeeper/conf/zoo.cfg --key-file strata.key \
     --stop-command 'systemctl stop zookeeper' --start-command 'systemctl start zookeeper'`,
 		Args: cli.Args(0, 0),
@@ -45,9 +46,7 @@ finalization, replace it with "strata serve" and the same flags, one server at a
 	f := cmd.Flags()
 	f.StringVar(&h.stopCommand, "stop-command", "", "shell `COMMAND` that stops this ZooKeeper server")
 	f.StringVar(&h.startCommand, "start-command", "",
-		"shell `COMMAND` that starts this ZooKeeper server in the background")
-	f.StringSliceVar(&h.accepted, "accept", nil,
-		"`NAMES` of zoo.cfg keys, and of ACL schemes as scheme:NAME, that Strata does not honor but that must not block the cutover")
+		"shell `COMMAND` that starts this ZooKeeper server")
 	h.registerPeers(f)
 	h.member.Register(f)
 	return cmd

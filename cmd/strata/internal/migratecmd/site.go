@@ -21,7 +21,6 @@ const defaultPort = "7390"
 type site struct {
 	config, keyFile string
 	overrides       map[string]string // addresses of the agents, by server ID
-	accepted        []string          // the zoo.cfg keys and ACL schemes that do not block a cutover
 
 	zoo     *settings.ZooKeeper
 	name    string // of this server

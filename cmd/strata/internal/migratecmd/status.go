@@ -1,6 +1,7 @@
 package migratecmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -40,14 +41,15 @@ func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
 // describeState returns what was observed on a server, and the failures among the observations.
 func describeState(r *cutover.Response) (state string, failures []string) {
 	state = "not observed" // by release 0.3.0
+	startError := r.StartError
 	if o := r.Observed; o != nil {
-		state = string(o.State)
-		if !o.Serves() && r.Record.Promised == 0 && r.StartError == "" {
+		state, startError = string(o.State), cmp.Or(startError, o.StartError)
+		if !o.Serves() && (r.Record.Promised == 0 || o.Command != "") && startError == "" {
 			failures = append(failures, state+": "+o.Detail)
 		}
 	}
-	if r.StartError != "" {
-		state, failures = state+", failed to start", append(failures, "failed to start: "+r.StartError)
+	if startError != "" {
+		state, failures = state+", failed to start", append(failures, "failed to start: "+startError)
 	}
 	if r.StopError != "" {
 		state, failures = state+", failed to stop", append(failures, "failed to stop: "+r.StopError)

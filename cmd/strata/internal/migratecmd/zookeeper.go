@@ -1,7 +1,6 @@
 package migratecmd
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -11,8 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,16 +18,11 @@ import (
 
 	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/netlisten"
-	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
 	// pollInterval is how often the host checks whether ZooKeeper has stopped, or logged more.
 	pollInterval = 10 * time.Millisecond
-	// stopAttempts limits how often the stop command is repeated if ZooKeeper is restarted during a
-	// cutover. stopWait is how long each attempt waits for ZooKeeper's ports to become free.
-	stopAttempts = 3
-	stopWait     = 3 * time.Second
 	// observeTimeout limits one probe of ZooKeeper.
 	observeTimeout = 2 * time.Second
 )
@@ -73,77 +65,6 @@ func checkFree(addrs []string) error {
 		if err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// lastLine passes output on to stderr, and retains its last line.
-type lastLine struct{ text string }
-
-func (l *lastLine) Write(b []byte) (int, error) {
-	if line := bytes.TrimSpace(b); len(line) > 0 {
-		l.text = string(line[bytes.LastIndexByte(line, '\n')+1:])
-	}
-	return os.Stderr.Write(b)
-}
-
-// runShell runs the shell with the given arguments, and includes its last output in an error. It is
-// unsuitable for a command that starts a server, which would lose its stdout.
-func runShell(ctx context.Context, flag string, args ...string) error {
-	cmd, out := exec.CommandContext(ctx, "/bin/sh", args...), new(lastLine)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = out, out, 100*time.Millisecond
-	switch err := cmd.Run(); {
-	case err == nil, errors.Is(err, exec.ErrWaitDelay):
-		return nil
-	case out.text == "":
-		return fmt.Errorf("%s failed: %w", flag, err)
-	default:
-		return fmt.Errorf("%s failed: %w: %.300q", flag, err, out.text)
-	}
-}
-
-// stopZooKeeper runs --stop-command and waits until ZooKeeper's ports are free. If they become
-// free, a failure of the command is only logged, because the server may have been stopped already.
-func (h *host) stopZooKeeper(ctx context.Context) error {
-	failed := runShell(ctx, "--stop-command", "-c", h.stopCommand)
-	if failed != nil {
-		h.log.Warn("the command that stops ZooKeeper failed", "err", failed)
-	}
-	ctx, cancel := context.WithTimeout(ctx, stopWait)
-	defer cancel()
-	for {
-		err := checkFree(h.zooKeeperAddrs())
-		switch {
-		case err == nil:
-			return nil
-		case !isInUse(err):
-			return fmt.Errorf("cannot verify that ZooKeeper has stopped: %w", err)
-		case retry.Sleep(ctx, pollInterval) == nil:
-		case failed != nil:
-			return fmt.Errorf("%w, and a port of ZooKeeper is still in use (%w): correct the command, and restart \"strata migrate run\"", failed, err)
-		default:
-			return fmt.Errorf("a port of ZooKeeper is still in use after --stop-command (%w): check that the command stops this server, and that no supervisor restarts it", err)
-		}
-	}
-}
-
-// startZooKeeper runs --start-command, unless ZooKeeper was never stopped or its supervisor has
-// restarted it. ZooKeeper binds its client port first, and responds only after loading its data.
-func (h *host) startZooKeeper(ctx context.Context) error {
-	switch o, _ := h.observeZooKeeper(ctx); {
-	case o.Detail == foreignServer:
-		return fmt.Errorf("%s: stop it", o.Detail)
-	case o.State != cutover.NotRunning:
-		return nil
-	}
-	if err := checkFree(h.zooKeeperAddrs()); isInUse(err) {
-		return fmt.Errorf("another process holds a port of ZooKeeper: %w: stop it", err)
-	}
-	// The output is not piped, because the server inherits it.
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", h.startCommand)
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("--start-command: %w", err)
 	}
 	return nil
 }

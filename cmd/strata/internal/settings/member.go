@@ -59,6 +59,7 @@ type Member struct {
 	ConfigFile      string
 	Notes           []string  // warnings about the --config file
 	Findings        []Finding // about the --config file, if it is a zoo.cfg
+	Accepted        []string  // the findings and ACL schemes that do not block a cutover
 	zoo             *zooFile  // nil unless the --config file is a zoo.cfg
 }
 
@@ -142,6 +143,8 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"initially only the super user (reconfigEnabled)")
 	f.StringVar(&s.ConfigFile, "config", "", "configuration `FILE`: either YAML whose keys are "+
 		"flag names, or a zoo.cfg; flags take precedence")
+	f.StringSliceVar(&s.Accepted, "accept", nil,
+		"`NAMES` of zoo.cfg keys, and of ACL schemes as scheme:NAME, that Strata does not honor but that must not block a cutover; affects only \"strata migrate run\"")
 	s.registerLog(f)
 }
 
