@@ -18,12 +18,6 @@ func (s *shardSet) add(shard int) {
 	s.list = append(s.list, shard)
 }
 
-func (s *shardSet) addAll(other *shardSet) {
-	for _, shard := range other.list {
-		s.add(shard)
-	}
-}
-
 func (s *shardSet) remove(shard int) {
 	i, ok := s.index[shard]
 	if !ok {
