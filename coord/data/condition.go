@@ -19,7 +19,15 @@ type condition struct {
 	path    string
 	version int32
 	missing bool
-	checks  []tiers.Op // the zxid checks that precede the operation
+	zxids   *[]tiers.Op // a pointer keeps the type comparable, as it is in the released API
+}
+
+// checks returns the zxid checks that precede the operation.
+func (c *condition) checks() []tiers.Op {
+	if c.zxids == nil {
+		return nil
+	}
+	return *c.zxids
 }
 
 // conditionOf combines the conditions on the znode at path.
@@ -33,12 +41,12 @@ func conditionOf(path string, only ...Condition) condition {
 
 // isNone reports whether c always holds.
 func (c *condition) isNone() bool {
-	return !c.missing && c.version == tiers.AnyVersion && len(c.checks) == 0
+	return !c.missing && c.version == tiers.AnyVersion && c.zxids == nil
 }
 
 // validate returns an error if c can never hold.
 func (c *condition) validate() error {
-	if c.missing && len(c.checks) > 0 {
+	if c.missing && c.zxids != nil {
 		return fmt.Errorf("%w: IfMissing cannot be combined with a zxid condition",
 			tiers.ErrBadArguments)
 	}
@@ -65,7 +73,7 @@ func IfCzxid(zxid tiers.Zxid) Condition { return ifZxid(tiers.OpCheckCzxid, zxid
 
 func ifZxid(kind tiers.OpKind, zxid tiers.Zxid) Condition {
 	return func(c *condition) {
-		c.checks = append(c.checks, tiers.Op{Kind: kind, Path: c.path, AsOf: zxid})
+		c.zxids = new(append(c.checks(), tiers.Op{Kind: kind, Path: c.path, AsOf: zxid}))
 	}
 }
 

@@ -99,7 +99,7 @@ func put(
 	set := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: value, Version: c.version}
 	for {
 		if !c.missing {
-			r, err := do(ctx, t, set, c.checks...)
+			r, err := do(ctx, t, set, c.checks()...)
 			if !errors.Is(err, tiers.ErrNoNode) || !c.isNone() {
 				return r.Stat, err
 			}

@@ -128,7 +128,7 @@ func (p *plan) addStep(s *step) error {
 	default:
 		op.Kind = tiers.OpCheck
 	}
-	p.ops = append(append(p.ops, s.condition.checks...), op)
+	p.ops = append(append(p.ops, s.condition.checks()...), op)
 	return nil
 }
 
