@@ -101,6 +101,21 @@ func (o *output) lastInFlight() *tiers.Pending {
 	return nil
 }
 
+// followsRequestInFlight reports whether a tier has yet to complete a request that precedes s.
+func (o *output) followsRequestInFlight(s *slot) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, earlier := range o.slots {
+		if earlier.seq >= s.seq {
+			break
+		}
+		if !earlier.filled && earlier.request != nil && !earlier.request.Answered() {
+			return true
+		}
+	}
+	return false
+}
+
 // open appends s to the reply queue, blocking while the queue is full. It returns false if the
 // connection is closed or closing.
 func (o *output) open(s *slot) bool {

@@ -54,8 +54,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	previous := c.out.lastInFlight()
-	if previous == nil {
+	if c.out.lastInFlight() == nil {
 		c.complete(s, tiers.Receipt{Zxid: s.floor}, c.srv.cfg.Tier.AddWatch(path, scope, c))
 		return nil
 	}
@@ -69,7 +68,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	}
 	c.follow(s, at, func(r tiers.Receipt, err error) {
 		r.Zxid = max(r.Zxid, r.View.Zxid, s.floor)
-		if err == nil || previous.Answered() { // otherwise the read failed ahead of its turn
+		if err == nil || !c.out.followsRequestInFlight(s) { // otherwise the read failed ahead of its turn
 			err = c.srv.cfg.Tier.AddWatch(path, scope, c)
 		}
 		c.complete(s, r, err)

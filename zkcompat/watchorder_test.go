@@ -110,3 +110,32 @@ func TestAddWatchIsNotSetAheadOfEarlierWrite(t *testing.T) {
 	c.want(write, 0)
 	c.want(add, jute.CodeConnectionLoss)
 }
+
+// lateFailingRead keeps the first ordered read in flight, and fails it together with the second.
+type lateFailingRead struct {
+	tiers.Tier
+	first *tiers.Pending
+}
+
+func (l *lateFailingRead) Follow(context.Context, tiers.Query, *tiers.Pending) *tiers.Pending {
+	if l.first == nil {
+		l.first = new(tiers.Pending)
+		return l.first
+	}
+	l.first.Complete(tiers.Receipt{}, tiers.ErrUnavailable)
+	return tiers.Completed(tiers.Receipt{}, tiers.ErrUnavailable)
+}
+
+func TestAddWatchIsNotSetAheadOfWriteThatPrecedesFailedRead(t *testing.T) {
+	w := newWorld(t, func(c *zkcompat.Config) { c.Tier = &lateFailingRead{Tier: c.Tier} })
+	c := w.connect()
+	release := w.tier.Hold()
+	write, read := c.node(create("/a", "")), c.node(get("/a", false))
+	add := c.send(jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, "/a"), jute.AddPersistent))
+	c.sendAs(jute.XidPing, jute.OpPing, nil)
+	c.want(jute.XidPing, 0)
+	release()
+	c.want(write, 0)
+	c.want(read, jute.CodeConnectionLoss)
+	c.want(add, jute.CodeConnectionLoss)
+}
