@@ -92,7 +92,11 @@ func (o *output) checkHorizon(s *slot) {
 			h.checked = max(h.checked, s.receipt.Zxid)
 		}
 	}
-	if at := o.replicatedPosition(s); at > 0 && (at < h.reported || o.lastChangeShown(s) > h.checked) {
+	// A write keeps its result even if an undated event has overtaken it. Otherwise an ordinary
+	// failover would hide the outcome of an applied write.
+	at := o.replicatedPosition(s)
+	overtaken := at < h.reported && len(s.receipt.Results) == 0
+	if at > 0 && (overtaken || o.lastChangeShown(s) > h.checked) {
 		s.err, s.receipt, s.parts = errUnordered, tiers.Receipt{}, nil
 	}
 }

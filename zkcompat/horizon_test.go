@@ -86,6 +86,12 @@ func TestReplyFailsIfUndatedEventMayBeLater(t *testing.T) {
 	o.wantReply(o.requests[2], 8, nil)
 }
 
+func TestWriteKeepsResultAfterUndatedEvent(t *testing.T) {
+	o := newTestOutput(t)
+	o.notify(tiers.Event{Type: tiers.NodeDeleted, Path: "/b", Zxid: 5, Until: 8})
+	o.wantReply(o.write(6), 6, nil)
+}
+
 // The server answers some requests itself, possibly between two events of one transaction.
 func TestLocalReplyDoesNotPassTransactionInProgress(t *testing.T) {
 	o := newTestOutput(t)
