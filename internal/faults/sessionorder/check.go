@@ -203,11 +203,11 @@ func canFail(r *request) bool {
 
 // checkClosed verifies that a session neither resumes nor writes after its close was acknowledged.
 // It allows reads on an older connection, which a lagging ZooKeeper server also serves, and a
-// read-only connection to an agent, which cannot verify sessions while it is offline.
+// read-only connection, whose server has no quorum with which to verify the session.
 func (k *checker) checkClosed(session []*connection) {
 	var closed *request
 	for _, c := range session {
-		if closed != nil && c.dialed > closed.answered && (!c.atAgent || !c.readOnly) {
+		if closed != nil && c.dialed > closed.answered && !c.readOnly {
 			k.report(closedStaysClosed, c, "the session was resumed", closed)
 		}
 		for _, r := range c.requests {
