@@ -94,7 +94,7 @@ def java_clients(cluster, kill):
 
 def recipes_of_curator(cluster, kill):
     kill()
-    jvm.recipes(cluster)
+    jvm.recipes(cluster, failovers=True)
 
 
 def mutex_of_curator(cluster, kill):

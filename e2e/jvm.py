@@ -137,9 +137,9 @@ def java_on_one_of_three_without_a_majority():
         ends_well(p)
 
 
-def recipes(cluster, kill=False, root="/recipes"):
+def recipes(cluster, kill=False, root="/recipes", failovers=False):
     cluster = leader_first(cluster)
-    args = [root, ",".join(m.zk for m in cluster)] + (["kill"] if kill else [])
+    args = [root, ",".join(m.zk for m in cluster)] + (["kill"] if kill else ["failovers"] if failovers else [])
     p = programs().start(NEWEST, "Recipes", *args)
     if kill:
         kill_when_asked(cluster[0], [p])

@@ -65,6 +65,11 @@ final class Framework implements AutoCloseable {
         Cases.same(want, states(), "what Curator said of the connection");
     }
 
+    /** Reports whether the connection was suspended once, and then resumed its session. */
+    boolean reconnectedOnce() {
+        return states().equals(List.of(ConnectionState.CONNECTED, ConnectionState.SUSPENDED, ConnectionState.RECONNECTED));
+    }
+
     @Override
     public void close() {
         curator.close();

@@ -70,7 +70,7 @@ final class Recipes extends Sharers {
         super(new ArrayList<>(), new ArrayList<>());
         root = args[0];
         List<String> members = asList(args[1].split(","));
-        kill = args.length > 2;
+        kill = List.of(args).contains("kill");
         for (int i = 0; i < 4; i++) {
             List<String> order = new ArrayList<>(members);
             Collections.rotate(order, -(kill && i == 3 ? 1 : i % members.size()));
@@ -134,8 +134,11 @@ final class Recipes extends Sharers {
             r.recipes.forEach((name, recipe) -> r.cases.run(name, () -> recipe.run(r.root + "/" + name.replace(' ', '-'))));
         }
         r.cases.run("no change of state", () -> {
+            // In an agent's failover, a read fails if a later write of its session has been applied.
+            boolean failovers = List.of(args).contains("failovers");
             for (int i = 0; i < r.frameworks.size(); i++) {
-                r.frameworks.get(i).undisturbed(r.kill && i == 0);
+                Framework f = r.frameworks.get(i);
+                f.undisturbed(r.kill && i == 0 || failovers && f.reconnectedOnce());
             }
         });
         r.frameworks.forEach(Framework::close);
