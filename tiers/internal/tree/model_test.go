@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
 // model is the state machine as one would explain it: a map that is copied for every txn, child
@@ -293,6 +294,9 @@ func TestAgainstModel(t *testing.T) {
 			txn.Note = []string{"", "why"}[step%2]
 			if seed%2 == 1 && step%60 == 0 {
 				txn = w.quotaTxn()
+			}
+			if tr.Level() >= Level3 && control.ChangesQuotas(txn) {
+				txn.Caller = []tiers.Identity{{Scheme: "super"}} // the model does not authorize quotas
 			}
 			before := now
 			before.enforce = w.IntN(3) > 0
