@@ -74,8 +74,6 @@ type Transport struct {
 	Router *Router
 	Key    func(*http.Request) string // must not read the body
 	Base   http.RoundTripper          // if nil, http.DefaultTransport is used
-
-	tokens sharding.TokenSender
 }
 
 // RoundTrip implements http.RoundTripper. An error wraps [ErrNotPrimary] only if the request was
@@ -97,7 +95,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if route.Primary.Addr == "" {
 			return sharding.NoAddressError(route.Shard, route.Primary.Name)
 		}
-		tokens := t.tokens.Prepare(tokensOf(r), route.Shard, route.Token)
+		tokens := t.Router.tokens.Prepare(tokensOf(r), route.Shard, route.Token)
 		response, err = t.attempt(limit, call, route, tokens) //nolint:bodyclose // the caller closes it
 		switch {
 		case err == nil:

@@ -205,6 +205,17 @@ var cases = []struct {
 		c.get(b, either(violate, nil, c.change(jute.OpSetData, b)))
 		c.event(nodeDataChanged, a)
 	}},
+	{"event overtakes a write at an agent", eventOrder, func(c scripted, violate bool) {
+		c.atAgent = true
+		c.getAndWatch(a, nil)
+		write := c.send(jute.OpSetData, b)
+		if c.commit(write); !violate {
+			c.firstFault = c.now()
+		}
+		c.change(jute.OpSetData, a)
+		c.event(nodeDataChanged, a)
+		c.respond(write, jute.CodeOK)
+	}},
 	{"events are reordered", eventOrder, func(c scripted, violate bool) {
 		c.getAndWatch(a, nil)
 		c.getAndWatch(b, nil)

@@ -1,6 +1,7 @@
 package sessionorder
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"math/rand/v2"
@@ -47,6 +48,9 @@ func (n *nemesis) injectAll() {
 			faults = append(faults, func() { n.restart(member) }, func() { n.restartAll(members) })
 		}
 		sleep(n.ctx, period-time.Since(n.start)%period+between(n.rng, 0, busyTime))
+		n.mu.Lock()
+		n.history.firstFault = cmp.Or(n.history.firstFault, n.now())
+		n.mu.Unlock()
 		pick(n.rng, faults...)()
 	}
 }

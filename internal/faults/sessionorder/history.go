@@ -16,6 +16,13 @@ type history struct {
 	connections []*connection // in the order of their handshakes
 	groups      []*group
 	journal     []int // the IDs of the shared group's applied writes, in order
+	// firstFault is when the first fault began, or 0 if there was none.
+	firstFault time.Duration
+}
+
+// followsFault reports whether a fault had begun at the given time.
+func (h *history) followsFault(at time.Duration) bool {
+	return h.firstFault != 0 && h.firstFault <= at
 }
 
 // group is a set of directories whose writes have a known total order.

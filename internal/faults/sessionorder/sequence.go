@@ -213,7 +213,8 @@ func (s *sequence) checkResponse(m message, limit int) {
 	if len(next) == 0 {
 		if s.assumeFailover(func(w watch) bool { return w.kind == existWatch }) {
 			s.checkResponse(m, limit)
-		} else if s.conn.atAgent && r.writes() && s.cursors[0].position > floor {
+		} else if s.conn.atAgent && r.writes() && s.followsFault(m.at) &&
+			s.cursors[0].position > floor {
 			// The events that an agent missed during a failover can precede a recovered write.
 			s.cursors = []cursor{{position: floor}}
 			s.assumeFailover(watch.oneShot)
