@@ -109,8 +109,9 @@ var (
 // verified and copied to a temporary file in the data directory, so a corrupt backup changes
 // nothing. A restore has these effects:
 //
-//   - Every session in the current or the restored tree ends. So that lock holders stop first,
-//     Restore waits up to one minute for their leases to expire. Writes may stall during the wait.
+//   - Sessions that have owned an ephemeral znode or written after a reconnect end. So that lock
+//     holders stop first, Restore waits up to one minute for their leases to expire. Writes may
+//     stall during the wait.
 //   - Zxids, and therefore fencing tokens, as well as versions and sequence numbers, continue above
 //     the highest values in either tree. Watches fire for the znodes that differ.
 //   - The membership, the member numbers and the cluster's secret do not change.
