@@ -96,6 +96,7 @@ func TestCrashLoopRegainsNoPrimaries(t *testing.T) {
 		cfg := shard.Config{Replica: loadsIn(100 * time.Millisecond)}
 		g.join("a", cfg)
 		router := g.router()
+		g.expect(router, "a:4") // a must be the coordinator, whose history has to outlive x
 		for i := range 8 {
 			x := g.join("x", cfg)
 			if clustertest.Advance(3 * time.Second); i >= 2 {
