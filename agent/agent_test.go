@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 	"github.com/strata-coord/strata/tiers/tiertest"

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
 // ParseAddresses validates member addresses of the form "HOST:PORT" and returns them as a flat

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
-	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 func upTo(n int) (is []int) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
-	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // nameSeeds replaces the seeds' addresses in Join with the names api-0, api-1 and so on.

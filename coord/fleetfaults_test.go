@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
-	nemesis "github.com/strata-coord/strata/internal/faults"
-	"github.com/strata-coord/strata/internal/simdisk"
+	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	nemesis "github.com/strata-coord/strata/internal/faults"
+	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
 )
 
 // schedule is what goes wrong in a trial.

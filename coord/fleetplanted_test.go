@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
-	nemesis "github.com/strata-coord/strata/internal/faults"
-	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
+	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror"

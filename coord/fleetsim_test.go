@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // fleetSim is a service of many instances on a simulated network and real disks. To be used in a

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
-	"github.com/strata-coord/strata/internal/longtest"
-	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )

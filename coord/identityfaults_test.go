@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	nemesis "github.com/strata-coord/strata/internal/faults"
-	"github.com/strata-coord/strata/internal/longtest"
+	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // keyFile writes keys into a file of its own.

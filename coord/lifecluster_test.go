@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
-	nemesis "github.com/strata-coord/strata/internal/faults"
-	"github.com/strata-coord/strata/internal/simdisk"
-	"github.com/strata-coord/strata/internal/simnet"
+	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )

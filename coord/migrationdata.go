@@ -10,8 +10,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
-	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/sys/fileowner"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // Gossip probes carry only a member name, so a member of another cluster that has the same name and

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	nemesis "github.com/strata-coord/strata/internal/faults"
+	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/tiers"
 )
 

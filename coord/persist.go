@@ -8,7 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/membership"
-	"github.com/strata-coord/strata/internal/align"
+	"github.com/strata-coord/strata/internal/sys/align"
 )
 
 // persistRetryInterval is the delay before a failed write of the cluster identity is retried.

@@ -12,7 +12,7 @@ import (
 
 	releases "github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
 

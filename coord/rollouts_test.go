@@ -12,7 +12,7 @@ import (
 	releases "github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
 // While leaders die that steer them, staged releases end where they say: a bad one has reached one

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 

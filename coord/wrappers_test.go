@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
-	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/internal/testkit/wrappertest"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // secured returns the flags of members, and of an agent, that know each other by certificates.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/ramdisk"
+	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 )
 
 // binary is the strata under test, built once. Owned by TestMain; read-only afterwards.

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/ports"
-	"github.com/strata-coord/strata/internal/polltest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // patience bounds every wait. It is far above what is normal: the machine may be busy.

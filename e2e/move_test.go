@@ -10,7 +10,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // A client whose member dies hears of every change that it watches for, whatever the tier: of those

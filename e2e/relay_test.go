@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // One relay after the other is killed, with the agents behind them at work: a client of strata

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
-	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
 // dnsFrontend serves the service catalog over DNS and as metrics.

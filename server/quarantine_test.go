@@ -11,7 +11,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/polltest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // storeQuarantine records a quarantine in the stable store of the stopped member below dir.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/align"
 )
 
 const (

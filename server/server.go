@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
-	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 )

@@ -11,9 +11,9 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/coordtest"
-	"github.com/strata-coord/strata/internal/clustertest"
-	"github.com/strata-coord/strata/internal/faults/sessionorder"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
 	"github.com/strata-coord/strata/internal/identity"
-	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/zkcompat"
 )

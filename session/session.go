@@ -26,7 +26,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
-	"github.com/strata-coord/strata/internal/sleepclock"
+	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/tiers"
 )
 

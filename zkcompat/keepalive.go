@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/lifesigns"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/internal/lifesigns"
 )
 
 // While the server delays a client's requests, it cannot see the client's heartbeats, which are

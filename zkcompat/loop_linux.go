@@ -10,7 +10,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/strata-coord/strata/internal/rawsock"
+	"github.com/strata-coord/strata/internal/sys/rawsock"
 )
 
 // loops is the set of epoll event loops that read plaintext TCP connections without a goroutine and

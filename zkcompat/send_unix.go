@@ -8,7 +8,7 @@ import (
 	"io"
 	"syscall"
 
-	"github.com/strata-coord/strata/internal/rawsock"
+	"github.com/strata-coord/strata/internal/sys/rawsock"
 )
 
 // once implements sender.write with a single write to a non-blocking socket.

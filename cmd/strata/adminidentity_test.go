@@ -12,7 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/polltest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // clientOf returns an HTTPS client with the certificate in dir.

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/strata-coord/strata/internal/ramdisk"
+	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 )
 
 // tellSlack in the environment makes this program one that tells its slack.

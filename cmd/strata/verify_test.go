@@ -17,7 +17,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/polltest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // unusedAddress returns a loopback address whose port was free a moment ago.

@@ -3,7 +3,7 @@ package config
 import (
 	"testing"
 
-	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/internal/testkit/wrappertest"
 	"github.com/strata-coord/strata/tiers"
 )
 

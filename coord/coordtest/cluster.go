@@ -13,9 +13,9 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/clustertest"
-	"github.com/strata-coord/strata/internal/ramdisk"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/ramdisk"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )

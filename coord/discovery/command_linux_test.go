@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // threeNodes is a cluster of three in this process, with durable logs.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // TestJeopardyInACluster cuts the holder off from a real cluster of three on fake time, again and

@@ -18,7 +18,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock/fence"
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // The hosts of a web. The primary is also the only instance of the service "users".

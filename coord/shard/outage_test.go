@@ -12,7 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 )
 
 // copyLog counts the copies that Replica callbacks have loaded and unloaded.

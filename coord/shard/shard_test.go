@@ -11,7 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )

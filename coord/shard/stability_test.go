@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 )
 
 // failAfterReady calls ready, and fails after the given time.

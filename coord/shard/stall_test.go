@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 )
 
 func TestStalledPrimaryLosesItsShards(t *testing.T) {

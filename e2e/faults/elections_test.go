@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/faults/wire"
+	"github.com/strata-coord/strata/internal/testkit/faults/wire"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/faults/wire"
-	"github.com/strata-coord/strata/internal/polltest"
+	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 

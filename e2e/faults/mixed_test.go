@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/faults/wire"
+	"github.com/strata-coord/strata/internal/testkit/faults/wire"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 

@@ -21,7 +21,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/e2e/ports"
-	"github.com/strata-coord/strata/internal/polltest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 const patience = 2 * time.Minute

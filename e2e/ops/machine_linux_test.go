@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/polltest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // timeout limits each command and each wait. It allows for a heavily loaded host.

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/ports"
-	"github.com/strata-coord/strata/internal/longtest"
-	"github.com/strata-coord/strata/internal/polltest"
-	"github.com/strata-coord/strata/internal/ramdisk"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 )
 
 var (

@@ -6,7 +6,7 @@ package wire
 import (
 	"context"
 
-	"github.com/strata-coord/strata/internal/faults/wire"
+	"github.com/strata-coord/strata/internal/testkit/faults/wire"
 )
 
 type (

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/align"
+	"github.com/strata-coord/strata/internal/sys/align"
 )
 
 // recheckInterval is how often a Monitor checks each connection.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 const listenerAddr = "10.0.0.2:7400"

@@ -1,6 +1,6 @@
 // Package peernet carries all network traffic between members, agents and relays.
 //
-// A [Network] is either the operating system's or a simulated one (internal/simnet), which lets
+// A [Network] is either the operating system's or a simulated one (internal/testkit/simnet), which lets
 // tests run whole clusters on fake time. A [Port] multiplexes all peer protocols on one address.
 // The first byte of a stream selects its protocol, or starts a cluster key handshake (see [Keys])
 // or TLS. [Serve] and [Client] implement RPCs over those streams, and a [Relay] forwards the
@@ -14,8 +14,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/netlisten"
-	"github.com/strata-coord/strata/internal/rawsock"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/sys/rawsock"
 )
 
 // Network opens sockets. Addresses are "host:port".

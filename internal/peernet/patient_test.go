@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // narrow takes so many bytes a second, and fails a write whose deadline has passed, as TCP does.

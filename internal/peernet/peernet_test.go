@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 func open(t *testing.T, n peernet.Network, addr string) *peernet.Port {

@@ -7,7 +7,7 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/strata-coord/strata/internal/rawsock"
+	"github.com/strata-coord/strata/internal/sys/rawsock"
 )
 
 // tryWriter returns a function that writes as much to c as is possible without blocking. It returns

@@ -50,8 +50,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/freespace"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 )
 

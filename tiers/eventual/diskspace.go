@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/strata-coord/strata/internal/freespace"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )

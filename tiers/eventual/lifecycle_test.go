@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // deadlineHook is a context that calls a function whenever its deadline is read.

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/strata-coord/strata/internal/faults"
-	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
 // maxFaultsPerRule limits how often a rule fires in one round. Rules can trigger each other

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/strata-coord/strata/internal/simdisk"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // consensusMonitor observes the disks, connections and tiers of a faultCluster. It passes each step

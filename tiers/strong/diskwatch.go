@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/strata-coord/strata/internal/align"
+	"github.com/strata-coord/strata/internal/sys/align"
 )
 
 // watchDisk logs when the disk becomes unhealthy and when it recovers. It shuts Raft down if the

@@ -12,10 +12,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/strata-coord/strata/internal/faults"
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/simdisk"
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 

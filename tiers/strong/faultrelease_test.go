@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/internal/testkit/faults"
 )
 
 // releases says which members of a faultCluster pretend to be of release 0.1.0.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/internal/testkit/faults"
 )
 
 // Retune chooses what members of one cluster may have different: their timeouts, and when they

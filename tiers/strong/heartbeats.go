@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"

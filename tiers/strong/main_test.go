@@ -3,7 +3,7 @@ package strong
 import (
 	"testing"
 
-	"github.com/strata-coord/strata/internal/ramdisk"
+	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 )
 
 func TestMain(m *testing.M) {

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/faults"
-	"github.com/strata-coord/strata/internal/longtest"
-	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
 // planted is a known bug, the faults that bring it out, and what must find it.

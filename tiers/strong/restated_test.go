@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
 // A leader that can't write a change of the members steps down. Raft goes by the change there all

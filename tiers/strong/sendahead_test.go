@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
 // A write waits for one disk after the other only where it must.

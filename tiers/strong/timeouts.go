@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/strata-coord/strata/internal/align"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/internal/testkit/wrappertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )

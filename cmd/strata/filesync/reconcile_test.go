@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/cmd/strata/filesync"
-	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/strata-coord/strata/coord/discovery/catalog"
-	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/tiers"
 )
 

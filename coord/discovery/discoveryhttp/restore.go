@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 )
 

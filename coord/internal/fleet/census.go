@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/align"
 )
 
 const (

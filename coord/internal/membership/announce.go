@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
-	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/wire"
 )
 

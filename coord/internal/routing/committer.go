@@ -8,8 +8,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/strongops"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )

@@ -17,7 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/coord/shard/shardgrpc"
-	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/faults/internal/netns"
-	"github.com/strata-coord/strata/internal/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 )
 
 const (

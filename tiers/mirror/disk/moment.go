@@ -3,7 +3,7 @@ package disk
 import (
 	"time"
 
-	"github.com/strata-coord/strata/internal/sleepclock"
+	"github.com/strata-coord/strata/internal/sys/sleepclock"
 )
 
 // moment is a timestamp that remains comparable across process restarts.

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/freespace"
 	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/internal/validation"
 )
 

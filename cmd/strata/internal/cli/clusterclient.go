@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/fileowner"
+	"github.com/strata-coord/strata/internal/sys/fileowner"
 )
 
 // backupDir is a directory of scheduled backups, named strata-CLUSTER-TIME.strata. Retention is per

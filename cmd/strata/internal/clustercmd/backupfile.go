@@ -10,7 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/atomicfile"
-	"github.com/strata-coord/strata/internal/fileowner"
+	"github.com/strata-coord/strata/internal/sys/fileowner"
 )
 
 // ErrNotReplaced reports that the destination of a backup exists and must be kept.

@@ -16,8 +16,8 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/fileowner"
 	"github.com/strata-coord/strata/internal/validation"
 )
 

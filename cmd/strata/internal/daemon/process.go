@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/sdnotify"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/fileowner"
+	"github.com/strata-coord/strata/internal/sys/fileowner"
 	"github.com/strata-coord/strata/server"
 )
 

@@ -20,8 +20,8 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/polltest"
-	"github.com/strata-coord/strata/internal/ramdisk"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 	"github.com/strata-coord/strata/tiers"
 )
 

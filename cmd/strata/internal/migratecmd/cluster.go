@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/internal/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/internal/migration"
-	"github.com/strata-coord/strata/internal/zkdata"
 )
 
 // cluster returns the initial configuration of the Strata cluster that the cutover p creates. It

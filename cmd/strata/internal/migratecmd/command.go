@@ -11,7 +11,7 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/strata-coord/strata/internal/fileowner"
+	"github.com/strata-coord/strata/internal/sys/fileowner"
 )
 
 // maxErrorOutput limits the output of a command that an error includes, in bytes.

@@ -1,8 +1,8 @@
 package migratecmd
 
 import (
-	"github.com/strata-coord/strata/internal/cutover"
-	"github.com/strata-coord/strata/internal/zkdata"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 )
 
 // matchesOldSource reports whether the position is from release 0.3.0, which has no fingerprints,

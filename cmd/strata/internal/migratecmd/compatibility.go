@@ -5,10 +5,10 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
-	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/identity"
-	"github.com/strata-coord/strata/internal/zkdata"
 )
 
 // checkUnchanged returns an error message if the ensemble's configuration has changed since "strata

@@ -17,11 +17,11 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/e2e/ports"
-	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/zkdata"
 )
 
 // standaloneHost returns the host of a standalone ZooKeeper server that is not running.

@@ -14,11 +14,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/atomicfile"
-	"github.com/strata-coord/strata/internal/fileowner"
 	"github.com/strata-coord/strata/internal/migration"
-	"github.com/strata-coord/strata/internal/zkdata"
+	"github.com/strata-coord/strata/internal/sys/fileowner"
 )
 
 const (

@@ -10,11 +10,11 @@ import (
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/daemon"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/routespec"
-	"github.com/strata-coord/strata/internal/zkdata"
 )
 
 // host implements cutover.Host. It controls ZooKeeper through the operator's commands, and runs the

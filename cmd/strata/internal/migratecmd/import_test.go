@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/migration"
-	"github.com/strata-coord/strata/internal/polltest"
-	"github.com/strata-coord/strata/internal/zkdata"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,7 +36,7 @@ func check(t *testing.T, err error) {
 func fixture(t *testing.T, name string) string {
 	dir := t.TempDir()
 	check(t, os.CopyFS(filepath.Join(dir, zkdata.Subdir),
-		os.DirFS("../../../../internal/zkdata/testdata/"+name)))
+		os.DirFS("../migrate/zkdata/testdata/"+name)))
 	return dir
 }
 

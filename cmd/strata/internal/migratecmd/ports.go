@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
-	"github.com/strata-coord/strata/internal/cutover"
-	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/server"
 )
 

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/zkdata"
 )
 
 const (

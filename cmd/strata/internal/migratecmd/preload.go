@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/migration"
-	"github.com/strata-coord/strata/internal/zkdata"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
-	"github.com/strata-coord/strata/internal/cutover"
 	"github.com/strata-coord/strata/internal/migration"
-	"github.com/strata-coord/strata/internal/zkdata"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/internal/cutover"
-	"github.com/strata-coord/strata/internal/freespace"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 )
 
 // logSegment is the space that a member's Raft log allocates at its start.

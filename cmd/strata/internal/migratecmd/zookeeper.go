@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/strata-coord/strata/internal/cutover"
-	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/bytesize"
-	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -8,7 +8,7 @@ import (
 	"regexp"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/internal/validation"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/bytesize"
-	"github.com/strata-coord/strata/internal/netlisten"
 	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/server"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/sleepclock"
+	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"

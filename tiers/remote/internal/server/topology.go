@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/align"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 

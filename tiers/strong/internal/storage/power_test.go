@@ -15,7 +15,7 @@ import (
 	rwfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // machine has a log on a disk of which it knows what would be left if the power went now: the

@@ -1,0 +1,152 @@
+package lint
+
+import (
+	"fmt"
+	"go/ast"
+	"go/token"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A mechanism has one implementation. Outside the listed files and directories, production code
+// must not contain the construct that marks a handwritten copy.
+type mechanism struct {
+	remedy     string
+	find       func(f *source, found func(token.Position))
+	exceptions []string
+}
+
+var mechanisms = []mechanism{
+	{
+		remedy: "calls os.Rename: use internal/atomicfile",
+		find:   findRenames,
+		exceptions: []string{
+			"internal/atomicfile",
+			"internal/lease/leasefile",        // must not wait for an fsync; losing the file is safe
+			"tiers/mirror/disk",               // quarantines cache files
+			"tiers/strong/internal/storage",   // moves directories and databases in its own order
+			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
+			// Runs inside atomicfile's CommitFunc.
+			"cmd/strata/internal/clustercmd/backupfile.go",
+		},
+	},
+	{
+		remedy:     "has a non-blocking wake-up send: use notify.Signal",
+		find:       findWakeUps,
+		exceptions: []string{"internal/notify"},
+	},
+	{
+		remedy:     "opens a TCP listener, which would use MPTCP: use internal/sys/netlisten",
+		find:       findTCPListeners,
+		exceptions: []string{"internal/sys/netlisten"},
+	},
+	{
+		remedy: "creates a descriptor that child processes inherit: set close-on-exec atomically",
+		find:   findInheritedDescriptors,
+	},
+}
+
+// checkMechanisms returns the handwritten copies of shared mechanisms in f.
+func checkMechanisms(f *source) (violations []string) {
+	if f.test || in(f.dir, "examples", "e2e", "bench") {
+		return nil
+	}
+	for _, m := range mechanisms {
+		if !in(f.name, m.exceptions...) {
+			m.find(f, func(at token.Position) {
+				violations = append(violations, fmt.Sprintf("%s: %s", at, m.remedy))
+			})
+		}
+	}
+	return violations
+}
+
+func findRenames(f *source, found func(token.Position)) {
+	f.calls(func(at token.Position, call string) {
+		if call == "os.Rename" {
+			found(at)
+		}
+	})
+}
+
+// findTCPListeners finds calls of a function or method Listen or ListenTCP with the argument "tcp".
+func findTCPListeners(f *source, found func(token.Position)) {
+	isTCP := func(e ast.Expr) bool {
+		s, ok := e.(*ast.BasicLit)
+		return ok && strings.HasPrefix(s.Value, `"tcp`)
+	}
+	ast.Inspect(f.syntax, func(n ast.Node) bool {
+		if call, ok := n.(*ast.CallExpr); ok && slices.ContainsFunc(call.Args, isTCP) {
+			if s, ok := call.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(s.Sel.Name, "Listen") {
+				found(f.fset.Position(call.Pos()))
+			}
+		}
+		return true
+	})
+}
+
+// findInheritedDescriptors finds the system calls that cannot set close-on-exec.
+func findInheritedDescriptors(f *source, found func(token.Position)) {
+	f.calls(func(at token.Position, call string) {
+		for _, name := range []string{"Dup", "Dup2", "Pipe", "Accept", "EpollCreate", "InotifyInit"} {
+			if call == "syscall."+name || strings.HasSuffix(call, "unix."+name) {
+				found(at)
+			}
+		}
+	})
+}
+
+// findWakeUps finds "select { case c <- struct{}{}: default: }". A select whose cases have bodies
+// acquires a semaphore instead.
+func findWakeUps(f *source, found func(token.Position)) {
+	ast.Inspect(f.syntax, func(n ast.Node) bool {
+		s, ok := n.(*ast.SelectStmt)
+		if !ok || len(s.Body.List) != 2 {
+			return true
+		}
+		first, second := s.Body.List[0].(*ast.CommClause), s.Body.List[1].(*ast.CommClause)
+		send, ok := first.Comm.(*ast.SendStmt)
+		if !ok || second.Comm != nil || len(first.Body)+len(second.Body) > 0 {
+			return true
+		}
+		if value, ok := send.Value.(*ast.CompositeLit); ok {
+			if _, ok := value.Type.(*ast.StructType); ok && len(value.Elts) == 0 {
+				found(f.fset.Position(s.Pos()))
+			}
+		}
+		return true
+	})
+}
+
+func TestMechanismRules(t *testing.T) {
+	const (
+		rename  = `os.Rename("a", "b")`
+		wakeUp  = "select { case c <- struct{}{}: default: }"
+		tryLock = "select { case c <- struct{}{}: return; default: }"
+	)
+	for _, tc := range []struct {
+		file, body string
+		violations int
+	}{
+		{"coord/lock/x.go", rename, 1},
+		{"coord/lock/x_test.go", rename, 0},
+		{"internal/atomicfile/x.go", rename, 0},
+		{"internal/lease/leasefile/file.go", rename, 0},
+		{"internal/lease/x.go", rename, 1},
+		{"coord/lock/x.go", wakeUp, 1},
+		{"coord/lock/x.go", tryLock, 0},
+		{"internal/notify/x.go", wakeUp, 0},
+		{"server/x.go", `c.Listen(ctx, "tcp", addr)`, 1},
+		{"server/x.go", `c.ListenPacket(ctx, "udp", addr)`, 0},
+		{"zkcompat/x.go", "syscall.Dup(3)", 1},
+	} {
+		f, err := parse(tc.file, []byte(`package p; import ("os"; "syscall"); func f() {`+tc.body+"}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := check(f); len(got) != tc.violations {
+			t.Errorf("%+v: violations = %q", tc, got)
+		}
+	}
+}

@@ -1,0 +1,17 @@
+// Package lint holds the tests that inspect the whole repository: layers, linked dependencies,
+// global state and the manual's links.
+package lint
+
+import (
+	"log"
+	"os"
+	"testing"
+)
+
+// TestMain runs the tests in the module's root, to which all their paths are relative.
+func TestMain(m *testing.M) {
+	if err := os.Chdir("../.."); err != nil {
+		log.Fatal(err)
+	}
+	m.Run()
+}

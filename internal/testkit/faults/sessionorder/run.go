@@ -1,0 +1,254 @@
+package sessionorder
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// Deployment controls the nodes of a [Scenario]. Only Dial is called concurrently.
+type Deployment interface {
+	// Dial connects to a node's ZooKeeper port. Block does not affect the connection.
+	Dial(ctx context.Context, node int) (net.Conn, error)
+	// Block drops the traffic from the first to the second node of each pair.
+	Block(links [][2]int) (heal func())
+	Pause(node int) (resume func())
+	Stop(node int, graceful bool)
+	Start(node int)
+}
+
+const (
+	clients          = 6
+	handshakeTimeout = 3 * time.Second
+	// serviceTimeout limits the wait for a healthy deployment to serve a request.
+	serviceTimeout = 5 * time.Minute
+)
+
+type run struct {
+	t          *testing.T
+	scenario   Scenario
+	deployment Deployment
+	shared     *group
+	start      time.Time
+	workers    sync.WaitGroup
+
+	mu         sync.Mutex // guards the fields below, and all records in the history
+	history    history
+	clock      time.Duration
+	lastID     int
+	latestName map[string]string // by directory, the znode that was most recently named
+	suspects   map[*link]bool    // the connections in use that the server must close
+}
+
+// Run drives a new deployment with the scenario's clients and faults. It fails the test with the
+// first violation of each class.
+func Run(t *testing.T, s Scenario, d Deployment) {
+	r := &run{
+		t: t, scenario: s, deployment: d, shared: new(group),
+		latestName: map[string]string{}, suspects: map[*link]bool{},
+	}
+	t.Log(s)
+	if err := r.setUp(t.Context()); err != nil {
+		t.Fatalf("create the initial znodes: %v", err)
+	}
+	r.drive(t.Context())
+	if err := r.readJournal(t.Context()); err != nil {
+		t.Fatalf("read the journal: %v", err)
+	}
+	r.logTotals()
+	violations := check(&r.history)
+	counts := map[string]int{}
+	for _, v := range violations {
+		counts[v.class()]++
+	}
+	slices.SortStableFunc(violations, func(a, b violation) int { return int(a.rule - b.rule) })
+	for _, v := range violations {
+		if count := counts[v.class()]; count > 0 {
+			t.Errorf("seed %d, first of %d violations of %v", s.Seed, count, v)
+			delete(counts, v.class())
+		}
+	}
+}
+
+func (r *run) drive(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer r.workers.Wait()
+	defer cancel()
+	rng := rand.New(rand.NewPCG(r.scenario.Seed, 0))
+	r.start = time.Now()
+	for range clients {
+		c := &client{run: r, rng: fork(rng), created: map[string]string{}}
+		r.workers.Go(func() { c.loop(ctx) })
+	}
+	if nodes, ok := r.deployment.(Embedded); ok {
+		for range goClients {
+			c := &goClient{nodes: nodes}
+			c.client = client{run: r, rng: fork(rng), created: map[string]string{}}
+			r.workers.Go(func() { c.loop(ctx) })
+		}
+	}
+	(&nemesis{r, ctx, rng}).injectAll()
+	// Let the clients observe the recovery, and the servers close the connections that they must.
+	deadline := time.Now().Add(2 * streakDuration)
+	for sleep(ctx, 2*time.Second) && r.hasSuspects() && time.Now().Before(deadline) {
+	}
+}
+
+func (r *run) hasSuspects() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.suspects) > 0
+}
+
+// now returns a new timestamp. The caller holds r.mu.
+func (r *run) now() time.Duration {
+	r.clock = max(r.clock+1, time.Since(r.start))
+	return r.clock
+}
+
+// nextID returns a new request ID. The caller holds r.mu.
+func (r *run) nextID() int {
+	r.lastID++
+	return r.lastID
+}
+
+func (r *run) logf(format string, args ...any) {
+	r.t.Helper()
+	r.t.Log(formatTime(time.Since(r.start)), fmt.Sprintf(format, args...))
+}
+
+func (r *run) logTotals() {
+	codes, events := map[string]int{}, 0
+	for _, c := range r.history.connections {
+		for _, m := range c.received {
+			if m.request == nil {
+				events++
+			} else {
+				codes[m.request.code.String()]++
+			}
+		}
+	}
+	r.logf("%d connections, %d journal entries, %d events, responses: %v",
+		len(r.history.connections), len(r.history.journal), events, codes)
+}
+
+// dial connects to a node. If the znodes are protected, it authenticates the connection.
+func (r *run) dial(ctx context.Context, node int, s wire.Session) (*wire.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	conn, err := wire.Dial(ctx, func(ctx context.Context, _ string) (net.Conn, error) {
+		return r.deployment.Dial(ctx, node)
+	}, "", s)
+	if err == nil && r.scenario.protected {
+		user := credentials[uint64(conn.Session().ID)%uint64(len(credentials))]
+		auth := jute.AuthRequest{Scheme: "digest", Auth: []byte(user)}
+		conn.Send(jute.OpAuth, auth.Append(nil), func(wire.Reply) {})
+	}
+	return conn, err
+}
+
+// retry sends unrecorded requests in a new session, until all of them succeed or find that their
+// znode exists. It returns the last response.
+func (r *run) retry(ctx context.Context, node int, requests ...*request) (wire.Reply, error) {
+	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
+	defer cancel()
+	attempt := func() (reply wire.Reply, err error) {
+		conn, err := r.dial(ctx, node, wire.Session{Timeout: 30 * time.Second})
+		if err != nil {
+			return reply, err
+		}
+		defer conn.Close()
+		defer context.AfterFunc(ctx, conn.Close)()
+		for _, q := range requests {
+			replies := make(chan wire.Reply, 1)
+			conn.Send(q.op, encode(q, r.operations(q), 0), func(reply wire.Reply) { replies <- reply })
+			reply = <-replies
+			if err := errors.Join(reply.Err, decode(q, reply)); err != nil {
+				return reply, err
+			}
+			if q.code != jute.CodeOK && q.code != jute.CodeNodeExists {
+				return reply, fmt.Errorf("%v %v: %v", q.op, q.steps, q.code)
+			}
+		}
+		return reply, nil
+	}
+	for {
+		if reply, err := attempt(); err == nil || !sleep(ctx, 200*time.Millisecond) {
+			return reply, err
+		}
+	}
+}
+
+// setUp creates the shared group, and waits until every endpoint serves it.
+func (r *run) setUp(ctx context.Context) error {
+	var requests []*request
+	for _, znode := range []string{
+		strongRoute, readonlyRoute, eventualRoute, journalDir, ephemeralDir, probePath,
+	} {
+		requests = append(requests, single(nil, jute.OpCreate, znode))
+	}
+	for _, route := range r.scenario.routes {
+		if route != eventualRoute {
+			r.shared.dirs = append(r.shared.dirs, route+"/shared")
+			r.shared.setup = append(r.shared.setup, setupSteps(route+"/shared")...)
+		}
+	}
+	r.history.groups = []*group{r.shared}
+	requests = append(requests, &request{op: jute.OpMulti, steps: r.shared.setup})
+	_, err := r.retry(ctx, 0, requests...)
+	for _, node := range r.scenario.endpoints() {
+		if err == nil {
+			_, err = r.retry(ctx, node, single(nil, jute.OpSetData, probePath))
+		}
+	}
+	return err
+}
+
+// readJournal lists the journal after a write, so that the list includes every write that a client
+// has observed.
+func (r *run) readJournal(ctx context.Context) error {
+	reply, err := r.retry(ctx, 0,
+		single(nil, jute.OpSetData, probePath), single(nil, jute.OpGetChildren, journalDir))
+	if err != nil {
+		return err
+	}
+	names := jute.NewDecoder(reply.Body).Strings()
+	slices.SortFunc(names, func(a, b string) int {
+		return cmp.Compare(a[strings.IndexByte(a, '-')+1:], b[strings.IndexByte(b, '-')+1:])
+	})
+	for _, name := range names {
+		var id int
+		if _, err := fmt.Sscanf(name, journalEntry, &id); err != nil || id < 1 || id > r.lastID {
+			return fmt.Errorf("no client created the entry %q", name)
+		}
+		r.history.journal = append(r.history.journal, id)
+	}
+	return nil
+}
+
+// sleep returns false if ctx is canceled.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+func between(rng *rand.Rand, low, high time.Duration) time.Duration {
+	return low + time.Duration(rng.Int64N(int64(high-low)))
+}
+
+// fork returns an independent generator for another goroutine.
+func fork(rng *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())) }
