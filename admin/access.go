@@ -130,10 +130,7 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 	case len(users) == 0 && a.Strangers.includes(need):
 		return caller{name: "stranger", role: a.Strangers}, nil
 	case len(users) == 0:
-		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires "+
-			"TLS and admin users: connect over loopback on the server's host "+
-			"(--admin-listen must include loopback), or start the server with "+
-			"--admin-users, --admin-tls-cert and --admin-tls-key")
+		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires TLS and admin users: connect over loopback on the server's host (--admin-listen must include loopback), or start the server with --admin-users, --admin-tls-cert and --admin-tls-key")
 	case r.TLS == nil && !here:
 		return caller{}, refuse(http.StatusForbidden,
 			"remote clients must send credentials over TLS: use https")

@@ -51,8 +51,7 @@ func TestBodiesThatDoNotCome(t *testing.T) {
 				server := &http.Server{Handler: h}
 				served := make(chan error)
 				go func() { served <- server.Serve(l) }()
-				go io.Copy(ours, io.MultiReader(strings.NewReader("POST /v1/restore "+
-					"HTTP/1.1\r\nHost: localhost\r\n"+
+				go io.Copy(ours, io.MultiReader(strings.NewReader("POST /v1/restore HTTP/1.1\r\nHost: localhost\r\n"+
 					header+"Content-Length: 1000\r\n\r\nabc")))
 				began := time.Now()
 				answer, err := http.ReadResponse(bufio.NewReader(ours), nil)

@@ -103,9 +103,7 @@ func (h handler) profileList(w http.ResponseWriter, _ *http.Request) {
 	for _, p := range pprof.Profiles() {
 		text += fmt.Sprintf("%s  %d\n", p.Name(), p.Count())
 	}
-	httpjson.Text(w, http.StatusOK, text+"\nPass a profile's URL to go tool pprof, or a "+
-		"downloaded trace to go tool trace. Add ?debug=1 for text output.\nThe block and "+
-		"mutex profiles require ?seconds=N and sample only during that time.")
+	httpjson.Text(w, http.StatusOK, text+"\nPass a profile's URL to go tool pprof, or a downloaded trace to go tool trace. Add ?debug=1 for text output.\nThe block and mutex profiles require ?seconds=N and sample only during that time.")
 }
 
 // profile serves /debug/pprof/NAME. It avoids net/http/pprof, because importing that package would

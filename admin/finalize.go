@@ -13,8 +13,7 @@ func (h handler) finalize(w http.ResponseWriter, r *http.Request) {
 		h.notImplemented(w, "migrations are not supported by this server")
 		return
 	case r.Header.Get(confirmHeader) != "finalize":
-		httpjson.Text(w, http.StatusBadRequest, "a finalized migration cannot be rolled back to "+
-			"ZooKeeper: confirm it with the header "+confirmHeader+": finalize")
+		httpjson.Text(w, http.StatusBadRequest, "a finalized migration cannot be rolled back to ZooKeeper: confirm it with the header "+confirmHeader+": finalize")
 		return
 	}
 	if err := h.cfg.Finalize(r.Context()); err != nil {

@@ -188,8 +188,7 @@ func (h handler) reserveConnections(next http.Handler) http.Handler {
 			default:
 				w.Header().Set("Retry-After", "10")
 				httpjson.Text(w, http.StatusServiceUnavailable,
-					fmt.Sprintf("too many admin requests in flight (%d): run \"strata status\" "+
-						"to check whether this server is stalled", cap(busy)))
+					fmt.Sprintf("too many admin requests in flight (%d): run \"strata status\" to check whether this server is stalled", cap(busy)))
 				return
 			}
 		}

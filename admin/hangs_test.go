@@ -73,8 +73,7 @@ func TestDoorOfAMemberThatHangs(t *testing.T) {
 		if took > time.Second || s.Ready || s.AsOf == nil || s.Member != "one" ||
 			len(s.Hangs) != 2 ||
 			!strings.HasPrefix(s.Hangs[0],
-				"reading the member's status has been blocked for 500ms: see "+
-					"goroutine ") ||
+				"reading the member's status has been blocked for 500ms: see goroutine ") ||
 			!strings.HasPrefix(s.Hangs[1], "the vault is shut, for 3s: see goroutine ") {
 			t.Errorf("after %v: %+v", took, s)
 		}

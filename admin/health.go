@@ -65,8 +65,7 @@ func (q *Quorum) warnings() (lines []string) {
 			`cannot vote; restore their data directories, or run "strata recover" on a member `+
 			"that still has its data", q.wiped(), q.Voters))
 	case q.Voting() < q.Required() && q.wiped() > 0:
-		lines = append(lines, "no quorum: members with an empty data directory cannot vote; "+
-			"bring back the other voters, "+
+		lines = append(lines, "no quorum: members with an empty data directory cannot vote; bring back the other voters, "+
 			`or run "strata recover" if their data is lost too`)
 	}
 	for _, v := range q.Unavailable {

@@ -33,14 +33,11 @@ func newHealthMetrics() *healthMetrics {
 			"Free disk space below which this member stops accepting writes."),
 		fsync: desc("fsync_duration_seconds", "Latency of durable writes to the Raft log."),
 		diverged: desc("diverged",
-			"1 if this member is quarantined because its replica differs from the majority, "+
-				"otherwise 0."),
+			"1 if this member is quarantined because its replica differs from the majority, otherwise 0."),
 		conflict: desc("checksum_conflict",
-			"1 if this member's replica differs from that of a voter and no majority agrees, "+
-				"otherwise 0."),
+			"1 if this member's replica differs from that of a voter and no majority agrees, otherwise 0."),
 		verified: desc("checksum_verified_index",
-			"Last log index at which this member's checksum matched a majority of the voters. "+
-				"Absent while there is no match."),
+			"Last log index at which this member's checksum matched a majority of the voters. Absent while there is no match."),
 	}
 }
 

@@ -20,8 +20,7 @@ func (h handler) leave(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if want := "leave " + h.monitor.currentStatus().Member; r.Header.Get(confirmHeader) != want {
-		httpjson.Text(w, http.StatusBadRequest, "leaving permanently removes this member from "+
-			"its cluster and stops it: confirm it with the header "+confirmHeader+": "+want)
+		httpjson.Text(w, http.StatusBadRequest, "leaving permanently removes this member from its cluster and stops it: confirm it with the header "+confirmHeader+": "+want)
 		return
 	}
 	if err := h.cfg.Leave(r.Context(), r.URL.Query().Get("force") == "true"); err != nil {

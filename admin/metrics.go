@@ -62,8 +62,7 @@ func newCollector(d *monitor) *collector {
 	}
 	gauge(&c.common, "ready", "1 if the process is ready to serve clients, otherwise 0.",
 		func(s *sample) float64 { return boolToFloat(s.Ready) })
-	gauge(&c.common, "hangs", "Number of stalled operations in this process. Other metrics may "+
-		"be stale while it is not 0.", func(s *sample) float64 { return float64(len(s.Hangs)) })
+	gauge(&c.common, "hangs", "Number of stalled operations in this process. Other metrics may be stale while it is not 0.", func(s *sample) float64 { return float64(len(s.Hangs)) })
 	gauge(&c.memberOnly, "read_only",
 		"1 if this member has had no quorum for longer than an election takes, is lagging or is quarantined, otherwise 0.",
 		func(s *sample) float64 { return boolToFloat(s.ReadOnly) })
@@ -106,8 +105,7 @@ func newCollector(d *monitor) *collector {
 		func(s *sample) float64 { return float64(s.Znodes) })
 	gauge(&c.memberOnly, "ephemerals", "Number of ephemeral znodes in the replicated tree.",
 		func(s *sample) float64 { return float64(s.Ephemerals) })
-	gauge(&c.memberOnly, "data_bytes", "Total size of the znode values in the replicated tree, "+
-		"in bytes.",
+	gauge(&c.memberOnly, "data_bytes", "Total size of the znode values in the replicated tree, in bytes.",
 		func(s *sample) float64 { return float64(s.DataBytes) })
 	gauge(&c.memberOnly, "version_bytes",
 		"Approximate memory used by the version history of znodes.",
@@ -120,9 +118,7 @@ func newCollector(d *monitor) *collector {
 	gauge(&c.memberOnly, "eventual_data_bytes",
 		"Total size of the znode values on eventual routes at this member, in bytes.",
 		func(s *sample) float64 { return float64(s.EventualDataBytes) })
-	gauge(&c.memberOnly, "eventual_kept", "Number of ephemeral znodes on eventual routes that are "+
-		"retained because their member is unreachable and no quorum can confirm that their "+
-		"sessions have expired.", func(s *sample) (n float64) {
+	gauge(&c.memberOnly, "eventual_kept", "Number of ephemeral znodes on eventual routes that are retained because their member is unreachable and no quorum can confirm that their sessions have expired.", func(s *sample) (n float64) {
 		for _, k := range s.EventualKept {
 			n += float64(k.Znodes)
 		}

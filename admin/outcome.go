@@ -90,8 +90,7 @@ func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
 	}
 	session, xid := v.Get("session"), v.Get("xid")
 	if (q.Write == "") == (session == "" && xid == "") {
-		return q, errors.New("identify the write with either write=ID, or session=0x... and " +
-			"xid=N")
+		return q, errors.New("identify the write with either write=ID, or session=0x... and xid=N")
 	}
 	if q.Write != "" {
 		return q, nil

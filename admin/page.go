@@ -13,9 +13,7 @@ var page embed.FS
 
 // policy is the console's Content Security Policy. It allows requests only to this server, forbids
 // framing, and prevents strings from being parsed as HTML.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; " +
-	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
-	"require-trusted-types-for 'script'; trusted-types 'none'"
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // serveConsole serves the console's static files. They need no authorization because they contain
 // no cluster data: the console fetches that with the user's own credentials.

@@ -39,13 +39,10 @@ Members and agents serve these endpoints on the admin listener ('--admin-listen'
 // is a heading. Single quotes are rendered as backquotes.
 var endpoints = [][2]string{
 	{"Console, probes and metrics"},
-	{"GET /", "Serves the console to browsers. Other clients need the 'read' role and receive a " +
-		"list of endpoints."},
+	{"GET /", "Serves the console to browsers. Other clients need the 'read' role and receive a list of endpoints."},
 	{"GET /page/{file}", "Serves the console's scripts and style sheets."},
 	{"GET /healthz", "Returns 200 while the process is running, or 503 if an application has closed the embedded node."},
-	{"GET /readyz", "Returns 200 if the process serves clients, or 503 with the reason. " +
-		"'for=discovery' requires only service discovery, 'for=reads' also accepts cached reads, " +
-		"and 'for=quorum' additionally requires a connection to a quorum."},
+	{"GET /readyz", "Returns 200 if the process serves clients, or 503 with the reason. 'for=discovery' requires only service discovery, 'for=reads' also accepts cached reads, and 'for=quorum' additionally requires a connection to a quorum."},
 	{"GET /metrics", "Returns the [Prometheus metrics](metrics.md)."},
 
 	{"Status and diagnostics"},
@@ -53,79 +50,46 @@ var endpoints = [][2]string{
 	{"GET /v1/access", "Returns the caller's user name and role."},
 	{"GET /v1/security", "Returns warnings about what is open to clients without credentials."},
 	{"GET /v1/disk", "Returns the free disk space and fsync latency, or 'null' if unknown."},
-	{"GET /v1/debug", "Returns goroutine stacks, contended mutexes, memory usage and recent log " +
-		"messages. It responds even while the member is stalled."},
+	{"GET /v1/debug", "Returns goroutine stacks, contended mutexes, memory usage and recent log messages. It responds even while the member is stalled."},
 	{"GET /debug/pprof/", "Lists the Go runtime profiles."},
-	{"GET /debug/pprof/{name}", "Returns a Go runtime profile. 'seconds' (up to 300) is the " +
-		"sampling time of 'profile', 'trace', 'block' and 'mutex'. 'debug=1' selects text output."},
+	{"GET /debug/pprof/{name}", "Returns a Go runtime profile. 'seconds' (up to 300) is the sampling time of 'profile', 'trace', 'block' and 'mutex'. 'debug=1' selects text output."},
 
 	{"Cluster operations"},
 	{"GET /v1/members", "Lists the members and their replication lag."},
-	{"GET /v1/verify", "Compares the replicas of all members at one log index ('admin.Comparison'). " +
-		"'limit' is the maximum number of differing paths to list (default 100, up to 10000). " +
-		"The status is 200 even if members differ or cannot be compared."},
-	{"POST /v1/members/{name}", "Changes a member with 'change=remove', 'promote' or " +
-		"'demote'. 'force=true' permits removing a live member or risking the quorum. " +
-		"Requires the header 'Strata-Confirm: members'."},
-	{"POST /v1/leave", "Permanently removes this member from the cluster and stops it. " +
-		"'force=true' skips the check that a quorum remains. Requires the header " +
-		"'Strata-Confirm: leave NAME' with the member's own name."},
-	{"POST /v1/finalize", "Finalizes a migration from ZooKeeper. Requires the header " +
-		"`Strata-Confirm: finalize`."},
-	{"POST /v1/upgrade", "Raises the cluster's feature level. Requires the header " +
-		"'Strata-Confirm: upgrade'."},
+	{"GET /v1/verify", "Compares the replicas of all members at one log index ('admin.Comparison'). 'limit' is the maximum number of differing paths to list (default 100, up to 10000). The status is 200 even if members differ or cannot be compared."},
+	{"POST /v1/members/{name}", "Changes a member with 'change=remove', 'promote' or 'demote'. 'force=true' permits removing a live member or risking the quorum. Requires the header 'Strata-Confirm: members'."},
+	{"POST /v1/leave", "Permanently removes this member from the cluster and stops it. 'force=true' skips the check that a quorum remains. Requires the header 'Strata-Confirm: leave NAME' with the member's own name."},
+	{"POST /v1/finalize", "Finalizes a migration from ZooKeeper. Requires the header `Strata-Confirm: finalize`."},
+	{"POST /v1/upgrade", "Raises the cluster's feature level. Requires the header 'Strata-Confirm: upgrade'."},
 	{"GET /v1/routes", "Lists the routes from path prefixes to tiers."},
-	{"POST /v1/routes", "Changes routes with 'set=PREFIX=TIER' and 'remove=PREFIX', which may be " +
-		"repeated. 'hide=true' permits a change that hides existing znodes, and 'move=true' " +
-		"moves them to the eventual tier instead. Requires the header " +
-		"'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},
-	{"GET /v1/backup", "Streams a backup of the replicated tree. 'stale=true' uses the local " +
-		"replica without contacting a quorum."},
-	{"POST /v1/backup/stored", "Records that the caller has verified and stored a backup, in the " +
-		"metric 'strata_last_backup_timestamp_seconds'."},
-	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body. " +
-		"Requires the header 'Strata-Confirm: restore'."},
-	{"GET /v1/outcome", "Reports whether a write was applied. Identify it with 'write=ID', or " +
-		"with 'session=0x...' and 'xid=N'. 'within=10m' states how recently it was sent."},
-	{"POST /v1/outcome", "Reports the outcome like GET, and also guarantees that a write that " +
-		"has not been applied never will be."},
+	{"POST /v1/routes", "Changes routes with 'set=PREFIX=TIER' and 'remove=PREFIX', which may be repeated. 'hide=true' permits a change that hides existing znodes, and 'move=true' moves them to the eventual tier instead. Requires the header 'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},
+	{"GET /v1/backup", "Streams a backup of the replicated tree. 'stale=true' uses the local replica without contacting a quorum."},
+	{"POST /v1/backup/stored", "Records that the caller has verified and stored a backup, in the metric 'strata_last_backup_timestamp_seconds'."},
+	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body. Requires the header 'Strata-Confirm: restore'."},
+	{"GET /v1/outcome", "Reports whether a write was applied. Identify it with 'write=ID', or with 'session=0x...' and 'xid=N'. 'within=10m' states how recently it was sent."},
+	{"POST /v1/outcome", "Reports the outcome like GET, and also guarantees that a write that has not been applied never will be."},
 
 	{"Traffic analysis and rate limits"},
-	{"GET /v1/traffic", "Returns request statistics and advice. 'last' is the period (default " +
-		"1m, up to 1h), and 'rows' is the size of each table (default 10, up to 128)."},
-	{"GET /v1/traffic/requests", "Streams requests as one JSON object per line. The filters are " +
-		"'path', 'client', 'op', 'tag', 'identity' and 'slower' (a minimum latency)."},
+	{"GET /v1/traffic", "Returns request statistics and advice. 'last' is the period (default 1m, up to 1h), and 'rows' is the size of each table (default 10, up to 128)."},
+	{"GET /v1/traffic/requests", "Streams requests as one JSON object per line. The filters are 'path', 'client', 'op', 'tag', 'identity' and 'slower' (a minimum latency)."},
 	{"GET /v1/limits", "Lists the rate limits and the requests that they throttled at this process."},
-	{"PUT /v1/limits", "Sets a rate limit. The selectors are 'client', 'session', 'identity', " +
-		"'tag', 'path' and 'op'. The maximums are 'rate', 'bytes', 'concurrent', 'watches' and " +
-		"'sessions'. 'for=1h' makes the limit expire."},
+	{"PUT /v1/limits", "Sets a rate limit. The selectors are 'client', 'session', 'identity', 'tag', 'path' and 'op'. The maximums are 'rate', 'bytes', 'concurrent', 'watches' and 'sessions'. 'for=1h' makes the limit expire."},
 	{"DELETE /v1/limits", "Removes the rate limit that has the given selectors."},
-	{"GET /v1/limits/trial", "Reports the clients that a limit would throttle, without enforcing " +
-		"it. It takes the parameters of PUT, and observes traffic for 'during' (default 10s, up " +
-		"to 10m)."},
+	{"GET /v1/limits/trial", "Reports the clients that a limit would throttle, without enforcing it. It takes the parameters of PUT, and observes traffic for 'during' (default 10s, up to 10m)."},
 
 	{"Znodes and locks"},
-	{"GET /v1/tree", "Returns the metadata, ACL, children and first 64 KiB of the znode 'path'. " +
-		"'like' filters the children by a substring. 'limit' (at most 10,000) and 'after=NAME' " +
-		"select a page of them."},
+	{"GET /v1/tree", "Returns the metadata, ACL, children and first 64 KiB of the znode 'path'. 'like' filters the children by a substring. 'limit' (at most 10,000) and 'after=NAME' select a page of them."},
 	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version."},
-	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', " +
-		"most recently changed first. 'values=true' omits empty znodes."},
-	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version' and its last " +
-		"change has the optional 'changed_zxid' from 'GET /v1/tree'. 'below=true' also " +
-		"deletes its descendants. Requires the header 'Strata-Confirm: delete'."},
-	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. " +
-		"'like' filters the paths by a substring."},
-	{"GET /v1/shards", "Lists the shard groups. With 'path', returns that group's instances, " +
-		"owners and pending moves."},
+	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', most recently changed first. 'values=true' omits empty znodes."},
+	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version' and its last change has the optional 'changed_zxid' from 'GET /v1/tree'. 'below=true' also deletes its descendants. Requires the header 'Strata-Confirm: delete'."},
+	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. 'like' filters the paths by a substring."},
+	{"GET /v1/shards", "Lists the shard groups. With 'path', returns that group's instances, owners and pending moves."},
 
 	{"ZooKeeper AdminServer"},
 	{"GET /commands", "Lists the AdminServer commands."},
 	{"GET /commands/", "Lists the commands, like '/commands'."},
-	{"GET /commands/{name}", "Runs an AdminServer command. Some commands need a higher role, as " +
-		"listed below."},
-	{"POST /commands/restore", "Restores the backup in the request body. Requires the header " +
-		"'Content-Type: application/octet-stream'."},
+	{"GET /commands/{name}", "Runs an AdminServer command. Some commands need a higher role, as listed below."},
+	{"POST /commands/restore", "Restores the backup in the request body. Requires the header 'Content-Type: application/octet-stream'."},
 }
 
 // referenceWriter renders the reference, and tracks which routes it has covered.

@@ -23,8 +23,7 @@ func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
 		h.notImplemented(w, "feature level upgrades are not supported by this server")
 		return
 	case r.Header.Get(confirmHeader) != "upgrade":
-		httpjson.Text(w, http.StatusBadRequest, "after this upgrade, members that run earlier "+
-			"releases can no longer join the cluster: confirm it with the header "+
+		httpjson.Text(w, http.StatusBadRequest, "after this upgrade, members that run earlier releases can no longer join the cluster: confirm it with the header "+
 			confirmHeader+": upgrade")
 		return
 	}

@@ -151,8 +151,7 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 		}
 	}
 	if len(cfg.Members) == 0 {
-		return nil, fmt.Errorf("agent: Config.Members is empty: %w: list at least one member "+
-			"address",
+		return nil, fmt.Errorf("agent: Config.Members is empty: %w: list at least one member address",
 			tiers.ErrBadArguments)
 	}
 	if len(cfg.Tag) > traffic.MaxTag {

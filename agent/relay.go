@@ -18,8 +18,7 @@ import (
 
 // ErrListen is returned by [Open] if Config.Listen is reachable from other machines but TLS is not
 // configured, so that connections could be neither authenticated nor encrypted.
-var ErrListen = errors.New("the address is reachable from other machines, but TLS is not " +
-	"configured")
+var ErrListen = errors.New("the address is reachable from other machines, but TLS is not configured")
 
 // ErrCutOff matches an error of [Open] if the agent reached only relays that cannot reach a member
 // and have no cached data to serve.

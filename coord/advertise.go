@@ -26,14 +26,12 @@ func ParseAddresses(items []string) (addrs []string, err error) {
 			case strings.Contains(a, "://"):
 				return nil, fmt.Errorf("invalid address %q: want HOST:PORT without a URL scheme", a)
 			case errors.As(err, &wrong):
-				return nil, fmt.Errorf("invalid address %q: %s: want HOST:PORT, or [HOST]:PORT "+
-					"for IPv6", a, wrong.Err)
+				return nil, fmt.Errorf("invalid address %q: %s: want HOST:PORT, or [HOST]:PORT for IPv6", a, wrong.Err)
 			case host == "" || strings.ContainsAny(host, " \t\r\n/"):
 				return nil, fmt.Errorf("address %q has an invalid host %q: want HOST:PORT", a, host)
 			}
 			if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-				return nil, fmt.Errorf("address %q has an invalid port %q: want a number up to "+
-					"65535", a, port)
+				return nil, fmt.Errorf("address %q has an invalid port %q: want a number up to 65535", a, port)
 			}
 			addrs = append(addrs, a)
 		}
@@ -90,8 +88,7 @@ func defaultAdvertiseAddress(bound string) (string, error) {
 	}
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
-		return "", fmt.Errorf("coord: find an address to advertise: %w: bind to a specific "+
-			"address", err)
+		return "", fmt.Errorf("coord: find an address to advertise: %w: bind to a specific address", err)
 	}
 	var found net.IP
 	for _, a := range addrs {
@@ -104,8 +101,7 @@ func defaultAdvertiseAddress(bound string) (string, error) {
 		}
 	}
 	if found == nil {
-		return "", errors.New("coord: this host has no routable address to advertise: bind to a " +
-			"specific address instead of a wildcard")
+		return "", errors.New("coord: this host has no routable address to advertise: bind to a specific address instead of a wildcard")
 	}
 	return net.JoinHostPort(found.String(), port), nil
 }

@@ -55,8 +55,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 	}
 	if !stale {
 		if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
-			return BackupInfo{}, fmt.Errorf("coord: catch up with the leader before the backup: "+
-				"%w", err)
+			return BackupInfo{}, fmt.Errorf("coord: catch up with the leader before the backup: %w", err)
 		}
 	} else if err := checkLogReplayed(m.strong); err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: take a stale backup: %w", err)
@@ -84,8 +83,7 @@ func checkLogReplayed(t *strong.Tier) error {
 	if _, _, registered := t.Number(); registered || s.Applied >= s.LastIndex {
 		return nil
 	}
-	return fmt.Errorf("%w: this member has not applied %d log entries since its restart: restore "+
-		"the quorum, or stop the member and copy its data directory", tiers.ErrUnavailable,
+	return fmt.Errorf("%w: this member has not applied %d log entries since its restart: restore the quorum, or stop the member and copy its data directory", tiers.ErrUnavailable,
 		s.LastIndex-s.Applied)
 }
 

@@ -209,8 +209,7 @@ func TestNoLockIsHeldTwiceThroughAChange(t *testing.T) {
 						if !strong {
 							others.Add(1)
 							if held.Load() > 0 {
-								t.Errorf("%s has the lock in the eventual tree while another one "+
-									"holds it", n.Name())
+								t.Errorf("%s has the lock in the eventual tree while another one holds it", n.Name())
 							}
 						} else {
 							grants.Add(1)

@@ -268,8 +268,7 @@ func (c *Config) complete() error {
 		err = c.checkMember()
 	case Agent:
 		if len(c.Join) == 0 {
-			err = errors.New("coord: Config.Join is empty: an agent needs the address of at " +
-				"least one member")
+			err = errors.New("coord: Config.Join is empty: an agent needs the address of at least one member")
 		}
 	case Auto:
 		err = c.completeAuto()
@@ -303,9 +302,7 @@ func (c *Config) completeAuto() error {
 	if len(c.Join) == 1 && c.BootstrapExpect == 0 {
 		host, _, _ := net.SplitHostPort(c.Join[0])
 		if net.ParseIP(host) == nil && host != "localhost" {
-			return fmt.Errorf("coord: Config.Join: %s may resolve to many instances: set "+
-				"BootstrapExpect to the minimum initial number of instances, or to 1 for a "+
-				"single host",
+			return fmt.Errorf("coord: Config.Join: %s may resolve to many instances: set BootstrapExpect to the minimum initial number of instances, or to 1 for a single host",
 				c.Join[0])
 		}
 	}
@@ -317,16 +314,13 @@ func (c *Config) checkMember() error {
 	_, listingErr := membership.NewListing(c.ServerSpec, c.ClientAddress)
 	switch {
 	case c.Name == "":
-		return errors.New("coord: Config.Name is empty: give the member a name that is unique in " +
-			"the cluster")
+		return errors.New("coord: Config.Name is empty: give the member a name that is unique in the cluster")
 	case strings.ContainsAny(c.Name, " \t\r\n/=,"):
-		return fmt.Errorf("coord: Config.Name %q: a member's name can't contain spaces, slashes, "+
-			"commas or equals signs", c.Name)
+		return fmt.Errorf("coord: Config.Name %q: a member's name can't contain spaces, slashes, commas or equals signs", c.Name)
 	case c.Dir == "":
 		return errors.New("coord: Config.Dir is empty: specify the member's data directory")
 	case c.Bind == "":
-		return errors.New("coord: Config.Bind is empty: specify the address to listen on for " +
-			"other members, " +
+		return errors.New("coord: Config.Bind is empty: specify the address to listen on for other members, " +
 			`like "127.0.0.1:7400"`)
 	case c.ClientAddress != "" && c.ClientAddress != NoClientAddress && !membership.ValidClientAddress(c.ClientAddress):
 		return fmt.Errorf("coord: Config.ClientAddress %q: want HOST:PORT, of at most %d bytes",
@@ -341,14 +335,11 @@ func (c *Config) checkMember() error {
 			c.Heartbeat, minHeartbeat)
 	case c.DiskDeadline < 0 || c.DiskDeadline > 0 &&
 		c.DiskDeadline < max(c.Heartbeat, minHeartbeat):
-		return fmt.Errorf("coord: Config.DiskDeadline is %v: want at least Heartbeat, or 0 for "+
-			"the default", c.DiskDeadline)
+		return fmt.Errorf("coord: Config.DiskDeadline is %v: want at least Heartbeat, or 0 for the default", c.DiskDeadline)
 	case c.MaxHeartbeat < 0 || c.MaxHeartbeat > 0 && c.MaxHeartbeat < c.Heartbeat:
-		return fmt.Errorf("coord: Config.MaxHeartbeat is %v: want at least Heartbeat, %v, or 0 "+
-			"for the default", c.MaxHeartbeat, c.Heartbeat)
+		return fmt.Errorf("coord: Config.MaxHeartbeat is %v: want at least Heartbeat, %v, or 0 for the default", c.MaxHeartbeat, c.Heartbeat)
 	case c.invalidCheckPrefix() != "":
-		return fmt.Errorf("coord: Config.CheckValues[%q]: want a non-nil function and a valid "+
-			"path such as /config",
+		return fmt.Errorf("coord: Config.CheckValues[%q]: want a non-nil function and a valid path such as /config",
 			c.invalidCheckPrefix())
 	case c.ContainerCheckInterval < 0:
 		return fmt.Errorf("coord: Config.ContainerCheckInterval %v can't be negative",
@@ -359,8 +350,7 @@ func (c *Config) checkMember() error {
 
 func (c *Config) completeTimeouts() error {
 	if c.Tick < 0 || c.MinSessionTimeout < 0 || c.MaxSessionTimeout < 0 {
-		return errors.New("coord: Config.Tick, MinSessionTimeout and MaxSessionTimeout can't be " +
-			"negative")
+		return errors.New("coord: Config.Tick, MinSessionTimeout and MaxSessionTimeout can't be negative")
 	}
 	if c.SessionTimeout < 0 {
 		return fmt.Errorf("coord: Config.SessionTimeout: %w: %v is negative", tiers.ErrBadArguments,
@@ -399,8 +389,7 @@ func (c *Config) completeRoutes() error {
 	c.Routes = publicRoutes(routes)
 	for _, r := range c.Routes {
 		if !routing.IsBuiltIn(r.Tier) && c.Tiers[r.Tier] == nil {
-			return fmt.Errorf("coord: route %s: unknown tier %q: want %s, %s, %s or a name in "+
-				"Config.Tiers", r.Prefix, r.Tier, TierStrong, TierReadonly, TierEventual)
+			return fmt.Errorf("coord: route %s: unknown tier %q: want %s, %s, %s or a name in Config.Tiers", r.Prefix, r.Tier, TierStrong, TierReadonly, TierEventual)
 		}
 	}
 	return nil

@@ -203,9 +203,7 @@ func (u *crowdUser) look(
 	}
 	u.shown(id, newest(&v.Stat))
 	if a := u.w.acks.before(path, time.Now().Add(-v.Staleness)); a.zxid > v.Stat.Mzxid {
-		u.w.complain("an age understated: %s reads %s of %v, said to be %v old; %v was "+
-			"acknowledged %v "+
-			"ago", u.name, path, v.Stat.Mzxid, v.Staleness, a.zxid, time.Since(a.at))
+		u.w.complain("an age understated: %s reads %s of %v, said to be %v old; %v was acknowledged %v ago", u.name, path, v.Stat.Mzxid, v.Staleness, a.zxid, time.Since(a.at))
 	}
 	return v, nil
 }

@@ -12,8 +12,7 @@ import (
 var (
 	// ErrNoKey indicates that other machines can reach Config.Bind, but no cluster key is
 	// configured to authenticate members.
-	ErrNoKey = errors.New("other machines can reach this address, and without a cluster key any " +
-		"of them can act as a member")
+	ErrNoKey = errors.New("other machines can reach this address, and without a cluster key any of them can act as a member")
 	// ErrKeyFile indicates that Config.KeyFile is unreadable, contains no keys, or is accessible to
 	// other users.
 	ErrKeyFile = peernet.ErrKeyFile
@@ -40,11 +39,9 @@ func (c *Config) keys() (peernet.Keys, error) {
 		return nil, nil
 	}
 	if !c.InsecureMembers {
-		return nil, fmt.Errorf("coord: Config.Bind %s: %w: set Config.KeyFile to the same key on "+
-			"all members", c.Bind, ErrNoKey)
+		return nil, fmt.Errorf("coord: Config.Bind %s: %w: set Config.KeyFile to the same key on all members", c.Bind, ErrNoKey)
 	}
-	c.Logger.Warn("the peer port is unauthenticated and other machines can reach it: use it only "+
-		"on a trusted network, or configure a cluster key", "address", c.Bind)
+	c.Logger.Warn("the peer port is unauthenticated and other machines can reach it: use it only on a trusted network, or configure a cluster key", "address", c.Bind)
 	return nil, nil
 }
 

@@ -35,8 +35,7 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 // Leave also returns an error if the member has left but its directory could not be marked.
 func (n *Node) Leave(ctx context.Context, force bool) error {
 	if _, auto := n.backend.(*autoNode); auto { // the autopilot would promote it again
-		return fmt.Errorf("coord: leave the cluster: %w: an instance with Role Auto hands over its "+
-			"vote when it shuts down, so stop it instead", tiers.ErrBadArguments)
+		return fmt.Errorf("coord: leave the cluster: %w: an instance with Role Auto hands over its vote when it shuts down, so stop it instead", tiers.ErrBadArguments)
 	}
 	m, err := n.asMember("leave the cluster")
 	if err != nil {
@@ -51,8 +50,7 @@ func (n *Node) Leave(ctx context.Context, force bool) error {
 		return true
 	})
 	if err != nil {
-		return fmt.Errorf("coord: member %s has left the cluster, but recording that in its data "+
-			"directory failed: stop it and remove the directory: %w", m.cfg.Name, err)
+		return fmt.Errorf("coord: member %s has left the cluster, but recording that in its data directory failed: stop it and remove the directory: %w", m.cfg.Name, err)
 	}
 	return nil
 }

@@ -141,8 +141,7 @@ func TestChangesReachManyAgents(t *testing.T) {
 					least = sent // there are heartbeats besides
 				}
 			}
-			t.Logf("%d agents behind %d relays: the last hears of a change after %v, for which the "+
-				"leader sends %d bytes", n, len(x.relays), slowest, least)
+			t.Logf("%d agents behind %d relays: the last hears of a change after %v, for which the leader sends %d bytes", n, len(x.relays), slowest, least)
 			if slowest > time.Second {
 				t.Errorf("the last of %d agents hears of a change after %v", n, slowest)
 			}

@@ -65,8 +65,7 @@ type backend interface {
 }
 
 // ErrNotMember indicates that an operation that requires a member was called on an agent.
-var ErrNotMember = errors.New("this node is not a member of the cluster: send the request to a " +
-	"member")
+var ErrNotMember = errors.New("this node is not a member of the cluster: send the request to a member")
 
 // Open starts a node with the role given in cfg.Role. The caller must close the node.
 //

@@ -18,8 +18,7 @@ const ownershipFile = "ownership"
 func openCheckpoint(m *member) *sessions.Checkpoint {
 	c, err := sessions.OpenCheckpoint(filepath.Join(m.dir.Path(), ownershipFile), m.replicated())
 	if err != nil {
-		m.log.Warn("failed to load the session ownership checkpoint; ZooKeeper clients need a "+
-			"quorum to resume their sessions", "err", err)
+		m.log.Warn("failed to load the session ownership checkpoint; ZooKeeper clients need a quorum to resume their sessions", "err", err)
 	}
 	return c
 }
@@ -35,8 +34,7 @@ func saveCheckpoint(m *member) {
 		return owners
 	})
 	if err != nil {
-		m.log.Warn("failed to save the session ownership checkpoint; after a restart, ZooKeeper "+
-			"clients will need a quorum to resume their sessions",
+		m.log.Warn("failed to save the session ownership checkpoint; after a restart, ZooKeeper clients will need a quorum to resume their sessions",
 			"err", err)
 	}
 }

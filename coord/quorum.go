@@ -89,8 +89,7 @@ func voterProblem(s *strong.PeerStatus) string {
 }
 
 var (
-	errNoQuorum = errors.New("not connected to a leader with a quorum: " +
-		"start the other voters or repair the network")
+	errNoQuorum  = errors.New("not connected to a leader with a quorum: start the other voters or repair the network")
 	errNoVoteYet = errors.New("waiting to be promoted to a voter")
 )
 

@@ -110,12 +110,10 @@ func (m *member) readyErr() error {
 			len(m.cfg.Join) == 0) {
 			return m.notJoinedError("waiting to join a cluster; " + reason)
 		}
-		return m.notJoinedError("waiting to join a cluster; to bootstrap a new one, give all " +
-			"members the same bootstrap-expect")
+		return m.notJoinedError("waiting to join a cluster; to bootstrap a new one, give all members the same bootstrap-expect")
 	default:
 		if leader, _ := m.strong.Leader(); leader == "" {
-			return m.notJoinedError("waiting for a leader: a majority of the voters must reach " +
-				"each other")
+			return m.notJoinedError("waiting for a leader: a majority of the voters must reach each other")
 		}
 		return errors.New("waiting for the leader to register this member")
 	}
@@ -124,8 +122,7 @@ func (m *member) readyErr() error {
 		return err // the member has halted or its disk is stalled, so writes get no response
 	}
 	if entry, since := strong.ApplyingAt(m.strong); since > maxApplyStall {
-		return fmt.Errorf("the state machine has been stuck on log entry %d for %v: writes "+
-			"through this member get no response", entry, since.Round(time.Second))
+		return fmt.Errorf("the state machine has been stuck on log entry %d for %v: writes through this member get no response", entry, since.Round(time.Second))
 	}
 	if err := m.strong.CatchUpErr(); err != nil {
 		return err

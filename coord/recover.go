@@ -51,8 +51,7 @@ func RestoreDir(_ context.Context, r io.Reader, cfg Config) (done Restored, err 
 func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	d, err := datadir.Open(cfg.Dir, cfg.Name)
 	if errors.Is(err, ErrForeignDir) || errors.Is(err, ErrOtherName) || err == nil && !d.IsNew() {
-		err = fmt.Errorf("coord: %s: %w: restore into an empty directory, so that no data is "+
-			"overwritten", cfg.Dir,
+		err = fmt.Errorf("coord: %s: %w: restore into an empty directory, so that no data is overwritten", cfg.Dir,
 			errors.Join(ErrNotEmpty, err))
 	}
 	if d != nil {
@@ -171,8 +170,7 @@ func recoverMember(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tier
 	}
 	switch {
 	case errors.Is(err, strong.ErrCorrupt):
-		return Remains{}, 0, fmt.Errorf("coord: %s: %w: %w: recover another survivor, or restore "+
-			"a backup", dir, ErrCorruptDir, err)
+		return Remains{}, 0, fmt.Errorf("coord: %s: %w: %w: recover another survivor, or restore a backup", dir, ErrCorruptDir, err)
 	case err != nil:
 		return Remains{}, 0, fmt.Errorf("coord: %s: %w", dir, err)
 	}
@@ -205,8 +203,7 @@ func recoverInstance(
 	defer func() { err = errors.Join(err, d.Close()) }()
 	state := d.State()
 	if !state.Votes && !allowOutdated {
-		return Remains{}, 0, fmt.Errorf("coord: %s: %w: instance %s was not a voter when it "+
-			"stopped: recover the directory of a voter", dir, ErrNoState, state.Name)
+		return Remains{}, 0, fmt.Errorf("coord: %s: %w: instance %s was not a voter when it stopped: recover the directory of a voter", dir, ErrNoState, state.Name)
 	}
 	found, zxid, err := recoverMember(filepath.Join(dir, fleet.MemberDir), dry, log)
 	if err != nil || dry || !state.Votes {

@@ -44,12 +44,10 @@ func checkSessionTimeout(timeout, minimum, maximum time.Duration) error {
 	switch {
 	case timeout == 0:
 	case timeout < minimum:
-		return fmt.Errorf("coord: Config.SessionTimeout: %w: %v is below the cluster's minimum of "+
-			"%v: raise it, or lower MinSessionTimeout on all members", tiers.ErrBadArguments,
+		return fmt.Errorf("coord: Config.SessionTimeout: %w: %v is below the cluster's minimum of %v: raise it, or lower MinSessionTimeout on all members", tiers.ErrBadArguments,
 			timeout, minimum)
 	case timeout > maximum:
-		return fmt.Errorf("coord: Config.SessionTimeout: %w: %v is above the cluster's maximum of "+
-			"%v: lower it, or raise MaxSessionTimeout on all members", tiers.ErrBadArguments,
+		return fmt.Errorf("coord: Config.SessionTimeout: %w: %v is above the cluster's maximum of %v: lower it, or raise MaxSessionTimeout on all members", tiers.ErrBadArguments,
 			timeout, maximum)
 	}
 	return nil
@@ -80,8 +78,7 @@ func NewSession(
 ) (*Session, error) {
 	table, ok := sessions.(tiers.SafeSessions)
 	if !ok {
-		return nil, fmt.Errorf("open a session: %w: %T does not report lease deadlines: "+
-			"implement the SafeUntil method of tiers.SafeSessions", tiers.ErrBadArguments, sessions)
+		return nil, fmt.Errorf("open a session: %w: %T does not report lease deadlines: implement the SafeUntil method of tiers.SafeSessions", tiers.ErrBadArguments, sessions)
 	}
 	return session.Open(ctx, t, table, timeout)
 }

@@ -55,8 +55,7 @@ func testJoinWithOtherRoutes(t *testing.T, w *world) {
 	dir := filepath.Join(t.TempDir(), "data")
 	odd := Config{Name: "two", Dir: dir, Bind: "10.0.0.2:7400", Network: w.network.Host("10.0.0.2"),
 		Join: join, Routes: lockless}
-	refused(t, odd, "/locks is eventual for this member and strong in its cluster, as member "+
-		"one says")
+	refused(t, odd, "/locks is eventual for this member and strong in its cluster, as member one says")
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
 		t.Errorf("a member that was refused has left something: %v", err)
 	}
@@ -156,8 +155,7 @@ func testFormWithOtherRoutes(t *testing.T, w *world) {
 	for _, n := range []*Node{a, c} {
 		until(t, "it says what differs", func() bool {
 			err := n.ReadyErr()
-			return err != nil && strings.Contains(err.Error(), "/locks is eventual for member a "+
-				"and strong for member c")
+			return err != nil && strings.Contains(err.Error(), "/locks is eventual for member a and strong for member c")
 		})
 	}
 	if err := c.Close(); err != nil {

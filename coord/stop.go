@@ -180,8 +180,7 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 			defer cancel()
 			if err := m.strong.Handover(ctx); err != nil {
-				m.log.Warn("leadership transfer failed during shutdown; the remaining voters "+
-					"will hold an election", "err", err)
+				m.log.Warn("leadership transfer failed during shutdown; the remaining voters will hold an election", "err", err)
 			}
 		}))
 	}

@@ -202,8 +202,7 @@ func (c *validatingTier) applyRule(rule *strong.Rule, op *tiers.Op) error {
 	c.mu.Unlock()
 	r.once.Do(func() { r.Checker, r.err = compile(rule.Prefix, rule.Text) })
 	if r.err != nil {
-		return &tiers.ValueError{Rule: rule.Prefix, Reason: "this member cannot compile the " +
-			"validation rule: " +
+		return &tiers.ValueError{Rule: rule.Prefix, Reason: "this member cannot compile the validation rule: " +
 			r.err.Error()}
 	}
 	return r.Check(op.Path, op.Data)
@@ -223,10 +222,8 @@ func (c *validatingTier) checkRule(prefix string, text []byte) error {
 	contract := c.Contract(prefix)
 	switch {
 	case c.strong.Level() == 0:
-		return &tiers.ContractError{Tier: "cluster at level 0", Path: prefix, What: "a " +
-			"validation rule",
-			Hint: "members of release 0.1.0 do not enforce validation rules: upgrade all " +
-				"members, then run \"strata upgrade\""}
+		return &tiers.ContractError{Tier: "cluster at level 0", Path: prefix, What: "a validation rule",
+			Hint: "members of release 0.1.0 do not enforce validation rules: upgrade all members, then run \"strata upgrade\""}
 	case !contract.ReplicatedZxids:
 		return &tiers.ContractError{Tier: contract.Tier, Path: prefix, What: "a validation rule",
 			Hint: "route the path to the readonly or the strong tier"}

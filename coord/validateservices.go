@@ -36,8 +36,7 @@ func (c *validatingTier) authorizeServiceSettings(
 	}
 	service, err := url.PathUnescape(name)
 	if err != nil || !tiers.ValidPath(service) {
-		return fmt.Errorf("%w: the name of a service settings znode must be the escaped path of "+
-			"a service", tiers.ErrNoAuth)
+		return fmt.Errorf("%w: the name of a service settings znode must be the escaped path of a service", tiers.ErrNoAuth)
 	}
 	if len(service) > maxServicePath { // this limit bounds the search in nearestACL
 		return fmt.Errorf("%w: the service path exceeds %d bytes", tiers.ErrBadArguments,

@@ -118,8 +118,7 @@ func testTokenAndRevocation(t *testing.T, g *guide.Page) {
 	h := newGuideNetwork(t).addHost("one", 1)
 	h.shell("strata ca --dir . --member one --agent web; cp one/ca.pem .")
 	h.run(g.Block(t, "> batch.token"))
-	h.start("exec strata serve --key-file one/strata.key --member-tls-cert one/cert.pem " +
-		"--member-tls-ca ca.pem --agent-tokens tokens.yaml").awaitReady()
+	h.start("exec strata serve --key-file one/strata.key --member-tls-cert one/cert.pem --member-tls-ca ca.pem --agent-tokens tokens.yaml").awaitReady()
 	h.shell("strata set /a 1 --member-token-file batch.token --member-tls-ca ca.pem")
 	const get = "strata get /a --member-tls-cert web/cert.pem"
 	h.shell(get)

@@ -81,8 +81,7 @@ func (a *adminFrontend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) error {
 	if s.admin.handler.Load() != nil {
 		if (self != nil) != (s.member != nil) || asAgent != (s.agent != nil) {
-			return fmt.Errorf("open node: %w: an earlier attempt to open this server used a "+
-				"different role",
+			return fmt.Errorf("open node: %w: an earlier attempt to open this server used a different role",
 				tiers.ErrBadArguments)
 		}
 		return nil

@@ -56,8 +56,7 @@ func loadAdminAuth(c *Config, log *slog.Logger) (a *adminAuth, err error) {
 	// certificates.
 	for _, u := range a.users.Get() {
 		if u.Token == "" && a.cfg.CAFile == "" && c.AdminListen != "" {
-			return nil, fmt.Errorf("Config.Admin.UsersFile: %s has only a certificate: set "+
-				"Config.Admin.CAFile to the CA that signs it", u.Name)
+			return nil, fmt.Errorf("Config.Admin.UsersFile: %s has only a certificate: set Config.Admin.CAFile to the CA that signs it", u.Name)
 		}
 	}
 	return a, nil

@@ -31,8 +31,7 @@ func (s *Server) maxConnections() int {
 	most := maxClientsFor(files)
 	switch wanted := s.cfg.ZK.MaxConnections; {
 	case wanted > most:
-		s.log.Warn("--max-connections exceeds what the open file limit allows: raise the limit "+
-			"(ulimit -n, or LimitNOFILE in systemd)",
+		s.log.Warn("--max-connections exceeds what the open file limit allows: raise the limit (ulimit -n, or LimitNOFILE in systemd)",
 			"max_connections", wanted, "open_files", files, "clients_taken", most)
 		return most
 	case wanted > 0:

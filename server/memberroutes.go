@@ -70,8 +70,7 @@ func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 		if clients := v.srv.clients.Load(); clients != nil {
 			clients.SetMajorityOnly(routespec.MajorityOnly(routespec.FromCoord(now)))
 			if !coord.SameTrees(was, now) {
-				v.srv.log.Info("routes changed: disconnecting clients so that they reread data "+
-					"and reset their watches", "clients",
+				v.srv.log.Info("routes changed: disconnecting clients so that they reread data and reset their watches", "clients",
 					clients.SendAway())
 			}
 		}

@@ -136,8 +136,7 @@ func (s *Server) adopt(node Node) error {
 		}
 		return s.attachAgent(a, s.cfg.Dir)
 	}
-	return fmt.Errorf("start server: %w: the node must be a non-nil *coord.Node or *agent.Agent, "+
-		"got %T", tiers.ErrBadArguments, node)
+	return fmt.Errorf("start server: %w: the node must be a non-nil *coord.Node or *agent.Agent, got %T", tiers.ErrBadArguments, node)
 }
 
 // connectsAsAgent reports whether n has the role Agent or Auto. Only these roles read through a

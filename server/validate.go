@@ -34,8 +34,7 @@ func (c Config) Validate() error {
 		wrong.Add(dns.Close())
 	}
 	wrong.AddIf(c.ConfirmInstances != 0 && c.ConfirmInstances < 100*time.Millisecond,
-		"Config.ConfirmInstances %v: want 100ms or more, or 0 to disable the probing of "+
-			"service instances",
+		"Config.ConfirmInstances %v: want 100ms or more, or 0 to disable the probing of service instances",
 		c.ConfirmInstances)
 	fields := make(map[string]string) // by address
 	for _, a := range []struct{ field, addr string }{
@@ -47,8 +46,7 @@ func (c Config) Validate() error {
 			"Config.%s %q: want HOST:PORT, or empty to disable the listener (%w)",
 			a.field, a.addr, err)
 		if a.addr != "" && !strings.HasSuffix(a.addr, ":0") {
-			wrong.AddIf(fields[a.addr] != "", "Config.%s and Config.%s are both %s: choose "+
-				"different ports", fields[a.addr], a.field, a.addr)
+			wrong.AddIf(fields[a.addr] != "", "Config.%s and Config.%s are both %s: choose different ports", fields[a.addr], a.field, a.addr)
 			fields[a.addr] = a.field
 		}
 	}
@@ -86,12 +84,10 @@ func (c *Config) validateZKLimits() error {
 		wrong.AddIf(err != nil, "Config.ZK.FourLetterWords: %w", err)
 	}
 	wrong.AddIf(zk.MaxPerAddress < 0,
-		"Config.ZK.MaxPerAddress %d: want a positive number of connections per client address, "+
-			"or 0 for no limit",
+		"Config.ZK.MaxPerAddress %d: want a positive number of connections per client address, or 0 for no limit",
 		zk.MaxPerAddress)
 	wrong.AddIf(zk.MaxConnections < 0,
-		"Config.ZK.MaxConnections %d: want a positive number of connections, or 0 to derive "+
-			"the maximum from the open file limit",
+		"Config.ZK.MaxConnections %d: want a positive number of connections, or 0 to derive the maximum from the open file limit",
 		zk.MaxConnections)
 	wrong.AddIf(zk.ClientMemory < 16*zk.MaxFrame,
 		"Config.ZK.ClientMemory %d: want at least 16 times Config.ZK.MaxFrame (%d bytes)",
@@ -103,14 +99,11 @@ func (c *Config) validateZKAuth() error {
 	_, known := clientAuths[c.ZK.ClientAuth]
 	var wrong validation.Errors
 	wrong.AddIf(c.usesZKTLS() && (c.ZK.CertFile == "" || c.ZK.KeyFile == ""),
-		"Config.ZKTLSListen and Config.ZK.PortUnification need "+
-			"Config.ZK.CertFile and Config.ZK.KeyFile")
+		"Config.ZKTLSListen and Config.ZK.PortUnification need Config.ZK.CertFile and Config.ZK.KeyFile")
 	wrong.AddIf(!c.usesZKTLS() && (c.ZK.CertFile != "" || c.ZK.KeyFile != "" || c.ZK.CAFile != ""),
-		"Config.ZK.CertFile, Config.ZK.KeyFile and Config.ZK.CAFile need a port that accepts "+
-			"TLS: set Config.ZKTLSListen or Config.ZK.PortUnification")
+		"Config.ZK.CertFile, Config.ZK.KeyFile and Config.ZK.CAFile need a port that accepts TLS: set Config.ZKTLSListen or Config.ZK.PortUnification")
 	wrong.AddIf(c.ZK.PortUnification && c.ZKListen == "",
-		"Config.ZK.PortUnification needs Config.ZKListen, the port on which to accept both "+
-			"plaintext and TLS")
+		"Config.ZK.PortUnification needs Config.ZKListen, the port on which to accept both plaintext and TLS")
 	wrong.AddIf(!known, `Config.ZK.ClientAuth %q: must be "need", "want" or "none"`,
 		c.ZK.ClientAuth)
 	wrong.AddIf(known && c.ZK.ClientAuth != "none" && c.ZK.CAFile == "",
@@ -122,11 +115,9 @@ func (c *Config) validateZKAuth() error {
 		wrong.AddIf(scheme != "digest" && scheme != "sasl" && scheme != "x509",
 			"Config.ZK.EnforceAuthSchemes %q: want digest, sasl or x509", scheme)
 		wrong.AddIf(scheme == "sasl" && !c.usesSASL(),
-			"Config.ZK.EnforceAuthSchemes sasl needs "+
-				"Config.ZK.SASLUsersFile or Config.ZK.Kerberos")
+			"Config.ZK.EnforceAuthSchemes sasl needs Config.ZK.SASLUsersFile or Config.ZK.Kerberos")
 		wrong.AddIf(scheme == "x509" && c.ZK.ClientAuth == "none",
-			"Config.ZK.EnforceAuthSchemes x509 "+
-				"needs Config.ZK.CAFile")
+			"Config.ZK.EnforceAuthSchemes x509 needs Config.ZK.CAFile")
 	}
 	wrong.AddIf(c.ZK.SASLSuperUser != "" && !c.usesSASL(),
 		"Config.ZK.SASLSuperUser needs Config.ZK.SASLUsersFile or Config.ZK.Kerberos")
@@ -147,8 +138,7 @@ func (c *Config) validateAdmin() error {
 		a.OpenDiscovery)
 	wrong.AddIf((a.CertFile == "") != (a.KeyFile == ""),
 		"Config.Admin.CertFile and Config.Admin.KeyFile must be set together")
-	wrong.AddIf(a.CAFile != "" && a.CertFile == "", "Config.Admin.CAFile needs "+
-		"Config.Admin.CertFile and Config.Admin.KeyFile: client certificates require TLS")
+	wrong.AddIf(a.CAFile != "" && a.CertFile == "", "Config.Admin.CAFile needs Config.Admin.CertFile and Config.Admin.KeyFile: client certificates require TLS")
 	wrong.AddIf(a.CAFile != "" && a.UsersFile == "" && len(c.SuperUsers) == 0,
 		"Config.Admin.CAFile needs Config.Admin.UsersFile, which assigns roles to certificates")
 	wrong.AddIf(c.AdminListen == "" && a.LocalTokenDir != "",

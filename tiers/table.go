@@ -166,8 +166,7 @@ func (r *table) tierOf(txn *Txn) (t Tier, refused *Pending) {
 		default:
 			return nil, rejectTxn(txn, i, &ContractError{
 				Tier: "router", Path: op.Path,
-				What: fmt.Sprintf("a transaction that combines this path with %s, which is on "+
-					"another tier,", txn.Ops[0].Path),
+				What: fmt.Sprintf("a transaction that combines this path with %s, which is on another tier,", txn.Ops[0].Path),
 				Hint: "split the transaction, or route its paths to the same tier",
 			})
 		}

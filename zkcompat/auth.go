@@ -41,8 +41,7 @@ func (c *Config) checkEnforced() error {
 	for _, scheme := range c.EnforceAuth {
 		switch {
 		case scheme != "digest" && scheme != "sasl" && scheme != "x509":
-			return fmt.Errorf("zkcompat: cannot enforce unknown authentication scheme %q: want "+
-				"digest, sasl or x509", scheme)
+			return fmt.Errorf("zkcompat: cannot enforce unknown authentication scheme %q: want digest, sasl or x509", scheme)
 		case !c.supportsScheme(scheme):
 			return fmt.Errorf("zkcompat: authentication scheme %s is enforced but not configured",
 				scheme)
@@ -113,8 +112,7 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 			func(id tiers.Identity) bool { return id.Scheme == "x509" })
 	}
 	if !ok {
-		return l.refuse(s, jute.CodeAuthFailed, q.Scheme, "unsupported scheme or invalid "+
-			"credential: use digest, ip or tag, or x509 with a client certificate")
+		return l.refuse(s, jute.CodeAuthFailed, q.Scheme, "unsupported scheme or invalid credential: use digest, ip or tag, or x509 with a client certificate")
 	}
 	s.zxid = zxidNone
 	if q.Scheme == "digest" {
@@ -144,8 +142,7 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	if l.exchange == nil {
 		exchange := cfg.begin(token)
 		if exchange == nil {
-			return l.refuse(s, failed, "sasl", "the client did not send a Kerberos ticket, and "+
-				"DIGEST-MD5 is not configured on this server")
+			return l.refuse(s, failed, "sasl", "the client did not send a Kerberos ticket, and DIGEST-MD5 is not configured on this server")
 		}
 		l.exchange = &exchange
 	}
@@ -169,8 +166,7 @@ func malformedAuthError(err error) error {
 // refuseUnauthenticated rejects a request from a client that has not authenticated as
 // Config.EnforceAuth requires, and closes the connection.
 func (l *login) refuseUnauthenticated(s *slot) error {
-	return l.refuse(s, jute.CodeRequireAuth, "", "the client must authenticate before its first "+
-		"request, with one of these schemes: "+strings.Join(s.conn.srv.cfg.EnforceAuth, ", "))
+	return l.refuse(s, jute.CodeRequireAuth, "", "the client must authenticate before its first request, with one of these schemes: "+strings.Join(s.conn.srv.cfg.EnforceAuth, ", "))
 }
 
 // refuse logs an authentication failure, replies with code, and closes the connection.

@@ -92,8 +92,7 @@ func (a *clients) add(c *conn) error {
 	case a.closed:
 		return errLeaving
 	case a.srv.cfg.MaxConnections > 0 && len(a.conns) >= a.srv.cfg.MaxConnections:
-		return fmt.Errorf("%w: %d connections are open: reduce client connections, add members, "+
-			"or raise the connection and open-file limits", errFull, len(a.conns))
+		return fmt.Errorf("%w: %d connections are open: reduce client connections, add members, or raise the connection and open-file limits", errFull, len(a.conns))
 	}
 	o := a.from[c.remote]
 	switch {
@@ -101,8 +100,7 @@ func (a *clients) add(c *conn) error {
 		o = &origin{caller: []tiers.Identity{identity.Address(c.remote.String())}}
 		a.from[c.remote] = o
 	case a.srv.cfg.MaxPerAddress > 0 && o.n >= a.srv.cfg.MaxPerAddress:
-		return fmt.Errorf("per-address limit reached: %d connections from %v are open: close "+
-			"some, or raise the limit", o.n,
+		return fmt.Errorf("per-address limit reached: %d connections from %v are open: close some, or raise the limit", o.n,
 			c.remote)
 	}
 	o.n++

@@ -208,8 +208,7 @@ func (c *conn) Notify(ev tiers.Event) {
 		return // the server is catching up with changes that are in the client's past
 	}
 	if c.out.notify(ev) {
-		c.srv.cfg.Logger.Warn("disconnecting a ZooKeeper client that is not reading its watch "+
-			"events; it will reread the watched znodes after reconnecting",
+		c.srv.cfg.Logger.Warn("disconnecting a ZooKeeper client that is not reading its watch events; it will reread the watched znodes after reconnecting",
 			"client", c.logName(), "backlog_bytes", maxEventBytes)
 		c.abort(errEventOverflow)
 	}

@@ -16,11 +16,10 @@ var (
 	errGone          = errors.New("the client has disconnected")
 	errFrame         = errors.New("the client's request has an invalid frame length")
 	errEventOverflow = errors.New("the client is not reading its watch events")
-	errTooSlow       = errors.New("too many clients, including this one, are slow to read their " +
-		"replies")
-	errLeaving  = errors.New("the server is disconnecting its clients")
-	errSent     = errors.New("the connection is closing because all replies have been sent")
-	errLingered = errors.New("timed out waiting for the client to read the last replies")
+	errTooSlow       = errors.New("too many clients, including this one, are slow to read their replies")
+	errLeaving       = errors.New("the server is disconnecting its clients")
+	errSent          = errors.New("the connection is closing because all replies have been sent")
+	errLingered      = errors.New("timed out waiting for the client to read the last replies")
 )
 
 // errReplyTooLarge replaces a reply that exceeds MaxReply. The client receives BadArguments.
@@ -174,8 +173,7 @@ func (n *logLimiter) failure(op jute.Opcode, err error, from string, session tie
 // unsupportedOp logs a request with an unsupported opcode.
 func (n *logLimiter) unsupportedOp(op jute.Opcode, from string, session tiers.SessionID) {
 	if n.allow(op.String(), "") {
-		n.log.Warn("closing the connection after an unsupported request type, as ZooKeeper does: "+
-			"see docs/zk-compat.md for the supported features",
+		n.log.Warn("closing the connection after an unsupported request type, as ZooKeeper does: see docs/zk-compat.md for the supported features",
 			"request", op.String(), "opcode", int32(op),
 			"client", from, "session", session.String())
 	}

@@ -8,8 +8,7 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-var errUnordered = fmt.Errorf("%w: the result cannot be ordered with the events that the "+
-	"connection's watches have missed; reconnect", tiers.ErrUnavailable)
+var errUnordered = fmt.Errorf("%w: the result cannot be ordered with the events that the connection's watches have missed; reconnect", tiers.ErrUnavailable)
 
 // horizon bounds the states of the replicated tree that a connection's replies may show, after its
 // watches may have missed changes. Most connections never need one. output.mu guards it.

@@ -10,8 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-var errLeaseUnconfirmed = errors.New("no quorum has confirmed the session, which may own " +
-	"ephemeral znodes: connect to a server with a quorum")
+var errLeaseUnconfirmed = errors.New("no quorum has confirmed the session, which may own ephemeral znodes: connect to a server with a quorum")
 
 // leaseGuard ensures that a client that owns ephemeral znodes, such as locks, does not consider
 // itself connected after its session may have expired. It holds all output while its [lease.Gate]
@@ -143,8 +142,7 @@ func (g *leaseGuard) poll() {
 	switch waiting, lapsed := g.check(); {
 	case lapsed:
 		if c.srv.logLimiter.allow("lease", "") {
-			c.srv.cfg.Logger.Warn("disconnecting a client that owns ephemeral znodes: no quorum "+
-				"confirmed its session in time",
+			c.srv.cfg.Logger.Warn("disconnecting a client that owns ephemeral znodes: no quorum confirmed its session in time",
 				"client", c.logName(), "session", c.session().String())
 		}
 		c.abort(errLeaseUnconfirmed)

@@ -23,8 +23,7 @@ type ledger struct {
 func openLedger(s *Server) *ledger {
 	records, err := leasefile.Load[[]lease.LedgerRecord](s.cfg.OwnershipFile)
 	if err != nil {
-		s.cfg.Logger.Warn("failed to load session ownership; clients from before the restart "+
-			"need a quorum to resume their sessions",
+		s.cfg.Logger.Warn("failed to load session ownership; clients from before the restart need a quorum to resume their sessions",
 			"err", err)
 	}
 	return &ledger{srv: s, entries: lease.NewLedger(records, time.Now())}
@@ -93,8 +92,7 @@ func (l *ledger) update() {
 		l.dirty = true
 		l.mu.Unlock()
 		if l.srv.logLimiter.allow("ledger", "") {
-			cfg.Logger.Warn("failed to save session ownership; after a restart, clients will "+
-				"need a quorum to resume their sessions",
+			cfg.Logger.Warn("failed to save session ownership; after a restart, clients will need a quorum to resume their sessions",
 				"err", err)
 		}
 	}

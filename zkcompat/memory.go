@@ -229,8 +229,7 @@ func (s *Server) closeEvicted(dropped []*conn) {
 	s.totals.dropped.Add(uint64(len(dropped)))
 	s.work.Go(func() { // safe, because every caller is itself tracked by s.work
 		if s.logLimiter.allow("memory", "") {
-			s.cfg.Logger.Warn("client memory limit reached; closing stalled ZooKeeper "+
-				"connections: raise the limit, or reduce the size or concurrency of requests",
+			s.cfg.Logger.Warn("client memory limit reached; closing stalled ZooKeeper connections: raise the limit, or reduce the size or concurrency of requests",
 				"limit_bytes", s.cfg.MaxMemory,
 				"client", dropped[0].logName(), "session", dropped[0].session().String())
 		}

@@ -85,8 +85,7 @@ func Listen(cfg Config) (*Server, error) {
 	if cfg.Listen != nil {
 		var err error
 		if s.loops, err = s.startLoops(cfg.Listen); err != nil {
-			cfg.Logger.Warn("failed to start the event loops; ZooKeeper connections will use "+
-				"more memory",
+			cfg.Logger.Warn("failed to start the event loops; ZooKeeper connections will use more memory",
 				"err", err)
 		}
 		if s.loops == nil {

@@ -190,8 +190,7 @@ const MaxReply = 64 << 20
 func (s *slot) tooLong() {
 	s.receipt = tiers.Receipt{Zxid: s.position()}
 	s.parts, s.late = nil, nil
-	s.err = fmt.Errorf("%w: it would be %d bytes, and the limit is %d: request less data at a "+
-		"time",
+	s.err = fmt.Errorf("%w: it would be %d bytes, and the limit is %d: request less data at a time",
 		errReplyTooLarge, s.length, MaxReply)
 	s.length = s.size()
 }

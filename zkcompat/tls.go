@@ -55,8 +55,7 @@ func (t *TLS) check() error {
 	case t.Listen == nil && !t.Unify:
 		return errors.New("zkcompat: TLS has no listener: set TLS.Listen or TLS.Unify")
 	case t.SuperUser != "" && !t.verifies():
-		return errors.New("zkcompat: an x509 super user requires verified client certificates: " +
-			"set TLS.Config.ClientAuth")
+		return errors.New("zkcompat: an x509 super user requires verified client certificates: set TLS.Config.ClientAuth")
 	}
 	return nil
 }

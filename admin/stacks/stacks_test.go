@@ -59,8 +59,7 @@ func TestWhoHoldsALock(t *testing.T) {
 	if why != text {
 		t.Errorf("a goroutine that waits: %s", why)
 	}
-	if !strings.HasPrefix(text, "3 goroutines wait for a lock of stacks.vault, in "+
-		"stacks.(*vault).look; it may be held by goroutine ") {
+	if !strings.HasPrefix(text, "3 goroutines wait for a lock of stacks.vault, in stacks.(*vault).look; it may be held by goroutine ") {
 		t.Error(text)
 	}
 }
@@ -89,17 +88,14 @@ what a later release says
 	if len(p.all) != 2 || len(p.Locks) != 1 {
 		t.Fatalf("%+v", p)
 	}
-	const want = "one goroutine waits for a lock of store.Store[...], in " +
-		"store.(*Store[...]).Get; it may be held by goroutine 8, which is in net.(*conn).Read " +
-		"[IO wait]"
+	const want = "one goroutine waits for a lock of store.Store[...], in store.(*Store[...]).Get; it may be held by goroutine 8, which is in net.(*conn).Read [IO wait]"
 	if l := p.Locks[0]; l.String() != want || l.Minutes != 12 {
 		t.Errorf("%s, for %d minutes", l.String(), l.Minutes)
 	}
 	if w, ok := p.Inside("store.(*Store[...]).load.func2"); !ok || w.ID != 8 {
 		t.Errorf("%+v, %v", w, ok)
 	}
-	if why := p.Awaited("store.(*Store[...]).load"); why != "see goroutine 8, which is in "+
-		"net.(*conn).Read [IO wait]" {
+	if why := p.Awaited("store.(*Store[...]).load"); why != "see goroutine 8, which is in net.(*conn).Read [IO wait]" {
 		t.Error(why)
 	}
 	if _, ok := p.Inside("store.(*Store[...]).save"); ok || p.Awaited("store.save") != "" {

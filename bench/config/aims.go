@@ -28,9 +28,7 @@ func (m *measured) aims(ctx context.Context) error {
 		sent = append(sent, d.sentReading)
 		longer = append(longer, max(d.writing, d.reading)/d.alone)
 		bare = append(bare, other/d.alone)
-		fmt.Fprintf(os.Stderr, "value %d of %d: the leader sent %.2f copies to followers and "+
-			"%.2f during the fetch; p99 of other writes: %.1f ms baseline, %.1f during the "+
-			"write, %.1f during the fetch, %.1f during plain streaming; delivery took %.0f s\n",
+		fmt.Fprintf(os.Stderr, "value %d of %d: the leader sent %.2f copies to followers and %.2f during the fetch; p99 of other writes: %.1f ms baseline, %.1f during the write, %.1f during the fetch, %.1f during plain streaming; delivery took %.0f s\n",
 			i+1, m.values, d.sentWriting, d.sentReading, d.alone, d.writing, d.reading, other,
 			d.everywhere.Seconds())
 	}

@@ -32,8 +32,7 @@ func main() {
 
 func command(ctx context.Context, args []string) error {
 	if len(args) < 2 {
-		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | " +
-			"etcd values SERVERS PLAN")
+		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN")
 	}
 	switch args[0] {
 	case "serve":

@@ -49,8 +49,7 @@ func WritePage(w io.Writer, r *Run) error {
 	for _, note := range r.Notes {
 		fmt.Fprintf(&b, "\n> %s\n", note)
 	}
-	const ratioHeader = "| Workload | Strata | ZooKeeper | etcd | vs ZooKeeper | vs etcd | Target | " +
-		"Result |\n|---|--:|--:|--:|--:|--:|---|---|"
+	const ratioHeader = "| Workload | Strata | ZooKeeper | etcd | vs ZooKeeper | vs etcd | Target | Result |\n|---|--:|--:|--:|--:|--:|---|---|"
 	writeSection(&b, "Summary", summaryIntro, ratioHeader, r.ratioLines(SummaryRows()))
 	writeSection(&b, "Single-request latency", latencyIntro,
 		"| Request | Strata | ZooKeeper | etcd |\n|---|--:|--:|--:|", r.latencyLines())

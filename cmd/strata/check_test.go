@@ -87,16 +87,13 @@ func TestCheckOfAZooCfg(t *testing.T) {
 // Every mistake has its line, with the cause.
 func TestCheckNamesEveryMistake(t *testing.T) {
 	for text, want := range map[string][]string{
-		"name = one\nbind = 127.0.0.1:1\n": {":1: name: this is " +
-			"a Strata setting, not a zoo.cfg key: write \"name: one\"", ":2: bind"},
+		"name = one\nbind = 127.0.0.1:1\n": {":1: name: this is a Strata setting, not a zoo.cfg key: write \"name: one\"", ":2: bind"},
 		"Name: one\nzk_listen: x\ndataDir: y\n": {
 			`:1: unknown key "Name": the correct spelling is "name"`,
 			`:2: unknown key "zk_listen": the correct spelling is "zk-listen"`, `"data-dir"`},
-		"clientport=2181\nTICKTIME=1\n": {":1: clientport: " +
-			"unknown key: the correct spelling is clientPort", ":2: TICKTIME"},
+		"clientport=2181\nTICKTIME=1\n": {":1: clientport: unknown key: the correct spelling is clientPort", ":2: TICKTIME"},
 		"# x\ntickTime=2000 # two\nclientPort=x\n" +
-			"dataDir=/a # data\n": {":2: tickTime: \"2000 # two\" is not a number of " +
-			"milliseconds (a comment needs a line of its own)", ":4: dataDir",
+			"dataDir=/a # data\n": {":2: tickTime: \"2000 # two\" is not a number of milliseconds (a comment needs a line of its own)", ":4: dataDir",
 			":3: clientPort: invalid port \"x\""},
 		"tickTime=2000\nenforceQuota=yes\n" +
 			"sessionRequireClientSASLAuth=1\n": {":2: enforceQuota: \"yes\": want true or false",
@@ -107,8 +104,7 @@ func TestCheckNamesEveryMistake(t *testing.T) {
 		"n\x00a\x00m\x00e\x00:\x00 \x00x\x00": {"line 1: found a NUL byte"},
 		"tick: 2000\ndisk-reserve: much\nenforce-quota: maybe\n" +
 			"bootstrap-expect: three\n": {`:1: tick: "2000": want a duration with a unit`,
-			":2: disk-reserve: \"much\": want a size in bytes", ":3: enforce-quota: \"maybe\": " +
-				"want true or false", ":4: bootstrap-expect: \"three\": want an integer"},
+			":2: disk-reserve: \"much\": want a size in bytes", ":3: enforce-quota: \"maybe\": want true or false", ":4: bootstrap-expect: \"three\": want an integer"},
 		"tick: 0s\nbind: here\nrole: boss\nkey-file: /no/such\n" +
 			"tls-key: x\n": {"--role \"boss\"", "--tick 0s", "--tls-cert, --tls-key",
 			"--bind \"here\""},

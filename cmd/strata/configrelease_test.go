@@ -98,13 +98,11 @@ func TestReleaseCommands(t *testing.T) {
 func TestStagedReleaseCommands(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	file := filepath.Join(t.TempDir(), "sale.yaml")
-	if err := os.WriteFile(file, []byte("name: sale\nmessage: more\nvalues: {/config/limits: "+
-		"500}\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("name: sale\nmessage: more\nvalues: {/config/limits: 500}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	inFile := filepath.Join(t.TempDir(), "staged.yaml")
-	if err := os.WriteFile(inFile, []byte("name: staged\nvalues: {/config/limits: 500}\nstage: "+
-		"[10%, zone=b]\nfor: 1m\nwhile: errors\n"), 0o600); err != nil {
+	if err := os.WriteFile(inFile, []byte("name: staged\nvalues: {/config/limits: 500}\nstage: [10%, zone=b]\nfor: 1m\nwhile: errors\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -125,8 +123,7 @@ func TestStagedReleaseCommands(t *testing.T) {
 		{"apply|" + file + "|--stage|10%|--stage|zone=b|--detach", 0, "  started by ", ""},
 		{"apply|" + file + "|--stage|10%|--name|other", 4, "",
 			"blocked by an unfinished staged release: sale"},
-		{"status", 0, "sale  gathering  more\n  10%, zone=b, then all hosts; each stage lasts " +
-			"5m0s\n  /config/limits\n", ""},
+		{"status", 0, "sale  gathering  more\n  10%, zone=b, then all hosts; each stage lasts 5m0s\n  /config/limits\n", ""},
 		{"diff|sale", 0, "+500", ""},
 		{"diff|staged", 3, "", "was rolled back"},
 		{"pause|sale", 0, "sale is paused\n", ""},

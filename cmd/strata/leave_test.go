@@ -13,8 +13,7 @@ func TestLeaveCommand(t *testing.T) {
 	strataFailsAtEnd(t, "--yes", "leave", "--admin", two.addrs["admin"])
 	code, stdout, stderr := strata("leave", "--admin", two.addrs["admin"], "--yes")
 	if code != 0 || !strings.HasPrefix(stdout, "two: has left") ||
-		!strings.Contains(stderr, ") would leave; remaining members: one; voters: 1, quorum: 1, "+
-			"responding: 1") {
+		!strings.Contains(stderr, ") would leave; remaining members: one; voters: 1, quorum: 1, responding: 1") {
 		t.Fatal(code, stdout, stderr)
 	}
 	if err := two.ended(); err != nil {

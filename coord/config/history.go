@@ -175,8 +175,7 @@ func rollback(
 	case err != nil:
 		return 0, err
 	case old.History[0].Deleted:
-		return 0, fmt.Errorf("%w: version %d of %s is a deletion: delete the znode, or "+
-			"choose another version", tiers.ErrBadArguments, number, path)
+		return 0, fmt.Errorf("%w: version %d of %s is a deletion: delete the znode, or choose another version", tiers.ErrBadArguments, number, path)
 	}
 	if old.Data, err = readFullValue(ctx, node, path, old.Data); err != nil {
 		return 0, err

@@ -151,8 +151,7 @@ func TestDiff(t *testing.T) {
 	for _, c := range [][3]string{
 		{"a\nb\n", "a\nc\n", "--- old\n+++ new\n@@ -1,2 +1,2 @@\n a\n-b\n+c\n"},
 		{"a", "a", ""},
-		{"\x00ab12cd", "\x00ab345cd", "old and new differ (binary or too large to diff): " +
-			"7 and 8 bytes; at offset 3, 2 bytes were replaced by 3\n"},
+		{"\x00ab12cd", "\x00ab345cd", "old and new differ (binary or too large to diff): 7 and 8 bytes; at offset 3, 2 bytes were replaced by 3\n"},
 	} {
 		if got := config.Diff("old", "new", []byte(c[0]), []byte(c[1])); got != c[2] {
 			t.Errorf("%q", got)

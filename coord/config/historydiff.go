@@ -26,8 +26,7 @@ func Diff(fromName, toName string, from, to []byte) string {
 	for len(a) > 0 && len(b) > 0 && a[len(a)-1] == b[len(b)-1] {
 		a, b = a[:len(a)-1], b[:len(b)-1]
 	}
-	return fmt.Sprintf("%s and %s differ (binary or too large to diff): %d and %d bytes; "+
-		"at offset %d, %d bytes were replaced by %d\n", fromName, toName,
+	return fmt.Sprintf("%s and %s differ (binary or too large to diff): %d and %d bytes; at offset %d, %d bytes were replaced by %d\n", fromName, toName,
 		len(from), len(to), head, len(a), len(b))
 }
 

@@ -67,8 +67,7 @@ func (o *options[T]) complete() error {
 		o.initial = new(T)
 	}
 	if o.maxAge != 0 && o.maxAge < minMaxAge {
-		return fmt.Errorf("%w: WithMaxAge(%v): want at least %v, because values can reach that "+
-			"age in a healthy cluster", tiers.ErrBadArguments, o.maxAge, minMaxAge)
+		return fmt.Errorf("%w: WithMaxAge(%v): want at least %v, because values can reach that age in a healthy cluster", tiers.ErrBadArguments, o.maxAge, minMaxAge)
 	}
 	if err := errors.Join(o.override(new(T)), checkMetrics(o.metrics)); err != nil {
 		return fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)

@@ -126,8 +126,7 @@ func (p *plans) checkStaged(ctx context.Context, r *stage.Release, at tiers.Zxid
 	return err
 }
 
-var errProtected = errors.New("the value is protected by an ACL, and was either staged " +
-	"without write permission or modified after staging")
+var errProtected = errors.New("the value is protected by an ACL, and was either staged without write permission or modified after staging")
 
 // value reads the new value that a rollout gives to its canary hosts for one path. The read uses
 // the ACL identities of t, and reflects at least the given zxid. It returns tiers.ErrNoNode if the

@@ -95,8 +95,7 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 			return err
 		}
 		if r.last.number++; r.last.number > maxRounds {
-			return fmt.Errorf("%w: cannot read the configuration values consistently because "+
-				"they keep changing",
+			return fmt.Errorf("%w: cannot read the configuration values consistently because they keep changing",
 				tiers.ErrUnavailable)
 		}
 		if err := backoff.Wait(ctx); err != nil {

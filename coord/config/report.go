@@ -135,8 +135,7 @@ func redactFailure(err error) string {
 	case errors.Is(err, errProtected):
 		return errProtected.Error() + stage.Redacted
 	case errors.As(err, &breach):
-		return fmt.Sprintf("the rollout's metric condition %v is "+
-			"violated%s", breach.condition, stage.Redacted)
+		return fmt.Sprintf("the rollout's metric condition %v is violated%s", breach.condition, stage.Redacted)
 	case !errors.As(err, &decode):
 		return stage.Rejected
 	case errors.As(err, &field) && field.Line > 0:

@@ -52,8 +52,7 @@ func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
 }
 
 var (
-	errCatchingUp = fmt.Errorf("%w: some values of the configuration group have not received "+
-		"the latest change yet", tiers.ErrUnavailable)
+	errCatchingUp    = fmt.Errorf("%w: some values of the configuration group have not received the latest change yet", tiers.ErrUnavailable)
 	errStageRejected = fmt.Errorf("%w: the application rejected the staged value", tiers.ErrBadValue)
 )
 
@@ -211,8 +210,7 @@ func (v *Value[T]) verifyHealth(staged *stagedValue) error {
 		return fmt.Errorf("%s: %w", v.path, errStageRejected)
 	case !checked && v.health != nil:
 		v.watcher.wake.Set()
-		return fmt.Errorf("%s: %w: the application's health check has not returned a "+
-			"result yet", v.path, tiers.ErrUnavailable)
+		return fmt.Errorf("%s: %w: the application's health check has not returned a result yet", v.path, tiers.ErrUnavailable)
 	}
 	return nil
 }

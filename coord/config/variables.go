@@ -81,8 +81,7 @@ func setVariables(
 	into any, values map[string]string, prefix string,
 ) (used map[string]bool, err error) {
 	if reflect.TypeOf(into).Elem().Kind() != reflect.Struct {
-		return nil, fmt.Errorf("environment variables can be decoded only into a struct with env "+
-			"tags, not a %v", reflect.TypeOf(into).Elem())
+		return nil, fmt.Errorf("environment variables can be decoded only into a struct with env tags, not a %v", reflect.TypeOf(into).Elem())
 	}
 	used = make(map[string]bool)
 	opts := env.Options{

@@ -130,8 +130,7 @@ func (c *Cluster) Agent(i int) *agent.Agent {
 	c.t.Helper()
 	a, ok := c.client("Agent", i).(*agent.Agent)
 	if !ok {
-		c.t.Fatalf("coordtest: Agent: node %d is a member: call Node, or pass the result of "+
-			"AddAgent", i)
+		c.t.Fatalf("coordtest: Agent: node %d is a member: call Node, or pass the result of AddAgent", i)
 	}
 	return a
 }
@@ -177,8 +176,7 @@ func (c *Cluster) client(op string, i int) client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n.process == nil {
-		c.t.Fatalf("coordtest: %s: node %d is crashed: call Restart first, or run the "+
-			"application with Go, which follows crashes and restarts", op, i)
+		c.t.Fatalf("coordtest: %s: node %d is crashed: call Restart first, or run the application with Go, which follows crashes and restarts", op, i)
 	}
 	return n.process.client
 }

@@ -143,8 +143,7 @@ func (c *Cluster) stop(n *node) {
 	select {
 	case <-returned:
 	case <-time.After(waitTimeout):
-		c.t.Errorf("coordtest: a function passed to Go for node %d is still running %v after its "+
-			"context was canceled", n.index, waitTimeout)
+		c.t.Errorf("coordtest: a function passed to Go for node %d is still running %v after its context was canceled", n.index, waitTimeout)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -151,8 +151,7 @@ func remedy(err error) string {
 		return `before you retry, look up the write's ID with "strata outcome", or with ` +
 			"Node.Outcome on a member"
 	case errors.Is(err, tiers.ErrUnknownOutcome):
-		return "the write has no ID to look up and may still be applied: retry only if applying " +
-			"it twice is harmless"
+		return "the write has no ID to look up and may still be applied: retry only if applying it twice is harmless"
 	case errors.Is(err, tiers.ErrBadVersion):
 		return "another client modified the znode: read it again and retry"
 	}

@@ -37,8 +37,7 @@ func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 	case errors.Is(err, tiers.ErrNotEmpty) && o.recursive:
 		err = deleteAll(ctx, tier, path)
 	case errors.Is(err, tiers.ErrBadArguments):
-		err = fmt.Errorf("%w: route roots and reserved znodes cannot be deleted: "+
-			"delete the children instead", tiers.ErrBadArguments)
+		err = fmt.Errorf("%w: route roots and reserved znodes cannot be deleted: delete the children instead", tiers.ErrBadArguments)
 	}
 	if err != nil {
 		return opError(what, path, err)

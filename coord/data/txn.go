@@ -203,8 +203,7 @@ func (t *Txn) commit(ctx context.Context, tree Tree) ([]Znode, error) {
 func (s *step) validate(tier tiers.Tier) error {
 	what := string(s.kind)
 	if s.kind == stepGuard && s.lock == nil {
-		return opError(what, "", fmt.Errorf("%w: the lock that guards the "+
-			"transaction is nil", tiers.ErrBadArguments))
+		return opError(what, "", fmt.Errorf("%w: the lock that guards the transaction is nil", tiers.ErrBadArguments))
 	}
 	if err := s.creation.validate(what, s.path); err != nil {
 		return err

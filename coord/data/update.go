@@ -17,8 +17,7 @@ import (
 // and created again since the value was read. The write was applied and replaced that client's
 // value. It occurs only where zxids cannot be compared: below feature level 3, and in custom tiers
 // without tiers.Contract.ExtendedOps.
-var ErrRecreated = errors.New("another client recreated the znode during the update, and the " +
-	"write replaced its value")
+var ErrRecreated = errors.New("another client recreated the znode during the update, and the write replaced its value")
 
 // Update replaces the value of the znode at path with the result of modify, without overwriting
 // concurrent updates, and returns the znode's new metadata.

@@ -23,8 +23,7 @@ const (
 	byAddressCheck = "address check"
 )
 
-var errWildcard = errors.New("invalid instance address: want a host that callers can reach, not " +
-	"a wildcard")
+var errWildcard = errors.New("invalid instance address: want a host that callers can reach, not a wildcard")
 
 // CheckAddr returns an error that wraps tiers.ErrBadArguments unless callers can connect to addr.
 // A usable address is HOST:PORT, where HOST is a host name or a unicast IP address and PORT is a
@@ -52,8 +51,7 @@ func checkAddr(addr string) error {
 	case host == "" || ip.IsUnspecified():
 		return errWildcard
 	case ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		return errors.New("invalid instance address: want a host, not a multicast or " +
-			"broadcast address")
+		return errors.New("invalid instance address: want a host, not a multicast or broadcast address")
 	case ip.Is6() && ip.IsLinkLocalUnicast() && !strings.Contains(host, "%"):
 		return errors.New("a link-local IPv6 address needs a zone, such as eth0")
 	case err != nil && !isHostName(host):
@@ -140,8 +138,7 @@ func resolveWildcard(addr string, facing netip.Addr, local []netip.Addr) (string
 			return net.JoinHostPort(local[n].String(), port), nil
 		}
 	}
-	return "", fmt.Errorf("resolve wildcard address %q: this host has no address that callers "+
-		"can reach: set Instance.Addr to one: %w", addr, tiers.ErrBadArguments)
+	return "", fmt.Errorf("resolve wildcard address %q: this host has no address that callers can reach: set Instance.Addr to one: %w", addr, tiers.ErrBadArguments)
 }
 
 // clusterFacingAddr returns the source address of an agent or the bind address of a member. The

@@ -88,8 +88,7 @@ func encode(i *Instance, service string, born time.Time) ([]byte, error) {
 	case FormServerSet, FormCurator, FormSpring:
 		host, port, err := split(i.Addr)
 		if err != nil {
-			return nil, fmt.Errorf("the instance data format %v requires an address like "+
-				"10.0.0.5:8080, got %q: %w",
+			return nil, fmt.Errorf("the instance data format %v requires an address like 10.0.0.5:8080, got %q: %w",
 				i.Form, i.Addr, tiers.ErrBadArguments)
 		}
 		if i.Form == FormServerSet {
@@ -98,8 +97,7 @@ func encode(i *Instance, service string, born time.Time) ([]byte, error) {
 			value = curatorOf(i, host, port, service, born)
 		}
 	default:
-		return nil, fmt.Errorf("the instance data format %v requires "+
-			"Instance.Data: %w", i.Form, tiers.ErrBadArguments)
+		return nil, fmt.Errorf("the instance data format %v requires Instance.Data: %w", i.Form, tiers.ErrBadArguments)
 	}
 	return json.Marshal(value)
 }

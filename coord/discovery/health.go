@@ -53,8 +53,7 @@ func (r *Registration) awaitHeartbeats(ctx context.Context) {
 			r.applyCheckResult(err)
 			silent.Reset(r.check.TTL)
 		case <-silent.C:
-			r.applyCheckResult(fmt.Errorf("check: the application has sent no "+
-				"heartbeat for %v", r.check.TTL))
+			r.applyCheckResult(fmt.Errorf("check: the application has sent no heartbeat for %v", r.check.TTL))
 		case <-ctx.Done():
 			return
 		}

@@ -173,8 +173,7 @@ func (i *Instance) syncMeta(old *Instance) error {
 	case i.Weight == 0:
 		i.Weight = 1
 	case !(i.Weight >= minWeight && i.Weight <= maxWeight):
-		return fmt.Errorf("the weight of instance %q is %v: want %v to %v; to stop requests to "+
-			"an instance, drain it: %w", i.ID, i.Weight, minWeight, maxWeight,
+		return fmt.Errorf("the weight of instance %q is %v: want %v to %v; to stop requests to an instance, drain it: %w", i.ID, i.Weight, minWeight, maxWeight,
 			tiers.ErrBadArguments)
 	}
 	if i.Weight != weightOf(i.Meta[metaWeight]) {

@@ -60,8 +60,7 @@ func (m *cacheFile) load(dir string) (known map[string][]byte, damage, err error
 		damage = fmt.Errorf("read instance cache file %s: %w", m.file, damage)
 		return nil, damage, nil
 	case r.Service != dir:
-		return nil, nil, fmt.Errorf("cache file %s belongs to service %q: use a separate "+
-			"file for each service: %w", m.file, r.Service, tiers.ErrBadArguments)
+		return nil, nil, fmt.Errorf("cache file %s belongs to service %q: use a separate file for each service: %w", m.file, r.Service, tiers.ErrBadArguments)
 	}
 	return r.Instances, nil, nil
 }

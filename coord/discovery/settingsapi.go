@@ -77,8 +77,7 @@ func GetSettings(ctx context.Context, node Reader, dir string) (Settings, error)
 
 // overriddenDrain is shown as the reason of a drain that is still in the service's settings but was
 // ended through the instance's znode.
-const overriddenDrain = "NOT IN EFFECT: this drain was lifted without a quorum; lift it again, " +
-	"or drain again"
+const overriddenDrain = "NOT IN EFFECT: this drain was lifted without a quorum; lift it again, or drain again"
 
 // listDrains returns the drains in a service's settings. The settings store hashes of instance IDs,
 // which it resolves against the registered instances.

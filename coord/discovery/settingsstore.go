@@ -82,8 +82,7 @@ func (st settingsStore) update(ctx context.Context, change func(*settings) bool)
 			return err
 		case backoff.Wait(ctx) == nil:
 		case lostRace:
-			return fmt.Errorf("%w: another client changed the service's settings at the "+
-				"same time", tiers.ErrUnavailable)
+			return fmt.Errorf("%w: another client changed the service's settings at the same time", tiers.ErrUnavailable)
 		default:
 			return err
 		}

@@ -76,8 +76,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 	}
 	if !o.confirm.none() {
 		if o.confirm.Ask == nil {
-			return nil, fmt.Errorf("watch %s: Confirm requires a check that probes the "+
-				"instance's own address (Check.Ask): %w", dir, tiers.ErrBadArguments)
+			return nil, fmt.Errorf("watch %s: Confirm requires a check that probes the instance's own address (Check.Ask): %w", dir, tiers.ErrBadArguments)
 		}
 		o.confirm.setDefaults()
 		w.confirmer = &confirmer{check: o.confirm, set: w.Set, wake: notify.NewSignal()}

@@ -173,8 +173,7 @@ func (e *noLimitError) Error() string {
 	if e.similar == "" {
 		return "there is no limit for " + e.name
 	}
-	return fmt.Sprintf("there is no limit for %s alone: to remove the limit for %s, specify all "+
-		"of its selectors", e.name, e.similar)
+	return fmt.Sprintf("there is no limit for %s alone: to remove the limit for %s, specify all of its selectors", e.name, e.similar)
 }
 
 func (e *noLimitError) Unwrap() error { return tiers.ErrNoNode }

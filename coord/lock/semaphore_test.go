@@ -58,8 +58,7 @@ func TestSemaphoreServesInOrder(t *testing.T) {
 		count.reads.Store(0)
 		release(t, three)
 		if heavy.over() || light[0].over() {
-			t.Error("three free permits were given to those behind one that wants four, or to " +
-				"that one")
+			t.Error("three free permits were given to those behind one that wants four, or to that one")
 		}
 		// A release of weight 3 is three deletions, and one contender looks, at most after each.
 		if n := count.reads.Load(); n < 1 || n > 3 {

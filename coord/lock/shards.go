@@ -69,8 +69,7 @@ func (s *Shards) Join(
 	ctx context.Context, weight int, own func(ctx context.Context, shard int, token int64),
 ) error {
 	if s.count < 1 || s.count > MaxShards || weight < 0 || weight > MaxWeight {
-		return fmt.Errorf("join %s: %w: %d shards, weight %d: want 1 to %d shards and a "+
-			"weight from 0 to %d", s.queue.path, tiers.ErrBadArguments, s.count, weight, MaxShards,
+		return fmt.Errorf("join %s: %w: %d shards, weight %d: want 1 to %d shards and a weight from 0 to %d", s.queue.path, tiers.ErrBadArguments, s.count, weight, MaxShards,
 			MaxWeight)
 	}
 	if s.queue.keep > 0 && len(s.queue.identifier) == 0 {

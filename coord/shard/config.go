@@ -135,8 +135,7 @@ func (c *Config) layout(path string) (*sharding.Records, error) {
 			tiers.ErrBadArguments, c.Spec, sharding.MaxShards, sharding.MaxSecondaries)
 	}
 	if !r.Self.Valid() || c.HealthInterval < 0 {
-		return nil, fmt.Errorf("%w: Weight, MaxMoves and durations must not be negative, Weight "+
-			"must be at most %d, and timeouts at most %v", tiers.ErrBadArguments,
+		return nil, fmt.Errorf("%w: Weight, MaxMoves and durations must not be negative, Weight must be at most %d, and timeouts at most %v", tiers.ErrBadArguments,
 			sharding.MaxWeight, sharding.MaxTimeout)
 	}
 	for _, label := range []string{c.Name, c.Addr, c.Zone} {
@@ -146,8 +145,7 @@ func (c *Config) layout(path string) (*sharding.Records, error) {
 		}
 	}
 	if c.Addr != "" && !isDialable(c.Addr) {
-		return nil, fmt.Errorf("%w: Addr is %q: want the HOST:PORT at which callers reach this "+
-			"instance, such as 10.0.0.5:9090", tiers.ErrBadArguments, c.Addr)
+		return nil, fmt.Errorf("%w: Addr is %q: want the HOST:PORT at which callers reach this instance, such as 10.0.0.5:9090", tiers.ErrBadArguments, c.Addr)
 	}
 	return r, nil
 }

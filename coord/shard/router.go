@@ -91,8 +91,7 @@ func Follow(ctx context.Context, node tiers.Provider, path string) (*Router, err
 		return nil, fmt.Errorf("follow shards at %s: %w", path, err)
 	case <-ctx.Done():
 		r.Close()
-		return nil, fmt.Errorf("follow shards at %s: no instance has created the group, or no "+
-			"member with its table is reachable: %w", path, context.Cause(ctx))
+		return nil, fmt.Errorf("follow shards at %s: no instance has created the group, or no member with its table is reachable: %w", path, context.Cause(ctx))
 	}
 }
 

@@ -158,8 +158,7 @@ func newServer(t *testing.T, jars string, id int, lines string, jvm []string) *s
 		"zoo.cfg": fmt.Sprintf("tickTime=2000\ninitLimit=30\nsyncLimit=10\ndataDir=%s\n"+
 			"dataLogDir=%[1]s/log\nclientPortAddress=127.0.0.1\nclientPort=%s\n"+
 			"%s", s.dir, portOf(s.client), strings.ReplaceAll(lines, "ADMIN_PORT", portOf(s.admin))),
-		"start": fmt.Sprintf("cd %s\njava %s -cp '%s/*' "+
-			"org.apache.zookeeper.server.quorum.QuorumPeerMain %[1]s/zoo.cfg >>out 2>&1 &\necho $! >pid\n",
+		"start": fmt.Sprintf("cd %s\njava %s -cp '%s/*' org.apache.zookeeper.server.quorum.QuorumPeerMain %[1]s/zoo.cfg >>out 2>&1 &\necho $! >pid\n",
 			s.dir, strings.Join(jvm, " "), jars),
 		// The check of the command line keeps a reused process ID from being killed.
 		"stop": fmt.Sprintf("cd %s\npid=$(cat pid)\n"+

@@ -18,10 +18,9 @@ import (
 var (
 	version = flag.String("migration.zookeeper", "3.9.5", "ZooKeeper version, from Maven Central")
 	trips   = flag.Int("migration.trips", 1, "number of round trips")
-	crashes = flag.String("migration.crash", "none", "steps after which the command and one "+
-		"server's agent are killed, one per round trip in turn: none, preflight, prepare, accept, commit")
-	znodes = flag.Int("migration.znodes", 0, "additional znodes of 100 bytes")
-	kafka  = flag.Bool("migration.kafka", false, "also produce to a Kafka broker")
+	crashes = flag.String("migration.crash", "none", "steps after which the command and one server's agent are killed, one per round trip in turn: none, preflight, prepare, accept, commit")
+	znodes  = flag.Int("migration.znodes", 0, "additional znodes of 100 bytes")
+	kafka   = flag.Bool("migration.kafka", false, "also produce to a Kafka broker")
 )
 
 func strataBinary(t *testing.T) string {

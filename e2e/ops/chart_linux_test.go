@@ -56,8 +56,7 @@ func testManifests(t *testing.T, g *guide.Page) {
 	k.run(old + "strata_linux_*/strata ca --member strata=strata --agent node")
 	k.apply(g.Block(t, "secret generic strata-agent"))
 	k.apply("kubectl apply -f " + old + "kubernetes")
-	const objects = "kubectl get service,pdb,statefulset,daemonset,networkpolicy " +
-		"-o custom-columns=:.metadata.uid,:.metadata.labels,:.spec.selector"
+	const objects = "kubectl get service,pdb,statefulset,daemonset,networkpolicy -o custom-columns=:.metadata.uid,:.metadata.labels,:.spec.selector"
 	before := k.run(objects)
 	members := []string{"strata-0", "strata-1", "strata-2"}
 	k.startPods("statefulset/strata", members...)
@@ -153,10 +152,7 @@ func testChart(t *testing.T, g *guide.Page) {
 
 	// A second release has its own objects and selectors. Without peers, its policies admit no
 	// client, and uninstalling it keeps its backups.
-	k.apply("helm install other" + chart + "--set backup.enabled=true,networkPolicy.enabled=true " +
-		"--set-json networkPolicy.clients=[] --set-json networkPolicy.monitoring=[] " +
-		"--set podSecurityContext.runAsUser=null,podSecurityContext.fsGroup=null " +
-		"--set members.adminUsersSecret=users,members.nodeSelector.disk=ssd,image.tag=v1")
+	k.apply("helm install other" + chart + "--set backup.enabled=true,networkPolicy.enabled=true --set-json networkPolicy.clients=[] --set-json networkPolicy.monitoring=[] --set podSecurityContext.runAsUser=null,podSecurityContext.fsGroup=null --set members.adminUsersSecret=users,members.nodeSelector.disk=ssd,image.tag=v1")
 	k.expect("kubectl get statefulset/other-strata -o jsonpath={.spec.selector}", `"other-strata"`)
 	k.run(`test -z "$(kubectl get networkpolicy/other-strata-agent -o jsonpath={.spec.ingress})"`)
 	k.run("helm uninstall other; kubectl get pvc/other-strata-backups")
@@ -172,8 +168,7 @@ func testCertManager(t *testing.T, g *guide.Page) {
 	k.apply("helm upgrade strata" + chart + "--reuse-values --set members.replicas=1," +
 		"backup.enabled=true --set members.superUsers={x509:CN=node}")
 
-	const request = "openssl req -config /dev/null -x509 -noenc -newkey ec " +
-		"-pkeyopt ec_paramgen_curve:P-256 -days 365"
+	const request = "openssl req -config /dev/null -x509 -noenc -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days 365"
 	k.run(request + " -subj /CN=ca -addext basicConstraints=CA:true -keyout ca.key -out ca.crt")
 	var certificates []struct {
 		Spec struct {

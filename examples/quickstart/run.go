@@ -168,8 +168,7 @@ func (d *demo) discovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.logf("the three members and a go-zookeeper client each register a service instance: "+
-		"%s discovers all four after %s",
+	d.logf("the three members and a go-zookeeper client each register a service instance: %s discovers all four after %s",
 		d.last.name, formatDuration(time.Since(begin)))
 	return nil
 }
@@ -237,8 +236,7 @@ func (d *demo) locks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.logf("%s releases the lock; go-zookeeper acquires it %s later with fencing token %d, and "+
-		"its session was unaffected by the crash", d.second.name, moved, token)
+	d.logf("%s releases the lock; go-zookeeper acquires it %s later with fencing token %d, and its session was unaffected by the crash", d.second.name, moved, token)
 	if token <= g.held.Token() {
 		return fmt.Errorf(
 			"fencing token %d is not greater than the previous token %d", token, g.held.Token())

@@ -70,8 +70,7 @@ func ReadUsers(path string) (map[string]string, error) {
 			case twice:
 				return nil, fmt.Errorf("%s is listed twice", at)
 			case user == "" || strings.ContainsAny(user, "/@"):
-				return nil, fmt.Errorf("%s: a name must not be empty or contain a slash or an at "+
-					"sign", at)
+				return nil, fmt.Errorf("%s: a name must not be empty or contain a slash or an at sign", at)
 			}
 			users[user] = password[0]
 		}
@@ -104,8 +103,7 @@ func CheckPrivate(path string) error {
 func CheckToken(token string) error {
 	if len(token) < minTokenLength || strings.ContainsFunc(token,
 		func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return fmt.Errorf("want a token of at least %d printable characters: generate one with "+
-			"\"strata key\"",
+		return fmt.Errorf("want a token of at least %d printable characters: generate one with \"strata key\"",
 			minTokenLength)
 	}
 	return nil

@@ -39,8 +39,7 @@ func (b Flag) Set(text string) error {
 var (
 	sized = regexp.MustCompile(`(?i)^(-?\d+)\s*(?:b|([kmgt])(i?b)?)?$`)
 	// errSize describes the accepted syntax.
-	errSize = errors.New("want a size in bytes with an optional unit, such as 1048576, 64MiB or " +
-		"1GB")
+	errSize = errors.New("want a size in bytes with an optional unit, such as 1048576, 64MiB or 1GB")
 )
 
 // Parse reads a number of bytes. K, M, G and T are powers of 1024, as are KiB and so on; KB is

@@ -125,8 +125,7 @@ func (a *Authority) Certify(
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err == nil && !h.Member && IsMember(cert) { // for example, through a wildcard host name
-		return nil, fmt.Errorf("cannot issue an agent certificate for %q: the DNS name %s is "+
-			"reserved for members",
+		return nil, fmt.Errorf("cannot issue an agent certificate for %q: the DNS name %s is reserved for members",
 			h.Hosts, MemberName)
 	}
 	return cert, err

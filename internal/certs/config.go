@@ -48,11 +48,9 @@ func (s *Source) Client() (c *tls.Config, token string) {
 func (s *Source) Serves() error {
 	switch c := s.get().Own.Leaf; {
 	case c == nil:
-		return fmt.Errorf("%w: a relay cannot authenticate to other agents with a token: use a "+
-			"certificate", ErrFile)
+		return fmt.Errorf("%w: a relay cannot authenticate to other agents with a token: use a certificate", ErrFile)
 	case len(HolderOf(c).Hosts) == 0 || !slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth):
-		return fmt.Errorf("%w: the certificate of %q has no host name that other agents can "+
-			"verify: issue one with \"strata ca --agent NAME=HOST,...\"", ErrFile, c.Subject)
+		return fmt.Errorf("%w: the certificate of %q has no host name that other agents can verify: issue one with \"strata ca --agent NAME=HOST,...\"", ErrFile, c.Subject)
 	}
 	return nil
 }
@@ -84,8 +82,7 @@ func (s *Source) Expired() error {
 }
 
 func expired(c *x509.Certificate) error {
-	return fmt.Errorf("%w: the certificate of %q is valid only from %s to %s: renew it with "+
-		"\"strata ca --renew\"",
+	return fmt.Errorf("%w: the certificate of %q is valid only from %s to %s: renew it with \"strata ca --renew\"",
 		ErrRefused, c.Subject, c.NotBefore.Format(time.DateTime), c.NotAfter.Format(time.DateTime))
 }
 
@@ -111,14 +108,12 @@ func Explain(err error) error {
 	case errors.As(err, &name) && name.Host == MemberName:
 		return NoMember(name.Certificate)
 	case errors.As(err, &name):
-		return fmt.Errorf("%w: the certificate of %q is not valid for %s: issue a relay "+
-			"certificate with \"strata ca --agent NAME=HOST,...\"",
+		return fmt.Errorf("%w: the certificate of %q is not valid for %s: issue a relay certificate with \"strata ca --agent NAME=HOST,...\"",
 			ErrRefused, name.Certificate.Subject, name.Host)
 	case errors.As(err, &verify):
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	case errors.As(err, &remote) && remote.Op == "remote error":
-		return fmt.Errorf("%w: the peer rejected this certificate, which may be revoked, "+
-			"expired or signed by another CA: %w", ErrRefused, err)
+		return fmt.Errorf("%w: the peer rejected this certificate, which may be revoked, expired or signed by another CA: %w", ErrRefused, err)
 	}
 	return err
 }
@@ -126,7 +121,6 @@ func Explain(err error) error {
 // NoMember returns the error for a peer that presents an agent certificate where a member
 // certificate is required.
 func NoMember(c *x509.Certificate) error {
-	return fmt.Errorf("%w: the certificate of %q is not a member certificate: it lacks the DNS "+
-		"name %s", ErrRefused,
+	return fmt.Errorf("%w: the certificate of %q is not a member certificate: it lacks the DNS name %s", ErrRefused,
 		c.Subject, MemberName)
 }

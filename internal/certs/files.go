@@ -141,13 +141,11 @@ func (p *Pair) check(f Files, member bool) error {
 		return fmt.Errorf("%w: %s expired on %s: renew it with \"strata ca --renew\"", ErrFile,
 			f.Cert, leaf.NotAfter.Format(time.DateTime))
 	case errors.As(err, &unknown):
-		return fmt.Errorf("%w: %s is not signed by the CA in %s: all members and agents must use "+
-			"the same CA", ErrFile, f.Cert, f.CA)
+		return fmt.Errorf("%w: %s is not signed by the CA in %s: all members and agents must use the same CA", ErrFile, f.Cert, f.CA)
 	case err != nil:
 		return fmt.Errorf("%w: verify %s against the CA in %s: %w", ErrFile, f.Cert, f.CA, err)
 	case member && !IsMember(leaf):
-		return fmt.Errorf("%w: %s is an agent certificate, because it lacks the DNS name %s: "+
-			"issue a member certificate with \"strata ca --member\"", ErrFile, f.Cert, MemberName)
+		return fmt.Errorf("%w: %s is an agent certificate, because it lacks the DNS name %s: issue a member certificate with \"strata ca --member\"", ErrFile, f.Cert, MemberName)
 	}
 	if _, err := AgentSubject(leaf); err != nil && !member {
 		return fmt.Errorf("%w: %s: %w", ErrFile, f.Cert, err)
@@ -201,8 +199,7 @@ func (s *Source) current() *Pair {
 		}
 		s.mu.Unlock()
 		if !quiet {
-			s.log.Warn("the peer TLS certificate expires soon: renew it with \"strata ca "+
-				"--renew\"", "until", until)
+			s.log.Warn("the peer TLS certificate expires soon: renew it with \"strata ca --renew\"", "until", until)
 		}
 	}
 	return p

@@ -111,8 +111,7 @@ func CheckName(name string) error {
 	}
 	if name == "" || strings.EqualFold(name, caFolder) || name[0] == '.' ||
 		strings.ContainsFunc(name, func(r rune) bool { return !plain(r) }) {
-		return fmt.Errorf("invalid certificate name %q: use letters, digits and -_.@, with no "+
-			"leading dot, and not the reserved name %q", name, caFolder)
+		return fmt.Errorf("invalid certificate name %q: use letters, digits and -_.@, with no leading dot, and not the reserved name %q", name, caFolder)
 	}
 	return nil
 }
@@ -129,8 +128,7 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 		return nil, false, fmt.Errorf("%s is %w, but revoked: remove it to issue a new certificate",
 			filepath.Join(f.Dir, h.Name), ErrExists)
 	case err == nil && c.CheckSignatureFrom(f.CA.Cert) != nil:
-		return nil, false, fmt.Errorf("%s is %w, but signed by another CA: remove it to issue a "+
-			"new certificate", filepath.Join(f.Dir, h.Name), ErrExists)
+		return nil, false, fmt.Errorf("%s is %w, but signed by another CA: remove it to issue a new certificate", filepath.Join(f.Dir, h.Name), ErrExists)
 	case err == nil:
 		was := HolderOf(c)
 		slices.Sort(was.Hosts)
@@ -145,8 +143,7 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 	}
 	if time.Now().Add(lifetime).After(f.CA.Cert.NotAfter) {
 		if f.CA.Cert.CheckSignatureFrom(f.CA.Cert) != nil {
-			return nil, false, fmt.Errorf("the intermediate CA expires on %s, before the "+
-				"certificate of %s would: use fewer years, or renew the CA with its issuer",
+			return nil, false, fmt.Errorf("the intermediate CA expires on %s, before the certificate of %s would: use fewer years, or renew the CA with its issuer",
 				f.CA.Cert.NotAfter.Format(time.DateOnly), h.Name)
 		}
 		if err := f.extendCA(lifetime); err != nil {

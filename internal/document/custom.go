@@ -38,8 +38,7 @@ func (d *decoder) decodeCustom(n *Node, v reflect.Value) (handled bool, err erro
 			return false, nil // nanoseconds
 		}
 		if *p, err = time.ParseDuration(n.Text); err != nil {
-			return true, fmt.Errorf("%w: use a number with a unit of ms, s, m or h, "+
-				"such as 30s", d.mismatch(n, v))
+			return true, fmt.Errorf("%w: use a number with a unit of ms, s, m or h, such as 30s", d.mismatch(n, v))
 		}
 		return true, nil
 	case *time.Time:
@@ -174,8 +173,7 @@ func (e *encoder) parseMarshaled(text []byte, err error) (*Node, error) {
 	}
 	d, err := parseText(slices.Clone(text), e.format)
 	if err != nil {
-		return nil, fmt.Errorf("the type's custom marshaler returned invalid "+
-			"output: %w", errors.Unwrap(err))
+		return nil, fmt.Errorf("the type's custom marshaler returned invalid output: %w", errors.Unwrap(err))
 	}
 	return d.Root, nil
 }

@@ -122,8 +122,7 @@ func (d *decoder) decodeList(n *Node, v reflect.Value) error {
 	if v.Kind() == reflect.Slice {
 		v.Set(reflect.MakeSlice(v.Type(), len(n.Items), len(n.Items)))
 	} else if len(n.Items) > v.Len() {
-		return fmt.Errorf("the list is too long for its Go array: want at most %d elements, "+
-			"found %d", v.Len(), len(n.Items))
+		return fmt.Errorf("the list is too long for its Go array: want at most %d elements, found %d", v.Len(), len(n.Items))
 	}
 	return d.eachItem(n, func(i int, item *Node) error { return d.decode(item, v.Index(i)) })
 }

@@ -8,10 +8,8 @@ import (
 )
 
 var (
-	errUnknownInList = errors.New("the changed list has fields that the application's type " +
-		"lacks, and the update would lose them: upgrade the application first")
-	errUnrepresentable = errors.New("the format cannot represent the value: " +
-		"it would be read back differently")
+	errUnknownInList   = errors.New("the changed list has fields that the application's type lacks, and the update would lose them: upgrade the application first")
+	errUnrepresentable = errors.New("the format cannot represent the value: it would be read back differently")
 )
 
 // Editor creates and updates documents from values of type T. It decodes its own output, and fails

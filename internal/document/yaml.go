@@ -41,8 +41,7 @@ func parseYAML(d *Document) error {
 			return err
 		case root.Kind == Null:
 		case d.Root.Kind != Null:
-			return &Error{Line: root.Line, Err: errors.New("a second YAML document: " +
-				"keep one")}
+			return &Error{Line: root.Line, Err: errors.New("a second YAML document: keep one")}
 		default:
 			d.Root, d.head, d.foot = root, doc.HeadComment, doc.FootComment
 		}
@@ -132,8 +131,7 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 	// merged mappings override later ones.
 	for _, base := range bases {
 		if base.Kind != Map {
-			return &Error{Line: base.Line, Err: errors.New("the YAML merge key << requires a " +
-				"mapping or a list of mappings")}
+			return &Error{Line: base.Line, Err: errors.New("the YAML merge key << requires a mapping or a list of mappings")}
 		}
 		if b.nodesLeft -= len(base.Keys); b.nodesLeft < 0 {
 			return &Error{Line: base.Line, Err: errExpansion}

@@ -105,8 +105,7 @@ func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "PUT /v1/limits", "DELETE /v1/limits":
 		answer, err = c.change(r)
 	default:
-		http.Error(w, of+": unknown endpoint: want GET, PUT or DELETE /v1/limits, or GET "+
-			"/v1/limits/trial",
+		http.Error(w, of+": unknown endpoint: want GET, PUT or DELETE /v1/limits, or GET /v1/limits/trial",
 			http.StatusNotFound)
 		return
 	}
@@ -222,8 +221,7 @@ func (c *Limits) try(r *http.Request) (a TrialRecord, err error) {
 	case c.Requests.streams <- struct{}{}:
 		defer func() { <-c.Requests.streams }()
 	default:
-		return a, fmt.Errorf("%w: too many clients are streaming requests from this server "+
-			"(limit %d): retry later",
+		return a, fmt.Errorf("%w: too many clients are streaming requests from this server (limit %d): retry later",
 			tiers.ErrUnavailable, maxStreams)
 	}
 	f := c.Requests.Recorder.Follow(func(*traffic.Request) bool { return true })

@@ -50,9 +50,7 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 		if !whole {
 			which = " that it has permission to read"
 		}
-		c.note = fmt.Sprintf("This agent lists only the locks under %s%s. To list those under "+
-			"another path, search for that path with a trailing slash. Members list all "+
-			"locks.", below, which)
+		c.note = fmt.Sprintf("This agent lists only the locks under %s%s. To list those under another path, search for that path with a trailing slash. Members list all locks.", below, which)
 		return c, nil
 	}}
 }
@@ -96,8 +94,7 @@ func (p *treeSnapshot) load(ctx context.Context, path string) (whole bool, err e
 			p.znodes[c.Path] = c
 		}
 		if len(p.znodes) > maxLockZnodes {
-			return false, fmt.Errorf("the subtree has more than %d znodes, too many to search "+
-				"for locks", maxLockZnodes)
+			return false, fmt.Errorf("the subtree has more than %d znodes, too many to search for locks", maxLockZnodes)
 		}
 		if b.Complete {
 			return b.Whole, nil

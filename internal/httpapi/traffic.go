@@ -112,8 +112,7 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 		defer func() { <-s.streams }()
 	default:
 		w.Header().Set("Retry-After", "10")
-		http.Error(w, fmt.Sprintf("too many clients are streaming requests from this server "+
-			"(limit %d): retry later",
+		http.Error(w, fmt.Sprintf("too many clients are streaming requests from this server (limit %d): retry later",
 			maxStreams),
 			http.StatusServiceUnavailable)
 		return nil

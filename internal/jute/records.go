@@ -62,8 +62,7 @@ func (r *ConnectResponse) Append(b []byte) []byte {
 func (r *ConnectResponse) Decode(d *Decoder) error {
 	r.ProtocolVersion, r.Timeout, r.SessionID = d.Int(), d.Int(), d.Long()
 	if p := d.Buffer(); d.err == nil && copy(r.Password[:], p) != len(p) {
-		d.fail(fmt.Errorf("%w: the session password has an invalid length of "+
-			"%d bytes", ErrLength, len(p)))
+		d.fail(fmt.Errorf("%w: the session password has an invalid length of %d bytes", ErrLength, len(p)))
 	}
 	if r.HasReadOnly = d.err == nil && d.Len() > 0; r.HasReadOnly {
 		r.ReadOnly = d.Bool()

@@ -3,7 +3,7 @@
 package lint
 
 import (
-	"log"
+	"fmt"
 	"os"
 	"testing"
 )
@@ -11,7 +11,8 @@ import (
 // TestMain runs the tests in the module's root, to which all their paths are relative.
 func TestMain(m *testing.M) {
 	if err := os.Chdir("../.."); err != nil {
-		log.Fatal(err)
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
 	}
 	m.Run()
 }

@@ -22,8 +22,7 @@ const (
 )
 
 // ErrList indicates that a chunk list is malformed or has an unsupported version.
-var ErrList = errors.New("the large value's chunk manifest cannot be decoded: it may have been " +
-	"written by a newer release")
+var ErrList = errors.New("the large value's chunk manifest cannot be decoded: it may have been written by a newer release")
 
 // EncodeList encodes a chunk list for storage in a znode.
 func EncodeList(pieces []Piece) []byte {

@@ -31,12 +31,10 @@ var (
 	// errAgent indicates that a Port could not authenticate an agent.
 	errAgent = errors.New("agent connection rejected")
 	// ErrNoTLS indicates that the dialed member has no TLS certificates.
-	ErrNoTLS = errors.New("the member has no TLS certificates: configure them, and keep TLS " +
-		"optional until all members have theirs")
+	ErrNoTLS = errors.New("the member has no TLS certificates: configure them, and keep TLS optional until all members have theirs")
 	// ErrNoHandshake indicates that the dialed member closed the connection instead of responding
 	// to the TLS handshake.
-	ErrNoHandshake = errors.New("the member closed the connection during the TLS handshake: it " +
-		"is shutting down, or runs a release without TLS")
+	ErrNoHandshake = errors.New("the member closed the connection during the TLS handshake: it is shutting down, or runs a release without TLS")
 )
 
 // unrecognizedName is the TLS alert with which a Port that has no certificates responds to a TLS
@@ -48,10 +46,9 @@ var noCertificates = []byte{0x15, 3, 3, 0, 2, 2, byte(unrecognizedName)}
 const (
 	lacksCertificates = "this member has no certificates, which it needs for TLS with agents: " +
 		`make them with "strata ca", and restart the members with them`
-	wantsCertificate = "this member accepts agents only over TLS: connect with a certificate " +
-		"from the cluster's CA, or with a token"
-	wantsProof   = "this member requires authentication: present a certificate or a token"
-	unknownToken = "this member does not recognize the agent's token"
+	wantsCertificate = "this member accepts agents only over TLS: connect with a certificate from the cluster's CA, or with a token"
+	wantsProof       = "this member requires authentication: present a certificate or a token"
+	unknownToken     = "this member does not recognize the agent's token"
 )
 
 // DialAgent opens an [Agents] stream to the member at addr. own holds the agent's credentials and

@@ -224,8 +224,7 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 		return 0, fmt.Errorf("unknown protocol %v", proto)
 	}
 	if offer == takesTLS && p.due(errPlain, "") {
-		p.log.Warn("a member has no TLS certificate yet: configure one for it, and require TLS "+
-			"once all members have certificates", "address", stream.RemoteAddr())
+		p.log.Warn("a member has no TLS certificate yet: configure one for it, and require TLS once all members have certificates", "address", stream.RemoteAddr())
 	}
 	return proto, nil
 }

@@ -71,8 +71,7 @@ func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 	}
 	var challenge [challengeSize]byte
 	if _, err := io.ReadFull(rw, challenge[:]); err != nil {
-		return fmt.Errorf("the peer closed the connection during the handshake: check that it "+
-			"uses the same key file: %w", err)
+		return fmt.Errorf("the peer closed the connection during the handshake: check that it uses the same key file: %w", err)
 	}
 	nonce, shown := challenge[1:1+nonceSize], challenge[1+nonceSize:]
 	if challenge[0] != handshakeVersion {
@@ -85,8 +84,7 @@ func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 			case certified && (wants || bytes.HasSuffix(nonce, []byte(takesTLS))):
 				return errTakesTLS
 			case wants:
-				return fmt.Errorf("%w: the peer requires TLS, but this member has no "+
-					"certificate: issue one with \"strata ca\"", ErrCertificate)
+				return fmt.Errorf("%w: the peer requires TLS, but this member has no certificate: issue one with \"strata ca\"", ErrCertificate)
 			}
 			_, err := rw.Write(proof(key, "dialer", hello, nonce))
 			return err

@@ -227,8 +227,7 @@ func writeRecord(w io.Writer, record any) error {
 		return err
 	}
 	if len(b) > maxIdentityRecord {
-		return fmt.Errorf("%w: the peer's identity handshake has an invalid size of "+
-			"%d bytes", ErrFrame, len(b))
+		return fmt.Errorf("%w: the peer's identity handshake has an invalid size of %d bytes", ErrFrame, len(b))
 	}
 	_, err = w.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(b))), b...))
 	return err
@@ -242,8 +241,7 @@ func readRecord(r io.Reader, record any) error {
 	}
 	n := binary.BigEndian.Uint16(size[:])
 	if n > maxIdentityRecord {
-		return fmt.Errorf("%w: the peer's identity handshake has an invalid size of "+
-			"%d bytes", ErrFrame, n)
+		return fmt.Errorf("%w: the peer's identity handshake has an invalid size of %d bytes", ErrFrame, n)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {

@@ -79,8 +79,7 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	tcp, udp, err := listen(n, addr)
 	if err != nil {
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return nil, fmt.Errorf("member address %s is in use by another process: stop it, or "+
-				"choose another address: %w", addr, err)
+			return nil, fmt.Errorf("member address %s is in use by another process: stop it, or choose another address: %w", addr, err)
 		}
 		return nil, fmt.Errorf("listen for other members on %s: %w", addr, err)
 	}

@@ -58,8 +58,7 @@ var (
 	errNotTLS    = errors.New("unencrypted connection to a relay that requires TLS")
 )
 
-const wantsTLSHere = "this relay accepts agents only over TLS: connect with a certificate from " +
-	"the cluster's CA, or with a token"
+const wantsTLSHere = "this relay accepts agents only over TLS: connect with a certificate from the cluster's CA, or with a token"
 
 // RelayOptions configures a Relay. Up is required.
 type RelayOptions struct {
@@ -193,8 +192,7 @@ func (r *Relay) serve(c net.Conn) error {
 	case r.slots <- struct{}{}:
 		defer func() { <-r.slots }()
 	default:
-		return fmt.Errorf("the relay has reached its limit of %d forwarded agent "+
-			"connections", maxForwarded)
+		return fmt.Errorf("the relay has reached its limit of %d forwarded agent connections", maxForwarded)
 	}
 	up, err := r.dialUpstream(way, first)
 	if err != nil {

@@ -26,14 +26,12 @@ func (e *Error) Unwrap() error { return e.Err }
 func Read(data []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
-		return nil, fmt.Errorf("the file has a UTF-16 byte-order mark but is not valid UTF-16: "+
-			"%w: save it as UTF-8",
+		return nil, fmt.Errorf("the file has a UTF-16 byte-order mark but is not valid UTF-16: %w: save it as UTF-8",
 			err)
 	}
 	if i := bytes.IndexByte(text, 0); i >= 0 {
 		return nil, &Error{Line(text, i), errors.New(
-			"found a NUL byte, so the file is binary or UTF-16 without a byte-order mark: save " +
-				"it as UTF-8",
+			"found a NUL byte, so the file is binary or UTF-16 without a byte-order mark: save it as UTF-8",
 		)}
 	}
 	if bytes.IndexByte(text, '\r') >= 0 {

@@ -69,8 +69,7 @@ func (v *Value[T]) Get() T {
 		v.stamps = now
 		if err := v.reload(); err != nil {
 			v.log.Warn(
-				"failed to reload changed files; the previous contents stay in use until the "+
-					"files are fixed",
+				"failed to reload changed files; the previous contents stay in use until the files are fixed",
 				"err", err,
 			)
 		}

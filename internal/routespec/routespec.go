@@ -46,8 +46,7 @@ func ParseAll(specs []string) ([]Route, error) {
 			return nil, fmt.Errorf("--route %q: %w", spec, err)
 		}
 		if Promises[r.Tier] == "" {
-			return nil, fmt.Errorf("--route %q: unknown tier %q: want strong, eventual or "+
-				"readonly", spec, r.Tier)
+			return nil, fmt.Errorf("--route %q: unknown tier %q: want strong, eventual or readonly", spec, r.Tier)
 		}
 		if slices.ContainsFunc(routes, func(o Route) bool { return o.Prefix == r.Prefix }) {
 			return nil, fmt.Errorf("--route %q: duplicate route for %s: specify it only once",
@@ -123,8 +122,7 @@ func (r *Route) setOption(option string) error {
 			err = strconv.ErrRange
 		}
 		if err != nil {
-			return fmt.Errorf("history=%s: want the number of versions to keep, from 1 to %d, or "+
-				"none",
+			return fmt.Errorf("history=%s: want the number of versions to keep, from 1 to %d, or none",
 				value, coord.MostHistory)
 		}
 		r.History = n
@@ -135,9 +133,7 @@ func (r *Route) setOption(option string) error {
 		}
 		r.HistoryAge = d
 	default:
-		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support "+
-			"history=NUMBER and history-age=DURATION, and readonly also supports "+
-			"max-staleness=DURATION", key, r.Tier)
+		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support history=NUMBER and history-age=DURATION, and readonly also supports max-staleness=DURATION", key, r.Tier)
 	}
 	return nil
 }

@@ -148,8 +148,7 @@ const (
 	expansionAllowance = 64 << 10
 )
 
-var errExcessiveExpansion = errors.New("cannot decode the peer's message: it contains too many " +
-	"empty records")
+var errExcessiveExpansion = errors.New("cannot decode the peer's message: it contains too many empty records")
 
 func decode(dec *source, to any) error {
 	v := reflect.ValueOf(to)

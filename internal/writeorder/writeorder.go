@@ -14,8 +14,7 @@ import (
 
 var (
 	// ErrGap fails a [tiers.Pipeline] after one of its writes was dropped.
-	ErrGap = fmt.Errorf("%w: the write was not applied, because an earlier write of its session "+
-		"may have been dropped", tiers.ErrUnavailable)
+	ErrGap = fmt.Errorf("%w: the write was not applied, because an earlier write of its session may have been dropped", tiers.ErrUnavailable)
 	// ErrSuperseded rejects a request to attach a session for a connection whose client has since
 	// connected elsewhere.
 	ErrSuperseded = fmt.Errorf("%w: its client has reconnected since", tiers.ErrSessionMoved)

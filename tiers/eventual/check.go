@@ -76,8 +76,7 @@ func (w *writer) checkACL(txn *tiers.Txn) ([]tiers.ACL, error) {
 	case !ok:
 		return nil, tiers.ErrInvalidACL
 	case len(list) > tiers.MaxACL:
-		return nil, fmt.Errorf("%w: the ACL has more than "+
-			"%d entries", tiers.ErrInvalidACL, tiers.MaxACL)
+		return nil, fmt.Errorf("%w: the ACL has more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
 	case len(list) == 1 && list[0] == tiers.OpenACL[0]:
 		return nil, nil
 	}

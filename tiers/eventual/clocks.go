@@ -63,7 +63,6 @@ func (t *Tier) warnIfClockAhead(r *crdt.Record, limit uint64) {
 		return
 	}
 	t.clocks.warned[r.Origin.Name] = now
-	t.log.Warn("a member's clock is ahead, so its writes override other members' writes to the "+
-		"same path; correct its clock", "member", r.Origin.Name,
+	t.log.Warn("a member's clock is ahead, so its writes override other members' writes to the same path; correct its clock", "member", r.Origin.Name,
 		"ahead", time.Duration(r.Clock>>16)*time.Millisecond-time.Duration(t.clocks.wall(now).UnixMilli())*time.Millisecond)
 }

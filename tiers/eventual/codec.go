@@ -227,8 +227,7 @@ func decode(b []byte) (*message, error) {
 	}
 	if len(more.Extras) != len(m.Records) {
 		return nil,
-			fmt.Errorf("malformed replication message: it has %d records but %d record "+
-				"extensions", len(m.Records),
+			fmt.Errorf("malformed replication message: it has %d records but %d record extensions", len(m.Records),
 				len(more.Extras))
 	}
 	for i := range m.Records {

@@ -25,8 +25,7 @@ func (t *Tier) checkDiskSpace(op *tiers.Op) error {
 	if !room.Short() || len(op.Data) <= smallData && !room.Starved() {
 		return nil
 	}
-	return fmt.Errorf("%w: %w: member %s has %v: free disk space there, or write to another "+
-		"member; deletes are still accepted",
+	return fmt.Errorf("%w: %w: member %s has %v: free disk space there, or write to another member; deletes are still accepted",
 		tiers.ErrUnavailable, tiers.ErrNoSpace, t.cfg.Name, room)
 }
 

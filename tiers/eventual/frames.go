@@ -56,8 +56,7 @@ func readFrame(b []byte) (p *message, n int, err error) {
 	case !bytes.HasPrefix(b, magic):
 		return nil, 0, errors.New("an entry in the eventual tier's journal has an invalid header")
 	case size > maxFrame:
-		return nil, 0, fmt.Errorf("an entry in the eventual tier's journal is too large "+
-			"(%d bytes)", size)
+		return nil, 0, fmt.Errorf("an entry in the eventual tier's journal is too large (%d bytes)", size)
 	case len(b) < frameHead+int(size):
 		return nil, 0, errors.New("an entry in the eventual tier's journal is truncated")
 	}

@@ -207,8 +207,7 @@ func (g *gossip) NotifyConflict(existing, other *memberlist.Node) {
 	a, errA := decodeMeta(existing.Meta)
 	b, errB := decodeMeta(other.Meta)
 	if errA == nil && errB == nil && a.Identity == b.Identity {
-		log.Info("a member has a new address, which takes effect once the old address is " +
-			"declared dead")
+		log.Info("a member has a new address, which takes effect once the old address is declared dead")
 		return
 	}
 	log.Error("duplicate member name: stop one of the two members and rename it")

@@ -167,8 +167,7 @@ func lastIncarnation(path string) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s: not a number: restore the file from a backup, or start "+
-			"with an empty directory to resync from the cluster", ErrCorrupt, path)
+		return 0, fmt.Errorf("%w: %s: not a number: restore the file from a backup, or start with an empty directory to resync from the cluster", ErrCorrupt, path)
 	}
 	return n, nil
 }
@@ -209,14 +208,12 @@ func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 	for at < len(b) {
 		p, n, err := readFrame(b[at:])
 		if errors.Is(err, errVersion) {
-			return 0, fmt.Errorf("eventual: %s at byte %d: %w: written by a newer release: start "+
-				"that release instead",
+			return 0, fmt.Errorf("eventual: %s at byte %d: %w: written by a newer release: start that release instead",
 				j.path, at, err)
 		}
 		if err != nil {
 			if wholeFrameAfter(b[at:]) || at == 0 && hasGarbagePrefix(b) {
-				return 0, fmt.Errorf("%w: %s at byte %d: %w: move the file away and restart to "+
-					"resync its records from the other members", ErrCorrupt, j.path, at, err)
+				return 0, fmt.Errorf("%w: %s at byte %d: %w: move the file away and restart to resync its records from the other members", ErrCorrupt, j.path, at, err)
 			}
 			j.log.Warn("discarding an incomplete last write in the eventual tier's journal",
 				"file", j.path, "bytes", len(b)-at, "err", err)
@@ -315,8 +312,7 @@ func (j *journal) run() {
 			healthy <- j.failed.IsZero()
 		}
 		if err != nil && was.IsZero() {
-			j.log.Error("failed to write eventual tier records to disk; retrying (other members "+
-				"still have them)", "file", j.path, "err", err)
+			j.log.Error("failed to write eventual tier records to disk; retrying (other members still have them)", "file", j.path, "err", err)
 		}
 	}
 }

@@ -238,8 +238,7 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 		case !x.more:
 			return x, nil
 		case len(x.records) == 0:
-			return nil, errors.New("a member's anti-entropy response is marked as partial but " +
-				"contains no records")
+			return nil, errors.New("a member's anti-entropy response is marked as partial but contains no records")
 		}
 		if limit == 0 {
 			continue
@@ -282,8 +281,7 @@ func (p *peer) reconcile(theirs *message) error {
 		return err
 	}
 	n := p.s.t.writer.endForgotten(theirs.known, there)
-	p.s.t.log.Info("reconciled all records with a member that was out of contact for longer than "+
-		"tombstones are retained", "with", p.name, "ended", n)
+	p.s.t.log.Info("reconciled all records with a member that was out of contact for longer than tombstones are retained", "with", p.name, "ended", n)
 	p.s.reconciled(theirs.longAbsent)
 	return nil
 }

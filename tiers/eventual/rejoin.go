@@ -30,8 +30,7 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 		for _, addr := range t.gossip.joinCandidates() {
 			joins.Go(func() {
 				if err := t.gossip.join(ctx, addr); err != nil {
-					t.log.Debug("failed to join the gossip group through a "+
-						"known member", "address", addr, "err", err)
+					t.log.Debug("failed to join the gossip group through a known member", "address", addr, "err", err)
 					return
 				}
 				t.gossip.recordJoin(addr)
@@ -152,8 +151,7 @@ func readMembers(dir string) (known map[string]string, err error) {
 		return nil, fmt.Errorf("eventual: read %s: %w", path, err)
 	}
 	if err := json.Unmarshal(b, &known); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w: delete the file and restart with --join set to "+
-			"another member's address", ErrCorrupt, path, err)
+		return nil, fmt.Errorf("%w: %s: %w: delete the file and restart with --join set to another member's address", ErrCorrupt, path, err)
 	}
 	return known, nil
 }

@@ -96,8 +96,7 @@ func (s *replicator) handle(f func(*message) ([]byte, error)) peernet.Handler {
 	return func(_ context.Context, from net.Addr, body []byte) ([]byte, error) {
 		p, err := decode(body)
 		if err == nil && p.label != s.t.cfg.Label {
-			err = fmt.Errorf("cluster label mismatch: member %s has label %q, but this member "+
-				"has %q",
+			err = fmt.Errorf("cluster label mismatch: member %s has label %q, but this member has %q",
 				p.from, p.label, s.t.cfg.Label)
 		}
 		if err != nil {
@@ -357,8 +356,7 @@ func (s *replicator) announceLeave(ctx context.Context) {
 	s.mu.Unlock()
 	body, err := s.encode(&message{known: crdt.Vector{s.t.origin: 0}})
 	if err != nil {
-		s.t.log.Error("failed to encode the message that announces this member's "+
-			"shutdown", "err", err)
+		s.t.log.Error("failed to encode the message that announces this member's shutdown", "err", err)
 		return
 	}
 	var calls sync.WaitGroup

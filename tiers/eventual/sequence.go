@@ -72,8 +72,7 @@ func readSequences(path string) (marks map[string]uint32, err error) {
 		return nil, fmt.Errorf("eventual: read %s: %w", path, err)
 	}
 	if err := json.Unmarshal(b, &marks); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w: restore the file from a backup, or restart the "+
-			"member with a new name and an empty directory", ErrCorrupt, path, err)
+		return nil, fmt.Errorf("%w: %s: %w: restore the file from a backup, or restart the member with a new name and an empty directory", ErrCorrupt, path, err)
 	}
 	return marks, nil
 }
@@ -126,13 +125,11 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	member, ok := w.t.cfg.Number()
 	switch {
 	case !ok:
-		return "", fmt.Errorf("%w: sequential creates need a member number, which a quorum "+
-			"assigns when this member joins the cluster", tiers.ErrUnavailable)
+		return "", fmt.Errorf("%w: sequential creates need a member number, which a quorum assigns when this member joins the cluster", tiers.ErrUnavailable)
 	case member >= numberSpan:
 		return "", &tiers.ContractError{
 			Tier: "eventual", Path: op.Path, What: "a sequential create",
-			Hint: fmt.Sprintf("this member's number is %d, but only members numbered below %d "+
-				"can issue sequence numbers: use another member, or %s", member, numberSpan,
+			Hint: fmt.Sprintf("this member's number is %d, but only members numbered below %d can issue sequence numbers: use another member, or %s", member, numberSpan,
 				strongHint),
 		}
 	}
@@ -170,7 +167,6 @@ func (w *writer) warnOfRecipe(path string) {
 		return
 	}
 	w.warned = true
-	w.t.log.Warn("a lock or election appears to use the eventual tier, which cannot provide "+
-		"mutual exclusion: "+strongHint,
+	w.t.log.Warn("a lock or election appears to use the eventual tier, which cannot provide mutual exclusion: "+strongHint,
 		"path", path)
 }

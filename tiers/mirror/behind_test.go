@@ -97,8 +97,7 @@ func TestSourceThatLags(t *testing.T) {
 				<-time.After(readBarrierTimeout)
 				if age, _ := x.Fresh(); (sum() == want) != replicated || !replicated &&
 					age < time.Hour {
-					t.Errorf("what it shows while the source stays behind: %v (replicated: %v), "+
-						"%v old", last, replicated, age)
+					t.Errorf("what it shows while the source stays behind: %v (replicated: %v), %v old", last, replicated, age)
 				}
 				do(1, last...)
 				do(1, create("/later"))

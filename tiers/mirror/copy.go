@@ -136,8 +136,7 @@ func (c *Copy) Fresh() (age time.Duration, known bool) {
 
 var (
 	// errChecksum means that the cache's checksum differs from its source's.
-	errChecksum = errors.New("the checksum of the agent's cached subtree does not match the " +
-		"member's")
+	errChecksum = errors.New("the checksum of the agent's cached subtree does not match the member's")
 	// errTooLarge means that the subtree does not fit in the cache size limit.
 	errTooLarge = errors.New("the subtree exceeds the size limit of the agent's cache")
 	// errQuarantine means that the cached data may have come from a diverged replica.
@@ -175,8 +174,7 @@ func (c *Copy) run() {
 			c.updateMu.Unlock()
 			c.mismatches++
 		case errors.Is(err, errMoved):
-			c.m.log.Warn("the agent is connected to a different cluster; reloading a "+
-				"cached subtree",
+			c.m.log.Warn("the agent is connected to a different cluster; reloading a cached subtree",
 				"path",
 				c.path)
 		case c.isReady() && c.m.spansRoutes != nil && c.m.spansRoutes(c.path) &&
@@ -185,8 +183,7 @@ func (c *Copy) run() {
 			c.m.refuse(c)
 			return
 		default:
-			c.m.log.Debug("the change feed that updates the agent's cache ended; "+
-				"reconnecting", "path", c.path, "err", err)
+			c.m.log.Debug("the change feed that updates the agent's cache ended; reconnecting", "path", c.path, "err", err)
 		}
 		if time.Since(begun) > stableFeed {
 			backoff.Reset()

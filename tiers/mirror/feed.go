@@ -100,8 +100,7 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	return b, err
 }
 
-var errDropped = fmt.Errorf("%w: the subtree was evicted from the "+
-	"agent's cache", tiers.ErrUnavailable)
+var errDropped = fmt.Errorf("%w: the subtree was evicted from the agent's cache", tiers.ErrUnavailable)
 
 func (r *reader) failure(err error) error {
 	return &tiers.OpError{Op: "feed", Path: r.q.Path, Err: err}
@@ -131,8 +130,7 @@ func (r *reader) begin() (tiers.Feed, error) {
 	return r.feed, nil
 }
 
-var errHidden = fmt.Errorf("%w: the cached subtree is incomplete because ACLs hide znodes from "+
-	"this agent",
+var errHidden = fmt.Errorf("%w: the cached subtree is incomplete because ACLs hide znodes from this agent",
 	tiers.ErrUnavailable)
 
 // Whole reports whether the Copy can serve its entire subtree, with no znodes hidden from this

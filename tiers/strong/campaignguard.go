@@ -12,8 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-var errReplaying = errors.New("this member cannot start an election while it replays the log " +
-	"from before it joined")
+var errReplaying = errors.New("this member cannot start an election while it replays the log from before it joined")
 
 // campaignGuard keeps a member from campaigning until its log reaches the join index: an index that
 // was committed when the member was admitted.
@@ -36,8 +35,7 @@ func newCampaignGuard(e *engine, stable raft.StableStore) (*campaignGuard, error
 	g := &campaignGuard{StableStore: stable, engine: e}
 	b, err := stable.Get(storage.JoinIndexKey)
 	if err != nil && !disk.IsNotFound(err) {
-		return nil, fmt.Errorf("strong: read the log index at which this member joined, "+
-			"in %s: %w", e.cfg.Dir, err)
+		return nil, fmt.Errorf("strong: read the log index at which this member joined, in %s: %w", e.cfg.Dir, err)
 	}
 	if len(b) == 8 {
 		g.joinIndex.Store(binary.BigEndian.Uint64(b))

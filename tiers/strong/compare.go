@@ -35,8 +35,7 @@ type Comparison = divergence.Report
 // member does not belong to a cluster, or the error of ctx.
 func (t *Tier) Compare(ctx context.Context, maxPaths int) (*Comparison, error) {
 	if maxPaths < 1 || maxPaths > divergence.MaxPaths {
-		return nil, fmt.Errorf("strong: compare the members: %w: the limit on paths is %d, but "+
-			"must be between 1 and %d", tiers.ErrBadArguments, maxPaths, divergence.MaxPaths)
+		return nil, fmt.Errorf("strong: compare the members: %w: the limit on paths is %d, but must be between 1 and %d", tiers.ErrBadArguments, maxPaths, divergence.MaxPaths)
 	}
 	c := &comparer{listings: t.listings, id: rand.Text(), maxPaths: maxPaths}
 	for _, s := range t.Servers() {

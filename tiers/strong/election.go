@@ -134,8 +134,7 @@ func (el *elections) run(ctx context.Context) {
 			defer busy.Store(false)
 			elected, err := el.runPreVote(ctx, others, why)
 			if err != nil {
-				el.log.Debug("did not start an election because the other voters did not "+
-					"support one",
+				el.log.Debug("did not start an election because the other voters did not support one",
 					"leader", el.epoch().leader, "why", why, "err", err)
 			}
 			select {

@@ -142,8 +142,7 @@ func (c *faultCluster) ready(ctx context.Context) error {
 			if tier := m.now(); tier != nil {
 				s := tier.Status()
 				errs = append(errs, fmt.Errorf(
-					"%s: %s, leader %q, term %d, commit %d, applied %d, last %d, "+
-						"zxid %v, leads %v, read-only %v",
+					"%s: %s, leader %q, term %d, commit %d, applied %d, last %d, zxid %v, leads %v, read-only %v",
 					m.name, s.State, s.Leader, s.Term, s.CommitIndex, s.Applied, s.LastIndex,
 					s.Zxid, tier.Leads(), tier.ReadOnly()))
 			}

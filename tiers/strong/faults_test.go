@@ -64,8 +64,7 @@ func TestFaults(t *testing.T) {
 				t.Run(fmt.Sprint(seed), func(t *testing.T) {
 					stuck := time.AfterFunc(3*time.Minute, func() {
 						fmt.Printf(
-							"seed %d does not end: its time may stand still while a loop spins; "+
-								"SIGQUIT shows which\n",
+							"seed %d does not end: its time may stand still while a loop spins; SIGQUIT shows which\n",
 							seed,
 						)
 					})
@@ -369,8 +368,7 @@ func (l *load) check(ctx context.Context) error {
 		errs = append(
 			errs,
 			fmt.Errorf(
-				"late expiry: %d sessions and %d ephemerals live on, "+
-					"%v after their clients went\n%s",
+				"late expiry: %d sessions and %d ephemerals live on, %v after their clients went\n%s",
 				s.Sessions, s.Ephemerals, clientTimeout+3*time.Second, l.c.sessions(),
 			),
 		)

@@ -114,8 +114,7 @@ func (g *growingBuffer) flush() error {
 
 func (s *snapshot) Release() { s.s.Release() }
 
-var errOvertaken = fmt.Errorf("%w: this member caught up from a snapshot that may include a "+
-	"later write of the session", tiers.ErrUnavailable)
+var errOvertaken = fmt.Errorf("%w: this member caught up from a snapshot that may include a later write of the session", tiers.ErrUnavailable)
 
 // Restore replaces the tree with a snapshot. Raft calls it at startup, and when this member lags so
 // far behind that the leader has compacted the entries that it needs.
@@ -126,9 +125,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	case <-f.started:
 		if n := f.installed.Add(1); n > 1 {
 			f.log.Error(
-				"received repeated snapshots from the leader without progress; check "+
-					"the logs of both members, and restart this one with an empty data "+
-					"directory if the problem persists",
+				"received repeated snapshots from the leader without progress; check the logs of both members, and restart this one with an empty data directory if the problem persists",
 				"snapshots",
 				n,
 			)
@@ -174,8 +171,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 				p.Complete(
 					tiers.Receipt{},
 					p.Unknown(
-						errors.New("the write's result is unknown because this member caught up "+
-							"from a snapshot"),
+						errors.New("the write's result is unknown because this member caught up from a snapshot"),
 					),
 				)
 			}

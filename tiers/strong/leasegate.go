@@ -119,8 +119,7 @@ func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 			"sessions", skipped, "limit", maxLeaseWait)
 	}
 	if wait > 0 {
-		e.log.Warn("the restore is waiting until sessions that own ephemeral znodes know they "+
-			"have expired",
+		e.log.Warn("the restore is waiting until sessions that own ephemeral znodes know they have expired",
 			"max_wait", wait)
 	}
 	tick := time.NewTicker(e.cfg.TouchInterval)

@@ -81,8 +81,7 @@ const maxComparisonID = 64
 
 func (ls *listings) serve(ctx context.Context, q *listingRequest) (*listingReply, error) {
 	if q.Version != tree.ChecksumVersion {
-		return nil, fmt.Errorf("the member uses checksum version %d instead of %d: finish the "+
-			"upgrade", tree.ChecksumVersion, q.Version)
+		return nil, fmt.Errorf("the member uses checksum version %d instead of %d: finish the upgrade", tree.ChecksumVersion, q.Version)
 	}
 	ctx, cancel := context.WithTimeout(ctx, ls.cfg.Patience/2)
 	defer cancel()

@@ -32,9 +32,8 @@ func (t *Tier) OutcomeOf(
 ) (tiers.Outcome, error) {
 	if session == 0 || request == 0 {
 		return tiers.Outcome{}, &tiers.OpError{
-			Op: "outcome",
-			Err: fmt.Errorf("%w: looking up a write's outcome requires a session ID and a "+
-				"request ID", tiers.ErrBadArguments),
+			Op:  "outcome",
+			Err: fmt.Errorf("%w: looking up a write's outcome requires a session ID and a request ID", tiers.ErrBadArguments),
 		}
 	}
 	return t.seals.settle(ctx, settle, func() (tiers.Outcome, []tree.Sealing) {

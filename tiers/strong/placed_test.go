@@ -39,8 +39,7 @@ func TestReadPlaced(t *testing.T) {
 		if a, b, c, d := at(id, nil), at(0, write), at(other, nil), at(0, nil); a != "waits" ||
 			b != "waits" || c != "before" || d != "before" {
 			t.Errorf(
-				"behind the session's write: %s; behind that write: %s; of another session: %s; "+
-					"of nobody's: %s",
+				"behind the session's write: %s; behind that write: %s; of another session: %s; of nobody's: %s",
 				a, b, c, d,
 			)
 		}

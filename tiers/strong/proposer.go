@@ -61,8 +61,7 @@ func (p *proposer) run(ctx context.Context) {
 			}
 			release, err := p.passGates(ctx, e)
 			if err != nil {
-				p.log.Debug("the leader could not propose a batch of writes; the members that "+
-					"sent them will retry", "err", err)
+				p.log.Debug("the leader could not propose a batch of writes; the members that sent them will retry", "err", err)
 				<-slots
 				p.queue.Landed()
 				p.failed()

@@ -83,8 +83,7 @@ func (e *engine) callQuorum(
 		}
 	}
 	return fmt.Errorf(
-		"%d of %d voters confirmed the request, but a quorum "+
-			"is %d: %w", have, len(voters)+boolInt(self), need, last,
+		"%d of %d voters confirmed the request, but a quorum is %d: %w", have, len(voters)+boolInt(self), need, last,
 	)
 }
 

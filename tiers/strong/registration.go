@@ -60,8 +60,7 @@ func (r *registration) registered(n uint32) (first bool) {
 func (r *registration) run(ctx context.Context) {
 	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
-		r.log.Error("failed to encode this member's request to register with "+
-			"the cluster", "err", err)
+		r.log.Error("failed to encode this member's request to register with the cluster", "err", err)
 		return
 	}
 	for {

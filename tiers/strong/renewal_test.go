@@ -88,8 +88,7 @@ func TestPromisesAreHeardInFull(t *testing.T) {
 			}
 			if heard < 2 {
 				t.Errorf(
-					"the promise counts from %v, and only %d of 3 voters have heard of the "+
-						"session since",
+					"the promise counts from %v, and only %d of 3 voters have heard of the session since",
 					host.Renewed(id), heard,
 				)
 			}

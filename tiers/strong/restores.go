@@ -73,8 +73,7 @@ func (rs *restores) restore(
 	}
 	if level := rs.tree.Level(); info.Level > level {
 		return Restored{}, fmt.Errorf(
-			"%w: the backup has feature level %d, but this cluster is at level %d and may have "+
-				"members that cannot read it; raise this cluster's level first",
+			"%w: the backup has feature level %d, but this cluster is at level %d and may have members that cannot read it; raise this cluster's level first",
 			ErrNotRestored,
 			info.Level,
 			level,

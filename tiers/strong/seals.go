@@ -27,8 +27,7 @@ type seals struct {
 	sync   func(context.Context) error // waits until all acknowledged writes are applied locally
 }
 
-var errNotSealed = errors.New("cannot give a final outcome for the write: too many unapplied " +
-	"writes have been looked up")
+var errNotSealed = errors.New("cannot give a final outcome for the write: too many unapplied writes have been looked up")
 
 // settle looks up the outcome of a write with the callback, after catching up with the leader. If
 // the write could still be applied and the caller wants a final answer, it commits log entries that
@@ -74,8 +73,7 @@ func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	if id.Member != sl.self.number.Load() {
 		name, known := memberName(sl.tree, id.Member)
 		if !known {
-			return fmt.Errorf("%w: the write ID refers to member number %d, which does "+
-				"not exist", tiers.ErrBadArguments, id.Member)
+			return fmt.Errorf("%w: the write ID refers to member number %d, which does not exist", tiers.ErrBadArguments, id.Member)
 		}
 		callCtx, cancel := context.WithTimeout(ctx, 5*sl.cfg.Heartbeat)
 		defer cancel()

@@ -40,8 +40,7 @@ func (t *Tier) Settings() []byte { return t.tree.Settings() }
 // unless h is nil. It must be called on the leader, and requires feature level 1 or higher.
 func (t *Tier) SetSettings(b []byte, h *History) error {
 	if t.Level() == tree.FirstLevel {
-		return fmt.Errorf("strong: cluster settings require feature level 1, but the cluster is "+
-			"at level %d", t.Level())
+		return fmt.Errorf("strong: cluster settings require feature level 1, but the cluster is at level %d", t.Level())
 	}
 	if err := t.commit(&tree.Entry{Settings: b, History: h}); err != nil {
 		return fmt.Errorf("strong: replace the cluster's settings: %w", err)

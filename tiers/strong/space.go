@@ -187,8 +187,7 @@ func (s *spaceMonitor) evaluate(
 		return s.own.String() + "; it is transferring leadership", true
 	}
 	return fmt.Sprintf(
-		"%d of %d voters have enough disk space, but a quorum is %d (%s): "+
-			"free disk space on those members; deletes are still accepted",
+		"%d of %d voters have enough disk space, but a quorum is %d (%s): free disk space on those members; deletes are still accepted",
 		enough, len(others)+1, need, names[2:],
 	), roomier
 }

@@ -28,8 +28,7 @@ type env struct {
 
 func newEnv(t *testing.T, h Harness, n int) *env {
 	t.Helper()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), h.Timeout, errors.New("the conformance "+
-		"suite timed out"))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), h.Timeout, errors.New("the conformance suite timed out"))
 	t.Cleanup(cancel)
 	e := &env{T: t, Cluster: h.New(t, n), h: h, ctx: ctx, base: strings.TrimSuffix(h.Base, "/") + "/conformance"}
 	if len(e.Members) != n {

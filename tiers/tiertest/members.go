@@ -24,8 +24,7 @@ func (e *env) expectOnAllMembers(path, data string) {
 		case e.contract.ReplicatedZxids:
 			q.Fresh = true
 			if v, err := e.readAt(i, q); err != nil || string(v.Data) != data {
-				e.Errorf("a fresh read at member %d returned %q (error %v) after the write of %q "+
-					"was acknowledged", i, v.Data, err, data)
+				e.Errorf("a fresh read at member %d returned %q (error %v) after the write of %q was acknowledged", i, v.Data, err, data)
 			}
 		}
 		q.Fresh = false
@@ -95,8 +94,7 @@ var members = []test{
 		e.doAt(0, 0, remove(p, anyVersion))
 		for i := range e.Members {
 			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
-			e.expectEvents(recorders[i], fmt.Sprintf("a create, update and delete, watched at "+
-				"member %d", i),
+			e.expectEvents(recorders[i], fmt.Sprintf("a create, update and delete, watched at member %d", i),
 				"NodeCreated a", "NodeDataChanged a", "NodeDeleted a")
 		}
 	}},

@@ -46,8 +46,7 @@ func TestHabits(t *testing.T) {
 				w.ask("10.0.0.1", "getData", "/config/app")
 			}
 		},
-		"10.0.0.1 (and likewise 2 other clients) reads /config/app 30 times in 9s, without a " +
-			"watch": func(w *world) {
+		"10.0.0.1 (and likewise 2 other clients) reads /config/app 30 times in 9s, without a watch": func(w *world) {
 			for range 30 {
 				for i := range 3 {
 					w.ask(fmt.Sprintf("10.0.0.%d", i+1), "getData", "/config/app")
@@ -143,8 +142,7 @@ func TestHabits(t *testing.T) {
 				w.now = w.now.Add(time.Hour)
 			}
 		},
-		"10.0.0.1 fails to create the ephemeral znode /leader because it already exists, and " +
-			"does not check its owner": func(w *world) {
+		"10.0.0.1 fails to create the ephemeral znode /leader because it already exists, and does not check its owner": func(w *world) {
 			w.ask("10.0.0.1", "create", "/leader", missing, ephemeral, func(r *traffic.Request) {
 				r.Error = "NodeExists"
 			})
@@ -152,8 +150,7 @@ func TestHabits(t *testing.T) {
 				w.ask("10.0.0.1", "exists", "/app", watched)
 			}
 		},
-		"10.0.0.0 (and likewise 9 other clients) waits for the heavily contended lock " +
-			"/locks/all": func(w *world) {
+		"10.0.0.0 (and likewise 9 other clients) waits for the heavily contended lock /locks/all": func(w *world) {
 			for i := range 100 {
 				client := fmt.Sprintf("10.0.0.%d", i%10)
 				w.ask(client, "create", "/locks/all/lock-", ephemeral, sequential)
@@ -161,15 +158,13 @@ func TestHabits(t *testing.T) {
 				w.ask(client, "exists", fmt.Sprintf("/locks/all/lock-%010d", i), watched)
 			}
 		},
-		"10.0.0.1 reads the large value /a (1024 KiB), 50 times in 5s, " +
-			"50 MiB in total": func(w *world) {
+		"10.0.0.1 reads the large value /a (1024 KiB), 50 times in 5s, 50 MiB in total": func(w *world) {
 			w.ask("10.0.0.2", "getData", "/a", large)
 			for range 50 {
 				w.ask("10.0.0.1", "getData", "/a", large)
 			}
 		},
-		"10.0.0.1 reads and writes the large value /a (1024 KiB), 2 times in a second, " +
-			"2048 KiB in total": func(w *world) {
+		"10.0.0.1 reads and writes the large value /a (1024 KiB), 2 times in a second, 2048 KiB in total": func(w *world) {
 			w.ask("10.0.0.1", "getData", "/a", large)
 			w.ask("10.0.0.1", "setData", "/a", func(r *traffic.Request) { r.In = 1 << 20 })
 		},

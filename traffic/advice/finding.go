@@ -30,29 +30,17 @@ const (
 
 // remedies holds the recommended fix for each access pattern.
 var remedies = map[Habit]string{
-	Polling: "Set a watch, and read the znode again only when the watch fires. Use DataWatch in " +
-		"kazoo, CuratorCache in Curator or config.Bind in Go.",
-	ReadingAll: "Use a watch-based cache, which reads only the children that change: TreeCache " +
-		"in kazoo, CuratorCache in Curator or discovery.Follow in Go.",
-	Reconnecting: "Open one client at startup and reuse it. If the application already does so, " +
-		"check its log for the cause of the disconnects.",
-	Failing: "The client keeps retrying a request that fails. Check its log for the cause, and " +
-		"add backoff between retries.",
-	IdleWrites: "Skip the write if the value is unchanged. Every write is persisted by a quorum " +
-		"and triggers all watches on the znode.",
-	LargeValues: "Store large data elsewhere and keep only a reference in the znode. Strata's " +
-		"own clients split large values into chunks.",
-	WideParents: "Spread the children over several parent znodes. Every change makes all " +
-		"watching clients reread the entire list.",
-	Storms: "Find out why many connections close together, for example a proxy timeout or a " +
-		"simultaneous restart. Add random jitter before reconnecting.",
-	OpenSessions: "Close the client before the application exits: stop() and close() in kazoo, " +
-		"close() in Curator, Close in Go. An abandoned session keeps its locks and service " +
-		"instances until it times out.",
-	BlindClaims: "Check the znode's ephemeralOwner. If it belongs to the client's previous " +
-		"session, the znode disappears when that session expires, so delete and recreate it.",
-	OneLock: "Use one lock per resource, such as /locks/orders-17, so that clients wait only " +
-		"for others that need the same resource.",
+	Polling:      "Set a watch, and read the znode again only when the watch fires. Use DataWatch in kazoo, CuratorCache in Curator or config.Bind in Go.",
+	ReadingAll:   "Use a watch-based cache, which reads only the children that change: TreeCache in kazoo, CuratorCache in Curator or discovery.Follow in Go.",
+	Reconnecting: "Open one client at startup and reuse it. If the application already does so, check its log for the cause of the disconnects.",
+	Failing:      "The client keeps retrying a request that fails. Check its log for the cause, and add backoff between retries.",
+	IdleWrites:   "Skip the write if the value is unchanged. Every write is persisted by a quorum and triggers all watches on the znode.",
+	LargeValues:  "Store large data elsewhere and keep only a reference in the znode. Strata's own clients split large values into chunks.",
+	WideParents:  "Spread the children over several parent znodes. Every change makes all watching clients reread the entire list.",
+	Storms:       "Find out why many connections close together, for example a proxy timeout or a simultaneous restart. Add random jitter before reconnecting.",
+	OpenSessions: "Close the client before the application exits: stop() and close() in kazoo, close() in Curator, Close in Go. An abandoned session keeps its locks and service instances until it times out.",
+	BlindClaims:  "Check the znode's ephemeralOwner. If it belongs to the client's previous session, the znode disappears when that session expires, so delete and recreate it.",
+	OneLock:      "Use one lock per resource, such as /locks/orders-17, so that clients wait only for others that need the same resource.",
 }
 
 // Finding reports an inefficient access pattern and the clients that show it.

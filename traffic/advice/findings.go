@@ -113,8 +113,7 @@ func (a *Adviser) clientFindings() (all []finding) {
 	each(a.ignored, func(at clientPath, s *series) {
 		all = append(all, finding{BlindClaims, at.path, &at.clientKey, s.lastSeen(), s.count,
 			fmt.Sprintf(
-				"fails to create the ephemeral znode %s because it already exists, and does not "+
-					"check its owner",
+				"fails to create the ephemeral znode %s because it already exists, and does not check its owner",
 				at.path)})
 	})
 	each(a.locks, func(path string, q *queue) {

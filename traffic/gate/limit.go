@@ -78,8 +78,7 @@ func (l *Limit) Name() string {
 func (l *Limit) Complete() error {
 	for _, f := range l.fields() {
 		if len(*f.value) > maxSelectorLength {
-			return fmt.Errorf("the rate limit's %s selector is too long: got %d bytes, want "+
-				"at most %d",
+			return fmt.Errorf("the rate limit's %s selector is too long: got %d bytes, want at most %d",
 				f.name, len(*f.value),
 				maxSelectorLength)
 		}
@@ -134,12 +133,10 @@ func (l *Limit) check() error {
 	case l.Bytes < 0 || l.Concurrent < 0 || l.Watches < 0 || l.Sessions < 0:
 		return errors.New("bytes, concurrent, watches and sessions must not be negative")
 	case l.Watches > 0 && (l.Path != "" || l.Op != ""):
-		return errors.New("watches are counted by client, not by path or op: omit path and op, " +
-			"or use a separate limit for them")
+		return errors.New("watches are counted by client, not by path or op: omit path and op, or use a separate limit for them")
 	case l.Sessions > 0 && (l.Path != "" || l.Op != "" || l.Session != "" || l.Tag != "" ||
 		l.Identity != "" && !strings.HasPrefix(l.Identity, "x509:")):
-		return errors.New("sessions are counted by client address or by an identity like " +
-			"x509:CN=web: other selectors are unknown until the session exists")
+		return errors.New("sessions are counted by client address or by an identity like x509:CN=web: other selectors are unknown until the session exists")
 	}
 	return nil
 }

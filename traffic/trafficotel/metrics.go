@@ -55,10 +55,8 @@ func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error)
 				metric.WithDescription(text))
 		}
 	}
-	counter(&x.requests, "requests", "{request}", "Total Strata requests made by this process, "+
-		"by kind.")
-	counter(&x.errors, "errors", "{request}", "Total Strata requests of this process that "+
-		"failed, by kind.")
+	counter(&x.requests, "requests", "{request}", "Total Strata requests made by this process, by kind.")
+	counter(&x.errors, "errors", "{request}", "Total Strata requests of this process that failed, by kind.")
 	counter(&x.retries, "retries", "{retry}",
 		"Requests retried because the connection to a member or the leader was lost.")
 	counter(&x.reconnects, "reconnects", "{connection}",

@@ -54,8 +54,7 @@ func New(all *book.Recorder, habits *advice.Live) prometheus.Collector {
 			"Request rate over the last minute for each of the 10 busiest subtrees.", "path"),
 		tags: desc("traffic_tag_requests_per_second",
 			"Request rate over the last minute for each of the 10 busiest client tags.", "tag"),
-		advice: desc("traffic_habits", "Number of inefficient access patterns detected, by "+
-			"kind. Run \"strata top\" for the clients and advice.", "habit"),
+		advice: desc("traffic_habits", "Number of inefficient access patterns detected, by kind. Run \"strata top\" for the clients and advice.", "habit"),
 	}
 }
 

@@ -48,8 +48,7 @@ func (e *Exchange) Challenge() []byte {
 // is single-use, so a second call fails. All errors wrap [ErrRefused].
 func (e *Exchange) Answer(response []byte) (answer []byte, user string, err error) {
 	if e.over {
-		return nil, "", fmt.Errorf("%w: the client has already answered the DIGEST-MD5 "+
-			"challenge", ErrRefused)
+		return nil, "", fmt.Errorf("%w: the client has already answered the DIGEST-MD5 challenge", ErrRefused)
 	}
 	e.over = true
 	r, err := e.read(response)

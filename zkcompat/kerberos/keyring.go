@@ -57,8 +57,7 @@ func readKeyring(path, principal, defaultRealm string) (*keyring, error) {
 		}
 	}
 	if len(available) == 0 {
-		return nil, fmt.Errorf("keytab %s has no AES keys: export new keys with kadmin's \"ktadd "+
-			"-e aes256-cts-hmac-sha1-96:normal\"", path)
+		return nil, fmt.Errorf("keytab %s has no AES keys: export new keys with kadmin's \"ktadd -e aes256-cts-hmac-sha1-96:normal\"", path)
 	}
 	if len(k.keys) == 0 {
 		return nil, fmt.Errorf("keytab %s has no AES key for principal %q: use one of %q", path,
@@ -67,8 +66,7 @@ func readKeyring(path, principal, defaultRealm string) (*keyring, error) {
 	if defaultRealm == "" {
 		names := slices.Sorted(maps.Keys(realms))
 		if len(names) > 1 {
-			return nil, fmt.Errorf("keytab %s has keys of the realms %q: set the default realm or "+
-				"the service principal", path, names)
+			return nil, fmt.Errorf("keytab %s has keys of the realms %q: set the default realm or the service principal", path, names)
 		}
 		k.defaultRealm = names[0]
 	}
@@ -118,7 +116,6 @@ func (k *keyring) decrypt(t *messages.Ticket) error {
 		}
 		newest = false
 	}
-	return fmt.Errorf("no key in the keytab decrypts the ticket for %q (key version %d, "+
-		"encryption type %d): install the service's current keytab", service, t.EncPart.KVNO,
+	return fmt.Errorf("no key in the keytab decrypts the ticket for %q (key version %d, encryption type %d): install the service's current keytab", service, t.EncPart.KVNO,
 		t.EncPart.EType)
 }

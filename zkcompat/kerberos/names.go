@@ -25,8 +25,7 @@ func newPrincipal(components []string, realm string) (principal, error) {
 	}
 	if len(components) < 1 || len(components) > 2 || slices.ContainsFunc(components, invalid) ||
 		invalid(realm) || len(p.String()) > maxPrincipal {
-		return principal{}, fmt.Errorf("unsupported principal %.256q: want NAME@REALM or "+
-			"NAME/HOST@REALM, of at most %d bytes", p.String(), maxPrincipal)
+		return principal{}, fmt.Errorf("unsupported principal %.256q: want NAME@REALM or NAME/HOST@REALM, of at most %d bytes", p.String(), maxPrincipal)
 	}
 	return p, nil
 }

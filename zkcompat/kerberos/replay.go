@@ -17,10 +17,8 @@ const (
 )
 
 var (
-	errReplay = errors.New("possible replay: the client's Kerberos authenticator has already " +
-		"been used")
-	errReplayFull = errors.New("the replay cache is full: reduce the rate of logins or the " +
-		"maximum clock skew")
+	errReplay     = errors.New("possible replay: the client's Kerberos authenticator has already been used")
+	errReplayFull = errors.New("the replay cache is full: reduce the rate of logins or the maximum clock skew")
 )
 
 // fingerprint is a truncated SHA-256, which gives all cache entries the same size.
@@ -72,8 +70,7 @@ func (c *replayCache) add(client string, authenticator []byte, now, expires time
 		return errReplay
 	}
 	if e.expires <= c.forgotten {
-		return errors.New("cannot rule out a Kerberos replay attack, because this host's clock " +
-			"was set back")
+		return errors.New("cannot rule out a Kerberos replay attack, because this host's clock was set back")
 	}
 	if len(c.queue) >= c.limit || c.perClient[e.client] >= c.clientLimit {
 		return errReplayFull

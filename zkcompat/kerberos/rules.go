@@ -44,8 +44,7 @@ func parseRules(text string) ([]rule, error) {
 		}
 		m := ruleSyntax.FindStringSubmatch(text)
 		if m == nil {
-			return nil, fmt.Errorf("invalid auth_to_local rule at %.80q: want DEFAULT or "+
-				"RULE:[COUNT:FORMAT](FILTER)s/PATTERN/REPLACEMENT/", text)
+			return nil, fmt.Errorf("invalid auth_to_local rule at %.80q: want DEFAULT or RULE:[COUNT:FORMAT](FILTER)s/PATTERN/REPLACEMENT/", text)
 		}
 		r, err := compileRule(m)
 		if err != nil {
@@ -65,8 +64,7 @@ func compileRule(m []string) (r rule, err error) {
 	}
 	for _, parameter := range formatParameter.FindAllString(format, -1) {
 		if n, err := strconv.Atoi(parameter[1:]); err != nil || n > r.components {
-			return r, fmt.Errorf("invalid parameter %s in the auth_to_local rule: want "+
-				"$0 to $%d", parameter, r.components)
+			return r, fmt.Errorf("invalid parameter %s in the auth_to_local rule: want $0 to $%d", parameter, r.components)
 		}
 	}
 	if filter != "" {
@@ -83,8 +81,7 @@ func compileRule(m []string) (r rule, err error) {
 	// Reject a global pattern that can match the empty string. Java replaces an empty match that
 	// directly follows another match, and Go does not.
 	if r.global && replacement != "" && r.pattern.MatchString("") {
-		return r, errors.New("with the flag g, the pattern must not match the empty string: " +
-			"remove the flag, or use + instead of *")
+		return r, errors.New("with the flag g, the pattern must not match the empty string: remove the flag, or use + instead of *")
 	}
 	r.replacement, err = translateReplacement(replacement, r.pattern.NumSubexp())
 	return r, err
@@ -95,8 +92,7 @@ func compileRule(m []string) (r rule, err error) {
 func compileJava(expr string) (*regexp.Regexp, error) {
 	for _, syntax := range []string{"&&", "[[", ":]]"} {
 		if strings.Contains(expr, syntax) {
-			return nil, fmt.Errorf("%q has different meanings in Java and RE2: use a simple "+
-				"character class", syntax)
+			return nil, fmt.Errorf("%q has different meanings in Java and RE2: use a simple character class", syntax)
 		}
 	}
 	re, err := regexp.Compile(expr)
@@ -114,14 +110,12 @@ func translateReplacement(java string, groups int) (string, error) {
 		switch java[i] {
 		case '\\':
 			if i++; i == len(java) {
-				return "", errors.New("the replacement in the auth_to_local rule ends with a " +
-					"backslash")
+				return "", errors.New("the replacement in the auth_to_local rule ends with a backslash")
 			}
 			b.WriteString(strings.ReplaceAll(java[i:i+1], "$", "$$"))
 		case '$':
 			if i++; !isDigit(i) || int(java[i]-'0') > groups {
-				return "", fmt.Errorf("invalid group in the auth_to_local rule's replacement: "+
-					"want $0 to $%d", groups)
+				return "", fmt.Errorf("invalid group in the auth_to_local rule's replacement: want $0 to $%d", groups)
 			}
 			// Java consumes further digits only while they form the number of a group.
 			n := int(java[i] - '0')

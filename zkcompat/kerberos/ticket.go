@@ -37,8 +37,7 @@ func (a *acceptor) verify(q *messages.APReq) (client, error) {
 		return client{}, weakKeyError(ticket.Key.KeyType)
 	}
 	if q.DecryptAuthenticator(ticket.Key) != nil {
-		return client{}, errors.New("the Kerberos ticket's session key does not decrypt the " +
-			"authenticator")
+		return client{}, errors.New("the Kerberos ticket's session key does not decrypt the authenticator")
 	}
 	if auth.CRealm != ticket.CRealm || !auth.CName.Equal(ticket.CName) {
 		return client{}, errors.New("the Kerberos authenticator and ticket name different clients")
@@ -75,6 +74,5 @@ func (a *acceptor) verify(q *messages.APReq) (client, error) {
 }
 
 func weakKeyError(etype int32) error {
-	return fmt.Errorf("the session key has encryption type %d: enable AES in the client's "+
-		"krb5.conf and at the KDC", etype)
+	return fmt.Errorf("the session key has encryption type %d: enable AES in the client's krb5.conf and at the KDC", etype)
 }

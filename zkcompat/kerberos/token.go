@@ -84,8 +84,7 @@ func (c *securityContext) unwrap(token []byte) ([]byte, error) {
 		}
 	}
 	if t.Flags&(wrapSealed|wrapAcceptorSubkey) != c.flags || uint32(t.SndSeqNum) != c.recvSeq {
-		return nil, errors.New("the client's final GSSAPI token has wrong flags or is out of " +
-			"sequence")
+		return nil, errors.New("the client's final GSSAPI token has wrong flags or is out of sequence")
 	}
 	// The library's error contains the correct checksum, so it must not be logged.
 	if ok, err := t.Verify(c.key, keyusage.GSSAPI_INITIATOR_SEAL); !ok || err != nil {

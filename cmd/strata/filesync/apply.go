@@ -10,8 +10,7 @@ import (
 	"slices"
 )
 
-var errMountPoint = errors.New("the file is a mount point and cannot be replaced atomically: " +
-	"bind-mount its directory instead")
+var errMountPoint = errors.New("the file is a mount point and cannot be replaced atomically: bind-mount its directory instead")
 
 // apply validates and installs the changed files, and reloads the service that reads them. If the
 // reload fails, it restores the previous files and reloads again. If that fails too and none of the

@@ -58,8 +58,7 @@ func (s *Syncer) validate(ctx context.Context, changes []*change) error {
 			if included && check(main).err == nil {
 				continue
 			}
-			result.err = fmt.Errorf("%w (if this is an included file, list the main file first "+
-				"and include it by a relative path)", result.err)
+			result.err = fmt.Errorf("%w (if this is an included file, list the main file first and include it by a relative path)", result.err)
 		}
 		if err := s.reportCheck(result); err != nil {
 			return err

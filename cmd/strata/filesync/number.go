@@ -64,8 +64,7 @@ func stripSpelling(v any) any {
 // adaptNumberFunctions makes the template functions for arithmetic and comparison accept integers,
 // floats and spelledNumbers alike.
 func adaptNumberFunctions(f template.FuncMap) {
-	for name := range strings.FieldsSeq("int int64 float64 add add1 sub mul div mod addf add1f " +
-		"subf mulf divf biggest max min maxf minf ceil floor round kindOf kindIs typeOf typeIs") {
+	for name := range strings.FieldsSeq("int int64 float64 add add1 sub mul div mod addf add1f subf mulf divf biggest max min maxf minf ceil floor round kindOf kindIs typeOf typeIs") {
 		f[name] = withPlainArguments(reflect.ValueOf(f[name]))
 	}
 	for _, name := range []string{"ne", "lt", "le", "gt", "ge"} {
@@ -105,8 +104,7 @@ func hasItem(item, list any) (bool, error) {
 func omitItems(list any, omit ...any) ([]any, error) {
 	items := reflect.ValueOf(list)
 	if items.Kind() != reflect.Slice && items.Kind() != reflect.Array {
-		return nil, fmt.Errorf("the template function needs a list, "+
-			"but got %T", stripSpelling(list))
+		return nil, fmt.Errorf("the template function needs a list, but got %T", stripSpelling(list))
 	}
 	rest := []any{}
 	for i := range items.Len() {

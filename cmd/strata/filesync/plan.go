@@ -119,8 +119,7 @@ func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) 
 		// Keep the existing mode, because tightening it could lock out a service that runs as
 		// another user.
 		f.warned = true
-		s.cfg.Logger.Warn("the file is world-readable, but its znode is protected by an ACL: "+
-			"chmod the file or set --mode",
+		s.cfg.Logger.Warn("the file is world-readable, but its znode is protected by an ACL: chmod the file or set --mode",
 			"file", f.File)
 	}
 	if same && *c.from == c.to {

@@ -115,8 +115,7 @@ func (s *Syncer) sendSignal() error {
 		}
 	}
 	s.unsignaled, s.servicePID = &state, 0
-	s.cfg.Logger.Warn("the synced files were installed, but no process is running to receive the "+
-		"reload signal",
+	s.cfg.Logger.Warn("the synced files were installed, but no process is running to receive the reload signal",
 		"pid_file", s.cfg.PIDFile)
 	return nil
 }

@@ -168,8 +168,7 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 			return changed, err
 		}
 		if err != nil {
-			s.cfg.Logger.Warn("file sync failed with the values of a staged release; retrying "+
-				"with the previous values", "err", err)
+			s.cfg.Logger.Warn("file sync failed with the values of a staged release; retrying with the previous values", "err", err)
 		}
 	}
 }
@@ -188,8 +187,7 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	// retry any reload of the service that is still pending.
 	if err != nil {
 		if err := s.restoreDeleted(ctx); err != nil {
-			s.cfg.Logger.Warn("file sync failed to recreate files that were "+
-				"deleted locally", "err", err)
+			s.cfg.Logger.Warn("file sync failed to recreate files that were deleted locally", "err", err)
 		}
 	}
 	if !s.reloaded {

@@ -94,8 +94,7 @@ func (r *renderer) functions(text string, local bool) template.FuncMap {
 		},
 		"env": func(key string) (string, error) {
 			if !local { // write access to a znode must not reveal the credentials of hosts
-				return "", errors.New("the env function is only available in local templates: " +
-					"use a host label instead")
+				return "", errors.New("the env function is only available in local templates: use a host label instead")
 			}
 			return os.Getenv(key), nil
 		},

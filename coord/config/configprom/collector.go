@@ -23,8 +23,7 @@ func New(g *config.Group) prometheus.Collector {
 	}
 	return &collector{
 		group: g,
-		age: gauge("age_seconds", "Upper bound on the age of the configuration value. "+
-			"Absent until the value is first read."),
+		age:   gauge("age_seconds", "Upper bound on the age of the configuration value. Absent until the value is first read."),
 		problem: gauge("problem",
 			"1 if an error may have left the configuration value out of date, otherwise 0."),
 		expired: gauge("expired",

@@ -51,8 +51,7 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 	case errors.Is(err, document.ErrEmpty):
 		return r, errors.New("the release file is empty")
 	case errors.Is(err, document.ErrUnknownField):
-		return r, fmt.Errorf("%w: a release has name, message, values, files, delete, base, "+
-			"format, stage, for, while and watch-service", err)
+		return r, fmt.Errorf("%w: a release has name, message, values, files, delete, base, format, stage, for, while and watch-service", err)
 	case err != nil:
 		return r, err
 	case d.Format != "" && d.Format != "yaml" && d.Format != "json":
@@ -84,8 +83,7 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 	for path, number := range d.Base {
 		i, ok := positions[path]
 		if !ok {
-			return r, fmt.Errorf("the release file lists %s under \"base\", but does not change "+
-				"that path", path)
+			return r, fmt.Errorf("the release file lists %s under \"base\", but does not change that path", path)
 		}
 		r.Changes[i].Base = &number
 	}

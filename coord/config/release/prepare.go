@@ -157,8 +157,7 @@ func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err er
 		s.Exists, s.Was, s.version, s.mzxid = true, v.Data, v.Stat.Version, v.Stat.Mzxid
 		return s, nil
 	}
-	return s, fmt.Errorf("read %s for the release: %w: other clients keep changing "+
-		"the value", path, tiers.ErrBadVersion)
+	return s, fmt.Errorf("read %s for the release: %w: other clients keep changing the value", path, tiers.ErrBadVersion)
 }
 
 // checkDeletionVisible checks that the caller can see the end of a deleted znode's version history:

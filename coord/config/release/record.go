@@ -59,8 +59,7 @@ func decode(name string, text []byte, stat *tiers.Stat) (r Record, err error) {
 		described.Changes = append(described.Changes, Change{Path: c.Path})
 	}
 	if r.Name != name || described.check() != nil {
-		return Record{}, fmt.Errorf("%w: the release has an invalid name or "+
-			"invalid paths", errMalformed)
+		return Record{}, fmt.Errorf("%w: the release has an invalid name or invalid paths", errMalformed)
 	}
 	r.Time, r.zxid = timeOf(stat), stat.Czxid
 	return r, nil

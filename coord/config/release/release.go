@@ -76,8 +76,7 @@ func checkName(name string) error {
 	}
 	if name == "" || name == "." || name == ".." || len(name) > maxName ||
 		strings.ContainsFunc(name, other) {
-		return fmt.Errorf("release %q: want a name of letters, digits, dots, dashes and underscores, "+
-			"like sale-2", name)
+		return fmt.Errorf("release %q: want a name of letters, digits, dots, dashes and underscores, like sale-2", name)
 	}
 	return nil
 }

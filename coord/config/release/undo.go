@@ -158,8 +158,7 @@ func (r *Record) verify(ctx context.Context, t tiers.Tier, c *Changed, current *
 	title, _, _ := strings.Cut(written.Note, ":")
 	sameCommit := written.Zxid == r.zxid || title == notePrefix+r.Name
 	if !sameCommit || !written.Time.Equal(r.Time) || c.Before != c.After-1 {
-		return fmt.Errorf("%w: version %d of %s was not written by this release: roll back the "+
-			"values individually", tiers.ErrNoRevision, c.After, c.Path)
+		return fmt.Errorf("%w: version %d of %s was not written by this release: roll back the values individually", tiers.ErrNoRevision, c.After, c.Path)
 	}
 	return nil
 }

@@ -106,16 +106,14 @@ func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 	switch {
 	case len(names) > 0:
 	case time.Since(t.since) < firstHostTimeout:
-		reason := fmt.Sprintf("%sno host of stage %v has reported yet; the release pauses "+
-			"within %v", waitingPrefix, next, firstHostTimeout)
+		reason := fmt.Sprintf("%sno host of stage %v has reported yet; the release pauses within %v", waitingPrefix, next, firstHostTimeout)
 		if r.Why == reason || time.Since(t.since) < stragglersFor {
 			return nil
 		}
 		r.setState(r.State, reason)
 		return s.commit(ctx, t)
 	case len(points) == 0:
-		return s.pause(ctx, t, "no host reports that it uses any value in the release: "+
-			"applications must use config.Bind or strata config sync")
+		return s.pause(ctx, t, "no host reports that it uses any value in the release: applications must use config.Bind or strata config sync")
 	default:
 		return s.pause(ctx, t,
 			fmt.Sprintf("no host of stage %v reports that it uses any value in the release", next))
@@ -170,8 +168,7 @@ func (s *Steerer) judge(ctx context.Context, t *stepState) error {
 		}
 		if added != nil {
 			r.setState(Running,
-				"added canary hosts for values that no canary has "+
-					"tested: "+formatHosts(added, 0, 1, r.Fleet))
+				"added canary hosts for values that no canary has tested: "+formatHosts(added, 0, 1, r.Fleet))
 		}
 		return s.commit(ctx, t)
 	}
@@ -182,9 +179,7 @@ func (s *Steerer) judge(ctx context.Context, t *stepState) error {
 		return s.pause(ctx, t, reason)
 	case verdict == promote && legacy >= 0 && !in.AcceptLegacy:
 		in.AcceptLegacy = true // takes effect only if the operator resumes
-		return s.pause(ctx, t, e.hosts[legacy].Name+" runs an application built with Strata "+
-			"0.2.0, which sends no heartbeats: check that the canaries are healthy and use "+
-			"every value, then resume")
+		return s.pause(ctx, t, e.hosts[legacy].Name+" runs an application built with Strata 0.2.0, which sends no heartbeats: check that the canaries are healthy and use every value, then resume")
 	case verdict == promote:
 		return s.startStage(ctx, t)
 	case reason != "" && !waiting && t.now-t.bake.credited > max(lostAfter(e.interval), r.For/100):

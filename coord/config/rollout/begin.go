@@ -49,14 +49,12 @@ func (h *How) check() error {
 	}
 	switch {
 	case len(h.Stages) == 0:
-		return fmt.Errorf("%w: the staged release has no stages: want at least one, "+
-			"such as 10%%", tiers.ErrBadArguments)
+		return fmt.Errorf("%w: the staged release has no stages: want at least one, such as 10%%", tiers.ErrBadArguments)
 	case len(h.Stages) > maxStages:
 		return fmt.Errorf("%w: the release has %d stages: the maximum is %d", tiers.ErrBadArguments,
 			len(h.Stages), maxStages)
 	case h.For < minFor:
-		return fmt.Errorf("%w: stage duration %v is too short: want at "+
-			"least %v", tiers.ErrBadArguments, h.For,
+		return fmt.Errorf("%w: stage duration %v is too short: want at least %v", tiers.ErrBadArguments, h.For,
 			minFor)
 	}
 	for i, s := range h.Stages {
@@ -343,8 +341,7 @@ func (r *Record) enter(
 			continue
 		}
 		if active++; active >= maxActive {
-			return op, fmt.Errorf("%w: the limit of %d concurrent staged releases has "+
-				"been reached", ErrBusy, active)
+			return op, fmt.Errorf("%w: the limit of %d concurrent staged releases has been reached", ErrBusy, active)
 		}
 		for _, c := range other.Changes {
 			if slices.ContainsFunc(r.Changes, func(own Change) bool { return own.Path == c.Path }) {
@@ -431,8 +428,7 @@ func (r *Record) back(in *stage.Release, why string) {
 var ErrState = errors.New("the operation is not allowed in the release's current state")
 
 func (r *Record) stateError(what string) error {
-	return fmt.Errorf("%w: the release cannot be %s in "+
-		"state %q (%s)", ErrState, what, r.State, r.Why)
+	return fmt.Errorf("%w: the release cannot be %s in state %q (%s)", ErrState, what, r.State, r.Why)
 }
 
 func formatAction(what, who, why string) string {

@@ -44,8 +44,7 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 		}
 		open, err := isOpenChange(ctx, t.Tier(), s.Path, s.Delete)
 		if all[i] = !open; err == nil && !open && (s.Delete || !s.Exists) {
-			err = fmt.Errorf("%w: only a release without stages can create or delete a "+
-				"protected znode",
+			err = fmt.Errorf("%w: only a release without stages can create or delete a protected znode",
 				ErrProtected)
 		}
 		if err != nil {
@@ -136,8 +135,7 @@ func (s *Steerer) verifyAuthorized(ctx context.Context, r *Record) error {
 			may, err = stage.Vouched(ctx, tiers.As(t, super...), r.Name, c.Path, 0)
 		}
 		if err == nil && !may {
-			err = fmt.Errorf("%s: %w: the value was not staged by a user with write "+
-				"permission", c.Path,
+			err = fmt.Errorf("%s: %w: the value was not staged by a user with write permission", c.Path,
 				tiers.ErrNoAuth)
 		}
 		return err

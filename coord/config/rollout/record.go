@@ -246,8 +246,7 @@ func readPlan(ctx context.Context, t tiers.Tier, fresh bool) (p plan, err error)
 func (p *plan) set() (tiers.Op, error) {
 	text, err := p.Data()
 	if err == nil && len(text) > maxPlan {
-		err = fmt.Errorf("%w: the rollout plan would have %d bytes, and the limit is %d: "+
-			"wait for another staged release to finish", tiers.ErrTooLarge, len(text), maxPlan)
+		err = fmt.Errorf("%w: the rollout plan would have %d bytes, and the limit is %d: wait for another staged release to finish", tiers.ErrTooLarge, len(text), maxPlan)
 	}
 	return tiers.Op{Kind: tiers.OpSetData, Path: stage.PlanPath, Data: text, Version: p.version},
 		err

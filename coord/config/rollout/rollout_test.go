@@ -286,8 +286,7 @@ func TestGoesBack(t *testing.T) {
 			})
 		}
 		f.goesBack("service", "max: 2", rollout.How{Services: []string{"/services/shop"}},
-			"1 of 1 canary instances of /services/shop "+
-				"became unhealthy, compared with 0 of 9 other instances: web-")
+			"1 of 1 canary instances of /services/shop became unhealthy, compared with 0 of 9 other instances: web-")
 		for _, h := range f.hosts {
 			state(h, "passing")
 		}

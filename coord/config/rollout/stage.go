@@ -33,8 +33,7 @@ func ParseStage(text string) (s Stage, err error) {
 					text)
 			}
 		case word == "" || isLabel && key == "":
-			return s, fmt.Errorf("stage %q: want a percentage (10%%), host names "+
-				"(web-1,web-2) or a label (zone=b)", text)
+			return s, fmt.Errorf("stage %q: want a percentage (10%%), host names (web-1,web-2) or a label (zone=b)", text)
 		case isLabel:
 			s.Labels = append(s.Labels, word)
 		default:

@@ -128,8 +128,7 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 	}
 	t.record, err = read(ctx, s.root.Tier(), name, false)
 	if errors.Is(err, ErrNoRollout) || errors.Is(err, errMalformed) {
-		return errors.Join(fmt.Errorf("removing an unreadable release from the rollout "+
-			"plan: %w", err),
+		return errors.Join(fmt.Errorf("removing an unreadable release from the rollout plan: %w", err),
 			s.remove(ctx, name, &t.plan))
 	} else if err != nil {
 		return err

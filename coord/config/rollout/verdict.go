@@ -72,11 +72,9 @@ func (b *bake) judge(e *evidence, want time.Duration) (v verdict, reason string)
 	if age-want < max(want, lostAfter(e.interval)+freshFor(e.interval)) {
 		return wait, reason
 	}
-	reason = cmp.Or(reason, fmt.Sprintf("the canary hosts were healthy for only %v of the "+
-		"required %v",
+	reason = cmp.Or(reason, fmt.Sprintf("the canary hosts were healthy for only %v of the required %v",
 		b.total.Round(time.Second), want))
-	return pauseStage, fmt.Sprintf("the canaries have not been shown to be healthy "+
-		"after %v: %s", age.Round(time.Second),
+	return pauseStage, fmt.Sprintf("the canaries have not been shown to be healthy after %v: %s", age.Round(time.Second),
 		reason)
 }
 
@@ -98,8 +96,7 @@ func (e *evidence) failure() string {
 	}
 	for _, p := range e.canaries {
 		if silence := e.now - p.seen; silence >= lostAfter(e.interval) {
-			return fmt.Sprintf("%s: no heartbeat for %v: the canary has exited, restarted, frozen "+
-				"or become unreachable", p.host, silence.Round(time.Second))
+			return fmt.Sprintf("%s: no heartbeat for %v: the canary has exited, restarted, frozen or become unreachable", p.host, silence.Round(time.Second))
 		}
 	}
 	return ""
@@ -111,8 +108,7 @@ func (e *evidence) absenceGap() string {
 	if len(e.absent) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("canary %s does not report that it uses any value in the release: "+
-		"start its application, or roll back and correct the stage", e.absent[0])
+	return fmt.Sprintf("canary %s does not report that it uses any value in the release: start its application, or roll back and correct the stage", e.absent[0])
 }
 
 // valueGap returns a reason to wait if no healthy canary uses one of the release's values, and
@@ -128,8 +124,7 @@ func (e *evidence) valueGap() string {
 	// that uses a deleted value reports all values in the same config.Group as not healthy.
 	for i, c := range e.changes {
 		if c.Deleted && consumer[i] != "" && !healthy[i] {
-			return fmt.Sprintf("%s still uses %s and has not tested its deletion: roll back, then "+
-				"remove the consumers or delete it without stages", consumer[i], c.Path)
+			return fmt.Sprintf("%s still uses %s and has not tested its deletion: roll back, then remove the consumers or delete it without stages", consumer[i], c.Path)
 		}
 	}
 	// A canary application built with Strata 0.2.0 does not report which values it uses.
@@ -139,11 +134,9 @@ func (e *evidence) valueGap() string {
 		switch {
 		case healthy[i]:
 		case consumer[i] != "":
-			return fmt.Sprintf("%s does not report that it is healthy with the staged "+
-				"value of %s", consumer[i], c.Path)
+			return fmt.Sprintf("%s does not report that it is healthy with the staged value of %s", consumer[i], c.Path)
 		case e.required[i] && !legacy:
-			return fmt.Sprintf("no canary uses %s: include a host that uses it, or release it "+
-				"without stages", c.Path)
+			return fmt.Sprintf("no canary uses %s: include a host that uses it, or release it without stages", c.Path)
 		}
 	}
 	return ""
@@ -176,8 +169,7 @@ func (e *evidence) hostGap() string {
 			}
 		}
 		if tooFew(n) {
-			return fmt.Sprintf("%d of %d hosts with the release report %s: register the metric "+
-				"with config.WithMetric", n, len(e.hosts), c.Metric)
+			return fmt.Sprintf("%d of %d hosts with the release report %s: register the metric with config.WithMetric", n, len(e.hosts), c.Metric)
 		}
 	}
 	return ""

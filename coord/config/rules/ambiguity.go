@@ -22,8 +22,7 @@ import (
 )
 
 func caseError(key, want string) error {
-	return fmt.Errorf("key %.100q differs only in case from the rule's key %.100q, and "+
-		"applications may treat them as the same key: use the rule's spelling", key, want)
+	return fmt.Errorf("key %.100q differs only in case from the rule's key %.100q, and applications may treat them as the same key: use the rule's spelling", key, want)
 }
 
 // schemaGuard rejects values that would pass one part of a JSON Schema only because a key has
@@ -104,8 +103,7 @@ func (g *schemaGuard) check(v any, in input, spend func(steps int)) error {
 		bounded := x.Minimum != nil || x.Maximum != nil || x.ExclusiveMinimum != nil ||
 			x.ExclusiveMaximum != nil || x.MultipleOf != nil
 		if x.Types == nil && bounded && isNumeric(v) {
-			return fmt.Errorf("the schema's numeric limits cannot check the string %.40q: "+
-				"write a number", v)
+			return fmt.Errorf("the schema's numeric limits cannot check the string %.40q: write a number", v)
 		}
 	case bool, int64, uint64, float64:
 		if x.Types == nil && (x.Pattern != nil || x.MinLength != nil || x.MaxLength != nil) {

@@ -44,8 +44,7 @@ func (r *Rule) encode() ([]byte, error) {
 		return nil, fmt.Errorf("the schema is not valid JSON: %w", err)
 	}
 	if len(b) > MaxRule {
-		return nil, fmt.Errorf("the validation rule is too large: %d bytes, the "+
-			"limit is %d", len(b), MaxRule)
+		return nil, fmt.Errorf("the validation rule is too large: %d bytes, the limit is %d", len(b), MaxRule)
 	}
 	return b, nil
 }
@@ -53,8 +52,7 @@ func (r *Rule) encode() ([]byte, error) {
 // Decode parses a rule in the form in which it is stored at tiers.RulePath.
 func Decode(data []byte) (r Rule, err error) {
 	if len(data) > MaxRule {
-		return r, fmt.Errorf("the validation rule is too large: %d bytes, the "+
-			"limit is %d", len(data), MaxRule)
+		return r, fmt.Errorf("the validation rule is too large: %d bytes, the limit is %d", len(data), MaxRule)
 	}
 	if err := json.Unmarshal(data, &r); err != nil {
 		return r, fmt.Errorf("invalid rule: %w: set rules with \"strata config rule set\"", err)
@@ -72,8 +70,7 @@ type Checker struct {
 	document bool
 }
 
-var errNothing = errors.New("the rule is empty: specify a schema, a check or a format for " +
-	"validation")
+var errNothing = errors.New("the rule is empty: specify a schema, a check or a format for validation")
 
 // Compile compiles a rule for the values at and below prefix. It returns an error if the rule is
 // invalid.
@@ -83,8 +80,7 @@ func Compile(prefix string, r Rule) (*Checker, error) {
 	case !r.Format.known():
 		return nil, fmt.Errorf("format %q: want json, yaml, toml, dotenv or text", r.Format)
 	case len(r.Checks) > MaxChecks:
-		return nil, fmt.Errorf("the validation rule has %d checks: the maximum per "+
-			"rule is %d", len(r.Checks), MaxChecks)
+		return nil, fmt.Errorf("the validation rule has %d checks: the maximum per rule is %d", len(r.Checks), MaxChecks)
 	case r.Format == "" && len(r.Schema) == 0 && len(r.Checks) == 0:
 		return nil, errNothing
 	}
@@ -119,8 +115,7 @@ func (c *Checker) Check(path string, value []byte) error {
 // TooLarge returns the error for a value of the given size that exceeds [MaxValue]. Every rule
 // rejects such values. prefix is the path of the rule.
 func TooLarge(prefix string, size int64) *tiers.ValueError {
-	return &tiers.ValueError{Rule: prefix, Reason: fmt.Sprintf("the value has %d bytes, and "+
-		"rules can validate at most %d: use a path without a rule", size, MaxValue)}
+	return &tiers.ValueError{Rule: prefix, Reason: fmt.Sprintf("the value has %d bytes, and rules can validate at most %d: use a path without a rule", size, MaxValue)}
 }
 
 func (c *Checker) check(path string, value []byte) *tiers.ValueError {

@@ -51,8 +51,7 @@ func TestFormats(t *testing.T) {
 		{"max: 1\nmxa: 5", "line 2: mxa: key is not allowed by the schema"},
 		{"max: 0", "max is too small"},
 		{"host: a b\nmax: many", "line 1: host: 'a b' is not valid hostname: *; and 1 more"},
-		{"store: {kind: tape}", "line 1: store: value matches none of the allowed alternatives: " +
-			"kind: value must be 'disk', or kind: value must be 'memory'"},
+		{"store: {kind: tape}", "line 1: store: value matches none of the allowed alternatives: kind: value must be 'disk', or kind: value must be 'memory'"},
 
 		{"max: [", "line *invalid YAML: *"},
 		{"{\"max\": 5,\n}", "line 1: invalid JSON: invalid character ','*"},

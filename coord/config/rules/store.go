@@ -165,8 +165,7 @@ func checkExisting(
 		case n > MaxValue:
 			err = TooLarge(prefix, int64(n))
 		case event.Value == nil:
-			err = &tiers.ValueError{Reason: "the value is stored in chunks, so the validation " +
-				"rule cannot check it"}
+			err = &tiers.ValueError{Reason: "the value is stored in chunks, so the validation rule cannot check it"}
 		default:
 			err = c.Check(event.Path, event.Value)
 		}

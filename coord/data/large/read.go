@@ -18,8 +18,7 @@ const readBatchSize = 8
 
 // ErrGone indicates that chunks of a value no longer exist, usually because the value was replaced
 // during the read. Read the znode again. If its raw data has not changed, the value is lost.
-var ErrGone = errors.New("the large value's chunks were deleted, probably because it was " +
-	"replaced during the read")
+var ErrGone = errors.New("the large value's chunks were deleted, probably because it was replaced during the read")
 
 // ManifestSize is the size, in bytes, of the manifest that a znode stores in place of a large
 // value.
@@ -168,8 +167,7 @@ func (r *reader) list(ctx context.Context) (pieces []piece, err error) {
 		size += int64(p.Size)
 	}
 	if err == nil && size != r.m.Size {
-		err = fmt.Errorf("%w: the large value's chunks total %d bytes, but its manifest "+
-			"specifies %d", errCorrupt,
+		err = fmt.Errorf("%w: the large value's chunks total %d bytes, but its manifest specifies %d", errCorrupt,
 			size, r.m.Size)
 	}
 	return pieces, err

@@ -103,8 +103,7 @@ type put struct {
 
 // errCollected indicates that the upload stalled for so long that its chunks were
 // garbage-collected.
-var errCollected = errors.New("the large value's chunks were garbage-collected before the upload " +
-	"finished")
+var errCollected = errors.New("the large value's chunks were garbage-collected before the upload finished")
 
 // run uploads the value's chunks and then calls the given function to finish the write. It starts
 // over if the chunks are garbage-collected in the meantime.

@@ -209,8 +209,7 @@ func (s *Server) fillInstances(ctx context.Context, m *reply, v *view, key rrset
 		return nil
 	}
 	if set.countFitting(maxRRSetSize) < len(set.records) {
-		explain(m, dns.ExtendedErrorCodeOther, "the response has a subset of the instances, "+
-			"because all of them would exceed 64 KiB")
+		explain(m, dns.ExtendedErrorCodeOther, "the response has a subset of the instances, because all of them would exceed 64 KiB")
 	}
 	m.set = set
 	return nil

@@ -43,10 +43,7 @@ func TestNames(t *testing.T) {
 			{"empty.services.strata.", dns.TypeA, noData},
 			{"none.services.strata.", dns.TypeA, noName},
 			{"a.none.services.strata.", dns.TypeA, noName},
-			{"_api._tcp.services.strata.", dns.TypeSRV, "A 10.0.0.1; A 10.0.0.2; " +
-				"AAAA 2001:db8::; SRV 0 21760 80 10-0-0-1.api.services.strata.; " +
-				"SRV 0 21760 80 10-0-0-2.api.services.strata.; " +
-				"SRV 0 65280 80 2001-db8--0.api.services.strata."},
+			{"_api._tcp.services.strata.", dns.TypeSRV, "A 10.0.0.1; A 10.0.0.2; AAAA 2001:db8::; SRV 0 21760 80 10-0-0-1.api.services.strata.; SRV 0 21760 80 10-0-0-2.api.services.strata.; SRV 0 65280 80 2001-db8--0.api.services.strata."},
 			{"_api._tcp.services.strata.", dns.TypeA, noData},
 			{"_admin._tcp.api.services.strata.", dns.TypeSRV,
 				"A 10.0.0.1; SRV 0 65280 81 10-0-0-1.api.services.strata."},

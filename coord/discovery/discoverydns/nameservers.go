@@ -25,8 +25,7 @@ const (
 func serversOf(names []string, domain string) (servers []string, err error) {
 	for _, name := range names {
 		if !isHost(name) {
-			return nil, fmt.Errorf("dns: invalid name server %q: want a host name such as "+
-				"ns1.example.com: %w", name, tiers.ErrBadArguments)
+			return nil, fmt.Errorf("dns: invalid name server %q: want a host name such as ns1.example.com: %w", name, tiers.ErrBadArguments)
 		}
 		servers = append(servers, lower(dns.Fqdn(name)))
 	}

@@ -104,8 +104,7 @@ type connectionState struct {
 	err     error            // why the attempt or the health check failed
 }
 
-var errClosedEarly = errors.New("the gRPC connection to the instance was closed while it was " +
-	"being set up")
+var errClosedEarly = errors.New("the gRPC connection to the instance was closed while it was being set up")
 
 // UpdateState implements balancer.ClientConn.
 func (c *connection) UpdateState(state balancer.State) {

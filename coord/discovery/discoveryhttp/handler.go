@@ -137,8 +137,7 @@ func (h *Handler) unknown(w http.ResponseWriter, r *http.Request) {
 	}
 	if len(methods) == 0 {
 		httpjson.Text(w, http.StatusNotFound,
-			"no endpoint at "+r.URL.Path+": see /v1/openapi.yaml, and encode slashes in service "+
-				"names as %2F")
+			"no endpoint at "+r.URL.Path+": see /v1/openapi.yaml, and encode slashes in service names as %2F")
 		return
 	}
 	w.Header().Set("Allow", strings.Join(methods, ", "))
@@ -185,8 +184,7 @@ func parseKey(w http.ResponseWriter, r *http.Request) (p instanceKey, ok bool) {
 			fmt.Sprintf("invalid instance ID %q: it must not contain a slash", p.id))
 	case !tiers.ValidPath(path):
 		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("invalid name %q: names must not contain control characters or be . or "+
-				"..", path))
+			fmt.Sprintf("invalid name %q: names must not contain control characters or be . or ..", path))
 	default:
 		return p, true
 	}

@@ -43,8 +43,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	}
 	if len(names) > maxServices {
 		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("too many services (%d, the maximum per request is %d): select some, as "+
-				"in ?service=api&service=web", len(names),
+			fmt.Sprintf("too many services (%d, the maximum per request is %d): select some, as in ?service=api&service=web", len(names),
 				maxServices))
 		return
 	}

@@ -111,8 +111,7 @@ func (g *registrar) acquire(ctx context.Context, at instanceKey) (*registration,
 		if x == nil && len(g.all) >= maxRegistrations {
 			g.mu.Unlock()
 			return nil, refuse(http.StatusServiceUnavailable,
-				fmt.Sprintf("this server has reached its limit of %d HTTP registrations: use "+
-					"another member, or run an agent on each host", maxRegistrations))
+				fmt.Sprintf("this server has reached its limit of %d HTTP registrations: use another member, or run an agent on each host", maxRegistrations))
 		}
 		if x == nil {
 			x = &registration{turn: make(chan struct{}, 1)}
@@ -226,8 +225,7 @@ func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code i
 		x.latest = q
 	}
 	if err := x.reg.Err(); err != nil {
-		return 0, fmt.Errorf("the TTL of %s was renewed, but the instance is currently not "+
-			"registered in the cluster: %w", at.id, err)
+		return 0, fmt.Errorf("the TTL of %s was renewed, but the instance is currently not registered in the cluster: %w", at.id, err)
 	}
 	return code, nil
 }
@@ -435,9 +433,7 @@ func (g *registrar) deleteElsewhere(ctx context.Context, at instanceKey, held bo
 	case err != nil:
 		return err
 	case other.TTL == 0:
-		return refuse(http.StatusConflict, fmt.Sprintf("instance %s is owned by a client "+
-			"session: stop that client, or drain the instance with \"strata services drain "+
-			"%s %s\"",
+		return refuse(http.StatusConflict, fmt.Sprintf("instance %s is owned by a client session: stop that client, or drain the instance with \"strata services drain %s %s\"",
 			at.id, at.service, at.id))
 	}
 	other.Data = nil

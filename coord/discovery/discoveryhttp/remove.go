@@ -24,8 +24,7 @@ func (h *Handler) removeService(w http.ResponseWriter, r *http.Request) {
 		httpjson.Text(w, http.StatusNotFound, fmt.Sprintf("service %s does not exist", at.service))
 	case errors.Is(err, tiers.ErrNotEmpty):
 		httpjson.Text(w, http.StatusConflict,
-			fmt.Sprintf("service %s still has registered instances or "+
-				"nested services: stop them first", at.service))
+			fmt.Sprintf("service %s still has registered instances or nested services: stop them first", at.service))
 	case err != nil:
 		fail(w, err)
 	default:

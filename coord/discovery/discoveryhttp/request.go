@@ -69,8 +69,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 	switch {
 	case errors.As(err, &large):
 		return nil, refuse(http.StatusRequestEntityTooLarge,
-			fmt.Sprintf("the request body exceeds %d bytes: a registration should contain only "+
-				"an address and brief metadata", maxBody))
+			fmt.Sprintf("the request body exceeds %d bytes: a registration should contain only an address and brief metadata", maxBody))
 	case err != nil:
 		return nil, bad("read the request body: %v", err)
 	}

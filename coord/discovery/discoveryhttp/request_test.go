@@ -69,8 +69,7 @@ func TestBodyThatDoesNotCome(t *testing.T) {
 		server := &http.Server{Handler: http.HandlerFunc(new(Handler).put)}
 		served := make(chan error)
 		go func() { served <- server.Serve(l) }()
-		go io.WriteString(ours, "PUT /v1/services/api/a HTTP/1.1\r\nHost: "+
-			"localhost\r\nContent-Length: 100\r\n\r\n{")
+		go io.WriteString(ours, "PUT /v1/services/api/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{")
 		began := time.Now()
 		answer, err := http.ReadResponse(bufio.NewReader(ours), nil)
 		if took := time.Since(began); err != nil || answer.StatusCode != http.StatusBadRequest ||

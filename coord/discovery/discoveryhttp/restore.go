@@ -140,8 +140,7 @@ func (g *registrar) restore(at instanceKey, x *registration) (done bool) {
 		err = g.register(ctx, at, x, x.latest)
 	}
 	if errors.Is(err, errMoved) || err != nil && statusOf(err) != http.StatusServiceUnavailable {
-		g.store.Logger.Info("an HTTP service registration saved before the restart will not be "+
-			"restored", "service", at.service, "id", at.id,
+		g.store.Logger.Info("an HTTP service registration saved before the restart will not be restored", "service", at.service, "id", at.id,
 			"err", err)
 		x.end()
 		return true

@@ -69,8 +69,7 @@ func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
 	policy := r.URL.Query().Get("policy")
 	if policy != policyFailOpen && policy != policyFailClosed {
 		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("invalid policy %.40q: want ?policy=%s or "+
-				"?policy=%s", policy, policyFailOpen, policyFailClosed))
+			fmt.Sprintf("invalid policy %.40q: want ?policy=%s or ?policy=%s", policy, policyFailOpen, policyFailClosed))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
@@ -80,6 +79,5 @@ func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	httpjson.Text(w, http.StatusOK, fmt.Sprintf("service %s now has the policy %s for stale "+
-		"instances", at.service, policy))
+	httpjson.Text(w, http.StatusOK, fmt.Sprintf("service %s now has the policy %s for stale instances", at.service, policy))
 }

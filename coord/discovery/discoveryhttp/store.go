@@ -164,8 +164,7 @@ func (s *store) loadRecord(path string) (*record, error) {
 	}
 	r, err := decodeRecord(data, s.now())
 	if err == nil && s.path(r.key()) != path {
-		err = errors.New("the name of the saved registration file does not match the " +
-			"instance in it")
+		err = errors.New("the name of the saved registration file does not match the instance in it")
 	}
 	return r, err
 }

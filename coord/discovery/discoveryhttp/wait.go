@@ -60,8 +60,7 @@ func parseWaitOptions(r *http.Request) (waitOptions, error) {
 		return x, nil
 	}
 	if x.wait, err = time.ParseDuration(wait); err != nil || x.wait <= 0 || x.wait > maxWait {
-		return x, refuse(http.StatusBadRequest, fmt.Sprintf("wait=%q: want a duration with its "+
-			"unit, like 30s, and at most 10m", wait))
+		return x, refuse(http.StatusBadRequest, fmt.Sprintf("wait=%q: want a duration with its unit, like 30s, and at most 10m", wait))
 	}
 	return x, nil
 }
@@ -82,8 +81,7 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		case h.waiting <- struct{}{}:
 			defer func() { <-h.waiting }()
 		default:
-			fail(w, fmt.Errorf("this server has reached its limit of %d long polls and streams: "+
-				"use another member, or run an agent on each host",
+			fail(w, fmt.Errorf("this server has reached its limit of %d long polls and streams: use another member, or run an agent on each host",
 				cap(h.waiting)))
 			return
 		}

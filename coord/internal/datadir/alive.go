@@ -73,8 +73,7 @@ func (d *Dir) readAlive() error {
 	for line := range strings.Lines(string(b)) {
 		id, err := strconv.ParseInt(strings.TrimSuffix(line, "\n"), 0, 64)
 		if err != nil {
-			return fmt.Errorf("coord: %s: %w: invalid session ID %q: delete the file; clients "+
-				"without ephemeral znodes may then get new sessions", path, ErrCorruptDir, line)
+			return fmt.Errorf("coord: %s: %w: invalid session ID %q: delete the file; clients without ephemeral znodes may then get new sessions", path, ErrCorruptDir, line)
 		}
 		d.guests = append(d.guests, tiers.SessionID(id))
 	}

@@ -132,8 +132,7 @@ func (d *Dir) readIdentity() error {
 			return lost
 		}
 		return fmt.Errorf(
-			"coord: %s: %w: %w: restore the file from a backup, or remove it so that the next "+
-				"start rebuilds it from the Raft log",
+			"coord: %s: %w: %w: restore the file from a backup, or remove it so that the next start rebuilds it from the Raft log",
 			path,
 			ErrCorruptDir,
 			err,
@@ -176,7 +175,5 @@ func (d *Dir) LostStateError(what string) error {
 	if _, err := os.Stat(filepath.Join(d.path, StrongDir)); err == nil {
 		alone = "run strata recover to continue from the remaining data, or " + alone
 	}
-	return fmt.Errorf("coord: %s: %w: %s, but %s shows that the member belonged to a cluster: "+
-		"move the whole directory away and start with an empty one and --join; if the cluster has "+
-		"no other members, %s", d.path, ErrLostState, what, ClusterFile, alone)
+	return fmt.Errorf("coord: %s: %w: %s, but %s shows that the member belonged to a cluster: move the whole directory away and start with an empty one and --join; if the cluster has no other members, %s", d.path, ErrLostState, what, ClusterFile, alone)
 }

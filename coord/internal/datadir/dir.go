@@ -51,8 +51,7 @@ var (
 	ErrDirInUse   = errors.New("data directory is in use by another process")
 	ErrOtherName  = errors.New("data directory belongs to another member")
 	ErrLostState  = errors.New("this member's Raft log is missing")
-	ErrLeft       = errors.New("the member that owns this data directory has permanently left " +
-		"its cluster")
+	ErrLeft       = errors.New("the member that owns this data directory has permanently left its cluster")
 	ErrOldProgram = errors.New("this binary is too old for the cluster")
 
 	ErrZooKeeperData = fmt.Errorf(
@@ -217,36 +216,29 @@ func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
 		if err := checkZooKeeper(d.path); err != nil {
 			return err
 		}
-		return fmt.Errorf("coord: %s: %w: it contains other files but no %s; choose an empty "+
-			"directory", d.path, ErrForeignDir, MetaFile)
+		return fmt.Errorf("coord: %s: %w: it contains other files but no %s; choose an empty directory", d.path, ErrForeignDir, MetaFile)
 	}
 	if err != nil {
 		return fmt.Errorf("coord: read %s: %w", path, err)
 	}
 	if err := json.Unmarshal(b, &d.meta); err != nil {
-		return fmt.Errorf("coord: %s: %w: %w: restore the file from a backup, or start with an "+
-			"empty directory to resynchronize from the cluster", path, ErrCorruptDir, err)
+		return fmt.Errorf("coord: %s: %w: %w: restore the file from a backup, or start with an empty directory to resynchronize from the cluster", path, ErrCorruptDir, err)
 	}
 	identity, err := hex.DecodeString(d.meta.Identity)
 	switch {
 	case d.meta.Format > LevelFormat, d.meta.Level > strong.NewestLevel:
-		return fmt.Errorf("coord: %s: %w: the directory was written by a newer version (format "+
-			"%d, level %d), and this binary supports format %d and level %d: run the same "+
-			"version as the other members; the directory was not modified",
+		return fmt.Errorf("coord: %s: %w: the directory was written by a newer version (format %d, level %d), and this binary supports format %d and level %d: run the same version as the other members; the directory was not modified",
 			d.path, ErrOldProgram, d.meta.Format, d.meta.Level, LevelFormat, strong.NewestLevel)
 	case d.meta.Format < baseFormat:
 		return fmt.Errorf("coord: %s: %w: invalid format %d: restore the file from a backup", path,
 			ErrCorruptDir, d.meta.Format)
 	case err != nil || len(identity) != 16 || d.meta.Name == "":
-		return fmt.Errorf("coord: %s: %w: the name or identity is missing: restore the file from "+
-			"a backup, or start with an empty directory to resynchronize from the cluster",
+		return fmt.Errorf("coord: %s: %w: the name or identity is missing: restore the file from a backup, or start with an empty directory to resynchronize from the cluster",
 			path, ErrCorruptDir)
 	case name != "" && d.meta.Name != name:
-		return fmt.Errorf("coord: %s: %w: it was created by member %q, but this member is named "+
-			"%q: use that name, or another directory", d.path, ErrOtherName, d.meta.Name, name)
+		return fmt.Errorf("coord: %s: %w: it was created by member %q, but this member is named %q: use that name, or another directory", d.path, ErrOtherName, d.meta.Name, name)
 	case !d.meta.Left.IsZero():
-		return fmt.Errorf("coord: %s: %w, at %s: remove the directory, or start the member with "+
-			"an empty one to rejoin", d.path, ErrLeft, d.meta.Left.Format(time.RFC3339))
+		return fmt.Errorf("coord: %s: %w, at %s: remove the directory, or start the member with an empty one to rejoin", d.path, ErrLeft, d.meta.Left.Format(time.RFC3339))
 	}
 	return errors.Join(d.readIdentity(), d.readAlive())
 }

@@ -49,9 +49,7 @@ func checkZooKeeper(path string) error {
 			return strings.HasPrefix(e.Name(), "snapshot.") || strings.HasPrefix(e.Name(), "log.")
 		}) {
 			return fmt.Errorf(
-				"coord: %s: %w: the member would start empty beside %s: "+
-					"give it a directory elsewhere (--data-dir), "+
-					"or convert the data with strata import or strata migrate",
+				"coord: %s: %w: the member would start empty beside %s: give it a directory elsewhere (--data-dir), or convert the data with strata import or strata migrate",
 				path,
 				ErrZooKeeperData,
 				data,

@@ -121,8 +121,7 @@ func (e *exchange) poll(
 	}
 	// The next ballot must exceed those that the other seeds have promised.
 	err := e.instance.dir.Update(func(s *State) bool { return s.Acceptor.Promise(later) })
-	return nil, errors.Join(append(errs, err, fmt.Errorf("only %d seed instances agree to "+
-		"bootstrap, and %d are required",
+	return nil, errors.Join(append(errs, err, fmt.Errorf("only %d seed instances agree to bootstrap, and %d are required",
 		len(yes), majority))...)
 }
 

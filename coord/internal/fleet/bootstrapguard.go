@@ -107,14 +107,12 @@ func (e *exchange) checkBootstrap(set seedSet, missing int) bool {
 	reason := ""
 	switch {
 	case veto != nil:
-		reason = fmt.Sprintf("not bootstrapping a cluster, because one may already exist: %v; "+
-			"check Config.Join and its DNS records", veto)
+		reason = fmt.Sprintf("not bootstrapping a cluster, because one may already exist: %v; check Config.Join and its DNS records", veto)
 		if f.cleared || f.reason == "" {
 			e.instance.log.Warn("cluster bootstrap is blocked", "err", veto)
 		}
 	case missing > 0:
-		reason = fmt.Sprintf("waiting for %d more of the instances at %v: bootstrapping requires "+
-			"a majority of them", missing, e.cfg.Join)
+		reason = fmt.Sprintf("waiting for %d more of the instances at %v: bootstrapping requires a majority of them", missing, e.cfg.Join)
 	}
 	f.cleared, f.reason = veto == nil, reason
 	return reason == ""

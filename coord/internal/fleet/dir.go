@@ -83,12 +83,10 @@ func (d *Dir) read(prefix string) error {
 	}
 	if err := json.Unmarshal(b, &d.state); err != nil || d.state.Name == "" {
 		return fmt.Errorf("coord: %s: %w: %w: remove the directory to start as a new instance",
-			file, datadir.ErrCorruptDir, errors.Join(err, errors.New("the instance name is "+
-				"missing")))
+			file, datadir.ErrCorruptDir, errors.Join(err, errors.New("the instance name is missing")))
 	}
 	if d.state.Format != instanceFormat {
-		return fmt.Errorf("coord: %s: %w: the directory has format %d, but this binary supports "+
-			"format %d: run the same version as the other instances",
+		return fmt.Errorf("coord: %s: %w: the directory has format %d, but this binary supports format %d: run the same version as the other instances",
 			file, datadir.ErrOldProgram, d.state.Format,
 			instanceFormat)
 	}

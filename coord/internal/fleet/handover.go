@@ -95,8 +95,7 @@ func (i *Instance) HandoverPending() bool {
 
 // HandoverError returns ErrHandoverFailed with the given cause and the remedy.
 func (i *Instance) HandoverError(cause error) error {
-	return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it "+
-		"if the cluster has no leader", i.name, ErrHandoverFailed, cause, i.dir.path)
+	return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it if the cluster has no leader", i.name, ErrHandoverFailed, cause, i.dir.path)
 }
 
 // BeginHandover marks the instance as stopping, and returns a function and a time limit for it. The
@@ -117,8 +116,7 @@ func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, aw
 		defer cancel()
 		if err := i.awaitRelease(ctx, leaderless); err != nil {
 			err = i.HandoverError(err)
-			i.log.Error("stopping before another instance has replaced this voter, which may "+
-				"cost the cluster its quorum", "err", err)
+			i.log.Error("stopping before another instance has replaced this voter, which may cost the cluster its quorum", "err", err)
 			return err
 		}
 		h.mu.Lock()

@@ -84,8 +84,7 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 	switch {
 	case b.cfg.BootstrapExpect > 1:
 	case b.joinsOthers(ctx):
-		b.log.Info("waiting to join the cluster at the join addresses; to bootstrap a new "+
-			"cluster instead, set bootstrap-expect on all members", "join", b.cfg.Join)
+		b.log.Info("waiting to join the cluster at the join addresses; to bootstrap a new cluster instead, set bootstrap-expect on all members", "join", b.cfg.Join)
 		attempt = b.checkBootstrap // another voter may include this one in its bootstrap
 	default:
 		attempt = b.tryStandalone
@@ -185,8 +184,7 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 	}
 	b.awaited.Store(int64(b.cfg.BootstrapExpect - len(voters)))
 	if len(voters) < b.cfg.BootstrapExpect {
-		return fmt.Errorf("cannot bootstrap the cluster yet: %d of %d voters are "+
-			"reachable", len(voters), b.cfg.BootstrapExpect)
+		return fmt.Errorf("cannot bootstrap the cluster yet: %d of %d voters are reachable", len(voters), b.cfg.BootstrapExpect)
 	}
 	if objection != nil {
 		return objection

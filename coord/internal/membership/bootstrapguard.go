@@ -53,9 +53,7 @@ func (b *Bootstrapper) checkKnownCluster() error {
 		}
 	}
 	if cluster := dir.Meta().Joining; cluster != "" {
-		return fmt.Errorf("cluster %s already exists, so this member waits for its leader to add "+
-			"it; if the wait continues, check --join and see docs/membership.md (the data "+
-			"directory is %q)", cluster, dir.Path())
+		return fmt.Errorf("cluster %s already exists, so this member waits for its leader to add it; if the wait continues, check --join and see docs/membership.md (the data directory is %q)", cluster, dir.Path())
 	}
 	return nil
 }
@@ -71,8 +69,7 @@ func (b *Bootstrapper) checkJoinAddresses(ctx context.Context) error {
 	for _, addr := range b.cfg.Join {
 		switch x, ok := greetings[addr]; {
 		case !ok:
-			return fmt.Errorf("join address %s is unreachable and may belong to an existing "+
-				"cluster: start that member, or remove it from --join", addr)
+			return fmt.Errorf("join address %s is unreachable and may belong to an existing cluster: start that member, or remove it from --join", addr)
 		case !x.Fresh || x.Cluster != "":
 			return fmt.Errorf("member %s at %s already belongs to a cluster", x.Name, addr)
 		}

@@ -81,11 +81,9 @@ func (ms *Manager) applyChange(ctx context.Context, call *ChangeRequest) (again 
 		return false, fmt.Errorf("%w: unknown membership change %q",
 			tiers.ErrBadArguments, call.Change)
 	case s.Votes && len(rest.voters()) == 0:
-		return false, fmt.Errorf("%w: %s is the last voter: to dismantle the cluster, stop it "+
-			"and delete its data directory", tiers.ErrBadArguments, s.Name)
+		return false, fmt.Errorf("%w: %s is the last voter: to dismantle the cluster, stop it and delete its data directory", tiers.ErrBadArguments, s.Name)
 	case removes && !leaves && !call.Force && ms.raft.Reachable(ctx, []string{s.Name})[s.Name]:
-		return false, fmt.Errorf("%w: member %s is alive: stop it first, run \"strata leave\" on "+
-			"it, or use --force",
+		return false, fmt.Errorf("%w: member %s is alive: stop it first, run \"strata leave\" on it, or use --force",
 			tiers.ErrBadArguments, s.Name)
 	case s.Name == ms.self:
 		return ms.transferLeadership(ctx, rest.voters(), call.Force)

@@ -53,8 +53,7 @@ func (a *Affiliation) joinConflictLocked() error {
 	for _, addr := range slices.Sorted(maps.Keys(a.joinClusters)) {
 		reports = append(reports, addr+" is in cluster "+a.joinClusters[addr])
 	}
-	return fmt.Errorf("%w (%s), so this empty member joins none of them: correct those addresses "+
-		"or --join, and restart this member", ErrJoinConflict, strings.Join(reports, ", "))
+	return fmt.Errorf("%w (%s), so this empty member joins none of them: correct those addresses or --join, and restart this member", ErrJoinConflict, strings.Join(reports, ", "))
 }
 
 // reportSplit adds a notice if p, a member of another cluster, shows that two clusters claim one
@@ -69,8 +68,7 @@ func (g *Greeter) reportSplit(p peernet.Peer) {
 	case own == "" || p.Cluster == "" || p.Unsolicited:
 		return
 	case p.Inbound:
-		why = fmt.Sprintf("that cluster lists a member %q at this address, but this member is in "+
-			"cluster %s; %s", g.self, own, splitRemedy(g.self))
+		why = fmt.Sprintf("that cluster lists a member %q at this address, but this member is in cluster %s; %s", g.self, own, splitRemedy(g.self))
 	case a.raft.Load() != nil && a.hasMember(p.Name):
 		why = fmt.Sprintf("this member's cluster %s also lists a member %q; %s", own, p.Name,
 			splitRemedy(p.Name))
@@ -89,6 +87,5 @@ func (g *Greeter) reportSplit(p peernet.Peer) {
 }
 
 func splitRemedy(name string) string {
-	return fmt.Sprintf("if %q lost its disk and bootstrapped a second cluster, save any writes "+
-		"made there, then restart it with an empty data directory and --join", name)
+	return fmt.Sprintf("if %q lost its disk and bootstrapped a second cluster, save any writes made there, then restart it with an empty data directory and --join", name)
 }

@@ -20,11 +20,8 @@ var ErrOtherCluster = errors.New("it belongs to another cluster")
 
 // These hints are appended to ErrOtherCluster to tell the operator how to fix the problem.
 const (
-	remedyOwnCluster = "this member keeps its data and stays in its own cluster: remove the " +
-		"address from --join or, to move this member to that cluster, start it with an empty " +
-		"data directory"
-	remedyJoining = "this member is joining the first cluster that it found: list members of " +
-		"only one cluster in --join, and restart it"
+	remedyOwnCluster = "this member keeps its data and stays in its own cluster: remove the address from --join or, to move this member to that cluster, start it with an empty data directory"
+	remedyJoining    = "this member is joining the first cluster that it found: list members of only one cluster in --join, and restart it"
 )
 
 // Affiliation tracks which cluster this member belongs to, and so which peers it accepts. Two
@@ -153,8 +150,7 @@ func (a *Affiliation) Persist(key []byte, number uint32, settings []byte) error 
 	now.Cluster, now.Key, now.Number = datadir.ClusterID(key), key, cmp.Or(number, was.Number)
 	now.Settings = settings
 	if was.Cluster != "" && was.Cluster != now.Cluster {
-		a.log.Warn("this member's Raft log belongs to a different cluster than the one recorded "+
-			"in its data directory",
+		a.log.Warn("this member's Raft log belongs to a different cluster than the one recorded in its data directory",
 			"was", was.Cluster, "is", now.Cluster)
 		now.Number = number
 	}

@@ -81,9 +81,7 @@ func (g *Greeter) checkLevel(heard map[string]Greeting) error {
 		mine := g.affiliation.ClusterID()
 		if x.Cluster != "" && (mine == "" || mine == x.Cluster) &&
 			x.release.Level > g.release.Newest {
-			return fmt.Errorf("coord: %w: member %s at %s runs version %s at feature level %d, "+
-				"but this binary supports only levels up to %d: run the same version as the "+
-				"other members; %s was not modified",
+			return fmt.Errorf("coord: %w: member %s at %s runs version %s at feature level %d, but this binary supports only levels up to %d: run the same version as the other members; %s was not modified",
 				datadir.ErrOldProgram, x.Name, addr, x.release.VersionString(), x.release.Level,
 				g.release.Newest,
 				g.affiliation.dir.Path())

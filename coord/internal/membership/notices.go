@@ -59,8 +59,7 @@ func (n *Notices) recordJoin(addr string, err error) {
 	case persistent:
 		n.log.Warn("failed to connect to a member at a join address", "address", addr, "why", why)
 	default:
-		n.log.Info("failed to connect to a member at a join address; "+
-			"will retry", "address", addr, "why", why)
+		n.log.Info("failed to connect to a member at a join address; will retry", "address", addr, "why", why)
 	}
 }
 
@@ -125,8 +124,7 @@ func (n *Notices) classify(err error) (why string, persistent bool) {
 			return "the peer closed the connection: check that both members use the same key file",
 				true
 		}
-		return "the peer closed the connection: it may require a cluster key, and this member " +
-			"has no key file", true
+		return "the peer closed the connection: it may require a cluster key, and this member has no key file", true
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return "timed out waiting for a response", false
 	case errors.As(err, &op):

@@ -86,8 +86,7 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 	}
 	for _, spec := range specs {
 		if !r.Whole && spec.Client == "" {
-			return nil, fmt.Errorf("%w: server.%d: three ports are required, as in "+
-				"HOST:PORT:PORT:ROLE;HOST:PORT", tiers.ErrBadArguments, spec.ID)
+			return nil, fmt.Errorf("%w: server.%d: three ports are required, as in HOST:PORT:PORT:ROLE;HOST:PORT", tiers.ErrBadArguments, spec.ID)
 		}
 		s, err := g.resolve(spec, want)
 		if err != nil {
@@ -107,8 +106,7 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 	}
 	slices.SortFunc(p.stay, func(a, b Seat) int { return strings.Compare(a.Name, b.Name) })
 	if n := len(p.voters()); n < 2 {
-		return nil, fmt.Errorf("%w: the new configuration has %d participants: at least two "+
-			"are needed", tiers.ErrBadArguments, n)
+		return nil, fmt.Errorf("%w: the new configuration has %d participants: at least two are needed", tiers.ErrBadArguments, n)
 	}
 	return p, nil
 }

@@ -91,8 +91,7 @@ func (ms *Manager) admit(
 	}
 	if err := ms.replaceDataDir(ctx, registered, m); err != nil {
 		if ctx.Err() == nil {
-			ms.log.Warn("a member restarted with a different data directory, and cannot rejoin "+
-				"until its old entry is removed; will retry", "member", m.Name, "err", err)
+			ms.log.Warn("a member restarted with a different data directory, and cannot rejoin until its old entry is removed; will retry", "member", m.Name, "err", err)
 		}
 		return
 	}
@@ -121,8 +120,7 @@ func (ms *Manager) admit(
 }
 
 // errHasState rejects a member that has belonged to another cluster.
-var errHasState = errors.New("the node is not a member of this cluster and has its own data: " +
-	"start it without --join, or with an empty data directory")
+var errHasState = errors.New("the node is not a member of this cluster and has its own data: start it without --join, or with an empty data directory")
 
 // checkEnrollment returns an error if m cannot be added to the cluster: its binary is too old, its
 // routes conflict with the cluster's, or it has Raft state that this cluster has not registered.
@@ -174,8 +172,7 @@ func (ms *Manager) replaceDataDir(
 	}
 	for i, r := range old {
 		if i == len(old)-1 && m.Role != "" && !seated {
-			ms.log.Warn("a member restarted with a different data directory; removing it and "+
-				"adding it back as a new member",
+			ms.log.Warn("a member restarted with a different data directory; removing it and adding it back as a new member",
 				"member", m.Name, "number", r.Number, "address", m.Address)
 			s := Seat{Name: r.Name, number: r.Number, identity: r.Identity, Rank: r.Rank,
 				inConfig: true, Votes: m.Role == string(Voter)}
@@ -213,7 +210,6 @@ func (ms *Manager) resumeChanges(ctx context.Context) {
 		return
 	}
 	if _, err := ms.execute(ctx, p); err != nil && ctx.Err() == nil {
-		ms.log.Warn("failed to complete a membership change that a previous leader started; will "+
-			"retry", "err", err)
+		ms.log.Warn("failed to complete a membership change that a previous leader started; will retry", "err", err)
 	}
 }

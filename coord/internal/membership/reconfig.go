@@ -146,12 +146,10 @@ func (ms *Manager) findByAddress(
 		case err != nil:
 			continue
 		case before != nil && (before.Name != x.Name || before.Identity != x.Identity):
-			return Seat{}, fmt.Errorf("%w: server.%d was member %q, but %s is now member %q, "+
-				"which has its own data: use a different server ID for it", tiers.ErrBadArguments,
+			return Seat{}, fmt.Errorf("%w: server.%d was member %q, but %s is now member %q, which has its own data: use a different server ID for it", tiers.ErrBadArguments,
 				s.ID, before.Name, p.Addr(), x.Name)
 		case x.Cluster != "" && x.Cluster != ms.affiliation.ClusterID():
-			return Seat{}, fmt.Errorf("%w: server.%d: member %q at %s belongs to another cluster: "+
-				"start it with an empty data directory and --join", tiers.ErrBadArguments, s.ID,
+			return Seat{}, fmt.Errorf("%w: server.%d: member %q at %s belongs to another cluster: start it with an empty data directory and --join", tiers.ErrBadArguments, s.ID,
 				x.Name, p.Addr())
 		}
 		if err := x.release.checkLevel(ms.raft.Level()); err != nil {
@@ -302,8 +300,7 @@ func (ms *Manager) removeOrDemote(ctx context.Context, s *Seat) error {
 // named voter.
 func (ms *Manager) checkQuorumWithout(ctx context.Context, name string) error {
 	if there, of := ms.raft.Without(ctx, name); 2*there <= of {
-		return fmt.Errorf("%w: the change would lose the quorum: without %s, only %d of %d "+
-			"voters respond",
+		return fmt.Errorf("%w: the change would lose the quorum: without %s, only %d of %d voters respond",
 			tiers.ErrNewConfigNoQuorum,
 			name, there, of)
 	}

@@ -50,8 +50,7 @@ func (r Release) checkLevel(l strong.Level) error {
 	if r.Newest >= l {
 		return nil
 	}
-	return fmt.Errorf("the member runs version %s, which supports feature levels up to %d, but "+
-		"the cluster is at level %d: upgrade the member", r.VersionString(), r.Newest, l)
+	return fmt.Errorf("the member runs version %s, which supports feature levels up to %d, but the cluster is at level %d: upgrade the member", r.VersionString(), r.Newest, l)
 }
 
 // gossipMeta is the metadata that gossip carries for a member. It is followed by its Release and,

@@ -14,8 +14,7 @@ import (
 )
 
 // ErrExpelled indicates that a reconfiguration has removed this member.
-var ErrExpelled = errors.New("removed from the cluster by a reconfiguration: stop this member, " +
-	"add it back with a reconfiguration, or restart it with an empty data directory to rejoin")
+var ErrExpelled = errors.New("removed from the cluster by a reconfiguration: stop this member, add it back with a reconfiguration, or restart it with an empty data directory to rejoin")
 
 const (
 	// removalReminderInterval is how often the leader notifies a removed member that still runs.
@@ -70,13 +69,11 @@ func (x *Removal) Err() error {
 func (x *Removal) HandleNotice(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
 	var r removalNotice
 	if err := wire.Unmarshal(body, &r); err != nil {
-		return nil, fmt.Errorf("cannot decode the notice that this member was removed from the "+
-			"cluster: %w", err)
+		return nil, fmt.Errorf("cannot decode the notice that this member was removed from the cluster: %w", err)
 	}
 	mine := x.affiliation.ClusterID()
 	if r.Name != x.self || r.Identity != x.affiliation.identity || mine != "" && r.Cluster != mine {
-		return nil, errors.New("received a notice of removal from the cluster that names a " +
-			"different member")
+		return nil, errors.New("received a notice of removal from the cluster that names a different member")
 	}
 	x.set(r.Removed)
 	return nil, nil

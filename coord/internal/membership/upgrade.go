@@ -85,14 +85,12 @@ func (u *Upgrader) outlook(greetings map[string]Greeting) Upgrade {
 		switch {
 		case newest == u.raft.Level(), k.heard && k.Newest >= newest:
 		case !k.heard:
-			up.Waits = append(up.Waits, fmt.Sprintf("%s is unreachable and its version is "+
-				"unknown: start it, or remove it from the cluster", k.name))
+			up.Waits = append(up.Waits, fmt.Sprintf("%s is unreachable and its version is unknown: start it, or remove it from the cluster", k.name))
 		case k.alive:
 			up.Waits = append(up.Waits, fmt.Sprintf("%s runs version %s: upgrade it",
 				k.name, k.VersionString()))
 		default:
-			up.Waits = append(up.Waits, fmt.Sprintf("%s is unreachable and last ran version %s: "+
-				"upgrade and start it, or remove it from the cluster", k.name, k.VersionString()))
+			up.Waits = append(up.Waits, fmt.Sprintf("%s is unreachable and last ran version %s: upgrade and start it, or remove it from the cluster", k.name, k.VersionString()))
 		}
 	}
 	return up
@@ -132,8 +130,7 @@ func (u *Upgrader) Raise(ctx context.Context, _ *UpgradeRequest) *peerrpc.Reply 
 		if err := u.raft.RaiseLevel(strong.Level(up.Newest)); err != nil {
 			return peerrpc.Reject(err)
 		}
-		u.log.Info("raised the cluster's feature level; members of earlier releases can no "+
-			"longer join", "from", up.Level, "to", up.Newest)
+		u.log.Info("raised the cluster's feature level; members of earlier releases can no longer join", "from", up.Level, "to", up.Newest)
 	}
 	return &peerrpc.Reply{Zxid: u.raft.Status().Zxid}
 }

@@ -13,10 +13,8 @@ import (
 )
 
 var (
-	errWrongDataDir = errors.New("the cluster knows a member of this name with a different data " +
-		"directory")
-	errUninvited = errors.New("uninitialized member is not part of this cluster: " +
-		"to add it, start it with --join")
+	errWrongDataDir = errors.New("the cluster knows a member of this name with a different data directory")
+	errUninvited    = errors.New("uninitialized member is not part of this cluster: to add it, start it with --join")
 )
 
 // foreignPeerError makes an error match eventual.ErrStranger without changing its message.
@@ -92,8 +90,7 @@ func (v peerVerifier) VerifyAnonymous() error {
 	if previous == "" || isVoter && voters <= 3 { // any two of three voters are a real quorum
 		return nil
 	}
-	err := fmt.Errorf("address %s previously belonged to voter %s: start or remove that voter, "+
-		"or upgrade all members", addr, previous)
+	err := fmt.Errorf("address %s previously belonged to voter %s: start or remove that voter, or upgrade all members", addr, previous)
 	if g.Rejections.Record(addr, err.Error(), true) {
 		g.log.Warn("rejecting Raft connections from members of older releases", "err", err)
 	}

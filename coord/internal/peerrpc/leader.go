@@ -68,8 +68,7 @@ func (l *LeaderClient) Do(ctx context.Context, c *LeaderCall) (*Reply, error) {
 			}
 			lastReply = time.Now()
 		case time.Since(lastReply) > NoLeaderTimeout:
-			return nil, fmt.Errorf("%w: no leader is reachable: a majority of the voters must "+
-				"reach each other", tiers.ErrUnavailable)
+			return nil, fmt.Errorf("%w: no leader is reachable: a majority of the voters must reach each other", tiers.ErrUnavailable)
 		}
 		select {
 		case <-moved:

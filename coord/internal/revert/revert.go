@@ -58,8 +58,7 @@ func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tie
 	// client with access to the parent may have done.
 	recreated := version.History[0].Zxid < current.Stat.Czxid
 	if worldReadable(current.ACL) || recreated && addsReaders(version.ACL, current.ACL) {
-		return fmt.Errorf("%w: version %d of %s is protected, and the current ACL would disclose "+
-			"it: restrict the ACL, or set the value explicitly", tiers.ErrNoAuth,
+		return fmt.Errorf("%w: version %d of %s is protected, and the current ACL would disclose it: restrict the ACL, or set the value explicitly", tiers.ErrNoAuth,
 			version.History[0].Number, path)
 	}
 	return nil
@@ -185,6 +184,5 @@ func requireUnredacted(path string, acl []tiers.ACL) ([]tiers.ACL, error) {
 }
 
 func recreateDenied(path string) error {
-	return fmt.Errorf("%w: recreating %s with its ACL requires the read and admin permissions "+
-		"on the deleted znode", tiers.ErrNoAuth, path)
+	return fmt.Errorf("%w: recreating %s with its ACL requires the read and admin permissions on the deleted znode", tiers.ErrNoAuth, path)
 }

@@ -245,14 +245,12 @@ func (a *Agreement) warn() {
 	}
 	if len(a.explicit.Routes) > 0 {
 		for _, d := range differences(a.explicit.Routes, a.current.Routes, sameReads) {
-			a.log.Warn("a configured route differs from the cluster's, which takes precedence: "+
-				"configure the cluster's routes, or none",
+			a.log.Warn("a configured route differs from the cluster's, which takes precedence: configure the cluster's routes, or none",
 				"prefix", d.prefix, "told", d.a, "cluster", d.b)
 		}
 	}
 	if t := a.explicit.timeouts(); t != (timeouts{}) && t != a.current.timeouts() {
-		a.log.Warn("the configured session timeouts differ from the cluster's, which stay in "+
-			"effect until all members are configured with the same new values",
+		a.log.Warn("the configured session timeouts differ from the cluster's, which stay in effect until all members are configured with the same new values",
 			"told", t, "cluster", a.current.timeouts())
 	}
 }
@@ -280,8 +278,7 @@ func (a *Agreement) fail(why error) {
 	}
 	a.invalidate(why)
 	if a.onFailure != nil {
-		a.log.Error("this member cannot apply the cluster's settings and has stopped serving "+
-			"clients", "err", why)
+		a.log.Error("this member cannot apply the cluster's settings and has stopped serving clients", "err", why)
 		a.onFailure(why)
 	}
 }

@@ -52,8 +52,7 @@ func (c *Change) apply(old []Route) ([]Route, error) {
 		i := slices.IndexFunc(routes, func(r Route) bool { return r.Prefix == p })
 		switch {
 		case p == "/":
-			return nil, fmt.Errorf("%w: the route for / cannot be removed: assign it another "+
-				"tier instead",
+			return nil, fmt.Errorf("%w: the route for / cannot be removed: assign it another tier instead",
 				tiers.ErrBadArguments)
 		case i < 0:
 			return nil, fmt.Errorf("%w: there is no route with the prefix %s",
@@ -98,14 +97,10 @@ func (r *Table) checkEffects(effects []Effect, hide bool) error {
 			for _, id := range e.Sessions {
 				ids = append(ids, id.String())
 			}
-			return fmt.Errorf("%w: %s has %d ephemeral znodes, owned by sessions %s, which may "+
-				"be locks: stop those clients first, or other clients could acquire the same "+
-				"locks in the new tier%s",
+			return fmt.Errorf("%w: %s has %d ephemeral znodes, owned by sessions %s, which may be locks: stop those clients first, or other clients could acquire the same locks in the new tier%s",
 				tiers.ErrBadArguments, e.Prefix, e.Ephemerals, strings.Join(ids, ", "), orMove)
 		case e.Hidden > 0 && !hide:
-			return fmt.Errorf("%w: %s has %d znodes (%d ephemeral) that would stay in the %s "+
-				"tier and become inaccessible: copy and delete them first, or allow the change "+
-				"to hide them%s",
+			return fmt.Errorf("%w: %s has %d znodes (%d ephemeral) that would stay in the %s tier and become inaccessible: copy and delete them first, or allow the change to hide them%s",
 				tiers.ErrBadArguments, e.Prefix, e.Hidden, e.Ephemerals, e.From, orMove)
 		}
 	}

@@ -66,15 +66,13 @@ func TestDecide(t *testing.T) {
 			others: []offer{offerOf("a", "joined", "1", "/locks=eventual")}, locks: TierEventual},
 		"other znodes than the cluster's": {me: offerOf("b", "told", "/locks=eventual",
 			"/services=eventual"), others: []offer{offerOf("a", "joined", "1")},
-			fails: "/locks is eventual for this member and strong in its cluster, as " +
-				"member a says"},
+			fails: "/locks is eventual for this member and strong in its cluster, as member a says"},
 		"other znodes than an old cluster": {me: offerOf("b", "told", "/locks=eventual"),
 			others: []offer{offerOf("a", "joined")}, fails: "/locks is eventual for this member"},
 		"other znodes than before": {me: offerOf("b", "joined", "1", "/=strong", "told",
 			"/locks=eventual"), fails: "according to its data directory"},
 		"members of an old cluster": {me: offerOf("b", "joined", "/x=eventual"),
-			others: []offer{offerOf("a", "joined")}, fails: "/x is eventual for this member and " +
-				"strong in its cluster, as member a says"},
+			others: []offer{offerOf("a", "joined")}, fails: "/x is eventual for this member and strong in its cluster, as member a says"},
 		"new members that differ": {me: offerOf("c"),
 			others: []offer{offerOf("a", "told", "/locks=eventual"),
 				offerOf("b", "told", "/=strong")},

@@ -24,9 +24,7 @@ func (e *MismatchError) Error() string {
 	if e.By != "" {
 		by = "as member " + e.By + " says"
 	}
-	return fmt.Sprintf("the configured routes differ from the cluster's: %s, %s: clients would "+
-		"see different znodes. Start the member with the cluster's routes, or with none to adopt "+
-		"them; \"strata routes\" shows and changes them", strings.Join(what, ", "), by)
+	return fmt.Sprintf("the configured routes differ from the cluster's: %s, %s: clients would see different znodes. Start the member with the cluster's routes, or with none to adopt them; \"strata routes\" shows and changes them", strings.Join(what, ", "), by)
 }
 
 // ConflictError reports that two members cannot form a cluster, because their configured routes
@@ -42,6 +40,5 @@ func (e *ConflictError) Error() string {
 		what = append(what, fmt.Sprintf("%s is %s for member %s and %s for member %s", d.prefix,
 			d.a.Tier, e.Members[0], d.b.Tier, e.Members[1]))
 	}
-	return fmt.Sprintf("the members have conflicting routes: %s: restart one of them with the "+
-		"routes of the other", strings.Join(what, ", "))
+	return fmt.Sprintf("the members have conflicting routes: %s: restart one of them with the routes of the other", strings.Join(what, ", "))
 }

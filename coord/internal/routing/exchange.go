@@ -42,8 +42,7 @@ func (a *Agreement) exchange(ctx context.Context, addrs []string) (offers []offe
 			legacy := ""
 			if remote := (*peernet.RemoteError)(nil); errors.As(err, &remote) &&
 				remote.Code == peernet.CodeUnknownMethod {
-				legacy = "the member runs release 0.1.0, which cannot report its routes: verify " +
-					"that they match this member's"
+				legacy = "the member runs release 0.1.0, which cannot report its routes: verify that they match this member's"
 			}
 			if (err == nil || legacy != "") && a.notices.Record(addr+" (routes)", legacy, false) &&
 				legacy != "" {

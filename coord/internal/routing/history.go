@@ -27,11 +27,9 @@ func (r *Route) checkHistory() error {
 	case r.History == 0 && r.HistoryAge == 0:
 		return nil
 	case r.History <= 0 || r.HistoryAge < 0 || r.HistoryAge%time.Millisecond != 0:
-		return fmt.Errorf("coord: route %s: invalid history of %d versions for %v: want positive "+
-			"values, and an age in whole milliseconds", r.Prefix, r.History, r.HistoryAge)
+		return fmt.Errorf("coord: route %s: invalid history of %d versions for %v: want positive values, and an age in whole milliseconds", r.Prefix, r.History, r.HistoryAge)
 	case r.tree() != TierStrong:
-		return fmt.Errorf("coord: route %s: the %s tier does not keep previous versions: only %s "+
-			"and %s routes support History", r.Prefix, r.Tier, TierStrong, TierReadonly)
+		return fmt.Errorf("coord: route %s: the %s tier does not keep previous versions: only %s and %s routes support History", r.Prefix, r.Tier, TierStrong, TierReadonly)
 	}
 	return nil
 }

@@ -29,8 +29,7 @@ func (s *Settings) Unreplicated() (prefixes []string) {
 // checkReversible rejects routes that would prevent the rollback of a migration.
 func (s *Settings) checkReversible() error {
 	if outside := s.Unreplicated(); len(outside) > 0 && s.Migration.Phase == migration.Reversible {
-		return fmt.Errorf("%w: route %s could not be rolled back to ZooKeeper: run \"strata "+
-			"migrate finalize\" first", tiers.ErrBadArguments, outside[0])
+		return fmt.Errorf("%w: route %s could not be rolled back to ZooKeeper: run \"strata migrate finalize\" first", tiers.ErrBadArguments, outside[0])
 	}
 	return nil
 }

@@ -22,8 +22,7 @@ const (
 	purgeTimeout = 20 * time.Second
 )
 
-var errSuperseded = errors.New("the leader changed during the route change: check the routes, " +
-	"and retry if necessary")
+var errSuperseded = errors.New("the leader changed during the route change: check the routes, and retry if necessary")
 
 // Move describes a route change that carries znodes from the strong to the eventual tree. ADR 53
 // lists its steps and invariants. A Move is immutable.

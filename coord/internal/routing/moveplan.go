@@ -72,8 +72,7 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 		result.Effects = append(result.Effects,
 			Effect{Prefix: d.prefix, From: d.a.Tier, To: d.b.Tier})
 		if !m.has(d.prefix) {
-			plan.addObstacle("%s changes from the %s to the %s tier, which cannot move znodes: "+
-				"change that route separately", d.prefix, d.a.Tier, d.b.Tier)
+			plan.addObstacle("%s changes from the %s to the %s tier, which cannot move znodes: change that route separately", d.prefix, d.a.Tier, d.b.Tier)
 		}
 	}
 	if m.has("/") {
@@ -82,8 +81,7 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	}
 	r.collect(m, plan)
 	if level := r.raft.Level(); level < moveLevel {
-		plan.addObstacle("the cluster is at feature level %d, so members may be too old to move "+
-			"znodes: upgrade all members, then run \"strata upgrade\"", level)
+		plan.addObstacle("the cluster is at feature level %d, so members may be too old to move znodes: upgrade all members, then run \"strata upgrade\"", level)
 		return result, nil
 	}
 	replies, err := r.confirm(ctx,
@@ -135,8 +133,7 @@ func (r *Rerouter) collect(m *Move, plan *MovePlan) (znodes []eventual.Imported)
 	})
 	plan.Znodes, plan.Sessions = len(znodes), len(owners)
 	if plan.Znodes > maxMoveZnodes || plan.Bytes > maxMoveBytes {
-		plan.addObstacle("a move is limited to %d znodes and %d MiB: move longer prefixes one at "+
-			"a time", maxMoveZnodes, maxMoveBytes>>20)
+		plan.addObstacle("a move is limited to %d znodes and %d MiB: move longer prefixes one at a time", maxMoveZnodes, maxMoveBytes>>20)
 	}
 	return znodes
 }
@@ -152,8 +149,7 @@ func (r *Rerouter) obstacleOf(z *eventual.Imported, mount bool) string {
 	case owner != 0 && mount:
 		return "is ephemeral, but the prefix of an eventual route cannot be deleted"
 	case owner != 0 && r.isLock(z.Path):
-		return fmt.Sprintf("is a lock or election znode of session %v: stop that client, or keep "+
-			"the lock's path on a strong route", owner)
+		return fmt.Sprintf("is a lock or election znode of session %v: stop that client, or keep the lock's path on a strong route", owner)
 	}
 	return ""
 }

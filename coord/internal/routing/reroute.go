@@ -91,11 +91,9 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 	was := r.agreement.Current()
 	switch {
 	case was.Revision == 0:
-		return nil, fmt.Errorf("%w: routes cannot be changed at this feature level: run \"strata "+
-			"upgrade\" first", tiers.ErrBadArguments)
+		return nil, fmt.Errorf("%w: routes cannot be changed at this feature level: run \"strata upgrade\" first", tiers.ErrBadArguments)
 	case len(was.Closed) > 0:
-		return nil, fmt.Errorf("%w: an earlier route change is being rolled back: retry in a "+
-			"moment", tiers.ErrReconfigInProgress)
+		return nil, fmt.Errorf("%w: an earlier route change is being rolled back: retry in a moment", tiers.ErrReconfigInProgress)
 	}
 	if c.Finalize {
 		return &ChangeResult{Settings: was},
@@ -116,8 +114,7 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 	call := &surveyRequest{From: was.Routes, To: now.Routes}
 	ds := differences(was.Routes, now.Routes, sameTree)
 	if len(ds) > 0 && was.Move != nil {
-		return nil, errors.Join(fmt.Errorf("%w: the leftover znodes of an earlier move are still "+
-			"being deleted, which requires all members", tiers.ErrReconfigInProgress), unfinished)
+		return nil, errors.Join(fmt.Errorf("%w: the leftover znodes of an earlier move are still being deleted, which requires all members", tiers.ErrReconfigInProgress), unfinished)
 	}
 	if m := (Move{From: was.Routes, To: now.Routes}); c.Move && len(m.prefixes()) > 0 {
 		return r.move(ctx, c, &was, &now)

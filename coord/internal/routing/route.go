@@ -111,8 +111,7 @@ func Complete(routes []Route) ([]Route, error) {
 			return nil, fmt.Errorf("coord: route %s: %w", r.Prefix, err)
 		}
 		if r.MaxStaleness < 0 || r.MaxStaleness > 0 && r.Tier != TierReadonly {
-			return nil, fmt.Errorf("coord: route %s: invalid MaxStaleness %v: it applies only to "+
-				"%s routes and must be positive",
+			return nil, fmt.Errorf("coord: route %s: invalid MaxStaleness %v: it applies only to %s routes and must be positive",
 				r.Prefix, r.MaxStaleness, TierReadonly)
 		}
 		if err := r.checkHistory(); err != nil {
@@ -137,8 +136,7 @@ func CheckBounds(routes []Route) error {
 func warnSmallStaleness(log *slog.Logger, routes []Route) {
 	for _, r := range routes {
 		if r.MaxStaleness > 0 && r.MaxStaleness < MinStaleness {
-			log.Warn("max-staleness is below the recommended minimum: reads may fail on a "+
-				"healthy cluster", "route", r.Prefix, "max_staleness", r.MaxStaleness,
+			log.Warn("max-staleness is below the recommended minimum: reads may fail on a healthy cluster", "route", r.Prefix, "max_staleness", r.MaxStaleness,
 				"recommended", MinStaleness)
 		}
 	}
@@ -151,8 +149,7 @@ func CheckTierName(name string) error {
 			!strings.ContainsRune("-_.", r)
 	}
 	if name == "" || len(name) > maxTierName || strings.ContainsFunc(name, other) {
-		return fmt.Errorf("invalid tier name %q: want up to %d letters, digits, dashes, dots and "+
-			"underscores", name, maxTierName)
+		return fmt.Errorf("invalid tier name %q: want up to %d letters, digits, dashes, dots and underscores", name, maxTierName)
 	}
 	return nil
 }
@@ -165,8 +162,7 @@ func IsBuiltIn(tier string) bool {
 
 // noTier returns ErrNoTier for r, with the remedy.
 func noTier(r Route) error {
-	return fmt.Errorf("%w: %s is routed to the tier %q: add that tier to Config.Tiers as on the "+
-		"other members, or route the prefix to another tier with \"strata routes\"",
+	return fmt.Errorf("%w: %s is routed to the tier %q: add that tier to Config.Tiers as on the other members, or route the prefix to another tier with \"strata routes\"",
 		ErrNoTier, r.Prefix, r.Tier)
 }
 

@@ -76,8 +76,7 @@ func callAll[Call, Reply any](
 				errs = append(errs, fmt.Errorf("member %s cannot apply the route change: %w",
 					s.Name, err))
 			case err != nil:
-				errs = append(errs, fmt.Errorf("member %s is not responding: %w: start it, or "+
-					"remove it from the cluster", s.Name, err))
+				errs = append(errs, fmt.Errorf("member %s is not responding: %w: start it, or remove it from the cluster", s.Name, err))
 			}
 			others = append(others, x)
 		})

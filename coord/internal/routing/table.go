@@ -237,8 +237,7 @@ func (r *Table) buildRoutes(s *Settings) (root tiers.Tier, routes []tiers.Route,
 
 // errRouteChanging is the error for a path that is temporarily blocked while a route change
 // switches it to another tier.
-var errRouteChanging = fmt.Errorf("%w: the route for this path is being changed: retry in a "+
-	"moment",
+var errRouteChanging = fmt.Errorf("%w: the route for this path is being changed: retry in a moment",
 	tiers.ErrUnavailable)
 
 func (r *Table) tierOf(x Route) (tiers.Tier, error) {

@@ -187,8 +187,7 @@ func (m *Manager) fetch(ctx context.Context, c *attachRequest) (tiers.Lease, err
 				return m.takeProvisionally(ctx, c) // its ephemeral znodes do not need a quorum
 			}
 			if err != nil {
-				return tiers.Lease{}, fmt.Errorf("%w: the session cannot be moved from its "+
-					"current member: %w",
+				return tiers.Lease{}, fmt.Errorf("%w: the session cannot be moved from its current member: %w",
 					tiers.ErrUnavailable, err)
 			}
 		}

@@ -150,8 +150,7 @@ func (m *Manager) expire(now time.Time) {
 		}
 		if (s.touched.Before(m.isolatedUntil) || m.mayHaveReturned(s)) &&
 			(s.needsRegistration || !s.opened.has(replicated)) {
-			m.log.Info("suspending a timed-out session: its client may have moved to another "+
-				"member", "session", id)
+			m.log.Info("suspending a timed-out session: its client may have moved to another member", "session", id)
 			m.suspend(s)
 			continue
 		}
@@ -192,8 +191,7 @@ func (m *Manager) compensateForPause(now time.Time) {
 		return
 	}
 	m.log.Warn(
-		"this process was paused; extending the timeouts of local sessions by the length of the "+
-			"pause",
+		"this process was paused; extending the timeouts of local sessions by the length of the pause",
 		"stopped", stopped)
 	for _, s := range m.sessions {
 		if s.touched = s.touched.Add(stopped); s.touched.After(now) {

@@ -168,8 +168,7 @@ func (m *Manager) installLate(
 	s.needsRegistration, s.uncertainSince = true, time.Now()
 	m.enqueue(func() {
 		if err := m.adopt(context.Background(), s, timeout); err != nil {
-			m.log.Warn("failed to take over the ephemeral znodes of a session that moved to this "+
-				"member",
+			m.log.Warn("failed to take over the ephemeral znodes of a session that moved to this member",
 				"session", id, "err", err)
 		} else if m.ownsUnreplicated(context.Background(), id) {
 			s.order.Lock()

@@ -64,6 +64,5 @@ func (x strays) reject(c *attachRequest, seen tiers.Zxid, now time.Time) error {
 	if now.Sub(s.since) > c.timeout {
 		return tiers.ErrSessionExpired
 	}
-	return fmt.Errorf("%w: this member has no quorum and does not know the session: try another "+
-		"member", tiers.ErrUnavailable)
+	return fmt.Errorf("%w: this member has no quorum and does not know the session: try another member", tiers.ErrUnavailable)
 }

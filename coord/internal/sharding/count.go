@@ -16,8 +16,7 @@ import (
 func (l *Lists) countPath() string { return l.Path + "/count" }
 
 func (l *Lists) mismatch(theirs string) error {
-	return fmt.Errorf("%w: this member has %d shards, but the running members have %.20s: "+
-		"stop all members before changing the count", ErrMismatch, l.Count, theirs)
+	return fmt.Errorf("%w: this member has %d shards, but the running members have %.20s: stop all members before changing the count", ErrMismatch, l.Count, theirs)
 }
 
 // verify checks the stored shard count, and pins it with an ephemeral child until release is

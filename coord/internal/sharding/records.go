@@ -183,8 +183,7 @@ func (r *Records) verify(ctx context.Context, s *session.Session) (release func(
 	}
 	stored, err := DecodeSpec(view.Data)
 	if err == nil && stored != r.Spec {
-		err = fmt.Errorf("%w: this instance has %v, but the group has %v: correct the "+
-			"configuration, or use another path", ErrMismatch, r.Spec, stored)
+		err = fmt.Errorf("%w: this instance has %v, but the group has %v: correct the configuration, or use another path", ErrMismatch, r.Spec, stored)
 	}
 	r.verified = err == nil
 	return func() {}, err

@@ -22,6 +22,5 @@ func LimitRequest(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // NoAddressError returns the error for a request to a primary that has published no address.
 func NoAddressError(shard int, name string) error {
-	return fmt.Errorf("route to shard %d: its primary %q has no address: set shard.Config.Addr on "+
-		"that instance", shard, name)
+	return fmt.Errorf("route to shard %d: its primary %q has no address: set shard.Config.Addr on that instance", shard, name)
 }

@@ -22,8 +22,7 @@ const maxMetricName = 100
 // ParseCondition parses a condition such as "errors<0.01" or "requests_per_second >= 5".
 func ParseCondition(text string) (c Condition, err error) {
 	fail := func(what string) (Condition, error) {
-		return c, fmt.Errorf("invalid condition %q: %s: want a metric and a threshold, such as "+
-			"errors<0.01",
+		return c, fmt.Errorf("invalid condition %q: %s: want a metric and a threshold, such as errors<0.01",
 			text,
 			what)
 	}

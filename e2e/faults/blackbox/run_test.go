@@ -186,8 +186,7 @@ func (r *run) report(history check.History) {
 		return
 	}
 	schedule := strings.Join(r.events.snapshot(), "\n") + "\n"
-	r.t.Logf("schedule:\n%slogs: %s\nrepeat with: -blackbox.runs=1 -blackbox.seed=%d "+
-		"-blackbox.topology=%s -blackbox.time=%v -blackbox.faults=%s",
+	r.t.Logf("schedule:\n%slogs: %s\nrepeat with: -blackbox.runs=1 -blackbox.seed=%d -blackbox.topology=%s -blackbox.time=%v -blackbox.faults=%s",
 		schedule, r.dir, r.seed, r.topology, *timeFlag, *faultsFlag)
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(r.dir, "schedule.txt"), []byte(schedule), 0o600),

@@ -38,8 +38,7 @@ func Adopt(path string, write func() error) error {
 	}
 	writeErr := write()
 	if err := a.finish(); err != nil {
-		return errors.Join(writeErr, fmt.Errorf("give the files in %s to its owner: %w: run "+
-			"\"chown -R %d:%d\" on %s, and run this command as that user in future",
+		return errors.Join(writeErr, fmt.Errorf("give the files in %s to its owner: %w: run \"chown -R %d:%d\" on %s, and run this command as that user in future",
 			dir, err, a.owner.uid, a.owner.gid, filepath.Join(dir, entry)))
 	}
 	return writeErr

@@ -43,12 +43,10 @@ func listenWith(c net.ListenConfig, flag, addr string) (net.Listener, error) {
 func Explain(flag, addr string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("%s %s: the address is in use: stop the process that listens on it "+
-			"(possibly another Strata or ZooKeeper server), or choose another with %s",
+		return fmt.Errorf("%s %s: the address is in use: stop the process that listens on it (possibly another Strata or ZooKeeper server), or choose another with %s",
 			flag, addr, flag)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("%s %s: this machine has no such address: choose a local address with "+
-			"%s",
+		return fmt.Errorf("%s %s: this machine has no such address: choose a local address with %s",
 			flag, addr, flag)
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("%s %s: not permitted: choose a port above 1023 with %s", flag,

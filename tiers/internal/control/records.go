@@ -89,9 +89,7 @@ func (r *request) authorizeRelease(op *tiers.Op, name string) error {
 		kind, written := r.written[c.Path]
 		if !written || c.Deleted != (kind == tiers.OpDelete) ||
 			tiers.AtOrBelow(c.Path, tiers.OwnPath) {
-			return fmt.Errorf("the release record lists a change of %.100q, which is not a "+
-				"value that "+
-				"the transaction changes", c.Path)
+			return fmt.Errorf("the release record lists a change of %.100q, which is not a value that the transaction changes", c.Path)
 		}
 	}
 	if undone := r.loadRecord(releasesPath, rec.Undid); undone != nil {

@@ -99,8 +99,7 @@ func (r *request) authorizeReport(op *tiers.Op, release, name string) error {
 		return fmt.Errorf("the rollout health report exceeds %d bytes", maxReportBytes)
 	case op.Kind == tiers.OpSetData:
 		if !exists || !from.is(ownerOf(&previous)) {
-			return errors.New("cannot overwrite a rollout health report that another " +
-				"client created")
+			return errors.New("cannot overwrite a rollout health report that another client created")
 		}
 	case !slices.Equal(op.ACL, from.reportACL()):
 		return errors.New("a health report must be created with the open ACL")
@@ -134,8 +133,7 @@ func (r *request) requireReporter(from sender, release string) error {
 		return errMalformed
 	}
 	if !slices.ContainsFunc(rec.Changes, r.mayRead) {
-		return fmt.Errorf("reporting health for staged release %s requires read permission on "+
-			"one of its values", release)
+		return fmt.Errorf("reporting health for staged release %s requires read permission on one of its values", release)
 	}
 	return nil
 }
@@ -154,8 +152,7 @@ func (r *request) requireHost(from sender, release, name string) error {
 	path := reportsPath + "/" + release + "/" + host
 	switch claim, claimed := r.state.Lookup(path); {
 	case claimed && !from.sharesHost(ownerOf(&claim)) && !isUnowned(&claim):
-		return fmt.Errorf("another client already reports rollout health as host %s: set a "+
-			"distinct STRATA_HOST", host)
+		return fmt.Errorf("another client already reports rollout health as host %s: set a distinct STRATA_HOST", host)
 	case !claimed && !r.isNew(path) && r.state.Ordered():
 		// The report that claims the host name may have been lost in a failover. Return a retryable
 		// error, so that the client sends that report and this one again.

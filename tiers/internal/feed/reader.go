@@ -26,10 +26,8 @@ const (
 )
 
 var (
-	errMissed = fmt.Errorf("%w: the change feed fell too far behind the member's history; "+
-		"open a new feed to resynchronize", tiers.ErrUnavailable)
-	errBehind = fmt.Errorf("%w: this member is behind the change feed's position; use another "+
-		"member", tiers.ErrUnavailable)
+	errMissed = fmt.Errorf("%w: the change feed fell too far behind the member's history; open a new feed to resynchronize", tiers.ErrUnavailable)
+	errBehind = fmt.Errorf("%w: this member is behind the change feed's position; use another member", tiers.ErrUnavailable)
 )
 
 // reader implements [tiers.Feed] for one client. It first sends the znodes that the client is

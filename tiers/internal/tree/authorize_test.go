@@ -38,8 +38,7 @@ func legacyControlPlane(t *testing.T, level Level) *driver {
 	if err := d.submitAs([]tiers.Identity{alice}, put("/team/shared", "")); err != nil {
 		t.Fatal(err)
 	}
-	for dir := range strings.FieldsSeq("rules releases rollouts stages staged staged/mine " +
-		"reports reports/mine reports/theirs pieces") {
+	for dir := range strings.FieldsSeq("rules releases rollouts stages staged staged/mine reports reports/mine reports/theirs pieces") {
 		d.must(0, put(controlDir+dir, ""))
 	}
 	mine, theirs := controlRecord("mine", "/open"), controlRecord("theirs", "/team")

@@ -62,8 +62,7 @@ func (t *Tree) SetSettings(b []byte) {
 // known returns ErrVersion if this release does not support the feature level.
 func (l Level) known() error {
 	if l > NewestLevel {
-		return fmt.Errorf("%w: the cluster is at feature level %d, but this release supports "+
-			"up to %d",
+		return fmt.Errorf("%w: the cluster is at feature level %d, but this release supports up to %d",
 			ErrVersion, l, NewestLevel)
 	}
 	return nil

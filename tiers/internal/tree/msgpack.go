@@ -105,8 +105,7 @@ type reader struct {
 
 func (r *reader) fail(what string) {
 	if r.err == nil {
-		r.err = fmt.Errorf("%w: invalid MessagePack: %s, with %d "+
-			"bytes left", errMalformed, what, len(r.b))
+		r.err = fmt.Errorf("%w: invalid MessagePack: %s, with %d bytes left", errMalformed, what, len(r.b))
 	}
 	r.b = nil
 }

@@ -42,8 +42,7 @@ func (a *txnApplier) creatable(op *tiers.Op) (c creation, err error) {
 	}
 	if op.Mode.IsSequential() {
 		if c.parent.creates == math.MaxInt32 {
-			return c, fmt.Errorf("%w: the parent znode has no sequence numbers left for "+
-				"sequential children",
+			return c, fmt.Errorf("%w: the parent znode has no sequence numbers left for sequential children",
 				tiers.ErrNodeExists)
 		}
 		c.path = numbered(op.Path, c.parent.creates)

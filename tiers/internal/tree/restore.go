@@ -134,8 +134,7 @@ func (l *loader) chunk(payload []byte) (err error) {
 	}
 	for range n {
 		if l.done {
-			return fmt.Errorf("%w: the snapshot has unexpected records after the "+
-				"end record", ErrCorrupt)
+			return fmt.Errorf("%w: the snapshot has unexpected records after the end record", ErrCorrupt)
 		}
 		l.done, err = l.record(r)
 		if r.err != nil {
@@ -245,8 +244,7 @@ func (l *loader) record(r *reader) (done bool, err error) {
 			ended: r.uint(), znodes: r.uint(),
 		}
 		if said != l.tally && r.err == nil {
-			return false, fmt.Errorf("the snapshot's record counts are %+v, "+
-				"expected %+v", l.tally, said)
+			return false, fmt.Errorf("the snapshot's record counts are %+v, expected %+v", l.tally, said)
 		}
 		return true, nil
 	}

@@ -99,8 +99,7 @@ func (a *txnApplier) authorizeRuleV1(path string) error {
 	for ok {
 		if z := a.znode(of); z != nil {
 			if !z.acl.Allows(tiers.PermAdmin, a.txn.Caller) {
-				return fmt.Errorf("%w: changing a validation rule requires admin "+
-					"permission on %s", tiers.ErrNoAuth, of)
+				return fmt.Errorf("%w: changing a validation rule requires admin permission on %s", tiers.ErrNoAuth, of)
 			}
 			return nil
 		}

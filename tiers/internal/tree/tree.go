@@ -25,8 +25,7 @@ import (
 var (
 	// ErrRepeat indicates that a transaction was skipped because its number has already been
 	// applied.
-	ErrRepeat = errors.New("duplicate transaction: one with this sequence number was " +
-		"already applied")
+	ErrRepeat = errors.New("duplicate transaction: one with this sequence number was already applied")
 	// ErrGap indicates that a transaction was skipped because earlier numbers from its origin are
 	// missing. The member must resend from the first missing number.
 	ErrGap = errors.New("out-of-order transaction: earlier ones from the same member are missing")

@@ -102,8 +102,7 @@ func Open(cfg Config) (*Disk, error) {
 		lock: flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600)),
 	}
 	if !d.canWrite() {
-		d.log.Warn("disk cache is locked by another process; using it read-only until that "+
-			"process exits", "dir", dir)
+		d.log.Warn("disk cache is locked by another process; using it read-only until that process exits", "dir", dir)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -123,8 +122,7 @@ func Open(cfg Config) (*Disk, error) {
 	switch {
 	case d.origin.Cluster == "":
 	case d.origin.Who != who:
-		d.log.Warn("ignoring the agent's disk cache because it was written with other "+
-			"credentials", "dir", dir,
+		d.log.Warn("ignoring the agent's disk cache because it was written with other credentials", "dir", dir,
 			"is", who, "was", d.origin.Who)
 	default:
 		d.trusted = slices.ContainsFunc(cfg.Members, func(addr string) bool {
@@ -339,8 +337,7 @@ func (d *Disk) load(name, path string) (*Copy, error) {
 		return nil, err
 	}
 	if h.Note.Path != path {
-		return nil, fmt.Errorf("%w: the cache file holds a different "+
-			"subtree, %s", errCorrupt, h.Note.Path)
+		return nil, fmt.Errorf("%w: the cache file holds a different subtree, %s", errCorrupt, h.Note.Path)
 	}
 	c := &Copy{
 		Cluster: o.Cluster, Who: o.Who, Replicated: h.Replicated, Whole: h.Whole,

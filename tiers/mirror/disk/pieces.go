@@ -202,8 +202,7 @@ func (p *Pieces) Keep(path string, data []byte) {
 	}
 	err := p.write(store, name, v, data)
 	if err != nil && !p.failed {
-		p.log.Warn("failed to save chunks of large values to disk; they will be fetched again "+
-			"after a restart", "dir", p.dir, "err", err)
+		p.log.Warn("failed to save chunks of large values to disk; they will be fetched again after a restart", "dir", p.dir, "err", err)
 	}
 	p.failed = err != nil
 }

@@ -91,8 +91,7 @@ func (d *Disk) Save(c *Copy) (int64, error) {
 	o := d.origin
 	d.mu.Unlock()
 	if o.Cluster != c.Cluster || o.Who != c.Who {
-		return 0, fmt.Errorf("save %s to the disk cache: the agent's cluster or credentials "+
-			"have changed", c.Path)
+		return 0, fmt.Errorf("save %s to the disk cache: the agent's cluster or credentials have changed", c.Path)
 	}
 	n, err := d.write(name, &o, func(w *writer) {
 		w.block(&header{

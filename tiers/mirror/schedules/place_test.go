@@ -177,8 +177,7 @@ func (p *place) check(x *shown) {
 			continue
 		}
 		if next := &states[n]; next.at.Before(fresh) {
-			p.w.complain("an age understated: %s says that %s is %v old, and lacks %v, which is "+
-				"%v old", p.name, prefix, v.Staleness, next.zxid, time.Since(next.at))
+			p.w.complain("an age understated: %s says that %s is %v old, and lacks %v, which is %v old", p.name, prefix, v.Staleness, next.zxid, time.Since(next.at))
 		} else if !p.w.gossip && next.zxid <= v.Zxid {
 			p.w.complain("a state that is not there: %s says that %s is at %v, and lacks %v",
 				p.name, prefix, v.Zxid, next.zxid)

@@ -82,8 +82,7 @@ func (h *history) checkLinearizable() error {
 				"the %d operations on %s are not linearizable", len(ops), path)
 		case porcupine.Unknown:
 			return h.violation("linearizability", h.end, nil,
-				"the linearizability check of %d operations on %s timed out after %v: reduce the "+
-					"load per znode",
+				"the linearizability check of %d operations on %s timed out after %v: reduce the load per znode",
 				len(ops), path, h.options.SearchTime)
 		}
 	}

@@ -188,8 +188,7 @@ func (h *history) checkWatches() error {
 	for _, s := range h.events {
 		if before := told[s.observer]; len(before) > 0 &&
 			before[len(before)-1].event.Zxid > s.event.Zxid {
-			return h.violation("watch order", s.when, nil, "%s received an event for zxid %v "+
-				"after one for zxid %v",
+			return h.violation("watch order", s.when, nil, "%s received an event for zxid %v after one for zxid %v",
 				s.observer.client.name, s.event.Zxid, before[len(before)-1].event.Zxid)
 		}
 		told[s.observer] = append(told[s.observer], s)
@@ -218,8 +217,7 @@ func (h *history) checkWatches() error {
 		}
 		if change == 0 && event == nil && a.until.seq == never && h.finalShowsChange(a) {
 			return h.violation("lost watch", a.from, nil,
-				"%s set a watch on %s at zxid %v and received no event, although the final tree "+
-					"differs",
+				"%s set a watch on %s at zxid %v and received no event, although the final tree differs",
 				a.client.name, a.path, a.zxid)
 		}
 		if change == 0 {
@@ -227,8 +225,7 @@ func (h *history) checkWatches() error {
 		}
 		if event != nil && event.event.Zxid > change && h.exposedBefore(a, change, event) {
 			return h.violation("lost watch", event.when, nil,
-				"%s set a watch on %s at zxid %v and missed the change at zxid %v: its next event "+
-					"was for zxid %v",
+				"%s set a watch on %s at zxid %v and missed the change at zxid %v: its next event was for zxid %v",
 				a.client.name, a.path, a.zxid, change, event.event.Zxid)
 		}
 		if event == nil && a.until.seq == never &&
@@ -242,9 +239,7 @@ func (h *history) checkWatches() error {
 				break
 			}
 			if o.done.seq > a.from.seq && h.mustHaveNotified(a, change, o.zxid) {
-				return h.violation("late watch", o.done, nil, "%s set a watch on %s at zxid %v, "+
-					"and the znode changed at zxid %v, but the client read at zxid %v before it "+
-					"received the event",
+				return h.violation("late watch", o.done, nil, "%s set a watch on %s at zxid %v, and the znode changed at zxid %v, but the client read at zxid %v before it received the event",
 					a.client.name, a.path, a.zxid, change, o.zxid)
 			}
 		}

@@ -43,10 +43,8 @@ func (c *AdminClient) Register(f *pflag.FlagSet) {
 func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
 	c.Flags = f
 	f.StringVar(&c.base, "admin", defaultAdmin, usage+" (env STRATA_ADMIN)")
-	f.StringVar(&c.tokenFile, "admin-token-file", "", "`FILE` containing a bearer token for the "+
-		"admin API (env STRATA_ADMIN_TOKEN_FILE, or the token itself in STRATA_ADMIN_TOKEN)")
-	f.StringVar(&c.ca, "admin-ca", "", "PEM `FILE` of the CA that verifies the admin API's "+
-		"certificate (default: system roots; env STRATA_ADMIN_CA)")
+	f.StringVar(&c.tokenFile, "admin-token-file", "", "`FILE` containing a bearer token for the admin API (env STRATA_ADMIN_TOKEN_FILE, or the token itself in STRATA_ADMIN_TOKEN)")
+	f.StringVar(&c.ca, "admin-ca", "", "PEM `FILE` of the CA that verifies the admin API's certificate (default: system roots; env STRATA_ADMIN_CA)")
 	f.StringVar(&c.cert, "admin-cert", "",
 		"PEM `FILE` of a client certificate for the admin API (env STRATA_ADMIN_CERT)")
 	f.StringVar(&c.key, "admin-key", "",
@@ -131,8 +129,7 @@ func (c *AdminClient) Do(
 	message := strings.TrimSpace(string(text))
 	switch a.StatusCode {
 	case http.StatusNotFound:
-		return nil, fmt.Errorf("the server at %s has no endpoint %s: it runs an older version, or "+
-			"is not a Strata admin API", host, path)
+		return nil, fmt.Errorf("the server at %s has no endpoint %s: it runs an older version, or is not a Strata admin API", host, path)
 	case http.StatusUnauthorized:
 		return nil, fmt.Errorf("the member at %s: %s: see --admin-token-file and --admin-cert",
 			host, message)
@@ -194,15 +191,13 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 		return nil, fmt.Errorf("authentication required at %s: see --admin-token-file and --admin-cert (%w)",
 			host, errors.Unwrap(err))
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the "+
-			"admin API of another member", host)
+		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the admin API of another member", host)
 	case errors.As(err, &unknown):
 		return nil, fmt.Errorf(
 			"the certificate of %s is not trusted: pass its CA with --admin-ca: %w", host, err)
 	case r.Context().Err() == nil && r.Method == http.MethodGet:
 		return nil,
-			fmt.Errorf("admin API request to %s failed: %w: check that --admin is an "+
-				"--admin-listen address, not a --bind or ZooKeeper client address", host, err)
+			fmt.Errorf("admin API request to %s failed: %w: check that --admin is an --admin-listen address, not a --bind or ZooKeeper client address", host, err)
 	}
 	return nil, fmt.Errorf("admin API request to %s failed: %w", host, err)
 }
@@ -251,8 +246,7 @@ func (c *AdminClient) UpgradeStatus(ctx context.Context) (*admin.Upgrade, error)
 		return nil, errors.New("--admin points to an agent: this command requires a member")
 	}
 	if s.Upgrade == nil {
-		return nil, fmt.Errorf("member %s runs version %s, which predates feature levels: upgrade "+
-			"it, or set --admin to another member", s.Member, s.Version)
+		return nil, fmt.Errorf("member %s runs version %s, which predates feature levels: upgrade it, or set --admin to another member", s.Member, s.Version)
 	}
 	return s.Upgrade, nil
 }

@@ -19,15 +19,11 @@ import (
 
 // registerAgentTLS adds the flags for an agent's credentials. Members use the same flag names.
 func registerAgentTLS(t *agent.TLS, f *pflag.FlagSet) {
-	f.StringVar(&t.Cert, "member-tls-cert", "", "PEM `FILE` of the certificate for authenticating "+
-		"to members, issued by \"strata ca --agent\" (env STRATA_MEMBER_TLS_CERT)")
+	f.StringVar(&t.Cert, "member-tls-cert", "", "PEM `FILE` of the certificate for authenticating to members, issued by \"strata ca --agent\" (env STRATA_MEMBER_TLS_CERT)")
 	f.StringVar(&t.Key, "member-tls-key", "",
-		"PEM `FILE` of the private key for --member-tls-cert (default: key.pem in the same "+
-			"directory; env STRATA_MEMBER_TLS_KEY)")
-	f.StringVar(&t.Token, "member-token-file", "", "`FILE` containing a token for authenticating "+
-		"to members without a certificate (env STRATA_MEMBER_TOKEN_FILE)")
-	f.StringVar(&t.CA, "member-tls-ca", "", "PEM `FILE` of the CA that verifies members (default: "+
-		"ca.pem next to the certificate or token; env STRATA_MEMBER_TLS_CA)")
+		"PEM `FILE` of the private key for --member-tls-cert (default: key.pem in the same directory; env STRATA_MEMBER_TLS_KEY)")
+	f.StringVar(&t.Token, "member-token-file", "", "`FILE` containing a token for authenticating to members without a certificate (env STRATA_MEMBER_TOKEN_FILE)")
+	f.StringVar(&t.CA, "member-tls-ca", "", "PEM `FILE` of the CA that verifies members (default: ca.pem next to the certificate or token; env STRATA_MEMBER_TLS_CA)")
 }
 
 // completeAgentTLS fills in the credential files that no flag names, from environment variables and
@@ -42,8 +38,7 @@ func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
 	errs.AddIf(t.Cert != "" && t.Token != "",
 		"--member-tls-cert and --member-token-file are mutually exclusive")
 	errs.AddIf(t.Cert == "" && t.Key != "", "--member-tls-key needs --member-tls-cert")
-	errs.AddIf(t.Cert+t.Token == "" && t.CA != "", "--member-tls-ca needs --member-tls-cert or "+
-		"--member-token-file: members require authentication")
+	errs.AddIf(t.Cert+t.Token == "" && t.CA != "", "--member-tls-ca needs --member-tls-cert or --member-token-file: members require authentication")
 	if t.Cert != "" {
 		t.Key = cmp.Or(t.Key, filepath.Join(filepath.Dir(t.Cert), certs.KeyName))
 	}

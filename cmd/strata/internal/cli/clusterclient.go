@@ -40,9 +40,7 @@ type ClusterClient struct {
 // Register adds --members and the credential flags to f.
 func (c *ClusterClient) Register(f *pflag.FlagSet) {
 	c.flags = f
-	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "`HOST:PORT,...` of one or "+
-		"more members (their --bind), or of agents that relay for them (their --listen) "+
-		"(env STRATA_MEMBERS)")
+	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "`HOST:PORT,...` of one or more members (their --bind), or of agents that relay for them (their --listen) (env STRATA_MEMBERS)")
 	registerAgentTLS(&c.TLS, f)
 }
 
@@ -98,8 +96,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 		if !FlagGiven(c.flags.Lookup("members")) && os.Getenv("STRATA_MEMBERS") == "" {
 			return nil, ExplainDefaultRefused(ctx)
 		}
-		return nil, fmt.Errorf("no member listens at %s: check that --members or STRATA_MEMBERS "+
-			"has the --bind address of a running member", at)
+		return nil, fmt.Errorf("no member listens at %s: check that --members or STRATA_MEMBERS has the --bind address of a running member", at)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -113,15 +110,11 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	a, err := agent.Open(ctx, config)
 	switch late := errors.Is(err, context.DeadlineExceeded); {
 	case late && errors.Is(err, agent.ErrCutOff):
-		return nil, fmt.Errorf("the agent at %s cannot reach any member and has no cached data: "+
-			"start a member, or set --members to other addresses (%w)", at, err)
+		return nil, fmt.Errorf("the agent at %s cannot reach any member and has no cached data: start a member, or set --members to other addresses (%w)", at, err)
 	case late && errors.Is(err, agent.ErrNotServing):
-		return nil, fmt.Errorf("a member is running but not ready; its cluster may still be "+
-			"forming: retry, or run \"strata status\" (%w)", err)
+		return nil, fmt.Errorf("a member is running but not ready; its cluster may still be forming: retry, or run \"strata status\" (%w)", err)
 	case late:
-		return nil, fmt.Errorf("no Strata member responded at %s: --members takes --bind "+
-			"addresses, not client or admin addresses; only commands with --admin use the admin "+
-			"listener (%w)", at, err)
+		return nil, fmt.Errorf("no Strata member responded at %s: --members takes --bind addresses, not client or admin addresses; only commands with --admin use the admin listener (%w)", at, err)
 	case err != nil:
 		return nil, fmt.Errorf("connect to %s: %w", at, ExplainAgentError(err, &config))
 	}

@@ -29,8 +29,7 @@ func ShowProgress(ctx context.Context, w io.Writer, what string) context.Context
 // readValue reads a value from stdin. If stdin is a file, it allocates once and checks the size
 // limit before reading.
 func readValue(stdin io.Reader) ([]byte, error) {
-	tooLong := fmt.Errorf("the value exceeds %s: store such data elsewhere, and put its location "+
-		"in the znode", FormatSize(large.Most))
+	tooLong := fmt.Errorf("the value exceeds %s: store such data elsewhere, and put its location in the znode", FormatSize(large.Most))
 	known := int64(0)
 	if f, ok := stdin.(*os.File); ok {
 		if info, err := f.Stat(); err == nil {

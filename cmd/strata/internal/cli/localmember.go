@@ -25,8 +25,7 @@ func ExplainDefaultRefused(ctx context.Context) error {
 	client.Register(pflag.NewFlagSet("", pflag.ContinueOnError))
 	var s admin.Status
 	if client.Get(ctx, "/v1/status", &s) != nil || s.Role == admin.RoleAgent || s.Address == "" {
-		return fmt.Errorf("connection to the default address %s refused: set --members or "+
-			"STRATA_MEMBERS to the --bind address of a running member", defaultMember)
+		return fmt.Errorf("connection to the default address %s refused: set --members or STRATA_MEMBERS to the --bind address of a running member", defaultMember)
 	}
 	state, credentials := "", ""
 	if !s.Ready {
@@ -35,6 +34,5 @@ func ExplainDefaultRefused(ctx context.Context) error {
 	if slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.TLS != "" }) {
 		credentials = ", and pass a certificate with --member-tls-cert"
 	}
-	return fmt.Errorf("member %s is running%s, but not at the default address: use --members %s "+
-		"or STRATA_MEMBERS%s", s.Member, state, s.Address, credentials)
+	return fmt.Errorf("member %s is running%s, but not at the default address: use --members %s or STRATA_MEMBERS%s", s.Member, state, s.Address, credentials)
 }

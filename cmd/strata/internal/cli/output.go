@@ -54,8 +54,7 @@ func PrintRoutes(w io.Writer, routes []routespec.Route) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(t, "PREFIX\tTIER\tGUARANTEE")
 	for _, r := range routes {
-		promise := cmp.Or(routespec.Promises[r.Tier], "this route uses a custom tier, whose "+
-			"guarantees the application defines")
+		promise := cmp.Or(routespec.Promises[r.Tier], "this route uses a custom tier, whose guarantees the application defines")
 		if r.MaxStaleness > 0 {
 			promise += fmt.Sprintf("; max staleness %v", r.MaxStaleness)
 			if r.MaxStaleness < coord.LeastStaleness {

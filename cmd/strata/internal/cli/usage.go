@@ -25,8 +25,7 @@ func Args(least, most int) cobra.PositionalArgs {
 			return fmt.Errorf(
 				"--%s has no value: check for an empty shell variable", flagWithoutValue(cmd))
 		case cmd.Name() == "serve":
-			return fmt.Errorf("unexpected argument %q: use --config for a configuration file, and "+
-				"flags for other settings: see %q", args[most], cmd.CommandPath()+" --help")
+			return fmt.Errorf("unexpected argument %q: use --config for a configuration file, and flags for other settings: see %q", args[most], cmd.CommandPath()+" --help")
 		case cmd.HasSubCommands() && (most == 0 || SuggestSubcommand(cmd, args[0]) != ""):
 			return UnknownSubcommand(cmd, args[0])
 		}
@@ -117,8 +116,7 @@ func FlagError(c *cobra.Command, err error) error {
 
 // commandHints maps command names from other tools to hints.
 var commandHints = map[string]string{
-	"stop": "send SIGTERM to \"strata serve\" to stop a member, or run \"strata leave\" to remove " +
-		"it from its cluster permanently",
+	"stop":      "send SIGTERM to \"strata serve\" to stop a member, or run \"strata leave\" to remove it from its cluster permanently",
 	"join":      "start the member with \"strata serve --join HOST:PORT\"",
 	"cat":       "use \"strata get PATH\"",
 	"read":      "use \"strata get PATH\"",
@@ -146,8 +144,7 @@ func ExplainUnknownCommand(root *cobra.Command, args []string) error {
 	}
 	word := strings.ToLower(args[0])
 	if slices.Contains(zkCliOnlyCommands, word) {
-		return fmt.Errorf("unknown command %q: use a ZooKeeper client for this operation, "+
-			"such as zkCli.sh -server 127.0.0.1:2181 %s", args[0], word)
+		return fmt.Errorf("unknown command %q: use a ZooKeeper client for this operation, such as zkCli.sh -server 127.0.0.1:2181 %s", args[0], word)
 	}
 	if hint := commandHints[word]; hint != "" {
 		return fmt.Errorf("unknown command %q: %s", args[0], hint)

@@ -53,8 +53,7 @@ A backup contains the cluster's secret and the password digests in ACLs, so keep
 	f := cmd.Flags()
 	b.admin.Register(f)
 	cli.OutputFlag(f, &b.output)
-	f.BoolVar(&b.stale, "stale", false, "back up the member's local replica without "+
-		"contacting a quorum; recent writes may be missing")
+	f.BoolVar(&b.stale, "stale", false, "back up the member's local replica without contacting a quorum; recent writes may be missing")
 	f.BoolVar(&b.file.Overwrite, "overwrite", false,
 		"replace FILE even if it is not an earlier backup of this cluster")
 	f.BoolVar(&b.file.NoClobber, "no-clobber", false, "fail if FILE exists")
@@ -183,8 +182,7 @@ func rejectCommandWord(cmd *cobra.Command, args []string) error {
 	if !slices.Contains(commandWords, args[0]) {
 		return nil
 	}
-	return fmt.Errorf("unknown command %q for %q: use \"strata backup FILE\", \"strata backup "+
-		"verify FILE\" or \"strata restore FILE\"; to write a backup with this name, use ./%s",
+	return fmt.Errorf("unknown command %q for %q: use \"strata backup FILE\", \"strata backup verify FILE\" or \"strata restore FILE\"; to write a backup with this name, use ./%s",
 		args[0], cmd.CommandPath(), args[0])
 }
 
@@ -236,8 +234,7 @@ func openInput(path string, stdin io.Reader) (io.ReadCloser, error) {
 
 func backupError(path string, err error) error {
 	if errors.Is(err, coord.ErrBackup) {
-		return fmt.Errorf("%s: %w: check that \"strata backup\" wrote this file; if so, take "+
-			"another backup", path, err)
+		return fmt.Errorf("%s: %w: check that \"strata backup\" wrote this file; if so, take another backup", path, err)
 	}
 	return fmt.Errorf("read the backup %s: %w", path, err)
 }

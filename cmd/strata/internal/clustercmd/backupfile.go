@@ -120,8 +120,7 @@ func (b *BackupFile) commit(temp string, info *coord.BackupInfo) error {
 		return b.refuse(fmt.Sprintf("the existing file is a backup of cluster %q, not %q",
 			b.previous.Cluster, info.Cluster))
 	case b.previous.Zxid > info.Zxid:
-		return b.refuse(fmt.Sprintf("the existing file holds newer data (zxid %v) than this "+
-			"backup (zxid %v)",
+		return b.refuse(fmt.Sprintf("the existing file holds newer data (zxid %v) than this backup (zxid %v)",
 			b.previous.Zxid, info.Zxid))
 	}
 	switch stat, err := os.Stat(b.Path); {

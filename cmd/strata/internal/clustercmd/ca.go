@@ -68,8 +68,7 @@ agents). Within seconds, they close the connections that use the revoked certifi
 				return err
 			}
 			if len(holders) == 0 && !r.renew && len(r.revoke) == 0 {
-				return fmt.Errorf("no certificates requested: specify members or agents, such as "+
-					"--member one=10.0.0.1: see %q", cmd.CommandPath()+" --help")
+				return fmt.Errorf("no certificates requested: specify members or agents, such as --member one=10.0.0.1: see %q", cmd.CommandPath()+" --help")
 			}
 			// Print which certificates were issued, renewed or revoked, even if a later step fails.
 			var done strings.Builder
@@ -80,12 +79,9 @@ agents). Within seconds, they close the connections that use the revoked certifi
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringArrayVar(&r.members, "member", nil, "issue a member certificate for `NAME=HOST,...`, "+
-		"listing the host names and IP addresses that ZooKeeper clients and operators connect "+
-		"to; repeatable")
+	f.StringArrayVar(&r.members, "member", nil, "issue a member certificate for `NAME=HOST,...`, listing the host names and IP addresses that ZooKeeper clients and operators connect to; repeatable")
 	f.StringArrayVar(&r.agents, "agent", nil,
-		"issue an agent certificate for `NAME`, whose ACL identity is x509:CN=NAME; use "+
-			"NAME=HOST,... if clients connect to the agent over TLS; repeatable")
+		"issue an agent certificate for `NAME`, whose ACL identity is x509:CN=NAME; use NAME=HOST,... if clients connect to the agent over TLS; repeatable")
 	f.StringVar(&r.dir, "dir", r.dir, "`DIR` for the CA and the certificates; created if missing")
 	f.StringVar(&r.keyFile, "key-file", "",
 		"`FILE` containing the key of an existing cluster (default: generate a key)")
@@ -165,8 +161,7 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 		fmt.Fprintf(w, "revoked %s: %v\n", filepath.Join(r.dir, name), certs.HolderOf(c))
 	}
 	if len(r.revoke) > 0 {
-		fmt.Fprintln(w, "\nCopy ca.pem to every member and relay. Each accepts the revoked "+
-			"certificate until it has the new file. No restart is needed.")
+		fmt.Fprintln(w, "\nCopy ca.pem to every member and relay. Each accepts the revoked certificate until it has the new file. No restart is needed.")
 	}
 	lifetime, caExpiry := time.Duration(r.years)*certs.Year, folder.CA.Cert.NotAfter
 	if r.renew {
@@ -199,8 +194,7 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 	}
 	if len(holders) > 0 {
 		fmt.Fprintf(w,
-			"\nCopy each directory to its host, except %s: anyone with the CA key can issue "+
-				"member certificates.\n", filepath.Join(r.dir, "ca"))
+			"\nCopy each directory to its host, except %s: anyone with the CA key can issue member certificates.\n", filepath.Join(r.dir, "ca"))
 	}
 	for _, h := range holders {
 		if h.Member {
@@ -242,8 +236,7 @@ func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
 	fmt.Fprintf(w,
 		"created %s: the CA%s", filepath.Join(r.dir, "ca"), expirySuffix(folder.CA.Cert.NotAfter))
 	if r.keyFile == "" {
-		fmt.Fprintf(w, "created %s: a new cluster key. An existing cluster rejects it; to keep "+
-			"that cluster's key, start over with an empty --dir and --key-file\n",
+		fmt.Fprintf(w, "created %s: a new cluster key. An existing cluster rejects it; to keep that cluster's key, start over with an empty --dir and --key-file\n",
 			filepath.Join(r.dir, "ca", certs.ClusterKeyName))
 	}
 	return folder, nil

@@ -66,8 +66,7 @@ func (v *leaveCommand) run(ctx context.Context, stdout, stderr io.Writer) error 
 		return err
 	}
 	if !v.yes {
-		return fmt.Errorf("this removes %s from its cluster permanently and stops it: pass --yes "+
-			"to confirm", s.Member)
+		return fmt.Errorf("this removes %s from its cluster permanently and stops it: pass --yes to confirm", s.Member)
 	}
 	query := url.Values{}
 	if v.force {
@@ -110,6 +109,5 @@ func previewLeave(name string, list []admin.MemberStatus) string {
 		return fmt.Sprintf("%s (%s); no members would remain", name, role)
 	}
 	needed := voters/2 + 1
-	return fmt.Sprintf("%s (%s) would leave; remaining members: %s; voters: %d, quorum: %d, "+
-		"responding: %d", name, role, strings.Join(rest, ", "), voters, needed, answer)
+	return fmt.Sprintf("%s (%s) would leave; remaining members: %s; voters: %d, quorum: %d, responding: %d", name, role, strings.Join(rest, ", "), voters, needed, answer)
 }

@@ -58,17 +58,11 @@ To add a member, start it with --join. To replace a member that has lost its dis
 	cli.OutputFlag(list.Flags(), &output)
 	cmd.AddCommand(list)
 	for _, x := range []struct{ change, done, short, long string }{
-		{"remove", "removed", "Remove a member permanently", "Remove a member from the cluster " +
-			"permanently. It no longer counts toward the quorum, and cannot rejoin with the same " +
-			"data directory.\n\nThe command refuses to remove a running member (stop it first), " +
-			"or a voter without which too few voters would respond to form a quorum. --force " +
-			"skips both checks, but the current quorum must still commit the change."},
+		{"remove", "removed", "Remove a member permanently", "Remove a member from the cluster permanently. It no longer counts toward the quorum, and cannot rejoin with the same data directory.\n\nThe command refuses to remove a running member (stop it first), or a voter without which too few voters would respond to form a quorum. --force skips both checks, but the current quorum must still commit the change."},
 		{"promote", "promoted to voter", "Promote a replica to voter",
-			"Promote a replica to voter. The promotion takes effect after the replica has caught " +
-				"up with the log, so that it does not delay commits."},
+			"Promote a replica to voter. The promotion takes effect after the replica has caught up with the log, so that it does not delay commits."},
 		{"demote", "demoted to replica", "Demote a voter to replica",
-			"Demote a voter to a non-voting replica. Unless --force is set, the command refuses " +
-				"if too few of the remaining voters respond to form a quorum."},
+			"Demote a voter to a non-voting replica. Unless --force is set, the command refuses if too few of the remaining voters respond to form a quorum."},
 	} {
 		force := false
 		sub := &cobra.Command{

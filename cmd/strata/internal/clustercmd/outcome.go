@@ -98,8 +98,7 @@ gives the result "ambiguous", instead of being mistaken for yours.`,
 		"hexadecimal `ID` of the ZooKeeper session that sent the write")
 	cmd.Flags().Int32Var(&xid, "xid", 0,
 		"request `NUMBER` (xid) that the ZooKeeper client assigned to the write")
-	cmd.Flags().DurationVar(&within, "within", 0, "consider only writes sent within this "+
-		"`DURATION`, which also distinguishes \"never\" from \"forgotten\"")
+	cmd.Flags().DurationVar(&within, "within", 0, "consider only writes sent within this `DURATION`, which also distinguishes \"never\" from \"forgotten\"")
 	cmd.Flags().BoolVar(&look, "look", false,
 		"do not seal a pending write against being applied later; the result may be \"open\"")
 	cli.OutputFlag(cmd.Flags(), &output)
@@ -149,15 +148,13 @@ func outcomeText(o *admin.Outcome) string {
 	case "never":
 		return "never: the write was not applied, and never will be"
 	case "ambiguous":
-		text := "ambiguous: the session may have used this xid for several writes; " +
-			"adjust --within or read the znode"
+		text := "ambiguous: the session may have used this xid for several writes; adjust --within or read the znode"
 		if o.Write != "" {
 			text += " (the latest candidate is write " + o.Write + ")"
 		}
 		return text
 	case "forgotten":
-		return "forgotten: the write may be older than the retained outcomes; if it was sent " +
-			"recently, pass --within or shorten it"
+		return "forgotten: the write may be older than the retained outcomes; if it was sent recently, pass --within or shorten it"
 	}
 	return o.Fate + ": the write has not been applied yet; omit --look for a final result"
 }

@@ -62,8 +62,7 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 			case dry:
 				return nil
 			case !yes:
-				return errors.New("recovery discards writes that reached only the lost members: " +
-					"if the quorum cannot be restored, pass --yes to confirm")
+				return errors.New("recovery discards writes that reached only the lost members: if the quorum cannot be restored, pass --yes to confirm")
 			}
 			done, zxid, err := coord.Recover(dir, false, log)
 			if err != nil {
@@ -74,10 +73,7 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 				result["recovered_zxid"], result["kept"] = zxid.String(), done.Kept
 				return cli.PrintJSONLine(cmd.OutOrStdout(), result)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "recovered: %s is now a single-member "+
-				"cluster, continuing from zxid %v\nstart it as before; all other members must "+
-				"join with empty data directories\nthe previous data is in %s: delete it after "+
-				"you have verified the cluster\n", r.Member,
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "recovered: %s is now a single-member cluster, continuing from zxid %v\nstart it as before; all other members must join with empty data directories\nthe previous data is in %s: delete it after you have verified the cluster\n", r.Member,
 				zxid, done.Kept)
 			return err
 		},
@@ -113,8 +109,7 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 		"holds      %d znodes (%d ephemeral); %d sessions\n", r.Term, r.Zxid, changed,
 		r.Tree.Znodes, r.Tree.Ephemerals, r.Tree.Sessions)
 	if r.Unread > 0 {
-		fmt.Fprintf(&b, "unread     %d log entries that this version cannot decode: use the "+
-			"version that wrote them\n", r.Unread)
+		fmt.Fprintf(&b, "unread     %d log entries that this version cannot decode: use the version that wrote them\n", r.Unread)
 	}
 	for _, d := range r.Damage {
 		fmt.Fprintf(&b, "damage     %s\n", d)
@@ -126,8 +121,7 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 	fmt.Fprintf(&b,
 		"recovery   removes %s; expires %d sessions and deletes their %d ephemeral znodes\n",
 		dropped, r.Tree.Sessions, r.Tree.Ephemerals)
-	fmt.Fprintf(&b, "lost       any writes committed after index %d; this member cannot determine "+
-		"how many\n", r.Index)
+	fmt.Fprintf(&b, "lost       any writes committed after index %d; this member cannot determine how many\n", r.Index)
 	_, err := io.WriteString(w, b.String())
 	return err
 }

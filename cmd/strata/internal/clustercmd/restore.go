@@ -102,8 +102,7 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 		if err != nil {
 			return err
 		}
-		return fmt.Errorf("this replaces the tree of the entire cluster at %s and expires the "+
-			"sessions that own znodes: pass --yes to confirm", u)
+		return fmt.Errorf("this replaces the tree of the entire cluster at %s and expires the sessions that own znodes: pass --yes to confirm", u)
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
@@ -126,8 +125,7 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	if err := json.NewDecoder(body).Decode(&done); err != nil {
 		return fmt.Errorf("the tree was restored, but the response could not be decoded: %w", err)
 	}
-	return cli.PrintAs(cmd.OutOrStdout(), s.output, done, fmt.Sprintf("restored %d znodes as of "+
-		"zxid %s; new writes continue from zxid %s; %d sessions expired\n",
+	return cli.PrintAs(cmd.OutOrStdout(), s.output, done, fmt.Sprintf("restored %d znodes as of zxid %s; new writes continue from zxid %s; %d sessions expired\n",
 		done.Znodes, done.BackupZxid,
 		done.Zxid, done.EndedSessions))
 }
@@ -153,8 +151,7 @@ func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
 	case err != nil:
 		return err
 	}
-	text := fmt.Sprintf("restored %d znodes as of zxid %v into %s; new writes continue from zxid "+
-		"%v\n%s",
+	text := fmt.Sprintf("restored %d znodes as of zxid %v into %s; new writes continue from zxid %v\n%s",
 		done.Backup.Tree.Znodes, done.Backup.Zxid, s.dataDir, done.Zxid,
 		cli.StartHint(s.name, s.dataDir, s.bind))
 	return cli.PrintAs(cmd.OutOrStdout(), s.output, admin.Restored{

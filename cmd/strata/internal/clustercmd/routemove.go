@@ -42,8 +42,7 @@ func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) erro
 	if len(m.Clients) == 0 {
 		b.WriteString("\nNo recorded request needs the strong tier.\n")
 	} else {
-		b.WriteString("\nThe eventual tier rejects these recent operations, except sequential " +
-			"creates,\nwhose numbers it does not order across members:\n")
+		b.WriteString("\nThe eventual tier rejects these recent operations, except sequential creates,\nwhose numbers it does not order across members:\n")
 		if err := printAffected(&b, m.Clients); err != nil {
 			return err
 		}

@@ -50,8 +50,7 @@ znode on a strong or readonly route, because it may be a lock. All members must 
 			if output == "json" {
 				return cli.PrintJSON(cmd.OutOrStdout(), a)
 			}
-			since := "the cluster has not committed its routes yet: these are the member's " +
-				"configured routes"
+			since := "the cluster has not committed its routes yet: these are the member's configured routes"
 			if a.Since != nil {
 				since = "since " + a.Since.Local().Format(time.DateTime)
 			}
@@ -68,8 +67,7 @@ znode on a strong or readonly route, because it may be a lock. All members must 
 				_, err := routespec.Parse(spec)
 				return err
 			}),
-		newRouteChange(c, "remove PREFIX...", "Remove routes, so that the parent prefix's route "+
-			"applies", "remove", routespec.CheckPrefix),
+		newRouteChange(c, "remove PREFIX...", "Remove routes, so that the parent prefix's route applies", "remove", routespec.CheckPrefix),
 	)
 	return cmd
 }
@@ -82,8 +80,7 @@ func newRouteChange(
 	var hide, move, dryRun, yes bool
 	output := ""
 	cmd := &cobra.Command{
-		Use: use, Short: short, Long: short + ".\n\nWithout --yes, the command only previews the " +
-			"change.", Args: cli.Args(1, math.MaxInt),
+		Use: use, Short: short, Long: short + ".\n\nWithout --yes, the command only previews the change.", Args: cli.Args(1, math.MaxInt),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cli.CheckOutput(output); err != nil {
 				return err
@@ -136,8 +133,7 @@ func newRouteChange(
 				err = cli.PrintRoutes(cmd.OutOrStdout(), routespec.FromAdmin(plan.Routes))
 			}
 			_, more := fmt.Fprintln(cmd.ErrOrStderr(),
-				"routes changed on all members. If a member sets --route by flag or file, update "+
-					"or remove that setting before its next start")
+				"routes changed on all members. If a member sets --route by flag or file, update or remove that setting before its next start")
 			return errors.Join(err, more)
 		},
 	}
@@ -175,8 +171,7 @@ func printEffects(w io.Writer, effects []admin.RouteEffect) error {
 		return err
 	}
 	for _, e := range effects {
-		if _, err := fmt.Fprintf(w, "%s: from the %s to the %s tier: hides %d znodes (%d "+
-			"ephemeral, owned by %d sessions) and reveals %d\n",
+		if _, err := fmt.Fprintf(w, "%s: from the %s to the %s tier: hides %d znodes (%d ephemeral, owned by %d sessions) and reveals %d\n",
 			e.Prefix, e.From, e.To, e.Hidden, e.Ephemerals, len(e.Sessions), e.Appear); err != nil {
 			return err
 		}

@@ -63,8 +63,7 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 	defer cancel()
 	err := c.queryAndPrint(ctx, cmd.OutOrStdout())
 	if errors.Is(err, context.DeadlineExceeded) && cmd.Context().Err() == nil {
-		return fmt.Errorf("the process accepts connections but did not respond within %v: it may "+
-			"be suspended (resume it with kill -CONT) or starved of CPU: %w", statusTimeout, err)
+		return fmt.Errorf("the process accepts connections but did not respond within %v: it may be suspended (resume it with kill -CONT) or starved of CPU: %w", statusTimeout, err)
 	}
 	return err
 }
@@ -222,8 +221,7 @@ func printStatus(w io.Writer, s *admin.Status) error {
 		s.Znodes, s.Ephemerals, cli.FormatSize(s.DataBytes),
 		strings.Join(routes, " "), since, tlsLine(s.Members))
 	for _, k := range s.EventualKept {
-		_, more := fmt.Fprintf(w, "kept      %d ephemeral znodes of %s, unreachable since %s: "+
-			"their sessions cannot expire without a quorum\n", k.Znodes, k.Member,
+		_, more := fmt.Fprintf(w, "kept      %d ephemeral znodes of %s, unreachable since %s: their sessions cannot expire without a quorum\n", k.Znodes, k.Member,
 			k.Since.Local().Format(time.DateTime))
 		err = errors.Join(err, more)
 	}
@@ -240,8 +238,7 @@ func backlogLine(w admin.Writes) string {
 	if w.Waiting == 0 {
 		return ""
 	}
-	return fmt.Sprintf("waiting   %d writes are queued because the cluster is overloaded: run "+
-		"\"strata top\" to find the busiest clients\n", w.Waiting)
+	return fmt.Sprintf("waiting   %d writes are queued because the cluster is overloaded: run \"strata top\" to find the busiest clients\n", w.Waiting)
 }
 
 // stallLines formats the member's stalled operations, and the age of its status if that is stale.

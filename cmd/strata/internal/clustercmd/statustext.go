@@ -19,8 +19,7 @@ func healthLines(s *admin.Status) string {
 		fmt.Fprintf(&b, "warning   %s\n", text)
 	}
 	if s.Migration != "" {
-		fmt.Fprintf(&b, "migration %s: ZooKeeper's guessable session passwords are accepted until "+
-			"\"strata migrate finalize\" completes\n", s.Migration)
+		fmt.Fprintf(&b, "migration %s: ZooKeeper's guessable session passwords are accepted until \"strata migrate finalize\" completes\n", s.Migration)
 	}
 	if q := s.Quorum; q != nil {
 		fmt.Fprintf(&b, "quorum    %d of %d voters available, %s\n", q.Available, q.Voters,

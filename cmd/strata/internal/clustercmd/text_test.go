@@ -37,10 +37,8 @@ func TestProspect(t *testing.T) {
 		member("b", "voter", false, true), member("c", "voter", false, false),
 		member("d", "replica", false, true)}
 	for name, want := range map[string]string{
-		"a": "a (voter, the leader) would leave; remaining members: b, c, d; voters: 2, " +
-			"quorum: 2, responding: 1",
-		"d": "d (replica) would leave; remaining members: a, b, c; voters: 3, quorum: 2, " +
-			"responding: 2",
+		"a": "a (voter, the leader) would leave; remaining members: b, c, d; voters: 2, quorum: 2, responding: 1",
+		"d": "d (replica) would leave; remaining members: a, b, c; voters: 3, quorum: 2, responding: 2",
 	} {
 		if got := previewLeave(name, list); got != want {
 			t.Errorf("%q, want %q", got, want)

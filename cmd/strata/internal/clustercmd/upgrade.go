@@ -49,8 +49,7 @@ are down.`,
 			case len(u.Waits) > 0:
 				return errors.New("cannot raise the feature level: " + strings.Join(u.Waits, "; "))
 			case !yes:
-				return errors.New("raising the feature level prevents downgrades to the previous " +
-					"version: pass --yes to confirm")
+				return errors.New("raising the feature level prevents downgrades to the previous version: pass --yes to confirm")
 			}
 			body, err := c.Do(cmd.Context(), http.MethodPost, "/v1/upgrade", nil,
 				http.Header{"Strata-Confirm": {"upgrade"}}, nil)
@@ -65,8 +64,7 @@ are down.`,
 	}
 	c.Register(cmd.Flags())
 	cli.OutputFlag(cmd.Flags(), &output)
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm raising the feature level, which cannot "+
-		"be undone")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm raising the feature level, which cannot be undone")
 	return cmd
 }
 

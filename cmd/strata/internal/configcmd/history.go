@@ -105,8 +105,7 @@ func newConfigGet() *cobra.Command {
 			return cli.PrintText(cmd.OutOrStdout(), string(value))
 		}),
 	})
-	cmd.Flags().Int64Var(&version, "version", version, "print the version with this `NUMBER` from "+
-		"\"strata config log\"; -1 is the current version")
+	cmd.Flags().Int64Var(&version, "version", version, "print the version with this `NUMBER` from \"strata config log\"; -1 is the current version")
 	return cmd
 }
 

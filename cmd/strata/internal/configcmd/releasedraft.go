@@ -100,8 +100,7 @@ func formatDraft(r *release.Release) ([]byte, error) {
 func draftAsJSON(r *release.Release, draft []byte) ([]byte, error) {
 	text, err := yaml.YAMLToJSON(draft)
 	if err != nil || verifyDraft(r, text) != nil {
-		return nil, fmt.Errorf("draft release %s: JSON cannot represent the values: "+
-			"omit -o json", r.Name)
+		return nil, fmt.Errorf("draft release %s: JSON cannot represent the values: omit -o json", r.Name)
 	}
 	return text, nil
 }
@@ -118,8 +117,7 @@ func verifyDraft(r *release.Release, text []byte) error {
 	}
 	for _, c := range r.Changes {
 		if !bytes.Equal(values[c.Path], c.Value) {
-			return fmt.Errorf("draft release of %s: YAML would alter the "+
-				"value: %s", c.Path, draftHint)
+			return fmt.Errorf("draft release of %s: YAML would alter the value: %s", c.Path, draftHint)
 		}
 	}
 	return nil

@@ -199,8 +199,7 @@ use "strata config release apply --dry-run".`,
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
 			if _, err := os.Stat(args[0]); err == nil && strings.Contains(args[0], ".") {
-				return fmt.Errorf("%s is a file, not a release name: use \"strata config release "+
-					"apply --dry-run %s\"",
+				return fmt.Errorf("%s is a file, not a release name: use \"strata config release apply --dry-run %s\"",
 					args[0], args[0])
 			}
 			if _, err := release.Get(ctx, t, args[0]); errors.Is(err, release.ErrNoRelease) {

@@ -30,14 +30,10 @@ type stageFlags struct {
 }
 
 func (f *stageFlags) register(fs *pflag.FlagSet) {
-	fs.StringArrayVar(&f.stages, "stage", nil, "add a rollout stage for `HOSTS`: a percentage "+
-		"(10%), names (web-1,web-2) or a label (zone=b); repeatable. All remaining hosts follow "+
-		"the last stage")
+	fs.StringArrayVar(&f.stages, "stage", nil, "add a rollout stage for `HOSTS`: a percentage (10%), names (web-1,web-2) or a label (zone=b); repeatable. All remaining hosts follow the last stage")
 	fs.StringArrayVar(&f.services, "watch-service", nil,
-		"roll back if instances of the service at `PATH` become unhealthy on a stage's hosts; "+
-			"repeatable")
-	fs.StringArrayVar(&f.while, "while", nil, "roll back if an application in a stage reports a "+
-		"metric that violates `METRIC<LIMIT` or METRIC>LIMIT, such as errors<0.01; repeatable")
+		"roll back if instances of the service at `PATH` become unhealthy on a stage's hosts; repeatable")
+	fs.StringArrayVar(&f.while, "while", nil, "roll back if an application in a stage reports a metric that violates `METRIC<LIMIT` or METRIC>LIMIT, such as errors<0.01; repeatable")
 	fs.DurationVar(&f.stageDuration, "for", 0,
 		"`DURATION` for which each stage must stay healthy (default 5m0s)")
 	fs.BoolVar(&f.detach, "detach", false,
@@ -127,13 +123,11 @@ func (c *configCommand) followRollout(
 			return nil
 		case r.State == rollout.Paused:
 			cli.PrintError(cmd.ErrOrStderr(),
-				fmt.Errorf("release %s is paused: run \"strata config release resume %s\" to "+
-					"continue, or \"strata config release rollback %s\"", name, name, name))
+				fmt.Errorf("release %s is paused: run \"strata config release resume %s\" to continue, or \"strata config release rollback %s\"", name, name, name))
 		}
 		return cli.ExitRefused
 	}
-	return fmt.Errorf("stopped following the rollout, which continues in the cluster: see "+
-		"\"strata config release status %s\"",
+	return fmt.Errorf("stopped following the rollout, which continues in the cluster: see \"strata config release status %s\"",
 		name)
 }
 
@@ -323,8 +317,7 @@ func newReleaseStep(use, short, long string,
 
 func newReleasePause() *cobra.Command {
 	return newReleaseStep("pause", "Pause a staged release",
-		"Pause a staged release. Hosts that have the new values keep them, and no further hosts "+
-			"receive them.",
+		"Pause a staged release. Hosts that have the new values keep them, and no further hosts receive them.",
 		rollout.Pause)
 }
 

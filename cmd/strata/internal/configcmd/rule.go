@@ -81,8 +81,7 @@ and "path" (the znode's path).`,
 		"CEL `CONDITION` that values must satisfy; repeatable")
 	fs.StringArrayVar(&f.messages, "message", nil,
 		"error `TEXT` for a failed check; the nth --message belongs to the nth --check")
-	fs.StringVar(&f.format, "format", "", "document `FORMAT`: json, yaml, toml, dotenv, or text "+
-		"to disable parsing (default: detected for each value)")
+	fs.StringVar(&f.format, "format", "", "document `FORMAT`: json, yaml, toml, dotenv, or text to disable parsing (default: detected for each value)")
 	fs.BoolVar(&f.keep, "keep", false,
 		"set the rule even if existing values violate it; it applies to their next write")
 	fs.BoolVar(&f.dry, "dry-run", false,
@@ -226,9 +225,8 @@ func newRuleList() *cobra.Command {
 		Use:     "ls",
 		Aliases: []string{"list"},
 		Short:   "List all validation rules",
-		Long: "List the paths that have a validation rule, with a one-line summary of each " +
-			"rule.",
-		Args: cli.Args(0, 0),
+		Long:    "List the paths that have a validation rule, with a one-line summary of each rule.",
+		Args:    cli.Args(0, 0),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, _ []string,
 		) error {

@@ -237,8 +237,7 @@ func (x *fileSetSyncer) Write(b []byte) (int, error) {
 	for line := range bytes.Lines(b) {
 		if line = bytes.TrimSpace(line); len(line) > 0 {
 			x.output = string(line[:min(len(line), 300)])
-			x.log.Info("output of a file sync check or "+
-				"reload command", "files", x.set.Names(), "line", x.output)
+			x.log.Info("output of a file sync check or reload command", "files", x.set.Names(), "line", x.output)
 		}
 	}
 	return len(b), nil

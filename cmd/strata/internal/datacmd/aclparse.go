@@ -66,8 +66,7 @@ func parseACLEntry(text string) (e tiers.ACL, err error) {
 		}
 	case "auth":
 		if e.Who.ID != "" {
-			return e, errors.New("the ACL scheme auth stands for the caller and takes no ID: " +
-				"want auth::cdrwa")
+			return e, errors.New("the ACL scheme auth stands for the caller and takes no ID: want auth::cdrwa")
 		}
 	case "digest":
 		// Require a valid password hash. Members would accept a plain password or a redacted hash,

@@ -77,8 +77,7 @@ any trailing newline. Put "--" before a value that starts with a dash: strata se
 			}
 			stat, err := data.Put(ctx, cli.OwnedBy(t, args[0], c.Who), args[0], value, only...)
 			if version != tiers.AnyVersion && errors.Is(err, tiers.ErrContract) {
-				return fmt.Errorf("put %s: eventual routes do not support conditional writes: "+
-					"omit --if-version", args[0])
+				return fmt.Errorf("put %s: eventual routes do not support conditional writes: omit --if-version", args[0])
 			}
 			if err == nil && c.Output == "json" {
 				return cli.PrintJSONLine(cmd.OutOrStdout(), cli.NewZnodeRecord(args[0], &stat))
@@ -88,8 +87,7 @@ any trailing newline. Put "--" before a value that starts with a dash: strata se
 	})
 	cmd.Flags().BoolVar(&missing, "if-missing", false,
 		"create the znode, and fail if it already exists")
-	cmd.Flags().Int32Var(&version, "if-version", version, "write only if the znode is at this "+
-		"`VERSION`, as shown by \"strata stat\"; -1 matches any version")
+	cmd.Flags().Int32Var(&version, "if-version", version, "write only if the znode is at this `VERSION`, as shown by \"strata stat\"; -1 matches any version")
 	cmd.SetFlagErrorFunc(cli.ValueFlagError)
 	return cmd
 }
@@ -196,8 +194,7 @@ reject its credentials, for example after a revocation, it warns on stderr and k
 			return nil
 		}),
 	})
-	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also watch all descendants of "+
-		"the znode")
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also watch all descendants of the znode")
 	return cmd
 }
 

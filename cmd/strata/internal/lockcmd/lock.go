@@ -99,8 +99,7 @@ COMMAND was not found, and 1 on any other failure.`,
 	f.BoolVar(&o.noWait, "no-wait", false, "exit with 75 if the lock is held")
 	f.DurationVar(&o.sessionTimeout, "session-timeout", 10*time.Second,
 		"`DURATION` for which the lock outlives a crashed holder, within the cluster's limits")
-	f.BoolVar(&o.watchdog, "watchdog", false, "internal: run as the process that kills the "+
-		"command if \"strata lock\" dies")
+	f.BoolVar(&o.watchdog, "watchdog", false, "internal: run as the process that kills the command if \"strata lock\" dies")
 	f.Lookup("watchdog").Hidden = true
 	return cmd
 }
@@ -270,8 +269,7 @@ func (c *connection) reportOutages(ctx context.Context, path string) {
 		err := c.agent.ReadyErr()
 		switch {
 		case connected && err != nil:
-			c.notices.Printf("lost the connection to the cluster while waiting for %s; "+
-				"reconnecting: %v", cli.Quote(path), err)
+			c.notices.Printf("lost the connection to the cluster while waiting for %s; reconnecting: %v", cli.Quote(path), err)
 		case !connected && err == nil:
 			c.notices.Printf("reconnected; still waiting for %s", cli.Quote(path))
 		}

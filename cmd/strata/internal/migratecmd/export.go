@@ -143,8 +143,7 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "export: cannot represent %s\n", loss)
 	}
 	if len(losses) > 0 && !s.force {
-		return fmt.Errorf("ZooKeeper cannot represent the %d listed items: remove them, or pass "+
-			"--force to export the rest", len(losses))
+		return fmt.Errorf("ZooKeeper cannot represent the %d listed items: remove them, or pass --force to export the rest", len(losses))
 	}
 	if err := fileowner.Adopt(s.to, func() error { return s.write(dir, x) }); err != nil {
 		return err
@@ -158,12 +157,10 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 	text := fmt.Sprintf("exported %d znodes and %d sessions to %s\n", znodes, len(x.Sessions),
 		filepath.Join(dir, zkdata.SnapshotName(x.Zxid)))
 	if ttls > 0 {
-		text += fmt.Sprintf("start ZooKeeper with extendedTypesEnabled=true, or it deletes the %d "+
-			"TTL znodes\n", ttls)
+		text += fmt.Sprintf("start ZooKeeper with extendedTypesEnabled=true, or it deletes the %d TTL znodes\n", ttls)
 	}
 	if x.State.Phase != migration.Reversible && len(x.Sessions) > 0 {
-		text += "the exported sessions will expire on ZooKeeper, which does not accept the " +
-			"session passwords that Strata issued\n"
+		text += "the exported sessions will expire on ZooKeeper, which does not accept the session passwords that Strata issued\n"
 	}
 	return cli.PrintText(cmd.OutOrStdout(), text)
 }

@@ -84,15 +84,13 @@ func (s *importSettings) load(cmd *cobra.Command) (*zkdata.Server, error) {
 	// Check for a running ZooKeeper server before reporting a load error, because its writes may
 	// have caused that error.
 	if err := listing.CheckIdle(); err != nil {
-		return nil, fmt.Errorf("%s: %w: stop the server and repeat the import, or use \"strata "+
-			"migrate\" to replace a running server", s.from, err)
+		return nil, fmt.Errorf("%s: %w: stop the server and repeat the import, or use \"strata migrate\" to replace a running server", s.from, err)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if gap, ok := server.UnverifiedGap(); ok {
-		fmt.Fprintf(cmd.ErrOrStderr(), "import: warning: the epoch changes between transactions %v "+
-			"and %v, and no digest confirms the result: make sure that no log was removed\n",
+		fmt.Fprintf(cmd.ErrOrStderr(), "import: warning: the epoch changes between transactions %v and %v, and no digest confirms the result: make sure that no log was removed\n",
 			gap.After, gap.Next)
 	}
 	if d.HasLogs() {
@@ -101,14 +99,11 @@ func (s *importSettings) load(cmd *cobra.Command) (*zkdata.Server, error) {
 	var remedy string
 	switch {
 	case server.Zxid == 0:
-		remedy = "there is no snapshot with data either, so there is nothing to import: if the " +
-			"server has data, it is in another dataDir or dataLogDir: check zoo.cfg"
+		remedy = "there is no snapshot with data either, so there is nothing to import: if the server has data, it is in another dataDir or dataLogDir: check zoo.cfg"
 	case s.fromLog != "" && d.Logs != d.Snapshots:
-		remedy = "check that --from-log is the dataLogDir in zoo.cfg or, to import only the " +
-			"snapshot, set it to the same directory as --from"
+		remedy = "check that --from-log is the dataLogDir in zoo.cfg or, to import only the snapshot, set it to the same directory as --from"
 	case s.fromLog == "" && !isUnusedExport(d.Snapshots, server):
-		remedy = "set --from-log to the server's dataLogDir or, to import only the snapshot, to " +
-			"the same directory as --from"
+		remedy = "set --from-log to the server's dataLogDir or, to import only the snapshot, to the same directory as --from"
 	default:
 		fmt.Fprintln(cmd.ErrOrStderr(), "import: there are no logs; importing only the snapshot")
 		return server, nil

@@ -123,8 +123,7 @@ func withRemedy(err error, cmd *cobra.Command) error {
 	case errors.Is(err, cutover.ErrNotServing):
 		return fmt.Errorf("%w: see the logs of the servers and of \"strata migrate run\", which keeps starting a server that a switch has stopped; start any other server yourself", err)
 	case errors.Is(err, cutover.ErrUnreachable):
-		return fmt.Errorf("%w: start \"strata migrate run\" there, or pass --allow-missing to "+
-			"the cutover or rollback", err)
+		return fmt.Errorf("%w: start \"strata migrate run\" there, or pass --allow-missing to the cutover or rollback", err)
 	}
 	return err
 }

@@ -73,8 +73,7 @@ func (h *host) configure(cmd *cobra.Command) (err error) {
 		func(name string) bool { return cmd.Flag(name).Value.String() != "" })
 	switch {
 	case h.stopCommand == "" || h.startCommand == "":
-		return errors.New("--stop-command and --start-command are required: specify how to stop " +
-			"and start this ZooKeeper server")
+		return errors.New("--stop-command and --start-command are required: specify how to stop and start this ZooKeeper server")
 	case h.member.Name != h.name:
 		return fmt.Errorf("--name: the member of a migrated server must be named %s", h.name)
 	case slices.ContainsFunc(h.routes, func(r routespec.Route) bool { return r.Tier != "strong" }):

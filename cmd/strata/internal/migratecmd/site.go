@@ -30,9 +30,7 @@ type site struct {
 }
 
 func (s *site) registerPeers(f *pflag.FlagSet) {
-	f.StringToStringVar(&s.overrides, "peers", nil, "`ID=HOST:PORT,...` of \"strata migrate run\" "+
-		"on each server (default: the hosts in zoo.cfg, port "+defaultPort+"; a standalone server "+
-		"has ID 0)")
+	f.StringToStringVar(&s.overrides, "peers", nil, "`ID=HOST:PORT,...` of \"strata migrate run\" on each server (default: the hosts in zoo.cfg, port "+defaultPort+"; a standalone server has ID 0)")
 }
 
 func (s *site) register(f *pflag.FlagSet) {
@@ -45,8 +43,7 @@ func (s *site) register(f *pflag.FlagSet) {
 // open reads the configuration. The caller must close the network.
 func (s *site) open() (_ *cutover.Network, err error) {
 	if s.config == "" || s.keyFile == "" {
-		return nil, errors.New("--config and --key-file are required: specify this server's " +
-			"zoo.cfg, and the same file from \"strata key\" on all servers")
+		return nil, errors.New("--config and --key-file are required: specify this server's zoo.cfg, and the same file from \"strata key\" on all servers")
 	}
 	if s.zoo, err = settings.ReadZooKeeper(s.config); err != nil {
 		return nil, err

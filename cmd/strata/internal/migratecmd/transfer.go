@@ -126,8 +126,7 @@ func (h *host) rollbackProblems(phase migration.Phase, voters []string) (problem
 	}
 	foreign := slices.ContainsFunc(voters, func(v string) bool { return !slices.Contains(original, v) })
 	if foreign || len(voters)/2+1+len(original)/2+1 <= len(original) {
-		problems = append(problems, fmt.Sprintf("the voters are %v, but zoo.cfg lists %v: undo "+
-			"the membership change", voters, original))
+		problems = append(problems, fmt.Sprintf("the voters are %v, but zoo.cfg lists %v: undo the membership change", voters, original))
 	}
 	return problems
 }

@@ -99,8 +99,7 @@ func watch(orders io.Reader, kill func(group int)) error {
 		// Never accept the process groups 0 and 1, because signals to them would reach unrelated
 		// processes.
 		if _, err := fmt.Sscan(lines.Text(), &group, &left); err != nil || group <= 1 {
-			return fmt.Errorf("lock watchdog: cannot parse the line %q from the "+
-				"parent process", lines.Text())
+			return fmt.Errorf("lock watchdog: cannot parse the line %q from the parent process", lines.Text())
 		}
 		timer := time.AfterFunc(left, func() { kill(group) })
 		more = lines.Scan()

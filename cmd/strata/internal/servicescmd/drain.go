@@ -63,8 +63,7 @@ Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 					return err
 				case result.NotDurable != nil:
 					cli.PrintError(cmd.ErrOrStderr(),
-						fmt.Errorf("the change is not durable, and a restart "+
-							"or health change of the instance can revert it: %w",
+						fmt.Errorf("the change is not durable, and a restart or health change of the instance can revert it: %w",
 							result.NotDurable))
 				}
 				return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%s %s\n", id, done))
@@ -72,8 +71,7 @@ Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 		},
 	}
 	cmd.Flags().StringVar(&opts.Why, "why", "", "`REASON` for the drain, visible to all clients")
-	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain, so that the instance receives "+
-		"calls again")
+	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain, so that the instance receives calls again")
 	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered")
 	return cmd
 }

@@ -99,14 +99,12 @@ func (r *registration) register(f *pflag.FlagSet) {
 	f.StringVar(&x.service, "check-service", "",
 		"gRPC `SERVICE` for --check-grpc to query (default: the whole server)")
 	f.StringVar(&x.command, "check-command", "",
-		"shell `COMMAND` to run: exit status 0 passes, 1 is a warning that keeps the instance in "+
-			"rotation, and others fail")
+		"shell `COMMAND` to run: exit status 0 passes, 1 is a warning that keeps the instance in rotation, and others fail")
 	f.StringVar(&x.check.Port, "check-port", "",
 		"run the check against the --port with this `NAME`")
 	f.StringVar(&x.ca, "check-ca", "",
 		"PEM `FILE` of the CA that verifies the instance's certificate (default: system roots)")
-	f.StringVar(&x.serverName, "check-server-name", "", "TLS server `NAME` to send and verify "+
-		"(default: the Host header, or else HOST)")
+	f.StringVar(&x.serverName, "check-server-name", "", "TLS server `NAME` to send and verify (default: the Host header, or else HOST)")
 	f.StringArrayVar(&x.headers, "check-header", nil,
 		"`HEADER` for --check-http or --check-https, as 'Name: value'; repeatable")
 	f.DurationVar(&x.check.Every, "check-every", 5*time.Second,
@@ -154,8 +152,7 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	var found []discovery.Check
 	for _, path := range []string{x.http, x.https} {
 		if path != "" && !strings.HasPrefix(path, "/") {
-			return all, fmt.Errorf("invalid path %q: --check-http and --check-https take a URL "+
-				"path, such as /healthz", path)
+			return all, fmt.Errorf("invalid path %q: --check-http and --check-https take a URL path, such as /healthz", path)
 		}
 	}
 	if x.http != "" {
@@ -181,8 +178,7 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	}
 	switch {
 	case len(found) > 1:
-		return all, errors.New("--check-http, --check-https, --check-tcp, --check-tls, " +
-			"--check-grpc and --check-command are mutually exclusive")
+		return all, errors.New("--check-http, --check-https, --check-tcp, --check-tls, --check-grpc and --check-command are mutually exclusive")
 	case len(found) == 0:
 		return discovery.Check{}, nil
 	}
@@ -213,8 +209,7 @@ func (x *checkFlags) parseHeaders() (http.Header, error) {
 	for n, line := range x.headers {
 		match := headerPattern.FindStringSubmatch(line)
 		if match == nil {
-			return nil, fmt.Errorf("--check-header number %d is invalid: want 'Name: value' on "+
-				"one line", n+1)
+			return nil, fmt.Errorf("--check-header number %d is invalid: want 'Name: value' on one line", n+1)
 		}
 		header.Add(match[1], strings.TrimSpace(match[2]))
 	}
@@ -227,8 +222,7 @@ func (x *checkFlags) tlsConfig() (*tls.Config, error) {
 	case x.serverName != "" && x.https == "" && !x.tls:
 		return nil, errors.New("--check-server-name requires --check-https or --check-tls")
 	case strings.ContainsAny(x.serverName, ":/ ") && net.ParseIP(x.serverName) == nil:
-		return nil, fmt.Errorf("--check-server-name %q: want a host name without a scheme or "+
-			"port, like api.example.com", x.serverName)
+		return nil, fmt.Errorf("--check-server-name %q: want a host name without a scheme or port, like api.example.com", x.serverName)
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: x.serverName}
 	if x.ca == "" {
@@ -280,8 +274,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	defer cancel()
 	err = reg.Drain(ctx, nil)
 	if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("failed to deregister %s because the cluster is unreachable: callers "+
-			"see the instance until its session expires, in about 10s", name)
+		return fmt.Errorf("failed to deregister %s because the cluster is unreachable: callers see the instance until its session expires, in about 10s", name)
 	}
 	return err
 }

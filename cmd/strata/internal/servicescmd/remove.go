@@ -49,8 +49,7 @@ Exit codes: 0, 3 if there is nothing to remove, 1 for any other failure.`,
 					cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("%s does not exist", subject))
 					return cli.ExitNotFound
 				case errors.Is(err, tiers.ErrNotEmpty) && id == "":
-					return fmt.Errorf("%s still has registered instances or nested services: stop "+
-						"them first", subject)
+					return fmt.Errorf("%s still has registered instances or nested services: stop them first", subject)
 				case errors.Is(err, tiers.ErrNotEmpty):
 					return fmt.Errorf("%s is still registered: stop or drain it", subject)
 				case err != nil:

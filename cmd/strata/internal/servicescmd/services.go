@@ -85,8 +85,7 @@ success, 3 if the service has no instances, and 1 on any other failure.`,
 	c.cluster.Register(cmd.PersistentFlags())
 	cli.LoginFlag(cmd.PersistentFlags(), &c.login)
 	cli.OutputFlag(cmd.Flags(), &c.output)
-	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "keep running and print each change to "+
-		"the service's instances")
+	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "keep running and print each change to the service's instances")
 	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c), newServicesDrains(c),
 		newServicesPolicy(c), newServicesRemove(c))
 	return cmd
@@ -172,8 +171,7 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 		}{readable, hidden})
 	}
 	if len(names) == 0 {
-		cli.PrintError(cmd.ErrOrStderr(), errors.New("no services are registered: see \"strata "+
-			"services register --help\""))
+		cli.PrintError(cmd.ErrOrStderr(), errors.New("no services are registered: see \"strata services register --help\""))
 		return nil
 	}
 	return cli.PrintTable(cmd.OutOrStdout(), rows)
@@ -213,8 +211,7 @@ func (c *servicesCommand) show(
 // service name, but more likely an attempt at a subcommand, so the error covers both readings.
 func noInstancesError(cmd *cobra.Command, name string) error {
 	if hint := cli.SuggestSubcommand(cmd, name); hint != "" {
-		return fmt.Errorf("%q is neither a subcommand nor a service with instances: did you "+
-			"mean %q?", name, hint)
+		return fmt.Errorf("%q is neither a subcommand nor a service with instances: did you mean %q?", name, hint)
 	}
 	return fmt.Errorf("service %s has no instances: run \"strata services\" to list all services",
 		name)

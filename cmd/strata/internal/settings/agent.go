@@ -44,16 +44,13 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 	s.Cluster.Register(f)
 	f.StringVar(&s.Listen, "listen", "",
 		"act as a relay, accepting other agents on `HOST:PORT` (default: disabled)")
-	f.StringVar(&s.Dir, "dir", "", "`DIR` for the disk cache of readonly and eventual routes, "+
-		"which is served if no member is reachable at startup; also persists HTTP registrations "+
-		"across restarts")
+	f.StringVar(&s.Dir, "dir", "", "`DIR` for the disk cache of readonly and eventual routes, which is served if no member is reachable at startup; also persists HTTP registrations across restarts")
 	f.StringSliceVar(&s.Mirror, "mirror", nil,
 		"comma-separated `PATHS` whose subtrees are preloaded into the cache")
 	s.mirrorBytes = 64 << 20
 	f.Var(bytesize.Flag{Value: &s.mirrorBytes, Max: math.MaxInt64}, "mirror-bytes",
 		"memory in `BYTES` for subtrees that are cached on demand; 0 caches only --mirror")
-	f.DurationVar(&s.sessionTimeout, "session-timeout", 10*time.Second, "timeout of the agent's "+
-		"own session, which holds its HTTP service registrations, as a `DURATION`")
+	f.DurationVar(&s.sessionTimeout, "session-timeout", 10*time.Second, "timeout of the agent's own session, which holds its HTTP service registrations, as a `DURATION`")
 	f.DurationVar(&s.failoverTimeout, "failover-timeout", 10*time.Second,
 		"fail requests after no member has been reachable for `DURATION`")
 	s.registerListeners(f)

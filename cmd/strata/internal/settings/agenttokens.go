@@ -34,8 +34,7 @@ func ReadAgentTokens(path string) (agentTokens, error) {
 		}
 		hash := sha256.Sum256([]byte(token))
 		if other, twice := tokens[hash]; twice {
-			return nil, fmt.Errorf("%s: agents %s and %s have the "+
-				"same token", path, min(name, other),
+			return nil, fmt.Errorf("%s: agents %s and %s have the same token", path, min(name, other),
 				max(name, other))
 		}
 		tokens[hash] = name

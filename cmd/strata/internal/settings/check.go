@@ -114,8 +114,7 @@ func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
 	if err == nil && len(clusters) > 0 {
 		var more []byte
 		more, err = yaml.MarshalWithOptions(clusters, yaml.IndentSequence(true))
-		text = append(text, "# Defaults for a new cluster. An existing cluster's stored values "+
-			"take precedence.\n"...)
+		text = append(text, "# Defaults for a new cluster. An existing cluster's stored values take precedence.\n"...)
 		for line := range bytes.Lines(more) {
 			text = append(append(text, "# "...), line...)
 		}

@@ -34,56 +34,44 @@ type Common struct {
 }
 
 func (s *Common) registerSync(f *pflag.FlagSet) {
-	f.Var(&s.Sync, "sync", "keep a local file in sync with a znode, given as `PATH=FILE`; "+
-		"repeatable. In a --config file, an entry also accepts the options of \"strata config "+
-		"sync\"")
+	f.Var(&s.Sync, "sync", "keep a local file in sync with a znode, given as `PATH=FILE`; repeatable. In a --config file, an entry also accepts the options of \"strata config sync\"")
 }
 
 func (s *Common) registerListeners(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.ZKListen, "zk-listen", "127.0.0.1:2181",
 		"`HOST:PORT` for ZooKeeper clients; empty disables the listener")
 	f.StringVar(&s.listeners.AdminListen, "admin-listen", "127.0.0.1:8080",
-		"`HOST:PORT` for the admin API, console, health checks and metrics; empty disables the "+
-			"listener")
+		"`HOST:PORT` for the admin API, console, health checks and metrics; empty disables the listener")
 	s.security.registerTrust(f)
 	s.registerAdmin(f)
 	s.registerDNS(f)
 	f.DurationVar(&s.listeners.ConfirmInstances, "confirm-instances", 0,
-		"probe the instances of queried services by TCP every `DURATION`, and omit unreachable "+
-			"ones from DNS and HTTP responses (default: disabled)")
+		"probe the instances of queried services by TCP every `DURATION`, and omit unreachable ones from DNS and HTTP responses (default: disabled)")
 }
 
 func (s *Common) registerLimits(f *pflag.FlagSet) {
 	s.listeners.ZK.MaxFrame = 1<<20 - 1
 	f.Var(bytesize.Flag{Value: &s.listeners.ZK.MaxFrame, Max: math.MaxInt32}, "max-frame",
-		"maximum size of a ZooKeeper request in `BYTES`, up to 16 MiB; a setWatches request may "+
-			"be 16 times as large (jute.maxbuffer)")
+		"maximum size of a ZooKeeper request in `BYTES`, up to 16 MiB; a setWatches request may be 16 times as large (jute.maxbuffer)")
 	f.IntVar(&s.listeners.ZK.MaxPerAddress, "max-client-connections", 0,
-		"allow at most `N` ZooKeeper connections per client address; 0 is unlimited "+
-			"(maxClientCnxns)")
+		"allow at most `N` ZooKeeper connections per client address; 0 is unlimited (maxClientCnxns)")
 	f.IntVar(&s.listeners.ZK.MaxConnections, "max-connections", 0,
-		"allow at most `N` ZooKeeper connections in total (maxCnxns) (default and maximum: the "+
-			"open file limit, minus a reserve for the log, members and the admin API)")
+		"allow at most `N` ZooKeeper connections in total (maxCnxns) (default and maximum: the open file limit, minus a reserve for the log, members and the admin API)")
 	s.listeners.ZK.ClientMemory = 256 << 20
 	f.Var(bytesize.Flag{Value: &s.listeners.ZK.ClientMemory, Max: math.MaxInt64}, "client-memory",
-		"total memory in `BYTES` for large in-flight requests and for responses that clients have "+
-			"not read yet")
+		"total memory in `BYTES` for large in-flight requests and for responses that clients have not read yet")
 	s.registerZKAuth(f)
 	f.StringSliceVar(&s.listeners.ZK.FourLetterWords, "four-letter-words", nil,
-		"`LIST` of enabled ZooKeeper four-letter commands, or * for all; srvr is always enabled "+
-			"(default: all but stmk, wchc, wchp)")
+		"`LIST` of enabled ZooKeeper four-letter commands, or * for all; srvr is always enabled (default: all but stmk, wchc, wchp)")
 }
 
 func (s *Common) registerLog(f *pflag.FlagSet) {
-	f.TextVar(&s.logLevel, "log-level", slog.LevelInfo, "log `LEVEL`: debug, info, warn or error; "+
-		"logs go to stderr")
+	f.TextVar(&s.logLevel, "log-level", slog.LevelInfo, "log `LEVEL`: debug, info, warn or error; logs go to stderr")
 	f.StringVar(&s.logFormat, "log-format", "text",
 		"log `FORMAT`: text, or json for one object per line")
 	f.DurationVar(&s.listeners.LogSlower, "log-slower", 0,
-		"log requests that take at least `DURATION`, with the client's identity (default: "+
-			"disabled)")
-	f.StringVar(&s.TraceTo, "trace-to", "", "export spans of traced requests to the OpenTelemetry "+
-		"collector at `URL`, using OTLP over HTTP")
+		"log requests that take at least `DURATION`, with the client's identity (default: disabled)")
+	f.StringVar(&s.TraceTo, "trace-to", "", "export spans of traced requests to the OpenTelemetry collector at `URL`, using OTLP over HTTP")
 }
 
 // Logger returns a logger with the configured level and format.
@@ -102,66 +90,46 @@ func (s *Common) registerZKAuth(f *pflag.FlagSet) {
 		"PEM, PKCS12 or JKS `FILE` of the certificate chain presented to ZooKeeper clients; reloaded on change")
 	f.StringVar(&s.listeners.ZK.KeyFile, "tls-key", "",
 		"PEM, PKCS12 or JKS `FILE` of the private key for --tls-cert")
-	f.StringVar(&s.listeners.ZK.CAFile, "tls-ca", "", "PEM, PKCS12 or JKS `FILE` of the CA that verifies "+
-		"ZooKeeper client certificates; a certificate's subject becomes the client's x509 ACL "+
-		"identity. See also --tls-client-auth")
+	f.StringVar(&s.listeners.ZK.CAFile, "tls-ca", "", "PEM, PKCS12 or JKS `FILE` of the CA that verifies ZooKeeper client certificates; a certificate's subject becomes the client's x509 ACL identity. See also --tls-client-auth")
 	s.stores.register(f)
-	f.StringVar(&s.listeners.ZK.ClientAuth, "tls-client-auth", "", "client certificate `POLICY`: "+
-		"need, want or none (default: need with --tls-ca, otherwise none)")
+	f.StringVar(&s.listeners.ZK.ClientAuth, "tls-client-auth", "", "client certificate `POLICY`: need, want or none (default: need with --tls-ca, otherwise none)")
 	f.BoolVar(&s.listeners.ZK.PortUnification, "zk-port-unification", false,
 		"accept both TLS and plaintext connections on --zk-listen (client.portUnification)")
 	f.StringVar(&s.listeners.ZK.DigestAlgorithm, "digest-algorithm", "SHA-1",
 		"`HASH` of the passwords in digest ACLs, such as SHA-256 or SHA3-256; must be the same on all members and agents (digestAlg)")
-	f.StringVar(&s.listeners.ZK.SuperDigest, "super-digest", "", "digest credential that bypasses "+
-		"all ACLs, as `USER:BASE64`, where BASE64 encodes the hash of \"USER:PASSWORD\" "+
-		"(superDigest)")
+	f.StringVar(&s.listeners.ZK.SuperDigest, "super-digest", "", "digest credential that bypasses all ACLs, as `USER:BASE64`, where BASE64 encodes the hash of \"USER:PASSWORD\" (superDigest)")
 	f.StringVar(&s.listeners.ZK.X509SuperUser, "x509-super-user", "",
-		"certificate subject `DN` that bypasses all ACLs, in RFC 2253 form, such as "+
-			"CN=admin,O=Org,C=DE")
+		"certificate subject `DN` that bypasses all ACLs, in RFC 2253 form, such as CN=admin,O=Org,C=DE")
 	f.StringVar(&s.listeners.ZK.SASLUsersFile, "sasl-users", "",
-		"YAML `FILE` of USER: PASSWORD entries for SASL DIGEST-MD5 authentication; reloaded on "+
-			"change")
+		"YAML `FILE` of USER: PASSWORD entries for SASL DIGEST-MD5 authentication; reloaded on change")
 	s.kerberos.register(f)
 	f.StringVar(&s.listeners.ZK.SASLSuperUser, "sasl-super-user", "",
 		"SASL `USER` that bypasses all ACLs (zookeeper.superUser)")
 	f.StringSliceVar(&s.listeners.ZK.EnforceAuthSchemes, "enforce-auth-schemes", nil,
-		"require ZooKeeper clients to authenticate with a scheme in `LIST`: digest, sasl or x509 "+
-			"(enforce.auth.schemes)")
+		"require ZooKeeper clients to authenticate with a scheme in `LIST`: digest, sasl or x509 (enforce.auth.schemes)")
 }
 
 func (s *Common) registerAdmin(f *pflag.FlagSet) {
 	a := &s.listeners.Admin
-	f.StringVar(&a.UsersFile, "admin-users", "", "YAML `FILE` of admin API users, each with a "+
-		"role and a token or certificate; reloaded on change. Without it, remote hosts can "+
-		"access only /healthz, /readyz and /metrics")
-	f.StringVar(&a.CertFile, "admin-tls-cert", "", "PEM `FILE` of the certificate chain for the "+
-		"admin API; /healthz, /readyz and /metrics remain available over plain HTTP")
+	f.StringVar(&a.UsersFile, "admin-users", "", "YAML `FILE` of admin API users, each with a role and a token or certificate; reloaded on change. Without it, remote hosts can access only /healthz, /readyz and /metrics")
+	f.StringVar(&a.CertFile, "admin-tls-cert", "", "PEM `FILE` of the certificate chain for the admin API; /healthz, /readyz and /metrics remain available over plain HTTP")
 	f.StringVar(&a.KeyFile, "admin-tls-key", "",
 		"PEM `FILE` of the private key for --admin-tls-cert")
 	f.StringVar(&a.CAFile, "admin-tls-ca", "",
 		"PEM `FILE` of the CA that verifies the client certificates of --admin-users")
-	f.StringSliceVar(&a.Hosts, "admin-hosts", nil, "`LIST` of host names accepted in local admin "+
-		"API requests, in addition to localhost and this host's name and addresses")
-	f.StringVar(&a.OpenDiscovery, "admin-open-discovery", "none", "`ACCESS` to HTTP service "+
-		"discovery without credentials: none, read, or register (which also allows registering "+
-		"and deregistering instances); the rest of the admin API stays protected")
+	f.StringSliceVar(&a.Hosts, "admin-hosts", nil, "`LIST` of host names accepted in local admin API requests, in addition to localhost and this host's name and addresses")
+	f.StringVar(&a.OpenDiscovery, "admin-open-discovery", "none", "`ACCESS` to HTTP service discovery without credentials: none, read, or register (which also allows registering and deregistering instances); the rest of the admin API stays protected")
 }
 
 func (s *Common) registerDNS(f *pflag.FlagSet) {
 	d := &s.listeners.DNS
 	f.StringVar(&s.listeners.DNSListen, "dns-listen", "",
-		"serve DNS for the services below /services at "+
-			"`HOST:PORT`, over UDP and TCP; empty disables DNS")
-	f.StringVar(&d.Domain, "dns-domain", "services.strata", "the DNS `DOMAIN` of services: "+
-		"/services/api is api.DOMAIN")
-	f.DurationVar(&d.TTL, "dns-ttl", 5*time.Second, "the TTL of DNS records, a `DURATION` in "+
-		"whole seconds")
-	f.StringVar(&d.Zone, "dns-zone", "", "the `ZONE` of DNS clients; responses prefer instances "+
-		"in this zone")
-	f.StringSliceVar(&d.NameServers, "dns-nameservers", nil, "the `NAMES` of the servers to which "+
-		"--dns-domain is delegated\n(default: ns.DOMAIN)")
-	f.IntVar(&d.Rate, "dns-rate", 1000, "limit each remote address to `N` UDP responses per "+
-		"second; further queries must use TCP. 0 disables the limit")
+		"serve DNS for the services below /services at `HOST:PORT`, over UDP and TCP; empty disables DNS")
+	f.StringVar(&d.Domain, "dns-domain", "services.strata", "the DNS `DOMAIN` of services: /services/api is api.DOMAIN")
+	f.DurationVar(&d.TTL, "dns-ttl", 5*time.Second, "the TTL of DNS records, a `DURATION` in whole seconds")
+	f.StringVar(&d.Zone, "dns-zone", "", "the `ZONE` of DNS clients; responses prefer instances in this zone")
+	f.StringSliceVar(&d.NameServers, "dns-nameservers", nil, "the `NAMES` of the servers to which --dns-domain is delegated\n(default: ns.DOMAIN)")
+	f.IntVar(&d.Rate, "dns-rate", 1000, "limit each remote address to `N` UDP responses per second; further queries must use TCP. 0 disables the limit")
 }
 
 // ServerConfig returns the configuration of the listeners.

@@ -15,8 +15,7 @@ import (
 func (s *Member) adoptExistingData(flags *pflag.FlagSet) error {
 	if !cli.FlagGiven(flags.Lookup("data-dir")) && coord.StoredName(".") != "" {
 		if coord.StoredName(s.DataDir) != "" {
-			return fmt.Errorf("both the working directory and ./%s contain a member's data: "+
-				"choose one with --data-dir", s.DataDir)
+			return fmt.Errorf("both the working directory and ./%s contain a member's data: choose one with --data-dir", s.DataDir)
 		}
 		s.DataDir = "."
 	}

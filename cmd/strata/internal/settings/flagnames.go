@@ -78,9 +78,7 @@ func ExplainMemberError(err error, s *Member) error {
 		return netlisten.Explain("--bind", s.Bind, err)
 	}
 	if errors.Is(err, coord.ErrNoKey) {
-		return fmt.Errorf("--bind %s: %w: generate one with \"(umask 077; strata key > FILE)\", "+
-			"copy it to all members, and start each with --key-file FILE; on a fully trusted "+
-			"network, use --insecure-members instead", s.Bind, coord.ErrNoKey)
+		return fmt.Errorf("--bind %s: %w: generate one with \"(umask 077; strata key > FILE)\", copy it to all members, and start each with --key-file FILE; on a fully trusted network, use --insecure-members instead", s.Bind, coord.ErrNoKey)
 	}
 	if other := (*coord.RoutesError)(nil); errors.As(err, &other) {
 		return fmt.Errorf("--route: %w", err)
@@ -90,9 +88,7 @@ func ExplainMemberError(err error, s *Member) error {
 		if s.ConfigFile != "" {
 			from = "--config " + s.ConfigFile + ": the data directory"
 		}
-		return fmt.Errorf("%s %s is %w: the member would start empty. Start it with --data-dir "+
-			"and a new directory elsewhere, or convert the data with \"strata import\" or "+
-			"\"strata migrate\"", from, s.DataDir, coord.ErrZooKeeperData)
+		return fmt.Errorf("%s %s is %w: the member would start empty. Start it with --data-dir and a new directory elsewhere, or convert the data with \"strata import\" or \"strata migrate\"", from, s.DataDir, coord.ErrZooKeeperData)
 	}
 	for _, c := range []struct {
 		is   error

@@ -37,12 +37,9 @@ func (s *kerberosSettings) applyJAAS(hasUsers bool) error {
 		case strings.HasSuffix(m.class, ".Krb5LoginModule"):
 			err = s.applyKrb5Module(m.options)
 		case !strings.HasSuffix(m.class, ".DigestLoginModule"):
-			err = fmt.Errorf("login module %q is not supported: replace --jaas-config with "+
-				"--kerberos-keytab or --sasl-users", m.class)
+			err = fmt.Errorf("login module %q is not supported: replace --jaas-config with --kerberos-keytab or --sasl-users", m.class)
 		case !hasUsers:
-			err = errors.New("the DigestLoginModule's users are not read from this file: write " +
-				"each user_NAME=\"PASSWORD\" option as a line NAME: \"PASSWORD\" in a new file, " +
-				"and pass that file as --sasl-users")
+			err = errors.New("the DigestLoginModule's users are not read from this file: write each user_NAME=\"PASSWORD\" option as a line NAME: \"PASSWORD\" in a new file, and pass that file as --sasl-users")
 		}
 		if err != nil {
 			return fmt.Errorf("%s: section %s: %w", s.jaasFile, s.jaasSection, err)
@@ -59,8 +56,7 @@ func (s *kerberosSettings) applyKrb5Module(options map[string]string) (err error
 	}
 	switch {
 	case c.Keytab == "":
-		return errors.New("the Krb5LoginModule has no keyTab option, and a ticket cache or " +
-			"password cannot be used: set --kerberos-keytab")
+		return errors.New("the Krb5LoginModule has no keyTab option, and a ticket cache or password cannot be used: set --kerberos-keytab")
 	case strings.Contains(c.Keytab, "${"):
 		return fmt.Errorf("keyTab %q refers to a Java property: set --kerberos-keytab", c.Keytab)
 	case strings.Contains(c.Principal, "${"):
@@ -93,8 +89,7 @@ func parseJAAS(text, section string) ([]loginModule, error) {
 		if name == section {
 			modules, ok := parseLoginModules(tokens[2:end])
 			if !ok {
-				return nil, fmt.Errorf("invalid syntax in section %s: want entries of the form "+
-					"CLASS FLAG OPTION=\"VALUE\" ...;", section)
+				return nil, fmt.Errorf("invalid syntax in section %s: want entries of the form CLASS FLAG OPTION=\"VALUE\" ...;", section)
 			}
 			return modules, nil
 		}

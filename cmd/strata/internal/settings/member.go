@@ -72,29 +72,21 @@ var defaultRoutes = []string{"/=strong", "/locks=strong", "/services=eventual",
 // Register adds the flags of "strata serve" to f.
 func (s *Member) Register(f *pflag.FlagSet) {
 	f.SortFlags = false
-	f.StringVar(&s.Name, "name", "", "member `NAME`, which must be unique in the cluster and "+
-		"stable across restarts (default: host name; without --join, the name stored in "+
-		"--data-dir)")
+	f.StringVar(&s.Name, "name", "", "member `NAME`, which must be unique in the cluster and stable across restarts (default: host name; without --join, the name stored in --data-dir)")
 	f.StringVar(&s.DataDir, "data-dir", "strata-data",
 		"`DIR` for this member's Raft log, snapshots and identity; created if missing")
 	f.StringVar(&s.Bind, "bind", "127.0.0.1:7400",
 		"`HOST:PORT` for TCP and UDP traffic from other members and agents")
-	f.StringVar(&s.advertise, "advertise", "", "`HOST:PORT` at which other members and agents "+
-		"reach --bind, over TCP and UDP, behind NAT or a port mapping (default: --bind)")
+	f.StringVar(&s.advertise, "advertise", "", "`HOST:PORT` at which other members and agents reach --bind, over TCP and UDP, behind NAT or a port mapping (default: --bind)")
 	f.StringSliceVar(&s.join, "join", nil,
 		"`HOST:PORT,...` of the members to join; the list may include this member")
-	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "on first start, form a new cluster once "+
-		"`N` voters are running and all --join addresses respond")
-	f.StringVar(&s.role, "role", string(coord.Voter), "member `ROLE`: voter, or replica (a "+
-		"non-voter that replicates the tree and serves clients)")
-	f.StringVar(&s.keyFile, "key-file", "", "`FILE` containing the cluster key from \"strata "+
-		"key\", identical on all members; required unless --bind is a loopback address")
-	f.BoolVar(&s.insecureMembers, "insecure-members", false, "allow a non-loopback --bind without "+
-		"--key-file; any host that can connect is then trusted as a member")
+	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "on first start, form a new cluster once `N` voters are running and all --join addresses respond")
+	f.StringVar(&s.role, "role", string(coord.Voter), "member `ROLE`: voter, or replica (a non-voter that replicates the tree and serves clients)")
+	f.StringVar(&s.keyFile, "key-file", "", "`FILE` containing the cluster key from \"strata key\", identical on all members; required unless --bind is a loopback address")
+	f.BoolVar(&s.insecureMembers, "insecure-members", false, "allow a non-loopback --bind without --key-file; any host that can connect is then trusted as a member")
 	s.security.registerMember(f)
 	registerMemberTLS(&s.memberTLS, f)
-	f.StringVar(&s.AgentTokens, "agent-tokens", "", "YAML `FILE` of NAME: TOKEN entries for "+
-		"agents that authenticate without a certificate; reloaded on change")
+	f.StringVar(&s.AgentTokens, "agent-tokens", "", "YAML `FILE` of NAME: TOKEN entries for agents that authenticate without a certificate; reloaded on change")
 	s.registerListeners(f)
 	s.registerSync(f)
 	s.registerBackups(f)
@@ -102,47 +94,29 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"client `HOST:PORT` to publish for this member in /zookeeper/config, or none (default: as in --zk-server-spec; otherwise --zk-listen, with a wildcard replaced by an address of this host)")
 	f.StringVar(&s.zkServerSpec, "zk-server-spec", "",
 		"publish `SPEC` for this member in /zookeeper/config, in the form of a server.N value: HOST:PORT:PORT, optionally followed by ;HOST:PORT for clients (default: the member's line in zoo.cfg)")
-	f.StringArrayVar(&s.routes, "route", defaultRoutes, "route a path prefix to a tier, as "+
-		"`PREFIX=TIER`; repeatable, and the longest prefix wins. TIER is strong, eventual or "+
-		"readonly[,max-staleness=DURATION]. Strong and readonly routes can keep a version "+
-		"history, as in /config=readonly,history=100,history-age=90d. Setting this flag replaces "+
-		"all default routes; / is strong unless specified")
-	f.DurationVar(&s.tick, "tick", 2*time.Second, "`DURATION` of a tick (tickTime); by default, "+
-		"session timeouts are clamped to between 2 and 20 ticks")
+	f.StringArrayVar(&s.routes, "route", defaultRoutes, "route a path prefix to a tier, as `PREFIX=TIER`; repeatable, and the longest prefix wins. TIER is strong, eventual or readonly[,max-staleness=DURATION]. Strong and readonly routes can keep a version history, as in /config=readonly,history=100,history-age=90d. Setting this flag replaces all default routes; / is strong unless specified")
+	f.DurationVar(&s.tick, "tick", 2*time.Second, "`DURATION` of a tick (tickTime); by default, session timeouts are clamped to between 2 and 20 ticks")
 	f.DurationVar(&s.minSession, "min-session-timeout", 0,
 		"minimum session timeout that a client may negotiate, as a `DURATION` (default: 2 ticks)")
 	f.DurationVar(&s.maxSession, "max-session-timeout", 0,
 		"maximum session timeout that a client may negotiate, as a `DURATION` (default: 20 ticks)")
-	f.DurationVar(&s.sessionTimeout, "session-timeout", 0, "timeout of the member's own session, "+
-		"which holds its HTTP service registrations, as a `DURATION` (default: 5 ticks)")
+	f.DurationVar(&s.sessionTimeout, "session-timeout", 0, "timeout of the member's own session, which holds its HTTP service registrations, as a `DURATION` (default: 5 ticks)")
 	f.DurationVar(&s.heartbeat, "heartbeat", 200*time.Millisecond,
-		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, "+
-			"and one whose process has exited is replaced immediately")
-	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "on a slow network, the heartbeat timeout "+
-		"grows to 4 times the longest round trip of the last 30s, up to this `DURATION` "+
-		"(default: 10 heartbeats)")
-	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "transfer leadership if a write to the "+
-		"leader's log takes longer than `DURATION` (default: 2.5 heartbeats)")
+		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, and one whose process has exited is replaced immediately")
+	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "on a slow network, the heartbeat timeout grows to 4 times the longest round trip of the last 30s, up to this `DURATION` (default: 10 heartbeats)")
+	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "transfer leadership if a write to the leader's log takes longer than `DURATION` (default: 2.5 heartbeats)")
 	f.Var(bytesize.Flag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
-		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of "+
-			"voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
+		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
 	f.DurationVar(&s.containerCheck, "container-check-interval", time.Minute,
-		"delete empty container znodes and expired TTL znodes every `DURATION`, at most 10,000 "+
-			"per minute")
+		"delete empty container znodes and expired TTL znodes every `DURATION`, at most 10,000 per minute")
 	f.BoolVar(&s.enforceQuota, "enforce-quota", false,
 		"reject writes that exceed a hard quota, instead of only logging them")
-	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the feature level automatically once "+
-		"all members support it, which prevents downgrades (see \"strata upgrade\")")
-	f.Var(bytesize.Flag{Value: &s.maxTxn, Max: maxTxn}, "max-txn", "maximum size of a "+
-		"transaction in `BYTES`, from 4 MiB to 63 MiB (default: twice --max-frame, at least 4 MiB)")
-	f.IntVar(&s.maxAgents, "max-agents", 0, "allow at most `N` connected agents (default: a "+
-		"sixteenth of the open file limit, at most 10,000)")
+	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the feature level automatically once all members support it, which prevents downgrades (see \"strata upgrade\")")
+	f.Var(bytesize.Flag{Value: &s.maxTxn, Max: maxTxn}, "max-txn", "maximum size of a transaction in `BYTES`, from 4 MiB to 63 MiB (default: twice --max-frame, at least 4 MiB)")
+	f.IntVar(&s.maxAgents, "max-agents", 0, "allow at most `N` connected agents (default: a sixteenth of the open file limit, at most 10,000)")
 	s.registerLimits(f)
-	f.BoolVar(&s.listeners.ZK.Reconfig, "reconfig-enabled", false, "allow membership changes "+
-		"through ZooKeeper's reconfig by clients with write access to /zookeeper/config, "+
-		"initially only the super user (reconfigEnabled)")
-	f.StringVar(&s.ConfigFile, "config", "", "configuration `FILE`: either YAML whose keys are "+
-		"flag names, or a zoo.cfg; flags take precedence")
+	f.BoolVar(&s.listeners.ZK.Reconfig, "reconfig-enabled", false, "allow membership changes through ZooKeeper's reconfig by clients with write access to /zookeeper/config, initially only the super user (reconfigEnabled)")
+	f.StringVar(&s.ConfigFile, "config", "", "configuration `FILE`: either YAML whose keys are flag names, or a zoo.cfg; flags take precedence")
 	f.StringSliceVar(&s.Accepted, "accept", nil,
 		"`NAMES` of zoo.cfg keys, and of ACL schemes as scheme:NAME, that Strata does not honor but that must not block a cutover; affects only \"strata migrate run\"")
 	s.registerLog(f)
@@ -165,8 +139,7 @@ func (s *Member) complete() error {
 		s.Name = host
 	}
 	var errs validation.Errors
-	errs.AddIf(strings.ContainsAny(s.Name, " \t\r\n/=,"), "--name %q: a member's name can't "+
-		"contain spaces, slashes, commas or equals signs", s.Name)
+	errs.AddIf(strings.ContainsAny(s.Name, " \t\r\n/=,"), "--name %q: a member's name can't contain spaces, slashes, commas or equals signs", s.Name)
 	errs.AddIf(s.DataDir == "", "--data-dir is empty: specify a directory for this member's data")
 	if s.minSession == 0 {
 		s.minSession = 2 * s.tick
@@ -181,20 +154,16 @@ func (s *Member) complete() error {
 		errs.AddIf(s.role == string(coord.Replica) && len(s.peerAddresses()) == 0,
 			"--role replica needs --join: a replica cannot form a cluster without voters")
 		errs.AddIf(s.bootstrapExpect > 1 && len(s.peerAddresses()) == 0,
-			"--bootstrap-expect %d needs "+
-				"--join with the addresses of the other voters", s.bootstrapExpect)
+			"--bootstrap-expect %d needs --join with the addresses of the other voters", s.bootstrapExpect)
 	}
 	errs.AddIf(s.role != string(coord.Voter) && s.role != string(coord.Replica),
 		"--role %q: want voter or replica", s.role)
 	errs.AddIf(s.bootstrapExpect < 1, "--bootstrap-expect %d: a cluster needs at least one voter",
 		s.bootstrapExpect)
 	errs.AddIf(s.tick <= 0, "--tick %v: must be positive", s.tick)
-	errs.AddIf(s.heartbeat < 20*time.Millisecond, "--heartbeat %v: want at least 20ms, to "+
-		"tolerate scheduling delays on a busy host", s.heartbeat)
-	errs.AddIf(s.maxHeartbeat != 0 && s.maxHeartbeat < s.heartbeat, "--max-heartbeat %v: want at "+
-		"least --heartbeat, %v", s.maxHeartbeat, s.heartbeat)
-	errs.AddIf(s.diskDeadline != 0 && s.diskDeadline < s.heartbeat, "--disk-deadline %v: want at "+
-		"least --heartbeat, %v", s.diskDeadline, s.heartbeat)
+	errs.AddIf(s.heartbeat < 20*time.Millisecond, "--heartbeat %v: want at least 20ms, to tolerate scheduling delays on a busy host", s.heartbeat)
+	errs.AddIf(s.maxHeartbeat != 0 && s.maxHeartbeat < s.heartbeat, "--max-heartbeat %v: want at least --heartbeat, %v", s.maxHeartbeat, s.heartbeat)
+	errs.AddIf(s.diskDeadline != 0 && s.diskDeadline < s.heartbeat, "--disk-deadline %v: want at least --heartbeat, %v", s.diskDeadline, s.heartbeat)
 	errs.AddIf(s.diskReserve < 0, "--disk-reserve %d: must not be negative; 0 selects the default",
 		s.diskReserve)
 	errs.AddIf(s.maxTxn != 0 && s.maxTxn < max(minTxn, 2*s.listeners.ZK.MaxFrame),
@@ -206,8 +175,7 @@ func (s *Member) complete() error {
 	errs.AddIf(s.containerCheck <= 0, "--container-check-interval %v: must be positive",
 		s.containerCheck)
 	errs.AddIf(s.tick > 0 && (s.minSession < 0 || s.minSession > s.maxSession),
-		"--min-session-timeout %v and --max-session-timeout %v: the minimum must be positive and "+
-			"must not exceed the maximum", s.minSession, s.maxSession)
+		"--min-session-timeout %v and --max-session-timeout %v: the minimum must be positive and must not exceed the maximum", s.minSession, s.maxSession)
 	errs.Add(s.Common.complete())
 	errs.Add(completeMemberTLS(&s.memberTLS))
 	errs.AddIf(s.AgentTokens != "" && s.memberTLS.Cert == "",

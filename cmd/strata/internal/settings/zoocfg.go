@@ -115,8 +115,7 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (*zooFile, error)
 	}
 	errs.Add(z.setKeyStore())
 	if len(errs) == 0 && len(z.used) == 0 {
-		errs.AddIf(true, "%s: the file has zoo.cfg syntax but contains no supported keys: check "+
-			"the --config path", path)
+		errs.AddIf(true, "%s: the file has zoo.cfg syntax but contains no supported keys: check the --config path", path)
 	}
 	if len(errs) > 0 {
 		return nil, errs
@@ -234,8 +233,7 @@ func (z *zooFile) misspelt() (errs validation.Errors) {
 		} else if z.flags.Lookup(key) != nil {
 			value, _ := z.p.Get(key)
 			errs.Add(z.annotateError(key,
-				fmt.Errorf("this is a Strata setting, not a zoo.cfg key: write "+
-					"\"%s: %s\", and use YAML syntax throughout the file", key, value)))
+				fmt.Errorf("this is a Strata setting, not a zoo.cfg key: write \"%s: %s\", and use YAML syntax throughout the file", key, value)))
 		}
 	}
 	return errs

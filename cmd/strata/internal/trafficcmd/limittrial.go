@@ -64,8 +64,7 @@ func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
 				strconv.FormatInt(v.Requests, 10), v.Client, v.Session, v.Identity, v.Tag})
 		}
 	}
-	text := fmt.Sprintf("dry run: over %.0f s, a limit of %s would have throttled %d of %d "+
-		"matching clients\n", a.Seconds, maximumsText(&a.Limit), held, len(all))
+	text := fmt.Sprintf("dry run: over %.0f s, a limit of %s would have throttled %d of %d matching clients\n", a.Seconds, maximumsText(&a.Limit), held, len(all))
 	if a.Dropped > 0 {
 		text += fmt.Sprintf(
 			"%d requests were not sampled because they arrived too quickly\n", a.Dropped)

@@ -113,5 +113,4 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 }
 
 // latencyNote explains what the latencies reported by a server include.
-const latencyNote = "The p50, p95 and p99 latencies exclude the time before the server read a " +
-	"request.\n"
+const latencyNote = "The p50, p95 and p99 latencies exclude the time before the server read a request.\n"

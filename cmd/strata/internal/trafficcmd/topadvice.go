@@ -39,8 +39,7 @@ func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Findi
 			} else {
 				b.WriteString("  $ " + c.limitText(&l) + "\n")
 				if !explained {
-					b.WriteString("    This rate limit expires after 1h. It delays ZooKeeper " +
-						"requests without failing them.\n")
+					b.WriteString("    This rate limit expires after 1h. It delays ZooKeeper requests without failing them.\n")
 				}
 				explained = true
 			}

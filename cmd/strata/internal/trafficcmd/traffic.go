@@ -68,8 +68,7 @@ on the server, it excludes network delay.`,
 		"capture packets on the network interface `NAME`, such as eth0 or lo")
 	f.DurationVar(&c.length, "for", 0, "stop after `DURATION` (default: run until SIGINT)")
 	f.UintSliceVar(&c.ports, "port", []uint{capture.DefaultPort},
-		"ZooKeeper client ports, as `PORT,...`; needed to recognize connections that were opened "+
-			"before the capture started")
+		"ZooKeeper client ports, as `PORT,...`; needed to recognize connections that were opened before the capture started")
 	f.BoolVar(&c.each, "each", false, "print each captured request instead of a report")
 	f.IntVar(&c.rows, "rows", 10, "show `N` rows per table")
 	registerFilter(&c.filter, f)
@@ -213,15 +212,13 @@ func warnAboutCapture(w io.Writer, s *capture.Stats, ports []uint16) {
 		cli.PrintError(w, errors.New("the capture contains no packets"))
 	case s.Connections == 0 && s.Encrypted == 0:
 		cli.PrintError(w,
-			fmt.Errorf("found no ZooKeeper connections in %d packets: if the servers use ports "+
-				"other than %v, set --port", s.Packets, ports))
+			fmt.Errorf("found no ZooKeeper connections in %d packets: if the servers use ports other than %v, set --port", s.Packets, ports))
 	}
 	if s.Encrypted > 0 {
 		cli.PrintError(w, fmt.Errorf("%d connections use TLS and cannot be decoded", s.Encrypted))
 	}
 	if s.Gaps > 0 {
 		cli.PrintError(w,
-			fmt.Errorf("the capture has %d gaps: some requests are not counted, or appear to have "+
-				"no response", s.Gaps))
+			fmt.Errorf("the capture has %d gaps: some requests are not counted, or appear to have no response", s.Gaps))
 	}
 }

@@ -358,8 +358,7 @@ func (s *sequence) failRequestOrder(r *request, limit int) {
 	case early >= 0:
 		s.fail(requestOrder, "the response shows an older state than an earlier response")
 	case late >= 0:
-		s.fail(requestOrder, fmt.Sprintf("the response shows position %d, but the write at "+
-			"position %d was sent after the request", late, limit+1))
+		s.fail(requestOrder, fmt.Sprintf("the response shows position %d, but the write at position %d was sent after the request", late, limit+1))
 	case s.t.owner != nil:
 		s.fail(writePrefix, "no prefix of the group's writes yields the response")
 	default:

@@ -188,7 +188,6 @@ func (a *adoption) logMismatch(d *dialResult) {
 	if errors.Is(d.err, errWrongCluster) && d.welcome.Cluster != "" &&
 		time.Since(a.logged) >= mismatchLogInterval {
 		a.logged = time.Now()
-		a.c.log.Warn("ignoring a peer of another cluster; to switch clusters, restart this agent "+
-			"with an empty cache directory", "addr", d.addr, "err", d.err)
+		a.c.log.Warn("ignoring a peer of another cluster; to switch clusters, restart this agent with an empty cache directory", "addr", d.addr, "err", d.err)
 	}
 }

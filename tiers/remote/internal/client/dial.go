@@ -155,8 +155,7 @@ func (cn *connector) probeQuorum(ctx context.Context, l *protocol.Link, relayed 
 // example because its cluster is still forming.
 var ErrNotServing = errors.New("the member is not serving agents")
 
-var errUnused = errors.New("closed a spare connection because the agent connected to " +
-	"another member")
+var errUnused = errors.New("closed a spare connection because the agent connected to another member")
 
 // dial connects to addr with the given dial function and performs the handshake. Every connection
 // of a client is made here, and fails if the peer belongs to a different cluster than the one that

@@ -73,8 +73,7 @@ func (w *write) refusal() error {
 
 // errReconnect makes a ZooKeeper client reconnect immediately. ErrUnavailable would leave it unable
 // to use eventual routes until a quorum returns.
-var errReconnect = fmt.Errorf("%w: attach the session again, because an earlier write may have "+
-	"been lost with the connection to the member", tiers.ErrSessionMoved)
+var errReconnect = fmt.Errorf("%w: attach the session again, because an earlier write may have been lost with the connection to the member", tiers.ErrSessionMoved)
 
 // checkOrder returns an error if w, whose request number is n, must not be sent or resent.
 func (t *sessionTable) checkOrder(w *write, n uint64) error {

@@ -79,8 +79,7 @@ type recovery struct {
 func (rc *recovery) progress() { rc.stall.Reset(stallTimeout) }
 
 // errStalled aborts a recovery, so that the client tries another member.
-var errStalled = fmt.Errorf("recovery after a member failover made no "+
-	"progress for %v", stallTimeout)
+var errStalled = fmt.Errorf("recovery after a member failover made no progress for %v", stallTimeout)
 
 // run reattaches sessions, restores watches, and then determines the outcome of unanswered writes.
 // It first drains the inbox, so that sessions granted by the previous member are included.
@@ -284,8 +283,7 @@ func (rc *recovery) settleOne(ctx context.Context, n uint64) (bool, error) {
 
 // errSettleInterrupted means that the connection was lost while write outcomes were being looked
 // up. The next recovery starts over.
-var errSettleInterrupted = errors.New("the connection to the member was lost while looking up " +
-	"write outcomes")
+var errSettleInterrupted = errors.New("the connection to the member was lost while looking up write outcomes")
 
 // rebuildResults reconstructs the results of an applied transaction whose response was lost. It
 // returns tiers.ErrUnknownOutcome if a sequential create is not the first create, because the
@@ -306,8 +304,7 @@ func (rc *recovery) rebuildResults(
 				path = o.Path
 			} else if op.Mode.IsSequential() {
 				return nil, &tiers.UnknownOutcomeError{
-					Cause: errors.New("applied, but the names of its sequential znodes were not " +
-						"recorded"),
+					Cause: errors.New("applied, but the names of its sequential znodes were not recorded"),
 					Write: o.Write.Decode(),
 				}
 			}

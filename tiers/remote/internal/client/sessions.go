@@ -380,8 +380,7 @@ func (t *sessionTable) openOwn(ctx context.Context, l *protocol.Link) {
 		protocol.Attach{Timeout: int64(ownSessionTimeout)},
 		func(error) { t.forgetOwn(id) })
 	if err != nil {
-		t.c.log.Debug("failed to open the session that the agent uses for writes without "+
-			"a session", "err", err)
+		t.c.log.Debug("failed to open the session that the agent uses for writes without a session", "err", err)
 		return
 	}
 	t.c.rpc.mu.Lock()

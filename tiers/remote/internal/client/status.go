@@ -25,8 +25,7 @@ func (c *Client) ReadyErr() error {
 	case c.rpc.lastErr == nil:
 		return errNotConnected
 	case errors.Is(c.rpc.lastErr, errWrongCluster):
-		return fmt.Errorf("no member of the cluster that this agent belongs to is "+
-			"available: %w", c.rpc.lastErr)
+		return fmt.Errorf("no member of the cluster that this agent belongs to is available: %w", c.rpc.lastErr)
 	}
 	return fmt.Errorf("%w: no member can be reached: %w", tiers.ErrUnavailable, c.rpc.lastErr)
 }

@@ -89,8 +89,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 		}
 		switch {
 		case isSessionLost(err) && c.sessions.isUnresolved(w.txn.Session):
-			err = fmt.Errorf("%w: the write was not applied: this member does not know the "+
-				"session and has no quorum", tiers.ErrUnavailable)
+			err = fmt.Errorf("%w: the write was not applied: this member does not know the session and has no quorum", tiers.ErrUnavailable)
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		case errors.Is(err, tiers.ErrSessionMoved) && c.sessions.mayReclaim(w.holder):
 			r, err = refused(&w.txn, errReclaiming)
@@ -108,8 +107,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 	return x
 }
 
-var errReclaiming = fmt.Errorf("%w: the write was not applied: the agent is attaching the "+
-	"session again", tiers.ErrUnavailable)
+var errReclaiming = fmt.Errorf("%w: the write was not applied: the agent is attaching the session again", tiers.ErrUnavailable)
 
 func isSessionLost(err error) bool {
 	return errors.Is(err, tiers.ErrSessionExpired) || errors.Is(err, tiers.ErrSessionMoved)

@@ -32,8 +32,7 @@ type authorizer struct {
 	overflowed bool
 }
 
-var errTooManyDigests = fmt.Errorf("cannot filter watch events: the agent has presented more "+
-	"than %d digest credentials on this connection and must reconnect", maxClaimed)
+var errTooManyDigests = fmt.Errorf("cannot filter watch events: the agent has presented more than %d digest credentials on this connection and must reconnect", maxClaimed)
 
 var errCallers = fmt.Errorf("%w: a request may have at most %d identities", tiers.ErrBadArguments,
 	maxCallers)

@@ -187,8 +187,7 @@ func (ac *agentConn) addAttachment(attachment uint64, l attachment) bool {
 	ac.mu.Lock()
 	defer ac.mu.Unlock()
 	if _, taken := ac.leases[attachment]; taken {
-		ac.link.Fail(fmt.Errorf("%w: the agent attached two sessions with the same "+
-			"handle %d", protocol.ErrFrame,
+		ac.link.Fail(fmt.Errorf("%w: the agent attached two sessions with the same handle %d", protocol.ErrFrame,
 			attachment))
 		return false
 	}
@@ -226,8 +225,7 @@ func (ac *agentConn) touch(f protocol.Frame, arrival time.Time) error {
 		return err
 	}
 	if len(ids) > maxSessions {
-		return fmt.Errorf("%w: the agent sent too many sessions in one "+
-			"heartbeat (%d)", protocol.ErrFrame,
+		return fmt.Errorf("%w: the agent sent too many sessions in one heartbeat (%d)", protocol.ErrFrame,
 			len(ids))
 	}
 	for _, id := range ids {

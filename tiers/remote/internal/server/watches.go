@@ -57,8 +57,7 @@ func (ac *agentConn) registerWatch(s *protocol.WatchSpec) (*agentWatch, error) {
 	defer ac.mu.Unlock()
 	if _, taken := ac.watches[w.number]; taken {
 		_ = ac.quota.addWatches(-1)
-		return nil, fmt.Errorf("%w: the agent registered two watches with the "+
-			"same ID %d", protocol.ErrFrame, w.number)
+		return nil, fmt.Errorf("%w: the agent registered two watches with the same ID %d", protocol.ErrFrame, w.number)
 	}
 	if ac.watches == nil {
 		return w, ac.quota.addWatches(-1)

@@ -389,8 +389,7 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	}
 	if covered+1 < first {
 		return fmt.Errorf(
-			"%w: the log ends at entry %d, but the next entry is %d: restart this member "+
-				"with an empty directory to replicate from the cluster",
+			"%w: the log ends at entry %d, but the next entry is %d: restart this member with an empty directory to replicate from the cluster",
 			storage.ErrCorrupt,
 			last,
 			first,

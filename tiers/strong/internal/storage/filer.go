@@ -141,16 +141,14 @@ func (f *frameReader) GetLog(entry uint64) (*types.PooledBuffer, error) {
 	switch {
 	case size > segment.MaxEntrySize:
 		free()
-		return nil, fmt.Errorf("%w: invalid log entry size %d at "+
-			"offset %d", types.ErrCorrupt, size, at)
+		return nil, fmt.Errorf("%w: invalid log entry size %d at offset %d", types.ErrCorrupt, size, at)
 	case frameHeader+int(size) <= n:
 		return &types.PooledBuffer{Bs: room[frameHeader : frameHeader+size], CloseFn: free}, nil
 	}
 	free()
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, int64(at)+frameHeader); n < len(b) {
-		return nil, fmt.Errorf("%w: truncated log entry at "+
-			"offset %d: %w", types.ErrCorrupt, at, err)
+		return nil, fmt.Errorf("%w: truncated log entry at offset %d: %w", types.ErrCorrupt, at, err)
 	}
 	return &types.PooledBuffer{Bs: b}, nil
 }

@@ -140,8 +140,7 @@ func (x *Remains) addSegment(dir string, info types.SegmentInfo, tail bool) erro
 	s, err := scanSegment(b)
 	last := info.BaseIndex + s.entries - 1
 	if err != nil || s.end < known || info.MaxIndex > last {
-		x.Damage = append(x.Damage, fmt.Sprintf("Raft log segment %s is corrupt after "+
-			"entry %d", path, last))
+		x.Damage = append(x.Damage, fmt.Sprintf("Raft log segment %s is corrupt after entry %d", path, last))
 	}
 	if info.MaxIndex > 0 {
 		last = min(last, info.MaxIndex)
@@ -177,8 +176,7 @@ func (x *Remains) Entries(from uint64) iter.Seq2[*raft.Log, error] {
 				l := new(raft.Log)
 				if err := new(wal.BinaryCodec).Decode(data, l); err != nil || l.Index != from {
 					err = errors.Join(
-						fmt.Errorf("%w: Raft log entry %d is "+
-							"missing from %s", ErrCorrupt, from, s.path), err,
+						fmt.Errorf("%w: Raft log entry %d is missing from %s", ErrCorrupt, from, s.path), err,
 					)
 					yield(nil, err)
 					return

@@ -46,8 +46,7 @@ func scanDir(o Options) (x dirScan, err error) {
 		return x, err
 	}
 	if !began && (o.Established || x.log.last > 0 || len(snapshots) > 0) {
-		return x, fmt.Errorf("%w: %s is missing although this member has stored data; "+
-			"the file holds its Raft vote and restart counter", ErrCorrupt, stable)
+		return x, fmt.Errorf("%w: %s is missing although this member has stored data; the file holds its Raft vote and restart counter", ErrCorrupt, stable)
 	}
 	end, err := x.checkSnapshots(o, snapshots)
 	if err != nil {
@@ -81,8 +80,7 @@ func (x *dirScan) checkSnapshots(o Options, snapshots []snapshotFile) (end uint6
 	case len(errs) > 0:
 		return end, fmt.Errorf("%w: no snapshot can be used: %w", ErrCorrupt, errors.Join(errs...))
 	case x.log.first > 1:
-		return end, fmt.Errorf("%w: the log in %s begins at entry %d, "+
-			"but the snapshot of the earlier entries is missing from %s", ErrCorrupt,
+		return end, fmt.Errorf("%w: the log in %s begins at entry %d, but the snapshot of the earlier entries is missing from %s", ErrCorrupt,
 			filepath.Join(o.Dir, logDir), x.log.first, filepath.Join(o.Dir, snapshotsDir))
 	}
 	return end, nil
@@ -129,8 +127,7 @@ func readMeta(dir string, began bool) (state types.PersistentState, err error) {
 	for _, s := range segments {
 		info, ok := segmentOf(filepath.Base(s))
 		if !ok || info.ID > last || len(state.Segments) == 0 {
-			return state, fmt.Errorf("%w: %s does not list the newer segment %s: "+
-				"it is an outdated copy or belongs to another log", ErrCorrupt, path, s)
+			return state, fmt.Errorf("%w: %s does not list the newer segment %s: it is an outdated copy or belongs to another log", ErrCorrupt, path, s)
 		}
 	}
 	return state, nil

@@ -162,8 +162,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		end := info.BaseIndex + s.entries - 1
 		switch {
 		case s.end < known:
-			return x, fmt.Errorf("%w: %s has a checksum mismatch after entry %d: "+
-				"%d bytes were synced, but only %d are valid", ErrCorrupt, path, end, known, s.end)
+			return x, fmt.Errorf("%w: %s has a checksum mismatch after entry %d: %d bytes were synced, but only %d are valid", ErrCorrupt, path, end, known, s.end)
 		case !tail && end < info.MaxIndex:
 			return x, fmt.Errorf("%w: Raft log segment %s ends at entry %d, expected %d",
 				ErrCorrupt, path, end, info.MaxIndex)

@@ -55,8 +55,7 @@ type markWriter struct {
 func openMarker(dir string) (*markWriter, error) {
 	f, err := os.OpenFile(filepath.Join(dir, markFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return &markWriter{}, fmt.Errorf("open the file that records how much of the Raft log is "+
-			"synced: %w", err)
+		return &markWriter{}, fmt.Errorf("open the file that records how much of the Raft log is synced: %w", err)
 	}
 	return &markWriter{file: f}, nil
 }

@@ -47,8 +47,7 @@ func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 		return nil, err
 	}
 	if w.marks, err = openMarker(w.dir); err != nil {
-		w.log.Warn("cannot record how much of the Raft log is synced, so corruption of the last "+
-			"log write will not be detected at the next startup", "err", err)
+		w.log.Warn("cannot record how much of the Raft log is synced, so corruption of the last log write will not be detected at the next startup", "err", err)
 	}
 	log, err := w.openWAL(found)
 	if err != nil {

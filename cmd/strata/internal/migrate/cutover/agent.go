@@ -117,8 +117,7 @@ func (a *Agent) Run(ctx context.Context) {
 // has begun is completed.
 func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 	if !slices.Equal(q.Peers, a.cfg.Peers) {
-		return nil, fmt.Errorf("the server lists differ: %v here, %v in the request: give all "+
-			"servers the same list, and restart \"strata migrate run\"", a.cfg.Peers, q.Peers)
+		return nil, fmt.Errorf("the server lists differ: %v here, %v in the request: give all servers the same list, and restart \"strata migrate run\"", a.cfg.Peers, q.Peers)
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -208,8 +207,7 @@ func (a *Agent) step(ctx context.Context, q *Request, p *Response) error {
 	case q.Step == StepCommit:
 		return a.commit(ctx, r, q)
 	case q.Generation != r.Generation:
-		return fmt.Errorf("the server is in generation %d of the migration, but the request is "+
-			"for generation %d", r.Generation, q.Generation)
+		return fmt.Errorf("the server is in generation %d of the migration, but the request is for generation %d", r.Generation, q.Generation)
 	}
 	switch q.Step {
 	case StepPreflight, StepListen, StepProbe, StepRehearse, StepFinalize:
@@ -311,8 +309,7 @@ func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 			// Raft voter.
 			if r.Promised != 0 && q.Plan.Previous == r.Plan.ID {
 				if err := a.cfg.Host.Stage(&q.Plan, a.fetcher(ctx, &q.Plan), true); err != nil {
-					a.cfg.Logger.Warn("the initial state is unavailable; this server will "+
-						"replicate from the others", "err", err)
+					a.cfg.Logger.Warn("the initial state is unavailable; this server will replicate from the others", "err", err)
 				}
 			}
 		}

@@ -44,9 +44,7 @@ func (d Dir) CheckUnfenced() error {
 	if d = Dir(filepath.Clean(string(d))); !d.Fenced() {
 		return nil
 	}
-	return fmt.Errorf("%s is fenced: \"strata migrate\" replaced it with a dangling link so that "+
-		"no server starts from outdated data, which it keeps in %s: run \"strata migrate status\" "+
-		"to see which system is current, and do not remove the link", d, d.Parked("*"))
+	return fmt.Errorf("%s is fenced: \"strata migrate\" replaced it with a dangling link so that no server starts from outdated data, which it keeps in %s: run \"strata migrate status\" to see which system is current, and do not remove the link", d, d.Parked("*"))
 }
 
 // InUse reports whether the path exists and is not fenced.

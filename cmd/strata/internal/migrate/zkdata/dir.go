@@ -239,8 +239,7 @@ func (s *Server) verify(d Dirs) error {
 		}
 	}
 	if latest > s.Zxid {
-		return fmt.Errorf("%s: %w: the snapshot includes transaction %v, but the logs in %s end "+
-			"at %v", name, ErrIncomplete, latest, d.Logs, s.Zxid)
+		return fmt.Errorf("%s: %w: the snapshot includes transaction %v, but the logs in %s end at %v", name, ErrIncomplete, latest, d.Logs, s.Zxid)
 	}
 	if err := s.verifyGap(); err != nil {
 		return err
@@ -321,8 +320,7 @@ func eachTxn(log io.Reader, f func(txn []byte) error) error {
 func ReadSnapshot(r io.Reader, zxid tiers.Zxid) (*Tree, error) {
 	t, latest, err := readSnapshot(r, zxid)
 	if err == nil && (latest > zxid || len(t.unknownACL) > 0) {
-		return nil, fmt.Errorf("%w: the snapshot is fuzzy: it was taken while writes were being "+
-			"applied, so it is inconsistent without its transaction log", ErrIncomplete)
+		return nil, fmt.Errorf("%w: the snapshot is fuzzy: it was taken while writes were being applied, so it is inconsistent without its transaction log", ErrIncomplete)
 	}
 	return t, err
 }

@@ -29,12 +29,9 @@ func (s *Server) checkStart(first tiers.Zxid) error {
 	case first <= 1, first == firstOfEnsemble && (inEnsemble || s.hasSnapshot):
 		return nil
 	case !s.hasSnapshot:
-		return fmt.Errorf("%w: the log starts at transaction %v, and there is no complete snapshot "+
-			"of the earlier state: either the snapshots were removed, or the dataLogDir was given "+
-			"instead of the dataDir", ErrIncomplete, first)
+		return fmt.Errorf("%w: the log starts at transaction %v, and there is no complete snapshot of the earlier state: either the snapshots were removed, or the dataLogDir was given instead of the dataDir", ErrIncomplete, first)
 	case !inEnsemble:
-		return fmt.Errorf("%w: the log starts at transaction %v, but the snapshot is empty and "+
-			"currentEpoch is missing or older: a later snapshot or an earlier log is missing",
+		return fmt.Errorf("%w: the log starts at transaction %v, but the snapshot is empty and currentEpoch is missing or older: a later snapshot or an earlier log is missing",
 			ErrIncomplete, first)
 	}
 	return nil
@@ -48,8 +45,7 @@ func (s *Server) advance(next tiers.Zxid) error {
 		}
 	}
 	if !follows(s.Zxid, next) {
-		return fmt.Errorf("%w: the transactions between %v and %v are missing: a snapshot or "+
-			"an earlier log is missing", ErrIncomplete, s.Zxid, next)
+		return fmt.Errorf("%w: the transactions between %v and %v are missing: a snapshot or an earlier log is missing", ErrIncomplete, s.Zxid, next)
 	}
 	if next != s.Zxid+1 {
 		if s.gap == (Gap{}) || s.gap == (Gap{0, firstOfEnsemble}) {
@@ -71,8 +67,7 @@ func (s *Server) verifyGap() error {
 	case evidence == "":
 		evidence = "the tree does not match ZooKeeper's digest"
 	}
-	return fmt.Errorf("%s: %w: %s: a snapshot or a log is probably missing at a change of epoch, "+
-		"such as between %v and %v", s.source, ErrIncomplete, evidence, s.gap.After, s.gap.Next)
+	return fmt.Errorf("%s: %w: %s: a snapshot or a log is probably missing at a change of epoch, such as between %v and %v", s.source, ErrIncomplete, evidence, s.gap.After, s.gap.Next)
 }
 
 // expect records a conflict, if it is the first, when ok is false: the transaction contradicts the
