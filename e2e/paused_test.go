@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	bare "github.com/strata-coord/strata/internal/testkit/faults/wire"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	bare "github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 

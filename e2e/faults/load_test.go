@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 	"github.com/strata-coord/strata/zkcompat/jute"

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/testkit/faults/wire"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/e2e/faults/internal/netns"
-	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
 )
 
 // network has one host per member, addressed by index.

@@ -6,27 +6,27 @@ package wire
 import (
 	"context"
 
-	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 )
 
 type (
 	// Conn is a connection to a ZooKeeper server.
-	Conn = wire.Conn
+	Conn = zkclient.Conn
 	// Dialer opens the network connection for Dial.
-	Dialer = wire.Dialer
+	Dialer = zkclient.Dialer
 	// Reply is the response to a request.
-	Reply = wire.Reply
+	Reply = zkclient.Reply
 	// Session identifies the session to open or resume.
-	Session = wire.Session
+	Session = zkclient.Session
 )
 
 // Errors of a connection.
 var (
-	ErrExpired = wire.ErrExpired
-	ErrLost    = wire.ErrLost
+	ErrExpired = zkclient.ErrExpired
+	ErrLost    = zkclient.ErrLost
 )
 
 // Dial connects to addr, and opens or resumes the session s.
 func Dial(ctx context.Context, dial Dialer, addr string, s Session) (*Conn, error) {
-	return wire.Dial(ctx, dial, addr, s)
+	return zkclient.Dial(ctx, dial, addr, s)
 }

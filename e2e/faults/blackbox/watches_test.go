@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/faults/internal/check"
-	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 

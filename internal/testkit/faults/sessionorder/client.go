@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 

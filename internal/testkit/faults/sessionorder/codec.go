@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/config"
-	"github.com/strata-coord/strata/internal/testkit/faults/wire"
+	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )

@@ -1,9 +1,8 @@
-package wire
+package zkclient
 
 import (
 	"bufio"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -15,23 +14,20 @@ import (
 )
 
 var (
-	// ErrExpired: the session that Dial was given has ended.
+	// ErrExpired means that the session passed to Dial has expired or was closed.
 	ErrExpired = errors.New("the session has ended")
-	// ErrLost: the connection ended before the reply; what became of the request is not known.
+	// ErrLost means that the connection closed before the reply. The request's outcome is unknown.
 	ErrLost = errors.New("the connection is lost")
 	// ErrOutOfOrder is the cause of ErrLost if a reply did not answer the oldest request.
 	ErrOutOfOrder = errors.New("a reply is out of order")
 )
 
-// maxReply bounds a reply, in bytes.
-const maxReply = 64 << 20
-
-// Dialer opens a TCP connection; it lets the caller choose where from.
+// Dialer opens a TCP connection. It lets the caller choose the source address.
 type Dialer func(ctx context.Context, addr string) (net.Conn, error)
 
-// Session is what a client keeps when it moves to another member.
+// Session is the state that a client keeps when it reconnects.
 type Session struct {
-	ID       int64 // 0: a new one
+	ID       int64 // 0 opens a new session
 	Password []byte
 	Timeout  time.Duration // whole milliseconds
 	Seen     int64         // the largest zxid of a reply
@@ -42,15 +38,15 @@ type Session struct {
 	BaseXid int32
 }
 
-// Reply is the answer to a request.
+// Reply is the response to a request.
 type Reply struct {
 	Zxid int64
 	Code jute.Code
-	Body []byte // what follows the header
-	Err  error  // ErrLost: there is no answer
+	Body []byte // the record after the header
+	Err  error  // ErrLost if no response arrived
 }
 
-// OK tells whether the request was answered with success.
+// OK reports whether the request succeeded.
 func (r *Reply) OK() bool { return r.Err == nil && r.Code == jute.CodeOK }
 
 func (r *Reply) String() string {
@@ -63,21 +59,22 @@ func (r *Reply) String() string {
 // Conn is a connection with a session. Its methods may be called concurrently.
 type Conn struct {
 	nc     net.Conn
-	reader chan struct{} // closed when the goroutine that reads has ended
+	reader chan struct{} // closed when the reader goroutine has exited
 
 	readOnly bool  // set by the handshake
-	answered int32 // the xid of the last reply; owned by the goroutine that reads
+	answered int32 // the xid of the last reply; owned by the reader goroutine
 
 	mu      sync.Mutex
-	session Session       // guarded by mu: Seen grows
-	xid     int32         // guarded by mu; the last one
-	waiting []func(Reply) // guarded by mu; in the order of the requests, which is that of the replies
+	session Session       // guarded by mu
+	xid     int32         // guarded by mu; the xid of the last request
+	waiting []func(Reply) // guarded by mu; callbacks in request order
 	lost    error         // guarded by mu; set when the connection has ended
 
 	onEvent func(jute.WatcherEvent) // guarded by mu; nil discards events
 }
 
-// Dial connects to a member, with a new session or that of s. Errors: ErrExpired, the network's.
+// Dial connects to a member, and opens or resumes the session s. It returns ErrExpired or a
+// network error.
 func Dial(ctx context.Context, dial Dialer, addr string, s Session) (*Conn, error) {
 	nc, err := dial(ctx, addr)
 	if err != nil {
@@ -85,7 +82,7 @@ func Dial(ctx context.Context, dial Dialer, addr string, s Session) (*Conn, erro
 	}
 	stop := context.AfterFunc(ctx, func() { nc.Close() })
 	c := &Conn{nc: nc, session: s, xid: s.BaseXid, answered: s.BaseXid, reader: make(chan struct{})}
-	err = c.greet()
+	err = c.handshake()
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
@@ -97,27 +94,19 @@ func Dial(ctx context.Context, dial Dialer, addr string, s Session) (*Conn, erro
 	return c, nil
 }
 
-func (c *Conn) greet() error {
-	q := jute.ConnectRequest{LastZxidSeen: c.session.Seen, Timeout: int32(c.session.Timeout.Milliseconds()), SessionID: c.session.ID,
-		Password: c.session.Password, HasReadOnly: true, ReadOnly: c.session.AllowReadOnly}
-	if q.Password == nil {
-		q.Password = make([]byte, jute.PasswordLen)
-	}
-	if _, err := c.nc.Write(jute.EndFrame(q.Append(jute.BeginFrame(nil)), 0)); err != nil {
-		return err
-	}
-	b, err := frame(c.nc)
+func (c *Conn) handshake() error {
+	s := &c.session
+	r, err := Handshake(c.nc, jute.ConnectRequest{
+		LastZxidSeen: s.Seen, Timeout: int32(s.Timeout.Milliseconds()), SessionID: s.ID,
+		Password: s.Password, HasReadOnly: true, ReadOnly: s.AllowReadOnly,
+	})
 	if err != nil {
-		return err
-	}
-	var r jute.ConnectResponse
-	if err := r.Decode(jute.NewDecoder(b)); err != nil {
 		return err
 	}
 	if r.SessionID == 0 {
 		return ErrExpired
 	}
-	c.session.ID, c.session.Password, c.session.Timeout = r.SessionID, r.Password[:], time.Duration(r.Timeout)*time.Millisecond
+	s.ID, s.Password, s.Timeout = r.SessionID, r.Password[:], time.Duration(r.Timeout)*time.Millisecond
 	c.readOnly = r.ReadOnly
 	return nil
 }
@@ -125,21 +114,7 @@ func (c *Conn) greet() error {
 // ReadOnly reports whether the server accepted the connection in read-only mode.
 func (c *Conn) ReadOnly() bool { return c.readOnly }
 
-func frame(r io.Reader) ([]byte, error) {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, err
-	}
-	n := binary.BigEndian.Uint32(head[:])
-	if n > maxReply {
-		return nil, fmt.Errorf("a reply of %d bytes", n)
-	}
-	b := make([]byte, n)
-	_, err := io.ReadFull(r, b)
-	return b, err
-}
-
-// read hands out replies until the connection ends.
+// read delivers replies until the connection ends.
 func (c *Conn) read() {
 	defer close(c.reader)
 	in := bufio.NewReaderSize(c.nc, 64<<10)
@@ -149,8 +124,8 @@ func (c *Conn) read() {
 			c.end(err)
 			return
 		}
-		if then := c.take(r.Zxid); then != nil {
-			then(r)
+		if callback := c.take(r.Zxid); callback != nil {
+			callback(r)
 		}
 	}
 }
@@ -180,24 +155,19 @@ func (c *Conn) dispatchEvent(d *jute.Decoder) error {
 // next returns the next reply, after dispatching the events that precede it.
 func (c *Conn) next(in io.Reader) (Reply, error) {
 	for {
-		b, err := frame(in)
+		h, record, err := ReadMessage(in)
 		if err != nil {
 			return Reply{}, err
 		}
-		var h jute.ReplyHeader
-		d := jute.NewDecoder(b)
-		if err := h.Decode(d); err != nil {
-			return Reply{}, err
-		}
 		if h.Xid == jute.XidEvent {
-			if err := c.dispatchEvent(d); err != nil {
+			if err := c.dispatchEvent(jute.NewDecoder(record)); err != nil {
 				return Reply{}, err
 			}
 		} else if h.Xid != jute.XidPing {
 			if c.answered++; h.Xid != c.answered {
 				return Reply{}, fmt.Errorf("%w: xid %d, want %d", ErrOutOfOrder, h.Xid, c.answered)
 			}
-			return Reply{Zxid: h.Zxid, Code: h.Code, Body: b[len(b)-d.Len():]}, nil
+			return Reply{Zxid: h.Zxid, Code: h.Code, Body: record}, nil
 		}
 	}
 }
@@ -209,12 +179,12 @@ func (c *Conn) take(zxid int64) func(Reply) {
 	if len(c.waiting) == 0 {
 		return nil
 	}
-	then := c.waiting[0]
+	callback := c.waiting[0]
 	c.waiting = c.waiting[1:]
-	return then
+	return callback
 }
 
-// end answers everything that waits, once.
+// end closes the connection and fails all pending requests.
 func (c *Conn) end(err error) {
 	c.mu.Lock()
 	if c.lost == nil {
@@ -224,27 +194,27 @@ func (c *Conn) end(err error) {
 	c.waiting = nil
 	c.mu.Unlock()
 	c.nc.Close()
-	for _, then := range waiting {
-		then(Reply{Err: lost})
+	for _, callback := range waiting {
+		callback(Reply{Err: lost})
 	}
 }
 
-// Send sends a request and returns; then gets the reply, from the goroutine that reads, where it
-// must not block.
-func (c *Conn) Send(op jute.Opcode, record []byte, then func(Reply)) {
+// Send sends a request without waiting. The reader goroutine passes the reply to the callback,
+// which must not block.
+func (c *Conn) Send(op jute.Opcode, record []byte, callback func(Reply)) {
 	c.mu.Lock()
 	if c.lost != nil {
 		err := c.lost
 		c.mu.Unlock()
-		then(Reply{Err: err})
+		callback(Reply{Err: err})
 		return
 	}
 	defer c.mu.Unlock()
 	c.xid++
 	h := jute.RequestHeader{Xid: c.xid, Op: op}
-	c.waiting = append(c.waiting, then)
+	c.waiting = append(c.waiting, callback)
 	if _, err := c.nc.Write(jute.EndFrame(append(h.Append(jute.BeginFrame(nil)), record...), 0)); err != nil {
-		c.nc.Close() // the reader notices, and answers
+		c.nc.Close() // the reader goroutine then fails the request
 	}
 }
 
@@ -257,21 +227,21 @@ func (c *Conn) Do(ctx context.Context, op jute.NodeOp) Reply {
 	return <-answer
 }
 
-// Session is the session as of now.
+// Session returns the current state of the session.
 func (c *Conn) Session() Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.session
 }
 
-// Lost is nil while the connection lives.
+// Lost returns the reason why the connection closed, or nil if it is open.
 func (c *Conn) Lost() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lost
 }
 
-// Close ends the connection, not the session; all requests are answered when it returns.
+// Close closes the connection but not the session, and waits for all pending callbacks.
 func (c *Conn) Close() {
 	c.nc.Close()
 	<-c.reader
