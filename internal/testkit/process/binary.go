@@ -1,0 +1,54 @@
+//go:build unix
+
+package process
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// BinaryEnv is the environment variable that selects a prebuilt strata binary.
+const BinaryEnv = "STRATA_BIN"
+
+// Binary returns the absolute path of the strata binary to test. Unless [BinaryEnv] names one, it
+// builds the checkout that contains the working directory, and puts the result in dir.
+func Binary(dir string) (string, error) {
+	if path := os.Getenv(BinaryEnv); path != "" {
+		return filepath.Abs(path)
+	}
+	return Build(".", filepath.Join(dir, "strata"))
+}
+
+// Build compiles the strata binary of the checkout that contains the directory source. It returns
+// the absolute path of output.
+func Build(source, output string) (string, error) {
+	output, err := filepath.Abs(output)
+	if err != nil {
+		return "", err
+	}
+	cmd := exec.Command("go", "build", "-o", output, "github.com/strata-coord/strata/cmd/strata")
+	cmd.Dir = source
+	if log, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build strata in %s: %w\n%s", source, err, log)
+	}
+	return output, nil
+}
+
+// WithBinary calls run with the result of [Binary], and then deletes any binary that it has built.
+// It is meant for TestMain, and returns the exit code of run, or 1 if the build fails.
+func WithBinary(run func(binary string) int) int {
+	dir, err := os.MkdirTemp("", "strata-binary")
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	defer os.RemoveAll(dir)
+	binary, err := Binary(dir)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return run(binary)
+}
