@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 

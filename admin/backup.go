@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // A client must read each chunk of a backup within a timeout, because a stalled download can block

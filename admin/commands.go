@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // aliases maps every name of a ZooKeeper AdminServer command to its canonical name.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin/stacks"
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/retry"
 )
 

@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // finalize serves POST /v1/finalize, which requires the header "Strata-Confirm: finalize".

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/strata-coord/strata/internal/httpjson"
-	"github.com/strata-coord/strata/internal/localtoken"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
 // guard wraps next with authorization and writes an audit record for requests that modify state.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // Leave permanently removes the local member from its cluster, after which its process should stop.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // MemberStatus is an element of the response of GET /v1/members. Fields may be added.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 //go:embed page

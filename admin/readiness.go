@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // readyz serves the readiness probe, which responds with 200 if the process serves clients. The

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // RoutesAnswer is the response of /v1/routes. Fields may be added.

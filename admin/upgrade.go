@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // Upgrade is the cluster's progress in a rolling upgrade. The features of a new release are enabled

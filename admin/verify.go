@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/divergence"
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/divergence"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // ChecksumStatus reports whether a member's replica matches those of the other members. It is the

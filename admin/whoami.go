@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // AccessAnswer is the response of /v1/access: the caller's name and role. Fields may be added.

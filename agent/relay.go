@@ -8,8 +8,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror"

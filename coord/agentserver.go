@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"

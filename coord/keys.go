@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/peernet"
 )
 

@@ -18,9 +18,9 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/buildinfo"
-	"github.com/strata-coord/strata/internal/httpapi"
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/trafficprom"
 	"github.com/strata-coord/strata/zkcompat"

@@ -9,12 +9,12 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/authfile"
-	"github.com/strata-coord/strata/internal/identity"
-	"github.com/strata-coord/strata/internal/localtoken"
+	"github.com/strata-coord/strata/internal/auth/authfile"
+	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
+	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
 // discoveryRoles maps the values of AdminConfig.OpenDiscovery to roles.

@@ -11,8 +11,8 @@ import (
 	"github.com/goccy/go-yaml/parser"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/authfile"
-	"github.com/strata-coord/strata/internal/yamlnode"
+	"github.com/strata-coord/strata/internal/auth/authfile"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 const wantAdminUsers = "want lines like alice: {role: change, token: SECRET}"
@@ -45,7 +45,7 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 	}
 	var users []admin.User
 	for _, doc := range file.Docs {
-		entries, err := yamlnode.Mapping(doc.Body)
+		entries, err := confparse.YAMLMapping(doc.Body)
 		if err != nil {
 			return nil, errors.New(wantAdminUsers)
 		}
@@ -84,13 +84,13 @@ func checkDuplicate(users []admin.User, u *admin.User) error {
 
 func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 	u := admin.User{Name: e.Key.GetToken().Value}
-	fields, err := yamlnode.Mapping(e.Value)
+	fields, err := confparse.YAMLMapping(e.Value)
 	if err != nil || len(fields) == 0 {
 		return u, errors.New(wantAdminUsers)
 	}
 	for _, f := range fields {
 		key := f.Key.GetToken().Value
-		values, list, err := yamlnode.Scalars(f.Value)
+		values, list, err := confparse.YAMLScalars(f.Value)
 		if err != nil || list || values[0] == "" {
 			return u, fmt.Errorf("setting %s: want one value", key)
 		}

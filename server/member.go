@@ -5,8 +5,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/bytesize"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 )
@@ -31,7 +30,7 @@ func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 		Tier: node.Tier(), Sessions: node.Sessions(), Server: v.srv.serverInfo,
 		Applied: node.Zxid, Ready: v.discoveryErr, ReadOnly: node.ReadOnly, Alone: node.QuorumLost,
 		Gone: node.Expelled, Quarantined: v.quarantined.Load,
-		MajorityOnly: routespec.MajorityOnly(routespec.FromCoord(cluster.Routes)),
+		MajorityOnly: allNeedQuorum(cluster.Routes),
 		SessionList:  v.sessionList, EachDataWatch: node.EachDataWatch, WatchesOf: node.WatchesOf,
 		Tick: cluster.Tick, MinTimeout: cluster.MinSessionTimeout,
 		MaxTimeout:    cluster.MaxSessionTimeout,
@@ -81,7 +80,7 @@ func (v *memberBackend) status() admin.Status {
 		return s
 	}
 	cluster := node.Settings()
-	s.Routes = routespec.ToAdmin(cluster.Routes)
+	s.Routes = adminRoutes(cluster.Routes)
 	if !cluster.Since.IsZero() {
 		s.RoutesSince = &cluster.Since
 	}
@@ -157,7 +156,7 @@ func (v *memberBackend) serverInfo(i zkcompat.ServerInfo) zkcompat.ServerInfo {
 		return i
 	}
 	i.DataDir = node.Disk().Dir
-	i.DataDirSize = bytesize.OfDir(i.DataDir)
+	i.DataDirSize = freespace.UsedBy(i.DataDir)
 	i.LogDirSize = i.DataDirSize // the log and the snapshots share one directory
 	if v.readyErr() != nil {
 		return i

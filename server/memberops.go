@@ -9,7 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/divergence"
+	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/tiers"
 )
 

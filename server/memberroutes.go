@@ -3,10 +3,11 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/internal/api"
 )
 
 // changeRoutes implements POST /v1/routes.
@@ -19,17 +20,17 @@ func (v *memberBackend) changeRoutes(
 	}
 	change := coord.RouteChange{Remove: c.Remove, Hide: c.Hide, Move: c.Move, Dry: c.Dry}
 	for _, spec := range c.Set {
-		r, err := routespec.Parse(spec)
+		r, err := api.ParseRoute(spec)
 		if err != nil {
 			return a, fmt.Errorf("%q: %w", spec, err)
 		}
-		change.Set = append(change.Set, r.ToCoord())
+		change.Set = append(change.Set, coord.Route(r))
 	}
 	plan, err := node.ChangeRoutes(ctx, change)
 	if err != nil {
 		return a, err
 	}
-	a.Routes = routespec.ToAdmin(plan.Routes)
+	a.Routes = adminRoutes(plan.Routes)
 	if !c.Dry {
 		since := node.Settings().Since
 		a.Since = &since
@@ -68,7 +69,7 @@ func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 		moved = node.Rerouted() // before reading the routes, so that no change is missed
 		now := node.Settings().Routes
 		if clients := v.srv.clients.Load(); clients != nil {
-			clients.SetMajorityOnly(routespec.MajorityOnly(routespec.FromCoord(now)))
+			clients.SetMajorityOnly(allNeedQuorum(now))
 			if !coord.SameTrees(was, now) {
 				v.srv.log.Info("routes changed: disconnecting clients so that they reread data and reset their watches", "clients",
 					clients.SendAway())
@@ -76,4 +77,24 @@ func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 		}
 		was = now
 	}
+}
+
+// adminRoutes converts routes for the admin API.
+func adminRoutes(from []coord.Route) (routes []admin.Route) {
+	for _, r := range from {
+		t := admin.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History}
+		if r.MaxStaleness > 0 {
+			t.MaxStaleness = r.MaxStaleness.String()
+		}
+		if r.HistoryAge > 0 {
+			t.HistoryAge = r.HistoryAge.String()
+		}
+		routes = append(routes, t)
+	}
+	return routes
+}
+
+// allNeedQuorum reports whether every route needs a quorum.
+func allNeedQuorum(routes []coord.Route) bool {
+	return !slices.ContainsFunc(routes, func(r coord.Route) bool { return r.Tier != coord.TierStrong })
 }

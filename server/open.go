@@ -14,8 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
-	"github.com/strata-coord/strata/internal/httpapi"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 	"github.com/strata-coord/strata/zkcompat"
@@ -37,10 +36,10 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 	isMember := cfg.Role != coord.Agent && cfg.Role != coord.Auto
 	self := admin.Status{
 		Member: cfg.Name, Role: string(cmp.Or(cfg.Role, coord.Voter)), Address: cfg.Bind,
-		Routes: routespec.ToAdmin(cfg.InitialRoutes),
+		Routes: adminRoutes(cfg.InitialRoutes),
 	}
 	if len(cfg.Routes) > 0 {
-		self.Routes = routespec.ToAdmin(cfg.Routes)
+		self.Routes = adminRoutes(cfg.Routes)
 	}
 	if err := s.startAdmin(&self, !isMember, cfg.Join); err != nil {
 		return nil, err

@@ -22,7 +22,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic"

@@ -8,16 +8,16 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
-	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
 // Validate reports every invalid or inconsistent field of c. It opens no file and no port.
 func (c Config) Validate() error {
 	c = c.withDefaults()
-	var wrong validation.Errors
+	var wrong confparse.Errors
 	wrong.Add(c.validateZKLimits())
 	wrong.AddIf(c.LogSlower < 0,
 		"Config.LogSlower %v: want a duration like 100ms, or 0 to disable the slow-request log",
@@ -57,7 +57,7 @@ func (c Config) Validate() error {
 func (c Config) CheckFiles() error {
 	c = c.withDefaults()
 	log := slog.New(slog.DiscardHandler)
-	var wrong validation.Errors
+	var wrong confparse.Errors
 	_, err := loadZKAuth(&c, log)
 	wrong.Add(err)
 	_, err = loadAdminAuth(&c, log)
@@ -76,7 +76,7 @@ func (c *Config) checkDir() error {
 
 func (c *Config) validateZKLimits() error {
 	zk := &c.ZK
-	var wrong validation.Errors
+	var wrong confparse.Errors
 	wrong.AddIf(zk.MaxFrame < minFrame || zk.MaxFrame > maxFrame,
 		"Config.ZK.MaxFrame %d: want %d to %d bytes", zk.MaxFrame, minFrame, maxFrame)
 	if len(zk.FourLetterWords) > 0 {
@@ -97,7 +97,7 @@ func (c *Config) validateZKLimits() error {
 
 func (c *Config) validateZKAuth() error {
 	_, known := clientAuths[c.ZK.ClientAuth]
-	var wrong validation.Errors
+	var wrong confparse.Errors
 	wrong.AddIf(c.usesZKTLS() && (c.ZK.CertFile == "" || c.ZK.KeyFile == ""),
 		"Config.ZKTLSListen and Config.ZK.PortUnification need Config.ZK.CertFile and Config.ZK.KeyFile")
 	wrong.AddIf(!c.usesZKTLS() && (c.ZK.CertFile != "" || c.ZK.KeyFile != "" || c.ZK.CAFile != ""),
@@ -132,7 +132,7 @@ func (c *Config) validateZKAuth() error {
 
 func (c *Config) validateAdmin() error {
 	a := &c.Admin
-	var wrong validation.Errors
+	var wrong confparse.Errors
 	_, known := discoveryRoles[a.OpenDiscovery]
 	wrong.AddIf(!known, "Config.Admin.OpenDiscovery %q: want none, read or register",
 		a.OpenDiscovery)

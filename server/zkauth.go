@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/internal/auth/authfile"
+	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
 var clientAuths = map[string]zkcompat.ClientAuth{

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/reload"
+	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
 // CertificateFiles names the PEM files for a TLS listener.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
 )
 
 // TLS configures encrypted client connections. They support the same features as plaintext

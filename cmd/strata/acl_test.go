@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/datacmd"
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/api"
 )
 
 func TestParseACL(t *testing.T) {
@@ -19,7 +19,7 @@ func TestParseACL(t *testing.T) {
 		"ip:2001:db8::/32:w,sasl:bob:":   "[ip:2001:db8::/32:w sasl:bob:]",
 	} {
 		acl, err := datacmd.ParseACL(strings.Fields(text))
-		if got := fmt.Sprint(httpapi.FormatACL(acl)); err != nil || got != want {
+		if got := fmt.Sprint(api.FormatACL(acl)); err != nil || got != want {
 			t.Errorf("parseACL(%q) = %s, %v, want %s", text, got, err, want)
 		}
 	}

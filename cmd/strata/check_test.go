@@ -11,7 +11,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
-	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // checked runs strata serve --check on the text of a file, in an empty directory that must stay so.
@@ -148,7 +148,7 @@ func FuzzConfigFile(f *testing.F) {
 	f.Add([]byte("tickTime=2000\ndataDir=/gr\xf6\xdfer # x\n"))
 	f.Add([]byte("a: &a [*a]\n<<: *a\n"))
 	f.Fuzz(func(t *testing.T, src []byte) {
-		src, err := plaintext.Read(src)
+		src, err := confparse.NormalizeText(src)
 		if err != nil || settings.IsZooCfg(src) { // FuzzZooCfg has those
 			return
 		}

@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/coord"
 )
 
 // parse reads settings as serve does, without starting anything.
-func parse(t *testing.T, file string, args ...string) (*settings.Member, []routespec.Route, error) {
+func parse(t *testing.T, file string, args ...string) (*settings.Member, []coord.Route, error) {
 	t.Helper()
 	s := &settings.Member{}
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)

@@ -16,8 +16,8 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/identity"
-	"github.com/strata-coord/strata/internal/localtoken"
+	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // durable creates the files and directories of a Folder so that they survive a power failure.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/reload"
+	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
 // ErrFile indicates that a credential file is unreadable, invalid, or accessible to other users.

@@ -14,7 +14,7 @@ import (
 	"fmt"
 	"regexp"
 
-	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // Format identifies the syntax of a document.
@@ -67,7 +67,7 @@ func Parse(data []byte, f Format) (d *Document, err error) {
 		f = detect(text)
 	}
 	d, err = parseText(text, f)
-	if err == nil && (d.Root.Kind == Null || plaintext.Blank(text)) {
+	if err == nil && (d.Root.Kind == Null || confparse.IsBlank(text)) {
 		return nil, &Error{Err: ErrEmpty}
 	}
 	return d, err
@@ -104,11 +104,11 @@ func unknownFormat(f Format) error {
 
 // ReadText converts data to UTF-8 with LF line endings. Invalid input yields an *Error.
 func ReadText(data []byte) ([]byte, error) {
-	text, err := plaintext.Read(data)
+	text, err := confparse.NormalizeText(data)
 	if err == nil {
-		err = plaintext.Check(text)
+		err = confparse.CheckUTF8(text)
 	}
-	if at, ok := errors.AsType[*plaintext.Error](err); ok {
+	if at, ok := errors.AsType[*confparse.EncodingError](err); ok {
 		return nil, &Error{Line: at.Line, Err: at.Err}
 	} else if err != nil {
 		return nil, &Error{Err: err}

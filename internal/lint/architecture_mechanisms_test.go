@@ -19,10 +19,10 @@ type mechanism struct {
 
 var mechanisms = []mechanism{
 	{
-		remedy: "calls os.Rename: use internal/atomicfile",
+		remedy: "calls os.Rename: use internal/sys/atomicfile",
 		find:   findRenames,
 		exceptions: []string{
-			"internal/atomicfile",
+			"internal/sys/atomicfile",
 			"internal/lease/leasefile",        // must not wait for an fsync; losing the file is safe
 			"tiers/mirror/disk",               // quarantines cache files
 			"tiers/strong/internal/storage",   // moves directories and databases in its own order
@@ -131,7 +131,7 @@ func TestMechanismRules(t *testing.T) {
 	}{
 		{"coord/lock/x.go", rename, 1},
 		{"coord/lock/x_test.go", rename, 0},
-		{"internal/atomicfile/x.go", rename, 0},
+		{"internal/sys/atomicfile/x.go", rename, 0},
 		{"internal/lease/leasefile/file.go", rename, 0},
 		{"internal/lease/x.go", rename, 1},
 		{"coord/lock/x.go", wakeUp, 1},

@@ -48,13 +48,15 @@ var layers = []layer{
 		uses:     []string{"interfaces", "shared", "traffic"},
 	},
 	{
+		// Go allows only a package under the root's internal directory to be shared by coord and
+		// agent, so agentconn is the one library there that is not in the shared layer.
 		name:     "nodes",
 		packages: []string{"coord!", "coord/internal", "agent", "internal/agentconn"},
 		uses:     []string{"interfaces", "shared", "traffic", "tiers", "recipes"},
 	},
 	{
 		name:     "server",
-		packages: []string{"server", "internal/authfile", "internal/httpapi", "internal/routespec"},
+		packages: []string{"server"},
 		uses:     []string{"interfaces", "shared", "traffic", "recipes", "protocols", "nodes"},
 	},
 	{
@@ -179,6 +181,7 @@ func TestArchitectureViolationsAreDetected(t *testing.T) {
 		{"tiers/strong/x.go", imports("strata/internal/testkit/simnet"), "import layer tests"},
 		{"tiers/strong/x_test.go", imports("strata/internal/testkit/simnet"), ""},
 		{"internal/new/x.go", imports("strata/coord"), "layer shared must not"},
+		{"internal/api/x.go", imports("strata/traffic/gate"), "layer shared must not"},
 		{"coord/x.go", imports("strata/tiers/strong"), ""},
 		{"coord/x.go", imports("strata/zkcompat"), "import layer protocols"},
 		{"coord/lock/x.go", imports("strata/coord"), "import layer nodes"},

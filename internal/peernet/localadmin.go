@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/strata-coord/strata/internal/localtoken"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
 // A member with Options.LocalTokenDir recognizes the administrators of its host by their permission

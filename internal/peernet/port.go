@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/localtoken"
 )
 
 // backlog is the maximum number of streams per protocol that wait to be accepted.

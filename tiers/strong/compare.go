@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/divergence"
+	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/divergence"
+	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/strata-coord/strata/internal/reload"
+	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/zkcompat"
 )
 

@@ -5,7 +5,7 @@ package reload
 import (
 	"log/slog"
 
-	"github.com/strata-coord/strata/internal/reload"
+	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
 // Value holds a value that is loaded from files. It is safe for concurrent use.

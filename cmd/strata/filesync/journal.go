@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // Hidden sidecar files next to a synced file record an unfinished update, so that it can be

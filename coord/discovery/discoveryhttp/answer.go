@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // send writes a body of any size, and gives up on a client that stops reading.

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 const (

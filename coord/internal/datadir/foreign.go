@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/localtoken"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 

@@ -12,7 +12,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // File is a [Store] backed by a single file, which only one process may use at a time. Each new

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/aclid"
+	"github.com/strata-coord/strata/internal/auth/aclid"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -14,8 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/localtoken"
 )
 
 // token returns the bearer token that the user has configured, or "" if there is none.

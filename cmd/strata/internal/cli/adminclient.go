@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/localtoken"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
 const defaultAdmin = "http://127.0.0.1:8080"

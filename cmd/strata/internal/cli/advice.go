@@ -10,8 +10,8 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/identity"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
 	"github.com/strata-coord/strata/tiers"
 )

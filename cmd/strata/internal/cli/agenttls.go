@@ -13,8 +13,8 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
-	"github.com/strata-coord/strata/internal/validation"
 )
 
 // registerAgentTLS adds the flags for an agent's credentials. Members use the same flag names.
@@ -34,7 +34,7 @@ func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
 		t.Key = cmp.Or(t.Key, os.Getenv("STRATA_MEMBER_TLS_KEY"))
 	}
 	t.CA = cmp.Or(t.CA, os.Getenv("STRATA_MEMBER_TLS_CA"))
-	var errs validation.Errors
+	var errs confparse.Errors
 	errs.AddIf(t.Cert != "" && t.Token != "",
 		"--member-tls-cert and --member-token-file are mutually exclusive")
 	errs.AddIf(t.Cert == "" && t.Key != "", "--member-tls-key needs --member-tls-cert")

@@ -9,7 +9,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/internal/auth/authfile"
 )
 
 // maxStreamedCredential is the maximum size in bytes of a credential from a pipe.

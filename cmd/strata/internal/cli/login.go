@@ -15,8 +15,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/internal/identity"
-	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/reload"
@@ -32,7 +32,7 @@ func LoginFlag(f *pflag.FlagSet, file *string) {
 func ReadLogin(file string) ([]tiers.Identity, error) {
 	text, err := ReadSecret(file)
 	if err == nil {
-		text, err = plaintext.Read(text)
+		text, err = confparse.NormalizeText(text)
 	}
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/internal/api"
 )
 
 // FormatSize formats a byte count as a whole number with a unit.
@@ -50,11 +50,11 @@ func PrintJSON(w io.Writer, v any) error {
 }
 
 // PrintRoutes writes a table of routes, with the guarantee of each route's tier.
-func PrintRoutes(w io.Writer, routes []routespec.Route) error {
+func PrintRoutes(w io.Writer, routes []coord.Route) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(t, "PREFIX\tTIER\tGUARANTEE")
 	for _, r := range routes {
-		promise := cmp.Or(routespec.Promises[r.Tier], "this route uses a custom tier, whose guarantees the application defines")
+		promise := cmp.Or(api.TierGuarantees[r.Tier], "this route uses a custom tier, whose guarantees the application defines")
 		if r.MaxStaleness > 0 {
 			promise += fmt.Sprintf("; max staleness %v", r.MaxStaleness)
 			if r.MaxStaleness < coord.LeastStaleness {
@@ -63,7 +63,7 @@ func PrintRoutes(w io.Writer, routes []routespec.Route) error {
 			}
 		}
 		if r.History > 0 {
-			_, options, _ := strings.Cut(r.ToCoord().String(), ",history")
+			_, options, _ := strings.Cut(r.String(), ",history")
 			promise += "; history" + options
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\n", r.Prefix, r.Tier, promise)

@@ -16,9 +16,9 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
-	"github.com/strata-coord/strata/internal/validation"
 )
 
 // caRequest holds the flags of "strata ca".
@@ -93,7 +93,7 @@ agents). Within seconds, they close the connections that use the revoked certifi
 
 // holders validates the request and returns the subjects of the requested certificates.
 func (r *caRequest) holders() (holders []certs.Holder, err error) {
-	var errs validation.Errors
+	var errs confparse.Errors
 	errs.AddIf(r.years < 1 || r.years > 100, "--years %d: want 1 to 100", r.years)
 	if r.keyFile != "" {
 		err := r.readKey()

@@ -13,7 +13,8 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api"
 )
 
 func NewRoutes() *cobra.Command {
@@ -54,7 +55,7 @@ znode on a strong or readonly route, because it may be a lock. All members must 
 			if a.Since != nil {
 				since = "since " + a.Since.Local().Format(time.DateTime)
 			}
-			err := cli.PrintRoutes(cmd.OutOrStdout(), routespec.FromAdmin(a.Routes))
+			err := cli.PrintRoutes(cmd.OutOrStdout(), coordRoutes(a.Routes))
 			_, more := fmt.Fprintf(cmd.OutOrStdout(), "\n%s\n", since)
 			return errors.Join(err, more)
 		},
@@ -64,10 +65,10 @@ znode on a strong or readonly route, because it may be a lock. All members must 
 	cmd.AddCommand(
 		newRouteChange(c, "set PREFIX=TIER...", "Route path prefixes to a tier", "set",
 			func(spec string) error {
-				_, err := routespec.Parse(spec)
+				_, err := api.ParseRoute(spec)
 				return err
 			}),
-		newRouteChange(c, "remove PREFIX...", "Remove routes, so that the parent prefix's route applies", "remove", routespec.CheckPrefix),
+		newRouteChange(c, "remove PREFIX...", "Remove routes, so that the parent prefix's route applies", "remove", api.CheckRoutePrefix),
 	)
 	return cmd
 }
@@ -130,7 +131,7 @@ func newRouteChange(
 			if output == "json" {
 				err = cli.PrintJSON(cmd.OutOrStdout(), plan)
 			} else {
-				err = cli.PrintRoutes(cmd.OutOrStdout(), routespec.FromAdmin(plan.Routes))
+				err = cli.PrintRoutes(cmd.OutOrStdout(), coordRoutes(plan.Routes))
 			}
 			_, more := fmt.Fprintln(cmd.ErrOrStderr(),
 				"routes changed on all members. If a member sets --route by flag or file, update or remove that setting before its next start")
@@ -177,4 +178,15 @@ func printEffects(w io.Writer, effects []admin.RouteEffect) error {
 		}
 	}
 	return nil
+}
+
+// coordRoutes converts routes from the admin API.
+func coordRoutes(from []admin.Route) (routes []coord.Route) {
+	for _, r := range from {
+		x := coord.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History}
+		x.MaxStaleness, _ = time.ParseDuration(r.MaxStaleness) // an empty string yields 0
+		x.HistoryAge, _ = time.ParseDuration(r.HistoryAge)     // an empty string yields 0
+		routes = append(routes, x)
+	}
+	return routes
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/routespec"
 )
 
 // statusTimeout bounds the status requests. Even a stalled member responds within a second.
@@ -205,7 +204,7 @@ func printStatus(w io.Writer, s *admin.Status) error {
 		leader = "none"
 	}
 	routes, since := make([]string, 0, len(s.Routes)), "from this member's configuration"
-	for _, r := range routespec.FromAdmin(s.Routes) {
+	for _, r := range coordRoutes(s.Routes) {
 		routes = append(routes, r.String())
 	}
 	if s.RoutesSince != nil {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/divergence"
+	"github.com/strata-coord/strata/internal/api/divergence"
 )
 
 // TestTLSLine: a cluster on its way to TLS says who is missing, and one without says nothing.

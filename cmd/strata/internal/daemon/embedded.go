@@ -8,14 +8,13 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/routespec"
 	"github.com/strata-coord/strata/server"
 )
 
 // StartMember starts a member as "strata serve" does, but without signal handling and file sync,
 // for a command that starts and stops it repeatedly. It does not wait until the member is ready.
 func StartMember(
-	ctx context.Context, s *settings.Member, routes []routespec.Route, log *slog.Logger,
+	ctx context.Context, s *settings.Member, routes []coord.Route, log *slog.Logger,
 ) (node *coord.Node, stop func() error, err error) {
 	p, cfg := new(process), s.MemberServerConfig()
 	cfg.Logger = log

@@ -14,8 +14,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/bytesize"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
@@ -93,19 +92,19 @@ file whose keys are the flag names:
 
 // serve runs a member until ctx is canceled.
 func serve(
-	ctx context.Context, s *settings.Member, routes []routespec.Route, stdout, stderr io.Writer,
+	ctx context.Context, s *settings.Member, routes []coord.Route, stdout, stderr io.Writer,
 ) error {
 	if err := cutover.Dir(s.DataDir).CheckUnfenced(); err != nil {
 		return err
 	}
-	gc := gcpacer.Start(bytesize.OfDir(s.DataDir))
+	gc := gcpacer.Start(freespace.UsedBy(s.DataDir))
 	defer gc.Stop()
 	open := func(ctx context.Context, p *process) (string, error) {
 		node, err := p.openMember(ctx, s, routes)
 		if err != nil {
 			return "", err
 		}
-		if err := cli.PrintRoutes(stdout, routespec.FromCoord(node.Settings().Routes)); err != nil {
+		if err := cli.PrintRoutes(stdout, node.Settings().Routes); err != nil {
 			return "", cli.WrapWriteError(err)
 		}
 		if err := p.awaitReady(ctx, node); err != nil {
@@ -118,7 +117,7 @@ func serve(
 }
 
 func (p *process) openMember(
-	ctx context.Context, s *settings.Member, routes []routespec.Route,
+	ctx context.Context, s *settings.Member, routes []coord.Route,
 ) (node *coord.Node, err error) {
 	for _, note := range s.Notes {
 		p.log.Warn(note, "file", s.ConfigFile)

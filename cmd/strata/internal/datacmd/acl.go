@@ -13,7 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -82,8 +82,8 @@ func (c *aclCommand) printACLs(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 ) error {
 	type znodeACL struct {
-		Path string             `json:"path"`
-		ACL  []httpapi.ACLEntry `json:"acl"`
+		Path string         `json:"path"`
+		ACL  []api.ACLEntry `json:"acl"`
 	}
 	var mu sync.Mutex
 	var znodes []znodeACL
@@ -93,7 +93,7 @@ func (c *aclCommand) printACLs(
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
-			znodes = append(znodes, znodeACL{path, httpapi.FormatACL(v.ACL)})
+			znodes = append(znodes, znodeACL{path, api.FormatACL(v.ACL)})
 		}
 		return err
 	})

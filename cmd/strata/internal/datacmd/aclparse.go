@@ -6,9 +6,9 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/aclid"
-	"github.com/strata-coord/strata/internal/httpapi"
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/auth/aclid"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -52,7 +52,7 @@ func parseACLEntry(text string) (e tiers.ACL, err error) {
 	}
 	e.Who = tiers.Identity{Scheme: text[:first], ID: text[first+1 : last]}
 	for _, letter := range text[last+1:] {
-		bit := strings.IndexRune(httpapi.PermLetters, letter)
+		bit := strings.IndexRune(api.PermLetters, letter)
 		if bit < 0 {
 			return e, errors.New("invalid permissions: want letters from cdrwa")
 		}

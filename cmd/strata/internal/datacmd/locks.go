@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/api"
 )
 
 func NewLocks() *cobra.Command {
@@ -41,7 +41,7 @@ stderr.`,
 			if err != nil {
 				return err
 			}
-			var list httpapi.LockList
+			var list api.LockList
 			if err := cli.DecodeResponse(body, "/v1/locks", &list); err != nil {
 				return err
 			}
@@ -56,7 +56,7 @@ stderr.`,
 	return cmd
 }
 
-func printLocks(stdout, stderr io.Writer, list *httpapi.LockList) error {
+func printLocks(stdout, stderr io.Writer, list *api.LockList) error {
 	if list.Note != "" {
 		fmt.Fprintln(stderr, "strata:", cli.Quote(list.Note))
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -47,7 +47,7 @@ must fetch a subtree to search it.`,
 				return err
 			}
 			var response struct {
-				*httpapi.ShardGroups
+				*api.ShardGroups
 				*shard.Status
 			}
 			if err := cli.DecodeResponse(body, "/v1/shards", &response); err != nil {

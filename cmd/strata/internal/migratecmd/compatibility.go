@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
 )
 
 // checkUnchanged returns an error message if the ensemble's configuration has changed since "strata

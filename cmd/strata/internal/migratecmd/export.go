@@ -16,8 +16,8 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/atomicfile"
 	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
 )
 

@@ -14,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/routespec"
 )
 
 // host implements cutover.Host. It controls ZooKeeper through the operator's commands, and runs the
@@ -22,7 +21,7 @@ import (
 type host struct {
 	*site
 	member                    *settings.Member
-	routes                    []routespec.Route
+	routes                    []coord.Route
 	stopCommand, startCommand string
 	log                       *slog.Logger
 	// maxBuffer is ZooKeeper's jute.maxbuffer according to --max-frame, or 0 for the default. The

@@ -18,7 +18,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
@@ -76,7 +76,7 @@ func (h *host) configure(cmd *cobra.Command) (err error) {
 		return errors.New("--stop-command and --start-command are required: specify how to stop and start this ZooKeeper server")
 	case h.member.Name != h.name:
 		return fmt.Errorf("--name: the member of a migrated server must be named %s", h.name)
-	case slices.ContainsFunc(h.routes, func(r routespec.Route) bool { return r.Tier != "strong" }):
+	case slices.ContainsFunc(h.routes, func(r coord.Route) bool { return r.Tier != "strong" }):
 		return errors.New(`--route: a migration routes all paths to the strong tier: change the ` +
 			`routes afterwards with "strata routes"`)
 	case len(h.member.Sync) > 0:

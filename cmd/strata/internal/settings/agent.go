@@ -16,10 +16,8 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/bytesize"
-	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
-	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -48,7 +46,7 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 	f.StringSliceVar(&s.Mirror, "mirror", nil,
 		"comma-separated `PATHS` whose subtrees are preloaded into the cache")
 	s.mirrorBytes = 64 << 20
-	f.Var(bytesize.Flag{Value: &s.mirrorBytes, Max: math.MaxInt64}, "mirror-bytes",
+	f.Var(confparse.BytesFlag{Value: &s.mirrorBytes, Max: math.MaxInt64}, "mirror-bytes",
 		"memory in `BYTES` for subtrees that are cached on demand; 0 caches only --mirror")
 	f.DurationVar(&s.sessionTimeout, "session-timeout", 10*time.Second, "timeout of the agent's own session, which holds its HTTP service registrations, as a `DURATION`")
 	f.DurationVar(&s.failoverTimeout, "failover-timeout", 10*time.Second,
@@ -76,7 +74,7 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 			}
 		}
 	}
-	var errs validation.Errors
+	var errs confparse.Errors
 	_, err := netlisten.HostOf(s.Listen)
 	errs.AddIf(s.Listen != "" && err != nil,
 		"--listen %q: want HOST:PORT, or empty to disable the relay (%w)",
@@ -105,7 +103,7 @@ func readAgentFile(path string, flags *pflag.FlagSet) error {
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
 	}
-	if src, err = plaintext.Read(src); err != nil {
+	if src, err = confparse.NormalizeText(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return ReadYAML(path, src, flags)
@@ -113,7 +111,7 @@ func readAgentFile(path string, flags *pflag.FlagSet) error {
 
 // Check implements "strata agent --check". It opens no port and contacts no member.
 func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
-	var errs validation.Errors
+	var errs confparse.Errors
 	errs.Add(s.Read(flags))
 	cfg, err := s.Cluster.Config()
 	errs.Add(err)
@@ -153,7 +151,7 @@ func isPublicIP(addr string) bool {
 // checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded.
 func checkAgentCredentials(cfg agent.Config) error {
 	t := cfg.TLS
-	var errs validation.Errors
+	var errs confparse.Errors
 	if t.Cert != "" {
 		_, err := tls.LoadX509KeyPair(t.Cert, t.Key)
 		errs.AddIf(err != nil, "--member-tls-cert, --member-tls-key: %w", err)

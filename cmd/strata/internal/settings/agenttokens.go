@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/internal/auth/authfile"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/zkcompat/reload"
 )

@@ -6,21 +6,22 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
-	"github.com/strata-coord/strata/internal/validation"
 )
 
 // Read applies the configuration file, validates the settings and returns the routes. The error
 // lists all validation errors.
-func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
-	var errs validation.Errors
+func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
+	var errs confparse.Errors
 	if s.ConfigFile != "" {
 		if err := s.readFile(s.ConfigFile, flags); err != nil {
 			errs.Add(err)
@@ -43,14 +44,14 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
 		s.classifyZooKeys()
 	}
 	errs.Add(s.complete())
-	routes, err := routespec.ParseAll(s.routes)
+	routes, err := parseRoutes(s.routes)
 	errs.Add(err)
 	return routes, errs.Err()
 }
 
 // checkFiles verifies that the files named by the settings can be loaded.
 func (s *Member) checkFiles() error {
-	var errs validation.Errors
+	var errs confparse.Errors
 	errs.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
 	if err := coord.CheckKey(s.Bind, s.keyFile, s.insecureMembers); err != nil {
 		errs.Add(ExplainMemberError(err, s))
@@ -66,7 +67,7 @@ func (s *Member) checkFiles() error {
 // Check implements "strata serve --check". It prints the effective settings as a configuration
 // file, or one line per validation error. It opens neither ports nor the data directory.
 func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
-	var errs validation.Errors
+	var errs confparse.Errors
 	if _, err := s.Read(flags); err != nil {
 		errs.Add(err)
 	} else {
@@ -155,7 +156,7 @@ type plainValue string
 func (p plainValue) MarshalYAML() ([]byte, error) { return []byte(p), nil }
 
 // reportAll prints one line per validation error, and returns exit code 1.
-func reportAll(stderr io.Writer, errs validation.Errors) error {
+func reportAll(stderr io.Writer, errs confparse.Errors) error {
 	for _, err := range errs {
 		cli.PrintError(stderr, err)
 	}
@@ -174,4 +175,29 @@ func yamlValueOf(f *pflag.Flag) any {
 		return plainValue(f.Value.String())
 	}
 	return f.Value.String()
+}
+
+// parseRoutes parses the --route flags, and adds "/" as strong if no route names it. The result is
+// sorted by prefix.
+func parseRoutes(specs []string) ([]coord.Route, error) {
+	var routes []coord.Route
+	for _, spec := range specs {
+		r, err := api.ParseRoute(spec)
+		if err != nil {
+			return nil, fmt.Errorf("--route %q: %w", spec, err)
+		}
+		if api.TierGuarantees[r.Tier] == "" {
+			return nil, fmt.Errorf("--route %q: unknown tier %q: want strong, eventual or readonly", spec, r.Tier)
+		}
+		if slices.ContainsFunc(routes, func(o coord.Route) bool { return o.Prefix == r.Prefix }) {
+			return nil, fmt.Errorf("--route %q: duplicate route for %s: specify it only once",
+				spec, r.Prefix)
+		}
+		routes = append(routes, coord.Route(r))
+	}
+	if !slices.ContainsFunc(routes, func(o coord.Route) bool { return o.Prefix == "/" }) {
+		routes = append(routes, coord.Route{Prefix: "/", Tier: coord.TierStrong})
+	}
+	slices.SortFunc(routes, func(a, b coord.Route) int { return strings.Compare(a.Prefix, b.Prefix) })
+	return routes, nil
 }

@@ -11,8 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/strata-coord/strata/internal/bytesize"
-	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/server"
 )
 
@@ -51,14 +50,14 @@ func (s *Common) registerListeners(f *pflag.FlagSet) {
 
 func (s *Common) registerLimits(f *pflag.FlagSet) {
 	s.listeners.ZK.MaxFrame = 1<<20 - 1
-	f.Var(bytesize.Flag{Value: &s.listeners.ZK.MaxFrame, Max: math.MaxInt32}, "max-frame",
+	f.Var(confparse.BytesFlag{Value: &s.listeners.ZK.MaxFrame, Max: math.MaxInt32}, "max-frame",
 		"maximum size of a ZooKeeper request in `BYTES`, up to 16 MiB; a setWatches request may be 16 times as large (jute.maxbuffer)")
 	f.IntVar(&s.listeners.ZK.MaxPerAddress, "max-client-connections", 0,
 		"allow at most `N` ZooKeeper connections per client address; 0 is unlimited (maxClientCnxns)")
 	f.IntVar(&s.listeners.ZK.MaxConnections, "max-connections", 0,
 		"allow at most `N` ZooKeeper connections in total (maxCnxns) (default and maximum: the open file limit, minus a reserve for the log, members and the admin API)")
 	s.listeners.ZK.ClientMemory = 256 << 20
-	f.Var(bytesize.Flag{Value: &s.listeners.ZK.ClientMemory, Max: math.MaxInt64}, "client-memory",
+	f.Var(confparse.BytesFlag{Value: &s.listeners.ZK.ClientMemory, Max: math.MaxInt64}, "client-memory",
 		"total memory in `BYTES` for large in-flight requests and for responses that clients have not read yet")
 	s.registerZKAuth(f)
 	f.StringSliceVar(&s.listeners.ZK.FourLetterWords, "four-letter-words", nil,
@@ -158,7 +157,7 @@ func (s *Common) complete() error {
 			c.ZK.ClientAuth = "need"
 		}
 	}
-	var errs validation.Errors
+	var errs confparse.Errors
 	errs.AddIf(c.ZK.MaxFrame == 0, "--max-frame 0: want at least 1024 bytes")
 	errs.AddIf(c.ZK.ClientMemory == 0, "--client-memory 0: want 16 times --max-frame or more")
 	errs.AddIf(c.DNS.Domain == "", "--dns-domain is empty: want a domain like services.strata")

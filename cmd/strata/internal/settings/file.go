@@ -12,9 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/plaintext"
-	"github.com/strata-coord/strata/internal/validation"
-	"github.com/strata-coord/strata/internal/yamlnode"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // readFile sets the flags that are not on the command line from a YAML file whose keys are flag
@@ -25,7 +23,7 @@ func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
 	}
-	if src, err = plaintext.Read(src); err != nil {
+	if src, err = confparse.NormalizeText(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	if IsZooCfg(src) {
@@ -35,7 +33,7 @@ func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
 		}
 		return err
 	}
-	if plaintext.Blank(src) {
+	if confparse.IsBlank(src) {
 		s.Notes = append(s.Notes, "the configuration file contains no settings")
 	}
 	return ReadYAML(path, src, flags)
@@ -43,10 +41,10 @@ func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
 
 // ReadYAML sets the flags that are not on the command line from src, the content of a YAML file.
 func ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
-	if err := plaintext.Check(src); err != nil {
+	if err := confparse.CheckUTF8(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	var errs validation.Errors
+	var errs confparse.Errors
 	file, err := parser.ParseBytes(src, 0)
 	if err != nil {
 		return fmt.Errorf("%s is not YAML: %s", path,
@@ -56,7 +54,7 @@ func ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 		if i > 0 {
 			return fmt.Errorf("%s has several YAML documents: keep one", path)
 		}
-		entries, err := yamlnode.Mapping(doc.Body)
+		entries, err := confparse.YAMLMapping(doc.Body)
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
@@ -95,7 +93,7 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 		}
 		return nil
 	}
-	values, list, err := yamlnode.Scalars(e.Value)
+	values, list, err := confparse.YAMLScalars(e.Value)
 	if err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}

@@ -8,8 +8,8 @@ import (
 	"regexp"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
-	"github.com/strata-coord/strata/internal/validation"
 )
 
 // flagOfField maps the fields that package server names in its errors to their flags.
@@ -53,7 +53,7 @@ var fieldPattern = regexp.MustCompile(`Config(\.[A-Z]\w*)+`)
 
 // WithFlagNames rewrites an error of package server so that it names flags instead of fields.
 func WithFlagNames(err error) error {
-	var all, renamed validation.Errors
+	var all, renamed confparse.Errors
 	all.Add(err)
 	for _, err := range all {
 		renamed.Add(flagNameError{err})

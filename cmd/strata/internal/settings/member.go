@@ -14,10 +14,8 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
-	"github.com/strata-coord/strata/internal/bytesize"
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
-	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/server"
 )
 
@@ -105,14 +103,14 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, and one whose process has exited is replaced immediately")
 	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "on a slow network, the heartbeat timeout grows to 4 times the longest round trip of the last 30s, up to this `DURATION` (default: 10 heartbeats)")
 	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "transfer leadership if a write to the leader's log takes longer than `DURATION` (default: 2.5 heartbeats)")
-	f.Var(bytesize.Flag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
+	f.Var(confparse.BytesFlag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
 		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
 	f.DurationVar(&s.containerCheck, "container-check-interval", time.Minute,
 		"delete empty container znodes and expired TTL znodes every `DURATION`, at most 10,000 per minute")
 	f.BoolVar(&s.enforceQuota, "enforce-quota", false,
 		"reject writes that exceed a hard quota, instead of only logging them")
 	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the feature level automatically once all members support it, which prevents downgrades (see \"strata upgrade\")")
-	f.Var(bytesize.Flag{Value: &s.maxTxn, Max: maxTxn}, "max-txn", "maximum size of a transaction in `BYTES`, from 4 MiB to 63 MiB (default: twice --max-frame, at least 4 MiB)")
+	f.Var(confparse.BytesFlag{Value: &s.maxTxn, Max: maxTxn}, "max-txn", "maximum size of a transaction in `BYTES`, from 4 MiB to 63 MiB (default: twice --max-frame, at least 4 MiB)")
 	f.IntVar(&s.maxAgents, "max-agents", 0, "allow at most `N` connected agents (default: a sixteenth of the open file limit, at most 10,000)")
 	s.registerLimits(f)
 	f.BoolVar(&s.listeners.ZK.Reconfig, "reconfig-enabled", false, "allow membership changes through ZooKeeper's reconfig by clients with write access to /zookeeper/config, initially only the super user (reconfigEnabled)")
@@ -138,7 +136,7 @@ func (s *Member) complete() error {
 		}
 		s.Name = host
 	}
-	var errs validation.Errors
+	var errs confparse.Errors
 	errs.AddIf(strings.ContainsAny(s.Name, " \t\r\n/=,"), "--name %q: a member's name can't contain spaces, slashes, commas or equals signs", s.Name)
 	errs.AddIf(s.DataDir == "", "--data-dir is empty: specify a directory for this member's data")
 	if s.minSession == 0 {
@@ -196,7 +194,7 @@ func (s *Member) peerAddresses() []string {
 }
 
 func (s *Member) checkAddresses() error {
-	var errs validation.Errors
+	var errs confparse.Errors
 	host, err := netlisten.HostOf(s.Bind)
 	errs.AddIf(err != nil, "--bind %q: want HOST:PORT (%w)", s.Bind, err)
 	errs.AddIf(err == nil && isWildcard(host) && s.advertise == "" && len(s.peerAddresses()) > 0,
@@ -245,7 +243,7 @@ func (s *Member) MemberServerConfig() server.Config {
 }
 
 // NodeConfig returns the member's coord.Config. routes is the result of Read.
-func (s *Member) NodeConfig(routes []routespec.Route) coord.Config {
+func (s *Member) NodeConfig(routes []coord.Route) coord.Config {
 	c := coord.Config{
 		Name: s.Name, Dir: s.DataDir, Bind: s.Bind, Advertise: s.advertise, Join: s.join,
 		BootstrapExpect: s.bootstrapExpect, Role: coord.Role(s.role),
@@ -262,7 +260,7 @@ func (s *Member) NodeConfig(routes []routespec.Route) coord.Config {
 	}
 	for _, r := range routes {
 		r.History = max(0, r.History)
-		c.InitialRoutes = append(c.InitialRoutes, r.ToCoord())
+		c.InitialRoutes = append(c.InitialRoutes, r)
 	}
 	if s.routesGiven {
 		c.Routes = c.InitialRoutes

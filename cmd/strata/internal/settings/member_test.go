@@ -10,7 +10,6 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/routespec"
 )
 
 func TestAdminFlags(t *testing.T) {
@@ -92,7 +91,7 @@ func TestDefaults(t *testing.T) {
 			s.minSession, s.maxSession)
 	}
 	const quarter = 90 * 24 * time.Hour
-	want := []routespec.Route{{Prefix: "/", Tier: coord.TierStrong},
+	want := []coord.Route{{Prefix: "/", Tier: coord.TierStrong},
 		{Prefix: "/config", Tier: coord.TierReadonly, History: 100, HistoryAge: quarter},
 		{Prefix: "/configs", Tier: coord.TierReadonly, History: 100, HistoryAge: quarter},
 		{Prefix: "/locks", Tier: coord.TierStrong}, {Prefix: "/services", Tier: coord.TierEventual}}
@@ -125,7 +124,7 @@ func TestFileHasTheFlagsKeysAndFlagsWin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Name != "three" || s.tick != time.Second ||
-		!slices.Equal(routes, []routespec.Route{{Prefix: "/", Tier: coord.TierStrong},
+		!slices.Equal(routes, []coord.Route{{Prefix: "/", Tier: coord.TierStrong},
 			{Prefix: "/x", Tier: coord.TierStrong}}) {
 		t.Errorf("flags don't win: %+v %v", s, routes)
 	}
@@ -141,7 +140,7 @@ func TestFileHasTheFlagsKeysAndFlagsWin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Name != "two" || len(s.join) != 2 || !slices.Contains(routes,
-		routespec.Route{Prefix: "/config", Tier: coord.TierReadonly,
+		coord.Route{Prefix: "/config", Tier: coord.TierReadonly,
 			MaxStaleness: 30 * time.Second}) || len(routes) != 3 {
 		t.Errorf("%+v %v", s, routes)
 	}
@@ -238,18 +237,5 @@ func TestTableOfRoutes(t *testing.T) {
 	if len(lines) != 3 || !strings.HasPrefix(lines[1], "/ ") ||
 		!strings.HasPrefix(lines[2], "/config ") || !strings.HasSuffix(lines[2], "staleness 30s") {
 		t.Errorf("%s", b.String())
-	}
-}
-
-func TestMajorityOnly(t *testing.T) {
-	for want, specs := range map[bool][]string{true: {"/=strong", "/locks=strong"},
-		false: defaultRoutes} {
-		routes, err := routespec.ParseAll(specs)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := routespec.MajorityOnly(routes); got != want {
-			t.Errorf("%q: %v", specs, got)
-		}
 	}
 }

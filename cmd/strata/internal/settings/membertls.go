@@ -8,7 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // registerMemberTLS adds the flags for mutual TLS between members.
@@ -23,7 +23,7 @@ func registerMemberTLS(t *coord.TLS, f *pflag.FlagSet) {
 // completeMemberTLS defaults the key and CA to the certificate's directory, and validates the
 // flags.
 func completeMemberTLS(t *coord.TLS) error {
-	var errs validation.Errors
+	var errs confparse.Errors
 	if t.Cert != "" {
 		t.Key = cmp.Or(t.Key, filepath.Join(filepath.Dir(t.Cert), certs.KeyName))
 		t.CA = cmp.Or(t.CA, filepath.Join(filepath.Dir(t.Cert), certs.CAName))

@@ -7,11 +7,11 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/coord"
 )
 
 // parse reads settings as serve does, without starting anything.
-func parse(t *testing.T, file string, args ...string) (*Member, []routespec.Route, error) {
+func parse(t *testing.T, file string, args ...string) (*Member, []coord.Route, error) {
 	t.Helper()
 	s := &Member{}
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)

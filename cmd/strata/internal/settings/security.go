@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -52,7 +52,7 @@ func (s *Common) completeTrust(flags *pflag.FlagSet, dir string) error {
 		return nil
 	}
 	a.LocalTokenDir = dir
-	var errs validation.Errors
+	var errs confparse.Errors
 	errs.AddIf(dir == "" && a.UsersFile == "",
 		"--trust-loopback=false needs --dir for the local admin token, or --admin-users")
 	return errs.Err()
@@ -67,7 +67,7 @@ func (s *Common) WarnIfLoopbackTrusted(log *slog.Logger) {
 
 // completeSecurity applies --super-user, --tls-dir and --trust-loopback.
 func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
-	var errs validation.Errors
+	var errs confparse.Errors
 	for _, text := range s.security.superUsers {
 		scheme, id, _ := strings.Cut(text, ":")
 		s.listeners.SuperUsers = append(s.listeners.SuperUsers,

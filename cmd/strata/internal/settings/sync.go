@@ -16,8 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/filesync"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/validation"
-	"github.com/strata-coord/strata/internal/yamlnode"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // SyncFlags are the options of a file sync, as flags or as keys of a sync entry.
@@ -138,7 +137,7 @@ func (s *FileSets) setYAML(n ast.Node) error {
 		items = n.Values
 	}
 	var all FileSets
-	var errs validation.Errors
+	var errs confparse.Errors
 	for _, item := range items {
 		err := all.addYAML(item)
 		errs.AddIf(err != nil, "line %d: %w", item.GetToken().Position.Line, err)
@@ -155,7 +154,7 @@ func (s *FileSets) addYAML(n ast.Node) error {
 	if text, ok := x.source.(string); ok {
 		return s.add(&x, []string{text})
 	}
-	entries, err := yamlnode.Mapping(n)
+	entries, err := confparse.YAMLMapping(n)
 	if err != nil {
 		return err
 	}
@@ -163,7 +162,7 @@ func (s *FileSets) addYAML(n ast.Node) error {
 	keys := pflag.NewFlagSet("sync", pflag.ContinueOnError)
 	x.Register(keys)
 	keys.StringArrayVar(&files, "files", nil, "")
-	var errs validation.Errors
+	var errs confparse.Errors
 	for _, e := range entries {
 		errs.Add(setFromFile(e, keys))
 	}

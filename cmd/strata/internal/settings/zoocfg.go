@@ -16,7 +16,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // latin1 decodes Java properties, which are in ISO 8859-1 unless they are valid UTF-8.
@@ -135,7 +135,7 @@ func (z *zooFile) apply(r *zooRule) error {
 	if r.flag == "" || r.when != nil && !r.when(z) {
 		return nil
 	}
-	var errs validation.Errors
+	var errs confparse.Errors
 	for _, key := range z.p.Keys() {
 		if key != r.keys && (!r.strict || key != zooPrefix+r.keys) {
 			continue
@@ -212,7 +212,7 @@ func (z *zooFile) annotateError(key string, err error) error {
 
 // misspelt returns an error for each zoo.cfg key that differs from a supported key only in case or
 // syntax, and would otherwise be ignored.
-func (z *zooFile) misspelt() (errs validation.Errors) {
+func (z *zooFile) misspelt() (errs confparse.Errors) {
 	var known []string
 	for _, r := range zooRules {
 		if r.strict {

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/routespec"
 )
 
 const zooCfg = `# The number of milliseconds of each tick
@@ -64,7 +63,7 @@ func TestZooCfg(t *testing.T) {
 		s.containerCheck != 250*time.Millisecond || !s.enforceQuota || !s.listeners.ZK.Reconfig {
 		t.Errorf("the rest: %+v", s)
 	}
-	if !slices.Equal(routes, []routespec.Route{{Prefix: "/", Tier: coord.TierStrong}}) {
+	if !slices.Equal(routes, []coord.Route{{Prefix: "/", Tier: coord.TierStrong}}) {
 		t.Errorf("routes %v", routes)
 	}
 	if len(s.Notes) != 1 || !strings.HasSuffix(s.Notes[0],

@@ -15,7 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
-	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // ZooKeeper describes the server that a zoo.cfg configures.
@@ -30,7 +30,7 @@ type ZooKeeper struct {
 func ReadZooKeeper(path string) (*ZooKeeper, error) {
 	src, err := os.ReadFile(path)
 	if err == nil {
-		src, err = plaintext.Read(src)
+		src, err = confparse.NormalizeText(src)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--config: %w", err)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
 )
 
 // Severity determines how a Finding affects a migration.

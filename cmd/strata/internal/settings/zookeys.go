@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
 )
 
 // zooRule classifies zoo.cfg keys. A key is blocking if problem returns a reason, or if it has no

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/bytesize"
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
@@ -67,7 +67,7 @@ Clients beyond --sessions wait to connect. A new limit replaces one with the sam
 	admin.Register(cmd.PersistentFlags())
 	f := c.register(cmd)
 	f.Float64("rate", 0, "allow `N` requests per second")
-	f.Var(bytesize.Flag{Value: new(int64), Max: 1<<31 - 1}, "bytes",
+	f.Var(confparse.BytesFlag{Value: new(int64), Max: 1<<31 - 1}, "bytes",
 		"allow this many `BYTES` per second, counting requests and responses")
 	f.Int("concurrent", 0, "allow `N` in-flight requests")
 	f.Int("watches", 0, "allow `N` active watches")
@@ -117,7 +117,8 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	q := c.query()
-	l, err := httpapi.ParseLimit(q, time.Now())
+	parsed, err := api.ParseLimit(q, time.Now())
+	l := gate.Limit(parsed)
 	if err == nil {
 		err = l.Complete()
 	}
@@ -162,7 +163,7 @@ func (c *limitCommand) dryRun(cmd *cobra.Command, q url.Values) error {
 	if cli.IsTerminal(cmd.ErrOrStderr()) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "sampling requests for %v\n", c.during)
 	}
-	var a httpapi.TrialRecord
+	var a trialRecord
 	if err := c.request(cmd.Context(), http.MethodGet, "/v1/limits/trial", q, &a); err != nil {
 		return err
 	}
@@ -185,7 +186,7 @@ member that --admin points to, and start at the time when that member loaded the
 			if err := cli.CheckOutput(c.output); err != nil {
 				return err
 			}
-			all := []httpapi.LimitRecord{}
+			all := []limitRecord{}
 			err := c.request(cmd.Context(), http.MethodGet, "/v1/limits", nil, &all)
 			if err != nil {
 				return err
@@ -201,7 +202,7 @@ member that --admin points to, and start at the time when that member loaded the
 	return cmd
 }
 
-func printLimits(w io.Writer, all []httpapi.LimitRecord) error {
+func printLimits(w io.Writer, all []limitRecord) error {
 	if len(all) == 0 {
 		return cli.PrintText(w, "no rate limits are set\n")
 	}
@@ -239,7 +240,7 @@ func maximumsText(l *gate.Limit) string {
 }
 
 // usageText formats how many watches and sessions currently count against a limit.
-func usageText(l *httpapi.LimitRecord) string {
+func usageText(l *limitRecord) string {
 	if all := formatCounts(&l.Limit, l.HasWatches, l.HasSessions); len(all) > 0 {
 		return " (now " + strings.Join(all, ", ") + ")"
 	}

@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/httpapi"
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
@@ -49,7 +48,7 @@ func mergeByClient(all []gate.Victim) []throttledClient {
 	return out
 }
 
-func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
+func printTrial(w io.Writer, a *trialRecord) error {
 	rows, held := [][]string{{"THROTTLED", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG"}}, 0
 	all := mergeByClient(a.Clients)
 	for _, v := range all {

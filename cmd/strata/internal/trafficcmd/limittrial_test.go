@@ -5,17 +5,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/httpapi"
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
 // TestPrintTrial: the sessions of a program are one client, and what is not shown is said to be
 // there.
 func TestPrintTrial(t *testing.T) {
-	a := httpapi.TrialRecord{Limit: gate.Limit{Rate: 10}, Seconds: 10}
+	a := trialRecord{Limit: gate.Limit{Rate: 10}, Seconds: 10}
 	for i := range 600 {
 		a.Clients = append(a.Clients, gate.Victim{Requests: 2, Held: 1, Asker: gate.Asker{
-			Client: "10.0.0.7", Tag: "health-probe", Session: fmt.Sprintf("0x%x", i+1)}})
+			Client: "10.0.0.7", Tag: "health-probe\x1b", Session: fmt.Sprintf("0x%x", i+1)}})
 	}
 	for i := range 24 {
 		a.Clients = append(a.Clients, gate.Victim{Requests: 1, Asker: gate.Asker{
@@ -26,7 +25,7 @@ func TestPrintTrial(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"throttled 1 of 25 matching clients",
-		"600        1200      10.0.0.7   600 sessions  health-probe\n", "10.0.1.0   0xabc",
+		`600        1200      10.0.0.7   600 sessions  "health-probe\x1b"` + "\n", "10.0.1.0   0xabc",
 		"... and 5 more"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it lacks %q:\n%s", want, out.String())

@@ -10,12 +10,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/book"
 )
 
-func registerFilter(f *httpapi.TrafficFilter, flags *pflag.FlagSet) {
+func registerFilter(f *api.TrafficFilter, flags *pflag.FlagSet) {
 	flags.StringVar(&f.Path, "path", "", "include only requests for `PATH` and its descendants")
 	flags.StringVar(&f.Client, "client", "",
 		"include only requests from this IP `ADDRESS` or network, such as 10.0.0.0/24")
@@ -27,7 +27,7 @@ func registerFilter(f *httpapi.TrafficFilter, flags *pflag.FlagSet) {
 	flags.DurationVar(&f.Slower, "slower", 0, "include only requests that took at least `DURATION`")
 }
 
-func printRequest(w io.Writer, x *httpapi.RequestRecord, output string) error {
+func printRequest(w io.Writer, x *api.RequestRecord, output string) error {
 	if output == "json" {
 		return cli.PrintJSONLine(w, x)
 	}
@@ -36,8 +36,8 @@ func printRequest(w io.Writer, x *httpapi.RequestRecord, output string) error {
 			"... %d requests omitted because they arrived too quickly\n", x.Dropped))
 	}
 	took := "no reply"
-	if x.Millis != nil {
-		took = millis(*x.Millis) + " ms"
+	if d, ok := x.Took(); ok {
+		took = millis(book.Millis(d)) + " ms"
 	}
 	line := fmt.Sprintf("%s  %-21s  %9s  %-12s %s", x.Time.Local().Format("15:04:05.000000"),
 		x.Client,

@@ -1,47 +1,29 @@
 package trafficcmd
 
 import (
-	"encoding/json"
-	"log/slog"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/book"
 )
 
-// TestRequestsOf: single requests are chosen by tag and identity, and their lines have the tag.
-func TestRequestsOf(t *testing.T) {
-	s := httpapi.NewTraffic(0, slog.New(slog.DiscardHandler))
-	server := httptest.NewServer(s)
-	defer server.Close()
-	for query, want := range map[string]string{
-		"tag=shop": "/a  NoNode  (shop)\n", "identity=digest:bob": "/b\n",
+func TestPrintRequestShowsLatencyErrorAndTag(t *testing.T) {
+	for want, r := range map[string]traffic.Request{
+		"/a  NoNode  (shop)\n":       {Path: "/a", Tag: "shop", Error: "NoNode"},
+		"/b\n":                       {Path: "/b", Identity: "digest:bob"},
+		"1.25 ms  getData      /c\n": {Op: "getData", Path: "/c", Took: 1250 * time.Microsecond},
 	} {
-		answer, err := http.Get(server.URL + "/v1/traffic/requests?" + query)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, r := range []traffic.Request{{Path: "/c", Tag: "other"},
-			{Path: "/a", Tag: "shop", Error: "NoNode"}, {Path: "/b", Identity: "digest:bob"}} {
-			s.Sink.Record(&r)
-		}
-		var x httpapi.RequestRecord
+		record := api.RecordOfRequest(&r)
 		var line strings.Builder
-		if err := json.NewDecoder(answer.Body).Decode(&x); err != nil {
-			t.Fatal(err)
-		}
-		answer.Body.Close()
-		if err := printRequest(&line, &x, "text"); err != nil {
+		if err := printRequest(&line, &record, "text"); err != nil {
 			t.Fatal(err)
 		}
 		if !strings.HasSuffix(line.String(), want) {
-			t.Errorf("%s: %q, want %q", query, line.String(), want)
+			t.Errorf("printRequest(%+v) = %q, want suffix %q", record, line.String(), want)
 		}
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/httpapi"
 )
 
 // topCommand holds the flags of "strata top".
@@ -92,14 +91,14 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 		return err
 	}
 	defer body.Close()
-	var report httpapi.TrafficReport
+	var report trafficReport
 	if err := json.NewDecoder(body).Decode(&report); err != nil {
 		return fmt.Errorf("decode the traffic report: %w", err)
 	}
 	if c.output == "json" {
 		return cli.PrintJSON(out, &report)
 	}
-	var all []httpapi.LimitRecord // stays empty if the server does not support limits
+	var all []limitRecord // stays empty if the server does not support limits
 	if len(report.Advice) > 0 {
 		if body, err := c.admin.Do(ctx, http.MethodGet, "/v1/limits", nil, nil, nil); err == nil {
 			_ = cli.DecodeResponse(body, "/v1/limits", &all)

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -19,7 +18,7 @@ import (
 // suggestLimits returns a function that suggests "strata limit" commands for the clients behind an
 // inefficient access pattern. If an existing limit already applies, the function notes that
 // instead.
-func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Finding) string {
+func (c *topCommand) suggestLimits(all []limitRecord) func(*advice.Finding) string {
 	suggested, explained := make(map[string]bool), false
 	return func(f *advice.Finding) string {
 		var b strings.Builder
@@ -29,7 +28,7 @@ func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Findi
 				continue
 			}
 			suggested[l.Name()] = true
-			set := slices.IndexFunc(all, func(x httpapi.LimitRecord) bool {
+			set := slices.IndexFunc(all, func(x limitRecord) bool {
 				return x.Name() == l.Name() ||
 					selects(&x.Limit, &f.Who[i], f.Path) && atLeastAsStrict(&x.Limit, &l)
 			})

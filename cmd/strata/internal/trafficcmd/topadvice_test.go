@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/httpapi"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/gate"
 )
@@ -49,7 +48,7 @@ func TestCure(t *testing.T) {
 		}
 		l, _ := limitFor(&f, &x.who)
 		l.Rate, l.Bytes = 2, 0
-		done := []httpapi.LimitRecord{{Limit: gate.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
+		done := []limitRecord{{Limit: gate.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
 		if got := c.suggestLimits(done)(&f); !strings.Contains(got, "Active rate limit") ||
 			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests/s") {
 			t.Errorf("%+v is held back: %q", x.who, got)
@@ -70,7 +69,7 @@ func TestBroaderLimitReplacesTheSuggestion(t *testing.T) {
 		{Path: "/other", Rate: 5}:                    false,
 		{Path: "/app", Op: "write", Rate: 5}:         false,
 	} {
-		got := c.suggestLimits([]httpapi.LimitRecord{{Limit: l}})(&f)
+		got := c.suggestLimits([]limitRecord{{Limit: l}})(&f)
 		if strings.Contains(got, "$ strata") == active {
 			t.Errorf("with the limit %s: %q", l.Name(), got)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/book"
@@ -31,7 +31,7 @@ type trafficCommand struct {
 	each         bool
 	rows         int
 	output       string
-	filter       httpapi.TrafficFilter
+	filter       api.TrafficFilter
 	admin        cli.AdminClient
 }
 
@@ -98,7 +98,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 			switch {
 			case !c.filter.Wants(r) || broken != nil:
 			case c.each:
-				x := httpapi.RecordOfRequest(r)
+				x := api.RecordOfRequest(r)
 				if broken = printRequest(out, &x, c.output); broken != nil {
 					stop()
 				}
@@ -135,7 +135,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 	}
 	report, found := all.Report(c.rows), adviser.Findings(c.rows)
 	if c.output == "json" {
-		return cli.PrintJSON(out, httpapi.TrafficReport{Report: report, Advice: found})
+		return cli.PrintJSON(out, trafficReport{Report: report, Advice: found})
 	}
 	return cli.PrintText(out, trafficText(report, "")+adviceText(found, time.Time{}, nil))
 }
@@ -171,7 +171,7 @@ func (c *trafficCommand) live(ctx context.Context, out io.Writer) error {
 	}
 	defer body.Close()
 	for in := json.NewDecoder(body); ; {
-		var x httpapi.RequestRecord
+		var x api.RequestRecord
 		switch err := in.Decode(&x); {
 		case ctx.Err() != nil:
 			return nil

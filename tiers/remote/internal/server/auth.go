@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/strata-coord/strata/internal/identity"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )

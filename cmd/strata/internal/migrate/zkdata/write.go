@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/strata-coord/strata/internal/atomicfile"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 )
 

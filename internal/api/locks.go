@@ -1,0 +1,43 @@
+package api
+
+import "time"
+
+// LockList is the response of /v1/locks.
+type LockList struct {
+	Locks []Lock `json:"locks"`
+	Count int    `json:"count"`          // matches, including those not listed
+	Note  string `json:"note,omitempty"` // describes locks that this process omits
+	// Hidden is the number of znodes that ACLs made unreadable. It includes those that do not match
+	// the search text, because otherwise repeated searches could reveal their paths.
+	Hidden int `json:"hidden,omitempty"`
+}
+
+// Lock is one lock in a LockList.
+type Lock struct {
+	Path string `json:"path"`
+	// Holders and Waiting are truncated to 100 entries; the counts are not. Waiting is in queue
+	// order.
+	Holders      []Claimant `json:"holders"`
+	HolderCount  int        `json:"holder_count"`
+	Waiting      []Claimant `json:"waiting"`
+	WaitingCount int        `json:"waiting_count"`
+}
+
+// Claimant is a client that holds or waits for a lock.
+type Claimant struct {
+	Since   time.Time `json:"since"` // when it requested the lock
+	Session string    `json:"session"`
+	Znode   string    `json:"znode"`
+	Name    string    `json:"name,omitempty"`   // the data of its znode
+	Member  string    `json:"member,omitempty"` // the member that the client is connected to
+	// Client, Identity and Tag are known only for clients that are connected to this process.
+	Client   string `json:"client,omitempty"` // the client's address
+	Identity string `json:"identity,omitempty"`
+	Tag      string `json:"tag,omitempty"`
+	Reads    bool   `json:"reads,omitempty"` // it shares the lock with other readers
+}
+
+// ShardGroups is the response of /v1/shards without a path.
+type ShardGroups struct {
+	Groups []string `json:"groups"` // the paths of groups with running instances
+}

@@ -1,0 +1,126 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The names of the built-in tiers, and the largest value of a route's history option. Package
+// coord exports the same values.
+const (
+	tierStrong   = "strong"
+	tierReadonly = "readonly"
+	tierEventual = "eventual"
+	maxHistory   = 10_000
+)
+
+// Route is a parsed route. It converts to coord.Route.
+type Route struct {
+	Prefix       string
+	Tier         string
+	MaxStaleness time.Duration // only for the readonly tier; 0 means no limit
+	History      int           // versions to keep; 0: unspecified; negative: none
+	HistoryAge   time.Duration // how long to keep versions; 0 means no limit
+}
+
+// TierGuarantees describes the guarantees of the built-in tiers.
+var TierGuarantees = map[string]string{
+	tierStrong:   "linearizable; unavailable without a quorum",
+	tierEventual: "any member accepts writes, even during a partition; members converge",
+	tierReadonly: "writes need a quorum; reads are local and report their staleness",
+}
+
+// ParseRoute parses a route of the form PREFIX=TIER[,OPTION...]. It accepts any tier name, because
+// applications can define tiers.
+func ParseRoute(spec string) (Route, error) {
+	prefix, rest, ok := strings.Cut(spec, "=")
+	if !ok {
+		return Route{}, fmt.Errorf("invalid route: want PREFIX=TIER, like /services=eventual")
+	}
+	if err := CheckRoutePrefix(prefix); err != nil {
+		return Route{}, err
+	}
+	tier, options, _ := strings.Cut(rest, ",")
+	r := Route{Prefix: prefix, Tier: tier}
+	for option := range strings.SplitSeq(options, ",") {
+		if option == "" {
+			continue
+		}
+		if err := r.setOption(option); err != nil {
+			return Route{}, err
+		}
+	}
+	if r.HistoryAge > 0 && r.History < 0 {
+		return Route{}, errors.New("history-age requires the history option")
+	}
+	return r, nil
+}
+
+// setOption parses one KEY=VALUE option.
+func (r *Route) setOption(option string) error {
+	key, value, _ := strings.Cut(option, "=")
+	hasHistory := r.Tier == tierStrong || r.Tier == tierReadonly
+	switch {
+	case key == "max-staleness" && r.Tier == tierReadonly:
+		d, err := time.ParseDuration(value)
+		if err != nil || d <= 0 {
+			return fmt.Errorf("max-staleness=%s: want a positive duration like 30s", value)
+		}
+		r.MaxStaleness = d
+	case key == "history" && hasHistory:
+		n, err := strconv.Atoi(value)
+		if value == "none" {
+			n, err = -1, nil
+		} else if err == nil && (n <= 0 || n > maxHistory) {
+			err = strconv.ErrRange
+		}
+		if err != nil {
+			return fmt.Errorf("history=%s: want the number of versions to keep, from 1 to %d, or none",
+				value, maxHistory)
+		}
+		r.History = n
+	case key == "history-age" && hasHistory:
+		d, err := parseAge(value)
+		if err != nil {
+			return err
+		}
+		r.HistoryAge = d
+	default:
+		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support history=NUMBER and history-age=DURATION, and readonly also supports max-staleness=DURATION", key, r.Tier)
+	}
+	return nil
+}
+
+// parseAge parses a Go duration, or a whole number of days such as "90d".
+func parseAge(text string) (time.Duration, error) {
+	const day, maxDays = 24 * time.Hour, 100 * 365
+	d, err := time.ParseDuration(text)
+	if days, ok := strings.CutSuffix(text, "d"); ok {
+		var n int
+		if n, err = strconv.Atoi(days); n <= maxDays {
+			d = time.Duration(n) * day
+		}
+	}
+	if err != nil || d < time.Millisecond || d%time.Millisecond != 0 || d > maxDays*day {
+		return 0, fmt.Errorf("history-age=%s: want a duration like 90d or 12h", text)
+	}
+	return d, nil
+}
+
+// CheckRoutePrefix reports an error if p cannot be the prefix of a route.
+func CheckRoutePrefix(p string) error {
+	switch {
+	case !strings.HasPrefix(p, "/"):
+		return fmt.Errorf("the prefix %q does not begin with a slash", p)
+	case p == "/":
+		return nil
+	case strings.HasSuffix(p, "/") || strings.Contains(p, "//"):
+		return fmt.Errorf("the prefix %q has an empty component", p)
+	case p == "/zookeeper" || strings.HasPrefix(p, "/zookeeper/"):
+		return fmt.Errorf("%s is reserved for the server", p)
+	}
+	return nil
+}

@@ -1,0 +1,27 @@
+package api
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/strata-coord/strata/coord"
+)
+
+func TestRouteSyntaxMatchesCoord(t *testing.T) {
+	for _, want := range []coord.Route{
+		{Prefix: "/a", Tier: coord.TierStrong, History: coord.MostHistory},
+		{Prefix: "/b", Tier: coord.TierReadonly, MaxStaleness: coord.LeastStaleness},
+		{Prefix: "/c", Tier: coord.TierEventual},
+	} {
+		if got, err := ParseRoute(want.String()); err != nil || coord.Route(got) != want {
+			t.Errorf("ParseRoute(%q) = %+v, %v, want the same route", want, got, err)
+		}
+		if TierGuarantees[want.Tier] == "" {
+			t.Errorf("TierGuarantees has no entry for %q", want.Tier)
+		}
+	}
+	spec := fmt.Sprintf("/a=strong,history=%d", coord.MostHistory+1)
+	if got, err := ParseRoute(spec); err == nil {
+		t.Errorf("ParseRoute(%q) = %+v, want an error", spec, got)
+	}
+}

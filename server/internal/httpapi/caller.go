@@ -1,0 +1,136 @@
+package httpapi
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"hash/crc32"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+// tagHeader is the HTTP header in which a client names its application for traffic reports.
+const tagHeader = "Strata-Tag"
+
+// lookHeader is the HTTP header that marks read requests from the web console, which are left out
+// of traffic statistics.
+const lookHeader = "Strata-Look"
+
+// withCaller adds the client's address and identity to the context of r; see traffic.CallerOf.
+// Traffic statistics omit the cluster requests made with that context, because they count the HTTP
+// request itself.
+func withCaller(r *http.Request) *http.Request {
+	from := traffic.Caller{Tag: r.Header.Get(tagHeader), Untold: true}
+	from.Client, _ = netip.ParseAddrPort(r.RemoteAddr) // zero if unknown
+	if admin.SignedIn(r) {
+		from.Identities = append(from.Identities, "user:"+admin.UserOf(r))
+	}
+	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 { // as for ZooKeeper clients
+		if id, err := identity.Certificate(r.TLS.VerifiedChains[0][0]); err == nil {
+			from.Identities = append(from.Identities, id.Scheme+":"+id.ID)
+		}
+	}
+	return r.WithContext(traffic.WithCaller(r.Context(), from))
+}
+
+// asCaller returns a view of t with the ACL identities of the client that sent r.
+func asCaller(r *http.Request, t tiers.Provider) tiers.Provider {
+	ids := admin.IdentitiesOf(r)
+	if len(ids) == 0 {
+		return t
+	}
+	return &bareTree{tiers.As(t.Tier(), ids...)}
+}
+
+// permissionKey returns a name that is equal for callers with the same ACL permissions, and safe in
+// a file name. It is empty for callers without identities.
+func permissionKey(ids []tiers.Identity) string {
+	switch {
+	case len(ids) == 0:
+		return ""
+	case tiers.IsSuper(ids):
+		return "super"
+	}
+	h := sha256.New()
+	for _, id := range ids {
+		fmt.Fprintf(h, "%q%q", id.Scheme, id.ID)
+	}
+	return hex.EncodeToString(h.Sum(nil)[:16])
+}
+
+// exchange wraps a ResponseWriter to record an HTTP request once in the traffic statistics, however
+// many cluster requests it causes.
+type exchange struct {
+	http.ResponseWriter
+	asked gate.Request
+	from  traffic.Caller
+	begun time.Time     // when the rate limits admitted the request
+	held  time.Duration // time spent throttled
+	waits bool          // the request is a long poll or a stream
+	code  int
+	bytes int // size of the response
+}
+
+// WriteHeader implements http.ResponseWriter.
+func (x *exchange) WriteHeader(code int) {
+	x.code = code
+	x.ResponseWriter.WriteHeader(code)
+}
+
+// Write implements http.ResponseWriter.
+func (x *exchange) Write(b []byte) (int, error) {
+	n, err := x.ResponseWriter.Write(b)
+	x.bytes += n
+	return n, err
+}
+
+// Unwrap gives http.ResponseController access to the underlying writer.
+func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
+
+// waitsForChange reports whether r is a long poll or an event stream.
+func waitsForChange(r *http.Request) bool {
+	return r.URL.Query().Has("index") ||
+		strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+}
+
+// record adds the finished HTTP request to the traffic statistics, if it is selected for sampling.
+func (x *exchange) record(to traffic.Sink) {
+	address := x.from.Client.Addr()
+	stands, whole, wanted := to.Sample(crc32.ChecksumIEEE(address.AsSlice()))
+	if !wanted {
+		return
+	}
+	r := traffic.Request{
+		For: stands, Whole: whole, At: x.begun, Held: x.held, Op: x.asked.Op.String(),
+		Path: x.asked.Path, Client: x.from.Client, Tag: x.from.Tag, In: x.asked.Bytes, Out: x.bytes,
+		Watch: x.waits,
+	}
+	if !x.waits {
+		r.Took = time.Since(x.begun)
+	}
+	if x.code >= http.StatusBadRequest {
+		r.Error = http.StatusText(x.code)
+	}
+	if len(x.from.Identities) > 0 {
+		r.Identity = x.from.Identities[0]
+	}
+	to.Record(&r)
+}
+
+// callerOf returns the identity that the version history shows as the author of a change made by r.
+func callerOf(r *http.Request) tiers.Identity {
+	name := admin.UserOf(r)
+	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
+		name += "@" + host
+	}
+	return tiers.Tag(name)
+}

@@ -1,0 +1,226 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+const (
+	// limitTimeout bounds the cluster write that sets or removes a rate limit.
+	limitTimeout = 15 * time.Second
+	// maxTrialDuration bounds how long a dry run of a rate limit observes requests.
+	maxTrialDuration = 10 * time.Minute
+)
+
+// Limits applies the rate limits that are stored in the cluster to this process, and serves
+// /v1/limits.
+type Limits struct {
+	Gate     *gate.Gate
+	Requests *Traffic
+	log      *slog.Logger
+	held     chan struct{} // semaphore for throttled HTTP requests
+
+	tree atomic.Pointer[limits.Tree] // nil before Start
+	stop context.CancelFunc          // nil before Start
+	work sync.WaitGroup
+}
+
+// Init prepares c for use. At most maxHeld HTTP requests can be delayed by rate limits at a time;
+// further ones are refused immediately.
+func (c *Limits) Init(r *Traffic, maxHeld int, log *slog.Logger) {
+	c.Gate, c.Requests, c.log = gate.New(), r, log
+	c.held = make(chan struct{}, maxHeld)
+}
+
+// Start watches the cluster's limits until Stop.
+func (c *Limits) Start(t limits.Tree) {
+	var ctx context.Context
+	ctx, c.stop = context.WithCancel(context.Background())
+	c.tree.Store(&t)
+	c.work.Go(func() {
+		err := limits.Follow(ctx, t, c.Gate, func(all []limits.Limit) {
+			names := make([]string, len(all))
+			for i := range all {
+				names[i] = all[i].Name()
+			}
+			c.log.Info("client rate limits changed", "limits", names)
+		})
+		if err != nil && !errors.Is(err, tiers.ErrClosed) {
+			c.log.Warn("stopped receiving rate limit updates: restart this process", "err",
+				err)
+		}
+	})
+}
+
+func (c *Limits) Stop() {
+	if c.stop != nil {
+		c.stop()
+	}
+	c.work.Wait()
+}
+
+// limitRecord is an element of the response of GET /v1/limits.
+type limitRecord struct {
+	gate.Limit
+	api.LimitUsage
+}
+
+// ServeHTTP serves /v1/limits. GET lists the limits, PUT sets the limit in the query, and DELETE
+// removes the limit with the same selector. GET /v1/limits/trial reports the clients that a limit
+// would throttle.
+func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var answer any
+	var err error
+	switch of := r.Method + " " + r.URL.Path; of {
+	case "GET /v1/limits", "HEAD /v1/limits":
+		answer = c.list()
+	case "GET /v1/limits/trial":
+		answer, err = c.try(r)
+	case "PUT /v1/limits", "DELETE /v1/limits":
+		answer, err = c.change(r)
+	default:
+		http.Error(w, of+": unknown endpoint: want GET, PUT or DELETE /v1/limits, or GET /v1/limits/trial",
+			http.StatusNotFound)
+		return
+	}
+	if err != nil {
+		// Avoid status 404 here, which would make the CLI report that the server has no such
+		// endpoint.
+		httpjson.Error(w, err, httpjson.Mapping{Err: tiers.ErrNoNode, Status: http.StatusConflict},
+			httpjson.Mapping{Err: limits.ErrTooMany, Status: http.StatusConflict})
+		return
+	}
+	httpjson.Write(w, answer)
+}
+
+func (c *Limits) list() []limitRecord {
+	all := []limitRecord{}
+	for _, x := range c.Gate.Counts(time.Now()) {
+		all = append(all, limitRecord{x.Limit, api.LimitUsage{
+			Held: x.Held, HeldMS: x.HeldFor.Milliseconds(), Waiting: x.Waiting, Latest: x.Latest,
+			HasWatches: x.HasWatches, HasSessions: x.HasSessions,
+		}})
+	}
+	return all
+}
+
+var errNoCluster = fmt.Errorf("%w: not connected to the cluster yet: see /readyz for the cause",
+	tiers.ErrUnavailable)
+
+func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
+	if l, err = parseLimit(r.URL.Query()); err != nil {
+		return l, err
+	}
+	if r.Method == http.MethodPut {
+		if err := l.Complete(); err != nil {
+			return l, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+		}
+	}
+	t := c.tree.Load()
+	if t == nil {
+		return l, errNoCluster
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), limitTimeout)
+	defer cancel()
+	if r.Method == http.MethodDelete {
+		return l, limits.Remove(ctx, *t, l)
+	}
+	return l, limits.Set(ctx, *t, l)
+}
+
+func parseLimit(q url.Values) (gate.Limit, error) {
+	l, err := api.ParseLimit(q, time.Now())
+	return gate.Limit(l), err
+}
+
+// trialRecord is the result of a dry run of a rate limit: the clients that it would have throttled.
+type trialRecord struct {
+	Limit   gate.Limit    `json:"limit"`
+	Seconds float64       `json:"seconds"`
+	Clients []gate.Victim `json:"clients"`
+	// Dropped counts the requests that arrived too fast to be evaluated.
+	Dropped int64 `json:"dropped,omitempty"`
+}
+
+// try performs a dry run of a rate limit. It observes requests for a while, and reports the clients
+// that the limit would have throttled.
+func (c *Limits) try(r *http.Request) (a trialRecord, err error) {
+	q, length := r.URL.Query(), 10*time.Second
+	if text := q.Get("during"); text != "" {
+		if length, err = time.ParseDuration(text); err != nil || length <= 0 ||
+			length > maxTrialDuration {
+			return a, fmt.Errorf("%w: during=%s: want a duration like 10s, up to %v",
+				tiers.ErrBadArguments, text, maxTrialDuration)
+		}
+	}
+	if a.Limit, err = parseLimit(q); err != nil {
+		return a, err
+	}
+	a.Limit.Until = time.Time{}
+	trial, err := c.Gate.Trial(a.Limit)
+	if err != nil {
+		return a, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+	}
+	select {
+	case c.Requests.streams <- struct{}{}:
+		defer func() { <-c.Requests.streams }()
+	default:
+		return a, fmt.Errorf("%w: too many clients are streaming requests from this server (limit %d): retry later",
+			tiers.ErrUnavailable, maxStreams)
+	}
+	f := c.Requests.Recorder.Follow(func(*traffic.Request) bool { return true })
+	defer f.Close()
+	begun, end := time.Now(), time.NewTimer(length)
+	defer end.Stop()
+	for over := false; !over; {
+		select {
+		case x := <-f.C:
+			trial.Add(&x)
+		case <-end.C:
+			over = true
+		case <-r.Context().Done():
+			return a, r.Context().Err()
+		}
+	}
+	a.Seconds, a.Clients, a.Dropped = time.Since(begun).Seconds(), trial.Victims(), f.Dropped()
+	return a, nil
+}
+
+var (
+	limitedRequests = prometheus.NewDesc("strata_limited_requests_total",
+		"Total requests throttled by each rate limit.", []string{"limit"}, nil)
+	limitedSeconds = prometheus.NewDesc("strata_limited_seconds_total",
+		"Total time for which each rate limit has delayed requests.", []string{"limit"}, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (c *Limits) Describe(ch chan<- *prometheus.Desc) {
+	ch <- limitedRequests
+	ch <- limitedSeconds
+}
+
+// Collect implements prometheus.Collector.
+func (c *Limits) Collect(ch chan<- prometheus.Metric) {
+	for _, x := range c.Gate.Counts(time.Now()) {
+		ch <- prometheus.MustNewConstMetric(limitedRequests, prometheus.CounterValue,
+			float64(x.Held), x.Name())
+		ch <- prometheus.MustNewConstMetric(limitedSeconds, prometheus.CounterValue,
+			x.HeldFor.Seconds(), x.Name())
+	}
+}

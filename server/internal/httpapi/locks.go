@@ -1,0 +1,209 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/divergence"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
+	"github.com/strata-coord/strata/zkcompat"
+)
+
+const (
+	// maxLocks limits the locks in a response, and maxClaimants limits the holders and the waiters
+	// listed for each lock.
+	maxLocks, maxClaimants = 100, 100
+	// The result of a scan for all locks is cached for a second, or for ten times the duration of
+	// the scan if that is longer.
+	minSurveyTTL, surveyShare = time.Second, 10
+	surveyTimeout             = 5 * time.Second // bounds the reads of one survey
+	maxSurveys                = 5               // cached surveys of different paths
+)
+
+// Locks serves /v1/locks. Set Clients before use.
+type Locks struct {
+	find    atomic.Pointer[ContenderFinder]  // nil before Start
+	Clients *atomic.Pointer[zkcompat.Server] // holds nil without a ZooKeeper listener
+
+	mu    sync.Mutex
+	known map[scanKey]cachedScan // guarded by mu
+}
+
+// scanKey identifies the callers that may share a scan.
+type scanKey struct {
+	within      string // see ContenderFinder.within
+	permissions string // see permissionKey
+}
+
+// cachedScan is the cached result of a scan for locks.
+type cachedScan struct {
+	api.LockList
+	err   error     // set if the survey failed
+	until time.Time // expiry of the cache entry
+}
+
+func (l *Locks) Start(f ContenderFinder) { l.find.Store(&f) }
+
+// ContenderFinder finds the znodes of lock holders and waiters.
+type ContenderFinder struct {
+	// within returns the subtree in which to look for locks that match a search text. If it is nil,
+	// every search covers the whole tree.
+	within func(like string) string
+	at     func(ctx context.Context, within string) (*contenders, error)
+}
+
+// contenders is a set of ephemeral znodes that includes those of all lock holders and waiters.
+type contenders struct {
+	tier  tiers.Tier // serves the paths
+	paths []string
+	at    map[tiers.SessionID]string // the member of each session, if known
+	note  string                     // describes omitted locks, if any
+	// hidden counts the znodes that were skipped because of their ACLs, whether or not they belong
+	// to locks.
+	hidden int
+}
+
+// MemberContenders returns a ContenderFinder for a member, which lists the ephemeral znodes of all
+// sessions. It fails on a quarantined member, whose sessions appear to own no znodes.
+func MemberContenders(node *coord.Node) ContenderFinder {
+	return ContenderFinder{at: func(context.Context, string) (*contenders, error) {
+		if s := node.Status(); s.Checksum != nil && s.Checksum.State == divergence.Diverged {
+			return nil, fmt.Errorf("list the locks: %w", node.ReadyErr())
+		}
+		c := &contenders{tier: tally.Below(node.Tier()), at: make(map[tiers.SessionID]string)}
+		list := node.SessionList()
+		for i := range list {
+			c.at[list[i].ID] = list[i].Member
+			c.paths = append(c.paths, list[i].Ephemerals...)
+		}
+		return c, nil
+	}}
+}
+
+// ServeHTTP serves /v1/locks?like=TEXT: the locks whose path contains TEXT, longest wait first.
+func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	like := r.URL.Query().Get("like")
+	all, err := l.cachedSurvey(r, like)
+	if err != nil {
+		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
+		return
+	}
+	found := []api.Lock{}
+	for i := range all.Locks {
+		if strings.Contains(all.Locks[i].Path+"/", like) {
+			found = append(found, all.Locks[i])
+		}
+	}
+	httpjson.Write(w, api.LockList{
+		Locks: found[:min(len(found), maxLocks)], Count: len(found), Note: all.Note,
+		Hidden: all.Hidden,
+	})
+}
+
+// cachedSurvey returns the result of a recent scan for locks, or runs a new one. Concurrent callers
+// with the same permissions share the result.
+func (l *Locks) cachedSurvey(r *http.Request, like string) (api.LockList, error) {
+	find := l.find.Load()
+	if find == nil {
+		return api.LockList{}, errNoCluster
+	}
+	ids := admin.IdentitiesOf(r)
+	key := scanKey{permissions: permissionKey(ids)}
+	if find.within != nil {
+		key.within = find.within(like)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	begun := time.Now()
+	maps.DeleteFunc(l.known, func(_ scanKey, s cachedScan) bool { return !begun.Before(s.until) })
+	if s, ok := l.known[key]; ok {
+		return s.LockList, s.err
+	}
+	if find.within != nil && len(l.known) == maxSurveys {
+		return api.LockList{}, errSurveys
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), surveyTimeout)
+	defer cancel()
+	var s cachedScan
+	s.LockList, s.err = l.survey(ctx, find, key.within, ids)
+	now, stays := time.Now(), minSurveyTTL
+	if s.err == nil {
+		stays = max(stays, surveyShare*now.Sub(begun))
+	}
+	s.until = now.Add(stays)
+	if l.known == nil {
+		l.known = make(map[scanKey]cachedScan)
+	}
+	l.known[key] = s
+	return s.LockList, s.err
+}
+
+var errSurveys = errors.New(
+	"too many recent lock searches under different paths: retry in a minute")
+
+func (l *Locks) survey(
+	ctx context.Context, find *ContenderFinder, within string, caller []tiers.Identity,
+) (api.LockList, error) {
+	there, err := find.at(ctx, within)
+	if err != nil {
+		return api.LockList{}, err
+	}
+	tier := tiers.As(there.tier, caller...)
+	found, err := lock.Survey(ctx, tier, slices.Values(there.paths))
+	if err != nil {
+		return api.LockList{}, err
+	}
+	found, hidden, err := filterReadableLocks(ctx, tier, found)
+	if err != nil {
+		return api.LockList{}, err
+	}
+	var clients map[tiers.SessionID]zkcompat.Client
+	if s := l.Clients.Load(); s != nil {
+		clients = s.Clients()
+	}
+	describe := func(list []lock.Claimant) []api.Claimant {
+		some := []api.Claimant{}
+		for _, c := range list[:min(len(list), maxClaimants)] {
+			x := api.Claimant{Since: c.Since, Session: c.Session.String(), Znode: c.Znode, Name: c.Name,
+				Member: there.at[c.Session], Reads: c.Reads}
+			if who, here := clients[c.Session]; here {
+				x.Client, x.Identity, x.Tag = who.Address.String(), who.Identity, who.Tag
+			}
+			some = append(some, x)
+		}
+		return some
+	}
+	all := make([]api.Lock, 0, len(found))
+	for _, x := range found {
+		hidden += x.Hidden
+		if len(x.Holders)+len(x.Waiting) == 0 {
+			continue
+		}
+		all = append(all, api.Lock{Path: x.Path, Holders: describe(x.Holders),
+			HolderCount: len(x.Holders), Waiting: describe(x.Waiting), WaitingCount: len(x.Waiting)})
+	}
+	slices.SortStableFunc(all, func(a, b api.Lock) int {
+		if len(a.Waiting) == 0 || len(b.Waiting) == 0 {
+			return cmp.Compare(len(b.Waiting), len(a.Waiting))
+		}
+		return a.Waiting[0].Since.Compare(b.Waiting[0].Since)
+	})
+	return api.LockList{
+		Locks: all, Count: len(all), Note: there.note, Hidden: max(hidden, there.hidden),
+	}, nil
+}

@@ -1,0 +1,145 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/strongops"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/advice"
+	"github.com/strata-coord/strata/traffic/book"
+	"github.com/strata-coord/strata/traffic/slowlog"
+)
+
+const (
+	// maxTableRows limits the rows of each table in a report.
+	maxTableRows = 128
+	// minAdvice is how many inefficient access patterns a traffic report may list, even if fewer
+	// rows were requested.
+	minAdvice = 10
+	// maxStreams limits how many callers can stream the live request log at once, because each one
+	// slows down clients.
+	maxStreams = 8
+	// flushEvery is the longest time for which the live request log is buffered before it is sent.
+	flushEvery = 200 * time.Millisecond
+)
+
+// Traffic records client requests and serves /v1/traffic.
+type Traffic struct {
+	Recorder *book.Recorder
+	Advice   *advice.Live // detects anti-patterns
+	Sink     traffic.Sink // feeds Recorder and Advice
+	streams  chan struct{}
+}
+
+// NewTraffic returns an empty Traffic. If the given duration is positive, requests that take longer
+// are logged.
+func NewTraffic(slower time.Duration, log *slog.Logger) *Traffic {
+	all := book.NewRecorder()
+	s := &Traffic{Recorder: all, Advice: advice.Beside(all), streams: make(chan struct{},
+		maxStreams)}
+	if s.Sink = s.Advice; slower > 0 {
+		s.Sink = slowlog.Beside(s.Advice, slower, log)
+	}
+	s.Sink = strongops.Beside(s.Sink) // must be outermost, so that a member finds it
+	return s
+}
+
+// trafficReport is the response of GET /v1/traffic.
+type trafficReport struct {
+	*book.Report
+	At     time.Time        `json:"at"`
+	Advice []advice.Finding `json:"advice"` // most expensive first
+}
+
+// ServeHTTP serves /v1/traffic?last=1m&rows=10, a summary, and /v1/traffic/requests, a stream with
+// one line of JSON per request.
+func (s *Traffic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var err error
+	switch r.URL.Path {
+	case "/v1/traffic":
+		err = s.report(w, r)
+	case "/v1/traffic/requests":
+		err = s.stream(w, r)
+	default:
+		http.NotFound(w, r)
+		return
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	}
+}
+
+// report builds the traffic summary that the query selects. It returns an error if the query is
+// invalid.
+func (s *Traffic) report(w http.ResponseWriter, r *http.Request) (err error) {
+	last, rows, q := time.Minute, 10, r.URL.Query()
+	if text := q.Get("last"); text != "" {
+		if last, err = time.ParseDuration(text); err != nil || last <= 0 || last > book.Longest {
+			return fmt.Errorf("last=%s: want a duration like 1m, up to %v", text, book.Longest)
+		}
+	}
+	if text := q.Get("rows"); text != "" {
+		if rows, err = strconv.Atoi(text); err != nil || rows < 1 || rows > maxTableRows {
+			return fmt.Errorf("rows=%s: want a number up to %d", text, maxTableRows)
+		}
+	}
+	httpjson.Write(w, trafficReport{s.Recorder.Report(last, rows), time.Now(),
+		s.Advice.Findings(last, max(rows, minAdvice))})
+	return nil
+}
+
+func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
+	q := r.URL.Query()
+	filter := api.TrafficFilter{Path: q.Get("path"), Client: q.Get("client"), Op: q.Get("op"),
+		Tag: q.Get("tag"), Identity: q.Get("identity")}
+	if text := q.Get("slower"); text != "" {
+		var err error
+		if filter.Slower, err = time.ParseDuration(text); err != nil || filter.Slower < 0 {
+			return fmt.Errorf("slower=%s: want a duration like 10ms", text)
+		}
+	}
+	if err := filter.Check(); err != nil {
+		return err
+	}
+	select {
+	case s.streams <- struct{}{}:
+		defer func() { <-s.streams }()
+	default:
+		w.Header().Set("Retry-After", "10")
+		http.Error(w, fmt.Sprintf("too many clients are streaming requests from this server (limit %d): retry later",
+			maxStreams),
+			http.StatusServiceUnavailable)
+		return nil
+	}
+	f := s.Recorder.Follow(filter.Wants)
+	defer f.Close()
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	w.Header().Set("Cache-Control", "no-store")
+	control := http.NewResponseController(w)
+	out, tick := json.NewEncoder(w), time.NewTicker(flushEvery)
+	defer tick.Stop()
+	err, fresh, told := control.Flush(), false, int64(0)
+	for err == nil {
+		select {
+		case <-r.Context().Done():
+			return nil
+		case x := <-f.C:
+			err, fresh = out.Encode(api.RecordOfRequest(&x)), true
+		case <-tick.C:
+			if n := f.Dropped(); n > told {
+				err, fresh, told = out.Encode(api.RequestRecord{Dropped: n - told}), true, n
+			}
+			if fresh && err == nil {
+				err, fresh = control.Flush(), false
+			}
+		}
+	}
+	return nil // the client disconnected
+}

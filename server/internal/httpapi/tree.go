@@ -1,0 +1,181 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// shownBytes limits the preview of a znode's value, in bytes.
+	shownBytes = 64 << 10
+	// shownChildren limits the number of children in a response.
+	shownChildren = 10_000
+	// aclTimeout limits the wait for the ACL of a znode.
+	aclTimeout = time.Second
+)
+
+// Tree serves /v1/tree. The zero value is ready to use.
+type Tree struct {
+	tree      atomic.Pointer[data.Tree] // nil before Start
+	searching sync.Mutex                // held by a search
+}
+
+func (z *Tree) Start(t data.Tree) { z.tree.Store(&t) }
+
+// shownZnode is the response of /v1/tree.
+type shownZnode struct {
+	Path    string         `json:"path"`
+	ACL     []api.ACLEntry `json:"acl,omitempty"` // without password hashes
+	Version int32          `json:"version"`
+	Size    int32          `json:"size"`
+	Changed time.Time      `json:"changed"`
+	// ChangedZxid is the hexadecimal zxid of the last change to the data.
+	ChangedZxid string `json:"changed_zxid"`
+	Owner       string `json:"owner,omitempty"` // the session of an ephemeral znode
+	// Value is a preview of the znode's data, if that is text. Cut is set if the preview is
+	// truncated; /v1/tree/value returns the complete data.
+	Value  string `json:"value,omitempty"`
+	Cut    bool   `json:"cut,omitempty"`
+	Binary bool   `json:"binary,omitempty"` // the data is not UTF-8
+	// Children holds one page of the sorted child names, and ChildCount is their total number.
+	// ChildOffset is the number of names that precede the page.
+	Children    []string `json:"children"`
+	ChildCount  int      `json:"child_count"`
+	ChildOffset int      `json:"child_offset,omitempty"`
+}
+
+// ServeHTTP serves /v1/tree?path=PATH, with the caller's ACL identities. like=TEXT lists only the
+// children whose names contain TEXT; see childPage for paging. See find, remove and sendValue for
+// the other endpoints.
+func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	tree := z.tree.Load()
+	if tree == nil {
+		httpjson.Error(w, errNoCluster)
+		return
+	}
+	t := asCaller(r, *tree)
+	if r.URL.Path == "/v1/tree/value" {
+		if err := sendValue(w, r, t); err != nil {
+			httpjson.Error(w, err)
+		}
+		return
+	}
+	answer := showZnode
+	switch {
+	case r.Method == http.MethodDelete:
+		answer = z.remove
+	case r.URL.Path == "/v1/tree/find":
+		answer = z.find
+	}
+	found, err := answer(r, t)
+	if err != nil {
+		httpjson.Error(w, err)
+		return
+	}
+	httpjson.Write(w, found)
+}
+
+func showZnode(r *http.Request, t data.Tree) (any, error) {
+	path := r.URL.Query().Get("path")
+	if !tiers.ValidPath(path) {
+		return nil, fmt.Errorf("path=%q: want a path like /config: %w", path, tiers.ErrBadArguments)
+	}
+	names, err := data.Children(r.Context(), t, path)
+	if err != nil {
+		return nil, err
+	}
+	if like := strings.ToLower(r.URL.Query().Get("like")); like != "" {
+		names = slices.DeleteFunc(names,
+			func(name string) bool { return !strings.Contains(strings.ToLower(name), like) })
+	}
+	first, end, err := childPage(r.URL.Query(), names)
+	if err != nil {
+		return nil, err
+	}
+	v, err := t.Tier().Read(r.Context(), tiers.Query{Path: path, Want: tiers.WantData})
+	if err != nil {
+		return nil, err
+	}
+	stat, err := data.Stat(r.Context(), t, path) // reports the full size of large values
+	if err != nil {
+		return nil, err
+	}
+	z := &shownZnode{
+		Path: path, Version: v.Stat.Version, Size: stat.DataLength,
+		Changed: time.UnixMilli(v.Stat.Mtime).UTC(), ChangedZxid: v.Stat.Mzxid.String(),
+		Children:   append([]string{}, names[first:end]...),
+		ChildCount: len(names), ChildOffset: first,
+	}
+	z.ACL = readShownACL(r.Context(), t, path)
+	if v.Stat.EphemeralOwner != 0 {
+		z.Owner = v.Stat.EphemeralOwner.String()
+	}
+	if _, is := large.Size(path, v.Data); is { // its chunks are in other znodes
+		z.Cut = true
+		return z, nil
+	}
+	begin := v.Data[:min(len(v.Data), shownBytes)]
+	z.Cut = len(begin) < len(v.Data)
+	for n := 0; z.Cut && n < utf8.UTFMax && !utf8.Valid(begin); n++ { // truncated mid-rune
+		begin = begin[:len(begin)-1]
+	}
+	if z.Binary = !utf8.Valid(begin); !z.Binary {
+		z.Value = string(begin)
+	}
+	return z, nil
+}
+
+// childPage returns the bounds of the page that a request selects from the sorted names: at most
+// limit=N names, starting after=NAME. A name, unlike an offset, stays valid while children change.
+func childPage(query url.Values, names []string) (first, end int, err error) {
+	limit := shownChildren
+	if text := query.Get("limit"); text != "" {
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > shownChildren {
+			return 0, 0, fmt.Errorf("limit=%q: want 1 to %d: %w", text, shownChildren,
+				tiers.ErrBadArguments)
+		}
+	}
+	first, found := slices.BinarySearch(names, query.Get("after"))
+	if found {
+		first++
+	}
+	return first, min(len(names), first+limit), nil
+}
+
+// readShownACL returns the redacted ACL of a znode, or nil if it is unavailable. A partitioned
+// agent can still show cached values, but needs a member for ACLs.
+func readShownACL(ctx context.Context, t data.Tree, path string) []api.ACLEntry {
+	ctx, cancel := context.WithTimeout(ctx, aclTimeout)
+	defer cancel()
+	v, err := t.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})
+	if err != nil {
+		return nil
+	}
+	return redactDigests(api.FormatACL(v.ACL))
+}
+
+// redactDigests replaces password hashes with "x", as ZooKeeper does.
+func redactDigests(entries []api.ACLEntry) []api.ACLEntry {
+	for i, e := range entries {
+		if e.Scheme == "digest" {
+			user, _, _ := strings.Cut(e.ID, ":")
+			entries[i].ID = user + ":x"
+		}
+	}
+	return entries
+}
