@@ -17,33 +17,38 @@ import (
 
 func withSASL(c *zkcompat.Config) {
 	users := map[string]string{"bob": "secret", "alice": "geheim", "super": "most secret", "admin": "adm"}
-	c.SASL = &zkcompat.SASL{SuperUser: "admin", Users: func(u string) (string, bool) { p, ok := users[u]; return p, ok }}
+	c.SASL = &zkcompat.SASL{SuperUser: "admin", Users: func(u string) (string, bool) {
+		p,
+			ok := users[u]
+		return p, ok
+	}}
 }
 
-func enforce(schemes ...string) option {
+func enforceAuth(schemes ...string) option {
 	return func(c *zkcompat.Config) { c.EnforceAuth = schemes }
 }
 
-// saslToken sends a token and reads the reply to it.
-func (c *raw) saslToken(token []byte) (code jute.Code, answer []byte) {
+// saslToken sends a SASL token and returns the code and token of the reply.
+func (c *rawClient) saslToken(token []byte) (code jute.Code, response []byte) {
 	c.t.Helper()
 	xid := c.send(jute.OpSASL, jute.AppendBuffer(nil, token))
-	d := jute.NewDecoder(c.body())
+	d := jute.NewDecoder(c.readFrame())
 	var h jute.ReplyHeader
 	if err := h.Decode(d); err != nil || h.Xid != xid || h.Zxid != 0 {
-		c.t.Fatalf("%+v, %v", h, err)
+		c.t.Fatalf("SASL reply header = %+v, %v; want xid %d and zxid 0", h, err, xid)
 	}
-	answer = d.Buffer()
-	if d.Err() != nil || d.Len() != 0 || (answer == nil) != (h.Code != 0) {
-		c.t.Fatalf("code %d with the token %q, %v", h.Code, answer, d.Err())
+	response = d.Buffer()
+	if d.Err() != nil || d.Len() != 0 || (response == nil) != (h.Code != 0) {
+		c.t.Fatalf("SASL reply has code %d and token %q (decode error %v), want a token exactly if the code is 0", h.Code, response, d.Err())
 	}
-	return h.Code, answer
+	return h.Code, response
 }
 
 var quotedNonce = regexp.MustCompile(`nonce="([^"]+)"`)
 
-// response is a client's to a challenge (RFC 2831), and rspauth what it expects then.
-func response(t *testing.T, challenge []byte, user, password string) (sent, rspauth []byte) {
+// digestResponse returns the client's DIGEST-MD5 response to challenge (RFC 2831), and the rspauth
+// value that the server must return.
+func digestResponse(t *testing.T, challenge []byte, user, password string) (sent, rspauth []byte) {
 	t.Helper()
 	m := quotedNonce.FindSubmatch(challenge)
 	if m == nil {
@@ -59,104 +64,108 @@ func response(t *testing.T, challenge []byte, user, password string) (sent, rspa
 	value := func(method string) string {
 		return hash(ha1 + ":" + nonce + ":00000001:cn:auth:" + hash(method+"zookeeper/zk-sasl-md5"))
 	}
-	sent = fmt.Appendf(nil, `charset=utf-8,username="%s",realm="zk-sasl-md5",nonce="%s",nc=00000001,cnonce="cn",digest-uri="zookeeper/zk-sasl-md5",maxbuf=65536,response=%s,qop=auth`,
+	sent = fmt.Appendf(nil,
+		`charset=utf-8,username="%s",realm="zk-sasl-md5",nonce="%s",nc=00000001,cnonce="cn",digest-uri="zookeeper/zk-sasl-md5",maxbuf=65536,response=%s,qop=auth`,
 		user, nonce, value("AUTHENTICATE:"))
 	return sent, []byte("rspauth=" + value(":"))
 }
 
-// sasl authenticates.
-func (c *raw) sasl(first []byte, user, password string) {
+// loginSASL completes a DIGEST-MD5 exchange that starts with the token first.
+func (c *rawClient) loginSASL(first []byte, user, password string) {
 	c.t.Helper()
 	code, challenge := c.saslToken(first)
 	if code != 0 || !strings.Contains(string(challenge), `realm="zk-sasl-md5"`) {
-		c.t.Fatalf("code %d, challenge %q", code, challenge)
+		c.t.Fatalf("first SASL reply = code %d, challenge %q; want a challenge for realm zk-sasl-md5", code, challenge)
 	}
-	sent, want := response(c.t, challenge, user, password)
+	sent, want := digestResponse(c.t, challenge, user, password)
 	if code, got := c.saslToken(sent); code != 0 || string(got) != string(want) {
-		c.t.Fatalf("code %d, %q, want %q", code, got, want)
+		c.t.Fatalf("second SASL reply = code %d, %q; want code 0, %q", code, got, want)
 	}
 }
 
-func TestSASL(t *testing.T) {
-	w := newWorld(t, withSASL)
-	bob := w.connect()
-	bob.do(create("/before", ""), 0) // it may come at any time
-	bob.sasl([]byte{}, "bob", "secret")
-	if who := bob.whoAmI(); who != "sasl:bob" {
-		t.Errorf("%q", who)
+func TestSASLDigestAuthenticatesAndAuthorizes(t *testing.T) {
+	ts := newTestServer(t, withSASL)
+	bob := ts.connect()
+	bob.do(create("/before", ""), jute.CodeOK) // requests are allowed before authentication
+	bob.loginSASL([]byte{}, "bob", "secret")
+	if identity := bob.whoAmI(); identity != "sasl:bob" {
+		t.Errorf("whoAmI = %q, want sasl:bob", identity)
 	}
-	w.connect().sasl([]byte("garbage, of another mechanism"), "bob", "secret")
-	null := w.connect()
+	ts.connect().loginSASL([]byte("garbage, of another mechanism"), "bob", "secret")
+	null := ts.connect()
 	null.send(jute.OpSASL, jute.AppendBuffer(nil, nil))
-	null.closed() // without an answer, as in ZooKeeper
+	null.expectClosed() // a null token gets no reply, as in ZooKeeper
 
-	wrong := w.connect()
+	wrong := ts.connect()
 	_, challenge := wrong.saslToken([]byte{})
-	sent, _ := response(t, challenge, "bob", "wrong")
+	sent, _ := digestResponse(t, challenge, "bob", "wrong")
 	if code, _ := wrong.saslToken(sent); code != jute.CodeAuthFailed {
-		t.Errorf("a wrong password: %d", code)
+		t.Errorf("wrong password: code = %d, want AuthFailed", code)
 	}
-	wrong.closed()
-	again := w.resume(wrong, 0) // the session lives on
-	_, challenge = again.saslToken([]byte{})
-	sent, _ = response(t, challenge, "bob", "secret")
-	if code, _ := again.saslToken(sent); code != 0 {
-		t.Errorf("code %d", code)
+	wrong.expectClosed()
+	resumed := ts.resume(wrong, 0) // the session survives the failure
+	_, challenge = resumed.saslToken([]byte{})
+	sent, _ = digestResponse(t, challenge, "bob", "secret")
+	if code, _ := resumed.saslToken(sent); code != 0 {
+		t.Errorf("correct password: code = %d, want 0", code)
 	}
-	if code, _ := again.saslToken(sent); code != jute.CodeAuthFailed { // a nonce counts once
-		t.Errorf("a replay: %d", code)
+	if code, _ := resumed.saslToken(sent); code != jute.CodeAuthFailed { // a nonce is valid only once
+		t.Errorf("replayed response: code = %d, want AuthFailed", code)
 	}
-	again.closed()
-	elsewhere := w.connect()
-	elsewhere.saslToken([]byte{})
-	if code, _ := elsewhere.saslToken(sent); code != jute.CodeAuthFailed {
-		t.Errorf("a replay on another connection: %d", code)
+	resumed.expectClosed()
+	otherConn := ts.connect()
+	otherConn.saslToken([]byte{})
+	if code, _ := otherConn.saslToken(sent); code != jute.CodeAuthFailed {
+		t.Errorf("response replayed on another connection: code = %d, want AuthFailed", code)
 	}
-	elsewhere.closed()
-	if log := w.log.String(); strings.Contains(log, "secret") || !strings.Contains(log, "unknown user or wrong password") {
-		t.Errorf("log: %s", log)
+	otherConn.expectClosed()
+	if log := ts.log.String(); strings.Contains(log, "secret") ||
+		!strings.Contains(log, "unknown user or wrong password") {
+		t.Errorf("log = %q, want the reason for the failure but no password", log)
 	}
 
-	mine := create("/mine", "1")
-	mine.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("auth")}}
-	bob.do(mine, 0)
-	if got := bob.do(jute.NodeOp{Op: jute.OpGetACL, Path: "/mine"}, 0).ACLs(); !slices.Equal(got, []jute.ACL{{Perms: 31, Scheme: scheme("sasl"), ID: "bob"}}) {
-		t.Errorf("auth is %+v", got)
+	bobs := create("/mine", "1")
+	bobs.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("auth")}}
+	bob.do(bobs, jute.CodeOK)
+	if got := bob.do(jute.NodeOp{Op: jute.OpGetACL, Path: "/mine"},
+		jute.CodeOK).ACLs(); !slices.Equal(got,
+		[]jute.ACL{{Perms: 31, Scheme: scheme("sasl"), ID: "bob"}}) {
+		t.Errorf("ACL stored for the auth scheme = %+v, want all permissions for sasl:bob", got)
 	}
-	hers := create("/hers", "1")
-	hers.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("sasl"), ID: "alice"}}
-	bob.do(hers, 0)
+	alices := create("/hers", "1")
+	alices.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("sasl"), ID: "alice"}}
+	bob.do(alices, jute.CodeOK)
 	bob.do(get("/hers", false), jute.CodeNoAuth)
-	closed := create("/closed", "1")
-	closed.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("digest"), ID: "x:y"}}
-	bob.do(closed, 0)
-	super := w.connect() // passes where a name of sasl is admitted
-	super.sasl([]byte{}, "super", "most secret")
-	super.do(get("/hers", false), 0)
+	digestOnly := create("/closed", "1")
+	digestOnly.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("digest"), ID: "x:y"}}
+	bob.do(digestOnly, jute.CodeOK)
+	super := ts.connect() // the user "super" matches every sasl entry
+	super.loginSASL([]byte{}, "super", "most secret")
+	super.do(get("/hers", false), jute.CodeOK)
 	super.do(get("/closed", false), jute.CodeNoAuth)
-	admin := w.connect() // passes everywhere
-	admin.sasl([]byte{}, "admin", "adm")
-	admin.do(get("/closed", false), 0)
-	if who := admin.whoAmI(); who != "sasl:admin super:" {
-		t.Errorf("%q", who)
+	admin := ts.connect() // the configured superuser bypasses all ACLs
+	admin.loginSASL([]byte{}, "admin", "adm")
+	admin.do(get("/closed", false), jute.CodeOK)
+	if identity := admin.whoAmI(); identity != "sasl:admin super:" {
+		t.Errorf("whoAmI = %q, want sasl:admin and super", identity)
 	}
-	bob.do(get("/mine", false), 0)
+	bob.do(get("/mine", false), jute.CodeOK)
 }
 
-func TestSASLIsNotConfigured(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
+func TestSASLFailsWhenNotConfigured(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
 	if code, _ := c.saslToken([]byte{}); code != jute.CodeAuthFailed {
-		t.Errorf("code %d", code)
+		t.Errorf("SASL code = %d, want AuthFailed", code)
 	}
-	c.closed()
+	c.expectClosed()
 }
 
 func scheme(s string) jute.NullString { return jute.NullString{S: s, Valid: true} }
 
-// What ZooKeeper 3.8.0 answers to auth packets.
-func TestAuthSchemes(t *testing.T) {
-	w := newWorld(t, withSASL)
+// The expected results are those of ZooKeeper 3.8.0.
+func TestAuthRequestAcceptsOnlyKnownSchemes(t *testing.T) {
+	ts := newTestServer(t, withSASL)
 	for _, row := range []struct {
 		scheme jute.NullString
 		auth   []byte
@@ -176,45 +185,47 @@ func TestAuthSchemes(t *testing.T) {
 		{scheme(""), []byte{}, false},
 		{jute.NullString{}, []byte{}, false},
 	} {
-		c := w.connect()
-		c.sendAs(-4, jute.OpAuth, jute.AppendBuffer(jute.AppendNullString(jute.AppendInt(nil, 7), row.scheme), row.auth))
+		c := ts.connect()
+		c.sendWithXid(xidAuth, jute.OpAuth,
+			jute.AppendBuffer(jute.AppendNullString(jute.AppendInt(nil, 7), row.scheme), row.auth))
 		if row.ok {
-			if r := c.want(-4, 0); r.Zxid != 0 {
-				t.Errorf("%v: zxid %d", row.scheme, r.Zxid)
+			if r := c.expectReply(xidAuth, jute.CodeOK); r.Zxid != 0 {
+				t.Errorf("accepted scheme %v: zxid = %d, want 0", row.scheme, r.Zxid)
 			}
 			c.whoAmI()
 			continue
 		}
-		if r := c.want(-4, jute.CodeAuthFailed); r.Zxid != 0 {
-			t.Errorf("%v: zxid %d", row.scheme, r.Zxid)
+		if r := c.expectReply(xidAuth, jute.CodeAuthFailed); r.Zxid != 0 {
+			t.Errorf("rejected scheme %v: zxid = %d, want 0", row.scheme, r.Zxid)
 		}
-		c.closed()
+		c.expectClosed()
 	}
 }
 
-func TestTooManyCredentials(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
+func TestTooManyCredentialsCloseConnection(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
 	for i := range 255 {
-		c.auth(fmt.Sprint("user", i, ":x"))
+		c.addDigestAuth(fmt.Sprint("user", i, ":x"))
 	}
-	c.auth("user0:x") // it is there already
+	c.addDigestAuth("user0:x") // a duplicate does not count
 	q := jute.AuthRequest{Scheme: "digest", Auth: []byte("one:more")}
-	c.want(c.send(jute.OpAuth, q.Append(nil)), jute.CodeAuthFailed)
-	c.closed()
+	c.expectReply(c.send(jute.OpAuth, q.Append(nil)), jute.CodeAuthFailed)
+	c.expectClosed()
 }
 
-// A list of more than tiers.MaxACL entries is refused, also when they are many by the caller's
+// An ACL may have at most tiers.MaxACL entries after the auth scheme is expanded to the caller's
 // credentials.
-func TestLongACLs(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
+func TestOversizedACLIsRejected(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
 	for i := range 49 {
-		c.auth(fmt.Sprint("user", i, ":x"))
+		c.addDigestAuth(fmt.Sprint("user", i, ":x"))
 	}
 	list := func(scheme string, n int) (l []jute.ACL) {
 		for i := range n {
-			l = append(l, jute.ACL{Perms: 31, Scheme: jute.NullString{S: scheme, Valid: true}, ID: fmt.Sprint("u", i, ":x")})
+			l = append(l, jute.ACL{Perms: 31, Scheme: jute.NullString{S: scheme, Valid: true},
+				ID: fmt.Sprint("u", i, ":x")})
 		}
 		return l
 	}
@@ -222,111 +233,123 @@ func TestLongACLs(t *testing.T) {
 		acl  []jute.ACL
 		code jute.Code
 	}{
-		{list("digest", tiers.MaxACL), 0}, {list("digest", tiers.MaxACL+1), jute.CodeInvalidACL}, {list("digest", 20_000), jute.CodeInvalidACL},
+		{list("digest", tiers.MaxACL), 0}, {list("digest", tiers.MaxACL+1), jute.CodeInvalidACL},
+		{list("digest", 20_000), jute.CodeInvalidACL},
 		{list("auth", tiers.MaxACL/50), 0}, {list("auth", tiers.MaxACL/50+1), jute.CodeInvalidACL},
 	} {
 		q := create(fmt.Sprint("/", i), "")
 		q.ACL = row.acl
 		c.do(q, row.code)
-		c.do(create(fmt.Sprint("/open", i), ""), 0)
-		c.do(jute.NodeOp{Op: jute.OpSetACL, Path: fmt.Sprint("/open", i), ACL: row.acl, Version: -1}, row.code)
+		c.do(create(fmt.Sprint("/open", i), ""), jute.CodeOK)
+		c.do(jute.NodeOp{Op: jute.OpSetACL, Path: fmt.Sprint("/open", i), ACL: row.acl,
+			Version: -1}, row.code)
 	}
 }
 
-func TestEnforcedAuthentication(t *testing.T) {
-	w := newWorld(t, withSASL, enforce("digest", "sasl"))
-	for name, ask := range map[string]func(*raw) int32{
-		"ping":         func(c *raw) int32 { return c.send(jute.OpPing, nil) },
-		"get":          func(c *raw) int32 { return c.node(get("/", false)) },
-		"closeSession": func(c *raw) int32 { return c.send(jute.OpCloseSession, nil) },
-		"ip": func(c *raw) int32 {
+func TestEnforceAuthRejectsUnauthenticatedRequests(t *testing.T) {
+	ts := newTestServer(t, withSASL, enforceAuth("digest", "sasl"))
+	for name, send := range map[string]func(*rawClient) int32{
+		"ping":         func(c *rawClient) int32 { return c.send(jute.OpPing, nil) },
+		"get":          func(c *rawClient) int32 { return c.sendOp(get("/", false)) },
+		"closeSession": func(c *rawClient) int32 { return c.send(jute.OpCloseSession, nil) },
+		"ip": func(c *rawClient) int32 {
 			q := jute.AuthRequest{Scheme: "ip"}
-			c.want(c.send(jute.OpAuth, q.Append(nil)), 0)
-			return c.node(create("/ip", ""))
+			c.expectReply(c.send(jute.OpAuth, q.Append(nil)), jute.CodeOK)
+			return c.sendOp(create("/ip", ""))
 		},
 	} {
-		c := w.connect()
-		if r := c.want(ask(c), jute.CodeRequireAuth); r.Zxid != 0 {
-			t.Errorf("%s: zxid %d", name, r.Zxid)
+		c := ts.connect()
+		if r := c.expectReply(send(c), jute.CodeRequireAuth); r.Zxid != 0 {
+			t.Errorf("%s: zxid of the rejection = %d, want 0", name, r.Zxid)
 		}
-		c.closed()
-		if again := w.resume(c, 0); again.SessionID != c.SessionID {
-			t.Errorf("%s: the session is gone", name)
+		c.expectClosed()
+		if resumed := ts.resume(c, 0); resumed.SessionID != c.SessionID {
+			t.Errorf("%s: resumed session = %#x, want %#x", name, resumed.SessionID, c.SessionID)
 		}
 	}
-	bob := w.connect()
-	bob.auth("bob:pw")
+	bob := ts.connect()
+	bob.addDigestAuth("bob:pw")
 	bob.do(get("/ip", false), jute.CodeNoNode)
-	alice := w.connect()
-	alice.sasl([]byte{}, "alice", "geheim")
-	alice.do(get("/", false), 0)
-	if !strings.Contains(w.log.String(), "digest, sasl") {
-		t.Errorf("log: %s", w.log)
+	alice := ts.connect()
+	alice.loginSASL([]byte{}, "alice", "geheim")
+	alice.do(get("/", false), jute.CodeOK)
+	if !strings.Contains(ts.log.String(), "digest, sasl") {
+		t.Errorf("log = %q, want the list of required schemes", ts.log)
 	}
-	eve := w.connect()
+	eve := ts.connect()
 	eve.saslToken([]byte{})
 	if code, _ := eve.saslToken([]byte("x")); code != jute.CodeRequireAuth {
-		t.Errorf("SASL that fails where it has to succeed: %d", code)
+		t.Errorf("failed SASL exchange: code = %d, want RequireAuth", code)
 	}
-	eve.closed()
-	if got := w.ask("ruok"); got != "imok" {
-		t.Errorf("ruok: %q", got)
+	eve.expectClosed()
+	if got := ts.fourLetterWord("ruok"); got != "imok" {
+		t.Errorf("ruok = %q, want imok", got)
 	}
 }
 
-func TestAuthenticationThatIsNotComplete(t *testing.T) {
+func TestListenRejectsInvalidAuthConfig(t *testing.T) {
 	for want, o := range map[string]option{
-		`"ip"`: enforce("ip"), "sasl is enforced but not configured": enforce("digest", "sasl"), "x509 is enforced but not configured": enforce("x509"),
+		`"ip"`: enforceAuth("ip"), "sasl is enforced but not configured": enforceAuth("digest",
+			"sasl"), "x509 is enforced but not configured": enforceAuth("x509"),
 		"SASL.Users":           func(c *zkcompat.Config) { c.SASL = &zkcompat.SASL{} },
 		"openssl":              func(c *zkcompat.Config) { c.SuperDigest = "super:admin" },
 		"invalid super digest": func(c *zkcompat.Config) { c.SuperDigest = "xQJmxLMiHGwaqBvst5y6rkB6HQs=" },
 	} {
-		w := newWorld(t)
-		cfg := zkcompat.Config{Listen: unused{}, Tier: w.sessions.Tier(), Sessions: w.sessions}
+		ts := newTestServer(t)
+		cfg := zkcompat.Config{Listen: stubListener{}, Tier: ts.sessions.Tier(), Sessions: ts.sessions}
 		o(&cfg)
 		if _, err := zkcompat.Listen(cfg); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("Listen() = %v, want an error containing %q", err, want)
 		}
 	}
 }
 
-// aclOf sets one ACL entry besides an open one, and tells the code.
-func (c *raw) aclOf(path string, s jute.NullString, id string) jute.Code {
+// trySetACL sets an ACL that consists of an open entry and the given one, and returns the code.
+func (c *rawClient) trySetACL(path string, s jute.NullString, id string) jute.Code {
 	c.t.Helper()
-	q := jute.NodeOp{Op: jute.OpSetACL, Path: path, Version: -1, ACL: []jute.ACL{openACL[0], {Perms: 1, Scheme: s, ID: id}}}
-	return c.recvFor(c.node(q)).Code
+	q := jute.NodeOp{Op: jute.OpSetACL, Path: path, Version: -1,
+		ACL: []jute.ACL{openACL[0], {Perms: 1, Scheme: s, ID: id}}}
+	return c.recvFor(c.sendOp(q)).Code
 }
 
-// What ZooKeeper 3.8.0 answers to ACLs, but for IPv6, which came later.
-func TestACLIds(t *testing.T) {
+// The expected results are those of ZooKeeper 3.8.0, except for IPv6, which it did not support yet.
+func TestSetACLValidatesIDsPerScheme(t *testing.T) {
 	ca := newAuthority(t, "ca")
-	both := newWorld(t, withSASL, unify(newFiles(t, ca, ca).load().Config()))
-	none := newWorld(t)
-	for _, w := range []*world{both, none} {
-		c := w.connect()
-		c.do(create("/p", ""), 0)
+	allSchemes := newTestServer(t, withSASL, withUnifiedTLS(newCertFiles(t, ca, ca).load().Config()))
+	defaultSchemes := newTestServer(t)
+	for _, ts := range []*testServer{allSchemes, defaultSchemes} {
+		c := ts.connect()
+		c.do(create("/p", ""), jute.CodeOK)
 		for _, row := range []struct {
 			scheme jute.NullString
 			id     string
-			want   jute.Code // with all schemes
+			want   jute.Code // if all schemes are enabled
 		}{
 			{scheme("world"), "anyone", 0}, {scheme("world"), "Anyone", -114}, {scheme("world"), "", -114},
-			{scheme("auth"), "", -114}, {scheme("auth"), "x", -114}, {scheme("super"), "", -114}, {scheme("super"), "x", -114},
-			{scheme(""), "anyone", -114}, {scheme("Digest"), "a:b", -114}, {scheme("host"), "x", -114}, {jute.NullString{}, "x", -114},
-			{scheme("digest"), "a:b", 0}, {scheme("digest"), ":x", 0}, {scheme("digest"), "a:", -114}, {scheme("digest"), ":", -114},
-			{scheme("digest"), "a", -114}, {scheme("digest"), "a:b:c", -114}, {scheme("digest"), "a:b::", 0}, {scheme("digest"), "::x", -114},
-			{scheme("ip"), "10.0.0.1", 0}, {scheme("ip"), "10.0.0.0/8", 0}, {scheme("ip"), "010.0.0.1", 0}, {scheme("ip"), "10.0.0.1/08", 0},
-			{scheme("ip"), "10.0.0.1/", -114}, {scheme("ip"), "10.0.0.1/33", -114}, {scheme("ip"), "10.0.0", -114}, {scheme("ip"), "", -114},
+			{scheme("auth"), "", -114}, {scheme("auth"), "x", -114}, {scheme("super"), "", -114},
+			{scheme("super"), "x", -114},
+			{scheme(""), "anyone", -114}, {scheme("Digest"), "a:b", -114},
+			{scheme("host"), "x", -114}, {jute.NullString{}, "x", -114},
+			{scheme("digest"), "a:b", 0}, {scheme("digest"), ":x", 0},
+			{scheme("digest"), "a:", -114}, {scheme("digest"), ":", -114},
+			{scheme("digest"), "a", -114}, {scheme("digest"), "a:b:c", -114},
+			{scheme("digest"), "a:b::", 0}, {scheme("digest"), "::x", -114},
+			{scheme("ip"), "10.0.0.1", 0}, {scheme("ip"), "10.0.0.0/8", 0},
+			{scheme("ip"), "010.0.0.1", 0}, {scheme("ip"), "10.0.0.1/08", 0},
+			{scheme("ip"), "10.0.0.1/", -114}, {scheme("ip"), "10.0.0.1/33", -114},
+			{scheme("ip"), "10.0.0", -114}, {scheme("ip"), "", -114},
 			{scheme("ip"), "::1", 0}, {scheme("ip"), "fe80::/10", 0}, {scheme("ip"), "::1/129", -114},
-			{scheme("sasl"), "bob", 0}, {scheme("sasl"), "svc/host@REALM", 0}, {scheme("sasl"), "a/b/c@d", -114}, {scheme("sasl"), "", 0},
-			{scheme("x509"), "CN=bob,O=Example,C=DE", 0}, {scheme("x509"), "CN=a,", -114}, {scheme("x509"), "anyone", -114}, {scheme("x509"), "", 0},
+			{scheme("sasl"), "bob", 0}, {scheme("sasl"), "svc/host@REALM", 0},
+			{scheme("sasl"), "a/b/c@d", -114}, {scheme("sasl"), "", 0},
+			{scheme("x509"), "CN=bob,O=Example,C=DE", 0}, {scheme("x509"), "CN=a,", -114},
+			{scheme("x509"), "anyone", -114}, {scheme("x509"), "", 0},
 		} {
 			want := row.want
-			if w == none && (row.scheme.S == "sasl" || row.scheme.S == "x509") {
+			if ts == defaultSchemes && (row.scheme.S == "sasl" || row.scheme.S == "x509") {
 				want = jute.CodeInvalidACL
 			}
-			if got := c.aclOf("/p", row.scheme, row.id); got != want {
-				t.Errorf("%v:%q: %d, want %d", row.scheme, row.id, got, want)
+			if got := c.trySetACL("/p", row.scheme, row.id); got != want {
+				t.Errorf("setACL(%v:%q) = %d, want %d", row.scheme, row.id, got, want)
 			}
 		}
 		for _, list := range [][]jute.ACL{nil, {}} {
@@ -340,26 +363,27 @@ func TestACLIds(t *testing.T) {
 		} {
 			record := jute.AppendInt(jute.AppendInt(jute.AppendString(nil, "/p"), 1), 31)
 			record = jute.AppendNullString(jute.AppendNullString(record, s), jute.NullString{})
-			c.want(c.send(jute.OpSetACL, jute.AppendInt(record, -1)), want)
+			c.expectReply(c.send(jute.OpSetACL, jute.AppendInt(record, -1)), want)
 		}
 	}
 }
 
-// A scheme that is not offered is refused at its place: behind what is wrong before it, and as the
-// part of a multi that it is.
-func TestSchemeThatIsNotOffered(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
+// An ACL with a disabled scheme is rejected in ZooKeeper's order of checks. In a multi, the error
+// belongs to the operation that has the ACL.
+func TestDisabledACLSchemeErrorPrecedence(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
 	q := create("/a", "")
 	q.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("sasl"), ID: "bob"}}
 	c.do(q, jute.CodeInvalidACL)
-	under := q
-	under.Path = "/none/a"
-	c.do(under, jute.CodeInvalidACL) // before the parent is looked for
-	bad := q
-	bad.Path = "a"
-	c.do(bad, jute.CodeBadArguments) // after the path
-	r := c.want(c.send(jute.OpMulti, jute.AppendMulti(nil, []jute.NodeOp{create("/b", ""), q, create("/c", "")})), 0)
+	noParent := q
+	noParent.Path = "/none/a"
+	c.do(noParent, jute.CodeInvalidACL) // the ACL is checked before the parent
+	badPath := q
+	badPath.Path = "a"
+	c.do(badPath, jute.CodeBadArguments) // the path is checked before the ACL
+	r := c.expectReply(c.send(jute.OpMulti,
+		jute.AppendMulti(nil, []jute.NodeOp{create("/b", ""), q, create("/c", "")})), jute.CodeOK)
 	var codes []int32
 	for range 3 {
 		var h jute.MultiHeader
@@ -369,53 +393,58 @@ func TestSchemeThatIsNotOffered(t *testing.T) {
 		codes = append(codes, r.Int())
 	}
 	if !slices.Equal(codes, []int32{0, -114, -2}) {
-		t.Errorf("the multi's codes: %v", codes)
+		t.Errorf("multi result codes = %v, want [0 -114 -2]", codes)
 	}
 	c.do(get("/b", false), jute.CodeNoNode)
 }
 
-// Which permission each opcode needs, on which znode (zk-protocol 8.2).
-func TestPermissionsOfOpcodes(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.SuperDigest = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=" })
-	root, super := w.connect(), w.connect()
-	super.auth("super:admin")
+// As in ZooKeeper, create and delete need a permission on the parent, and the other operations on
+// the znode itself. sync, getEphemerals and the watch requests need none.
+func TestEachOpcodeRequiresItsPermission(t *testing.T) {
+	ts := newTestServer(t, func(c *zkcompat.Config) {
+		c.SuperDigest = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
+	})
+	root, super := ts.connect(), ts.connect()
+	super.addDigestAuth("super:admin")
 	const read, write, add, del, admin = 1, 2, 4, 8, 16
 	path := jute.NullString{S: "/p", Valid: true}
-	multi := func(op jute.NodeOp) func(*raw) jute.Code {
-		return func(c *raw) jute.Code {
+	multi := func(op jute.NodeOp) func(*rawClient) jute.Code {
+		return func(c *rawClient) jute.Code {
 			r := c.recvFor(c.send(jute.OpMulti, jute.AppendMulti(nil, []jute.NodeOp{op})))
 			var h jute.MultiHeader
 			if err := h.Decode(r.Decoder); r.Code != 0 || err != nil {
-				t.Fatalf("%d, %v", r.Code, err)
+				t.Fatalf("multi = code %d, decode error %v; want success", r.Code, err)
 			}
 			return h.Code
 		}
 	}
-	node := func(op jute.NodeOp) func(*raw) jute.Code {
-		return func(c *raw) jute.Code { return c.recvFor(c.node(op)).Code }
+	node := func(op jute.NodeOp) func(*rawClient) jute.Code {
+		return func(c *rawClient) jute.Code { return c.recvFor(c.sendOp(op)).Code }
 	}
-	record := func(op jute.Opcode, b []byte) func(*raw) jute.Code {
-		return func(c *raw) jute.Code { return c.recvFor(c.send(op, b)).Code }
+	record := func(op jute.Opcode, b []byte) func(*rawClient) jute.Code {
+		return func(c *rawClient) jute.Code { return c.recvFor(c.send(op, b)).Code }
 	}
 	as := func(q jute.NodeOp, op jute.Opcode) jute.NodeOp { q.Op = op; return q }
 	ttl := as(create("/p/x", ""), jute.OpCreateTTL)
 	ttl.Flags, ttl.TTL = int32(tiers.PersistentTTL), 1000
-	watches := jute.SetWatches{Data: []string{"/p"}, Exist: []string{}, Children: []string{"/p"}, Since: 1 << 40}
+	watches := jute.SetWatches{Data: []string{"/p"}, Exist: []string{}, Children: []string{"/p"},
+		Since: 1 << 40}
 	watch := jute.PathInt{Path: "/p", Value: jute.AddRecursive}
 	for name, row := range map[string]struct {
-		perms int32 // any of these will do; 0: none is needed
-		ask   func(*raw) jute.Code
+		perms int32 // any one of these suffices; 0 if none is needed
+		send  func(*rawClient) jute.Code
 	}{
-		"create":               {add, node(create("/p/x", ""))},
-		"create2":              {add, node(as(create("/p/x", ""), jute.OpCreate2))},
-		"createContainer":      {add, node(as(create("/p/x", ""), jute.OpCreateContainer))},
-		"createTTL":            {add, node(ttl)},
-		"create in a multi":    {add, multi(create("/p/x", ""))},
-		"delete":               {del, node(remove("/p/child"))},
-		"delete in a multi":    {del, multi(remove("/p/child"))},
-		"setData":              {write, node(set("/p", ""))},
-		"setData in a multi":   {write, multi(set("/p", ""))},
-		"setACL":               {admin, node(jute.NodeOp{Op: jute.OpSetACL, Path: "/p", Version: 99, ACL: openACL})},
+		"create":             {add, node(create("/p/x", ""))},
+		"create2":            {add, node(as(create("/p/x", ""), jute.OpCreate2))},
+		"createContainer":    {add, node(as(create("/p/x", ""), jute.OpCreateContainer))},
+		"createTTL":          {add, node(ttl)},
+		"create in a multi":  {add, multi(create("/p/x", ""))},
+		"delete":             {del, node(remove("/p/child"))},
+		"delete in a multi":  {del, multi(remove("/p/child"))},
+		"setData":            {write, node(set("/p", ""))},
+		"setData in a multi": {write, multi(set("/p", ""))},
+		"setACL": {admin,
+			node(jute.NodeOp{Op: jute.OpSetACL, Path: "/p", Version: 99, ACL: openACL})},
 		"check":                {read, node(jute.NodeOp{Op: jute.OpCheck, Path: "/p", Version: -1})},
 		"check in a multi":     {read, multi(jute.NodeOp{Op: jute.OpCheck, Path: "/p", Version: -1})},
 		"exists":               {read, node(jute.NodeOp{Op: jute.OpExists, Path: "/p"})},
@@ -424,11 +453,11 @@ func TestPermissionsOfOpcodes(t *testing.T) {
 		"getChildren2":         {read, node(jute.NodeOp{Op: jute.OpGetChildren2, Path: "/p"})},
 		"getAllChildrenNumber": {read, node(jute.NodeOp{Op: jute.OpGetAllChildrenNumber, Path: "/p"})},
 		"getACL":               {read | admin, node(jute.NodeOp{Op: jute.OpGetACL, Path: "/p"})},
-		"multiRead": {read, func(c *raw) jute.Code {
+		"multiRead": {read, func(c *rawClient) jute.Code {
 			r := c.recvFor(c.send(jute.OpMultiRead, jute.AppendMulti(nil, []jute.NodeOp{get("/p", false)})))
 			var h jute.MultiHeader
 			if err := h.Decode(r.Decoder); r.Code != 0 || err != nil {
-				t.Fatalf("%d, %v", r.Code, err)
+				t.Fatalf("multiRead = code %d, decode error %v; want success", r.Code, err)
 			}
 			return h.Code
 		}},
@@ -438,35 +467,35 @@ func TestPermissionsOfOpcodes(t *testing.T) {
 		"setWatches":    {0, record(jute.OpSetWatches, watches.Append(nil, false))},
 	} {
 		for _, perm := range []int32{0, read, write, add, del, admin} {
-			// The znode is made anew, so that the asker's success leaves nothing behind; super
-			// passes whatever the ACL says.
-			super.node(remove("/p/child"))
+			// Recreate the znodes to undo the previous request. The superuser bypasses the ACL.
+			super.sendOp(remove("/p/child"))
 			super.recv()
-			super.node(remove("/p/x"))
+			super.sendOp(remove("/p/x"))
 			super.recv()
-			super.node(remove("/p"))
+			super.sendOp(remove("/p"))
 			super.recv()
-			root.do(create("/p", ""), 0)
-			root.do(create("/p/child", ""), 0)
-			root.do(jute.NodeOp{Op: jute.OpSetACL, Path: "/p", Version: -1, ACL: []jute.ACL{{Perms: perm, Scheme: scheme("ip"), ID: "127.0.0.0/8"}}}, 0)
-			code := row.ask(w.connect()) // with no watch of another row
-			if may := row.perms == 0 || row.perms&perm != 0; may == (code == jute.CodeNoAuth) {
-				t.Errorf("%s with permission %d: code %d", name, perm, code)
+			root.do(create("/p", ""), jute.CodeOK)
+			root.do(create("/p/child", ""), jute.CodeOK)
+			root.do(jute.NodeOp{Op: jute.OpSetACL, Path: "/p", Version: -1,
+				ACL: []jute.ACL{{Perms: perm, Scheme: scheme("ip"), ID: "127.0.0.0/8"}}}, jute.CodeOK)
+			code := row.send(ts.connect()) // a new connection has no earlier watches
+			if allowed := row.perms == 0 || row.perms&perm != 0; allowed == (code == jute.CodeNoAuth) {
+				t.Errorf("%s with permission %d: code = %d, want allowed = %t", name, perm, code, allowed)
 			}
 			if perm == 0 {
-				another := w.connect()
-				another.auth("super:admin")
-				if code := row.ask(another); code == jute.CodeNoAuth {
-					t.Errorf("%s: super is refused", name)
+				superuser := ts.connect()
+				superuser.addDigestAuth("super:admin")
+				if code := row.send(superuser); code == jute.CodeNoAuth {
+					t.Errorf("%s as the superuser = NoAuth, want it to be allowed", name)
 				}
 			}
 		}
 	}
 }
 
-// unused is a listener that no server gets as far as using.
-type unused struct{}
+// stubListener is a listener for configurations that Listen rejects before it accepts connections.
+type stubListener struct{}
 
-func (unused) Accept() (net.Conn, error) { return nil, net.ErrClosed }
-func (unused) Close() error              { return nil }
-func (unused) Addr() net.Addr            { return &net.TCPAddr{} }
+func (stubListener) Accept() (net.Conn, error) { return nil, net.ErrClosed }
+func (stubListener) Close() error              { return nil }
+func (stubListener) Addr() net.Addr            { return &net.TCPAddr{} }

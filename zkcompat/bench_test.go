@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/advice"
@@ -18,16 +19,16 @@ import (
 )
 
 // BenchmarkGetData measures pipelined reads, in memory (without system calls) and over loopback.
-// What the tier and the client cost is in it.
+// The results include the cost of the tier and the client.
 func BenchmarkGetData(b *testing.B) {
 	b.Run("in memory", func(b *testing.B) {
-		l := newPipes()
+		l := newPipeListener()
 		benchmarkGetData(b, l, func() (net.Conn, error) { return l.dial(), nil }, nil)
 	})
 	b.Run("in memory, recorded", func(b *testing.B) {
-		l := newPipes()
+		l := newPipeListener()
 		benchmarkGetData(b, l, func() (net.Conn, error) { return l.dial(), nil },
-			advice.Beside(book.NewRecorder())) // as strata serve has them
+			advice.Beside(book.NewRecorder())) // the sinks that strata serve uses
 	})
 	for name, sink := range map[string]traffic.Sink{
 		"loopback": nil, "loopback, recorded": advice.Beside(book.NewRecorder()),
@@ -67,7 +68,8 @@ func pipeline(b testing.TB, l net.Listener, dial func() (net.Conn, error), sink 
 	b.Cleanup(func() { tier.Close() })
 	sessions := memtier.NewSessions(tier, time.Minute, time.Minute)
 	b.Cleanup(sessions.Stop)
-	server, err := zkcompat.Listen(zkcompat.Config{Listen: l, Tier: sessions.Tier(), Sessions: sessions, Logger: slog.New(slog.DiscardHandler),
+	server, err := zkcompat.Listen(zkcompat.Config{Listen: l, Tier: sessions.Tier(),
+		Sessions: sessions, Logger: slog.New(slog.DiscardHandler),
 		Traffic: sink})
 	if err != nil {
 		b.Fatal(err)
@@ -83,11 +85,11 @@ func pipeline(b testing.TB, l net.Listener, dial func() (net.Conn, error), sink 
 	}
 	b.Cleanup(func() { nc.Close() })
 	buf := make([]byte, 64<<10)
-	say := func(frames []byte, answers int) {
+	exchange := func(frames []byte, replies int) {
 		if _, err := nc.Write(frames); err != nil {
 			b.Fatal(err)
 		}
-		for range answers {
+		for range replies {
 			if _, err := io.ReadFull(nc, buf[:4]); err != nil {
 				b.Fatal(err)
 			}
@@ -97,12 +99,12 @@ func pipeline(b testing.TB, l net.Listener, dial func() (net.Conn, error), sink 
 		}
 	}
 	connect := jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16)}
-	say(script(connect.Append(nil)), 1)
+	exchange(zkclient.Frames(connect.Append(nil)), 1)
 	h := jute.RequestHeader{Xid: 1, Op: q.Op}
 	one := q.Append(h.Append(nil))
 	var many []byte
 	for range pipelineDepth {
-		many = append(many, script(one)...)
+		many = append(many, zkclient.Frames(one)...)
 	}
-	return func() { say(many, pipelineDepth) }
+	return func() { exchange(many, pipelineDepth) }
 }

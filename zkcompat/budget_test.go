@@ -18,7 +18,7 @@ func TestAllocationBudgets(t *testing.T) {
 		{get("/", false), 12.5},
 		{jute.NodeOp{Op: jute.OpSetData, Path: "/", Data: make([]byte, 100), Version: -1}, 18.5},
 	} {
-		l := newPipes()
+		l := newPipeListener()
 		round := pipeline(t, l, func() (net.Conn, error) { return l.dial(), nil }, nil, &test.request)
 		if got := testing.AllocsPerRun(200, round) / pipelineDepth; got > test.budget {
 			t.Errorf("%v: %.1f allocations per request, budget is %v", test.request.Op, got, test.budget)

@@ -13,52 +13,53 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-type quiet struct{}
+type discardLogger struct{}
 
-func (quiet) Printf(string, ...any) {}
+func (discardLogger) Printf(string, ...any) {}
 
-// client connects a real client library.
-func (w *world) client(dial zk.Dialer) (*zk.Conn, <-chan zk.Event) {
-	w.t.Helper()
-	conn, events, err := zk.Connect([]string{w.server.Addr().String()}, 10*time.Second, zk.WithLogger(quiet{}), zk.WithDialer(dial))
+// connectGoClient connects a go-zookeeper client and waits until it has a session.
+func (ts *testServer) connectGoClient(dial zk.Dialer) (*zk.Conn, <-chan zk.Event) {
+	ts.t.Helper()
+	conn, events, err := zk.Connect([]string{ts.server.Addr().String()}, 10*time.Second,
+		zk.WithLogger(discardLogger{}), zk.WithDialer(dial))
 	if err != nil {
-		w.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
-	w.t.Cleanup(conn.Close)
-	w.awaitState(events, zk.StateHasSession)
+	ts.t.Cleanup(conn.Close)
+	ts.awaitState(events, zk.StateHasSession)
 	return conn, events
 }
 
-func (w *world) awaitState(events <-chan zk.Event, want zk.State) {
-	w.t.Helper()
-	late := time.After(testTimeout)
+func (ts *testServer) awaitState(events <-chan zk.Event, want zk.State) {
+	ts.t.Helper()
+	timeout := time.After(testTimeout)
 	for {
 		select {
 		case e := <-events:
 			if e.State == want {
 				return
 			}
-		case <-late:
-			w.t.Fatalf("the client is never in state %v", want)
+		case <-timeout:
+			ts.t.Fatalf("timed out waiting for client state %v", want)
 		}
 	}
 }
 
-func (w *world) await(events <-chan zk.Event, kind zk.EventType, path string) {
-	w.t.Helper()
+func (ts *testServer) awaitEvent(events <-chan zk.Event, kind zk.EventType, path string) {
+	ts.t.Helper()
 	select {
 	case e := <-events:
 		if e.Type != kind || e.Path != path {
-			w.t.Fatalf("event %+v, want %v of %s", e, kind, path)
+			ts.t.Fatalf("event = %+v, want %v of %s", e, kind, path)
 		}
 	case <-time.After(testTimeout):
-		w.t.Fatalf("no %v of %s", kind, path)
+		ts.t.Fatalf("timed out waiting for %v of %s", kind, path)
 	}
 }
 
-func TestGoClient(t *testing.T) {
-	w := newWorld(t)
-	conn, _ := w.client(net.DialTimeout)
+func TestGoClientBasicOperations(t *testing.T) {
+	ts := newTestServer(t)
+	conn, _ := ts.connectGoClient(net.DialTimeout)
 	acl := zk.WorldACL(zk.PermAll)
 	if err := conn.AddAuth("digest", []byte("bob:pw")); err != nil {
 		t.Fatal(err)
@@ -70,27 +71,32 @@ func TestGoClient(t *testing.T) {
 	if _, err := conn.Create("/a", []byte("1"), 0, acl); err != nil {
 		t.Fatal(err)
 	}
-	w.await(watch, zk.EventNodeCreated, "/a")
-	if p, err := conn.CreateContainer("/a/container", nil, zk.FlagContainer, acl); err != nil || p != "/a/container" {
-		t.Errorf("container: %q, %v", p, err)
+	ts.awaitEvent(watch, zk.EventNodeCreated, "/a")
+	if p, err := conn.CreateContainer("/a/container", nil, zk.FlagContainer, acl); err != nil ||
+		p != "/a/container" {
+		t.Errorf("CreateContainer() = %q, %v; want /a/container", p, err)
 	}
 	if p, err := conn.CreateTTL("/a/ttl", nil, zk.FlagTTL, acl, time.Second); err != nil || p != "/a/ttl" {
-		t.Errorf("ttl: %q, %v", p, err)
+		t.Errorf("CreateTTL() = %q, %v; want /a/ttl", p, err)
 	}
-	if p, err := conn.CreateProtectedEphemeralSequential("/a/lock-", nil, acl); err != nil || p[len(p)-10:] != "0000000002" {
-		t.Errorf("sequential: %q, %v", p, err)
+	if p, err := conn.CreateProtectedEphemeralSequential("/a/lock-", nil, acl); err != nil ||
+		p[len(p)-10:] != "0000000002" {
+		t.Errorf("CreateProtectedEphemeralSequential() = %q, %v; want sequence number 2", p, err)
 	}
-	rs, err := conn.Multi(&zk.CreateRequest{Path: "/m", Acl: acl}, &zk.SetDataRequest{Path: "/a", Data: []byte("2"), Version: 0}, &zk.CheckVersionRequest{Path: "/a", Version: 1})
+	rs, err := conn.Multi(&zk.CreateRequest{Path: "/m", Acl: acl},
+		&zk.SetDataRequest{Path: "/a", Data: []byte("2"), Version: 0},
+		&zk.CheckVersionRequest{Path: "/a", Version: 1})
 	if err != nil || len(rs) != 3 || rs[0].String != "/m" || rs[1].Stat.Version != 1 {
-		t.Errorf("multi: %+v, %v", rs, err)
+		t.Errorf("Multi() = %+v, %v; want three results, with path /m and version 1", rs, err)
 	}
-	rs, err = conn.Multi(&zk.DeleteRequest{Path: "/m", Version: -1}, &zk.CheckVersionRequest{Path: "/a", Version: 7})
+	rs, err = conn.Multi(&zk.DeleteRequest{Path: "/m", Version: -1},
+		&zk.CheckVersionRequest{Path: "/a", Version: 7})
 	if !errors.Is(err, zk.ErrBadVersion) || len(rs) != 2 || !errors.Is(rs[1].Error, zk.ErrBadVersion) {
-		t.Errorf("multi: %+v, %v", rs, err)
+		t.Errorf("Multi() = %+v, %v; want ErrBadVersion for the second operation", rs, err)
 	}
 	data, stat, err := conn.Get("/a")
 	if err != nil || string(data) != "2" || stat.Version != 1 || stat.NumChildren != 3 {
-		t.Errorf("%q, %+v, %v", data, stat, err)
+		t.Errorf("Get(/a) = %q, %+v, %v; want \"2\" at version 1 with 3 children", data, stat, err)
 	}
 	if _, err := conn.Sync("/a"); err != nil {
 		t.Error(err)
@@ -98,19 +104,21 @@ func TestGoClient(t *testing.T) {
 	if _, err := conn.SetACL("/a", zk.AuthACL(zk.PermAll), 0); err != nil {
 		t.Error(err)
 	}
-	if got, _, err := conn.GetACL("/a"); err != nil || len(got) != 1 || got[0].ID != "bob:ikIaKsbtGweaHnb/jKn7OHqbunM=" {
-		t.Errorf("%+v, %v", got, err)
+	if got, _, err := conn.GetACL("/a"); err != nil || len(got) != 1 ||
+		got[0].ID != "bob:ikIaKsbtGweaHnb/jKn7OHqbunM=" {
+		t.Errorf("GetACL(/a) = %+v, %v; want only bob's digest", got, err)
 	}
 }
 
-// A client whose connection breaks goes on with its session, its ephemerals and its watches.
-func TestGoClientReconnects(t *testing.T) {
-	w := newWorld(t)
-	var gate sync.Mutex
+// After a broken connection, the client still has its session, ephemerals and watches.
+func TestGoClientKeepsSessionStateAcrossReconnect(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t)
+	var dialMu sync.Mutex
 	conns := make(chan net.Conn, 10)
-	conn, events := w.client(func(network, addr string, timeout time.Duration) (net.Conn, error) {
-		gate.Lock()
-		defer gate.Unlock()
+	conn, events := ts.connectGoClient(func(network, addr string, timeout time.Duration) (net.Conn, error) {
+		dialMu.Lock()
+		defer dialMu.Unlock()
 		nc, err := net.DialTimeout(network, addr, timeout)
 		if err == nil {
 			conns <- nc
@@ -132,37 +140,38 @@ func TestGoClientReconnects(t *testing.T) {
 		}
 		watches[p] = watch
 	}
-	gate.Lock() // the client stays away until it has missed something
+	dialMu.Lock() // block the reconnect until the client has missed a change
 	broken := <-conns
 	broken.Close()
-	if _, err := tiers.Do(t.Context(), w.tier, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/changed", Version: -1}}}); err != nil {
+	if _, err := tiers.Do(t.Context(), ts.tier,
+		tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/changed", Version: -1}}}); err != nil {
 		t.Fatal(err)
 	}
-	gate.Unlock()
-	w.awaitState(events, zk.StateDisconnected)
-	w.awaitState(events, zk.StateHasSession)
+	dialMu.Unlock()
+	ts.awaitState(events, zk.StateDisconnected)
+	ts.awaitState(events, zk.StateHasSession)
 	if conn.SessionID() != id {
-		t.Errorf("session %x, was %x", conn.SessionID(), id)
+		t.Errorf("session after the reconnect = %x, want %x", conn.SessionID(), id)
 	}
-	w.await(watches["/changed"], zk.EventNodeDataChanged, "/changed")
+	ts.awaitEvent(watches["/changed"], zk.EventNodeDataChanged, "/changed")
 	if _, err := conn.Set("/same", nil, -1); err != nil {
 		t.Fatal(err)
 	}
-	w.await(watches["/same"], zk.EventNodeDataChanged, "/same")
+	ts.awaitEvent(watches["/same"], zk.EventNodeDataChanged, "/same")
 	if ok, _, err := conn.Exists("/e"); err != nil || !ok {
-		t.Errorf("the ephemeral: %v, %v", ok, err)
+		t.Errorf("Exists(/e) = %v, %v; want the ephemeral to survive", ok, err)
 	}
 }
 
-// Lock is the recipe of the library: ephemeral, sequential, watches on predecessors.
-func TestGoClientLock(t *testing.T) {
-	w := newWorld(t)
-	var holders, most, turns int
+// The library's lock recipe uses ephemeral sequential znodes, and watches on predecessors.
+func TestGoClientLockIsExclusive(t *testing.T) {
+	ts := newTestServer(t)
+	var holders, maxHolders, acquisitions int
 	var mu sync.Mutex
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range 5 {
-		conn, _ := w.client(net.DialTimeout)
-		all.Go(func() {
+		conn, _ := ts.connectGoClient(net.DialTimeout)
+		wg.Go(func() {
 			for range 5 {
 				l := zk.NewLock(conn, "/locks/x", zk.WorldACL(zk.PermAll))
 				if err := l.Lock(); err != nil {
@@ -171,8 +180,8 @@ func TestGoClientLock(t *testing.T) {
 				}
 				mu.Lock()
 				holders++
-				turns++
-				most = max(most, holders)
+				acquisitions++
+				maxHolders = max(maxHolders, holders)
 				mu.Unlock()
 				mu.Lock()
 				holders--
@@ -183,8 +192,8 @@ func TestGoClientLock(t *testing.T) {
 			}
 		})
 	}
-	all.Wait()
-	if most != 1 || turns != 25 {
-		t.Errorf("%d holders at once, %d turns", most, turns)
+	wg.Wait()
+	if maxHolders != 1 || acquisitions != 25 {
+		t.Errorf("got %d concurrent holders and %d acquisitions, want 1 and 25", maxHolders, acquisitions)
 	}
 }

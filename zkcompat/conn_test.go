@@ -5,10 +5,10 @@ import (
 	"unsafe"
 )
 
-// An idle connection without a goroutine takes no more memory than docs/adr/0018-loops.md says: its
-// parts share one allocation, whose size classes are 576 and 640 bytes.
-func TestConnectionIsSmall(t *testing.T) {
+// The documented memory use of an idle connection assumes that conn fits the allocator's 576-byte
+// size class. The next class is 640 bytes.
+func TestConnStructFitsSizeClass(t *testing.T) {
 	if n := unsafe.Sizeof(conn{}); n > 576 {
-		t.Errorf("a connection takes %d bytes", n)
+		t.Errorf("Sizeof(conn) = %d, want at most 576", n)
 	}
 }

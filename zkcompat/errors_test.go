@@ -9,17 +9,16 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Writes that are refused for want of room leave no line each in a log, which may be on the same
-// disk.
-func TestNoRoomIsNotLoggedForEachRequest(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	w.tier.SetUnavailable(fmt.Errorf("%w: %w: make room", tiers.ErrUnavailable, tiers.ErrNoSpace))
+// The log may be on the full disk, so rejected writes must not each add a line.
+func TestNoSpaceErrorIsLoggedOnce(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
+	ts.tier.SetUnavailable(fmt.Errorf("%w: %w: make room", tiers.ErrUnavailable, tiers.ErrNoSpace))
 	for i := range 20 {
 		c.do(jute.NodeOp{Op: jute.OpSetData, Path: fmt.Sprint("/n", i), Version: -1}, jute.CodeSystemError)
 	}
-	if lines := strings.Count(w.log.String(), "make room"); lines > 1 {
-		t.Errorf("%d lines for 20 writes:\n%s", lines, w.log)
+	if lines := strings.Count(ts.log.String(), "make room"); lines > 1 {
+		t.Errorf("20 rejected writes logged %d lines, want at most 1:\n%s", lines, ts.log)
 	}
-	w.tier.SetUnavailable(nil)
+	ts.tier.SetUnavailable(nil)
 }

@@ -2,14 +2,15 @@ package zkcompat
 
 import "time"
 
-// Commands are those that a Server answers.
+// Commands exposes the table of admin commands.
 var Commands = commands
 
-// Loops tells whether plain TCP connections have no goroutines on this platform.
-func (s *Server) Loops() bool { return s.loops != nil }
+// HasEventLoops reports whether event loops serve plain TCP connections, instead of one goroutine
+// per connection.
+func (s *Server) HasEventLoops() bool { return s.loops != nil }
 
-// CountFor sets for how long a connection that has asked has a part in the shares.
-func (s *Server) CountFor(d time.Duration) {
+// SetActivityPeriod sets how long after a request a connection counts toward the fair share.
+func (s *Server) SetActivityPeriod(d time.Duration) {
 	s.shares.mu.Lock()
 	s.shares.length = d
 	s.shares.mu.Unlock()
@@ -18,7 +19,7 @@ func (s *Server) CountFor(d time.Duration) {
 // AllowStalls sets how long a client may make no progress while others wait for memory.
 func (s *Server) AllowStalls(d time.Duration) { s.memory.stall.Store(int64(d)) }
 
-// SignsBy replaces what the system knows of clients: how many bytes have come from their machines.
-func (s *Server) SignsBy(signs func() (bytes uint32)) {
-	s.signs = func(*conn) (uint32, bool) { return signs(), true }
+// SetReceivedBytesFunc replaces the kernel's count of the bytes received from a client's host.
+func (s *Server) SetReceivedBytesFunc(received func() uint32) {
+	s.signs = func(*conn) (uint32, bool) { return received(), true }
 }

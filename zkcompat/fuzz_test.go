@@ -4,103 +4,68 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"runtime"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// pipes is a listener without a network.
-type pipes struct {
-	conns chan net.Conn
-	done  chan struct{}
-	once  sync.Once
-}
-
-func newPipes() *pipes { return &pipes{conns: make(chan net.Conn), done: make(chan struct{})} }
-
-func (p *pipes) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.conns:
-		return c, nil
-	case <-p.done:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipes) Close() error {
-	p.once.Do(func() { close(p.done) })
-	return nil
-}
-
-func (p *pipes) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 2181} }
-
-func (p *pipes) dial() net.Conn {
-	ours, theirs := net.Pipe()
-	p.conns <- theirs
-	return ours
-}
-
-// connect opens a session with a timeout of four seconds.
-func (p *pipes) connect(t *testing.T) *raw {
-	t.Helper()
-	c := &raw{t: t, nc: p.dial()}
-	t.Cleanup(func() { c.nc.Close() })
-	c.greet(jute.ConnectRequest{Timeout: 4000})
-	return c
-}
-
-// script is a stream of requests for the fuzzer to begin with.
-func script(qs ...[]byte) []byte {
-	var b []byte
-	for _, q := range qs {
-		b = append(jute.AppendInt(b, int32(len(q))), q...)
-	}
-	return b
-}
-
-func request(xid int32, op jute.Opcode, record []byte) []byte {
-	h := jute.RequestHeader{Xid: xid, Op: op}
-	return append(h.Append(nil), record...)
-}
-
-// FuzzListener sends a listener anything, and expects whole frames or the end; and that the next
-// client is served as ever.
+// FuzzListener sends arbitrary bytes to a server. The server must respond with complete frames or
+// close the connection, and must still serve the next client.
 func FuzzListener(f *testing.F) {
-	hello := (&jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16), HasReadOnly: true}).Append(nil)
-	mk, rd, wr, rm := create("/f", "x"), get("/f", true), set("/f", "y"), remove("/f")
-	node := func(xid int32, q jute.NodeOp) []byte { return request(xid, q.Op, q.Append(nil)) }
-	watches := jute.SetWatches{Data: []string{"/f"}, Exist: []string{"/g"}, Children: []string{"/"}, Persistent: []string{"/"}, Recursive: []string{"/"}}
+	hello := (&jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16),
+		HasReadOnly: true}).Append(nil)
+	createOp, getOp, setOp, deleteOp := create("/f", "x"), get("/f", true), set("/f", "y"), remove("/f")
+	node := func(xid int32, q jute.NodeOp) []byte { return zkclient.Request(xid, q.Op, q.Append(nil)) }
+	watches := jute.SetWatches{Data: []string{"/f"}, Exist: []string{"/g"}, Children: []string{"/"},
+		Persistent: []string{"/"}, Recursive: []string{"/"}}
 	end := jute.MultiEnd.Append(nil)
 	part := jute.MultiHeader{Op: jute.OpCreate, Code: -1}
-	multi := append(append(part.Append(nil), mk.Append(nil)...), end...)
-	auth := append(jute.AppendInt(nil, 0), jute.AppendBuffer(jute.AppendString(nil, "digest"), []byte("a:b"))...)
+	multi := append(append(part.Append(nil), createOp.Append(nil)...), end...)
+	auth := append(jute.AppendInt(nil, 0), jute.AppendBuffer(jute.AppendString(nil, "digest"),
+		[]byte("a:b"))...)
 	for _, seed := range [][]byte{
-		{}, []byte("ruok"), []byte("mntr\n"), []byte("dump"), []byte("wchp"), []byte("cons"), {0x16, 3, 1, 0, 5, 1, 0, 0, 1, 0},
-		script(hello), script(hello, hello),
-		script(hello, node(1, mk), node(2, rd), node(3, wr), node(4, rm), request(5, jute.OpCloseSession, nil)),
-		script(hello, request(1, jute.OpMulti, multi), request(2, jute.OpMultiRead, end), request(-2, jute.OpPing, nil)),
-		script(hello, request(-8, jute.OpSetWatches, watches.Append(nil, false)), request(-8, jute.OpSetWatches2, watches.Append(nil, true)), node(1, mk)),
-		script(hello, request(-4, jute.OpAuth, auth), request(1, jute.OpWhoAmI, nil), request(2, jute.OpSASL, jute.AppendBuffer(nil, nil))),
-		script(hello, request(1, jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, "/"), 1)), request(2, jute.OpSync, jute.AppendString(nil, "/"))),
-		script(hello, request(1, jute.OpReconfig, append(jute.AppendString(jute.AppendString(jute.AppendString(nil, "server.4=h:1:2:participant;3"), "4"), ""), make([]byte, 8)...))),
-		script(hello, request(1, 1000, nil)),
-		script(hello, request(1, jute.OpSASL, jute.AppendBuffer(nil, nil)), request(2, jute.OpSASL, jute.AppendBuffer(nil, []byte(`username="bob",nonce="x",response=1`))), request(3, jute.OpPing, nil)),
+		{}, []byte("ruok"), []byte("mntr\n"), []byte("dump"), []byte("wchp"), []byte("cons"),
+		{0x16, 3, 1, 0, 5, 1, 0, 0, 1, 0},
+		zkclient.Frames(hello), zkclient.Frames(hello, hello),
+		zkclient.Frames(hello, node(1, createOp), node(2, getOp), node(3, setOp), node(4, deleteOp),
+			zkclient.Request(5, jute.OpCloseSession, nil)),
+		zkclient.Frames(hello, zkclient.Request(1, jute.OpMulti, multi),
+			zkclient.Request(2, jute.OpMultiRead, end), zkclient.Request(jute.XidPing, jute.OpPing, nil)),
+		zkclient.Frames(hello, zkclient.Request(xidSetWatches, jute.OpSetWatches,
+			watches.Append(nil, false)), zkclient.Request(xidSetWatches, jute.OpSetWatches2,
+			watches.Append(nil, true)), node(1, createOp)),
+		zkclient.Frames(hello, zkclient.Request(xidAuth, jute.OpAuth, auth),
+			zkclient.Request(1, jute.OpWhoAmI, nil),
+			zkclient.Request(2, jute.OpSASL, jute.AppendBuffer(nil, nil))),
+		zkclient.Frames(hello,
+			zkclient.Request(1, jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, "/"), 1)),
+			zkclient.Request(2, jute.OpSync, jute.AppendString(nil, "/"))),
+		zkclient.Frames(hello,
+			zkclient.Request(1, jute.OpReconfig,
+				append(jute.AppendString(jute.AppendString(jute.AppendString(nil,
+					"server.4=h:1:2:participant;3"), "4"), ""), make([]byte, 8)...))),
+		zkclient.Frames(hello, zkclient.Request(1, 1000, nil)),
+		zkclient.Frames(hello, zkclient.Request(1, jute.OpSASL, jute.AppendBuffer(nil, nil)),
+			zkclient.Request(2, jute.OpSASL,
+				jute.AppendBuffer(nil, []byte(`username="bob",nonce="x",response=1`))),
+			zkclient.Request(3, jute.OpPing, nil)),
 	} {
 		f.Add(seed, uint16(7))
 	}
 
 	tier := memtier.New(memtier.Options{})
 	sessions := memtier.NewSessions(tier, 50*time.Millisecond, time.Minute)
-	l := newPipes()
+	l := newPipeListener()
 	cfg := zkcompat.Config{
 		Listen: l, Tier: sessions.Tier(), Sessions: sessions, MaxFrame: 64 << 10,
 		Logger: slog.New(slog.DiscardHandler),
@@ -120,51 +85,45 @@ func FuzzListener(f *testing.F) {
 		tier.Close()
 	})
 
-	f.Fuzz(func(t *testing.T, stream []byte, piece uint16) {
+	f.Fuzz(func(t *testing.T, stream []byte, chunkSize uint16) {
 		if seen := 4 + 4; len(stream) >= seen+8 {
 			stream = slices.Clone(stream)
-			clear(stream[seen : seen+8]) // the server would wait for what such a client has seen
+			clear(stream[seen : seen+8]) // clear lastZxidSeen, which the server would wait for
 		}
 		nc := l.dial()
-		// Whoever takes all the time is wrong.
+		// Reaching the deadline means that the server hangs.
 		if err := nc.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 			t.Fatal(err)
 		}
-		answered := make(chan error, 1)
-		go func() { answered <- frames(nc, stream) }()
+		readErr := make(chan error, 1)
+		go func() { readErr <- checkFrames(nc, stream) }()
 		for rest := stream; len(rest) > 0; {
-			n := min(len(rest), int(piece)+1)
+			n := min(len(rest), int(chunkSize)+1)
 			if _, err := nc.Write(rest[:n]); err != nil {
-				break // it has been closed
+				break // the server closed the connection
 			}
 			rest = rest[n:]
 		}
 		nc.Close()
-		if err := <-answered; err != nil {
+		if err := <-readErr; err != nil {
 			t.Error(err)
 		}
-		for deadline := time.Now().Add(testTimeout); server.Stats().Connections > 0; runtime.Gosched() {
-			if time.Now().After(deadline) {
-				t.Fatalf("the connection is still there: %+v", server.Stats())
-			}
-		}
+		waitForNoConnections(t, server)
 		if n := server.Stats().Outstanding; n != 0 {
-			t.Errorf("%d requests are outstanding after the end", n)
+			t.Errorf("outstanding requests after the disconnect = %d, want 0", n)
 		}
-		next := &raw{t: t, nc: l.dial()}
-		next.greet(jute.ConnectRequest{Timeout: 30000})
-		next.do(jute.NodeOp{Op: jute.OpExists, Path: "/"}, 0)
-		next.want(next.send(jute.OpCloseSession, nil), 0)
+		next := &rawClient{t: t, nc: l.dial()}
+		next.handshake(jute.ConnectRequest{Timeout: 30000})
+		next.do(jute.NodeOp{Op: jute.OpExists, Path: "/"}, jute.CodeOK)
+		next.expectReply(next.send(jute.OpCloseSession, nil), jute.CodeOK)
 		next.nc.Close()
-		for server.Stats().Connections > 0 {
-			runtime.Gosched()
-		}
+		waitForNoConnections(t, server)
 	})
 }
 
-// frames reads replies until the end: they are whole, and have a header. Text answers a four-letter
-// word.
-func frames(nc net.Conn, stream []byte) error {
+// checkFrames reads until the connection closes, and checks that each reply has a plausible length.
+// The response to a four-letter word is text and is not checked.
+func checkFrames(nc net.Conn, stream []byte) error {
 	word := len(stream) >= 4 && stream[0] >= 'a' && stream[0] <= 'z'
 	for first := true; ; first = false {
 		var head [4]byte
@@ -175,15 +134,25 @@ func frames(nc net.Conn, stream []byte) error {
 			return nil
 		}
 		if word {
-			_, _ = io.Copy(io.Discard, nc) // whatever it says
+			_, _ = io.Copy(io.Discard, nc)
 			return nil
 		}
 		n := binary.BigEndian.Uint32(head[:])
 		if n > 8<<20 || n < 16 && !first {
-			return errors.New("a reply of an impossible length")
+			return fmt.Errorf("reply length = %d, want 16 bytes to 8 MiB", n)
 		}
 		if _, err := io.CopyN(io.Discard, nc, int64(n)); err != nil {
-			return nil // the client has hung up
+			return nil // the client closed the connection
+		}
+	}
+}
+
+// waitForNoConnections spins, because a polling interval would slow down the fuzzer.
+func waitForNoConnections(t *testing.T, server *zkcompat.Server) {
+	t.Helper()
+	for deadline := time.Now().Add(testTimeout); server.Stats().Connections > 0; runtime.Gosched() {
+		if time.Now().After(deadline) {
+			t.Fatalf("server stats = %+v, want no connections", server.Stats())
 		}
 	}
 }

@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/traffic/gate"
-	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// setLimit gives g one limit.
+// setLimit replaces the limits of g with l.
 func setLimit(t *testing.T, g *gate.Gate, l gate.Limit) {
 	t.Helper()
 	if err := g.Set([]gate.Limit{l}); err != nil {
@@ -20,98 +19,96 @@ func setLimit(t *testing.T, g *gate.Gate, l gate.Limit) {
 	}
 }
 
-// tag gives the client a tag.
-func (c *raw) tag(name string) {
+// setTag sets the tag by which limits identify the client.
+func (c *rawClient) setTag(name string) {
 	c.t.Helper()
 	q := jute.AuthRequest{Scheme: "tag", Auth: []byte(name)}
-	c.want(c.send(jute.OpAuth, q.Append(nil)), 0)
+	c.expectReply(c.send(jute.OpAuth, q.Append(nil)), jute.CodeOK)
 }
 
-// A limited client has one request at the tier, the others wait in front of it. All are answered in
-// order, also those that are not limited; other clients notice nothing.
-func TestLimitedClient(t *testing.T) {
-	eachWay(t, func(t *testing.T, way option) {
+// With a concurrency limit of one, a client's other writes wait at the gate. All of its requests,
+// including unlimited reads, get replies in order. Other clients are not delayed.
+func TestConcurrencyLimitQueuesRequestsInOrder(t *testing.T) {
+	forEachIOMode(t, func(t *testing.T, mode option) {
 		g := gate.New()
-		w := newWorld(t, way, func(c *zkcompat.Config) { c.Gate = g })
-		noisy, quiet := w.connect(), w.connect()
-		noisy.do(get("/", false), 0) // before there are limits
+		ts := newTestServer(t, mode, withGate(g))
+		noisy, quiet := ts.connect(), ts.connect()
+		noisy.do(get("/", false), jute.CodeOK) // sent before the limit exists
 		setLimit(t, g, gate.Limit{Tag: "noisy", Op: "write", Concurrent: 1})
-		noisy.tag("noisy")
-		release := w.tier.Hold()
+		noisy.setTag("noisy")
+		release := ts.tier.Hold()
 		var want []int32
 		for i := range 5 {
-			want = append(want, noisy.node(create(fmt.Sprint("/n", i), "")),
-				noisy.node(get("/", false)))
+			want = append(want, noisy.sendOp(create(fmt.Sprint("/n", i), "")),
+				noisy.sendOp(get("/", false)))
 		}
 		for i := range 5 {
-			quiet.node(create(fmt.Sprint("/q", i), ""))
+			quiet.sendOp(create(fmt.Sprint("/q", i), ""))
 		}
-		waits := func() bool { return g.Counts(time.Now())[0].Waiting == 1 }
-		w.until(waits)
-		w.until(func() bool { return w.server.Stats().Outstanding == 2+5 })
+		oneWaiting := func() bool { return g.Counts(time.Now())[0].Waiting == 1 }
+		ts.waitFor("one request waits at the gate", oneWaiting)
+		ts.waitFor("seven requests are outstanding", func() bool {
+			return ts.server.Stats().Outstanding == 2+5
+		})
 		release()
 		for _, xid := range want {
-			noisy.want(xid, 0)
+			noisy.expectReply(xid, jute.CodeOK)
 		}
 		for i := range 5 {
-			quiet.want(int32(i+1), 0)
+			quiet.expectReply(int32(i+1), jute.CodeOK)
 		}
 		if c := g.Counts(time.Now())[0]; c.Held == 0 {
-			t.Errorf("%+v", c)
+			t.Errorf("gate count = %+v, want Held > 0", c)
 		}
 
-		// It goes while its requests wait.
-		release = w.tier.Hold()
+		// A client that disconnects with queued requests must release its slot.
+		release = ts.tier.Hold()
 		for range 5 {
-			noisy.node(set("/n0", ""))
+			noisy.sendOp(set("/n0", ""))
 		}
-		w.until(waits)
+		ts.waitFor("one request waits at the gate", oneWaiting)
 		noisy.nc.Close()
 		release()
-		w.until(func() bool { return w.server.Stats().Connections == 1 })
-		next := w.connect()
-		next.tag("noisy")
-		next.do(set("/n0", ""), 0)
+		ts.waitFor("one connection remains", func() bool { return ts.server.Stats().Connections == 1 })
+		next := ts.connect()
+		next.setTag("noisy")
+		next.do(set("/n0", ""), jute.CodeOK)
 	})
 }
 
-// The session of a client lives that is held back for long, whether it sends heartbeats or not.
-func TestHeldSessionLives(t *testing.T) {
+// A client keeps its session during long throttling, even if it sends no pings.
+func TestThrottledClientKeepsSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, g := newPipes(), gate.New()
-		w := newWorld(t, func(c *zkcompat.Config) {
-			c.Listen.Close()
-			c.Listen, c.Gate = l, g
-		})
+		l, g := newPipeListener(), gate.New()
+		ts := newTestServer(t, withListener(l), withGate(g))
 		noisy := l.connect(t)
 		setLimit(t, g, gate.Limit{Session: fmt.Sprintf("%x", noisy.SessionID), Rate: 0.001})
 		const requests = 30
 		var work sync.WaitGroup
 		work.Go(func() {
 			for range requests {
-				noisy.node(get("/", false))
+				noisy.sendOp(get("/", false))
 			}
 		})
-		begun := time.Now()
+		start := time.Now()
 		for i := range int32(requests) {
-			noisy.want(i+1, 0)
+			noisy.expectReply(i+1, jute.CodeOK)
 		}
 		work.Wait()
-		// The first one comes at once, and the others after a quarter of the session's timeout
-		// each.
-		if took := time.Since(begun); took.Round(time.Second) != (requests-1)*time.Second {
-			t.Errorf("%d answers took %v", requests, took)
+		// The first reply is immediate. Each of the others takes a quarter of the session timeout.
+		if took := time.Since(start); took.Round(time.Second) != (requests-1)*time.Second {
+			t.Errorf("%d replies took %v, want %v", requests, took, (requests-1)*time.Second)
 		}
 		quiet := l.connect(t)
-		begun = time.Now()
+		start = time.Now()
 		for range requests {
-			quiet.do(get("/", false), 0)
+			quiet.do(get("/", false), jute.CodeOK)
 		}
-		if took := time.Since(begun); took > 0 {
-			t.Errorf("another client waited for %v", took)
+		if took := time.Since(start); took > 0 {
+			t.Errorf("an unlimited client waited %v, want no delay", took)
 		}
-		if n := w.server.Stats().Connections; n != 2 {
-			t.Errorf("%d connections, want 2", n)
+		if n := ts.server.Stats().Connections; n != 2 {
+			t.Errorf("connections = %d, want 2", n)
 		}
 	})
 }

@@ -6,329 +6,315 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Clients count on the exact lengths: old ones send no readOnly byte and want none.
-func TestHandshakeSizes(t *testing.T) {
-	w := newWorld(t)
+// Clients depend on the exact length: old clients neither send nor expect the readOnly byte.
+func TestConnectResponseLengthMatchesRequest(t *testing.T) {
+	ts := newTestServer(t)
 	for _, c := range []struct {
 		readOnly  bool
 		sent, got int
 	}{{false, 44, 36}, {true, 45, 37}} {
-		conn := w.dial()
-		q := jute.ConnectRequest{ProtocolVersion: 7, Timeout: 4000, Password: make([]byte, 16), HasReadOnly: c.readOnly}
+		conn := ts.dial()
+		q := jute.ConnectRequest{ProtocolVersion: 7, Timeout: 4000, Password: make([]byte, 16),
+			HasReadOnly: c.readOnly}
 		b := q.Append(nil)
 		if len(b) != c.sent {
-			t.Fatalf("the request has %d bytes", len(b))
+			t.Fatalf("connect request length = %d, want %d", len(b), c.sent)
 		}
-		conn.frame(b)
-		got := conn.body()
+		conn.writeFrame(b)
+		got := conn.readFrame()
 		var a jute.ConnectResponse
 		if err := a.Decode(jute.NewDecoder(got)); err != nil || len(got) != c.got {
-			t.Fatalf("%d bytes, %v; want %d", len(got), err, c.got)
+			t.Fatalf("connect response = %d bytes, %v; want %d bytes", len(got), err, c.got)
 		}
-		if a.ProtocolVersion != 0 || a.SessionID == 0 || a.Timeout != 4000 || a.Password == [16]byte{} || a.ReadOnly {
-			t.Errorf("%+v", a)
+		if a.ProtocolVersion != 0 || a.SessionID == 0 || a.Timeout != 4000 ||
+			a.Password == [16]byte{} || a.ReadOnly {
+			t.Errorf("connect response = %+v, want a new read-write session with a timeout of 4000 ms", a)
 		}
 	}
 	for _, password := range [][]byte{nil, {}, []byte("any length at all, it is a new session")} {
-		conn := w.dial()
+		conn := ts.dial()
 		q := jute.ConnectRequest{Timeout: 4000, Password: password}
-		conn.frame(q.Append(nil))
-		if n := len(conn.body()); n != 36 {
-			t.Errorf("%d bytes", n)
+		conn.writeFrame(q.Append(nil))
+		if n := len(conn.readFrame()); n != 36 {
+			t.Errorf("connect response length = %d, want 36", n)
 		}
 	}
-	short := w.dial()
-	short.frame(make([]byte, 20))
-	short.closed()
+	short := ts.dial()
+	short.writeFrame(make([]byte, 20))
+	short.expectClosed()
 }
 
-func TestResumeASession(t *testing.T) {
-	w := newWorld(t)
-	first := w.connect()
+func TestResumeSessionRequiresPasswordAndLiveSession(t *testing.T) {
+	ts := newTestServer(t)
+	first := ts.connect()
 	e := create("/e", "")
 	e.Flags = int32(tiers.Ephemeral)
-	first.do(e, 0)
+	first.do(e, jute.CodeOK)
 
-	thief := w.dial()
-	thief.greet(jute.ConnectRequest{Timeout: 4000, SessionID: first.SessionID, Password: []byte("0123456789abcdef")})
-	if thief.SessionID != 0 || thief.Timeout != 0 || thief.Password != [16]byte{} {
-		t.Errorf("a wrong password: %+v", thief.ConnectResponse)
+	wrongPassword := ts.dial()
+	wrongPassword.handshake(jute.ConnectRequest{Timeout: 4000, SessionID: first.SessionID,
+		Password: []byte("0123456789abcdef")})
+	if wrongPassword.SessionID != 0 || wrongPassword.Timeout != 0 || wrongPassword.Password != [16]byte{} {
+		t.Errorf("response to a wrong password = %+v, want an expired session",
+			wrongPassword.ConnectResponse)
 	}
-	thief.closed()
-	first.do(get("/e", false), 0) // not disturbed by the wrong password
+	wrongPassword.expectClosed()
+	first.do(get("/e", false), jute.CodeOK) // the failed attempt does not affect the owner
 
-	second := w.resume(first, 0)
+	second := ts.resume(first, 0)
 	if second.SessionID != first.SessionID || second.Password != first.Password || second.Timeout != 30000 {
-		t.Errorf("%+v, want %+v", second.ConnectResponse, first.ConnectResponse)
+		t.Errorf("resumed session = %+v, want %+v", second.ConnectResponse, first.ConnectResponse)
 	}
-	first.closed()
-	if s := second.do(get("/e", false), 0); s.Buffer() == nil || s.stat().EphemeralOwner != first.SessionID {
-		t.Error("the ephemeral is not this session's")
+	first.expectClosed()
+	if s := second.do(get("/e", false), jute.CodeOK); s.Buffer() == nil ||
+		s.stat().EphemeralOwner != first.SessionID {
+		t.Errorf("/e is not owned by the resumed session %#x", first.SessionID)
 	}
 
 	second.nc.Close() // without closing the session
-	third := w.resume(first, 0)
-	third.do(get("/e", false), 0)
-	third.want(third.send(jute.OpCloseSession, nil), 0)
-	third.closed()
-	gone := w.resume(first, 0)
-	if gone.SessionID != 0 || gone.Timeout != 0 {
-		t.Errorf("after the session's end: %+v", gone.ConnectResponse)
+	third := ts.resume(first, 0)
+	third.do(get("/e", false), jute.CodeOK)
+	third.expectReply(third.send(jute.OpCloseSession, nil), jute.CodeOK)
+	third.expectClosed()
+	afterClose := ts.resume(first, 0)
+	if afterClose.SessionID != 0 || afterClose.Timeout != 0 {
+		t.Errorf("response after closeSession = %+v, want an expired session", afterClose.ConnectResponse)
 	}
-	gone.closed()
-	w.connect().do(get("/e", false), jute.CodeNoNode)
+	afterClose.expectClosed()
+	ts.connect().do(get("/e", false), jute.CodeNoNode)
 }
 
-// A client that has seen more than this member waits a moment for it, and is then sent away without
-// a word.
-func TestLastZxidSeen(t *testing.T) {
-	w := newWorld(t)
-	first := w.connect()
-	z := first.do(create("/a", ""), 0).Zxid
-	ahead := w.dial()
+// If a client has seen a later zxid than the server, the handshake waits briefly for the server to
+// catch up, and otherwise closes the connection without a response.
+func TestHandshakeWaitsForClientZxid(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t)
+	first := ts.connect()
+	z := first.do(create("/a", ""), jute.CodeOK).Zxid
+	ahead := ts.dial()
 	q := jute.ConnectRequest{Timeout: 4000, LastZxidSeen: z + 1, Password: make([]byte, 16)}
-	ahead.frame(q.Append(nil))
-	first.do(create("/b", ""), 0)
-	if n := len(ahead.body()); n != 36 {
-		t.Errorf("%d bytes", n)
+	ahead.writeFrame(q.Append(nil))
+	first.do(create("/b", ""), jute.CodeOK)
+	if n := len(ahead.readFrame()); n != 36 {
+		t.Errorf("connect response length = %d, want 36", n)
 	}
-	far := w.dial()
+	far := ts.dial()
 	q.LastZxidSeen = z + 1000
-	far.frame(q.Append(nil))
-	far.closed()
+	far.writeFrame(q.Append(nil))
+	far.expectClosed()
 }
 
-// Without a majority the handshake does not wait for one: the client is served what needs none.
-func TestLastZxidSeenByAMemberAlone(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.Alone = func() bool { return true } })
+// Without a quorum the server cannot catch up, so it admits a read-write client immediately, for
+// the routes that need no quorum.
+func TestHandshakeWithoutQuorumDoesNotWaitForClientZxid(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Alone = func() bool { return true } })
 	for readOnly, want := range map[bool]int{false: 37, true: 0} {
-		c := w.dial()
-		q := jute.ConnectRequest{Timeout: 4000, LastZxidSeen: 1 << 40, Password: make([]byte, 16), HasReadOnly: true, ReadOnly: readOnly}
-		c.frame(q.Append(nil))
+		c := ts.dial()
+		q := jute.ConnectRequest{Timeout: 4000, LastZxidSeen: 1 << 40, Password: make([]byte, 16),
+			HasReadOnly: true, ReadOnly: readOnly}
+		c.writeFrame(q.Append(nil))
 		if want == 0 {
-			c.closed() // it would be shown old state
-		} else if n := len(c.body()); n != want {
-			t.Errorf("%d bytes", n)
+			c.expectClosed() // a read-only client would see older state
+		} else if n := len(c.readFrame()); n != want {
+			t.Errorf("connect response length = %d, want %d", n, want)
 		}
 	}
 }
 
-// asked notes what the last read asked for.
-type asked struct {
+// atLeastRecorder records the AtLeast field of the last ordered read.
+type atLeastRecorder struct {
 	tiers.Tier
 	atLeast atomic.Int64
 }
 
-func (a *asked) Follow(
+func (a *atLeastRecorder) Follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
 	a.atLeast.Store(int64(q.AtLeast))
 	return a.Tier.Follow(ctx, q, after)
 }
 
-// Nor does a member that is alone show older state than the client has seen elsewhere.
-func TestAMemberAloneShowsNothingOlder(t *testing.T) {
+// A member without a quorum must not serve older state than the client has seen elsewhere.
+func TestReadsWithoutQuorumRequireClientZxid(t *testing.T) {
 	tier := memtier.New(memtier.Options{})
 	t.Cleanup(tier.Close)
-	top := &asked{Tier: tier}
-	w := newWorldOver(t, tier, top, func(c *zkcompat.Config) {
+	top := &atLeastRecorder{Tier: tier}
+	ts := newTestServerWithTier(t, tier, top, func(c *zkcompat.Config) {
 		c.Alone = func() bool { return true }
 	})
 	for _, seen := range []int64{0, 1 << 40} {
-		c := w.dial()
-		c.frame((&jute.ConnectRequest{
+		c := ts.dial()
+		c.writeFrame((&jute.ConnectRequest{
 			Timeout: 4000, LastZxidSeen: seen, Password: make([]byte, 16),
 		}).Append(nil))
-		c.body()
-		c.do(get("/", false), 0)
+		c.readFrame()
+		c.do(get("/", false), jute.CodeOK)
 		if got := top.atLeast.Load(); got != seen {
-			t.Errorf("who has seen %#x is shown what is as of %#x", seen, got)
+			t.Errorf("read has AtLeast %#x, want the client's zxid %#x", got, seen)
 		}
 	}
 }
 
-func TestNotReady(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.Ready = func() error { return errors.New("no leader") } })
-	c := w.dial()
+func TestUnreadyServerRejectsSessions(t *testing.T) {
+	ts := newTestServer(t,
+		func(c *zkcompat.Config) { c.Ready = func() error { return errors.New("no leader") } })
+	c := ts.dial()
 	q := jute.ConnectRequest{Timeout: 4000, Password: make([]byte, 16)}
-	c.frame(q.Append(nil))
-	c.closed()
+	c.writeFrame(q.Append(nil))
+	c.expectClosed()
 	for word, want := range map[string]string{
-		"ruok": "imok", "isro": "null", "srvr": "This ZooKeeper instance is not currently serving requests\n",
+		"ruok": "imok", "isro": "null",
+		"srvr": "This ZooKeeper instance is not currently serving requests\n",
 		"mntr": "This ZooKeeper instance is not currently serving requests\n",
 	} {
-		if got := w.ask(word); got != want {
-			t.Errorf("%s: %q", word, got)
+		if got := ts.fourLetterWord(word); got != want {
+			t.Errorf("%s = %q, want %q", word, got, want)
 		}
 	}
 }
 
-func TestExpiryCutsTheConnection(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	w.sessions.End(tiers.SessionID(c.SessionID))
-	c.closed()
+func TestSessionExpiryClosesConnection(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
+	ts.sessions.End(tiers.SessionID(c.SessionID))
+	c.expectClosed()
 }
 
-func TestSilentConnections(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.HandshakeTimeout = 10 * time.Millisecond })
-	w.dial().closed()
-	c := w.dial()
-	c.bytes([]byte("ru")) // never completed
-	c.closed()
+func TestHandshakeTimeoutClosesIdleConnections(t *testing.T) {
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.HandshakeTimeout = 10 * time.Millisecond })
+	ts.dial().expectClosed()
+	c := ts.dial()
+	c.write([]byte("ru")) // an incomplete four-letter word
+	c.expectClosed()
 }
 
-func TestLimitPerAddress(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.MaxPerAddress = 2 })
-	a := w.connect()
-	w.connect()
-	w.dial().closed()
-	if !strings.Contains(w.log.String(), "raise the limit") {
-		t.Errorf("log: %s", w.log)
+func TestMaxPerAddressRejectsExtraConnections(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxPerAddress = 2 })
+	a := ts.connect()
+	ts.connect()
+	ts.dial().expectClosed()
+	if !strings.Contains(ts.log.String(), "raise the limit") {
+		t.Errorf("log = %q, want advice to raise the limit", ts.log)
 	}
-	a.want(a.send(jute.OpCloseSession, nil), 0)
-	a.closed()
-	w.until(func() bool { return w.server.Stats().Connections == 1 })
-	w.connect()
+	a.expectReply(a.send(jute.OpCloseSession, nil), jute.CodeOK)
+	a.expectClosed()
+	ts.waitFor("one connection remains", func() bool { return ts.server.Stats().Connections == 1 })
+	ts.connect()
 }
 
-// Beyond the limit of all connections, more are refused, and the log says so once.
-func TestLimitOfAllConnections(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.MaxConnections = 2 })
-	a := w.connect()
-	w.connect()
+func TestMaxConnectionsRejectsExtraConnectionsAndLogsOnce(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxConnections = 2 })
+	a := ts.connect()
+	ts.connect()
 	for range 3 {
-		w.dial().closed()
+		ts.dial().expectClosed()
 	}
-	if n := strings.Count(w.log.String(), "connection limit reached"); n != 1 || w.server.Stats().Refused != 3 {
-		t.Errorf("%d refused, log: %s", w.server.Stats().Refused, w.log)
+	if n := strings.Count(ts.log.String(), "connection limit reached"); n != 1 ||
+		ts.server.Stats().Refused != 3 {
+		t.Errorf("refused %d connections, want 3 and one log line; log: %s",
+			ts.server.Stats().Refused, ts.log)
 	}
-	a.want(a.send(jute.OpCloseSession, nil), 0)
-	a.closed()
-	w.until(func() bool { return w.server.Stats().Connections == 1 })
-	w.connect()
+	a.expectReply(a.send(jute.OpCloseSession, nil), jute.CodeOK)
+	a.expectClosed()
+	ts.waitFor("one connection remains", func() bool { return ts.server.Stats().Connections == 1 })
+	ts.connect()
 }
 
-// A client that doesn't take its replies needs a second descriptor: few may.
-func TestFewSlowClientsHaveTwoDescriptors(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.MaxConnections = 2 })
-	if !w.server.Loops() {
-		return // connections have one descriptor, always
+// On an event loop, a client that does not read its replies needs a second file descriptor. Only a
+// fraction of the connections may have one.
+func TestExtraDescriptorsForSlowClientsAreLimited(t *testing.T) {
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxConnections = 2 })
+	if !ts.server.HasEventLoops() {
+		return // without event loops, each connection has one descriptor
 	}
-	a, b := w.connect(), w.connect()
-	a.do(create("/big", strings.Repeat("x", 1_000_000)), 0)
+	a, b := ts.connect(), ts.connect()
+	a.do(create("/big", strings.Repeat("x", 1_000_000)), jute.CodeOK)
 	big := get("/big", false)
-	for _, c := range []*raw{a, b} { // at once: one of them is closed
-		c.bytes(bytes.Repeat(script(request(9, big.Op, big.Append(nil))), 50))
+	for _, c := range []*rawClient{a, b} { // both stall, so the server closes one
+		c.write(bytes.Repeat(zkclient.Frames(zkclient.Request(9, big.Op, big.Append(nil))), 50))
 	}
-	w.until(func() bool { return w.server.Stats().Connections == 1 })
+	ts.waitFor("one connection remains", func() bool { return ts.server.Stats().Connections == 1 })
 }
 
-func TestFrameLengths(t *testing.T) {
-	w := newWorld(t)
+func TestInvalidFrameLengthClosesConnection(t *testing.T) {
+	ts := newTestServer(t)
 	for _, n := range []int32{-1, 0, 7, 0x100000, 1 << 30} {
-		c := w.connect()
+		c := ts.connect()
 		h := jute.RequestHeader{Xid: 1, Op: jute.OpSetData}
-		c.bytes(h.Append(jute.AppendInt(nil, n)))
-		c.closed()
+		c.write(h.Append(jute.AppendInt(nil, n)))
+		c.expectClosed()
 	}
-	c := w.connect()
+	c := ts.connect()
 	q := create("/big", "")
-	room := 0xfffff - 8 - len(q.Append(nil))
-	q.Data = bytes.Repeat([]byte{'x'}, room)
-	c.do(q, 0)
-	if got := c.do(get("/big", false), 0).Buffer(); len(got) != room {
-		t.Errorf("%d bytes are stored, want %d", len(got), room)
+	maxData := 0xfffff - 8 - len(q.Append(nil))
+	q.Data = bytes.Repeat([]byte{'x'}, maxData)
+	c.do(q, jute.CodeOK)
+	if got := c.do(get("/big", false), jute.CodeOK).Buffer(); len(got) != maxData {
+		t.Errorf("stored data length = %d, want %d", len(got), maxData)
 	}
-	after := w.resume(c, 0)
-	after.do(get("/big", false), 0)
+	after := ts.resume(c, 0)
+	after.do(get("/big", false), jute.CodeOK)
 	for _, n := range []int32{-1, 0x100000} {
-		c := w.dial()
-		c.bytes(jute.AppendInt(nil, n))
-		c.closed()
+		c := ts.dial()
+		c.write(jute.AppendInt(nil, n))
+		c.expectClosed()
 	}
 }
 
 // A client that reconnects may send many watches in one request.
-func TestSetWatchesLongerThanAFrame(t *testing.T) {
+func TestSetWatchesMayExceedMaxFrame(t *testing.T) {
 	const znodes = 20_000
-	w := newWorld(t, func(c *zkcompat.Config) { c.MaxFrame = 64 << 10 })
-	c := w.connect()
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxFrame = 64 << 10 })
+	c := ts.connect()
 	q := jute.SetWatches{Data: []string{}, Exist: []string{}, Children: []string{}, Since: 1 << 40}
 	for i := range znodes {
 		q.Exist = append(q.Exist, fmt.Sprintf("/a-path-of-some-length-%020d", i))
 	}
 	x := c.send(jute.OpSetWatches, q.Append(nil, false))
-	c.want(x, 0)
-	if _, _, watches := w.tier.WatchStats(); watches != znodes {
-		t.Errorf("%d watches are armed, want %d", watches, znodes)
+	c.expectReply(x, jute.CodeOK)
+	if _, _, watches := ts.tier.WatchStats(); watches != znodes {
+		t.Errorf("registered watches = %d, want %d", watches, znodes)
 	}
-	x = c.node(create(q.Exist[znodes-1], ""))
-	c.event(created, q.Exist[znodes-1])
-	c.want(x, 0)
+	x = c.sendOp(create(q.Exist[znodes-1], ""))
+	c.expectEvent(created, q.Exist[znodes-1])
+	c.expectReply(x, jute.CodeOK)
 
-	c = w.connect() // any other request has the ordinary limit
+	c = ts.connect() // other requests have the normal limit
 	h := jute.RequestHeader{Xid: 1, Op: jute.OpMulti}
-	c.bytes(h.Append(jute.AppendInt(nil, 64<<10+1)))
-	c.closed()
-	c = w.connect() // and even this one has a limit
+	c.write(h.Append(jute.AppendInt(nil, 64<<10+1)))
+	c.expectClosed()
+	c = ts.connect() // setWatches has a larger limit
 	h.Op = jute.OpSetWatches2
-	c.bytes(h.Append(jute.AppendInt(nil, 64<<10*zkcompat.WatchesFactor+1)))
-	c.closed()
+	c.write(h.Append(jute.AppendInt(nil, 64<<10*zkcompat.WatchesFactor+1)))
+	c.expectClosed()
 }
 
-// ask sends a four-letter word and reads all of the answer.
-func (w *world) ask(word string) string {
-	w.t.Helper()
-	others := w.server.Stats().Connections
-	c := w.dial()
-	c.bytes([]byte(word))
-	b, err := io.ReadAll(c.nc)
-	c.nc.Close()
-	w.until(func() bool { return w.server.Stats().Connections <= others })
-	var reset *net.OpError
-	if err != nil && !errors.As(err, &reset) {
-		w.t.Fatal(err)
-	}
-	return string(b)
-}
-
-// until waits for a condition.
-func (w *world) until(holds func() bool) {
-	w.t.Helper()
-	for deadline := time.Now().Add(testTimeout); !holds(); runtime.Gosched() {
-		if time.Now().After(deadline) {
-			w.t.Fatal("it never came to that")
-		}
-	}
-}
-
-// A frame is a frame however it arrives.
-func TestSplitFrames(t *testing.T) {
-	w := newWorld(t)
-	c := w.dial()
+func TestHandshakeSentByteByByte(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.dial()
 	q := jute.ConnectRequest{Timeout: 4000, Password: make([]byte, 16)}
 	body := q.Append(nil)
 	whole := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
 	whole = append(whole, body...)
 	for _, b := range whole {
-		c.bytes([]byte{b})
+		c.write([]byte{b})
 	}
-	if n := len(c.body()); n != 36 {
-		t.Errorf("%d bytes", n)
+	if n := len(c.readFrame()); n != 36 {
+		t.Errorf("connect response length = %d, want 36", n)
 	}
 }

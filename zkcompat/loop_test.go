@@ -1,129 +1,117 @@
 package zkcompat_test
 
 import (
-	"net"
 	"runtime"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// streams has all connections read by goroutines of their own, as on platforms without loops.
-func streams(cfg *zkcompat.Config) { cfg.Listen = hidden{cfg.Listen} }
-
-// hidden does not tell what its listener is.
-type hidden struct{ net.Listener }
-
-// overBoth runs a test over connections with and without goroutines.
-func overBoth(t *testing.T, test func(t *testing.T, opts ...option)) {
-	t.Run("loops", func(t *testing.T) { test(t) })
-	t.Run("streams", func(t *testing.T) { test(t, streams) })
-}
-
-// Connections cost no goroutines, where there are loops, and are served again and again.
-func TestConnectionsWithoutGoroutines(t *testing.T) {
+func TestEventLoopServesConnectionsWithoutGoroutines(t *testing.T) {
 	const many = 100
-	w := newWorld(t)
+	ts := newTestServer(t)
 	before := runtime.NumGoroutine()
-	cs := make([]*raw, many)
+	cs := make([]*rawClient, many)
 	for i := range cs {
-		cs[i] = w.connect()
+		cs[i] = ts.connect()
 	}
-	cs[0].do(create("/a", "0"), 0)
+	cs[0].do(create("/a", "0"), jute.CodeOK)
 	for round := range 3 {
 		for i, c := range cs {
-			c.do(set("/a", strings.Repeat("x", i)), 0)
+			c.do(set("/a", strings.Repeat("x", i)), jute.CodeOK)
 		}
 		for _, c := range cs {
-			c.do(get("/a", round == 2), 0)
+			c.do(get("/a", round == 2), jute.CodeOK)
 		}
-		if n := runtime.NumGoroutine(); w.server.Loops() && n >= before+many {
-			t.Errorf("%d goroutines for %d connections", n-before, many)
+		if n := runtime.NumGoroutine(); ts.server.HasEventLoops() && n >= before+many {
+			t.Errorf("%d new goroutines for %d connections, want fewer than one each", n-before, many)
 		}
 	}
-	xid := cs[0].node(set("/a", "last"))
+	xid := cs[0].sendOp(set("/a", "last"))
 	for _, c := range cs {
-		c.event(tiers.NodeDataChanged, "/a")
+		c.expectEvent(tiers.NodeDataChanged, "/a")
 	}
-	cs[0].want(xid, 0)
+	cs[0].expectReply(xid, jute.CodeOK)
 }
 
-// However many clients ask at once, few goroutines are busy with them, where there are loops: else
-// the rest of the process, a raft leader for instance, would get its turn only after all of them.
-func TestACrowdAtOnce(t *testing.T) {
+// With event loops, many concurrent requests occupy few goroutines. Otherwise the rest of the
+// process, such as a Raft leader, would be scheduled only after all of them.
+func TestConcurrentRequestsUseFewGoroutines(t *testing.T) {
 	const many = 200
-	w := newWorld(t)
-	cs := make([]*raw, many)
+	ts := newTestServer(t)
+	cs := make([]*rawClient, many)
 	for i := range cs {
-		cs[i] = w.connect()
+		cs[i] = ts.connect()
 	}
 	before := runtime.NumGoroutine()
-	release := w.tier.Hold()
+	release := ts.tier.Hold()
 	for _, c := range cs {
-		c.node(get("/", true))
+		c.sendOp(get("/", true))
 	}
-	w.until(func() bool { return w.server.Stats().Outstanding == many })
-	if n := runtime.NumGoroutine() - before; w.server.Loops() && n > many/4 {
-		t.Errorf("%d goroutines for %d clients that wait for an answer", n, many)
+	ts.waitFor("all requests are outstanding", func() bool { return ts.server.Stats().Outstanding == many })
+	if n := runtime.NumGoroutine() - before; ts.server.HasEventLoops() && n > many/4 {
+		t.Errorf("%d new goroutines for %d waiting clients, want at most one per four clients", n, many)
 	}
 	release()
 	for _, c := range cs {
-		c.want(c.xid, 0)
+		c.expectReply(c.xid, jute.CodeOK)
 	}
 }
 
-// A request may come in pieces, whatever its length, and others are served meanwhile; as may a
-// connect request, or several requests in one piece.
-func TestRequestsInPieces(t *testing.T) {
-	overBoth(t, func(t *testing.T, opts ...option) {
-		w := newWorld(t, opts...)
-		c, other := w.dial(), w.connect()
+// Requests of any size, including the connect request, may be split across writes or share one.
+// Other clients are served in the meantime.
+func TestFragmentedRequestsAreReassembled(t *testing.T) {
+	forEachIOMode(t, func(t *testing.T, mode option) {
+		ts := newTestServer(t, mode)
+		c, other := ts.dial(), ts.connect()
 		connect := jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16)}
-		frames := script(connect.Append(nil))
+		frames := zkclient.Frames(connect.Append(nil))
 		sizes := []int{0, 1, 100, 5000, 70_000, 900_000, 3}
 		for i, size := range sizes {
 			h := jute.RequestHeader{Xid: int32(i + 1), Op: jute.OpCreate}
 			q := create("/"+strconv.Itoa(i), strings.Repeat("x", size))
-			frames = append(frames, script(q.Append(h.Append(nil)))...)
+			frames = append(frames, zkclient.Frames(q.Append(h.Append(nil)))...)
 		}
 		for n := 1; len(frames) > 0; n = n*3/2 + 1 {
 			n = min(n, len(frames), 200_000)
-			c.bytes(frames[:n])
+			c.write(frames[:n])
 			frames = frames[n:]
-			other.do(get("/", false), 0)
+			other.do(get("/", false), jute.CodeOK)
 		}
-		c.body() // of the connect response
+		c.readFrame() // the connect response
 		for i := range sizes {
-			c.want(int32(i+1), 0)
+			c.expectReply(int32(i+1), jute.CodeOK)
 		}
 		for i, size := range sizes {
-			if r := other.do(get("/"+strconv.Itoa(i), false), 0); len(r.Buffer()) != size {
-				t.Errorf("request %d has not arrived as a whole", i)
+			if r := other.do(get("/"+strconv.Itoa(i), false), jute.CodeOK); len(r.Buffer()) != size {
+				t.Errorf("data of request %d is incomplete, want %d bytes", i, size)
 			}
 		}
 	})
 }
 
-// A connection ends when its client hangs up, when its session is attached elsewhere, and when the
-// server is closed.
-func TestEndOfConnections(t *testing.T) {
-	overBoth(t, func(t *testing.T, opts ...option) {
-		w := newWorld(t, opts...)
-		gone, moved, stays := w.connect(), w.connect(), w.connect()
-		gone.nc.Close()
-		w.until(func() bool { return w.server.Stats().Connections == 2 })
-		again := w.resume(moved, 0)
-		moved.closed()
-		w.until(func() bool { return w.server.Stats().Connections == 2 })
-		again.do(get("/", false), 0)
-		if err := w.server.Close(t.Context()); err != nil {
+func TestConnectionClosesOnDisconnectMoveAndShutdown(t *testing.T) {
+	forEachIOMode(t, func(t *testing.T, mode option) {
+		ts := newTestServer(t, mode)
+		disconnected, moved, idle := ts.connect(), ts.connect(), ts.connect()
+		disconnected.nc.Close()
+		ts.waitFor("the disconnected client is removed", func() bool {
+			return ts.server.Stats().Connections == 2
+		})
+		resumed := ts.resume(moved, 0)
+		moved.expectClosed()
+		ts.waitFor("the moved session's old connection is removed", func() bool {
+			return ts.server.Stats().Connections == 2
+		})
+		resumed.do(get("/", false), jute.CodeOK)
+		if err := ts.server.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
-		stays.closed()
-		again.closed()
+		idle.expectClosed()
+		resumed.expectClosed()
 	})
 }

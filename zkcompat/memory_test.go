@@ -3,7 +3,6 @@ package zkcompat_test
 import (
 	"bytes"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -15,55 +14,47 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// eachWay runs a test with connections that have goroutines, and with such that have none where
-// there are loops.
-func eachWay(t *testing.T, test func(t *testing.T, way option)) {
-	t.Run("loops", func(t *testing.T) { test(t, func(*zkcompat.Config) {}) })
-	t.Run("streams", func(t *testing.T) {
-		// no *net.TCPListener
-		test(t, func(c *zkcompat.Config) { c.Listen = struct{ net.Listener }{c.Listen} })
-	})
-}
-
-// Clients that begin requests and don't end them take no more memory together than they may, and
-// others are served.
-func TestUnfinishedRequestsAreBounded(t *testing.T) {
+// Clients that never finish their requests cannot exceed the memory limit together, and other
+// clients are still served.
+func TestIncompleteRequestsStayWithinMemoryLimit(t *testing.T) {
 	longtest.Require(t)
-	eachWay(t, func(t *testing.T, way option) {
-		w := newWorld(t, way, func(c *zkcompat.Config) { c.MaxMemory = 4 << 20 })
+	forEachIOMode(t, func(t *testing.T, mode option) {
+		ts := newTestServer(t, mode, func(c *zkcompat.Config) { c.MaxMemory = 4 << 20 })
 		part := jute.AppendInt(nil, 1_000_000)
 		part = append(part, make([]byte, 900_000)...)
-		good := w.connect()
+		good := ts.connect()
 		for i := range 20 {
-			c, stranger := w.connect(), w.dial()
-			for _, c := range []*raw{c, stranger} {
-				_, _ = c.nc.Write(part) // it may be closed already
+			c, noSession := ts.connect(), ts.dial()
+			for _, c := range []*rawClient{c, noSession} {
+				_, _ = c.nc.Write(part) // the server may have closed the connection
 			}
-			good.do(create(fmt.Sprint("/", i), strings.Repeat("x", 1_000_000)), 0)
+			good.do(create(fmt.Sprint("/", i), strings.Repeat("x", 1_000_000)), jute.CodeOK)
 		}
-		w.until(func() bool { return w.server.Stats().Dropped >= 30 })
-		if n := strings.Count(w.log.String(), "client memory limit reached"); n != 1 {
-			t.Errorf("the log says it %d times", n)
+		ts.waitFor("the server drops 30 connections", func() bool {
+			return ts.server.Stats().Dropped >= 30
+		})
+		if n := strings.Count(ts.log.String(), "client memory limit reached"); n != 1 {
+			t.Errorf("the memory limit was logged %d times, want once", n)
 		}
-		good.do(get("/1", false), 0)
+		good.do(get("/1", false), jute.CodeOK)
 	})
 }
 
-// A reply is as long as it may be, and no longer; what is large in it comes as it is.
-func TestLongReplies(t *testing.T) {
-	eachWay(t, func(t *testing.T, way option) {
-		w := newWorld(t, way)
-		c := w.connect()
+func TestLargeMultiReadIsIntactUpToReplyLimit(t *testing.T) {
+	forEachIOMode(t, func(t *testing.T, mode option) {
+		ts := newTestServer(t, mode)
+		c := ts.connect()
 		big, small := bytes.Repeat([]byte("0123456789"), 90_000), []byte("small")
-		c.do(create("/big", string(big)), 0)
-		c.do(create("/small", string(small)), 0)
+		c.do(create("/big", string(big)), jute.CodeOK)
+		c.do(create("/small", string(small)), jute.CodeOK)
 		var ops []jute.NodeOp
 		for range 10 {
-			ops = append(ops, get("/big", false), get("/none", false), get("/small", false), list("/", false))
+			ops = append(ops, get("/big", false), get("/none", false), get("/small", false),
+				list("/", false))
 		}
 		xid := c.send(jute.OpMultiRead, jute.AppendMulti(nil, ops))
-		after := c.node(get("/big", false))
-		r := c.want(xid, 0)
+		after := c.sendOp(get("/big", false))
+		r := c.expectReply(xid, jute.CodeOK)
 		for i := range ops {
 			var h jute.MultiHeader
 			var s jute.Stat
@@ -73,52 +64,56 @@ func TestLongReplies(t *testing.T) {
 			switch i % 4 {
 			case 0, 2:
 				want := [][]byte{big, nil, small}[i%4]
-				if got := r.Buffer(); !bytes.Equal(got, want) || s.Decode(r.Decoder) != nil || int(s.DataLength) != len(want) {
-					t.Fatalf("part %d: %d bytes, %+v", i, len(got), s)
+				if got := r.Buffer(); !bytes.Equal(got, want) || s.Decode(r.Decoder) != nil ||
+					int(s.DataLength) != len(want) {
+					t.Fatalf("part %d = %d bytes with stat %+v, want the %d bytes that were stored",
+						i, len(got), s, len(want))
 				}
 			case 1:
 				if code := r.Int(); h.Op != jute.OpError || code != int32(jute.CodeNoNode) {
-					t.Fatalf("part %d: %+v, %d", i, h, code)
+					t.Fatalf("part %d = %+v with code %d, want a NoNode error", i, h, code)
 				}
 			case 3:
 				if got := r.Strings(); len(got) != 3 {
-					t.Fatalf("part %d: %q", i, got)
+					t.Fatalf("part %d = %q, want 3 children", i, got)
 				}
 			}
 		}
-		if got := c.want(after, 0).Buffer(); !bytes.Equal(got, big) {
-			t.Errorf("behind it: %d bytes", len(got))
+		if got := c.expectReply(after, jute.CodeOK).Buffer(); !bytes.Equal(got, big) {
+			t.Errorf("getData after the multiRead returned %d bytes, want the %d that were stored",
+				len(got), len(big))
 		}
 		for range 2 {
 			ops = append(ops, ops...)
 		}
-		ops = append(ops, ops...) // 80 times
-		c.want(c.send(jute.OpMultiRead, jute.AppendMulti(nil, ops)), jute.CodeBadArguments)
-		if !strings.Contains(w.log.String(), "request less data at a time") {
-			t.Errorf("log: %s", w.log)
+		ops = append(ops, ops...) // now reads /big 80 times
+		c.expectReply(c.send(jute.OpMultiRead, jute.AppendMulti(nil, ops)), jute.CodeBadArguments)
+		if !strings.Contains(ts.log.String(), "request less data at a time") {
+			t.Errorf("log = %q, want advice to request less data", ts.log)
 		}
-		c.do(get("/small", false), 0)
+		c.do(get("/small", false), jute.CodeOK)
 	})
 }
 
-// A client comes back with more watches than are armed at once: it gets each event that it has
-// missed, one reply, and what follows.
-func TestManyWatchesComeBack(t *testing.T) {
-	eachWay(t, func(t *testing.T, way option) {
+// A client restores more watches than the server registers in one batch. It receives each missed
+// event, one reply, and later events.
+func TestSetWatchesRestoresManyWatchesInBatches(t *testing.T) {
+	forEachIOMode(t, func(t *testing.T, mode option) {
 		const n = 10_000
-		w := newWorld(t, way)
-		c := w.connect()
-		c.do(create("/there", ""), 0)
-		q := jute.SetWatches{Since: 1 << 40, Data: []string{}, Children: []string{"/there"}, Persistent: []string{"/p"}, Recursive: []string{"/r"}}
+		ts := newTestServer(t, mode)
+		c := ts.connect()
+		c.do(create("/there", ""), jute.CodeOK)
+		q := jute.SetWatches{Since: 1 << 40, Data: []string{}, Children: []string{"/there"},
+			Persistent: []string{"/p"}, Recursive: []string{"/r"}}
 		for i := range n {
 			q.Exist = append(q.Exist, fmt.Sprint("/", i))
 			if i%1000 == 500 {
 				q.Exist = append(q.Exist, "/there")
 			}
 		}
-		c.sendAs(-8, jute.OpSetWatches2, q.Append(nil, true))
-		c.sendAs(jute.XidPing, jute.OpPing, nil)
-		last := c.node(exists("/there", false))
+		c.sendWithXid(xidSetWatches, jute.OpSetWatches2, q.Append(nil, true))
+		c.sendWithXid(jute.XidPing, jute.OpPing, nil)
+		last := c.sendOp(exists("/there", false))
 		events := 0
 		for {
 			r := c.recv()
@@ -126,59 +121,59 @@ func TestManyWatchesComeBack(t *testing.T) {
 				events++
 				continue
 			}
-			if r.Xid == -8 {
+			if r.Xid == xidSetWatches {
 				break
 			}
 			if r.Xid != jute.XidPing {
-				t.Fatalf("reply to %d", r.Xid)
+				t.Fatalf("got a reply with xid %d, want an event, a ping or the setWatches reply", r.Xid)
 			}
 		}
 		if events != n/1000 {
-			t.Errorf("%d events", events)
+			t.Errorf("missed events = %d, want %d", events, n/1000)
 		}
 		for r := c.recv(); r.Xid != last; r = c.recv() {
 			if r.Xid != jute.XidPing {
-				t.Fatalf("reply to %d", r.Xid)
+				t.Fatalf("got a reply with xid %d, want a ping or xid %d", r.Xid, last)
 			}
 		}
 		for _, path := range []string{"/0", fmt.Sprint("/", n-1), "/p", "/r"} {
-			x := c.node(create(path, ""))
-			c.event(tiers.NodeCreated, path)
-			c.want(x, 0)
+			x := c.sendOp(create(path, ""))
+			c.expectEvent(tiers.NodeCreated, path)
+			c.expectReply(x, jute.CodeOK)
 		}
 	})
 }
 
-// While answers are late, long requests wait at their clients, and all are done in the end; short
-// ones are served beside them.
-func TestLongRequestsWaitForRoom(t *testing.T) {
-	eachWay(t, func(t *testing.T, way option) {
+// While the tier is slow, large requests wait in their sockets and all complete eventually. Small
+// requests are served in the meantime.
+func TestLargeRequestsWaitForMemory(t *testing.T) {
+	forEachIOMode(t, func(t *testing.T, mode option) {
 		const clients = 20
-		w := newWorld(t, way, func(c *zkcompat.Config) { c.MaxMemory = 8 << 20 })
-		w.server.AllowStalls(time.Minute) // all clients of this test read, as soon as they get a processor
-		good := w.connect()
-		var all []*raw
+		ts := newTestServer(t, mode, func(c *zkcompat.Config) { c.MaxMemory = 8 << 20 })
+		ts.server.AllowStalls(time.Minute) // these clients do read, but may be scheduled late
+		good := ts.connect()
+		var all []*rawClient
 		for range clients {
-			all = append(all, w.connect())
+			all = append(all, ts.connect())
 		}
-		release := w.tier.Hold()
+		release := ts.tier.Hold()
 		var sent sync.WaitGroup
 		for i, c := range all {
-			sent.Go(func() { c.node(create(fmt.Sprint("/", i), strings.Repeat("x", 1_000_000))) })
+			sent.Go(func() { c.sendOp(create(fmt.Sprint("/", i), strings.Repeat("x", 1_000_000))) })
 		}
-		sent.Wait() // into sockets' buffers
-		w.until(func() bool { return w.server.Stats().Outstanding > 0 })
-		if n := w.server.Stats().Outstanding; n > 8 {
-			t.Errorf("%d requests of 1 MB are under way in 8 MiB", n)
+		sent.Wait() // the socket buffers absorb the requests
+		ts.waitFor("a request is outstanding", func() bool { return ts.server.Stats().Outstanding > 0 })
+		if n := ts.server.Stats().Outstanding; n > 8 {
+			t.Errorf("%d requests of 1 MB are in flight, want at most 8 with a limit of 8 MiB", n)
 		}
-		good.sendAs(jute.XidPing, jute.OpPing, nil)
-		good.want(jute.XidPing, 0)
+		good.sendWithXid(jute.XidPing, jute.OpPing, nil)
+		good.expectReply(jute.XidPing, jute.CodeOK)
 		release()
 		for _, c := range all {
-			c.want(1, 0)
+			c.expectReply(1, jute.CodeOK)
 		}
-		if n := w.server.Stats().Dropped; n != 0 {
-			t.Errorf("%d clients were sent away", n)
+		if n := ts.server.Stats().Dropped; n != 0 {
+			t.Errorf("dropped connections = %d, want 0", n)
 		}
 	})
 }

@@ -32,12 +32,12 @@ func (r *racingTier) Follow(
 func TestMultiReadShowsOneState(t *testing.T) {
 	tier := &racingTier{Tier: memtier.New(memtier.Options{})}
 	t.Cleanup(tier.Close)
-	c := newWorldOver(t, tier.Tier, tier).connect()
-	c.do(create("/a", ""), 0)
-	c.do(create("/b", ""), 0)
+	c := newTestServerWithTier(t, tier.Tier, tier).connect()
+	c.do(create("/a", ""), jute.CodeOK)
+	c.do(create("/b", ""), jute.CodeOK)
 	tier.racing.Store(true)
 	ops := []jute.NodeOp{get("/a", false), get("/b", false)}
-	r := c.want(c.send(jute.OpMultiRead, jute.AppendMulti(nil, ops)), 0)
+	r := c.expectReply(c.send(jute.OpMultiRead, jute.AppendMulti(nil, ops)), jute.CodeOK)
 	var versions [2]int32
 	for i := range versions {
 		var h jute.MultiHeader

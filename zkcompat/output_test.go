@@ -7,9 +7,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestMayRead(t *testing.T) {
+func TestMayReadEvaluatesACL(t *testing.T) {
 	acl := func(perms tiers.Perm, scheme, id string) []tiers.ACL {
-		return []tiers.ACL{{Perms: tiers.PermWrite, Who: tiers.Identity{Scheme: "world", ID: "anyone"}}, {Perms: perms, Who: tiers.Identity{Scheme: scheme, ID: id}}}
+		return []tiers.ACL{{Perms: tiers.PermWrite,
+			Who: tiers.Identity{Scheme: "world", ID: "anyone"}},
+			{Perms: perms, Who: tiers.Identity{Scheme: scheme, ID: id}}}
 	}
 	v4 := []tiers.Identity{{Scheme: "ip", ID: "10.1.2.3"}, {Scheme: "digest", ID: "bob:x"}}
 	v6 := []tiers.Identity{{Scheme: "ip", ID: "2001:db8::1"}}
@@ -35,37 +37,40 @@ func TestMayRead(t *testing.T) {
 		{acl(tiers.PermRead, "ip", "::ffff:10.1.2.0/120"), v4, true},
 		{acl(tiers.PermRead, "ip", "nonsense"), v4, false},
 		{acl(tiers.PermRead, "ip", "nonsense/8"), v4, false},
-		{acl(tiers.PermRead, "ip", "10.0.0.0/8"), []tiers.Identity{{Scheme: "ip", ID: "invalid IP"}}, false},
+		{acl(tiers.PermRead, "ip", "10.0.0.0/8"),
+			[]tiers.Identity{{Scheme: "ip", ID: "invalid IP"}}, false},
 		{acl(tiers.PermRead, "super", ""), v4, false},
 	} {
 		if got := mayRead(c.acl, c.caller); got != c.want {
-			t.Errorf("%v for %v: %v", c.acl, c.caller, got)
+			t.Errorf("mayRead(%v, %v) = %v, want %v", c.acl, c.caller, got, c.want)
 		}
 	}
 }
 
-func TestNotesAreRareAndFew(t *testing.T) {
+func TestLogLimiterSuppressesRepeatsAndBoundsKeys(t *testing.T) {
 	var n logLimiter
-	if !n.allow("what", "/a") || n.allow("what", "/a") || !n.allow("what", "/b") || !n.allow("else", "/a") {
-		t.Error("each once")
+	if !n.allow("message", "/a") || n.allow("message", "/a") || !n.allow("message", "/b") ||
+		!n.allow("other", "/a") {
+		t.Error("allow() did not return true exactly once for each message and path")
 	}
 	logged := 0
 	for i := range 5000 {
-		if n.allow("what", fmt.Sprint(i)) {
+		if n.allow("message", fmt.Sprint(i)) {
 			logged++
 		}
 	}
 	if len(n.last) > maxLogKeys || logged > maxLogKeys {
-		t.Errorf("%d are kept, and %d were logged at once", len(n.last), logged)
+		t.Errorf("the limiter stored %d keys and allowed %d messages, want at most %d of each",
+			len(n.last), logged, maxLogKeys)
 	}
 	n.emptied = n.emptied.Add(-logInterval)
-	if !n.allow("what", "/later") {
-		t.Error("nothing is logged a minute later")
+	if !n.allow("message", "/later") {
+		t.Error("allow() = false after the log interval, want true")
 	}
 }
 
-// A long list is held against the client's credentials as they are.
-func TestLongListsAreRemembered(t *testing.T) {
+// The cached decision for a long ACL is not reused for another list or other credentials.
+func TestCachedACLDecisionFollowsCallerAndList(t *testing.T) {
 	bob := tiers.Identity{Scheme: "digest", ID: "bob:x"}
 	list := make([]tiers.ACL, longACL, 2*longACL)
 	list[longACL-1] = tiers.ACL{Perms: tiers.PermRead, Who: bob}
@@ -75,14 +80,15 @@ func TestLongListsAreRemembered(t *testing.T) {
 		caller []tiers.Identity
 		list   []tiers.ACL
 		want   bool
-	}{{nil, list, false}, {[]tiers.Identity{bob}, list, true}, {[]tiers.Identity{bob}, other, false}, {[]tiers.Identity{bob}, list, true}, {nil, list, false}} {
+	}{{nil, list, false}, {[]tiers.Identity{bob}, list, true},
+		{[]tiers.Identity{bob}, other, false}, {[]tiers.Identity{bob}, list, true}, {nil, list, false}} {
 		o.setCaller(row.caller)
 		for range 2 {
 			o.mu.Lock()
 			got := o.mayRead(row.list)
 			o.mu.Unlock()
 			if got != row.want {
-				t.Errorf("%d: %v", i, got)
+				t.Errorf("case %d: mayRead() = %v, want %v", i, got, row.want)
 			}
 		}
 	}

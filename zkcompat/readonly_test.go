@@ -11,293 +11,310 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// newMinority serves a tree that can get into read-only mode, and one at /services that goes on
-// without a majority.
-func newMinority(t *testing.T, opts ...option) *world {
+// newReadOnlyCapableServer serves a tree that can enter read-only mode, and a tree at /services
+// that stays writable without a quorum.
+func newReadOnlyCapableServer(t *testing.T, opts ...option) *testServer {
 	contract := memtier.Full
 	contract.MinorityWritable = false
 	strong := memtier.New(memtier.Options{Contract: contract})
 	t.Cleanup(strong.Close)
-	loose := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "loose", Ephemeral: true, MinorityWritable: true}, Mounts: []string{"/services"}})
-	t.Cleanup(loose.Close)
-	r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/services", Tier: loose})
+	eventual := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "loose", Ephemeral: true,
+		MinorityWritable: true}, Mounts: []string{"/services"}})
+	t.Cleanup(eventual.Close)
+	r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/services", Tier: eventual})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newWorldOver(t, strong, r, append(opts, func(c *zkcompat.Config) { c.ReadOnly = strong.ReadOnly })...)
+	return newTestServerWithTier(t, strong, r,
+		append(opts, func(c *zkcompat.Config) { c.ReadOnly = strong.ReadOnly })...)
 }
 
-// connectReadOnly opens a session of a client that allows read-only service.
-func (w *world) connectReadOnly() *raw {
-	w.t.Helper()
-	c := w.dial()
-	c.greet(jute.ConnectRequest{Timeout: 30000, HasReadOnly: true, ReadOnly: true})
+// connectReadOnly opens a session as a client that accepts read-only mode.
+func (ts *testServer) connectReadOnly() *rawClient {
+	ts.t.Helper()
+	c := ts.dial()
+	c.handshake(jute.ConnectRequest{Timeout: 30000, HasReadOnly: true, ReadOnly: true})
 	if c.SessionID == 0 {
-		w.t.Fatal("no session")
+		ts.t.Fatal("the handshake returned session ID 0, want a new session")
 	}
 	return c
 }
 
-func ephemeral(path string) jute.NodeOp {
-	q := create(path, "")
-	q.Flags = int32(tiers.Ephemeral)
-	return q
-}
-
-// servesReads holds what a connection in read-only mode offers.
-func (c *raw) servesReads() {
+// expectReadsServed checks the requests that succeed in read-only mode.
+func (c *rawClient) expectReadsServed() {
 	c.t.Helper()
-	if data := c.do(get("/a", true), 0).Buffer(); string(data) != "1" {
-		c.t.Errorf("/a has %q", data)
+	if data := c.do(get("/a", true), jute.CodeOK).Buffer(); string(data) != "1" {
+		c.t.Errorf("getData(/a) = %q, want \"1\"", data)
 	}
 	c.do(exists("/none", true), jute.CodeNoNode)
-	c.do(list("/", true), 0)
-	c.do(jute.NodeOp{Op: jute.OpGetACL, Path: "/a"}, 0)
-	c.want(c.send(jute.OpMultiRead, jute.AppendMulti(nil, []jute.NodeOp{get("/a", false), list("/", false)})), 0)
+	c.do(list("/", true), jute.CodeOK)
+	c.do(jute.NodeOp{Op: jute.OpGetACL, Path: "/a"}, jute.CodeOK)
+	c.expectReply(c.send(jute.OpMultiRead,
+		jute.AppendMulti(nil, []jute.NodeOp{get("/a", false), list("/", false)})), jute.CodeOK)
 	c.addWatch("/a", jute.AddPersistent)
-	watches := jute.SetWatches{Data: []string{"/a"}, Exist: []string{"/none"}, Children: []string{"/"}, Since: 1 << 40}
-	c.sendAs(-8, jute.OpSetWatches, watches.Append(nil, false))
-	c.want(-8, 0)
-	c.want(c.send(jute.OpWhoAmI, nil), 0)
-	c.sendAs(jute.XidPing, jute.OpPing, nil)
-	c.want(jute.XidPing, 0)
-	// The routes that need no majority are written too.
-	c.do(ephemeral("/services/e"), 0)
-	c.do(set("/services/e", "2"), 0)
-	c.want(c.send(jute.OpSync, jute.AppendString(nil, "/services")), 0)
-	c.want(c.send(jute.OpMulti, jute.AppendMulti(nil, []jute.NodeOp{remove("/services/e")})), 0)
+	watches := jute.SetWatches{Data: []string{"/a"}, Exist: []string{"/none"},
+		Children: []string{"/"}, Since: 1 << 40}
+	c.sendWithXid(xidSetWatches, jute.OpSetWatches, watches.Append(nil, false))
+	c.expectReply(xidSetWatches, jute.CodeOK)
+	c.expectReply(c.send(jute.OpWhoAmI, nil), jute.CodeOK)
+	c.sendWithXid(jute.XidPing, jute.OpPing, nil)
+	c.expectReply(jute.XidPing, jute.CodeOK)
+	// Routes that need no quorum also accept writes.
+	c.do(ephemeral("/services/e"), jute.CodeOK)
+	c.do(set("/services/e", "2"), jute.CodeOK)
+	c.expectReply(c.send(jute.OpSync, jute.AppendString(nil, "/services")), jute.CodeOK)
+	c.expectReply(c.send(jute.OpMulti, jute.AppendMulti(nil, []jute.NodeOp{remove("/services/e")})),
+		jute.CodeOK)
 }
 
-// refusesWrites holds what it refuses.
-func (c *raw) refusesWrites() {
+// expectWritesRejected checks the requests that fail with NotReadOnly in read-only mode.
+func (c *rawClient) expectWritesRejected() {
 	c.t.Helper()
 	container, ttl := create("/c", ""), create("/t", "")
-	container.Op, ttl.Op, ttl.Flags, ttl.TTL = jute.OpCreateContainer, jute.OpCreateTTL, int32(tiers.PersistentTTL), 1000
-	two := create("/x", "")
-	two.Op = jute.OpCreate2
+	container.Op, ttl.Op, ttl.Flags, ttl.TTL = jute.OpCreateContainer, jute.OpCreateTTL,
+		int32(tiers.PersistentTTL), 1000
+	create2 := create("/x", "")
+	create2.Op = jute.OpCreate2
 	for _, q := range []jute.NodeOp{
-		create("/x", ""), two, ephemeral("/x"), container, ttl, remove("/a"), set("/a", "2"),
-		{Op: jute.OpSetACL, Path: "/a", ACL: openACL, Version: -1}, {Op: jute.OpCheck, Path: "/a", Version: -1},
+		create("/x", ""), create2, ephemeral("/x"), container, ttl, remove("/a"), set("/a", "2"),
+		{Op: jute.OpSetACL, Path: "/a", ACL: openACL, Version: -1},
+		{Op: jute.OpCheck, Path: "/a", Version: -1},
 	} {
 		c.do(q, jute.CodeNotReadOnly)
 	}
 	for _, path := range []string{"/", "/a", ""} {
-		c.want(c.send(jute.OpSync, jute.AppendString(nil, path)), jute.CodeNotReadOnly)
+		c.expectReply(c.send(jute.OpSync, jute.AppendString(nil, path)), jute.CodeNotReadOnly)
 	}
-	for _, ops := range [][]jute.NodeOp{nil, {create("/x", "")}, {{Op: jute.OpCheck, Path: "/a", Version: -1}}, {create("/services/x", ""), create("/x", "")}} {
-		c.want(c.send(jute.OpMulti, jute.AppendMulti(nil, ops)), jute.CodeNotReadOnly)
+	for _, ops := range [][]jute.NodeOp{nil, {create("/x", "")},
+		{{Op: jute.OpCheck, Path: "/a", Version: -1}}, {create("/services/x", ""), create("/x", "")}} {
+		c.expectReply(c.send(jute.OpMulti, jute.AppendMulti(nil, ops)), jute.CodeNotReadOnly)
 	}
-	c.want(c.send(jute.OpReconfig, append(jute.AppendInt(jute.AppendInt(jute.AppendInt(nil, -1), -1), -1), make([]byte, 8)...)), jute.CodeNotReadOnly)
+	c.expectReply(c.send(jute.OpReconfig,
+		append(jute.AppendInt(jute.AppendInt(jute.AppendInt(nil, -1), -1), -1),
+			make([]byte, 8)...)), jute.CodeNotReadOnly)
 }
 
 func TestReadOnlyClientReconnectsWhenModeChanges(t *testing.T) {
-	w := newMinority(t)
-	c := w.connectReadOnly()
+	t.Parallel()
+	ts := newReadOnlyCapableServer(t)
+	c := ts.connectReadOnly()
 	if c.ReadOnly {
 		t.Error("the handshake reported read-only mode, want read-write")
 	}
-	c.do(create("/a", "1"), 0)
-	c.do(ephemeral("/services/mine"), 0)
+	c.do(create("/a", "1"), jute.CodeOK)
+	c.do(ephemeral("/services/mine"), jute.CodeOK)
 
-	w.tier.SetReadOnly(true)
-	if got := w.ask("isro"); got != "ro" {
+	ts.tier.SetReadOnly(true)
+	if got := ts.fourLetterWord("isro"); got != "ro" {
 		t.Errorf("isro = %q, want ro", got)
 	}
-	c = w.resumeReadOnly(c, true)
-	c.servesReads()
-	c.refusesWrites()
+	c = ts.resumeReadOnly(c, true)
+	c.expectReadsServed()
+	c.expectWritesRejected()
 
-	w.tier.SetReadOnly(false)
-	if got := w.ask("isro"); got != "rw" {
+	ts.tier.SetReadOnly(false)
+	if got := ts.fourLetterWord("isro"); got != "rw" {
 		t.Errorf("isro = %q, want rw", got)
 	}
-	c = w.resumeReadOnly(c, false)
-	if s := c.do(exists("/services/mine", false), 0).stat(); s.EphemeralOwner != c.SessionID {
+	c = ts.resumeReadOnly(c, false)
+	if s := c.do(exists("/services/mine", false), jute.CodeOK).stat(); s.EphemeralOwner != c.SessionID {
 		t.Errorf("ephemeral owner = %x, want %x", s.EphemeralOwner, c.SessionID)
 	}
-	c.do(set("/a", "2"), 0)
+	c.do(set("/a", "2"), jute.CodeOK)
 }
 
 // resumeReadOnly waits for the server to close old, resumes its session as a client that accepts
 // read-only mode, and checks the mode that the server reports.
-func (w *world) resumeReadOnly(old *raw, wantReadOnly bool) *raw {
-	w.t.Helper()
-	old.closed()
-	c := w.dial()
-	c.greet(jute.ConnectRequest{
+func (ts *testServer) resumeReadOnly(old *rawClient, wantReadOnly bool) *rawClient {
+	ts.t.Helper()
+	old.expectClosed()
+	c := ts.dial()
+	c.handshake(jute.ConnectRequest{
 		Timeout: 30000, SessionID: old.SessionID, Password: old.Password[:],
 		HasReadOnly: true, ReadOnly: true,
 	})
 	if c.SessionID != old.SessionID || c.ReadOnly != wantReadOnly {
-		w.t.Fatalf("resumed session %x with read-only = %v, want %x and %v",
+		ts.t.Fatalf("resumed session %x with read-only = %v, want %x and %v",
 			c.SessionID, c.ReadOnly, old.SessionID, wantReadOnly)
 	}
 	return c
 }
 
 func TestConnectionLossClosesConnectionWhenServiceReturns(t *testing.T) {
-	for name, fail := range map[string]func(*raw){
-		"read":  func(c *raw) { c.do(get("/", false), jute.CodeConnectionLoss) },
-		"write": func(c *raw) { c.do(create("/a", ""), jute.CodeConnectionLoss) },
-		"multiRead": func(c *raw) {
-			c.want(c.send(jute.OpMultiRead, jute.AppendMulti(nil, []jute.NodeOp{get("/", false)})), 0)
+	t.Parallel()
+	for name, fail := range map[string]func(*rawClient){
+		"read":  func(c *rawClient) { c.do(get("/", false), jute.CodeConnectionLoss) },
+		"write": func(c *rawClient) { c.do(create("/a", ""), jute.CodeConnectionLoss) },
+		"multiRead": func(c *rawClient) {
+			c.expectReply(c.send(jute.OpMultiRead,
+				jute.AppendMulti(nil, []jute.NodeOp{get("/", false)})), jute.CodeOK)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newMinority(t, func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
-			c, bystander := w.connect(), w.connect()
-			w.tier.SetReadOnly(true)
+			ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
+			c, bystander := ts.connect(), ts.connect()
+			ts.tier.SetReadOnly(true)
 			fail(c)
-			c.do(ephemeral("/services/e"), 0)
-			w.tier.SetReadOnly(false)
-			c.closed()
-			bystander.do(get("/", false), 0)
-			w.resume(c, 0).do(get("/services/e", false), 0)
+			c.do(ephemeral("/services/e"), jute.CodeOK)
+			ts.tier.SetReadOnly(false)
+			c.expectClosed()
+			bystander.do(get("/", false), jute.CodeOK)
+			ts.resume(c, 0).do(get("/services/e", false), jute.CodeOK)
 		})
 	}
 }
 
-// One that comes during the mode is told of it; its session is an ordinary one.
-func TestConnectionMadeInReadOnlyMode(t *testing.T) {
-	w := newMinority(t)
-	w.connect().do(create("/a", "1"), 0)
-	w.tier.SetReadOnly(true)
-	c := w.connectReadOnly()
+// The handshake reports read-only mode, but the session is a normal one.
+func TestSessionOpenedInReadOnlyModeIsResumable(t *testing.T) {
+	ts := newReadOnlyCapableServer(t)
+	ts.connect().do(create("/a", "1"), jute.CodeOK)
+	ts.tier.SetReadOnly(true)
+	c := ts.connectReadOnly()
 	if !c.ReadOnly {
-		t.Error("the response does not say read-only")
+		t.Error("the handshake reported read-write mode, want read-only")
 	}
-	c.servesReads()
-	c.refusesWrites()
+	c.expectReadsServed()
+	c.expectWritesRejected()
 	c.nc.Close()
-	w.tier.SetReadOnly(false)
-	again := w.resume(c, 0)
+	ts.tier.SetReadOnly(false)
+	again := ts.resume(c, 0)
 	if again.SessionID != c.SessionID || again.ReadOnly {
-		t.Errorf("%+v after %+v", again.ConnectResponse, c.ConnectResponse)
+		t.Errorf("resumed session = %+v, want the session of %+v in read-write mode",
+			again.ConnectResponse, c.ConnectResponse)
 	}
-	again.do(ephemeral("/mine"), 0)
-	again.want(again.send(jute.OpCloseSession, nil), 0)
-	w.tier.SetReadOnly(true)
-	leaving := w.connectReadOnly()
-	leaving.want(leaving.send(jute.OpCloseSession, nil), 0)
-	leaving.closed()
+	again.do(ephemeral("/mine"), jute.CodeOK)
+	again.expectReply(again.send(jute.OpCloseSession, nil), jute.CodeOK)
+	ts.tier.SetReadOnly(true)
+	leaving := ts.connectReadOnly()
+	leaving.expectReply(leaving.send(jute.OpCloseSession, nil), jute.CodeOK)
+	leaving.expectClosed()
 }
 
-// Who did not ask for read-only service is served as without the mode: the routes that go on, and a
-// refusal of the others.
-func TestClientsThatDoNotKnowReadOnlyMode(t *testing.T) {
-	w := newMinority(t)
-	before := w.connect()
-	before.do(create("/a", "1"), 0)
-	w.tier.SetReadOnly(true)
-	old := w.dial()
-	old.greet(jute.ConnectRequest{Timeout: 30000}) // without the byte
-	for _, c := range []*raw{before, w.connect(), old} {
+// Clients that did not request read-only mode can use the routes that need no quorum, and get
+// ConnectionLoss on the others.
+func TestReadWriteClientsUseOnlyQuorumFreeRoutesInReadOnlyMode(t *testing.T) {
+	ts := newReadOnlyCapableServer(t)
+	before := ts.connect()
+	before.do(create("/a", "1"), jute.CodeOK)
+	ts.tier.SetReadOnly(true)
+	old := ts.dial()
+	old.handshake(jute.ConnectRequest{Timeout: 30000}) // an old client omits the readOnly byte
+	for _, c := range []*rawClient{before, ts.connect(), old} {
 		if c.ReadOnly {
-			t.Error("the response says read-only")
+			t.Error("the handshake reported read-only mode, want read-write")
 		}
 		c.do(get("/a", false), jute.CodeConnectionLoss)
 		c.do(set("/a", "2"), jute.CodeConnectionLoss)
-		c.do(create("/services/x", ""), 0)
-		c.do(remove("/services/x"), 0)
+		c.do(create("/services/x", ""), jute.CodeOK)
+		c.do(remove("/services/x"), jute.CodeOK)
 	}
 }
 
-// Where nothing goes on without a majority, they are sent away, as ZooKeeper sends them away.
-func TestMajorityOnly(t *testing.T) {
-	w := newMinority(t, func(c *zkcompat.Config) { c.MajorityOnly = true })
-	before, capable := w.connect(), w.connectReadOnly()
-	before.do(create("/a", "1"), 0)
-	w.tier.SetReadOnly(true)
-	before.sendAs(jute.XidPing, jute.OpPing, nil)
-	before.closed()
-	late := w.dial()
+// If every route needs a quorum, read-only mode disconnects read-write clients, as in ZooKeeper.
+func TestMajorityOnlyDisconnectsReadWriteClients(t *testing.T) {
+	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) { c.MajorityOnly = true })
+	before, capable := ts.connect(), ts.connectReadOnly()
+	before.do(create("/a", "1"), jute.CodeOK)
+	ts.tier.SetReadOnly(true)
+	before.sendWithXid(jute.XidPing, jute.OpPing, nil)
+	before.expectClosed()
+	late := ts.dial()
 	q := jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16), HasReadOnly: true}
-	late.frame(q.Append(nil))
-	late.closed()
-	w.resumeReadOnly(capable, true).servesReads()
-	w.tier.SetReadOnly(false)
-	w.resume(before, 0).do(set("/a", "2"), 0)
+	late.writeFrame(q.Append(nil))
+	late.expectClosed()
+	ts.resumeReadOnly(capable, true).expectReadsServed()
+	ts.tier.SetReadOnly(false)
+	ts.resume(before, 0).do(set("/a", "2"), jute.CodeOK)
 }
 
-// homeless is a table that can't prove that sessions live, but for clients that are content with
-// read-only mode.
-type homeless struct{ *memtier.Sessions }
+// readOnlyAttacher is a session table that cannot confirm that a session is alive, so it attaches
+// only read-only clients.
+type readOnlyAttacher struct{ *memtier.Sessions }
 
-func (h homeless) Attach(context.Context, tiers.SessionID, []byte, time.Duration, func(error)) (tiers.Lease, error) {
+func (h readOnlyAttacher) Attach(context.Context, tiers.SessionID, []byte, time.Duration,
+	func(error)) (tiers.Lease, error) {
 	return tiers.Lease{}, &tiers.OpError{Op: "session", Err: tiers.ErrUnavailable}
 }
 
-func (h homeless) AttachReadOnly(ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration, cut func(error)) (tiers.Lease, error) {
-	return h.Sessions.Attach(ctx, id, password, timeout, cut)
+func (h readOnlyAttacher) AttachReadOnly(ctx context.Context, id tiers.SessionID, password []byte,
+	timeout time.Duration, disconnect func(error)) (tiers.Lease, error) {
+	return h.Sessions.Attach(ctx, id, password, timeout, disconnect)
 }
 
-// A session of another member is served in read-only mode, to a client that knows of it.
-func TestGuest(t *testing.T) {
-	w := newMinority(t, func(c *zkcompat.Config) { c.Sessions = homeless{c.Sessions.(*memtier.Sessions)} })
-	first := w.connectReadOnly()
-	first.do(create("/a", "1"), 0)
-	for _, x := range []struct{ mode, asks, served bool }{{true, true, true}, {false, true, false}, {true, false, false}} {
-		w.tier.SetReadOnly(x.mode)
-		c := w.dial()
-		q := jute.ConnectRequest{Timeout: 30000, SessionID: first.SessionID, Password: first.Password[:], HasReadOnly: true, ReadOnly: x.asks}
+// Another member's session is served only if the server is in read-only mode and the client accepts
+// that mode.
+func TestForeignSessionAttachesOnlyInReadOnlyMode(t *testing.T) {
+	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) {
+		c.Sessions = readOnlyAttacher{c.Sessions.(*memtier.Sessions)}
+	})
+	first := ts.connectReadOnly()
+	first.do(create("/a", "1"), jute.CodeOK)
+	for _, x := range []struct{ serverReadOnly, clientReadOnly, served bool }{{true, true, true},
+		{false, true, false}, {true, false, false}} {
+		ts.tier.SetReadOnly(x.serverReadOnly)
+		c := ts.dial()
+		q := jute.ConnectRequest{Timeout: 30000, SessionID: first.SessionID,
+			Password: first.Password[:], HasReadOnly: true, ReadOnly: x.clientReadOnly}
 		if !x.served {
-			c.frame(q.Append(nil))
-			c.closed()
+			c.writeFrame(q.Append(nil))
+			c.expectClosed()
 			continue
 		}
-		c.greet(q)
+		c.handshake(q)
 		if c.SessionID != first.SessionID || !c.ReadOnly {
-			t.Errorf("%+v", c.ConnectResponse)
+			t.Errorf("connect response = %+v, want the original session in read-only mode",
+				c.ConnectResponse)
 		}
-		c.servesReads()
+		c.expectReadsServed()
 	}
 }
 
-// A client is sent on once in a cut, so that it finds the majority if it knows of other members,
-// and then served.
-func TestClientsAreSentOnOnceInACut(t *testing.T) {
-	w := newMinority(t, func(c *zkcompat.Config) { c.SendOnAfter = 50 * time.Millisecond })
-	for range 2 { // cuts
-		before, content := w.connect(), w.connectReadOnly()
-		w.tier.SetReadOnly(true)
-		content = w.resumeReadOnly(content, true)
-		before.closed()
-		back := w.resume(before, 0)
-		back.do(ephemeral("/services/back"), 0)
-		// newcomers: the second is sent on by a later look than the one that spared who came back
+// During a partition the server disconnects each read-write client once, so that it can find a
+// member with a quorum. If the client returns, it stays connected.
+func TestClientsAreDisconnectedOncePerPartition(t *testing.T) {
+	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) { c.SendOnAfter = 50 * time.Millisecond })
+	for range 2 { // two partitions
+		before, readOnly := ts.connect(), ts.connectReadOnly()
+		ts.tier.SetReadOnly(true)
+		readOnly = ts.resumeReadOnly(readOnly, true)
+		before.expectClosed()
+		returned := ts.resume(before, 0)
+		returned.do(ephemeral("/services/back"), jute.CodeOK)
+		// Once two new clients have been disconnected, a full scan has skipped the returned client.
 		for range 2 {
-			w.connect().closed()
+			ts.connect().expectClosed()
 		}
-		if s := back.do(exists("/services/back", false), 0).stat(); s.EphemeralOwner != before.SessionID {
-			t.Errorf("owned by %x, not %x", s.EphemeralOwner, before.SessionID)
+		if s := returned.do(exists("/services/back", false),
+			jute.CodeOK).stat(); s.EphemeralOwner != before.SessionID {
+			t.Errorf("ephemeral owner = %x, want %x", s.EphemeralOwner, before.SessionID)
 		}
-		content.do(list("/", false), 0)
-		back.do(remove("/services/back"), 0)
-		w.tier.SetReadOnly(false)
-		back.do(list("/", false), 0)
+		readOnly.do(list("/", false), jute.CodeOK)
+		returned.do(remove("/services/back"), jute.CodeOK)
+		ts.tier.SetReadOnly(false)
+		returned.do(list("/", false), jute.CodeOK)
 	}
 }
 
 func TestQuarantinedMemberDisconnectsReadOnlyClient(t *testing.T) {
-	w := newMinority(t, func(c *zkcompat.Config) {
+	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) {
 		c.SendOnAfter, c.Quarantined = 50*time.Millisecond, func() bool { return true }
 	})
-	w.tier.SetReadOnly(true)
-	c := w.connectReadOnly()
+	ts.tier.SetReadOnly(true)
+	c := ts.connectReadOnly()
 	if c.ReadOnly {
 		t.Fatal("the handshake granted read-only service, want an ordinary connection")
 	}
-	c.closed()
+	c.expectClosed()
 }
 
 // kazoo's watch recipes stay stale if the connection closes while they handle a response.
 func TestGracefulCloseWaitsAfterLastReply(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
+	ts := newTestServer(t)
+	c := ts.connect()
 	sent := time.Now()
-	c.do(list("/", true), 0)
-	w.server.SendAway()
-	c.closed()
+	c.do(list("/", true), jute.CodeOK)
+	ts.server.SendAway()
+	c.expectClosed()
 	if d := time.Since(sent); d < 90*time.Millisecond {
 		t.Errorf("the connection closed %v after the request, want at least 90ms", d)
 	}

@@ -42,17 +42,17 @@ func TestReadFollowsRequestBeforeRejectedWrite(t *testing.T) {
 		if immediate {
 			tier.write.Complete(tiers.Receipt{}, tiers.ErrBadArguments)
 		}
-		c := newWorldOver(t, tier.Tier, tier).connect()
-		slow, write := c.node(get("/slow", false)), c.node(set("/", ""))
-		c.sendAs(jute.XidPing, jute.OpPing, nil)
-		c.want(jute.XidPing, 0)
+		c := newTestServerWithTier(t, tier.Tier, tier).connect()
+		slow, write := c.sendOp(get("/slow", false)), c.sendOp(set("/", ""))
+		c.sendWithXid(jute.XidPing, jute.OpPing, nil)
+		c.expectReply(jute.XidPing, jute.CodeOK)
 		tier.write.Complete(tiers.Receipt{}, tiers.ErrBadArguments)
-		last := c.node(get("/last", false))
+		last := c.sendOp(get("/last", false))
 		if !<-tier.ordered {
 			t.Errorf("immediate %t: the last read was not ordered after the read in flight", immediate)
 		}
-		c.want(slow, jute.CodeNoNode)
-		c.want(write, jute.CodeBadArguments)
-		c.want(last, jute.CodeNoNode)
+		c.expectReply(slow, jute.CodeNoNode)
+		c.expectReply(write, jute.CodeBadArguments)
+		c.expectReply(last, jute.CodeNoNode)
 	}
 }

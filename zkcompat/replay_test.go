@@ -35,17 +35,17 @@ func (r *replayTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 	return r.Tier.Read(ctx, q)
 }
 
-func newReplayClient(t *testing.T, paths ...string) (*raw, *replayTier) {
+func newReplayClient(t *testing.T, paths ...string) (*rawClient, *replayTier) {
 	tier := new(replayTier)
-	c := newWorld(t, func(cfg *zkcompat.Config) { tier.Tier, cfg.Tier = cfg.Tier, tier }).connect()
+	c := newTestServer(t, func(cfg *zkcompat.Config) { tier.Tier, cfg.Tier = cfg.Tier, tier }).connect()
 	for _, path := range paths {
-		c.do(create(path, ""), 0)
+		c.do(create(path, ""), jute.CodeOK)
 	}
 	return c, tier
 }
 
 // expectReplay receives one event for each path, and the response to xid at any point among them.
-func (c *raw) expectReplay(xid int32, paths ...string) {
+func (c *rawClient) expectReplay(xid int32, paths ...string) {
 	c.t.Helper()
 	for range len(paths) + 1 {
 		r := c.recv()
@@ -65,10 +65,10 @@ func TestReplayRevealsChildrenWithoutListing(t *testing.T) {
 	c, _ := newReplayClient(t, "/services", "/services/api", "/services/api/a")
 	for range 2 { // Each addWatch can belong to another cache.
 		c.addWatch("/", jute.AddRecursive)
-		c.expectReplay(c.node(get("/services", false)), "/services/api")
-		c.do(get("/services", false), 0) // A second read must not repeat the event.
-		c.expectReplay(c.node(get("/services/api", false)), "/services/api/a")
-		c.quiet()
+		c.expectReplay(c.sendOp(get("/services", false)), "/services/api")
+		c.do(get("/services", false), jute.CodeOK) // A second read must not repeat the event.
+		c.expectReplay(c.sendOp(get("/services/api", false)), "/services/api/a")
+		c.expectNoEvent()
 	}
 }
 
@@ -79,34 +79,36 @@ func TestReplaySkipsStrongUnwatchedAndUnreadableZnodes(t *testing.T) {
 	unreadable.ACL = []jute.ACL{{
 		Perms: int32(tiers.PermWrite), Scheme: jute.NullString{S: "world", Valid: true}, ID: "anyone",
 	}}
-	c.do(unreadable, 0)
+	c.do(unreadable, jute.CodeOK)
 	c.addWatch("/strong", jute.AddRecursive)
 	c.addWatch("/services/api", jute.AddRecursive)
-	c.expectReplay(c.node(get("/strong", false)))
-	c.expectReplay(c.node(get("/services", false)))
-	c.expectReplay(c.node(get("/services/api", false)), "/services/api/b")
-	c.quiet()
+	c.expectReplay(c.sendOp(get("/strong", false)))
+	c.expectReplay(c.sendOp(get("/services", false)))
+	c.expectReplay(c.sendOp(get("/services/api", false)), "/services/api/b")
+	c.expectNoEvent()
 }
 
 func TestReplayRetriesFailedReads(t *testing.T) {
+	t.Parallel()
 	c, tier := newReplayClient(t, "/services", "/services/a")
 	c.addWatch("/services", jute.AddRecursive)
 	tier.failNext.Store(true)
-	c.expectReplay(c.node(get("/services", false)), "/services/a")
+	c.expectReplay(c.sendOp(get("/services", false)), "/services/a")
 }
 
 func TestReplayOfLargeDirectoryKeepsSlowClientConnected(t *testing.T) {
+	t.Parallel()
 	paths := []string{"/services"}
 	for i := range 400 { // 16 MB of events, four times the connection's limit
 		paths = append(paths, fmt.Sprintf("/services/%04d%s", i, strings.Repeat("x", 40000)))
 	}
 	c, tier := newReplayClient(t, paths...)
 	c.addWatch("/services", jute.AddRecursive)
-	xid := c.node(get("/services", false))
+	xid := c.sendOp(get("/services", false))
 	// Stall the client until the replay stops making progress.
 	for last := int64(-1); tier.reads.Load() != last; time.Sleep(time.Second) {
 		last = tier.reads.Load()
 	}
 	c.expectReplay(xid, paths[1:]...)
-	c.quiet()
+	c.expectNoEvent()
 }

@@ -8,7 +8,8 @@ import (
 )
 
 func BenchmarkAppendReply(b *testing.B) {
-	s := &slot{op: jute.OpGetData, xid: 1, receipt: tiers.Receipt{View: tiers.View{Data: make([]byte, 100)}}}
+	s := &slot{op: jute.OpGetData, xid: 1,
+		receipt: tiers.Receipt{View: tiers.View{Data: make([]byte, 100)}}}
 	buf := make([]byte, 0, 1024)
 	b.ReportAllocs()
 	for b.Loop() {

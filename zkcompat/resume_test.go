@@ -11,22 +11,22 @@ import (
 )
 
 func TestAgentExpiresSessionWithForeignZxid(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.SessionsWait = true })
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.SessionsWait = true })
 	const foreign = 1000
-	if c := w.resume(w.connect(), foreign); c.SessionID != 0 || c.Timeout != 0 {
+	if c := ts.resume(ts.connect(), foreign); c.SessionID != 0 || c.Timeout != 0 {
 		t.Errorf("response = %+v, want an expired session", c.ConnectResponse)
 	}
-	c := w.dial()
-	c.greet(jute.ConnectRequest{Timeout: 30000, LastZxidSeen: foreign, Password: make([]byte, 16)})
-	c.do(create("/a", ""), 0)
+	c := ts.dial()
+	c.handshake(jute.ConnectRequest{Timeout: 30000, LastZxidSeen: foreign, Password: make([]byte, 16)})
+	c.do(create("/a", ""), jute.CodeOK)
 }
 
 func TestXidRestartOnReadIsRecorded(t *testing.T) {
 	tree := memtier.New(memtier.Options{})
-	w := newWorldOver(t, tree, tree)
-	c := w.resume(w.connect(), 0)
-	c.do(get("/", false), 0)
-	c.do(create("/a", ""), 0)
+	ts := newTestServerWithTier(t, tree, tree)
+	c := ts.resume(ts.connect(), 0)
+	c.do(get("/", false), jute.CodeOK)
+	c.do(create("/a", ""), jute.CodeOK)
 	o := tree.OutcomeOf(tiers.SessionID(c.SessionID), 2, time.Time{})
 	if o.Fate.String() != "ambiguous" {
 		t.Errorf("fate = %v, want ambiguous", o.Fate)
@@ -43,28 +43,28 @@ func (r readonlyConfig) Contract(path string) tiers.Contract {
 }
 
 func TestSetWatchesIsQuietOnUnchangedReadonlyRoutes(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.Tier = readonlyConfig{c.Tier} })
-	c := w.connect()
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = readonlyConfig{c.Tier} })
+	c := ts.connect()
 	for _, path := range []string{"/strong", "/config", "/config/a"} {
-		c.do(create(path, "old"), 0)
+		c.do(create(path, "old"), jute.CodeOK)
 	}
-	last := c.do(set("/config/a", "new"), 0).Zxid
-	c = w.resume(c, last)
+	last := c.do(set("/config/a", "new"), jute.CodeOK).Zxid
+	c = ts.resume(c, last)
 	q := jute.SetWatches{
 		Since: last, Data: []string{"/strong", "/config/a"}, Exist: []string{"/config/b"},
 		Children: []string{"/config"},
 	}
-	c.sendAs(-8, jute.OpSetWatches, q.Append(nil, false))
-	c.want(-8, 0)
+	c.sendWithXid(xidSetWatches, jute.OpSetWatches, q.Append(nil, false))
+	c.expectReply(xidSetWatches, jute.CodeOK)
 
-	xid := c.node(set("/config/a", "newer"))
-	c.event(changed, "/config/a")
-	c.want(xid, 0)
-	xid = c.node(set("/strong", "new"))
-	c.event(changed, "/strong")
-	c.want(xid, 0)
-	xid = c.node(create("/config/b", ""))
-	c.event(created, "/config/b")
-	c.event(children, "/config")
-	c.want(xid, 0)
+	xid := c.sendOp(set("/config/a", "newer"))
+	c.expectEvent(changed, "/config/a")
+	c.expectReply(xid, jute.CodeOK)
+	xid = c.sendOp(set("/strong", "new"))
+	c.expectEvent(changed, "/strong")
+	c.expectReply(xid, jute.CodeOK)
+	xid = c.sendOp(create("/config/b", ""))
+	c.expectEvent(created, "/config/b")
+	c.expectEvent(children, "/config")
+	c.expectReply(xid, jute.CodeOK)
 }

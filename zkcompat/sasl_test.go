@@ -22,19 +22,19 @@ func (fakeGSSAPI) Step(token []byte) ([]byte, string, error) {
 }
 
 func TestFirstTokenSelectsSASLMechanism(t *testing.T) {
-	both := newWorld(t, withSASL, func(c *zkcompat.Config) { c.SASL.GSSAPI = fakeGSSAPI{} })
-	both.connect().sasl([]byte{}, "bob", "secret")
+	both := newTestServer(t, withSASL, func(c *zkcompat.Config) { c.SASL.GSSAPI = fakeGSSAPI{} })
+	both.connect().loginSASL([]byte{}, "bob", "secret")
 	c := both.connect()
 	if code, _ := c.saslToken([]byte("\x60hbase@A")); code != 0 || c.whoAmI() != "sasl:hbase@A" {
-		t.Errorf("code %d, identity %q", code, c.whoAmI())
+		t.Errorf("GSSAPI login = code %d, identity %q; want code 0, sasl:hbase@A", code, c.whoAmI())
 	}
 
-	only := newWorld(t, func(c *zkcompat.Config) { c.SASL = &zkcompat.SASL{GSSAPI: fakeGSSAPI{}} })
+	only := newTestServer(t, func(c *zkcompat.Config) { c.SASL = &zkcompat.SASL{GSSAPI: fakeGSSAPI{}} })
 	for _, token := range []string{"", "\x60"} {
 		c := only.connect()
 		if code, _ := c.saslToken([]byte(token)); code != jute.CodeAuthFailed {
-			t.Errorf("token %q: code %d", token, code)
+			t.Errorf("token %q: code = %d, want AuthFailed", token, code)
 		}
-		c.closed()
+		c.expectClosed()
 	}
 }

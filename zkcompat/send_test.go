@@ -8,56 +8,55 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// What a socket does not take at once follows at the client's pace, in order: replies far beyond
-// what a socket holds, asked for before the first of them is read, and events among them.
-func TestSendToAClientThatReadsLate(t *testing.T) {
-	const asked, size = 200, 1 << 17
-	w := newWorld(t)
-	late, writer := w.connect(), w.connect()
-	late.do(create("/big", strings.Repeat("x", size)), 0)
-	late.do(create("/watched", ""), 0)
-	late.do(get("/watched", true), 0)
-	first := late.xid + 1
-	for range asked {
-		late.node(get("/big", false))
+// The client requests far more data than a socket buffers before it reads anything. All replies,
+// and an event among them, still arrive in order.
+func TestSlowReaderReceivesAllRepliesInOrder(t *testing.T) {
+	const requests, size = 200, 1 << 17
+	ts := newTestServer(t)
+	slow, writer := ts.connect(), ts.connect()
+	slow.do(create("/big", strings.Repeat("x", size)), jute.CodeOK)
+	slow.do(create("/watched", ""), jute.CodeOK)
+	slow.do(get("/watched", true), jute.CodeOK)
+	first := slow.xid + 1
+	for range requests {
+		slow.sendOp(get("/big", false))
 	}
-	writer.do(set("/watched", "new"), 0)
+	writer.do(set("/watched", "new"), jute.CodeOK)
 	events := 0
-	for xid := first; xid < first+asked || events == 0; { // it may be the last
-		r := late.recv()
+	for xid := first; xid < first+requests || events == 0; { // the event may arrive last
+		r := slow.recv()
 		if r.Xid == jute.XidEvent && events == 0 {
 			events++
 			continue
 		}
 		if r.Xid != xid || len(r.Buffer()) != size {
-			t.Fatalf("reply to %d, want %d", r.Xid, xid)
+			t.Fatalf("got a reply with xid %d, want xid %d with all of its data", r.Xid, xid)
 		}
 		xid++
 	}
-	late.do(get("/big", false), 0)
+	slow.do(get("/big", false), jute.CodeOK)
 }
 
-// Everyone of a crowd gets every event and every reply, in order: each re-reads what it is told of,
-// with a watch.
-func TestSendToACrowd(t *testing.T) {
+// Each watcher rereads the znode with a new watch after each event, and must see the change.
+func TestManyWatchersReceiveEveryEvent(t *testing.T) {
 	const watchers, rounds = 50, 20
-	w := newWorld(t)
-	w.connect().do(create("/watched", ""), 0)
-	crowd := make([]*raw, watchers)
-	for i := range crowd {
-		crowd[i] = w.connect()
-		crowd[i].do(get("/watched", true), 0)
+	ts := newTestServer(t)
+	ts.connect().do(create("/watched", ""), jute.CodeOK)
+	clients := make([]*rawClient, watchers)
+	for i := range clients {
+		clients[i] = ts.connect()
+		clients[i].do(get("/watched", true), jute.CodeOK)
 	}
-	writer := w.connect()
+	writer := ts.connect()
 	for round := range rounds {
-		writer.do(set("/watched", strings.Repeat("v", round)), 0)
-		for _, c := range crowd {
-			c.event(tiers.NodeDataChanged, "/watched")
-			c.node(get("/watched", true))
+		writer.do(set("/watched", strings.Repeat("v", round)), jute.CodeOK)
+		for _, c := range clients {
+			c.expectEvent(tiers.NodeDataChanged, "/watched")
+			c.sendOp(get("/watched", true))
 		}
-		for _, c := range crowd {
-			if r := c.want(c.xid, jute.CodeOK); len(r.Buffer()) != round {
-				t.Fatalf("round %d: it reads something older", round)
+		for _, c := range clients {
+			if r := c.expectReply(c.xid, jute.CodeOK); len(r.Buffer()) != round {
+				t.Fatalf("round %d: getData after the event returned older data", round)
 			}
 		}
 	}

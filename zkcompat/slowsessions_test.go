@@ -6,53 +6,54 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// slowSessions opens no session while it is held.
+// slowSessions blocks Open while held is set.
 type slowSessions struct {
 	tiers.Sessions
 
-	held  atomic.Pointer[chan struct{}] // nil: it is not
-	waits atomic.Int64                  // those that wait for that
+	held  atomic.Pointer[chan struct{}] // if not nil, Open waits until it is closed
+	waits atomic.Int64                  // the number of blocked calls
 }
 
 func (s *slowSessions) Open(
-	ctx context.Context, timeout time.Duration, cut func(error),
+	ctx context.Context, timeout time.Duration, disconnect func(error),
 ) (tiers.Lease, error) {
 	if held := s.held.Load(); held != nil {
 		s.waits.Add(1)
 		<-*held
 	}
-	return s.Sessions.Open(ctx, timeout, cut)
+	return s.Sessions.Open(ctx, timeout, disconnect)
 }
 
-// Where sessions are opened by another process, which may not answer, those who have one are served
-// meanwhile.
-func TestSlowSessions(t *testing.T) {
+// On an agent, another process opens the sessions and may not respond. Clients that already have a
+// session are still served.
+func TestBlockedSessionOpenDoesNotDelayOtherClients(t *testing.T) {
 	const many = 20
 	slow := new(slowSessions)
-	w := newWorld(t, func(cfg *zkcompat.Config) {
+	ts := newTestServer(t, func(cfg *zkcompat.Config) {
 		slow.Sessions = cfg.Sessions
 		cfg.Sessions, cfg.SessionsWait = slow, true
 	})
-	c := w.connect()
+	c := ts.connect()
 	release := make(chan struct{})
 	slow.held.Store(&release)
 	connect := jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16)}
-	var others []*raw
+	var others []*rawClient
 	for range many {
-		o := w.dial()
-		o.bytes(script(connect.Append(nil)))
+		o := ts.dial()
+		o.write(zkclient.Frames(connect.Append(nil)))
 		others = append(others, o)
 	}
-	w.until(func() bool { return slow.waits.Load() == many })
-	c.do(get("/", false), 0)
+	ts.waitFor("all handshakes are blocked", func() bool { return slow.waits.Load() == many })
+	c.do(get("/", false), jute.CodeOK)
 	close(release)
 	for _, o := range others {
-		o.body() // of the connect response
-		o.do(get("/", false), 0)
+		o.readFrame() // the connect response
+		o.do(get("/", false), jute.CodeOK)
 	}
 }

@@ -16,12 +16,13 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// withTLS serves TLS on a port of its own.
+// withTLS serves TLS on a separate port.
 func withTLS(t *testing.T, config *tls.Config) option {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -31,53 +32,43 @@ func withTLS(t *testing.T, config *tls.Config) option {
 	return func(c *zkcompat.Config) { c.TLS = &zkcompat.TLS{Listen: l, Config: config} }
 }
 
-func unify(config *tls.Config) option {
+// withUnifiedTLS serves TLS and plaintext on the same port.
+func withUnifiedTLS(config *tls.Config) option {
 	return func(c *zkcompat.Config) { c.TLS = &zkcompat.TLS{Unify: true, Config: config} }
 }
 
-// dialTLS opens a TLS connection to the port for that.
-func (w *world) dialTLS(config *tls.Config) *raw {
-	w.t.Helper()
-	return w.dialAt(w.server.SecureAddr(), config)
+// dialTLS opens a TLS connection to the secure port.
+func (ts *testServer) dialTLS(config *tls.Config) *rawClient {
+	ts.t.Helper()
+	return ts.dialTLSAt(ts.server.SecureAddr(), config)
 }
 
-func (w *world) dialAt(addr net.Addr, config *tls.Config) *raw {
-	w.t.Helper()
+func (ts *testServer) dialTLSAt(addr net.Addr, config *tls.Config) *rawClient {
+	ts.t.Helper()
 	tcp, err := net.Dial("tcp", addr.String())
 	if err != nil {
-		w.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
-	w.t.Cleanup(func() { tcp.Close() })
+	ts.t.Cleanup(func() { tcp.Close() })
 	nc := tls.Client(tcp, config)
 	if err := nc.SetDeadline(time.Now().Add(testTimeout)); err != nil {
-		w.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
-	return &raw{t: w.t, nc: nc}
+	return &rawClient{t: ts.t, nc: nc}
 }
 
-// greeted opens a session on the connection.
-func (c *raw) greeted() *raw {
-	c.t.Helper()
-	c.greet(jute.ConnectRequest{Timeout: 30000, HasReadOnly: true})
-	if c.SessionID == 0 {
-		c.t.Fatal("no session")
-	}
-	return c
-}
-
-// refused expects that no session can be had on the connection.
-func (c *raw) refused() {
+// expectHandshakeRejected checks that the connection cannot open a session.
+func (c *rawClient) expectHandshakeRejected() {
 	c.t.Helper()
 	q := jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16)}
-	body := q.Append(nil)
-	if _, err := c.nc.Write(append(jute.AppendInt(nil, int32(len(body))), body...)); err != nil {
+	if _, err := c.nc.Write(zkclient.Frames(q.Append(nil))); err != nil {
 		return
 	}
-	c.closed()
+	c.expectClosed()
 }
 
-// serial is that of the certificate that the server shows.
-func (c *raw) serial() int64 {
+// serverSerial returns the serial number of the server's certificate.
+func (c *rawClient) serverSerial() int64 {
 	c.t.Helper()
 	nc := c.nc.(*tls.Conn)
 	if err := nc.Handshake(); err != nil {
@@ -86,153 +77,161 @@ func (c *raw) serial() int64 {
 	return nc.ConnectionState().PeerCertificates[0].SerialNumber.Int64()
 }
 
-// whoAmI is the connection's identities but for the address, as scheme:id.
-func (c *raw) whoAmI() string {
+// whoAmI returns the connection's identities as scheme:id, except for its IP address.
+func (c *rawClient) whoAmI() string {
 	c.t.Helper()
-	r := c.want(c.send(jute.OpWhoAmI, nil), 0)
+	r := c.expectReply(c.send(jute.OpWhoAmI, nil), jute.CodeOK)
 	var all []string
 	for range r.Int() {
 		if scheme, id := r.String(), r.String(); scheme != "ip" {
 			all = append(all, scheme+":"+id)
 		} else if id != "127.0.0.1" {
-			c.t.Errorf("the address is %s", id)
+			c.t.Errorf("whoAmI reported address %s, want 127.0.0.1", id)
 		}
 	}
 	return strings.Join(all, " ")
 }
 
-func TestTLS(t *testing.T) {
+func TestSecurePortServesOnlyTLS(t *testing.T) {
 	ca := newAuthority(t, "ca")
-	w := newWorld(t, withTLS(t, newFiles(t, ca, nil).load().Config()))
-	trusting := &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}
+	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()))
+	clientTLS := &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}
 
-	c := w.dialTLS(trusting).greeted()
-	c.do(create("/a", strings.Repeat("x", 100_000)), 0)
-	if got := c.do(get("/a", true), 0).Buffer(); len(got) != 100_000 {
-		t.Errorf("%d bytes", len(got))
+	c := ts.dialTLS(clientTLS).openSession()
+	c.do(create("/a", strings.Repeat("x", 100_000)), jute.CodeOK)
+	if got := c.do(get("/a", true), jute.CodeOK).Buffer(); len(got) != 100_000 {
+		t.Errorf("getData(/a) returned %d bytes, want 100000", len(got))
 	}
-	if who := c.whoAmI(); who != "" {
-		t.Errorf("identities: %s", who)
+	if identity := c.whoAmI(); identity != "" {
+		t.Errorf("whoAmI without a client certificate = %q, want no identities", identity)
 	}
-	plain := w.connect() // the other port stays as it is
-	plain.do(set("/a", "2"), 0)
-	c.event(tiers.NodeDataChanged, "/a")
-	c.want(c.send(jute.OpCloseSession, nil), 0)
-	if b, err := io.ReadAll(c.nc); err != nil || len(b) > 0 { // a TLS end, not a cut
-		t.Errorf("at the end: %q, %v", b, err)
-	}
-
-	word := w.dialTLS(trusting)
-	word.bytes([]byte("conf"))
-	_, securePort, _ := net.SplitHostPort(w.server.SecureAddr().String())
-	_, port, _ := net.SplitHostPort(w.server.Addr().String())
-	if b, err := io.ReadAll(word.nc); err != nil || !strings.HasPrefix(string(b), "clientPort="+port+"\nsecureClientPort="+securePort+"\n") {
-		t.Errorf("conf: %q, %v", b, err)
+	plain := ts.connect() // the plaintext port still works
+	plain.do(set("/a", "2"), jute.CodeOK)
+	c.expectEvent(tiers.NodeDataChanged, "/a")
+	c.expectReply(c.send(jute.OpCloseSession, nil), jute.CodeOK)
+	if b, err := io.ReadAll(c.nc); err != nil || len(b) > 0 { // expect a clean TLS shutdown
+		t.Errorf("read after closeSession = %q, %v; want a clean EOF", b, err)
 	}
 
-	// Plain text on the port for TLS, and TLS on the plain port.
-	lost, err := net.Dial("tcp", w.server.SecureAddr().String())
+	word := ts.dialTLS(clientTLS)
+	word.write([]byte("conf"))
+	_, securePort, _ := net.SplitHostPort(ts.server.SecureAddr().String())
+	_, port, _ := net.SplitHostPort(ts.server.Addr().String())
+	if b, err := io.ReadAll(word.nc); err != nil ||
+		!strings.HasPrefix(string(b), "clientPort="+port+"\nsecureClientPort="+securePort+"\n") {
+		t.Errorf("conf = %q, %v; want both ports", b, err)
+	}
+
+	// Plaintext fails on the secure port, and TLS fails on the plaintext port.
+	plainConn, err := net.Dial("tcp", ts.server.SecureAddr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.t.Cleanup(func() { lost.Close() })
-	stray := &raw{t: t, nc: lost}
-	if err := lost.SetDeadline(time.Now().Add(testTimeout)); err != nil {
+	ts.t.Cleanup(func() { plainConn.Close() })
+	stray := &rawClient{t: t, nc: plainConn}
+	if err := plainConn.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	stray.bytes([]byte("ruok\n"))
-	if b, err := io.ReadAll(lost); err == nil && bytes.Contains(b, []byte("imok")) {
-		t.Errorf("plain text is answered: %q", b)
+	stray.write([]byte("ruok\n"))
+	if b, err := io.ReadAll(plainConn); err == nil && bytes.Contains(b, []byte("imok")) {
+		t.Errorf("plaintext ruok on the secure port = %q, want no response", b)
 	}
-	w.dialAt(w.server.Addr(), trusting).refused()
+	ts.dialTLSAt(ts.server.Addr(), clientTLS).expectHandshakeRejected()
 }
 
-func TestPortUnification(t *testing.T) {
+func TestUnifiedPortServesTLSAndPlaintext(t *testing.T) {
 	ca := newAuthority(t, "ca")
-	w := newWorld(t, unify(newFiles(t, ca, ca).load().Config()))
-	if w.server.SecureAddr() != nil {
-		t.Errorf("a TLS port: %v", w.server.SecureAddr())
+	ts := newTestServer(t, withUnifiedTLS(newCertFiles(t, ca, ca).load().Config()))
+	if ts.server.SecureAddr() != nil {
+		t.Errorf("SecureAddr() = %v, want nil", ts.server.SecureAddr())
 	}
-	bob := &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1", Certificates: []tls.Certificate{ca.pair(2, pkix.Name{CommonName: "bob"})}}
-	c := w.dialAt(w.server.Addr(), bob).greeted()
-	if who := c.whoAmI(); who != "x509:CN=bob" {
-		t.Errorf("by TLS: %q", who)
+	bob := &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1",
+		Certificates: []tls.Certificate{ca.pair(2, pkix.Name{CommonName: "bob"})}}
+	c := ts.dialTLSAt(ts.server.Addr(), bob).openSession()
+	if identity := c.whoAmI(); identity != "x509:CN=bob" {
+		t.Errorf("whoAmI over TLS = %q, want x509:CN=bob", identity)
 	}
-	c.do(create("/a", "1"), 0)
-	plain := w.connect()
-	if who := plain.whoAmI(); who != "" {
-		t.Errorf("without TLS: %q", who)
+	c.do(create("/a", "1"), jute.CodeOK)
+	plain := ts.connect()
+	if identity := plain.whoAmI(); identity != "" {
+		t.Errorf("whoAmI over plaintext = %q, want no identities", identity)
 	}
-	plain.do(get("/a", false), 0)
-	if got := w.ask("ruok"); got != "imok" {
-		t.Errorf("ruok: %q", got)
+	plain.do(get("/a", false), jute.CodeOK)
+	if got := ts.fourLetterWord("ruok"); got != "imok" {
+		t.Errorf("ruok = %q, want imok", got)
 	}
-	// no certificate
-	w.dialAt(w.server.Addr(), &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).refused()
+	// A TLS client without a certificate is rejected.
+	ts.dialTLSAt(ts.server.Addr(),
+		&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).expectHandshakeRejected()
 
-	conn, _ := w.client(func(network, addr string, timeout time.Duration) (net.Conn, error) {
+	conn, _ := ts.connectGoClient(func(network, addr string, timeout time.Duration) (net.Conn, error) {
 		return tls.DialWithDialer(&net.Dialer{Timeout: timeout}, network, addr, bob)
 	})
 	if data, _, err := conn.Get("/a"); err != nil || string(data) != "1" {
-		t.Errorf("%q, %v", data, err)
+		t.Errorf("Get(/a) = %q, %v; want \"1\"", data, err)
 	}
 	if _, err := conn.SetACL("/a", zk.AuthACL(zk.PermAll), -1); err != nil {
 		t.Error(err)
 	}
 	plain.do(get("/a", false), jute.CodeNoAuth)
-	c.do(get("/a", false), 0)
+	c.do(get("/a", false), jute.CodeOK)
 }
 
-func TestClientCertificates(t *testing.T) {
-	ca, stranger := newAuthority(t, "ca"), newAuthority(t, "stranger")
+func TestClientAuthModesMapCertificatesToIdentities(t *testing.T) {
+	ca, otherCA := newAuthority(t, "ca"), newAuthority(t, "stranger")
 	bob := pkix.Name{CommonName: "bob", Organization: []string{"Strata, Inc."}, Country: []string{"DE"}}
-	const name = `CN=bob,O=Strata\, Inc.,C=DE`
+	const subject = `CN=bob,O=Strata\, Inc.,C=DE`
 	config := func(certs ...tls.Certificate) *tls.Config {
 		return &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1", Certificates: certs}
 	}
-	known, unknown := ca.pair(2, bob), stranger.pair(3, bob)
-	super := func(c *zkcompat.Config) { c.TLS.SuperUser = name }
-	for what, row := range map[string]struct {
+	known, unknown := ca.pair(2, bob), otherCA.pair(3, bob)
+	super := func(c *zkcompat.Config) { c.TLS.SuperUser = subject }
+	for name, row := range map[string]struct {
 		auth                 zkcompat.ClientAuth
 		opts                 []option
-		with, without, wrong string // identities; "-" for no session
+		with, without, wrong string // expected identities; "-" if the handshake fails
 	}{
-		"need":  {zkcompat.NeedCertificate, nil, "x509:" + name, "-", "-"},
-		"want":  {zkcompat.WantCertificate, nil, "x509:" + name, "", "-"},
+		"need":  {zkcompat.NeedCertificate, nil, "x509:" + subject, "-", "-"},
+		"want":  {zkcompat.WantCertificate, nil, "x509:" + subject, "", "-"},
 		"none":  {zkcompat.NoCertificate, nil, "", "", ""},
-		"super": {zkcompat.NeedCertificate, []option{super}, "x509:" + name + " super:", "-", "-"},
+		"super": {zkcompat.NeedCertificate, []option{super}, "x509:" + subject + " super:", "-", "-"},
 	} {
-		t.Run(what, func(t *testing.T) {
-			f := newFiles(t, ca, ca)
+		t.Run(name, func(t *testing.T) {
+			f := newCertFiles(t, ca, ca)
 			f.ClientAuth = row.auth
-			w := newWorld(t, append([]option{withTLS(t, f.load().Config())}, row.opts...)...)
+			ts := newTestServer(t, append([]option{withTLS(t, f.load().Config())}, row.opts...)...)
 			for _, c := range []struct {
 				certs []tls.Certificate
 				want  string
-			}{{[]tls.Certificate{known}, row.with}, {nil, row.without}, {[]tls.Certificate{unknown}, row.wrong}} {
-				// A client that sends its certificate whatever CAs the server names.
+			}{{[]tls.Certificate{known}, row.with}, {nil, row.without},
+				{[]tls.Certificate{unknown}, row.wrong}} {
+				// Send the certificate regardless of which CAs the server lists.
 				tc := config(c.certs...)
 				if len(c.certs) > 0 {
-					tc.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.certs[0], nil }
+					tc.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+						return &c.certs[0], nil
+					}
 				}
-				conn := w.dialTLS(tc)
+				conn := ts.dialTLS(tc)
 				if c.want == "-" {
-					conn.refused()
-				} else if got := conn.greeted().whoAmI(); got != c.want {
-					t.Errorf("%q, want %q", got, c.want)
+					conn.expectHandshakeRejected()
+				} else if got := conn.openSession().whoAmI(); got != c.want {
+					t.Errorf("whoAmI = %q, want %q", got, c.want)
 				}
 			}
 		})
 	}
 }
 
-// Handshakes that never finish delay no other connection, and end in time.
-func TestSlowTLSHandshakes(t *testing.T) {
+func TestStalledTLSHandshakesTimeOutWithoutBlockingOthers(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t, "ca")
-	w := newWorld(t, withTLS(t, newFiles(t, ca, nil).load().Config()), func(c *zkcompat.Config) { c.HandshakeTimeout = 3 * time.Second })
+	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()), func(c *zkcompat.Config) {
+		c.HandshakeTimeout = 3 * time.Second
+	})
 	var slow []net.Conn
 	for i := range 20 {
-		nc, err := net.Dial("tcp", w.server.SecureAddr().String())
+		nc, err := net.Dial("tcp", ts.server.SecureAddr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -242,62 +241,65 @@ func TestSlowTLSHandshakes(t *testing.T) {
 		}
 		slow = append(slow, nc)
 	}
-	w.dialTLS(&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).greeted()
+	ts.dialTLS(&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).openSession()
 	for _, nc := range slow {
 		if err := nc.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 			t.Fatal(err)
 		}
-		c := &raw{t: t, nc: nc}
-		c.closed()
+		c := &rawClient{t: t, nc: nc}
+		c.expectClosed()
 	}
 }
 
-// A server that closes does not wait for handshakes.
-func TestCloseInTLSHandshake(t *testing.T) {
+func TestServerCloseDoesNotWaitForTLSHandshake(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t, "ca")
-	w := newWorld(t, withTLS(t, newFiles(t, ca, nil).load().Config()), func(c *zkcompat.Config) { c.HandshakeTimeout = time.Hour })
-	nc, err := net.Dial("tcp", w.server.SecureAddr().String())
+	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()), func(c *zkcompat.Config) {
+		c.HandshakeTimeout = time.Hour
+	})
+	nc, err := net.Dial("tcp", ts.server.SecureAddr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	w.until(func() bool { return w.server.Stats().Connections == 1 })
+	ts.waitFor("the connection is accepted", func() bool { return ts.server.Stats().Connections == 1 })
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	if err := w.server.Close(ctx); err != nil {
+	if err := ts.server.Close(ctx); err != nil {
 		t.Error(err)
 	}
-	c := &raw{t: t, nc: nc}
-	c.closed()
+	c := &rawClient{t: t, nc: nc}
+	c.expectClosed()
 }
 
-func TestCertificatesAreReloaded(t *testing.T) {
+func TestReloadReplacesCertificatesAndKeepsConnections(t *testing.T) {
 	ca, next := newAuthority(t, "ca"), newAuthority(t, "next")
-	f := newFiles(t, ca, ca)
+	f := newCertFiles(t, ca, ca)
 	certs := f.load()
-	w := newWorld(t, withTLS(t, certs.Config()))
-	client := func(server, signer *authority) *raw {
-		return w.dialTLS(&tls.Config{RootCAs: server.pool(), ServerName: "127.0.0.1", Certificates: []tls.Certificate{signer.pair(7, pkix.Name{CommonName: "bob"})}})
+	ts := newTestServer(t, withTLS(t, certs.Config()))
+	client := func(server, signer *authority) *rawClient {
+		return ts.dialTLS(&tls.Config{RootCAs: server.pool(), ServerName: "127.0.0.1",
+			Certificates: []tls.Certificate{signer.pair(7, pkix.Name{CommonName: "bob"})}})
 	}
-	old := client(ca, ca).greeted()
-	if n := client(ca, ca).serial(); n != 100 {
-		t.Errorf("certificate %d", n)
+	old := client(ca, ca).openSession()
+	if n := client(ca, ca).serverSerial(); n != 100 {
+		t.Errorf("initial serial number = %d, want 100", n)
 	}
 
 	f.replace(ca.sign(101, pkix.Name{CommonName: "server"}))
 	if err := certs.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if n := client(ca, ca).serial(); n != 101 {
-		t.Errorf("certificate %d after the change", n)
+	if n := client(ca, ca).serverSerial(); n != 101 {
+		t.Errorf("serial number after Reload = %d, want 101", n)
 	}
 
 	f.write(f.Key, []byte("broken"))
 	if err := certs.Reload(); err == nil || !strings.Contains(err.Error(), f.Key) {
-		t.Errorf("a broken key: %v", err)
+		t.Errorf("Reload() with a corrupt key = %v, want an error that names the file", err)
 	}
-	if n := client(ca, ca).serial(); n != 101 {
-		t.Errorf("certificate %d after a broken change", n)
+	if n := client(ca, ca).serverSerial(); n != 101 {
+		t.Errorf("serial number after a failed Reload = %d, want 101", n)
 	}
 
 	f.replace(next.sign(102, pkix.Name{CommonName: "server"}))
@@ -305,95 +307,99 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	if err := certs.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	client(next, ca).refused() // its CA is no longer the one
-	if who := client(next, next).greeted().whoAmI(); who != "x509:CN=bob" {
-		t.Errorf("%q", who)
+	client(next, ca).expectHandshakeRejected() // the old CA is no longer trusted
+	if identity := client(next, next).openSession().whoAmI(); identity != "x509:CN=bob" {
+		t.Errorf("whoAmI = %q, want x509:CN=bob", identity)
 	}
-	old.do(create("/a", ""), 0) // who is connected stays so
+	old.do(create("/a", ""), jute.CodeOK) // existing connections stay open
 }
 
-func TestCertificateFilesThatFail(t *testing.T) {
+func TestLoadCertificatesRejectsInvalidFiles(t *testing.T) {
 	ca := newAuthority(t, "ca")
-	for what, spoil := range map[string]func(*files){
-		"no such file": func(f *files) { f.Cert += "x" },
-		"private key": func(f *files) { // of another certificate
+	for name, corrupt := range map[string]func(*certFiles){
+		"no such file": func(f *certFiles) { f.Cert += "x" },
+		"private key": func(f *certFiles) { // the key of another certificate
 			_, key := ca.sign(1, pkix.Name{CommonName: "other"})
 			f.write(f.Key, key)
 		},
-		"no PEM certificate": func(f *files) { f.write(f.CA, []byte("nothing")) },
-		"client CA file":     func(f *files) { f.CA += "x" },
+		"no PEM certificate": func(f *certFiles) { f.write(f.CA, []byte("nothing")) },
+		"client CA file":     func(f *certFiles) { f.CA += "x" },
 	} {
-		f := newFiles(t, ca, ca)
-		spoil(f)
-		if _, err := zkcompat.LoadCertificates(f.CertificateFiles, nil); err == nil || !strings.Contains(err.Error(), what) {
-			t.Errorf("%v, want %q", err, what)
+		f := newCertFiles(t, ca, ca)
+		corrupt(f)
+		if _, err := zkcompat.LoadCertificates(f.CertificateFiles, nil); err == nil ||
+			!strings.Contains(err.Error(), name) {
+			t.Errorf("LoadCertificates() = %v, want an error containing %q", err, name)
 		}
 	}
 }
 
-func TestTLSThatIsNotComplete(t *testing.T) {
-	for what, cfg := range map[string]*zkcompat.TLS{
-		"certificate": {Unify: true}, "listener": {Config: &tls.Config{}}, "super user": {Unify: true, Config: &tls.Config{}, SuperUser: "CN=x"},
+func TestListenRejectsIncompleteTLSConfig(t *testing.T) {
+	for name, cfg := range map[string]*zkcompat.TLS{
+		"certificate": {Unify: true}, "listener": {Config: &tls.Config{}},
+		"super user": {Unify: true, Config: &tls.Config{}, SuperUser: "CN=x"},
 	} {
-		w := newWorld(t)
+		ts := newTestServer(t)
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer l.Close()
-		_, err = zkcompat.Listen(zkcompat.Config{Listen: l, Tier: w.sessions.Tier(), Sessions: w.sessions, TLS: cfg})
-		if err == nil || !strings.Contains(err.Error(), what) {
-			t.Errorf("%v, want %q", err, what)
+		_, err = zkcompat.Listen(zkcompat.Config{Listen: l, Tier: ts.sessions.Tier(),
+			Sessions: ts.sessions, TLS: cfg})
+		if err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("Listen() = %v, want an error containing %q", err, name)
 		}
 	}
 }
 
-// A client's address is its identity, behind TLS too, whatever its family.
-func TestAddressesOfBothFamilies(t *testing.T) {
+func TestIPACLMatchesIPv4AndIPv6ClientsOverTLS(t *testing.T) {
 	ca := newAuthority(t, "ca")
-	named := &named{}
-	w := newWorld(t, unify(newFiles(t, ca, nil).load().Config()), func(c *zkcompat.Config) { named.Listener, c.Listen = c.Listen, named })
-	from := func(addr string) *raw {
+	listener := &remoteAddrListener{}
+	ts := newTestServer(t, withUnifiedTLS(newCertFiles(t, ca, nil).load().Config()),
+		func(c *zkcompat.Config) {
+			listener.Listener, c.Listen = c.Listen, listener
+		})
+	from := func(addr string) *rawClient {
 		t.Helper()
-		named.remote.Store(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr)))
-		return w.dialAt(w.server.Addr(), &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).greeted()
+		listener.remote.Store(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr)))
+		return ts.dialTLSAt(ts.server.Addr(),
+			&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).openSession()
 	}
 	owner := from("[2001:db8::1]:5000")
 	q := create("/p", "")
-	q.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("ip"), ID: "2001:db8::/32"}, {Perms: 1, Scheme: scheme("ip"), ID: "10.0.0.0/8"}, {Perms: 1, Scheme: scheme("ip"), ID: "fe80::1"}}
-	owner.do(q, 0)
+	q.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("ip"), ID: "2001:db8::/32"},
+		{Perms: 1, Scheme: scheme("ip"), ID: "10.0.0.0/8"}, {Perms: 1, Scheme: scheme("ip"), ID: "fe80::1"}}
+	owner.do(q, jute.CodeOK)
 	for addr, code := range map[string]jute.Code{
 		"[2001:db8:ffff::2]:1": 0, "10.1.2.3:1": 0, "[::ffff:10.1.2.3]:1": 0, "[fe80::1%eth0]:1": 0,
-		"[2001:db9::1]:1": jute.CodeNoAuth, "11.1.2.3:1": jute.CodeNoAuth, "[::1]:1": jute.CodeNoAuth, "[::10.1.2.3]:1": jute.CodeNoAuth,
+		"[2001:db9::1]:1": jute.CodeNoAuth, "11.1.2.3:1": jute.CodeNoAuth,
+		"[::1]:1": jute.CodeNoAuth, "[::10.1.2.3]:1": jute.CodeNoAuth,
 	} {
-		if got := w.recvOf(from(addr), get("/p", false)); got != code {
-			t.Errorf("%s: %d, want %d", addr, got, code)
+		c := from(addr)
+		if got := c.recvFor(c.sendOp(get("/p", false))).Code; got != code {
+			t.Errorf("getData from %s = %d, want %d", addr, got, code)
 		}
 	}
 }
 
-func (w *world) recvOf(c *raw, q jute.NodeOp) jute.Code {
-	w.t.Helper()
-	return c.recvFor(c.node(q)).Code
-}
-
-// named is a listener whose clients say where they are.
-type named struct {
+// remoteAddrListener makes each accepted connection report remote as its address.
+type remoteAddrListener struct {
 	net.Listener
 	remote atomic.Pointer[net.TCPAddr]
 }
 
-func (l *named) Accept() (net.Conn, error) {
+func (l *remoteAddrListener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &namedConn{nc, l.remote.Load()}, nil
+	return &remoteAddrConn{nc, l.remote.Load()}, nil
 }
 
-type namedConn struct {
+type remoteAddrConn struct {
 	net.Conn
 	remote net.Addr
 }
 
-func (c *namedConn) RemoteAddr() net.Addr { return c.remote }
+func (c *remoteAddrConn) RemoteAddr() net.Addr { return c.remote }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"runtime"
 	"testing"
 	"time"
 
@@ -15,24 +14,26 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// FuzzUnifiedListener sends anything to a port for both, and expects that the connection ends with
-// its client, and that the next clients are served, with TLS and without.
+// FuzzUnifiedListener sends arbitrary bytes to a port that serves both TLS and plaintext. The
+// server must release the connection when the client closes it, and still serve both kinds of
+// client.
 func FuzzUnifiedListener(f *testing.F) {
 	ca := newAuthority(f, "ca")
-	trusting := &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}
+	clientTLS := &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}
 	f.Add([]byte{})
 	f.Add([]byte("ruok"))
 	f.Add([]byte{0x16})
 	f.Add([]byte{0x16, 3, 1, 0, 5, 1, 0, 0, 1, 0})
 	f.Add([]byte{0x16, 3, 3, 0x40, 1, 1, 0, 0x40, 0})
 	f.Add([]byte{0x15, 3, 3, 0, 2, 2, 40})
-	f.Add(helloOf(f, trusting))
+	f.Add(clientHello(f, clientTLS))
 
 	tier := memtier.New(memtier.Options{})
 	sessions := memtier.NewSessions(tier, 50*time.Millisecond, time.Minute)
-	l := newPipes()
-	cfg := zkcompat.Config{Listen: l, Tier: sessions.Tier(), Sessions: sessions, Logger: slog.New(slog.DiscardHandler)}
-	unify(newFiles(f, ca, nil).load().Config())(&cfg)
+	l := newPipeListener()
+	cfg := zkcompat.Config{Listen: l, Tier: sessions.Tier(), Sessions: sessions,
+		Logger: slog.New(slog.DiscardHandler)}
+	withUnifiedTLS(newCertFiles(f, ca, nil).load().Config())(&cfg)
 	server, err := zkcompat.Listen(cfg)
 	if err != nil {
 		f.Fatal(err)
@@ -52,7 +53,7 @@ func FuzzUnifiedListener(f *testing.F) {
 			t.Fatal(err)
 		}
 		go func() {
-			_, _ = nc.Write(stream) // it may be closed before it has taken all
+			_, _ = nc.Write(stream) // the server may close the connection first
 			nc.Close()
 		}()
 		for b := make([]byte, 4096); ; {
@@ -60,31 +61,25 @@ func FuzzUnifiedListener(f *testing.F) {
 				break
 			}
 		}
-		for deadline := time.Now().Add(testTimeout); server.Stats().Connections > 0; runtime.Gosched() {
-			if time.Now().After(deadline) {
-				t.Fatalf("the connection is still there: %+v", server.Stats())
-			}
-		}
-		for _, next := range []net.Conn{l.dial(), tls.Client(l.dial(), trusting)} {
-			c := &raw{t: t, nc: next}
-			c.greet(jute.ConnectRequest{Timeout: 30000})
-			c.want(c.send(jute.OpCloseSession, nil), 0)
-			c.closed()
+		waitForNoConnections(t, server)
+		for _, next := range []net.Conn{l.dial(), tls.Client(l.dial(), clientTLS)} {
+			c := &rawClient{t: t, nc: next}
+			c.handshake(jute.ConnectRequest{Timeout: 30000})
+			c.expectReply(c.send(jute.OpCloseSession, nil), jute.CodeOK)
+			c.expectClosed()
 			next.Close()
 		}
-		for server.Stats().Connections > 0 {
-			runtime.Gosched()
-		}
+		waitForNoConnections(t, server)
 	})
 }
 
-// helloOf is what a client sends first.
-func helloOf(f *testing.F, config *tls.Config) []byte {
+// clientHello returns the first TLS record that a client sends.
+func clientHello(f *testing.F, config *tls.Config) []byte {
 	f.Helper()
 	a, b := net.Pipe()
 	defer b.Close()
 	go func() {
-		_ = tls.Client(a, config).Handshake() // it fails when the pipe is closed
+		_ = tls.Client(a, config).Handshake() // fails when the pipe closes
 		a.Close()
 	}()
 	hello := make([]byte, 4096)

@@ -14,197 +14,189 @@ const (
 	children = tiers.NodeChildrenChanged
 )
 
-func exists(path string, watch bool) jute.NodeOp {
-	return jute.NodeOp{Op: jute.OpExists, Path: path, Watch: watch}
-}
-
-func list(path string, watch bool) jute.NodeOp {
-	return jute.NodeOp{Op: jute.OpGetChildren, Path: path, Watch: watch}
-}
-
-func (c *raw) addWatch(path string, mode int32) {
+func (c *rawClient) addWatch(path string, mode int32) {
 	c.t.Helper()
-	r := c.want(c.send(jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, path), mode)), 0)
+	r := c.expectReply(c.send(jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, path), mode)),
+		jute.CodeOK)
 	if r.Int() != 0 || r.Err() != nil || r.Decoder.Len() != 0 {
-		c.t.Errorf("the record of addWatch: %v, %d bytes left", r.Err(), r.Decoder.Len())
+		c.t.Errorf("addWatch reply: decode error %v, %d extra bytes; want only a zero error code",
+			r.Err(), r.Decoder.Len())
 	}
 }
 
-// quiet tells that no event is on its way: it would come before the answer of a read.
-func (c *raw) quiet() {
+// expectNoEvent checks that no event is pending. An event would precede the reply to a read.
+func (c *rawClient) expectNoEvent() {
 	c.t.Helper()
-	c.do(exists("/", false), 0)
+	c.do(exists("/", false), jute.CodeOK)
 }
 
-func TestOwnEventBeforeOwnReply(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
+func TestEventPrecedesReplyToTriggeringWrite(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
 	z := c.do(exists("/a", true), jute.CodeNoNode).Zxid
-	x := c.node(create("/a", "1"))
-	if r := c.event(created, "/a"); r.Zxid <= z {
-		t.Errorf("the event has zxid %d, read before it at %d", r.Zxid, z)
+	x := c.sendOp(create("/a", "1"))
+	if r := c.expectEvent(created, "/a"); r.Zxid <= z {
+		t.Errorf("event zxid = %d, want more than the earlier read's %d", r.Zxid, z)
 	}
-	c.want(x, 0)
-	c.do(get("/a", true), 0)
-	c.do(list("/a", true), 0)
-	c.do(list("/", true), 0)
-	x = c.node(remove("/a"))
-	c.event(deleted, "/a") // one for both watches
-	c.event(children, "/")
-	c.want(x, 0)
-	c.quiet()
+	c.expectReply(x, jute.CodeOK)
+	c.do(get("/a", true), jute.CodeOK)
+	c.do(list("/a", true), jute.CodeOK)
+	c.do(list("/", true), jute.CodeOK)
+	x = c.sendOp(remove("/a"))
+	c.expectEvent(deleted, "/a") // one event for both watches
+	c.expectEvent(children, "/")
+	c.expectReply(x, jute.CodeOK)
+	c.expectNoEvent()
 }
 
-// With everything pipelined, the reply that arms a watch still comes before the watch's event, and
-// that before the write's reply.
-func TestArmingReplyBeforeEvent(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	c.do(create("/a", ""), 0)
-	release := w.tier.Hold()
-	first := c.node(get("/a", true))
-	kids := c.node(list("/a", true))
-	write := c.node(set("/a", "1"))
-	again := c.node(get("/a", true))
-	child := c.node(create("/a/b", ""))
-	end := c.node(remove("/a/b"))
+// The reply that sets a watch precedes the watch's event, which precedes the write's reply.
+func TestPipelinedWatchReplyPrecedesItsEvent(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
+	c.do(create("/a", ""), jute.CodeOK)
+	release := ts.tier.Hold()
+	first := c.sendOp(get("/a", true))
+	kids := c.sendOp(list("/a", true))
+	write := c.sendOp(set("/a", "1"))
+	again := c.sendOp(get("/a", true))
+	child := c.sendOp(create("/a/b", ""))
+	end := c.sendOp(remove("/a/b"))
 	release()
-	c.want(first, 0)
-	c.want(kids, 0)
-	c.event(changed, "/a")
-	c.want(write, 0)
-	if got := string(c.want(again, 0).Buffer()); got != "1" {
-		t.Errorf("read %q", got)
+	c.expectReply(first, jute.CodeOK)
+	c.expectReply(kids, jute.CodeOK)
+	c.expectEvent(changed, "/a")
+	c.expectReply(write, jute.CodeOK)
+	if got := string(c.expectReply(again, jute.CodeOK).Buffer()); got != "1" {
+		t.Errorf("getData after the write = %q, want \"1\"", got)
 	}
-	c.event(children, "/a")
-	c.want(child, 0)
-	c.want(end, 0)
-	c.quiet()
+	c.expectEvent(children, "/a")
+	c.expectReply(child, jute.CodeOK)
+	c.expectReply(end, jute.CodeOK)
+	c.expectNoEvent()
 }
 
-// Other connections get the event at once, although earlier requests of theirs are unanswered.
+// An event for another client's write is delivered even if an earlier request is pending.
 func TestEventDoesNotWaitForReplies(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	c.do(create("/a", ""), 0)
-	c.do(get("/a", true), 0)
-	release := w.tier.Hold()
-	x := c.node(get("/", false))
-	c.sendAs(-2, jute.OpPing, nil)
-	c.want(jute.XidPing, 0) // so the read was taken by now
+	ts := newTestServer(t)
+	c := ts.connect()
+	c.do(create("/a", ""), jute.CodeOK)
+	c.do(get("/a", true), jute.CodeOK)
+	release := ts.tier.Hold()
+	x := c.sendOp(get("/", false))
+	c.sendWithXid(jute.XidPing, jute.OpPing, nil)
+	c.expectReply(jute.XidPing, jute.CodeOK) // the server has now received the read
 	release()
-	w.connect().do(set("/a", "1"), 0)
+	ts.connect().do(set("/a", "1"), jute.CodeOK)
 	r := c.recv()
 	if r.Xid == x {
-		c.event(changed, "/a")
+		c.expectEvent(changed, "/a")
 	} else if r.Xid != jute.XidEvent {
-		t.Errorf("%+v", r.ReplyHeader)
+		t.Errorf("first frame = %+v, want the event or the reply to the read", r.ReplyHeader)
 	}
 }
 
-func TestOnlyExistsArmsOnAMissingZnode(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
+func TestOnlyExistsSetsWatchOnMissingZnode(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
 	c.do(get("/a", true), jute.CodeNoNode)
 	c.do(list("/a", true), jute.CodeNoNode)
-	c.do(create("/a", ""), 0)
-	c.quiet()
+	c.do(create("/a", ""), jute.CodeOK)
+	c.expectNoEvent()
 	c.do(exists("/b", true), jute.CodeNoNode)
-	x := c.node(create("/b", ""))
-	c.event(created, "/b")
-	c.want(x, 0)
-	c.do(set("/b", ""), 0) // one-shot
-	c.quiet()
+	x := c.sendOp(create("/b", ""))
+	c.expectEvent(created, "/b")
+	c.expectReply(x, jute.CodeOK)
+	c.do(set("/b", ""), jute.CodeOK) // the watch has already fired
+	c.expectNoEvent()
 }
 
-func TestPersistentWatches(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	other := w.connect()
+func TestPersistentWatchesFireRepeatedly(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
+	other := ts.connect()
 	c.addWatch("/a", jute.AddPersistent)
 	c.addWatch("/a/deep", jute.AddRecursive)
-	c.addWatch("/a/deep", jute.AddRecursive) // the same watch
-	other.do(create("/a", ""), 0)
-	c.event(created, "/a")
-	c.do(get("/a", true), 0) // a one-shot watch beside it: one event, and the persistent one stays
+	c.addWatch("/a/deep", jute.AddRecursive) // a duplicate has no effect
+	other.do(create("/a", ""), jute.CodeOK)
+	c.expectEvent(created, "/a")
+	c.do(get("/a", true), jute.CodeOK) // an additional one-shot watch causes no second event
 	for range 3 {
-		other.do(set("/a", ""), 0)
-		c.event(changed, "/a")
+		other.do(set("/a", ""), jute.CodeOK)
+		c.expectEvent(changed, "/a")
 	}
-	other.do(create("/a/deep", ""), 0)
-	c.event(created, "/a/deep")
-	c.event(children, "/a")
-	other.do(create("/a/deep/x", ""), 0)
-	c.event(created, "/a/deep/x") // and no NodeChildrenChanged
-	other.do(remove("/a/deep/x"), 0)
-	c.event(deleted, "/a/deep/x")
-	other.do(remove("/a/deep"), 0)
-	c.event(deleted, "/a/deep")
-	c.event(children, "/a")
-	other.do(create("/a/deep", ""), 0)
-	c.event(created, "/a/deep") // it outlives the znode
-	c.event(children, "/a")
-	other.do(create("/a/deeper", ""), 0)
-	c.event(children, "/a")
-	c.quiet()
+	other.do(create("/a/deep", ""), jute.CodeOK)
+	c.expectEvent(created, "/a/deep")
+	c.expectEvent(children, "/a")
+	other.do(create("/a/deep/x", ""), jute.CodeOK)
+	c.expectEvent(created, "/a/deep/x") // a recursive watch gets no NodeChildrenChanged
+	other.do(remove("/a/deep/x"), jute.CodeOK)
+	c.expectEvent(deleted, "/a/deep/x")
+	other.do(remove("/a/deep"), jute.CodeOK)
+	c.expectEvent(deleted, "/a/deep")
+	c.expectEvent(children, "/a")
+	other.do(create("/a/deep", ""), jute.CodeOK)
+	c.expectEvent(created, "/a/deep") // the watch survives the deletion
+	c.expectEvent(children, "/a")
+	other.do(create("/a/deeper", ""), jute.CodeOK)
+	c.expectEvent(children, "/a")
+	c.expectNoEvent()
 }
 
-func TestCheckAndRemoveWatches(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	c.do(create("/a", ""), 0)
-	c.do(get("/a", true), 0)
-	c.do(list("/a", true), 0)
+func TestCheckAndRemoveWatchesByType(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
+	c.do(create("/a", ""), jute.CodeOK)
+	c.do(get("/a", true), jute.CodeOK)
+	c.do(list("/a", true), jute.CodeOK)
 	c.addWatch("/a", jute.AddPersistent)
 	c.addWatch("/a", jute.AddRecursive)
 	c.addWatch("/", jute.AddRecursive)
-	ask := func(op jute.Opcode, path string, kind int32, code jute.Code) {
+	expectCode := func(op jute.Opcode, path string, kind int32, code jute.Code) {
 		t.Helper()
 		r := c.recvFor(c.send(op, jute.AppendInt(jute.AppendString(nil, path), kind)))
 		if r.Code != code || r.Decoder.Len() != 0 {
-			t.Errorf("%v %q %d: code %d, want %d", op, path, kind, r.Code, code)
+			t.Errorf("%v(%q, type %d) = code %d, want %d and no record", op, path, kind, r.Code, code)
 		}
 	}
 	for kind := int32(1); kind <= 5; kind++ {
-		ask(jute.OpCheckWatches, "/a", kind, 0)
-		ask(jute.OpCheckWatches, "/b", kind, jute.CodeNoWatcher)
-		ask(jute.OpRemoveWatches, "/b", kind, jute.CodeNoWatcher)
+		expectCode(jute.OpCheckWatches, "/a", kind, 0)
+		expectCode(jute.OpCheckWatches, "/b", kind, jute.CodeNoWatcher)
+		expectCode(jute.OpRemoveWatches, "/b", kind, jute.CodeNoWatcher)
 	}
 	for _, kind := range []int32{1, 2, 4} {
-		ask(jute.OpRemoveWatches, "/a", kind, 0)
-		ask(jute.OpCheckWatches, "/a", kind, jute.CodeNoWatcher)
-		ask(jute.OpCheckWatches, "/a", 3, 0)
+		expectCode(jute.OpRemoveWatches, "/a", kind, 0)
+		expectCode(jute.OpCheckWatches, "/a", kind, jute.CodeNoWatcher)
+		expectCode(jute.OpCheckWatches, "/a", 3, 0)
 	}
-	ask(jute.OpRemoveWatches, "", 3, 0) // the root's, and no other
-	ask(jute.OpCheckWatches, "/", 3, jute.CodeNoWatcher)
-	x := c.node(set("/a", ""))
-	c.event(changed, "/a")
-	c.want(x, 0)
-	ask(jute.OpRemoveWatches, "/a", 3, 0)
-	ask(jute.OpCheckWatches, "/a", 3, jute.CodeNoWatcher)
-	c.do(set("/a", ""), 0)
-	c.quiet()
+	expectCode(jute.OpRemoveWatches, "", 3, 0) // the empty path means only the root
+	expectCode(jute.OpCheckWatches, "/", 3, jute.CodeNoWatcher)
+	x := c.sendOp(set("/a", ""))
+	c.expectEvent(changed, "/a")
+	c.expectReply(x, jute.CodeOK)
+	expectCode(jute.OpRemoveWatches, "/a", 3, 0)
+	expectCode(jute.OpCheckWatches, "/a", 3, jute.CodeNoWatcher)
+	c.do(set("/a", ""), jute.CodeOK)
+	c.expectNoEvent()
 }
 
-// A client that comes back is told what it has missed, before the reply, and has its other watches
-// again.
-func TestSetWatches(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
+// Missed events precede the setWatches reply.
+func TestSetWatchesReportsMissedEventsAndRestoresWatches(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
 	for _, p := range []string{"/data", "/same", "/gone", "/kids", "/kids/same", "/kids/gone"} {
-		c.do(create(p, ""), 0)
+		c.do(create(p, ""), jute.CodeOK)
 	}
-	since := c.do(create("/twice", ""), 0).Zxid
-	c.do(set("/data", ""), 0)
-	c.do(remove("/gone"), 0)
-	c.do(remove("/twice"), 0)
-	c.do(create("/twice", ""), 0)
-	c.do(remove("/kids/gone"), 0)
-	c.do(create("/new", ""), 0)
-	now := c.quietZxid()
+	since := c.do(create("/twice", ""), jute.CodeOK).Zxid
+	c.do(set("/data", ""), jute.CodeOK)
+	c.do(remove("/gone"), jute.CodeOK)
+	c.do(remove("/twice"), jute.CodeOK)
+	c.do(create("/twice", ""), jute.CodeOK)
+	c.do(remove("/kids/gone"), jute.CodeOK)
+	c.do(create("/new", ""), jute.CodeOK)
+	now := c.currentZxid()
 
-	for _, two := range []bool{false, true} {
-		c = w.resume(c, now)
+	for _, useSetWatches2 := range []bool{false, true} {
+		c = ts.resume(c, now)
 		q := jute.SetWatches{
 			Since:    since,
 			Data:     []string{"/data", "/same", "/gone", "/twice"},
@@ -212,145 +204,144 @@ func TestSetWatches(t *testing.T) {
 			Children: []string{"/kids", "/kids/same", "/kids/gone"},
 		}
 		op := jute.OpSetWatches
-		if two {
+		if useSetWatches2 {
 			op = jute.OpSetWatches2
 			q.Persistent, q.Recursive = []string{"/kids"}, []string{"/new"}
 		}
-		c.sendAs(-8, op, q.Append(nil, two))
+		c.sendWithXid(xidSetWatches, op, q.Append(nil, useSetWatches2))
 		for _, e := range []struct {
 			kind tiers.EventType
 			path string
-		}{{changed, "/data"}, {deleted, "/gone"}, {changed, "/twice"}, {created, "/new"}, {children, "/kids"}, {deleted, "/kids/gone"}} {
-			if r := c.event(e.kind, e.path); r.Zxid != -1 {
-				t.Errorf("zxid %d", r.Zxid)
+		}{{changed, "/data"}, {deleted, "/gone"}, {changed, "/twice"}, {created, "/new"},
+			{children, "/kids"}, {deleted, "/kids/gone"}} {
+			if r := c.expectEvent(e.kind, e.path); r.Zxid != -1 {
+				t.Errorf("zxid of the missed event for %s = %d, want -1", e.path, r.Zxid)
 			}
 		}
-		c.want(-8, 0)
+		c.expectReply(xidSetWatches, jute.CodeOK)
 
-		x := c.node(set("/same", ""))
-		c.event(changed, "/same")
-		c.want(x, 0)
-		x = c.node(create("/missing", ""))
-		c.event(created, "/missing")
-		c.want(x, 0)
-		x = c.node(create("/kids/same/x", ""))
-		c.event(children, "/kids/same")
-		c.want(x, 0)
-		x = c.node(set("/new", ""))
-		if two {
-			c.event(changed, "/new")
+		x := c.sendOp(set("/same", ""))
+		c.expectEvent(changed, "/same")
+		c.expectReply(x, jute.CodeOK)
+		x = c.sendOp(create("/missing", ""))
+		c.expectEvent(created, "/missing")
+		c.expectReply(x, jute.CodeOK)
+		x = c.sendOp(create("/kids/same/x", ""))
+		c.expectEvent(children, "/kids/same")
+		c.expectReply(x, jute.CodeOK)
+		x = c.sendOp(set("/new", ""))
+		if useSetWatches2 {
+			c.expectEvent(changed, "/new")
 		}
-		c.want(x, 0)
-		x = c.node(create("/kids/x", ""))
-		if two {
-			c.event(children, "/kids")
+		c.expectReply(x, jute.CodeOK)
+		x = c.sendOp(create("/kids/x", ""))
+		if useSetWatches2 {
+			c.expectEvent(children, "/kids")
 		}
-		c.want(x, 0)
-		c.quiet()
+		c.expectReply(x, jute.CodeOK)
+		c.expectNoEvent()
 
-		// Make it as it was, for the second round.
-		since = c.quietZxid()
+		// Restore the initial state for the second round.
+		since = c.currentZxid()
 		for _, p := range []string{"/missing", "/kids/same/x", "/kids/x"} {
-			c.node(remove(p))
+			c.sendOp(remove(p))
 		}
-		c.node(set("/data", ""))
-		c.node(remove("/twice"))
-		last := c.node(create("/twice", ""))
+		c.sendOp(set("/data", ""))
+		c.sendOp(remove("/twice"))
+		last := c.sendOp(create("/twice", ""))
 		for r := c.recv(); r.Xid != last; r = c.recv() {
 			if r.Code != 0 {
-				t.Fatalf("code %d", r.Code)
+				t.Fatalf("cleanup request %d failed with code %d", r.Xid, r.Code)
 			}
 		}
-		now = c.quietZxid()
-		if !two {
+		now = c.currentZxid()
+		if !useSetWatches2 {
 			since = c.recreate("/kids/same")
-			c.do(set("/data", ""), 0)
-			c.do(remove("/twice"), 0)
-			c.do(create("/twice", ""), 0)
-			c.do(create("/kids/y", ""), 0)
-			now = c.quietZxid()
+			c.do(set("/data", ""), jute.CodeOK)
+			c.do(remove("/twice"), jute.CodeOK)
+			c.do(create("/twice", ""), jute.CodeOK)
+			c.do(create("/kids/y", ""), jute.CodeOK)
+			now = c.currentZxid()
 		}
 	}
-	c = w.resume(c, 0)
+	c = ts.resume(c, 0)
 	empty := jute.SetWatches{Data: []string{}, Exist: []string{}, Children: []string{}}
-	c.want(c.send(jute.OpSetWatches, empty.Append(nil, false)), 0)
+	c.expectReply(c.send(jute.OpSetWatches, empty.Append(nil, false)), jute.CodeOK)
 }
 
-// quietZxid is what the connection has seen, with no event on its way.
-func (c *raw) quietZxid() int64 {
+// currentZxid returns the connection's zxid, and checks that no event is pending.
+func (c *rawClient) currentZxid() int64 {
 	c.t.Helper()
-	return c.do(exists("/", false), 0).Zxid
+	return c.do(exists("/", false), jute.CodeOK).Zxid
 }
 
-func (c *raw) recreate(path string) int64 {
+func (c *rawClient) recreate(path string) int64 {
 	c.t.Helper()
-	c.do(remove(path), 0)
-	return c.do(create(path, ""), 0).Zxid
+	c.do(remove(path), jute.CodeOK)
+	return c.do(create(path, ""), jute.CodeOK).Zxid
 }
 
 func TestSetWatchesDefersWatchesWithoutService(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	seen := c.do(create("/a", ""), 0).Zxid
-	w.connect().do(set("/a", "missed"), 0)
-	c = w.resume(c, seen)
-	w.tier.SetUnavailable(tiers.ErrUnavailable)
+	ts := newTestServer(t)
+	c := ts.connect()
+	seen := c.do(create("/a", ""), jute.CodeOK).Zxid
+	ts.connect().do(set("/a", "missed"), jute.CodeOK)
+	c = ts.resume(c, seen)
+	ts.tier.SetUnavailable(tiers.ErrUnavailable)
 	q := jute.SetWatches{
 		Since: seen, Data: []string{"/a"}, Exist: []string{"/b"}, Children: []string{"/a"},
 	}
-	c.sendAs(-8, jute.OpSetWatches, q.Append(nil, false))
-	if got := c.want(-8, 0).Zxid; got != seen {
+	c.sendWithXid(xidSetWatches, jute.OpSetWatches, q.Append(nil, false))
+	if got := c.expectReply(xidSetWatches, jute.CodeOK).Zxid; got != seen {
 		t.Errorf("setWatches reported zxid %d, want the client's zxid %d", got, seen)
 	}
-	w.tier.SetUnavailable(nil)
-	c.closed()
+	ts.tier.SetUnavailable(nil)
+	c.expectClosed()
 
-	c = w.resume(c, seen)
-	c.sendAs(-8, jute.OpSetWatches, q.Append(nil, false))
-	c.event(changed, "/a")
-	c.want(-8, 0)
+	c = ts.resume(c, seen)
+	c.sendWithXid(xidSetWatches, jute.OpSetWatches, q.Append(nil, false))
+	c.expectEvent(changed, "/a")
+	c.expectReply(xidSetWatches, jute.CodeOK)
 }
 
-// A watch belongs to its connection: the session's next one has none.
-func TestWatchesEndWithTheConnection(t *testing.T) {
-	w := newWorld(t)
-	c := w.connect()
-	c.do(create("/a", ""), 0)
-	c.do(get("/a", true), 0)
-	c = w.resume(c, 0)
-	c.do(set("/a", ""), 0)
-	c.quiet()
+func TestWatchesDoNotSurviveReconnect(t *testing.T) {
+	ts := newTestServer(t)
+	c := ts.connect()
+	c.do(create("/a", ""), jute.CodeOK)
+	c.do(get("/a", true), jute.CodeOK)
+	c = ts.resume(c, 0)
+	c.do(set("/a", ""), jute.CodeOK)
+	c.expectNoEvent()
 }
 
-// Only clients that may read the znode get its events. The events end their watches all the same.
-func TestEventsAreHeldAgainstTheACL(t *testing.T) {
-	w := newWorld(t)
-	c, bob := w.connect(), w.connect()
-	bob.auth("bob:pw")
+func TestEventsRequireReadPermission(t *testing.T) {
+	ts := newTestServer(t)
+	c, bob := ts.connect(), ts.connect()
+	bob.addDigestAuth("bob:pw")
 	secret := create("/s", "")
 	secret.ACL = []jute.ACL{{Perms: 31, Scheme: jute.NullString{S: "auth", Valid: true}}}
 	c.addWatch("/s", jute.AddPersistent)
 	bob.addWatch("/s", jute.AddPersistent)
-	x := bob.node(secret)
-	bob.event(created, "/s")
-	bob.want(x, 0)
-	x = bob.node(set("/s", ""))
-	bob.event(changed, "/s")
-	bob.want(x, 0)
-	c.quiet()
+	x := bob.sendOp(secret)
+	bob.expectEvent(created, "/s")
+	bob.expectReply(x, jute.CodeOK)
+	x = bob.sendOp(set("/s", ""))
+	bob.expectEvent(changed, "/s")
+	bob.expectReply(x, jute.CodeOK)
+	c.expectNoEvent()
 	c.do(get("/s", true), jute.CodeNoAuth)
 	c.do(exists("/s", true), jute.CodeNoAuth)
-	c.auth("bob:pw")
-	x = bob.node(set("/s", ""))
-	bob.event(changed, "/s")
-	bob.want(x, 0)
-	c.event(changed, "/s")
-	c.quiet()
+	c.addDigestAuth("bob:pw")
+	x = bob.sendOp(set("/s", ""))
+	bob.expectEvent(changed, "/s")
+	bob.expectReply(x, jute.CodeOK)
+	c.expectEvent(changed, "/s")
+	c.expectNoEvent()
 }
 
-func (c *raw) auth(credential string) {
+func (c *rawClient) addDigestAuth(credential string) {
 	c.t.Helper()
 	q := jute.AuthRequest{Scheme: "digest", Auth: []byte(credential)}
-	c.sendAs(-4, jute.OpAuth, q.Append(nil))
-	c.want(-4, 0)
+	c.sendWithXid(xidAuth, jute.OpAuth, q.Append(nil))
+	c.expectReply(xidAuth, jute.CodeOK)
 }

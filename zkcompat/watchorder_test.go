@@ -14,56 +14,53 @@ import (
 
 func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tier, pipes := memtier.New(memtier.Options{Contract: memtier.Full}), newPipes()
+		tier, pipes := memtier.New(memtier.Options{Contract: memtier.Full}), newPipeListener()
 		t.Cleanup(tier.Close)
-		newWorldOver(t, tier, tier, func(c *zkcompat.Config) {
-			c.Listen.Close()
-			c.Listen = pipes
-		})
+		newTestServerWithTier(t, tier, tier, withListener(pipes))
 		c := pipes.connect(t)
-		c.do(create("/a", ""), 0)
+		c.do(create("/a", ""), jute.CodeOK)
 		release := tier.Hold()
 		xids := []int32{
-			c.node(create("/b", "")),
-			c.node(get("/a", true)),
+			c.sendOp(create("/b", "")),
+			c.sendOp(get("/a", true)),
 			c.send(jute.OpRemoveWatches, jute.AppendInt(jute.AppendString(nil, "/a"), jute.WatchData)),
 		}
 		synctest.Wait()
 		release()
-		xids = append(xids, c.node(set("/a", "1")), c.node(get("/a", true)))
+		xids = append(xids, c.sendOp(set("/a", "1")), c.sendOp(get("/a", true)))
 		for _, xid := range xids {
-			c.want(xid, 0)
+			c.expectReply(xid, jute.CodeOK)
 		}
-		write := c.node(set("/a", "2"))
-		c.event(changed, "/a")
-		c.want(write, 0)
+		write := c.sendOp(set("/a", "2"))
+		c.expectEvent(changed, "/a")
+		c.expectReply(write, jute.CodeOK)
 	})
 }
 
 // A restarted member replays changes that the client has already seen.
 func TestPersistentWatchSkipsChangesBeforeClientZxid(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.Alone = func() bool { return true } })
-	writer := w.connect()
-	seen := writer.do(create("/a", ""), 0).Zxid + 2
-	c := w.resume(w.connect(), seen)
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Alone = func() bool { return true } })
+	writer := ts.connect()
+	seen := writer.do(create("/a", ""), jute.CodeOK).Zxid + 2
+	c := ts.resume(ts.connect(), seen)
 	q := jute.SetWatches{
 		Since: seen, Data: []string{}, Exist: []string{}, Children: []string{},
 		Persistent: []string{}, Recursive: []string{"/"},
 	}
-	c.sendAs(-8, jute.OpSetWatches2, q.Append(nil, true))
-	c.want(-8, 0)
+	c.sendWithXid(xidSetWatches, jute.OpSetWatches2, q.Append(nil, true))
+	c.expectReply(xidSetWatches, jute.CodeOK)
 	for _, path := range []string{"/seen1", "/seen2", "/new"} {
-		writer.do(create(path, ""), 0)
+		writer.do(create(path, ""), jute.CodeOK)
 	}
-	c.event(created, "/new")
+	c.expectEvent(created, "/new")
 }
 
 func TestReadOnlyConnectionRejectsWritesUntilItCloses(t *testing.T) {
-	w := newMinority(t, func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
-	w.tier.SetReadOnly(true)
-	c := w.connectReadOnly()
+	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
+	ts.tier.SetReadOnly(true)
+	c := ts.connectReadOnly()
 	c.do(create("/a", ""), jute.CodeNotReadOnly)
-	w.tier.SetReadOnly(false)
+	ts.tier.SetReadOnly(false)
 	c.do(create("/b", ""), jute.CodeNotReadOnly)
 }
 
@@ -79,14 +76,14 @@ func (o outdatedCache) Follow(ctx context.Context, q tiers.Query, _ *tiers.Pendi
 }
 
 func TestWatchOnOutdatedCacheRewindsClientZxid(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.Tier = outdatedCache{c.Tier} })
-	c := w.connect()
-	c.do(create("/a", ""), 0)
-	c.do(set("/a", "1"), 0)
-	if got := c.do(get("/a", true), 0).Zxid; got != 1 {
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = outdatedCache{c.Tier} })
+	c := ts.connect()
+	c.do(create("/a", ""), jute.CodeOK)
+	c.do(set("/a", "1"), jute.CodeOK)
+	if got := c.do(get("/a", true), jute.CodeOK).Zxid; got != 1 {
 		t.Errorf("zxid after a watch on outdated data = %d, want 1", got)
 	}
-	if got := c.do(create("/b", ""), 0).Zxid; got <= 1 {
+	if got := c.do(create("/b", ""), jute.CodeOK).Zxid; got <= 1 {
 		t.Errorf("zxid after the agent has reconnected = %d, want that of the write", got)
 	}
 }
@@ -99,16 +96,16 @@ func (failingReads) Follow(context.Context, tiers.Query, *tiers.Pending) *tiers.
 }
 
 func TestAddWatchIsNotSetAheadOfEarlierWrite(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.Tier = failingReads{c.Tier} })
-	c := w.connect()
-	release := w.tier.Hold()
-	write := c.node(create("/a", ""))
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = failingReads{c.Tier} })
+	c := ts.connect()
+	release := ts.tier.Hold()
+	write := c.sendOp(create("/a", ""))
 	add := c.send(jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, "/a"), jute.AddPersistent))
-	c.sendAs(jute.XidPing, jute.OpPing, nil)
-	c.want(jute.XidPing, 0)
+	c.sendWithXid(jute.XidPing, jute.OpPing, nil)
+	c.expectReply(jute.XidPing, jute.CodeOK)
 	release()
-	c.want(write, 0)
-	c.want(add, jute.CodeConnectionLoss)
+	c.expectReply(write, jute.CodeOK)
+	c.expectReply(add, jute.CodeConnectionLoss)
 }
 
 // lateFailingRead keeps the first ordered read in flight, and fails it together with the second.
@@ -127,15 +124,15 @@ func (l *lateFailingRead) Follow(context.Context, tiers.Query, *tiers.Pending) *
 }
 
 func TestAddWatchIsNotSetAheadOfWriteThatPrecedesFailedRead(t *testing.T) {
-	w := newWorld(t, func(c *zkcompat.Config) { c.Tier = &lateFailingRead{Tier: c.Tier} })
-	c := w.connect()
-	release := w.tier.Hold()
-	write, read := c.node(create("/a", "")), c.node(get("/a", false))
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = &lateFailingRead{Tier: c.Tier} })
+	c := ts.connect()
+	release := ts.tier.Hold()
+	write, read := c.sendOp(create("/a", "")), c.sendOp(get("/a", false))
 	add := c.send(jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, "/a"), jute.AddPersistent))
-	c.sendAs(jute.XidPing, jute.OpPing, nil)
-	c.want(jute.XidPing, 0)
+	c.sendWithXid(jute.XidPing, jute.OpPing, nil)
+	c.expectReply(jute.XidPing, jute.CodeOK)
 	release()
-	c.want(write, 0)
-	c.want(read, jute.CodeConnectionLoss)
-	c.want(add, jute.CodeConnectionLoss)
+	c.expectReply(write, jute.CodeOK)
+	c.expectReply(read, jute.CodeConnectionLoss)
+	c.expectReply(add, jute.CodeConnectionLoss)
 }
