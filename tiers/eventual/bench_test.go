@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// single opens a tier that knows no other members.
-func single(b testing.TB) *Tier {
+// openStandalone opens a tier without peers.
+func openStandalone(b testing.TB) *Tier {
 	port, err := peernet.Open(simnet.New(1).Host("10.0.0.1"), "10.0.0.1:7400", peernet.Options{})
 	if err != nil {
 		b.Fatal(err)
@@ -33,7 +33,7 @@ func single(b testing.TB) *Tier {
 	return t
 }
 
-// instances are as another member has registered them, by sessions of their own.
+// instances returns n service registrations from another member, each with its own session.
 func instances(n int) (rs []*crdt.Record) {
 	now, host := millisToClock(time.Now().UnixMilli()), crdt.Origin{Name: "m2", Incarnation: 1}
 	for i := range n {
@@ -46,9 +46,9 @@ func instances(n int) (rs []*crdt.Record) {
 	return rs
 }
 
-// BenchmarkRead is a client's look-up of one instance, and of a service's list.
+// BenchmarkRead measures reading one instance and listing a service.
 func BenchmarkRead(b *testing.B) {
-	t := single(b)
+	t := openStandalone(b)
 	t.replicator.mergeAndLearn(instances(10_000), nil)
 	for name, q := range map[string]tiers.Query{
 		"instance": {Path: "/services/s1/10.0.0.1:80", Want: tiers.WantData},
@@ -64,15 +64,15 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// BenchmarkTake is what a registration costs each other member, and the memory that it takes.
-func BenchmarkTake(b *testing.B) {
+// BenchmarkMerge measures the time and memory needed to merge one remote registration.
+func BenchmarkMerge(b *testing.B) {
 	heap := func() uint64 {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	t := single(b)
+	t := openStandalone(b)
 	before := heap()
 	rs := instances(b.N)
 	b.ResetTimer()
@@ -84,11 +84,11 @@ func BenchmarkTake(b *testing.B) {
 	runtime.KeepAlive(rs)
 }
 
-// BenchmarkSend is what a write costs its member by the number of peers, but for their messages.
+// BenchmarkSend measures the cost of queuing a write for all peers, excluding network I/O.
 func BenchmarkSend(b *testing.B) {
 	for _, peers := range []int{30, 300} {
 		b.Run(fmt.Sprint(peers, " peers"), func(b *testing.B) {
-			s := &replicator{t: single(b), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
+			s := &replicator{t: openStandalone(b), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
 			for i := range peers {
 				s.peers[fmt.Sprint(i)] = &peer{s: s}
 			}

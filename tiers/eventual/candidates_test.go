@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// stat is what a client at m is told of a path; zero if there is no such znode.
+// stat returns the Stat of path on m, or the zero Stat if the read fails.
 func (m *member) stat(t *testing.T, path string) tiers.Stat {
 	t.Helper()
 	v, err := m.tier.Read(t.Context(), tiers.Query{Path: path})
@@ -30,13 +30,14 @@ func set(path, data string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(data), Version: tiers.AnyVersion}
 }
 
-// durable gives each member a directory; it is to be asked for before the cluster.
-func durable(t *testing.T) func(*Config) {
+// withDataDirs gives each member a data directory. Call it before newCluster, so that the
+// directories are removed after the members stop.
+func withDataDirs(t *testing.T) func(*Config) {
 	dir := t.TempDir()
 	return func(c *Config) { c.Dir = filepath.Join(dir, c.Name) }
 }
 
-// restart ends all members at once and starts them again.
+// restart stops all members, starts them again and waits until they reconnect.
 func (c *cluster) restart() {
 	c.t.Helper()
 	<-time.After(2 * flushOwn)
@@ -46,7 +47,7 @@ func (c *cluster) restart() {
 	for _, m := range c.members {
 		c.start(m)
 	}
-	c.until("everyone is back", func() bool {
+	c.until("all members reconnect", func() bool {
 		for _, m := range c.members {
 			if len(m.tier.gossip.reachable()) != len(c.members)-1 {
 				return false
@@ -56,11 +57,11 @@ func (c *cluster) restart() {
 	})
 }
 
-// The end of a session takes what it owns, also when somebody else has the name by then, and does
-// not know of each other.
-func TestEndTakesOnlyItsOwn(t *testing.T) {
+// Closing a session deletes only its own ephemeral, even if another session has concurrently
+// recreated the path on another member.
+func TestCloseSessionKeepsRecreatedEphemeral(t *testing.T) {
 	const standby, owner = 1, 2
-	for name, cut := range map[string]bool{"close together": false, "in a cut": true} {
+	for name, partitioned := range map[string]bool{"connected": false, "partitioned": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
@@ -68,8 +69,8 @@ func TestEndTakesOnlyItsOwn(t *testing.T) {
 				b.do(t, standby, open(time.Hour))
 				a.do(t, owner, open(time.Hour))
 				a.do(t, owner, create("/services/e", tiers.Ephemeral))
-				c.until("b has it", func() bool { return b.has(t, "/services/e") })
-				if cut {
+				c.until("the znode reaches m2", func() bool { return b.has(t, "/services/e") })
+				if partitioned {
 					c.net.Partition([]string{a.ip}, []string{b.ip, c.members[2].ip})
 				}
 				b.do(t, standby, remove("/services/e"))
@@ -79,19 +80,19 @@ func TestEndTakesOnlyItsOwn(t *testing.T) {
 				<-time.After(time.Minute)
 				for _, m := range c.members {
 					if s := m.stat(t, "/services/e"); s.EphemeralOwner != standby {
-						t.Errorf("%s: %+v", m.name, s)
+						t.Errorf("%s: Stat = %+v, want the standby session as owner", m.name, s)
 					}
 				}
 				b.do(t, standby, tiers.Op{Kind: tiers.OpCloseSession})
-				c.until("it goes with its owner", func() bool { return !a.has(t, "/services/e") })
+				c.until("the znode is deleted with its session", func() bool { return !a.has(t, "/services/e") })
 			})
 		})
 	}
 }
 
-// Two sessions create one name in a cut. One of them is shown, and the other one when that has
-// gone.
-func TestStandbyAppears(t *testing.T) {
+// Two sessions create the same path during a partition. The later znode is visible after healing,
+// and the earlier one reappears when the later one's session closes.
+func TestHiddenEphemeralReappearsWhenWinnerCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
@@ -101,39 +102,39 @@ func TestStandbyAppears(t *testing.T) {
 			m.do(t, tiers.SessionID(i+1), create("/services/e", tiers.Ephemeral))
 			<-time.After(10 * time.Millisecond)
 		}
-		heard := make(chan tiers.Event, 10)
-		if err := a.tier.AddWatch("/services/e", tiers.ScopeData, watcher(heard)); err != nil {
+		events := make(chan tiers.Event, 10)
+		if err := a.tier.AddWatch("/services/e", tiers.ScopeData, watcher(events)); err != nil {
 			t.Fatal(err)
 		}
 		before := a.stat(t, "/services/e")
 		c.net.Heal()
 		for _, m := range c.members {
-			c.until("all show the later one", func() bool { return m.stat(t, "/services/e").EphemeralOwner == 2 })
+			c.until("all members show the znode of session 2", func() bool { return m.stat(t, "/services/e").EphemeralOwner == 2 })
 		}
-		if e := <-heard; e.Type != tiers.NodeDataChanged {
-			t.Errorf("the loser hears %v", e)
+		if e := <-events; e.Type != tiers.NodeDataChanged {
+			t.Errorf("event on the losing member = %v, want NodeDataChanged", e)
 		}
 		both := a.stat(t, "/services/e")
 		b.do(t, 2, tiers.Op{Kind: tiers.OpCloseSession})
 		for _, m := range c.members {
-			c.until("all show the other one", func() bool { return m.stat(t, "/services/e").EphemeralOwner == 1 })
+			c.until("all members show the znode of session 1", func() bool { return m.stat(t, "/services/e").EphemeralOwner == 1 })
 		}
 		after := a.stat(t, "/services/e")
 		if both.Mzxid <= before.Mzxid || after.Mzxid <= both.Mzxid || after.Czxid <= both.Czxid || after.Ctime != before.Ctime {
-			t.Errorf("it was %+v, then %+v, then %+v", before, both, after)
+			t.Errorf("Stats = %+v, %+v, %+v; want increasing zxids and the original Ctime", before, both, after)
 		}
 		for _, m := range c.members {
 			if s := m.stat(t, "/services/e"); s != after {
-				t.Errorf("%s has %+v, not %+v", m.name, s, after)
+				t.Errorf("%s: Stat = %+v, want %+v", m.name, s, after)
 			}
 		}
 		c.members[2].do(t, 0, remove("/services/e"))
-		c.until("a client's deletion ends it", func() bool { return !a.has(t, "/services/e") })
+		c.until("the deletion reaches m1", func() bool { return !a.has(t, "/services/e") })
 	})
 }
 
-// A deletion ends all that stands under a name.
-func TestDeleteEndsAllCandidates(t *testing.T) {
+// A delete removes the hidden candidates for a path as well as the visible one.
+func TestDeleteRemovesAllCandidates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]
@@ -144,36 +145,36 @@ func TestDeleteEndsAllCandidates(t *testing.T) {
 			<-time.After(10 * time.Millisecond)
 		}
 		c.net.Heal()
-		c.until("a knows both", func() bool { return a.stat(t, "/services/e").EphemeralOwner == 2 })
-		heard := make(chan tiers.Event, 10)
-		if err := b.tier.AddWatch("/services/e", tiers.ScopePersistent, watcher(heard)); err != nil {
+		c.until("m1 has both candidates", func() bool { return a.stat(t, "/services/e").EphemeralOwner == 2 })
+		events := make(chan tiers.Event, 10)
+		if err := b.tier.AddWatch("/services/e", tiers.ScopePersistent, watcher(events)); err != nil {
 			t.Fatal(err)
 		}
 		a.do(t, 0, remove("/services/e"))
-		if e := <-heard; e.Type != tiers.NodeDeleted {
-			t.Errorf("b hears %v", e)
+		if e := <-events; e.Type != tiers.NodeDeleted {
+			t.Errorf("event on m2 = %v, want NodeDeleted", e)
 		}
 		for i, m := range c.members {
 			m.do(t, tiers.SessionID(i+1), tiers.Op{Kind: tiers.OpCloseSession})
 		}
 		<-time.After(time.Minute)
-		if a.has(t, "/services/e") || b.has(t, "/services/e") || len(heard) != 0 {
-			t.Errorf("it is back, and %d more events", len(heard))
+		if a.has(t, "/services/e") || b.has(t, "/services/e") || len(events) != 0 {
+			t.Errorf("znode reappeared or %d more events arrived, want neither", len(events))
 		}
 	})
 }
 
-// What clients compare is the same at all members, only grows, and survives restarts of all, and
-// the end of what remembered deletions.
-func TestStatsAreTheSameEverywhere(t *testing.T) {
+// Zxids and Cversion converge on all members, never decrease, and survive a full restart and
+// tombstone expiry.
+func TestStatsConvergeAndNeverDecrease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, durable(t), func(c *Config) { c.TombstoneAge = time.Minute })
+		c := newCluster(t, 3, withDataDirs(t), func(c *Config) { c.TombstoneAge = time.Minute })
 		paths := []string{"/services", "/services/p", "/services/p/0", "/services/p/1", "/services/p/2"}
 		last := make(map[string]tiers.Stat)
-		check := func(what string, grows bool) {
+		check := func(phase string, grows bool) {
 			t.Helper()
 			var now map[string]tiers.Stat
-			c.until("all agree "+what, func() bool {
+			c.until("Stats converge "+phase, func() bool {
 				all := make([]map[string]tiers.Stat, len(c.members))
 				for i, m := range c.members {
 					all[i] = make(map[string]tiers.Stat)
@@ -185,16 +186,16 @@ func TestStatsAreTheSameEverywhere(t *testing.T) {
 				return maps.Equal(all[0], all[1]) && maps.Equal(all[0], all[2])
 			})
 			for p, s := range now {
-				was := last[p]
-				if s == (tiers.Stat{}) || was == (tiers.Stat{}) {
+				prev := last[p]
+				if s == (tiers.Stat{}) || prev == (tiers.Stat{}) {
 					continue
 				}
-				if s.Mzxid < was.Mzxid || s.Pzxid < was.Pzxid || s.Cversion < was.Cversion || !grows && s != was {
-					t.Errorf("%s, %s: %+v after %+v", what, p, s, was)
+				if s.Mzxid < prev.Mzxid || s.Pzxid < prev.Pzxid || s.Cversion < prev.Cversion || !grows && s != prev {
+					t.Errorf("%s: Stat(%s) = %+v, want no regression from %+v and no change without writes", phase, p, s, prev)
 				}
 			}
-			if was, s := last["/services/p"], now["/services/p"]; grows && (s.Pzxid <= was.Pzxid || s.Cversion <= was.Cversion) {
-				t.Errorf("%s, the parent: %+v after %+v", what, s, was)
+			if prev, s := last["/services/p"], now["/services/p"]; grows && (s.Pzxid <= prev.Pzxid || s.Cversion <= prev.Cversion) {
+				t.Errorf("%s: parent Stat = %+v, want Pzxid and Cversion above those of %+v", phase, s, prev)
 			}
 			last = now
 		}
@@ -225,7 +226,7 @@ func TestStatsAreTheSameEverywhere(t *testing.T) {
 			}
 		}
 		<-time.After(3 * time.Minute)
-		check("when deletions are forgotten", false)
+		check("after tombstones expire", false)
 		c.restart()
 		check("and after a restart", false)
 	})

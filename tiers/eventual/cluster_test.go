@@ -9,32 +9,33 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// cluster is an eventual tier of several members on a simulated network, for tests in synctest
-// bubbles.
+// cluster runs eventual tiers on a simulated network in a synctest bubble. It is the only cluster
+// fixture of this package, whose white-box tests cannot import coordtest.
 type cluster struct {
 	t       *testing.T
 	net     *simnet.Net
 	members []*member
-	tune    []func(*Config)
+	options []func(*Config)
 }
 
 type member struct {
 	name string
 	ip   string
 	dir  string
-	// lonely is one that is told no seeds.
-	lonely bool
-	wrap   func(peernet.Network) peernet.Network // of its network; nil: as it is
-	port   *peernet.Port
-	tier   *Tier
+	// noSeeds starts the member without seed addresses.
+	noSeeds bool
+	wrap    func(peernet.Network) peernet.Network // optional network wrapper
+	port    *peernet.Port
+	tier    *Tier
 }
 
-func newCluster(t *testing.T, n int, tune ...func(*Config)) *cluster {
-	c := &cluster{t: t, net: simnet.New(1), tune: tune}
+func newCluster(t *testing.T, n int, options ...func(*Config)) *cluster {
+	c := &cluster{t: t, net: simnet.New(1), options: options}
 	for i := range n {
 		c.members = append(c.members, &member{name: fmt.Sprintf("m%d", i+1), ip: fmt.Sprintf("10.0.0.%d", i+1)})
 	}
@@ -45,11 +46,10 @@ func newCluster(t *testing.T, n int, tune ...func(*Config)) *cluster {
 		for _, m := range c.members {
 			c.stop(m)
 		}
-		// memberlist's Shutdown does not wait for a probe that is under way: it ends by its own
-		// timer.
+		// memberlist's Shutdown does not wait for in-flight probes, which exit on their own timers.
 		<-time.After(10 * time.Second)
 	})
-	c.until("everyone sees everyone", func() bool {
+	c.until("all members are connected", func() bool {
 		for _, m := range c.members {
 			if len(m.tier.gossip.reachable()) != n-1 {
 				return false
@@ -83,13 +83,13 @@ func (c *cluster) start(m *member) {
 	m.port = port
 	var seeds []string
 	for _, x := range c.members {
-		if !m.lonely {
+		if !m.noSeeds {
 			seeds = append(seeds, x.ip+":7400")
 		}
 	}
 	cfg := Config{Name: m.name, Identity: [16]byte{m.name[1]}, Port: port, Seeds: seeds, Mounts: []string{"/services"}, Expire: true,
 		Dir: m.dir, Zxid: func() tiers.Zxid { return 7 }, Logger: testLogger().With("member", m.name)}
-	for _, f := range c.tune {
+	for _, f := range c.options {
 		f(&cfg)
 	}
 	if m.tier, err = Open(cfg); err != nil {
@@ -97,7 +97,7 @@ func (c *cluster) start(m *member) {
 	}
 }
 
-// stop ends a member without a goodbye.
+// stop closes a member without announcing its departure, like a crash.
 func (c *cluster) stop(m *member) {
 	c.t.Helper()
 	if m.tier == nil {
@@ -112,22 +112,16 @@ func (c *cluster) stop(m *member) {
 	m.tier = nil
 }
 
-// until waits, for at most two minutes.
-func (c *cluster) until(what string, ok func() bool) {
+// until waits up to two minutes for cond to return true.
+func (c *cluster) until(description string, cond func() bool) {
 	c.t.Helper()
-	for range 12000 {
-		if ok() {
-			return
-		}
-		<-time.After(10 * time.Millisecond)
-	}
-	c.t.Fatalf("it never came about that %s", what)
+	polltest.Until(c.t, description, 10*time.Millisecond, 2*time.Minute, cond)
 }
 
 func (m *member) do(t *testing.T, s tiers.SessionID, op tiers.Op) {
 	t.Helper()
 	if _, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Session: s, Ops: []tiers.Op{op}}); err != nil {
-		t.Fatalf("at %s: %v", m.name, err)
+		t.Fatalf("%s: Do(%v %s) = %v, want nil", m.name, op.Kind, op.Path, err)
 	}
 }
 
@@ -145,8 +139,8 @@ func open(timeout time.Duration) tiers.Op {
 	return tiers.Op{Kind: tiers.OpOpenSession, Timeout: timeout}
 }
 
-// keep touches a session at m every second, until the returned function is called.
-func (m *member) keep(id tiers.SessionID) (stop func()) {
+// keepAlive touches a session on m every second until stop is called.
+func (m *member) keepAlive(id tiers.SessionID) (stop func()) {
 	tier, done, over := m.tier, make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(over)

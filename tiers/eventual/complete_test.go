@@ -9,8 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A member that joins is complete only when it has what the others had; one alone is, soon.
-func TestComplete(t *testing.T) {
+// A joining member is complete only once it has fetched the existing records. A member without
+// reachable peers is complete within discoveryTimeout.
+func TestCompleteWaitsForInitialSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a := c.members[0]
@@ -24,21 +25,21 @@ func TestComplete(t *testing.T) {
 		c.members = append(c.members, joiner)
 		c.start(joiner)
 		if joiner.tier.Complete() {
-			t.Error("complete before it has heard of anybody")
+			t.Error("Complete() = true before contacting a peer, want false")
 		}
-		c.until("it is complete", joiner.tier.Complete)
+		c.until("the new member is complete", joiner.tier.Complete)
 		v, err := joiner.tier.Read(t.Context(), tiers.Query{Path: "/services/api"})
 		if err != nil || v.Stat.NumChildren != records {
-			t.Errorf("complete with %d of %d records, %v", v.Stat.NumChildren, records, err)
+			t.Errorf("NumChildren = %d, want %d (error: %v)", v.Stat.NumChildren, records, err)
 		}
 		for _, m := range c.members {
 			c.stop(m)
 		}
 		begun := time.Now()
 		c.start(a)
-		c.until("one alone is complete", a.tier.Complete)
+		c.until("the only running member is complete", a.tier.Complete)
 		if took := time.Since(begun); took > discoveryTimeout {
-			t.Errorf("after %v", took)
+			t.Errorf("became complete after %v, want at most %v", took, discoveryTimeout)
 		}
 	})
 }

@@ -12,22 +12,21 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// memberlist calls its delegates with its locks held, in the goroutines that it needs: who calls it
-// from there, or waits there, stops it. So they only note: they come to an end although there is no
-// memberlist to be called here, and nobody takes what they have noted.
-func TestDelegatesOnlyNote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // which finds out that one waits
+// memberlist calls its delegates with its locks held, so a delegate that blocks or calls memberlist
+// would deadlock. Here there is no memberlist, and no goroutine consumes the notifications.
+func TestDelegatesNeitherBlockNorCallMemberlist(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // synctest detects a blocked delegate
 		tier := &Tier{cfg: Config{Name: "m1", Meta: []byte("voter")}, log: slog.New(slog.DiscardHandler), origin: crdt.Origin{Name: "m1", Incarnation: 1}}
 		g, err := newGossip(tier)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if g.list != nil {
-			t.Fatal("there is a memberlist that they could call")
+			t.Fatal("newGossip created a memberlist, want none")
 		}
 		meta := g.NodeMeta(512)
 		if len(meta) == 0 || g.NodeMeta(len(meta)-1) != nil {
-			t.Errorf("metadata of %d bytes", len(meta))
+			t.Errorf("NodeMeta(512) returned %d bytes, want some, and nil for a smaller limit", len(meta))
 		}
 		for i := range 100 {
 			n := &memberlist.Node{Name: fmt.Sprint("m", i), Addr: net.IPv4(10, 0, 0, byte(i)), Port: 7400, Meta: meta}
@@ -38,17 +37,17 @@ func TestDelegatesOnlyNote(t *testing.T) {
 			g.NotifyMsg([]byte("x"))
 			g.MergeRemoteState(nil, true)
 			if b := g.GetBroadcasts(0, 1400); b != nil {
-				t.Errorf("broadcasts %q", b)
+				t.Errorf("GetBroadcasts() = %q, want nil", b)
 			}
 			if b := g.LocalState(true); b != nil {
-				t.Errorf("state %q", b)
+				t.Errorf("LocalState() = %q, want nil", b)
 			}
 		}
 		if ms := g.members(); len(ms) != 100 || ms[0].State != Dead {
-			t.Errorf("%d members were noted: %+v", len(ms), ms[:min(1, len(ms))])
+			t.Errorf("recorded %d members starting with %+v, want 100 dead members", len(ms), ms[:min(1, len(ms))])
 		}
 		if len(g.changed) != 1 || len(g.moved) != 1 {
-			t.Errorf("%d and %d signals", len(g.changed), len(g.moved))
+			t.Errorf("pending signals: %d changed and %d moved, want 1 each", len(g.changed), len(g.moved))
 		}
 	})
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// tinyDisk has so many bytes for the files of dir.
+// tinyDisk simulates a disk of size bytes, shared by the files in dir and other bytes of other
+// data.
 func tinyDisk(dir string, size int64, other *atomic.Int64) *freespace.Watch {
 	return &freespace.Watch{Space: func() (uint64, uint64, error) {
 		used := other.Load()
@@ -30,12 +31,12 @@ func tinyDisk(dir string, size int64, other *atomic.Int64) *freespace.Watch {
 	}}
 }
 
-// The journal leaves some of what is kept back, gives room back when records are deleted, and has
-// everything when there is room again.
-func TestJournalOnANearlyFullDisk(t *testing.T) {
+// The journal leaves part of the disk reserve unused, frees space when records shrink, and persists
+// all records once space is available.
+func TestJournalRecoversFromNearlyFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	var other atomic.Int64
-	disk := tinyDisk(dir, 160<<20, &other) // 40 MiB are kept back
+	disk := tinyDisk(dir, 160<<20, &other) // the reserve is 40 MiB
 	synctest.Test(t, func(t *testing.T) {
 		m := crdt.New()
 		j, err := openJournal(dir, m, disk, nil, testLogger())
@@ -52,18 +53,18 @@ func TestJournalOnANearlyFullDisk(t *testing.T) {
 			s.put(j, r)
 		}
 		const many = 40
-		for i := range many { // others don't know of this disk
+		for i := range many { // peers replicate regardless of this member's free space
 			put(fmt.Sprint("/n", i), 4<<20)
 		}
 		if err := disk.Measure(); err != nil || disk.Now().Free < 10<<20 {
-			t.Errorf("%v are left, %v", disk.Now(), err)
+			t.Errorf("free space = %v, %v; want at least 10 MiB", disk.Now(), err)
 		}
-		for i := range many - 1 { // each supersedes one
+		for i := range many - 1 { // replace large records with small ones
 			put(fmt.Sprint("/n", i), 1)
 		}
 		<-time.After(3 * retryDisk)
 		if err := disk.Measure(); err != nil || disk.Now().Short() {
-			t.Errorf("behind the deletes %v are left, %v", disk.Now(), err)
+			t.Errorf("free space after shrinking = %v, %v; want no shortage", disk.Now(), err)
 		}
 		if err := j.close(); err != nil {
 			t.Fatal(err)
@@ -71,12 +72,12 @@ func TestJournalOnANearlyFullDisk(t *testing.T) {
 		if got := load(t, dir).Len(); got != many {
 			t.Errorf("%d records are on the disk, want %d", got, many)
 		}
-		// A start needs no room.
+		// Opening the journal needs no free space.
 		other.Store(155 << 20)
 		again := crdt.New()
 		j, err = openJournal(dir, again, disk, nil, testLogger())
 		if err != nil || again.Len() != many {
-			t.Fatalf("%d records, %v", again.Len(), err)
+			t.Fatalf("reopened journal has %d records, %v; want %d", again.Len(), err, many)
 		}
 		if err := j.close(); err != nil {
 			t.Fatal(err)
@@ -84,8 +85,7 @@ func TestJournalOnANearlyFullDisk(t *testing.T) {
 	})
 }
 
-// With a nearly full disk, who writes much is refused, and services go on being registered.
-func TestWritesOnANearlyFullDisk(t *testing.T) {
+func TestNearlyFullDiskRejectsLargeWritesFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Int64
 		dir := t.TempDir()
@@ -109,7 +109,7 @@ func TestWritesOnANearlyFullDisk(t *testing.T) {
 				path := fmt.Sprintf("/services/%d-%d", i, size)
 				err := try(path, size)
 				if ok != (err == nil) || err != nil && !(errors.Is(err, tiers.ErrNoSpace) && errors.Is(err, tiers.ErrUnavailable)) {
-					t.Errorf("%d bytes with %d MiB: %v", size, x.free, err)
+					t.Errorf("create of %d bytes with %d MiB free = %v, want success %v (otherwise ErrNoSpace)", size, x.free, err, ok)
 				}
 				if err == nil {
 					c.members[0].do(t, 0, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})

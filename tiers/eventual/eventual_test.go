@@ -17,29 +17,29 @@ func TestRegistrationsSpread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
-		heard := make(chan tiers.Event, 10)
-		if err := b.tier.AddWatch("/services/api", tiers.ScopePersistent, watcher(heard)); err != nil {
+		events := make(chan tiers.Event, 10)
+		if err := b.tier.AddWatch("/services/api", tiers.ScopePersistent, watcher(events)); err != nil {
 			t.Fatal(err)
 		}
-		begun := time.Now()
+		started := time.Now()
 		a.do(t, 0, create("/services/api", tiers.Persistent))
 		a.do(t, 9, open(10*time.Second))
 		a.do(t, 9, create("/services/api/one", tiers.Ephemeral))
 		for _, m := range c.members {
-			c.until("everyone has it", func() bool { return m.has(t, "/services/api/one") })
+			c.until("the znode reaches all members", func() bool { return m.has(t, "/services/api/one") })
 		}
-		if d := time.Since(begun); d > 50*time.Millisecond {
-			t.Errorf("it took %v although nothing is in the way", d)
+		if d := time.Since(started); d > 50*time.Millisecond {
+			t.Errorf("replication took %v, want at most 50ms", d)
 		}
-		if e := <-heard; e.Type != tiers.NodeCreated {
-			t.Errorf("first event %v", e)
+		if e := <-events; e.Type != tiers.NodeCreated {
+			t.Errorf("first event = %v, want NodeCreated", e)
 		}
-		if e := <-heard; e.Type != tiers.NodeChildrenChanged {
-			t.Errorf("second event %v", e)
+		if e := <-events; e.Type != tiers.NodeChildrenChanged {
+			t.Errorf("second event = %v, want NodeChildrenChanged", e)
 		}
 		a.do(t, 9, tiers.Op{Kind: tiers.OpCloseSession})
 		for _, m := range c.members {
-			c.until("it is gone everywhere", func() bool { return !m.has(t, "/services/api/one") })
+			c.until("the ephemeral is deleted on all members", func() bool { return !m.has(t, "/services/api/one") })
 			if !m.has(t, "/services/api") {
 				t.Errorf("%s lost the persistent parent", m.name)
 			}
@@ -51,15 +51,15 @@ type watcher chan tiers.Event
 
 func (w watcher) Notify(e tiers.Event) { w <- e }
 
-// Both sides of a partition go on reading and writing, for longer than memberlist remembers anyone,
-// and converge after it.
-func TestLongPartition(t *testing.T) {
+// Both sides accept reads and writes during a partition that outlasts memberlist's record of dead
+// nodes, and converge after it heals.
+func TestMembersConvergeAfterLongPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		a.do(t, 1, open(time.Hour))
 		a.do(t, 1, create("/services/before", tiers.Ephemeral))
-		c.until("b has it", func() bool { return b.has(t, "/services/before") })
+		c.until("the znode reaches m2", func() bool { return b.has(t, "/services/before") })
 
 		c.net.Partition([]string{a.ip}, []string{b.ip, x.ip})
 		<-time.After(5 * time.Minute)
@@ -68,11 +68,11 @@ func TestLongPartition(t *testing.T) {
 		c.until("the majority converges", func() bool { return x.has(t, "/services/at-b") })
 		for _, m := range c.members {
 			if !m.has(t, "/services/before") {
-				t.Errorf("%s lost what was there before the partition", m.name)
+				t.Errorf("%s lost the znode created before the partition", m.name)
 			}
 		}
 		if b.has(t, "/services/at-a") {
-			t.Error("the network is not cut")
+			t.Error("a write crossed the partition")
 		}
 		c.net.Heal()
 		for _, m := range c.members {
@@ -81,9 +81,9 @@ func TestLongPartition(t *testing.T) {
 	})
 }
 
-// A dead host's ephemerals stay for the session's timeout, then go; a member that cannot reach a
-// majority keeps them.
-func TestDeadHost(t *testing.T) {
+// A dead member's ephemerals are removed after the session timeout, but only by members that can
+// reach a majority.
+func TestEphemeralsOfDeadMemberExpireOnlyWithMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
@@ -92,49 +92,49 @@ func TestDeadHost(t *testing.T) {
 			id := tiers.SessionID(1 + i)
 			m.do(t, id, open(timeout))
 			m.do(t, id, create("/services/by-"+m.name, tiers.Ephemeral))
-			defer m.keep(id)()
+			defer m.keepAlive(id)()
 		}
 		for _, m := range c.members {
-			c.until("all have both", func() bool { return m.has(t, "/services/by-m1") && m.has(t, "/services/by-m2") })
+			c.until("both znodes reach all members", func() bool { return m.has(t, "/services/by-m1") && m.has(t, "/services/by-m2") })
 		}
 		c.stop(a)
-		died := time.Now()
-		c.until("b gives a's up", func() bool { return !b.has(t, "/services/by-m1") })
-		if d := time.Since(died); d < timeout || d > timeout+15*time.Second {
-			t.Errorf("given up after %v", d)
+		stoppedAt := time.Now()
+		c.until("m2 removes the ephemeral of m1", func() bool { return !b.has(t, "/services/by-m1") })
+		if d := time.Since(stoppedAt); d < timeout || d > timeout+15*time.Second {
+			t.Errorf("ephemeral was removed after %v, want 10s to 25s", d)
 		}
 		c.stop(b)
 		<-time.After(time.Minute)
 		if !x.has(t, "/services/by-m2") {
-			t.Error("the last member forgot what it cannot know to be gone")
+			t.Error("m3 removed the ephemeral of m2 without a majority")
 		}
 	})
 }
 
-// A client that moves to another member keeps its ephemerals, whoever hosted them.
-func TestAdoption(t *testing.T) {
+func TestSessionKeepsEphemeralsAfterMovingToAnotherMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		a.do(t, 1, open(10*time.Second))
 		a.do(t, 1, create("/services/e", tiers.Ephemeral))
-		c.until("b has it", func() bool { return b.has(t, "/services/e") })
+		c.until("the znode reaches m2", func() bool { return b.has(t, "/services/e") })
 		c.stop(a)
 		b.do(t, 1, open(10*time.Second))
-		defer b.keep(1)()
+		defer b.keepAlive(1)()
 		<-time.After(2 * time.Minute)
 		for _, m := range c.members[1:] {
 			if !m.has(t, "/services/e") {
-				t.Errorf("%s lost it", m.name)
+				t.Errorf("%s lost the ephemeral of the moved session", m.name)
 			}
 		}
 		b.do(t, 1, tiers.Op{Kind: tiers.OpCloseSession})
-		c.until("it ends with its session", func() bool { return !c.members[2].has(t, "/services/e") })
+		c.until("the ephemeral is deleted with its session", func() bool { return !c.members[2].has(t, "/services/e") })
 	})
 }
 
-// Znodes survive a restart of the only member.
-func TestRestart(t *testing.T) {
+// Znodes survive a restart of the only member. A torn journal tail is dropped, and any other
+// corruption makes Open fail.
+func TestRestartRecoversZnodesFromJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		m := c.members[0]
@@ -152,18 +152,17 @@ func TestRestart(t *testing.T) {
 		c.stop(m)
 		c.start(m)
 		if m.tier.origin.Incarnation <= first.Incarnation {
-			t.Errorf("incarnation %d after %d", m.tier.origin.Incarnation, first.Incarnation)
+			t.Errorf("incarnation = %d, want more than %d", m.tier.origin.Incarnation, first.Incarnation)
 		}
-		// Ephemerals wait for their clients, for the timeouts of their sessions: one comes back,
-		// the other doesn't.
+		// Ephemerals are kept for their session timeout. Only session 1 reconnects.
 		if !m.has(t, "/services/kept") || m.has(t, "/services/deleted") || !m.has(t, "/services/e") || !m.has(t, "/services/f") {
-			t.Error("not what was there before the restart")
+			t.Error("wrong znodes after restart, want kept, e and f but not deleted")
 		}
 		m.do(t, 1, open(time.Hour))
 		restarted := time.Now()
-		c.until("who did not come back is given up", func() bool { return !m.has(t, "/services/f") })
+		c.until("the ephemeral of session 2 expires", func() bool { return !m.has(t, "/services/f") })
 		if d := time.Since(restarted); d < time.Second || d > 2*time.Second || !m.has(t, "/services/e") {
-			t.Errorf("given up after %v", d)
+			t.Errorf("/services/f expired after %v, want 1s to 2s with /services/e kept", d)
 		}
 		c.stop(m)
 
@@ -191,18 +190,17 @@ func TestRestart(t *testing.T) {
 		bad[10] ^= 1
 		write(bad)
 		if _, err := Open(Config{Name: m.name, Port: m.port, Dir: m.dir}); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("a corrupt journal: %v", err)
+			t.Errorf("Open(corrupt journal) = %v, want ErrCorrupt", err)
 		}
 		write([]byte("nothing of the kind"))
 		if _, err := Open(Config{Name: m.name, Port: m.port, Dir: m.dir}); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("no journal at all: %v", err)
+			t.Errorf("Open(non-journal file) = %v, want ErrCorrupt", err)
 		}
 		write(nil)
 	})
 }
 
-// Everybody writes the same paths at once; all end with the same.
-func TestConvergence(t *testing.T) {
+func TestConcurrentWritesConvergeDespitePacketLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.net.SetDelay(time.Millisecond, 40*time.Millisecond)
@@ -239,7 +237,7 @@ func TestConvergence(t *testing.T) {
 			}
 			return s
 		}
-		c.until("all are the same", func() bool {
+		c.until("all members have the same data", func() bool {
 			return dump(c.members[0]) == dump(c.members[1]) && dump(c.members[1]) == dump(c.members[2])
 		})
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-func sample() *message {
+func sampleMessage() *message {
 	o := crdt.Origin{Name: "m", Incarnation: 1}
 	return &message{label: "l", from: "m", more: true, known: crdt.Vector{o: 4}, relayed: crdt.Vector{o: 5}, records: []*crdt.Record{
 		{Path: "/a", Clock: 1, Origin: o, Seq: 1, Data: []byte("x"), Ctime: 1, Mtime: 2, Version: 3},
@@ -19,15 +19,15 @@ func sample() *message {
 	}}
 }
 
-func TestParcelsComeBack(t *testing.T) {
-	want := sample()
+func TestMessagesRoundTripAndInvalidRecordsAreRejected(t *testing.T) {
+	want := sampleMessage()
 	b, err := encode(want)
 	if err != nil {
 		t.Fatal(err)
 	}
 	got, err := decode(b)
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%+v became %+v, %v", want, got, err)
+		t.Errorf("decode(encode(m)) = %+v, %v; want %+v", got, err, want)
 	}
 	for _, bad := range []func(*crdt.Record){
 		func(r *crdt.Record) { r.Path = "a" },
@@ -38,20 +38,20 @@ func TestParcelsComeBack(t *testing.T) {
 		func(r *crdt.Record) { r.Timeout = maxTimeout + 1 },
 		func(r *crdt.Record) { r.Origin.Name = "" },
 	} {
-		x := sample()
+		x := sampleMessage()
 		bad(x.records[0])
 		b, err := encode(x)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := decode(b); err == nil {
-			t.Errorf("took %+v", x.records[0])
+			t.Errorf("decode accepted invalid record %+v", x.records[0])
 		}
 	}
 }
 
 func FuzzDecode(f *testing.F) {
-	b, err := encode(sample())
+	b, err := encode(sampleMessage())
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		q, err := decode(again)
 		if err != nil || !reflect.DeepEqual(p, q) {
-			t.Fatalf("%+v became %+v: %v", p, q, err)
+			t.Fatalf("decode(encode(m)) = %+v, %v; want %+v", q, err, p)
 		}
 	})
 }
@@ -85,13 +85,13 @@ func FuzzMeta(f *testing.F) {
 			return
 		}
 		if len(w.User) > maxMeta {
-			t.Fatalf("%d bytes of user metadata", len(w.User))
+			t.Fatalf("decoded %d bytes of user metadata, want at most %d", len(w.User), maxMeta)
 		}
 	})
 }
 
 func FuzzJournal(f *testing.F) {
-	whole, err := appendFrame(nil, sample())
+	whole, err := appendFrame(nil, sampleMessage())
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -102,12 +102,12 @@ func FuzzJournal(f *testing.F) {
 		rs, n, err := readFrame(b)
 		if err != nil {
 			if !bytes.Contains(b, magic) && wholeFrameAfter(b) {
-				t.Fatal("a frame without magic")
+				t.Fatal("wholeFrameAfter found a frame in data without the magic number")
 			}
 			return
 		}
 		if n <= frameHead || n > len(b) {
-			t.Fatalf("a frame of %d bytes in %d", n, len(b))
+			t.Fatalf("frame length = %d, want more than the header and at most %d", n, len(b))
 		}
 		if _, err := appendFrame(nil, rs); err != nil {
 			t.Fatal(err)

@@ -18,8 +18,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// sees is what m knows of a member.
-func (m *member) sees(name string) (x Member) {
+// memberInfo returns m's record of the named member, or the zero Member.
+func (m *member) memberInfo(name string) (x Member) {
 	for _, x := range m.tier.Members() {
 		if x.Name == name {
 			return x
@@ -28,13 +28,13 @@ func (m *member) sees(name string) (x Member) {
 	return x
 }
 
-func TestMembersAndMeta(t *testing.T) {
+func TestMembersReportsIdentityAndMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
-		m := b.sees("m1")
+		m := b.memberInfo("m1")
 		if m.State != Alive || m.Addr != "10.0.0.1:7400" || m.Identity != a.tier.cfg.Identity || m.Incarnation != a.tier.origin.Incarnation {
-			t.Errorf("b sees %+v", m)
+			t.Errorf("m2's record of m1 = %+v, want alive with m1's address, identity and incarnation", m)
 		}
 		for len(b.tier.Changed()) > 0 {
 			<-b.tier.Changed()
@@ -43,52 +43,51 @@ func TestMembersAndMeta(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-b.tier.Changed()
-		if m := b.sees("m1"); string(m.Meta) != "voter" {
-			t.Errorf("b sees %+v", m)
+		if m := b.memberInfo("m1"); string(m.Meta) != "voter" {
+			t.Errorf("m2's record of m1 = %+v, want metadata voter", m)
 		}
 		if err := a.tier.SetMeta(make([]byte, maxMeta+1)); err == nil {
-			t.Error("took too much metadata")
+			t.Error("SetMeta accepted more than maxMeta bytes")
 		}
 	})
 }
 
-// Who says goodbye does not count when a majority is looked for; who dies does.
-func TestLeave(t *testing.T) {
+// A member that leaves gracefully no longer counts toward the majority; one that crashes does.
+func TestMembersThatLeftDoNotCountTowardMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		b.do(t, id, open(10*time.Second))
 		b.do(t, id, create("/services/e", tiers.Ephemeral))
-		c.until("a has it", func() bool { return a.has(t, "/services/e") })
+		c.until("the znode reaches m1", func() bool { return a.has(t, "/services/e") })
 		for _, m := range []*member{b, x} {
 			if err := m.tier.Leave(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			c.stop(m)
-			c.until("a sees that it left", func() bool { return a.sees(m.name).State == Left })
+			c.until("m1 marks the member as left", func() bool { return a.memberInfo(m.name).State == Left })
 		}
 		if !a.has(t, "/services/e") {
-			t.Error("a record is gone before its session's timeout")
+			t.Error("the ephemeral was removed before its session timeout")
 		}
-		c.until("the record of a member that left is given up by the last one", func() bool { return !a.has(t, "/services/e") })
+		c.until("the last member removes the ephemeral", func() bool { return !a.has(t, "/services/e") })
 		if v, err := a.tier.Read(t.Context(), tiers.Query{Path: "/services"}); err != nil || v.Staleness != 0 {
-			t.Errorf("alone: %v, %v", v.Staleness, err)
+			t.Errorf("Staleness without peers = %v, %v; want 0", v.Staleness, err)
 		}
 		c.start(b)
-		c.until("it is back", func() bool { return a.sees("m2").State == Alive && b.sees("m1").State == Alive })
+		c.until("m2 rejoins", func() bool { return a.memberInfo("m2").State == Alive && b.memberInfo("m1").State == Alive })
 		c.stop(b)
-		c.until("it is dead", func() bool { return a.sees("m2").State == Dead })
+		c.until("m2 is marked dead", func() bool { return a.memberInfo("m2").State == Dead })
 		if err := a.tier.Close(); err != nil {
 			t.Fatal(err)
 		}
 		if err := a.tier.Leave(t.Context()); err == nil {
-			t.Error("left after Close")
+			t.Error("Leave() after Close = nil, want an error")
 		}
 	})
 }
 
-// A member that has a new address comes back under its name.
-func TestNewAddress(t *testing.T) {
+func TestMemberRejoinsWithNewAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
@@ -96,16 +95,16 @@ func TestNewAddress(t *testing.T) {
 		identity := [16]byte{'2'}
 		b.ip = "10.0.1.2"
 		c.start(b)
-		c.until("a finds it", func() bool {
-			m := a.sees("m2")
+		c.until("m1 has the new address of m2", func() bool {
+			m := a.memberInfo("m2")
 			return m.State == Alive && m.Addr == b.ip+":7400" && m.Identity == identity
 		})
 		b.do(t, 0, create("/services/from-there", tiers.Persistent))
-		c.until("records come from there", func() bool { return a.has(t, "/services/from-there") })
+		c.until("m1 receives records from the new address", func() bool { return a.has(t, "/services/from-there") })
 	})
 }
 
-// Members find each other again without seeds, by what they keep on disk.
+// Restarted members find each other through the peer addresses stored on disk.
 func TestRejoinWithoutSeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dirs := []string{t.TempDir(), t.TempDir()} // removed after the members have stopped
@@ -116,56 +115,56 @@ func TestRejoinWithoutSeeds(t *testing.T) {
 			c.start(m)
 		}
 		all := func() bool {
-			return c.members[0].sees("m2").State == Alive && c.members[1].sees("m1").State == Alive
+			return c.members[0].memberInfo("m2").State == Alive && c.members[1].memberInfo("m1").State == Alive
 		}
-		c.until("they meet", all)
+		c.until("the members connect", all)
 		for _, m := range c.members {
 			c.stop(m)
-			m.lonely = true
+			m.noSeeds = true
 		}
 		for _, m := range c.members {
 			c.start(m)
 		}
-		c.until("they meet again", all)
+		c.until("the members reconnect", all)
 	})
 }
 
-// Who is gone for good is forgotten: after a while, or when told so.
-func TestForgetMembers(t *testing.T) {
+// A dead member is forgotten after TombstoneAge, or when Forget is called.
+func TestDeadMembersAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const age = 10 * time.Minute
 		c := newCluster(t, 4, func(c *Config) { c.TombstoneAge = age })
 		a := c.members[3]
-		if a.tier.Forget("m2"); a.sees("m2").State != Alive {
-			t.Error("a live member is forgotten")
+		if a.tier.Forget("m2"); a.memberInfo("m2").State != Alive {
+			t.Error("Forget removed a live member")
 		}
 		c.stop(c.members[0])
 		c.stop(c.members[1])
-		c.until("they are dead", func() bool { return a.sees("m1").State == Dead && a.sees("m2").State == Dead })
+		c.until("m1 and m2 are marked dead", func() bool { return a.memberInfo("m1").State == Dead && a.memberInfo("m2").State == Dead })
 		if a.tier.membership().majority {
-			t.Error("two of four, without the first, are a majority")
+			t.Error("majority = true for two of four members without m1, want false")
 		}
-		if a.tier.Forget("m2"); a.sees("m2").Name != "" {
-			t.Error("not forgotten")
+		if a.tier.Forget("m2"); a.memberInfo("m2").Name != "" {
+			t.Error("Forget did not remove a dead member")
 		}
 		if !a.tier.membership().majority {
-			t.Error("two of three are no majority")
+			t.Error("majority = false for two of three members, want true")
 		}
 		<-time.After(age + 5*time.Minute)
 		if n := len(a.tier.Members()); n != 2 {
-			t.Errorf("%d members are known", n)
+			t.Errorf("len(Members()) = %d, want 2", n)
 		}
 	})
 }
 
-// A member that comes late gets everything, in messages of bounded size; and what was too much for
-// the queue follows, too.
-func TestMuch(t *testing.T) {
+// A returning member receives all records in messages of bounded size. Records that overflow the
+// outbox are delivered too.
+func TestLargeBacklogIsReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]
 		c.stop(b)
-		c.until("a is alone", func() bool { return len(a.tier.gossip.reachable()) == 0 })
+		c.until("m1 has no reachable peers", func() bool { return len(a.tier.gossip.reachable()) == 0 })
 		for i := range 3000 {
 			a.do(t, 0, create(fmt.Sprintf("/services/small-%d", i), tiers.Persistent))
 		}
@@ -179,20 +178,20 @@ func TestMuch(t *testing.T) {
 		}
 		c.start(b)
 		count := func() int { return b.tier.Stats().Records }
-		c.until("b has all", func() bool { return count() == 3003 })
+		c.until("m2 has the backlog", func() bool { return count() == 3003 })
 		for i := 3; i < 12; i++ { // beyond maxOutbox
 			large(i)
 		}
-		c.until("b has all", func() bool { return count() == 3012 })
+		c.until("m2 has the records that overflowed the outbox", func() bool { return count() == 3012 })
 		op := create("/services/larger", tiers.Persistent)
 		op.Data = make([]byte, maxData+1)
 		if _, err := tiers.Do(t.Context(), a.tier, tiers.Txn{Ops: []tiers.Op{op}}); !errors.Is(err, tiers.ErrTooLarge) {
-			t.Errorf("data without bounds: %v", err)
+			t.Errorf("create with more than maxData bytes = %v, want ErrTooLarge", err)
 		}
 	})
 }
 
-func TestStaleness(t *testing.T) {
+func TestStalenessTracksReachablePeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a := c.members[0]
@@ -206,25 +205,24 @@ func TestStaleness(t *testing.T) {
 		for range 50 {
 			<-time.After(500 * time.Millisecond)
 			if d := staleness(); d <= 0 || d > 2*time.Second {
-				t.Fatalf("%v behind, all being well", d)
+				t.Fatalf("Staleness in a healthy cluster = %v, want within (0, 2s]", d)
 			}
 		}
 		c.net.Partition([]string{a.ip}, []string{c.members[1].ip, c.members[2].ip})
 		<-time.After(2500 * time.Millisecond)
 		if d := staleness(); d < 2*time.Second && len(a.tier.gossip.reachable()) > 0 {
-			t.Errorf("%v behind who can't be heard", d)
+			t.Errorf("Staleness with unresponsive peers = %v, want at least 2s", d)
 		}
-		c.until("a is alone, and behind nobody", func() bool { return len(a.tier.gossip.reachable()) == 0 && staleness() == 0 })
+		c.until("m1 has no peers and zero staleness", func() bool { return len(a.tier.gossip.reachable()) == 0 && staleness() == 0 })
 		<-time.After(time.Minute)
 		c.net.Heal()
-		c.until("somebody is back", func() bool { return len(a.tier.gossip.reachable()) > 0 })
-		c.until("it is up to date", func() bool { return len(a.tier.gossip.reachable()) == 2 && staleness() < 2*time.Second })
+		c.until("a peer is reachable", func() bool { return len(a.tier.gossip.reachable()) > 0 })
+		c.until("m1 has caught up", func() bool { return len(a.tier.gossip.reachable()) == 2 && staleness() < 2*time.Second })
 	})
 }
 
-// A write that is lost with a connection arrives without another one, and without waiting for the
-// next comparison.
-func TestLostOnTheWay(t *testing.T) {
+// A write lost with its connection is resent without waiting for another write or for anti-entropy.
+func TestWriteIsResentAfterConnectionReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, func(c *Config) { c.SyncInterval = time.Hour })
 		a, b := c.members[0], c.members[1]
@@ -235,35 +233,34 @@ func TestLostOnTheWay(t *testing.T) {
 		c.net.Reset(a.ip, b.ip)
 		<-time.After(10 * time.Second)
 		if !b.has(t, "/services/lost") {
-			t.Error("it has not arrived")
+			t.Error("the write did not reach m2 within 10s")
 		}
 	})
 }
 
-// Records of another label are refused, whoever sends them.
-func TestLabels(t *testing.T) {
+func TestDeltasWithWrongLabelOrEncodingAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.members[0].tier.replicator
-		x := sample()
+		x := sampleMessage()
 		b, err := encode(x)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.handle(s.handleDelta)(t.Context(), c.members[0].port.Addr(), b); err == nil || !strings.Contains(err.Error(), "label") {
-			t.Errorf("records of label %q: %v", x.label, err)
+			t.Errorf("delta with label %q = %v, want a label error", x.label, err)
 		}
 		if _, err := s.handle(s.handleDelta)(t.Context(), c.members[0].port.Addr(), []byte("x")); err == nil {
-			t.Error("took what is no message")
+			t.Error("handleDelta accepted a malformed message")
 		}
 		if n := c.members[0].tier.Stats().Records; n != 0 {
-			t.Errorf("%d records", n)
+			t.Errorf("Records = %d, want 0", n)
 		}
 	})
 }
 
-// Open and Close, again and again, on one port of the real network, leave nothing behind.
-func TestNoLeaks(t *testing.T) {
+// The tiers reuse two loopback ports.
+func TestRepeatedOpenAndCloseLeaksNoGoroutines(t *testing.T) {
 	running := goleak.IgnoreCurrent()
 	var ports []*peernet.Port
 	for range 2 {
@@ -288,7 +285,7 @@ func TestNoLeaks(t *testing.T) {
 		a.do(t, 0, create(fmt.Sprintf("/services/%d", i), tiers.Persistent))
 		for deadline := time.Now().Add(20 * time.Second); b.tier.Stats().Records != i+1; <-time.After(time.Millisecond) {
 			if time.Now().After(deadline) {
-				t.Fatalf("round %d: b has %d records", i, b.tier.Stats().Records)
+				t.Fatalf("round %d: Records = %d, want %d", i, b.tier.Stats().Records, i+1)
 			}
 		}
 		for _, x := range ts {
@@ -302,17 +299,16 @@ func TestNoLeaks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// memberlist's probes end by their own timers.
+	// memberlist's probes exit on their own timers.
 	for deadline := time.Now().Add(10 * time.Second); goleak.Find(running) != nil && time.Now().Before(deadline); {
 		<-time.After(10 * time.Millisecond)
 	}
 	goleak.VerifyNone(t, running)
 }
 
-// Who has no key of the cluster, or another one, neither hears members nor is heard by them; the
-// key is changed by three rounds of restarts, without anybody being away for longer than the own
-// restart.
-func TestKeys(t *testing.T) {
+// Three rolling restarts rotate the gossip key without splitting the cluster. A member with no key
+// or a wrong key can neither join nor be discovered.
+func TestKeyRotationKeepsClusterConnectedAndExcludesOutsiders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 		old, next := key(1), key(2)
@@ -336,29 +332,29 @@ func TestKeys(t *testing.T) {
 		}
 		known := c.members
 		for i, k := range []peernet.Keys{nil, {old}, {key(3)}} {
-			stranger := &member{name: fmt.Sprint("s", i), ip: fmt.Sprint("10.0.1.", i+1)}
+			outsider := &member{name: fmt.Sprint("s", i), ip: fmt.Sprint("10.0.1.", i+1)}
 			keys = k
-			c.start(stranger)
+			c.start(outsider)
 			for _, m := range known {
-				if err := stranger.tier.Join(m.ip + ":7400"); err == nil {
-					t.Errorf("with %v: joined %s", k, m.name)
+				if err := outsider.tier.Join(m.ip + ":7400"); err == nil {
+					t.Errorf("Join with keys %v to %s succeeded, want an error", k, m.name)
 				}
 			}
 			<-time.After(time.Minute)
 			for _, m := range known {
-				if m.sees(stranger.name).Name != "" || stranger.sees(m.name).Name != "" {
-					t.Errorf("with %v: %s and the stranger see each other", k, m.name)
+				if m.memberInfo(outsider.name).Name != "" || outsider.memberInfo(m.name).Name != "" {
+					t.Errorf("keys %v: %s and the outsider discovered each other", k, m.name)
 				}
 			}
-			c.stop(stranger)
+			c.stop(outsider)
 		}
 		if !all() {
-			t.Error("a stranger has parted the members")
+			t.Error("an outsider disconnected the members")
 		}
 	})
 }
 
-// forgedAlive is a packet of memberlist's that says that a member is there.
+// forgedAlive returns an unencrypted memberlist packet that announces a member as alive.
 func forgedAlive(t *testing.T, name string, ip net.IP) []byte {
 	t.Helper()
 	b, err := msgpack.Marshal(map[string]any{"Incarnation": 1, "Node": name, "Addr": []byte(ip), "Port": 7400, "Meta": []byte{}, "Vsn": []byte{1, 5, 5, 0, 0, 0}})
@@ -368,8 +364,7 @@ func forgedAlive(t *testing.T, name string, ip net.IP) []byte {
 	return append([]byte{4}, b...)
 }
 
-// A forged packet is believed without a key, and not with one.
-func TestForgedPacket(t *testing.T) {
+func TestUnencryptedPacketIsAcceptedOnlyWithoutKeys(t *testing.T) {
 	for _, keys := range []peernet.Keys{nil, {bytes.Repeat([]byte{1}, 16)}} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 2, func(c *Config) { c.Keys = keys })
@@ -383,40 +378,40 @@ func TestForgedPacket(t *testing.T) {
 				t.Fatal(err)
 			}
 			<-time.After(time.Second)
-			if believed := a.sees("ghost").Name != ""; believed != (keys == nil) {
-				t.Errorf("with %d keys: believed %v", len(keys), believed)
+			if accepted := a.memberInfo("ghost").Name != ""; accepted != (keys == nil) {
+				t.Errorf("with %d keys: packet accepted = %v, want %v", len(keys), accepted, keys == nil)
 			}
 		})
 	}
 }
 
-// What is left of a superseded record, for the count of a list, looks like a tombstone. Nobody is
-// told that a znode went which only moved on.
-func TestNothingGoesAndComesBack(t *testing.T) {
+// A superseded record is kept for its child list count and resembles a tombstone. It must not
+// trigger delete and create events for a znode that only moved to another member.
+func TestHostChangeFiresNoWatchEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]
 		a.do(t, id, open(time.Hour))
 		a.do(t, id, create("/services/e", tiers.Ephemeral))
-		c.until("b has it", func() bool { return b.has(t, "/services/e") })
-		heard := make(chan tiers.Event, 10)
+		c.until("the znode reaches m2", func() bool { return b.has(t, "/services/e") })
+		events := make(chan tiers.Event, 10)
 		if err := b.tier.AddWatch("/services/e", tiers.ScopePersistent,
-			watcher(heard)); err != nil {
+			watcher(events)); err != nil {
 			t.Fatal(err)
 		}
 		now := b.record("/services/e")
 		now.Origin = crdt.Origin{Name: "m3", Incarnation: 1}
 		now.Host, now.Attached = now.Origin, now.Attached+1
-		left := crdt.Record{Path: now.Path, Epoch: now.Epoch, Clock: now.Clock + 1,
+		superseded := crdt.Record{Path: now.Path, Epoch: now.Epoch, Clock: now.Clock + 1,
 			Origin: now.Origin,
 			Seq:    1, Deleted: true, Whole: true, Ended: now.Session, ListChange: 1}
 		now.Clock, now.Seq, now.ListChange = now.Clock+2, 2, 0
-		b.tier.replicator.mergeAndLearn([]*crdt.Record{&left, &now}, crdt.Vector{now.Origin: 2})
+		b.tier.replicator.mergeAndLearn([]*crdt.Record{&superseded, &now}, crdt.Vector{now.Origin: 2})
 		if r := b.record("/services/e"); r.Origin != now.Origin {
-			t.Errorf("b has %+v", r)
+			t.Errorf("record on m2 = %+v, want origin m3", r)
 		}
-		if len(heard) > 0 {
-			t.Errorf("watchers were told: %+v", <-heard)
+		if len(events) > 0 {
+			t.Errorf("got event %+v, want none", <-events)
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// store is a map as the tier guards it.
+// store guards a crdt.Map with a mutex, as the tier does.
 type store struct {
 	mu sync.Mutex
 	m  *crdt.Map
@@ -39,8 +39,8 @@ func (s *store) put(j *journal, r *crdt.Record) {
 	<-time.After(2 * flushOwn)
 }
 
-// plenty is a disk whose room is not known.
-func plenty() *freespace.Watch {
+// unlimitedDisk returns a disk that does not report its free space.
+func unlimitedDisk() *freespace.Watch {
 	return &freespace.Watch{Space: func() (uint64, uint64, error) { return 0, 0, errors.ErrUnsupported }}
 }
 
@@ -48,11 +48,11 @@ func record(path string, seq uint64) *crdt.Record {
 	return &crdt.Record{Path: path, Clock: seq, Origin: crdt.Origin{Name: "m", Incarnation: 1}, Seq: seq, Data: []byte(path)}
 }
 
-// load reads a journal as the next start would.
+// load opens the journal in dir and returns its records.
 func load(t *testing.T, dir string) *crdt.Map {
 	t.Helper()
 	m := crdt.New()
-	j, err := openJournal(dir, m, plenty(), nil, testLogger())
+	j, err := openJournal(dir, m, unlimitedDisk(), nil, testLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,12 +62,11 @@ func load(t *testing.T, dir string) *crdt.Map {
 	return m
 }
 
-// What a failing disk did not take is on it when it works again.
-func TestDiskFails(t *testing.T) {
+func TestJournalPersistsMissedRecordsAfterDiskRecovers(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		m := crdt.New()
-		j, err := openJournal(dir, m, plenty(), nil, testLogger())
+		j, err := openJournal(dir, m, unlimitedDisk(), nil, testLogger())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +81,7 @@ func TestDiskFails(t *testing.T) {
 		put(record("/lost", 2))
 		put(record("/lost-too", 3))
 		if n := bytes.Count(logged.Bytes(), []byte("records to disk")); n != 1 {
-			t.Errorf("%d complaints: %s", n, &logged)
+			t.Errorf("logged %d disk errors, want 1: %s", n, &logged)
 		}
 		<-time.After(2 * retryDisk)
 		put(record("/after", 4))
@@ -93,17 +92,16 @@ func TestDiskFails(t *testing.T) {
 	m := load(t, dir)
 	for _, path := range []string{"/before", "/lost", "/lost-too", "/after"} {
 		if r := m.Get(path); r == nil || string(r.Data) != path {
-			t.Errorf("%s: %v", path, r)
+			t.Errorf("Get(%s) = %v, want the record", path, r)
 		}
 	}
 }
 
-// What is superseded does not stay in the file for ever.
-func TestJournalIsRewritten(t *testing.T) {
+func TestJournalCompactionDropsSupersededRecords(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		m := crdt.New()
-		j, err := openJournal(dir, m, plenty(), nil, testLogger())
+		j, err := openJournal(dir, m, unlimitedDisk(), nil, testLogger())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,16 +118,16 @@ func TestJournalIsRewritten(t *testing.T) {
 	})
 	info, err := os.Stat(filepath.Join(dir, journalFile))
 	if err != nil || info.Size() > minRewrite+2*maxBatchBytes {
-		t.Errorf("%d bytes, %v", info.Size(), err)
+		t.Errorf("journal size = %d, %v; want at most %d", info.Size(), err, minRewrite+2*maxBatchBytes)
 	}
 	if r := load(t, dir).Get("/a"); r == nil || r.Seq != 40 {
-		t.Errorf("%+v", r)
+		t.Errorf("Get(/a) = %+v, want Seq 40", r)
 	}
 }
 
-// Wherever a file is cut off, all whole frames are kept; whatever byte before the last frame is
-// damaged, it is noticed.
-func TestTornOrCorrupt(t *testing.T) {
+// Truncation at any offset keeps all complete frames. Corruption of any byte before the last frame
+// is detected.
+func TestJournalToleratesTruncationAndDetectsCorruption(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, journalFile)
 	var whole []byte
@@ -150,7 +148,7 @@ func TestTornOrCorrupt(t *testing.T) {
 		write(whole[:n])
 		want, _ := slices.BinarySearch(ends, n+1)
 		if got := load(t, dir).Len(); got != want {
-			t.Errorf("cut off at %d: %d records, want %d", n, got, want)
+			t.Errorf("truncated at %d: got %d records, want %d", n, got, want)
 		}
 	}
 	for at := range whole {
@@ -159,13 +157,13 @@ func TestTornOrCorrupt(t *testing.T) {
 		write(b)
 		err := Check(dir, testLogger())
 		if last := at >= ends[1]; (err == nil) != last {
-			t.Errorf("damaged at %d of %v: %v", at, ends, err)
+			t.Errorf("byte %d corrupt, frames end at %v: Check() = %v, want an error only before the last frame", at, ends, err)
 		}
 	}
 }
 
-// Records of a newer program are neither dropped nor called damaged, also in the last frame.
-func TestJournalOfANewerProgram(t *testing.T) {
+// A frame with a newer format version is neither dropped as a torn tail nor reported as corrupt.
+func TestJournalWithNewerVersionIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, journalFile)
 	b, err := appendFrame(nil, &message{records: []*crdt.Record{record("/a", 1)}})
@@ -173,8 +171,8 @@ func TestJournalOfANewerProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	body := b[frameHead:]
-	if body[1] != version { // an array's head, then the version
-		t.Fatalf("the message begins with %x", body[:2])
+	if body[1] != version { // the version follows the array header
+		t.Fatalf("message starts with %x, want the version in the second byte", body[:2])
 	}
 	body[1]++
 	binary.BigEndian.PutUint32(b[8:], crc32.Checksum(body, castagnoli))
@@ -182,6 +180,6 @@ func TestJournalOfANewerProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := Check(dir, testLogger()); !errors.Is(err, errVersion) || errors.Is(err, ErrCorrupt) {
-		t.Errorf("%v", err)
+		t.Errorf("Check() = %v, want errVersion and not ErrCorrupt", err)
 	}
 }

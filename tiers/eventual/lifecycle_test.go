@@ -123,12 +123,12 @@ func TestRestartedMemberOverridesHigherIncarnation(t *testing.T) {
 				}
 				c.stop(m)
 				<-time.After(downtime)
-				c.tune = append(c.tune, func(cfg *Config) { cfg.Meta = []byte("new") })
-				m.lonely = true // without seeds, the member depends on its peers to reconnect
+				c.options = append(c.options, func(cfg *Config) { cfg.Meta = []byte("new") })
+				m.noSeeds = true // without seeds, the member depends on its peers to reconnect
 				c.start(m)
 				for _, peer := range c.members[1:] {
 					c.until(peer.name+" has the restarted member's metadata", func() bool {
-						got := peer.sees(m.name)
+						got := peer.memberInfo(m.name)
 						return got.State == Alive && string(got.Meta) == "new"
 					})
 				}
@@ -180,7 +180,7 @@ func TestMetadataArrivesWithoutBroadcast(t *testing.T) {
 		}
 		for _, peer := range c.members[1:] {
 			c.until(peer.name+" has the new metadata", func() bool {
-				return string(peer.sees(m.name).Meta) == "voter"
+				return string(peer.memberInfo(m.name).Meta) == "voter"
 			})
 		}
 	})

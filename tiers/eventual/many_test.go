@@ -10,8 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Fifty members find each other, and all know a registration after a moment.
-func TestManyMembers(t *testing.T) {
+func TestWritesReachFiftyMembersQuickly(t *testing.T) {
 	longtest.Require(t)
 	synctest.Test(t, func(t *testing.T) {
 		const n = 50
@@ -21,9 +20,9 @@ func TestManyMembers(t *testing.T) {
 			begun := time.Now()
 			path := fmt.Sprint("/services/", i)
 			m.do(t, 0, create(path, tiers.Persistent))
-			c.until("all have it", func() bool { return len(c.holders(path)) == n })
+			c.until("the znode reaches all members", func() bool { return len(c.membersWith(path)) == n })
 			if d := time.Since(begun); d > 50*time.Millisecond {
-				t.Errorf("it took %v", d)
+				t.Errorf("replication took %v, want at most 50ms", d)
 			}
 		}
 	})

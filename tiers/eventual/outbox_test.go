@@ -2,13 +2,12 @@ package eventual
 
 import "testing"
 
-// Who is up to date, and misses more than the outbox holds, compares at once.
-func TestMoreThanTheOutboxHolds(t *testing.T) {
-	s := &replicator{t: single(t), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
+func TestOutboxOverflowTriggersAntiEntropy(t *testing.T) {
+	s := &replicator{t: openStandalone(t), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
 	p := &peer{s: s, behind: make(chan struct{}, 1)}
 	s.peers["m2"] = p
 	if l, lost := s.next(p); l != nil || lost || !p.upToDate {
-		t.Fatalf("with nothing to send: %+v, %v", l, lost)
+		t.Fatalf("next() with an empty outbox = %+v, %v; want nil, false and an up-to-date peer", l, lost)
 	}
 	rs := instances(maxOutbox>>20 + 2)
 	for _, r := range rs {
@@ -16,15 +15,15 @@ func TestMoreThanTheOutboxHolds(t *testing.T) {
 	}
 	s.send(rs)
 	if s.bytes > maxOutbox {
-		t.Errorf("the outbox has %d bytes", s.bytes)
+		t.Errorf("outbox size = %d, want at most %d", s.bytes, maxOutbox)
 	}
 	s.broadcast()
 	select {
 	case <-p.behind:
 	default:
-		t.Fatal("nobody sends it")
+		t.Fatal("the peer's sender was not woken")
 	}
 	if _, lost := s.next(p); !lost {
-		t.Error("it does not compare")
+		t.Error("next() did not report the dropped records")
 	}
 }

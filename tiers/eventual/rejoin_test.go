@@ -12,7 +12,7 @@ func TestUnresponsiveSeedsDoNotDelayJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		live := c.members[0].ip + ":7400"
-		c.tune = append(c.tune, func(cfg *Config) {
+		c.options = append(c.options, func(cfg *Config) {
 			for i := range maxTries - 1 {
 				cfg.Seeds = append(cfg.Seeds, fmt.Sprintf("10.0.1.%d:7400", i+1))
 			}

@@ -14,73 +14,72 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// numbers gives each member of a cluster the number in its name.
-func numbers(cfg *Config) {
+// withMemberNumbers assigns sequence number N to member mN.
+func withMemberNumbers(cfg *Config) {
 	n := uint32(cfg.Name[1] - '0')
 	cfg.Number = func() (uint32, bool) { return n, true }
 }
 
-// made creates a sequential znode at m and returns its name.
-func (m *member) made(t *testing.T, s tiers.SessionID, path string, mode tiers.CreateMode) string {
+// createSequential creates a sequential znode on m and returns its path.
+func (m *member) createSequential(t *testing.T, s tiers.SessionID, path string, mode tiers.CreateMode) string {
 	t.Helper()
 	r, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Session: s, Ops: []tiers.Op{create(path, mode)}})
 	if err != nil {
-		t.Fatalf("at %s: %v", m.name, err)
+		t.Fatalf("%s: create %s = %v, want nil", m.name, path, err)
 	}
 	if r.Results[0].Stat.Ctime == 0 {
-		t.Errorf("%s has no stat", r.Results[0].Path)
+		t.Errorf("create of %s returned a zero Ctime", r.Results[0].Path)
 	}
 	return r.Results[0].Path
 }
 
-func TestSequencesOfMembers(t *testing.T) {
+func TestSequenceNumbersAreUniqueAcrossMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, numbers)
+		c := newCluster(t, 3, withMemberNumbers)
 		m := c.members
 		m[0].do(t, 0, create("/services/q", tiers.Persistent))
 		c.until("all have the parent", func() bool { return m[1].has(t, "/services/q") && m[2].has(t, "/services/q") })
 		for i, want := range []string{"a-0000000001", "a-0000001001", "b-0000002001", "0000003001"} {
 			path := "/services/q/" + strings.TrimRight(want, "0123456789")
-			if got := m[0].made(t, 0, path, tiers.PersistentSequential); got != "/services/q/"+want {
+			if got := m[0].createSequential(t, 0, path, tiers.PersistentSequential); got != "/services/q/"+want {
 				t.Errorf("%d: created %s, want %s", i, got, want)
 			}
 		}
-		if got := m[0].made(t, 0, "/services/", tiers.PersistentSequential); got != "/services/0000000001" {
-			t.Errorf("another parent has the counter of the first: %s", got)
+		if got := m[0].createSequential(t, 0, "/services/", tiers.PersistentSequential); got != "/services/0000000001" {
+			t.Errorf("first path under another parent = %s, want /services/0000000001", got)
 		}
 		m[2].do(t, 9, open(20*time.Second))
-		defer m[2].keep(9)()
+		defer m[2].keepAlive(9)()
 		m[2].do(t, 0, create("/services/q/e-0000000003", tiers.Persistent)) // the name that would be next
-		if got := m[2].made(t, 9, "/services/q/e-", tiers.EphemeralSequential); got != "/services/q/e-0000001003" {
-			t.Errorf("created %s", got)
+		if got := m[2].createSequential(t, 9, "/services/q/e-", tiers.EphemeralSequential); got != "/services/q/e-0000001003" {
+			t.Errorf("created %s, want e-0000001003 (skipping the existing name)", got)
 		}
 		seen := make(map[string]bool)
 		for i := range 300 {
-			got := m[i%3].made(t, 0, "/services/q/n-", tiers.PersistentSequential)
+			got := m[i%3].createSequential(t, 0, "/services/q/n-", tiers.PersistentSequential)
 			if seen[got] {
-				t.Fatalf("%s was given twice", got)
+				t.Fatalf("%s was assigned twice", got)
 			}
 			seen[got] = true
 		}
 		_, err := tiers.Do(t.Context(), m[0].tier, tiers.Txn{Ops: []tiers.Op{create("/services/none/x-", tiers.PersistentSequential)}})
 		if !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("below nothing: %v", err)
+			t.Errorf("create under a missing parent = %v, want ErrNoNode", err)
 		}
 	})
 }
 
-// A number is not given again by a later start, whatever became of its znode, and of the file of
-// records.
-func TestSequencesGoOnAfterARestart(t *testing.T) {
+// A number is never reused after a restart, even if its znode was deleted.
+func TestSequenceNumbersAreNotReusedAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		c := newCluster(t, 1, numbers, func(cfg *Config) { cfg.Dir = dir })
+		c := newCluster(t, 1, withMemberNumbers, func(cfg *Config) { cfg.Dir = dir })
 		m := c.members[0]
 		m.do(t, 0, create("/services/q", tiers.Persistent))
 		var given []string
 		for start := range 4 {
 			for range 3 + start*countBlock/2 {
-				path := m.made(t, 0, "/services/q/", tiers.PersistentSequential)
+				path := m.createSequential(t, 0, "/services/q/", tiers.PersistentSequential)
 				given = append(given, path)
 				m.do(t, 0, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})
 			}
@@ -93,12 +92,12 @@ func TestSequencesGoOnAfterARestart(t *testing.T) {
 			c.start(m)
 		}
 		if !slices.IsSorted(given) || len(slices.Compact(slices.Clone(given))) != len(given) {
-			t.Errorf("numbers were given again: %v", given)
+			t.Errorf("assigned paths = %v, want strictly increasing", given)
 		}
 	})
 }
 
-func TestSequencesEnd(t *testing.T) {
+func TestSequenceCounterWrapsAtMaximum(t *testing.T) {
 	s, err := openSequences("", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -106,17 +105,17 @@ func TestSequencesEnd(t *testing.T) {
 	s.next["/q"] = maxCount
 	n, err := s.take("/q", 1)
 	if got := numbered("/q/", n, numberSpan-1); err != nil || got != "/q/2147482999" {
-		t.Errorf("the last one is %s, %v", got, err)
+		t.Errorf("last path = %s, %v; want /q/2147482999", got, err)
 	}
 	if n, err := s.take("/q", 1); n != 0 || err != nil {
-		t.Errorf("after the last one: %d, %v", n, err)
+		t.Errorf("take(/q) after the maximum = %d, %v; want 0", n, err)
 	}
 	if n, err := s.take("/r", 1); n != 0 || err != nil {
-		t.Errorf("elsewhere: %d, %v", n, err)
+		t.Errorf("take(/r) = %d, %v; want 0", n, err)
 	}
 }
 
-func TestSequencesOfADamagedFile(t *testing.T) {
+func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 	dir := t.TempDir()
 	s, err := openSequences(dir, nil)
 	if err != nil {
@@ -128,21 +127,21 @@ func TestSequencesOfADamagedFile(t *testing.T) {
 	for _, live := range []bool{true, false} {
 		again, err := openSequences(dir, func(string) bool { return live })
 		if want := map[bool]int{true: 1, false: 0}[live]; err != nil || len(again.reserved) != want {
-			t.Errorf("%d marks are back, want %d; %v", len(again.reserved), want, err)
+			t.Errorf("loaded %d reservations, want %d (error: %v)", len(again.reserved), want, err)
 		}
 	}
 	if err := os.WriteFile(filepath.Join(dir, sequencesFile), []byte(`{"/q":`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := openSequences(dir, nil); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a file that is cut off: %v", err)
+		t.Errorf("openSequences(truncated file) = %v, want ErrCorrupt", err)
 	}
 	if err := Check(dir, testLogger()); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("Check says %v", err)
+		t.Errorf("Check() = %v, want ErrCorrupt", err)
 	}
 }
 
-func TestNoSequencesWithoutANumber(t *testing.T) {
+func TestSequentialCreateRequiresValidMemberNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var number uint32
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Number = func() (uint32, bool) { return number, number != 0 } })
@@ -157,7 +156,7 @@ func TestNoSequencesWithoutANumber(t *testing.T) {
 			}
 		}
 		if !c.members[0].has(t, fmt.Sprintf("/services/x-%010d", numberSpan-1)) {
-			t.Error("the last one is not there")
+			t.Error("the znode for the highest member number is missing")
 		}
 	})
 }

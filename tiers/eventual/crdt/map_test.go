@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// history is what several origins wrote, some of it unaware of each other: for even seeds with
-// owners, for odd ones as release 0.1.0 does.
-func history(r *rand.Rand, whole bool) (rs []*Record) {
+// randomRecords returns concurrent writes of several origins. If whole is false, they lack the
+// fields that were added after release 0.1.0.
+func randomRecords(r *rand.Rand, whole bool) (rs []*Record) {
 	var origins []Origin
 	for i := range 4 {
 		origins = append(origins, Origin{fmt.Sprintf("m%d", i%3), uint64(i + 1)})
@@ -35,9 +35,9 @@ func history(r *rand.Rand, whole bool) (rs []*Record) {
 	return rs
 }
 
-func nobody(*Record) bool { return false }
+func hideNone(*Record) bool { return false }
 
-// dump is all that members compare of a map.
+// dump returns the state on which replicas must converge.
 func (m *Map) dump() map[string]string {
 	d := make(map[string]string)
 	d["/"] = fmt.Sprint(m.Children("/"))
@@ -47,7 +47,7 @@ func (m *Map) dump() map[string]string {
 			all = append(all, fmt.Sprint(*r))
 		}
 		slices.Sort(all)
-		shown := m.Shown(path, nobody)
+		shown := m.Shown(path, hideNone)
 		d[path] = fmt.Sprint(shown.Created, shown.Changed, all)
 		if shown.Record != nil {
 			d[path] += fmt.Sprint(*shown.Record)
@@ -58,10 +58,10 @@ func (m *Map) dump() map[string]string {
 
 func equal(a, b *Map) bool { return maps.Equal(a.dump(), b.dump()) }
 
-func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
+func TestMergeIsCommutativeAndIdempotent(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		rs := history(r, seed%2 == 0)
+		rs := randomRecords(r, seed%2 == 0)
 		a, b := New(), New()
 		for _, x := range rs {
 			a.Merge(x)
@@ -77,8 +77,8 @@ func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
 	}
 }
 
-// pull brings `to` all that `from` has, in deltas of limit bytes; between runs after each. It tells
-// how many records went.
+// pull copies missing records between maps in deltas of limit bytes, and calls between after each
+// delta but the last. It returns the number of records transferred.
 func pull(from, to *Map, limit int, between func()) (n int) {
 	c := NewCursor(to.Known())
 	for {
@@ -101,8 +101,8 @@ func TestDeltasConverge(t *testing.T) {
 		limit := []int{1, 300, 1 << 20}[seed%3]
 		a, b, c := New(), New(), New()
 		maps := []*Map{a, b, c}
-		rs := history(r, seed%2 == 0)
-		// Each gets most records directly; the rest is lost.
+		rs := randomRecords(r, seed%2 == 0)
+		// Each map receives about two thirds of the records directly.
 		direct := func(rs []*Record) {
 			for _, x := range rs {
 				got := false
@@ -118,7 +118,7 @@ func TestDeltasConverge(t *testing.T) {
 			}
 		}
 		direct(rs[:30])
-		// The rest comes while they exchange, and they exchange with the third meanwhile.
+		// More records and other exchanges are interleaved with the deltas of each pull.
 		between := func() {
 			if n := min(len(rs)-30, 1+r.IntN(3)); n > 0 {
 				direct(rs[30 : 30+n])
@@ -144,30 +144,29 @@ func TestDeltasConverge(t *testing.T) {
 		}
 		for i, m := range maps {
 			if !equal(m, all) {
-				t.Fatalf("seed %d: map %d lacks something after all exchanges:\n%v\n%v", seed, i, m.dump(), all.dump())
+				t.Fatalf("seed %d: map %d has not converged:\ngot  %v\nwant %v", seed, i, m.dump(), all.dump())
 			}
 		}
 	}
 }
 
-// Who takes everything over from a map without gaps is never sent it again.
-func TestDeltasEnd(t *testing.T) {
+func TestDeltaDoesNotResendPulledRecords(t *testing.T) {
 	a, b := New(), New()
-	for _, x := range history(rand.New(rand.NewPCG(1, 3)), false) {
+	for _, x := range randomRecords(rand.New(rand.NewPCG(1, 3)), false) {
 		a.Merge(x)
 	}
 	if n := pull(a, b, 200, func() {}); n != a.Len() {
-		t.Errorf("%d records went, of %d", n, a.Len())
+		t.Errorf("first pull transferred %d records, want %d", n, a.Len())
 	}
 	if n := pull(a, b, 200, func() {}); n != 0 {
-		t.Errorf("%d records went again", n)
+		t.Errorf("second pull transferred %d records, want 0", n)
 	}
 	if rs, upTo, more := a.Delta(nil, 0); len(rs) != 1 || !more || upTo[rs[0].Origin] < rs[0].Seq {
-		t.Errorf("the smallest delta has %d records up to %v", len(rs), upTo)
+		t.Errorf("Delta(limit 0) = %d records up to %v, want one record, covered by the vector", len(rs), upTo)
 	}
 }
 
-func TestForgetStarts(t *testing.T) {
+func TestForgetCollapsesIncarnationsWithoutRecords(t *testing.T) {
 	m := New()
 	first, second, other := Origin{"a", 1}, Origin{"a", 2}, Origin{"b", 1}
 	m.Merge(&Record{Path: "/x", Clock: 1, Origin: first, Seq: 1})
@@ -177,28 +176,28 @@ func TestForgetStarts(t *testing.T) {
 	m.Merge(&Record{Path: "/z", Clock: 5, Origin: second, Seq: 2})
 	m.Forget(0)
 	if k := m.Known(); len(k) != 3 {
-		t.Errorf("known %v", k)
+		t.Errorf("Known() = %v, want 3 origins", k)
 	}
 	y := m.Get("/y")
 	m.Merge(&Record{Path: "/y", Clock: 6, Origin: second, Seq: 3, Deleted: true})
 	m.Forget(7)
 	if k := m.Known(); len(k) != 3 || k[first] != 0 || k[other] != 1 || !k.Covers(first, 9) || k.Covers(second, 9) {
-		t.Errorf("of a start that nothing is left of: %v", k)
+		t.Errorf("Known() = %v, want the first incarnation covered without an entry of its own", k)
 	}
-	// Somebody who was away for longer does not bring it back.
+	// A member that was absent for a long time cannot resurrect the record.
 	if m.Merge(y) || m.Get("/y") != nil {
-		t.Error("what was deleted is back")
+		t.Error("Merge resurrected a deleted record")
 	}
 	n := New()
 	n.Merge(y)
 	if rs, _, _ := n.Delta(m.Known(), 1<<20); len(rs) != 0 {
-		t.Errorf("it is sent: %v", rs)
+		t.Errorf("Delta() = %v, want no records", rs)
 	}
 }
 
-// What a member had not sent when it stopped is taken from its next start, although nothing else is
-// left of the one before.
-func TestForgetStartsInTime(t *testing.T) {
+// A restarted member may still send records of its previous incarnation, so that incarnation is not
+// forgotten immediately, even if none of its records remain.
+func TestForgetKeepsRecentIncarnations(t *testing.T) {
 	first, second := Origin{"a", 1}, Origin{"a", 2}
 	unsent := &Record{Path: "/unsent", Clock: 2, Origin: first, Seq: 2}
 	m := New()
@@ -207,39 +206,39 @@ func TestForgetStartsInTime(t *testing.T) {
 	m.Merge(&Record{Path: "/x", Clock: 3, Origin: second, Seq: 1})
 	m.Forget(50)
 	if !m.Merge(unsent) {
-		t.Error("it is lost")
+		t.Error("Merge rejected a late record of the previous incarnation")
 	}
 	m.Merge(&Record{Path: "/unsent", Clock: 4, Origin: second, Seq: 2})
 	m.At(200)
 	m.Forget(150)
 	if k := m.Known(); len(k) != 2 || !k.Covers(first, 9) {
-		t.Errorf("known: %v", k)
+		t.Errorf("Known() = %v, want 2 entries that cover the first incarnation", k)
 	}
 }
 
-// Who took a session over has the last word over its former host, by whatever clock.
-func TestEpochsLead(t *testing.T) {
+// A session's new host overrides its previous host, regardless of their clocks.
+func TestHigherEpochWinsOverLaterClock(t *testing.T) {
 	m := New()
 	taken := &Record{Path: "/e", Epoch: 2, Clock: 10, Origin: Origin{"b", 1}, Seq: 1, Session: 7}
 	m.Merge(taken)
 	if m.Merge(&Record{Path: "/e", Epoch: 1, Clock: 99, Origin: Origin{"a", 1}, Seq: 5, Deleted: true, Session: 7}) || m.Get("/e") != taken {
-		t.Error("the former host's word won")
+		t.Error("the tombstone with the lower epoch won")
 	}
 	if c := m.Tick(0); c != 100 {
-		t.Errorf("the clock went to %d", c)
+		t.Errorf("Tick() = %d, want 100", c)
 	}
 }
 
-func TestForget(t *testing.T) {
+func TestForgetDropsOnlyOldTombstones(t *testing.T) {
 	m := New()
 	o := Origin{"a", 1}
 	m.Merge(&Record{Path: "/gone", Clock: 5, Origin: o, Seq: 1, Deleted: true})
 	m.Merge(&Record{Path: "/kept", Clock: 5, Origin: o, Seq: 2})
 	m.Merge(&Record{Path: "/late", Clock: 9, Origin: o, Seq: 3, Deleted: true})
 	if d := m.Forget(9); len(d) != 1 || d[0] != "/gone" || m.Len() != 2 {
-		t.Errorf("dropped %v, %d left", d, m.Len())
+		t.Errorf("Forget() = %v, leaving %d records; want [/gone], leaving 2", d, m.Len())
 	}
 	if c := m.Tick(3); c != 10 {
-		t.Errorf("the clock went to %d", c)
+		t.Errorf("Tick() = %d, want 10", c)
 	}
 }

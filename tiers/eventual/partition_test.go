@@ -14,41 +14,42 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// A client changes its data in a cut and then goes on at a member across it, which has not heard of
-// that. The change stays, and no member shows an earlier one in between.
-func TestDataOfASessionThatMovedAcrossACut(t *testing.T) {
+// A client updates its ephemeral during a partition and then moves to the other side, which lacks
+// the update. The update survives, and no member that had it reverts to older data.
+func TestUpdateSurvivesSessionMoveAcrossPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		a.do(t, id, open(time.Hour))
 		a.do(t, id, create("/services/e", tiers.Ephemeral))
-		c.until("all have it", func() bool { return len(c.holders("/services/e")) == 3 })
+		c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/e")) == 3 })
 		c.net.Partition([]string{a.ip, x.ip}, []string{b.ip})
 		a.do(t, id, set("/services/e", "late"))
 		<-time.After(time.Second)
 		b.do(t, id, open(time.Hour))
-		defer b.keep(id)()
+		defer b.keepAlive(id)()
 		last := a.stat(t, "/services/e")
 		c.net.Heal()
 		for range 6000 {
 			for _, m := range []*member{a, x} {
 				if s := m.stat(t, "/services/e"); s.Mzxid != last.Mzxid || s.DataLength != 4 {
-					t.Fatalf("%s has %+v after %+v", m.name, s, last)
+					t.Fatalf("%s: Stat = %+v, want %+v", m.name, s, last)
 				}
 			}
 			<-time.After(10 * time.Millisecond)
 		}
 		if s := b.stat(t, "/services/e"); s.Mzxid != last.Mzxid || s.DataLength != 4 {
-			t.Errorf("%s has %+v, the others %+v", b.name, s, last)
+			t.Errorf("%s: Stat = %+v, want %+v", b.name, s, last)
 		}
 	})
 }
 
-// lists has what children members have shown with which Stat: each list has one of its own.
-type lists map[[2]int64]string
+// childListHistory maps each observed (Pzxid, Cversion) pair to its child list.
+type childListHistory map[[2]int64]string
 
-// look reads the children of path at all members that run.
-func (l lists) look(t *testing.T, c *cluster, path string) {
+// checkUnique reads the children of path on all running members, and fails if a (Pzxid, Cversion)
+// pair was previously observed with a different list.
+func (l childListHistory) checkUnique(t *testing.T, c *cluster, path string) {
 	t.Helper()
 	for _, m := range c.members {
 		if m.tier == nil {
@@ -60,14 +61,14 @@ func (l lists) look(t *testing.T, c *cluster, path string) {
 		}
 		key, list := [2]int64{int64(v.Stat.Pzxid), int64(v.Stat.Cversion)}, strings.Join(v.Children, " ")
 		if was, ok := l[key]; ok && was != list {
-			t.Errorf("%s: %v is of %q, and was of %q", m.name, key, list, was)
+			t.Errorf("%s: children at (Pzxid, Cversion) %v = %q, want %q as before", m.name, key, list, was)
 		}
 		l[key] = list
 	}
 }
 
-// agree waits until all members show the same Stat.
-func (c *cluster) agree(t *testing.T, path string) {
+// awaitSameStat waits until all members return the same Stat for path.
+func (c *cluster) awaitSameStat(t *testing.T, path string) {
 	t.Helper()
 	c.until("all have the same Stat of "+path, func() bool {
 		want := c.members[0].stat(t, path)
@@ -75,38 +76,38 @@ func (c *cluster) agree(t *testing.T, path string) {
 	})
 }
 
-// Each list of children that a member shows while sessions end has a Stat of its own. In the end,
-// and after a restart, the Stat is the same at all members.
-func TestListsWhenSessionsEnd(t *testing.T) {
-	inRegister(t, 3, func(t *testing.T, c *cluster, d *decisions) {
+// Each child list that is visible while sessions expire has a distinct Stat. All members converge
+// on one Stat, even after a restart.
+func TestChildListStatsAreUniqueWhileSessionsExpire(t *testing.T) {
+	withRegister(t, 3, func(t *testing.T, c *cluster, d *fakeRegister) {
 		a, b := c.members[0], c.members[1]
 		for i, name := range []string{"e", "f", "g"} {
 			s := tiers.SessionID(i + 1)
 			d.set(func() { d.lives[s] = LifeLive })
 			a.do(t, s, open(5*time.Second))
 			a.do(t, s, create("/services/"+name, tiers.Ephemeral))
-			c.until("all have it", func() bool { return len(c.holders("/services/"+name)) == 3 })
+			c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/"+name)) == 3 })
 		}
-		seen := make(lists)
-		seen.look(t, c, "/services")
+		seen := make(childListHistory)
+		seen.checkUnique(t, c, "/services")
 		for s := range tiers.SessionID(2) {
 			d.set(func() { d.lives[s+1] = LifeEnded })
 			for range 100 {
 				<-time.After(10 * time.Millisecond)
-				seen.look(t, c, "/services")
+				seen.checkUnique(t, c, "/services")
 			}
-			a.do(t, s+1, tiers.Op{Kind: tiers.OpCloseSession}) // its table hears of the end
+			a.do(t, s+1, tiers.Op{Kind: tiers.OpCloseSession}) // as the session table would
 			<-time.After(time.Second)
-			seen.look(t, c, "/services")
+			seen.checkUnique(t, c, "/services")
 		}
 		c.stop(b)
 		c.start(b)
-		c.agree(t, "/services")
+		c.awaitSameStat(t, "/services")
 	})
 }
 
-// A member joins that lacks more than a message has, while others go on writing.
-func TestListsOfAMemberThatJoins(t *testing.T) {
+// The new member needs several messages to catch up, while another member keeps writing.
+func TestChildListStatConvergesOnJoiningMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a := c.members[0]
@@ -122,32 +123,32 @@ func TestListsOfAMemberThatJoins(t *testing.T) {
 			<-time.After(5 * time.Millisecond)
 			a.do(t, 0, create("/services/"+strconv.Itoa(i), tiers.Persistent))
 		}
-		c.agree(t, "/services")
+		c.awaitSameStat(t, "/services")
 		if s := a.stat(t, "/services"); s.Cversion != s.NumChildren {
-			t.Errorf("%+v", s)
+			t.Errorf("%+v, want Cversion equal to NumChildren", s)
 		}
 	})
 }
 
-// ahead makes m's clock that much later, as if it had heard of somebody whose clock is wrong.
-func (m *member) ahead(d time.Duration) {
+// advanceClock moves m's hybrid clock d ahead, as a record from a skewed peer would.
+func (m *member) advanceClock(d time.Duration) {
 	m.tier.view.mu.Lock()
 	defer m.tier.view.mu.Unlock()
 	m.tier.view.records.Tick(millisToClock(time.Now().Add(d).UnixMilli()))
 }
 
-// A crash takes the last write from a member's disk, and others have it. What that member writes
-// next is something new to them, also while clocks are ahead of time.
-func TestListsAfterACrash(t *testing.T) {
-	disks := durable(t)
+// A crash loses a member's last writes, which its peer has received. Its next writes must get
+// different zxids, even while the hybrid clock is ahead of the wall clock.
+func TestZxidsAreNotReusedAfterCrash(t *testing.T) {
+	disks := withDataDirs(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, disks)
 		a, b := c.members[0], c.members[1]
-		seen := make(lists)
-		a.ahead(30 * time.Second)
+		seen := make(childListHistory)
+		a.advanceClock(30 * time.Second)
 		a.do(t, 0, create("/services/0", tiers.Persistent))
 		<-time.After(time.Second)
-		seen.look(t, c, "/services")
+		seen.checkUnique(t, c, "/services")
 		journal := filepath.Join(a.tier.cfg.Dir, journalFile)
 		before, err := os.ReadFile(journal)
 		if err != nil {
@@ -156,7 +157,7 @@ func TestListsAfterACrash(t *testing.T) {
 		a.do(t, 0, create("/services/1", tiers.Persistent))
 		a.do(t, 0, set("/services/0", "lost"))
 		<-time.After(time.Second)
-		seen.look(t, c, "/services")
+		seen.checkUnique(t, c, "/services")
 		last := b.stat(t, "/services/0")
 		c.stop(a)
 		if err := os.WriteFile(journal, before, 0o600); err != nil {
@@ -166,61 +167,61 @@ func TestListsAfterACrash(t *testing.T) {
 		c.start(a)
 		a.do(t, 0, create("/services/2", tiers.Persistent))
 		a.do(t, 0, set("/services/0", "new!"))
-		seen.look(t, c, "/services")
+		seen.checkUnique(t, c, "/services")
 		if s := a.stat(t, "/services/0"); s.Mzxid == last.Mzxid {
-			t.Errorf("%+v is of something else than %+v", s, last)
+			t.Errorf("Stat = %+v, want an Mzxid different from that of %+v", s, last)
 		}
 		c.net.Heal()
-		c.until("all is there", func() bool { return len(c.holders("/services/2")) == 2 })
-		c.agree(t, "/services")
-		seen.look(t, c, "/services")
+		c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/2")) == 2 })
+		c.awaitSameStat(t, "/services")
+		seen.checkUnique(t, c, "/services")
 	})
 }
 
-// Two clients set one znode at two members at once, while clocks are ahead of time. Who watches it
-// is told of what stays.
-func TestDataThatIsSetTwiceAtOnce(t *testing.T) {
+// Two members update one znode concurrently while the hybrid clock is ahead of the wall clock. The
+// watcher on the losing member is also notified of the winning update.
+func TestConcurrentSetDataNotifiesWatchersOfWinner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
-		a.ahead(30 * time.Second)
+		a.advanceClock(30 * time.Second)
 		a.do(t, 0, create("/services/e", tiers.Persistent))
-		c.until("all have it", func() bool { return len(c.holders("/services/e")) == 3 })
-		heard := make(chan tiers.Event, 10)
+		c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/e")) == 3 })
+		events := make(chan tiers.Event, 10)
 		for _, m := range []*member{a, b} {
-			if err := m.tier.AddWatch("/services/e", tiers.ScopePersistent, watcher(heard)); err != nil {
+			if err := m.tier.AddWatch("/services/e", tiers.ScopePersistent, watcher(events)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.net.SetDelay(10*time.Millisecond, 10*time.Millisecond) // neither has heard of the other
+		c.net.SetDelay(10*time.Millisecond, 10*time.Millisecond) // makes the writes concurrent
 		a.do(t, 0, set("/services/e", "a"))
 		b.do(t, 0, set("/services/e", "b"))
 		<-time.After(time.Second)
-		if len(heard) != 3 { // each its own, and one of them the other's
-			t.Errorf("%d events", len(heard))
+		if len(events) != 3 { // one per local write, and one for the winner on the losing member
+			t.Errorf("got %d events, want 3", len(events))
 		}
-		c.agree(t, "/services/e")
+		c.awaitSameStat(t, "/services/e")
 	})
 }
 
-// A change of a list that was undone elsewhere still counts, also after a restart.
-func TestCountsAreKept(t *testing.T) {
-	disks := durable(t)
+// A child list change counts toward Cversion even if its record is superseded.
+func TestCversionSurvivesRestart(t *testing.T) {
+	disks := withDataDirs(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, disks)
 		a := c.members[0]
 		lives := crdt.Record{Path: "/services/e", Epoch: 9, Clock: 9, Origin: crdt.Origin{Name: "x", Incarnation: 1},
 			Seq: 1, Session: int64(id), Whole: true, ListChange: 1}
-		gone := lives
-		gone.Origin.Name, gone.Epoch, gone.Deleted = "y", 8, true
+		tombstone := lives
+		tombstone.Origin.Name, tombstone.Epoch, tombstone.Deleted = "y", 8, true
 		a.tier.replicator.mergeAndLearn([]*crdt.Record{&lives}, nil)
-		a.tier.replicator.mergeAndLearn([]*crdt.Record{&gone}, nil)
+		a.tier.replicator.mergeAndLearn([]*crdt.Record{&tombstone}, nil)
 		before := a.stat(t, "/services")
 		<-time.After(time.Second)
 		c.stop(a)
 		c.start(a)
 		if s := a.stat(t, "/services"); before.Cversion != 2 || s.Cversion != 2 || s.Pzxid != before.Pzxid {
-			t.Errorf("%+v after %+v", s, before)
+			t.Errorf("Stat after restart = %+v, before = %+v; want Cversion 2 and equal Pzxid", s, before)
 		}
 	})
 }
