@@ -9,26 +9,26 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Others may see what is hidden from this program: a copy that lacks something feeds nobody, and
-// arms no watches that would miss it.
-func TestHidden(t *testing.T) {
+// Downstream clients may be allowed to read znodes that ACLs hide from this cache. A cache that
+// lacks such znodes serves no feeds and accepts no watches that would miss them.
+func TestCacheWithHiddenZnodesRefusesFeedsAndWatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStory(t)
+		s := newRecordedTree(t)
 		web, db := tiers.Identity{Scheme: "x509", ID: "CN=web"},
 			tiers.Identity{Scheme: "x509", ID: "CN=db"}
 		m := New(Config{Source: s.tree, Caller: []tiers.Identity{web}})
 		defer m.Close()
-		only := func(path string, who tiers.Identity) {
+		createFor := func(path string, owner tiers.Identity) {
 			t.Helper()
 			op := create(path)
-			op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: who}}
+			op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: owner}}
 			if _, err := s.do(op); err != nil {
 				t.Fatal(err)
 			}
 		}
-		only("/a/web", web)
+		createFor("/a/web", web)
 		if !m.Keep("/a").Wait(t.Context()) {
-			t.Fatal("the copy has no state")
+			t.Fatal("the cache did not load")
 		}
 		q := tiers.FeedQuery{Path: "/a", Caller: []tiers.Identity{db}}
 		feed := func() tiers.Feed {
@@ -42,13 +42,13 @@ func TestHidden(t *testing.T) {
 		f := feed()
 		defer f.Close()
 		if b, err := f.Next(t.Context()); err != nil || len(b.Changes) != 1 || b.Whole {
-			t.Fatalf("%+v, %v: want /a without what is for others", b, err)
+			t.Fatalf("Next() = %+v, %v; want only /a, marked as partial", b, err)
 		}
 		if !m.AddWatch("/a", tiers.ScopeRecursive, new(events)) {
-			t.Error("no watch in a copy that has everything")
+			t.Error("AddWatch() on a complete cache = false, want true")
 		}
 
-		only("/a/db", db)
+		createFor("/a/db", db)
 		written := time.Now()
 		for {
 			b, err := f.Next(t.Context())
@@ -56,16 +56,16 @@ func TestHidden(t *testing.T) {
 				break
 			}
 			if err != nil || b.Fresh.After(written) {
-				t.Fatalf("it claims to have what it lacks: %+v, %v", b, err)
+				t.Fatalf("Next() = %+v, %v; want no batch fresher than the hidden write", b, err)
 			}
 		}
 		again := feed()
 		defer again.Close()
 		if b, err := again.Next(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("%+v, %v from a copy that lacks something", b, err)
+			t.Errorf("Next() on an incomplete cache = %+v, %v; want ErrUnavailable", b, err)
 		}
 		if m.AddWatch("/a", tiers.ScopeRecursive, new(events)) {
-			t.Error("a watch in a copy that lacks something")
+			t.Error("AddWatch() on an incomplete cache = true, want false")
 		}
 
 		if _, err := s.do(remove("/a/db")); err != nil {
@@ -75,15 +75,15 @@ func TestHidden(t *testing.T) {
 		last := feed()
 		defer last.Close()
 		if b, err := last.Next(t.Context()); err != nil || len(b.Changes) != 1 {
-			t.Errorf("%+v, %v from a copy that has everything again", b, err)
+			t.Errorf("Next() after deleting the hidden znode = %+v, %v; want one change", b, err)
 		}
 	})
 }
 
-// Who reads through a program has its rights, where the source knows it by its own identity.
-func TestOwnRights(t *testing.T) {
+// With Config.Own, a read without a caller uses the identity of the cache.
+func TestReadWithoutCallerUsesCacheIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStory(t)
+		s := newRecordedTree(t)
 		web := tiers.Identity{Scheme: "x509", ID: "CN=web"}
 		op := create("/a/web")
 		op.ACL = []tiers.ACL{{Perms: tiers.PermRead, Who: web}}
@@ -93,17 +93,17 @@ func TestOwnRights(t *testing.T) {
 		for _, own := range []bool{true, false} {
 			m := New(Config{Source: s.tree, Caller: []tiers.Identity{web}, Own: own})
 			if !m.Keep("/a").Wait(t.Context()) {
-				t.Fatal("the copy has no state")
+				t.Fatal("the cache did not load")
 			}
 			q := tiers.Query{Path: "/a/web", Want: tiers.WantData}
 			if _, ok, err := m.Read(&q, Need{}); ok != own || err != nil {
-				t.Errorf("with its rights (%v): %v, %v", own, ok, err)
+				t.Errorf("Own = %v: Read() = hit %v, %v; want a hit only with Own", own, ok, err)
 			}
-			// Strangers have none of them.
+			// An explicit caller does not inherit that identity.
 			q.Caller = []tiers.Identity{tiers.Anyone}
 			if v, _, err := m.Read(&q, Need{}); !errors.Is(err, tiers.ErrNoAuth) ||
 				v.Stat.Czxid != 0 {
-				t.Errorf("for anyone (%v): %+v, %v", own, v, err)
+				t.Errorf("Own = %v: Read() as anyone = %+v, %v; want ErrNoAuth", own, v, err)
 			}
 			m.Close()
 		}

@@ -11,14 +11,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// store has a piece of a kilobyte at any path, and takes a second to find it.
-type store struct {
+// slowChunkTier returns a 1,000-byte chunk for any path after one second.
+type slowChunkTier struct {
 	tiers.Tier
 	mu    sync.Mutex
 	reads int
 }
 
-func (s *store) Read(context.Context, tiers.Query) (tiers.View, error) {
+func (s *slowChunkTier) Read(context.Context, tiers.Query) (tiers.View, error) {
 	s.mu.Lock()
 	s.reads++
 	s.mu.Unlock()
@@ -26,10 +26,10 @@ func (s *store) Read(context.Context, tiers.Query) (tiers.View, error) {
 	return tiers.View{Data: make([]byte, 1000)}, nil
 }
 
-func TestPieces(t *testing.T) {
+func TestChunkCacheCoalescesReadsAndEvicts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := new(store)
+		s := new(slowChunkTier)
 		m := New(Config{})
 		defer m.Close()
 		var p chunkCache
@@ -43,14 +43,14 @@ func TestPieces(t *testing.T) {
 				for range 3 {
 					work.Go(func() {
 						if v, err := p.read(t.Context(), fmt.Sprint(i)); err != nil || len(v.Data) != 1000 {
-							t.Errorf("%d: %v", i, err)
+							t.Errorf("read(%d) = %v, want 1000 bytes", i, err)
 						}
 					})
 				}
 			}
 			work.Wait()
 			if s.reads != want {
-				t.Errorf("%v: %d reads, want %d", paths, s.reads, want)
+				t.Errorf("chunks %v: %d upstream reads, want %d", paths, s.reads, want)
 			}
 		}
 		reads(2, 1, 2)
@@ -58,18 +58,18 @@ func TestPieces(t *testing.T) {
 		for i := range 30 {
 			reads(1, 10+i)
 		}
-		reads(1, 2, 39) // the oldest have gone, and the latest are there
-		size := func() (bytes int64, answers int) {
+		reads(1, 2, 39) // chunk 2 was evicted; chunk 39 is cached
+		size := func() (bytes int64, entries int) {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			return p.bytes, len(p.byPath)
 		}
 		if bytes, _ := size(); bytes > 20_000 || bytes < 10_000 {
-			t.Errorf("%d bytes", bytes)
+			t.Errorf("cache size = %d, want 10000 to 20000", bytes)
 		}
 		<-time.After(2 * chunkIdleTime)
-		if bytes, answers := size(); bytes != 0 || answers != 0 {
-			t.Errorf("%d bytes stay for ever", bytes)
+		if bytes, entries := size(); bytes != 0 || entries != 0 {
+			t.Errorf("cache size after the idle time = %d, want 0", bytes)
 		}
 		reads(1, 2)
 	})

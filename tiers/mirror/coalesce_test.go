@@ -14,7 +14,7 @@ func TestPathIsCachedWhenRouteIsDroppedConcurrently(t *testing.T) {
 		contract.Tier, contract.Linearizable = "readonly", false
 		tree := memtier.New(memtier.Options{Contract: contract})
 		defer tree.Close()
-		tier := Over(&far{Tier: tree, tree: tree}, Options{})
+		tier := Over(&fakeUpstream{Tier: tree, tree: tree}, Options{})
 		defer tier.Close()
 		route := newCopy(tier.mirror, "/")
 		route.coalesced = true

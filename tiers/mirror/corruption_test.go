@@ -10,23 +10,23 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// lossy loses a part of a few batches.
-type lossy struct {
+// lossySource drops one change from each of the first few batches.
+type lossySource struct {
 	tiers.Feeder
-	lose int // owned by the copy's goroutine
+	lose int // batches left to corrupt; owned by the cache's goroutine
 }
 
-func (l *lossy) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+func (l *lossySource) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	f, err := l.Feeder.Feed(q)
-	return &losing{f, l}, err
+	return &lossyFeed{f, l}, err
 }
 
-type losing struct {
+type lossyFeed struct {
 	tiers.Feed
-	l *lossy
+	l *lossySource
 }
 
-func (x *losing) Next(ctx context.Context) (*tiers.Batch, error) {
+func (x *lossyFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	b, err := x.Feed.Next(ctx)
 	if err == nil && len(b.Changes) > 0 && x.l.lose > 0 {
 		x.l.lose--
@@ -35,22 +35,21 @@ func (x *losing) Next(ctx context.Context) (*tiers.Batch, error) {
 	return b, err
 }
 
-// A copy that is not what it should be is replaced, by what differs or by everything.
-func TestDamage(t *testing.T) {
+func TestCacheRepairsItselfAfterLostChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStory(t)
+		s := newRecordedTree(t)
 		r := rand.New(rand.NewPCG(1, 1))
-		m := New(Config{Source: &lossy{s.tree, 3}})
+		m := New(Config{Source: &lossySource{s.tree, 3}})
 		defer m.Close()
-		o := &seer{s: s, c: m.Keep("/a")}
+		o := &cacheChecker{s: s, c: m.Keep("/a")}
 		for range 200 {
 			s.write(r)
 			synctest.Wait()
-			o.look()
+			o.check()
 		}
 		<-time.After(5 * time.Second)
-		if o.look(); o.last != len(s.states)-1 {
-			t.Errorf("at state %d of %d", o.last, len(s.states))
+		if o.check(); o.last != len(s.states)-1 {
+			t.Errorf("cache is at state %d of %d, want the last", o.last, len(s.states))
 		}
 	})
 }

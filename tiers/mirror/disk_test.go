@@ -17,59 +17,59 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// distant is a tree that programs may be cut off from. It counts what they are sent.
-type distant struct {
-	far
+// flakyUpstream is an upstream that a test can disconnect. It counts the znodes that it sends.
+type flakyUpstream struct {
+	fakeUpstream
 
-	name string
-	cut  atomic.Bool
-	sent atomic.Int64 // znodes
+	name         string
+	disconnected atomic.Bool
+	sent         atomic.Int64 // znodes
 }
 
-func newDistant(t *testing.T, name string) *distant {
+func newFlakyUpstream(t *testing.T, name string) *flakyUpstream {
 	local := memtier.Full
 	local.Tier, local.Linearizable = "readonly", false
 	tree := memtier.New(memtier.Options{Contract: local})
 	t.Cleanup(tree.Close)
-	return &distant{far: far{Tier: tree, tree: tree}, name: name}
+	return &flakyUpstream{fakeUpstream: fakeUpstream{Tier: tree, tree: tree}, name: name}
 }
 
-var errCut = fmt.Errorf("%w: cut off", tiers.ErrUnavailable)
+var errDisconnected = fmt.Errorf("%w: disconnected", tiers.ErrUnavailable)
 
-func (d *distant) Whereabouts() (string, []string) {
-	if d.cut.Load() {
+func (d *flakyUpstream) Whereabouts() (string, []string) {
+	if d.disconnected.Load() {
 		return "", nil
 	}
 	return d.name, []string{"m:1"}
 }
 
-func (d *distant) Prefixes() []string { return []string{"/"} }
-func (d *distant) Cut() bool          { return d.cut.Load() }
+func (d *flakyUpstream) Prefixes() []string { return []string{"/"} }
+func (d *flakyUpstream) Cut() bool          { return d.disconnected.Load() }
 
-func (d *distant) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	if d.cut.Load() {
-		return tiers.View{}, errCut
+func (d *flakyUpstream) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if d.disconnected.Load() {
+		return tiers.View{}, errDisconnected
 	}
-	return d.far.Read(ctx, q)
+	return d.fakeUpstream.Read(ctx, q)
 }
 
-func (d *distant) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	if d.cut.Load() {
-		return nil, errCut
+func (d *flakyUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	if d.disconnected.Load() {
+		return nil, errDisconnected
 	}
 	f, err := d.tree.Feed(q)
-	return &counted{f, d}, err
+	return &countingFeed{f, d}, err
 }
 
-type counted struct {
+type countingFeed struct {
 	tiers.Feed
-	d *distant
+	d *flakyUpstream
 }
 
-func (f *counted) Next(ctx context.Context) (*tiers.Batch, error) {
+func (f *countingFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	b, err := f.Feed.Next(ctx)
-	if f.d.cut.Load() {
-		return nil, errCut
+	if f.d.disconnected.Load() {
+		return nil, errDisconnected
 	}
 	if err == nil {
 		f.d.sent.Add(int64(len(b.Changes)))
@@ -77,19 +77,19 @@ func (f *counted) Next(ctx context.Context) (*tiers.Batch, error) {
 	return b, err
 }
 
-func (d *distant) do(t *testing.T, ops ...tiers.Op) {
+func (d *flakyUpstream) do(t *testing.T, ops ...tiers.Op) {
 	t.Helper()
 	if _, err := tiers.Do(t.Context(), d.tree, tiers.Txn{Ops: ops}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// program is a start of a program that uses up, and keeps its state in dir.
-func program(t *testing.T, up Upstream, dir, who string) (tier *Tier, stop func()) {
+// startTier starts a cache of up that persists its state in dir for the given identity.
+func startTier(t *testing.T, up Upstream, dir, identity string) (tier *Tier, stop func()) {
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	d, err := disk.Open(disk.Config{
-		Dir: dir, Who: func() string { return who }, Members: []string{"m:1"}, Logger: log,
+		Dir: dir, Who: func() string { return identity }, Members: []string{"m:1"}, Logger: log,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -111,122 +111,121 @@ func get(t *testing.T, tier *Tier, path string) (string, time.Duration) {
 	return string(v.Data), v.Staleness
 }
 
-// A program that starts while it is cut off has what the last start knew, with its age, and then
-// gets what has changed since.
-func TestNextStart(t *testing.T) {
+// A client that starts while disconnected serves its persisted cache with the correct staleness,
+// and fetches only the changes after reconnecting.
+func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		up := newDistant(t, "one")
+		up := newFlakyUpstream(t, "one")
 		up.do(t, create("/a"), create("/a/x"), set("/a/x", "1"), create("/b"))
 		for i := range 500 {
 			up.do(t, create(fmt.Sprintf("/a/%d", i)))
 		}
-		tier, stop := program(t, up, dir, "web")
-		get(t, tier, "/a/x") // once is enough
+		tier, stop := startTier(t, up, dir, "web")
+		get(t, tier, "/a/x") // one read starts caching
 		<-time.After(time.Minute)
 		stop()
 		if n := up.sent.Load(); n != 502 {
-			t.Errorf("%d znodes were sent at first", n)
+			t.Errorf("initial load sent %d znodes, want 502", n)
 		}
 
-		up.cut.Store(true)
+		up.disconnected.Store(true)
 		<-time.After(time.Hour)
-		tier, stop = program(t, up, dir, "web")
+		tier, stop = startTier(t, up, dir, "web")
 		for range 2 {
 			if data, age := get(t, tier, "/a/x"); data != "1" || age < time.Hour ||
 				age > time.Hour+time.Second {
-				t.Errorf("cut off: %q, %v old", data, age)
+				t.Errorf("offline read = %q with staleness %v, want 1 with about 1h", data, age)
 			}
 		}
 		p := tier.Follow(t.Context(), tiers.Query{Path: "/a", Want: tiers.WantChildren}, nil)
 		if r, err := p.Wait(t.Context()); err != nil || len(r.View.Children) != 501 ||
 			r.View.Staleness < time.Hour {
-			t.Errorf("children: %d, %v old, %v", len(r.View.Children), r.View.Staleness, err)
+			t.Errorf("offline read = %d children with staleness %v, %v; want 501 with at least 1h", len(r.View.Children), r.View.Staleness, err)
 		}
-		if data, _ := get(t, tier, "/b"); data != errCut.Error() {
-			t.Errorf("what was never read: %q", data)
+		if data, _ := get(t, tier, "/b"); data != errDisconnected.Error() {
+			t.Errorf("offline read of an uncached path = %q, want %q", data, errDisconnected)
 		}
 		var w events
 		if err := tier.AddWatch("/a/x", tiers.ScopePersistent, &w); err != nil {
-			t.Errorf("a watch: %v", err)
+			t.Errorf("AddWatch() while offline = %v, want nil", err)
 		}
 
 		up.sent.Store(0)
 		up.do(t, set("/a/x", "2"), create("/a/new"))
-		up.cut.Store(false)
+		up.disconnected.Store(false)
 		if data, age := get(t, tier, "/a/x"); data != "2" || age > time.Second {
-			t.Errorf("the first read that is not cut off: %q, %v old", data, age)
+			t.Errorf("read after reconnecting = %q with staleness %v, want 2 with at most 1s", data, age)
 		}
 		<-time.After(3 * time.Second)
 		if got := w.take(); !slices.Equal(got, []string{"NodeDataChanged /a/x 2"}) || up.sent.Load() != 4 { // /a, two below it, and /b
-			t.Errorf("events %q; %d znodes were sent", got, up.sent.Load())
+			t.Errorf("events = %q, znodes sent = %d; want one change of /a/x and 4", got, up.sent.Load())
 		}
 		stop()
 	})
 }
 
-// What another cluster has, or another identity has seen, is never shown, also where all versions
-// are the same.
-func TestOthersState(t *testing.T) {
+// State persisted for another identity or cluster is not served, even if all versions match.
+func TestDiskCacheIsScopedToClusterAndIdentity(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		one, two := newDistant(t, "one"), newDistant(t, "two")
-		for up, data := range map[*distant]string{one: "1", two: "2"} {
+		one, two := newFlakyUpstream(t, "one"), newFlakyUpstream(t, "two")
+		for up, data := range map[*flakyUpstream]string{one: "1", two: "2"} {
 			up.do(t, create("/a"), create("/a/x"), set("/a/x", data))
 		}
-		tier, stop := program(t, one, dir, "web")
+		tier, stop := startTier(t, one, dir, "web")
 		get(t, tier, "/a/x")
 		<-time.After(time.Minute)
 		stop()
 
-		one.cut.Store(true)
-		tier, stop = program(t, one, dir, "db")
-		if data, _ := get(t, tier, "/a/x"); data != errCut.Error() {
-			t.Errorf("another identity reads %q", data)
+		one.disconnected.Store(true)
+		tier, stop = startTier(t, one, dir, "db")
+		if data, _ := get(t, tier, "/a/x"); data != errDisconnected.Error() {
+			t.Errorf("offline read as another identity = %q, want %q", data, errDisconnected)
 		}
 		stop()
 
-		// The other cluster has the same addresses, and comes later.
-		two.cut.Store(true)
-		tier, stop = program(t, two, dir, "web")
+		// A different cluster appears later at the same addresses.
+		two.disconnected.Store(true)
+		tier, stop = startTier(t, two, dir, "web")
 		var w events
 		if err := tier.AddWatch("/a/x", tiers.ScopePersistent, &w); err != nil {
 			t.Error(err)
 		}
 		if data, _ := get(t, tier, "/a/x"); data != "1" {
-			t.Errorf("before the other cluster is there: %q", data)
+			t.Errorf("offline read = %q, want 1", data)
 		}
-		two.cut.Store(false)
+		two.disconnected.Store(false)
 		for range 100 {
 			if data, _ := get(t, tier, "/a/x"); data != "2" {
-				t.Errorf("at the other cluster: %q", data)
+				t.Errorf("read from the second cluster = %q, want 2", data)
 			}
 			<-time.After(50 * time.Millisecond)
 		}
 		if got := w.take(); !slices.Equal(got,
 			[]string{"NodeDataChanged /a/x 2", "NodeChildrenChanged /a/x "}) {
-			t.Errorf("events %q", got)
+			t.Errorf("events = %q, want a data change and a children change", got)
 		}
 		stop()
 	})
 }
 
-// Who changes nothing writes nothing; who changes all the time writes now and then.
-func TestWrites(t *testing.T) {
+// An unchanged cache is not rewritten, and a constantly changing one is saved periodically.
+func TestDiskWritesAreSkippedWhenIdleAndThrottledWhenBusy(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		up := newDistant(t, "one")
+		up := newFlakyUpstream(t, "one")
 		up.do(t, create("/a"), create("/a/x"))
-		tier, stop := program(t, up, dir, "web")
+		tier, stop := startTier(t, up, dir, "web")
 		defer stop()
-		// Each write makes another file. Times of files alone are too coarse to tell two apart.
+		// Each save creates a new file. Modification times are too coarse to distinguish saves.
 		same := func(a, b os.FileInfo) bool {
 			return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime())
 		}
-		look := func() (all []os.FileInfo) {
+		check := func() (all []os.FileInfo) {
 			files, err := filepath.Glob(filepath.Join(dir, disk.Folder, "*"))
 			if err != nil || len(files) < 3 {
-				t.Fatalf("%q, %v", files, err)
+				t.Fatalf("cache files = %q, %v; want at least 3", files, err)
 			}
 			for _, f := range files {
 				info, err := os.Stat(f)
@@ -239,25 +238,25 @@ func TestWrites(t *testing.T) {
 		}
 		get(t, tier, "/a/x")
 		<-time.After(time.Minute)
-		last := look()
+		last := check()
 		for range 50 {
 			get(t, tier, "/a/x")
 			<-time.After(time.Minute)
 		}
-		if now := look(); !slices.EqualFunc(now, last, same) {
-			t.Errorf("written: %v, and before %v", now, last)
+		if now := check(); !slices.EqualFunc(now, last, same) {
+			t.Errorf("files of an idle cache = %v, want unchanged %v", now, last)
 		}
 		writes := 0
 		for i := range 600 {
 			up.do(t, set("/a/x", fmt.Sprint(i)))
 			<-time.After(100 * time.Millisecond)
 			synctest.Wait()
-			if now := look(); !slices.EqualFunc(now, last, same) {
+			if now := check(); !slices.EqualFunc(now, last, same) {
 				last, writes = now, writes+1
 			}
 		}
 		if writes < 5 || writes > 12 {
-			t.Errorf("%d rounds of writes in a minute", writes)
+			t.Errorf("saved %d times in a minute, want 5 to 12", writes)
 		}
 	})
 }

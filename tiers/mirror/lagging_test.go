@@ -14,43 +14,44 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// changing is first one tree, and then another one, which knows nothing of positions in the first.
-type changing struct {
-	trees [2]*memtier.Tier
-	at    atomic.Int32
-	fresh [2]atomic.Int64 // how old the trees are at most
+// switchableSource serves feeds from one of two independent trees. It ignores resume positions.
+type switchableSource struct {
+	trees    [2]*memtier.Tier
+	active   atomic.Int32
+	extraAge [2]atomic.Int64 // staleness added to each tree's batches
 }
 
-func (c *changing) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	i := c.at.Load()
+func (c *switchableSource) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	i := c.active.Load()
 	q.From = nil
 	f, err := c.trees[i].Feed(q)
-	return &aged{f, c, i}, err
+	return &agedFeed{f, c, i}, err
 }
 
 var errBroken = errors.New("broken")
 
-type aged struct {
+type agedFeed struct {
 	tiers.Feed
-	of *changing
-	i  int32
+	source *switchableSource
+	i      int32
 }
 
-func (a *aged) Next(ctx context.Context) (*tiers.Batch, error) {
+func (a *agedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	b, err := a.Feed.Next(ctx)
-	if err != nil || a.of.at.Load() != a.i {
+	if err != nil || a.source.active.Load() != a.i {
 		return nil, errBroken
 	}
 	return &tiers.Batch{
 		Renewed: b.Renewed, RenewAll: b.RenewAll, Changes: b.Changes, Complete: b.Complete,
 		At: b.At, Sum: b.Sum, Whole: b.Whole,
-		Fresh: b.Fresh.Add(-time.Duration(a.of.fresh[a.i].Load())),
+		Fresh: b.Fresh.Add(-time.Duration(a.source.extraAge[a.i].Load())),
 	}, nil
 }
 
-// A copy whose source changes waits for one that lags, in the replicated tree and in others. What
-// has changed last can be an ACL, which no zxid tells, or all that there was.
-func TestSourceThatLags(t *testing.T) {
+// After failing over to a lagging source, a cache waits for it to catch up: indefinitely for the
+// replicated tree, and up to a timeout otherwise. The missing change may be an ACL update, which
+// has no zxid in Stat, or the deletion of the whole subtree.
+func TestCacheDoesNotRegressOnLaggingSource(t *testing.T) {
 	acl := tiers.Op{Kind: tiers.OpSetACL, Path: "/a/x", Version: tiers.AnyVersion}
 	acl.ACL = []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}
 	for _, last := range [][]tiers.Op{
@@ -59,7 +60,7 @@ func TestSourceThatLags(t *testing.T) {
 	} {
 		for _, replicated := range []bool{true, false} {
 			synctest.Test(t, func(t *testing.T) {
-				var c changing
+				var c switchableSource
 				do := func(i int, ops ...tiers.Op) {
 					t.Helper()
 					txn := tiers.Txn{Ops: ops, Caller: []tiers.Identity{{Scheme: "super"}}}
@@ -77,7 +78,7 @@ func TestSourceThatLags(t *testing.T) {
 				defer m.Close()
 				x := m.Keep("/a")
 				if !x.Wait(t.Context()) {
-					t.Fatal("no state")
+					t.Fatal("the cache did not load")
 				}
 				do(0, last...)
 				<-time.After(100 * time.Millisecond)
@@ -87,34 +88,35 @@ func TestSourceThatLags(t *testing.T) {
 					return x.sum
 				}
 				want := sum()
-				c.fresh[1].Store(int64(time.Hour))
-				c.at.Store(1)
+				c.extraAge[1].Store(int64(time.Hour))
+				c.active.Store(1)
 				for range 30 {
 					if <-time.After(100 * time.Millisecond); sum() != want {
-						t.Fatalf("back before %v (replicated: %v)", last, replicated)
+						t.Fatalf("the cache reverted to the state before %v (replicated: %v)", last, replicated)
 					}
 				}
 				<-time.After(readBarrierTimeout)
 				if age, _ := x.Fresh(); (sum() == want) != replicated || !replicated &&
 					age < time.Hour {
-					t.Errorf("what it shows while the source stays behind: %v (replicated: %v), %v old", last, replicated, age)
+					t.Errorf("%v (replicated: %v): age = %v; want the state kept if replicated, otherwise replaced and an hour old", last, replicated, age)
 				}
 				do(1, last...)
 				do(1, create("/later"))
-				c.fresh[1].Store(0)
+				c.extraAge[1].Store(0)
 				<-time.After(time.Second)
 				if age, _ := x.Fresh(); sum() != want || age > time.Second {
-					t.Errorf("it does not follow the new source: %v old", age)
+					t.Errorf("age = %v, want the new source's state and at most 1s", age)
 				}
 			})
 		}
 	}
 }
 
-// That there is nothing may be so again and again: a source that has nothing either may lag.
-func TestSourceOfNothingLags(t *testing.T) {
+// A missing root looks the same before its creation and after its deletion, so equal empty states
+// do not prove that the new source has caught up.
+func TestEmptyCacheDoesNotReplayEventsFromLaggingSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c changing
+		var c switchableSource
 		do := func(i int, op tiers.Op) {
 			t.Helper()
 			if _, err := tiers.Do(t.Context(), c.trees[i],
@@ -130,38 +132,38 @@ func TestSourceOfNothingLags(t *testing.T) {
 		m := New(Config{Source: &c})
 		defer m.Close()
 		if !m.Keep("/a").Wait(t.Context()) {
-			t.Fatal("no state")
+			t.Fatal("the cache did not load")
 		}
-		var heard events
-		m.AddWatch("/a", tiers.ScopePersistent, &heard)
+		var watcher events
+		m.AddWatch("/a", tiers.ScopePersistent, &watcher)
 		do(0, create("/a"))
 		do(0, remove("/a"))
-		c.fresh[1].Store(int64(time.Hour))
-		c.at.Store(1)
+		c.extraAge[1].Store(int64(time.Hour))
+		c.active.Store(1)
 		<-time.After(time.Second)
 		do(1, create("/a"))
 		do(1, remove("/a"))
-		if all := heard.take(); len(all) != 2 {
-			t.Errorf("what was seen before comes again: %q", all)
+		if all := watcher.take(); len(all) != 2 {
+			t.Errorf("events = %q, want one creation and one deletion", all)
 		}
 	})
 }
 
-// apart feeds what is inside from another tree than the rest, and later.
-type apart struct{ rest, inside changing }
+// splitSource serves /a/b from a separate source, after a delay.
+type splitSource struct{ rest, inner switchableSource }
 
-func (a *apart) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+func (a *splitSource) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	if q.Path != "/a/b" {
 		return a.rest.Feed(q)
 	}
 	<-time.After(100 * time.Millisecond)
-	return a.inside.Feed(q)
+	return a.inner.Feed(q)
 }
 
-// A copy inside another one begins when it has all that the other one has shown.
-func TestSourceOfInnerCopyLags(t *testing.T) {
+// A nested cache takes over only once it has every change that the outer cache has exposed.
+func TestNestedCacheWaitsForLaggingSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var a apart
+		var a splitSource
 		for i := range a.rest.trees {
 			a.rest.trees[i] = memtier.New(memtier.Options{})
 			defer a.rest.trees[i].Close()
@@ -177,40 +179,39 @@ func TestSourceOfInnerCopyLags(t *testing.T) {
 			do(0, path)
 			do(1, path)
 		}
-		a.inside.trees = a.rest.trees
-		a.inside.at.Store(1)
-		a.inside.fresh[1].Store(int64(time.Hour))
+		a.inner.trees = a.rest.trees
+		a.inner.active.Store(1)
+		a.inner.extraAge[1].Store(int64(time.Hour))
 		m := New(Config{Source: &a})
 		defer m.Close()
 		m.Keep("/a/b")
-		var heard events
-		if !m.Keep("/a").Wait(t.Context()) || !m.AddWatch("/a", tiers.ScopeRecursive, &heard) {
-			t.Fatal("no state")
+		var watcher events
+		if !m.Keep("/a").Wait(t.Context()) || !m.AddWatch("/a", tiers.ScopeRecursive, &watcher) {
+			t.Fatal("failed to cache and watch /a")
 		}
 		do(0, "/a/b/c")
 		<-time.After(time.Second)
 		q := tiers.Query{Path: "/a/b/c"}
 		if _, ok, err := m.Read(&q, Need{}); !ok || err != nil {
-			t.Errorf("its watchers know it, and it reads %v, %v", ok, err)
+			t.Errorf("Read() while the nested source lags = %v, %v; want a cache hit", ok, err)
 		}
 		do(1, "/a/b/c")
 		synctest.Wait() // a heartbeat from before the write must not be reported as fresh
-		a.inside.fresh[1].Store(0)
+		a.inner.extraAge[1].Store(0)
 		<-time.After(time.Second)
 		if _, ok, err := m.Read(&q, Need{}); !ok || err != nil {
-			t.Errorf("the copy inside has not begun: %v, %v", ok, err)
+			t.Errorf("Read() after the nested source caught up = %v, %v; want a cache hit", ok, err)
 		}
-		if all := heard.take(); len(all) != 1 {
-			t.Errorf("a watcher hears of %q", all)
+		if all := watcher.take(); len(all) != 1 {
+			t.Errorf("events = %q, want exactly one", all)
 		}
 	})
 }
 
-// What the disk has of a copy does not count where a copy around it has told more.
-func TestDiskOfInnerCopy(t *testing.T) {
+func TestNestedCacheIgnoresDiskStateOlderThanOuterCache(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		up := newDistant(t, "one")
+		up := newFlakyUpstream(t, "one")
 		up.do(t, create("/a"), create("/a/b"), set("/a/b", "old"))
 		start := func(source tiers.Feeder) (m *Mirror, stop func()) {
 			d, err := disk.Open(disk.Config{
@@ -226,7 +227,7 @@ func TestDiskOfInnerCopy(t *testing.T) {
 			})
 			return m, func() {
 				if m.Close(); d.Close() != nil {
-					t.Error("the disk is not released")
+					t.Error("failed to close the disk cache")
 				}
 			}
 		}
@@ -234,28 +235,28 @@ func TestDiskOfInnerCopy(t *testing.T) {
 		m.Keep("/a/b").Wait(t.Context())
 		stop()
 		up.do(t, set("/a/b", "new"))
-		m, stop = start(except{up, "/a/b"})
+		m, stop = start(excludingSource{up, "/a/b"})
 		defer stop()
 		inner := m.Keep("/a/b")
 		if !m.Keep("/a").Wait(t.Context()) {
-			t.Fatal("no state")
+			t.Fatal("the cache did not load")
 		}
-		up.cut.Store(true)
+		up.disconnected.Store(true)
 		<-time.After(3 * time.Second)
 		v, ok, err := m.Read(&tiers.Query{Path: "/a/b", Want: tiers.WantData}, Need{})
 		if !ok || string(v.Data) != "new" || inner.isReady() {
-			t.Errorf("it reads %q, %v, %v", v.Data, ok, err)
+			t.Errorf("Read() = %q, %v, %v; want the new data from the outer cache", v.Data, ok, err)
 		}
 	})
 }
 
-// except feeds all but one path.
-type except struct {
+// excludingSource fails feeds of one path.
+type excludingSource struct {
 	tiers.Feeder
 	path string
 }
 
-func (e except) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+func (e excludingSource) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	if q.Path == e.path {
 		return nil, errBroken
 	}

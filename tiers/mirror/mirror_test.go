@@ -17,8 +17,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// story is a tree with all its states.
-type story struct {
+// recordedTree is an in-memory tree that records its state after every transaction.
+type recordedTree struct {
 	t    *testing.T
 	tree *memtier.Tier
 
@@ -26,14 +26,14 @@ type story struct {
 	states []state // guarded by mu
 }
 
-// state is what was below /a after a txn.
+// state holds the checksums of the subtree /a after one transaction.
 type state struct {
 	acked time.Time
 	sums  map[string]uint64
 }
 
-func newStory(t *testing.T) *story {
-	s := &story{t: t, tree: memtier.New(memtier.Options{})}
+func newRecordedTree(t *testing.T) *recordedTree {
+	s := &recordedTree{t: t, tree: memtier.New(memtier.Options{})}
 	t.Cleanup(s.tree.Close)
 	s.do(create("/a"))
 	return s
@@ -51,8 +51,8 @@ func remove(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 }
 
-// do applies a txn, and notes the state after it.
-func (s *story) do(ops ...tiers.Op) (tiers.Receipt, error) {
+// do applies a transaction and records the resulting state.
+func (s *recordedTree) do(ops ...tiers.Op) (tiers.Receipt, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r, err := tiers.Do(s.t.Context(), s.tree, tiers.Txn{Ops: ops})
@@ -76,13 +76,13 @@ func (s *story) do(ops ...tiers.Op) (tiers.Receipt, error) {
 	return r, nil
 }
 
-// write changes something below /a, sometimes several znodes at once.
-func (s *story) write(r *rand.Rand) {
+// write makes a random change below /a, sometimes to several znodes atomically.
+func (s *recordedTree) write(r *rand.Rand) {
 	path := func() string { return fmt.Sprintf("/a/%d", r.IntN(30)) }
 	p, q := path(), path()
 	switch r.IntN(6) {
 	case 0:
-		_, _ = s.do(create(p)) // there may be one
+		_, _ = s.do(create(p)) // random operations may fail
 	case 1:
 		_, _ = s.do(create(p), create(p+"/x"), create(q))
 	case 2:
@@ -95,15 +95,16 @@ func (s *story) write(r *rand.Rand) {
 	}
 }
 
-// seer holds that a copy shows whole states, in their order, and is no older than it says.
-type seer struct {
-	s    *story
+// cacheChecker verifies that a cache exposes only committed states, in order, and does not
+// understate its staleness.
+type cacheChecker struct {
+	s    *recordedTree
 	c    *Copy
-	last int // the state that was seen last
-	seen int // how many different ones
+	last int // index of the last observed state
+	seen int // number of distinct states observed
 }
 
-func (o *seer) look() {
+func (o *cacheChecker) check() {
 	c := o.c
 	c.mu.RLock()
 	live, age := c.state > 0, c.m.clock.Now().Sub(c.fresh)
@@ -129,15 +130,15 @@ func (o *seer) look() {
 			o.seen++
 		}
 		if o.last = i; i+1 < len(o.s.states) && o.s.states[i+1].acked.Before(fresh) {
-			o.s.t.Errorf("%s claims to be %v old, and lacks state %d, which is %v old", c.path, age,
+			o.s.t.Errorf("%s reports staleness %v, but lacks state %d, which is %v old", c.path, age,
 				i+1, time.Since(o.s.states[i+1].acked))
 		}
 		return
 	}
-	o.s.t.Errorf("%d znodes are none of the states from %d on: half a txn, or back in time", len(now), o.last)
+	o.s.t.Errorf("cache of %d znodes matches no state from %d on: partial transaction or regression", len(now), o.last)
 }
 
-// events records what a watcher hears.
+// events is a Watcher that records its events.
 type events struct {
 	mu  sync.Mutex
 	all []string
@@ -157,43 +158,44 @@ func (e *events) take() []string {
 	return all
 }
 
-// gated tells nothing while it is shut: what happens meanwhile comes together.
-type gated struct {
+// gatedSource fails its feeds while blocked, so that the changes made meanwhile arrive in one
+// batch.
+type gatedSource struct {
 	tiers.Feeder
-	shut atomic.Bool
+	blocked atomic.Bool
 }
 
-func (g *gated) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+func (g *gatedSource) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	f, err := g.Feeder.Feed(q)
 	return gatedFeed{f, g}, err
 }
 
 type gatedFeed struct {
 	tiers.Feed
-	g *gated
+	g *gatedSource
 }
 
 func (f gatedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	b, err := f.Feed.Next(ctx)
-	if f.g.shut.Load() {
+	if f.g.blocked.Load() {
 		return nil, errBroken
 	}
 	return b, err
 }
 
-func TestWatches(t *testing.T) {
+func TestWatchEventsAreDerivedFromCoalescedChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStory(t)
-		source := &gated{Feeder: s.tree}
+		s := newRecordedTree(t)
+		source := &gatedSource{Feeder: s.tree}
 		m := New(Config{Source: source})
 		defer m.Close()
 		var w events
 		if m.AddWatch("/a", tiers.ScopeRecursive, &w) {
-			t.Error("a watch without a copy")
+			t.Error("AddWatch() without a cache = true, want false")
 		}
 		if c := m.Keep("/a"); !c.Wait(t.Context()) || !m.AddWatch("/a", tiers.ScopeRecursive, &w) ||
 			!m.AddWatch("/a", tiers.ScopePersistent, &w) {
-			t.Fatal("no watch")
+			t.Fatal("failed to cache and watch /a")
 		}
 		for _, tt := range []struct {
 			ops  [][]tiers.Op
@@ -216,14 +218,14 @@ func TestWatches(t *testing.T) {
 				[]string{"NodeDeleted /a/x/z ", "NodeDeleted /a/x ", "NodeChildrenChanged /a "}},
 			{[][]tiers.Op{{remove("/a")}}, []string{"NodeDeleted /a "}},
 		} {
-			source.shut.Store(true)
+			source.blocked.Store(true)
 			for _, ops := range tt.ops {
 				if _, err := tiers.Do(t.Context(), s.tree, tiers.Txn{Ops: ops}); err != nil {
 					t.Fatal(err)
 				}
 			}
 			synctest.Wait()
-			source.shut.Store(false)
+			source.blocked.Store(false)
 			<-time.After(3 * time.Second)
 			if got := w.take(); !slices.Equal(got, tt.want) {
 				t.Errorf("events %q, want %q", got, tt.want)
@@ -232,9 +234,9 @@ func TestWatches(t *testing.T) {
 	})
 }
 
-func TestReads(t *testing.T) {
+func TestReadHitsOnlyWhenCacheMatchesTree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStory(t)
+		s := newRecordedTree(t)
 		for _, op := range []tiers.Op{create("/a/b"), create("/a/c"), create("/a/c/d"), set("/a/b", "1")} {
 			if _, err := s.do(op); err != nil {
 				t.Fatal(err)
@@ -248,7 +250,7 @@ func TestReads(t *testing.T) {
 		}
 		super := New(Config{Source: s.tree, Caller: []tiers.Identity{{Scheme: "super"}}})
 		defer super.Close()
-		plain := New(Config{Source: super}) // it is not shown what is bob's
+		plain := New(Config{Source: super}) // cannot read bob's znode
 		defer plain.Close()
 		for _, tt := range []struct {
 			m       *Mirror
@@ -263,37 +265,36 @@ func TestReads(t *testing.T) {
 			{super, "/a/none", tiers.WantData, nil, true, true},
 			{super, "/a/c/none/deeper", tiers.WantStat, nil, true, true},
 			{super, "/a/c/bobs", tiers.WantData, bob, true, false},
-			{super, "/a/c/bobs", tiers.WantData, nil, false, false}, // the tree says no
+			{super, "/a/c/bobs", tiers.WantData, nil, false, false}, // denied by the ACL
 			{super, "/a/b", tiers.WantACL, nil, false, false},
 			{super, "/b", tiers.WantData, nil, false, false},
 			{super, "a/b", tiers.WantData, nil, false, false},
 			{plain, "/a/b", tiers.WantData, nil, true, false},
-			{plain, "/a/c", tiers.WantChildren, nil, false, false}, // there are more than it knows
+			{plain, "/a/c", tiers.WantChildren, nil, false, false}, // one child is hidden
 			{plain, "/a/c/bobs", tiers.WantData, bob, false, false},
 			{plain, "/a/b/none", tiers.WantData, nil, true, true},
 		} {
 			if c := tt.m.Keep("/a"); !c.Wait(t.Context()) {
-				t.Fatal("no copy")
+				t.Fatal("the cache did not load")
 			}
 			q := tiers.Query{Path: tt.path, Want: tt.want, Caller: tt.caller}
 			v, ok, err := tt.m.Read(&q, Need{})
-			want, real := s.tree.Read(t.Context(), q)
+			want, wantErr := s.tree.Read(t.Context(), q)
 			v.Staleness = 0
 			switch {
 			case ok != tt.ok || errors.Is(err, tiers.ErrNoNode) != tt.missing:
-				t.Errorf("%s, want %d: %v, %v", tt.path, tt.want, ok, err)
-			case ok && (errors.Is(err, tiers.ErrNoNode) != errors.Is(real, tiers.ErrNoNode) ||
+				t.Errorf("Read(%s, Want %d) = hit %v, %v; want hit %v, missing %v", tt.path, tt.want, ok, err, tt.ok, tt.missing)
+			case ok && (errors.Is(err, tiers.ErrNoNode) != errors.Is(wantErr, tiers.ErrNoNode) ||
 				fmt.Sprint(v) != fmt.Sprint(want)):
-				t.Errorf("%s: %+v, %v; the tree says %+v, %v", tt.path, v, err, want, real)
+				t.Errorf("Read(%s) = %+v, %v; want %+v, %v", tt.path, v, err, want, wantErr)
 			}
 		}
 	})
 }
 
-// What a reader has seen elsewhere is in the answer, or there is none.
-func TestSeen(t *testing.T) {
+func TestReadMissesUntilCacheReachesClientZxid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStory(t)
+		s := newRecordedTree(t)
 		m := New(Config{Source: s.tree})
 		defer m.Close()
 		m.Keep("/a").Wait(t.Context())
@@ -307,11 +308,11 @@ func TestSeen(t *testing.T) {
 			return ok && err == nil
 		}
 		if read() {
-			t.Error("it can't know yet that nothing has changed since")
+			t.Error("Read hit before the cache had reached the zxid")
 		}
 		<-time.After(time.Second)
 		if !read() {
-			t.Error("it is fresh")
+			t.Error("Read missed after a heartbeat confirmed the zxid")
 		}
 		txn := tiers.Txn{Ops: []tiers.Op{set("/a", "1")}}
 		r, err := tiers.Do(t.Context(), s.tree, txn)
@@ -321,19 +322,19 @@ func TestSeen(t *testing.T) {
 		shown, begun := make(chan struct{}), time.Now()
 		addBarriers(m.Copies(), reflectsWrite(&txn, &r, nil), false, func() { close(shown) })
 		if <-shown; time.Since(begun) > 100*time.Millisecond {
-			t.Errorf("an own write is in the copy after %v", time.Since(begun))
+			t.Errorf("the write reached the cache after %v, want at most 100ms", time.Since(begun))
 		}
 		if v, ok, _ := m.Read(&tiers.Query{Path: "/a", Want: tiers.WantData}, Need{Zxid: r.Zxid}); !ok || string(v.Data) != "1" {
-			t.Errorf("an own write reads %+v", v)
+			t.Errorf("Read() after the write = %+v, want data 1", v)
 		}
 	})
 }
 
-// Copies that nobody uses go; those that are watched or kept stay, and none is larger than the
-// room.
-func TestRoom(t *testing.T) {
+// Idle caches are evicted unless they are watched or pinned. A subtree that exceeds the capacity is
+// not cached.
+func TestIdleAndOversizedCachesAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStory(t)
+		s := newRecordedTree(t)
 		for _, path := range []string{"/a/kept", "/a/used", "/a/watched", "/a/large", "/a/idle"} {
 			if _, err := s.do(create(path), set(path, path)); err != nil {
 				t.Fatal(err)
@@ -345,24 +346,24 @@ func TestRoom(t *testing.T) {
 		m := New(Config{Source: s.tree, Room: 9000, Idle: time.Minute})
 		defer m.Close()
 		if m.Use("/a/large").Wait(t.Context()) {
-			t.Error("the large one fits")
+			t.Error("a subtree larger than the capacity was cached")
 		}
 		<-time.After(time.Second)
 		if m.Use("/a/large") != nil {
-			t.Error("it is tried again at once")
+			t.Error("the oversized subtree was retried immediately")
 		}
 		m.Keep("/a/kept")
 		var w events
 		for _, path := range []string{"/a/used", "/a/watched", "/a/idle"} {
 			if !m.Use(path).Wait(t.Context()) {
-				t.Fatal(path)
+				t.Fatalf("the cache of %s did not load", path)
 			}
 		}
 		m.AddWatch("/a/watched", tiers.ScopeData, &w)
 		for range 20 {
 			<-time.After(30 * time.Second)
 			if _, ok, err := m.Read(&tiers.Query{Path: "/a/used"}, Need{}); !ok || err != nil {
-				t.Fatal(ok, err)
+				t.Fatalf("Read(/a/used) = %v, %v; want a cache hit", ok, err)
 			}
 		}
 		var left []string
@@ -370,7 +371,7 @@ func TestRoom(t *testing.T) {
 			left = append(left, c.Path())
 		}
 		if slices.Sort(left); !slices.Equal(left, []string{"/a/kept", "/a/used", "/a/watched"}) {
-			t.Errorf("left are %v", left)
+			t.Errorf("cached paths = %v, want /a/kept, /a/used and /a/watched", left)
 		}
 	})
 }
@@ -401,7 +402,7 @@ func BenchmarkRead(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				if _, ok, err := m.Read(&q, Need{}); !ok || err != nil {
-					b.Fatal(ok, err)
+					b.Fatalf("Read() = %v, %v; want a cache hit", ok, err)
 				}
 			}
 		})

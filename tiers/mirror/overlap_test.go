@@ -10,8 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// One copy may be inside another. Watchers hear of a change once, and of nothing that is old.
-func TestCopiesOverlap(t *testing.T) {
+func TestNestedCachesDeliverEachEventOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		local := memtier.Full
 		local.Tier, local.Linearizable = "readonly", false
@@ -28,24 +27,24 @@ func TestCopiesOverlap(t *testing.T) {
 		for _, path := range []string{"/a", "/a/b", "/a/b/c", "/a/x"} {
 			write(tiers.Op{Kind: tiers.OpCreate, Path: path})
 		}
-		tier := Over(&far{Tier: tree, tree: tree}, Options{Keep: []string{"/a/b"}})
+		tier := Over(&fakeUpstream{Tier: tree, tree: tree}, Options{Keep: []string{"/a/b"}})
 		defer tier.Close()
-		heard := new(events)
+		watcher := new(events)
 		for _, path := range []string{"/a/b/c", "/a"} {
-			if err := tier.AddWatch(path, tiers.ScopeRecursive, heard); err != nil {
+			if err := tier.AddWatch(path, tiers.ScopeRecursive, watcher); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if n := len(tier.mirror.Copies()); n != 2 {
-			t.Fatalf("there are %d copies", n)
+			t.Fatalf("got %d caches, want 2", n)
 		}
 		<-time.After(time.Second)
 		write(tiers.Op{Kind: tiers.OpSetData, Path: "/a/b/c", Data: []byte("1")})
 		write(tiers.Op{Kind: tiers.OpSetData, Path: "/a/x", Data: []byte("1")})
 		write(tiers.Op{Kind: tiers.OpCreate, Path: "/a/b/d"})
 		want := []string{"NodeDataChanged /a/b/c 1", "NodeDataChanged /a/x 1", "NodeCreated /a/b/d "}
-		if got := heard.take(); !slices.Equal(got, want) {
-			t.Errorf("a watcher hears of %q", got)
+		if got := watcher.take(); !slices.Equal(got, want) {
+			t.Errorf("events = %q, want %q", got, want)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 // divergedSource serves feeds from one of two replicas, and counts quarantines.
 type divergedSource struct {
-	replica     atomic.Pointer[gated]
+	replica     atomic.Pointer[gatedSource]
 	quarantines atomic.Uint32
 	fullLoads   atomic.Int32
 }
@@ -30,12 +30,12 @@ func (s *divergedSource) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 // the correction to an agent that has not been notified of the quarantine.
 func TestQuarantineReplacesDivergedData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		replica := func(data string) *gated {
-			s := newStory(t)
+		replica := func(data string) *gatedSource {
+			s := newRecordedTree(t)
 			if _, err := s.do(set("/a", data)); err != nil {
 				t.Fatal(err)
 			}
-			return &gated{Feeder: s.tree}
+			return &gatedSource{Feeder: s.tree}
 		}
 		wrong, right, source := replica("wrong"), replica("right"), new(divergedSource)
 		source.replica.Store(wrong)
@@ -52,13 +52,13 @@ func TestQuarantineReplacesDivergedData(t *testing.T) {
 			}
 		}
 		source.replica.Store(right)
-		wrong.shut.Store(true)
+		wrong.blocked.Store(true)
 		<-time.After(5 * time.Second)
 		source.quarantines.Add(1)
 		<-time.After(5 * time.Second)
-		right.shut.Store(true) // a later interruption must not cause another full load
+		right.blocked.Store(true) // a later interruption must not cause another full load
 		<-time.After(time.Second)
-		right.shut.Store(false)
+		right.blocked.Store(false)
 		<-time.After(5 * time.Second)
 		for name, m := range caches {
 			c := m.Find("/a")

@@ -13,34 +13,34 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// far is a tree in memory as if it were at the far end of a connection.
-type far struct {
+// fakeUpstream adapts an in-memory tree to Upstream, and counts the reads that reach it.
+type fakeUpstream struct {
 	tiers.Tier // with sessions
 
 	tree  *memtier.Tier
 	reads atomic.Int64
 }
 
-func (f *far) Zxid() tiers.Zxid                           { return f.tree.Zxid() }
-func (f *far) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return f.tree.Feed(q) }
+func (f *fakeUpstream) Zxid() tiers.Zxid                           { return f.tree.Zxid() }
+func (f *fakeUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return f.tree.Feed(q) }
 
-func (f *far) Whereabouts() (string, []string) { return "", nil }
-func (f *far) Cut() bool                       { return false }
-func (f *far) FeedsOnly() bool                 { return false }
+func (f *fakeUpstream) Whereabouts() (string, []string) { return "", nil }
+func (f *fakeUpstream) Cut() bool                       { return false }
+func (f *fakeUpstream) FeedsOnly() bool                 { return false }
 
-func (f *far) Prefixes() []string { return []string{"/other/route", "/"} }
+func (f *fakeUpstream) Prefixes() []string { return []string{"/other/route", "/"} }
 
-func (f *far) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (f *fakeUpstream) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	f.reads.Add(1)
 	return f.Tier.Read(ctx, q)
 }
 
-// A tree that is mirrored keeps its contract.
+// A cached tier satisfies the contract of its upstream.
 func TestConformance(t *testing.T) {
 	local := memtier.Full
 	local.Tier, local.Linearizable = "readonly", false
 	for name, o := range map[string]Options{
-		"what is used": {}, "everything": {Keep: []string{"/"}}, "nothing": {Room: -1},
+		"cache on demand": {}, "cache everything": {Keep: []string{"/"}}, "cache disabled": {Room: -1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{
@@ -48,16 +48,16 @@ func TestConformance(t *testing.T) {
 				New: func(t *testing.T, _ int) *tiertest.Cluster {
 					tree := memtier.New(memtier.Options{Contract: local})
 					sessions := memtier.NewSessions(tree, time.Second, time.Minute)
-					up := &far{Tier: sessions.Tier(), tree: tree}
+					up := &fakeUpstream{Tier: sessions.Tier(), tree: tree}
 					tier := Over(up, o)
 					t.Cleanup(func() {
 						tier.Close()
 						sessions.Stop()
 						tree.Close()
-						t.Logf("%d reads went up", up.reads.Load())
+						t.Logf("%d reads reached the upstream", up.reads.Load())
 					})
-					// With a watch, writes are answered behind the copies: what is fed from them is
-					// then as new as the suite expects of a tree.
+					// With any watch registered, a write returns only once the caches reflect it.
+					// The suite expects that of feeds.
 					tier.mirror.hub.Add("/elsewhere", tiers.ScopeData, new(events))
 					m := tiertest.Member{Tier: tier, Sessions: tier.Sessions(sessions)}
 					if o.Room >= 0 {
@@ -70,23 +70,23 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// slow is a far tree whose feeds tell changes late.
-type slow struct {
-	*far
+// slowUpstream delays every batch that contains changes.
+type slowUpstream struct {
+	*fakeUpstream
 	by time.Duration
 }
 
-func (s slow) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	f, err := s.far.Feed(q)
-	return late{f, s.by}, err
+func (s slowUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	f, err := s.fakeUpstream.Feed(q)
+	return delayedFeed{f, s.by}, err
 }
 
-type late struct {
+type delayedFeed struct {
 	tiers.Feed
 	by time.Duration
 }
 
-func (l late) Next(ctx context.Context) (*tiers.Batch, error) {
+func (l delayedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	b, err := l.Feed.Next(ctx)
 	if err == nil && len(b.Changes) > 0 {
 		<-time.After(l.by)
@@ -94,9 +94,9 @@ func (l late) Next(ctx context.Context) (*tiers.Batch, error) {
 	return b, err
 }
 
-// No read shows a change before those who watch have heard of it, however late the copy is. If that
-// takes too long, the read says so.
-func TestReadBehindTheEvent(t *testing.T) {
+// A read never returns a change before its watch event is delivered. If the cache lags for longer
+// than readBarrierTimeout, the read fails.
+func TestReadWaitsForWatchEvent(t *testing.T) {
 	for _, by := range []time.Duration{2 * time.Second, 15 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			local := memtier.Full
@@ -111,29 +111,29 @@ func TestReadBehindTheEvent(t *testing.T) {
 				return r.Zxid
 			}
 			do(create("/a"))
-			tier := Over(slow{&far{Tier: tree, tree: tree}, by}, Options{Keep: []string{"/a"}})
+			tier := Over(slowUpstream{&fakeUpstream{Tier: tree, tree: tree}, by}, Options{Keep: []string{"/a"}})
 			defer tier.Close()
 			for tier.Mirror().Find("/a") == nil || !tier.Mirror().Find("/a").Wait(t.Context()) {
 				<-time.After(time.Second)
 			}
-			heard := new(events)
-			if err := tier.AddWatch("/a", tiers.ScopePersistent, heard); err != nil {
+			watcher := new(events)
+			if err := tier.AddWatch("/a", tiers.ScopePersistent, watcher); err != nil {
 				t.Fatal(err)
 			}
 			q := tiers.Query{Path: "/a", Want: tiers.WantData, AtLeast: do(set("/a", "new"))}
 			v, err := tier.Read(t.Context(), q)
-			switch told := heard.take(); {
-			case by < readBarrierTimeout && (err != nil || string(v.Data) != "new" || len(told) != 1):
-				t.Errorf("read %q, %v, behind the events %q", v.Data, err, told)
+			switch got := watcher.take(); {
+			case by < readBarrierTimeout && (err != nil || string(v.Data) != "new" || len(got) != 1):
+				t.Errorf("Read() = %q, %v after events %q; want the new data after one event", v.Data, err, got)
 			case by > readBarrierTimeout && (!errors.Is(err, tiers.ErrUnavailable) || v.Data != nil):
-				t.Errorf("read %q, %v, without an event", v.Data, err)
+				t.Errorf("Read() = %q, %v; want no data and ErrUnavailable", v.Data, err)
 			}
 		})
 	}
 }
 
-// An answer from above that waits for the copy, where there are watches, grows older meanwhile.
-func TestAgesWhileItWaits(t *testing.T) {
+// The time that an upstream response waits for watch events counts toward its staleness.
+func TestStalenessIncludesBarrierWait(t *testing.T) {
 	for _, bound := range []time.Duration{0, 100 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			local := memtier.Full
@@ -148,7 +148,7 @@ func TestAgesWhileItWaits(t *testing.T) {
 				return r.Zxid
 			}
 			do(create("/a"))
-			up := slow{&far{Tier: tree, tree: tree}, 300 * time.Millisecond}
+			up := slowUpstream{&fakeUpstream{Tier: tree, tree: tree}, 300 * time.Millisecond}
 			tier := Over(up, Options{Keep: []string{"/a"}})
 			defer tier.Close()
 			if err := tier.AddWatch("/a", tiers.ScopePersistent, new(events)); err != nil {
@@ -159,17 +159,16 @@ func TestAgesWhileItWaits(t *testing.T) {
 				AtLeast: z})
 			if took := time.Since(begun); bound == 0 &&
 				(err != nil || v.Staleness < took || took == 0) {
-				t.Errorf("%v old after %v: %v", v.Staleness, took, err)
+				t.Errorf("Staleness = %v after waiting %v (error: %v), want at least the nonzero wait", v.Staleness, took, err)
 			}
 			if bound > 0 && !errors.Is(err, tiers.ErrStale) {
-				t.Errorf("beyond the bound of %v: %v old, %v", bound, v.Staleness, err)
+				t.Errorf("MaxStaleness %v: Read() = staleness %v, %v; want ErrStale", bound, v.Staleness, err)
 			}
 		})
 	}
 }
 
-// Who is told that a version is not the znode's has heard of the change before, if it watches.
-func TestRefusedBehindTheEvent(t *testing.T) {
+func TestBadVersionIsReturnedAfterWatchEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		local := memtier.Full
 		local.Tier, local.Linearizable = "readonly", false
@@ -180,11 +179,11 @@ func TestRefusedBehindTheEvent(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		up := slow{&far{Tier: tree, tree: tree}, 300 * time.Millisecond}
+		up := slowUpstream{&fakeUpstream{Tier: tree, tree: tree}, 300 * time.Millisecond}
 		tier := Over(up, Options{Keep: []string{"/a"}})
 		defer tier.Close()
-		heard := new(events)
-		if err := tier.AddWatch("/a", tiers.ScopePersistent, heard); err != nil {
+		watcher := new(events)
+		if err := tier.AddWatch("/a", tiers.ScopePersistent, watcher); err != nil {
 			t.Fatal(err)
 		}
 		mine := set("/a", "mine")
@@ -194,8 +193,8 @@ func TestRefusedBehindTheEvent(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{mine}})
-		if told := heard.take(); !errors.Is(err, tiers.ErrBadVersion) || len(told) != 1 {
-			t.Errorf("%v, behind the events %q", err, told)
+		if got := watcher.take(); !errors.Is(err, tiers.ErrBadVersion) || len(got) != 1 {
+			t.Errorf("Do() = %v after events %q, want ErrBadVersion after one event", err, got)
 		}
 	})
 }

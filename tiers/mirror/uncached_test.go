@@ -8,30 +8,30 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// Who looks after one znode of a large directory hears of its changes, and begins no copy of all.
-func TestUncopied(t *testing.T) {
+// A client can watch and read one znode of a large directory without caching the directory.
+func TestUncachedViewWatchesWithoutCaching(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		local := memtier.Full
 		local.Tier, local.Linearizable = "eventual", false
 		tree := memtier.New(memtier.Options{Contract: local})
 		defer tree.Close()
-		whole := Over(&far{Tier: tree, tree: tree}, Options{})
-		defer whole.Close()
-		single := whole.Uncopied()
+		cached := Over(&fakeUpstream{Tier: tree, tree: tree}, Options{})
+		defer cached.Close()
+		uncached := cached.Uncopied()
 		for _, op := range []tiers.Op{create("/a"), create("/a/b")} {
-			if _, err := tiers.Do(t.Context(), single, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+			if _, err := tiers.Do(t.Context(), uncached, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		look := func(t *testing.T, tier tiers.Tier) int {
-			heard := new(events)
-			if err := tier.AddWatch("/a/b", tiers.ScopePersistent, heard); err != nil {
+		check := func(t *testing.T, tier tiers.Tier) int {
+			watcher := new(events)
+			if err := tier.AddWatch("/a/b", tiers.ScopePersistent, watcher); err != nil {
 				t.Fatal(err)
 			}
-			if !tier.HasWatch(heard, "/a/b", tiers.ScopePersistent) {
-				t.Error("the watch is not there")
+			if !tier.HasWatch(watcher, "/a/b", tiers.ScopePersistent) {
+				t.Error("HasWatch() = false, want true")
 			}
-			for range 2 { // what is read twice is copied as well
+			for range 2 { // repeated reads would also start caching
 				q := tiers.Query{Path: "/a/b", Want: tiers.WantData}
 				if _, err := tier.Read(t.Context(), q); err != nil {
 					t.Fatal(err)
@@ -42,16 +42,16 @@ func TestUncopied(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
-			if !tier.Unwatch(heard, "/a/b", tiers.ScopePersistent) {
-				t.Error("the watch has gone by itself")
+			if !tier.Unwatch(watcher, "/a/b", tiers.ScopePersistent) {
+				t.Error("Unwatch() = false, want true")
 			}
-			return len(heard.take())
+			return len(watcher.take())
 		}
-		if n := look(t, single); n != 1 || whole.mirror.Find("/a/b") != nil {
-			t.Errorf("%d events, and a copy: %v", n, whole.mirror.Find("/a/b") != nil)
+		if n := check(t, uncached); n != 1 || cached.mirror.Find("/a/b") != nil {
+			t.Errorf("uncached view: %d events, cache exists = %v; want 1, false", n, cached.mirror.Find("/a/b") != nil)
 		}
-		if n := look(t, whole); n != 1 || whole.mirror.Find("/a/b") == nil {
-			t.Errorf("%d events, and no copy: %v", n, whole.mirror.Find("/a/b") == nil)
+		if n := check(t, cached); n != 1 || cached.mirror.Find("/a/b") == nil {
+			t.Errorf("cached view: %d events, cache missing = %v; want 1, false", n, cached.mirror.Find("/a/b") == nil)
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-var here = Cluster{
+var testCluster = Cluster{
 	Name: "one", Who: "web", Members: []string{"a:1", "b:1"},
 	Contracts: map[string]tiers.Contract{
 		"/":       {Tier: "strong", Linearizable: true},
@@ -24,12 +24,12 @@ var here = Cluster{
 	},
 }
 
-// start is a start of a program that keeps its state in dir. Its log is in log.
-func start(t *testing.T, dir, who string, members ...string) (d *Disk, log *bytes.Buffer) {
+// openDisk opens dir for the given identity and members, and returns the disk's log.
+func openDisk(t *testing.T, dir, identity string, members ...string) (d *Disk, log *bytes.Buffer) {
 	t.Helper()
 	log = new(bytes.Buffer)
 	d, err := Open(Config{
-		Dir: dir, Who: func() string { return who }, Members: members,
+		Dir: dir, Who: func() string { return identity }, Members: members,
 		Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	if err != nil {
@@ -39,7 +39,7 @@ func start(t *testing.T, dir, who string, members ...string) (d *Disk, log *byte
 	return d, log
 }
 
-func copyOf(path string, znodes int) *Copy {
+func newTestCopy(path string, znodes int) *Copy {
 	c := &Copy{Cluster: "one", Who: "web", Replicated: true, Whole: true, Point: Point{
 		Path: path, Sum: 7, From: tiers.Position("here"), Zxid: 9, Age: time.Hour,
 	}}
@@ -73,64 +73,64 @@ func save(t *testing.T, d *Disk, is *Cluster, copies ...*Copy) {
 	}
 }
 
-func TestNextStart(t *testing.T) {
+func TestSavedCachesAreLoadedAfterRestart(t *testing.T) {
 	dir := t.TempDir()
-	d, _ := start(t, dir, "web", "a:1")
+	d, _ := openDisk(t, dir, "web", "a:1")
 	if d.Contracts() != nil || d.Load("/config", 1<<20) != nil {
-		t.Error("an empty folder has something")
+		t.Error("an empty directory returned contracts or a cache")
 	}
-	big := copyOf("/big", 5000) // of several blocks
-	save(t, d, &here, copyOf("/config", 3), big, copyOf("/none", 0))
-	if news, err := d.Meet(&here); news || err != nil {
-		t.Errorf("the same cluster is news: %v", err)
+	big := newTestCopy("/big", 5000) // spans several blocks
+	save(t, d, &testCluster, newTestCopy("/config", 3), big, newTestCopy("/none", 0))
+	if changed, err := d.Meet(&testCluster); changed || err != nil {
+		t.Errorf("Meet(same cluster) reported a change or failed: %v", err)
 	}
-	other, log := start(t, dir, "web", "a:1")
+	other, log := openDisk(t, dir, "web", "a:1")
 	if _, err := other.Save(big); err == nil || !strings.Contains(log.String(), "another process") {
-		t.Errorf("two write at once: %v, %s", err, log)
+		t.Errorf("Save() by a second process = %v, log: %s; want an error and a logged lock conflict", err, log)
 	}
 	d.Close()
-	for _, want := range []*Copy{copyOf("/config", 3), copyOf("/none", 0), big} {
+	for _, want := range []*Copy{newTestCopy("/config", 3), newTestCopy("/none", 0), big} {
 		got := other.Load(want.Path, 1<<20)
 		if got == nil || got.Age < want.Age || got.Age > want.Age+time.Minute {
-			t.Fatalf("%s: %+v", want.Path, got)
+			t.Fatalf("Load(%s) = %+v, want an age of about 1h", want.Path, got)
 		}
 		if got.Age = want.Age; !reflect.DeepEqual(got, want) {
-			t.Errorf("%+v, want %+v", got, want)
+			t.Errorf("Load() = %+v, want %+v", got, want)
 		}
 	}
 	if other.Load("/big", 1000) != nil {
-		t.Error("a copy is larger than asked for")
+		t.Error("Load returned a cache above the size limit")
 	}
-	if !reflect.DeepEqual(other.Contracts(), here.Contracts) || !other.Vouches("one") ||
+	if !reflect.DeepEqual(other.Contracts(), testCluster.Contracts) || !other.Vouches("one") ||
 		other.Vouches("two") {
-		t.Errorf("contracts %+v", other.Contracts())
+		t.Errorf("Contracts() = %+v, want those of cluster one, and only that cluster trusted", other.Contracts())
 	}
-	// Where nothing has changed, the index says how far a copy has come.
+	// The index advances the position of a cache whose checksum is unchanged.
 	later := Point{Path: "/config", Sum: 7, From: tiers.Position("there"), Zxid: 20,
 		Age: time.Millisecond}
 	if _, err := other.Index([]Point{later, {Path: "/big", Sum: 8}}); err != nil {
-		t.Fatal(err) // the first one has ended
+		t.Fatal(err) // the first process has released the lock
 	}
 	other.Close()
-	third, _ := start(t, dir, "web", "b:1")
+	third, _ := openDisk(t, dir, "web", "b:1")
 	if c := third.Load("/config", 1<<20); string(c.From) != "there" || c.Zxid != 20 ||
 		c.Age >= time.Hour {
-		t.Errorf("%+v", c.Point)
+		t.Errorf("Point = %+v, want the position from the index", c.Point)
 	}
 	if c := third.Load("/big", 1<<20); string(c.From) != "here" {
-		t.Errorf("it has come from another state: %+v", c.Point)
+		t.Errorf("Point = %+v, want the saved position, since the checksum in the index differs", c.Point)
 	}
 	if path, ok := third.Latest([]string{"/a", "/big", "/config"}); path != "/big" || !ok {
-		t.Error(path, ok)
+		t.Errorf("Latest() = %q, %v; want /big, true", path, ok)
 	}
 	if err := third.Prune([]string{"/config"}, 1000); err != nil ||
 		third.Load("/big", 1<<20) != nil ||
 		third.Load("/config", 1<<20) == nil || third.Load("/none", 1<<20) == nil {
-		t.Errorf("after the room has become less: %v", err)
+		t.Errorf("Prune() = %v, want nil and only /big removed", err)
 	}
 	err := filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		if info, _ := e.Info(); err == nil && !e.IsDir() && info.Mode().Perm() != 0o600 {
-			t.Errorf("%s has mode %v", path, info.Mode())
+			t.Errorf("%s has mode %v, want 0600", path, info.Mode())
 		}
 		return err
 	})
@@ -139,40 +139,39 @@ func TestNextStart(t *testing.T) {
 	}
 }
 
-// State of others is not taken for one's own, and goes when there is own state.
-func TestOthers(t *testing.T) {
+func TestStateOfOtherIdentityOrClusterIsNotTrusted(t *testing.T) {
 	dir := t.TempDir()
-	d, _ := start(t, dir, "web", "a:1")
-	save(t, d, &here, copyOf("/config", 3))
+	d, _ := openDisk(t, dir, "web", "a:1")
+	save(t, d, &testCluster, newTestCopy("/config", 3))
 	d.Close()
 	for _, tt := range []struct {
-		who, member string
-		loads       bool
+		identity, member string
+		loads            bool
 	}{{"db", "a:1", false}, {"web", "c:1", true}} {
-		d, _ = start(t, dir, tt.who, tt.member)
+		d, _ = openDisk(t, dir, tt.identity, tt.member)
 		if d.Contracts() != nil || d.Vouches("one") ||
 			(d.Load("/config", 1<<20) != nil) != tt.loads {
-			t.Errorf("%+v: contracts %v", tt, d.Contracts())
+			t.Errorf("%+v: Contracts() = %v, want nil, no trusted cluster, and Load as specified", tt, d.Contracts())
 		}
 		d.Close()
 	}
-	d, log := start(t, dir, "web", "c:1")
-	two := here
+	d, log := openDisk(t, dir, "web", "c:1")
+	two := testCluster
 	two.Name = "two"
 	save(t, d, &two)
 	if d.Load("/config", 1<<20) != nil || !strings.Contains(log.String(), "set aside") {
-		t.Errorf("another cluster: %s", log)
+		t.Errorf("the previous cluster's cache was not set aside; log: %s", log)
 	}
-	if _, err := d.Save(copyOf("/config", 1)); err == nil {
-		t.Error("state of the first cluster is saved as that of the second")
+	if _, err := d.Save(newTestCopy("/config", 1)); err == nil {
+		t.Error("Save accepted a cache of the previous cluster")
 	}
 }
 
-// Whatever byte is damaged, or wherever a file ends, it is not believed, and the others are.
-func TestDamage(t *testing.T) {
+// Any flipped byte or truncation causes a file to be set aside. The other files remain usable.
+func TestCorruptFileIsSetAside(t *testing.T) {
 	dir := t.TempDir()
-	d, _ := start(t, dir, "web", "a:1")
-	save(t, d, &here, copyOf("/config", 2), copyOf("/other", 1))
+	d, _ := openDisk(t, dir, "web", "a:1")
+	save(t, d, &testCluster, newTestCopy("/config", 2), newTestCopy("/other", 1))
 	d.Close()
 	for _, name := range []string{nameOf("/config"), indexFile} {
 		path := filepath.Join(dir, Folder, name)
@@ -180,25 +179,25 @@ func TestDamage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		damaged := [][]byte{append(bytes.Clone(whole), 0)}
+		corrupt := [][]byte{append(bytes.Clone(whole), 0)}
 		for i := range whole {
 			if i%9 == 0 {
-				damaged = append(damaged, whole[:i])
+				corrupt = append(corrupt, whole[:i])
 			}
 			text := bytes.Clone(whole)
 			text[i] ^= byte(1 + i%255)
-			damaged = append(damaged, text)
+			corrupt = append(corrupt, text)
 		}
-		for i, text := range damaged {
+		for i, text := range corrupt {
 			if err := os.WriteFile(path, text, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			d, log := start(t, dir, "web", "a:1")
+			d, log := openDisk(t, dir, "web", "a:1")
 			c := d.Load("/config", 1<<20)
 			if (c != nil) != (name == indexFile) || d.Load("/other", 1<<20) == nil ||
 				d.Contracts() == nil ||
 				!strings.Contains(log.String(), "set aside") {
-				t.Fatalf("%s, damage %d: %+v, %s", name, i, c, log)
+				t.Fatalf("%s, corruption %d: Load() = %+v, log: %s; want only that file set aside", name, i, c, log)
 			}
 			d.Close()
 		}
@@ -208,15 +207,14 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// An age is never less than it is, however the clock was set.
-func TestClockThatJumped(t *testing.T) {
+func TestAgeIsNeverUnderstatedAfterClockChange(t *testing.T) {
 	const hour = int64(time.Hour)
 	for _, tt := range []struct {
 		then, now moment
 		want      time.Duration
 	}{
 		{moment{Wall: 10}, moment{Wall: 10 + hour}, time.Hour},
-		{moment{Wall: hour}, moment{Wall: 10}, Unknown}, // set back, and the machine was started anew
+		{moment{Wall: hour}, moment{Wall: 10}, Unknown}, // set back across a reboot
 		{moment{Wall: hour, Boot: "a", Up: 5 * hour}, moment{Wall: 10, Boot: "b", Up: 6 * hour},
 			Unknown},
 		{moment{Wall: hour, Boot: "a", Up: 5 * hour}, moment{Wall: 10, Boot: "a", Up: 6 * hour},
@@ -230,24 +228,24 @@ func TestClockThatJumped(t *testing.T) {
 	}
 	now := currentMoment()
 	if now.Wall == 0 || now.since(now.before(time.Hour)) != time.Hour {
-		t.Errorf("%+v", now)
+		t.Errorf("currentMoment() = %+v, want a wall time and a working before/since round trip", now)
 	}
 }
 
 // Only the process that holds the lock may remove temporary files.
 func TestOpenRemovesAbandonedTemporaryFiles(t *testing.T) {
 	dir := t.TempDir()
-	owner, _ := start(t, dir, "web", "a:1")
+	owner, _ := openDisk(t, dir, "web", "a:1")
 	temp := filepath.Join(dir, Folder, nameOf("/config")+".123"+tempSuffix)
 	if err := os.WriteFile(temp, []byte("partial"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	start(t, dir, "web", "a:1")
+	openDisk(t, dir, "web", "a:1")
 	if _, err := os.Stat(temp); err != nil {
 		t.Errorf("a second process removed the owner's temporary file: %v", err)
 	}
 	owner.Close()
-	start(t, dir, "web", "a:1")
+	openDisk(t, dir, "web", "a:1")
 	if _, err := os.Stat(temp); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the abandoned temporary file was not removed: %v", err)
 	}

@@ -5,61 +5,61 @@ import (
 	"time"
 )
 
-// fault is something that may happen. do has it happen, and returns what to say of it.
+// fault is an injectable fault. do injects it and returns details for the event log.
 type fault struct {
 	name string
-	do   func(*world) string
+	do   func(*simulation) string
 }
 
-// faults are all that there are. They end with the schedule, or when the next of the kind comes.
+// faults lists all faults. Each lasts until the schedule ends or the same fault replaces it.
 var faults = []fault{
-	{"another parent: ", func(w *world) string {
-		i := w.IntN(len(w.places))
+	{"change parent: ", func(w *simulation) string {
+		i := w.IntN(len(w.nodes))
 		to := w.parent(i)
-		w.places[i].up.turn(to)
-		if p, ok := to.(*place); ok {
-			return w.places[i].name + " at " + p.name
+		w.nodes[i].up.setParent(to)
+		if p, ok := to.(*cacheNode); ok {
+			return w.nodes[i].name + " at " + p.name
 		}
-		return w.places[i].name + " at a member"
+		return w.nodes[i].name + " at a member"
 	}},
-	{"a lost stream: ", func(w *world) string {
-		p := w.somewhere()
-		p.up.lose()
+	{"break streams: ", func(w *simulation) string {
+		p := w.randomNode()
+		p.up.breakStreams()
 		return p.name
 	}},
-	{"a slow reader: ", func(w *world) string {
-		p, d := w.somewhere(), w.some(0, 2*time.Millisecond, 30*time.Millisecond, time.Second)
+	{"delay batches: ", func(w *simulation) string {
+		p, d := w.randomNode(), w.pickDuration(0, 2*time.Millisecond, 30*time.Millisecond, time.Second)
 		p.up.mu.Lock()
 		p.up.delay = d
 		p.up.mu.Unlock()
 		return fmt.Sprint(p.name, " by ", d)
 	}},
-	{"a member lags: ", func(w *world) string {
+	{"member lags: ", func(w *simulation) string {
 		n := w.IntN(len(w.members))
 		lags := w.members[n].lags
 		for i := range lags {
-			lags[i] = w.some(0, 0, 20*time.Millisecond, 300*time.Millisecond, 3*time.Second)
+			lags[i] = w.pickDuration(0, 0, 20*time.Millisecond, 300*time.Millisecond, 3*time.Second)
 		}
 		return fmt.Sprint(n, " by ", lags)
 	}},
-	{"a member forgets what has changed: ", func(w *world) string {
+	{"member drops its history: ", func(w *simulation) string {
 		n := w.IntN(len(w.members))
 		w.members[n].forget()
 		return fmt.Sprint(n)
 	}},
-	{"a member starts again: ", func(w *world) string {
+	{"member restarts: ", func(w *simulation) string {
 		n := w.IntN(len(w.members))
 		w.members[n].restart()
 		return fmt.Sprint(n)
 	}},
-	{"nobody in reach: ", func(w *world) string {
-		p := w.somewhere()
-		cut := !p.up.isCut()
-		p.up.setCut(cut)
-		return fmt.Sprint(p.name, " ", cut)
+	{"toggle disconnection: ", func(w *simulation) string {
+		p := w.randomNode()
+		disconnected := !p.up.isDisconnected()
+		p.up.setDisconnected(disconnected)
+		return fmt.Sprint(p.name, " ", disconnected)
 	}},
-	{"a start or a stop: ", func(w *world) string {
-		p := w.somewhere()
+	{"start or stop: ", func(w *simulation) string {
+		p := w.randomNode()
 		if p.mirror != nil {
 			p.stop()
 			return p.name + " stops"
@@ -67,44 +67,44 @@ var faults = []fault{
 		p.start()
 		return p.name + " starts"
 	}},
-	{"a new start: ", func(w *world) string {
-		p, how := w.somewhere(), "as it was"
+	{"restart: ", func(w *simulation) string {
+		p, how := w.randomNode(), "with its disk"
 		p.stop()
 		if n := w.IntN(4); p.dir != "" && n == 0 {
 			p.wipe()
 			how = "without its disk"
 		} else if p.old != "" && n > 1 {
-			p.age()
-			how = "with a disk that is too old"
+			p.restoreDisk()
+			how = "with an outdated disk"
 		}
 		p.start()
 		return p.name + " " + how
 	}},
-	{"a look at a disk: ", func(w *world) string {
-		p := w.somewhere()
+	{"back up disk: ", func(w *simulation) string {
+		p := w.randomNode()
 		if p.dir == "" {
-			return "there is none"
+			return "no disk"
 		}
-		p.remember()
+		p.backUpDisk()
 		return p.name
 	}},
-	{"many changes", func(w *world) string {
+	{"burst of writes", func(w *simulation) string {
 		for range 80 {
 			<-time.After(2 * time.Millisecond)
-			w.truth.commit()
-			w.learn()
+			w.model.commit()
+			w.catchUp()
 		}
 		return ""
 	}},
-	{"an answer from elsewhere: ", func(w *world) string {
-		p := w.somewhere()
-		if z := w.truth.tree.Zxid(); p.mirror != nil && !w.gossip {
+	{"client observes the latest zxid: ", func(w *simulation) string {
+		p := w.randomNode()
+		if z := w.model.tree.Zxid(); p.mirror != nil && !w.gossip {
 			p.mirror.Shown(z)
 		}
 		return p.name
 	}},
 }
 
-func (w *world) somewhere() *place { return w.places[w.IntN(len(w.places))] }
+func (w *simulation) randomNode() *cacheNode { return w.nodes[w.IntN(len(w.nodes))] }
 
-func (w *world) some(of ...time.Duration) time.Duration { return of[w.IntN(len(of))] }
+func (w *simulation) pickDuration(of ...time.Duration) time.Duration { return of[w.IntN(len(of))] }

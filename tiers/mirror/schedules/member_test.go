@@ -12,49 +12,49 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// member learns the truth, sometimes late, and feeds mirrors. But for Feed, its methods are for the
-// goroutine of the schedule.
+// member replicates the model, possibly with a lag, and feeds mirrors. Only Feed may be called
+// outside the schedule goroutine.
 type member struct {
-	w      *world
+	w      *simulation
 	id     uint64
-	lags   []time.Duration // by strand: how late it learns
-	next   []int           // by strand: how many states it has learnt
-	number uint64          // of txns
+	lags   []time.Duration // replication lag per write log
+	next   []int           // number of applied states per write log
+	number uint64          // number of applied transactions
 	starts uint64
-	rest   []tiers.Change // the bug: the second half of a txn
+	rest   []tiers.Change // bugPartialTxn: the withheld half of a transaction
 
 	tree *tree.Tree // nil in the gossip tier
 	view *view      // nil in the replicated tree
 
 	mu     sync.Mutex
 	feeder *feed.Feeder // guarded by mu
-	// fresh is a time before which all that was acknowledged is here; zero: it has only just
-	// started. Guarded by mu.
+	// All writes acknowledged before fresh have been applied. It is zero just after a restart.
+	// Guarded by mu.
 	fresh time.Time
 }
 
-func newMember(w *world, id uint64) *member {
-	n := len(w.truth.strands)
+func newMember(w *simulation, id uint64) *member {
+	n := len(w.model.logs)
 	m := &member{w: w, id: id, lags: make([]time.Duration, n), next: make([]int, n)}
 	if w.gossip {
 		m.view = &view{znodes: make(map[string]tiers.Change),
-			kids: make(map[string]map[string]bool)}
+			children: make(map[string]map[string]bool)}
 	} else {
 		m.tree = tree.New()
 	}
-	m.learn()
+	m.catchUp()
 	m.start()
 	return m
 }
 
-// start begins to feed. In the gossip tier, positions are those of one start of one member.
+// start creates the feeder. In the gossip tier, positions are valid only for one run of one member.
 func (m *member) start() {
 	m.starts++
 	o := feed.Options{Tree: m.tree, Fresh: m.freshNow, Order: func() uint64 { return 1 }}
 	if m.view != nil {
 		order := m.id<<32 + m.starts
 		o.Tree, o.Order = m.view, func() uint64 { return order }
-		if m.w.flaw == flawOrder {
+		if m.w.plantedBug == bugForeignPosition {
 			o.Order = func() uint64 { return 1 }
 		}
 	}
@@ -77,17 +77,17 @@ func (m *member) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	return f.Feed(q)
 }
 
-// learn takes in what has reached it by now.
-func (m *member) learn() {
-	m.mu.Lock() // the feeder asks how fresh it is first, and so sees all of it or nothing
+// catchUp applies all states that are older than the member's lag.
+func (m *member) catchUp() {
+	m.mu.Lock() // the feeder calls freshNow first, so it sees all of this update or none
 	defer m.mu.Unlock()
 	now, late := time.Now(), time.Duration(0)
 	if len(m.rest) > 0 {
-		m.view.take(m.rest)
+		m.view.apply(m.rest)
 		m.rest = nil
 	}
 	for i := range m.next {
-		states := m.w.truth.strands[i].states
+		states := m.w.model.logs[i].states
 		for m.next[i] < len(states) && !states[m.next[i]].at.After(now.Add(-m.lags[i])) {
 			m.apply(&states[m.next[i]])
 			m.next[i]++
@@ -102,19 +102,19 @@ func (m *member) learn() {
 func (m *member) apply(s *state) {
 	if m.view != nil {
 		changes := s.changes
-		if n := len(changes) / 2; m.w.flaw == flawHalf && n > 0 {
+		if n := len(changes) / 2; m.w.plantedBug == bugPartialTxn && n > 0 {
 			changes, m.rest = changes[:n], append(m.rest, changes[n:]...)
 		}
-		m.view.take(changes)
+		m.view.apply(changes)
 		return
 	}
 	m.number++
 	if _, err := m.tree.Apply(s.at.UnixMilli(), origin, m.number, s.txn); err != nil {
-		m.w.complain("the member refuses a txn: %v", err)
+		m.w.failf("member failed to apply a transaction: %v", err)
 	}
 }
 
-// restart ends all feeds. The next start has the same state, and remembers none of the changes.
+// restart closes all feeds. The member keeps its state but loses its change history.
 func (m *member) restart() {
 	m.mu.Lock()
 	f := m.feeder
@@ -125,7 +125,7 @@ func (m *member) restart() {
 	m.start()
 }
 
-// forget keeps the state, and not how it came about: as with a snapshot from the leader.
+// forget drops the change history, as installing a snapshot does.
 func (m *member) forget() {
 	if m.view != nil {
 		m.view.forget()
@@ -140,7 +140,7 @@ func (m *member) forget() {
 		s.Release()
 	}
 	if err != nil {
-		m.w.complain("the member's snapshot: %v", err)
+		m.w.failf("member failed to snapshot and restore: %v", err)
 	}
 }
 
@@ -151,35 +151,35 @@ func (m *member) close() {
 	f.Close()
 }
 
-// view is what gossip has told one member, in the order in which it came.
+// view is one member's state in the gossip tier, with changes in arrival order.
 type view struct {
-	mu      sync.RWMutex
-	history feed.History               // guarded by mu
-	znodes  map[string]tiers.Change    // guarded by mu
-	kids    map[string]map[string]bool // names, by parent; guarded by mu
+	mu       sync.RWMutex
+	history  feed.History               // guarded by mu
+	znodes   map[string]tiers.Change    // guarded by mu
+	children map[string]map[string]bool // names, by parent; guarded by mu
 }
 
-// take takes in what a commit has changed.
-func (v *view) take(changes []tiers.Change) {
+// apply applies the changes of one commit.
+func (v *view) apply(changes []tiers.Change) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	at := v.history.At() + 1
 	for _, z := range changes {
-		_, there := v.znodes[z.Path]
-		if there {
+		_, exists := v.znodes[z.Path]
+		if exists {
 			v.history.Changed(at, z.Path, nil)
 		} else if !z.Deleted {
 			v.history.Created(at, z.Path)
 		}
 		parent, name := tiers.SplitPath(z.Path)
-		if v.kids[parent] == nil {
-			v.kids[parent] = make(map[string]bool)
+		if v.children[parent] == nil {
+			v.children[parent] = make(map[string]bool)
 		}
 		if z.Deleted {
 			delete(v.znodes, z.Path)
-			delete(v.kids[parent], name)
+			delete(v.children[parent], name)
 		} else {
-			v.znodes[z.Path], v.kids[parent][name] = z, true
+			v.znodes[z.Path], v.children[parent][name] = z, true
 		}
 	}
 	v.history.Commit(at)
@@ -210,4 +210,4 @@ func (m moment) Read(z *tiers.Change) bool {
 	return ok
 }
 
-func (m moment) Children(path string) iter.Seq[string] { return maps.Keys(m.v.kids[path]) }
+func (m moment) Children(path string) iter.Seq[string] { return maps.Keys(m.v.children[path]) }

@@ -16,38 +16,38 @@ import (
 
 const top = "/s"
 
-// prefixes are what mirrors may have a copy of.
+// prefixes are the subtrees that mirrors can cache.
 var prefixes = [...]string{top, top + "/1"}
 
-// truth is all that was ever committed. It belongs to the goroutine of the schedule.
-type truth struct {
+// model records every committed state. It is owned by the schedule goroutine.
+type model struct {
 	*rand.Rand
-	tree    *tree.Tree
-	number  uint64
-	payload int
-	znodes  map[string]tiers.Change // what there is now
-	strands []strand
-	many    int // znodes below crowd; 0: it is not there
+	tree         *tree.Tree
+	number       uint64
+	payload      int
+	znodes       map[string]tiers.Change // current state
+	logs         []writeLog
+	largeDirSize int // number of children of largeDir, or 0 if it is unused
 }
 
-// crowd has more znodes than a feed tells at once, in some schedules.
-const crowd = top + "/crowd"
+// largeDir, in some schedules, has more children than fit in one batch.
+const largeDir = top + "/crowd"
 
-// strand is what is written in one order. The replicated tree has one; in the gossip tier each
-// owner has its own.
-type strand struct {
+// writeLog is a totally ordered sequence of commits. The replicated tree has one; the gossip tier
+// has one per owner.
+type writeLog struct {
 	root   string
 	states []state
 	sums   [len(prefixes)]uint64 // of the last state
 }
 
-// state is what follows from a commit.
+// state is the result of one commit.
 type state struct {
 	txn     *tiers.Txn
-	changes []tiers.Change // all znodes that it may have changed, as they are then
+	changes []tiers.Change // new values of all znodes that may have changed
 	at      time.Time      // when it was acknowledged
 	zxid    tiers.Zxid
-	sums    [len(prefixes)]uint64 // of what the strand then has at and below each prefix
+	sums    [len(prefixes)]uint64 // checksum of the log's znodes in each prefix
 }
 
 var (
@@ -55,25 +55,25 @@ var (
 	origin = tree.Origin{Member: 1, Incarnation: 1}
 )
 
-// newTruth returns the truth of a replicated tree, or of a gossip tier with three owners.
-func newTruth(r *rand.Rand, gossip bool) *truth {
-	h := &truth{
+// newModel returns the model of a replicated tree, or of a gossip tier with three owners.
+func newModel(r *rand.Rand, gossip bool) *model {
+	h := &model{
 		Rand: r, tree: tree.New(), znodes: make(map[string]tiers.Change),
-		strands: []strand{{root: top}},
+		logs: []writeLog{{root: top}},
 	}
 	ops := []tiers.Op{create(top, "0")}
 	if gossip {
-		h.strands = []strand{{root: top + "/0"}, {root: top + "/1"}, {root: top + "/2"}}
-		for _, x := range h.strands {
+		h.logs = []writeLog{{root: top + "/0"}, {root: top + "/1"}, {root: top + "/2"}}
+		for _, x := range h.logs {
 			ops = append(ops, create(x.root, "0"))
 		}
 	}
 	s, _ := h.apply(ops)
-	for i := range h.strands {
-		h.add(&h.strands[i], s, h.strands[i].root)
+	for i := range h.logs {
+		h.add(&h.logs[i], s, h.logs[i].root)
 	}
 	if gossip {
-		h.add(&h.strands[0], s, top) // it never changes
+		h.add(&h.logs[0], s, top) // it never changes
 	}
 	return h
 }
@@ -92,9 +92,9 @@ func set(path, data string) tiers.Op {
 	}
 }
 
-// commit commits some txn.
-func (h *truth) commit() {
-	x := &h.strands[h.IntN(len(h.strands))]
+// commit commits a random transaction.
+func (h *model) commit() {
+	x := &h.logs[h.IntN(len(h.logs))]
 	ops := h.ops(x.root)
 	s, ok := h.apply(ops)
 	for !ok {
@@ -111,8 +111,8 @@ func (h *truth) commit() {
 	h.add(x, s, slices.Compact(paths)...)
 }
 
-// ops are those of some txn, which the tree may refuse. All data is new.
-func (h *truth) ops(root string) []tiers.Op {
+// ops returns a random transaction, which may fail. Every write has unique data.
+func (h *model) ops(root string) []tiers.Op {
 	path := func() string {
 		p := root
 		for range 1 + h.IntN(2) {
@@ -124,12 +124,12 @@ func (h *truth) ops(root string) []tiers.Op {
 		h.payload++
 		return strconv.Itoa(h.payload)
 	}
-	if _, there := h.znodes[root]; !there {
+	if _, exists := h.znodes[root]; !exists {
 		return []tiers.Op{create(root, data())}
 	}
 	switch n := h.IntN(24); {
-	case n < 6 && h.many > 0:
-		return h.masses(data())
+	case n < 6 && h.largeDirSize > 0:
+		return h.bulkOps(data())
 	case n < 6:
 		return []tiers.Op{create(path(), data())}
 	case n < 8:
@@ -141,7 +141,7 @@ func (h *truth) ops(root string) []tiers.Op {
 		op := tiers.Op{Kind: tiers.OpSetACL, Path: path(), Version: tiers.AnyVersion}
 		op.ACL = []tiers.ACL{{Perms: tiers.PermRead | tiers.Perm(h.IntN(16))<<1, Who: tiers.Anyone}}
 		return []tiers.Op{op}
-	case n == 14: // it goes, and comes again
+	case n == 14: // delete and recreate
 		p := path()
 		return []tiers.Op{remove(p), create(p, data())}
 	case n == 15 && h.IntN(3) == 0:
@@ -152,23 +152,23 @@ func (h *truth) ops(root string) []tiers.Op {
 	return []tiers.Op{set(path(), data())}
 }
 
-// masses change a part of the crowd, or all of it.
-func (h *truth) masses(data string) (ops []tiers.Op) {
-	if _, there := h.znodes[crowd]; !there {
-		ops = append(ops, create(crowd, data))
-		for i := range h.many {
-			ops = append(ops, create(crowd+"/"+strconv.Itoa(i), data))
+// bulkOps creates largeDir, or updates some of its children.
+func (h *model) bulkOps(data string) (ops []tiers.Op) {
+	if _, exists := h.znodes[largeDir]; !exists {
+		ops = append(ops, create(largeDir, data))
+		for i := range h.largeDirSize {
+			ops = append(ops, create(largeDir+"/"+strconv.Itoa(i), data))
 		}
 		return ops
 	}
-	for i := range 1 + h.IntN(h.many)*h.IntN(2) {
-		ops = append(ops, set(crowd+"/"+strconv.Itoa(i), data))
+	for i := range 1 + h.IntN(h.largeDirSize)*h.IntN(2) {
+		ops = append(ops, set(largeDir+"/"+strconv.Itoa(i), data))
 	}
 	return ops
 }
 
-// removal removes all at and below root; in a gossip tier, all below it.
-func (h *truth) removal(root string) (ops []tiers.Op) {
+// removal deletes the subtree at root. In the gossip tier, it keeps root itself.
+func (h *model) removal(root string) (ops []tiers.Op) {
 	for path := range h.znodes {
 		if tiers.AtOrBelow(path, root) && (path != root || root == top) {
 			ops = append(ops, remove(path))
@@ -178,8 +178,8 @@ func (h *truth) removal(root string) (ops []tiers.Op) {
 	return ops
 }
 
-// apply commits a txn; false: the tree refuses it.
-func (h *truth) apply(ops []tiers.Op) (s state, ok bool) {
+// apply commits a transaction and reports whether it succeeded.
+func (h *model) apply(ops []tiers.Op) (s state, ok bool) {
 	if len(ops) == 0 {
 		return s, false
 	}
@@ -190,8 +190,8 @@ func (h *truth) apply(ops []tiers.Op) (s state, ok bool) {
 	return s, err == nil
 }
 
-// add notes what stands at paths of a strand after a commit.
-func (h *truth) add(x *strand, s state, paths ...string) {
+// add appends s to x, with the current values of paths.
+func (h *model) add(x *writeLog, s state, paths ...string) {
 	s.changes = make([]tiers.Change, len(paths))
 	h.tree.View(func(m feed.Moment) {
 		for i, path := range paths {
@@ -206,18 +206,18 @@ func (h *truth) add(x *strand, s state, paths ...string) {
 	x.states = append(x.states, s)
 }
 
-// replace makes z what there is at its path.
-func (x *strand) replace(znodes map[string]tiers.Change, z *tiers.Change) {
-	old, there := znodes[z.Path]
+// replace applies z to znodes and updates the checksums.
+func (x *writeLog) replace(znodes map[string]tiers.Change, z *tiers.Change) {
+	old, exists := znodes[z.Path]
 	for i, prefix := range prefixes {
 		if !tiers.AtOrBelow(z.Path, prefix) {
 			continue
 		}
-		if there {
-			x.sums[i] -= mark(&old)
+		if exists {
+			x.sums[i] -= hashZnode(&old)
 		}
 		if !z.Deleted {
-			x.sums[i] += mark(z)
+			x.sums[i] += hashZnode(z)
 		}
 	}
 	if delete(znodes, z.Path); !z.Deleted {
@@ -225,8 +225,8 @@ func (x *strand) replace(znodes map[string]tiers.Change, z *tiers.Change) {
 	}
 }
 
-// mark stands for all of a znode that readers see.
-func mark(z *tiers.Change) uint64 {
+// hashZnode hashes all visible fields of a znode.
+func hashZnode(z *tiers.Change) uint64 {
 	const prime = 1099511628211
 	h := z.Sum()
 	for _, b := range z.Data {
@@ -238,20 +238,20 @@ func mark(z *tiers.Change) uint64 {
 	return h
 }
 
-// strandOf is the index of the strand that writes a path.
-func (h *truth) strandOf(path string) int {
-	for i := range h.strands[1:] {
-		if tiers.AtOrBelow(path, h.strands[i+1].root) {
+// logOf returns the index of the write log that owns path.
+func (h *model) logOf(path string) int {
+	for i := range h.logs[1:] {
+		if tiers.AtOrBelow(path, h.logs[i+1].root) {
 			return i + 1
 		}
 	}
 	return 0
 }
 
-// String lists what there is.
-func (h *truth) String() string { return list(h.znodes) }
+// String lists the current znodes.
+func (h *model) String() string { return formatZnodes(h.znodes) }
 
-func list(znodes map[string]tiers.Change) (all string) {
+func formatZnodes(znodes map[string]tiers.Change) (all string) {
 	for _, path := range slices.Sorted(maps.Keys(znodes)) {
 		z := znodes[path]
 		all += fmt.Sprintf(" %s=%s@%d,%d,%d/%d", path, z.Data, z.Stat.Mzxid, z.Stat.Pzxid,

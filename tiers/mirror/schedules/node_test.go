@@ -13,34 +13,34 @@ import (
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
-// place is a relay or an agent. But for Feed, its methods are for the goroutine of the schedule.
-type place struct {
-	w    *world
+// cacheNode is a relay or an agent. Only Feed may be called outside the schedule goroutine.
+type cacheNode struct {
+	w    *simulation
 	name string
-	up   *line
-	// keeps are the indexes of prefixes, in the order in which their copies begin.
+	up   *uplink
+	// keeps lists the indexes of the cached prefixes, in the order in which caching starts.
 	keeps []int
-	dir   string // of its disk; empty: it has none
-	old   string // has what the disk had some time ago; empty: nothing
+	dir   string // disk cache directory, if any
+	old   string // backup of dir, if any
 
-	disk  *disk.Disk
-	shows []*shown // of the present start
-	ear   *ear
-	once  *once
+	disk         *disk.Disk
+	caches       []*cacheProgress // reset on each start
+	eventChecker *eventChecker
+	oneShot      *oneShot
 
 	mu     sync.Mutex
-	mirror *mirror.Mirror // nil: it is down. Guarded by mu
+	mirror *mirror.Mirror // nil while stopped; guarded by mu
 }
 
-// shown is what one copy of a place has shown.
-type shown struct {
+// cacheProgress tracks the states that one cache has exposed.
+type cacheProgress struct {
 	copy   *mirror.Copy
 	prefix int
-	last   []int // by strand: the latest state
+	last   []int // index of the latest state per write log
 }
 
 // Feed implements [tiers.Feeder].
-func (p *place) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+func (p *cacheNode) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	p.mu.Lock()
 	m := p.mirror
 	p.mu.Unlock()
@@ -50,14 +50,14 @@ func (p *place) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	return m.Feed(q)
 }
 
-func (p *place) pause(most time.Duration) time.Duration {
-	return time.Duration(chance(p.up.seed).Int64N(int64(most)))
+func (p *cacheNode) pause(limit time.Duration) time.Duration {
+	return time.Duration(randForNow(p.up.seed).Int64N(int64(limit)))
 }
 
-// start begins with what the disk has, if there is one.
-func (p *place) start() {
+// start starts the mirror, from its disk cache if it has one.
+func (p *cacheNode) start() {
 	cfg := mirror.Config{
-		Source: p.up, Pause: p.pause, Cut: p.up.isCut, Logger: p.w.log,
+		Source: p.up, Pause: p.pause, Cut: p.up.isDisconnected, Logger: p.w.log,
 		Replicated: func(string) bool { return !p.w.gossip },
 	}
 	if p.dir != "" {
@@ -67,11 +67,11 @@ func (p *place) start() {
 			Logger: p.w.log,
 		})
 		if err != nil {
-			p.w.complain("%s has no disk: %v", p.name, err)
+			p.w.failf("%s failed to open its disk: %v", p.name, err)
 			return
 		}
 		cfg.Disk, cfg.Home = p.disk, func() (c disk.Cluster) {
-			if p.up.hasMet() {
+			if p.up.hasConnected() {
 				c.Name = "one"
 			}
 			c.Who, c.Members = "web", []string{"m:1"}
@@ -79,20 +79,20 @@ func (p *place) start() {
 		}
 	}
 	m := mirror.New(cfg)
-	p.shows = nil
+	p.caches = nil
 	for _, i := range p.keeps {
-		p.shows = append(p.shows, &shown{
-			copy: m.Keep(prefixes[i]), prefix: i, last: make([]int, len(p.w.truth.strands)),
+		p.caches = append(p.caches, &cacheProgress{
+			copy: m.Keep(prefixes[i]), prefix: i, last: make([]int, len(p.w.model.logs)),
 		})
 	}
-	p.ear, p.once = nil, nil
+	p.eventChecker, p.oneShot = nil, nil
 	p.mu.Lock()
 	p.mirror = m
 	p.mu.Unlock()
 }
 
-// stop ends it, as a planned stop does.
-func (p *place) stop() {
+// stop shuts the mirror down gracefully.
+func (p *cacheNode) stop() {
 	p.mu.Lock()
 	m := p.mirror
 	p.mirror = nil
@@ -102,104 +102,105 @@ func (p *place) stop() {
 	}
 	m.Close()
 	if err := p.disk.Close(); err != nil {
-		p.w.complain("%s does not let go of its disk: %v", p.name, err)
+		p.w.failf("%s failed to close its disk: %v", p.name, err)
 	}
 	p.disk = nil
 }
 
-// remember notes what the disk has now, for a later start.
-func (p *place) remember() {
+// backUpDisk copies the disk cache for a later restoreDisk.
+func (p *cacheNode) backUpDisk() {
 	old := p.dir + ".old"
 	err := errors.Join(os.RemoveAll(old), os.CopyFS(old, os.DirFS(p.dir)))
 	if p.old = old; err != nil {
-		p.w.complain("%s: %v", p.name, err)
+		p.w.failf("%s: %v", p.name, err)
 	}
 }
 
-// age gives the next start the disk as it was at remember: what came later was never written.
-func (p *place) age() {
+// restoreDisk reverts the disk cache to the backup, as if later writes had been lost.
+func (p *cacheNode) restoreDisk() {
 	err := errors.Join(os.RemoveAll(p.dir), os.Rename(p.old, p.dir))
 	if p.old = ""; err != nil {
-		p.w.complain("%s: %v", p.name, err)
+		p.w.failf("%s: %v", p.name, err)
 	}
 }
 
-// wipe takes away the disk's content.
-func (p *place) wipe() {
+// wipe deletes the disk cache.
+func (p *cacheNode) wipe() {
 	if err := os.RemoveAll(filepath.Join(p.dir, disk.Folder)); err != nil {
-		p.w.complain("%s: %v", p.name, err)
+		p.w.failf("%s: %v", p.name, err)
 	}
 }
 
-// look holds what the place shows now against the truth.
-func (p *place) look() {
+// checkAll verifies the node's caches and events against the model.
+func (p *cacheNode) checkAll() {
 	if p.mirror == nil {
 		return
 	}
-	for _, x := range p.shows {
+	for _, x := range p.caches {
 		p.check(x)
 	}
-	p.listen()
+	p.checkEvents()
 }
 
-// check holds what a copy shows against the truth.
-func (p *place) check(x *shown) {
+// check verifies that a cache matches a committed state, no earlier than the previous one, and that
+// its staleness and zxid are accurate.
+func (p *cacheNode) check(x *cacheProgress) {
 	prefix := prefixes[x.prefix]
 	v, ok, err := p.mirror.Read(&tiers.Query{Path: prefix}, mirror.Need{})
-	if !ok || !x.copy.Wait(ended) { // another copy may answer meanwhile
+	if !ok || !x.copy.Wait(canceledCtx) { // another cache may have served the read
 		return
 	}
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
-		p.w.complain("%s: %v", p.name, err)
+		p.w.failf("%s: %v", p.name, err)
 		return
 	}
-	t := p.w.truth
-	sums := make([]uint64, len(t.strands))
-	walk(x.copy, prefix, func(z *tiers.Change) { sums[t.strandOf(z.Path)] += mark(z) })
+	t := p.w.model
+	sums := make([]uint64, len(t.logs))
+	walk(x.copy, prefix, func(z *tiers.Change) { sums[t.logOf(z.Path)] += hashZnode(z) })
 	fresh := time.Now().Add(-v.Staleness)
 	for i := range sums {
-		states := t.strands[i].states
+		states := t.logs[i].states
 		same := func(n int) bool { return states[n].sums[x.prefix] == sums[i] }
 		n := x.last[i]
 		for n < len(states) && !same(n) {
 			n++
 		}
 		if n == len(states) {
-			p.wrong(x, i, sums[i])
+			p.reportMismatch(x, i, sums[i])
 			return
 		}
 		x.last[i] = n
 		p.w.note(uint64(n))
-		// Of states without any znode there may be several: it is the last one.
+		// Several states can be empty and have equal sums. Use the last of them.
 		for n = len(states) - 1; !same(n); n-- {
 		}
 		if n++; n == len(states) {
 			continue
 		}
 		if next := &states[n]; next.at.Before(fresh) {
-			p.w.complain("an age understated: %s says that %s is %v old, and lacks %v, which is %v old", p.name, prefix, v.Staleness, next.zxid, time.Since(next.at))
+			p.w.failf("staleness understated: %s reports %s as %v old, but lacks %v, which is %v old", p.name, prefix, v.Staleness, next.zxid, time.Since(next.at))
 		} else if !p.w.gossip && next.zxid <= v.Zxid {
-			p.w.complain("a state that is not there: %s says that %s is at %v, and lacks %v",
+			p.w.failf("zxid overstated: %s reports %s at %v, but lacks %v",
 				p.name, prefix, v.Zxid, next.zxid)
 		}
 	}
 }
 
-// wrong says what is wrong with a copy that shows a sum which is no later state of a strand.
-func (p *place) wrong(x *shown, strand int, sum uint64) {
-	states, has := p.w.truth.strands[strand].states, make(map[string]tiers.Change)
+// reportMismatch reports a cache whose checksum matches neither its previous state nor a later one.
+func (p *cacheNode) reportMismatch(x *cacheProgress, log int, sum uint64) {
+	states, has := p.w.model.logs[log].states, make(map[string]tiers.Change)
 	walk(x.copy, prefixes[x.prefix], func(z *tiers.Change) { has[z.Path] = *z })
-	for n := x.last[strand] - 1; n >= 0; n-- {
+	for n := x.last[log] - 1; n >= 0; n-- {
 		if states[n].sums[x.prefix] == sum {
-			p.w.complain("back in time: %s shows state %d of %s after %d:%s", p.name, n,
-				prefixes[x.prefix], x.last[strand], list(has))
+			p.w.failf("regression: %s has state %d of %s after %d:%s", p.name, n,
+				prefixes[x.prefix], x.last[log], formatZnodes(has))
 			return
 		}
 	}
-	p.w.complain("no state at all: %s shows%s. There is%v", p.name, list(has), p.w.truth)
+	p.w.failf("uncommitted state: %s has%s; the model has%v", p.name, formatZnodes(has), p.w.model)
 }
 
-// walk calls f with all that a copy has at and below path, at one moment.
+// walk calls f for path and its descendants in one consistent view of c.
 func walk(c *mirror.Copy, path string, f func(*tiers.Change)) {
 	c.View(func(m feed.Moment) { visit(m, path, f) })
 }
@@ -217,15 +218,15 @@ func visit(m feed.Moment, path string, f func(*tiers.Change)) {
 	}
 }
 
-// current tells whether the place shows the last state of all that it keeps, and knows it.
-func (p *place) current() bool {
-	for _, x := range p.shows {
+// current reports whether all caches of p are fresh and at the latest state.
+func (p *cacheNode) current() bool {
+	for _, x := range p.caches {
 		age, known := x.copy.Fresh()
 		if !known || age > 2*time.Second {
 			return false
 		}
 		for i, n := range x.last {
-			states := p.w.truth.strands[i].states
+			states := p.w.model.logs[i].states
 			if states[n].sums[x.prefix] != states[len(states)-1].sums[x.prefix] {
 				return false
 			}

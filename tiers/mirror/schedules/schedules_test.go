@@ -15,27 +15,26 @@ import (
 var (
 	seeds     = flag.Uint64("schedules.seeds", 40, "how many seeds TestSchedules runs")
 	firstSeed = flag.Uint64(
-		"schedules.seed", 1, "the first seed of TestSchedules; 0: a new one, by the clock",
+		"schedules.seed", 1, "the first seed of TestSchedules, or 0 to derive one from the clock",
 	)
 )
 
-// play runs the schedule of a seed with a bug, or none. Files are in dir. On one processor, what
-// happens at the same moment happens in the same order again.
-func play(t *testing.T, seed uint64, f flaw, dir string, telling bool) *world {
+// runSchedule runs the schedule for seed with an optional planted bug, keeping files in dir. It
+// uses one processor so that simultaneous events run in a reproducible order.
+func runSchedule(t *testing.T, seed uint64, f plantedBug, dir string, verbose bool) *simulation {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	dir = filepath.Join(dir, fmt.Sprint(seed))
 	defer os.RemoveAll(dir)
-	var w *world
+	var w *simulation
 	synctest.Test(t, func(*testing.T) {
-		w = newWorld(seed, f, dir, telling)
+		w = newSimulation(seed, f, dir, verbose)
 		w.run()
 	})
 	return w
 }
 
-// TestSchedules: whatever happens on the way, a mirror shows only states that there were, in their
-// order, is no older than it says, tells watchers of each difference once, and comes to show the
-// last state.
+// TestSchedules verifies that, under random faults, a mirror exposes only committed states in
+// order, never understates its staleness, notifies watchers once per change, and converges.
 func TestSchedules(t *testing.T) {
 	first, dir := *firstSeed, t.TempDir()
 	if first == 0 {
@@ -43,13 +42,13 @@ func TestSchedules(t *testing.T) {
 		t.Logf("-schedules.seed %d", first)
 	}
 	for seed := first; seed < first+*seeds; seed++ {
-		w := play(t, seed, 0, dir, false)
-		if len(w.wrong) == 0 {
+		w := runSchedule(t, seed, 0, dir, false)
+		if len(w.violations) == 0 {
 			continue
 		}
-		t.Errorf("-schedules.seed %d -schedules.seeds 1: %s", seed, w.wrong[0])
-		if again := play(t, seed, 0, dir, true); len(again.wrong) > 0 {
-			t.Logf("what happened:\n%s", strings.Join(again.story, "\n"))
+		t.Errorf("-schedules.seed %d -schedules.seeds 1: %s", seed, w.violations[0])
+		if again := runSchedule(t, seed, 0, dir, true); len(again.violations) > 0 {
+			t.Logf("event log:\n%s", strings.Join(again.eventLog, "\n"))
 		}
 	}
 }

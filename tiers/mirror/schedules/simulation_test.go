@@ -13,51 +13,50 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// flaw is a known bug that TestPlanted plants to show that the checks find it. The zero value is
-// none.
-type flaw uint8
+// plantedBug is a bug that TestPlanted injects to validate the checks. The zero value is no bug.
+type plantedBug uint8
 
 const (
-	flawLate  flaw = iota + 1 // a feed resumes one change too late
-	flawYoung                 // an age starts when the answer comes
-	flawHalf                  // a member shows a txn in halves
-	flawOrder                 // a member of the gossip tier takes another one's position for its own
-	flawDeaf                  // a watcher is not told of each change
+	bugResumeLate      plantedBug = iota + 1 // a feed resumes one change too late
+	bugUnderstateAge                         // staleness is measured from the arrival of a batch
+	bugPartialTxn                            // a member applies a transaction in two steps
+	bugForeignPosition                       // a gossip member accepts another member's position
+	bugDropEvent                             // a watcher misses some events
 )
 
-// world is one schedule: some members, the relays and agents that they feed, and what happens to
-// them. It belongs to one goroutine, but for complain.
-type world struct {
+// simulation is one schedule: members, the relays and agents that they feed, and faults. Only failf
+// may be called outside the schedule goroutine.
+type simulation struct {
 	*rand.Rand
-	flaw    flaw
-	gossip  bool
-	dir     string // for disks
-	truth   *truth
-	members []*member
-	places  []*place
-	faults  []fault // those that this schedule has
-	wires   *wires  // nil: places ask each other directly
-	log     *slog.Logger
-	work    sync.WaitGroup
-	begun   time.Time
-	trace   uint64 // sums up all that was shown
+	plantedBug plantedBug
+	gossip     bool
+	dir        string // for disks
+	model      *model
+	members    []*member
+	nodes      []*cacheNode
+	faults     []fault  // faults enabled in this schedule
+	network    *network // if nil, nodes call each other directly
+	log        *slog.Logger
+	work       sync.WaitGroup
+	begun      time.Time
+	trace      uint64 // hash of all observed states
 
-	mu    sync.Mutex
-	wrong []string // guarded by mu
-	story []string // what has happened; nil: nobody wants to know. Guarded by mu
+	mu         sync.Mutex
+	violations []string // guarded by mu
+	eventLog   []string // nil unless verbose; guarded by mu
 }
 
-// newWorld makes the world of a seed: always the same one.
-func newWorld(seed uint64, f flaw, dir string, telling bool) *world {
-	w := &world{Rand: rand.New(rand.NewPCG(seed, 5)), flaw: f, dir: dir, begun: time.Now()}
-	if telling {
-		w.story = []string{}
+// newSimulation builds a simulation deterministically from seed.
+func newSimulation(seed uint64, f plantedBug, dir string, verbose bool) *simulation {
+	w := &simulation{Rand: rand.New(rand.NewPCG(seed, 5)), plantedBug: f, dir: dir, begun: time.Now()}
+	if verbose {
+		w.eventLog = []string{}
 	}
-	w.log = slog.New(complaints{w})
+	w.log = slog.New(warningHandler{w})
 	w.gossip = seed%3 == 0
-	w.truth = newTruth(rand.New(rand.NewPCG(seed, 6)), w.gossip)
+	w.model = newModel(rand.New(rand.NewPCG(seed, 6)), w.gossip)
 	if seed%128 == 100 && !w.gossip {
-		w.truth.many = 1050 + w.IntN(300)
+		w.model.largeDirSize = 1050 + w.IntN(300)
 	}
 	for _, x := range faults {
 		if w.IntN(3) > 0 {
@@ -65,23 +64,23 @@ func newWorld(seed uint64, f flaw, dir string, telling bool) *world {
 		}
 	}
 	for range 30 {
-		w.truth.commit()
+		w.model.commit()
 	}
 	for i := range 2 + w.IntN(2) {
 		w.members = append(w.members, newMember(w, uint64(i)))
 	}
 	if seed%8 == 3 {
-		w.wires = newWires(w, seed)
+		w.network = newNetwork(w, seed)
 		for _, m := range w.members {
-			w.wires.serve(m)
+			w.network.serve(m)
 		}
 	}
 	for i := range 3 + w.IntN(3) {
-		l := &line{
+		l := &uplink{
 			w: w, seed: seed<<8 + uint64(i)<<4, parent: w.parent(i),
-			open: make(map[*stream]struct{}), lasts: w.IntN(2) * 40,
+			open: make(map[*stream]struct{}), meanLifetime: w.IntN(2) * 40,
 		}
-		p := &place{w: w, name: fmt.Sprint("place ", i), up: l, keeps: []int{0}}
+		p := &cacheNode{w: w, name: fmt.Sprint("node ", i), up: l, keeps: []int{0}}
 		switch w.IntN(8) {
 		case 0:
 			p.keeps = []int{1}
@@ -91,49 +90,49 @@ func newWorld(seed uint64, f flaw, dir string, telling bool) *world {
 		if seed%4 == 1 && w.IntN(2) == 0 {
 			p.dir = filepath.Join(dir, fmt.Sprint(i))
 		}
-		w.places = append(w.places, p)
-		if w.wires != nil {
-			w.wires.serve(p)
-			w.wires.connect(l, i)
+		w.nodes = append(w.nodes, p)
+		if w.network != nil {
+			w.network.serve(p)
+			w.network.connect(l, i)
 		}
 		p.start()
-		<-time.After(time.Duration(w.Int64N(int64(time.Millisecond)))) // not all tick together
+		<-time.After(time.Duration(w.Int64N(int64(time.Millisecond)))) // stagger the nodes' timers
 	}
 	return w
 }
 
-// parent chooses who may feed a place: a member, or a place before it.
-func (w *world) parent(place int) tiers.Feeder {
-	if n := w.IntN(len(w.members) + place); n < place {
-		return w.places[n]
+// parent chooses a source for the node at index: a member or an earlier node.
+func (w *simulation) parent(index int) tiers.Feeder {
+	if n := w.IntN(len(w.members) + index); n < index {
+		return w.nodes[n]
 	}
 	return w.members[w.IntN(len(w.members))]
 }
 
-// run has all happen, and ends everything.
-func (w *world) run() {
+// run executes the schedule and shuts everything down.
+func (w *simulation) run() {
 	for step := 0; step < 60 && !w.failed(); step++ {
 		gap := 50 * time.Millisecond
 		if w.IntN(10) == 0 {
 			gap = 1500 * time.Millisecond
 		}
-		w.pass(time.Duration(w.Int64N(int64(gap))))
+		w.advance(time.Duration(w.Int64N(int64(gap))))
 		for range w.IntN(4) {
-			w.truth.commit()
+			w.model.commit()
 		}
 		if len(w.faults) > 0 && w.IntN(3) == 0 {
 			x := w.faults[w.IntN(len(w.faults))]
-			w.tell("%s%s", x.name, x.do(w))
+			w.tracef("%s%s", x.name, x.do(w))
 			synctest.Wait()
 		}
-		w.learn()
+		w.catchUp()
 	}
 	w.heal()
-	for i := len(w.places) - 1; i >= 0; i-- {
-		w.places[i].stop()
+	for i := len(w.nodes) - 1; i >= 0; i-- {
+		w.nodes[i].stop()
 	}
-	if w.wires != nil {
-		w.wires.close()
+	if w.network != nil {
+		w.network.close()
 	}
 	for _, m := range w.members {
 		m.close()
@@ -141,45 +140,45 @@ func (w *world) run() {
 	w.work.Wait()
 }
 
-// pass lets some time pass, and looks at all places; at many znodes not each time.
-func (w *world) pass(d time.Duration) {
+// advance advances time and checks all nodes. With a large tree, it skips some checks.
+func (w *simulation) advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
-	if w.truth.many > 0 && d < time.Second/4 && w.IntN(4) > 0 {
+	if w.model.largeDirSize > 0 && d < time.Second/4 && w.IntN(4) > 0 {
 		return
 	}
-	for _, p := range w.places {
-		p.look()
+	for _, p := range w.nodes {
+		p.checkAll()
 	}
 }
 
-func (w *world) learn() {
+func (w *simulation) catchUp() {
 	for _, m := range w.members {
-		m.learn()
+		m.catchUp()
 	}
 }
 
-// heal ends all faults, and holds that all places then come to show the truth.
-func (w *world) heal() {
-	w.tell("all is well")
+// heal removes all faults and verifies that every node converges to the model.
+func (w *simulation) heal() {
+	w.tracef("all faults removed")
 	for _, m := range w.members {
 		clear(m.lags)
 	}
-	for _, p := range w.places {
+	for _, p := range w.nodes {
 		p.up.mu.Lock()
-		p.up.delay, p.up.lasts, p.up.cut = time.Millisecond, 0, false
+		p.up.delay, p.up.meanLifetime, p.up.disconnected = time.Millisecond, 0, false
 		p.up.mu.Unlock()
-		if p.up.lose(); p.mirror == nil {
+		if p.up.breakStreams(); p.mirror == nil {
 			p.start()
 		}
 		synctest.Wait()
 	}
-	const patience = 30 * time.Second
-	for end := time.Now().Add(patience); !w.failed(); {
-		w.learn()
-		w.pass(300 * time.Millisecond)
+	const timeout = 30 * time.Second
+	for end := time.Now().Add(timeout); !w.failed(); {
+		w.catchUp()
+		w.advance(300 * time.Millisecond)
 		behind := ""
-		for _, p := range w.places {
+		for _, p := range w.nodes {
 			if !p.current() {
 				behind += " " + p.name
 			}
@@ -188,52 +187,52 @@ func (w *world) heal() {
 			return
 		}
 		if time.Now().After(end) {
-			w.complain("a lost change: %v after the last fault, behind are%s", patience, behind)
+			w.failf("lost change: %v after the last fault, these nodes still lag:%s", timeout, behind)
 		}
 	}
 }
 
-func (w *world) failed() bool {
+func (w *simulation) failed() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.wrong) > 0
+	return len(w.violations) > 0
 }
 
-// complain notes that something is wrong.
-func (w *world) complain(format string, args ...any) {
-	w.tell("WRONG: "+format, args...)
+// failf records a violation.
+func (w *simulation) failf(format string, args ...any) {
+	w.tracef("VIOLATION: "+format, args...)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.wrong = append(w.wrong, fmt.Sprintf(format, args...))
+	w.violations = append(w.violations, fmt.Sprintf(format, args...))
 }
 
-// tell notes what happens, if somebody wants to know.
-func (w *world) tell(format string, args ...any) {
+// tracef appends to the event log, if it is enabled.
+func (w *simulation) tracef(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.story != nil {
-		w.story = append(w.story,
+	if w.eventLog != nil {
+		w.eventLog = append(w.eventLog,
 			fmt.Sprintf("%10v  %s", time.Since(w.begun), fmt.Sprintf(format, args...)))
 	}
 }
 
-// note takes something that was shown into the trace.
-func (w *world) note(x uint64) { w.trace = (w.trace ^ x) * 1099511628211 }
+// note adds an observed state to the trace hash.
+func (w *simulation) note(x uint64) { w.trace = (w.trace ^ x) * 1099511628211 }
 
-// complaints takes what mirrors warn of for faults: a copy that was damaged, for example.
-type complaints struct{ w *world }
+// warningHandler records every logged warning, such as a corrupt cache, as a violation.
+type warningHandler struct{ w *simulation }
 
-func (c complaints) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
+func (c warningHandler) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
 
-func (c complaints) Handle(_ context.Context, r slog.Record) error {
+func (c warningHandler) Handle(_ context.Context, r slog.Record) error {
 	text := r.Message
 	r.Attrs(func(a slog.Attr) bool {
 		text += fmt.Sprint("; ", a)
 		return true
 	})
-	c.w.complain("a warning: %s", text)
+	c.w.failf("warning: %s", text)
 	return nil
 }
 
-func (c complaints) WithAttrs([]slog.Attr) slog.Handler { return c }
-func (c complaints) WithGroup(string) slog.Handler      { return c }
+func (c warningHandler) WithAttrs([]slog.Attr) slog.Handler { return c }
+func (c warningHandler) WithGroup(string) slog.Handler      { return c }

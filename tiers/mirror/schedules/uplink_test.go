@@ -11,68 +11,68 @@ import (
 	"github.com/strata-coord/strata/tiers/remote"
 )
 
-// line leads from a mirror to what feeds it. Streams on it are late, and break at any place.
-type line struct {
-	w *world
+// uplink connects a mirror to its feed source. It delays streams and breaks them at random points.
+type uplink struct {
+	w *simulation
 
 	seed uint64
 
-	// Constant; nil and empty: the parent is asked directly.
-	wires *wires
-	host  string
-	far   *remote.Client
+	// These fields are constant. If they are unset, the parent is called directly.
+	network *network
+	host    string
+	client  *remote.Client
 
-	mu     sync.Mutex
-	parent tiers.Feeder  // guarded by mu
-	delay  time.Duration // of each part of a stream; guarded by mu
-	lasts  int           // about how many parts of a stream come; 0: all. Guarded by mu
-	cut    bool          // nobody is reached; guarded by mu
-	met    bool          // somebody was reached; guarded by mu
-	lost   time.Time     // when far was disconnected last; guarded by mu
-	open   map[*stream]struct{}
+	mu           sync.Mutex
+	parent       tiers.Feeder  // guarded by mu
+	delay        time.Duration // per batch; guarded by mu
+	meanLifetime int           // batches before a stream breaks, or 0 for no limit; guarded by mu
+	disconnected bool          // guarded by mu
+	connected    bool          // a feed has been opened; guarded by mu
+	lost         time.Time     // time of the client's last disconnection; guarded by mu
+	open         map[*stream]struct{}
 }
 
 var (
-	errLost = fmt.Errorf("%w: the connection is lost", tiers.ErrUnavailable)
-	errCut  = fmt.Errorf("%w: nobody can be reached", tiers.ErrUnavailable)
+	errLost        = fmt.Errorf("%w: the connection is lost", tiers.ErrUnavailable)
+	errUnreachable = fmt.Errorf("%w: the source is unreachable", tiers.ErrUnavailable)
 )
 
 // Feed implements [tiers.Feeder].
-func (l *line) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+func (l *uplink) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.cut {
-		return nil, errCut
+	if l.disconnected {
+		return nil, errUnreachable
 	}
 	from := l.parent
-	if l.far != nil {
-		from = l.far
+	if l.client != nil {
+		from = l.client
 	}
 	f, err := from.Feed(q)
 	if err != nil {
 		return nil, err
 	}
-	l.met = true
+	l.connected = true
 	s := &stream{
-		l: l, feed: f, left: -1, late: l.w.flaw == flawLate && len(q.From) > 0,
-		rand: chance(l.seed + uint64(len(q.Path))), after: time.Duration(len(q.Path) - len(top)),
+		l: l, feed: f, left: -1, late: l.w.plantedBug == bugResumeLate && len(q.From) > 0,
+		rand: randForNow(l.seed + uint64(len(q.Path))), after: time.Duration(len(q.Path) - len(top)),
 	}
-	if l.lasts > 0 {
-		s.left = s.rand.IntN(2 * l.lasts)
+	if l.meanLifetime > 0 {
+		s.left = s.rand.IntN(2 * l.meanLifetime)
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	l.open[s] = struct{}{}
 	return s, nil
 }
 
-// lose breaks all streams.
-func (l *line) lose() {
-	if l.far != nil {
+// breakStreams fails all open streams.
+func (l *uplink) breakStreams() {
+	if l.client != nil {
 		l.mu.Lock()
 		l.lost = time.Now()
 		l.mu.Unlock()
-		for _, host := range l.wires.hosts {
-			l.wires.net.Reset(l.host, host)
+		for _, host := range l.network.hosts {
+			l.network.net.Reset(l.host, host)
 		}
 		return
 	}
@@ -83,65 +83,66 @@ func (l *line) lose() {
 	}
 }
 
-// turn leads the line elsewhere.
-func (l *line) turn(to tiers.Feeder) {
+// setParent switches to another source.
+func (l *uplink) setParent(to tiers.Feeder) {
 	l.mu.Lock()
 	l.parent = to
 	l.mu.Unlock()
-	l.lose()
+	l.breakStreams()
 }
 
-func (l *line) setCut(cut bool) {
+func (l *uplink) setDisconnected(disconnected bool) {
 	l.mu.Lock()
-	l.cut = cut
+	l.disconnected = disconnected
 	l.mu.Unlock()
-	if cut {
-		l.lose()
+	if disconnected {
+		l.breakStreams()
 	}
 }
 
-func (l *line) isCut() bool {
+func (l *uplink) isDisconnected() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.cut
+	return l.disconnected
 }
 
-// hasMet tells whether the far end has said what it is.
-func (l *line) hasMet() bool {
+// hasConnected reports whether the source has been reached, so that its cluster is known.
+func (l *uplink) hasConnected() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.met
+	return l.connected
 }
 
-// chance is that of one moment: who comes first then does not matter.
-func chance(seed uint64) *rand.Rand {
+// randForNow returns a generator seeded by the fake time, so that results do not depend on the
+// order of goroutines.
+func randForNow(seed uint64) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, uint64(time.Now().UnixNano())))
 }
 
-// pause returns how late the next part of a stream comes.
-func (l *line) pause() time.Duration {
+// pause returns the delay of the next batch.
+func (l *uplink) pause() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.delay
 }
 
-// stream is one feed on a line.
+// stream is one feed on an uplink.
 type stream struct {
-	l      *line
+	l      *uplink
 	feed   tiers.Feed
-	after  time.Duration // of two copies at one place, the inner one is told second
+	after  time.Duration // extra delay, so that a nested cache is updated second
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
 	// Owned by the reader:
 	rand *rand.Rand
-	stop func() bool // nil: Next was not called yet
+	stop func() bool // nil until the first call of Next
 	rest []*tiers.Batch
-	left int  // parts that come before it breaks; negative: all
-	late bool // the bug: the first change since the reader's position is left out
+	left int  // batches before the stream breaks; negative for no limit
+	late bool // bugResumeLate: drop the first change after the resume position
 }
 
-// Next returns the next part of what the far end tells.
+// Next returns the next batch from the source.
 func (s *stream) Next(ctx context.Context) (*tiers.Batch, error) {
 	if s.stop == nil {
 		s.stop = context.AfterFunc(ctx, func() { s.cancel(context.Cause(ctx)) })
@@ -167,17 +168,17 @@ func (s *stream) Next(ctx context.Context) (*tiers.Batch, error) {
 		}
 	}
 	b := s.rest[0]
-	if s.rest = s.rest[1:]; s.l.w.flaw == flawYoung && b.Complete {
-		b = with(b, b.Changes)
+	if s.rest = s.rest[1:]; s.l.w.plantedBug == bugUnderstateAge && b.Complete {
+		b = withChanges(b, b.Changes)
 		b.Fresh = time.Now()
 	}
 	return b, nil
 }
 
-// split makes several parts of some batches, as if there was more in them.
+// split randomly divides a batch in two, as a source does with large batches.
 func (s *stream) split(b *tiers.Batch) []*tiers.Batch {
 	if s.late && len(b.Changes) > 0 {
-		s.late, b = false, with(b, b.Changes[1:])
+		s.late, b = false, withChanges(b, b.Changes[1:])
 	}
 	if len(b.Changes) == 0 && !b.RenewAll && len(b.Renewed) == 0 {
 		return []*tiers.Batch{b}
@@ -187,20 +188,20 @@ func (s *stream) split(b *tiers.Batch) []*tiers.Batch {
 		return []*tiers.Batch{b}
 	}
 	first := &tiers.Batch{Renewed: b.Renewed, RenewAll: b.RenewAll, Changes: b.Changes[:n]}
-	last := with(b, b.Changes[n:])
+	last := withChanges(b, b.Changes[n:])
 	last.Renewed, last.RenewAll = nil, false
 	return []*tiers.Batch{first, last}
 }
 
-// with is b with other changes.
-func with(b *tiers.Batch, changes []tiers.Change) *tiers.Batch {
+// withChanges returns a copy of b with different changes.
+func withChanges(b *tiers.Batch, changes []tiers.Change) *tiers.Batch {
 	return &tiers.Batch{
 		Renewed: b.Renewed, RenewAll: b.RenewAll, Changes: changes, Complete: b.Complete, At: b.At,
 		Sum: b.Sum, Whole: b.Whole, Fresh: b.Fresh,
 	}
 }
 
-// Close ends the stream.
+// Close implements [tiers.Feed].
 func (s *stream) Close() {
 	if s.stop != nil {
 		s.stop()

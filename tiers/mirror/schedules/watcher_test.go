@@ -11,54 +11,54 @@ import (
 	"github.com/strata-coord/strata/tiers/mirror"
 )
 
-// ear watches all that a place shows. By the events alone, it knows what there is.
-type ear struct {
-	w      *world
+// eventChecker is a watcher that reconstructs a cache's contents from its events alone.
+type eventChecker struct {
+	w      *simulation
 	mirror *mirror.Mirror
-	path   string            // the watched one
-	has    map[string]string // data, by path. Owned by the goroutine of the schedule, as last
-	last   tiers.Zxid        // of an event
+	path   string            // the watched path
+	has    map[string]string // data by path; like last and root, owned by the schedule goroutine
+	last   tiers.Zxid        // highest event zxid
 
-	root tiers.Stat // of path, when it was last looked at; likewise
+	root tiers.Stat // Stat of path at the previous check
 
-	mu     sync.Mutex
-	heard  int           // guarded by mu
-	lists  []tiers.Zxid  // of events that the list of path has changed; guarded by mu
-	events []tiers.Event // all others since listen; guarded by mu
-	vain   []tiers.Event // whose znode was not there when it was read at once; guarded by mu
+	mu          sync.Mutex
+	eventCount  int           // guarded by mu
+	childEvents []tiers.Zxid  // zxids of children events; guarded by mu
+	events      []tiers.Event // other events since the last check; guarded by mu
+	unreadable  []tiers.Event // events whose znode an immediate read missed; guarded by mu
 }
 
 // Notify implements [tiers.Watcher].
-func (e *ear) Notify(ev tiers.Event) {
+func (e *eventChecker) Notify(ev tiers.Event) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if ev.Type == tiers.NodeChildrenChanged {
-		e.lists = append(e.lists, ev.Zxid)
+		e.childEvents = append(e.childEvents, ev.Zxid)
 		return
 	}
-	if e.heard++; e.w.flaw == flawDeaf && e.heard%16 == 0 {
+	if e.eventCount++; e.w.plantedBug == bugDropEvent && e.eventCount%16 == 0 {
 		return
 	}
-	if e.events = append(e.events, ev); ev.Data != nil && e.heard%4 == 0 {
+	if e.events = append(e.events, ev); ev.Data != nil && e.eventCount%4 == 0 {
 		e.w.work.Go(func() { e.read(ev) })
 	}
 }
 
-// read reads what it was told of.
-func (e *ear) read(ev tiers.Event) {
+// read verifies that the change reported by ev is already readable.
+func (e *eventChecker) read(ev tiers.Event) {
 	v, ok, err := e.mirror.Read(&tiers.Query{Path: ev.Path, Want: tiers.WantData}, mirror.Need{})
 	switch {
 	case !ok:
 	case err != nil:
 		e.mu.Lock()
-		e.vain = append(e.vain, ev)
+		e.unreadable = append(e.unreadable, ev)
 		e.mu.Unlock()
 	case number(v.Data) < number(ev.Data):
-		e.w.complain("told before it can be read: %s=%s, not %s", ev.Path, v.Data, ev.Data)
+		e.w.failf("event before readable: %s=%s, want %s or later", ev.Path, v.Data, ev.Data)
 	}
 }
 
-// number tells how late data was written.
+// number parses the write counter in data. It returns -1 for other data.
 func number(data []byte) int {
 	n, err := strconv.Atoi(string(data))
 	if err != nil {
@@ -67,36 +67,36 @@ func number(data []byte) int {
 	return n
 }
 
-// outermost is the prefix that has all others that p keeps.
-func (p *place) outermost() string { return prefixes[slices.Min(p.keeps)] }
+// outermost returns the cached prefix that contains all other prefixes of p.
+func (p *cacheNode) outermost() string { return prefixes[slices.Min(p.keeps)] }
 
-// listen holds what watchers have heard against what the place shows.
-func (p *place) listen() {
-	if p.ear == nil {
-		e := &ear{
+// checkEvents compares the delivered events with the contents of the cache.
+func (p *cacheNode) checkEvents() {
+	if p.eventChecker == nil {
+		e := &eventChecker{
 			w: p.w, mirror: p.mirror, path: p.outermost(), has: make(map[string]string),
 		}
 		if p.mirror.AddWatch(e.path, tiers.ScopeRecursive, e) &&
 			p.mirror.AddWatch(e.path, tiers.ScopePersistent, e) {
 			p.each(func(z *tiers.Change) { e.has[z.Path] = string(z.Data) })
-			p.ear = e
+			p.eventChecker = e
 		}
 		return
 	}
-	e := p.ear
+	e := p.eventChecker
 	e.mu.Lock()
-	events, vain, lists := e.events, e.vain, e.lists
-	e.events, e.vain, e.lists = nil, nil, nil
+	events, unreadable, childEvents := e.events, e.unreadable, e.childEvents
+	e.events, e.unreadable, e.childEvents = nil, nil, nil
 	e.mu.Unlock()
 	for i := range events {
-		if wrong := e.take(&events[i], len(p.shows) == 1); wrong != "" {
-			p.w.complain("%s: %s %s %s: %s", wrong, p.name, events[i].Type, events[i].Path,
+		if problem := e.apply(&events[i], len(p.caches) == 1); problem != "" {
+			p.w.failf("%s: %s %s %s: %s", problem, p.name, events[i].Type, events[i].Path,
 				events[i].Data)
 		}
 	}
-	for _, ev := range vain {
+	for _, ev := range unreadable {
 		if e.has[ev.Path] == string(ev.Data) {
-			p.w.complain("told before it can be read: %s at %s", ev.Path, p.name)
+			p.w.failf("event before readable: %s at %s", ev.Path, p.name)
 		}
 	}
 	n, same := 0, true
@@ -107,18 +107,18 @@ func (p *place) listen() {
 	if !same || n != len(e.has) {
 		has := make(map[string]tiers.Change)
 		p.each(func(z *tiers.Change) { has[z.Path] = *z })
-		p.w.complain("a lost event: %s shows%s, and its watcher knows %v after %v", p.name,
-			list(has), e.has, events)
+		p.w.failf("lost event: %s has%s, but its watcher has %v after %v", p.name,
+			formatZnodes(has), e.has, events)
 	}
-	if wrong := e.compare(lists, !p.w.gossip); wrong != "" {
-		p.w.complain("%s: %s hears of changes of the children of %s at %v", wrong, p.name, e.path,
-			lists)
+	if problem := e.compare(childEvents, !p.w.gossip); problem != "" {
+		p.w.failf("%s: %s received children events for %s at %v", problem, p.name, e.path,
+			childEvents)
 	}
-	p.listenOnce()
+	p.checkOneShot()
 }
 
-// compare holds what was heard of the list of e's path against its Stat.
-func (e *ear) compare(lists []tiers.Zxid, zxids bool) (wrong string) {
+// compare checks the children events against the Stat of e.path, and describes any mismatch.
+func (e *eventChecker) compare(childEvents []tiers.Zxid, zxids bool) (problem string) {
 	v, ok, err := e.mirror.Read(&tiers.Query{Path: e.path}, mirror.Need{})
 	if !ok || err != nil {
 		e.root = tiers.Stat{}
@@ -126,73 +126,73 @@ func (e *ear) compare(lists []tiers.Zxid, zxids bool) (wrong string) {
 	}
 	was, is := &e.root, &v.Stat
 	defer func() { e.root = v.Stat }()
-	switch n := len(lists); {
-	case was.Czxid != is.Czxid: // it has come meanwhile
+	switch n := len(childEvents); {
+	case was.Czxid != is.Czxid: // created since the previous check
 	case was.Pzxid != is.Pzxid && n == 0:
-		return "a lost event"
+		return "lost event"
 	case was.Pzxid == is.Pzxid && n > 0:
-		return "an event too many"
-	case zxids && n > 0 && (lists[n-1] != is.Pzxid || !slices.IsSorted(lists) ||
-		len(slices.Compact(slices.Clone(lists))) < n):
+		return "spurious event"
+	case zxids && n > 0 && (childEvents[n-1] != is.Pzxid || !slices.IsSorted(childEvents) ||
+		len(slices.Compact(slices.Clone(childEvents))) < n):
 		return "events out of order"
 	}
 	return ""
 }
 
-// take takes in an event. It returns what is wrong with it. ordered: one copy tells all of them, in
-// the order of commits. Two are not at the same place.
-func (e *ear) take(ev *tiers.Event, ordered bool) (wrong string) {
-	data, there := e.has[ev.Path]
+// apply applies an event, and describes any inconsistency. If ordered is set, all events come from
+// one cache and must be in commit order; two caches can be at different positions.
+func (e *eventChecker) apply(ev *tiers.Event, ordered bool) (problem string) {
+	data, exists := e.has[ev.Path]
 	switch ev.Type {
 	case tiers.NodeCreated:
-		if there {
-			wrong = "an event too many"
+		if exists {
+			problem = "spurious event"
 		} else if _, up := e.has[tiers.ParentPath(ev.Path)]; ordered && !up && ev.Path != e.path {
-			wrong = "events out of order"
+			problem = "events out of order"
 		}
 		e.has[ev.Path] = string(ev.Data)
 	case tiers.NodeDeleted:
-		if !there {
-			wrong = "an event too many"
+		if !exists {
+			problem = "spurious event"
 		}
 		delete(e.has, ev.Path)
 		for path := range e.has {
 			if ordered && tiers.AtOrBelow(path, ev.Path) {
-				wrong = "events out of order"
+				problem = "events out of order"
 			}
 		}
 	case tiers.NodeDataChanged:
-		if !there || data == string(ev.Data) {
-			wrong = "an event too many"
+		if !exists || data == string(ev.Data) {
+			problem = "spurious event"
 		}
 		e.has[ev.Path] = string(ev.Data)
 	default:
-		wrong = "an event of another scope"
+		problem = "unexpected event type"
 	}
 	if ordered && ev.Zxid < e.last { // it is always 0 in a gossip tier
-		wrong = "events out of order"
+		problem = "events out of order"
 	}
 	e.last = max(e.last, ev.Zxid)
-	return wrong
+	return problem
 }
 
-// ended is a context that has.
-var ended = func() context.Context {
+// canceledCtx makes Copy.Wait return without blocking.
+var canceledCtx = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// each calls f with all that p shows: of two copies, the inner one counts once it has a state.
-func (p *place) each(f func(*tiers.Change)) {
-	for _, x := range p.shows {
-		if !x.copy.Wait(ended) {
+// each calls f for every znode visible on p. A loaded nested cache overrides the outer one.
+func (p *cacheNode) each(f func(*tiers.Change)) {
+	for _, x := range p.caches {
+		if !x.copy.Wait(canceledCtx) {
 			continue
 		}
 		walk(x.copy, prefixes[x.prefix], func(z *tiers.Change) {
-			for _, y := range p.shows {
+			for _, y := range p.caches {
 				if y.prefix > x.prefix && tiers.AtOrBelow(z.Path, prefixes[y.prefix]) &&
-					y.copy.Wait(ended) {
+					y.copy.Wait(canceledCtx) {
 					return
 				}
 			}
@@ -201,24 +201,24 @@ func (p *place) each(f func(*tiers.Change)) {
 	}
 }
 
-// once is a watch that a read has armed.
-type once struct {
-	path string
-	data string // empty: there was no znode
-	mu   sync.Mutex
-	told int // guarded by mu
+// oneShot is a one-time watch set by a read.
+type oneShot struct {
+	path  string
+	data  string // empty if the znode did not exist
+	mu    sync.Mutex
+	fired int // guarded by mu
 }
 
 // Notify implements [tiers.Watcher].
-func (o *once) Notify(tiers.Event) {
+func (o *oneShot) Notify(tiers.Event) {
 	o.mu.Lock()
-	o.told++
+	o.fired++
 	o.mu.Unlock()
 }
 
-// listenOnce arms a watch by a read, and holds that it tells of the next change, once.
-func (p *place) listenOnce() {
-	read := func(o *once, w *tiers.WatchSpec) (ok bool) {
+// checkOneShot sets a watch with a read, and verifies that the next change fires it exactly once.
+func (p *cacheNode) checkOneShot() {
+	read := func(o *oneShot, w *tiers.WatchSpec) (ok bool) {
 		q := tiers.Query{Path: o.path, Want: tiers.WantStat, Watch: w}
 		_, ok, err := p.mirror.Read(&q, mirror.Need{})
 		if ok && err == nil {
@@ -228,25 +228,25 @@ func (p *place) listenOnce() {
 		}
 		return ok && (err == nil || errors.Is(err, tiers.ErrNoNode))
 	}
-	if o := p.once; o != nil {
-		now := &once{path: o.path}
+	if o := p.oneShot; o != nil {
+		now := &oneShot{path: o.path}
 		if !read(now, nil) {
 			return
 		}
 		o.mu.Lock()
-		told := o.told
+		fired := o.fired
 		o.mu.Unlock()
 		changed := now.data != o.data
-		if told > 1 || changed && told == 0 || !changed && told > 0 && o.data != "" {
-			p.w.complain("a watch has fired %d times: %s is %q at %s, and was %q", told, o.path,
+		if fired > 1 || changed && fired == 0 || !changed && fired > 0 && o.data != "" {
+			p.w.failf("one-time watch fired %d times: %s is %q at %s, and was %q", fired, o.path,
 				now.data, p.name, o.data)
 		}
-		if told == 0 {
+		if fired == 0 {
 			return
 		}
 	}
-	o := &once{path: p.outermost() + "/" + strconv.Itoa(p.w.IntN(4))}
-	if p.once = nil; read(o, &tiers.WatchSpec{Watcher: o, Scope: tiers.ScopeData}) {
-		p.once = o
+	o := &oneShot{path: p.outermost() + "/" + strconv.Itoa(p.w.IntN(4))}
+	if p.oneShot = nil; read(o, &tiers.WatchSpec{Watcher: o, Scope: tiers.ScopeData}) {
+		p.oneShot = o
 	}
 }
