@@ -56,7 +56,7 @@ func TestFailedReadLeavesWatchesUnchanged(t *testing.T) {
 					contract := memtier.Full
 					contract.Linearizable, contract.MaxStaleness = false, tc.maxStaleness
 					h := newTestCluster(t, 1, memtier.Options{Contract: contract})
-					c, events := h.client(), new(changes)
+					c, events := h.client(), new(eventCounter)
 					q := tiers.Query{
 						Path: "/", Watch: &tiers.WatchSpec{Watcher: events, Scope: tiers.ScopeData},
 					}
@@ -93,7 +93,7 @@ func TestFailedReadLeavesWatchesUnchanged(t *testing.T) {
 func TestUnwatchCoversReplacementByCanceledRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
-		c, w := h.client(), new(changes)
+		c, w := h.client(), new(eventCounter)
 		q := tiers.Query{Path: "/", Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}}
 		if _, err := c.Read(t.Context(), q); err != nil {
 			t.Fatal(err)

@@ -15,22 +15,22 @@ import (
 func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
-		h.who = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
+		h.identity = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
 		a, b := h.client(), h.client()
-		do := func(c *Client, s tiers.SessionID, who []tiers.Identity, op tiers.Op) error {
+		do := func(c *Client, s tiers.SessionID, identity []tiers.Identity, op tiers.Op) error {
 			_, err := tiers.Do(t.Context(), c,
-				tiers.Txn{Session: s, Caller: who, Ops: []tiers.Op{op}})
+				tiers.Txn{Session: s, Caller: identity, Ops: []tiers.Op{op}})
 			return err
 		}
-		only := func(path, scheme, id string) tiers.Op {
+		createFor := func(path, scheme, id string) tiers.Op {
 			op := create(path, tiers.Persistent)
 			op.ACL = []tiers.ACL{{Perms: tiers.PermAll,
 				Who: tiers.Identity{Scheme: scheme, ID: id}}}
 			return op
 		}
 		for _, op := range []tiers.Op{
-			only("/x509", "x509", "CN=web"), only("/digest", "digest", "ann:hash"),
-			only("/ip", "ip", "10.9.9.9"), only("/other", "x509", "CN=db"),
+			createFor("/x509", "x509", "CN=web"), createFor("/digest", "digest", "ann:hash"),
+			createFor("/ip", "ip", "10.9.9.9"), createFor("/other", "x509", "CN=db"),
 		} {
 			if err := do(a, 0, nil, op); err != nil {
 				t.Fatal(err)
@@ -40,22 +40,22 @@ func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 			{Scheme: "super"}, {Scheme: "digest", ID: "ann:hash"}, {Scheme: "ip", ID: "10.9.9.9"},
 			{Scheme: "x509", ID: "CN=db"},
 		}
-		for path, may := range map[string]bool{
+		for path, allowed := range map[string]bool{
 			"/x509": true, "/digest": true, "/ip": false, "/other": false,
 		} {
 			set := tiers.Op{Kind: tiers.OpSetData, Path: path, Version: tiers.AnyVersion}
-			if err := do(a, 0, claims, set); may && err != nil || !may &&
+			if err := do(a, 0, claims, set); allowed && err != nil || !allowed &&
 				!errors.Is(err, tiers.ErrNoAuth) {
-				t.Errorf("set %s: %v", path, err)
+				t.Errorf("set %s = %v, want allowed = %v (otherwise ErrNoAuth)", path, err, allowed)
 			}
 		}
-		// What the agent tells strangers is not what it may read itself.
+		// A request with an explicit caller does not get the agent's own identity.
 		all := []tiers.Identity{{Scheme: "world", ID: "anyone"}}
-		for _, who := range [][]tiers.Identity{nil, all} {
+		for _, identity := range [][]tiers.Identity{nil, all} {
 			_, err := a.Read(t.Context(), tiers.Query{Path: "/x509", Want: tiers.WantData,
-				Caller: who})
-			if (who == nil) != (err == nil) || who != nil && !errors.Is(err, tiers.ErrNoAuth) {
-				t.Errorf("read as %v: %v", who, err)
+				Caller: identity})
+			if (identity == nil) != (err == nil) || identity != nil && !errors.Is(err, tiers.ErrNoAuth) {
+				t.Errorf("Read() as %v = %v, want success only without a caller (otherwise ErrNoAuth)", identity, err)
 			}
 		}
 		lease, err := a.Sessions().Open(t.Context(), time.Minute, func(error) {})
@@ -67,7 +67,7 @@ func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 		}
 		if err := do(b, lease.ID, nil, create("/b", tiers.Ephemeral)); !errors.Is(err,
 			tiers.ErrSessionMoved) {
-			t.Errorf("in another agent's session: %v", err)
+			t.Errorf("write in another agent's session = %v, want ErrSessionMoved", err)
 		}
 		for _, c := range []struct {
 			client   *Client
@@ -84,40 +84,40 @@ func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 			if _, err := c.client.rpc.roundTrip(t.Context(), l, protocol.KindOutcome, q,
 				&o); err != nil ||
 				!errors.Is(o.Err.Decode(), c.want) {
-				t.Errorf("outcome with password %q: %v, %v", c.password, err, o.Err.Decode())
+				t.Errorf("outcome query with password %q = %v, %v; want nil, %v", c.password, err, o.Err.Decode(), c.want)
 			}
 		}
 	})
 }
 
-// credentials is a watcher that has some.
-type credentials struct {
-	who    []tiers.Identity
-	events chan tiers.Event
+// credentialWatcher is a watcher with client identities.
+type credentialWatcher struct {
+	identity []tiers.Identity
+	events   chan tiers.Event
 }
 
-func (c *credentials) Notify(ev tiers.Event) { c.events <- ev }
+func (c *credentialWatcher) Notify(ev tiers.Event) { c.events <- ev }
 
-func (c *credentials) Identities() []tiers.Identity { return c.who }
+func (c *credentialWatcher) Identities() []tiers.Identity { return c.identity }
 
 // Events reveal no foreign digests, and "auth" prefers a client's credentials to the agent's.
 func TestEventsAreFilteredByACL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
-		h.who = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
+		h.identity = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
 		ann, bob := tiers.Identity{Scheme: "digest", ID: "ann:hash"},
 			tiers.Identity{Scheme: "digest", ID: "bob:hash"}
 		writer, agent := h.client(), h.client()
-		watcher := &credentials{[]tiers.Identity{ann}, make(chan tiers.Event, 100)}
+		watcher := &credentialWatcher{[]tiers.Identity{ann}, make(chan tiers.Event, 100)}
 		if err := agent.AddWatch("/", tiers.ScopeRecursive, watcher); err != nil {
 			t.Fatal(err)
 		}
 		for _, c := range []struct {
-			path   string
-			caller []tiers.Identity
-			grants []tiers.Identity
-			told   bool
-			shown  int // entries of the event's list
+			path       string
+			caller     []tiers.Identity
+			grants     []tiers.Identity
+			delivered  bool
+			aclEntries int // expected length of the event's ACL
 		}{
 			{"/open", nil, []tiers.Identity{{Scheme: "world", ID: "anyone"}}, true, 0},
 			{"/agents", nil, []tiers.Identity{{Scheme: "auth"}, bob}, true, 0},
@@ -127,8 +127,8 @@ func TestEventsAreFilteredByACL(t *testing.T) {
 		} {
 			op := create(c.path, tiers.Persistent)
 			op.ACL = nil
-			for _, who := range c.grants {
-				op.ACL = append(op.ACL, tiers.ACL{Perms: tiers.PermAll, Who: who})
+			for _, identity := range c.grants {
+				op.ACL = append(op.ACL, tiers.ACL{Perms: tiers.PermAll, Who: identity})
 			}
 			txn := tiers.Txn{Caller: c.caller, Ops: []tiers.Op{op}}
 			if _, err := tiers.Do(t.Context(), writer, txn); err != nil {
@@ -137,12 +137,12 @@ func TestEventsAreFilteredByACL(t *testing.T) {
 			synctest.Wait()
 			select {
 			case ev := <-watcher.events:
-				if !c.told || ev.Path != c.path || len(ev.ACL) != c.shown {
-					t.Errorf("%s: told %+v", c.path, ev)
+				if !c.delivered || ev.Path != c.path || len(ev.ACL) != c.aclEntries {
+					t.Errorf("%s: got event %+v, want delivered = %v with %d ACL entries", c.path, ev, c.delivered, c.aclEntries)
 				}
 			default:
-				if c.told {
-					t.Errorf("%s: not told", c.path)
+				if c.delivered {
+					t.Errorf("%s: got no event, want one", c.path)
 				}
 			}
 		}
@@ -153,12 +153,12 @@ func TestMovedSessionRejectsPreviousHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		a, b := h.client(), h.client()
-		cut := make(chan error, 1)
-		lease, err := a.Sessions().Open(t.Context(), 10*time.Second, func(err error) { cut <- err })
+		lost := make(chan error, 1)
+		lease, err := a.Sessions().Open(t.Context(), 10*time.Second, func(err error) { lost <- err })
 		if err != nil {
 			t.Fatal(err)
 		}
-		take := func(c *Client) {
+		attach := func(c *Client) {
 			t.Helper()
 			_, err := c.Sessions().Attach(
 				t.Context(), lease.ID, lease.Password[:], 10*time.Second, func(error) {},
@@ -172,16 +172,16 @@ func TestMovedSessionRejectsPreviousHolder(t *testing.T) {
 			_, err := tiers.Do(t.Context(), a, txn)
 			return err
 		}
-		take(b)
-		if err := <-cut; !errors.Is(err, tiers.ErrSessionMoved) {
-			t.Errorf("it was cut with %v", err)
+		attach(b)
+		if err := <-lost; !errors.Is(err, tiers.ErrSessionMoved) {
+			t.Errorf("session callback error = %v, want ErrSessionMoved", err)
 		}
 		if err := write(); !errors.Is(err, tiers.ErrSessionMoved) {
-			t.Errorf("a write of who has lost it: %v", err)
+			t.Errorf("write by the previous holder = %v, want ErrSessionMoved", err)
 		}
-		take(a)
+		attach(a)
 		if err := write(); err != nil {
-			t.Errorf("a write of who has it again: %v", err)
+			t.Errorf("write after reattaching = %v, want nil", err)
 		}
 	})
 }

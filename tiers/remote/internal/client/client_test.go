@@ -24,12 +24,12 @@ import (
 // testCluster is one in-memory tree served by several members.
 type testCluster struct {
 	*clustertest.Cluster
-	t       testing.TB
-	net     *simnet.Net
-	servers []*server.Server
-	addrs   []string
-	cluster string       // cluster ID
-	who     server.Agent // identity of the clients that connect next
+	t        testing.TB
+	net      *simnet.Net
+	servers  []*server.Server
+	addrs    []string
+	cluster  string       // cluster ID
+	identity server.Agent // identity of the clients that connect next
 	// outcomeDelay is the duration of an outcome query. Set it before any write.
 	outcomeDelay time.Duration
 	password     []byte // of all sessions that have ended
@@ -61,9 +61,9 @@ type faultyTier struct {
 func (s faultyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	s.reads.Add(1)
 	if s.h.slow != nil {
-		long := <-s.h.slow
-		<-time.After(long)
-		s.h.slow <- long
+		delay := <-s.h.slow
+		<-time.After(delay)
+		s.h.slow <- delay
 	}
 	if time.Now().Before(s.h.staleUntil) {
 		return tiers.View{}, &tiers.StaleError{Path: q.Path}
@@ -73,7 +73,7 @@ func (s faultyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error)
 
 func newTestCluster(t testing.TB, members int, o memtier.Options) *testCluster {
 	h := &testCluster{Cluster: clustertest.New(o), t: t, net: simnet.New(1), cluster: "house",
-		who: server.Agent{Trusted: true}, reads: make([]atomic.Int64, members)}
+		identity: server.Agent{Trusted: true}, reads: make([]atomic.Int64, members)}
 	for i := range members {
 		h.addrs = append(h.addrs, fmt.Sprintf("10.0.0.%d:7400", i+1))
 		h.servers = append(h.servers, nil)
@@ -114,7 +114,7 @@ func (h *testCluster) start(i int) {
 			return []string{"/"}
 		},
 		Changed: h.rerouted, Ready: func() error { return nil },
-		Who:     func(net.Conn) (server.Agent, error) { return h.who, nil },
+		Who:     func(net.Conn) (server.Agent, error) { return h.identity, nil },
 		Members: func() []string { return h.addrs },
 		Cluster: func() string { return h.cluster },
 		Proves: func(_ tiers.SessionID, password []byte) error {
@@ -131,7 +131,7 @@ func (h *testCluster) start(i int) {
 			case o.Fate != tiers.FateOpen:
 			case h.refused:
 				o.Fate, o.Err = tiers.FateFailed, tiers.ErrSessionMoved
-			default: // nothing is under way in this tree
+			default: // this tree has no writes in flight
 				o.Fate = tiers.FateNever
 			}
 			return o, nil
@@ -185,7 +185,7 @@ func TestConformance(t *testing.T) {
 }
 
 // Transit time counts toward staleness and its bound.
-func TestAgesOnTheWay(t *testing.T) {
+func TestStalenessIncludesTransitTime(t *testing.T) {
 	for _, bound := range []time.Duration{0, 90 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			local := memtier.Full
@@ -195,13 +195,13 @@ func TestAgesOnTheWay(t *testing.T) {
 			h.net.SetDelay(50*time.Millisecond, 50*time.Millisecond)
 			v, err := c.Read(t.Context(), tiers.Query{Path: "/"})
 			if bound == 0 && (err != nil || v.Staleness < 100*time.Millisecond) {
-				t.Errorf("%v old, %v", v.Staleness, err)
+				t.Errorf("Read() = staleness %v, %v; want at least 100ms", v.Staleness, err)
 			}
 			if bound > 0 && !errors.Is(err, tiers.ErrStale) {
-				t.Errorf("beyond the bound of %v: %v old, %v", bound, v.Staleness, err)
+				t.Errorf("MaxStaleness %v: Read() = staleness %v, %v; want ErrStale", bound, v.Staleness, err)
 			}
 			if _, err = c.Read(t.Context(), tiers.Query{Path: "/", Fresh: true}); err != nil {
-				t.Errorf("a fresh one: %v", err)
+				t.Errorf("Read() with Fresh = %v, want nil", err)
 			}
 		})
 	}
@@ -211,20 +211,20 @@ func create(path string, mode tiers.CreateMode) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCreate, Path: path, Mode: mode, ACL: tiers.OpenACL}
 }
 
-// changes counts the events of a watch.
-type changes struct{ atomic.Int64 }
+// eventCounter is a watcher that counts events.
+type eventCounter struct{ atomic.Int64 }
 
-func (c *changes) Notify(tiers.Event) { c.Add(1) }
+func (c *eventCounter) Notify(tiers.Event) { c.Add(1) }
 
 func TestFailoverPreservesWritesSessionsAndWatches(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { membersDie(t, rand.New(rand.NewPCG(seed, 1))) })
+			synctest.Test(t, func(t *testing.T) { runFailoverWorkload(t, rand.New(rand.NewPCG(seed, 1))) })
 		})
 	}
 }
 
-func membersDie(t *testing.T, r *rand.Rand) {
+func runFailoverWorkload(t *testing.T, r *rand.Rand) {
 	h := newTestCluster(t, 3, memtier.Options{})
 	h.net.SetDelay(time.Millisecond, 5*time.Millisecond)
 	c := h.client()
@@ -246,8 +246,8 @@ func membersDie(t *testing.T, r *rand.Rand) {
 		t.Fatal(err)
 	}
 	do(lease.ID, create("/mine", tiers.Ephemeral))
-	var heard changes
-	if err := c.AddWatch("/q", tiers.ScopeRecursive, &heard); err != nil {
+	var events eventCounter
+	if err := c.AddWatch("/q", tiers.ScopeRecursive, &events); err != nil {
 		t.Fatal(err)
 	}
 	var work sync.WaitGroup
@@ -255,9 +255,9 @@ func membersDie(t *testing.T, r *rand.Rand) {
 	for i := range writers {
 		work.Go(func() {
 			for j := range each {
-				made := do(0, create("/q/x-", tiers.PersistentSequential))
-				if made.Path == "/q/x-" || made.Stat.Czxid == 0 {
-					t.Errorf("made %+v", made)
+				created := do(0, create("/q/x-", tiers.PersistentSequential))
+				if created.Path == "/q/x-" || created.Stat.Czxid == 0 {
+					t.Errorf("create result = %+v, want a sequential path and a Czxid", created)
 				}
 				do(lease.ID, tiers.Op{
 					Kind: tiers.OpSetData, Path: "/n", Data: fmt.Append(nil, i, j), Version: -1,
@@ -265,16 +265,16 @@ func membersDie(t *testing.T, r *rand.Rand) {
 			}
 		})
 	}
-	over := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		work.Wait()
-		close(over)
+		close(done)
 	}()
 	for killed := 0; ; killed++ {
 		select {
-		case <-over:
+		case <-done:
 			t.Logf("%d members were killed", killed)
-			check(t, c, &heard, lease, writers*each)
+			checkAfterFailover(t, c, &events, lease, writers*each)
 			return
 		case <-time.After(time.Duration(r.IntN(200)) * time.Millisecond):
 		}
@@ -285,43 +285,43 @@ func membersDie(t *testing.T, r *rand.Rand) {
 	}
 }
 
-func check(t *testing.T, c *Client, heard *changes, lease tiers.Lease, writes int) {
+func checkAfterFailover(t *testing.T, c *Client, events *eventCounter, lease tiers.Lease, writes int) {
 	v, err := c.Read(t.Context(), tiers.Query{Path: "/q", Want: tiers.WantChildren})
 	if err != nil || len(v.Children) != writes {
-		t.Errorf("%d znodes of %d, %v", len(v.Children), writes, err)
+		t.Errorf("/q has %d children, want %d (error: %v)", len(v.Children), writes, err)
 	}
 	v, err = c.Read(t.Context(), tiers.Query{Path: "/n"})
 	if err != nil || int(v.Stat.Version) != writes {
-		t.Errorf("%d changes of %d, %v", v.Stat.Version, writes, err)
+		t.Errorf("version of /n = %d, want %d (error: %v)", v.Stat.Version, writes, err)
 	}
 	if v, err := c.Read(t.Context(), tiers.Query{Path: "/mine"}); err != nil ||
 		v.Stat.EphemeralOwner != lease.ID {
-		t.Errorf("the session's znode: %+v, %v", v.Stat, err)
+		t.Errorf("Read(/mine) = %+v, %v; want the session as owner", v.Stat, err)
 	}
-	before := heard.Load()
+	before := events.Load()
 	_, err = tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{create("/q/last",
 		tiers.Persistent)}})
-	if err != nil || heard.Load() != before+1 {
-		t.Errorf("%d events of a change, %v", heard.Load()-before, err)
+	if err != nil || events.Load() != before+1 {
+		t.Errorf("create caused %d events, %v; want 1", events.Load()-before, err)
 	}
 	if _, err := c.Sessions().Close(t.Context(), lease).Wait(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if _, err := c.Read(t.Context(), tiers.Query{Path: "/mine"}); !errors.Is(err, tiers.ErrNoNode) {
-		t.Errorf("a znode of a session that was closed: %v", err)
+		t.Errorf("Read(/mine) after closing the session = %v, want ErrNoNode", err)
 	}
 }
 
-type slow struct{}
+type slowWatcher struct{}
 
-func (slow) Notify(tiers.Event) { <-time.After(500 * time.Millisecond) }
+func (slowWatcher) Notify(tiers.Event) { <-time.After(500 * time.Millisecond) }
 
 func TestSessionGrantedJustBeforeFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
-		h.who = server.Agent{} // it may only use what is attached for it
+		h.identity = server.Agent{} // untrusted, so it may use only attached sessions
 		c := h.client()
-		if err := c.AddWatch("/slow", tiers.ScopePersistent, slow{}); err != nil {
+		if err := c.AddWatch("/slow", tiers.ScopePersistent, slowWatcher{}); err != nil {
 			t.Fatal(err)
 		}
 		txn := tiers.Txn{Ops: []tiers.Op{create("/slow", tiers.Persistent)}}
@@ -361,7 +361,7 @@ func TestFollowsRedirect(t *testing.T) {
 		}
 		defer c.Close()
 		if err := c.Ready(t.Context()); err != nil || c.Member() == "" {
-			t.Errorf("at %q: %v", c.Member(), err)
+			t.Errorf("Member() = %q, Ready() = %v; want a member and nil", c.Member(), err)
 		}
 	})
 }
@@ -390,16 +390,16 @@ func TestSessionSurvivesSilentMember(t *testing.T) {
 				<-time.After(500 * time.Millisecond)
 			}
 		})
-		was := c.Member()
-		host, _, _ := net.SplitHostPort(h.addrs[was[1]-'1'])
+		previous := c.Member()
+		host, _, _ := net.SplitHostPort(h.addrs[previous[1]-'1'])
 		h.net.Freeze(host)
-		begun := time.Now()
+		started := time.Now()
 		v, err := c.Read(t.Context(), tiers.Query{Path: "/mine"})
-		if err != nil || v.Stat.EphemeralOwner != lease.ID || c.Member() == was {
-			t.Errorf("read at %s, before at %s: %+v, %v", c.Member(), was, v.Stat, err)
+		if err != nil || v.Stat.EphemeralOwner != lease.ID || c.Member() == previous {
+			t.Errorf("Read() on %s (previously %s) = %+v, %v; want the ephemeral from another member", c.Member(), previous, v.Stat, err)
 		}
-		if took := time.Since(begun); took > 3*time.Second {
-			t.Errorf("it took %v", took)
+		if took := time.Since(started); took > 3*time.Second {
+			t.Errorf("failover took %v, want at most 3s", took)
 		}
 		<-time.After(10 * time.Second)
 		if _, err := c.Read(t.Context(), tiers.Query{Path: "/mine"}); err != nil {
@@ -422,7 +422,7 @@ func TestOversizeTxnKeepsConnection(t *testing.T) {
 		for range 2 {
 			r, err := tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{op}})
 			if !errors.Is(err, tiers.ErrTooLarge) || len(r.Results) != 1 {
-				t.Errorf("%+v, %v", r, err)
+				t.Errorf("Do() = %+v, %v; want one result and ErrTooLarge", r, err)
 			}
 			c.txnLimit.Store(maxTxn) // the next one is sent
 		}

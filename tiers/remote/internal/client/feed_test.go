@@ -19,10 +19,10 @@ import (
 
 // feedCache applies the batches of a feed.
 type feedCache struct {
-	t      *testing.T
-	znodes map[string]tiers.Change
-	last   *tiers.Batch
-	told   int
+	t        *testing.T
+	znodes   map[string]tiers.Change
+	last     *tiers.Batch
+	received int
 }
 
 func (c *feedCache) until(f tiers.Feed, done func() bool) {
@@ -36,7 +36,7 @@ func (c *feedCache) until(f tiers.Feed, done func() bool) {
 			c.znodes = make(map[string]tiers.Change)
 		}
 		for _, x := range b.Changes {
-			c.told++
+			c.received++
 			if delete(c.znodes, x.Path); !x.Deleted {
 				c.znodes[x.Path] = x
 			}
@@ -53,7 +53,7 @@ func (c *feedCache) sum() (sum uint64) {
 }
 
 // A remote feed delivers every change and never overstates its freshness.
-func TestFeed(t *testing.T) {
+func TestFeedDeliversChangesAndResumesAfterReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.net.SetDelay(2*time.Millisecond, 20*time.Millisecond)
@@ -73,7 +73,7 @@ func TestFeed(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer f.Close()
-		copied := &feedCache{t: t}
+		cache := &feedCache{t: t}
 		written := time.Now()
 		for i := range 200 {
 			path := fmt.Sprintf("/a/%d", i)
@@ -81,51 +81,50 @@ func TestFeed(t *testing.T) {
 			op.Data = []byte(path)
 			do(op)
 			written = time.Now()
-			copied.until(f, func() bool {
-				if copied.last.Fresh.After(written) && copied.znodes[path].Path == "" {
-					t.Errorf("it claims to have all that is %v old, and lacks %s",
+			cache.until(f, func() bool {
+				if cache.last.Fresh.After(written) && cache.znodes[path].Path == "" {
+					t.Errorf("the feed reports completeness as of %v ago, but lacks %s",
 						time.Since(written), path)
 				}
-				return string(copied.znodes[path].Data) == path
+				return string(cache.znodes[path].Data) == path
 			})
 		}
-		copied.until(f, func() bool { return copied.last.Fresh.After(written) })
-		if age := time.Since(copied.last.Fresh); age > time.Second {
-			t.Errorf("it is %v old", age)
+		cache.until(f, func() bool { return cache.last.Fresh.After(written) })
+		if age := time.Since(cache.last.Fresh); age > time.Second {
+			t.Errorf("feed staleness = %v, want at most 1s", age)
 		}
-		if copied.sum() != copied.last.Sum ||
-			!maps.EqualFunc(copied.znodes, copied.znodes, func(a, _ tiers.Change) bool {
+		if cache.sum() != cache.last.Sum ||
+			!maps.EqualFunc(cache.znodes, cache.znodes, func(a, _ tiers.Change) bool {
 				return len(a.ACL) == 1
-			}) || copied.znodes["/a/secret"].ACL[0] != secret.ACL[0] {
-			t.Errorf("%d znodes, of another sum, or without their ACLs", len(copied.znodes))
+			}) || cache.znodes["/a/secret"].ACL[0] != secret.ACL[0] {
+			t.Errorf("cache of %d znodes has the wrong checksum or lacks ACLs", len(cache.znodes))
 		}
 		h.kill(0)
 		for err == nil {
 			_, err = f.Next(t.Context())
 		}
 		if !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("without a member: %v", err)
+			t.Errorf("Next() without a member = %v, want ErrUnavailable", err)
 		}
 		h.start(0)
-		copied.told = 0
-		again, err := c.Feed(tiers.FeedQuery{Path: "/a", From: copied.last.At,
+		cache.received = 0
+		resumed, err := c.Feed(tiers.FeedQuery{Path: "/a", From: cache.last.At,
 			Caller: []tiers.Identity{{Scheme: "super"}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		copied.last = nil
-		copied.until(again, func() bool { return true })
-		if again.Close(); copied.told > 0 {
-			t.Errorf("%d znodes are told again", copied.told)
+		cache.last = nil
+		cache.until(resumed, func() bool { return true })
+		if resumed.Close(); cache.received > 0 {
+			t.Errorf("the resumed feed sent %d znodes, want 0", cache.received)
 		}
-		if _, err := again.Next(t.Context()); !errors.Is(err, tiers.ErrClosed) {
-			t.Errorf("a feed that was closed: %v", err)
+		if _, err := resumed.Next(t.Context()); !errors.Is(err, tiers.ErrClosed) {
+			t.Errorf("Next() after Close = %v, want ErrClosed", err)
 		}
 	})
 }
 
-// A slow reader skips intermediate states.
-func TestSlowFeed(t *testing.T) {
+func TestSlowFeedReaderSkipsIntermediateStates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
@@ -147,37 +146,37 @@ func TestSlowFeed(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		copied := &feedCache{t: t}
-		copied.until(f, func() bool {
-			return strings.HasPrefix(string(copied.znodes["/a"].Data), fmt.Sprint(writes-1, " "))
+		cache := &feedCache{t: t}
+		cache.until(f, func() bool {
+			return strings.HasPrefix(string(cache.znodes["/a"].Data), fmt.Sprint(writes-1, " "))
 		})
-		if copied.told > 30 {
-			t.Errorf("a reader who came late was told %d states", copied.told)
+		if cache.received > 30 {
+			t.Errorf("the slow reader received %d states, want at most 30", cache.received)
 		}
 	})
 }
 
-// reads counts what comes over a connection, in pieces as they were written.
-type reads struct {
+// countingConn counts Read calls. On simnet, each corresponds to one write by the peer.
+type countingConn struct {
 	net.Conn
 
 	n *atomic.Int64
 }
 
-func (r reads) Read(b []byte) (int, error) {
+func (r countingConn) Read(b []byte) (int, error) {
 	r.n.Add(1)
 	return r.Conn.Read(b)
 }
 
 // The idle batches of all feeds share a write, twice per second.
-func TestQuietFeeds(t *testing.T) {
+func TestIdleFeedsShareHeartbeatWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		var n atomic.Int64
 		c, err := Open(Config{
 			Members: h.addrs, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				conn, err := h.net.Host("10.0.1.1").Dial(ctx, addr)
-				return reads{conn, &n}, err
+				return countingConn{conn, &n}, err
 			},
 		})
 		if err != nil {
@@ -201,19 +200,19 @@ func TestQuietFeeds(t *testing.T) {
 		before := n.Load()
 		<-time.After(10 * time.Second)
 		if n := n.Load() - before; n > 40 {
-			t.Errorf("%d writes in 10 seconds", n)
+			t.Errorf("the member wrote %d times in 10s, want at most 40", n)
 		}
 		for _, f := range all {
-			copied := &feedCache{t: t}
-			copied.until(f, func() bool { return time.Since(copied.last.Fresh) < time.Second })
+			cache := &feedCache{t: t}
+			cache.until(f, func() bool { return time.Since(cache.last.Fresh) < time.Second })
 		}
 	})
 }
 
-func TestFeedsAreRefused(t *testing.T) {
+func TestFeedOmitsZnodesThatAgentCannotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
-		h.who = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
+		h.identity = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
 		secret := create("/a", tiers.Persistent)
 		secret.ACL = []tiers.ACL{{Perms: tiers.PermAll,
 			Who: tiers.Identity{Scheme: "x509", ID: "CN=db"}}}
@@ -226,10 +225,10 @@ func TestFeedsAreRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer f.Close()
-		copied := &feedCache{t: t}
-		copied.until(f, func() bool { return true })
-		if len(copied.znodes) > 0 {
-			t.Errorf("an agent is told what is not for it: %v", copied.znodes)
+		cache := &feedCache{t: t}
+		cache.until(f, func() bool { return true })
+		if len(cache.znodes) > 0 {
+			t.Errorf("the feed delivered %v, want no znodes", cache.znodes)
 		}
 	})
 }

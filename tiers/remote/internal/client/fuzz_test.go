@@ -23,7 +23,7 @@ func FuzzFeed(f *testing.F) {
 		c.feeds.open[1] = x
 		if c.feeds.handleFrame(protocol.Frame{Kind: protocol.Kind(k), Number: 1,
 			Body: body}) == nil && len(x.queue) > 0 {
-			_, _ = x.Next(t.Context()) // it ends with an error, or has a batch
+			_, _ = x.Next(t.Context()) // either an error or a batch is fine
 		}
 	})
 }
@@ -51,7 +51,7 @@ func FuzzResponses(f *testing.F) {
 		var a protocol.Response
 		if wire.Unmarshal(body, &a) == nil {
 			if _, err := a.Decode(); err != nil && err.Error() == "" && a.Err.Text != "" {
-				t.Errorf("%+v has no text", a.Err)
+				t.Errorf("decoding %+v gave an empty error message", a.Err)
 			}
 		}
 		var e protocol.Event

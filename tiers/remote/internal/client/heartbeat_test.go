@@ -18,13 +18,13 @@ func TestHeartbeatsAreSentTogether(t *testing.T) {
 				wait := x.delay()
 				if wait <= 0 || wait > maxHeartbeatDelay ||
 					wait > max(timeout/50, minHeartbeatDelay) {
-					t.Errorf("with a timeout of %v they wait for %v", timeout, wait)
+					t.Errorf("timeout %v: delay() = %v, want positive and within the heartbeat bounds", timeout, wait)
 				}
 				at[time.Now().Add(wait)] = true
 				<-time.After(time.Millisecond)
 			}
 			if len(at) != 1 {
-				t.Errorf("with a timeout of %v: %v", timeout, at)
+				t.Errorf("timeout %v: send times = %v, want one shared time", timeout, at)
 			}
 			<-time.After(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 		}

@@ -61,7 +61,7 @@ func TestUnansweredCreateStartsLease(t *testing.T) {
 		c.Submit(t.Context(), lock)
 		if got := c.sessions.SafeUntil(lock.Session); got.IsZero() ||
 			time.Until(got) > 10*time.Second {
-			t.Errorf("deadline %v", got)
+			t.Errorf("SafeUntil() = %v, want a deadline within 10s", got)
 		}
 	})
 }

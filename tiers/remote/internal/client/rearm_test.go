@@ -17,20 +17,19 @@ type eventChan chan tiers.Event
 
 func (h eventChan) Notify(ev tiers.Event) { h <- ev }
 
-// A missed deletion is reported with a zxid that the watcher has not seen.
-func TestMissedDeletion(t *testing.T) {
+func TestMissedDeletionIsReportedAfterReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
-		made, err := tiers.Do(t.Context(), c, tiers.Txn{
+		created, err := tiers.Do(t.Context(), c, tiers.Txn{
 			Ops: []tiers.Op{create("/a", tiers.Persistent)},
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		told := make(eventChan, 10)
+		events := make(eventChan, 10)
 		if _, err := c.Read(t.Context(), tiers.Query{
-			Path: "/a", Watch: &tiers.WatchSpec{Watcher: told, Scope: tiers.ScopeData},
+			Path: "/a", Watch: &tiers.WatchSpec{Watcher: events, Scope: tiers.ScopeData},
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -41,13 +40,13 @@ func TestMissedDeletion(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.start(0)
-		if ev := <-told; ev.Type != tiers.NodeDeleted || ev.Zxid < made.Zxid {
-			t.Errorf("told %v as of %v, after %v", ev.Type, ev.Zxid, made.Zxid)
+		if ev := <-events; ev.Type != tiers.NodeDeleted || ev.Zxid < created.Zxid {
+			t.Errorf("event = %v at zxid %v, want NodeDeleted at %v or later", ev.Type, ev.Zxid, created.Zxid)
 		}
 	})
 }
 
-func TestDetachDuringFailover(t *testing.T) {
+func TestDetachDuringFailoverReleasesSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 2, memtier.Options{})
 		h.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
@@ -65,11 +64,11 @@ func TestDetachDuringFailover(t *testing.T) {
 			<-time.After(time.Millisecond)
 		}
 		if c.Member() != "" {
-			t.Fatal("the answer is there already: this shows nothing")
+			t.Fatal("test setup: the failover finished before Detach")
 		}
 		c.Sessions().Detach(l)
 		if <-time.After(time.Second); h.holders() != 0 {
-			t.Error("the member believes that it has a holder")
+			t.Error("the member still has a holder after Detach")
 		}
 	})
 }
@@ -77,9 +76,9 @@ func TestDetachDuringFailover(t *testing.T) {
 func TestRearmWithoutChangeSendsNoEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
-		c, told := h.client(), make(eventChan, 10)
+		c, events := h.client(), make(eventChan, 10)
 		if _, err := c.Read(t.Context(), tiers.Query{
-			Path: "/", Watch: &tiers.WatchSpec{Watcher: told, Scope: tiers.ScopeData},
+			Path: "/", Watch: &tiers.WatchSpec{Watcher: events, Scope: tiers.ScopeData},
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -87,8 +86,8 @@ func TestRearmWithoutChangeSendsNoEvent(t *testing.T) {
 		h.staleUntil = time.Now().Add(time.Second)
 		h.start(0)
 		<-time.After(3 * time.Second)
-		if len(told) > 0 || c.Member() == "" {
-			t.Errorf("at %q, told %+v", c.Member(), <-told)
+		if len(events) > 0 || c.Member() == "" {
+			t.Errorf("connected to %q with event %+v, want a member and no event", c.Member(), <-events)
 		}
 		if _, err := tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{
 			{Kind: tiers.OpSetData, Path: "/", Version: tiers.AnyVersion},
@@ -96,9 +95,9 @@ func TestRearmWithoutChangeSendsNoEvent(t *testing.T) {
 			t.Fatal(err)
 		}
 		select {
-		case <-told:
+		case <-events:
 		case <-time.After(time.Second):
-			t.Error("not told of a change")
+			t.Error("no event within 1s of the change")
 		}
 	})
 }
@@ -131,17 +130,17 @@ func (h *testCluster) loseAttachResponse(c *Client) {
 }
 
 // The client reclaims a session that its own lost attempt moved, but not one that another took.
-func TestOwnLateAttempt(t *testing.T) {
+func TestSessionIsReclaimedOnlyFromOwnLateAttach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
-		c, cut := h.client(), make(chan error, 1)
-		l, err := c.Sessions().Open(t.Context(), time.Minute, func(err error) { cut <- err })
+		c, lost := h.client(), make(chan error, 1)
+		l, err := c.Sessions().Open(t.Context(), time.Minute, func(err error) { lost <- err })
 		if err != nil {
 			t.Fatal(err)
 		}
 		h.loseAttachResponse(c)
-		take := func() {
+		attachElsewhere := func() {
 			_, err := h.Sessions.Attach(t.Context(), l.ID, l.Password[:], time.Minute,
 				func(error) {})
 			if err != nil {
@@ -149,11 +148,11 @@ func TestOwnLateAttempt(t *testing.T) {
 			}
 			<-time.After(time.Second)
 		}
-		if take(); len(cut) > 0 || h.holders() != 1 {
-			t.Errorf("%d members have it after the late attempt", h.holders())
+		if attachElsewhere(); len(lost) > 0 || h.holders() != 1 {
+			t.Errorf("holders after the late attach = %d, want 1 and no session loss", h.holders())
 		}
-		if take(); len(cut) != 1 || h.holders() != 0 {
-			t.Errorf("%d members have it after somebody else has taken it", h.holders())
+		if attachElsewhere(); len(lost) != 1 || h.holders() != 0 {
+			t.Errorf("holders after another client attached = %d, want 0 and one session loss", h.holders())
 		}
 	})
 }
@@ -163,11 +162,11 @@ func TestSlowRecoveryContinuesWhileItProgresses(t *testing.T) {
 		h := newTestCluster(t, 2, memtier.Options{})
 		c := h.client()
 		const watches = 100
-		told := make(eventChan, watches)
+		events := make(eventChan, watches)
 		for i := range watches {
 			_, err := c.Read(t.Context(), tiers.Query{
 				Path:  fmt.Sprintf("/nowhere-%d", i),
-				Watch: &tiers.WatchSpec{Watcher: told, Scope: tiers.ScopeData},
+				Watch: &tiers.WatchSpec{Watcher: events, Scope: tiers.ScopeData},
 			})
 			if !errors.Is(err, tiers.ErrNoNode) {
 				t.Fatal(err)
@@ -179,7 +178,7 @@ func TestSlowRecoveryContinuesWhileItProgresses(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*stallTimeout)
 		defer cancel()
 		if _, err := c.Read(ctx, tiers.Query{Path: "/"}); err != nil {
-			t.Errorf("after %d watches: %v", watches, err)
+			t.Errorf("Read() after rearming %d watches = %v, want nil", watches, err)
 		}
 	})
 }

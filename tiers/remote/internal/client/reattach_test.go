@@ -17,15 +17,15 @@ func TestReconnectedHolderKeepsSessionAfterLostAttach(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newTestCluster(t, 1, memtier.Options{})
 				h.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
-				c, left := h.client(), make(chan error, 1)
-				l, err := c.Sessions().Open(t.Context(), timeout, func(err error) { left <- err })
+				c, lost := h.client(), make(chan error, 1)
+				l, err := c.Sessions().Open(t.Context(), timeout, func(err error) { lost <- err })
 				if err != nil {
 					t.Fatal(err)
 				}
 				h.loseAttachResponse(c)
 				to := c
 				if elsewhere {
-					for range 2 * timeout / time.Second { // the client is still there
+					for range 2 * timeout / time.Second { // keep the session alive
 						c.Sessions().Touch(l.ID)
 						<-time.After(time.Second)
 					}
@@ -39,11 +39,11 @@ func TestReconnectedHolderKeepsSessionAfterLostAttach(t *testing.T) {
 					t.Fatal(err)
 				}
 				<-time.After(time.Second)
-				if len(left) != 1 || !errors.Is(<-left, tiers.ErrSessionMoved) {
-					t.Error("the old connection has not lost it")
+				if len(lost) != 1 || !errors.Is(<-lost, tiers.ErrSessionMoved) {
+					t.Error("the previous holder was not notified with ErrSessionMoved")
 				}
 				if n := h.holders(); n != 1 {
-					t.Errorf("the session has %d holders", n)
+					t.Errorf("the session has %d holders, want 1", n)
 				}
 			})
 		})
@@ -53,22 +53,22 @@ func TestReconnectedHolderKeepsSessionAfterLostAttach(t *testing.T) {
 func TestFailoverReattachesSessionToNewestConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
-		c, left := h.client(), make(chan error, 1)
-		l, err := c.Sessions().Open(t.Context(), time.Minute, func(err error) { left <- err })
+		c, lost := h.client(), make(chan error, 1)
+		l, err := c.Sessions().Open(t.Context(), time.Minute, func(err error) { lost <- err })
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i := range 8 { // each is a holder for whom the one before has to make room
+		for i := range 8 { // each new holder displaces the previous one
 			next := &heldSession{lease: l, holder: true, counts: true,
-				cut: func(err error) { left <- err }}
+				cut: func(err error) { lost <- err }}
 			next.lease.Grip = 1<<40 + uint64(i)
 			next.attachment = next.lease.Grip
 			c.sessions.add(next)
 			h.net.Reset("10.0.0.1", "10.0.1.1")
 			<-time.After(time.Second)
-			if len(left) != 1 || !errors.Is(<-left, tiers.ErrSessionMoved) ||
+			if len(lost) != 1 || !errors.Is(<-lost, tiers.ErrSessionMoved) ||
 				c.sessions.release(l) != nil {
-				t.Fatal("the holder before has not lost the session")
+				t.Fatal("the previous holder did not lose the session")
 			}
 			if l = next.lease; h.holders() != 1 {
 				t.Fatal("the latest holder has lost the session")

@@ -34,12 +34,12 @@ func TestSettledWriteReportsItsOwnVersion(t *testing.T) {
 				do(t, c, create("/old", tiers.Persistent))
 				h.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
 				p := c.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{op}})
-				<-time.After(15 * time.Millisecond) // the answer is on its way
+				<-time.After(15 * time.Millisecond) // the response is in flight
 				host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
 				h.net.Down(host)
-				theirs := tiers.Op{Kind: tiers.OpSetData, Path: op.Path, Version: tiers.AnyVersion}
+				otherWrite := tiers.Op{Kind: tiers.OpSetData, Path: op.Path, Version: tiers.AnyVersion}
 				for range 2 {
-					do(t, h.Tier, theirs)
+					do(t, h.Tier, otherWrite)
 				}
 				r, err := p.Wait(t.Context())
 				if err != nil {
@@ -47,16 +47,16 @@ func TestSettledWriteReportsItsOwnVersion(t *testing.T) {
 				}
 				got := r.Results[0].Stat
 				if got.Mzxid != r.Zxid {
-					t.Errorf("it was commit %v, and the znode is told to be of %v", r.Zxid,
+					t.Errorf("receipt zxid = %v, Mzxid = %v; want them equal", r.Zxid,
 						got.Mzxid)
 				}
 				if op.Kind == tiers.OpSetData && got.Version != 1 {
 					t.Errorf("version = %d, want 1", got.Version)
 				}
-				theirs.Version = got.Version
-				_, err = tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{theirs}})
+				otherWrite.Version = got.Version
+				_, err = tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{otherWrite}})
 				if !errors.Is(err, tiers.ErrBadVersion) {
-					t.Errorf("a write that relies on version %d: %v", got.Version, err)
+					t.Errorf("write conditional on version %d = %v, want ErrBadVersion", got.Version, err)
 				}
 			})
 		})
@@ -76,17 +76,17 @@ func TestWriteOvertakenByReattachIsResent(t *testing.T) {
 		p := c.Submit(t.Context(), tiers.Txn{
 			Session: l.ID, Request: 1, Ops: []tiers.Op{create("/x", tiers.Ephemeral)},
 		})
-		<-time.After(5 * time.Millisecond) // it is on its way
+		<-time.After(5 * time.Millisecond) // the request is in flight
 		host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
 		h.net.Down(host)
 		if r, err := p.Wait(t.Context()); err != nil || r.Results[0].Path != "/x" {
-			t.Errorf("%+v, %v", r, err)
+			t.Errorf("Wait() = %+v, %v; want /x created", r, err)
 		}
 	})
 }
 
 // A resent read must not show the effect of a write that followed it.
-func TestReadsAheadOfSettledWrites(t *testing.T) {
+func TestReadsBeforeSettledWriteAreNotResent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		c := h.client()
@@ -109,22 +109,22 @@ func TestReadsAheadOfSettledWrites(t *testing.T) {
 		written := c.Submit(t.Context(), tiers.Txn{Session: l.ID, Ops: []tiers.Op{{
 			Kind: tiers.OpSetData, Path: "/x", Data: []byte("new"), Version: 0,
 		}}})
-		behind := read("/x")
-		<-time.After(15 * time.Millisecond) // the answers are on their way
+		laterRead := read("/x")
+		<-time.After(15 * time.Millisecond) // the responses are in flight
 		host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
 		h.net.Down(host)
 		if r, err := x.Wait(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("ahead of the write: %q, %v", r.View.Data, err)
+			t.Errorf("read before the write = %q, %v; want ErrUnavailable", r.View.Data, err)
 		}
 		// The write may have released a lock that protects the other znode.
 		if _, err := y.Wait(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
 			t.Errorf("earlier read of another znode returned %v, want ErrUnavailable", err)
 		}
 		if _, err := written.Wait(t.Context()); err != nil {
-			t.Errorf("the write: %v", err)
+			t.Errorf("write = %v, want nil", err)
 		}
-		if r, err := behind.Wait(t.Context()); err != nil || string(r.View.Data) != "new" {
-			t.Errorf("behind the write: %q, %v", r.View.Data, err)
+		if r, err := laterRead.Wait(t.Context()); err != nil || string(r.View.Data) != "new" {
+			t.Errorf("read after the write = %q, %v; want the new data", r.View.Data, err)
 		}
 	})
 }
@@ -134,7 +134,7 @@ func TestWritesAreSettledConcurrently(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		h.outcomeDelay = 3 * time.Millisecond
 		c := h.client()
-		var answers []*tiers.Pending
+		var responses []*tiers.Pending
 		const sessions, writes = 300, 300
 		var leases []tiers.Lease
 		for range sessions {
@@ -146,7 +146,7 @@ func TestWritesAreSettledConcurrently(t *testing.T) {
 		}
 		h.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
 		submit := func(l *tiers.Lease) {
-			answers = append(answers, c.Submit(t.Context(), tiers.Txn{
+			responses = append(responses, c.Submit(t.Context(), tiers.Txn{
 				Session: l.ID, Ops: []tiers.Op{create("/x-", tiers.PersistentSequential)},
 			}))
 		}
@@ -156,21 +156,21 @@ func TestWritesAreSettledConcurrently(t *testing.T) {
 		for range writes {
 			submit(&leases[0])
 		}
-		<-time.After(15 * time.Millisecond) // the answers are on their way
+		<-time.After(15 * time.Millisecond) // the responses are in flight
 		host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
 		h.net.Down(host)
-		begun := time.Now()
-		for _, p := range answers {
+		started := time.Now()
+		for _, p := range responses {
 			if _, err := p.Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if took := time.Since(begun); took > 500*time.Millisecond {
-			t.Errorf("it took %v", took)
+		if took := time.Since(started); took > 500*time.Millisecond {
+			t.Errorf("settling took %v, want at most 500ms", took)
 		}
 		v, err := c.Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantChildren})
 		if err != nil || len(v.Children) != sessions+writes+1 { // and /zookeeper
-			t.Errorf("%d znodes, %v", len(v.Children), err)
+			t.Errorf("/ has %d children, %v; want %d", len(v.Children), err, sessions+writes+1)
 		}
 	})
 }

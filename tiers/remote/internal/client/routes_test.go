@@ -12,20 +12,20 @@ import (
 )
 
 // Adding the route of tiers.OwnPath keeps the connection. Other route changes close it.
-func TestRouteUpdates(t *testing.T) {
+func TestRouteChangesReconnectExceptForOwnPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.kill(0)
-		var bell atomic.Pointer[chan struct{}]
+		var changed atomic.Pointer[chan struct{}]
 		change := func(prefixes ...string) {
 			h.prefixes.Store(&prefixes)
 			next := make(chan struct{})
-			if old := bell.Swap(&next); old != nil {
+			if old := changed.Swap(&next); old != nil {
 				close(*old)
 			}
 		}
 		change()
-		h.rerouted = func() <-chan struct{} { return *bell.Load() }
+		h.rerouted = func() <-chan struct{} { return *changed.Load() }
 		h.start(0)
 		c := h.client()
 		for _, step := range []struct {
@@ -45,7 +45,7 @@ func TestRouteUpdates(t *testing.T) {
 			slices.Sort(want)
 			if n := c.Stats().Reconnects; !slices.Equal(got, want) || n != step.reconnects ||
 				c.Member() == "" {
-				t.Errorf("it knows %v, want %v; it has come again %d times, want %d", got, want, n,
+				t.Errorf("Prefixes() = %v, want %v; reconnects = %d, want %d", got, want, n,
 					step.reconnects)
 			}
 		}

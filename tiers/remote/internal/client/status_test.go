@@ -14,7 +14,7 @@ import (
 )
 
 // Try fails immediately without a member, and the client connects once one starts.
-func TestTry(t *testing.T) {
+func TestTryFailsImmediatelyWithoutMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.kill(0)
@@ -29,26 +29,26 @@ func TestTry(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		begun := time.Now()
+		started := time.Now()
 		if err := c.Try(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("without a member: %v", err)
+			t.Errorf("Try() without a member = %v, want ErrUnavailable", err)
 		}
 		_, err = c.Read(t.Context(), tiers.Query{Path: "/a"})
-		if took := time.Since(begun); !errors.Is(err, tiers.ErrUnavailable) || took > time.Second {
-			t.Errorf("a read: %v, after %v", err, took)
+		if took := time.Since(started); !errors.Is(err, tiers.ErrUnavailable) || took > time.Second {
+			t.Errorf("Read() = %v after %v, want ErrUnavailable within 1s", err, took)
 		}
 		if c.Contract("/a/b") != strong || c.Contract("/b").Tier != "x" {
-			t.Errorf("it assumes %+v, %+v", c.Contract("/a/b"), c.Contract("/b"))
+			t.Errorf("offline contracts = %+v, %+v; want the configured ones", c.Contract("/a/b"), c.Contract("/b"))
 		}
 		h.start(0)
 		if err := c.Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.Try(t.Context()); err != nil {
-			t.Errorf("with a member: %v", err)
+			t.Errorf("Try() with a member = %v, want nil", err)
 		}
 		if c.Contract("/a/b") == strong {
-			t.Error("it does not believe the member")
+			t.Error("Contract() returned the configured contract, want the member's")
 		}
 	})
 }
@@ -83,12 +83,12 @@ func TestReconnectsAfterFailureFollowingHandshake(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		begun := time.Now()
+		started := time.Now()
 		if err := c.Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(begun); took > time.Second || dials.Load() != 2 {
-			t.Errorf("it took %v and %d connections", took, dials.Load())
+		if took := time.Since(started); took > time.Second || dials.Load() != 2 {
+			t.Errorf("Ready took %v and %d connections, want at most 1s and 2", took, dials.Load())
 		}
 	})
 }
@@ -106,7 +106,7 @@ func TestAdoptionResetsZxid(t *testing.T) {
 		if _, err := c.Read(t.Context(), tiers.Query{Path: "/a"}); err != nil {
 			t.Fatal(err)
 		}
-		was := c.Zxid()
+		before := c.Zxid()
 		name, _ := c.Whereabouts()
 		h.kill(0)
 		synctest.Wait()
@@ -119,8 +119,8 @@ func TestAdoptionResetsZxid(t *testing.T) {
 		}
 		_, err := c.Read(t.Context(), tiers.Query{Path: "/"})
 		now, _ := c.Whereabouts()
-		if err != nil || c.Zxid() >= was || name != "house" || now != "other" {
-			t.Errorf("%v; at %v in %q after %v in %q", err, c.Zxid(), now, was, name)
+		if err != nil || c.Zxid() >= before || name != "house" || now != "other" {
+			t.Errorf("Read() = %v, zxid %v in cluster %q after %v in %q; want a lower zxid in the new cluster", err, c.Zxid(), now, before, name)
 		}
 	})
 }

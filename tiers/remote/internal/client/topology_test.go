@@ -8,7 +8,7 @@ import (
 )
 
 // Topology records of other releases, which have fewer or more fields, are accepted.
-func TestAlone(t *testing.T) {
+func TestQuorumLossIsDecodedFromAnyTopologyVersion(t *testing.T) {
 	type shorter struct {
 		_msgpack struct{} `msgpack:",as_array"`
 		Members  []string
@@ -24,24 +24,24 @@ func TestAlone(t *testing.T) {
 	}
 	c := new(Client)
 	for _, x := range []struct {
-		told  any
-		alone bool
+		record any
+		alone  bool
 	}{
 		{&protocol.Topology{Cut: true}, true}, {&shorter{Cluster: "a"}, false},
 		{&longer{Cut: true}, true},
 		{&protocol.Topology{}, false},
 	} {
-		b, err := wire.Marshal(x.told)
+		b, err := wire.Marshal(x.record)
 		if err == nil {
 			err = c.topology.applyUpdate(b, newClusterPin(nil))
 		}
 		if err != nil || c.Alone() != x.alone {
-			t.Errorf("after %+v it is alone: %v, %v", x.told, c.Alone(), err)
+			t.Errorf("after %+v: Alone() = %v, %v; want %v", x.record, c.Alone(), err, x.alone)
 		}
 	}
-	near := new(feedTable)
-	near.noQuorum.Store(true)
-	if c.rpc.relay = near; !c.Alone() {
-		t.Error("the relay's member has no majority, and the client does not know")
+	relay := new(feedTable)
+	relay.noQuorum.Store(true)
+	if c.rpc.relay = relay; !c.Alone() {
+		t.Error("Alone() = false although the relay's member has no quorum")
 	}
 }

@@ -57,7 +57,7 @@ func (ws scriptedTable) change(zxid int, numbers ...uint64) {
 
 // Members of release 0.3.0 give changes on eventual routes no position.
 func TestRearmedWatchFiresAtSameZxid(t *testing.T) {
-	ws, w := newScriptedTable(t, tiers.Contract{Tier: "eventual"}), new(changes)
+	ws, w := newScriptedTable(t, tiers.Contract{Tier: "eventual"}), new(eventCounter)
 	change := func(numbers ...uint64) {
 		t.Helper()
 		if ws.change(7, numbers...); w.Swap(0) != 1 {
@@ -77,7 +77,7 @@ var replicated = tiers.Contract{Tier: "readonly", ReplicatedZxids: true}
 
 // The response to the first read arrives after its event, and after the response to the second.
 func TestLateResponseKeepsNewerWatch(t *testing.T) {
-	ws, w := newScriptedTable(t, replicated), new(changes)
+	ws, w := newScriptedTable(t, replicated), new(eventCounter)
 	first, respondFirst := ws.request(w, tiers.ScopeData)
 	second, respondSecond := ws.request(w, tiers.ScopeData)
 	ws.change(2, first)
@@ -90,7 +90,7 @@ func TestLateResponseKeepsNewerWatch(t *testing.T) {
 
 // The member fails after it has sent the event for a read, but not the response.
 func TestResentReadArmsFiredWatchAgain(t *testing.T) {
-	ws, w := newScriptedTable(t, replicated), new(changes)
+	ws, w := newScriptedTable(t, replicated), new(eventCounter)
 	number, respond := ws.request(w, tiers.ScopeData)
 	ws.change(2, number)
 	ws.attach(ws.link)

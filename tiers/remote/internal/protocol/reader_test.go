@@ -10,16 +10,16 @@ import (
 
 // randomReader returns its data in reads of random sizes.
 type randomReader struct {
-	left []byte
-	r    *rand.Rand
+	remaining []byte
+	r         *rand.Rand
 }
 
 func (c *randomReader) Read(b []byte) (int, error) {
-	if len(c.left) == 0 {
+	if len(c.remaining) == 0 {
 		return 0, io.EOF
 	}
-	n := copy(b, c.left[:1+c.r.IntN(min(len(c.left), 1+c.r.IntN(4*busyBuffer)))])
-	c.left = c.left[n:]
+	n := copy(b, c.remaining[:1+c.r.IntN(min(len(c.remaining), 1+c.r.IntN(4*busyBuffer)))])
+	c.remaining = c.remaining[n:]
 	return n, nil
 }
 
@@ -32,8 +32,8 @@ func TestReaderPreservesStream(t *testing.T) {
 		}
 		in, got := newReader(&randomReader{sent, r}, ServerBuffer), []byte(nil)
 		for len(got) < len(sent) {
-			left := len(sent) - len(got)
-			head, err := in.next(min(13, left))
+			remaining := len(sent) - len(got)
+			head, err := in.next(min(13, remaining))
 			if err != nil {
 				t.Fatalf("seed %d, after %d bytes: %v", seed, len(got), err)
 			}
@@ -45,43 +45,43 @@ func TestReaderPreservesStream(t *testing.T) {
 			got = append(got, body...)
 		}
 		if !bytes.Equal(got, sent) {
-			t.Fatalf("seed %d: it is not what was sent", seed)
+			t.Fatalf("seed %d: received bytes differ from the sent bytes", seed)
 		}
 		if _, err := in.next(1); !errors.Is(err, io.EOF) {
-			t.Errorf("seed %d, at the end: %v", seed, err)
+			t.Errorf("seed %d: next() at the end = %v, want EOF", seed, err)
 		}
 	}
 	in := newReader(bytes.NewReader([]byte("half")), ServerBuffer)
 	if _, err := in.next(13); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("half a frame: %v", err)
+		t.Errorf("next() on a partial frame = %v, want ErrUnexpectedEOF", err)
 	}
 }
 
 // sizeRecorder records the buffer size of the latest Read.
 type sizeRecorder struct {
-	left []byte
-	room int
+	remaining []byte
+	size      int
 }
 
 func (a *sizeRecorder) Read(b []byte) (int, error) {
-	a.room = len(b)
-	if len(a.left) == 0 {
+	a.size = len(b)
+	if len(a.remaining) == 0 {
 		return 0, io.EOF
 	}
-	n := copy(b, a.left)
-	a.left = a.left[n:]
+	n := copy(b, a.remaining)
+	a.remaining = a.remaining[n:]
 	return n, nil
 }
 
 func TestReaderReturnsToIdleBuffer(t *testing.T) {
-	from := &sizeRecorder{left: make([]byte, busyBuffer+1000)}
+	from := &sizeRecorder{remaining: make([]byte, busyBuffer+1000)}
 	in := newReader(from, ServerBuffer)
 	for range (busyBuffer + 1000) / 8 {
 		if _, err := in.next(8); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := in.next(8); !errors.Is(err, io.EOF) || from.room != ServerBuffer {
-		t.Errorf("it waits with %d bytes: %v", from.room, err)
+	if _, err := in.next(8); !errors.Is(err, io.EOF) || from.size != ServerBuffer {
+		t.Errorf("idle read used a %d-byte buffer and returned %v, want ServerBuffer and EOF", from.size, err)
 	}
 }

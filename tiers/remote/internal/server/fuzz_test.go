@@ -33,18 +33,18 @@ func (replayConn) LocalAddr() net.Addr { return &net.TCPAddr{} }
 // FuzzAgentConn checks that no request crashes the server or leaks quota.
 func FuzzAgentConn(f *testing.F) {
 	watch := protocol.WatchSpec{Number: 1, Scope: uint8(tiers.ScopeData)}
-	kept := protocol.WatchSpec{Number: 2, Scope: uint8(tiers.ScopeRecursive)}
-	who := []protocol.Identity{{Scheme: "digest", ID: "a:b"}, {Scheme: "super"}}
-	write := protocol.Txn{Request: 1, Caller: who,
+	persistent := protocol.WatchSpec{Number: 2, Scope: uint8(tiers.ScopeRecursive)}
+	identity := []protocol.Identity{{Scheme: "digest", ID: "a:b"}, {Scheme: "super"}}
+	write := protocol.Txn{Request: 1, Caller: identity,
 		Ops: []protocol.Op{{Kind: 1, Path: "/a", ACL: []protocol.ACL{{Perms: 31, Scheme: "auth"}}}}}
 	open := &protocol.Attach{Timeout: int64(time.Minute)}
 	for _, pair := range [][2]struct {
 		kind   protocol.Kind
 		record any
 	}{
-		{{protocol.KindRead, &protocol.Query{Path: "/", Want: 2, Caller: who, Watch: watch}},
+		{{protocol.KindRead, &protocol.Query{Path: "/", Want: 2, Caller: identity, Watch: watch}},
 			{protocol.KindCancel, nil}},
-		{{protocol.KindAddWatch, &protocol.Query{Path: "/", Watch: kept}},
+		{{protocol.KindAddWatch, &protocol.Query{Path: "/", Watch: persistent}},
 			{protocol.KindSubmit, &write}},
 		{{protocol.KindSubmit, &write}, {protocol.KindFollow,
 			&protocol.Query{Path: "/a", After: 1, Watch: watch}}},
@@ -92,10 +92,10 @@ func FuzzAgentConn(f *testing.F) {
 			protocol.ServerBuffer), Agent{Identities: []tiers.Identity{{Scheme: "x509",
 			ID: "CN=web"}}}, a)
 		if err := ac.run(); err == nil {
-			t.Error("the connection has not ended")
+			t.Error("run() = nil, want an error at the end of the input")
 		}
 		if a.requests != 0 || a.bytes != 0 || a.watches != 0 || a.sessions != 0 {
-			t.Errorf("left: %+v", a)
+			t.Errorf("quota after closing = %+v, want all counters zero", a)
 		}
 	})
 }

@@ -63,9 +63,9 @@ func TestQuotaLimitsOnlyItsAgent(t *testing.T) {
 		for _, a = range s.quotas.byAgent {
 		}
 		s.quotas.mu.Unlock()
-		set := func(what *int, n int) {
+		set := func(counter *int, n int) {
 			a.mu.Lock()
-			*what += n
+			*counter += n
 			a.mu.Unlock()
 		}
 		other := connect("CN=db")
@@ -87,25 +87,25 @@ func TestQuotaLimitsOnlyItsAgent(t *testing.T) {
 			t.Error(err)
 		}
 		if err := watch(greedy, "/b"); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("one watch too many: %v", err)
+			t.Errorf("watch above the quota = %v, want ErrUnavailable", err)
 		}
 		if err := greedy.AddWatch("/", tiers.ScopeRecursive, idleWatcher{}); !errors.Is(err,
 			tiers.ErrUnavailable) {
-			t.Errorf("one kept watch too many: %v", err)
+			t.Errorf("persistent watch above the quota = %v, want ErrUnavailable", err)
 		}
 		set(&a.watches, -1)
 		if err := errors.Join(watch(greedy, "/b"), watch(other, "/b")); err != nil {
 			t.Error(err)
 		}
 
-		set(&a.sessions, maxSessions-2) // its own is there
+		set(&a.sessions, maxSessions-2) // the agent's own session counts too
 		l, err := open(greedy)
 		if err != nil {
 			t.Fatal(err)
 		}
 		greedy.Sessions().Detach(l)
 		if _, err := open(greedy); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("one session too many, as the last one lives on: %v", err)
+			t.Errorf("Open() while a detached session fills the quota = %v, want ErrUnavailable", err)
 		}
 		if _, err := open(other); err != nil {
 			t.Error(err)
@@ -113,19 +113,19 @@ func TestQuotaLimitsOnlyItsAgent(t *testing.T) {
 		l, err = greedy.Sessions().Attach(t.Context(), l.ID, l.Password[:], time.Minute,
 			func(error) {})
 		if err != nil {
-			t.Fatalf("back in its session: %v", err)
+			t.Fatalf("Attach() to the agent's detached session = %v, want nil", err)
 		}
 		greedy.Sessions().Detach(l)
 		<-time.After(2 * time.Minute)
 		if _, err := open(greedy); err != nil {
-			t.Errorf("the last one has ended: %v", err)
+			t.Errorf("Open() after the detached session expired = %v, want nil", err)
 		}
 
 		set(&a.conns, maxConns-1)
-		for who, want := range map[string]error{"CN=web": tiers.ErrUnavailable, "CN=db": nil} {
+		for identity, want := range map[string]error{"CN=web": tiers.ErrUnavailable, "CN=db": nil} {
 			if _, err := s.quotas.addConn(&Agent{Identities: []tiers.Identity{{Scheme: "x509",
-				ID: who}}}); !errors.Is(err, want) {
-				t.Errorf("one more connection of %s: %v", who, err)
+				ID: identity}}}); !errors.Is(err, want) {
+				t.Errorf("addConn(%s) = %v, want %v", identity, err, want)
 			}
 		}
 	})
@@ -136,26 +136,26 @@ func TestRequestsWaitForQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, done := new(quota), make(chan struct{})
 		if !a.acquire(2*maxRequestBytes, done) {
-			t.Fatal("a long request is not let in")
+			t.Fatal("a sole oversize request was not admitted")
 		}
-		let := make(chan bool, 2)
-		go func() { let <- a.acquire(1, done) }()
+		admitted := make(chan bool, 2)
+		go func() { admitted <- a.acquire(1, done) }()
 		synctest.Wait()
-		if len(let) != 0 {
-			t.Error("a second one does not wait")
+		if len(admitted) != 0 {
+			t.Error("the second request did not wait for quota")
 		}
 		a.release(2 * maxRequestBytes)
-		if !<-let {
-			t.Error("the second one is not let in")
+		if !<-admitted {
+			t.Error("the second request was not admitted after the release")
 		}
 		for range maxRequests - 1 {
 			a.acquire(0, done)
 		}
-		go func() { let <- a.acquire(0, done) }()
+		go func() { admitted <- a.acquire(0, done) }()
 		synctest.Wait()
 		close(done)
-		if <-let {
-			t.Error("one is let in beyond the limit")
+		if <-admitted {
+			t.Error("a request above maxRequests was admitted")
 		}
 	})
 }
