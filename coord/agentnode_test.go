@@ -19,11 +19,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A node that is an agent is used as a member is, outlives members, and says what it can't do.
-func TestRoleAgent(t *testing.T) {
-	disks := t.TempDir()
+// A Node with Role Agent offers the same API as a member. Operations that need a replica return
+// ErrNotMember.
+func TestAgentNodeSurvivesMemberRestartsAndRejectsMemberOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 3, disks, nil)
+		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
 		join := []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"}
 		n := openNode(t, Config{Role: Agent, Join: join, Network: c.net.Host("10.0.1.1")})
@@ -39,16 +39,16 @@ func TestRoleAgent(t *testing.T) {
 			c.Kill(m.name, 0)
 			<-time.After(3 * time.Second)
 			if v, _, err := n.Get(t.Context(), "/config/a"); err != nil || string(v) != "1" {
-				t.Errorf("without %s: %q, %v", m.name, v, err)
+				t.Errorf("Get(/config/a) while %s is down = %q, %v, want 1", m.name, v, err)
 			}
 			if err := c.Start(m.name); err != nil {
 				t.Fatal(err)
 			}
 			c.starts.Wait()
-			ready(t, m.now())
+			ready(t, m.current())
 		}
 		if err := held.Context().Err(); err != nil {
-			t.Errorf("the lock is lost: %v", context.Cause(held.Context()))
+			t.Errorf("lock lost with cause %v, want it held across member restarts", context.Cause(held.Context()))
 		}
 
 		relay, err := agent.Open(t.Context(), agent.Config{
@@ -64,37 +64,37 @@ func TestRoleAgent(t *testing.T) {
 		ready(t, behind)
 		if v, _, err := behind.Get(t.Context(), "/config/a"); string(v) != "1" ||
 			relay.Agents() != 1 {
-			t.Errorf("by way of a relay with %d agents: %q, %v", relay.Agents(), v, err)
+			t.Errorf("Get(/config/a) through a relay with %d agents = %q, %v, want 1 agent and value 1", relay.Agents(), v, err)
 		}
 
-		m := c.members[0].now()
+		m := c.members[0].current()
 		want := m.Settings().Routes
 		for i := range want {
-			want[i].History, want[i].HistoryAge = 0, 0 // an agent does not know
+			want[i].History, want[i].HistoryAge = 0, 0 // agents do not receive these fields
 		}
 		if got := n.Settings().Routes; !slices.Equal(got, want) {
 			t.Errorf("routes %v, want %v", got, want)
 		}
 		if c := n.Tier().Contract(tiers.OwnPath); c.Tier != TierReadonly {
-			t.Errorf("%s is %s for an agent", tiers.OwnPath, c.Tier)
+			t.Errorf("tier of %s on an agent = %s, want readonly", tiers.OwnPath, c.Tier)
 		}
 		if got := n.Membership(); got != m.Membership() || got == "" {
-			t.Errorf("the members are %q", got)
+			t.Errorf("Membership() = %q, want %q", got, m.Membership())
 		}
 		if s := n.Status(); !s.Ready || s.Role != Agent || s.Zxid == 0 || n.ReadyErr() != nil ||
 			n.DiscoveryErr() != nil || n.QuorumLost() || n.ReadOnly() || n.Expelled() != nil {
-			t.Errorf("%+v", s)
+			t.Errorf("Status() = %+v, want a ready, healthy agent with a zxid", s)
 		}
 		o, err := n.OutcomeOf(t.Context(), 0, 1, time.Time{}, false)
 		if want, errAt := m.OutcomeOf(t.Context(), 0, 1, time.Time{}, false); o.Fate != want.Fate ||
 			(err == nil) != (errAt == nil) {
-			t.Errorf("an outcome: %+v, %v, and at a member %+v, %v", o, err, want, errAt)
+			t.Errorf("OutcomeOf = %+v, %v, want the member's result %+v, %v", o, err, want, errAt)
 		}
 		if n.Addr() != nil || n.MemberList(t.Context()) != nil || n.SessionList() != nil ||
 			n.Number("m1") != 0 || n.Metrics() != (Metrics{}) {
-			t.Error("it tells of itself what only a member has")
+			t.Error("Addr, MemberList, SessionList, Number or Metrics is nonzero on an agent, want zero values")
 		}
-		for what, err := range map[string]error{
+		for desc, err := range map[string]error{
 			"backup":  second(n.Backup(t.Context(), new(bytes.Buffer), false)),
 			"restore": second(n.Restore(t.Context(), new(bytes.Buffer))),
 			"routes":  second(n.ChangeRoutes(t.Context(), RouteChange{})),
@@ -105,27 +105,25 @@ func TestRoleAgent(t *testing.T) {
 			"leave":   n.Leave(t.Context(), false),
 		} {
 			if !errors.Is(err, ErrNotMember) {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s on an agent = %v, want ErrNotMember", desc, err)
 			}
 		}
 		next, stop := iter.Pull2(n.Watch(t.Context(), "/config/a"))
 		defer stop()
 		if e, err, _ := next(); err != nil || string(e.Value) != "1" {
-			t.Errorf("the watch begins with %+v, %v", e, err)
+			t.Errorf("first watch event = %+v, %v, want value 1", e, err)
 		}
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}
 		if _, _, err := n.Get(t.Context(), "/config/a"); !errors.Is(err, tiers.ErrClosed) {
-			t.Errorf("after its end: %v", err)
+			t.Errorf("Get after Close = %v, want ErrClosed", err)
 		}
 	})
 }
 
-func second[T any](_ T, err error) error { return err }
-
-// An agent shows members the key or the certificate that they want, and says what it lacks.
-func TestRoleAgentIsLetIn(t *testing.T) {
+// An agent that has neither the cluster key nor a certificate is rejected, and Ready returns why.
+func TestAgentNodeAuthenticatesWithKeyOrCertificate(t *testing.T) {
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(key, []byte(NewKey()), 0o600); err != nil {
@@ -136,12 +134,12 @@ func TestRoleAgentIsLetIn(t *testing.T) {
 	join := []string{one.Addr().String()}
 	ready(t, openNode(t, Config{Role: Agent, Join: join, KeyFile: key}))
 	without := openNode(t, Config{Role: Agent, Join: join})
-	until(t, "it is refused without the key", func() bool {
+	until(t, "the agent without a key is rejected", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		err := without.Ready(ctx)
 		if err == nil {
-			t.Fatal("it is let in without the key")
+			t.Fatal("Ready without a key = nil, want an error")
 		}
 		return strings.Contains(err.Error(), "certificates")
 	})
@@ -165,7 +163,7 @@ func TestRoleAgentIsLetIn(t *testing.T) {
 	} {
 		if n, err := Open(t.Context(), c); err == nil {
 			n.Close()
-			t.Errorf("%+v is opened", c)
+			t.Errorf("Open(%+v) succeeded, want an error", c)
 		}
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// An agent with a directory goes on with what it knew when it starts without members, and its
-// program can become a member there.
-func TestAgentWithDir(t *testing.T) {
-	disks, dir := t.TempDir(), t.TempDir()
+// An agent that restarts while all members are down serves cached values from its directory. The
+// directory can later be used by a member.
+func TestAgentNodeServesDiskCacheWithoutMembers(t *testing.T) {
+	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 1, disks, nil)
+		c := newTestCluster(t, 1, 1, nil)
 		defer c.close()
 		cfg := Config{
 			Role: Agent, Join: []string{"10.0.0.1:7400"}, Network: c.net.Host("10.0.1.1"), Dir: dir,
@@ -38,18 +38,18 @@ func TestAgentWithDir(t *testing.T) {
 		c.Kill("m1", 0)
 		<-time.After(time.Hour)
 		n = openNode(t, cfg)
-		begun := time.Now()
+		began := time.Now()
 		for path, want := range map[string]string{"/config/a": "1", "/services/api/one": "2"} {
 			v, err := n.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 			if err != nil || string(v.Data) != want || v.Staleness < time.Hour {
-				t.Errorf("%s: %q, %v old, %v", path, v.Data, v.Staleness, err)
+				t.Errorf("Read(%s) = %q, staleness %v, %v, want %q, at least 1h stale", path, v.Data, v.Staleness, err, want)
 			}
 		}
 		if _, _, err := n.Get(t.Context(), "/locks"); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("a strong route: %v", err)
+			t.Errorf("Get on a strong route = %v, want ErrUnavailable", err)
 		}
-		if took := time.Since(begun); took > 2*agentconn.ContactTimeout {
-			t.Errorf("it took %v", took)
+		if took := time.Since(began); took > 2*agentconn.ContactTimeout {
+			t.Errorf("offline reads took %v, want at most %v", took, 2*agentconn.ContactTimeout)
 		}
 		if err := c.Start("m1"); err != nil {
 			t.Fatal(err)
@@ -61,13 +61,13 @@ func TestAgentWithDir(t *testing.T) {
 		}
 		v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/config/a", Want: tiers.WantData})
 		if err != nil || string(v.Data) != "3" || v.Staleness > time.Minute {
-			t.Errorf("with a member: %q, %v old, %v", v.Data, v.Staleness, err)
+			t.Errorf("Read after reconnecting = %q, staleness %v, %v, want a fresh 3", v.Data, v.Staleness, err)
 		}
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := datadir.Open(dir, "m2"); err != nil {
-			t.Errorf("its program can't become a member: %v", err)
+			t.Errorf("open the agent's directory as a member: %v", err)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 // configuration.
 func TestResumedSessionReadsDiskCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 1, t.TempDir(), nil)
+		c := newTestCluster(t, 1, 1, nil)
 		defer c.close()
 		served := map[string]bool{"/services/a": true, "/config/a": false}
 		dir := t.TempDir()
@@ -23,7 +23,7 @@ func TestResumedSessionReadsDiskCache(t *testing.T) {
 			return err
 		}
 		for path := range served {
-			putValue(t, c.members[0].now(), path, "0")
+			putValue(t, c.members[0].current(), path, "0")
 			failOnError(t, read(path, 0))
 		}
 		<-time.After(5 * time.Second)

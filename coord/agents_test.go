@@ -20,14 +20,14 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-// openAgent connects a program to the members of c.
-func openAgent(t *testing.T, c *lifeCluster, i int, files agent.TLS) *agent.Agent {
+// openAgent starts agent number i and connects it to the members of c.
+func openAgent(t *testing.T, c *testCluster, i int, files agent.TLS) *agent.Agent {
 	t.Helper()
 	return openAgentAt(t, c, i, files, c.addresses())
 }
 
-// openAgentAt is openAgent for an agent that knows these addresses alone.
-func openAgentAt(t *testing.T, c *lifeCluster, i int, files agent.TLS,
+// openAgentAt is like openAgent, but connects to the given addresses.
+func openAgentAt(t *testing.T, c *testCluster, i int, files agent.TLS,
 	addrs []string) *agent.Agent {
 	t.Helper()
 	a, err := agent.Open(t.Context(), agent.Config{
@@ -40,8 +40,7 @@ func openAgentAt(t *testing.T, c *lifeCluster, i int, files agent.TLS,
 	return a
 }
 
-// An agent's tree keeps each contract as a member's does.
-func TestAgentsConform(t *testing.T) {
+func TestAgentsConformToTierContracts(t *testing.T) {
 	longtest.Require(t)
 	for _, base := range []string{"", "/config", "/services"} {
 		t.Run("at "+base, func(t *testing.T) {
@@ -50,16 +49,16 @@ func TestAgentsConform(t *testing.T) {
 				Members: 3, Base: base, SessionTimeout: 4 * time.Second, Bubble: synctest.Test,
 				Histories: base == "/config",
 				New: func(t *testing.T, n int) *tiertest.Cluster {
-					c := newLifeCluster(t, 1, n, t.TempDir(), nil)
-					// Agents connect again when the cluster decides its settings for the first
-					// time.
+					c := newTestCluster(t, 1, n, nil)
+					// Agents reconnect when the cluster first commits its settings, so wait for
+					// that.
 					for _, m := range c.members {
-						for m.now().Settings().Revision == 0 {
+						for m.current().Settings().Revision == 0 {
 							<-time.After(10 * time.Millisecond)
 						}
 					}
 					if base == "/config" {
-						do(t, c.members[0].now().Tier(), 0, create(base, tiers.Persistent))
+						do(t, c.members[0].current().Tier(), 0, create(base, tiers.Persistent))
 					}
 					x := new(tiertest.Cluster)
 					var agents []*agent.Agent
@@ -83,13 +82,15 @@ func TestAgentsConform(t *testing.T) {
 	}
 }
 
-// credentials are files of a cluster with TLS. To be made in a synctest bubble.
+// credentials issues the certificates and tokens of a cluster with TLS. Create it inside the
+// synctest bubble, so that validity periods use fake time.
 type credentials struct {
 	t  *testing.T
 	ca *certs.Authority
 }
 
-// members is for newLifeCluster: agents that have no certificate have their names as tokens.
+// members returns an option for newTestCluster that enables TLS. The members accept "token of NAME"
+// as the token of agent NAME.
 func (x *credentials) members() func(*Config) {
 	key, files := keyFile(x.t, NewKey()), make(map[string]TLS)
 	for _, name := range []string{"m1", "m2", "m3"} {
@@ -114,13 +115,12 @@ func (x *credentials) token(name string) agent.TLS {
 	return agent.TLS{Token: f.Key, CA: f.CA}
 }
 
-// Agents are who their certificates and tokens say, and see and do what that allows. A new
-// certificate is taken over without a restart.
-func TestAgentsAreKnown(t *testing.T) {
-	disks := t.TempDir()
+// Members derive an agent's identity from its certificate or token, and ignore identities that it
+// claims. A renewed certificate takes effect without a restart.
+func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := &credentials{t, newCA(t)}
-		c := newLifeCluster(t, 1, 3, disks, x.members())
+		c := newTestCluster(t, 1, 3, x.members())
 		defer c.close()
 		files := x.certificate("web", time.Minute)
 		web, db := openAgent(t, c, 0, files), openAgent(t, c, 1, x.token("db"))
@@ -132,26 +132,26 @@ func TestAgentsAreKnown(t *testing.T) {
 		private.Path = "/private-too"
 		do(t, db.Tier(), 0, private)
 		super := []tiers.Identity{{Scheme: "super"}, {Scheme: "x509", ID: "CN=web"}, {Scheme: "x509", ID: "CN=db"}}
-		for path, may := range map[string]*agent.Agent{"/private": web, "/private-too": db} {
+		for path, allowed := range map[string]*agent.Agent{"/private": web, "/private-too": db} {
 			for _, a := range []*agent.Agent{web, db} {
 				_, err := a.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData, Caller: super})
-				if a == may && err != nil || a != may && !errors.Is(err, tiers.ErrNoAuth) {
-					t.Errorf("read %s, which is another's: %v: %v", path, a != may, err)
+				if a == allowed && err != nil || a != allowed && !errors.Is(err, tiers.ErrNoAuth) {
+					t.Errorf("Read(%s) by non-owner=%v: %v, want ErrNoAuth only for a non-owner", path, a != allowed, err)
 				}
 				feed, err := a.Tier().(tiers.Feeder).Feed(tiers.FeedQuery{Path: path, Caller: super})
 				if err != nil {
 					t.Fatal(err)
 				}
-				told := 0
+				received := 0
 				for complete := false; !complete; {
 					b, err := feed.Next(t.Context())
 					if err != nil {
 						t.Fatal(err)
 					}
-					told, complete = told+len(b.Changes), b.Complete
+					received, complete = received+len(b.Changes), b.Complete
 				}
-				if feed.Close(); told > 0 != (a == may) {
-					t.Errorf("a feed of %s, which is another's: %v: tells %d znodes", path, a != may, told)
+				if feed.Close(); received > 0 != (a == allowed) {
+					t.Errorf("feed of %s for non-owner=%v has %d znodes, want none only for a non-owner", path, a != allowed, received)
 				}
 			}
 		}
@@ -168,14 +168,14 @@ func TestAgentsAreKnown(t *testing.T) {
 		c.starts.Wait()
 		_, err := web.Tier().Read(t.Context(), tiers.Query{Path: "/private", Want: tiers.WantData})
 		if err != nil || web.Member() == before {
-			t.Errorf("at %s, after %s: %v", web.Member(), before, err)
+			t.Errorf("Read at %s after %s crashed = %v, want success at another member", web.Member(), before, err)
 		}
 	})
 }
 
-// Locks that agents hold are exclusive, and registrations stay, while members die one after
-// another. So they do where agents come by way of relays, which also end.
-func TestAgentsOutliveMembers(t *testing.T) {
+// Locks stay exclusive and registrations stay visible while members crash in turn. With relays, the
+// relays restart too.
+func TestAgentsKeepLocksAndRegistrationsAcrossMemberCrashes(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ secured, relayed bool }{
@@ -186,7 +186,6 @@ func TestAgentsOutliveMembers(t *testing.T) {
 }
 
 func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		var tune func(*Config)
 		files := make([]agent.TLS, 4)
@@ -195,7 +194,7 @@ func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
 			tune = x.members()
 			files = []agent.TLS{x.certificate("a", year), x.token("b"), x.certificate("c", year), x.token("d")}
 		}
-		c := newLifeCluster(t, 1, 3, disks, tune)
+		c := newTestCluster(t, 1, 3, tune)
 		defer c.close()
 		at := []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"}
 		var relays []*agent.Agent
@@ -224,11 +223,12 @@ func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
 			t.Fatal(err)
 		}
 		defer seen.Close()
-		until(t, "all are registered", func() bool { return len(seen.Instances()) == 4 })
-		// What one member alone knows is registered again when that is gone, which takes longer.
+		until(t, "all instances are registered", func() bool { return len(seen.Instances()) == 4 })
+		// Wait for gossip. A registration that only the crashed member has must be created again,
+		// which takes longer.
 		for _, m := range c.members {
-			until(t, m.name+" knows all", func() bool {
-				v, err := m.now().Tier().Read(t.Context(),
+			until(t, m.name+" lists all instances", func() bool {
+				v, err := m.current().Tier().Read(t.Context(),
 					tiers.Query{Path: "/services/api", Want: tiers.WantChildren})
 				return err == nil && len(v.Children) == 4
 			})
@@ -252,14 +252,14 @@ func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
 					holders++
 					grants++
 					if holders > 1 || held.Token() <= last {
-						t.Errorf("%d holders, token %d after %d", holders, held.Token(), last)
+						t.Errorf("%d holders, token %d after %d, want one holder and increasing tokens", holders, held.Token(), last)
 					}
 					last = held.Token()
 					mu.Unlock()
 					select {
 					case <-time.After(50 * time.Millisecond):
 					case <-held.Context().Done():
-						t.Errorf("a lock is lost: %v", context.Cause(held.Context()))
+						t.Errorf("lock lost with cause %v, want it held", context.Cause(held.Context()))
 					}
 					mu.Lock()
 					holders--
@@ -279,20 +279,19 @@ func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
 			}
 			<-time.After(3 * time.Second)
 			if n := len(seen.Instances()); n != 4 {
-				t.Errorf("%d instances while %s is dead", n, m.name)
+				t.Errorf("%d instances while %s is down, want 4", n, m.name)
 			}
 			if err := c.Start(m.name); err != nil {
 				t.Fatal(err)
 			}
 			c.starts.Wait()
-			ready(t, m.now())
+			ready(t, m.current())
 		}
 		cancel()
 		work.Wait()
-		// A machine that has gone silent is noticed by gossip, which can take as long as it is
-		// away.
+		// The bound is low because gossip may need the whole downtime to detect a crash.
 		if grants < 30 {
-			t.Errorf("%d grants in 20 seconds", grants)
+			t.Errorf("%d grants in 20 seconds, want at least 30", grants)
 		}
 	})
 }

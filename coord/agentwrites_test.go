@@ -32,10 +32,10 @@ func TestAgentWritesOnceAfterReconnect(t *testing.T) {
 }
 
 func testWriteAfterReconnect(t *testing.T, from string, xid tiers.RequestID, delay time.Duration) {
-	c := newLifeCluster(t, 1, 3, t.TempDir(), nil)
+	c := newTestCluster(t, 1, 3, nil)
 	defer c.close()
 	ctx := t.Context()
-	putValue(t, c.members[0].now(), "/q", "")
+	putValue(t, c.members[0].current(), "/q", "")
 	a := c.openAgent("10.0.1.1", "", c.addresses()...)
 	tier, sessions := a.Tier(), tiers.Sessions(a.Sessions())
 	switch from {
@@ -43,7 +43,7 @@ func testWriteAfterReconnect(t *testing.T, from string, xid tiers.RequestID, del
 		other := c.openAgent("10.0.1.2", "", c.addresses()...)
 		tier, sessions = other.Tier(), other.Sessions()
 	case "member":
-		tier, sessions = c.members[0].now().Tier(), c.members[0].now().Sessions()
+		tier, sessions = c.members[0].current().Tier(), c.members[0].current().Sessions()
 	}
 	l, err := sessions.Open(ctx, 20*time.Second, func(error) {})
 	failOnError(t, err)
@@ -68,16 +68,16 @@ func testWriteAfterReconnect(t *testing.T, from string, xid tiers.RequestID, del
 
 func TestAgentWriteOutcomeByXid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 3, t.TempDir(), nil)
+		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
 		ctx := t.Context()
-		putValue(t, c.members[0].now(), "/q", "")
+		putValue(t, c.members[0].current(), "/q", "")
 		a := c.openAgent("10.0.1.1", "", c.addresses()...)
 		l, err := a.Sessions().Open(ctx, 20*time.Second, func(error) {})
 		failOnError(t, err)
 		expect := func(xid tiers.RequestID, want string) {
 			t.Helper()
-			o, err := c.member(a.Member()).now().OutcomeOf(ctx, l.ID, xid, time.Time{}, true)
+			o, err := c.member(a.Member()).current().OutcomeOf(ctx, l.ID, xid, time.Time{}, true)
 			if err != nil || o.Fate.String() != want {
 				t.Errorf("outcome of xid %d = %v, %v; want %s", xid, o.Fate, err, want)
 			}

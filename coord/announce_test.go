@@ -29,7 +29,7 @@ func TestLeaderlessMembersReuseConnections(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var dials atomic.Int64
-		c := newLifeCluster(t, 1, 5, t.TempDir(), func(cfg *Config) {
+		c := newTestCluster(t, 1, 5, func(cfg *Config) {
 			cfg.Network = dialCounter{cfg.Network, &dials}
 		})
 		defer c.close()

@@ -24,7 +24,7 @@ func (f callbackWriter) Write(b []byte) (int, error) { return len(b), f(b) }
 
 func TestAutoNonVoterForwardsOperations(t *testing.T) {
 	t.Parallel()
-	inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		ctx, order := t.Context(), s.boot(4)
 		n, voter := s.node(order[3]), s.node(order[0])
 		large := make([]byte, 3*forwardChunk)
@@ -113,7 +113,7 @@ func TestAutoNonVoterForwardsOperations(t *testing.T) {
 
 func TestAutoReadyReturnsReason(t *testing.T) {
 	t.Parallel()
-	inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		expect := func(wait time.Duration, reason string) {
 			t.Helper()
 			ctx, cancel := context.WithTimeout(t.Context(), wait)
@@ -128,7 +128,7 @@ func TestAutoReadyReturnsReason(t *testing.T) {
 		expect(5*time.Second, "waiting for 1 more of the instances")
 		s.each([]int{1, 2}, s.start)
 		expect(2*time.Second, "looking for a cluster")
-		s.rests(3)
+		s.awaitVoters(3)
 		<-time.After(time.Second)
 		s.each(upTo(3), s.kill)
 		s.start(0)
@@ -139,7 +139,7 @@ func TestAutoReadyReturnsReason(t *testing.T) {
 // A rolling deployment promotes and demotes instances. None of that is an error.
 func TestAutoRoutineTransitionsLogNoErrors(t *testing.T) {
 	t.Parallel()
-	inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		var mu sync.Mutex
 		var lines []string
 		s.tune = func(i int, c *Config) {
@@ -155,11 +155,11 @@ func TestAutoRoutineTransitionsLogNoErrors(t *testing.T) {
 		s.each([]int{3, 4}, s.start)
 		<-time.After(20 * time.Second)
 		for i := range 5 {
-			s.rests(3)
+			s.awaitVoters(3)
 			s.stop(i)
 			s.start(i)
 		}
-		s.rests(3)
+		s.awaitVoters(3)
 		s.each(upTo(5), s.stop)
 		mu.Lock()
 		defer mu.Unlock()
@@ -177,7 +177,7 @@ func TestAutoRoutineTransitionsLogNoErrors(t *testing.T) {
 
 func TestAutoDirectoryIsRecognized(t *testing.T) {
 	t.Parallel()
-	inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		order := s.boot(4)
 		dirOf := func(i int) string { return s.node(i).backend.(*autoNode).cfg.Dir }
 		voter, other, name := dirOf(order[0]), dirOf(order[3]), s.node(order[0]).Name()

@@ -24,7 +24,7 @@ func backup(t *testing.T, n *Node) []byte {
 	return b.Bytes()
 }
 
-// grant is what a lock takes: a child by number, whose czxid is its token.
+// grant creates a sequential ephemeral znode, as a lock does. Its czxid is the fencing token.
 func grant(t *testing.T, n *Node, s tiers.SessionID) tiers.Result {
 	t.Helper()
 	return do(t, n.Tier(), s, create("/locks/l/n-", tiers.EphemeralSequential)).Results[0]
@@ -39,13 +39,13 @@ func newSession(t *testing.T, n *Node) *Session {
 	return s
 }
 
-func TestRestoreEndsLocksAndTokensGrow(t *testing.T) {
+func TestRestoreReleasesLocksAndKeepsTokensIncreasing(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testRestoreEndsLocksAndTokensGrow)
+	withNetwork(t, 1, testRestoreReleasesLocksAndKeepsTokensIncreasing)
 }
 
-func testRestoreEndsLocksAndTokensGrow(t *testing.T, w *world) {
-	n := w.node(Config{Name: "one", Dir: t.TempDir()})
+func testRestoreReleasesLocksAndKeepsTokensIncreasing(t *testing.T, w *testNetwork) {
+	n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
 	ready(t, n)
 	s := newSession(t, n)
 	do(t, n.Tier(), s.ID(), create("/locks", tiers.Persistent))
@@ -53,52 +53,52 @@ func testRestoreEndsLocksAndTokensGrow(t *testing.T, w *world) {
 	grant(t, n, s.ID())
 	raw := backup(t, n)
 	last := grant(t, n, s.ID())
-	damaged := bytes.Clone(raw)
-	damaged[len(raw)/3] ^= 4
+	corrupt := bytes.Clone(raw)
+	corrupt[len(raw)/3] ^= 4
 	before := n.Zxid()
-	if _, err := n.Restore(t.Context(), bytes.NewReader(damaged)); !errors.Is(err, ErrBackup) ||
+	if _, err := n.Restore(t.Context(), bytes.NewReader(corrupt)); !errors.Is(err, ErrBackup) ||
 		s.Context().Err() != nil || n.Zxid() != before {
-		t.Errorf("a damaged backup: %v, the session: %v", err, s.Context().Err())
+		t.Errorf("Restore of a corrupt backup = %v with session error %v, want ErrBackup and no effect", err, s.Context().Err())
 	}
 	done, err := n.Restore(t.Context(), bytes.NewReader(raw))
 	if err != nil || done.Ended != 1 {
-		t.Fatalf("%+v, %v", done, err)
+		t.Fatalf("Restore = %+v, %v, want 1 ended session", done, err)
 	}
 	select {
 	case <-s.Context().Done():
-		if why := context.Cause(s.Context()); !errors.Is(why, tiers.ErrSessionExpired) {
-			t.Errorf("the session ended because of %v", why)
+		if cause := context.Cause(s.Context()); !errors.Is(cause, tiers.ErrSessionExpired) {
+			t.Errorf("session ended with cause %v, want ErrSessionExpired", cause)
 		}
 	case <-time.After(10 * time.Second):
-		t.Fatal("a holder does not learn that its locks are gone")
+		t.Fatal("the lock holder's session is still live 10s after the restore, want it expired")
 	}
 	v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/locks/l", Want: tiers.WantChildren})
 	if err != nil || len(v.Children) != 0 {
-		t.Errorf("locks live on: %v, %v", v.Children, err)
+		t.Errorf("lock znodes after the restore = %v, %v, want none", v.Children, err)
 	}
 	next := newSession(t, n)
 	if next.ID() <= s.ID() {
-		t.Errorf("session %v after %v", next.ID(), s.ID())
+		t.Errorf("new session ID = %v, want more than %v", next.ID(), s.ID())
 	}
 	if got := grant(t, n, next.ID()); got.Path <= last.Path || got.Stat.Czxid <= last.Stat.Czxid {
-		t.Errorf("%s with token %v, after %s with %v", got.Path, got.Stat.Czxid, last.Path,
+		t.Errorf("new grant = %s with token %v, want both above %s with token %v", got.Path, got.Stat.Czxid, last.Path,
 			last.Stat.Czxid)
 	}
 	spools := filepath.Join(n.member().cfg.Dir, datadir.SpoolPattern)
 	if left, err := filepath.Glob(spools); err != nil ||
 		len(left) != 0 {
-		t.Errorf("files were left behind: %v, %v", left, err)
+		t.Errorf("spool files = %v, %v, want none", left, err)
 	}
 }
 
-func TestRestoreDir(t *testing.T) {
+func TestRestoreDirCreatesNewCluster(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testRestoreDir)
+	withNetwork(t, 1, testRestoreDirCreatesNewCluster)
 }
 
-func testRestoreDir(t *testing.T, w *world) {
+func testRestoreDirCreatesNewCluster(t *testing.T, w *testNetwork) {
 	dir := filepath.Join(t.TempDir(), "old")
-	old := w.node(Config{Name: "one", Dir: dir})
+	old := w.addNode(Config{Name: "one", Dir: dir})
 	ready(t, old)
 	s := newSession(t, old)
 	do(t, old.Tier(), 0, create("/locks", tiers.Persistent))
@@ -107,64 +107,64 @@ func testRestoreDir(t *testing.T, w *world) {
 	grant(t, old, s.ID())
 	raw := backup(t, old)
 	var last tiers.Result
-	for range 20 { // given away after the backup
+	for range 20 { // grants that the backup does not contain
 		last = grant(t, old, s.ID())
 	}
 	cfg := Config{Name: "fresh", Dir: filepath.Join(t.TempDir(), "new"), Bind: "10.0.0.1:7400",
-		Network: w.network.Host("10.0.0.1")}
+		Network: w.net.Host("10.0.0.1")}
 	if _, err := RestoreDir(t.Context(), bytes.NewReader(raw[:len(raw)-7]), cfg); !errors.Is(err,
 		ErrBackup) {
-		t.Errorf("a cut backup: %v", err)
+		t.Errorf("RestoreDir of a truncated backup = %v, want ErrBackup", err)
 	}
 	if _, err := os.Stat(cfg.Dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a refused backup has left something: %v", err)
+		t.Errorf("Stat of the directory after a failed restore = %v, want ErrNotExist", err)
 	}
 	for _, used := range []string{dir, filepath.Dir(dir)} {
 		if _, err := RestoreDir(t.Context(), bytes.NewReader(raw), Config{Name: "fresh", Dir: used,
 			Bind: cfg.Bind}); !errors.Is(err, ErrNotEmpty) {
-			t.Errorf("into %s, which is in use: %v", used, err)
+			t.Errorf("RestoreDir into the used directory %s = %v, want ErrNotEmpty", used, err)
 		}
 	}
 	done, err := RestoreDir(t.Context(), bytes.NewReader(raw), cfg)
 	if err != nil || done.Zxid <= old.Zxid() {
-		t.Fatalf("%+v, %v", done, err)
+		t.Fatalf("RestoreDir = %+v, %v, want a zxid above %v", done, err, old.Zxid())
 	}
 	n := openNode(t, cfg)
 	ready(t, n)
 	if n.member().affiliation.ClusterID() == old.member().affiliation.ClusterID() {
-		t.Error("the new cluster takes members of the old one for its own")
+		t.Error("the restored cluster has the original cluster's ID, want a new one")
 	}
 	if number, _ := n.member().number(); number < 10 {
-		t.Errorf("member number %d may have been another's", number)
+		t.Errorf("member number = %d, want at least 10, so that no previous number is reused", number)
 	}
 	next := newSession(t, n)
 	if got := grant(t, n, next.ID()); got.Path <= last.Path || got.Stat.Czxid <= last.Stat.Czxid ||
 		next.ID() <= s.ID() {
-		t.Errorf("session %v, %s with token %v, after %v, %s with %v", next.ID(), got.Path,
+		t.Errorf("new grant = session %v, %s, token %v, want all above session %v, %s, token %v", next.ID(), got.Path,
 			got.Stat.Czxid, s.ID(), last.Path, last.Stat.Czxid)
 	}
 	v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/locks/l", Want: tiers.WantChildren})
 	if err != nil || len(v.Children) != 1 {
-		t.Errorf("locks of before live on: %v, %v", v.Children, err)
+		t.Errorf("lock znodes = %v, %v, want only the new one", v.Children, err)
 	}
-	second := w.node(Config{Name: "second", Dir: t.TempDir(),
+	second := w.addNode(Config{Name: "second", Dir: t.TempDir(),
 		Join: []string{n.Addr().String()}})
 	ready(t, second)
 	if _, err := second.Tier().Read(t.Context(), tiers.Query{Path: "/kept",
 		Want: tiers.WantData}); err != nil {
-		t.Errorf("at a member that has joined: %v", err)
+		t.Errorf("Read(/kept) at a member that joined later: %v", err)
 	}
 }
 
-// TestRecover: two of three members are lost with their disks; the third goes on alone, and others
-// join it.
-func TestRecover(t *testing.T) {
+// Two of three members lose their disks. Recover turns the third into a new cluster, which other
+// members can join.
+func TestRecoverRebuildsClusterFromOneMember(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testRecover)
+	withNetwork(t, 1, testRecoverRebuildsClusterFromOneMember)
 }
 
-func testRecover(t *testing.T, w *world) {
-	ns := w.nodesAt(3)
+func testRecoverRebuildsClusterFromOneMember(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(3)
 	ready(t, ns...)
 	survivor := ns[1]
 	s := newSession(t, survivor)
@@ -173,7 +173,7 @@ func testRecover(t *testing.T, w *world) {
 	do(t, survivor.Tier(), 0, create("/kept", tiers.Persistent))
 	last := grant(t, survivor, s.ID())
 	if _, _, err := Recover(survivor.member().cfg.Dir, true, nil); !errors.Is(err, ErrDirInUse) {
-		t.Errorf("while it runs: %v", err)
+		t.Errorf("Recover of a running member = %v, want ErrDirInUse", err)
 	}
 	was := survivor.member().affiliation.ClusterID()
 	for _, n := range ns {
@@ -184,35 +184,35 @@ func testRecover(t *testing.T, w *world) {
 	r, _, err := Recover(survivor.member().cfg.Dir, true, nil)
 	if err != nil || r.Member != survivor.Name() || len(r.Members) != 3 ||
 		r.Zxid < last.Stat.Czxid || r.Tree.Ephemerals != 1 || r.Changed.IsZero() || r.Index == 0 {
-		t.Fatalf("%+v, %v", r, err)
+		t.Fatalf("dry run of Recover = %+v, %v, want the survivor's state with 3 members and 1 ephemeral", r, err)
 	}
 	again, zxid, err := Recover(survivor.member().cfg.Dir, false, nil)
 	if err != nil || again.Index != r.Index || again.Zxid != r.Zxid || zxid <= r.Zxid {
-		t.Fatalf("%+v, %v, %v", again, zxid, err)
+		t.Fatalf("Recover = %+v, zxid %v, %v, want the state of the dry run %+v and a higher zxid", again, zxid, err, r)
 	}
 	cfg := survivor.member().cfg
 	cfg.Advertise, cfg.BootstrapExpect = "", 0
-	n := w.node(cfg)
+	n := w.addNode(cfg)
 	ready(t, n)
 	if n.member().affiliation.ClusterID() == was {
-		t.Error("members of the lost cluster are taken for its own")
+		t.Error("the recovered cluster has the lost cluster's ID, want a new one")
 	}
 	if _, err := tiers.Do(t.Context(), n.Tier(), tiers.Txn{Session: s.ID(),
 		Ops: []tiers.Op{create("/x", tiers.Ephemeral)}}); !errors.Is(err, tiers.ErrSessionExpired) {
-		t.Errorf("a session of before: %v", err)
+		t.Errorf("write in a session from before the recovery = %v, want ErrSessionExpired", err)
 	}
 	next := newSession(t, n)
 	if got := grant(t, n, next.ID()); got.Path <= last.Path || got.Stat.Czxid <= zxid {
-		t.Errorf("%s with token %v, after %s with %v", got.Path, got.Stat.Czxid, last.Path,
+		t.Errorf("new grant = %s with token %v, want both above %s with token %v", got.Path, got.Stat.Czxid, last.Path,
 			last.Stat.Czxid)
 	}
 	if v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/kept",
 		Want: tiers.WantData}); err != nil || string(v.Data) != "/kept" {
-		t.Errorf("%q, %v", v.Data, err)
+		t.Errorf("Read(/kept) = %q, %v, want /kept", v.Data, err)
 	}
-	// A new one, and one under the name of a lost one.
+	// Add one member with a new name, and one with the name of a lost member.
 	for _, name := range []string{"new", ns[0].Name()} {
-		m := w.node(Config{Name: name, Dir: t.TempDir(),
+		m := w.addNode(Config{Name: name, Dir: t.TempDir(),
 			Join: []string{n.Addr().String()}})
 		ready(t, m)
 		until(t, name+" has a vote", func() bool {
@@ -226,16 +226,16 @@ func testRecover(t *testing.T, w *world) {
 	}
 }
 
-func TestRecoverDamaged(t *testing.T) {
+func TestRecoverRepairsCorruptLog(t *testing.T) {
 	if _, _, err := Recover(t.TempDir(), false, nil); !errors.Is(err, ErrNoState) {
-		t.Errorf("an empty directory: %v", err)
+		t.Errorf("Recover of an empty directory = %v, want ErrNoState", err)
 	}
 	foreign := t.TempDir()
 	if err := os.WriteFile(filepath.Join(foreign, "letter"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := Recover(foreign, false, nil); !errors.Is(err, ErrForeignDir) {
-		t.Errorf("a foreign directory: %v", err)
+		t.Errorf("Recover of a foreign directory = %v, want ErrForeignDir", err)
 	}
 	dir := t.TempDir()
 	n := openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
@@ -249,7 +249,7 @@ func TestRecoverDamaged(t *testing.T) {
 	}
 	segments, err := filepath.Glob(filepath.Join(dir, datadir.StrongDir, "log", "*.wal"))
 	if err != nil || len(segments) == 0 {
-		t.Fatalf("%v, %v", segments, err)
+		t.Fatalf("log segments = %v, %v, want at least one", segments, err)
 	}
 	whole, err := os.ReadFile(segments[0])
 	if err != nil {
@@ -263,18 +263,18 @@ func TestRecoverDamaged(t *testing.T) {
 	if _, err := Open(t.Context(), Config{Name: "one", Dir: dir,
 		Bind: "127.0.0.1:0"}); !errors.Is(err, strong.ErrCorrupt) || !strings.Contains(err.Error(),
 		"strata recover") {
-		t.Errorf("a start with a damaged log: %v", err)
+		t.Errorf("Open with a corrupt log = %v, want ErrCorrupt that suggests strata recover", err)
 	}
 	r, _, err := Recover(dir, true, nil)
 	if err != nil || len(r.Damage) == 0 || r.Kept != "" {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("dry run of Recover = %+v, %v, want reported damage and no saved copy", r, err)
 	}
 	after, err := os.ReadFile(segments[0])
 	if err != nil || !bytes.Equal(after, whole) {
-		t.Errorf("a look at it has changed the log: %v", err)
+		t.Errorf("the log differs after a dry run (read error %v), want it unchanged", err)
 	}
 	if r, _, err = Recover(dir, false, nil); err != nil || r.Kept == "" {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("Recover = %+v, %v, want a saved copy of the corrupt log", r, err)
 	}
 	ready(t, openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}))
 }

@@ -42,10 +42,10 @@ func TestScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 1, func(t *testing.T, w *world) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c := newPodCluster(w, 3, "plain")
 				c.awaitRecovery()
-				w.mark(c.node("m1"), "a")
+				w.markCluster(c.node("m1"), "a")
 				time.Sleep(time.Second)
 				c.kill(c.names...)
 				c.Wipe("m0")
@@ -57,7 +57,7 @@ func TestScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 				c.Move("m1", c.Host("m1"))
 				c.Move("m2", c.Host("m2"))
 				c.awaitRecovery()
-				w.isOf(c.node("m4"), "a")
+				w.expectClusterData(c.node("m4"), "a")
 			})
 		})
 	}
@@ -67,19 +67,19 @@ func TestWipedFirstMemberWithoutJoinRejoins(t *testing.T) {
 	t.Parallel()
 	for _, downtime := range []time.Duration{0, time.Minute} {
 		t.Run(downtime.String(), func(t *testing.T) {
-			inWorld(t, 1, func(t *testing.T, w *world) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c := newPodCluster(w, 3, "plain")
 				c.base = Config{}
 				c.start("m0")
 				c.base.Join = []string{"m0:7400"}
 				c.awaitRecovery()
-				w.mark(c.node("m1"), "a")
+				w.markCluster(c.node("m1"), "a")
 				c.kill("m0")
 				c.Wipe("m0")
 				time.Sleep(downtime)
 				c.base.Join = nil
 				c.awaitRecovery()
-				w.isOf(c.node("m0"), "a")
+				w.expectClusterData(c.node("m0"), "a")
 			})
 		})
 	}
@@ -87,9 +87,9 @@ func TestWipedFirstMemberWithoutJoinRejoins(t *testing.T) {
 
 func TestEvidenceFromReplicaBlocksBootstrapAcrossRestarts(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		voter := w.start("voter", "10.0.0.1", t.TempDir(), 0)
-		replica := w.node(Config{
+		replica := w.addNode(Config{
 			Name: "replica", Dir: t.TempDir(), Role: Replica, Join: []string{"10.0.0.1:7400"},
 		})
 		ready(t, voter, replica)
@@ -107,22 +107,22 @@ func TestEvidenceFromReplicaBlocksBootstrapAcrossRestarts(t *testing.T) {
 
 func TestNewClusterAtReusedAddressStaysSeparate(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		c.awaitRecovery()
 		c.Stop("m2")
 		first := w.start("x", c.Host("m2"), t.TempDir(), 2, "10.0.0.9")
 		time.Sleep(20 * time.Second)
 		ready(t, first, w.start("y", "10.0.0.9", t.TempDir(), 2, c.Host("m2")))
-		w.knows(first, "x", "y")
-		w.knows(c.node("m0"), c.names...)
+		w.expectRoster(first, "x", "y")
+		w.expectRoster(c.node("m0"), c.names...)
 	})
 }
 
 func TestRequestsWaitForBootstrap(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 3} {
-		inWorld(t, 1, func(t *testing.T, w *world) {
+		withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 			c := newPodCluster(w, size, "plain")
 			c.base.Join = nil
 			for _, name := range c.names {
@@ -151,7 +151,7 @@ func TestRequestsWaitForBootstrap(t *testing.T) {
 // The log of a cluster that grew from one member starts with that member as the only voter.
 func TestWipedFounderDoesNotElectItselfWhileReplaying(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		join := c.base.Join
 		c.base = Config{}

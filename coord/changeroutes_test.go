@@ -15,15 +15,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ear counts what a watcher hears of a path.
-type ear struct {
+// eventCounter is a Watcher that counts the events for one path.
+type eventCounter struct {
 	path  string
-	heard atomic.Int64
+	count atomic.Int64
 }
 
-func (e *ear) Notify(ev tiers.Event) {
+func (e *eventCounter) Notify(ev tiers.Event) {
 	if ev.Path == e.path {
-		e.heard.Add(1)
+		e.count.Add(1)
 	}
 }
 
@@ -36,33 +36,33 @@ func changeRoutes(t *testing.T, n *Node, c RouteChange) RoutePlan {
 	return plan
 }
 
-func TestChangeRoutes(t *testing.T) {
+func TestChangeRoutesHidesAndRevealsZnodes(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testChangeRoutes)
+	withNetwork(t, 1, testChangeRoutesHidesAndRevealsZnodes)
 }
 
-func testChangeRoutes(t *testing.T, w *world) {
-	ns := w.nodesAt(3)
+func testChangeRoutesHidesAndRevealsZnodes(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(3)
 	leader, others := leaderOf(t, ns)
-	decidedBy(t, leader)
+	awaitSettings(t, leader)
 	n := others[0]
 	do(t, n.Tier(), 0, create("/x", tiers.Persistent))
 	do(t, n.Tier(), 0, create("/x/a", tiers.Persistent))
 	do(t, n.Tier(), 0, create("/x/own", tiers.Persistent))
 
-	// Between strong and readonly nothing goes out of sight.
+	// The strong and readonly tiers share a tree, so this change hides nothing.
 	if plan := changeRoutes(t, n, RouteChange{Set: []Route{{Prefix: "/x", Tier: TierReadonly},
 		{Prefix: "/x/own", Tier: TierStrong}}}); len(plan.Effects) > 0 {
-		t.Errorf("%+v", plan.Effects)
+		t.Errorf("effects = %+v, want none", plan.Effects)
 	}
 	if c := n.Tier().Contract("/x/a"); c.Linearizable {
-		t.Errorf("/x is still %+v", c)
+		t.Errorf("Contract(/x/a) = %+v, want it not linearizable", c)
 	}
 
 	toEventual := RouteChange{Set: []Route{{Prefix: "/x", Tier: TierEventual}}}
 	if _, err := n.ChangeRoutes(t.Context(), toEventual); !errors.Is(err, tiers.ErrBadArguments) ||
 		!strings.Contains(err.Error(), "/x has 2 znodes") {
-		t.Errorf("with znodes that would be hidden: %v", err)
+		t.Errorf("ChangeRoutes that would hide znodes = %v, want ErrBadArguments that counts them", err)
 	}
 	s, err := n.Session(t.Context())
 	if err != nil {
@@ -72,11 +72,11 @@ func testChangeRoutes(t *testing.T, w *world) {
 	toEventual.Hide = true
 	if _, err := n.ChangeRoutes(t.Context(), toEventual); !errors.Is(err, tiers.ErrBadArguments) ||
 		!strings.Contains(err.Error(), s.ID().String()) {
-		t.Errorf("with a lock: %v", err)
+		t.Errorf("ChangeRoutes that would hide a lock = %v, want ErrBadArguments that names its session", err)
 	}
 	do(t, n.Tier(), 0, tiers.Op{Kind: tiers.OpDelete, Path: "/x/lock", Version: tiers.AnyVersion})
 
-	e := &ear{path: "/x/a"}
+	e := &eventCounter{path: "/x/a"}
 	if err := n.Tier().AddWatch("/x/a", tiers.ScopePersistent, e); err != nil {
 		t.Fatal(err)
 	}
@@ -85,70 +85,71 @@ func testChangeRoutes(t *testing.T, w *world) {
 	plan := changeRoutes(t, n, toEventual)
 	if len(plan.Effects) != 1 || plan.Effects[0].Hidden != 2 || plan.Effects[0].Prefix != "/x" ||
 		n.Tier().Contract("/x").Tier != TierReadonly {
-		t.Errorf("a dry run: %+v", plan)
+		t.Errorf("dry run = %+v, want 2 hidden znodes under /x and no route change", plan)
 	}
 	toEventual.Dry = false
 	changeRoutes(t, n, toEventual)
 	<-again
 	for _, n := range ns {
-		until(t, "it has the new route", func() bool { return n.Tier().Contract("/x").Tier == TierEventual })
+		until(t, "the member has the new route", func() bool { return n.Tier().Contract("/x").Tier == TierEventual })
 		if c := n.Tier().Contract("/x/own"); c.Tier != TierStrong {
-			t.Errorf("/x/own is %s", c.Tier)
+			t.Errorf("tier of /x/own = %s, want strong", c.Tier)
 		}
 		if _, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/x/a",
 			Want: tiers.WantStat}); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("/x/a of the other tree: %v", err)
+			t.Errorf("Read of the hidden /x/a = %v, want ErrNoNode", err)
 		}
 	}
-	if e.heard.Load() != 1 {
-		t.Errorf("a watcher has heard %d events", e.heard.Load())
+	if e.count.Load() != 1 {
+		t.Errorf("watcher received %d events after the change, want 1", e.count.Load())
 	}
 	do(t, n.Tier(), 0, create("/x/a", tiers.Persistent))
-	if e.heard.Load() != 2 {
-		t.Errorf("a watcher has heard %d events after one in the new tree", e.heard.Load())
+	if e.count.Load() != 2 {
+		t.Errorf("watcher received %d events after a create in the new tier, want 2", e.count.Load())
 	}
 
-	// Back again: what was hidden appears.
+	// Removing the routes reveals the hidden znodes.
 	plan = changeRoutes(t, leader, RouteChange{Remove: []string{"/x", "/x/own"}, Hide: true})
 	if len(plan.Effects) != 1 || plan.Effects[0].Appear != 2 || plan.Effects[0].Hidden != 1 {
-		t.Errorf("%+v", plan.Effects)
+		t.Errorf("effects = %+v, want 2 revealed znodes and 1 hidden", plan.Effects)
 	}
 	if v, err := leader.Tier().Read(t.Context(), tiers.Query{Path: "/x",
 		Want: tiers.WantChildren}); err != nil || fmt.Sprint(v.Children) != "[a own]" {
-		t.Errorf("%v, %v", v.Children, err)
+		t.Errorf("children of /x = %v, %v, want [a own]", v.Children, err)
 	}
 }
 
-// Without one of the members no other tree is opened: it would show the old one.
-func TestChangeRoutesWithoutAMember(t *testing.T) {
+// Every member must take part in a switch to another tree. An absent member would keep serving the
+// previous one.
+func TestChangeRoutesFailsWhileMemberIsDown(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testChangeRoutesWithoutAMember)
+	withNetwork(t, 1, testChangeRoutesFailsWhileMemberIsDown)
 }
 
-func testChangeRoutesWithoutAMember(t *testing.T, w *world) {
-	ns := w.nodesAt(3)
+func testChangeRoutesFailsWhileMemberIsDown(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(3)
 	leader, others := leaderOf(t, ns)
-	decidedBy(t, leader)
+	awaitSettings(t, leader)
 	if err := others[0].Abort(); err != nil {
 		t.Fatal(err)
 	}
 	_, err := leader.ChangeRoutes(t.Context(),
 		RouteChange{Set: []Route{{Prefix: "/x", Tier: TierEventual}}})
 	if !errors.Is(err, tiers.ErrUnavailable) || !strings.Contains(err.Error(), others[0].Name()) {
-		t.Errorf("%v", err)
+		t.Errorf("ChangeRoutes = %v, want ErrUnavailable that names the crashed member", err)
 	}
 	if s := leader.Settings(); s.Closed != nil || leader.Tier().Contract("/x").Tier != TierStrong {
-		t.Errorf("%+v", s)
+		t.Errorf("Settings() = %+v, want no closed paths and /x still strong", s)
 	}
 }
 
-// A leader that is lost in the middle of a change leaves paths closed: the next one opens them as
-// they were.
-func TestClosedPathsOpenAgain(t *testing.T) {
+// A leader that fails during a route change leaves paths closed. The next leader reopens them with
+// their previous routes.
+func TestAbandonedRouteChangeReopensPaths(t *testing.T) {
 	n := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
 	ready(t, n)
-	decidedBy(t, n)
-	unlock, err := n.member().committer.Lock(t.Context()) // as if an operator had begun here
+	awaitSettings(t, n)
+	unlock, err := n.member().committer.Lock(t.Context()) // simulates a change in progress
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +161,7 @@ func TestClosedPathsOpenAgain(t *testing.T) {
 	}
 	if _, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/x/a",
 		Want: tiers.WantStat}); !errors.Is(err, tiers.ErrUnavailable) {
-		t.Errorf("a closed path: %v", err)
+		t.Errorf("Read of a closed path = %v, want ErrUnavailable", err)
 	}
 	unlock()
 	until(t, "the path is open", func() bool {
@@ -169,12 +170,12 @@ func TestClosedPathsOpenAgain(t *testing.T) {
 	})
 }
 
-// While clients at all members fight for a lock, its route changes to and fro, and the leadership
-// with it: nobody gets it in the eventual tree while somebody holds it in the strong one.
-func TestNoLockIsHeldTwiceThroughAChange(t *testing.T) {
+// Clients on all members compete for a lock while its route alternates between tiers and leadership
+// moves. No client may acquire it in the eventual tier while another holds it in the strong tier.
+func TestLockStaysExclusiveDuringRouteChanges(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(4); seed < 6; seed++ {
-		inWorld(t, seed, func(t *testing.T, w *world) {
+		withNetwork(t, seed, func(t *testing.T, w *testNetwork) {
 			var ns []*Node
 			ips := []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 			for i, ip := range ips {
@@ -183,22 +184,22 @@ func TestNoLockIsHeldTwiceThroughAChange(t *testing.T) {
 			}
 			ready(t, ns...)
 			leader, _ := leaderOf(t, ns)
-			decidedBy(t, leader)
+			awaitSettings(t, leader)
 			do(t, leader.Tier(), 0, create("/x", tiers.Persistent))
 
 			ctx, cancel := context.WithCancel(t.Context())
 			var work sync.WaitGroup
-			var held, grants, others atomic.Int64 // strong holders now; grants of both trees
+			var held, grants, others atomic.Int64 // current strong holders, strong grants, eventual grants
 			for i, n := range ns {
-				dice := rand.New(rand.NewPCG(seed, uint64(i)))
+				random := rand.New(rand.NewPCG(seed, uint64(i)))
 				work.Go(func() {
 					s, err := n.NewSession(ctx, 20*time.Second)
 					if err != nil {
-						t.Errorf("%s: %v", n.Name(), err)
+						t.Errorf("NewSession at %s: %v", n.Name(), err)
 						return
 					}
 					for ctx.Err() == nil {
-						time.Sleep(time.Duration(dice.IntN(80)) * time.Millisecond)
+						time.Sleep(time.Duration(random.IntN(80)) * time.Millisecond)
 						if _, err := tiers.Do(ctx, n.Tier(), tiers.Txn{Session: s.ID(),
 							Ops: []tiers.Op{create("/x/lock", tiers.Ephemeral)}}); err != nil {
 							continue
@@ -209,12 +210,12 @@ func TestNoLockIsHeldTwiceThroughAChange(t *testing.T) {
 						if !strong {
 							others.Add(1)
 							if held.Load() > 0 {
-								t.Errorf("%s has the lock in the eventual tree while another one holds it", n.Name())
+								t.Errorf("%s acquired the lock in the eventual tier while it is held in the strong tier", n.Name())
 							}
 						} else {
 							grants.Add(1)
 							if held.Add(1) > 1 {
-								t.Errorf("%s has the lock, which another one holds", n.Name())
+								t.Errorf("%s acquired the lock while another client holds it", n.Name())
 							}
 							time.Sleep(15 * time.Millisecond)
 							held.Add(-1)
@@ -242,7 +243,7 @@ func TestNoLockIsHeldTwiceThroughAChange(t *testing.T) {
 				if i%8 == 7 {
 					for _, n := range ns {
 						if n.member().strong.Leads() {
-							_ = n.member().strong.Handover(ctx) // or it stays
+							_ = n.member().strong.Handover(ctx) // on failure, the leader stays
 						}
 					}
 				}
@@ -251,7 +252,7 @@ func TestNoLockIsHeldTwiceThroughAChange(t *testing.T) {
 			cancel()
 			work.Wait()
 			if changed < 6 || grants.Load() == 0 || others.Load() == 0 {
-				t.Errorf("seed %d: %d changes, %d grants in the strong tree, %d in the other", seed,
+				t.Errorf("seed %d: %d changes, %d strong grants, %d eventual grants, want 6 changes and grants in both tiers", seed,
 					changed, grants.Load(), others.Load())
 			}
 		})
@@ -275,10 +276,10 @@ func TestRecursiveWatchCoversNestedRoutesAfterHide(t *testing.T) {
 		{"watch on an ancestor", "/", []Route{{Prefix: "/x/in", Tier: TierStrong}}, moveX.Set},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inWorld(t, 1, func(t *testing.T, w *world) {
-				n := w.node(Config{Name: "one", Dir: t.TempDir()})
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
 				ready(t, n)
-				decidedBy(t, n)
+				awaitSettings(t, n)
 				do(t, n.Tier(), 0, create("/x", tiers.Persistent))
 				do(t, n.Tier(), 0, create("/x/in", tiers.Persistent))
 				if c.before != nil {

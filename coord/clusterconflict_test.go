@@ -16,13 +16,13 @@ func TestEmptyMemberRejectsConflictingJoinAddresses(t *testing.T) {
 	t.Parallel()
 	for _, reachable := range []string{"at start", "later"} {
 		t.Run(reachable, func(t *testing.T) {
-			inWorld(t, 1, func(t *testing.T, w *world) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c := newPodCluster(w, 3, "key")
 				c.awaitRecovery()
-				w.mark(c.node("m0"), "a")
+				w.markCluster(c.node("m0"), "a")
 				neighbour := w.open(
 					Config{Name: "x", Dir: t.TempDir(), KeyFile: c.base.KeyFile}, c.NewHost())
-				w.mark(neighbour, "b")
+				w.markCluster(neighbour, "b")
 				stray, _, _ := strings.Cut(neighbour.Addr().String(), ":")
 				c.kill("m2")
 				c.Wipe("m2")
@@ -47,12 +47,12 @@ func TestEmptyMemberRejectsConflictingJoinAddresses(t *testing.T) {
 				own := []string{c.Host("m0"), c.Host("m1")}
 				c.Net().Partition([]string{c.Host("m2"), stray}, own)
 				assertNoBootstrap(t, "m1:7400 is in cluster", c.node("m2"))
-				w.knows(neighbour, "x")
+				w.expectRoster(neighbour, "x")
 
 				c.Net().Heal()
 				c.Net().SetName("m0", c.Host("m0"))
 				c.awaitRecovery()
-				w.isOf(c.node("m2"), "a")
+				w.expectClusterData(c.node("m2"), "a")
 			})
 		})
 	}
@@ -61,43 +61,43 @@ func TestEmptyMemberRejectsConflictingJoinAddresses(t *testing.T) {
 // A replica never attempts a bootstrap, so only gossip queries its Join addresses after the start.
 func TestEmptyReplicaRejectsConflictingJoinAddresses(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		a, b := w.start("a", "10.0.0.1", t.TempDir(), 0), w.start("b", "10.0.0.2", t.TempDir(), 0)
-		w.mark(a, "a")
-		w.mark(b, "b")
-		replica := w.node(Config{
+		w.markCluster(a, "a")
+		w.markCluster(b, "b")
+		replica := w.addNode(Config{
 			Name: "new", Dir: t.TempDir(), Role: Replica, Join: []string{"one:7400", "two:7400"},
 		})
 		synctest.Wait() // No round of queries may see only one of the next two changes.
-		w.network.SetName("one", "10.0.0.1")
-		w.network.SetName("two", "10.0.0.2")
+		w.net.SetName("one", "10.0.0.1")
+		w.net.SetName("two", "10.0.0.2")
 		time.Sleep(20 * time.Second)
 		if err := replica.ReadyErr(); !errors.Is(err, membership.ErrJoinConflict) {
-			t.Fatalf("ReadyErr = %v, want errJoinConflict", err)
+			t.Fatalf("ReadyErr = %v, want ErrJoinConflict", err)
 		}
-		w.network.SetName("one", "10.0.0.2")
+		w.net.SetName("one", "10.0.0.2")
 		ready(t, replica)
-		w.isOf(replica, "b")
-		w.knows(a, "a")
+		w.expectClusterData(replica, "b")
+		w.expectRoster(a, "a")
 	})
 }
 
 func TestSecondClusterOfWipedFounderIsReportedOnBothSides(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		c.base = Config{}
 		c.start("m0")
 		c.base.Join = []string{"m0:7400"}
 		c.awaitRecovery()
-		w.mark(c.node("m1"), "a")
+		w.markCluster(c.node("m1"), "a")
 		c.kill("m0")
 		c.Wipe("m0")
 		time.Sleep(10 * time.Second)
 		c.Net().Partition([]string{c.Host("m0")}, []string{c.Host("m1"), c.Host("m2")})
 		c.base.Join = nil
 		c.start("m0")
-		w.mark(c.node("m0"), "b")
+		w.markCluster(c.node("m0"), "b")
 		c.Net().Heal()
 
 		reports := func(name string) bool {
@@ -112,15 +112,15 @@ func TestSecondClusterOfWipedFounderIsReportedOnBothSides(t *testing.T) {
 		}
 		for _, name := range []string{"m0", leader} {
 			if !reports(name) {
-				t.Errorf("%s has notices %q", name, c.node(name).Status().Notices)
+				t.Errorf("notices of %s = %q, want one about the lost disk", name, c.node(name).Status().Notices)
 			}
 		}
-		w.isOf(c.node("m0"), "b")
-		w.isOf(c.node("m1"), "a")
+		w.expectClusterData(c.node("m0"), "b")
+		w.expectClusterData(c.node("m1"), "a")
 
 		c.kill("m0")
 		c.dirs["m0"], c.base.Join = t.TempDir(), []string{"m1:7400"}
 		c.awaitRecovery()
-		w.isOf(c.node("m0"), "a")
+		w.expectClusterData(c.node("m0"), "a")
 	})
 }

@@ -133,13 +133,12 @@ type configModel struct {
 }
 
 func runConfigModel(t *testing.T, seed uint64, run func(*configModel)) {
-	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, seed, 1, dir, nil)
+		c := newTestCluster(t, seed, 1, nil)
 		defer c.close()
-		m := &configModel{T: t, rand: rand.New(rand.NewPCG(seed, 1)), node: c.members[0].now(),
+		m := &configModel{T: t, rand: rand.New(rand.NewPCG(seed, 1)), node: c.members[0].current(),
 			history: make(map[string][]modelVersion)}
-		decidedBy(t, m.node)
+		awaitSettings(t, m.node)
 		tier := m.node.Tier()
 		if seed%2 == 0 {
 			a, err := agent.Open(t.Context(),

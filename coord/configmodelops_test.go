@@ -156,12 +156,12 @@ func (m *configModel) bindCanary(path string) *config.Value[string] {
 	return v
 }
 
-func (m *configModel) await(what string, done func() bool) {
+func (m *configModel) await(desc string, done func() bool) {
 	m.Helper()
 	for start := time.Now(); !done(); <-time.After(500 * time.Millisecond) {
 		if time.Since(start) > modelStageTime {
 			all, err := rollout.List(m.Context(), m.owner)
-			m.Fatalf("timed out waiting for %s; staged releases: %+v, %v", what, all, err)
+			m.Fatalf("timed out waiting for %s; staged releases: %+v, %v", desc, all, err)
 		}
 	}
 }

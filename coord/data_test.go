@@ -10,9 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// Plain data works on every route, and a Watch of everything sees all of them. It ends with the
-// member.
-func TestPlainData(t *testing.T) {
+// A recursive watch on the root receives events from every route, and ends when the node closes.
+func TestDataAPIWorksOnEveryRoute(t *testing.T) {
 	memory := memtier.New(memtier.Options{Mounts: []string{"/own"}})
 	defer memory.Close()
 	n := openNode(t, Config{
@@ -29,10 +28,10 @@ func TestPlainData(t *testing.T) {
 		for {
 			e, err, ok := next()
 			if err != nil || !ok {
-				t.Fatalf("the watch ends with %v, before %v %s", err, kind, path)
+				t.Fatalf("watch ended with %v, want event %v %s", err, kind, path)
 			}
 			if e.Path != path {
-				continue // parents, and what is always there
+				continue // skip parents and built-in znodes
 			}
 			if e.Kind != kind || string(e.Value) != value {
 				t.Errorf("%v %s=%q, want %v %q", e.Kind, path, e.Value, kind, value)
@@ -49,7 +48,7 @@ func TestPlainData(t *testing.T) {
 		}
 		wants(data.Present, path, "1")
 		if v, _, err := n.Get(ctx, path); err != nil || string(v) != "1" {
-			t.Errorf("%s is %q, %v", path, v, err)
+			t.Errorf("Get(%s) = %q, %v, want 1", path, v, err)
 		}
 		if err := n.Delete(ctx, top+"/a", data.Recursive()); err != nil {
 			t.Fatal(err)
@@ -57,11 +56,11 @@ func TestPlainData(t *testing.T) {
 		wants(data.Deleted, path, "")
 		wants(data.Deleted, top+"/a", "")
 		if names, err := n.Children(ctx, top); err != nil || len(names) > 0 {
-			t.Errorf("%s has %v, %v", top, names, err)
+			t.Errorf("Children(%s) = %v, %v, want none", top, names, err)
 		}
 	}
-	// What a change of routes hides is gone, and what it shows again is there.
-	decidedBy(t, n)
+	// Znodes that a route change hides are reported as deleted, and revealed ones as present.
+	awaitSettings(t, n)
 	if _, err := n.Put(ctx, "/jobs/a", []byte("1")); err != nil {
 		t.Fatal(err)
 	}
@@ -74,6 +73,6 @@ func TestPlainData(t *testing.T) {
 		t.Fatal(err)
 	}
 	if e, err, ok := next(); !errors.Is(err, tiers.ErrClosed) {
-		t.Errorf("after Close: %v, %v, %v", e, err, ok)
+		t.Errorf("watch after Close = %v, %v, %v, want ErrClosed", e, err, ok)
 	}
 }

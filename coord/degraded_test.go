@@ -13,48 +13,46 @@ import (
 
 func TestStaleBackupRequiresReplayedLog(t *testing.T) {
 	t.Parallel()
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 3, disks, nil)
+		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
-		putValue(t, c.members[0].now(), "/a", "1")
+		putValue(t, c.members[0].current(), "/a", "1")
 		c.Stop("m2")
 		c.Stop("m3")
 		c.starts.Wait()
-		if _, err := c.members[0].now().Backup(t.Context(), io.Discard, true); err != nil {
+		if _, err := c.members[0].current().Backup(t.Context(), io.Discard, true); err != nil {
 			t.Errorf("stale backup of a running member: %v", err)
 		}
 		c.Kill("m1", 0)
 		failOnError(t, c.Start("m1"))
 		c.starts.Wait()
-		info, err := c.members[0].now().Backup(t.Context(), io.Discard, true)
+		info, err := c.members[0].current().Backup(t.Context(), io.Discard, true)
 		if !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("stale backup after a restart without a quorum: %+v, %v", info, err)
+			t.Errorf("stale backup after a restart without a quorum = %+v, %v, want ErrUnavailable", info, err)
 		}
 	})
 }
 
 func TestVoterWithExpiredCertificateIsUnavailable(t *testing.T) {
 	t.Parallel()
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		x := &credentials{t, newCA(t)}
 		secure := x.members()
 		shortLived := tlsFiles(t, x.ca, certs.Holder{Name: "m3", Member: true}, 30*time.Second)
-		c := newLifeCluster(t, 1, 3, disks, func(cfg *Config) {
+		c := newTestCluster(t, 1, 3, func(cfg *Config) {
 			if secure(cfg); cfg.Name == "m3" {
 				cfg.TLS = shortLived
 			}
 		})
 		defer c.close()
 		<-time.After(31 * time.Second)
-		expired := c.members[2].now()
+		expired := c.members[2].current()
 		if voters := expired.Voters(t.Context()); len(voters) != 3 || expired.QuorumErr() == nil ||
 			voters[2].Problem != "expired certificate" {
-			t.Errorf("voters are %+v, and QuorumErr is %v", voters, expired.QuorumErr())
+			t.Errorf("Voters = %+v, QuorumErr = %v, want an expired certificate at m3 and an error", voters, expired.QuorumErr())
 		}
-		if voters := c.members[0].now().Voters(t.Context()); len(voters) != 3 || voters[2].Problem == "" {
-			t.Errorf("another member reports the voters %+v", voters)
+		if voters := c.members[0].current().Voters(t.Context()); len(voters) != 3 || voters[2].Problem == "" {
+			t.Errorf("Voters at another member = %+v, want a problem at m3", voters)
 		}
 	})
 }

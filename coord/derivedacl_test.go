@@ -78,8 +78,8 @@ func expectWriters(t *testing.T, n *Node, path string, writers ...tiers.Identity
 
 func TestRegistrationsDeriveTheirACL(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
-		n := w.node(aclConfig(t, "one"))
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(aclConfig(t, "one"))
 		ready(t, n)
 		for _, root := range []string{"/services", "/strong"} {
 			putACL(t, n, root, createOnly)
@@ -101,8 +101,8 @@ func TestRegistrationsDeriveTheirACL(t *testing.T) {
 
 func TestConfigValuesDeriveTheirACL(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
-		n := w.node(aclConfig(t, "one"))
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(aclConfig(t, "one"))
 		ready(t, n)
 		putACL(t, n, "/config", createOnly)
 		if _, err := config.Put(t.Context(), n, "/config/a/b", []byte("0"), "", aclWeb); err != nil {
@@ -126,8 +126,8 @@ func TestConfigValuesDeriveTheirACL(t *testing.T) {
 
 func TestExplicitOpenACLIsNotDerived(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
-		n := w.node(aclConfig(t, "one"))
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(aclConfig(t, "one"))
 		ready(t, n)
 		for _, root := range []string{"/services", "/strong"} {
 			putACL(t, n, root, createOnly)
@@ -138,7 +138,7 @@ func TestExplicitOpenACLIsNotDerived(t *testing.T) {
 }
 
 func TestACLsAreNotDerivedBelowLevel3(t *testing.T) {
-	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.must(steps.MakeAll(t.Context(), tiers.As(c.node.Tier(), aclSuper), "/a/b"))
 		expectACL(t, c.node, "/a/b", tiers.OpenACL)
 	})
@@ -146,8 +146,8 @@ func TestACLsAreNotDerivedBelowLevel3(t *testing.T) {
 
 func TestNewEventualRouteGetsItsAncestorsACL(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
-		n := w.node(aclConfig(t, "one"))
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(aclConfig(t, "one"))
 		ready(t, n)
 		until(t, "the settings are committed", func() bool { return n.Settings().Revision > 0 })
 		putACL(t, n, "/apps", createOnly)
@@ -165,8 +165,8 @@ func TestRestoreKeepsEventualACLs(t *testing.T) {
 	t.Parallel()
 	// Random data makes the larger attachment exceed the header limit of backup format 1.
 	for version, services := range map[byte]int{1: 1, 2: 3000} {
-		inWorld(t, 1, func(t *testing.T, w *world) {
-			old := w.node(aclConfig(t, "old"))
+		withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+			old := w.addNode(aclConfig(t, "old"))
 			ready(t, old)
 			putACL(t, old, "/services", createOnly)
 			putACL(t, old, "/services/public", tiers.OpenACL)
@@ -195,7 +195,7 @@ func TestRestoreKeepsEventualACLs(t *testing.T) {
 			check(old)
 
 			cfg := aclConfig(t, "new")
-			cfg.Bind, cfg.Network = "10.0.9.1:7400", w.network.Host("10.0.9.1")
+			cfg.Bind, cfg.Network = "10.0.9.1:7400", w.net.Host("10.0.9.1")
 			if _, err := RestoreDir(t.Context(), bytes.NewReader(raw), cfg); err != nil {
 				t.Fatal(err)
 			}

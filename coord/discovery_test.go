@@ -10,25 +10,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// All members are killed, and one starts again: it serves discovery from its disk, to old clients
-// and new ones, and is not ready. What it has taken counts when the others are back.
-func TestDiscoveryWithoutAMajority(t *testing.T) {
-	disks := t.TempDir()
+// All members crash and one restarts. It is not ready, but serves discovery from its disk to
+// existing and new sessions. The registrations that it accepts survive the return of the quorum.
+func TestDiscoveryIsServedWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 7, 3, disks, nil)
+		c := newTestCluster(t, 7, 3, nil)
 		defer c.close()
 		register := func(n *Node, path string) tiers.Lease {
-			l, err := n.Sessions().Open(t.Context(), lifeTimeout, func(error) {})
+			l, err := n.Sessions().Open(t.Context(), clientTimeout, func(error) {})
 			if err != nil {
 				t.Fatal(err)
 			}
 			do(t, n.Tier(), l.ID, create(path, tiers.Ephemeral))
 			return l
 		}
-		do(t, c.members[0].now().Tier(), 0, create(lifeServices, tiers.Persistent))
+		do(t, c.members[0].current().Tier(), 0, create(serviceDir, tiers.Persistent))
 		<-time.After(time.Second)
-		old := register(c.members[0].now(), lifeServices+"/old")
-		elsewhere := register(c.members[1].now(), lifeServices+"/elsewhere")
+		old := register(c.members[0].current(), serviceDir+"/old")
+		elsewhere := register(c.members[1].current(), serviceDir+"/elsewhere")
 		<-time.After(time.Second)
 		for _, m := range c.members {
 			c.Kill(m.name, 0)
@@ -38,28 +37,28 @@ func TestDiscoveryWithoutAMajority(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.starts.Wait()
-		n, begun := c.members[0].now(), time.Now()
+		n, began := c.members[0].current(), time.Now()
 		until(t, "discovery is served", func() bool { return n.DiscoveryErr() == nil })
-		if took := time.Since(begun); took > 3*time.Second || n.ReadyErr() == nil {
-			t.Errorf("after %v; ready: %v", took, n.ReadyErr())
+		if took := time.Since(began); took > 3*time.Second || n.ReadyErr() == nil {
+			t.Errorf("discovery was served after %v with ReadyErr %v, want at most 3s and an error", took, n.ReadyErr())
 		}
-		fresh := register(n, lifeServices+"/fresh")
+		fresh := register(n, serviceDir+"/fresh")
 		leases := []tiers.Lease{old, elsewhere, fresh}
 		for _, l := range leases {
-			if _, err := n.Sessions().Attach(t.Context(), l.ID, l.Password[:], lifeTimeout, func(error) {}); err != nil {
+			if _, err := n.Sessions().Attach(t.Context(), l.ID, l.Password[:], clientTimeout, func(error) {}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		want := []string{"elsewhere", "fresh", "old"}
 		check := func(when string) {
 			for _, m := range c.members {
-				n := m.now()
+				n := m.current()
 				if n == nil {
 					continue
 				}
-				v, err := n.Tier().Read(t.Context(), tiers.Query{Path: lifeServices, Want: tiers.WantChildren})
+				v, err := n.Tier().Read(t.Context(), tiers.Query{Path: serviceDir, Want: tiers.WantChildren})
 				if err != nil || !slices.Equal(v.Children, want) {
-					t.Errorf("%s, %s shows %v, %v", when, m.name, v.Children, err)
+					t.Errorf("%s: instances at %s = %v, %v, want %v", when, m.name, v.Children, err, want)
 				}
 			}
 		}
@@ -83,7 +82,7 @@ func TestDiscoveryWithoutAMajority(t *testing.T) {
 		check("with a majority")
 		for _, l := range leases {
 			if s, _ := n.member().replicated().SessionState(l.ID); s != sessions.Live {
-				t.Errorf("session %v is not listed: %v", l.ID, s)
+				t.Errorf("state of session %v = %v, want Live", l.ID, s)
 			}
 		}
 	})

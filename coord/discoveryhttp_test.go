@@ -13,34 +13,34 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 )
 
-// overHTTP is a program that has HTTP alone, and the process that it talks to.
-type overHTTP struct {
+// httpClient sends requests directly to a discovery HTTP handler.
+type httpClient struct {
 	t *testing.T
 	*discoveryhttp.Handler
 }
 
-func newOverHTTP(t *testing.T, node discoveryhttp.Node) overHTTP {
+func newHTTPClient(t *testing.T, node discoveryhttp.Node) httpClient {
 	t.Helper()
 	h, err := discoveryhttp.New(discoveryhttp.Config{Node: node})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return overHTTP{t, h}
+	return httpClient{t, h}
 }
 
-func (h overHTTP) ask(method, path string) (int, string) {
+func (h httpClient) request(method, path string) (int, string) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(h.t.Context(), method, "/v1/services/api"+path,
 		nil))
 	return w.Code, w.Body.String()
 }
 
-// get returns the ids of the instances, and the service's index.
-func (h overHTTP) get(query string) (ids string, index uint64) {
-	code, text := h.ask("GET", query)
+// get returns the space-separated instance IDs and the service's index.
+func (h httpClient) get(query string) (ids string, index uint64) {
+	code, text := h.request("GET", query)
 	var s discoveryhttp.Service
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
-		h.t.Errorf("%d %s: %v", code, text, err)
+		h.t.Errorf("decode response %d %s: %v", code, text, err)
 	}
 	for _, i := range s.Instances {
 		ids += " " + i.ID
@@ -48,25 +48,24 @@ func (h overHTTP) get(query string) (ids string, index uint64) {
 	return strings.TrimSpace(ids), s.Index
 }
 
-// Members die while programs use services over HTTP: one by an agent, which renews its instance and
-// waits for changes, and one by a member, which goes on at another one.
-func TestHTTPWhileMembersDie(t *testing.T) {
-	disks := t.TempDir()
+// Two HTTP clients keep their registrations when a member crashes. One renews and long-polls
+// through an agent. The other uses the crashed member and switches to another.
+func TestDiscoveryOverHTTPSurvivesMemberCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 3, 3, disks, nil)
+		c := newTestCluster(t, 3, 3, nil)
 		defer c.close()
 		a := openAgent(t, c, 0, agent.TLS{})
 		defer a.Close()
-		host := newOverHTTP(t, a)
+		host := newHTTPClient(t, a)
 		defer host.Close()
-		members := make(map[string]overHTTP)
+		members := make(map[string]httpClient)
 		for _, m := range c.members {
-			members[m.name] = newOverHTTP(t, m.now())
+			members[m.name] = newHTTPClient(t, m.current())
 			defer members[m.name].Close()
 		}
-		put := func(at overHTTP, id string, want int) {
+		put := func(at httpClient, id string, want int) {
 			t.Helper()
-			if code, text := at.ask("PUT", "/"+id); code != want {
+			if code, text := at.request("PUT", "/"+id); code != want {
 				t.Errorf("PUT %s: %d %s, want %d", id, code, text, want)
 			}
 		}
@@ -79,10 +78,10 @@ func TestHTTPWhileMembersDie(t *testing.T) {
 			return ids == "app:1 direct:1"
 		})
 		_, index := host.get("")
-		answer := make(chan string)
+		response := make(chan string)
 		go func() {
 			ids, _ := host.get(fmt.Sprintf("?index=%d&wait=1m", index))
-			answer <- ids
+			response <- ids
 		}()
 		<-time.After(time.Second)
 		c.Kill(first, 0)
@@ -94,21 +93,21 @@ func TestHTTPWhileMembersDie(t *testing.T) {
 		}
 		<-time.After(5 * time.Second)
 		put(members[second], "new:1", 201)
-		if ids := <-answer; ids != "app:1 direct:1 new:1" {
-			t.Errorf("who waited is told of %q", ids)
+		if ids := <-response; ids != "app:1 direct:1 new:1" {
+			t.Errorf("long poll returned %q, want app:1 direct:1 new:1", ids)
 		}
 		<-time.After(5 * time.Second)
-		put(members[second], "direct:1", 201) // its program goes on there
+		put(members[second], "direct:1", 201) // the client fails over and registers again
 		for n := range 12 {
 			<-time.After(5 * time.Second)
 			put(host, "app:1", 204)
 			put(members[second], "direct:1", 204)
 			if ids, _ := host.get(""); !strings.HasPrefix(ids, "app:1 direct:1") {
-				t.Errorf("%d s later: %q", 5*n, ids)
+				t.Errorf("instances after %d s = %q, want app:1 and direct:1", 5*n, ids)
 			}
 		}
 		if ids, _ := members[second].get(""); ids != "app:1 direct:1" {
-			t.Errorf("at the end: %q", ids)
+			t.Errorf("final instances = %q, want app:1 direct:1", ids)
 		}
 	})
 }

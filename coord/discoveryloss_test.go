@@ -28,7 +28,7 @@ const (
 // lossFixture registers instances as ZooKeeper clients do, with one session each and no
 // announcement before they leave, and observes the service from a member, an agent and a relay.
 type lossFixture struct {
-	*lifeCluster
+	*testCluster
 	dir      string
 	agent    *agent.Agent
 	readers  map[string]discovery.Reader
@@ -38,19 +38,18 @@ type lossFixture struct {
 
 func withLossFixture(t *testing.T, dir string, test func(*testing.T, *lossFixture)) {
 	t.Helper()
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 3, disks, func(c *Config) { c.ContainerCheckInterval = cleanInterval })
+		c := newTestCluster(t, 1, 3, func(c *Config) { c.ContainerCheckInterval = cleanInterval })
 		defer c.close()
 		relay := c.openAgent("10.0.1.1", "", "10.0.0.2:7400")
 		defer relay.Close()
 		behind := c.openAgent("10.0.1.2", "", "10.0.1.1:7400")
 		defer behind.Close()
 		f := &lossFixture{
-			lifeCluster: c, dir: dir, agent: relay, sessions: make(map[string]*session.Session),
+			testCluster: c, dir: dir, agent: relay, sessions: make(map[string]*session.Session),
 			watchers: make(map[string]*discovery.Watcher),
 			readers: map[string]discovery.Reader{
-				"member": c.members[2].now(), "agent": relay, "agent behind a relay": behind,
+				"member": c.members[2].current(), "agent": relay, "agent behind a relay": behind,
 			},
 		}
 		for name, r := range f.readers {
@@ -78,7 +77,7 @@ func onBothTiers(t *testing.T, test func(*testing.T, *lossFixture)) {
 func (f *lossFixture) write(id string, op tiers.Op) {
 	f.t.Helper()
 	op.Path, op.Version = f.dir+"/"+id, tiers.AnyVersion
-	_, err := tiers.Do(f.t.Context(), f.members[0].now().Tier(),
+	_, err := tiers.Do(f.t.Context(), f.members[0].current().Tier(),
 		tiers.Txn{Session: f.sessions[id].ID(), Ops: []tiers.Op{op}})
 	failOnError(f.t, err)
 }
@@ -95,7 +94,7 @@ func (f *lossFixture) each(action func(string), ids string) {
 }
 
 func (f *lossFixture) register(id string) {
-	n := f.members[0].now()
+	n := f.members[0].current()
 	failOnError(f.t, servicedir.Create(f.t.Context(), n.Tier(), f.dir))
 	s, err := n.NewSession(f.t.Context(), lossSessionTimeout)
 	failOnError(f.t, err)
@@ -208,7 +207,7 @@ func TestSessionExpiryTriggersProtection(t *testing.T) {
 		<-time.After(10 * time.Second)
 		f.expect("a f") // two of four is not a majority
 		if err := discovery.Remove(t.Context(), f.agent, f.dir, "a"); !errors.Is(err, tiers.ErrNotEmpty) {
-			t.Errorf("Remove of a live instance returned %v", err)
+			t.Errorf("Remove of a live instance = %v, want ErrNotEmpty", err)
 		}
 		f.each(f.close, "a f")
 		f.expect("") // a clean shutdown does not revive c and d
@@ -228,7 +227,7 @@ func TestRemoveDeadService(t *testing.T) {
 		failOnError(t, discovery.Remove(t.Context(), f.agent, f.dir, ""))
 		f.expect("")
 		if err := discovery.Remove(t.Context(), f.agent, f.dir, ""); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("second Remove returned %v", err)
+			t.Errorf("second Remove = %v, want ErrNoNode", err)
 		}
 	})
 }
@@ -243,10 +242,10 @@ func TestProtectionSurvivesMemberRestart(t *testing.T) {
 			f.Stop(name)
 			failOnError(t, f.Start(name))
 			f.starts.Wait()
-			ready(t, f.member(name).now())
+			ready(t, f.member(name).current())
 		}
 		<-time.After(30 * time.Second)
-		f.readers["member"] = f.members[2].now()
+		f.readers["member"] = f.members[2].current()
 		w, err := discovery.Follow(t.Context(), f.readers["member"], f.dir)
 		failOnError(t, err)
 		defer w.Close()
@@ -294,7 +293,7 @@ func TestCallersAgreeUnderRandomEvents(t *testing.T) {
 func TestEmptyServicesAreDeleted(t *testing.T) {
 	t.Parallel()
 	withLossFixture(t, "/services/team/api", func(t *testing.T, f *lossFixture) {
-		ctx, n := t.Context(), f.members[0].now()
+		ctx, n := t.Context(), f.members[0].current()
 		f.register("a")
 		putValue(t, n, "/services/foreign", "")
 		failOnError(t, servicedir.Create(ctx, n.Tier(), "/services/locked"))

@@ -10,16 +10,16 @@ import (
 )
 
 func TestZxidConditionsRequireLevel3(t *testing.T) {
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		ctx, dir, join := t.Context(), t.TempDir(), []string{"10.0.0.1:7400"}
 		old := &membership.Release{Version: "0.3.0", Newest: 2, Identifies: true}
-		member := w.mustAs(old, "one", "10.0.0.1", dir, 1)
+		member := w.mustStartRelease(old, "one", "10.0.0.1", dir, 1)
 		ready(t, member)
 		if err := member.Close(); err != nil {
 			t.Fatal(err)
 		}
-		member = w.mustAs(nil, "one", "10.0.0.1", dir, 1)
-		agent := openNode(t, Config{Role: Agent, Join: join, Network: w.network.Host("10.0.1.1")})
+		member = w.mustStartRelease(nil, "one", "10.0.0.1", dir, 1)
+		agent := openNode(t, Config{Role: Agent, Join: join, Network: w.net.Host("10.0.1.1")})
 		ready(t, member, agent)
 		exercise := func(want error) {
 			t.Helper()

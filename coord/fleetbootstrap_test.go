@@ -13,7 +13,7 @@ import (
 )
 
 // nameSeeds replaces the seeds' addresses in Join with the names api-0, api-1 and so on.
-func (s *fleetSim) nameSeeds(env *fleetEnv) {
+func (s *testFleet) nameSeeds(env *fleetEnv) {
 	for i := range s.join {
 		s.join[i] = fmt.Sprintf("api-%d:7400", i)
 		env.publish(fmt.Sprint("api-", i), i)
@@ -21,7 +21,7 @@ func (s *fleetSim) nameSeeds(env *fleetEnv) {
 }
 
 // requireNoBootstrap starts the instances and checks that none of them forms a cluster.
-func (s *fleetSim) requireNoBootstrap(instances ...int) {
+func (s *testFleet) requireNoBootstrap(instances ...int) {
 	s.t.Helper()
 	s.each(instances, s.start)
 	<-time.After(20 * time.Second)
@@ -32,9 +32,9 @@ func (s *fleetSim) requireNoBootstrap(instances ...int) {
 	}
 }
 
-func TestFoundingWipedSeedsRejoinDespiteDNSFailure(t *testing.T) {
+func TestFleetWipedSeedsRejoinDespiteDNSFailure(t *testing.T) {
 	for _, hang := range []bool{false, true} {
-		inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+		withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 			env := s.withEnv(nil)
 			s.nameSeeds(env)
 			s.boot(6)
@@ -42,15 +42,15 @@ func TestFoundingWipedSeedsRejoinDespiteDNSFailure(t *testing.T) {
 				env.records.Store("api-2", []string(nil))
 			}
 			s.stopStaggered(upTo(3), 3*time.Second)
-			s.each(upTo(2), s.lose)
+			s.each(upTo(2), s.wipe)
 			s.each(upTo(2), s.start)
 			s.requireValue(t, "yes")
 		})
 	}
 }
 
-func TestFoundingWaitsForAllNames(t *testing.T) {
-	inFleet(t, 2, 3, func(t *testing.T, s *fleetSim) {
+func TestFleetBootstrapWaitsForAllSeedNames(t *testing.T) {
+	withFleet(t, 2, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
 		s.nameSeeds(env)
 		env.records.Delete("api-2")
@@ -60,26 +60,26 @@ func TestFoundingWaitsForAllNames(t *testing.T) {
 			t.Errorf("ReadyErr = %v, want the unresolved name", err)
 		}
 		env.publish("api-2", 2)
-		s.rests(2)
+		s.awaitVoters(2)
 	})
 }
 
-func TestFoundingScaleUpDuringOutage(t *testing.T) {
+func TestFleetScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 	longtest.Require(t)
-	for name, c := range map[string]struct{ down, listed, added []int }{
+	for name, c := range map[string]struct{ down, listInstances, added []int }{
 		"old instances listed": {upTo(3), upTo(5), []int{3, 4}},
 		"partial DNS response": {upTo(3), []int{3, 4}, []int{3, 4}},
 		"unlisted survivor":    {upTo(2), []int{3, 4, 5}, []int{3, 4, 5}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFleet(t, 3, 0, func(t *testing.T, s *fleetSim) {
+			withFleet(t, 3, 0, func(t *testing.T, s *testFleet) {
 				env := s.withEnv(func(c *Config) {
 					c.Join, c.BootstrapExpect = []string{"api:7400"}, 3
 				})
 				env.publish("api", upTo(3)...)
 				s.boot(3)
 				s.each(c.down, s.kill)
-				env.publish("api", c.listed...)
+				env.publish("api", c.listInstances...)
 				s.requireNoBootstrap(c.added...)
 				s.each(c.down, s.start)
 				s.requireValue(t, "yes")
@@ -88,9 +88,9 @@ func TestFoundingScaleUpDuringOutage(t *testing.T) {
 	}
 }
 
-func TestFoundingFormerFoundersRememberCluster(t *testing.T) {
+func TestFleetDemotedFoundersDoNotBootstrapAgain(t *testing.T) {
 	for _, legacy := range []bool{false, true} {
-		inFleet(t, 4, 3, func(t *testing.T, s *fleetSim) {
+		withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 			s.boot(3)
 			s.stopStaggered(upTo(3), 5*time.Second) // instance 2 keeps the only vote
 			for i := 0; legacy && i < 2; i++ {      // release 0.2.0 did not write these fields
@@ -111,8 +111,8 @@ func TestFoundingFormerFoundersRememberCluster(t *testing.T) {
 	}
 }
 
-func TestFoundingWipedMemberDirectories(t *testing.T) {
-	inFleet(t, 5, 3, func(t *testing.T, s *fleetSim) {
+func TestFleetWithWipedMemberDirectoriesDoesNotBootstrap(t *testing.T) {
+	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		s.each(s.boot(3), s.kill)
 		for i := range 2 {
 			os.RemoveAll(filepath.Join(s.disks, fmt.Sprint(i, "-0"), fleet.MemberDir))
@@ -121,8 +121,8 @@ func TestFoundingWipedMemberDirectories(t *testing.T) {
 	})
 }
 
-func TestFoundingWipedInstanceWithoutJoin(t *testing.T) {
-	inFleet(t, 6, 1, func(t *testing.T, s *fleetSim) {
+func TestFleetWipedInstanceWithoutJoinRejoins(t *testing.T) {
+	withFleet(t, 6, 1, func(t *testing.T, s *testFleet) {
 		s.tune = func(i int, c *Config) {
 			if i == 0 {
 				c.Join = nil
@@ -130,7 +130,7 @@ func TestFoundingWipedInstanceWithoutJoin(t *testing.T) {
 		}
 		s.boot(3)
 		s.kill(0)
-		s.lose(0)
+		s.wipe(0)
 		<-time.After(10 * time.Second)
 		s.net.Freeze(fleetHost(1)) // delays the first contact
 		s.net.Freeze(fleetHost(2))
@@ -142,8 +142,8 @@ func TestFoundingWipedInstanceWithoutJoin(t *testing.T) {
 	})
 }
 
-func TestFoundingBesidePlainMember(t *testing.T) {
-	inFleet(t, 7, 3, func(t *testing.T, s *fleetSim) {
+func TestFleetDoesNotBootstrapIfSeedIsMember(t *testing.T) {
+	withFleet(t, 7, 3, func(t *testing.T, s *testFleet) {
 		s.tune = func(i int, c *Config) {
 			if i == 0 {
 				c.Role, c.Join = Voter, nil

@@ -16,22 +16,22 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
-// fleetLoad is programs outside of a fleet that use its cluster. All that they see is checked.
+// fleetLoad runs external clients against a fleet's cluster and records their history.
 type fleetLoad struct {
-	s        *fleetSim
+	s        *testFleet
 	rec      *history.Recorder
 	payloads atomic.Int64
 	stop     context.CancelFunc
 	work     sync.WaitGroup
-	// steady: no lock may be lost by its holder.
+	// steady means that no holder may lose its lock.
 	steady  bool
-	turns   []atomic.Int64 // how often each client has had the lock
+	turns   []atomic.Int64 // lock grants per client
 	writes  atomic.Int64
-	slowest atomic.Int64 // write that was acknowledged, in nanoseconds
+	slowest atomic.Int64 // latency of the slowest acknowledged write, in nanoseconds
 }
 
-// load begins to use the cluster with some agents, which know the seeds.
-func (s *fleetSim) load(clients int, steady bool) *fleetLoad {
+// load starts the given number of agents, which connect through the seeds.
+func (s *testFleet) load(clients int, steady bool) *fleetLoad {
 	l := &fleetLoad{
 		s: s, rec: history.New(), steady: steady, turns: make([]atomic.Int64, clients),
 	}
@@ -57,24 +57,24 @@ func (s *fleetSim) load(clients int, steady bool) *fleetLoad {
 	return l
 }
 
-// write writes, compares and reads, and has the history judge the answers.
+// write records reads and conditional writes in the history until ctx is done.
 func (l *fleetLoad) write(ctx context.Context, a *agent.Agent, name string, r *rand.Rand) {
 	t := l.rec.Client(name, "agent", a.Tier())
 	for ctx.Err() == nil {
 		path := fmt.Sprint("/r", r.IntN(3))
 		data := fmt.Sprintf("%s.%d", name, l.payloads.Add(1))
 		op := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(data), Version: tiers.AnyVersion}
-		begun := time.Now()
+		began := time.Now()
 		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 		switch {
 		case errors.Is(err, tiers.ErrNoNode):
 			op.Kind, op.ACL = tiers.OpCreate, tiers.OpenACL
-		case err == nil: // of another write whose answer is lost, nobody knows which version it made
+		case err == nil: // an unconditional write with a lost response would have an unknown version
 			op.Version = v.Stat.Version
 		}
 		if _, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}}); err == nil {
 			l.writes.Add(1)
-			l.slowest.Store(max(l.slowest.Load(), int64(time.Since(begun))))
+			l.slowest.Store(max(l.slowest.Load(), int64(time.Since(began))))
 		}
 		pause(ctx, time.Duration(r.Int64N(int64(200*time.Millisecond))))
 	}
@@ -87,7 +87,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// lock takes turns with the others at one lock.
+// lock repeatedly acquires and releases a lock that all clients share.
 func (l *fleetLoad) lock(
 	ctx context.Context, a *agent.Agent, name string, turns *atomic.Int64,
 ) {
@@ -95,7 +95,7 @@ func (l *fleetLoad) lock(
 		held, err := lock.New(a, "/locks/one").Acquire(ctx)
 		if err != nil {
 			if ctx.Err() == nil && l.steady {
-				l.s.t.Errorf("%s gets no lock: %v", name, err)
+				l.s.t.Errorf("%s: Acquire: %v", name, err)
 			}
 			pause(ctx, 100*time.Millisecond)
 			continue
@@ -106,17 +106,18 @@ func (l *fleetLoad) lock(
 		case <-time.After(300 * time.Millisecond):
 		case <-held.Context().Done():
 			if l.steady {
-				l.s.t.Errorf("%s has lost its lock: %v", name, context.Cause(held.Context()))
+				l.s.t.Errorf("%s lost its lock with cause %v, want it held", name, context.Cause(held.Context()))
 			}
 		}
 		over()
 		release, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		_ = held.Release(release) // else it ends with the session
+		_ = held.Release(release) // on failure, the session's end releases it
 		cancel()
 	}
 }
 
-// check ends the load, when each client has had its turn once more, and judges what they saw.
+// check waits until each client has acquired the lock again, stops the load, and checks the
+// history.
 func (l *fleetLoad) check(t *testing.T) {
 	t.Helper()
 	grants := int64(0)
@@ -136,8 +137,8 @@ func (l *fleetLoad) check(t *testing.T) {
 		time.Duration(l.slowest.Load()).Round(time.Millisecond), grants)
 }
 
-// oneCluster checks that all instances that ever ran know the same cluster, if any.
-func (s *fleetSim) oneCluster() {
+// expectOneCluster checks that the running instances report exactly one cluster ID.
+func (s *testFleet) expectOneCluster() {
 	s.t.Helper()
 	known := make(map[string][]int)
 	for _, i := range s.running() {
@@ -146,6 +147,6 @@ func (s *fleetSim) oneCluster() {
 		}
 	}
 	if len(known) != 1 {
-		s.t.Errorf("there are %d clusters: %v", len(known), known)
+		s.t.Errorf("instances report %d clusters, want 1: %v", len(known), known)
 	}
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// fleetEnv adds DNS and a bandwidth limit to the network of a fleetSim.
+// fleetEnv adds DNS and a bandwidth limit to the network of a testFleet.
 type fleetEnv struct {
 	records sync.Map     // host name to []string; a nil slice makes lookups hang
 	rate    atomic.Int64 // bytes per second and outgoing stream; 0 is unlimited
-	// legacyCards hides the status fields that release 0.2.0 lacks. Set it before the first start.
-	legacyCards bool
+	// legacyStatus hides the status fields that release 0.2.0 lacks. Set it before the first start.
+	legacyStatus bool
 }
 
 // withEnv installs a fleetEnv and the default ReplaceAfter, then applies tune if it is not nil.
-func (s *fleetSim) withEnv(tune func(*Config)) *fleetEnv {
+func (s *testFleet) withEnv(tune func(*Config)) *fleetEnv {
 	env := new(fleetEnv)
 	s.tune = func(_ int, c *Config) {
 		c.Network, c.ReplaceAfter = fleetNetwork{c.Network, env}, 0
@@ -95,9 +95,9 @@ func (c fleetConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// filter implements legacyCards by renaming JSON keys, which preserves frame lengths.
+// filter implements legacyStatus by renaming JSON keys, which preserves frame lengths.
 func (e *fleetEnv) filter(b []byte) []byte {
-	if e.legacyCards {
+	if e.legacyStatus {
 		for _, key := range []string{"remaining", "released", "peers", "missing"} {
 			b = bytes.ReplaceAll(b, []byte(`"`+key+`":`), []byte(`"_`+key[1:]+`":`))
 		}
@@ -106,7 +106,7 @@ func (e *fleetEnv) filter(b []byte) []byte {
 }
 
 // shutdown stops an instance gracefully and takes its host off the network.
-func (s *fleetSim) shutdown(i int, timeout time.Duration) error {
+func (s *testFleet) shutdown(i int, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
 	defer cancel()
 	n := s.remove(i)
@@ -117,7 +117,7 @@ func (s *fleetSim) shutdown(i int, timeout time.Duration) error {
 }
 
 // stopStaggered starts a shutdown every gap and requires all of them to succeed.
-func (s *fleetSim) stopStaggered(instances []int, gap time.Duration) {
+func (s *testFleet) stopStaggered(instances []int, gap time.Duration) {
 	s.each(instances, func(i int) {
 		<-time.After(time.Duration(slices.Index(instances, i)) * gap)
 		if err := s.shutdown(i, closeTimeout); err != nil {
@@ -128,10 +128,10 @@ func (s *fleetSim) stopStaggered(instances []int, gap time.Duration) {
 
 // boot starts n instances, writes /kept, and returns the leader, the followers and the non-voters,
 // in that order.
-func (s *fleetSim) boot(n int) []int {
+func (s *testFleet) boot(n int) []int {
 	s.t.Helper()
 	s.each(upTo(n), s.start)
-	s.rests(min(n, s.node(0).backend.(*autoNode).cfg.Voters))
+	s.awaitVoters(min(n, s.node(0).backend.(*autoNode).cfg.Voters))
 	if _, err := s.node(0).Put(s.t.Context(), "/kept", []byte("yes")); err != nil {
 		s.t.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func (s *fleetSim) boot(n int) []int {
 }
 
 // requireValue waits until a linearizable read of /kept returns want on every running instance.
-func (s *fleetSim) requireValue(t *testing.T, want string) {
+func (s *testFleet) requireValue(t *testing.T, want string) {
 	t.Helper()
 	for _, i := range s.running() {
 		until(t, s.node(i).Name()+" reads "+want, func() bool {
@@ -161,5 +161,5 @@ func (s *fleetSim) requireValue(t *testing.T, want string) {
 			return err == nil && string(v) == want
 		})
 	}
-	s.oneCluster()
+	s.expectOneCluster()
 }

@@ -23,8 +23,8 @@ func TestFleetRandomScaling(t *testing.T) {
 	longtest.Require(t)
 	for seed := *scalingSeed; seed < *scalingSeed+*scalingSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inFleet(t, seed, 3, func(t *testing.T, s *fleetSim) {
-				x := &scalingSchedule{fleetSim: s, rand: rand.New(rand.NewPCG(seed, 38))}
+			withFleet(t, seed, 3, func(t *testing.T, s *testFleet) {
+				x := &scalingSchedule{testFleet: s, rand: rand.New(rand.NewPCG(seed, 38))}
 				voters := []int{1, 3, 3, 5}[x.rand.IntN(4)]
 				x.env = s.withEnv(func(c *Config) {
 					c.Voters, c.ReplaceAfter = voters, 10*time.Second
@@ -39,7 +39,7 @@ func TestFleetRandomScaling(t *testing.T) {
 					}
 					x.runRound()
 					s.requireValue(t, value)
-					s.rests(min(voters, len(s.running())))
+					s.awaitVoters(min(voters, len(s.running())))
 				}
 			})
 		})
@@ -49,7 +49,7 @@ func TestFleetRandomScaling(t *testing.T) {
 const scalingHosts = 8
 
 type scalingSchedule struct {
-	*fleetSim
+	*testFleet
 	rand *rand.Rand
 	env  *fleetEnv
 }
@@ -114,7 +114,7 @@ func (x *scalingSchedule) pickStopped() (added []int) {
 			added = append(added, i)
 			if x.rand.IntN(2) == 0 {
 				x.t.Logf("wipe %d", i)
-				x.lose(i)
+				x.wipe(i)
 			}
 		}
 	}

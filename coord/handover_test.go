@@ -22,7 +22,7 @@ func TestHandoverScaleDownToOne(t *testing.T) {
 		{70, 3, 30},
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+			withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 				s.withEnv(func(cfg *Config) { cfg.Voters = c.voters })
 				gap := time.Duration(c.gapMillis) * time.Millisecond
 				s.stopStaggered(s.boot(c.size)[:c.size-1], gap)
@@ -46,7 +46,7 @@ func TestHandoverAfterCrash(t *testing.T) {
 	} {
 		for _, gap := range []time.Duration{0, 9 * time.Second} {
 			t.Run(fmt.Sprint(name, " ", gap), func(t *testing.T) {
-				inFleet(t, 2, 3, func(t *testing.T, s *fleetSim) {
+				withFleet(t, 2, 3, func(t *testing.T, s *testFleet) {
 					s.withEnv(nil)
 					order := s.boot(c.size)
 					s.each(c.crash, func(k int) { s.kill(order[k]) })
@@ -68,7 +68,7 @@ func TestHandoverWholeFleetRestarts(t *testing.T) {
 		{1, 3, 0}, {3, 3, 0}, {5, 5, 0}, {6, 3, 0}, {6, 3, 100}, {6, 3, 700},
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			inFleet(t, 3, min(c.size, 3), func(t *testing.T, s *fleetSim) {
+			withFleet(t, 3, min(c.size, 3), func(t *testing.T, s *testFleet) {
 				s.withEnv(func(cfg *Config) { cfg.Voters = c.voters })
 				s.stopStaggered(s.boot(c.size), time.Duration(c.gapMillis)*time.Millisecond)
 				s.each(upTo(c.size), s.start)
@@ -79,7 +79,7 @@ func TestHandoverWholeFleetRestarts(t *testing.T) {
 }
 
 // slowDown writes data and limits the bandwidth so that a new member needs about 30 s to catch up.
-func (s *fleetSim) slowDown(env *fleetEnv) {
+func (s *testFleet) slowDown(env *fleetEnv) {
 	random := rand.NewChaCha8([32]byte{})
 	for k := range 200 {
 		op := create(fmt.Sprint("/fill", k), tiers.Persistent)
@@ -97,18 +97,18 @@ func (s *fleetSim) slowDown(env *fleetEnv) {
 func TestHandoverSlowTransfer(t *testing.T) {
 	longtest.Require(t)
 	for name, c := range map[string]struct {
-		stop func(*fleetSim) error
+		stop func(*testFleet) error
 		want error
 	}{
-		"long deadline": {func(s *fleetSim) error { return s.shutdown(0, time.Minute) }, nil},
+		"long deadline": {func(s *testFleet) error { return s.shutdown(0, time.Minute) }, nil},
 		"no deadline": {
-			func(s *fleetSim) error { return s.remove(0).Shutdown(context.Background()) }, nil,
+			func(s *testFleet) error { return s.remove(0).Shutdown(context.Background()) }, nil,
 		},
-		"Close":   {func(s *fleetSim) error { return s.remove(0).Close() }, ErrHandoverFailed},
-		"expired": {func(s *fleetSim) error { return s.shutdown(0, 0) }, ErrHandoverFailed},
+		"Close":   {func(s *testFleet) error { return s.remove(0).Close() }, ErrHandoverFailed},
+		"expired": {func(s *testFleet) error { return s.shutdown(0, 0) }, ErrHandoverFailed},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFleet(t, 4, 1, func(t *testing.T, s *fleetSim) {
+			withFleet(t, 4, 1, func(t *testing.T, s *testFleet) {
 				env := s.withEnv(func(c *Config) { c.Voters = 1 })
 				s.boot(2)
 				s.slowDown(env)
@@ -126,7 +126,7 @@ func TestHandoverSlowTransfer(t *testing.T) {
 
 func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
 	longtest.Require(t)
-	inFleet(t, 4, 1, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 4, 1, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(func(c *Config) {
 			c.Voters = 1
 			// A simulated disk truncates its log exactly, so the successor needs the snapshot.
@@ -149,15 +149,15 @@ func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
 
 // Without the status fields that release 0.2.0 lacks, the leader assumes that release's deadline,
 // and the stopping voters rely on Status.Out and the removal notice.
-func TestHandoverWithLegacyCards(t *testing.T) {
-	inFleet(t, 5, 3, func(t *testing.T, s *fleetSim) {
+func TestHandoverWithLegacyStatusFields(t *testing.T) {
+	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
-		env.legacyCards = true
+		env.legacyStatus = true
 		order := s.boot(4)
 		s.slowDown(env)
-		begun := time.Now()
+		began := time.Now()
 		s.stopStaggered(order[1:3], 0)
-		if took := time.Since(begun); took > fleet.LegacyHandover {
+		if took := time.Since(began); took > fleet.LegacyHandover {
 			t.Errorf("the handover took %v, want at most %v", took, fleet.LegacyHandover)
 		}
 		s.requireValue(t, "yes")
@@ -165,7 +165,7 @@ func TestHandoverWithLegacyCards(t *testing.T) {
 }
 
 func TestHandoverShrinksIfSuccessorIsTooSlow(t *testing.T) {
-	inFleet(t, 5, 3, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
 		order := s.boot(4)
 		s.slowDown(env)
@@ -179,7 +179,7 @@ func TestHandoverSuccessorExits(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		for _, delay := range []time.Duration{0, 30 * time.Millisecond, 3 * time.Second} {
 			t.Run(fmt.Sprint("crash=", crash, " ", delay), func(t *testing.T) {
-				inFleet(t, 6, 1, func(t *testing.T, s *fleetSim) {
+				withFleet(t, 6, 1, func(t *testing.T, s *testFleet) {
 					env := s.withEnv(func(c *Config) { c.Voters = 1 })
 					s.boot(3)
 					s.slowDown(env)
@@ -206,13 +206,13 @@ func TestHandoverSuccessorExits(t *testing.T) {
 
 func TestHandoverFailsIfSurvivorIsUnreachable(t *testing.T) {
 	for _, timeout := range []time.Duration{5 * time.Second, time.Hour} {
-		inFleet(t, 7, 1, func(t *testing.T, s *fleetSim) {
+		withFleet(t, 7, 1, func(t *testing.T, s *testFleet) {
 			s.withEnv(func(c *Config) { c.Voters = 1 })
 			s.boot(2)
 			s.net.Partition([]string{fleetHost(0)}, []string{fleetHost(1)})
-			begun := time.Now()
+			began := time.Now()
 			err := s.shutdown(0, timeout)
-			if took := time.Since(begun); !errors.Is(err, ErrHandoverFailed) || took > time.Minute {
+			if took := time.Since(began); !errors.Is(err, ErrHandoverFailed) || took > time.Minute {
 				t.Errorf("timeout %v: got %v after %v, want ErrHandoverFailed", timeout, err, took)
 			}
 			s.net.Heal()
@@ -223,11 +223,11 @@ func TestHandoverFailsIfSurvivorIsUnreachable(t *testing.T) {
 }
 
 func TestHandoverWithoutQuorumIsBounded(t *testing.T) {
-	inFleet(t, 8, 3, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 8, 3, func(t *testing.T, s *testFleet) {
 		s.each(s.boot(3)[:2], s.kill)
-		begun := time.Now()
+		began := time.Now()
 		err := s.remove(s.running()[0]).Shutdown(context.Background())
-		if took := time.Since(begun); !errors.Is(err, ErrHandoverFailed) || took > 20*time.Second {
+		if took := time.Since(began); !errors.Is(err, ErrHandoverFailed) || took > 20*time.Second {
 			t.Errorf("got %v after %v, want ErrHandoverFailed", err, took)
 		}
 	})

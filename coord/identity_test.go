@@ -12,12 +12,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// openOnce runs a member until it is ready, and f with it.
+// openOnce starts a member, waits until it has stored its identity, calls f unless it is nil, and
+// closes the member.
 func openOnce(t *testing.T, cfg Config, f func(n *Node)) {
 	t.Helper()
 	n := openNode(t, cfg)
 	ready(t, n)
-	until(t, "it has noted its cluster", func() bool {
+	until(t, "the cluster identity is stored", func() bool {
 		_, numbered := n.member().affiliation.Number()
 		_, err := os.Stat(filepath.Join(cfg.Dir, datadir.ClusterFile))
 		return numbered && err == nil
@@ -30,7 +31,7 @@ func openOnce(t *testing.T, cfg Config, f func(n *Node)) {
 	}
 }
 
-// write makes text the content of a file.
+// write replaces the content of a file.
 func write(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -38,9 +39,9 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// A member knows its cluster, and its number in it, before the others are there; also from a
-// directory that had no such file.
-func TestIdentityIsKnownAtTheStart(t *testing.T) {
+// A member knows its cluster ID before it contacts any peer. It rebuilds a missing identity file
+// and rejects a corrupt one.
+func TestClusterIdentityIsLoadedAtStartup(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, datadir.ClusterFile)
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
@@ -50,23 +51,23 @@ func TestIdentityIsKnownAtTheStart(t *testing.T) {
 		do(t, n.Tier(), 0, create("/kept", tiers.Persistent))
 	})
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v: it has the cluster's secret", info, err)
+		t.Errorf("Stat of the identity file = %v, %v, want mode 0600 because it holds the cluster secret", info, err)
 	}
-	damaged := "{"
+	corrupt := "{"
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	write(t, path, damaged)
+	write(t, path, corrupt)
 	_, err = Open(t.Context(), cfg)
 	if !errors.Is(err, ErrCorruptDir) || !strings.Contains(err.Error(), "remove it") {
-		t.Errorf("with a damaged file: %v", err)
+		t.Errorf("Open with a corrupt identity file = %v, want ErrCorruptDir with a remedy", err)
 	}
-	if now, err := os.ReadFile(path); err != nil || string(now) != damaged {
-		t.Errorf("the damaged file was changed: %q, %v", now, err)
+	if now, err := os.ReadFile(path); err != nil || string(now) != corrupt {
+		t.Errorf("corrupt identity file = %q, %v, want it unchanged", now, err)
 	}
 	write(t, path, string(whole))
-	for what, change := range map[string]func() error{
+	for desc, change := range map[string]func() error{
 		"nothing changed": func() error { return nil },
 		"no file":         func() error { return os.Remove(path) },
 	} {
@@ -76,13 +77,13 @@ func TestIdentityIsKnownAtTheStart(t *testing.T) {
 		n := openNode(t, cfg)
 		if now := n.member().affiliation.ClusterID(); cluster == "" || now != cluster {
 			t.Errorf(
-				"%s: at its start the member says that it belongs to %q, not %q",
-				what,
+				"%s: cluster ID after Open = %q, want %q",
+				desc,
 				now,
 				cluster,
 			)
 		}
-		until(t, "the file is whole", func() bool {
+		until(t, "the identity file is complete", func() bool {
 			b, err := os.ReadFile(path)
 			if err != nil {
 				return false
@@ -96,29 +97,29 @@ func TestIdentityIsKnownAtTheStart(t *testing.T) {
 	}
 }
 
-// A member that has lost its log does not begin anew.
-func TestLostLogIsRefused(t *testing.T) {
-	for what, lose := range map[string]func(strong string) error{
-		"all of it": os.RemoveAll,
-		"the log":   func(s string) error { return os.RemoveAll(filepath.Join(s, "log")) },
-		"the votes": func(s string) error { return os.Remove(filepath.Join(s, "stable.db")) },
-		"what it held": func(s string) error {
+// A member that has lost its Raft state must not start as if it were new.
+func TestOpenRejectsDirectoryWithLostLog(t *testing.T) {
+	for desc, lose := range map[string]func(strong string) error{
+		"the Raft directory": os.RemoveAll,
+		"the log":            func(s string) error { return os.RemoveAll(filepath.Join(s, "log")) },
+		"the stable store":   func(s string) error { return os.Remove(filepath.Join(s, "stable.db")) },
+		"the contents of the stores": func(s string) error {
 			return errors.Join(os.RemoveAll(s), emptyStores(t, s))
 		},
 	} {
-		for _, damaged := range []bool{false, true} {
+		for _, corrupt := range []bool{false, true} {
 			dir := t.TempDir()
 			cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 			openOnce(t, cfg, nil)
 			if err := lose(filepath.Join(dir, datadir.StrongDir)); err != nil {
 				t.Fatal(err)
 			}
-			if damaged && what != "what it held" {
+			if corrupt && desc != "the contents of the stores" {
 				write(t, filepath.Join(dir, datadir.ClusterFile), "")
 			}
 			n, err := Open(t.Context(), cfg)
 			if !errors.Is(err, ErrLostState) || !strings.Contains(err.Error(), "--join") {
-				t.Errorf("%s is lost, damaged %v: %v", what, damaged, err)
+				t.Errorf("Open with %s lost (corrupt identity file: %v) = %v, want ErrLostState that suggests --join", desc, corrupt, err)
 			}
 			if err == nil {
 				n.Close()
@@ -127,7 +128,7 @@ func TestLostLogIsRefused(t *testing.T) {
 	}
 }
 
-// emptyStores makes the strong tier's files as a member has them that never belonged to a cluster.
+// emptyStores puts the Raft files of a member that never joined a cluster at strongPath.
 func emptyStores(t *testing.T, strongPath string) error {
 	dir := t.TempDir()
 	n, err := Open(
@@ -140,8 +141,7 @@ func emptyStores(t *testing.T, strongPath string) error {
 	return errors.Join(n.Close(), os.Rename(filepath.Join(dir, datadir.StrongDir), strongPath))
 }
 
-// A recovered member's cluster is a new one, and its settings stay.
-func TestIdentityAfterRecovery(t *testing.T) {
+func TestRecoverAssignsNewClusterID(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 	var before string
@@ -152,7 +152,7 @@ func TestIdentityAfterRecovery(t *testing.T) {
 	openOnce(t, cfg, func(n *Node) {
 		if now := n.member().affiliation.ClusterID(); now == before || now == "" ||
 			now != datadir.ClusterID(n.member().strong.Key()) {
-			t.Errorf("it was of cluster %q and is of %q", before, now)
+			t.Errorf("cluster ID changed from %q to %q, want a new ID derived from the cluster secret", before, now)
 		}
 	})
 }

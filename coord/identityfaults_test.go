@@ -27,12 +27,12 @@ func TestIdentityFaults(t *testing.T) {
 	for i := range *identitySeeds {
 		seed := *identitySeed + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inWorld(t, seed, func(t *testing.T, w *world) { runIdentityFaults(t, w, seed) })
+			withNetwork(t, seed, func(t *testing.T, w *testNetwork) { runIdentityFaults(t, w, seed) })
 		})
 	}
 }
 
-func runIdentityFaults(t *testing.T, w *world, seed uint64) {
+func runIdentityFaults(t *testing.T, w *testNetwork, seed uint64) {
 	c := newPodCluster(w, 3+2*int(seed%2), securityModes[seed%3])
 	c.awaitRecovery()
 	rec, n := history.New(), nemesis.New(c, seed)

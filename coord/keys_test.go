@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
-// keyFile writes keys into a file of its own.
+// keyFile writes the keys to a new file and returns its path.
 func keyFile(t *testing.T, keys ...string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
@@ -25,17 +25,16 @@ func keyFile(t *testing.T, keys ...string) string {
 	return path
 }
 
-// TestNoKeyNoForeignAddress: a member whose port other machines can reach does not start without a
-// key, unless it is told to.
-func TestNoKeyNoForeignAddress(t *testing.T) {
+// A member that other machines can reach needs a cluster key, unless InsecureMembers is set.
+func TestNonLoopbackBindRequiresKey(t *testing.T) {
 	for _, bind := range []string{"0.0.0.0:0", ":0", "[::]:0", "192.0.2.1:7400"} {
 		dir := filepath.Join(t.TempDir(), "data")
 		if _, err := Open(t.Context(), Config{Name: "one", Dir: dir, Bind: bind}); !errors.Is(err,
 			ErrNoKey) {
-			t.Errorf("%s: %v", bind, err)
+			t.Errorf("Open with Bind %s = %v, want ErrNoKey", bind, err)
 		}
 		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: the directory was written: %v", bind, err)
+			t.Errorf("Bind %s: Stat of the data directory = %v, want ErrNotExist", bind, err)
 		}
 	}
 	openNode(t, Config{Name: "allowed", Dir: t.TempDir(), Bind: "0.0.0.0:0",
@@ -46,50 +45,50 @@ func TestNoKeyNoForeignAddress(t *testing.T) {
 		Network: simnet.New(1).Host("10.0.0.1")})
 	if _, err := Open(t.Context(), Config{Name: "bad", Dir: t.TempDir(), Bind: "127.0.0.1:0",
 		KeyFile: keyFile(t, "secret")}); !errors.Is(err, ErrKeyFile) {
-		t.Errorf("a bad key file: %v", err)
+		t.Errorf("Open with an invalid key file = %v, want ErrKeyFile", err)
 	}
 }
 
-// TestMembersOfOneKey: members with one key form a cluster; who has none of its keys hears and is
-// heard by nobody.
-func TestMembersOfOneKey(t *testing.T) {
+// Members that share at least one key form a cluster. A member without a common key can neither
+// join nor gossip.
+func TestOnlyMembersWithCommonKeyCanJoin(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testMembersOfOneKey)
+	withNetwork(t, 1, testOnlyMembersWithCommonKeyCanJoin)
 }
 
-func testMembersOfOneKey(t *testing.T, w *world) {
+func testOnlyMembersWithCommonKeyCanJoin(t *testing.T, w *testNetwork) {
 	old, next := NewKey(), NewKey()
-	one := w.node(Config{Name: "one", Dir: t.TempDir(),
+	one := w.addNode(Config{Name: "one", Dir: t.TempDir(),
 		KeyFile: keyFile(t, old, next)})
 	ready(t, one)
 	join := []string{one.Addr().String()}
-	two := w.node(Config{Name: "two", Dir: t.TempDir(), Join: join,
+	two := w.addNode(Config{Name: "two", Dir: t.TempDir(), Join: join,
 		KeyFile: keyFile(t, next, old)})
 	ready(t, two)
-	until(t, "they see each other", func() bool {
+	until(t, "both members are in each other's roster", func() bool {
 		return len(one.member().roster.Members()) == 2 &&
 			len(two.member().roster.Members()) == 2
 	})
 
-	other := w.node(Config{Name: "other", Dir: t.TempDir(), Join: join,
+	other := w.addNode(Config{Name: "other", Dir: t.TempDir(), Join: join,
 		KeyFile: keyFile(t, NewKey())})
-	plain := w.node(Config{Name: "plain", Dir: t.TempDir(), Join: join})
-	three := w.node(Config{Name: "three", Dir: t.TempDir(), Join: join,
+	plain := w.addNode(Config{Name: "plain", Dir: t.TempDir(), Join: join})
+	three := w.addNode(Config{Name: "three", Dir: t.TempDir(), Join: join,
 		KeyFile: keyFile(t, old)})
 	ready(t, three)
-	until(t, "the third is a member", func() bool { return len(votersOf(one)) == 3 })
+	until(t, "the third member is a voter", func() bool { return len(votersOf(one)) == 3 })
 	for _, n := range []*Node{other, plain} {
 		if err := n.ReadyErr(); err == nil {
-			t.Errorf("%s was taken in", n.Name())
+			t.Errorf("ReadyErr() of %s = nil, want an error", n.Name())
 		}
 		g := n.member().greeter
 		if x, err := g.Greet(t.Context(), join[0], g.Greeting()); err == nil {
-			t.Errorf("%s was answered: %+v", n.Name(), x)
+			t.Errorf("Greet from %s = %+v, want an error", n.Name(), x)
 		}
 		if slices.ContainsFunc(one.member().roster.Members(),
 			func(m membership.Peer) bool { return m.Name == n.Name() }) ||
 			len(n.member().roster.Members()) != 1 {
-			t.Errorf("%s is known to the cluster, or knows it: %+v, %+v", n.Name(),
+			t.Errorf("%s exchanged gossip with the cluster: rosters are %+v and %+v, want them disjoint", n.Name(),
 				one.member().roster.Members(), n.member().roster.Members())
 		}
 	}

@@ -10,12 +10,11 @@ import (
 )
 
 func TestLaggingMemberIsNotReady(t *testing.T) {
-	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := layLifeCluster(t, 1, 3, dir, nil)
-		c.begin()
+		c := newStoppedCluster(t, 1, 3, nil)
+		c.startAll()
 		defer c.close()
-		slow, other := c.members[0].now(), c.members[1].now()
+		slow, other := c.members[0].current(), c.members[1].current()
 		if slow.Status().Leader == slow.Name() {
 			slow, other = other, slow
 		}

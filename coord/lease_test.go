@@ -13,9 +13,8 @@ import (
 
 func TestAgentKeepsDeadlineAfterFailoverToPartitionedMember(t *testing.T) {
 	for _, memberSawLock := range []bool{true, false} {
-		disks := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
-			c := newLifeCluster(t, 1, 3, disks, nil)
+			c := newTestCluster(t, 1, 3, nil)
 			defer c.close()
 			// The timeout leaves enough time for the failover.
 			holder, err := agent.Open(t.Context(), agent.Config{Members: c.addresses(),
@@ -30,7 +29,7 @@ func TestAgentKeepsDeadlineAfterFailoverToPartitionedMember(t *testing.T) {
 				if ip := fmt.Sprint("10.0.0.", i+1); minority == nil && m.name != holder.Member() {
 					minority = []string{ip}
 				} else {
-					majority, rival = append(majority, ip), m.now()
+					majority, rival = append(majority, ip), m.current()
 				}
 			}
 			s, err := holder.Session(t.Context())
@@ -62,8 +61,8 @@ func TestAgentKeepsDeadlineAfterFailoverToPartitionedMember(t *testing.T) {
 
 // The response to an idle ZooKeeper owner's ping waits for this confirmation.
 func TestIdleOwnerIsRenewedBeforeNextBatch(t *testing.T) {
-	inWorld(t, 1, func(t *testing.T, w *world) {
-		n := w.nodesAt(3)[0]
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.startVoters(3)[0]
 		l, err := n.sessions.Open(t.Context(), 10*time.Second, func(error) {})
 		if err != nil {
 			t.Fatal(err)

@@ -9,29 +9,29 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// TestLeave: members leave one after the other, the leader first. What clients had there moves,
-// what the program had there goes, and no directory starts again.
-func TestLeave(t *testing.T) {
+// Members leave one at a time, starting with the leader. Client sessions move to other members, the
+// application's own sessions end, and a departed member's directory cannot be reopened.
+func TestMembersLeaveUntilOneVoterRemains(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testLeave)
+	withNetwork(t, 1, testMembersLeaveUntilOneVoterRemains)
 }
 
-func testLeave(t *testing.T, w *world) {
-	ns := w.nodesAt(3)
-	publishedOf(t, ns[0], ns...)
+func testMembersLeaveUntilOneVoterRemains(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(3)
+	awaitPublished(t, ns[0], ns...)
 	leader, others := leaderOf(t, ns)
-	heir, last := others[0], others[1]
+	survivor, last := others[0], others[1]
 
-	// While one of three is away, the other two are needed.
+	// While one of three voters is down, neither of the others may leave.
 	if err := last.Abort(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "its end is known", func() bool {
-		return !heir.member().strong.Reachable(t.Context(),
+	until(t, "the crashed member is unreachable", func() bool {
+		return !survivor.member().strong.Reachable(t.Context(),
 			[]string{last.Name()})[last.Name()]
 	})
-	if err := heir.Leave(t.Context(), false); !errors.Is(err, tiers.ErrNewConfigNoQuorum) {
-		t.Errorf("left although it is needed: %v", err)
+	if err := survivor.Leave(t.Context(), false); !errors.Is(err, tiers.ErrNewConfigNoQuorum) {
+		t.Errorf("Leave of a voter that the quorum needs = %v, want ErrNewConfigNoQuorum", err)
 	}
 	again := openNode(t, last.member().cfg)
 	ready(t, again)
@@ -40,8 +40,8 @@ func testLeave(t *testing.T, w *world) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	do(t, heir.Tier(), 0, create("/services/api", tiers.Persistent))
-	until(t, "the leader has it", func() bool {
+	do(t, survivor.Tier(), 0, create("/services/api", tiers.Persistent))
+	until(t, "the leader has the service directory", func() bool {
 		_, err := leader.Tier().Read(t.Context(), tiers.Query{Path: "/services/api"})
 		return err == nil
 	})
@@ -52,7 +52,7 @@ func testLeave(t *testing.T, w *world) {
 	}
 	do(t, leader.Tier(), own.ID(), create("/services/api/own", tiers.Ephemeral))
 	children := func() []string {
-		v, err := heir.Tier().Read(t.Context(), tiers.Query{Path: "/services/api",
+		v, err := survivor.Tier().Read(t.Context(), tiers.Query{Path: "/services/api",
 			Want: tiers.WantChildren})
 		if err != nil {
 			t.Fatal(err)
@@ -63,49 +63,49 @@ func testLeave(t *testing.T, w *world) {
 
 	if err := leader.ChangeMember(t.Context(), leader.Name(), leaveCluster, false); !errors.Is(err,
 		tiers.ErrBadArguments) {
-		t.Errorf("left by ChangeMember: %v", err)
+		t.Errorf("ChangeMember(leaveCluster) = %v, want ErrBadArguments", err)
 	}
-	for range 2 { // the second time as if the first answer had been lost
+	for range 2 { // the second call simulates a retry after a lost response
 		if err := leader.Leave(t.Context(), false); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if vs := votersOf(heir); len(vs) != 2 || slices.Contains(vs, leader.Name()) {
-		t.Errorf("voters %v", vs)
+	if vs := votersOf(survivor); len(vs) != 2 || slices.Contains(vs, leader.Name()) {
+		t.Errorf("voters = %v, want 2, without the previous leader", vs)
 	}
 	if err := leader.Close(); err != nil {
 		t.Error(err)
 	}
-	until(t, "the program's own registration goes, the client's stays",
+	until(t, "only the client's registration remains",
 		func() bool { return slices.Equal(children(), []string{"client"}) })
-	until(t, "it is no member any more", func() bool {
-		return !slices.ContainsFunc(heir.Status().Members,
+	until(t, "the previous leader is no longer listed", func() bool {
+		return !slices.ContainsFunc(survivor.Status().Members,
 			func(m Member) bool { return m.Name == leader.Name() })
 	})
-	if _, err := heir.Sessions().Attach(t.Context(), client.ID, client.Password[:], 4*time.Second,
+	if _, err := survivor.Sessions().Attach(t.Context(), client.ID, client.Password[:], 4*time.Second,
 		func(error) {}); err != nil {
-		t.Errorf("the client's session does not move: %v", err)
+		t.Errorf("Attach of the client's session at another member: %v", err)
 	}
-	do(t, heir.Tier(), client.ID, create("/locks", tiers.Ephemeral))
+	do(t, survivor.Tier(), client.ID, create("/locks", tiers.Ephemeral))
 	if c := children(); !slices.Equal(c, []string{"client"}) {
-		t.Errorf("registrations %v", c)
+		t.Errorf("registrations = %v, want [client]", c)
 	}
 	if _, err := Open(t.Context(), leader.member().cfg); !errors.Is(err, ErrLeft) {
-		t.Errorf("its directory starts again: %v", err)
+		t.Errorf("Open of a departed member's directory = %v, want ErrLeft", err)
 	}
 	if _, _, err := Recover(leader.member().cfg.Dir, true, nil); !errors.Is(err, ErrLeft) {
-		t.Errorf("its directory is recovered: %v", err)
+		t.Errorf("Recover of a departed member's directory = %v, want ErrLeft", err)
 	}
 
-	// The last one stays.
+	// The last voter cannot leave.
 	if err := again.Leave(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
-	if err := heir.Leave(t.Context(), true); !errors.Is(err, tiers.ErrBadArguments) {
-		t.Errorf("the last voter: %v", err)
+	if err := survivor.Leave(t.Context(), true); !errors.Is(err, tiers.ErrBadArguments) {
+		t.Errorf("Leave of the last voter = %v, want ErrBadArguments", err)
 	}
-	if _, err := Open(t.Context(), heir.member().cfg); !errors.Is(err, ErrDirInUse) {
-		t.Errorf("who stays is marked: %v", err)
+	if _, err := Open(t.Context(), survivor.member().cfg); !errors.Is(err, ErrDirInUse) {
+		t.Errorf("Open of the last voter's directory = %v, want ErrDirInUse", err)
 	}
-	do(t, heir.Tier(), 0, create("/alone", tiers.Persistent))
+	do(t, survivor.Tier(), 0, create("/alone", tiers.Persistent))
 }

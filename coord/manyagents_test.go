@@ -18,16 +18,16 @@ var (
 	manyAgents = flag.Int("many.agents", 50, "agents of the simulated cluster")
 )
 
-// audience is agents that watch one value, and the relays that serve them. Each is a whole one.
-type audience struct {
-	c      *lifeCluster
-	relays []*agent.Agent
-	agents []*agent.Agent
-	heard  heard
+// fanoutFixture holds agents that watch one value, and the relays that serve them.
+type fanoutFixture struct {
+	c         *testCluster
+	relays    []*agent.Agent
+	agents    []*agent.Agent
+	eventChan eventChan
 }
 
-// open opens one more agent for each of cfgs, many at a time.
-func (x *audience) open(cfgs []agent.Config, then func(*agent.Agent) error) []*agent.Agent {
+// open concurrently starts an agent for each configuration, and passes it to then.
+func (x *fanoutFixture) open(cfgs []agent.Config, then func(*agent.Agent) error) []*agent.Agent {
 	x.c.t.Helper()
 	all := make([]*agent.Agent, len(cfgs))
 	var work sync.WaitGroup
@@ -53,8 +53,8 @@ func (x *audience) open(cfgs []agent.Config, then func(*agent.Agent) error) []*a
 	return all
 }
 
-// addRelays adds relays of the members.
-func (x *audience) addRelays(n int) {
+// addRelays starts n relays that connect to the members.
+func (x *fanoutFixture) addRelays(n int) {
 	var cfgs []agent.Config
 	members := x.c.addresses()
 	for i := range n {
@@ -67,7 +67,7 @@ func (x *audience) addRelays(n int) {
 }
 
 // addAgents adds agents until there are n, spread over the relays.
-func (x *audience) addAgents(n int) {
+func (x *fanoutFixture) addAgents(n int) {
 	var cfgs []agent.Config
 	for i := len(x.agents); i < n; i++ {
 		cfgs = append(cfgs, agent.Config{
@@ -76,32 +76,32 @@ func (x *audience) addAgents(n int) {
 		})
 	}
 	x.agents = append(x.agents, x.open(cfgs, func(a *agent.Agent) error {
-		return a.Tier().AddWatch("/config/value", tiers.ScopePersistent, x.heard)
+		return a.Tier().AddWatch("/config/value", tiers.ScopePersistent, x.eventChan)
 	})...)
 }
 
-// change writes the value. It returns how long after the answer the last agent has heard of it, and
-// how many bytes the leader has sent until then.
-func (x *audience) change() (last time.Duration, sent int64) {
+// change writes the value. It returns the time from the acknowledgment until the last agent is
+// notified, and the bytes that the leader sent.
+func (x *fanoutFixture) change() (last time.Duration, sent int64) {
 	leader := x.c.member(x.c.Leader())
 	before := x.c.net.Sent(leader.host)
-	do(x.c.t, leader.now().Tier(), 0, tiers.Op{
+	do(x.c.t, leader.current().Tier(), 0, tiers.Op{
 		Kind: tiers.OpSetData, Path: "/config/value", Version: tiers.AnyVersion,
 		Data: make([]byte, 1000),
 	})
-	answered := time.Now()
+	acknowledged := time.Now()
 	for range x.agents {
 		select {
-		case <-x.heard:
+		case <-x.eventChan:
 		case <-time.After(10 * time.Second):
-			x.c.t.Fatal("not all agents hear of a change")
+			x.c.t.Fatal("some agents received no event within 10s")
 		}
 	}
-	return time.Since(answered), x.c.net.Sent(leader.host) - before
+	return time.Since(acknowledged), x.c.net.Sent(leader.host) - before
 }
 
-// close ends the agents, then the relays.
-func (x *audience) close() {
+// close closes the agents, then the relays.
+func (x *fanoutFixture) close() {
 	for _, group := range [][]*agent.Agent{x.agents, x.relays} {
 		var work sync.WaitGroup
 		for _, a := range group {
@@ -115,42 +115,41 @@ func (x *audience) close() {
 	}
 }
 
-// A change reaches all agents within a second, and the leader sends no more for it when there are
-// ten times as many.
+// A change reaches all agents within a second. The leader's traffic does not grow with ten times as
+// many agents.
 func TestChangesReachManyAgents(t *testing.T) {
 	t.Parallel()
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 5, disks, nil)
+		c := newTestCluster(t, 1, 5, nil)
 		defer c.close()
 		c.net.SetDelay(200*time.Microsecond, 2*time.Millisecond)
-		tree := c.members[0].now().Tier()
+		tree := c.members[0].current().Tier()
 		do(t, tree, 0, create("/config", tiers.Persistent))
 		do(t, tree, 0, create("/config/value", tiers.Persistent))
-		x := &audience{c: c, heard: make(heard, *manyAgents)}
+		x := &fanoutFixture{c: c, eventChan: make(eventChan, *manyAgents)}
 		defer x.close()
 		x.addRelays(*manyRelays)
-		var few int64 // what the leader sends for the fewer agents
+		var baseline int64 // bytes that the leader sends with a tenth of the agents
 		for _, n := range []int{*manyAgents / 10, *manyAgents} {
 			x.addAgents(n)
-			slowest, least := time.Duration(0), int64(0)
+			slowest, minSent := time.Duration(0), int64(0)
 			for range 3 {
 				<-time.After(time.Second)
 				last, sent := x.change()
-				if slowest = max(slowest, last); least == 0 || sent < least {
-					least = sent // there are heartbeats besides
+				if slowest = max(slowest, last); minSent == 0 || sent < minSent {
+					minSent = sent // the minimum contains the fewest heartbeats
 				}
 			}
-			t.Logf("%d agents behind %d relays: the last hears of a change after %v, for which the leader sends %d bytes", n, len(x.relays), slowest, least)
+			t.Logf("%d agents behind %d relays: last event after %v, leader sent %d bytes", n, len(x.relays), slowest, minSent)
 			if slowest > time.Second {
-				t.Errorf("the last of %d agents hears of a change after %v", n, slowest)
+				t.Errorf("the last of %d agents was notified after %v, want at most 1s", n, slowest)
 			}
-			if few == 0 {
-				few = least
+			if baseline == 0 {
+				baseline = minSent
 			}
-			if least > few+few/10+2000 {
-				t.Errorf("the leader sends %d bytes for %d agents, and %d for a tenth of them", least,
-					n, few)
+			if minSent > baseline+baseline/10+2000 {
+				t.Errorf("the leader sent %d bytes for %d agents, want about the %d that it sent for a tenth of them", minSent,
+					n, baseline)
 			}
 		}
 	})

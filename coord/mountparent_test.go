@@ -27,9 +27,9 @@ func TestParentOfMountPointIsNotDeleted(t *testing.T) {
 		"TTL znode, eventual dir": {"/services", expiring, TierStrong, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 1, func(t *testing.T, w *world) {
-				n := w.nodesAt(1)[0]
-				decidedBy(t, n)
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				n := w.startVoters(1)[0]
+				awaitSettings(t, n)
 				remove := func(path string) tiers.Op {
 					return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 				}

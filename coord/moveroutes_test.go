@@ -22,10 +22,8 @@ import (
 	"github.com/strata-coord/strata/traffic/book"
 )
 
-var (
-	moveX     = RouteChange{Set: []Route{{Prefix: "/x", Tier: TierEventual}}, Move: true}
-	moveSuper = []tiers.Identity{{Scheme: "super"}}
-)
+// moveX moves /x and its znodes to the eventual tier.
+var moveX = RouteChange{Set: []Route{{Prefix: "/x", Tier: TierEventual}}, Move: true}
 
 // moveWatcher records events.
 type moveWatcher struct {
@@ -59,7 +57,7 @@ func watchMove(t *testing.T, tier tiers.Tier, path string, scope tiers.Scope) *m
 func readMoved(t *testing.T, tier tiers.Tier, path string, want tiers.Want) (tiers.View, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	return tier.Read(ctx, tiers.Query{Path: path, Want: want, Caller: moveSuper})
+	return tier.Read(ctx, tiers.Query{Path: path, Want: want, Caller: super})
 }
 
 func isMissing(t *testing.T, tier tiers.Tier, path string) bool {
@@ -84,10 +82,10 @@ func registerAt(t *testing.T, n interface {
 
 func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 2, func(t *testing.T, w *world) {
-		ns := w.nodesAt(3)
+	withNetwork(t, 2, func(t *testing.T, w *testNetwork) {
+		ns := w.startVoters(3)
 		leader, others := leaderOf(t, ns)
-		decidedBy(t, leader)
+		awaitSettings(t, leader)
 		n := others[0]
 		// Leave a hidden znode in the eventual tier, which must not reappear.
 		changeRoutes(t, n, moveX)
@@ -118,13 +116,13 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 
 		plan := changeRoutes(t, n, moveX).Move
 		if plan.Znodes != 5 || plan.Ephemerals != 1 || plan.Sessions != 1 || plan.Discarded != 1 {
-			t.Errorf("plan: %+v", plan)
+			t.Errorf("plan = %+v, want 5 znodes, 1 ephemeral, 1 session and 1 discarded znode", plan)
 		}
 		for _, m := range ns {
 			v, err := readMoved(t, m.Tier(), "/x/secret", tiers.WantACL)
 			if err != nil || !slices.Equal(v.ACL, acl) || v.Stat.Version != 1 ||
 				v.Stat.Ctime != before.Stat.Ctime || v.Stat.DataLength != 1 {
-				t.Errorf("%s: /x/secret: %+v, %v", m.Name(), v, err)
+				t.Errorf("%s: Read(/x/secret) = %+v, %v, want the ACL, version, ctime and data from before the move", m.Name(), v, err)
 			}
 			_, err = m.Tier().Read(t.Context(),
 				tiers.Query{Path: "/x/secret", Want: tiers.WantData})
@@ -133,12 +131,12 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 			}
 			if v, err := readMoved(t, m.Tier(), "/x/box/e", tiers.WantStat); err != nil ||
 				v.Stat.EphemeralOwner != s.ID() {
-				t.Errorf("%s: /x/box/e: %+v, %v", m.Name(), v.Stat, err)
+				t.Errorf("%s: Stat of /x/box/e = %+v, %v, want the original owner", m.Name(), v.Stat, err)
 			}
 		}
 		for _, w := range []*moveWatcher{root, spanning, instance, missing} {
 			if e := append(w.matching("NodeDeleted"), w.matching("NodeCreated")...); len(e) > 0 {
-				t.Errorf("false events: %v", e)
+				t.Errorf("events = %v, want no creations or deletions", e)
 			}
 		}
 		do(t, n.Tier(), s.ID(), create("/x/later", tiers.Ephemeral))
@@ -176,12 +174,12 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 	})
 }
 
-func TestMoveIsRefused(t *testing.T) {
+func TestMoveRejectsUnmovableSubtrees(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
-		n := w.node(Config{Name: "one", Dir: t.TempDir(), MaxTxn: 5 << 20})
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir(), MaxTxn: 5 << 20})
 		ready(t, n)
-		decidedBy(t, n)
+		awaitSettings(t, n)
 		for _, path := range []string{"/lock", "/permits", "/permits-__lock__", "/large"} {
 			do(t, n.Tier(), 0, create(path, tiers.Persistent))
 		}
@@ -208,7 +206,7 @@ func TestMoveIsRefused(t *testing.T) {
 			}
 			c.Dry = true
 			if got := changeRoutes(t, n, c).Move.Obstacles; len(got) != 1 {
-				t.Errorf("%s: obstacles of a dry run: %q", prefix, got)
+				t.Errorf("%s: obstacles of a dry run = %q, want one", prefix, got)
 			}
 		}
 		for _, c := range []RouteChange{
@@ -216,7 +214,7 @@ func TestMoveIsRefused(t *testing.T) {
 			{Set: moveX.Set, Remove: []string{"/services"}, Move: true},
 		} {
 			if _, err := n.ChangeRoutes(t.Context(), c); !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("%+v: %v", c, err)
+				t.Errorf("ChangeRoutes(%+v) = %v, want ErrBadArguments", c, err)
 			}
 		}
 	})
@@ -224,12 +222,12 @@ func TestMoveIsRefused(t *testing.T) {
 
 func TestMoveNeedsLevelTwo(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		old := membership.CurrentRelease()
 		old.Newest = 1
-		n := w.mustAs(&old, "one", "10.0.0.1", t.TempDir(), 1)
+		n := w.mustStartRelease(&old, "one", "10.0.0.1", t.TempDir(), 1)
 		ready(t, n)
-		decidedBy(t, n)
+		awaitSettings(t, n)
 		if _, err := n.ChangeRoutes(t.Context(), moveX); !errors.Is(err, tiers.ErrBadArguments) ||
 			!strings.Contains(err.Error(), "strata upgrade") {
 			t.Error(err)
@@ -240,14 +238,14 @@ func TestMoveNeedsLevelTwo(t *testing.T) {
 func TestMovePreviewListsClientsOfAllMembers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 3, t.TempDir(), func(cfg *Config) {
+		c := newTestCluster(t, 1, 3, func(cfg *Config) {
 			if cfg.Name != "m3" {
 				cfg.Traffic, cfg.Tag = strongops.Beside(book.NewRecorder()), "app-"+cfg.Name
 			}
 		})
 		defer c.close()
-		m1, m2, m3 := c.members[0].now(), c.members[1].now(), c.members[2].now()
-		decidedBy(t, m1)
+		m1, m2, m3 := c.members[0].current(), c.members[1].current(), c.members[2].current()
+		awaitSettings(t, m1)
 		do(t, m1.Tier(), 0, create("/x", tiers.Persistent))
 		do(t, m1.Tier(), 0, create("/y", tiers.Persistent))
 		do(t, m1.Tier(), 0, tiers.Op{Kind: tiers.OpSetData, Path: "/x"})
@@ -262,7 +260,7 @@ func TestMovePreviewListsClientsOfAllMembers(t *testing.T) {
 		want := []string{"app-m1: conditional setData", "app-m2: sequential create"}
 		if !slices.Equal(got, want) ||
 			!slices.Contains(plan.Gaps, "member m3 keeps no traffic statistics") {
-			t.Errorf("clients %q, gaps %q", got, plan.Gaps)
+			t.Errorf("clients = %q, gaps = %q, want %q and a gap for m3", got, plan.Gaps, want)
 		}
 		if tier := m3.Tier().Contract("/x").Tier; tier != TierStrong {
 			t.Errorf("a dry run changed the route to %s", tier)
@@ -321,7 +319,7 @@ func moveLoad(t *testing.T, through ...tiers.Tier) (stop func() []string) {
 				v, err := readMoved(t, tier, "/x/api", tiers.WantChildren)
 				if errors.Is(err, tiers.ErrNoNode) ||
 					err == nil && !slices.Contains(v.Children, "keeper") {
-					t.Errorf("reader %d saw %v, %v", i, v.Children, err)
+					t.Errorf("reader %d: children = %v, %v, want keeper among them", i, v.Children, err)
 				}
 			}
 		})
@@ -355,13 +353,13 @@ func followKeeper(t *testing.T, n discovery.Reader) (stop func()) {
 }
 
 func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault string) {
-	c := newLifeCluster(t, seed, 3, t.TempDir(), nil)
+	c := newTestCluster(t, seed, 3, nil)
 	defer c.close()
 	c.net.SetDelay(time.Millisecond, 3*time.Millisecond)
-	dice := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(seed, 0))
 	leader, others := leaderOf(t,
-		[]*Node{c.members[0].now(), c.members[1].now(), c.members[2].now()})
-	decidedBy(t, leader)
+		[]*Node{c.members[0].current(), c.members[1].current(), c.members[2].current()})
+	awaitSettings(t, leader)
 	victim, bystander := leader, others[1]
 	if fault == "follower crash" {
 		victim = others[0]
@@ -394,13 +392,13 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 
 	var work sync.WaitGroup
 	work.Go(func() { _, _ = leader.ChangeRoutes(t.Context(), moveX) }) // the fault may abort it
-	for begun := time.Now(); !reached(leader.member()); <-time.After(500 * time.Microsecond) {
-		if time.Since(begun) > 5*time.Second {
+	for began := time.Now(); !reached(leader.member()); <-time.After(500 * time.Microsecond) {
+		if time.Since(began) > 5*time.Second {
 			t.Error("the move did not reach the step")
 			break
 		}
 	}
-	<-time.After(time.Duration(dice.IntN(4000)) * time.Microsecond)
+	<-time.After(time.Duration(random.IntN(4000)) * time.Microsecond)
 	work.Go(func() { _ = closer.Close(t.Context()) }) // if the close is lost, the session expires
 	down := []string{victim.Name()}
 	switch fault {
@@ -414,7 +412,7 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 	for _, name := range down {
 		c.Kill(name, 0)
 	}
-	<-time.After(time.Duration(1+dice.IntN(12)) * time.Second / time.Duration(max(1, len(down))))
+	<-time.After(time.Duration(1+random.IntN(12)) * time.Second / time.Duration(max(1, len(down))))
 	c.net.Heal()
 	for _, name := range down {
 		if err := c.Start(name); err != nil {
@@ -424,12 +422,12 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 	c.starts.Wait()
 	work.Wait()
 	_ = orphan.Close(t.Context()) // it has expired, unless its member was only briefly partitioned
-	everywhere := func(what string, ok func(n *Node) bool) {
+	everywhere := func(desc string, ok func(n *Node) bool) {
 		t.Helper()
-		for begun := time.Now(); slices.ContainsFunc(c.members,
-			func(m *lifeMember) bool { return !ok(m.now()) }); <-time.After(100 * time.Millisecond) {
-			if time.Since(begun) > time.Minute {
-				t.Errorf("timed out waiting until %s", what)
+		for began := time.Now(); slices.ContainsFunc(c.members,
+			func(m *testMember) bool { return !ok(m.current()) }); <-time.After(100 * time.Millisecond) {
+			if time.Since(began) > time.Minute {
+				t.Errorf("timed out waiting until %s", desc)
 				return
 			}
 		}
@@ -438,7 +436,7 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 		return tiers.Sync(t.Context(), n.member().strong, "/") == nil &&
 			n.member().agreement.Current().Move == nil
 	})
-	n := c.members[0].now()
+	n := c.members[0].current()
 	if n.Tier().Contract("/x").Tier != TierEventual {
 		t.Log("the fault aborted the move")
 		everywhere("the aborted copy is deleted",
@@ -483,9 +481,9 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 
 // A non-voter forwards the move to a voter, and keeps its own registration through it.
 func TestMoveFromAutoInstanceWithoutVote(t *testing.T) {
-	inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		s.boot(4)
-		s.rests(3)
+		s.awaitVoters(3)
 		i := slices.IndexFunc(s.running(), func(i int) bool { return s.node(i).member() == nil })
 		n := s.node(s.running()[i])
 		do(t, n.Tier(), 0, create("/x", tiers.Persistent))
@@ -493,18 +491,18 @@ func TestMoveFromAutoInstanceWithoutVote(t *testing.T) {
 		events := watchMove(t, n.Tier(), "/x/e", tiers.ScopePersistent)
 
 		if plan := changeRoutes(t, n, moveX).Move; plan == nil || plan.Ephemerals != 1 {
-			t.Fatalf("plan: %+v", plan)
+			t.Fatalf("plan = %+v, want 1 ephemeral", plan)
 		}
 		<-time.After(30 * time.Second) // longer than the session timeout
 		for _, i := range s.running() {
 			tier := s.node(i).Tier()
 			v, err := readMoved(t, tier, "/x/e", tiers.WantStat)
 			if err != nil || v.Stat.EphemeralOwner != owner.ID() || tier.Contract("/x").Linearizable {
-				t.Errorf("instance %d: %+v, %v on %+v", i, v.Stat, err, tier.Contract("/x"))
+				t.Errorf("instance %d: Stat = %+v, %v with contract %+v, want the original owner on the eventual tier", i, v.Stat, err, tier.Contract("/x"))
 			}
 		}
 		if e := events.matching("NodeDeleted"); len(e) > 0 {
-			t.Errorf("false events: %v", e)
+			t.Errorf("events = %v, want no deletions", e)
 		}
 		if err := owner.Close(t.Context()); err != nil {
 			t.Fatal(err)
@@ -518,10 +516,10 @@ func TestMoveFromAutoInstanceWithoutVote(t *testing.T) {
 func TestMoveKeepsRegistrationAndWatchesBehindRelay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 3, t.TempDir(), nil)
+		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
-		n := c.members[0].now()
-		decidedBy(t, n)
+		n := c.members[0].current()
+		awaitSettings(t, n)
 		relay := c.openAgent("10.0.1.1", "", c.addresses()...)
 		client := c.openAgent("10.0.1.2", "", relay.Addr().String())
 		observer := c.openAgent("10.0.1.3", "", relay.Addr().String())
@@ -537,10 +535,10 @@ func TestMoveKeepsRegistrationAndWatchesBehindRelay(t *testing.T) {
 		v, err := readMoved(t, observer.Tier(), "/x/api/keeper", tiers.WantStat)
 		if tier := observer.Tier().Contract("/x").Tier; err != nil || tier != TierEventual ||
 			v.Stat.EphemeralOwner != owner.ID() {
-			t.Errorf("got %+v, %v on the %s tier", v.Stat, err, tier)
+			t.Errorf("Stat = %+v, %v on the %s tier, want the original owner on the eventual tier", v.Stat, err, tier)
 		}
 		if e := events.matching("NodeDeleted"); len(e) > 0 {
-			t.Errorf("false events: %v", e)
+			t.Errorf("events = %v, want no deletions", e)
 		}
 		stop()
 		failOnError(t, owner.Close(t.Context()))

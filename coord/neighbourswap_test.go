@@ -12,7 +12,7 @@ import (
 func TestMembersOfTwoClustersSwapAddresses(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		start := func(keyFile string) *podCluster {
 			c := newPodCluster(w, 3, "key")
 			if keyFile != "" {

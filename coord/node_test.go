@@ -1,10 +1,8 @@
 package coord
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,59 +10,10 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
-	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
-func testLogger(name string) *slog.Logger {
-	if os.Getenv("STRATA_TEST_LOG") == "" {
-		return nil
-	}
-	return slog.New(slog.NewTextHandler(os.Stderr,
-		&slog.HandlerOptions{Level: slog.LevelDebug})).With("at", name)
-}
-
-func openNode(t *testing.T, cfg Config) *Node {
-	t.Helper()
-	cfg.Logger = testLogger(cfg.Name)
-	n, err := Open(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := n.Close(); err != nil {
-			t.Errorf("close %s: %v", cfg.Name, err)
-		}
-	})
-	return n
-}
-
-func ready(t *testing.T, ns ...*Node) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	for _, n := range ns {
-		if err := n.Ready(ctx); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-func create(path string, mode tiers.CreateMode) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(path), Mode: mode,
-		ACL: tiers.OpenACL}
-}
-
-func do(t *testing.T, tier tiers.Tier, s tiers.SessionID, op tiers.Op) tiers.Receipt {
-	t.Helper()
-	r, err := tiers.Do(t.Context(), tier, tiers.Txn{Session: s, Ops: []tiers.Op{op}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r
-}
-
-func TestOneMember(t *testing.T) {
+func TestSingleMemberServesAllTiersAcrossRestart(t *testing.T) {
 	dir := t.TempDir()
 	for start := range 2 {
 		n := openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
@@ -82,17 +31,17 @@ func TestOneMember(t *testing.T) {
 			v, err := n.Tier().Read(t.Context(), tiers.Query{Path: parent,
 				Want: tiers.WantChildren})
 			if err != nil || len(v.Children) != start+2 {
-				t.Errorf("start %d: %s: %v, %v", start, parent, v.Children, err)
+				t.Errorf("start %d: children of %s = %v, %v, want %d", start, parent, v.Children, err, start+2)
 			}
 		}
 		v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantChildren})
 		if err != nil || strings.Join(v.Children, " ") != "config locks services zookeeper" {
-			t.Errorf("the root has %v, %v", v.Children, err)
+			t.Errorf("children of / = %v, %v, want config, locks, services and zookeeper", v.Children, err)
 		}
 		st := n.Status()
 		if !st.Ready || st.RaftState != "leader" || st.Leader != "one" || len(st.Members) != 1 ||
 			st.Members[0].State != "alive" || st.Sessions.Opened != 1 {
-			t.Errorf("%+v", st)
+			t.Errorf("Status() = %+v, want a ready single-member leader with 1 opened session", st)
 		}
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
@@ -100,13 +49,13 @@ func TestOneMember(t *testing.T) {
 	}
 }
 
-func TestThreeMembers(t *testing.T) {
+func TestThreeMembersReplicateAndAdmitReplica(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testThreeMembers)
+	withNetwork(t, 1, testThreeMembersReplicateAndAdmitReplica)
 }
 
-func testThreeMembers(t *testing.T, w *world) {
-	ns := w.nodesAt(3)
+func testThreeMembersReplicateAndAdmitReplica(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(3)
 	s, err := ns[0].NewSession(t.Context(), 5*time.Second)
 	if err != nil {
 		t.Fatal(err)
@@ -118,44 +67,39 @@ func testThreeMembers(t *testing.T, w *world) {
 		if _, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/locks/e"}); err != nil {
 			t.Error(err)
 		}
-		until(t, "the registration is everywhere", func() bool {
+		until(t, "the member has the registration", func() bool {
 			_, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/services/e"})
 			return err == nil
 		})
 	}
 
-	// A fourth one is taken in.
-	more := w.node(Config{Name: "m3", Dir: t.TempDir(),
+	// A fourth member joins as a replica.
+	more := w.addNode(Config{Name: "m3", Dir: t.TempDir(),
 		Join: []string{ns[0].Addr().String()}, Role: Replica, Tick: 500 * time.Millisecond})
 	ready(t, more)
 	if _, err := more.Tier().Read(t.Context(), tiers.Query{Path: "/locks/e"}); err != nil {
 		t.Error(err)
 	}
 
-	// The holder's context ends before its ephemeral does.
+	// A session expires after its member crashes.
 	if err := ns[0].Abort(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the dead member's session ends", func() bool {
+	until(t, "the crashed member's session expires", func() bool {
 		_, err := ns[1].Tier().Read(t.Context(), tiers.Query{Path: "/locks/e"})
 		return errors.Is(err, tiers.ErrNoNode)
 	})
 }
 
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	polltest.Until(t, what, 5*time.Millisecond, 30*time.Second, ok)
-}
-
-// A session that owns nothing in the log, and one that does, move to another member when theirs
-// dies, and end nowhere.
-func TestSessionsMove(t *testing.T) {
+// When a member crashes, its sessions can be resumed at another member, whether or not they own
+// znodes in the Raft log.
+func TestSessionsFailOverAfterMemberCrash(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testSessionsMove)
+	withNetwork(t, 1, testSessionsFailOverAfterMemberCrash)
 }
 
-func testSessionsMove(t *testing.T, w *world) {
-	ns := w.nodesAt(3)
+func testSessionsFailOverAfterMemberCrash(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(3)
 	do(t, ns[0].Tier(), 0, create("/locks", tiers.Persistent))
 	var leases []tiers.Lease
 	for range 2 {
@@ -167,7 +111,7 @@ func testSessionsMove(t *testing.T, w *world) {
 	}
 	do(t, ns[0].Tier(), leases[0].ID, create("/locks/e", tiers.Ephemeral))
 	do(t, ns[0].Tier(), leases[1].ID, create("/services/e", tiers.Ephemeral))
-	until(t, "gossip has spread it", func() bool {
+	until(t, "another member has the registration", func() bool {
 		_, err := ns[1].Tier().Read(t.Context(), tiers.Query{Path: "/services/e"})
 		return err == nil
 	})
@@ -181,17 +125,17 @@ func testSessionsMove(t *testing.T, w *world) {
 			moved, err = ns[1].Sessions().Attach(t.Context(), l.ID, l.Password[:], 5*time.Second,
 				func(error) {})
 			if err != nil && !errors.Is(err, tiers.ErrUnavailable) {
-				t.Fatalf("session %d: %v", i, err)
+				t.Fatalf("Attach of session %d: %v", i, err)
 			}
 			return err == nil
 		})
 		if moved.ID != l.ID || moved.Password != l.Password {
-			t.Errorf("%+v became %+v", l, moved)
+			t.Errorf("lease changed from %+v to %+v, want the same ID and password", l, moved)
 		}
 	}
 	if _, err := ns[1].Sessions().Attach(t.Context(), leases[0].ID, make([]byte, 16),
 		time.Second, nil); !errors.Is(err, tiers.ErrBadPassword) {
-		t.Errorf("with another password: %v", err)
+		t.Errorf("Attach with a wrong password = %v, want ErrBadPassword", err)
 	}
 	for _, path := range []string{"/locks/e", "/services/e"} {
 		if _, err := ns[2].Tier().Read(t.Context(), tiers.Query{Path: path}); err != nil {
@@ -200,7 +144,7 @@ func testSessionsMove(t *testing.T, w *world) {
 	}
 }
 
-func TestWhatOpenRefuses(t *testing.T) {
+func TestOpenRejectsUnusableDirectoryNameOrAddress(t *testing.T) {
 	foreign, corrupt := t.TempDir(), t.TempDir()
 	write := func(path, content string) {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -227,12 +171,12 @@ func TestWhatOpenRefuses(t *testing.T) {
 		n, err := Open(t.Context(), c.cfg)
 		if err == nil {
 			n.Close()
-			t.Errorf("%+v was opened", c.cfg)
+			t.Errorf("Open(%+v) succeeded, want an error", c.cfg)
 		} else if c.want != nil && !errors.Is(err, c.want) || !strings.Contains(err.Error(), ": ") {
-			t.Errorf("%v, want %v", err, c.want)
+			t.Errorf("Open = %v, want %v", err, c.want)
 		}
 	}
 	if b, err := os.ReadDir(foreign); err != nil || len(b) != 1 {
-		t.Errorf("the foreign directory was touched: %v, %v", b, err)
+		t.Errorf("foreign directory contains %v, %v, want only its original file", b, err)
 	}
 }

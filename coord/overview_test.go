@@ -8,11 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-type silent struct{}
-
-func (*silent) Notify(tiers.Event) {}
-
-func TestOverview(t *testing.T) {
+func TestNodeReportsSessionsWatchesAndMetrics(t *testing.T) {
 	n := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
 	ready(t, n)
 	owner, err := n.Sessions().Open(t.Context(), 10*time.Second, func(error) {})
@@ -28,26 +24,26 @@ func TestOverview(t *testing.T) {
 	}
 	list := n.SessionList()
 	if len(list) != 2 {
-		t.Fatalf("%+v", list)
+		t.Fatalf("SessionList() = %+v, want 2 sessions", list)
 	}
 	for _, x := range list {
 		age := time.Since(x.Heard)
 		if x.Timeout <= 0 || age < 0 || age > time.Minute || x.Member != "one" {
-			t.Errorf("%+v", x)
+			t.Errorf("session = %+v, want a timeout, a recent heartbeat and member one", x)
 		}
 		switch x.ID {
 		case local.ID:
 			if !x.Local || len(x.Ephemerals) != 0 || x.Timeout != local.Timeout {
-				t.Errorf("the local session: %+v", x)
+				t.Errorf("local session = %+v, want Local, no ephemerals and its negotiated timeout", x)
 			}
 		default:
 			if x.Local || !slices.Equal(x.Ephemerals, []string{"/owned", "/services/owned"}) {
-				t.Errorf("the session with ephemerals: %+v", x)
+				t.Errorf("owner session = %+v, want a replicated session with both ephemerals", x)
 			}
 		}
 	}
 	var got []string
-	w := new(silent)
+	w := new(nopWatcher)
 	for _, path := range []string{"/a", "/services/b", "/config/c"} {
 		if err := n.Tier().AddWatch(path, tiers.ScopePersistent, w); err != nil {
 			t.Fatal(err)
@@ -60,13 +56,13 @@ func TestOverview(t *testing.T) {
 	})
 	slices.Sort(got)
 	if !slices.Equal(got, []string{"/a", "/config/c", "/services/b"}) {
-		t.Errorf("watches %v", got)
+		t.Errorf("watched paths = %v, want /a, /config/c and /services/b", got)
 	}
 	if count := n.WatchesOf(w); count != 3 {
 		t.Errorf("%d watches, want 3", count)
 	}
 	if f := n.Metrics(); f.Fsync.Count == 0 || f.Fsync.Min > f.Fsync.Max ||
 		f.Fsync.Sum < f.Fsync.Max || f.LastProposal <= 0 || f.MinProposal > f.MaxProposal {
-		t.Errorf("%+v", f)
+		t.Errorf("Metrics() = %+v, want consistent fsync and proposal statistics", f)
 	}
 }

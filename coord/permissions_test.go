@@ -57,45 +57,32 @@ func (u aclUser) caller() []tiers.Identity {
 	return []tiers.Identity{u.digest()}
 }
 
-func createOp(path, data string) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(data), ACL: tiers.OpenACL}
-}
-
-func setOp(path, data string) tiers.Op {
-	return tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(data), Version: -1}
-}
-
-func deleteOp(path string) tiers.Op {
-	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: -1}
-}
-
-// lockedCluster is one member with TLS, whose root is read-only.
-type lockedCluster struct {
-	*lifeCluster
+// aclFixture is a single-member testCluster with TLS and a read-only root.
+type aclFixture struct {
+	*testCluster
 	node  *Node
 	creds *credentials
 }
 
-// onLockedCluster runs f at feature levels 1 and 2.
-func onLockedCluster(t *testing.T, f func(*testing.T, *lockedCluster)) {
+// withACLFixture runs f at feature levels 1 and 2.
+func withACLFixture(t *testing.T, f func(*testing.T, *aclFixture)) {
 	for _, level := range []strong.Level{1, 2} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			disks := t.TempDir()
 			synctest.Test(t, func(t *testing.T) {
-				c := &lockedCluster{creds: &credentials{t, newCA(t)}}
+				c := &aclFixture{creds: &credentials{t, newCA(t)}}
 				secure, binary := c.creds.members(), membership.CurrentRelease()
 				binary.Newest = level
-				c.lifeCluster = newLifeCluster(t, 1, 1, disks, func(cfg *Config) {
+				c.testCluster = newTestCluster(t, 1, 1, func(cfg *Config) {
 					secure(cfg)
 					cfg.releaseOverride = &binary
 				})
 				t.Cleanup(c.close)
-				c.node = c.members[0].now()
+				c.node = c.members[0].current()
 				for c.node.Settings().Revision == 0 {
 					time.Sleep(10 * time.Millisecond)
 				}
 				if got := c.node.member().strong.Level(); got != level {
-					t.Fatalf("the cluster is at level %d", got)
+					t.Fatalf("feature level = %d, want %d", got, level)
 				}
 				c.seed(createOp("/config", ""), tiers.Op{Kind: tiers.OpSetACL, Path: "/",
 					ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}})
@@ -105,20 +92,20 @@ func onLockedCluster(t *testing.T, f func(*testing.T, *lockedCluster)) {
 	}
 }
 
-func (c *lockedCluster) must(err error) {
+func (c *aclFixture) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *lockedCluster) seed(ops ...tiers.Op) {
+func (c *aclFixture) seed(ops ...tiers.Op) {
 	c.t.Helper()
 	c.must(c.goClient(c.node.Tier(), super)(ops...))
 }
 
 // protect creates /config/NAME with an ACL for the users of the matrix.
-func (c *lockedCluster) protect(name string) string {
+func (c *aclFixture) protect(name string) string {
 	op := createOp("/config/"+name, "max: 1")
 	op.ACL = []tiers.ACL{
 		{Perms: tiers.PermRead, Who: asReader.digest()},
@@ -130,7 +117,7 @@ func (c *lockedCluster) protect(name string) string {
 }
 
 // connect opens a relay with a certificate, and an agent with a token behind it.
-func (c *lockedCluster) connect() (direct, relayed *agent.Agent) {
+func (c *aclFixture) connect() (direct, relayed *agent.Agent) {
 	const host, addr = "10.0.1.1", "10.0.1.1:7400"
 	f := tlsFiles(c.t, c.creds.ca, certs.Holder{Name: "web", Hosts: []string{host}}, year)
 	direct = c.openAgent(host, agent.Config{Members: c.addresses(), Listen: addr,
@@ -139,7 +126,7 @@ func (c *lockedCluster) connect() (direct, relayed *agent.Agent) {
 		agent.Config{Members: []string{addr}, TLS: c.creds.token("db")})
 }
 
-func (c *lockedCluster) openAgent(host string, cfg agent.Config) *agent.Agent {
+func (c *aclFixture) openAgent(host string, cfg agent.Config) *agent.Agent {
 	cfg.Network, cfg.Logger = c.net.Host(host), testLogger(host)
 	a, err := agent.Open(c.t.Context(), cfg)
 	c.must(err)
@@ -149,7 +136,7 @@ func (c *lockedCluster) openAgent(host string, cfg agent.Config) *agent.Agent {
 
 type submitFunc func(...tiers.Op) error
 
-func (c *lockedCluster) goClient(tier tiers.Tier, caller []tiers.Identity) submitFunc {
+func (c *aclFixture) goClient(tier tiers.Tier, caller []tiers.Identity) submitFunc {
 	return func(ops ...tiers.Op) error {
 		_, err := tiers.Do(c.t.Context(), tier, tiers.Txn{Caller: caller, Ops: ops})
 		return err
@@ -157,7 +144,7 @@ func (c *lockedCluster) goClient(tier tiers.Tier, caller []tiers.Identity) submi
 }
 
 // zkClient serves the ZooKeeper protocol in front of a tier and connects to it as user.
-func (c *lockedCluster) zkClient(tier tiers.Tier, s tiers.Sessions, user aclUser) submitFunc {
+func (c *aclFixture) zkClient(tier tiers.Tier, s tiers.Sessions, user aclUser) submitFunc {
 	listener, err := c.net.Host("10.0.3.1").Listen("10.0.3.1:0")
 	c.must(err)
 	server, err := zkcompat.Listen(zkcompat.Config{Listen: listener, Tier: tier, Sessions: s,
@@ -264,7 +251,7 @@ func permissionRows(name, path string) []permissionRow {
 // TestPermissionMatrix checks the table in docs/security.md with raw transactions, so that
 // client-side checks play no part. All control-plane znodes have open ACLs, as in release 0.2.0.
 func TestPermissionMatrix(t *testing.T) {
-	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.seed(createOp(tiers.OwnPath, ""))
 		for dir := range strings.FieldsSeq(
 			"rules limits releases rollouts stages staged reports pieces services") {
@@ -309,19 +296,19 @@ func TestPermissionMatrix(t *testing.T) {
 	})
 }
 
-func (c *lockedCluster) newRelease(name string) configrelease.Release {
+func (c *aclFixture) newRelease(name string) configrelease.Release {
 	return configrelease.Release{Name: name, As: asWriter.caller(),
 		Changes: []configrelease.Change{{Path: c.protect(name), Value: []byte("max: 2")}}}
 }
 
-func (c *lockedCluster) beginRollout(name string) {
+func (c *aclFixture) beginRollout(name string) {
 	_, err := rollout.Begin(c.t.Context(), c.node, c.newRelease(name),
 		rollout.How{Stages: []rollout.Stage{{Percent: 50}}})
 	c.must(err)
 }
 
 func TestPermissionMatrixOverHTTP(t *testing.T) {
-	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		for user := range asOperator + 1 {
 			applied, staged := fmt.Sprint("applied-", user), fmt.Sprint("staged-", user)
 			plan, err := configrelease.Prepare(t.Context(), c.node, c.newRelease(applied))
@@ -351,7 +338,7 @@ func TestPermissionMatrixOverHTTP(t *testing.T) {
 }
 
 func TestHealthReportsAreBoundToSender(t *testing.T) {
-	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.beginRollout("sale")
 		direct, relayed := c.connect()
 		web, db := direct.Tier(), relayed.Tier()
@@ -378,7 +365,7 @@ func TestHealthReportsAreBoundToSender(t *testing.T) {
 }
 
 func TestProtectedRolloutThroughAgents(t *testing.T) {
-	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		direct, relayed := c.connect()
 		r := c.newRelease("sale")
 		canary, err := config.Bind(t.Context(), config.On(relayed, config.Host{Name: "db-1"}),
@@ -397,7 +384,7 @@ func TestProtectedRolloutThroughAgents(t *testing.T) {
 }
 
 func TestMembersValidateStagedData(t *testing.T) {
-	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		_, err := rules.Set(t.Context(), c.node, "/config",
 			rules.Rule{Checks: []rules.Check{{CEL: "value.max < 10"}}})
 		c.must(err)
@@ -416,7 +403,7 @@ func TestMembersValidateStagedData(t *testing.T) {
 
 // Release 0.2.0 let any client store such records.
 func TestListingsTolerateMalformedRecords(t *testing.T) {
-	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		ctx, unchecked := t.Context(), tiers.As(c.node.member().strong, super...)
 		c.beginRollout("sale")
 		c.must(limits.Set(ctx, c.node, limits.Limit{Tag: "batch", Rate: 5}))
@@ -429,16 +416,16 @@ func TestListingsTolerateMalformedRecords(t *testing.T) {
 		}
 		c.seed(createOp(tiers.OwnPath+"/limits/misnamed", `{"tag":"shop","rate":1}`))
 		if all, err := limits.List(ctx, c.node); err != nil || len(all) != 1 {
-			t.Errorf("limits: %v, %v", all, err)
+			t.Errorf("limits.List = %v, %v, want 1 limit", all, err)
 		}
 		if all, err := configrelease.Log(ctx, c.node); err != nil || len(all) != 0 {
-			t.Errorf("releases: %v, %v", all, err)
+			t.Errorf("release Log = %v, %v, want none", all, err)
 		}
 		if all, err := rollout.List(ctx, c.node); err != nil || len(all) != 1 {
-			t.Errorf("rollouts: %v, %v", all, err)
+			t.Errorf("rollout.List = %v, %v, want 1 rollout", all, err)
 		}
 		if all, err := rules.List(ctx, c.node); err != nil || len(all) != 1 || !all[0].Malformed {
-			t.Errorf("rules: %v, %v", all, err)
+			t.Errorf("rules.List = %v, %v, want 1 malformed rule", all, err)
 		}
 		if err := rules.CheckValue(ctx, c.node, "/config", nil); !errors.Is(err, tiers.ErrBadValue) {
 			t.Errorf("value under a malformed rule: got %v, want ErrBadValue", err)

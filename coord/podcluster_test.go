@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,14 +15,14 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
-	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// podCluster is a cluster whose members find each other through DNS and can change addresses. Only
-// node may be called concurrently.
+// podCluster runs members on a testNetwork as an orchestrator would: they find each other through
+// DNS and can change addresses. Only its node method may be called concurrently.
 type podCluster struct {
-	w     *world
+	*testNetwork
+	noRaftFaults
 	base  Config // the flags of every member
 	names []string
 	hosts map[string]string
@@ -39,8 +38,8 @@ var _ nemesis.Orchestrator = (*podCluster)(nil)
 var securityModes = []string{"plain", "key", "tls"}
 
 // newPodCluster returns a cluster of members m0, m1 and so on, which are not started yet.
-func newPodCluster(w *world, size int, security string) *podCluster {
-	c := &podCluster{w: w, hosts: make(map[string]string), dirs: make(map[string]string)}
+func newPodCluster(w *testNetwork, size int, security string) *podCluster {
+	c := &podCluster{testNetwork: w, hosts: make(map[string]string), dirs: make(map[string]string)}
 	c.base.BootstrapExpect = size
 	for range size {
 		c.base.Join = append(c.base.Join, c.addPod()+":7400")
@@ -60,7 +59,7 @@ func newPodCluster(w *world, size int, security string) *podCluster {
 func (c *podCluster) addPod() string {
 	name := fmt.Sprintf("m%d", len(c.names))
 	c.names = append(c.names, name)
-	c.dirs[name] = c.w.t.TempDir()
+	c.dirs[name] = c.t.TempDir()
 	c.Move(name, c.NewHost())
 	return name
 }
@@ -78,10 +77,10 @@ func (c *podCluster) followers() []string {
 }
 
 func (c *podCluster) start(names ...string) {
-	c.w.t.Helper()
+	c.t.Helper()
 	for _, name := range names {
 		if err := c.Start(name); err != nil {
-			c.w.t.Fatal(err)
+			c.t.Fatal(err)
 		}
 	}
 }
@@ -94,23 +93,23 @@ func (c *podCluster) kill(names ...string) {
 
 // awaitRecovery starts all members and waits until they are the voters of one working cluster.
 func (c *podCluster) awaitRecovery() {
-	c.w.t.Helper()
+	c.t.Helper()
 	for began := time.Now(); ; time.Sleep(time.Second) {
 		c.start(c.names...)
 		err := c.checkHealth()
 		if err == nil {
-			c.w.t.Logf("healthy after %v", time.Since(began))
+			c.t.Logf("healthy after %v", time.Since(began))
 			c.wiped = false
 			return
 		}
 		if time.Since(began) > time.Minute {
-			c.w.t.Fatalf("cluster did not recover: %v", err)
+			c.t.Fatalf("cluster did not recover: %v", err)
 		}
 	}
 }
 
 func (c *podCluster) checkHealth() error {
-	ctx, cancel := context.WithTimeout(c.w.t.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 	defer cancel()
 	for _, name := range c.names {
 		n := c.node(name)
@@ -135,7 +134,6 @@ func (c *podCluster) checkHealth() error {
 func (c *podCluster) Members() []string        { return slices.Clone(c.names) }
 func (c *podCluster) Running(name string) bool { return c.node(name) != nil }
 func (c *podCluster) Host(name string) string  { return c.hosts[name] }
-func (c *podCluster) Net() *simnet.Net         { return c.w.network }
 
 func (c *podCluster) Leader() string {
 	for _, name := range c.names {
@@ -159,14 +157,14 @@ func (c *podCluster) Start(name string) error {
 	if c.wiped && c.neighbours > 0 && !c.reachesPeer(cfg.Network) {
 		return nil
 	}
-	n, err := Open(c.w.t.Context(), cfg)
+	n, err := Open(c.t.Context(), cfg)
 	switch {
 	case errors.Is(err, ErrNameTaken):
 		return nil
 	case err != nil:
 		return err
 	}
-	c.w.t.Cleanup(func() { n.Abort() })
+	c.t.Cleanup(func() { n.Abort() })
 	c.nodes.Store(name, n)
 	return nil
 }
@@ -177,7 +175,7 @@ func (c *podCluster) reachesPeer(network peernet.Network) bool {
 		if !c.Running(name) {
 			return false
 		}
-		ctx, cancel := context.WithTimeout(c.w.t.Context(), 100*time.Millisecond)
+		ctx, cancel := context.WithTimeout(c.t.Context(), 100*time.Millisecond)
 		defer cancel()
 		conn, err := network.Dial(ctx, name+":7400")
 		return err == nil && conn.Close() == nil
@@ -198,8 +196,8 @@ func (c *podCluster) Stop(name string) {
 }
 
 func (c *podCluster) NewHost() string {
-	c.w.hosts++
-	return fmt.Sprintf("10.2.0.%d", c.w.hosts)
+	c.allocated++
+	return fmt.Sprintf("10.2.0.%d", c.allocated)
 }
 
 func (c *podCluster) Move(name, host string) {
@@ -211,7 +209,7 @@ func (c *podCluster) Wipe(name string) bool {
 	if c.wiped {
 		return false
 	}
-	c.wiped, c.dirs[name] = true, c.w.t.TempDir()
+	c.wiped, c.dirs[name] = true, c.t.TempDir()
 	return true
 }
 
@@ -219,35 +217,31 @@ func (c *podCluster) Wipe(name string) bool {
 // its own key while an empty member is undecided, because that member joins the only cluster that
 // responds.
 func (c *podCluster) StartNeighbour(name, host string) func() error {
-	cfg := Config{Name: name, Dir: c.w.t.TempDir(), KeyFile: c.base.KeyFile, TLS: c.base.TLS}
+	cfg := Config{Name: name, Dir: c.t.TempDir(), KeyFile: c.base.KeyFile, TLS: c.base.TLS}
 	if slices.ContainsFunc(c.names, func(name string) bool {
 		return c.Running(name) && c.node(name).member().affiliation.Undecided()
 	}) {
-		cfg.KeyFile, cfg.TLS = filepath.Join(c.w.t.TempDir(), "key"), Config{}.TLS
+		cfg.KeyFile, cfg.TLS = filepath.Join(c.t.TempDir(), "key"), Config{}.TLS
 		if err := os.WriteFile(cfg.KeyFile, []byte(NewKey()), 0o600); err != nil {
-			c.w.t.Fatal(err)
+			c.t.Fatal(err)
 		}
 	}
 	c.neighbours++
-	n := c.w.open(cfg, c.NewHost())
-	c.w.mark(n, "neighbour")
+	n := c.open(cfg, c.NewHost())
+	c.markCluster(n, "neighbour")
 	n.Close()
 	c.Net().Up(host)
-	n = c.w.open(cfg, host)
+	n = c.open(cfg, host)
 	return func() error {
 		c.neighbours--
-		ready(c.w.t, n)
-		c.w.isOf(n, "neighbour")
-		c.w.knows(n, name)
+		ready(c.t, n)
+		c.expectClusterData(n, "neighbour")
+		c.expectRoster(n, name)
 		return n.Close()
 	}
 }
 
 // The faults of nemesis.AnyIdentity do not use these methods.
-func (c *podCluster) Disk(string) *simdisk.Disk        { return nil }
-func (c *podCluster) Clock(string) *nemesis.Clock      { return nil }
-func (c *podCluster) Handover(string)                  {}
-func (c *podCluster) SetVote(string, bool)             {}
-func (c *podCluster) Exchange(string, bool) string     { return "" }
-func (c *podCluster) Retune(string, *rand.Rand) string { return "" }
-func (c *podCluster) Raise() string                    { return "" }
+func (c *podCluster) Disk(string) *simdisk.Disk   { return nil }
+func (c *podCluster) Clock(string) *nemesis.Clock { return nil }
+func (c *podCluster) Handover(string)             {}

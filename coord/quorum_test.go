@@ -36,7 +36,7 @@ const wipedProblem = "empty data directory"
 
 func TestQuorumWithPartitionedAndStoppedVoter(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "tls")
 		c.awaitRecovery()
 		cut, rest := c.Leader(), c.followers()
@@ -67,7 +67,7 @@ func TestQuorumWithPartitionedAndStoppedVoter(t *testing.T) {
 
 func TestQuorumExcludesWipedVoters(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 2, func(t *testing.T, w *world) {
+	withNetwork(t, 2, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "key")
 		c.awaitRecovery()
 		c.kill("m1", "m2")
@@ -90,20 +90,20 @@ func TestQuorumExcludesWipedVoters(t *testing.T) {
 
 func TestQuorumErrWaitsForPromotion(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 3, func(t *testing.T, w *world) {
-		nodes := w.nodesAt(3)
+	withNetwork(t, 3, func(t *testing.T, w *testNetwork) {
+		nodes := w.startVoters(3)
 		ready(t, nodes...)
 		leader, _ := leaderOf(t, nodes)
 		m, join := leader.member(), []string{leader.Addr().String()}
-		replica := w.node(Config{Name: "replica", Role: Replica, Dir: t.TempDir(), Join: join})
+		replica := w.addNode(Config{Name: "replica", Role: Replica, Dir: t.TempDir(), Join: join})
 		until(t, "a replica needs no vote", func() bool { return replica.QuorumErr() == nil })
 
-		// Holding the turn keeps the leader from promoting the new member.
+		// Holding the change lock keeps the leader from promoting the new member.
 		release, err := m.changeLock.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		n := w.node(Config{Name: "new", Dir: t.TempDir(), Join: join})
+		n := w.addNode(Config{Name: "new", Dir: t.TempDir(), Join: join})
 		if err := errors.Join(m.strong.Enroll("new", n.member().affiliation.Identity()),
 			m.strong.Add(t.Context(), strong.Server{Name: "new", Address: n.Addr().String()}),
 		); err != nil {
@@ -127,21 +127,21 @@ func TestQuorumErrWaitsForPromotion(t *testing.T) {
 
 func TestQuorumInFleet(t *testing.T) {
 	t.Parallel()
-	inFleet(t, 4, 3, func(t *testing.T, s *fleetSim) {
+	withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 		s.each(upTo(4), s.start)
-		s.rests(3)
+		s.awaitVoters(3)
 		voters := s.voters()
 		for i := range 4 {
-			until(t, "it has a quorum", func() bool { return s.node(i).QuorumErr() == nil })
+			until(t, "the instance has a quorum", func() bool { return s.node(i).QuorumErr() == nil })
 			if slices.Contains(voters, i) {
 				awaitProblems(t, s.node(i), nil)
 			} else if got := s.node(i).Voters(t.Context()); got != nil {
-				t.Errorf("an instance without a vote reports %+v", got)
+				t.Errorf("Voters at a non-voter = %+v, want nil", got)
 			}
 		}
 		s.each(voters[1:], s.kill)
 		for _, i := range s.running() {
-			until(t, "it has no quorum", func() bool { return s.node(i).QuorumErr() != nil })
+			until(t, "the instance has no quorum", func() bool { return s.node(i).QuorumErr() != nil })
 		}
 	})
 }

@@ -14,19 +14,16 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-var superUser = []tiers.Identity{{Scheme: "super"}}
-
-// reconfigure asks n for a change and fails the test if it is not done.
+// reconfigure calls Reconfig at n as the super user, and fails the test on error.
 func reconfigure(t *testing.T, n *Node, r tiers.Reconfig) tiers.View {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
 	defer cancel()
-	r.Caller, r.Version = superUser, tiers.AnyConfig
+	r.Caller, r.Version = super, tiers.AnyConfig
 	v, err := n.Reconfig(ctx, r)
-	// On a busy machine a leader may be lost meanwhile. Then nobody knows how far it got, and
-	// asking again goes on from there.
+	// The outcome is unknown after a leadership change. A retry resumes the reconfiguration.
 	for errors.Is(err, tiers.ErrUnknownOutcome) && ctx.Err() == nil {
-		t.Log("asks again:", err)
+		t.Log("retrying:", err)
 		v, err = n.Reconfig(ctx, r)
 	}
 	if err != nil {
@@ -34,7 +31,7 @@ func reconfigure(t *testing.T, n *Node, r tiers.Reconfig) tiers.View {
 	}
 	if want := fmt.Sprintf("\nversion=%x", int64(v.Stat.Mzxid)); !strings.HasSuffix(string(v.Data),
 		want) || v.Zxid != v.Stat.Mzxid || v.Stat.Version != -1 {
-		t.Errorf("%q, %+v", v.Data, v)
+		t.Errorf("Reconfig = %q with Stat %+v, want a version equal to the mzxid", v.Data, v)
 	}
 	return v
 }
@@ -44,96 +41,70 @@ func number(n *Node) string {
 	return fmt.Sprint(x)
 }
 
-// spec is the member as a joining one, with that number and role.
+// spec returns a ZooKeeper server specification for n with the given ID and role.
 func spec(n *Node, id, role string) string {
 	host, port, _ := strings.Cut(n.Addr().String(), ":")
 	return fmt.Sprintf("server.%s=%s:%s:%s:%s;2181", id, host, port, port, role)
 }
 
-func leaderOf(t *testing.T, ns []*Node) (leader *Node, others []*Node) {
-	t.Helper()
-	until(t, "one of them leads", func() bool {
-		leader, others = nil, nil
-		for _, n := range ns {
-			if n.member().strong.Leads() {
-				leader = n
-			} else {
-				others = append(others, n)
-			}
-		}
-		return leader != nil && len(others) == len(ns)-1
-	})
-	return leader, others
-}
-
-// publishedOf waits until these, and no others, are published.
-func publishedOf(t *testing.T, n *Node, of ...*Node) {
+// awaitPublished waits until the configuration at n lists exactly the given members.
+func awaitPublished(t *testing.T, n *Node, of ...*Node) {
 	t.Helper()
 	var v tiers.View
 	until(t, fmt.Sprintf("%d are published", len(of)), func() bool {
-		v = published(t, n)
-		return string(v.Data) == configOf(v, of...)
+		v = readConfigZnode(t, n)
+		return string(v.Data) == formatConfig(v, of...)
 	})
 }
 
-func votersOf(n *Node) (names []string) {
-	for _, s := range n.member().strong.Servers() {
-		if s.Voter {
-			names = append(names, s.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-func TestReconfigRefusesInOrder(t *testing.T) {
+func TestReconfigChecksErrorsInZooKeeperOrder(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testReconfigRefusesInOrder)
+	withNetwork(t, 1, testReconfigChecksErrorsInZooKeeperOrder)
 }
 
-func testReconfigRefusesInOrder(t *testing.T, w *world) {
-	alone := w.node(Config{Name: "alone", Dir: t.TempDir()})
+func testReconfigChecksErrorsInZooKeeperOrder(t *testing.T, w *testNetwork) {
+	alone := w.addNode(Config{Name: "alone", Dir: t.TempDir()})
 	ready(t, alone)
 	if _, err := alone.Reconfig(t.Context(), tiers.Reconfig{Joining: "?",
 		Version: 99}); !errors.Is(err, tiers.ErrStandalone) {
-		t.Errorf("alone: %v", err)
+		t.Errorf("Reconfig of a standalone member = %v, want ErrStandalone", err)
 	}
-	ns := w.nodesAt(3)
-	publishedOf(t, ns[0], ns...)
+	ns := w.startVoters(3)
+	awaitPublished(t, ns[0], ns...)
 	leader, others := leaderOf(t, ns)
-	now := int64(published(t, leader).Stat.Mzxid)
-	nobody := "server.9=127.0.0.1:1:1:participant;127.0.0.1:2"
+	now := int64(readConfigZnode(t, leader).Stat.Mzxid)
+	unreachable := "server.9=127.0.0.1:1:1:participant;127.0.0.1:2"
 	for _, c := range []struct {
-		what string
+		desc string
 		r    tiers.Reconfig
 		want error
 	}{
-		{"version before text", tiers.Reconfig{Joining: "?", Version: now + 1, Caller: superUser},
+		{"version is checked before syntax", tiers.Reconfig{Joining: "?", Version: now + 1, Caller: super},
 			tiers.ErrBadVersion},
 		{"not a spec", tiers.Reconfig{Joining: "?", Version: now}, tiers.ErrBadArguments},
 		{"two ports", tiers.Reconfig{Joining: "server.4=h:1:1:participant", Version: -1},
 			tiers.ErrBadArguments},
 		{"not a number", tiers.Reconfig{Leaving: "1,x", Version: -1}, tiers.ErrBadArguments},
-		{"one is left", tiers.Reconfig{Leaving: number(ns[0]) + "," + number(ns[1]), Version: -1},
+		{"one voter remains", tiers.Reconfig{Leaving: number(ns[0]) + "," + number(ns[1]), Version: -1},
 			tiers.ErrBadArguments},
-		{"none is left", tiers.Reconfig{Whole: true, Version: -1}, tiers.ErrBadArguments},
+		{"no voter remains", tiers.Reconfig{Whole: true, Version: -1}, tiers.ErrBadArguments},
 		{"two numbers, one address", tiers.Reconfig{Joining: spec(ns[0],
 			number(ns[1]), "participant"), Version: -1}, tiers.ErrBadArguments},
-		{"a stranger asks", tiers.Reconfig{Leaving: number(ns[0]), Version: now}, tiers.ErrNoAuth},
-		{"a stranger names addresses", tiers.Reconfig{Joining: nobody, Version: now},
+		{"unauthorized removal", tiers.Reconfig{Leaving: number(ns[0]), Version: now}, tiers.ErrNoAuth},
+		{"unauthorized addition", tiers.Reconfig{Joining: unreachable, Version: now},
 			tiers.ErrNoAuth},
-		{"nobody answers", tiers.Reconfig{Joining: nobody, Version: now, Caller: superUser},
+		{"unreachable server", tiers.Reconfig{Joining: unreachable, Version: now, Caller: super},
 			tiers.ErrNewConfigNoQuorum},
 	} {
 		for _, n := range []*Node{leader, others[0]} {
 			if _, err := n.Reconfig(t.Context(), c.r); !errors.Is(err, c.want) ||
 				!strings.HasPrefix(err.Error(), "reconfig /zookeeper/config: ") {
-				t.Errorf("%s, at %s: %v, want %v", c.what, n.Name(), err, c.want)
+				t.Errorf("%s, at %s: %v, want %v", c.desc, n.Name(), err, c.want)
 			}
 		}
 	}
 	var releases []func()
-	for _, n := range ns { // whoever leads by now
+	for _, n := range ns { // any of them may be the leader by now
 		release, err := n.member().changeLock.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -142,28 +113,28 @@ func testReconfigRefusesInOrder(t *testing.T, w *world) {
 	}
 	if _, err := others[0].Reconfig(t.Context(), tiers.Reconfig{Version: now + 1}); !errors.Is(err,
 		tiers.ErrReconfigInProgress) {
-		t.Errorf("a second one: %v", err)
+		t.Errorf("concurrent Reconfig = %v, want ErrReconfigInProgress", err)
 	}
 	for _, release := range releases {
 		release()
 	}
-	if got := int64(published(t, leader).Stat.Mzxid); got != now {
-		t.Errorf("what was refused changed the configuration: %x became %x", now, got)
+	if got := int64(readConfigZnode(t, leader).Stat.Mzxid); got != now {
+		t.Errorf("rejected requests changed the configuration version from %x to %x, want no change", now, got)
 	}
 
-	// Nothing to do, and the removal of somebody who is not there, are new versions.
+	// An empty change and the removal of an unknown server each create a new version.
 	for _, r := range []tiers.Reconfig{{}, {Leaving: "77"}} {
 		if v := reconfigure(t, others[0], r); int64(v.Stat.Mzxid) <= now ||
-			string(v.Data) != configOf(v, ns...) {
-			t.Errorf("%q, %+v", v.Data, v.Stat)
+			string(v.Data) != formatConfig(v, ns...) {
+			t.Errorf("Reconfig = %q with Stat %+v, want the same members at a newer version", v.Data, v.Stat)
 		}
 	}
 
-	// Somebody else may, if the ACL says so.
+	// The configuration znode's ACL can authorize other users.
 	joe := tiers.Identity{Scheme: "digest", ID: "joe:x"}
 	acl := tiers.Op{Kind: tiers.OpSetACL, Path: configNodePath, Version: -1,
 		ACL: []tiers.ACL{{Perms: tiers.PermRead | tiers.PermWrite, Who: joe}}}
-	if _, err := tiers.Do(t.Context(), leader.Tier(), tiers.Txn{Caller: superUser,
+	if _, err := tiers.Do(t.Context(), leader.Tier(), tiers.Txn{Caller: super,
 		Ops: []tiers.Op{acl}}); err != nil {
 		t.Fatal(err)
 	}
@@ -173,125 +144,125 @@ func testReconfigRefusesInOrder(t *testing.T, w *world) {
 	}
 }
 
-func TestAMemberIsRemovedAndTakenInAgain(t *testing.T) {
+func TestRemovedMemberRejoinsThroughReconfig(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testAMemberIsRemovedAndTakenInAgain)
+	withNetwork(t, 1, testRemovedMemberRejoinsThroughReconfig)
 }
 
-func testAMemberIsRemovedAndTakenInAgain(t *testing.T, w *world) {
-	ns := w.nodesAt(4)
-	publishedOf(t, ns[0], ns...)
+func testRemovedMemberRejoinsThroughReconfig(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(4)
+	awaitPublished(t, ns[0], ns...)
 	_, others := leaderOf(t, ns)
-	gone, asked := others[0], others[1]
-	rest := slices.DeleteFunc(slices.Clone(ns), func(n *Node) bool { return n == gone })
-	do(t, asked.Tier(), 0, create("/a", tiers.Persistent))
-	id := number(gone)
-	v := reconfigure(t, asked, tiers.Reconfig{Leaving: id})
-	if string(v.Data) != configOf(v, rest...) {
-		t.Errorf("%q, want %q", v.Data, configOf(v, rest...))
+	removed, target := others[0], others[1]
+	rest := slices.DeleteFunc(slices.Clone(ns), func(n *Node) bool { return n == removed })
+	do(t, target.Tier(), 0, create("/a", tiers.Persistent))
+	id := number(removed)
+	v := reconfigure(t, target, tiers.Reconfig{Leaving: id})
+	if string(v.Data) != formatConfig(v, rest...) {
+		t.Errorf("configuration = %q, want %q", v.Data, formatConfig(v, rest...))
 	}
-	until(t, "it knows", func() bool { return errors.Is(gone.Expelled(), ErrExpelled) })
-	if err := gone.ReadyErr(); !errors.Is(err, ErrExpelled) ||
-		!strings.Contains(gone.Status().Reason, "removed") {
-		t.Errorf("%v, %q", err, gone.Status().Reason)
+	until(t, "the removed member reports ErrExpelled", func() bool { return errors.Is(removed.Expelled(), ErrExpelled) })
+	if err := removed.ReadyErr(); !errors.Is(err, ErrExpelled) ||
+		!strings.Contains(removed.Status().Reason, "removed") {
+		t.Errorf("ReadyErr() = %v with reason %q, want ErrExpelled and a reason that mentions the removal", err, removed.Status().Reason)
 	}
-	if _, err := gone.Tier().Read(t.Context(), tiers.Query{Path: "/a"}); !errors.Is(err,
+	if _, err := removed.Tier().Read(t.Context(), tiers.Query{Path: "/a"}); !errors.Is(err,
 		tiers.ErrUnavailable) || !strings.Contains(err.Error(), "removed from the cluster") {
-		t.Errorf("a read there: %v", err)
+		t.Errorf("Read at the removed member = %v, want ErrUnavailable that mentions the removal", err)
 	}
-	if _, err := tiers.Do(t.Context(), gone.Tier(),
+	if _, err := tiers.Do(t.Context(), removed.Tier(),
 		tiers.Txn{Ops: []tiers.Op{create("/b", tiers.Persistent)}}); !errors.Is(err,
 		tiers.ErrUnavailable) {
-		t.Errorf("a write there: %v", err)
+		t.Errorf("write at the removed member = %v, want ErrUnavailable", err)
 	}
-	// It is alive in gossip, and nobody takes it in, however often the leader looks.
+	// The member is still alive in gossip, but the leader must not add it again.
 	leader, _ := leaderOf(t, rest)
 	for range 3 {
 		time.Sleep(time.Second) // five rounds of reconciliation
-		if votes := votersOf(leader); len(votes) != 3 || slices.Contains(votes, gone.Name()) {
-			t.Fatalf("voters %v", votes)
+		if votes := votersOf(leader); len(votes) != 3 || slices.Contains(votes, removed.Name()) {
+			t.Fatalf("voters = %v, want 3, without the removed member", votes)
 		}
 	}
-	// A member that leads later knows it too, and who was removed learns it at its next start.
+	// The removal survives a leadership change and a restart of the removed member.
 	if err := leader.member().strong.Handover(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	cfg := gone.member().cfg
-	cfg.Advertise = "" // it gets another address
-	if err := gone.Close(); err != nil {
+	cfg := removed.member().cfg
+	cfg.Advertise = "" // it restarts at a new address
+	if err := removed.Close(); err != nil {
 		t.Fatal(err)
 	}
 	cfg.Join = []string{rest[0].Addr().String()}
-	gone = w.node(cfg)
-	until(t, "it is told again", func() bool { return errors.Is(gone.ReadyErr(), ErrExpelled) })
+	removed = w.addNode(cfg)
+	until(t, "the restarted member reports ErrExpelled", func() bool { return errors.Is(removed.ReadyErr(), ErrExpelled) })
 
-	// Taken in again by its number: it is what it was.
-	reconfigure(t, asked, tiers.Reconfig{Joining: spec(gone, id, "participant")})
-	ready(t, gone)
-	if gone.Expelled() != nil || number(gone) != id || len(votersOf(asked)) != 4 {
-		t.Errorf("%v, number %s, voters %v", gone.Expelled(), number(gone), votersOf(asked))
+	// Adding it by its server ID restores the same member.
+	reconfigure(t, target, tiers.Reconfig{Joining: spec(removed, id, "participant")})
+	ready(t, removed)
+	if removed.Expelled() != nil || number(removed) != id || len(votersOf(target)) != 4 {
+		t.Errorf("Expelled() = %v, number %s, voters %v, want nil, the previous number and 4 voters", removed.Expelled(), number(removed), votersOf(target))
 	}
-	if _, err := gone.Tier().Read(t.Context(), tiers.Query{Path: "/a"}); err != nil {
+	if _, err := removed.Tier().Read(t.Context(), tiers.Query{Path: "/a"}); err != nil {
 		t.Error(err)
 	}
-	publishedOf(t, gone, append(rest, gone)...)
+	awaitPublished(t, removed, append(rest, removed)...)
 }
 
-func TestARemovedMemberComesBackWithAnEmptyDirectory(t *testing.T) {
+func TestRemovedMemberRejoinsWithEmptyDirectory(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testARemovedMemberComesBackWithAnEmptyDirectory)
+	withNetwork(t, 1, testRemovedMemberRejoinsWithEmptyDirectory)
 }
 
-func testARemovedMemberComesBackWithAnEmptyDirectory(t *testing.T, w *world) {
-	ns := w.nodesAt(4)
-	publishedOf(t, ns[0], ns...)
+func testRemovedMemberRejoinsWithEmptyDirectory(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(4)
+	awaitPublished(t, ns[0], ns...)
 	leader, others := leaderOf(t, ns)
-	gone := others[0]
-	rest := slices.DeleteFunc(slices.Clone(ns), func(n *Node) bool { return n == gone })
-	id := number(gone)
-	if err := gone.Close(); err != nil {
+	removed := others[0]
+	rest := slices.DeleteFunc(slices.Clone(ns), func(n *Node) bool { return n == removed })
+	id := number(removed)
+	if err := removed.Close(); err != nil {
 		t.Fatal(err)
 	}
 	reconfigure(t, leader, tiers.Reconfig{Leaving: id})
 	for _, n := range rest {
-		until(t, "gossip forgets it", func() bool {
+		until(t, "the removed member leaves the roster", func() bool {
 			return !slices.ContainsFunc(n.Status().Members,
-				func(m Member) bool { return m.Name == gone.Name() })
+				func(m Member) bool { return m.Name == removed.Name() })
 		})
 	}
-	cfg := gone.member().cfg
+	cfg := removed.member().cfg
 	cfg.Dir, cfg.Advertise, cfg.Join = t.TempDir(), "", []string{leader.Addr().String()}
-	again := w.node(cfg)
+	again := w.addNode(cfg)
 	ready(t, again)
-	until(t, "it has its vote", func() bool {
+	until(t, "the new member is a voter", func() bool {
 		return slices.Contains(votersOf(leader),
 			again.Name())
 	})
 	if number(again) == id {
-		t.Errorf("it has its old number %s", id)
+		t.Errorf("member number = %s, want a new one", id)
 	}
-	publishedOf(t, leader, append(rest, again)...)
+	awaitPublished(t, leader, append(rest, again)...)
 }
 
-func TestTheLeaderIsRemoved(t *testing.T) {
+func TestReconfigRemovesLeader(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testTheLeaderIsRemoved)
+	withNetwork(t, 1, testReconfigRemovesLeader)
 }
 
-func testTheLeaderIsRemoved(t *testing.T, w *world) {
-	ns := w.nodesAt(4)
-	publishedOf(t, ns[0], ns...)
+func testReconfigRemovesLeader(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(4)
+	awaitPublished(t, ns[0], ns...)
 	for _, at := range []string{"leader", "another"} {
 		leader, others := leaderOf(t, ns)
-		asked := others[0]
+		target := others[0]
 		if at == "leader" {
-			asked = leader
+			target = leader
 		}
-		v := reconfigure(t, asked, tiers.Reconfig{Leaving: number(leader)})
-		if string(v.Data) != configOf(v, others...) {
-			t.Errorf("asked at the %s: %q", at, v.Data)
+		v := reconfigure(t, target, tiers.Reconfig{Leaving: number(leader)})
+		if string(v.Data) != formatConfig(v, others...) {
+			t.Errorf("Reconfig through %s = %q, want a configuration without the leader", at, v.Data)
 		}
-		until(t, "it knows", func() bool { return leader.Expelled() != nil })
+		until(t, "the removed leader reports ErrExpelled", func() bool { return leader.Expelled() != nil })
 		ns = others
 		if len(ns) == 3 {
 			do(t, ns[1].Tier(), 0, create("/a", tiers.Persistent))
@@ -300,45 +271,45 @@ func testTheLeaderIsRemoved(t *testing.T, w *world) {
 	do(t, ns[0].Tier(), 0, create("/a/b", tiers.Persistent))
 }
 
-func TestRolesChange(t *testing.T) {
+func TestReconfigChangesRoles(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testRolesChange)
+	withNetwork(t, 1, testReconfigChangesRoles)
 }
 
-func testRolesChange(t *testing.T, w *world) {
-	ns := w.nodesAt(3)
-	more := w.node(Config{Name: "m3", Dir: t.TempDir(),
+func testReconfigChangesRoles(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(3)
+	more := w.addNode(Config{Name: "m3", Dir: t.TempDir(),
 		Join: []string{ns[0].Addr().String()}, Role: Replica, Tick: 500 * time.Millisecond})
 	ready(t, more)
 	until(t, "four are published", func() bool {
-		return strings.Count(string(published(t,
+		return strings.Count(string(readConfigZnode(t,
 			more).Data), "server.") == 4
 	})
 	leader, others := leaderOf(t, ns)
 
-	// The leader itself loses its vote, and the replica gets one, at once.
+	// One request demotes the leader and promotes the replica.
 	v := reconfigure(t, others[0], tiers.Reconfig{Joining: spec(leader,
 		number(leader), "observer") + "," + spec(more, number(more), "participant")})
 	if strings.Count(string(v.Data), ":observer") != 1 || !strings.Contains(string(v.Data),
 		"server."+number(leader)+"="+leader.Addr().String()) {
-		t.Errorf("%q", v.Data)
+		t.Errorf("configuration = %q, want the previous leader as the only observer", v.Data)
 	}
 	want := []string{"m3", others[0].Name(), others[1].Name()}
 	slices.Sort(want)
 	if got := votersOf(others[0]); !slices.Equal(got, want) {
 		t.Errorf("voters %v, want %v", got, want)
 	}
-	// It wants a vote by its configuration, and does not get it back by itself.
+	// The demoted member is configured as a voter, but is not promoted automatically.
 	now, rest := leaderOf(t, []*Node{others[0], others[1], more})
 	m := now.member().roster.Members()[slices.IndexFunc(now.member().roster.Members(),
 		func(m membership.Peer) bool { return m.Name == leader.Name() })]
 	rank := membership.RankOf(now.member().strong.Registered(), m)
 	if rank != strong.RankReplica || m.WantedRole != membership.Voter {
-		t.Errorf("%+v is ranked %d", m, rank)
+		t.Errorf("%+v has rank %d, want RankReplica with wanted role Voter", m, rank)
 	}
-	do(t, leader.Tier(), 0, create("/a", tiers.Persistent)) // it goes on to serve
+	do(t, leader.Tier(), 0, create("/a", tiers.Persistent)) // it still serves requests
 
-	// All of the configuration at once: the former leader votes again, one member is out.
+	// Replace the whole configuration: promote the previous leader and remove another member.
 	out := rest[0]
 	var members []string
 	for _, n := range []*Node{leader, now, rest[1]} {
@@ -351,32 +322,32 @@ func testRolesChange(t *testing.T, w *world) {
 	if got := votersOf(now); !slices.Equal(got, want) {
 		t.Errorf("voters %v, want %v", got, want)
 	}
-	until(t, "it knows", func() bool { return out.Expelled() != nil })
+	until(t, "the removed member reports ErrExpelled", func() bool { return out.Expelled() != nil })
 }
 
-// A majority of the new configuration must be there: what would stop the cluster is refused.
-func TestReconfigKeepsTheMajority(t *testing.T) {
+// A majority of the new configuration must be reachable.
+func TestReconfigRejectsChangeThatLosesQuorum(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testReconfigKeepsTheMajority)
+	withNetwork(t, 1, testReconfigRejectsChangeThatLosesQuorum)
 }
 
-func testReconfigKeepsTheMajority(t *testing.T, w *world) {
-	ns := w.nodesAt(4)
-	publishedOf(t, ns[0], ns...)
+func testReconfigRejectsChangeThatLosesQuorum(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(4)
+	awaitPublished(t, ns[0], ns...)
 	leader, others := leaderOf(t, ns)
 	if err := others[0].Abort(); err != nil {
 		t.Fatal(err)
 	}
-	r := tiers.Reconfig{Leaving: number(others[1]) + "," + number(others[2]), Caller: superUser,
+	r := tiers.Reconfig{Leaving: number(others[1]) + "," + number(others[2]), Caller: super,
 		Version: -1}
 	if _, err := leader.Reconfig(t.Context(), r); !errors.Is(err, tiers.ErrNewConfigNoQuorum) {
-		t.Errorf("two voters, one of them dead: %v", err)
+		t.Errorf("Reconfig to two voters, one of them down = %v, want ErrNewConfigNoQuorum", err)
 	}
-	// Who is dead leaves first, so that the others can.
+	// The crashed voter is removed first, which keeps the quorum for the second removal.
 	v := reconfigure(t, leader, tiers.Reconfig{Leaving: number(others[1]) + "," +
 		number(others[0])})
-	if string(v.Data) != configOf(v, leader, others[2]) {
-		t.Errorf("%q", v.Data)
+	if string(v.Data) != formatConfig(v, leader, others[2]) {
+		t.Errorf("configuration = %q, want the leader and one follower", v.Data)
 	}
 	do(t, leader.Tier(), 0, create("/a", tiers.Persistent))
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// relay opens an agent that serves others.
-func (x *credentials) relay(c *lifeCluster, i int) *agent.Agent {
+// relay starts an agent that serves other agents.
+func (x *credentials) relay(c *testCluster, i int) *agent.Agent {
 	x.t.Helper()
 	host := fmt.Sprintf("10.0.2.%d", i+1)
 	f := tlsFiles(x.t, x.ca, certs.Holder{Name: fmt.Sprint("relay", i), Hosts: []string{host}},
@@ -30,18 +30,17 @@ func (x *credentials) relay(c *lifeCluster, i int) *agent.Agent {
 	return r
 }
 
-// By way of a relay an agent reads and hears of what it may read itself: no less than the relay
-// may, and no more. Its address is that of nobody.
-func TestRelaysGiveNobodysRights(t *testing.T) {
+// Behind a relay, an agent can read and watch exactly the znodes that its own identity allows,
+// regardless of the relay's permissions. No ip ACL matches it.
+func TestRelayEnforcesEachAgentsOwnPermissions(t *testing.T) {
 	t.Parallel()
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		x := &credentials{t, newCA(t)}
-		c := newLifeCluster(t, 1, 3, disks, x.members())
+		c := newTestCluster(t, 1, 3, x.members())
 		defer c.close()
 		admin := openAgent(t, c, 9, x.certificate("admin", year))
 		defer admin.Close()
-		only := func(path, scheme, id string) {
+		createPrivate := func(path, scheme, id string) {
 			op := create(path, tiers.Persistent)
 			op.ACL = []tiers.ACL{
 				{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "x509", ID: "CN=admin"}},
@@ -53,12 +52,12 @@ func TestRelaysGiveNobodysRights(t *testing.T) {
 		for _, dir := range []string{"/config/a", "/config/b"} {
 			do(t, admin.Tier(), 0, create(dir, tiers.Persistent))
 		}
-		// The relay sees all of a, and not all of b.
-		only("/config/a/relay", "x509", "CN=relay0")
-		only("/config/b/web", "x509", "CN=web")
-		only("/config/b/db", "x509", "CN=db")
-		only("/config/b/ip", "ip", "10.0.2.1")
-		only("/config/b/own-ip", "ip", "10.0.1.1")
+		// The relay may read all of /config/a, but not all of /config/b.
+		createPrivate("/config/a/relay", "x509", "CN=relay0")
+		createPrivate("/config/b/web", "x509", "CN=web")
+		createPrivate("/config/b/db", "x509", "CN=db")
+		createPrivate("/config/b/ip", "ip", "10.0.2.1")
+		createPrivate("/config/b/own-ip", "ip", "10.0.1.1")
 
 		relay := x.relay(c, 0)
 		defer relay.Close()
@@ -68,9 +67,9 @@ func TestRelaysGiveNobodysRights(t *testing.T) {
 		defer web.Close()
 		defer db.Close()
 		for _, x := range []struct {
-			who  string
-			a    *agent.Agent
-			sees map[string]bool
+			name     string
+			a        *agent.Agent
+			readable map[string]bool
 		}{
 			{"web", web, map[string]bool{"/config/b/web": true}},
 			{"db", db, map[string]bool{"/config/b/db": true}},
@@ -78,19 +77,19 @@ func TestRelaysGiveNobodysRights(t *testing.T) {
 			for _, dir := range []string{"/config/a", "/config/b"} {
 				events := make(chan tiers.Event, 100)
 				if err := x.a.Tier().AddWatch(dir, tiers.ScopeRecursive,
-					heard(events)); err != nil {
+					eventChan(events)); err != nil {
 					t.Fatal(err)
 				}
-				for range 3 { // at the member, and from memory
+				for range 3 { // first from the member, then from the cache
 					for _, path := range []string{
 						"/config/a/relay", "/config/b/web", "/config/b/db", "/config/b/ip",
 						"/config/b/own-ip",
 					} {
 						_, err := x.a.Tier().Read(t.Context(),
 							tiers.Query{Path: path, Want: tiers.WantData})
-						if x.sees[path] && err != nil || !x.sees[path] &&
+						if x.readable[path] && err != nil || !x.readable[path] &&
 							!errors.Is(err, tiers.ErrNoAuth) {
-							t.Errorf("%s reads %s: %v", x.who, path, err)
+							t.Errorf("%s: Read(%s) = %v, want allowed = %v", x.name, path, err, x.readable[path])
 						}
 					}
 					<-time.After(time.Second)
@@ -106,20 +105,16 @@ func TestRelaysGiveNobodysRights(t *testing.T) {
 						Version: tiers.AnyVersion,
 					})
 					<-time.After(time.Second)
-					told := false
+					notified := false
 					for len(events) > 0 {
 						ev := <-events
-						told = told || ev.Path == path
+						notified = notified || ev.Path == path
 					}
-					if told != x.sees[path] {
-						t.Errorf("%s is told of %s: %v", x.who, path, told)
+					if notified != x.readable[path] {
+						t.Errorf("%s: notified of %s = %v, want %v", x.name, path, notified, x.readable[path])
 					}
 				}
 			}
 		}
 	})
 }
-
-type heard chan tiers.Event
-
-func (h heard) Notify(ev tiers.Event) { h <- ev }

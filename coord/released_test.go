@@ -19,10 +19,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// released is what a data directory of a release held when its member was stopped. Each folder of
-// testdata/released has such a directory, one.tar.gz, and this, one.json.
-type released struct {
-	Next     map[string]string // the path that a sequential create gets
+// releasedState is the expected content of a data directory that a release wrote. Each folder of
+// testdata/released holds the directory as one.tar.gz and this state as one.json.
+type releasedState struct {
+	Next     map[string]string // by prefix, the path of the next sequential create
 	Zxid     tiers.Zxid
 	Tree     map[string]releasedZnode
 	Sessions []struct {
@@ -33,8 +33,8 @@ type released struct {
 }
 
 type releasedZnode struct {
-	Data *string // in base64; nil: null
-	ACL  [][]any // permissions, scheme, id; none where the tree keeps none
+	Data *string // base64; nil for null data
+	ACL  [][]any // permissions, scheme and ID; empty if the tier stored none
 	Stat struct {
 		Czxid, Mzxid, Pzxid         tiers.Zxid
 		Ctime, Mtime                int64
@@ -44,15 +44,12 @@ type releasedZnode struct {
 	}
 }
 
-// super passes every ACL.
-var super = []tiers.Identity{{Scheme: "super"}}
-
-// What any release has stored opens whole: znodes with data, ACLs and Stats, sessions with what
-// they own, and counts that go on. So it is at the next start, with what this program has written.
+// The data directory of every release opens with its znodes, ACLs, Stats, sessions and counters
+// intact. It also reopens after the current version has written to it.
 func TestReleasedDirectories(t *testing.T) {
 	archives, err := filepath.Glob("testdata/released/*/one.tar.gz")
 	if err != nil || len(archives) == 0 {
-		t.Fatalf("no directory of a release is there: %v", err)
+		t.Fatalf("found no archives in testdata/released: %v", err)
 	}
 	for _, archive := range archives {
 		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
@@ -61,7 +58,7 @@ func TestReleasedDirectories(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var want released
+			var want releasedState
 			if err := json.Unmarshal(b, &want); err != nil {
 				t.Fatal(err)
 			}
@@ -77,11 +74,11 @@ func TestReleasedDirectories(t *testing.T) {
 				for _, s := range want.Sessions {
 					checkSession(t, n, s.ID, s.Password, s.Ephemerals)
 				}
-				now := tellTree(t, n)
+				now := readTree(t, n)
 				compareTrees(t, start, tree, now)
 				if start == 0 {
-					goOn(t, n, &want)
-					tree = tellTree(t, n)
+					checkWritesAfterOpen(t, n, &want)
+					tree = readTree(t, n)
 				}
 				if err := n.Close(); err != nil {
 					t.Fatal(err)
@@ -91,7 +88,7 @@ func TestReleasedDirectories(t *testing.T) {
 	}
 }
 
-// unpack makes the files as old as they are by the year in which the test runs.
+// unpack extracts an archive into dir, and dates its files one year back.
 func unpack(t *testing.T, archive, dir string) {
 	t.Helper()
 	f, err := os.Open(archive)
@@ -131,18 +128,18 @@ func checkSession(t *testing.T, n *Node, id tiers.SessionID, password []byte, ow
 	t.Helper()
 	if _, err := n.Sessions().Attach(t.Context(), id, password, time.Hour,
 		func(error) {}); err != nil {
-		t.Errorf("session %v: %v", id, err)
+		t.Errorf("Attach of session %v: %v", id, err)
 		return
 	}
 	v, err := n.Tier().Read(t.Context(), tiers.Query{Want: tiers.WantEphemerals, Session: id})
 	slices.Sort(v.Children)
 	if err != nil || !slices.Equal(v.Children, owns) {
-		t.Errorf("session %v owns %q, %v; it owned %q", id, v.Children, err, owns)
+		t.Errorf("ephemerals of session %v = %q, %v, want %q", id, v.Children, err, owns)
 	}
 }
 
-// tellTree is all that a super user sees.
-func tellTree(t *testing.T, n *Node) map[string]releasedZnode {
+// readTree reads the whole tree as the super user.
+func readTree(t *testing.T, n *Node) map[string]releasedZnode {
 	t.Helper()
 	tree := make(map[string]releasedZnode)
 	var walk func(string)
@@ -156,7 +153,7 @@ func tellTree(t *testing.T, n *Node) map[string]releasedZnode {
 	}
 	walk = func(p string) {
 		if p == "/zookeeper/config" {
-			return // the addresses of the day
+			return // its addresses differ between runs
 		}
 		var z releasedZnode
 		v := read(p, tiers.WantData)
@@ -187,7 +184,7 @@ func compareTrees(t *testing.T, start int, want, got map[string]releasedZnode) {
 	t.Helper()
 	for p, z := range want {
 		now, is := got[p]
-		if strings.HasPrefix(p, "/services") { // each start of a member has zxids of its own there
+		if strings.HasPrefix(p, "/services") { // eventual zxids change with each start
 			now.Stat.Czxid, now.Stat.Mzxid, now.Stat.Pzxid, now.Stat.Cversion = z.Stat.Czxid,
 				z.Stat.Mzxid, z.Stat.Pzxid, z.Stat.Cversion
 		}
@@ -197,18 +194,19 @@ func compareTrees(t *testing.T, start int, want, got map[string]releasedZnode) {
 		if !is || !reflect.DeepEqual(now, z) {
 			was, _ := json.Marshal(z)
 			is, _ := json.Marshal(now)
-			t.Errorf("start %d: %s was\n%s and is\n%s", start, p, was, is)
+			t.Errorf("start %d: %s differs:\nwant %s\ngot  %s", start, p, was, is)
 		}
 	}
 	for p := range got {
 		if _, was := want[p]; !was {
-			t.Errorf("start %d: %s was not there", start, p)
+			t.Errorf("start %d: unexpected znode %s", start, p)
 		}
 	}
 }
 
-// goOn checks what follows from the state: the next number and zxid, quotas, ACLs.
-func goOn(t *testing.T, n *Node, want *released) {
+// checkWritesAfterOpen checks that sequence numbers and zxids continue, and that the stored quotas
+// and ACLs are enforced.
+func checkWritesAfterOpen(t *testing.T, n *Node, want *releasedState) {
 	t.Helper()
 	for prefix, next := range want.Next {
 		r, err := tiers.Do(t.Context(), n.Tier(), tiers.Txn{Ops: []tiers.Op{
@@ -216,7 +214,7 @@ func goOn(t *testing.T, n *Node, want *released) {
 				ACL: tiers.OpenACL},
 		}})
 		if err != nil || r.Results[0].Path != next || r.Zxid <= want.Zxid {
-			t.Errorf("the create of %s: %+v, %v; want %s behind %v", prefix, r, err,
+			t.Errorf("create %s = %+v, %v, want %s with a zxid above %v", prefix, r, err,
 				next, want.Zxid)
 		}
 	}
@@ -224,10 +222,10 @@ func goOn(t *testing.T, n *Node, want *released) {
 		{Kind: tiers.OpCreate, Path: "/app/big", Data: make([]byte, 100001), ACL: tiers.OpenACL},
 	}})
 	if !errors.Is(err, tiers.ErrQuotaExceeded) {
-		t.Errorf("beyond the quota of /app: %v", err)
+		t.Errorf("create beyond the quota of /app = %v, want ErrQuotaExceeded", err)
 	}
 	if _, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/acl/joe",
 		Want: tiers.WantData}); !errors.Is(err, tiers.ErrNoAuth) {
-		t.Errorf("a stranger reads /acl/joe: %v", err)
+		t.Errorf("anonymous Read(/acl/joe) = %v, want ErrNoAuth", err)
 	}
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// TestDiskIsGone: a voter comes back under its name with an empty directory. It is another member
-// now, and has a vote once it has caught up.
-func TestDiskIsGone(t *testing.T) {
+// A voter restarts under the same name with an empty directory. It gets a new member number, and a
+// vote once it has caught up.
+func TestWipedVoterRejoinsAsNewMember(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, testDiskIsGone)
+	withNetwork(t, 1, testWipedVoterRejoinsAsNewMember)
 }
 
-func testDiskIsGone(t *testing.T, w *world) {
-	ns := w.nodesAt(3)
+func testWipedVoterRejoinsAsNewMember(t *testing.T, w *testNetwork) {
+	ns := w.startVoters(3)
 	ready(t, ns...)
-	publishedOf(t, ns[0], ns...)
+	awaitPublished(t, ns[0], ns...)
 	do(t, ns[0].Tier(), 0, create("/kept", tiers.Persistent))
 	leader, others := leaderOf(t, ns)
 	lost, stays := others[0], others[1]
@@ -28,23 +28,23 @@ func testDiskIsGone(t *testing.T, w *world) {
 		t.Fatal(err)
 	}
 	for _, n := range []*Node{leader, stays} {
-		until(t, "it is seen to be gone", func() bool {
+		until(t, "the stopped member is no longer alive", func() bool {
 			return !slices.ContainsFunc(n.member().roster.Members(),
 				func(m membership.Peer) bool {
 					return m.Name == lost.Name() && m.State == membership.StateAlive
 				})
 		})
 	}
-	again := w.node(Config{Name: lost.Name(), Dir: t.TempDir(),
+	again := w.addNode(Config{Name: lost.Name(), Dir: t.TempDir(),
 		Join: []string{leader.Addr().String(), stays.Addr().String()}})
 	ready(t, again)
 	if now, _ := again.member().number(); now == number {
-		t.Errorf("it is member %d as before, and has forgotten what that one has promised", now)
+		t.Errorf("member number = %d, want a new one, because the previous Raft state is lost", now)
 	}
-	until(t, "it has a vote", func() bool { return len(votersOf(leader)) == 3 })
+	until(t, "the new member is a voter", func() bool { return len(votersOf(leader)) == 3 })
 	for _, r := range leader.member().strong.Registered() {
 		if r.Number == number && r.Rank != strong.RankRemoved {
-			t.Errorf("the lost directory is still a member: %+v", r)
+			t.Errorf("registration of the lost directory = %+v, want RankRemoved", r)
 		}
 	}
 	if _, err := again.Tier().Read(t.Context(), tiers.Query{Path: "/kept",

@@ -40,13 +40,13 @@ func TestRouteChangeDoesNotReportLiveSessionsExpired(t *testing.T) {
 
 func testCreatesAcrossSwitch(t *testing.T, change RouteChange) {
 	resume := make(chan struct{})
-	c := newLifeCluster(t, 1, 3, t.TempDir(), func(cfg *Config) {
+	c := newTestCluster(t, 1, 3, func(cfg *Config) {
 		cfg.sessionParts = func(s *sessions.Config) { s.Router = stallingRouter{s.Router, resume} }
 	})
 	defer c.close()
 	c.net.SetDelay(time.Millisecond, 3*time.Millisecond)
-	n, _ := leaderOf(t, []*Node{c.members[0].now(), c.members[1].now(), c.members[2].now()})
-	decidedBy(t, n)
+	n, _ := leaderOf(t, []*Node{c.members[0].current(), c.members[1].current(), c.members[2].current()})
+	awaitSettings(t, n)
 	do(t, n.Tier(), 0, create("/x", tiers.Persistent))
 
 	var work sync.WaitGroup

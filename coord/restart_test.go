@@ -6,11 +6,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Sessions outlive orderly and abrupt stops of the only member, with what they own in each tier,
-// also those that own nothing.
+// Sessions survive graceful and abrupt restarts of a single member, whether they own a strong
+// znode, an eventual znode or none.
 func TestSessionsOutliveRestarts(t *testing.T) {
 	dir := t.TempDir()
-	paths := []string{"/strong", "/services/e", ""} // what each session owns
+	paths := []string{"/strong", "/services/e", ""} // the ephemeral znode of each session
 	var leases []tiers.Lease
 	for start := range 4 {
 		n := openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
@@ -30,17 +30,17 @@ func TestSessionsOutliveRestarts(t *testing.T) {
 			l, err := n.Sessions().Attach(t.Context(), leases[i].ID, leases[i].Password[:],
 				n.member().cfg.MaxSessionTimeout, func(error) {})
 			if err != nil {
-				t.Fatalf("start %d, the owner of %q: %v", start, path, err)
+				t.Fatalf("start %d: Attach of the owner of %q: %v", start, path, err)
 			}
 			if path == "" {
 				continue
 			}
 			v, err := n.Tier().Read(t.Context(), tiers.Query{Path: path})
 			if err != nil || v.Stat.EphemeralOwner != l.ID {
-				t.Errorf("start %d: %s: %+v, %v", start, path, v.Stat, err)
+				t.Errorf("start %d: Stat of %s = %+v, %v, want the original owner", start, path, v.Stat, err)
 			}
 		}
-		until(t, "the guest is noted", func() bool {
+		until(t, "the session without znodes is recorded", func() bool {
 			return start == 0 ||
 				len(n.member().sessions.Guests()) == 1
 		})

@@ -15,7 +15,7 @@ import (
 )
 
 // newRestoreCluster returns a cluster, a backup of it, and a lock held at its last follower.
-func newRestoreCluster(t *testing.T, w *world) (*podCluster, []byte, *lock.Held) {
+func newRestoreCluster(t *testing.T, w *testNetwork) (*podCluster, []byte, *lock.Held) {
 	c := newPodCluster(w, 3, "plain")
 	c.awaitRecovery()
 	holder := c.node(c.followers()[1])
@@ -29,7 +29,7 @@ func TestRestoreWaitsForPartitionedHolder(t *testing.T) {
 	t.Parallel()
 	for _, at := range []string{"leader", "follower"} {
 		t.Run(at, func(t *testing.T) {
-			inWorld(t, 1, func(t *testing.T, w *world) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c, raw, held := newRestoreCluster(t, w)
 				leader, followers := c.Leader(), c.followers()
 				c.Net().Partition(
@@ -55,7 +55,7 @@ func TestRestoreWaitsForPartitionedHolder(t *testing.T) {
 // partitioned at the last moment, so no lease may be valid when the restore ends its session.
 func TestRestoreEndsNoValidLease(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		c.awaitRecovery()
 		n := c.node(c.followers()[0])
@@ -112,7 +112,7 @@ func TestRestoreAbortedWhileWaitingForLeases(t *testing.T) {
 		"canceled": tiers.ErrUnknownOutcome, "leader lost": ErrNotRestored,
 	} {
 		t.Run(fault, func(t *testing.T) {
-			inWorld(t, 1, func(t *testing.T, w *world) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c, raw, held := newRestoreCluster(t, w)
 				leader, n := c.Leader(), c.node(c.followers()[0])
 				ctx, cancel := context.WithCancel(t.Context())
@@ -143,11 +143,10 @@ func TestRestoreAbortedWhileWaitingForLeases(t *testing.T) {
 
 func TestRestoreSkipsVeryLongLeases(t *testing.T) {
 	t.Parallel()
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 1, disks, func(cfg *Config) { cfg.MaxSessionTimeout = time.Hour })
+		c := newTestCluster(t, 1, 1, func(cfg *Config) { cfg.MaxSessionTimeout = time.Hour })
 		defer c.close()
-		n := c.members[0].now()
+		n := c.members[0].current()
 		raw := backup(t, n)
 		l, err := n.Sessions().Open(t.Context(), time.Hour, func(error) {})
 		failOnError(t, err)

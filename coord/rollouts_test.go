@@ -15,14 +15,13 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
-// While leaders die that steer them, staged releases end where they say: a bad one has reached one
-// host, and all have the former values again; a good one is everybody's.
-func TestRolloutsEndWhereTheySay(t *testing.T) {
-	disks := t.TempDir()
+// The leader that drives a staged rollout crashes. An unhealthy release reaches at most one host
+// and is rolled back everywhere. A healthy release reaches all hosts.
+func TestRolloutsFinishAcrossLeaderCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 5, 3, disks, nil)
+		c := newTestCluster(t, 5, 3, nil)
 		defer c.close()
-		decidedBy(t, c.members[0].now())
+		awaitSettings(t, c.members[0].current())
 		ctx := t.Context()
 		members := c.addresses()
 		bad := config.WithHealth(func(is string) error {
@@ -64,7 +63,7 @@ func TestRolloutsEndWhereTheySay(t *testing.T) {
 			}
 			return n
 		}
-		former := "good-0"
+		previous := "good-0"
 		for round := range 4 {
 			next := fmt.Sprint([]string{"bad-", "good-"}[round%2], round)
 			how := rollout.How{For: 4 * time.Second,
@@ -77,13 +76,13 @@ func TestRolloutsEndWhereTheySay(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// The one who steers dies before the first stage, or in the midst of one.
+			// Crash the leader before the first stage or during a stage.
 			<-time.After(time.Duration(round+2) * 1300 * time.Millisecond)
 			leader := c.Leader()
 			if leader != "" {
 				c.Kill(leader, simdisk.TailKept)
 			}
-			most := 0
+			maxHosts := 0
 			var last rollout.Record
 			for r, err := range rollout.Follow(ctx, tree, next) {
 				if err != nil {
@@ -93,20 +92,19 @@ func TestRolloutsEndWhereTheySay(t *testing.T) {
 					break
 				}
 				if !r.State.Ended() {
-					most = max(most, have(next))
+					maxHosts = max(maxHosts, have(next))
 				}
 			}
 			<-time.After(3 * time.Second)
 			want := rollout.Back
 			if round%2 == 1 {
-				want, former = rollout.Released, next
+				want, previous = rollout.Released, next
 			}
-			if last.State != want || have(former) != hosts || want == rollout.Back && most > 1 {
-				t.Errorf("%s is %s: %s; %d hosts have %s; before the end, %d had it", next,
-					last.State, last.Why, have(former), former, most)
+			if last.State != want || have(previous) != hosts || want == rollout.Back && maxHosts > 1 {
+				t.Errorf("rollout %s is %s (%s), want %s; %d of %d hosts have %s; it reached %d hosts while staged", next, last.State, last.Why, want, have(previous), hosts, previous, maxHosts)
 			}
-			if v, _, err := data.Get(ctx, tree, "/config/b"); err != nil || string(v) != former {
-				t.Errorf("others have %q, %v; want %s", v, err, former)
+			if v, _, err := data.Get(ctx, tree, "/config/b"); err != nil || string(v) != previous {
+				t.Errorf("Get(/config/b) = %q, %v, want %s", v, err, previous)
 			}
 			if leader != "" {
 				if err := c.Start(leader); err != nil {
@@ -118,7 +116,7 @@ func TestRolloutsEndWhereTheySay(t *testing.T) {
 	})
 }
 
-// plain is text as it is.
+// plain is a codec that stores strings unchanged.
 type plain struct{}
 
 func (plain) Encode(v any) ([]byte, error) { return []byte(v.(string)), nil }

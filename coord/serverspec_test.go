@@ -9,7 +9,7 @@ import (
 
 func TestServerSpecsArePublishedUnchanged(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		var nodes []*Node
 		var join []string
 		for _, c := range []Config{
@@ -19,7 +19,7 @@ func TestServerSpecsArePublishedUnchanged(t *testing.T) {
 			{Name: "server.9", ServerSpec: "d:2888:3888", ClientAddress: "public:2181"},
 		} {
 			c.Dir, c.Join, c.BootstrapExpect = t.TempDir(), join, 4
-			n := w.node(c)
+			n := w.addNode(c)
 			nodes, join = append(nodes, n), append(join, n.Addr().String())
 		}
 		ready(t, nodes...)
@@ -30,7 +30,7 @@ func TestServerSpecsArePublishedUnchanged(t *testing.T) {
 			"server.20=b:2888:3888:participant;0.0.0.0:2181\n",
 		}
 		until(t, "the specs are published", func() bool {
-			return strings.HasPrefix(string(published(t, nodes[0]).Data), strings.Join(lines, "")+"version=")
+			return strings.HasPrefix(string(readConfigZnode(t, nodes[0]).Data), strings.Join(lines, "")+"version=")
 		})
 		if id := nodes[0].Number("server.20"); id != 20 {
 			t.Errorf("Number(server.20) = %d, want 20", id)

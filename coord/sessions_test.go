@@ -11,9 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// A table that can't tell how long a session is safe is refused: its holders would go on after
-// others had been granted what they held.
-func TestNewSessionNeedsASafeTable(t *testing.T) {
+// Without SafeUntil, a lock holder could keep running after the lock was granted to another client.
+func TestNewSessionRequiresSafeSessions(t *testing.T) {
 	t.Parallel()
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()
@@ -21,7 +20,7 @@ func TestNewSessionNeedsASafeTable(t *testing.T) {
 	defer table.Stop()
 	_, err := coord.NewSession(t.Context(), tier, struct{ tiers.Sessions }{table}, time.Second)
 	if !errors.Is(err, tiers.ErrBadArguments) || !strings.Contains(err.Error(), "SafeUntil") {
-		t.Errorf("a table without SafeUntil: %v", err)
+		t.Errorf("NewSession with a table that lacks SafeUntil = %v, want ErrBadArguments", err)
 	}
 	s, err := coord.NewSession(t.Context(), tier, table, time.Second)
 	if err != nil {

@@ -57,7 +57,7 @@ func TestConfiguredSessionTimeout(t *testing.T) {
 				}
 				if !errors.Is(err, tiers.ErrBadArguments) ||
 					!strings.Contains(err.Error(), x.want) {
-					t.Errorf("%+v: got %v", x, err)
+					t.Errorf("Open with %+v = %v, want ErrBadArguments with that message", x, err)
 				}
 			}
 		})

@@ -9,18 +9,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The least bound that a route may have refuses no read of a healthy cluster.
-func TestLeastStaleness(t *testing.T) {
+// The smallest supported staleness bound rejects no read in a healthy cluster.
+func TestMinimumStalenessBoundAllowsHealthyReads(t *testing.T) {
 	t.Parallel()
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 3, disks, func(cfg *Config) {
+		c := newTestCluster(t, 1, 3, func(cfg *Config) {
 			cfg.Routes = []Route{{Prefix: "/config", Tier: TierReadonly, MaxStaleness: LeastStaleness}}
 		})
 		defer c.close()
 		for range 5000 {
 			for _, m := range c.members {
-				_, err := m.now().Tier().Read(t.Context(), tiers.Query{Path: "/config"})
+				_, err := m.current().Tier().Read(t.Context(), tiers.Query{Path: "/config"})
 				if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 					t.Fatal(err)
 				}
@@ -32,19 +31,18 @@ func TestLeastStaleness(t *testing.T) {
 
 func TestSmallStalenessIsAcceptedWithWarning(t *testing.T) {
 	t.Parallel()
-	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		routes := func(bound time.Duration) []Route {
 			return []Route{{Prefix: "/config", Tier: TierReadonly, MaxStaleness: bound}}
 		}
 		var log logBuffer
-		c := newLifeCluster(t, 1, 3, disks, func(cfg *Config) {
+		c := newTestCluster(t, 1, 3, func(cfg *Config) {
 			cfg.Routes, cfg.Logger = routes(400*time.Millisecond), log.logger()
 		})
 		defer c.close()
 		time.Sleep(10 * time.Second) // Routes can change once the cluster has stored its settings.
 		change := RouteChange{Set: routes(50 * time.Millisecond)}
-		if _, err := c.members[0].now().ChangeRoutes(t.Context(), change); err != nil {
+		if _, err := c.members[0].current().ChangeRoutes(t.Context(), change); err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range []string{"max_staleness=400ms", "max_staleness=50ms"} {

@@ -21,7 +21,7 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// tlsFiles writes a new certificate of a CA.
+// tlsFiles issues a certificate and writes it, its key and the CA certificate to files.
 func tlsFiles(t *testing.T, ca *certs.Authority, h certs.Holder, lifetime time.Duration) TLS {
 	t.Helper()
 	c, err := ca.Issue(h, lifetime)
@@ -54,30 +54,30 @@ func newCA(t *testing.T) *certs.Authority {
 	return ca
 }
 
-// rollers are the members of a cluster that is restarted one by one.
-type rollers struct {
+// rollingMembers holds the members of a cluster during a rolling restart.
+type rollingMembers struct {
 	mu    sync.Mutex
-	nodes []*Node // guarded by mu; nil: it restarts
+	nodes []*Node // guarded by mu; an element is nil while that member restarts
 }
 
-func (r *rollers) get(i int) *Node {
+func (r *rollingMembers) get(i int) *Node {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.nodes[i%len(r.nodes)]
 }
 
-func (r *rollers) set(i int, n *Node) {
+func (r *rollingMembers) set(i int, n *Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.nodes[i] = n
 }
 
-const rollersTimeout = 10 * time.Second
+const rollingTimeout = 10 * time.Second
 
-// session opens a session at a member, with a znode that it owns.
-func (r *rollers) session(t *testing.T, at int, path string) tiers.Lease {
+// session opens a session at a member and creates an ephemeral znode in it.
+func (r *rollingMembers) session(t *testing.T, at int, path string) tiers.Lease {
 	t.Helper()
-	l, err := r.get(at).Sessions().Open(t.Context(), rollersTimeout, func(error) {})
+	l, err := r.get(at).Sessions().Open(t.Context(), rollingTimeout, func(error) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,9 +85,9 @@ func (r *rollers) session(t *testing.T, at int, path string) tiers.Lease {
 	return l
 }
 
-// use writes in a session until ctx ends, and moves on when its member stops. It returns how often
-// it has written.
-func (r *rollers) use(
+// use writes in a session until ctx is done, and fails over when its member stops. It returns the
+// number of successful writes.
+func (r *rollingMembers) use(
 	ctx context.Context, t *testing.T, l tiers.Lease, at int, path string,
 ) (written int) {
 	for last := time.Now(); ctx.Err() == nil; <-time.After(20 * time.Millisecond) {
@@ -100,14 +100,14 @@ func (r *rollers) use(
 				written, last = written+1, time.Now()
 				continue
 			case errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrSessionExpired):
-				t.Errorf("%s: the session is lost: %v", path, err)
+				t.Errorf("write to %s = %v, want the session to survive", path, err)
 				return written
 			}
 		}
 		for at++; r.get(at) == nil; at++ {
 		}
-		if _, err := r.get(at).Sessions().Attach(ctx, l.ID, l.Password[:], rollersTimeout,
-			func(error) {}); errors.Is(err, tiers.ErrSessionExpired) || time.Since(last) > rollersTimeout {
+		if _, err := r.get(at).Sessions().Attach(ctx, l.ID, l.Password[:], rollingTimeout,
+			func(error) {}); errors.Is(err, tiers.ErrSessionExpired) || time.Since(last) > rollingTimeout {
 			t.Errorf("%s: no write for %v: %v", path, time.Since(last), err)
 			return written
 		}
@@ -115,12 +115,12 @@ func (r *rollers) use(
 	return written
 }
 
-// A cluster with a key moves to TLS by two rounds of restarts, under load: no session is lost, and
-// in the end nobody without a certificate is heard.
-func TestMoveToTLS(t *testing.T) {
+// Two rolling restarts under load move a cluster from a shared key to TLS. No session is lost, and
+// afterwards a member without a certificate cannot join.
+func TestRollingRestartEnablesTLS(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
-	inWorld(t, 5, func(t *testing.T, w *world) {
+	withNetwork(t, 5, func(t *testing.T, w *testNetwork) {
 		join := []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"}
 		key, ca := keyFile(t, NewKey()), newCA(t)
 		names := []string{"one", "two", "three"}
@@ -133,7 +133,7 @@ func TestMoveToTLS(t *testing.T) {
 			return w.open(Config{Name: names[i], Dir: dirs[i], Join: join, BootstrapExpect: 3,
 				KeyFile: key, TLS: files, Logger: testLogger(names[i])}, join[i][:8])
 		}
-		r := &rollers{}
+		r := &rollingMembers{}
 		for i := range names {
 			r.nodes = append(r.nodes, start(i, TLS{}))
 		}
@@ -144,7 +144,7 @@ func TestMoveToTLS(t *testing.T) {
 			l := r.session(t, i, "/"+name)
 			work.Go(func() {
 				if n := r.use(ctx, t, l, i, "/"+name); n < 100 {
-					t.Errorf("%s: %d writes", name, n)
+					t.Errorf("%s: %d writes, want at least 100", name, n)
 				}
 			})
 		}
@@ -153,7 +153,7 @@ func TestMoveToTLS(t *testing.T) {
 				for _, to := range join {
 					c, err := r.get(i).member().port.Dial(t.Context(), peernet.Hello, to)
 					if err != nil {
-						t.Errorf("%s to %s: %v", names[i], to, err)
+						t.Errorf("dial from %s to %s: %v", names[i], to, err)
 						continue
 					}
 					if peernet.PeerCertificate(c) != nil {
@@ -177,7 +177,7 @@ func TestMoveToTLS(t *testing.T) {
 				ready(t, n)
 				r.set(i, n)
 				if got := secured(); optional && got != (i+1)*(i+1) || !optional && got != 9 {
-					t.Errorf("optional: %v, %s is back: %d ways are encrypted", optional, names[i], got)
+					t.Errorf("optional=%v, after restarting %s: %d connections use TLS, want one per pair of TLS members", optional, names[i], got)
 				}
 				<-time.After(time.Second)
 				for _, m := range r.get(i + 1).Status().Members {
@@ -186,7 +186,7 @@ func TestMoveToTLS(t *testing.T) {
 						want = files.mode()
 					}
 					if m.TLS != want {
-						t.Errorf("%s is back: %s has TLS %q, want %q", names[i], m.Name, m.TLS, want)
+						t.Errorf("after restarting %s: TLS mode of %s = %q, want %q", names[i], m.Name, m.TLS, want)
 					}
 				}
 			}
@@ -198,17 +198,17 @@ func TestMoveToTLS(t *testing.T) {
 			Logger: testLogger("four")}, "10.0.0.4")
 		<-time.After(10 * time.Second)
 		if late.ReadyErr() == nil {
-			t.Error("a member without a certificate was taken in")
+			t.Error("ReadyErr() of a member without a certificate = nil, want an error")
 		}
-		why := strings.Join(late.member().greeter.Notices.List(true), "\n")
-		if !strings.Contains(why,
+		cause := strings.Join(late.member().greeter.Notices.List(true), "\n")
+		if !strings.Contains(cause,
 			"certificate") {
-			t.Errorf("it is told: %s", why)
+			t.Errorf("notices = %s, want one about the certificate", cause)
 		}
 	})
 }
 
-// What is wrong with the files is said before anything is opened, with the file and what to do.
+// CheckTLS errors name the file and the remedy.
 func TestCheckTLS(t *testing.T) {
 	ca, other := newCA(t), newCA(t)
 	member := certs.Holder{Name: "one", Member: true}
@@ -237,7 +237,7 @@ func TestCheckTLS(t *testing.T) {
 		err := CheckTLS(f)
 		if c.want == "" && err != nil || c.want != "" && (err == nil ||
 			!strings.Contains(err.Error(), c.want)) {
-			t.Errorf("want %q: %v", c.want, err)
+			t.Errorf("CheckTLS = %v, want %q", err, c.want)
 		}
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// tracer keeps the steps of requests, by their ids.
+// tracer records spans.
 type tracer struct {
 	mu    sync.Mutex
-	steps map[string]string // with all above them; guarded by mu
+	steps map[string]string // span ID to the path of span names from the root; guarded by mu
 	ended int               // guarded by mu
 }
 
@@ -37,12 +37,12 @@ func (x *tracer) Begin(
 	}
 }
 
-// A write of an agent is followed to the member, the leader and its disk, whoever of them leads.
-func TestTraces(t *testing.T) {
-	disks := t.TempDir()
+// The trace of an agent's write covers its member, the commit and the disk write, whichever member
+// leads.
+func TestAgentWriteIsTracedToLeaderDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := &tracer{steps: make(map[string]string)}
-		c := newLifeCluster(t, 1, 3, disks, func(cfg *Config) { cfg.Tracer = x })
+		c := newTestCluster(t, 1, 3, func(cfg *Config) { cfg.Tracer = x })
 		defer c.close()
 		for _, m := range c.members {
 			a, err := Open(t.Context(), Config{Role: Agent, Join: []string{m.host + ":7400"},
@@ -63,7 +63,7 @@ func TestTraces(t *testing.T) {
 			x.mu.Lock()
 			var all []string
 			for _, s := range x.steps {
-				if strings.HasPrefix(s, "/strata create") { // else the agent asks for itself
+				if strings.HasPrefix(s, "/strata create") { // skip the agent's background requests
 					all = append(all, s)
 				}
 			}
@@ -73,8 +73,7 @@ func TestTraces(t *testing.T) {
 				create + create + "/strata commit/strata write to disk"}; !slices.Equal(all,
 				want) ||
 				x.ended != len(x.steps) {
-				t.Errorf("by %s, while %s leads: %q, %d of %d ended", m.name, c.Leader(), all,
-					x.ended, len(x.steps))
+				t.Errorf("write through %s with leader %s: spans = %q, %d of %d ended, want %q, all ended", m.name, c.Leader(), all, x.ended, len(x.steps), want)
 			}
 			x.mu.Unlock()
 			if err := a.Close(); err != nil {

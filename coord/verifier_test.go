@@ -56,7 +56,7 @@ func TestMemberAtReusedAddressCountsOnce(t *testing.T) {
 	t.Parallel()
 	for _, security := range securityModes {
 		t.Run(security, func(t *testing.T) {
-			inWorld(t, 1, func(t *testing.T, w *world) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c := newPodCluster(w, 5, security)
 				c.awaitRecovery()
 				leader, f := c.Leader(), c.followers()
@@ -80,7 +80,7 @@ func TestMemberAtReusedAddressCountsOnce(t *testing.T) {
 
 func TestWipedVoterDoesNotCountTowardQuorum(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		c.awaitRecovery()
 		f := c.followers()
@@ -95,27 +95,27 @@ func TestWipedVoterDoesNotCountTowardQuorum(t *testing.T) {
 
 func TestReplacedDataDirDoesNotCountTowardQuorum(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		c.awaitRecovery()
 		leader, f := c.Leader(), c.followers()
 		// The previous process is only paused, so its connections survive its replacement.
 		paused := c.Host(f[0])
-		w.network.Freeze(paused)
+		w.net.Freeze(paused)
 		c.nodes.Delete(f[0])
 		c.Wipe(f[0])
 		c.Move(f[0], c.NewHost())
 		c.awaitRecovery()
 		assertNoQuorum(t, c, leader, func() {
 			c.kill(f...)
-			w.network.Thaw(paused)
+			w.net.Thaw(paused)
 		})
 	})
 }
 
 func TestNewMemberJoinsAtAddressOfDeadMember(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		c.awaitRecovery()
 		c.kill("m2")
@@ -129,15 +129,15 @@ func TestNewMemberJoinsAtAddressOfDeadMember(t *testing.T) {
 
 func TestMembersSwapAddresses(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(t *testing.T, w *world) {
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		c.awaitRecovery()
-		w.mark(c.node("m0"), "a")
+		w.markCluster(c.node("m0"), "a")
 		c.kill("m1", "m2")
 		first, second := c.Host("m1"), c.Host("m2")
 		c.Move("m1", second)
 		c.Move("m2", first)
 		c.awaitRecovery()
-		w.isOf(c.node("m1"), "a")
+		w.expectClusterData(c.node("m1"), "a")
 	})
 }

@@ -15,10 +15,10 @@ import (
 
 const orderAgentHost, orderRelayHost = "10.0.1.1", "10.0.1.2"
 
-// orderCluster is a cluster of three members. The follower is the member that tests partition.
-type orderCluster struct {
-	*lifeCluster
-	leader, follower, other *lifeMember
+// orderFixture is a three-member testCluster. The follower is the member that tests partition.
+type orderFixture struct {
+	*testCluster
+	leader, follower, other *testMember
 }
 
 // endpoint is a member or an agent.
@@ -27,31 +27,30 @@ type endpoint struct {
 	sessions tiers.Sessions
 }
 
-func (m *lifeMember) endpoint() endpoint { return endpoint{m.now().Tier(), m.now().Sessions()} }
+func (m *testMember) endpoint() endpoint { return endpoint{m.current().Tier(), m.current().Sessions()} }
 
-// inOrderCluster runs f as a subtest on fake time. If level is below the newest one, one member
+// withOrderFixture runs f as a subtest on fake time. If level is below the newest one, one member
 // supports no higher level.
-func inOrderCluster(
-	t *testing.T, name string, level strong.Level, f func(*testing.T, *orderCluster),
+func withOrderFixture(
+	t *testing.T, name string, level strong.Level, f func(*testing.T, *orderFixture),
 ) {
 	t.Run(fmt.Sprintf("%s/level %d", name, level), func(t *testing.T) {
-		disks := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
 			old := membership.CurrentRelease()
 			old.Newest = level
-			c := &orderCluster{lifeCluster: newLifeCluster(t, 1, 3, disks, func(cfg *Config) {
+			c := &orderFixture{testCluster: newTestCluster(t, 1, 3, func(cfg *Config) {
 				if cfg.Name == "m3" {
 					cfg.releaseOverride = &old
 				}
 			})}
 			t.Cleanup(c.close)
-			putValue(t, c.members[0].now(), "/x", "initial")
+			putValue(t, c.members[0].current(), "/x", "initial")
 			c.leader = c.member(c.Leader())
 			rest := slices.DeleteFunc(slices.Clone(c.members),
-				func(m *lifeMember) bool { return m == c.leader })
+				func(m *testMember) bool { return m == c.leader })
 			c.follower, c.other = rest[0], rest[1]
 			time.Sleep(3 * time.Second) // let the members commit their settings
-			if got := c.leader.now().member().strong.Level(); got != level {
+			if got := c.leader.current().member().strong.Level(); got != level {
 				t.Fatalf("feature level = %d, want %d", got, level)
 			}
 			f(t, c)
@@ -60,7 +59,7 @@ func inOrderCluster(
 }
 
 // entry returns the follower, or an agent or a relay's agent that is connected to the follower.
-func (c *orderCluster) entry(kind string) endpoint {
+func (c *orderFixture) entry(kind string) endpoint {
 	if kind == "member" {
 		return c.follower.endpoint()
 	}
@@ -75,7 +74,7 @@ func (c *orderCluster) entry(kind string) endpoint {
 }
 
 // isolate partitions a host and the agents from all other members.
-func (c *orderCluster) isolate(host string) {
+func (c *orderFixture) isolate(host string) {
 	inside, outside := []string{orderAgentHost, orderRelayHost}, []string(nil)
 	for _, m := range c.members {
 		if m.host == host {
@@ -94,7 +93,7 @@ type holder struct {
 	at endpoint
 }
 
-func (c *orderCluster) open(at endpoint) *holder {
+func (c *orderFixture) open(at endpoint) *holder {
 	c.t.Helper()
 	l, err := at.sessions.Open(c.t.Context(), 40*time.Second, func(error) {})
 	failOnError(c.t, err)
@@ -137,17 +136,17 @@ func (h *holder) close() (confirmed bool) {
 	return r.Zxid >= 0
 }
 
-func (c *orderCluster) read(m *lifeMember, want tiers.Want) (v tiers.View) {
+func (c *orderFixture) read(m *testMember, want tiers.Want) (v tiers.View) {
 	c.t.Helper()
 	until(c.t, "/x is readable", func() bool {
 		var err error
-		v, err = m.now().Tier().Read(c.t.Context(), tiers.Query{Path: "/x", Want: want})
+		v, err = m.current().Tier().Read(c.t.Context(), tiers.Query{Path: "/x", Want: want})
 		return err == nil
 	})
 	return v
 }
 
-func (c *orderCluster) expectValue(m *lifeMember, want string) {
+func (c *orderFixture) expectValue(m *testMember, want string) {
 	c.t.Helper()
 	if got := string(c.read(m, tiers.WantData).Data); got != want {
 		c.t.Errorf("/x = %q, want %q", got, want)
@@ -159,7 +158,7 @@ func TestAppliedWritesArePrefixAfterOutage(t *testing.T) {
 		for _, strict := range []bool{true, false} {
 			for i, outage := range []time.Duration{6500 * time.Millisecond, 7200 * time.Millisecond} {
 				name := fmt.Sprintf("%s/strict %v/%v", kind, strict, outage)
-				inOrderCluster(t, name, strong.Level(2+i), func(t *testing.T, c *orderCluster) {
+				withOrderFixture(t, name, strong.Level(2+i), func(t *testing.T, c *orderFixture) {
 					testPrefix(t, c, c.open(c.entry(kind)), strict, outage)
 				})
 			}
@@ -167,7 +166,7 @@ func TestAppliedWritesArePrefixAfterOutage(t *testing.T) {
 	}
 }
 
-func testPrefix(t *testing.T, c *orderCluster, h *holder, strict bool, outage time.Duration) {
+func testPrefix(t *testing.T, c *orderFixture, h *holder, strict bool, outage time.Duration) {
 	if !strict {
 		h.Pipeline = nil
 	}
@@ -198,7 +197,7 @@ func testPrefix(t *testing.T, c *orderCluster, h *holder, strict bool, outage ti
 
 func TestEventualWritesContinueAfterDroppedWrite(t *testing.T) {
 	for _, kind := range []string{"member", "agent"} {
-		inOrderCluster(t, kind, 3, func(t *testing.T, c *orderCluster) {
+		withOrderFixture(t, kind, 3, func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry(kind))
 			c.isolate(c.follower.host)
 			time.Sleep(8 * time.Second)
@@ -212,7 +211,7 @@ func TestEventualWritesContinueAfterDroppedWrite(t *testing.T) {
 
 func TestRejectedWriteDoesNotStopPipeline(t *testing.T) {
 	for _, kind := range []string{"member", "agent"} {
-		inOrderCluster(t, kind, 3, func(t *testing.T, c *orderCluster) {
+		withOrderFixture(t, kind, 3, func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry(kind))
 			rejected := h.submit(createOp("/x", ""))
 			failOnError(t, h.do(setOp("/x", "second")))
@@ -227,7 +226,7 @@ func TestDelayedWriteDoesNotFollowWriteOfNewConnection(t *testing.T) {
 	for _, level := range []strong.Level{2, 3} {
 		for _, resumed := range []bool{false, true} {
 			name := fmt.Sprint("resumed ", resumed)
-			inOrderCluster(t, name, level, func(t *testing.T, c *orderCluster) {
+			withOrderFixture(t, name, level, func(t *testing.T, c *orderFixture) {
 				h := c.open(c.follower.endpoint())
 				if resumed { // its delayed write is then preceded by a registration
 					h = h.resume(c.follower.endpoint())
@@ -245,7 +244,7 @@ func TestDelayedWriteDoesNotFollowWriteOfNewConnection(t *testing.T) {
 
 func TestPreviousHolderCannotWriteAtSameEndpoint(t *testing.T) {
 	for _, kind := range []string{"member", "agent"} {
-		inOrderCluster(t, kind, 2, func(t *testing.T, c *orderCluster) {
+		withOrderFixture(t, kind, 2, func(t *testing.T, c *orderFixture) {
 			old := c.open(c.entry(kind))
 			failOnError(t, old.resume(old.at).do(setOp("/x", "new")))
 			for _, op := range []tiers.Op{setOp("/x", "old"), createOp("/services/a", "")} {
@@ -260,7 +259,7 @@ func TestPreviousHolderCannotWriteAtSameEndpoint(t *testing.T) {
 // The agent does not notice that its client has left, and reattaches the session when it returns.
 func TestReturningAgentDoesNotReplayWrite(t *testing.T) {
 	for _, next := range []string{"same member", "other member", "member that dies"} {
-		inOrderCluster(t, next, 3, func(t *testing.T, c *orderCluster) {
+		withOrderFixture(t, next, 3, func(t *testing.T, c *orderFixture) {
 			old := c.open(c.entry("agent"))
 			c.isolate(orderAgentHost)
 			c.net.Reset(orderAgentHost, c.follower.host)
@@ -287,7 +286,7 @@ func TestReturningAgentDoesNotReplayWrite(t *testing.T) {
 }
 
 func TestReturningAgentDoesNotTakeSessionFromReader(t *testing.T) {
-	inOrderCluster(t, "agent", 2, func(t *testing.T, c *orderCluster) {
+	withOrderFixture(t, "agent", 2, func(t *testing.T, c *orderFixture) {
 		old := c.open(c.entry("agent"))
 		c.isolate(orderAgentHost)
 		c.net.Reset(orderAgentHost, c.follower.host)
@@ -301,7 +300,7 @@ func TestReturningAgentDoesNotTakeSessionFromReader(t *testing.T) {
 }
 
 func TestAgentDropsWritesOfDetachedClient(t *testing.T) {
-	inOrderCluster(t, "agent", 2, func(t *testing.T, c *orderCluster) {
+	withOrderFixture(t, "agent", 2, func(t *testing.T, c *orderFixture) {
 		old := c.open(c.entry("agent"))
 		c.isolate(orderAgentHost)
 		c.net.Reset(orderAgentHost, c.follower.host)
@@ -316,7 +315,7 @@ func TestAgentDropsWritesOfDetachedClient(t *testing.T) {
 }
 
 func TestConnectingReadingAndClosingNeedNoLogEntry(t *testing.T) {
-	inOrderCluster(t, "member", 3, func(t *testing.T, c *orderCluster) {
+	withOrderFixture(t, "member", 3, func(t *testing.T, c *orderFixture) {
 		before := c.read(c.leader, tiers.WantStat).Zxid
 		c.open(c.follower.endpoint()).close()
 		h := c.open(c.follower.endpoint()).resume(c.other.endpoint())
@@ -332,20 +331,20 @@ func TestConnectingReadingAndClosingNeedNoLogEntry(t *testing.T) {
 }
 
 func TestClosedSessionCannotBeResumed(t *testing.T) {
-	scenarios := map[string]func(*orderCluster, *holder){
-		"closed after a handover": func(c *orderCluster, h *holder) {
+	scenarios := map[string]func(*orderFixture, *holder){
+		"closed after a handover": func(c *orderFixture, h *holder) {
 			h.resume(c.other.endpoint()).close()
 		},
-		"host dies": func(c *orderCluster, h *holder) {
+		"host dies": func(c *orderFixture, h *holder) {
 			h.close()
 			c.Kill(c.follower.name, 0)
 		},
-		"registered": func(c *orderCluster, h *holder) {
+		"registered": func(c *orderFixture, h *holder) {
 			h = h.resume(h.at)
 			failOnError(c.t, h.do(setOp("/x", "written")))
 			h.close()
 		},
-		"previous host was partitioned": func(c *orderCluster, h *holder) {
+		"previous host was partitioned": func(c *orderFixture, h *holder) {
 			c.isolate(c.follower.host)
 			h.resume(c.leader.endpoint()).close()
 			c.net.Heal()
@@ -354,14 +353,14 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 				c.t.Error("the first connection can still write")
 			}
 		},
-		"all members restart": func(c *orderCluster, h *holder) {
+		"all members restart": func(c *orderFixture, h *holder) {
 			h.resume(h.at).close()
 			for _, m := range c.members {
 				c.Stop(m.name)
 			}
-			c.begin()
+			c.startAll()
 		},
-		"closed without a quorum": func(c *orderCluster, h *holder) {
+		"closed without a quorum": func(c *orderFixture, h *holder) {
 			h = h.resume(h.at)
 			c.isolate(c.follower.host)
 			time.Sleep(4 * time.Second)
@@ -372,10 +371,10 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 	}
 	for name, scenario := range scenarios {
 		for i, kind := range []string{"agent", "member"} {
-			inOrderCluster(t, name+"/"+kind, strong.Level(2+i), func(t *testing.T, c *orderCluster) {
+			withOrderFixture(t, name+"/"+kind, strong.Level(2+i), func(t *testing.T, c *orderFixture) {
 				h := c.open(c.entry(kind))
 				scenario(c, h)
-				for _, m := range []*lifeMember{c.other, c.leader, c.follower} {
+				for _, m := range []*testMember{c.other, c.leader, c.follower} {
 					if !c.Running(m.name) {
 						continue
 					}
@@ -391,7 +390,7 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 func TestOnlyQuorumConfirmsClose(t *testing.T) {
 	for _, kind := range []string{"agent", "member"} {
 		for _, outage := range []time.Duration{0, time.Millisecond, 4 * time.Second} {
-			inOrderCluster(t, fmt.Sprint(kind, "/", outage), 3, func(t *testing.T, c *orderCluster) {
+			withOrderFixture(t, fmt.Sprint(kind, "/", outage), 3, func(t *testing.T, c *orderFixture) {
 				entry := c.entry(kind)
 				unregistered, registered := c.open(entry), c.open(entry)
 				registered = registered.resume(registered.at)
@@ -412,7 +411,7 @@ func TestOnlyQuorumConfirmsClose(t *testing.T) {
 
 func TestEventualWritesArePrefixAfterAgentReconnects(t *testing.T) {
 	for _, strict := range []bool{true, false} {
-		inOrderCluster(t, fmt.Sprint("strict ", strict), 3, func(t *testing.T, c *orderCluster) {
+		withOrderFixture(t, fmt.Sprint("strict ", strict), 3, func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry("agent"))
 			if !strict {
 				h.Pipeline = nil

@@ -22,21 +22,21 @@ func TestIdentityFile(t *testing.T) {
 	if err != nil || back.Cluster != c.Cluster || string(back.Key) != string(key) ||
 		back.Number != 3 ||
 		!strings.Contains(string(back.Settings), "/a=strong") {
-		t.Fatalf("%+v, %v", back, err)
+		t.Fatalf("DecodeIdentity = %+v, %v, want %+v", back, err, c)
 	}
-	for what, text := range map[string]string{
-		"another member's": strings.Replace(string(b), "00ff", "00fe", 1),
-		"a changed number": strings.Replace(string(b), `"number": 3`, `"number": 4`, 1),
-		"a later format":   strings.Replace(string(b), `"format": 1`, `"format": 2`, 1),
-		"half of it":       string(b[:len(b)/2]),
-		"nothing":          "",
+	for desc, text := range map[string]string{
+		"changed member ID": strings.Replace(string(b), "00ff", "00fe", 1),
+		"a changed number":  strings.Replace(string(b), `"number": 3`, `"number": 4`, 1),
+		"a later format":    strings.Replace(string(b), `"format": 1`, `"format": 2`, 1),
+		"truncated":         string(b[:len(b)/2]),
+		"empty":             "",
 	} {
 		if _, err := DecodeIdentity([]byte(text), "00ff"); err == nil {
-			t.Errorf("%s was read:\n%s", what, text)
+			t.Errorf("%s: DecodeIdentity succeeded, want an error:\n%s", desc, text)
 		}
 	}
 	if _, err := DecodeIdentity(b, "00fe"); err == nil {
-		t.Error("it was read beside the strata.json of another directory")
+		t.Error("DecodeIdentity for another directory's ID succeeded, want an error")
 	}
 }
 
@@ -49,7 +49,7 @@ func FuzzDecodeIdentity(f *testing.F) {
 	f.Add([]byte(`{"format":1,"crc32c":"","identity":null}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := DecodeIdentity(b, "00"); err == nil && (c == nil || c.Member != "00") {
-			t.Errorf("%q was read as %+v", b, c)
+			t.Errorf("DecodeIdentity(%q) = %+v, want member 00 or an error", b, c)
 		}
 	})
 }

@@ -24,14 +24,14 @@ func mustClaim(t *testing.T, path, name string) *Dir {
 	return d
 }
 
-func TestDataDirIsKept(t *testing.T) {
+func TestDataDirPersistsIdentityAndLiveness(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "b")
 	d, err := Open(path, "one")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("made before it was claimed: %v", err)
+		t.Errorf("Stat before Claim = %v, want ErrNotExist", err)
 	}
 	if err := d.Claim(); err != nil {
 		t.Fatal(err)
@@ -40,10 +40,10 @@ func TestDataDirIsKept(t *testing.T) {
 		t.Error(err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("directory mode = %v, %v, want 0700", info.Mode(), err)
 	}
 	if _, err := Open(path, "one"); !errors.Is(err, ErrDirInUse) {
-		t.Errorf("opened twice: %v", err)
+		t.Errorf("second Open = %v, want ErrDirInUse", err)
 	}
 	if err := d.Close(); err != nil {
 		t.Error(err)
@@ -54,26 +54,26 @@ func TestDataDirIsKept(t *testing.T) {
 	}
 	defer again.Close()
 	if again.ID() != d.ID() || again.ID() == [16]byte{} || again.isNew {
-		t.Errorf("identity %x became %x", d.ID(), again.ID())
+		t.Errorf("ID changed from %x to %x, want the same nonzero ID", d.ID(), again.ID())
 	}
 	if age := time.Since(again.lastAlive); age < 0 || age > time.Minute {
-		t.Errorf("last alive %v ago", age)
+		t.Errorf("last alive %v ago, want within a minute", age)
 	}
 	if !slices.Equal(again.guests, []tiers.SessionID{3, 1 << 62}) {
-		t.Errorf("guests %v", again.guests)
+		t.Errorf("guests = %v, want the recorded sessions", again.guests)
 	}
 }
 
-func TestDataDirsDiffer(t *testing.T) {
+func TestDataDirsHaveUniqueIDs(t *testing.T) {
 	a, b := mustClaim(t, t.TempDir(), "one"), mustClaim(t, t.TempDir(), "one")
 	defer a.Close()
 	defer b.Close()
 	if a.ID() == b.ID() {
-		t.Error("two directories have one identity")
+		t.Error("two directories have the same ID, want different ones")
 	}
 }
 
-func TestTwoClaimOneDirectory(t *testing.T) {
+func TestSecondClaimOfDirectoryFails(t *testing.T) {
 	path := t.TempDir()
 	var ds []*Dir
 	for range 2 {
@@ -87,13 +87,13 @@ func TestTwoClaimOneDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := ds[1].Claim(); !errors.Is(err, ErrDirInUse) {
-		t.Errorf("%v", err)
+		t.Errorf("second Claim = %v, want ErrDirInUse", err)
 	}
 	if err := ds[0].Close(); err != nil {
 		t.Error(err)
 	}
-	if err := ds[1].Claim(); !errors.Is(err, ErrDirInUse) { // it is free, but another's
-		t.Errorf("%v", err)
+	if err := ds[1].Claim(); !errors.Is(err, ErrDirInUse) { // unlocked, but initialized by the first Claim
+		t.Errorf("Claim after the other Dir closed = %v, want ErrDirInUse", err)
 	}
 	if err := ds[1].Close(); err != nil {
 		t.Error(err)
@@ -120,12 +120,12 @@ func TestCorruptDataDirs(t *testing.T) {
 		}
 		d, err := Open(path, "one")
 		if !errors.Is(err, want) || (err == nil) != (want == nil) {
-			t.Errorf("%q: %v, want %v", text, err, want)
+			t.Errorf("Open with metadata %q = %v, want %v", text, err, want)
 		}
 		if err == nil {
 			d.Close()
 		} else if files, err := os.ReadDir(path); err != nil || len(files) != 1 {
-			t.Errorf("%q: the directory was touched: %v, %v", text, files, err)
+			t.Errorf("metadata %q: directory contains %v, %v, want only the metadata file", text, files, err)
 		}
 	}
 }

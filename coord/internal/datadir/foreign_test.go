@@ -21,8 +21,8 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// TestFreshVolume checks that file system entries do not make a volume foreign, but user files do.
-func TestFreshVolume(t *testing.T) {
+// File system entries such as lost+found do not make a volume foreign, but user files do.
+func TestFreshVolumeIsNotForeign(t *testing.T) {
 	for _, name := range volumeFiles {
 		dir := t.TempDir()
 		mkdir(t, filepath.Join(dir, name))
@@ -36,12 +36,12 @@ func TestFreshVolume(t *testing.T) {
 	mkdir(t, filepath.Join(dir, "lost+found"))
 	write(t, filepath.Join(dir, "letter.txt"), "")
 	if _, err := Open(dir, "one"); !errors.Is(err, ErrForeignDir) {
-		t.Errorf("a volume with a letter: %v", err)
+		t.Errorf("Open of a volume with a user file = %v, want ErrForeignDir", err)
 	}
 }
 
-// TestZooKeeperData checks that a new member refuses to start beside ZooKeeper's snapshots or logs.
-func TestZooKeeperData(t *testing.T) {
+// A new member refuses to start beside ZooKeeper's snapshots or logs.
+func TestNewMemberRejectsZooKeeperData(t *testing.T) {
 	for _, file := range []string{"snapshot.0", "log.100000001", ""} {
 		data := t.TempDir()
 		mkdir(t, filepath.Join(data, zookeeperDataDir))
@@ -53,10 +53,10 @@ func TestZooKeeperData(t *testing.T) {
 		}
 		if _, err := Open(filepath.Join(data, "strata"), "one"); !errors.Is(err, want) ||
 			err != nil && want == nil {
-			t.Errorf("beside %q: %v", file, err)
+			t.Errorf("Open beside %q = %v, want %v", file, err, want)
 		}
 		if _, err := Open(data, "one"); err == nil || want != nil && !errors.Is(err, want) {
-			t.Errorf("with %q: %v", file, err)
+			t.Errorf("Open of the ZooKeeper directory with %q = %v, want a rejection", file, err)
 		}
 		if file == "" {
 			continue

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// view reads voters like "a1 b2! c3-": in zone a, gone (!), displaced (?), leaving (-), leaving for
-// a moment (_), leading (*); and candidates, settled with a +. A voter marked ~ is down but not
-// gone, and one marked ^ is close to its deadline.
+// view parses voters and candidates such as "a1* b2! c3-". The letter is the zone, or x if it is
+// unknown. A voter's suffixes are * (Leads), ~ (Down), ! (Down and Gone), ? (Displaced), _
+// (Leaves), - (Leaves and Late) and ^ (close to its deadline). A candidate with + is Settled.
 func view(want int, voters, candidates string, coming int) *View {
 	v := &View{Want: want, Coming: coming}
 	for _, s := range strings.Fields(voters) {
@@ -34,27 +34,27 @@ func view(want int, voters, candidates string, coming int) *View {
 	return v
 }
 
-func TestNext(t *testing.T) {
+func TestNextVoterChange(t *testing.T) {
 	for _, c := range []struct {
-		what               string
+		desc               string
 		want               int
 		voters, candidates string
 		coming             int
 		step               string
 	}{
-		{"all is well", 3, "a1* b2 c3", "a4+ b5+", 0, ""},
-		{"a young cluster grows", 3, "a1*", "a2 b3", 0, "ask b3"},
-		{"one at a time is asked", 3, "a1* b2", "a4 c5", 1, ""},
-		{"a lost one is replaced first", 3, "a1* b2 c3!", "a4 c5", 0, "ask c5"},
-		{"and then removed", 3, "a1* b2 c3! c5", "a4", 0, "remove c3"},
-		{"nobody can replace it", 3, "a1* b2 c3!", "", 0, ""},
-		{"it can't come back", 3, "a1* b2 c3?", "", 0, "remove c3"},
-		{"one leaves", 3, "a1* b2 c3_", "b4", 0, "ask b4"},
-		{"it is let go", 3, "a1* b2 c3_ b4", "", 0, "remove c3"},
-		{"nobody takes its place", 3, "a1* b2 c3-", "", 0, "remove c3"},
-		{"perhaps all stop", 3, "a1* b2 c3_", "", 0, ""},
+		{"steady state", 3, "a1* b2 c3", "a4+ b5+", 0, ""},
+		{"new cluster grows", 3, "a1*", "a2 b3", 0, "ask b3"},
+		{"one promotion at a time", 3, "a1* b2", "a4 c5", 1, ""},
+		{"failed voter is replaced first", 3, "a1* b2 c3!", "a4 c5", 0, "ask c5"},
+		{"failed voter is removed after its replacement", 3, "a1* b2 c3! c5", "a4", 0, "remove c3"},
+		{"failed voter without a candidate stays", 3, "a1* b2 c3!", "", 0, ""},
+		{"displaced voter is removed", 3, "a1* b2 c3?", "", 0, "remove c3"},
+		{"leaving voter is replaced first", 3, "a1* b2 c3_", "b4", 0, "ask b4"},
+		{"leaving voter is removed after its replacement", 3, "a1* b2 c3_ b4", "", 0, "remove c3"},
+		{"leaving voter without a candidate is removed late", 3, "a1* b2 c3-", "", 0, "remove c3"},
+		{"wait in case all voters stop", 3, "a1* b2 c3_", "", 0, ""},
 		{"all stop", 3, "a1*- b2- c3-", "", 0, ""},
-		{"the last two", 3, "a1* b2- c3!", "", 0, "remove c3"},
+		{"failed voter is removed before the leaving one", 3, "a1* b2- c3!", "", 0, "remove c3"},
 		{"the leader leaves last", 3, "a1*- b2- c3", "", 0, "remove b2"},
 		{"the leader leaves", 3, "a1*- c3", "", 0, "remove a1"},
 		{"a crashed voter is not a successor", 3, "a1*- b2- c3~", "", 0, ""},
@@ -66,12 +66,12 @@ func TestNext(t *testing.T) {
 		{"shrink to the voter that can wait", 3, "a1*- b2-^", "", 1, "remove b2"},
 		{"no voter can wait", 3, "a1*-^ b2-^", "", 1, ""},
 		{"the surplus voter is the one that is down", 3, "a1* a2 b3~ c4", "", 0, "remove b3"},
-		{"too many", 3, "a1* a2 b3 c4", "", 0, "remove a2"},
-		{"a zone without any", 3, "a1* a2 b3", "c4+", 0, "ask c4"},
+		{"surplus voter is removed", 3, "a1* a2 b3 c4", "", 0, "remove a2"},
+		{"zone without a voter gets one", 3, "a1* a2 b3", "c4+", 0, "ask c4"},
 		{"a zone has two more than another", 3, "a1* a2 a3", "b4+", 0, "ask b4"},
-		{"it may be gone soon", 3, "a1* a2 a3", "b4", 0, ""},
+		{"unsettled candidate is not used for balancing", 3, "a1* a2 a3", "b4", 0, ""},
 		{"zones are not known yet", 3, "x1* x2 x3", "b4+", 0, ""},
-		{"fewer are wanted", 3, "a1* b2 c3 d4 e5", "", 0, "remove e5"},
+		{"voter count is reduced", 3, "a1* b2 c3 d4 e5", "", 0, "remove e5"},
 	} {
 		got := ""
 		switch s := Next(view(c.want, c.voters, c.candidates, c.coming)); {
@@ -81,7 +81,7 @@ func TestNext(t *testing.T) {
 			got = "remove " + s.Remove
 		}
 		if got != c.step {
-			t.Errorf("%s: %q, want %q", c.what, got, c.step)
+			t.Errorf("%s: Next = %q, want %q", c.desc, got, c.step)
 		}
 	}
 	for voters, stays := range map[string]bool{
@@ -90,17 +90,17 @@ func TestNext(t *testing.T) {
 		"a1*- b2!": true,
 	} {
 		if got := Stays(view(3, voters, "", 0)); got != stays {
-			t.Errorf("%s stays: %v", voters, got)
+			t.Errorf("Stays(%s) = %v, want %v", voters, got, stays)
 		}
 		if Stays(view(3, voters, "a9", 0)) {
-			t.Errorf("%s stays although another one could go on", voters)
+			t.Errorf("Stays(%s) with a candidate = true, want false", voters)
 		}
 	}
 }
 
-// From any beginning it comes to rest, with as many voters as are wanted, or as there are, and no
-// zone has two more than another that could have one.
-func TestNextComesToRest(t *testing.T) {
+// From any state, Next reaches a fixed point with the wanted number of voters, or as many as are
+// available. No zone has two more voters than a zone with a candidate.
+func TestVoterChangesConverge(t *testing.T) {
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		v := &View{Want: 3 + 2*r.IntN(2)}
@@ -119,7 +119,7 @@ func TestNextComesToRest(t *testing.T) {
 		steps := 0
 		for s := Next(v); s != (Step{}); s = Next(v) {
 			if steps++; steps > 40 {
-				t.Fatalf("seed %d does not end: %+v", seed, v)
+				t.Fatalf("seed %d: no fixed point after 40 steps: %+v", seed, v)
 			}
 			if s.Ask != "" {
 				i := slices.IndexFunc(v.Candidates, func(c Candidate) bool { return c.Name == s.Ask })
@@ -141,11 +141,11 @@ func TestNextComesToRest(t *testing.T) {
 			}
 		}
 		if serving > v.Want || serving < v.Want && len(v.Candidates) > 0 {
-			t.Errorf("seed %d: %d voters serve: %+v", seed, serving, v)
+			t.Errorf("seed %d: %d healthy voters, want as close to Want as the candidates allow: %+v", seed, serving, v)
 		}
 		for _, c := range v.Candidates {
 			if zones[c.Zone]+1 < maxPerZone(zones) {
-				t.Errorf("seed %d: zone %s could have more: %+v", seed, c.Zone, v)
+				t.Errorf("seed %d: zone %s has a candidate and too few voters, want balanced zones: %+v", seed, c.Zone, v)
 			}
 		}
 	}

@@ -7,15 +7,16 @@ import (
 	"testing"
 )
 
-// Proposers that are stopped anywhere, messages that are lost and seeds that crash: never are two
-// choices decided, and a proposer that is left alone decides.
+// Despite interrupted proposers and lost messages, at most one value is chosen. An uncontested
+// proposer succeeds.
 func TestPaxosDecidesOnce(t *testing.T) {
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		seeds := make([]Acceptor, 1+r.IntN(6))
 		majority := len(seeds)/2 + 1
 		var decided []Founder
-		// propose returns whether it has decided. Each message arrives with that chance.
+		// propose reports whether a value was chosen. Each message arrives with the given
+		// probability.
 		propose := func(by string, round uint64, arrives float64) bool {
 			b := Ballot{Round: round, By: by}
 			var promised []Acceptor
@@ -41,23 +42,24 @@ func TestPaxosDecidesOnce(t *testing.T) {
 				return false
 			}
 			if decided != nil && !slices.Equal(decided, choice) {
-				t.Fatalf("seed %d: %v and %v are decided", seed, decided, choice)
+				t.Fatalf("seed %d: both %v and %v were chosen, want one value", seed, decided, choice)
 			}
 			decided = choice
 			return true
 		}
 		round := uint64(0)
 		for range 20 {
-			round += uint64(r.IntN(2)) // some have the same round
+			round += uint64(r.IntN(2)) // some proposals share a round
 			propose(fmt.Sprint("p", r.IntN(4)), round, 0.3+0.7*r.Float64())
 		}
 		if !propose("last", round+1, 1) {
-			t.Errorf("seed %d: one that is left alone can't decide: %+v", seed, seeds)
+			t.Errorf("seed %d: an uncontested proposal failed, want success: %+v", seed, seeds)
 		}
 	}
 }
 
-// Without what the seeds remember, there are two decisions: so the test above can fail.
+// If an acceptor loses its state, two values can be chosen. This shows that TestPaxosDecidesOnce
+// can fail.
 func TestPaxosNeedsDurableAcceptors(t *testing.T) {
 	seeds := make([]Acceptor, 3)
 	first, second := Ballot{1, "a"}, Ballot{2, "b"}
@@ -67,6 +69,6 @@ func TestPaxosNeedsDurableAcceptors(t *testing.T) {
 	seeds[1] = Acceptor{} // its disk is lost
 	got := lastAccepted([]Acceptor{seeds[1], seeds[2]})
 	if got != nil || !seeds[1].Accept(second, []Founder{{Name: "b"}}) {
-		t.Errorf("%v is settled", got)
+		t.Errorf("lastAccepted after losing an acceptor = %v, want nil and a second value accepted", got)
 	}
 }

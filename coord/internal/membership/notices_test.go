@@ -44,17 +44,17 @@ func TestNoticesAreLoggedOncePerCause(t *testing.T) {
 		"e": "key file",
 	} {
 		if count("address="+addr+":1", why) != 1 || count("address="+addr+":1") != 1 {
-			t.Errorf("%s is not said once with %q:\n%s", addr, why, log.String())
+			t.Errorf("want exactly one log line for %s with %q, got:\n%s", addr, why, log.String())
 		}
 	}
 	if all, serious := n.List(false), n.List(true); len(all) != 5 || len(serious) != 2 {
-		t.Errorf("%q, of them serious %q", all, serious)
+		t.Errorf("notices = %q, serious notices = %q, want 5 and 2", all, serious)
 	}
 	n.recordJoin("a:1", ErrOtherCluster)
 	n.recordJoin("a:1", nil)
 	n.recordJoin("a:1", nil)
 	n.recordJoin("a:1", read(1, syscall.ECONNREFUSED))
 	if count("address=a:1") != 4 || count("address=a:1", "is now reachable") != 1 {
-		t.Errorf("changes of a cause:\n%s", log.String())
+		t.Errorf("want one log line per change of cause for a:1, got:\n%s", log.String())
 	}
 }

@@ -21,7 +21,7 @@ func TestNumberOf(t *testing.T) {
 	}{{"x", a, 1}, {"x", b, 3}, {"x", [16]byte{}, 1}, {"y", [16]byte{}, 4}, {"x", [16]byte{9},
 		0}, {"z", a, 0}} {
 		if got := NumberOf(rs, c.name, c.identity); got != c.want {
-			t.Errorf("%s %x: %d, want %d", c.name, c.identity[:1], got, c.want)
+			t.Errorf("NumberOf(%s, %x) = %d, want %d", c.name, c.identity[:1], got, c.want)
 		}
 	}
 }

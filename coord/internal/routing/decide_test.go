@@ -8,30 +8,30 @@ import (
 )
 
 // offerOf builds an offer from words: "joined" marks a cluster member, a digit is the revision, and
-// the others are routes. Routes after "told" are explicit.
+// the others are routes. Routes after "configured" are set explicitly.
 func offerOf(member string, words ...string) offer {
 	o := offer{Member: member}
-	var runs, told []Route
-	heard := false
+	var runs, configured []Route
+	explicit := false
 	for _, w := range words {
 		prefix, tier, isRoute := strings.Cut(w, "=")
 		switch {
 		case w == "joined":
 			o.Joined = true
-		case w == "told":
-			heard = true
+		case w == "configured":
+			explicit = true
 		case !isRoute:
 			o.Runs.Revision = uint64(w[0] - '0')
-		case heard:
-			told = append(told, Route{Prefix: prefix, Tier: tier})
+		case explicit:
+			configured = append(configured, Route{Prefix: prefix, Tier: tier})
 		default:
 			runs = append(runs, Route{Prefix: prefix, Tier: tier})
 		}
 	}
-	if len(told) > 0 {
-		o.Told.Routes, _ = Complete(told)
+	if len(configured) > 0 {
+		o.Told.Routes, _ = Complete(configured)
 		if runs == nil {
-			runs = told
+			runs = configured
 		}
 	}
 	o.Runs.Routes, _ = Complete(runs)
@@ -44,70 +44,70 @@ func TestDecide(t *testing.T) {
 	for name, c := range map[string]struct {
 		me     offer
 		others []offer
-		locks  string // the tier of /locks/x in what is decided
+		locks  string // the expected tier of /locks/x
 		fails  string
 	}{
-		"alone, told nothing": {me: offerOf("a"), locks: TierStrong},
-		"alone, told": {me: offerOf("a", "told", "/locks=eventual"),
+		"single member with defaults": {me: offerOf("a"), locks: TierStrong},
+		"single member with configured routes": {me: offerOf("a", "configured", "/locks=eventual"),
 			locks: TierEventual},
-		"takes what another was told": {me: offerOf("b"),
-			others: []offer{offerOf("a", "told", "/locks=eventual")}, locks: TierEventual},
-		"to adopt them": {me: offerOf("b"),
+		"adopts a peer's configured routes": {me: offerOf("b"),
+			others: []offer{offerOf("a", "configured", "/locks=eventual")}, locks: TierEventual},
+		"adopts the cluster's routes": {me: offerOf("b"),
 			others: []offer{offerOf("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
-		"only the reading differs": {me: offerOf("b", "told", "/locks=strong"),
+		"only the read mode differs": {me: offerOf("b", "configured", "/locks=strong"),
 			others: []offer{offerOf("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
-		"the latest counts": {me: offerOf("b", "joined", "1", "/locks=strong"),
+		"highest revision wins": {me: offerOf("b", "joined", "1", "/locks=strong"),
 			others: []offer{offerOf("a", "joined", "3", "/locks=readonly"),
 				offerOf("c", "joined", "2")},
 			locks: TierReadonly},
-		"a new one tells others nothing": {me: offerOf("a", "joined"),
-			others: []offer{offerOf("b", "told", "/locks=eventual")}, locks: TierStrong},
-		"a decision counts more than use": {me: offerOf("b", "joined"),
+		"joined member ignores a new member": {me: offerOf("a", "joined"),
+			others: []offer{offerOf("b", "configured", "/locks=eventual")}, locks: TierStrong},
+		"committed routes override uncommitted ones": {me: offerOf("b", "joined"),
 			others: []offer{offerOf("a", "joined", "1", "/locks=eventual")}, locks: TierEventual},
-		"other znodes than the cluster's": {me: offerOf("b", "told", "/locks=eventual",
+		"conflict with committed routes": {me: offerOf("b", "configured", "/locks=eventual",
 			"/services=eventual"), others: []offer{offerOf("a", "joined", "1")},
 			fails: "/locks is eventual for this member and strong in its cluster, as member a says"},
-		"other znodes than an old cluster": {me: offerOf("b", "told", "/locks=eventual"),
+		"conflict with uncommitted routes": {me: offerOf("b", "configured", "/locks=eventual"),
 			others: []offer{offerOf("a", "joined")}, fails: "/locks is eventual for this member"},
-		"other znodes than before": {me: offerOf("b", "joined", "1", "/=strong", "told",
+		"conflict with the data directory": {me: offerOf("b", "joined", "1", "/=strong", "configured",
 			"/locks=eventual"), fails: "according to its data directory"},
-		"members of an old cluster": {me: offerOf("b", "joined", "/x=eventual"),
+		"conflict between joined members": {me: offerOf("b", "joined", "/x=eventual"),
 			others: []offer{offerOf("a", "joined")}, fails: "/x is eventual for this member and strong in its cluster, as member a says"},
-		"new members that differ": {me: offerOf("c"),
-			others: []offer{offerOf("a", "told", "/locks=eventual"),
-				offerOf("b", "told", "/=strong")},
+		"conflict between new members": {me: offerOf("c"),
+			others: []offer{offerOf("a", "configured", "/locks=eventual"),
+				offerOf("b", "configured", "/=strong")},
 			fails: "/locks is eventual for member a and strong for member b"},
 	} {
 		s, err := decide(&c.me, c.others)
 		switch {
 		case c.fails != "":
 			if err == nil || !strings.Contains(err.Error(), c.fails) {
-				t.Errorf("%s: %v, want %q", name, err, c.fails)
+				t.Errorf("%s: decide = %v, want an error with %q", name, err, c.fails)
 			}
 		case err != nil:
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: decide: %v", name, err)
 		case Lookup(s.Routes, "/locks/x").Tier != c.locks:
-			t.Errorf("%s: %v", name, s.Routes)
+			t.Errorf("%s: routes = %v, want /locks/x on the %s tier", name, s.Routes, c.locks)
 		}
 	}
 	me := offerOf("c")
 	_, err := decide(&me,
-		[]offer{offerOf("a", "told", "/x=eventual"), offerOf("b", "told", "/=strong")})
-	if dispute := (*ConflictError)(nil); !errors.As(err, &dispute) ||
-		dispute.Members != [2]string{"a", "b"} {
-		t.Errorf("%v", err)
+		[]offer{offerOf("a", "configured", "/x=eventual"), offerOf("b", "configured", "/=strong")})
+	if conflict := (*ConflictError)(nil); !errors.As(err, &conflict) ||
+		conflict.Members != [2]string{"a", "b"} {
+		t.Errorf("decide = %v, want a ConflictError between a and b", err)
 	}
 }
 
 // All members of a bootstrap reach the same decision.
-func TestDecideIsTheSameForAll(t *testing.T) {
-	all := []offer{offerOf("a"), offerOf("b", "told", "/x=readonly"),
-		offerOf("c", "told", "/x=strong")}
+func TestAllMembersDecideSameSettings(t *testing.T) {
+	all := []offer{offerOf("a"), offerOf("b", "configured", "/x=readonly"),
+		offerOf("c", "configured", "/x=strong")}
 	all[2].Told.setTimeouts(timeouts{time.Second, time.Second, time.Minute})
 	for i := range all {
 		s, err := decide(&all[i], append(append([]offer{}, all[:i]...), all[i+1:]...))
 		if err != nil || Lookup(s.Routes, "/x").Tier != TierReadonly || s.Tick != time.Second {
-			t.Errorf("%s: %+v, %v", all[i].Member, s, err)
+			t.Errorf("decide at %s = %+v, %v, want /x readonly and a tick of 1s", all[i].Member, s, err)
 		}
 	}
 }
@@ -122,13 +122,13 @@ func TestDifferences(t *testing.T) {
 		got = append(got, d.prefix+" "+d.a.Tier+" "+d.b.Tier)
 	}
 	if s := strings.Join(got, "; "); s != "/a eventual strong; /a/b/c strong eventual" {
-		t.Error(s)
+		t.Errorf("differences = %q, want /a and /a/b/c", s)
 	}
 	if ds := differences(a, b, sameReads); len(ds) != 3 {
-		t.Errorf("%v", ds)
+		t.Errorf("differences in read modes = %v, want 3", ds)
 	}
 	if ds := differences(a, a, sameReads); ds != nil {
-		t.Errorf("with itself: %v", ds)
+		t.Errorf("differences(a, a) = %v, want none", ds)
 	}
 }
 
@@ -152,7 +152,7 @@ func FuzzDecodeSettings(f *testing.F) {
 		if again, err := decodeSettings(b); err != nil ||
 			len(differences(again.Routes, s.Routes, sameReads)) > 0 ||
 			again.timeouts() != s.timeouts() {
-			t.Errorf("%v %v %v", again, s, err)
+			t.Errorf("decodeSettings after a round trip = %v, want %v (error %v)", again, s, err)
 		}
 	})
 }

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestHistoryOfAChangedRoute checks that a changed route inherits its history by default.
-func TestHistoryOfAChangedRoute(t *testing.T) {
+func TestChangedRouteInheritsHistory(t *testing.T) {
 	was, err := Complete(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -31,12 +30,12 @@ func TestHistoryOfAChangedRoute(t *testing.T) {
 		routes, err := change.apply(was)
 		if err != nil {
 			if !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%v: %v; want %s", c.set, err, c.want)
+				t.Errorf("apply(%v) = %v, want %s", c.set, err, c.want)
 			}
 			continue
 		}
 		if got := Lookup(routes, c.set.Prefix).String(); got != c.want {
-			t.Errorf("%v became %s; want %s", c.set, got, c.want)
+			t.Errorf("apply(%v) = %s, want %s", c.set, got, c.want)
 		}
 	}
 }

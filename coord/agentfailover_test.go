@@ -1,0 +1,92 @@
+package coord
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// An agent fails over across a partition, to a member that does not have its session or znodes. The
+// session stays detached and expires, but the agent can open a new one.
+func TestAgentSessionExpiresAfterFailoverToMemberThatLacksIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, 3, nil)
+		defer c.close()
+		c.net.SetDelay(0, 2*time.Millisecond)
+		const host = "10.9.0.1"
+		a, err := agent.Open(t.Context(), agent.Config{
+			Members: []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"},
+			Network: c.net.Host(host), SessionTimeout: 5 * time.Second, Logger: testLogger("agent"),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer a.Close()
+		if _, err := tiers.Do(t.Context(), a.Tier(), tiers.Txn{
+			Ops: []tiers.Op{create("/services/web", tiers.Persistent)},
+		}); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(2 * time.Second) // let gossip reach all members
+		isolated, others := c.members[0].host, []string{c.members[1].host, c.members[2].host}
+		both := func(change func(from, to string), one string) {
+			for _, x := range others {
+				change(one, x)
+				change(x, one)
+			}
+		}
+		both(c.net.Cut, isolated)
+		until(t, "the agent is connected to the majority", func() bool {
+			return a.Member() != "" && a.Member() != c.members[0].name
+		})
+		<-time.After(5 * time.Second)
+		register := func() (id tiers.SessionID, ended <-chan struct{}) {
+			s, err := a.Session(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := tiers.Do(t.Context(), a.Tier(), tiers.Txn{
+				Session: s.ID(), Ops: []tiers.Op{create("/services/web/1", tiers.Ephemeral)},
+			}); err != nil {
+				t.Fatal(err)
+			}
+			return s.ID(), s.Context().Done()
+		}
+		first, ended := register()
+		// Advance the agent's zxid beyond that of the isolated member.
+		if _, err := tiers.Do(t.Context(), a.Tier(), tiers.Txn{
+			Ops: []tiers.Op{create("/later", tiers.Persistent)},
+		}); err != nil {
+			t.Fatal(err)
+		}
+		both(c.net.Cut, host)
+		crossed := time.Now()
+		until(t, "the agent is connected to the isolated member", func() bool {
+			return a.Member() == c.members[0].name
+		})
+		if took := time.Since(crossed); took > 8*time.Second {
+			t.Errorf("failover took %v, want at most 8s", took)
+		}
+		if _, err := tiers.Do(t.Context(), a.Tier(), tiers.Txn{
+			Session: first, Ops: []tiers.Op{create("/services/web/2", tiers.Ephemeral)},
+		}); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("write in the detached session = %v, want ErrUnavailable", err)
+		}
+		select {
+		case <-ended:
+		case <-time.After(10 * time.Second):
+			t.Error("the session is still live after 10s without its znodes, want it expired")
+		}
+		again, _ := register()
+		if v, err := c.members[0].current().Tier().Read(t.Context(),
+			tiers.Query{Path: "/services/web/1"}); err != nil || v.Stat.EphemeralOwner != again {
+			t.Errorf("owner of the registration = %v, %v, want %v", v.Stat.EphemeralOwner, err, again)
+		}
+		both(c.net.Mend, host)
+		both(c.net.Mend, isolated)
+	})
+}

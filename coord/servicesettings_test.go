@@ -1,0 +1,90 @@
+package coord
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/tiers"
+)
+
+type tierReader struct{ tier tiers.Tier }
+
+func (r tierReader) Tier() tiers.Tier { return r.tier }
+
+// The replicated tree cannot see the ACLs of an eventual route.
+func TestServiceSettingsFollowEventualACLs(t *testing.T) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
+		if c.node.member().strong.Level() < 2 {
+			t.Skip("see TestServiceSettingsRequireLevel2")
+		}
+		if tier := c.node.Tier().Contract("/services/db").Tier; tier != TierEventual {
+			t.Fatalf("tier of /services = %s, want eventual", tier)
+		}
+		op := createOp("/services/db", "")
+		op.ACL = []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone},
+			{Perms: tiers.PermWrite, Who: asWriter.digest()}}
+		c.seed(op)
+		direct, relayed := c.connect()
+		for _, tier := range []tiers.Tier{c.node.Tier(), direct.Tier(), relayed.Tier()} {
+			for _, x := range []struct {
+				dir  string
+				user aclUser
+				want error
+			}{
+				{"/services/open", asAnonymous, nil}, // although the root is read-only
+				{"/services/db", asReader, tiers.ErrNoAuth},
+				{"/services/db/missing", asReader, tiers.ErrNoAuth},
+				{"/services/db", asWriter, nil},
+				{"/services/db/missing", asWriter, nil},
+				{"/elsewhere/db", asWriter, tiers.ErrNoAuth},
+			} {
+				node := tierReader{tiers.As(tier, x.user.caller()...)}
+				err := discovery.SetFailClosed(t.Context(), node, x.dir, true)
+				if !errors.Is(err, x.want) {
+					t.Errorf("%v sets the policy of %s: got %v, want %v", x.user, x.dir, err, x.want)
+				}
+			}
+			err := discovery.SetFailClosed(t.Context(), tierReader{tier}, "/services/db", false)
+			if !errors.Is(err, tiers.ErrNoAuth) {
+				t.Errorf("anonymous deletion of the settings: got %v, want ErrNoAuth", err)
+			}
+			anyone := tierReader{tiers.As(tier, tiers.Anyone)}
+			if s, err := discovery.GetSettings(t.Context(), anyone, "/services/db"); !s.FailClosed {
+				t.Errorf("anonymous GetSettings = %+v, %v, want FailClosed", s, err)
+			}
+		}
+	})
+}
+
+func TestServiceSettingsRequireLevel2(t *testing.T) {
+	withACLFixture(t, func(t *testing.T, c *aclFixture) {
+		var want error
+		if c.node.member().strong.Level() < 2 {
+			want = tiers.ErrContract
+		}
+		c.seed(createOp("/services/api", ""))
+		c.seed(createOp("/services/api/a", `{"addr":"a:1"}`))
+		direct, _ := c.connect()
+		err := discovery.SetFailClosed(t.Context(), direct, "/services/api", true)
+		if !errors.Is(err, want) {
+			t.Errorf("SetFailClosed: got %v, want %v", err, want)
+		}
+		result, err := discovery.MarkWith(t.Context(), direct, "/services/api", "a",
+			discovery.Draining, discovery.MarkOptions{})
+		if err != nil || !errors.Is(result.NotDurable, want) {
+			t.Errorf("drain: got %v, not durable because of %v, want %v", err, result.NotDurable, want)
+		}
+		w, err := discovery.Watch(t.Context(), direct, "/services/api")
+		c.must(err)
+		defer w.Close()
+		for _, state := range []discovery.State{discovery.Draining, discovery.Passing} {
+			c.must(discovery.Mark(t.Context(), direct, "/services/api", "a", state, "", ""))
+			time.Sleep(time.Second)
+			if got := w.Set().Get("a").State; got != state {
+				t.Errorf("state %v, want %v", got, state)
+			}
+		}
+	})
+}
