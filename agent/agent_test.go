@@ -20,15 +20,15 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// cluster is a tree that several members serve. What is below /config is on a readonly route.
+// cluster is one in-memory tree that several members serve to agents. /config is a readonly route.
 type cluster struct {
 	*clustertest.Cluster
 	t       *testing.T
 	net     *simnet.Net
 	members []member
 	addrs   []string
-	reads   atomic.Int64 // that members have answered
-	feeds   atomic.Int64 // that members have begun
+	reads   atomic.Int64 // reads served by members
+	feeds   atomic.Int64 // feeds opened on members
 
 	configure func(*remote.Host) // if set, start applies it
 }
@@ -38,13 +38,13 @@ type member struct {
 	server *remote.Server
 }
 
-// routed is the tree as members show it.
-type routed struct {
+// routedTier reports /config as readonly, and counts reads.
+type routedTier struct {
 	tiers.Tier
 	c *cluster
 }
 
-func (r *routed) Contract(path string) tiers.Contract {
+func (r *routedTier) Contract(path string) tiers.Contract {
 	c := memtier.Full
 	if tiers.AtOrBelow(path, "/config") {
 		c.Tier, c.Linearizable = "readonly", false
@@ -52,23 +52,23 @@ func (r *routed) Contract(path string) tiers.Contract {
 	return c
 }
 
-func (r *routed) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (r *routedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	r.c.reads.Add(1)
 	return r.Tier.Read(ctx, q)
 }
 
-func (r *routed) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+func (r *routedTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	r.c.reads.Add(1)
 	return r.Tier.Follow(ctx, q, after)
 }
 
-// counted counts the feeds that are begun.
-type counted struct {
+// countingFeeder counts opened feeds.
+type countingFeeder struct {
 	tiers.Feeder
 	n *atomic.Int64
 }
 
-func (x *counted) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+func (x *countingFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	x.n.Add(1)
 	return x.Feeder.Feed(q)
 }
@@ -99,8 +99,8 @@ func (c *cluster) start(i int) {
 		c.t.Fatal(err)
 	}
 	h := remote.Host{
-		Member: fmt.Sprintf("m%d", i+1), Tier: &routed{c.Sessions.Tier(), c}, Sessions: c.Sessions,
-		Feeder: &counted{c.Tier, &c.feeds}, Ready: func() error { return nil },
+		Member: fmt.Sprintf("m%d", i+1), Tier: &routedTier{c.Sessions.Tier(), c}, Sessions: c.Sessions,
+		Feeder: &countingFeeder{c.Tier, &c.feeds}, Ready: func() error { return nil },
 		Routes: func() []string { return []string{"/", "/config"} },
 		Who: func(c net.Conn) (remote.Agent, error) {
 			return remote.Agent{Trusted: true, Relayed: peernet.Relayed(c)}, nil
@@ -152,7 +152,7 @@ func (c *cluster) open(cfg Config) *Agent {
 	return a
 }
 
-// do applies ops in the tree itself.
+// do applies ops directly to the tree.
 func (c *cluster) do(ops ...tiers.Op) {
 	c.t.Helper()
 	if _, err := tiers.Do(c.t.Context(), c.Tier, tiers.Txn{Ops: ops}); err != nil {
@@ -173,15 +173,15 @@ func TestConformance(t *testing.T) {
 		base   string
 		mirror []string
 	}{
-		"strong": {}, "what is used": {base: "/config"}, "mirrored": {"/config", []string{"/config"}},
+		"strong": {}, "cache on demand": {base: "/config"}, "mirrored": {"/config", []string{"/config"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{
 				Bubble: synctest.Test, Base: c.base,
 				New: func(t *testing.T, _ int) *tiertest.Cluster {
-					of := newCluster(t, 1)
-					of.do(create("/config", ""))
-					a := of.open(Config{Mirror: c.mirror})
+					backend := newCluster(t, 1)
+					backend.do(create("/config", ""))
+					a := backend.open(Config{Mirror: c.mirror})
 					m := tiertest.Member{Tier: a.Tier(), Sessions: a.Sessions()}
 					return &tiertest.Cluster{Members: []tiertest.Member{m}}
 				},
@@ -190,8 +190,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// What is used is read here, and goes on when no member is left.
-func TestReadsNeedNoMember(t *testing.T) {
+func TestCachedReadsContinueWithoutMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.do(create("/config", ""), create("/config/a", "1"), create("/locks", "1"))
@@ -201,16 +200,16 @@ func TestReadsNeedNoMember(t *testing.T) {
 		}
 		for range 5 {
 			if v, err := get("/config/a"); err != nil || string(v.Data) != "1" {
-				t.Fatalf("%q, %v", v.Data, err)
+				t.Fatalf("Read(/config/a) = %q, %v; want 1", v.Data, err)
 			}
 			synctest.Wait()
 		}
 		if n := c.reads.Load(); n > 2 {
-			t.Errorf("%d of 5 reads went to a member", n)
+			t.Errorf("%d of 5 reads went to a member, want at most 2", n)
 		}
 		c.do(set("/config/a", "2"))
 		<-time.After(100 * time.Millisecond)
-		// What it has written last, elsewhere, keeps it from nothing.
+		// A later write on another route does not block cached reads.
 		op := set("/locks", "2")
 		if _, err := tiers.Do(t.Context(), a.Tier(), tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 			t.Fatal(err)
@@ -220,37 +219,37 @@ func TestReadsNeedNoMember(t *testing.T) {
 		<-time.After(time.Hour)
 		v, err := get("/config/a")
 		if err != nil || string(v.Data) != "2" || v.Staleness < time.Hour || v.Staleness > time.Hour+2*time.Second {
-			t.Errorf("without members: %q, %v old, %v", v.Data, v.Staleness, err)
+			t.Errorf("offline Read() = %q with staleness %v, %v; want 2 with about 1h", v.Data, v.Staleness, err)
 		}
 		if _, err := get("/locks"); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("a strong read without members: %v", err)
+			t.Errorf("offline strong read = %v, want ErrUnavailable", err)
 		}
 		_, err = tiers.Do(t.Context(), a.Tier(), tiers.Txn{Ops: []tiers.Op{set("/config/a", "3")}})
 		if !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("a write without members: %v", err)
+			t.Errorf("offline write = %v, want ErrUnavailable", err)
 		}
 		c.start(1)
 		c.do(set("/config/a", "4"))
 		<-time.After(5 * time.Second)
 		if v, err := get("/config/a"); err != nil || string(v.Data) != "4" || v.Staleness > 2*time.Second {
-			t.Errorf("with a member again: %q, %v old, %v", v.Data, v.Staleness, err)
+			t.Errorf("Read() after reconnecting = %q with staleness %v, %v; want 4 with at most 2s", v.Data, v.Staleness, err)
 		}
 	})
 }
 
-// While members die, no read shows less than one before, nor less than its age promises, and
-// watchers hear of the last change.
-func TestMembersDie(t *testing.T) {
+// While members restart, reads are monotonic and never understate their staleness, and watchers
+// receive the last change.
+func TestReadsAreMonotonicAcrossFailovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.net.SetDelay(time.Millisecond, 10*time.Millisecond)
 		c.do(create("/config", ""), create("/config/n", "0"), create("/strong", "0"))
 		a := c.open(Config{})
-		var heard atomic.Int64
+		var lastEvent atomic.Int64
 		if err := a.Tier().AddWatch("/config/n", tiers.ScopePersistent, watcher(func(ev tiers.Event) {
 			n, _ := strconv.Atoi(string(ev.Data))
-			if old := heard.Swap(int64(n)); int64(n) < old {
-				t.Errorf("an event of %d after %d", n, old)
+			if old := lastEvent.Swap(int64(n)); int64(n) < old {
+				t.Errorf("event value = %d, want at least %d", n, old)
 			}
 		})); err != nil {
 			t.Fatal(err)
@@ -259,7 +258,7 @@ func TestMembersDie(t *testing.T) {
 		last := 0
 		read := func(path string) {
 			t.Helper()
-			begun := time.Now()
+			started := time.Now()
 			v, err := a.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 			if err != nil {
 				t.Error(err)
@@ -267,10 +266,10 @@ func TestMembersDie(t *testing.T) {
 			}
 			n, _ := strconv.Atoi(string(v.Data))
 			if n < last {
-				t.Errorf("%s is %d after %d", path, n, last)
+				t.Errorf("%s = %d, want at least %d", path, n, last)
 			}
-			if last = n; n+1 < len(written) && written[n+1].Before(begun.Add(-v.Staleness)) {
-				t.Errorf("%s is %d, and %v old; the next one is from %v ago", path, n, v.Staleness, time.Since(written[n+1]))
+			if last = n; n+1 < len(written) && written[n+1].Before(started.Add(-v.Staleness)) {
+				t.Errorf("%s = %d with staleness %v, but the next value was written %v ago", path, n, v.Staleness, time.Since(written[n+1]))
 			}
 		}
 		for i := 1; i <= 2000; i++ {
@@ -286,28 +285,28 @@ func TestMembersDie(t *testing.T) {
 			<-time.After(time.Duration(i%7) * time.Millisecond)
 		}
 		<-time.After(3 * time.Second)
-		if heard.Load() != 2000 {
-			t.Errorf("the last change that was heard of is %d", heard.Load())
+		if lastEvent.Load() != 2000 {
+			t.Errorf("last event value = %d, want 2000", lastEvent.Load())
 		}
 		if n := c.reads.Load(); n > 1700 {
-			t.Errorf("%d of 2000 reads went to a member", n)
+			t.Errorf("%d of 2000 reads went to a member, want at most 1700", n)
 		} else {
 			t.Logf("%d of 2000 reads went to a member", n)
 		}
 	})
 }
 
-type watching struct{ f func(tiers.Event) }
+type funcWatcher struct{ f func(tiers.Event) }
 
-func watcher(f func(tiers.Event)) *watching { return &watching{f} }
-func (w *watching) Notify(ev tiers.Event)   { w.f(ev) }
+func watcher(f func(tiers.Event)) *funcWatcher { return &funcWatcher{f} }
+func (w *funcWatcher) Notify(ev tiers.Event)   { w.f(ev) }
 
-func TestBadConfig(t *testing.T) {
+func TestOpenRejectsInvalidConfig(t *testing.T) {
 	for _, cfg := range []Config{
 		{}, {Members: []string{"host"}}, {Members: []string{"a:1"}, Mirror: []string{"config"}},
 	} {
 		if _, err := Open(t.Context(), cfg); !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("%+v: %v", cfg, err)
+			t.Errorf("Open(%+v) = %v, want ErrBadArguments", cfg, err)
 		}
 	}
 }

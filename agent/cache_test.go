@@ -21,7 +21,7 @@ func watchPipelined(c *cluster, a *Agent, n int, w tiers.Watcher) {
 			Path: path, Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData},
 		}, last)
 		if i == n/4 {
-			<-time.After(time.Second) // the route's copy is loaded or rejected
+			<-time.After(time.Second) // the route's cache is loaded or rejected
 		}
 	}
 	<-time.After(time.Second)
@@ -39,7 +39,7 @@ func TestRouteWithUnreadableZnodeSharesOneFeed(t *testing.T) {
 		addWatch(t, a, "/config/399", tiers.ScopePersistent, &persistent)
 		addWatch(t, a, "/config/missing", tiers.ScopePersistent, &persistent)
 		if n := c.feeds.Load(); n > 140 {
-			t.Errorf("the member has started %d feeds", n)
+			t.Errorf("the member has started %d feeds, want at most 140", n)
 		}
 		wantError := func(path string, want error) {
 			_, err := a.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
@@ -54,7 +54,7 @@ func TestRouteWithUnreadableZnodeSharesOneFeed(t *testing.T) {
 		wantError("/config/missing", tiers.ErrNoNode)
 		n, m := once.events.Load(), persistent.events.Load()
 		if got := getData(t, a, "/config/399", nil); got != "1" || n != 1 || m != 1 {
-			t.Errorf("read %q after %d one-shot and %d persistent events", got, n, m)
+			t.Errorf("read %q after %d one-shot and %d persistent events, want 1 after one of each", got, n, m)
 		}
 	})
 }
@@ -64,7 +64,7 @@ func TestPipelinedWatchesOnLargeRouteStartFewFeeds(t *testing.T) {
 		c.do(set("/config/a", strings.Repeat("x", 600_000)))
 		watchPipelined(c, a, 600, new(eventCounter))
 		if n := c.feeds.Load(); n > 270 {
-			t.Errorf("the member has started %d feeds", n)
+			t.Errorf("the member has started %d feeds, want at most 270", n)
 		}
 	})
 }

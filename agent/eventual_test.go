@@ -69,7 +69,7 @@ func TestEventualPositionsAcrossFailovers(t *testing.T) {
 				q := tiers.Query{Path: path, Want: tiers.WantData, Session: w.id, Watch: spec}
 				r, err := a.Tier().Follow(context.Background(), q, nil).Wait(t.Context())
 				if err != nil || string(r.View.Data) != strconv.Itoa(round) {
-					t.Fatalf("round %d: read %q, %v", round, r.View.Data, err)
+					t.Fatalf("round %d: Follow() = %q, %v; want the round number", round, r.View.Data, err)
 				}
 				positions = append(positions, r.View.Seq)
 			}

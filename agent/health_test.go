@@ -27,7 +27,7 @@ func TestReadErrNeedsMemberOrCachedData(t *testing.T) {
 				c.do(append([]tiers.Op{create("/config", "")}, tc.data...)...)
 				a := c.open(Config{Dir: dir, Mirror: tc.mirror})
 				if err := a.ReadErr(t.Context()); err != nil {
-					t.Errorf("with a member: %v", err)
+					t.Errorf("ReadErr() with a member = %v, want nil", err)
 				}
 				check := func(when string) {
 					time.Sleep(time.Minute)

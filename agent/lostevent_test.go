@@ -23,9 +23,9 @@ func (c *cluster) reconfigure(f func(*remote.Host)) {
 
 // enforceACLs makes a member treat agents as it does with TLS.
 func enforceACLs(h *remote.Host) {
-	who := h.Who
+	identify := h.Who
 	h.Who = func(conn net.Conn) (remote.Agent, error) {
-		a, err := who(conn)
+		a, err := identify(conn)
 		a.Trusted, a.Identities = false, []tiers.Identity{{Scheme: "x509", ID: "web"}}
 		return a, err
 	}
@@ -196,7 +196,7 @@ func TestPipelinedRecursiveWatchCoversMountedTrees(t *testing.T) {
 				Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeRecursive},
 			})
 			if err != nil || !v.Armed {
-				t.Fatalf("armed %v, %v", v.Armed, err)
+				t.Fatalf("Read() = armed %v, %v; want true, nil", v.Armed, err)
 			}
 			if round == 0 { // the second read must not narrow the watch
 				addWatch(t, a, "/", tiers.ScopeRecursive, w)

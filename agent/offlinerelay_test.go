@@ -10,50 +10,49 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// shows has an agent read a path, and says what is wrong about the answer: its data, or an age that
-// is not between least and most.
-func (c *cluster) shows(a *Agent, path, want string, least, most time.Duration) {
+// checkRead verifies that a returns want for path, with a staleness between minAge and maxAge.
+func (c *cluster) checkRead(a *Agent, path, want string, minAge, maxAge time.Duration) {
 	c.t.Helper()
 	v, err := a.Tier().Read(c.t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
-	if err != nil || string(v.Data) != want || v.Staleness < least || v.Staleness > most {
-		c.t.Errorf("%s: %q, %v old, %v", path, v.Data, v.Staleness, err)
+	if err != nil || string(v.Data) != want || v.Staleness < minAge || v.Staleness > maxAge {
+		c.t.Errorf("Read(%s) = %q with staleness %v, %v; want %q with %v to %v", path, v.Data, v.Staleness, err, want, minAge, maxAge)
 	}
 }
 
-// fails has an agent do what needs a member.
-func (c *cluster) fails(a *Agent) {
+// checkUnavailable verifies that each operation that needs a member fails with ErrUnavailable.
+func (c *cluster) checkUnavailable(a *Agent) {
 	c.t.Helper()
 	_, read := a.Tier().Read(c.t.Context(), tiers.Query{Path: "/locks", Want: tiers.WantData})
 	_, write := tiers.Do(c.t.Context(), a.Tier(), tiers.Txn{Ops: []tiers.Op{set("/config/a/n", "9")}})
 	_, session := a.Session(c.t.Context())
-	_, unknown := a.Tier().Read(c.t.Context(), tiers.Query{Path: "/config/b"})
-	for what, err := range map[string]error{
-		"a strong read": read, "a write": write, "a session": session, "what no relay has": unknown,
+	_, uncached := a.Tier().Read(c.t.Context(), tiers.Query{Path: "/config/b"})
+	for op, err := range map[string]error{
+		"a strong read": read, "a write": write, "a session": session, "an uncached read": uncached,
 	} {
 		if !errors.Is(err, tiers.ErrUnavailable) || !strings.Contains(err.Error(), "no member") {
-			c.t.Errorf("%s: %v", what, err)
+			c.t.Errorf("%s = %v, want ErrUnavailable because no member is reachable", op, err)
 		}
 	}
 }
 
-// While no member can be reached, relays answer from their memory, also by way of another relay,
-// and also those who come only then. What needs a member fails at once, until there is one again.
-func TestRelaysRemember(t *testing.T) {
+// While all members are down, a chain of relays serves cached reads, even to agents that connect
+// during the outage. Operations that need a member fail immediately.
+func TestRelaysServeCacheWhileMembersAreDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.do(create("/config", ""), create("/config/a", ""), create("/config/a/n", "1"),
 			create("/config/b", ""), create("/locks", "1"))
-		above := c.relay(0)
-		defer c.closeAgent(above)
-		below := c.relay(1, above.Addr().String())
-		defer c.closeAgent(below)
-		behind := Config{Members: []string{below.Addr().String()}}
-		early := c.open(behind)
-		heard := make(chan string, 10)
+		upper := c.relay(0)
+		defer c.closeAgent(upper)
+		lower := c.relay(1, upper.Addr().String())
+		defer c.closeAgent(lower)
+		viaRelay := Config{Members: []string{lower.Addr().String()}}
+		early := c.open(viaRelay)
+		events := make(chan string, 10)
 		watch := func(a *Agent) {
 			t.Helper()
 			if err := a.Tier().AddWatch("/config/a/n", tiers.ScopePersistent,
-				watcher(func(ev tiers.Event) { heard <- string(ev.Data) })); err != nil {
+				watcher(func(ev tiers.Event) { events <- string(ev.Data) })); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -62,22 +61,22 @@ func TestRelaysRemember(t *testing.T) {
 		c.kill(0)
 		<-time.After(time.Minute)
 
-		begun := time.Now()
-		late := c.open(behind)
+		started := time.Now()
+		late := c.open(viaRelay)
 		for _, a := range []*Agent{early, late} {
-			c.shows(a, "/config/a/n", "1", time.Minute, time.Minute+5*time.Second)
+			c.checkRead(a, "/config/a/n", "1", time.Minute, time.Minute+5*time.Second)
 			_, err := a.Tier().Read(t.Context(), tiers.Query{Path: "/config/a/missing"})
 			if !errors.Is(err, tiers.ErrNoNode) {
-				t.Errorf("what is missing: %v", err)
+				t.Errorf("Read() of a missing znode = %v, want ErrNoNode", err)
 			}
-			c.fails(a)
+			c.checkUnavailable(a)
 		}
 		watch(late)
-		if took := time.Since(begun); took > 2*time.Second {
-			t.Errorf("all that took %v", took)
+		if took := time.Since(started); took > 2*time.Second {
+			t.Errorf("offline requests took %v, want at most 2s", took)
 		}
 		if late.Member() != "" {
-			t.Errorf("it is at member %s", late.Member())
+			t.Errorf("Member() = %q, want none", late.Member())
 		}
 
 		c.do(set("/config/a/n", "2"))
@@ -86,17 +85,17 @@ func TestRelaysRemember(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-time.After(2 * time.Second)
-		if n := len(heard); n != 2 || <-heard != "2" || <-heard != "2" {
-			t.Errorf("%d events", n)
+		if n := len(events); n != 2 || <-events != "2" || <-events != "2" {
+			t.Errorf("got %d events, want one with data 2 per agent", n)
 		}
-		c.shows(late, "/config/a/n", "2", 1, 2*time.Second)
-		c.shows(late, "/locks", "1", 0, 0)
+		c.checkRead(late, "/config/a/n", "2", 1, 2*time.Second)
+		c.checkRead(late, "/locks", "1", 0, 0)
 	})
 }
 
-// A relay that starts without members serves what it has on disk, and tells the age. Its agents
-// have directories, too: they start without the relay.
-func TestRelaysStartWithoutMembers(t *testing.T) {
+// A relay that starts offline serves its disk cache with the correct staleness. An agent with its
+// own disk cache starts even without the relay.
+func TestRelayStartsFromDiskWithoutMembers(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir()}
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -109,36 +108,36 @@ func TestRelaysStartWithoutMembers(t *testing.T) {
 			}
 			return a
 		}
-		end := c.closeAgent
+		stop := c.closeAgent
 		fromDisk := Config{
 			Members: c.addrs, Listen: "10.0.2.1:7400", Network: c.net.Host("10.0.2.1"), Dir: dirs[0],
 		}
 		relay := open(fromDisk)
-		behind := Config{Members: []string{"10.0.2.1:7400"}}
-		kept := Config{Members: behind.Members, Network: c.net.Host("10.0.1.2"), Dir: dirs[1]}
-		a := open(kept)
+		viaRelay := Config{Members: []string{"10.0.2.1:7400"}}
+		withDir := Config{Members: viaRelay.Members, Network: c.net.Host("10.0.1.2"), Dir: dirs[1]}
+		a := open(withDir)
 		for range 2 {
-			c.shows(a, "/config/a/n", "1", 0, 2*time.Second)
+			c.checkRead(a, "/config/a/n", "1", 0, 2*time.Second)
 			<-time.After(10 * time.Second)
 		}
-		end(a)
-		end(relay)
+		stop(a)
+		stop(relay)
 		c.kill(0)
 		<-time.After(time.Hour)
 
-		a = open(kept)
-		c.shows(a, "/config/a/n", "1", time.Hour, time.Hour+time.Minute)
-		end(a)
+		a = open(withDir)
+		c.checkRead(a, "/config/a/n", "1", time.Hour, time.Hour+time.Minute)
+		stop(a)
 
 		relay = open(fromDisk)
-		defer end(relay)
-		late := c.open(behind)
-		c.shows(late, "/config/a/n", "1", time.Hour, time.Hour+time.Minute)
-		c.fails(late)
+		defer stop(relay)
+		late := c.open(viaRelay)
+		c.checkRead(late, "/config/a/n", "1", time.Hour, time.Hour+time.Minute)
+		c.checkUnavailable(late)
 		c.do(set("/config/a/n", "2"))
 		c.start(0)
 		<-time.After(3 * time.Second)
-		c.shows(late, "/config/a/n", "2", 1, 2*time.Second)
-		c.shows(relay, "/config/a/n", "2", 1, 2*time.Second)
+		c.checkRead(late, "/config/a/n", "2", 1, 2*time.Second)
+		c.checkRead(relay, "/config/a/n", "2", 1, 2*time.Second)
 	})
 }

@@ -88,9 +88,9 @@ func TestCachedPartsNeedNoMember(t *testing.T) {
 		a := c.Agent(i).Tier()
 		time.Sleep(2 * time.Second) // the cache loads
 		check := func(when string) {
-			begun := time.Now()
+			started := time.Now()
 			got := readTogether(t, a, "/config/x", "/services/s", "/config/y", "/config/x/none")
-			if took := time.Since(begun); took > 0 {
+			if took := time.Since(started); took > 0 {
 				t.Errorf("%s: the read took %v, want no round trip", when, took)
 			}
 			for _, p := range got[:3] {

@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-// relay opens an agent that serves others, on a host of its own.
+// relay opens a relay on its own host. By default it connects to the cluster's members.
 func (c *cluster) relay(i int, members ...string) *Agent {
 	c.t.Helper()
 	addr := fmt.Sprintf("10.0.2.%d:7400", i+1)
@@ -29,7 +29,7 @@ func (c *cluster) relay(i int, members ...string) *Agent {
 		c.t.Fatal(err)
 	}
 	if r.Addr().String() != addr {
-		c.t.Errorf("it listens at %v", r.Addr())
+		c.t.Errorf("Addr() = %v, want %s", r.Addr(), addr)
 	}
 	return r
 }
@@ -41,8 +41,7 @@ func (c *cluster) closeAgent(a *Agent) {
 	}
 }
 
-// A tree that is reached by way of two relays keeps its contract.
-func TestRelaysConform(t *testing.T) {
+func TestConformanceThroughTwoRelays(t *testing.T) {
 	longtest.Require(t)
 	for _, base := range []string{"", "/config"} {
 		t.Run("at "+base, func(t *testing.T) {
@@ -51,11 +50,11 @@ func TestRelaysConform(t *testing.T) {
 				New: func(t *testing.T, _ int) *tiertest.Cluster {
 					c := newCluster(t, 1)
 					c.do(create("/config", ""))
-					above := c.relay(0)
-					t.Cleanup(func() { c.closeAgent(above) })
-					below := c.relay(1, above.Addr().String())
-					t.Cleanup(func() { c.closeAgent(below) })
-					a := c.open(Config{Members: []string{below.Addr().String()}})
+					upper := c.relay(0)
+					t.Cleanup(func() { c.closeAgent(upper) })
+					lower := c.relay(1, upper.Addr().String())
+					t.Cleanup(func() { c.closeAgent(lower) })
+					a := c.open(Config{Members: []string{lower.Addr().String()}})
 					return &tiertest.Cluster{Members: []tiertest.Member{{Tier: a.Tier(),
 						Sessions: a.Sessions()}}}
 				},
@@ -64,20 +63,19 @@ func TestRelaysConform(t *testing.T) {
 	}
 }
 
-// However many agents a relay serves, a member feeds one.
-func TestOneFeedForAll(t *testing.T) {
+func TestRelayUsesOneFeedForAllAgents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.do(create("/config", ""), create("/config/n", "0"))
 		r := c.relay(0)
 		defer c.closeAgent(r)
-		var heard atomic.Int64
+		var received atomic.Int64
 		for range 20 {
 			a := c.open(Config{Members: []string{r.Addr().String()}})
 			err := a.Tier().AddWatch("/config/n", tiers.ScopePersistent,
 				watcher(func(ev tiers.Event) {
 					if string(ev.Data) == "1" {
-						heard.Add(1)
+						received.Add(1)
 					}
 				}))
 			if err != nil {
@@ -86,19 +84,18 @@ func TestOneFeedForAll(t *testing.T) {
 		}
 		c.do(set("/config/n", "1"))
 		<-time.After(100 * time.Millisecond)
-		if n := heard.Load(); n != 20 {
-			t.Errorf("%d of 20 agents have heard of a change", n)
+		if n := received.Load(); n != 20 {
+			t.Errorf("%d agents received the event, want 20", n)
 		}
 		if n := c.feeds.Load(); n != 1 {
-			t.Errorf("members have begun %d feeds", n)
+			t.Errorf("members opened %d feeds, want 1", n)
 		}
 	})
 }
 
-// Relays and members die one after another. An agent keeps its session and its lock, reads no state
-// from before what it has seen, and hears of the last change. When no relay is left it is at a
-// member, until there is one again.
-func TestRelaysDie(t *testing.T) {
+// While relays and members restart, an agent keeps its session and lock, reads its own writes, and
+// receives the last change. It connects directly to a member while no relay is running.
+func TestAgentSurvivesRelayAndMemberRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.net.SetDelay(time.Millisecond, 5*time.Millisecond)
@@ -110,12 +107,12 @@ func TestRelaysDie(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var heard atomic.Int64
+		var received atomic.Int64
 		if err := a.Tier().AddWatch("/config/n", tiers.ScopePersistent,
 			watcher(func(ev tiers.Event) {
 				n, _ := strconv.Atoi(string(ev.Data))
-				if old := heard.Swap(int64(n)); int64(n) < old {
-					t.Errorf("an event of %d after %d", n, old)
+				if old := received.Swap(int64(n)); int64(n) < old {
+					t.Errorf("event value = %d, want at least %d", n, old)
 				}
 			})); err != nil {
 			t.Fatal(err)
@@ -139,7 +136,7 @@ func TestRelaysDie(t *testing.T) {
 				tiers.Query{Path: "/config/n", Want: tiers.WantData})
 			n, _ := strconv.Atoi(string(v.Data))
 			if err != nil || n < last || n < i {
-				t.Fatalf("it reads %d after %d, %v", n, max(last, i), err)
+				t.Fatalf("Read() = %d, want at least %d (error: %v)", n, max(last, i), err)
 			}
 			last = n
 			<-time.After(time.Duration(i%7) * time.Millisecond)
@@ -153,18 +150,18 @@ func TestRelaysDie(t *testing.T) {
 			t.Fatal(err)
 		}
 		if at, _ := a.conn.Client.Address(); at == addrs[0] || at == addrs[1] {
-			t.Errorf("without relays it is at %s", at)
+			t.Errorf("Address() without relays = %s, want a member", at)
 		}
 		r := c.relay(1)
 		defer c.closeAgent(r)
 		<-time.After(10 * time.Minute)
 		if at, err := a.conn.Client.Address(); at != addrs[1] {
-			t.Errorf("with a relay again it is at %s, %v", at, err)
+			t.Errorf("Address() after a relay returned = %s, %v; want that relay", at, err)
 		}
 		c.do(set("/config/n", "1001"))
 		<-time.After(time.Second)
-		if heard.Load() != 1001 {
-			t.Errorf("the last change that was heard of is %d", heard.Load())
+		if received.Load() != 1001 {
+			t.Errorf("last event value = %d, want 1001", received.Load())
 		}
 		if held.Context().Err() != nil {
 			t.Errorf("the lock is lost: %v", held.Context().Err())
@@ -175,8 +172,8 @@ func TestRelaysDie(t *testing.T) {
 	})
 }
 
-// A relay that has fallen silent is left for another one, soon enough for sessions.
-func TestASilentRelay(t *testing.T) {
+// The failover must be fast enough to keep sessions alive.
+func TestAgentFailsOverFromUnresponsiveRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.do(create("/config", ""), create("/config/n", "0"))
@@ -184,51 +181,50 @@ func TestASilentRelay(t *testing.T) {
 		defer c.closeAgent(relays[0])
 		defer c.closeAgent(relays[1])
 		a := c.open(Config{Members: []string{relays[0].Addr().String(), relays[1].Addr().String()}})
-		heard := make(chan string, 10)
+		received := make(chan string, 10)
 		if err := a.Tier().AddWatch("/config/n", tiers.ScopePersistent,
 			watcher(func(ev tiers.Event) {
-				heard <- string(ev.Data)
+				received <- string(ev.Data)
 			})); err != nil {
 			t.Fatal(err)
 		}
-		silent, _ := a.conn.Client.Address()
-		host, _, _ := net.SplitHostPort(silent)
+		frozen, _ := a.conn.Client.Address()
+		host, _, _ := net.SplitHostPort(frozen)
 		c.net.Freeze(host)
-		begun := time.Now()
+		started := time.Now()
 		op := set("/config/n", "1")
 		if _, err := tiers.Do(t.Context(), a.Tier(), tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 			t.Fatal(err)
 		}
-		for <-heard != "1" { // it may be told of what is there, as it has changed its relay
+		for <-received != "1" { // the failover may also report the previous value
 		}
-		if took := time.Since(begun); took > 4*time.Second {
-			t.Errorf("it hears of a change after %v", took)
+		if took := time.Since(started); took > 4*time.Second {
+			t.Errorf("the event took %v, want at most 4s", took)
 		}
-		if at, err := a.conn.Client.Address(); at == silent || at == "" {
-			t.Errorf("it is at %s, %v", at, err)
+		if at, err := a.conn.Client.Address(); at == frozen || at == "" {
+			t.Errorf("Address() = %s, %v; want a server other than the frozen relay", at, err)
 		}
 		c.net.Thaw(host)
 	})
 }
 
-func TestBadListen(t *testing.T) {
-	nobody, err := net.Listen("tcp", "127.0.0.1:0")
+func TestOpenRejectsInvalidListenAddress(t *testing.T) {
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer nobody.Close()
+	defer unresponsive.Close()
 	for listen, want := range map[string]error{"host": tiers.ErrBadArguments,
 		"0.0.0.0:0": ErrListen} {
-		if _, err := Open(t.Context(), Config{Members: []string{nobody.Addr().String()},
+		if _, err := Open(t.Context(), Config{Members: []string{unresponsive.Addr().String()},
 			Listen: listen}); !errors.Is(err, want) {
-			t.Errorf("%s: %v", listen, err)
+			t.Errorf("Open(Listen: %s) = %v, want %v", listen, err, want)
 		}
 	}
 }
 
-// Pieces of large values are read once for all agents behind a relay. Without it, members have
-// them.
-func TestPiecesComeFromTheRelay(t *testing.T) {
+// A relay fetches each chunk once for all its agents. Without it, they read from a member.
+func TestRelayCachesChunksForItsAgents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.do(create(tiers.OwnPath, ""), create(tiers.PiecesPath, ""))
@@ -250,20 +246,20 @@ func TestPiecesComeFromTheRelay(t *testing.T) {
 		for i := range n {
 			for _, a := range agents {
 				if got, err := read(a, i); err != nil || got != strconv.Itoa(i) {
-					t.Errorf("piece %d: %q, %v", i, got, err)
+					t.Errorf("read of chunk %d = %q, %v; want its index", i, got, err)
 				}
 			}
 		}
 		if got := c.reads.Load() - before; got != n {
-			t.Errorf("members were asked %d times for %d pieces", got, n)
+			t.Errorf("members served %d reads, want %d", got, n)
 		}
 		if _, err := read(agents[0], n); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("a piece that is not there: %v", err)
+			t.Errorf("read of a missing chunk = %v, want ErrNoNode", err)
 		}
 		c.do(create(path(n), strconv.Itoa(n)))
 		c.closeAgent(r)
 		if got, err := read(agents[0], n); err != nil || got != strconv.Itoa(n) {
-			t.Errorf("without the relay: %q, %v", got, err)
+			t.Errorf("read without the relay = %q, %v; want the chunk", got, err)
 		}
 	})
 }

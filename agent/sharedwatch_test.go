@@ -57,7 +57,7 @@ func TestClientsShareOneShotWatch(t *testing.T) {
 				}
 			}
 			if n := c.reads.Load(); n > 3 {
-				t.Errorf("round %d: %d reads went to the member", round, n)
+				t.Errorf("round %d: %d reads went to the member, want at most 3", round, n)
 			}
 			// The shared watch outlives the client that armed it, and the member.
 			a.Tier().Unwatch(clients[0], "", tiers.ScopeAny)
@@ -103,7 +103,7 @@ func TestWriteDoesNotOvertakeParkedRead(t *testing.T) {
 		read := w.watchData(a, "/config/a")
 		txn := tiers.Txn{Session: w.id, Ops: []tiers.Op{set("/config/a", "1")}}
 		if _, err := tiers.Do(t.Context(), a.Tier(), txn); err != nil || w.events.Load() != 1 {
-			t.Fatalf("write returned after %d events: %v", w.events.Load(), err)
+			t.Fatalf("write after %d events = %v, want nil after 1", w.events.Load(), err)
 		}
 		if r, err := read.Wait(t.Context()); err != nil || string(r.View.Data) != "0" {
 			t.Errorf("read %q, %v; want the value before the write", r.View.Data, err)

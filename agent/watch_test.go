@@ -88,7 +88,7 @@ func TestEventPrecedesResponsesForOtherPaths(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n, m := once.events.Load(), persistent.events.Load(); n != round || m != round {
-				t.Fatalf("round %d: got %d one-shot and %d persistent events", round, n, m)
+				t.Fatalf("round %d: got %d one-shot and %d persistent events, want one each per round", round, n, m)
 			}
 		}
 	})
@@ -141,20 +141,20 @@ func TestWatchArmedDuringPartitionFires(t *testing.T) {
 		<-time.After(11 * time.Minute) // a watched value is not evicted as idle
 		c.net.Partition([]string{"10.0.0.1"}, []string{"10.0.1.1", "10.0.2.1"})
 		var viaRead, viaFollow sessionWatcher
-		begun := time.Now()
+		started := time.Now()
 		p := a.Tier().Follow(t.Context(), tiers.Query{
 			Path: "/config/a", Watch: &tiers.WatchSpec{Watcher: &viaFollow, Scope: tiers.ScopeData},
 		}, nil)
 		getData(t, a, "/config/a", &viaRead)
-		if _, err := p.Wait(t.Context()); err != nil || time.Since(begun) > 4*time.Second {
-			t.Fatalf("reads took %v: %v", time.Since(begun), err)
+		if _, err := p.Wait(t.Context()); err != nil || time.Since(started) > 4*time.Second {
+			t.Fatalf("reads took %v and returned %v, want at most 4s and nil", time.Since(started), err)
 		}
 		c.do(set("/config/a", "1"))
 		c.net.Heal()
 		<-time.After(30 * time.Second)
 		for _, w := range []*sessionWatcher{&viaRead, &viaFollow} {
 			if n := w.events.Load() + w.lost.Load(); n != 1 || a.WatchesOf(w) != 0 {
-				t.Errorf("got %d notifications, and %d watches remain", n, a.WatchesOf(w))
+				t.Errorf("got %d notifications, and %d watches remain, want 1 and 0", n, a.WatchesOf(w))
 			}
 		}
 	})
@@ -187,7 +187,7 @@ func TestManyWatchedNamesShareOneFeed(t *testing.T) {
 			addWatch(t, a, fmt.Sprint("/config/", i), tiers.ScopePersistent, &w)
 		}
 		if n := c.feeds.Load(); n > 70 {
-			t.Fatalf("the member serves %d feeds", n)
+			t.Fatalf("the member serves %d feeds, want at most 70", n)
 		}
 		c.kill(0)
 		for i := range names {
@@ -201,7 +201,7 @@ func TestManyWatchedNamesShareOneFeed(t *testing.T) {
 	})
 }
 
-// A route that is too large to cache whole must not cost its names their copies.
+// If a route is too large to cache whole, its children are still cached individually.
 func TestLargeRouteIsCachedByName(t *testing.T) {
 	inEachTopology(t, Config{MirrorBytes: 200_000}, func(t *testing.T, c *cluster, a *Agent) {
 		c.do(set("/config/a", strings.Repeat("x", 100_000)))

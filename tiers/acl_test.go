@@ -9,7 +9,7 @@ import (
 
 func TestParseNetwork(t *testing.T) {
 	for id, want := range map[string]string{
-		// What ZooKeeper 3.8 takes, too.
+		// Forms that ZooKeeper 3.8 accepts.
 		"10.0.0.1": "10.0.0.1/32", "10.1.2.3/8": "10.0.0.0/8", "10.0.0.1/0": "0.0.0.0/0", "010.0.0.1": "10.0.0.1/32", "1.2.3.0004": "1.2.3.4/32", "10.0.0.1/08": "10.0.0.0/8",
 		// IPv6, since 3.9.4.
 		"::1": "::1/128", "fe80::1/10": "fe80::/10", "::/0": "::/0", "::ffff:10.1.2.3": "10.1.2.3/32", "::ffff:10.1.2.3/104": "10.0.0.0/8",
@@ -18,7 +18,7 @@ func TestParseNetwork(t *testing.T) {
 	} {
 		n, ok := tiers.ParseNetwork(id)
 		if ok != (want != "") || ok && n != netip.MustParsePrefix(want) {
-			t.Errorf("%q is %v %v, want %q", id, n, ok, want)
+			t.Errorf("ParseNetwork(%q) = %v, %v; want %q", id, n, ok, want)
 		}
 	}
 }
@@ -29,28 +29,28 @@ func FuzzParseNetwork(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		if n, ok := tiers.ParseNetwork(s); ok != n.IsValid() || ok && n != n.Masked() {
-			t.Errorf("%q is %v %v", s, n, ok)
+			t.Errorf("ParseNetwork(%q) = %v, %v; want a masked prefix if ok, and an invalid one otherwise", s, n, ok)
 		}
 	})
 }
 
-func TestAdmits(t *testing.T) {
+func TestIdentityAdmitsMatchingCallers(t *testing.T) {
 	id := func(scheme, id string) tiers.Identity { return tiers.Identity{Scheme: scheme, ID: id} }
 	all := []tiers.Identity{id("ip", "10.1.2.3"), id("digest", "bob:h"), id("x509", "CN=bob"), id("sasl", "bob")}
-	for _, who := range append(all, id("world", "anyone"), id("ip", "10.0.0.0/8")) {
-		if !who.Admits(all) {
-			t.Errorf("%v does not admit %v", who, all)
+	for _, identity := range append(all, id("world", "anyone"), id("ip", "10.0.0.0/8")) {
+		if !identity.Admits(all) {
+			t.Errorf("%v.Admits(%v) = false, want true", identity, all)
 		}
 	}
-	for _, who := range []tiers.Identity{id("world", "bob"), id("ip", "10.2.0.0/16"), id("ip", "::/0"), id("digest", "CN=bob"), id("sasl", "alice"), id("super", "")} {
-		if who.Admits(all) {
-			t.Errorf("%v admits %v", who, all)
+	for _, identity := range []tiers.Identity{id("world", "bob"), id("ip", "10.2.0.0/16"), id("ip", "::/0"), id("digest", "CN=bob"), id("sasl", "alice"), id("super", "")} {
+		if identity.Admits(all) {
+			t.Errorf("%v.Admits(%v) = true, want false", identity, all)
 		}
 	}
 	if !id("sasl", "alice").Admits([]tiers.Identity{id("sasl", "super")}) || id("digest", "bob:h").Admits([]tiers.Identity{id("sasl", "super")}) {
-		t.Error("the superuser of sasl is that of sasl alone")
+		t.Error("sasl:super must match every sasl identity and no other scheme")
 	}
 	if tiers.IsSuper(all) || tiers.IsSuper([]tiers.Identity{id("super", "bob"), id("sasl", "super")}) || !tiers.IsSuper(append(all, id("super", ""))) {
-		t.Error("super is who has the scheme super with an empty id")
+		t.Error("IsSuper must be true only for scheme super with an empty ID")
 	}
 }

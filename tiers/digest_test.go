@@ -6,15 +6,15 @@ import (
 	"testing"
 )
 
-func TestDigest(t *testing.T) {
+func TestDigestIsOrderIndependentAndLocatesDifferences(t *testing.T) {
 	for _, n := range []int{0, 1, 100, 5000, 1 << 30} {
 		d := NewDigest(n)
 		if !d.Valid() || len(d) < min(n/znodesPerBucket, maxDigestBuckets) || len(d) > 2*(n/znodesPerBucket+1) {
-			t.Errorf("%d parts for %d znodes", len(d), n)
+			t.Errorf("digest has %d buckets for %d znodes, want about one per %d", len(d), n, znodesPerBucket)
 		}
 	}
 	if make(Digest, 3).Valid() || make(Digest, 2*maxDigestBuckets).Valid() || !Digest(nil).Valid() {
-		t.Error("lengths")
+		t.Error("Valid must accept nil and reject 3 buckets or too many")
 	}
 	a, b, coarse := NewDigest(1000), NewDigest(1000), NewDigest(1)
 	znode := func(i int, data Zxid) *Change {
@@ -26,11 +26,11 @@ func TestDigest(t *testing.T) {
 		b.Add(znode(999-i, 7))
 	}
 	if !slices.Equal(a, b) || a.Sum() != coarse.Sum() || a.Differing(b) != nil {
-		t.Error("the order, or the number of parts, matters")
+		t.Error("the digest depends on the insertion order or the number of buckets")
 	}
 	b.Remove(znode(500, 7))
 	b.Add(znode(500, 8))
 	if got := a.Differing(b); !slices.Equal(got, []uint32{a.Part("/config/500")}) || a.Sum() == b.Sum() {
-		t.Errorf("parts %v differ", got)
+		t.Errorf("Differing() = %v, want only the bucket of /config/500, and different sums", got)
 	}
 }

@@ -159,7 +159,7 @@ func TestRouterSplitsPartsByTree(t *testing.T) {
 }
 
 func TestPartsKeepTheRequestOrder(t *testing.T) {
-	r, _, _ := three(t)
+	r, _, _ := newTestRouter(t)
 	do(t, r, create("/a", "0"))
 	do(t, r, create("/services/a", "0"))
 	session, _ := tiers.NewSessionID(1, 1, 1)
@@ -187,7 +187,7 @@ func TestPartsKeepTheRequestOrder(t *testing.T) {
 }
 
 func TestInvalidPartsAreRejected(t *testing.T) {
-	r, strong, _ := three(t)
+	r, strong, _ := newTestRouter(t)
 	for name, q := range map[string]tiers.Query{
 		"no parts":     {},
 		"too many":     {Parts: make([]tiers.Part, tiers.MaxParts+1)},

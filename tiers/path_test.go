@@ -14,15 +14,15 @@ func TestValidPath(t *testing.T) {
 		"/\ue000": false, "/\uf8ff": false, "/\uf900": true, "/\ufff0": false, "/\U0001F600": false, "/\xff": false, "/a\xc3": false,
 	} {
 		if tiers.ValidPath(p) != want {
-			t.Errorf("%q: %v", p, !want)
+			t.Errorf("ValidPath(%q) = %v, want %v", p, !want, want)
 		}
 	}
 }
 
-func TestPathsAndWhatIsAboveThem(t *testing.T) {
+func TestSplitPathAndAtOrBelow(t *testing.T) {
 	for path, want := range map[string][2]string{"/": {"/", ""}, "/a": {"/", "a"}, "/a/b": {"/a", "b"}, "/a/b/c": {"/a/b", "c"}} {
 		if parent, name := tiers.SplitPath(path); parent != want[0] || name != want[1] || tiers.ParentPath(path) != parent {
-			t.Errorf("%s: %q, %q", path, parent, name)
+			t.Errorf("SplitPath(%s) = %q, %q; want %q", path, parent, name, want)
 		}
 	}
 	for _, x := range []struct {
@@ -30,7 +30,7 @@ func TestPathsAndWhatIsAboveThem(t *testing.T) {
 		want      bool
 	}{{"/a", "/", true}, {"/", "/", true}, {"/a", "/a", true}, {"/a/b", "/a", true}, {"/ab", "/a", false}, {"/", "/a", false}, {"/b", "/a", false}} {
 		if got := tiers.AtOrBelow(x.path, x.top); got != x.want {
-			t.Errorf("%s at or below %s: %v", x.path, x.top, got)
+			t.Errorf("AtOrBelow(%s, %s) = %v, want %v", x.path, x.top, got, x.want)
 		}
 	}
 }

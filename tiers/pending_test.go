@@ -13,54 +13,54 @@ import (
 func TestPendingCompletesOnce(t *testing.T) {
 	p := new(tiers.Pending)
 	if _, _, done := p.Result(); done {
-		t.Error("done before Complete")
+		t.Error("Result reported done before Complete")
 	}
-	var story []int
-	p.Then(func(tiers.Receipt, error) { story = append(story, 1) })
+	var order []int
+	p.Then(func(tiers.Receipt, error) { order = append(order, 1) })
 	p.Then(func(r tiers.Receipt, err error) {
-		story = append(story, 2)
+		order = append(order, 2)
 		if r.Zxid != 7 || !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("%+v, %v", r, err)
+			t.Errorf("callback got %+v, %v; want zxid 7 and ErrNoNode", r, err)
 		}
 	})
 	select {
 	case <-p.Done():
-		t.Error("done before Complete")
+		t.Error("Done was closed before Complete")
 	default:
 	}
 	if !p.Complete(tiers.Receipt{Zxid: 7}, tiers.ErrNoNode) || p.Complete(tiers.Receipt{Zxid: 8}, nil) {
-		t.Error("it does not complete once")
+		t.Error("Complete must return true only on the first call")
 	}
 	<-p.Done()
-	p.Then(func(tiers.Receipt, error) { story = append(story, 3) })
-	if len(story) != 3 || story[0] != 1 || story[1] != 2 || story[2] != 3 {
-		t.Errorf("followers ran as %v", story)
+	p.Then(func(tiers.Receipt, error) { order = append(order, 3) })
+	if len(order) != 3 || order[0] != 1 || order[1] != 2 || order[2] != 3 {
+		t.Errorf("callback order = %v, want [1 2 3]", order)
 	}
 	if r, err := p.Wait(t.Context()); r.Zxid != 7 || !errors.Is(err, tiers.ErrNoNode) {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("Wait() = %+v, %v; want zxid 7 and ErrNoNode", r, err)
 	}
 	<-tiers.Completed(tiers.Receipt{}, nil).Done()
 }
 
-func TestWaitEndsWithItsContext(t *testing.T) {
+func TestCanceledWaitReturnsUnknownOutcome(t *testing.T) {
 	p := new(tiers.Pending)
-	why := errors.New("enough")
+	cause := errors.New("enough")
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(why)
+	cancel(cause)
 	_, err := p.Wait(ctx)
 	ue := (*tiers.UnknownOutcomeError)(nil)
-	if !errors.Is(err, tiers.ErrUnknownOutcome) || !errors.Is(err, why) || !errors.As(err, &ue) || ue.Cause != why {
-		t.Errorf("%v", err)
+	if !errors.Is(err, tiers.ErrUnknownOutcome) || !errors.Is(err, cause) || !errors.As(err, &ue) || ue.Cause != cause {
+		t.Errorf("Wait() = %v, want an UnknownOutcomeError with the context's cause", err)
 	}
 	if _, _, done := p.Result(); done {
-		t.Error("who stops waiting answers for all")
+		t.Error("a canceled Wait completed the Pending")
 	}
 }
 
-func TestPendingFromManySides(t *testing.T) {
+func TestPendingCompletesOnceUnderConcurrency(t *testing.T) {
 	for range 100 {
 		p := new(tiers.Pending)
-		var wins, told atomic.Int32
+		var wins, callbacks atomic.Int32
 		var wg sync.WaitGroup
 		for i := range 4 {
 			wg.Go(func() {
@@ -68,12 +68,12 @@ func TestPendingFromManySides(t *testing.T) {
 					wins.Add(1)
 				}
 			})
-			wg.Go(func() { p.Then(func(tiers.Receipt, error) { told.Add(1) }) })
+			wg.Go(func() { p.Then(func(tiers.Receipt, error) { callbacks.Add(1) }) })
 			wg.Go(func() { <-p.Done() })
 		}
 		wg.Wait()
-		if wins.Load() != 1 || told.Load() != 4 {
-			t.Fatalf("completed %d times, %d of 4 told", wins.Load(), told.Load())
+		if wins.Load() != 1 || callbacks.Load() != 4 {
+			t.Fatalf("completed %d times with %d callbacks, want 1 and 4", wins.Load(), callbacks.Load())
 		}
 	}
 }

@@ -7,43 +7,43 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// listener counts events.
-type listener struct{ heard int }
+// eventCounter is a watcher that counts events.
+type eventCounter struct{ count int }
 
-func (l *listener) Notify(tiers.Event) { l.heard++ }
+func (l *eventCounter) Notify(tiers.Event) { l.count++ }
 
-func TestReroute(t *testing.T) {
-	r, strong, services := three(t)
+func TestRerouteMovesPathsAndKeepsWatchesRemovable(t *testing.T) {
+	r, strong, services := newTestRouter(t)
 	do(t, r, create("/services/a", "eventual"))
-	ear := new(listener)
-	if err := r.AddWatch("/services/a", tiers.ScopePersistent, ear); err != nil {
+	watcher := new(eventCounter)
+	if err := r.AddWatch("/services/a", tiers.ScopePersistent, watcher); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.Reroute(strong, tiers.Route{Prefix: "/x/", Tier: services}); err == nil {
-		t.Fatal("a bad prefix is taken")
+		t.Fatal("Reroute accepted an invalid prefix")
 	}
 	if _, err := r.Read(t.Context(), data("/services/a")); err != nil {
-		t.Errorf("after a change that was refused: %v", err)
+		t.Errorf("Read() after a rejected Reroute = %v, want nil", err)
 	}
 	if err := r.Reroute(strong); err != nil {
 		t.Fatal(err)
 	}
 	if _, at := r.Route("/services/a"); at != tiers.Tier(strong) {
-		t.Errorf("/services/a is routed to %v", at)
+		t.Errorf("/services/a is routed to %v, want the strong tier", at)
 	}
 	do(t, r, create("/services", ""), create("/services/a", "strong"))
 	if v, err := r.Read(t.Context(), data("/services/a")); err != nil || string(v.Data) != "strong" {
-		t.Errorf("%q, %v", v.Data, err)
+		t.Errorf("Read() after Reroute = %q, %v; want strong", v.Data, err)
 	}
-	if ear.heard != 0 {
-		t.Errorf("a watch of the other tree heard %d events", ear.heard)
+	if watcher.count != 0 {
+		t.Errorf("the watch on the previous tier got %d events, want 0", watcher.count)
 	}
-	if !r.Unwatch(ear, "", tiers.ScopeAny) || services.HasWatch(ear, "/services/a", tiers.ScopePersistent) {
-		t.Error("a watch that was armed before stays in a tree that has no route any more")
+	if !r.Unwatch(watcher, "", tiers.ScopeAny) || services.HasWatch(watcher, "/services/a", tiers.ScopePersistent) {
+		t.Error("Unwatch did not remove the watch from the unrouted tier")
 	}
 }
 
-// A read placed behind an answer of the tree that its path had before still waits for that answer.
+// A read waits for an earlier request on the tier that served its path before Reroute.
 func TestOrderHoldsAcrossReroute(t *testing.T) {
 	slow := memtier.New(memtier.Options{})
 	quick := memtier.New(memtier.Options{})
@@ -60,10 +60,10 @@ func TestOrderHoldsAcrossReroute(t *testing.T) {
 	}
 	read := r.Follow(t.Context(), tiers.Query{Path: "/", Want: tiers.WantStat, Session: 1}, first)
 	if first.Answered() || read.Answered() {
-		t.Error("a read has overtaken what it follows")
+		t.Error("a request completed while the previous tier was held")
 	}
 	release()
 	if _, err := read.Wait(t.Context()); err != nil || !first.Answered() {
-		t.Errorf("%v, the one before is answered: %v", err, first.Answered())
+		t.Errorf("Wait() = %v, earlier write completed = %v; want nil, true", err, first.Answered())
 	}
 }

@@ -12,30 +12,30 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// shared shows the tree of another tier, as the readonly tier does.
-type shared struct{ *memtier.Tier }
+// sharedTreeTier exposes the tree of another tier, as the readonly tier does.
+type sharedTreeTier struct{ *memtier.Tier }
 
-func (s *shared) TreeOf() tiers.Tier { return s.Tier }
+func (s *sharedTreeTier) TreeOf() tiers.Tier { return s.Tier }
 
-// byValue is a tier that can't be compared.
-type byValue struct {
+// incomparableTier panics if it is compared with ==.
+type incomparableTier struct {
 	tiers.Tier
 	_ []int
 }
 
-// three is a router over a strong tree, a view of it at /config, and another tree at /services and
-// /a/b/remote.
-func three(t *testing.T) (r *tiers.Router, strong, services *memtier.Tier) {
+// newTestRouter returns a router over a strong tree, a view of that tree at /config, and a second
+// tree at /services and /a/b/remote.
+func newTestRouter(t *testing.T) (r *tiers.Router, strong, services *memtier.Tier) {
 	t.Helper()
-	strong = memtier.New(memtier.Options{Contract: named("strong")})
-	services = memtier.New(memtier.Options{Contract: named("services"), Mounts: []string{"/services", "/a/b/remote"}})
+	strong = memtier.New(memtier.Options{Contract: namedContract("strong")})
+	services = memtier.New(memtier.Options{Contract: namedContract("services"), Mounts: []string{"/services", "/a/b/remote"}})
 	t.Cleanup(func() {
 		strong.Close()
 		services.Close()
 	})
 	r, err := tiers.NewRouter(strong,
 		tiers.Route{Prefix: "/services", Tier: services},
-		tiers.Route{Prefix: "/config", Tier: &shared{strong}},
+		tiers.Route{Prefix: "/config", Tier: &sharedTreeTier{strong}},
 		tiers.Route{Prefix: "/a/b/remote", Tier: services},
 		tiers.Route{Prefix: "/services/own", Tier: strong},
 	)
@@ -45,7 +45,7 @@ func three(t *testing.T) (r *tiers.Router, strong, services *memtier.Tier) {
 	return r, strong, services
 }
 
-func named(name string) tiers.Contract {
+func namedContract(name string) tiers.Contract {
 	c := memtier.Full
 	c.Tier = name
 	return c
@@ -72,18 +72,18 @@ func do(t *testing.T, tier tiers.Tier, ops ...tiers.Op) {
 
 func data(path string) tiers.Query { return tiers.Query{Path: path, Want: tiers.WantData} }
 
-func TestRouterConfiguration(t *testing.T) {
+func TestNewRouterRejectsInvalidRoutes(t *testing.T) {
 	m := memtier.New(memtier.Options{})
 	defer m.Close()
 	for name, c := range map[string]struct {
-		root   tiers.Tier
-		routes []tiers.Route
-		says   string
+		root    tiers.Tier
+		routes  []tiers.Route
+		wantErr string
 	}{
 		"no root":          {nil, nil, "no tier"},
 		"a nil root":       {(*memtier.Tier)(nil), nil, "no tier"},
 		"no tier":          {m, []tiers.Route{{Prefix: "/a"}}, `"/a": no tier`},
-		"by value":         {byValue{Tier: m}, nil, "use a pointer"},
+		"by value":         {incomparableTier{Tier: m}, nil, "use a pointer"},
 		"root twice":       {m, []tiers.Route{{Prefix: "/", Tier: m}}, "given twice"},
 		"twice":            {m, []tiers.Route{{Prefix: "/a", Tier: m}, {Prefix: "/a", Tier: m}}, `"/a" is given twice`},
 		"empty":            {m, []tiers.Route{{Prefix: "", Tier: m}}, "empty"},
@@ -95,14 +95,14 @@ func TestRouterConfiguration(t *testing.T) {
 		"a zero character": {m, []tiers.Route{{Prefix: "/a\x00", Tier: m}}, "component"},
 	} {
 		r, err := tiers.NewRouter(c.root, c.routes...)
-		if r != nil || err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v, want an error with %q", name, err, c.says)
+		if r != nil || err == nil || !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: %v, want an error with %q", name, err, c.wantErr)
 		}
 	}
 }
 
 func TestLongestPrefixWins(t *testing.T) {
-	r, _, _ := three(t)
+	r, _, _ := newTestRouter(t)
 	for path, want := range map[string]string{
 		"/": "strong", "": "strong", "/x": "strong", "/servicesx": "strong", "/config/x": "strong", "relative": "strong",
 		"/services": "services", "/services/": "services", "/services/a/b": "services", "/services//x": "services",
@@ -110,26 +110,26 @@ func TestLongestPrefixWins(t *testing.T) {
 		"/a/b": "strong", "/a/b/remote": "services", "/a/b/remote/x": "services", "/a/b/remotely": "strong",
 	} {
 		if got := r.Contract(path).Tier; got != want {
-			t.Errorf("%q goes to %s, want %s", path, got, want)
+			t.Errorf("Contract(%q).Tier = %s, want %s", path, got, want)
 		}
 	}
 	if prefix, _ := r.Route("/services/own/x"); prefix != "/services/own" {
-		t.Errorf("the prefix is %q", prefix)
+		t.Errorf("Route() prefix = %q, want /services/own", prefix)
 	}
 	do(t, r, create("/services/a", "1"))
 	if v, err := r.Read(t.Context(), data("/services/a")); err != nil || string(v.Data) != "1" {
-		t.Errorf("%q, %v", v.Data, err)
+		t.Errorf("Read(/services/a) = %q, %v; want 1", v.Data, err)
 	}
 }
 
-// A mount of another tree is shown among the children of its parent; one of the same tree is an
-// ordinary znode.
+// A mount point of another tree is listed among its parent's children. A route within the same tree
+// is listed only if its znode exists.
 func TestMountsAreChildren(t *testing.T) {
-	r, strong, services := three(t)
+	r, strong, services := newTestRouter(t)
 	do(t, r, create("/zoo", ""), create("/a", ""))
 	do(t, r, create("/a/b", ""))
 	do(t, r, create("/services/api", ""))
-	ways := map[string]func(tiers.Query) (tiers.View, error){
+	readers := map[string]func(tiers.Query) (tiers.View, error){
 		"Read": func(q tiers.Query) (tiers.View, error) { return r.Read(t.Context(), q) },
 		"Follow": func(q tiers.Query) (tiers.View, error) {
 			rec, err := r.Follow(t.Context(), q, nil).Wait(t.Context())
@@ -138,7 +138,7 @@ func TestMountsAreChildren(t *testing.T) {
 	}
 	children := func(path string, want ...string) {
 		t.Helper()
-		for name, read := range ways {
+		for name, read := range readers {
 			v, err := read(tiers.Query{Path: path, Want: tiers.WantChildren})
 			if err != nil || !slices.Equal(v.Children, want) || int(v.Stat.NumChildren) != len(want) {
 				t.Errorf("%s: children of %q are %v, number %d, %v; want %v", name, path, v.Children, v.Stat.NumChildren, err, want)
@@ -159,39 +159,39 @@ func TestMountsAreChildren(t *testing.T) {
 	do(t, r, create("/config", ""))
 	children("/", "a", "config", "services", "zoo", "zookeeper")
 
-	// The parent's tier may have a znode of that name from before: it is shown once.
+	// A znode that the parent's tier already has under the mount's name is listed once.
 	do(t, strong, create("/services", "from before"))
-	for name, read := range ways {
+	for name, read := range readers {
 		v, err := read(tiers.Query{Path: "/", Want: tiers.WantChildren})
 		if err != nil || !slices.Equal(v.Children, []string{"a", "config", "services", "zoo", "zookeeper"}) || v.Stat.NumChildren != 5 {
-			t.Errorf("%s: %v, %d, %v", name, v.Children, v.Stat.NumChildren, err)
+			t.Errorf("%s: children = %v, NumChildren = %d, %v; want five distinct names", name, v.Children, v.Stat.NumChildren, err)
 		}
 	}
 	if v, err := strong.Read(t.Context(), tiers.Query{Path: "/a/b", Want: tiers.WantChildren}); err != nil || len(v.Children) != 0 {
-		t.Errorf("the tier's own view was changed: %v, %v", v.Children, err)
+		t.Errorf("children in the underlying tier = %v, %v; want none", v.Children, err)
 	}
 
 	_, err := tiers.Do(t.Context(), r, tiers.Txn{Ops: []tiers.Op{remove("/a/b")}})
 	if !errors.Is(err, tiers.ErrNotEmpty) {
-		t.Errorf("deleting the parent of a mount: %v", err)
+		t.Errorf("deleting the parent of a mount = %v, want ErrNotEmpty", err)
 	}
 	if _, err := services.Read(t.Context(), tiers.Query{Path: "/a/b/remote"}); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestTxnOverTrees(t *testing.T) {
-	r, strong, services := three(t)
+func TestTxnMustStayInOneTree(t *testing.T) {
+	r, strong, services := newTestRouter(t)
 	rec, err := tiers.Do(t.Context(), r, tiers.Txn{Ops: []tiers.Op{create("/x", ""), create("/services/x", ""), create("/y", "")}})
 	ce := (*tiers.ContractError)(nil)
 	if !errors.As(err, &ce) || ce.Tier != "router" || ce.Path != "/services/x" || ce.Hint == "" || !strings.Contains(ce.What, "/x") {
-		t.Fatalf("%v", err)
+		t.Fatalf("Do() across trees = %v, want a router ContractError for /services/x", err)
 	}
 	if rs := rec.Results; len(rs) != 3 || !errors.Is(rs[0].Err, tiers.ErrRolledBack) || !errors.Is(rs[1].Err, tiers.ErrContract) || !errors.Is(rs[2].Err, tiers.ErrNotTried) {
-		t.Errorf("results %v", rec.Results)
+		t.Errorf("results = %v, want ErrRolledBack, ErrContract, ErrNotTried", rec.Results)
 	}
 	if strong.Zxid() != 0 {
-		t.Error("something was applied")
+		t.Error("the rejected transaction changed the strong tree")
 	}
 	// two tiers, one tree
 	do(t, r, create("/x", ""), create("/config", ""), create("/config/x", ""))
@@ -201,13 +201,12 @@ func TestTxnOverTrees(t *testing.T) {
 	z := services.Zxid()
 	do(t, r, tiers.Op{Kind: tiers.OpCheck, Path: "/services/x", Version: tiers.AnyVersion}, set("/services/x", "1"))
 	if services.Zxid() != z+1 {
-		t.Error("the txn went elsewhere")
+		t.Error("the transaction was not applied to the services tree")
 	}
 }
 
-// The path of a session's op selects the tier.
-func TestSessionsPerTree(t *testing.T) {
-	r, strong, services := three(t)
+func TestSessionOpIsRoutedByItsPath(t *testing.T) {
+	r, strong, services := newTestRouter(t)
 	open := func(path string) {
 		t.Helper()
 		if _, err := tiers.Do(t.Context(), r, tiers.Txn{Session: 7, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Path: path, Timeout: 1e12}}}); err != nil {
@@ -216,20 +215,20 @@ func TestSessionsPerTree(t *testing.T) {
 	}
 	open("/services")
 	if strong.Stats().Sessions != 0 || services.Stats().Sessions != 1 {
-		t.Error("opened elsewhere")
+		t.Error("the session was not opened only in the services tree")
 	}
 	open("")
 	if strong.Stats().Sessions != 1 {
-		t.Error("without a path it is the root's")
+		t.Error("a session op without a path did not reach the root tier")
 	}
 }
 
-// places answers in whatever order the trees are released: what each read sees is what its place
-// says. The memory tiers refuse to follow what they do not know.
-func TestFollowOverTrees(t *testing.T) {
+// Each read reflects exactly the session's earlier writes, whichever tree responds first. The
+// in-memory tiers reject a Follow after a Pending of another tier.
+func TestFollowKeepsSessionOrderAcrossTrees(t *testing.T) {
 	for name, releases := range map[string][]int{"strong first": {0, 1}, "services first": {1, 0}} {
 		t.Run(name, func(t *testing.T) {
-			r, strong, services := three(t)
+			r, strong, services := newTestRouter(t)
 			do(t, r, create("/x", "0"))
 			do(t, r, create("/services/x", "0"))
 			hold := []func(){strong.Hold(), services.Hold()}
@@ -270,31 +269,29 @@ func TestFollowOverTrees(t *testing.T) {
 				}
 			}
 			if rec, err := end.Wait(t.Context()); err != nil || string(rec.View.Data) != "5" {
-				t.Errorf("at the end: %q, %v", rec.View.Data, err)
+				t.Errorf("last read = %q, %v; want 5", rec.View.Data, err)
 			}
 		})
 	}
 }
 
-// Without a session to order, a Follow of another tree waits all the same.
-func TestFollowOverTreesWithoutSession(t *testing.T) {
-	r, strong, _ := three(t)
+func TestFollowWaitsAcrossTreesWithoutSession(t *testing.T) {
+	r, strong, _ := newTestRouter(t)
 	release := strong.Hold()
 	w := r.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{create("/x", "")}})
 	p := r.Follow(t.Context(), data("/services"), w)
 	if _, _, done := p.Result(); done {
-		t.Error("answered before what it follows")
+		t.Error("the read completed before the write that it follows")
 	}
-	do(t, r, create("/services/other", "")) // nobody else waits
+	do(t, r, create("/services/other", "")) // other requests are not blocked
 	release()
 	if _, err := p.Wait(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
-// Only the session that waits for a tree is held up by it.
-func TestOtherSessionsDoNotWait(t *testing.T) {
-	r, strong, _ := three(t)
+func TestBlockedTreeDelaysOnlyItsSession(t *testing.T) {
+	r, strong, _ := newTestRouter(t)
 	release := strong.Hold()
 	defer release()
 	w := r.Submit(t.Context(), tiers.Txn{Session: 1, Ops: []tiers.Op{create("/x", "")}})
@@ -305,7 +302,7 @@ func TestOtherSessionsDoNotWait(t *testing.T) {
 		t.Error(err)
 	}
 	if _, _, done := held.Result(); done {
-		t.Error("a txn overtakes its session's read")
+		t.Error("a transaction overtook its session's earlier read")
 	}
 	release()
 	if _, err := held.Wait(t.Context()); err != nil {
@@ -313,8 +310,8 @@ func TestOtherSessionsDoNotWait(t *testing.T) {
 	}
 }
 
-func TestWaitingEndsWithItsContext(t *testing.T) {
-	r, strong, services := three(t)
+func TestQueuedRequestsFailWhenCanceled(t *testing.T) {
+	r, strong, services := newTestRouter(t)
 	release := strong.Hold()
 	ctx, cancel := context.WithCancel(t.Context())
 	w := r.Submit(t.Context(), tiers.Txn{Session: 1, Ops: []tiers.Op{create("/x", "")}})
@@ -323,14 +320,14 @@ func TestWaitingEndsWithItsContext(t *testing.T) {
 	cancel()
 	for _, p := range []*tiers.Pending{read, write} {
 		if _, err := p.Wait(t.Context()); !errors.Is(err, tiers.ErrUnknownOutcome) || !errors.Is(err, context.Canceled) {
-			t.Errorf("%v", err)
+			t.Errorf("Wait() = %v, want ErrUnknownOutcome and context.Canceled", err)
 		}
 	}
 	release()
 	if _, err := services.Read(t.Context(), data("/services/1")); err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		t.Error(err)
 	}
-	do(t, r, create("/services/2", "")) // nothing is stuck
+	do(t, r, create("/services/2", "")) // the router is not blocked
 }
 
 type events struct{ got []string }
@@ -343,22 +340,22 @@ func (e *events) take() string {
 	return s
 }
 
-func TestWatchesOverTrees(t *testing.T) {
-	r, strong, services := three(t)
+func TestOnlyRecursiveWatchesSpanMountedTrees(t *testing.T) {
+	r, strong, services := newTestRouter(t)
 	w := new(events)
 	if err := r.AddWatch("/", tiers.ScopeRecursive, w); err != nil {
 		t.Fatal(err)
 	}
 	if !strong.HasWatch(w, "/", tiers.ScopeRecursive) || !services.HasWatch(w, "/", tiers.ScopeRecursive) || !r.HasWatch(w, "/", tiers.ScopeRecursive) {
-		t.Error("a recursive watch does not reach what is mounted below")
+		t.Error("the recursive watch was not set in the mounted tree")
 	}
 	do(t, r, create("/config", ""))
 	do(t, r, create("/services/a", ""))
 	if got := w.take(); got != "NodeCreated /config, NodeCreated /services/a" {
-		t.Errorf("events: %s", got)
+		t.Errorf("events = %s, want the creation of /config and /services/a", got)
 	}
 	if !r.Unwatch(w, "/", tiers.ScopeRecursive) || r.HasWatch(w, "/", tiers.ScopeAny) || r.Unwatch(w, "/", tiers.ScopeRecursive) {
-		t.Error("the watch is not removed once")
+		t.Error("Unwatch must remove the watch and return true only once")
 	}
 
 	if err := r.AddWatch("/a", tiers.ScopeRecursive, w); err != nil {
@@ -367,64 +364,63 @@ func TestWatchesOverTrees(t *testing.T) {
 	do(t, r, create("/services/b", ""))
 	do(t, r, create("/a/b/remote/c", ""))
 	if got := w.take(); got != "NodeCreated /a/b/remote/c" {
-		t.Errorf("events below /a: %s", got)
+		t.Errorf("events below /a = %s, want only the creation of /a/b/remote/c", got)
 	}
 	if err := r.AddWatch("/services", tiers.ScopePersistent, w); err != nil {
 		t.Fatal(err)
 	}
 	if strong.HasWatch(w, "/services", tiers.ScopeAny) {
-		t.Error("a watch on one znode is armed elsewhere")
+		t.Error("a non-recursive watch was also set in the strong tree")
 	}
 	if !r.Unwatch(w, "", tiers.ScopeAny) || r.HasWatch(w, "/a", tiers.ScopeAny) || r.HasWatch(w, "/services", tiers.ScopeAny) {
-		t.Error("not all watches are removed")
+		t.Error("Unwatch with ScopeAny left watches behind")
 	}
 }
 
-// A recursive watch that one tree refuses is armed in none.
-func TestWatchAllOrNone(t *testing.T) {
-	r, strong, services := three(t)
+func TestRecursiveWatchIsRolledBackIfOneTreeFails(t *testing.T) {
+	r, strong, services := newTestRouter(t)
 	services.Close()
 	w := new(events)
 	if err := r.AddWatch("/", tiers.ScopeRecursive, w); !errors.Is(err, tiers.ErrClosed) {
-		t.Errorf("%v", err)
+		t.Errorf("AddWatch() = %v, want ErrClosed", err)
 	}
 	if strong.HasWatch(w, "/", tiers.ScopeAny) {
-		t.Error("half of it is armed")
+		t.Error("the failed watch remains in the strong tree")
 	}
 }
 
-// touched counts.
-type touched struct {
+// touchCounter counts calls of Touch.
+type touchCounter struct {
 	*memtier.Tier
 	n int
 }
 
-func (c *touched) Touch(tiers.SessionID) { c.n++ }
+func (c *touchCounter) Touch(tiers.SessionID) { c.n++ }
 
-type sharing struct {
+type sharedTouchTier struct {
 	tiers.Tier
-	with *touched
+	with *touchCounter
 }
 
-func (s *sharing) TreeOf() tiers.Tier       { return s.with }
-func (s *sharing) Touch(id tiers.SessionID) { s.with.Touch(id) }
+func (s *sharedTouchTier) TreeOf() tiers.Tier       { return s.with }
+func (s *sharedTouchTier) Touch(id tiers.SessionID) { s.with.Touch(id) }
 
 func TestTouchReachesEveryTreeOnce(t *testing.T) {
-	a, b := &touched{Tier: memtier.New(memtier.Options{})}, &touched{Tier: memtier.New(memtier.Options{})}
+	a, b := &touchCounter{Tier: memtier.New(memtier.Options{})}, &touchCounter{Tier: memtier.New(memtier.Options{})}
 	defer a.Close()
 	defer b.Close()
-	r, err := tiers.NewRouter(a, tiers.Route{Prefix: "/b", Tier: b}, tiers.Route{Prefix: "/c", Tier: b}, tiers.Route{Prefix: "/d", Tier: &sharing{a, a}})
+	r, err := tiers.NewRouter(a, tiers.Route{Prefix: "/b", Tier: b}, tiers.Route{Prefix: "/c", Tier: b}, tiers.Route{Prefix: "/d", Tier: &sharedTouchTier{a, a}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Touch(1)
 	if a.n != 1 || b.n != 1 {
-		t.Errorf("touched %d and %d times", a.n, b.n)
+		t.Errorf("touched %d and %d times, want once each", a.n, b.n)
 	}
 }
 
 func TestReadDoesNotOvertakeQueuedWrite(t *testing.T) {
-	r, _, services := three(t)
+	r, _, services := newTestRouter(t)
 	do(t, r, create("/x", "old"))
 	release := services.Hold()
 	const session = 5

@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// What is about several trees is asked of all of them; what a mount hides is not told.
-func TestOverviewsOverTrees(t *testing.T) {
-	r, strong, services := three(t)
+// Descendant counts and ephemeral lists cover all trees, except znodes that a mount hides.
+func TestDescendantsAndEphemeralsSpanTrees(t *testing.T) {
+	r, strong, services := newTestRouter(t)
 	id, _ := tiers.NewSessionID(1, 1, 1)
 	for _, tier := range []tiers.Tier{strong, services} {
 		open := tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Minute}
@@ -34,31 +34,31 @@ func TestOverviewsOverTrees(t *testing.T) {
 	ephemeral(r, "/services/e")
 	ephemeral(r, "/servicesx")
 	ephemeral(r, "/a/b/remote/e")
-	// Below what the routes show: another tree's znodes in the same places.
+	// These znodes of the strong tree are hidden by the /services route.
 	do(t, strong, create("/services", ""), create("/services/hidden", ""))
 	ephemeral(strong, "/services/hidden/e")
 	do(t, r, create("/services/own", ""))
 	ephemeral(r, "/services/own/e")
 
-	ways := map[string]func(tiers.Query) (tiers.View, error){
+	readers := map[string]func(tiers.Query) (tiers.View, error){
 		"Read": func(q tiers.Query) (tiers.View, error) { return r.Read(t.Context(), q) },
 		"Follow": func(q tiers.Query) (tiers.View, error) {
 			after := services.Hold()
 			p := r.Submit(t.Context(), tiers.Txn{Session: id, Ops: []tiers.Op{set("/services/api", "1")}})
 			f := r.Follow(t.Context(), q, p)
 			if _, _, done := f.Result(); done {
-				t.Errorf("%+v did not wait for its place", q)
+				t.Errorf("%+v completed before the write that it follows", q)
 			}
 			after()
 			rec, err := f.Wait(t.Context())
 			return rec.View, err
 		},
 	}
-	for name, read := range ways {
+	for name, read := range readers {
 		for path, want := range map[string]int32{
 			"/zoo": 1, "/services": 4, "/services/own": 1, "/a": 5, "/a/b": 4, "/a/b/remote": 3, "/config": 1,
-			// zookeeper and its two, zoo and 1, a and b, config and its e, e, servicesx; the mount
-			// and three; the mount, api, e, own and its e
+			// The terms are the subtrees /zookeeper, /zoo, /a (own znodes) and /config; /e and
+			// /servicesx; and the mounts /a/b/remote and /services.
 			"/": 3 + 2 + 2 + 2 + 2 + 4 + 5, "": 20,
 		} {
 			if v, err := read(tiers.Query{Path: path, Want: tiers.WantDescendants}); err != nil || v.Count != want {
@@ -83,13 +83,13 @@ func TestOverviewsOverTrees(t *testing.T) {
 			}
 		}
 		if _, err := read(tiers.Query{Path: "/none", Want: tiers.WantDescendants}); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: descendants of /none = %v, want ErrNoNode", name, err)
 		}
 		services.SetUnavailable(tiers.ErrUnavailable)
 		if name == "Read" {
 			for _, want := range []tiers.Want{tiers.WantDescendants, tiers.WantEphemerals} {
 				if v, err := read(tiers.Query{Path: "/", Want: want, Session: id}); !errors.Is(err, tiers.ErrUnavailable) {
-					t.Errorf("a part is missing, and it tells %+v, %v", v, err)
+					t.Errorf("Read() with one tree unavailable = %+v, %v; want ErrUnavailable", v, err)
 				}
 			}
 		}

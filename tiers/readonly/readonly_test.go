@@ -15,18 +15,18 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// copyOf is a member's copy of the tree of `leader`, which lags until catchUp.
-type copyOf struct {
+// fakeReplica is a member's replica of the leader's tree. It lags until catchUp is called.
+type fakeReplica struct {
 	leader *memtier.Tier
 	local  *memtier.Tier
 
 	mu    sync.Mutex
-	log   []tiers.Txn // guarded by mu; what the leader took and the copy has not
-	fresh time.Time   // guarded by mu; zero: never caught up
+	log   []tiers.Txn // committed but not yet applied locally; guarded by mu
+	fresh time.Time   // zero until the first catchUp; guarded by mu
 }
 
-func newCopy(t *testing.T) *copyOf {
-	c := &copyOf{leader: memtier.New(memtier.Options{}), local: memtier.New(memtier.Options{})}
+func newFakeReplica(t *testing.T) *fakeReplica {
+	c := &fakeReplica{leader: memtier.New(memtier.Options{}), local: memtier.New(memtier.Options{})}
 	t.Cleanup(func() {
 		c.leader.Close()
 		c.local.Close()
@@ -34,8 +34,8 @@ func newCopy(t *testing.T) *copyOf {
 	return c
 }
 
-// write is one that another member took: the copy does not have it yet.
-func (c *copyOf) write(t *testing.T, ops ...tiers.Op) tiers.Zxid {
+// write commits ops on the leader without applying them to the replica.
+func (c *fakeReplica) write(t *testing.T, ops ...tiers.Op) tiers.Zxid {
 	t.Helper()
 	txn := tiers.Txn{Ops: ops}
 	r, err := tiers.Do(t.Context(), c.leader, txn)
@@ -48,7 +48,7 @@ func (c *copyOf) write(t *testing.T, ops ...tiers.Op) tiers.Zxid {
 	return r.Zxid
 }
 
-func (c *copyOf) catchUp(t *testing.T) {
+func (c *fakeReplica) catchUp(t *testing.T) {
 	t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,29 +61,31 @@ func (c *copyOf) catchUp(t *testing.T) {
 	c.log, c.fresh = nil, at
 }
 
-func (c *copyOf) ReadLocal(q tiers.Query) (tiers.View, error) {
+func (c *fakeReplica) ReadLocal(q tiers.Query) (tiers.View, error) {
 	q.AtLeast = 0
 	return c.local.Read(context.Background(), q)
 }
 
-func (c *copyOf) FollowLocal(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+func (c *fakeReplica) FollowLocal(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	return c.local.Follow(ctx, q, after)
 }
 
-func (c *copyOf) ReadPlaced(tiers.Query, *tiers.Pending) (tiers.View, bool, error) {
+func (c *fakeReplica) ReadPlaced(tiers.Query, *tiers.Pending) (tiers.View, bool, error) {
 	return tiers.View{}, false, nil
 }
 
-// Refusal refuses everything: it must not be called.
-func (c *copyOf) Refusal(*tiers.Txn) (tiers.Receipt, error) { return tiers.Receipt{}, tiers.ErrNoNode }
+// Refusal rejects every transaction, so that a test fails if the tier calls it.
+func (c *fakeReplica) Refusal(*tiers.Txn) (tiers.Receipt, error) {
+	return tiers.Receipt{}, tiers.ErrNoNode
+}
 
-func (c *copyOf) CaughtUp() (time.Time, bool) {
+func (c *fakeReplica) CaughtUp() (time.Time, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.fresh, !c.fresh.IsZero()
 }
 
-func (c *copyOf) WaitZxid(ctx context.Context, z tiers.Zxid) error {
+func (c *fakeReplica) WaitZxid(ctx context.Context, z tiers.Zxid) error {
 	_, err := c.local.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, AtLeast: z})
 	return err
 }
@@ -98,7 +100,7 @@ func set(path, data string) tiers.Op {
 
 func data(path string) tiers.Query { return tiers.Query{Path: path, Want: tiers.WantData} }
 
-// follow is Follow, as a read.
+// follow calls Follow and waits for the view.
 func follow(t *testing.T, tier tiers.Tier, q tiers.Query) (tiers.View, error) {
 	t.Helper()
 	r, err := tier.Follow(t.Context(), q, nil).Wait(t.Context())
@@ -110,53 +112,53 @@ func read(t *testing.T, tier tiers.Tier, q tiers.Query) (tiers.View, error) {
 	return tier.Read(t.Context(), q)
 }
 
-var ways = map[string]func(*testing.T, tiers.Tier, tiers.Query) (tiers.View, error){"Read": read, "Follow": follow}
+var readers = map[string]func(*testing.T, tiers.Tier, tiers.Query) (tiers.View, error){"Read": read, "Follow": follow}
 
-func TestAnswersFromTheCopyAndTellsItsAge(t *testing.T) {
+func TestReadsAreLocalAndReportStaleness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopy(t)
+		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{})
 		z := c.write(t, create("/x", "old"))
 		c.catchUp(t)
 		<-time.After(3 * time.Second)
 		c.write(t, set("/x", "new"))
-		for name, read := range ways {
+		for name, read := range readers {
 			v, err := read(t, tier, data("/x"))
 			if err != nil || string(v.Data) != "old" || v.Zxid != z || v.Staleness != 3*time.Second {
-				t.Errorf("%s: %q at %v, %v old, %v", name, v.Data, v.Zxid, v.Staleness, err)
+				t.Errorf("%s = %q at zxid %v with staleness %v, %v; want the old data, 3s stale", name, v.Data, v.Zxid, v.Staleness, err)
 			}
 			v, err = read(t, tier, tiers.Query{Path: "/y"})
 			if !errors.Is(err, tiers.ErrNoNode) || v.Staleness != 3*time.Second || v.Zxid != z {
-				t.Errorf("%s of what isn't there: %v old at %v, %v", name, v.Staleness, v.Zxid, err)
+				t.Errorf("%s of a missing znode = staleness %v at zxid %v, %v; want 3s and ErrNoNode", name, v.Staleness, v.Zxid, err)
 			}
 			q := data("/x")
 			q.Fresh = true
 			if v, err = read(t, tier, q); err != nil || string(v.Data) != "new" || v.Staleness != 0 {
-				t.Errorf("a fresh %s: %q, %v old, %v", name, v.Data, v.Staleness, err)
+				t.Errorf("fresh %s = %q with staleness %v, %v; want new with 0", name, v.Data, v.Staleness, err)
 			}
 		}
 		c.catchUp(t)
 		if v, err := tier.Read(t.Context(), data("/x")); err != nil || string(v.Data) != "new" || v.Staleness != 0 {
-			t.Errorf("after catching up: %q, %v old, %v", v.Data, v.Staleness, err)
+			t.Errorf("Read() after catching up = %q with staleness %v, %v; want new with 0", v.Data, v.Staleness, err)
 		}
 	})
 }
 
-func TestRefusesBeforeItHasCaughtUp(t *testing.T) {
-	c := newCopy(t)
+func TestReadsFailUntilFirstCatchUp(t *testing.T) {
+	c := newFakeReplica(t)
 	tier := readonly.New(c, c.leader, readonly.Options{})
 	c.write(t, create("/x", ""))
-	for name, read := range ways {
+	for name, read := range readers {
 		_, err := read(t, tier, data("/x"))
 		se := (*tiers.StaleError)(nil)
 		if !errors.As(err, &se) || !errors.Is(err, tiers.ErrStale) || se.Known || se.Path != "/x" {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s = %v, want a StaleError for /x with unknown staleness", name, err)
 		}
 	}
 	c.catchUp(t)
-	for name, read := range ways {
+	for name, read := range readers {
 		if _, err := read(t, tier, data("/x")); err != nil {
-			t.Errorf("%s after catching up: %v", name, err)
+			t.Errorf("%s after catching up = %v, want nil", name, err)
 		}
 	}
 }
@@ -172,52 +174,52 @@ func (r *recorder) Notify(ev tiers.Event) {
 	r.mu.Unlock()
 }
 
-func TestRefusesBeyondItsBound(t *testing.T) {
+func TestReadsFailBeyondMaxStaleness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopy(t)
+		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{MaxStaleness: 10 * time.Second})
 		if got := tier.Contract("/x"); got.Tier != "readonly" || got.Linearizable || got.MaxStaleness != 10*time.Second || !got.Multi || !got.ReplicatedZxids {
-			t.Errorf("contract %+v", got)
+			t.Errorf("Contract() = %+v, want readonly with MaxStaleness 10s, Multi and ReplicatedZxids", got)
 		}
 		c.write(t, create("/x", "1"))
 		c.catchUp(t)
 		<-time.After(10 * time.Second)
 		w := new(recorder)
-		for name, read := range ways {
+		for name, read := range readers {
 			if v, err := read(t, tier, data("/x")); err != nil || v.Staleness != 10*time.Second {
-				t.Errorf("%s at the bound: %v old, %v", name, v.Staleness, err)
+				t.Errorf("%s at the bound = staleness %v, %v; want 10s, nil", name, v.Staleness, err)
 			}
 		}
 		<-time.After(time.Millisecond)
-		for name, read := range ways {
+		for name, read := range readers {
 			q := data("/x")
 			q.Watch = &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}
 			_, err := read(t, tier, q)
 			se := (*tiers.StaleError)(nil)
 			if !errors.As(err, &se) || !se.Known || se.Staleness != 10*time.Second+time.Millisecond || se.Bound != 10*time.Second {
-				t.Errorf("%s beyond the bound: %v", name, err)
+				t.Errorf("%s beyond the bound = %v, want a StaleError of 10.001s with bound 10s", name, err)
 			}
 			q = data("/x")
 			q.Fresh = true
 			if _, err := read(t, tier, q); err != nil {
-				t.Errorf("a fresh %s is not bound: %v", name, err)
+				t.Errorf("fresh %s beyond the bound = %v, want nil", name, err)
 			}
 		}
 		if c.local.HasWatch(w, "/x", tiers.ScopeAny) {
-			t.Error("a refused read arms its watch")
+			t.Error("a rejected read set its watch")
 		}
 		c.catchUp(t)
-		for name, read := range ways {
+		for name, read := range readers {
 			if _, err := read(t, tier, data("/x")); err != nil {
-				t.Errorf("%s after catching up: %v", name, err)
+				t.Errorf("%s after catching up = %v, want nil", name, err)
 			}
 		}
 	})
 }
 
-func TestAtLeastWaits(t *testing.T) {
+func TestReadWaitsForAtLeastZxid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopy(t)
+		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{})
 		c.write(t, create("/x", "old"))
 		c.catchUp(t)
@@ -228,7 +230,7 @@ func TestAtLeastWaits(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := tier.Read(ctx, q); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a read of what the copy lacks: %v", err)
+			t.Errorf("Read() of an unapplied zxid = %v, want DeadlineExceeded", err)
 		}
 		got := make(chan string)
 		go func() {
@@ -238,47 +240,48 @@ func TestAtLeastWaits(t *testing.T) {
 		synctest.Wait()
 		c.catchUp(t)
 		if s := <-got; s != "new <nil>" {
-			t.Errorf("after catching up: %s", s)
+			t.Errorf("Read() after catching up = %s, want new <nil>", s)
 		}
 	})
 }
 
-// A Follow that may not answer from the copy asks the tier below, whose answer is newer.
-func TestFollowAtLeast(t *testing.T) {
-	c := newCopy(t)
+func TestFollowAtLeastFallsBackToOwningTier(t *testing.T) {
+	c := newFakeReplica(t)
 	tier := readonly.New(c, c.leader, readonly.Options{})
 	c.write(t, create("/x", "old"))
 	c.catchUp(t)
 	q := data("/x")
 	q.AtLeast = c.write(t, set("/x", "new"))
 	if v, err := follow(t, tier, q); err != nil || string(v.Data) != "new" {
-		t.Errorf("%q, %v", v.Data, err)
+		t.Errorf("Follow() = %q, %v; want new", v.Data, err)
 	}
 }
 
-// whole is a copy that never lags: the tree itself, as in a member that has all tiers.
-type whole struct{ *memtier.Tier }
+// currentReplica reads the tree itself, so it never lags.
+type currentReplica struct{ *memtier.Tier }
 
-func (w whole) ReadLocal(q tiers.Query) (tiers.View, error) { return w.Read(context.Background(), q) }
-func (w whole) FollowLocal(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+func (w currentReplica) ReadLocal(q tiers.Query) (tiers.View, error) {
+	return w.Read(context.Background(), q)
+}
+func (w currentReplica) FollowLocal(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	return w.Follow(ctx, q, after)
 }
-func (w whole) ReadPlaced(tiers.Query, *tiers.Pending) (tiers.View, bool, error) {
+func (w currentReplica) ReadPlaced(tiers.Query, *tiers.Pending) (tiers.View, bool, error) {
 	return tiers.View{}, false, nil
 }
-func (w whole) CaughtUp() (time.Time, bool) { return time.Now(), true }
-func (w whole) WaitZxid(ctx context.Context, z tiers.Zxid) error {
+func (w currentReplica) CaughtUp() (time.Time, bool) { return time.Now(), true }
+func (w currentReplica) WaitZxid(ctx context.Context, z tiers.Zxid) error {
 	_, err := w.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, AtLeast: z})
 	return err
 }
 
 func TestConformance(t *testing.T) {
-	for name, routed := range map[string]bool{"Alone": false, "Routed": true} {
+	for name, routed := range map[string]bool{"Standalone": false, "Routed": true} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test, Base: "/config", Histories: true, New: func(t *testing.T, _ int) *tiertest.Cluster {
 				strong := memtier.New(memtier.Options{Mounts: []string{"/config"}, Histories: 10})
 				t.Cleanup(strong.Close)
-				var tier tiers.Tier = readonly.New(whole{strong}, strong, readonly.Options{MaxStaleness: time.Minute})
+				var tier tiers.Tier = readonly.New(currentReplica{strong}, strong, readonly.Options{MaxStaleness: time.Minute})
 				if routed {
 					r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/config", Tier: tier})
 					if err != nil {
@@ -292,11 +295,11 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// Reads behind own writes, and behind such reads, keep their place.
-func TestFollowKeepsItsPlace(t *testing.T) {
+// Pipelined reads reflect exactly the writes submitted before them.
+func TestFollowKeepsRequestOrder(t *testing.T) {
 	strong := memtier.New(memtier.Options{})
 	defer strong.Close()
-	tier := readonly.New(whole{strong}, strong, readonly.Options{MaxStaleness: time.Minute})
+	tier := readonly.New(currentReplica{strong}, strong, readonly.Options{MaxStaleness: time.Minute})
 	release := strong.Hold()
 	last := tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{create("/x", "0")}})
 	var reads []*tiers.Pending
@@ -310,17 +313,17 @@ func TestFollowKeepsItsPlace(t *testing.T) {
 	for i, p := range reads {
 		r, err := p.Wait(t.Context())
 		if err != nil || string(r.View.Data) != fmt.Sprint(i/2) {
-			t.Errorf("read %d: %q, %v", i, r.View.Data, err)
+			t.Errorf("read %d = %q, %v; want %d", i, r.View.Data, err, i/2)
 		}
 	}
 }
 
-// One session's reads on both routes of a tree keep their place, also behind each other. The memory
-// tier refuses to follow what it does not know.
-func TestFollowOnBothRoutes(t *testing.T) {
+// A session's reads stay ordered across the strong and readonly routes of one tree. The in-memory
+// tier rejects a Follow after a Pending that it cannot order.
+func TestFollowKeepsRequestOrderAcrossRoutes(t *testing.T) {
 	strong := memtier.New(memtier.Options{Mounts: []string{"/config"}})
 	defer strong.Close()
-	r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/config", Tier: readonly.New(whole{strong}, strong, readonly.Options{})})
+	r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/config", Tier: readonly.New(currentReplica{strong}, strong, readonly.Options{})})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -338,16 +341,16 @@ func TestFollowOnBothRoutes(t *testing.T) {
 	for i, p := range reads {
 		rec, err := p.Wait(t.Context())
 		if err != nil || string(rec.View.Data) != fmt.Sprint(i/4) {
-			t.Errorf("read %d: %q, %v", i, rec.View.Data, err)
+			t.Errorf("read %d = %q, %v; want %d", i, rec.View.Data, err, i/4)
 		}
 	}
 }
 
-// A read's place is known to the tier below, too: it need not wait for the answer.
-func TestThePlaceOfAReadIsKnownBelow(t *testing.T) {
+// The owning tier orders a read after a readonly read without waiting for its response.
+func TestOwningTierCanFollowReadonlyRead(t *testing.T) {
 	strong := memtier.New(memtier.Options{})
 	defer strong.Close()
-	tier := readonly.New(whole{strong}, strong, readonly.Options{})
+	tier := readonly.New(currentReplica{strong}, strong, readonly.Options{})
 	release := strong.Hold()
 	last := tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{create("/x", "before")}})
 	for range 2 {
@@ -356,42 +359,42 @@ func TestThePlaceOfAReadIsKnownBelow(t *testing.T) {
 	tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/x", "after")}})
 	release()
 	if r, err := last.Wait(t.Context()); err != nil || string(r.View.Data) != "before" {
-		t.Errorf("%q, %v", r.View.Data, err)
+		t.Errorf("Follow() = %q, %v; want before", r.View.Data, err)
 	}
 }
 
-// A read that waited longer than its bound is refused, as nobody knows how old its answer is.
-func TestFollowCountsItsWaiting(t *testing.T) {
+// Queueing time counts toward staleness, since the age of the result is otherwise unknown.
+func TestFollowFailsAfterWaitingBeyondMaxStaleness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		strong := memtier.New(memtier.Options{})
 		defer strong.Close()
-		tier := readonly.New(whole{strong}, strong, readonly.Options{MaxStaleness: time.Second})
+		tier := readonly.New(currentReplica{strong}, strong, readonly.Options{MaxStaleness: time.Second})
 		release := strong.Hold()
 		p := tier.Follow(t.Context(), data("/"), nil)
 		<-time.After(2 * time.Second)
 		release()
 		if _, err := p.Wait(t.Context()); !errors.Is(err, tiers.ErrStale) {
-			t.Errorf("%v", err)
+			t.Errorf("Follow() = %v, want ErrStale", err)
 		}
 	})
 }
 
-func TestRoutedBesideItsTree(t *testing.T) {
+func TestReadonlyRouteSharesTreeWithStrongRoute(t *testing.T) {
 	strong := memtier.New(memtier.Options{})
 	defer strong.Close()
-	ro := readonly.New(whole{strong}, strong, readonly.Options{})
+	ro := readonly.New(currentReplica{strong}, strong, readonly.Options{})
 	r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/config", Tier: ro})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if v, err := r.Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantChildren}); err != nil || len(v.Children) != 1 || v.Stat.NumChildren != 1 {
-		t.Errorf("children of the root: %v, %+v, %v", v.Children, v.Stat, err)
+		t.Errorf("children of / = %v, %+v, %v; want one child and no mount point", v.Children, v.Stat, err)
 	}
 	if _, err := tiers.Do(t.Context(), r, tiers.Txn{Ops: []tiers.Op{create("/config", "1"), create("/locks", "2")}}); err != nil {
-		t.Errorf("a txn over both: %v", err)
+		t.Errorf("transaction across both routes = %v, want nil", err)
 	}
 	if v, err := r.Read(t.Context(), data("/config")); err != nil || string(v.Data) != "1" {
-		t.Errorf("%q, %v", v.Data, err)
+		t.Errorf("Read(/config) = %q, %v; want 1", v.Data, err)
 	}
 	w := new(recorder)
 	if err := r.AddWatch("/", tiers.ScopeRecursive, w); err != nil {
@@ -401,17 +404,16 @@ func TestRoutedBesideItsTree(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(w.events) != 1 || w.events[0].Type != tiers.NodeDataChanged {
-		t.Errorf("one change, events %v", w.events)
+		t.Errorf("events = %v, want one NodeDataChanged", w.events)
 	}
 	if !ro.HasWatch(w, "/", tiers.ScopeRecursive) || !r.Unwatch(w, "", tiers.ScopeAny) || r.HasWatch(w, "/", tiers.ScopeRecursive) {
-		t.Error("watches are not where they should be")
+		t.Error("the watch must be visible on the readonly tier and removable through the router")
 	}
 }
 
-// A write is not refused because the copy has not heard yet of the write before it.
-func TestACopyThatIsBehindRefusesNoWrite(t *testing.T) {
+func TestLaggingReplicaDoesNotRejectValidWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopy(t)
+		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{})
 		c.write(t, create("/old", ""))
 		c.catchUp(t)
@@ -419,18 +421,18 @@ func TestACopyThatIsBehindRefusesNoWrite(t *testing.T) {
 		c.write(t, tiers.Op{Kind: tiers.OpDelete, Path: "/old", Version: -1})
 		for _, op := range []tiers.Op{set("/new", "1"), create("/new/x", ""), create("/old", "")} {
 			if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
-				t.Errorf("%v %s: %v", op.Kind, op.Path, err)
+				t.Errorf("%v %s = %v, want nil", op.Kind, op.Path, err)
 			}
 		}
 		if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{create("/old", "")}}); !errors.Is(err, tiers.ErrNodeExists) {
-			t.Error(err)
+			t.Errorf("second create of /old = %v, want ErrNodeExists", err)
 		}
 	})
 }
 
 func TestRearmDependsOnPositionInsteadOfAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCopy(t)
+		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{MaxStaleness: time.Second})
 		applied := c.write(t, create("/x", "1"))
 		c.catchUp(t)

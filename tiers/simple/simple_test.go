@@ -11,17 +11,17 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// memory is a store, and may fail.
-type memory struct {
+// faultyStore is an in-memory Store with injectable errors.
+type faultyStore struct {
 	znodes map[string]simple.Znode
 	fails  map[string]error // by method and path
 }
 
-func newMemory() *memory {
-	return &memory{make(map[string]simple.Znode), make(map[string]error)}
+func newFaultyStore() *faultyStore {
+	return &faultyStore{make(map[string]simple.Znode), make(map[string]error)}
 }
 
-func (m *memory) Get(path string) (simple.Znode, error) {
+func (m *faultyStore) Get(path string) (simple.Znode, error) {
 	z, ok := m.znodes[path]
 	if !ok {
 		return z, tiers.ErrNoNode
@@ -29,7 +29,7 @@ func (m *memory) Get(path string) (simple.Znode, error) {
 	return z, m.fails["Get "+path]
 }
 
-func (m *memory) Set(path string, z simple.Znode) error {
+func (m *faultyStore) Set(path string, z simple.Znode) error {
 	if err := m.fails["Set "+path]; err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (m *memory) Set(path string, z simple.Znode) error {
 	return nil
 }
 
-func (m *memory) Delete(path string) error {
+func (m *faultyStore) Delete(path string) error {
 	if err := m.fails["Delete "+path]; err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (m *memory) Delete(path string) error {
 	return nil
 }
 
-func open(t *testing.T, prefix string, m *memory) *simple.Tier {
+func open(t *testing.T, prefix string, m *faultyStore) *simple.Tier {
 	t.Helper()
 	tier, err := simple.New("memory", prefix, m)
 	if err != nil {
@@ -63,11 +63,11 @@ func TestConformance(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test, Base: base, New: cluster})
 		})
 	}
-	run("Alone", "", func(t *testing.T) tiers.Tier { return open(t, "/", newMemory()) })
+	run("Standalone", "", func(t *testing.T) tiers.Tier { return open(t, "/", newFaultyStore()) })
 	run("Mounted", "/own/files", func(t *testing.T) tiers.Tier {
 		root := memtier.New(memtier.Options{})
 		t.Cleanup(root.Close)
-		own := open(t, "/own/files", newMemory())
+		own := open(t, "/own/files", newFaultyStore())
 		r, err := tiers.NewRouter(root, tiers.Route{Prefix: "/own/files", Tier: own})
 		if err != nil {
 			t.Fatal(err)
@@ -89,8 +89,8 @@ func try(t *testing.T, tier tiers.Tier, kind tiers.OpKind, path string) error {
 	})
 }
 
-func TestOpensWhatIsStored(t *testing.T) {
-	m := newMemory()
+func TestNewLoadsExistingStore(t *testing.T) {
+	m := newFaultyStore()
 	before := open(t, "/own", m)
 	if err := try(t, before, tiers.OpCreate, "/own/x"); err != nil {
 		t.Fatal(err)
@@ -98,28 +98,28 @@ func TestOpensWhatIsStored(t *testing.T) {
 	tier := open(t, "/own", m)
 	v, err := tier.Read(t.Context(), tiers.Query{Path: "/own", Want: tiers.WantChildren})
 	if err != nil || len(v.Children) != 1 || v.Children[0] != "x" {
-		t.Errorf("%+v, %v", v, err)
+		t.Errorf("Read(/own) = %+v, %v; want the child x", v, err)
 	}
 	if _, err := simple.New("memory", "own/", m); err == nil {
-		t.Error("a bad prefix is taken")
+		t.Error("New accepted an invalid prefix")
 	}
 	broken := errors.New("broken")
 	m.fails["Get /own"] = broken
 	if _, err := simple.New("memory", "/own", m); !errors.Is(err, broken) {
-		t.Errorf("opened over a store that fails: %v", err)
+		t.Errorf("New() with a failing store = %v, want the store's error", err)
 	}
 }
 
-func TestLimits(t *testing.T) {
-	tier := open(t, "/", newMemory())
+func TestDataSizeAndDepthLimits(t *testing.T) {
+	tier := open(t, "/", newFaultyStore())
 	big := tiers.Op{Kind: tiers.OpCreate, Path: "/x", ACL: tiers.OpenACL}
 	big.Data = make([]byte, simple.MaxData+1)
 	if err := do(t, tier, big); !errors.Is(err, tiers.ErrTooLarge) {
-		t.Errorf("too much data: %v", err)
+		t.Errorf("create with MaxData+1 bytes = %v, want ErrTooLarge", err)
 	}
 	big.Data = big.Data[1:]
 	if err := do(t, tier, big); err != nil {
-		t.Errorf("the most data: %v", err)
+		t.Errorf("create with MaxData bytes = %v, want nil", err)
 	}
 	path := ""
 	for range tiers.MaxDepth {
@@ -129,24 +129,23 @@ func TestLimits(t *testing.T) {
 		}
 	}
 	if err := try(t, tier, tiers.OpCreate, path+"/abc"); !errors.Is(err, tiers.ErrBadArguments) {
-		t.Errorf("too deep: %v", err)
+		t.Errorf("create below MaxDepth = %v, want ErrBadArguments", err)
 	}
 }
 
-// What a failure of the store leaves can be mended by the same request again.
-func TestFailuresOfTheStore(t *testing.T) {
-	m := newMemory()
+func TestRetrySucceedsAfterStoreFailure(t *testing.T) {
+	m := newFaultyStore()
 	tier := open(t, "/", m)
 	full := errors.New("full")
 	step := func(call string, kind tiers.OpKind, path string) {
 		t.Helper()
 		m.fails[call] = full
 		if err := try(t, tier, kind, path); !errors.Is(err, full) {
-			t.Errorf("%s fails, and %v %s tells %v", call, kind, path, err)
+			t.Errorf("with %s failing, %v %s = %v, want the store's error", call, kind, path, err)
 		}
 		delete(m.fails, call)
 		if err := try(t, tier, kind, path); err != nil {
-			t.Errorf("%v %s again, after %s failed: %v", kind, path, call, err)
+			t.Errorf("retry of %v %s after %s failed = %v, want nil", kind, path, call, err)
 		}
 	}
 	step("Set /x", tiers.OpCreate, "/x")
@@ -156,44 +155,42 @@ func TestFailuresOfTheStore(t *testing.T) {
 	step("Delete /x", tiers.OpDelete, "/x")
 	v, err := tier.Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantChildren})
 	if err != nil || len(v.Children) != 0 || v.Stat.NumChildren != 0 {
-		t.Errorf("%+v, %v", v, err)
+		t.Errorf("Read(/) = %+v, %v; want no children", v, err)
 	}
 }
 
-// A watch that a client had before it reconnected is armed again only if the client has missed
-// nothing.
-func TestRearm(t *testing.T) {
+func TestRearmSucceedsOnlyWithoutMissedChange(t *testing.T) {
 	const data, children = tiers.ScopeData, tiers.ScopeChildren
-	there := tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 5, Pzxid: 7}}
-	unordered := tiers.View{Stat: there.Stat}
+	existing := tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 5, Pzxid: 7}}
+	unordered := tiers.View{Stat: existing.Stat}
 	for _, x := range []struct {
 		view    tiers.View
 		scope   tiers.Scope
 		since   tiers.Zxid
-		gone    bool
-		missing bool // when the client last looked
+		deleted bool
+		missing bool // at the client's last read
 		armed   bool
 	}{
-		{there, data, 5, false, false, true}, {there, data, 4, false, false, false},
-		{there, children, 7, false, false, true}, {there, children, 6, false, false, false},
-		{there, data, 9, false, true, false}, {unordered, data, 9, false, false, false},
+		{existing, data, 5, false, false, true}, {existing, data, 4, false, false, false},
+		{existing, children, 7, false, false, true}, {existing, children, 6, false, false, false},
+		{existing, data, 9, false, true, false}, {unordered, data, 9, false, false, false},
 		{tiers.View{Zxid: 9}, data, 9, false, false, false},
 		{tiers.View{}, data, 0, true, true, true}, {tiers.View{}, data, 9, true, false, false},
 	} {
-		w, by := simple.NewWatches(), new(ear)
+		w, watcher := simple.NewWatches(), new(idleWatcher)
 		var err error
-		if x.gone {
+		if x.deleted {
 			err = tiers.ErrNoNode
 		}
 		w.Arm(&tiers.Query{Path: "/x", Watch: &tiers.WatchSpec{
-			Watcher: by, Scope: x.scope, Rearm: true, Since: x.since, ExpectMissing: x.missing,
+			Watcher: watcher, Scope: x.scope, Rearm: true, Since: x.since, ExpectMissing: x.missing,
 		}}, &x.view, err)
-		if x.view.Armed != x.armed || w.HasWatch(by, "/x", x.scope) != x.armed {
-			t.Errorf("%+v: not so", x)
+		if x.view.Armed != x.armed || w.HasWatch(watcher, "/x", x.scope) != x.armed {
+			t.Errorf("%+v: Armed = %v, want %v for both the view and HasWatch", x, x.view.Armed, x.armed)
 		}
 	}
 }
 
-type ear struct{ _ byte }
+type idleWatcher struct{ _ byte }
 
-func (*ear) Notify(tiers.Event) {}
+func (*idleWatcher) Notify(tiers.Event) {}

@@ -69,9 +69,9 @@ var acls = []test{
 				_, err := e.read(tiers.Query{Path: p, Want: want, Caller: eve})
 				e.wantError("a read by an unauthorized caller", err, tiers.ErrNoAuth)
 				_, err = e.read(tiers.Query{Path: p, Want: want, Caller: bob})
-				if may := perm == tiers.PermRead || (want == tiers.WantACL && perm == tiers.PermAdmin); may && err != nil {
+				if allowed := perm == tiers.PermRead || (want == tiers.WantACL && perm == tiers.PermAdmin); allowed && err != nil {
 					e.Errorf("read with Want %d failed for an authorized caller: %v", want, err)
-				} else if !may {
+				} else if !allowed {
 					e.wantError("a read with only the permission "+name, err, tiers.ErrNoAuth)
 				}
 				if _, err := e.read(tiers.Query{Path: p, Want: want, Caller: super}); err != nil {
@@ -83,7 +83,7 @@ var acls = []test{
 			}
 		}
 	}},
-	{name: "NoAuthComesFirst", run: func(e *env) {
+	{name: "ErrNoAuthTakesPrecedence", run: func(e *env) {
 		if !e.contract.ACLs {
 			return
 		}
@@ -103,7 +103,7 @@ var acls = []test{
 		e.fails(one(setACL(p, nil, anyVersion)), tiers.ErrInvalidACL)
 		e.do(set(p+"/b", "", anyVersion)) // ACLs are not inherited
 	}},
-	{name: "ACLsAreKept", run: func(e *env) {
+	{name: "ACLsAreStoredAndRedacted", run: func(e *env) {
 		if !e.contract.ACLs {
 			return
 		}
@@ -146,16 +146,16 @@ var acls = []test{
 			e.failsFor(tiers.Txn{Caller: bob, Ops: one(setACL(p, auth, version))}, tiers.ErrBadVersion)
 		}
 	}},
-	{name: "InvalidACLs", run: func(e *env) {
+	{name: "InvalidACLsAreRejected", run: func(e *env) {
 		if !e.contract.ACLs {
 			return
 		}
 		e.do(create(e.path("a"), nil, tiers.Persistent))
-		for _, who := range []tiers.Identity{
+		for _, identity := range []tiers.Identity{
 			{Scheme: "world", ID: "bob"}, {Scheme: "", ID: "anyone"}, {Scheme: "super", ID: ""}, {Scheme: "nonsense", ID: "x"},
 			{Scheme: "digest", ID: "nocolon"}, {Scheme: "digest", ID: "a:b:c"}, {Scheme: "ip", ID: "nowhere"}, {Scheme: "ip", ID: "1.2.3.4/33"}, {Scheme: "auth"},
 		} {
-			acl := []tiers.ACL{{Perms: tiers.PermAll, Who: who}}
+			acl := []tiers.ACL{{Perms: tiers.PermAll, Who: identity}}
 			op := create(e.path("x"), nil, tiers.Persistent)
 			op.ACL = acl
 			e.fails(one(op), tiers.ErrInvalidACL)

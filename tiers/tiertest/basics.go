@@ -14,17 +14,17 @@ var basics = []test{
 		}
 		r := e.do(create(p, []byte("1"), tiers.Persistent))
 		if r.Results[0].Path != p || r.Results[0].Stat.DataLength != 1 || r.Results[0].Err != nil {
-			e.Errorf("create: %+v", r.Results[0])
+			e.Errorf("create result = %+v, want the path and DataLength 1", r.Results[0])
 		}
 		if got := e.data(p); got != "1" {
-			e.Errorf("read %q", got)
+			e.Errorf("read %q, want 1", got)
 		}
 		r = e.do(set(p, "23", anyVersion))
 		if r.Results[0].Stat.DataLength != 2 {
-			e.Errorf("set: %+v", r.Results[0])
+			e.Errorf("setData result = %+v, want DataLength 2", r.Results[0])
 		}
 		if got := e.data(p); got != "23" {
-			e.Errorf("read %q", got)
+			e.Errorf("read %q, want 23", got)
 		}
 		e.do(remove(p, anyVersion))
 		if e.exists(p) {
@@ -32,7 +32,7 @@ var basics = []test{
 		}
 		e.do(create(p, []byte("4"), tiers.Persistent))
 		if got := e.data(p); got != "4" {
-			e.Errorf("the recreated znode has unexpected data %q", got)
+			e.Errorf("the recreated znode has data %q, want 4", got)
 		}
 	}},
 	{name: "NullIsNotEmpty", run: func(e *env) {
@@ -42,7 +42,7 @@ var basics = []test{
 			check := func(how string) {
 				v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 				if !bytes.Equal(v.Data, data) || (v.Data == nil) != (data == nil) || int(v.Stat.DataLength) != len(data) {
-					e.Errorf("%s %s: %#v, length %d", name, how, v.Data, v.Stat.DataLength)
+					e.Errorf("%s data (%s) = %#v with length %d, want %#v", name, how, v.Data, v.Stat.DataLength, data)
 				}
 			}
 			check("created")
@@ -64,17 +64,17 @@ var basics = []test{
 		e.children(p, "B", "a", "ab", "c")
 		e.children(p+"/a", "below")
 		if n := e.stat(p).NumChildren; n != 4 {
-			e.Errorf("the stat reports an unexpected %d children", n)
+			e.Errorf("NumChildren = %d, want 4", n)
 		}
 	}},
-	{name: "OnlyWhatWasWanted", run: func(e *env) {
+	{name: "ReadReturnsOnlyRequestedFields", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, []byte("data"), tiers.Persistent))
 		e.do(create(p+"/c", nil, tiers.Persistent))
 		for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren, tiers.WantACL} {
 			v := e.mustRead(tiers.Query{Path: p, Want: want})
 			if (v.Data != nil) != (want == tiers.WantData) || (v.Children != nil) != (want == tiers.WantChildren) || (v.ACL != nil) != (want == tiers.WantACL) {
-				e.Errorf("want %d: %+v", want, v)
+				e.Errorf("read with Want %d = %+v, want only the requested field", want, v)
 			}
 			if v.Stat.DataLength != 4 || v.Stat.NumChildren != 1 {
 				e.Errorf("read with Want %d returned the wrong stat %+v", want, v.Stat)
@@ -96,7 +96,7 @@ var basics = []test{
 			}
 		}
 	}},
-	{name: "TheCallersBytesStayTheirs", run: func(e *env) {
+	{name: "ReadResultsAreNotModifiedLater", run: func(e *env) {
 		p := e.path("a")
 		data := []byte("1234")
 		e.do(create(p, data, tiers.Persistent))

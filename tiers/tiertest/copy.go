@@ -98,7 +98,7 @@ func (c *Copy) renew(parts []uint32) {
 
 // Follow applies batches from f until the stop condition, which is checked after each complete
 // batch, returns true. It returns any error from the feed or from Take.
-func (c *Copy) Follow(ctx context.Context, f tiers.Feed, enough func() bool) error {
+func (c *Copy) Follow(ctx context.Context, f tiers.Feed, done func() bool) error {
 	for {
 		b, err := f.Next(ctx)
 		if err != nil {
@@ -107,7 +107,7 @@ func (c *Copy) Follow(ctx context.Context, f tiers.Feed, enough func() bool) err
 		if err := c.Take(b); err != nil {
 			return err
 		}
-		if b.Complete && enough() {
+		if b.Complete && done() {
 			return nil
 		}
 	}

@@ -99,7 +99,7 @@ func (e *env) doAt(member int, s tiers.SessionID, ops ...tiers.Op) tiers.Receipt
 		e.Fatalf("%s at member %d: %v", txnString(&txn), member, err)
 	}
 	if len(r.Results) != len(ops) {
-		e.Fatalf("%s: %d results", txnString(&txn), len(r.Results))
+		e.Fatalf("%s returned %d results, want %d", txnString(&txn), len(r.Results), len(ops))
 	}
 	return r
 }
@@ -118,10 +118,10 @@ func (e *env) failsFor(txn tiers.Txn, want ...error) {
 
 // wantError checks that err matches one of the wanted errors and has the error type that package
 // tiers documents.
-func (e *env) wantError(what string, err error, want ...error) {
+func (e *env) wantError(operation string, err error, want ...error) {
 	e.Helper()
 	if !slices.ContainsFunc(want, func(w error) bool { return errors.Is(err, w) }) {
-		e.Errorf("%s: %v, want %v", what, err, want)
+		e.Errorf("%s: %v, want %v", operation, err, want)
 		return
 	}
 	var (
@@ -130,16 +130,15 @@ func (e *env) wantError(what string, err error, want ...error) {
 		stale    *tiers.StaleError
 	)
 	if !errors.As(err, &op) && !errors.As(err, &contract) && !errors.As(err, &stale) && !errors.Is(err, tiers.ErrUnknownOutcome) {
-		e.Errorf("%s: error %v does not identify the operation and path", what, err)
+		e.Errorf("%s: error %v does not identify the operation and path", operation, err)
 	}
 	if errors.As(err, &contract) && (contract.Tier == "" || contract.What == "" || contract.Hint == "") {
-		e.Errorf("%s: the ContractError lacks a tier, an operation or a hint: %+v", what, contract)
+		e.Errorf("%s: the ContractError lacks a tier, an operation or a hint: %+v", operation, contract)
 	}
 }
 
-// offered returns its first argument, which says whether the tier's contract supports a feature. If
-// it does not, offered first checks that txn, which uses the feature, is rejected with a
-// ContractError.
+// offered returns feature, which reports whether the tier's contract supports a feature. If it does
+// not, offered first checks that txn, which uses the feature, is rejected with a ContractError.
 func (e *env) offered(feature bool, txn tiers.Txn) bool {
 	e.Helper()
 	if !feature {
@@ -200,7 +199,7 @@ func (e *env) children(path string, want ...string) {
 	e.Helper()
 	v := e.mustRead(tiers.Query{Path: path, Want: tiers.WantChildren})
 	if !slices.Equal(v.Children, want) || int(v.Stat.NumChildren) != len(want) {
-		e.Errorf("children of %s: %v (the stat says %d), want %v", path, v.Children, v.Stat.NumChildren, want)
+		e.Errorf("children of %s = %v with NumChildren %d, want %v", path, v.Children, v.Stat.NumChildren, want)
 	}
 }
 
@@ -222,7 +221,7 @@ func (e *env) eventually(member int, q tiers.Query, ok func(tiers.View, error) b
 		if e.ctx.Err() == nil && ok(v, err) {
 			return
 		}
-		if isOne(err, tiers.ErrUnavailable, tiers.ErrStale, tiers.ErrNoHistory) {
+		if isAnyOf(err, tiers.ErrUnavailable, tiers.ErrStale, tiers.ErrNoHistory) {
 			// No event signals that a member has become available, so poll.
 			select {
 			case <-time.After(10 * time.Millisecond):

@@ -106,7 +106,7 @@ func (c *Copy) number(path string) int {
 // checkFeedDuringWrites reads a change feed while a writer runs concurrently, until the stop
 // condition is true. It runs the given check after each complete batch.
 func (e *env) checkFeedDuringWrites(
-	write func(), enough func(*Copy) bool, check func(*Copy) error,
+	write func(), done func(*Copy) bool, check func(*Copy) error,
 ) {
 	e.Helper()
 	var c Copy
@@ -118,7 +118,7 @@ func (e *env) checkFeedDuringWrites(
 				e.Error(err)
 				return true
 			}
-			return enough(&c)
+			return done(&c)
 		})
 		if err != nil {
 			e.Error(err)
@@ -147,7 +147,7 @@ func requireFeeder(run func(*env)) func(*env) {
 }
 
 var feeds = []test{
-	{name: "FeedOfFirstState", run: requireFeeder(func(e *env) {
+	{name: "FeedDeliversInitialState", run: requireFeeder(func(e *env) {
 		e.populate(e.path("a"), 3)
 		e.populate(e.path("a/1/b"), 2)
 		for _, p := range []string{e.base, e.path("a"), e.path("a/1/b/0"), e.path("nothing")} {
@@ -155,7 +155,7 @@ var feeds = []test{
 			e.awaitConvergence(&c, e.feed(0, c.Query(p, nil, false)), 0, p, nil)
 		}
 	})},
-	{name: "FeedTellsInOrder", run: requireFeeder(func(e *env) {
+	{name: "FeedPreservesWriteOrder", run: requireFeeder(func(e *env) {
 		const writes = 100
 		a, b := e.path("a"), e.path("b")
 		e.do(create(a, []byte("0"), tiers.Persistent))
@@ -172,7 +172,7 @@ var feeds = []test{
 			return nil
 		})
 	})},
-	{name: "FeedTellsWholeTxns", run: requireFeeder(func(e *env) {
+	{name: "FeedDeliversTxnsAtomically", run: requireFeeder(func(e *env) {
 		if !e.contract.Multi {
 			return
 		}
@@ -189,12 +189,12 @@ var feeds = []test{
 			}
 		}, func(c *Copy) bool { return c.number(a) == txns }, func(c *Copy) error {
 			if n := c.number(a); n != c.number(b) || n%2 == 1 != (c.number(odd) >= 0) {
-				return fmt.Errorf("torn: %d, %d, %d", n, c.number(b), c.number(odd))
+				return fmt.Errorf("the feed exposed part of a transaction: a = %d, b = %d, odd = %d", n, c.number(b), c.number(odd))
 			}
 			return nil
 		})
 	})},
-	{name: "FeedOfDeletions", run: requireFeeder(func(e *env) {
+	{name: "FeedDeliversDeletions", run: requireFeeder(func(e *env) {
 		e.populate(e.path("a"), 3)
 		e.populate(e.path("b"), 1)
 		var c Copy
@@ -211,7 +211,7 @@ var feeds = []test{
 		e.do(create(e.path("b"), []byte("another"), tiers.Persistent))
 		e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
 	})},
-	{name: "FeedOfEphemerals", run: requireFeeder(func(e *env) {
+	{name: "FeedRemovesEphemeralsOfClosedSession", run: requireFeeder(func(e *env) {
 		if !e.contract.Ephemeral {
 			return
 		}
@@ -225,7 +225,7 @@ var feeds = []test{
 			e.Errorf("the closed session's ephemeral znodes remain in the feed: %v", c.Znodes)
 		}
 	})},
-	{name: "FeedShowsWhatMayBeRead", run: requireFeeder(func(e *env) {
+	{name: "FeedIsFilteredByACL", run: requireFeeder(func(e *env) {
 		if !e.contract.ACLs {
 			return
 		}
@@ -258,7 +258,7 @@ var feeds = []test{
 			}
 		}
 	})},
-	{name: "FeedContinues", run: requireFeeder(func(e *env) {
+	{name: "FeedResumesFromPosition", run: requireFeeder(func(e *env) {
 		e.populate(e.path("a"), 200)
 		var c Copy
 		f := e.feed(0, c.Query(e.base, nil, false))
@@ -274,38 +274,38 @@ var feeds = []test{
 			// changes twice. A cache that is fed by another cache may lag and report each step
 			// separately.
 			if e.awaitConvergence(&c, f, 0, e.base, nil); len(c.Paths) > 3 || c.Told > 5 {
-				e.Errorf("the feed reported %v in %d changes", c.Paths, c.Told)
+				e.Errorf("the feed reported %v in %d changes, want at most 3 paths in 5 changes", c.Paths, c.Told)
 			}
 		}
 	})},
-	{name: "FeedComparesCopies", run: requireFeeder(func(e *env) {
+	{name: "FeedRepairsCacheByDigest", run: requireFeeder(func(e *env) {
 		const znodes = 500
 		e.populate(e.path("a"), znodes)
 		var c Copy
 		e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
-		for i, harm := range []func(){
+		for i, corrupt := range []func(){
 			func() {},
 			func() { delete(c.Znodes, e.path("a/3")) },
 			func() { c.Znodes[e.path("more")] = tiers.Change{Path: e.path("more")} },
 			func() { c.Znodes[e.path("a/7")] = tiers.Change{Path: e.path("a/7")} },
 			func() { c.Znodes = nil },
 		} {
-			harm()
-			most := znodes / 4
+			corrupt()
+			limit := znodes / 4
 			switch {
 			case i == 0:
-				most = 0
+				limit = 0
 			case c.Znodes == nil:
-				most = znodes + 2
+				limit = znodes + 2
 			}
 			c.Told = 0
 			e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, true)), 0, e.base, nil)
-			if c.Told > most {
-				e.Errorf("the feed resent %d znodes to repair corruption case %d", c.Told, i)
+			if c.Told > limit {
+				e.Errorf("the feed resent %d znodes to repair corruption case %d, want at most %d", c.Told, i, limit)
 			}
 		}
 	})},
-	{name: "FeedForSlowReader", run: requireFeeder(func(e *env) {
+	{name: "FeedCoalescesChangesForSlowReader", run: requireFeeder(func(e *env) {
 		const writes, znodes = 2000, 5
 		e.populate(e.path("a"), znodes)
 		var c Copy
@@ -316,10 +316,10 @@ var feeds = []test{
 			e.do(set(fmt.Sprint(e.path("a"), "/", i%znodes), strconv.Itoa(i), anyVersion))
 		}
 		if e.awaitConvergence(&c, f, 0, e.base, nil); c.Told > writes/2 {
-			e.Errorf("after %d writes to %d znodes, the feed delivered %d changes", writes, znodes, c.Told)
+			e.Errorf("after %d writes to %d znodes, the feed delivered %d changes, want at most %d", writes, znodes, c.Told, writes/2)
 		}
 	})},
-	{name: "FeedEnds", run: requireFeeder(func(e *env) {
+	{name: "FeedFailsOnCancelCloseAndInvalidQuery", run: requireFeeder(func(e *env) {
 		f := e.feed(0, tiers.FeedQuery{Path: e.base})
 		ctx, cancel := context.WithCancel(e.ctx)
 		cancel()
@@ -344,11 +344,11 @@ var feeds = []test{
 				f.Close()
 			}
 			if !errors.Is(err, tiers.ErrBadArguments) {
-				e.Errorf("%q, a digest of %d parts: %v", q.Path, len(q.Have), err)
+				e.Errorf("feed of %q with %d digest buckets = %v, want ErrBadArguments", q.Path, len(q.Have), err)
 			}
 		}
 	})},
-	{name: "FeedContinuesElsewhere", members: 3, run: requireFeeder(func(e *env) {
+	{name: "FeedResumesOnAnotherMember", members: 3, run: requireFeeder(func(e *env) {
 		const znodes = 300
 		e.populate(e.path("a"), znodes)
 		var c Copy
@@ -361,16 +361,16 @@ var feeds = []test{
 			c.Told = 0
 			at := (i + 1) % 3
 			e.awaitConvergence(&c, e.feed(at, c.Query(e.base, nil, false)), at, e.base, nil)
-			most := znodes / 4
+			limit := znodes / 4
 			if e.contract.ReplicatedZxids {
-				most = 1
+				limit = 1
 			}
-			if c.Told > most {
-				e.Errorf("another member's feed resent %d znodes after one change", c.Told)
+			if c.Told > limit {
+				e.Errorf("another member's feed resent %d znodes after one change, want at most %d", c.Told, limit)
 			}
 		}
 	})},
-	{name: "FeedIsAsFreshAsItSays", members: 3, run: requireFeeder(func(e *env) {
+	{name: "FeedNeverOverstatesFreshness", members: 3, run: requireFeeder(func(e *env) {
 		p := e.path("a")
 		e.do(create(p, []byte("0"), tiers.Persistent))
 		e.expectOnAllMembers(p, "0")

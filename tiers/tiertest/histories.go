@@ -21,13 +21,13 @@ func (e *env) retainedVersions(member int, path string) (numbers []int64, list [
 }
 
 var histories = []test{
-	{name: "HistoryKeepsWhatWasReplaced", members: 1, run: keepsVersions},
-	{name: "HistoryIsTheSameAtAllMembers", members: 3, run: keepsVersions},
+	{name: "HistoryRetainsPreviousVersions", members: 1, run: checkVersionHistory},
+	{name: "HistoryIsTheSameAtAllMembers", members: 3, run: checkVersionHistory},
 }
 
-// keepsVersions modifies a znode in every possible way, through all members, and checks its version
+// checkVersionHistory modifies a znode in every possible way, through all members, and checks its version
 // history.
-func keepsVersions(e *env) {
+func checkVersionHistory(e *env) {
 	e.eventually(0, tiers.Query{Path: e.base, Want: tiers.WantHistory},
 		func(_ tiers.View, err error) bool { return err == nil })
 	p := e.path("doc")

@@ -78,7 +78,7 @@ var members = []test{
 			}
 		}
 	}},
-	{name: "WatchesHearOtherMembers", members: 3, run: func(e *env) {
+	{name: "WatchesFireForWritesOnOtherMembers", members: 3, run: func(e *env) {
 		p := e.path("a")
 		recorders := make([]*recorder, len(e.Members))
 		for i, m := range e.Members {
@@ -98,7 +98,7 @@ var members = []test{
 				"NodeCreated a", "NodeDataChanged a", "NodeDeleted a")
 		}
 	}},
-	{name: "EphemeralsEndEverywhere", members: 3, run: func(e *env) {
+	{name: "CloseSessionDeletesEphemeralsOnAllMembers", members: 3, run: func(e *env) {
 		if !e.contract.Ephemeral {
 			return
 		}
@@ -123,10 +123,10 @@ var members = []test{
 		s.do(create(p, []byte("1"), tiers.Ephemeral))
 		e.expectOnAllMembers(p, "1")
 
-		moved := &session{e: e, member: 1, id: s.id, cut: make(chan error, 2)}
+		moved := &session{e: e, member: 1, id: s.id, lost: make(chan error, 2)}
 		if table := e.Members[1].Sessions; table != nil {
 			var err error
-			if moved.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(err error) { moved.cut <- err }); err != nil {
+			if moved.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(err error) { moved.lost <- err }); err != nil {
 				e.Fatal(err)
 			}
 			e.expectSessionLoss(s, tiers.ErrSessionMoved)
@@ -149,7 +149,7 @@ var members = []test{
 			}
 		}
 	}},
-	{name: "AllWriteAtOnce", members: 3, run: func(e *env) {
+	{name: "ConcurrentWritesOnAllMembers", members: 3, run: func(e *env) {
 		const each = 20
 		e.concurrently(len(e.Members), func(i int) error {
 			for j := range each {
@@ -165,7 +165,7 @@ var members = []test{
 			})
 		}
 	}},
-	{name: "CutOff", members: 3, run: func(e *env) {
+	{name: "PartitionedMemberFollowsContract", members: 3, run: func(e *env) {
 		if e.Partition == nil || e.Heal == nil {
 			return
 		}
@@ -208,7 +208,7 @@ var members = []test{
 		e.expectOnAllMembers(p, "before")
 		if v := e.mustRead(q); string(v.Data) != "before" || e.contract.Linearizable &&
 			v.Staleness != 0 {
-			e.Errorf("local read with a quorum: data %q, staleness %v", v.Data, v.Staleness)
+			e.Errorf("local read with a quorum = %q with staleness %v, want before (staleness 0 if linearizable)", v.Data, v.Staleness)
 		}
 		e.Partition()
 		e.doAt(1, 0, set(p, "after", anyVersion))
@@ -228,19 +228,19 @@ var members = []test{
 		}
 		ahead := q
 		ahead.AtLeast = v.Zxid + 1
-		for what, impossible := range map[string]tiers.Query{
+		for operation, impossible := range map[string]tiers.Query{
 			"a fresh read":                  {Path: p, Local: true, Fresh: true},
 			"a read of an uncommitted zxid": ahead,
 		} {
 			_, err := e.Members[0].Tier.Follow(e.ctx, impossible, nil).Wait(e.ctx)
-			e.wantError(what+" without a majority", err, tiers.ErrUnavailable)
+			e.wantError(operation+" without a majority", err, tiers.ErrUnavailable)
 		}
 		e.Heal()
 		e.eventually(0, q, func(v tiers.View, err error) bool { return err == nil && string(v.Data) == "after" })
 		e.expectEvents(w, "the end of the partition", "NodeDataChanged a")
 		e.do(set(p, "again", anyVersion))
 	}},
-	{name: "AMemberDies", members: 3, run: func(e *env) {
+	{name: "EphemeralsOfDeadMemberExpire", members: 3, run: func(e *env) {
 		if e.Kill == nil || !e.contract.Ephemeral {
 			return
 		}

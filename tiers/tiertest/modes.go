@@ -30,7 +30,7 @@ func sequencesPerMember(e *env, p string) {
 	}
 	got := e.session(0).do(create(p+"/e-", nil, tiers.EphemeralSequential)).Results[0]
 	if got.Stat.EphemeralOwner == 0 || !strings.HasPrefix(got.Path, p+"/e-") {
-		e.Errorf("created %+v", got)
+		e.Errorf("create result = %+v, want an ephemeral with the requested prefix", got)
 	}
 	e.fails(one(create(e.path("none/s-"), nil, tiers.PersistentSequential)), tiers.ErrNoNode)
 	e.fails(one(create(p+"/./s-", nil, tiers.PersistentSequential)), tiers.ErrNoNode, tiers.ErrBadArguments)
@@ -108,7 +108,7 @@ var modes = []test{
 		e.do(create(e.path("t/child"), nil, tiers.Persistent))
 		for _, name := range []string{"c", "t"} {
 			if s := e.stat(e.path(name)); s.EphemeralOwner != 0 || s.NumChildren != 1 {
-				e.Errorf("%s: %+v", name, s)
+				e.Errorf("stat of %s = %+v, want no owner and one child", name, s)
 			}
 		}
 		for _, d := range []time.Duration{0, -1, -time.Millisecond, tiers.MaxTTL + time.Millisecond} {
@@ -118,11 +118,11 @@ var modes = []test{
 		if e.contract.Sequential {
 			r := e.do(ttl(e.path("s-"), tiers.PersistentSequentialTTL, time.Hour))
 			if got := r.Results[0].Path; got != e.path("s-0000000004") {
-				e.Errorf("created %s", got)
+				e.Errorf("created %s, want s-0000000004", got)
 			}
 			r = e.do(create(e.path("c-"), nil, tiers.ContainerSequential))
 			if got := r.Results[0].Path; got != e.path("c-0000000005") {
-				e.Errorf("created %s", got)
+				e.Errorf("created %s, want c-0000000005", got)
 			}
 			e.do(create(e.path("c-0000000005/child"), nil, tiers.Persistent))
 		}
@@ -156,7 +156,7 @@ var versions = []test{
 		}
 		e.do(set(p, "any", anyVersion))
 		if got := e.data(p); got != "any" {
-			e.Errorf("read %q", got)
+			e.Errorf("read %q, want any", got)
 		}
 		e.do(remove(p, 6))
 		e.do(create(p, nil, tiers.Persistent))
@@ -183,7 +183,7 @@ var versions = []test{
 					if err == nil {
 						break
 					}
-					if !isOne(err, tiers.ErrBadVersion) {
+					if !isAnyOf(err, tiers.ErrBadVersion) {
 						return err
 					}
 				}

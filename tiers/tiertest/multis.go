@@ -36,7 +36,7 @@ var multis = []test{
 		}
 		v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 		if string(v.Data) != "2" || v.Stat.Version != 1 {
-			e.Errorf("read %q, %+v", v.Data, v.Stat)
+			e.Errorf("read %q with stat %+v, want 2 at version 1", v.Data, v.Stat)
 		}
 		e.children(p, "c")
 		if e.contract.ReplicatedZxids && (v.Stat.Czxid != r.Zxid || v.Stat.Mzxid != r.Zxid || v.Stat.Pzxid != r.Zxid || e.stat(p+"/c").Czxid != r.Zxid) {
@@ -44,7 +44,7 @@ var multis = []test{
 				r.Zxid, v.Stat)
 		}
 		if r.Results[0].Path != p || r.Results[5].Path != p+"/c" || r.Results[2].Stat.Version != 1 {
-			e.Errorf("results %+v", r.Results)
+			e.Errorf("results = %+v, want the created paths and version 1", r.Results)
 		}
 	}},
 	{name: "MultiFailure", run: func(e *env) {
@@ -71,7 +71,7 @@ var multis = []test{
 		}
 		want := []error{tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrNotEmpty, tiers.ErrNotTried}
 		if len(r.Results) != len(want) {
-			e.Fatalf("results %+v", r.Results)
+			e.Fatalf("results = %+v, want %d", r.Results, len(want))
 		}
 		for i, x := range r.Results {
 			if !errors.Is(x.Err, want[i]) {
@@ -98,16 +98,16 @@ var multis = []test{
 	}},
 	{name: "EmptyTxn", run: func(e *env) {
 		if r, err := e.try(tiers.Txn{}); err != nil || len(r.Results) != 0 {
-			e.Errorf("%+v, %v", r, err)
+			e.Errorf("empty transaction = %+v, %v; want no results and nil", r, err)
 		}
 	}},
-	{name: "FailuresLeaveTheQueueAlone", run: func(e *env) {
+	{name: "FailedTxnDoesNotAffectLaterTxn", run: func(e *env) {
 		p := e.path("a")
 		s := e.session(0)
 		bad := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, "", anyVersion))})
 		good := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))})
 		_, err := bad.Wait(e.ctx)
-		e.wantError("setData before the create in the same transaction", err, tiers.ErrNoNode)
+		e.wantError("setData before the create in the same session", err, tiers.ErrNoNode)
 		if _, err := good.Wait(e.ctx); err != nil {
 			e.Error(err)
 		}

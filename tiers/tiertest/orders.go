@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func isOne(err error, of ...error) bool {
+func isAnyOf(err error, of ...error) bool {
 	return slices.ContainsFunc(of, func(x error) bool { return errors.Is(err, x) })
 }
 
@@ -30,7 +30,7 @@ func (e *env) concurrently(n int, f func(i int) error) {
 }
 
 var orders = []test{
-	{name: "PipelinedReadsKeepTheirPlace", run: func(e *env) {
+	{name: "PipelinedReadsKeepRequestOrder", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		s := e.session(0)
@@ -49,7 +49,7 @@ var orders = []test{
 		for i, x := range reads {
 			r, err := x.Wait(e.ctx)
 			if err != nil || string(r.View.Data) != fmt.Sprint(i/2) {
-				e.Fatalf("read %d: %q, %v", i, r.View.Data, err)
+				e.Fatalf("read %d = %q, %v; want %d", i, r.View.Data, err, i/2)
 			}
 			if r.View.Zxid < z || r.Zxid < r.View.Zxid {
 				e.Fatalf("read %d returned zxid %v after zxid %v; the write's receipt has %v",
@@ -58,7 +58,7 @@ var orders = []test{
 			z = r.View.Zxid
 		}
 	}},
-	{name: "FollowWhatFailed", run: func(e *env) {
+	{name: "FollowAfterFailedRequest", run: func(e *env) {
 		p := e.path("a")
 		s := e.session(0)
 		bad := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(remove(p, anyVersion))})
@@ -98,7 +98,7 @@ var orders = []test{
 			return nil
 		})
 	}},
-	{name: "ManyAtOnce", run: func(e *env) {
+	{name: "ConcurrentReadsWritesAndWatches", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		w := newRecorder()
@@ -137,30 +137,30 @@ var orders = []test{
 			e.Errorf("%d events, want %d", n, workers*(each*2+(each+1)/2))
 		}
 	}},
-	{name: "SubmitWithAnEndedContext", run: func(e *env) {
+	{name: "CanceledSubmitKeepsSessionOrder", run: func(e *env) {
 		s := e.session(0)
-		ended, cancel := context.WithCancel(e.ctx)
+		canceled, cancel := context.WithCancel(e.ctx)
 		cancel()
 		for i := range 10 {
 			p := e.path(fmt.Sprint(i))
-			_, err := e.tier.Submit(ended, tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))}).Wait(e.ctx)
+			_, err := e.tier.Submit(canceled, tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))}).Wait(e.ctx)
 			if err != nil && !errors.Is(err, tiers.ErrUnknownOutcome) && !errors.Is(err, tiers.ErrUnavailable) {
 				e.Errorf("the transaction completed with the unexpected result %v", err)
 			}
 			// Once a later transaction of the session has completed, the earlier one has been
 			// applied or never will be.
 			e.doAt(0, s.id, create(e.path(fmt.Sprintf("%d-later", i)), nil, tiers.Persistent))
-			there := e.exists(p)
-			if err == nil && !there {
+			existed := e.exists(p)
+			if err == nil && !existed {
 				e.Error("an acknowledged write is missing")
 			}
 			e.doAt(0, s.id, create(e.path(fmt.Sprintf("%d-last", i)), nil, tiers.Persistent))
-			if e.exists(p) != there {
+			if e.exists(p) != existed {
 				e.Error("a transaction was applied after a later one of the same session")
 			}
 		}
 	}},
-	{name: "Prefix", run: func(e *env) {
+	{name: "PrefixReadWaitsForZxid", run: func(e *env) {
 		if !e.contract.ReplicatedZxids {
 			return
 		}
@@ -182,10 +182,10 @@ var orders = []test{
 				AtLeast: e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1000,
 				Prefix:  true})
 		if !errors.Is(err, context.DeadlineExceeded) {
-			e.Errorf("prefix read at a future zxid: %v", err)
+			e.Errorf("prefix read at a future zxid = %v, want DeadlineExceeded", err)
 		}
 	}},
-	{name: "AtLeast", run: func(e *env) {
+	{name: "AtLeastReadWaitsForZxid", run: func(e *env) {
 		if !e.contract.ReplicatedZxids {
 			return
 		}
@@ -198,7 +198,7 @@ var orders = []test{
 		defer cancel()
 		_, err := e.tier.Read(short, tiers.Query{Path: p, AtLeast: z + 1000})
 		if !errors.Is(err, context.DeadlineExceeded) {
-			e.Errorf("read at a future zxid: %v", err)
+			e.Errorf("read at a future zxid = %v, want DeadlineExceeded", err)
 		}
 		next := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1
 		e.concurrently(3, func(i int) error {
@@ -208,7 +208,7 @@ var orders = []test{
 			}
 			v, err := e.tier.Read(e.ctx, tiers.Query{Path: p, Want: tiers.WantData, AtLeast: next})
 			if err == nil && (string(v.Data) != "new" || v.Zxid < next) && e.soleWriter() {
-				return fmt.Errorf("%q of %v", v.Data, v.Zxid)
+				return fmt.Errorf("read %q at zxid %v, want new at %v or later", v.Data, v.Zxid, next)
 			}
 			return err
 		})

@@ -14,7 +14,7 @@ type session struct {
 	member int
 	id     tiers.SessionID
 	lease  tiers.Lease
-	cut    chan error // receives the cause of session loss; capacity 2, to detect duplicates
+	lost   chan error // receives the cause of session loss; capacity 2, to detect duplicates
 }
 
 // session opens a session on a member, through its session table if it has one and with
@@ -23,10 +23,10 @@ func (e *env) session(member int) *session { return e.sessionFor(member, time.Mi
 
 func (e *env) sessionFor(member int, timeout time.Duration) *session {
 	e.Helper()
-	s := &session{e: e, member: member, cut: make(chan error, 2)}
+	s := &session{e: e, member: member, lost: make(chan error, 2)}
 	if table := e.Members[member].Sessions; table != nil {
 		var err error
-		if s.lease, err = table.Open(e.ctx, timeout, func(err error) { s.cut <- err }); err != nil {
+		if s.lease, err = table.Open(e.ctx, timeout, func(err error) { s.lost <- err }); err != nil {
 			e.Fatal(err)
 		}
 		s.id = s.lease.ID
@@ -85,7 +85,7 @@ func (s *session) do(ops ...tiers.Op) tiers.Receipt {
 }
 
 var sessions = []test{
-	{name: "EphemeralsEndWithTheirSession", run: func(e *env) {
+	{name: "CloseSessionDeletesEphemerals", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		s, other := e.session(0), e.session(0)
@@ -123,7 +123,7 @@ var sessions = []test{
 				evs[0].Zxid, evs[1].Zxid)
 		}
 		if n := e.stat(p).NumChildren; n != 2 {
-			e.Errorf("the parent's stat reports an unexpected %d children", n)
+			e.Errorf("NumChildren of the parent = %d, want 2", n)
 		}
 		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Ephemeral))}, tiers.ErrSessionExpired)
 		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Persistent))}, tiers.ErrSessionExpired)
@@ -141,7 +141,7 @@ var sessions = []test{
 			e.fails(one(create(e.path("e"), nil, tiers.EphemeralSequential)), tiers.ErrSessionExpired, tiers.ErrBadArguments)
 			r := e.session(0).do(create(e.path("e-"), nil, tiers.EphemeralSequential))
 			if r.Results[0].Path != e.path("e-0000000000") || r.Results[0].Stat.EphemeralOwner == 0 {
-				e.Errorf("created %+v", r.Results[0])
+				e.Errorf("create result = %+v, want the ephemeral e-0000000000", r.Results[0])
 			}
 		}
 	}},
@@ -175,7 +175,7 @@ var sessions = []test{
 		e.failsFor(s.op(tiers.OpOpenSession, time.Minute), tiers.ErrSessionExpired)
 		e.failsFor(tiers.Txn{Session: 0, Ops: one(tiers.Op{Kind: tiers.OpOpenSession, Path: e.base, Timeout: time.Minute})}, tiers.ErrBadArguments)
 	}},
-	{name: "SilentSessionsExpire", run: func(e *env) {
+	{name: "SessionsWithoutHeartbeatsExpire", run: func(e *env) {
 		if !e.contract.Ephemeral {
 			return
 		}
@@ -191,32 +191,32 @@ var sessions = []test{
 
 		touch := time.NewTicker(timeout / 8)
 		defer touch.Stop()
-		var gone time.Duration
-		for end := begin.Add(4 * timeout); time.Now().Before(end) || gone == 0; {
+		var expiredAfter time.Duration
+		for end := begin.Add(4 * timeout); time.Now().Before(end) || expiredAfter == 0; {
 			select {
 			case <-touch.C:
 				touched.touch()
 			case <-w.more:
-				gone = time.Since(begin)
-				e.expectEvents(w, "silence", "NodeDeleted silent")
+				expiredAfter = time.Since(begin)
+				e.expectEvents(w, "the session timeout", "NodeDeleted silent")
 			case <-e.ctx.Done():
 				e.Fatal("a session without heartbeats did not expire")
 			}
 		}
-		if gone < timeout || gone > 2*timeout+2*time.Second {
-			e.Errorf("the session expired after %v, but its timeout is %v", gone, timeout)
+		if expiredAfter < timeout || expiredAfter > 2*timeout+2*time.Second {
+			e.Errorf("the session expired after %v, but its timeout is %v", expiredAfter, timeout)
 		}
 		if !e.exists(e.path("touched")) {
 			e.Error("a session expired despite its heartbeats")
 		}
 		if e.Members[0].Sessions != nil {
 			e.expectSessionLoss(silent, tiers.ErrSessionExpired)
-			if len(touched.cut) != 0 {
-				e.Errorf("the holder of a live session was notified of its loss: %v", <-touched.cut)
+			if len(touched.lost) != 0 {
+				e.Errorf("the holder of a live session was notified of its loss: %v", <-touched.lost)
 			}
 		}
 	}},
-	{name: "LeasesAreAttached", run: func(e *env) {
+	{name: "AttachMovesSessionToNewHolder", run: func(e *env) {
 		table := e.Members[0].Sessions
 		if table == nil {
 			return
@@ -230,14 +230,14 @@ var sessions = []test{
 		for _, pw := range [][]byte{wrong[:], nil, make([]byte, 16)} {
 			_, err := table.Attach(e.ctx, s.id, pw, time.Minute, func(error) {})
 			if !errors.Is(err, tiers.ErrBadPassword) {
-				e.Errorf("attach with a wrong password returned %v", err)
+				e.Errorf("attach with a wrong password returned %v, want ErrBadPassword", err)
 			}
 		}
 		s.do(create(e.path("a"), nil, tiers.Persistent))
 
-		again := &session{e: e, id: s.id, cut: make(chan error, 2)}
+		again := &session{e: e, id: s.id, lost: make(chan error, 2)}
 		var err error
-		if again.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(err error) { again.cut <- err }); err != nil {
+		if again.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(err error) { again.lost <- err }); err != nil {
 			e.Fatal(err)
 		}
 		if again.lease.ID != s.id || again.lease.Password != s.lease.Password || again.lease.Grip == s.lease.Grip {
@@ -246,20 +246,20 @@ var sessions = []test{
 		e.expectSessionLoss(s, tiers.ErrSessionMoved)
 		table.Detach(s.lease)
 		if _, err := table.Close(e.ctx, s.lease).Wait(e.ctx); !errors.Is(err, tiers.ErrSessionMoved) {
-			e.Errorf("Close by a previous holder of the session: %v", err)
+			e.Errorf("Close by a previous holder = %v, want ErrSessionMoved", err)
 		}
 		again.do(create(e.path("b"), nil, tiers.Persistent))
 		again.close()
 		e.children(e.base, "a", "b")
 		_, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(error) {})
 		if !errors.Is(err, tiers.ErrSessionExpired) {
-			e.Errorf("attach to a closed session returned %v", err)
+			e.Errorf("attach to a closed session returned %v, want ErrSessionExpired", err)
 		}
-		if len(s.cut)+len(again.cut) != 0 {
+		if len(s.lost)+len(again.lost) != 0 {
 			e.Error("the cut callback was called twice, or after the holder's own Close")
 		}
 	}},
-	{name: "DetachedSessionsWait", run: func(e *env) {
+	{name: "DetachedSessionLivesUntilTimeout", run: func(e *env) {
 		table := e.Members[0].Sessions
 		if table == nil || !e.contract.Ephemeral {
 			return
@@ -267,7 +267,7 @@ var sessions = []test{
 		s := e.sessionFor(0, e.h.SessionTimeout)
 		s.do(create(e.path("e"), nil, tiers.Ephemeral))
 		table.Detach(s.lease)
-		lease, err := table.Attach(e.ctx, s.id, s.lease.Password[:], e.h.SessionTimeout, func(err error) { s.cut <- err })
+		lease, err := table.Attach(e.ctx, s.id, s.lease.Password[:], e.h.SessionTimeout, func(err error) { s.lost <- err })
 		if err != nil {
 			e.Fatal(err)
 		}
@@ -283,12 +283,12 @@ var sessions = []test{
 		case <-e.ctx.Done():
 			e.Fatal("a detached session did not expire")
 		}
-		if e.exists(e.path("e")) || len(s.cut) != 0 {
+		if e.exists(e.path("e")) || len(s.lost) != 0 {
 			e.Error("a detached session must expire without a callback and lose its ephemerals")
 		}
 		_, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(error) {})
 		if !errors.Is(err, tiers.ErrSessionExpired) {
-			e.Errorf("attach to an expired session returned %v", err)
+			e.Errorf("attach to an expired session returned %v, want ErrSessionExpired", err)
 		}
 	}},
 }
@@ -297,7 +297,7 @@ var sessions = []test{
 func (e *env) expectSessionLoss(s *session, want error) {
 	e.Helper()
 	select {
-	case err := <-s.cut:
+	case err := <-s.lost:
 		if !errors.Is(err, want) {
 			e.Errorf("the holder of %v lost the session with %v, want %v", s.id, err, want)
 		}

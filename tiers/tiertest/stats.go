@@ -7,13 +7,13 @@ import (
 var stats = []test{
 	{name: "Stat", run: func(e *env) {
 		p := e.path("a")
-		made := e.do(create(p, []byte("123"), tiers.Persistent))
+		created := e.do(create(p, []byte("123"), tiers.Persistent))
 		s := e.stat(p)
-		if s != made.Results[0].Stat {
-			e.Errorf("create returned %+v, but a read returned %+v", made.Results[0].Stat, s)
+		if s != created.Results[0].Stat {
+			e.Errorf("create returned %+v, but a read returned %+v", created.Results[0].Stat, s)
 		}
 		if s.Version != 0 || s.Aversion != 0 || s.DataLength != 3 || s.NumChildren != 0 || s.EphemeralOwner != 0 || s.Ctime == 0 || s.Mtime != s.Ctime {
-			e.Errorf("created: %+v", s)
+			e.Errorf("stat after create = %+v, want zero versions, DataLength 3 and equal nonzero times", s)
 		}
 		wrote := e.do(set(p, "1234", anyVersion))
 		v := e.stat(p)
@@ -49,27 +49,27 @@ var stats = []test{
 		if want.Czxid != z || want.Mzxid != z || want.Pzxid != z || want.Cversion != 0 {
 			e.Errorf("wrong stat after the create at zxid %v: %+v", z, want)
 		}
-		step := func(what string, change func(s *tiers.Stat, z tiers.Zxid), op tiers.Op) {
+		step := func(operation string, change func(s *tiers.Stat, z tiers.Zxid), op tiers.Op) {
 			e.Helper()
 			r := e.do(op)
 			if r.Zxid <= z {
-				e.Errorf("%s: zxid %v does not follow %v", what, r.Zxid, z)
+				e.Errorf("%s: zxid %v does not follow %v", operation, r.Zxid, z)
 			}
 			z = r.Zxid
 			got := e.stat(p)
 			change(&want, z)
 			want.Mtime = got.Mtime // Mtime comes from the leader's clock
 			if got != want {
-				e.Errorf("after %s: %+v, want %+v", what, got, want)
+				e.Errorf("after %s: %+v, want %+v", operation, got, want)
 			}
 		}
 		step("setData", func(s *tiers.Stat, z tiers.Zxid) { s.Mzxid, s.Version, s.DataLength = z, 1, 1 }, set(p, "x", anyVersion))
 		step("writing the same data",
 			func(s *tiers.Stat, z tiers.Zxid) { s.Mzxid, s.Version = z, 2 }, set(p, "x", anyVersion))
-		step("a child", func(s *tiers.Stat, z tiers.Zxid) { s.Pzxid, s.Cversion, s.NumChildren = z, 1, 1 }, create(p+"/c", nil, tiers.Persistent))
+		step("creating a child", func(s *tiers.Stat, z tiers.Zxid) { s.Pzxid, s.Cversion, s.NumChildren = z, 1, 1 }, create(p+"/c", nil, tiers.Persistent))
 		step("writing the child's data",
 			func(*tiers.Stat, tiers.Zxid) {}, set(p+"/c", "x", anyVersion))
-		step("a grandchild", func(*tiers.Stat, tiers.Zxid) {}, create(p+"/c/d", nil, tiers.Persistent))
+		step("creating a grandchild", func(*tiers.Stat, tiers.Zxid) {}, create(p+"/c/d", nil, tiers.Persistent))
 		step("deleting the grandchild",
 			func(*tiers.Stat, tiers.Zxid) {}, remove(p+"/c/d", anyVersion))
 		step("deleting the child",
@@ -78,7 +78,7 @@ var stats = []test{
 			step("setACL", func(s *tiers.Stat, _ tiers.Zxid) { s.Aversion = 1 }, setACL(p, tiers.OpenACL, anyVersion))
 		}
 	}},
-	{name: "ZxidsRise", run: func(e *env) {
+	{name: "ZxidsIncrease", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		var last, written tiers.Zxid

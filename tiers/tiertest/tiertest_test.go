@@ -10,18 +10,18 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// alone makes a memory tier as a cluster of one member; tables adds a session table.
-func alone(o memtier.Options, tables bool) func(*testing.T, int) *tiertest.Cluster {
+// singleMember returns a Harness.New for one in-memory tier, optionally with a session table.
+func singleMember(o memtier.Options, withSessions bool) func(*testing.T, int) *tiertest.Cluster {
 	return func(t *testing.T, _ int) *tiertest.Cluster {
 		tier := memtier.New(o)
 		t.Cleanup(tier.Close)
-		return cluster(t, tier, tables)
+		return clusterOf(t, tier, withSessions)
 	}
 }
 
-func cluster(t *testing.T, tier tiers.Tier, tables bool) *tiertest.Cluster {
+func clusterOf(t *testing.T, tier tiers.Tier, withSessions bool) *tiertest.Cluster {
 	m := tiertest.Member{Tier: tier}
-	if tables {
+	if withSessions {
 		s := memtier.NewSessions(tier, time.Millisecond, time.Hour)
 		t.Cleanup(s.Stop)
 		m = tiertest.Member{Tier: s.Tier(), Sessions: s}
@@ -29,51 +29,50 @@ func cluster(t *testing.T, tier tiers.Tier, tables bool) *tiertest.Cluster {
 	return &tiertest.Cluster{Members: []tiertest.Member{m}}
 }
 
-// small is what the eventual tier offers.
-var small = tiers.Contract{Tier: "small", Ephemeral: true, MinorityWritable: true}
+// minimalContract resembles the contract of the eventual tier.
+var minimalContract = tiers.Contract{Tier: "small", Ephemeral: true, MinorityWritable: true}
 
-func TestMemory(t *testing.T) {
+func TestMemtierConformance(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
-		New: alone(memtier.Options{Histories: 10}, false), Bubble: synctest.Test, Histories: true,
+		New: singleMember(memtier.Options{Histories: 10}, false), Bubble: synctest.Test, Histories: true,
 	})
 }
 
-// Outside a bubble, on the real clock. Sessions have the time that a busy machine may need to touch
-// them.
-func TestMemoryInRealTime(t *testing.T) {
+// The suite also runs outside a synctest bubble. The session timeout leaves a busy machine enough
+// time to send heartbeats.
+func TestMemtierConformanceInRealTime(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	tiertest.Run(t, tiertest.Harness{
-		New: alone(memtier.Options{}, true), Base: "/", SessionTimeout: 500 * time.Millisecond,
+		New: singleMember(memtier.Options{}, true), Base: "/", SessionTimeout: 500 * time.Millisecond,
 	})
 }
 
-func TestSessions(t *testing.T) {
-	tiertest.Run(t, tiertest.Harness{New: alone(memtier.Options{}, true), Bubble: synctest.Test})
+func TestConformanceWithSessionTable(t *testing.T) {
+	tiertest.Run(t, tiertest.Harness{New: singleMember(memtier.Options{}, true), Bubble: synctest.Test})
 }
 
-func TestSmallContract(t *testing.T) {
-	o := memtier.Options{Contract: small, Mounts: []string{"/services"}}
-	for name, tables := range map[string]bool{"Ops": false, "Sessions": true} {
+func TestConformanceWithMinimalContract(t *testing.T) {
+	o := memtier.Options{Contract: minimalContract, Mounts: []string{"/services"}}
+	for name, withSessions := range map[string]bool{"Ops": false, "Sessions": true} {
 		t.Run(name, func(t *testing.T) {
-			tiertest.Run(t, tiertest.Harness{New: alone(o, tables), Base: "/services", Bubble: synctest.Test})
+			tiertest.Run(t, tiertest.Harness{New: singleMember(o, withSessions), Base: "/services", Bubble: synctest.Test})
 		})
 	}
 }
 
-// A router is a tier: at each of its mounts it keeps the contract of the tier that is mounted
-// there.
-func TestRouter(t *testing.T) {
-	routed := func(tables, changed bool) func(*testing.T, int) *tiertest.Cluster {
+// At each mount, the router satisfies the contract of the mounted tier.
+func TestRouterConformance(t *testing.T) {
+	routed := func(withSessions, rerouted bool) func(*testing.T, int) *tiertest.Cluster {
 		return func(t *testing.T, _ int) *tiertest.Cluster {
 			root := memtier.New(memtier.Options{})
-			services := memtier.New(memtier.Options{Contract: small, Mounts: []string{"/services"}})
+			services := memtier.New(memtier.Options{Contract: minimalContract, Mounts: []string{"/services"}})
 			nested := memtier.New(memtier.Options{Mounts: []string{"/services/strict"}})
 			for _, m := range []*memtier.Tier{root, services, nested} {
 				t.Cleanup(m.Close)
 			}
 			routes := []tiers.Route{{Prefix: "/services", Tier: services}, {Prefix: "/services/strict", Tier: nested}}
 			r, err := tiers.NewRouter(root, routes...)
-			if changed {
+			if rerouted {
 				if r, err = tiers.NewRouter(nested, tiers.Route{Prefix: "/conformance", Tier: services}); err == nil {
 					err = r.Reroute(root, routes...)
 				}
@@ -81,7 +80,7 @@ func TestRouter(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return cluster(t, r, tables)
+			return clusterOf(t, r, withSessions)
 		}
 	}
 	for name, base := range map[string]string{"Root": "/", "Services": "/services", "Nested": "/services/strict"} {

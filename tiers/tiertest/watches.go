@@ -78,7 +78,7 @@ var watches = []test{
 		e.do(create(p, nil, tiers.Persistent))
 		e.expectEvents(w, "create")
 	}},
-	{name: "EventsBringTheData", run: func(e *env) {
+	{name: "EventsCarryData", run: func(e *env) {
 		p, w := e.path("a"), newRecorder()
 		e.watch(p, tiers.ScopePersistent, w)
 		e.do(create(p, []byte("1"), tiers.Persistent))
@@ -122,7 +122,7 @@ var watches = []test{
 			e.Error("a deletion did not remove both the data watch and the child watch")
 		}
 	}},
-	{name: "WatchesThatStayAtTheirPlace", run: func(e *env) {
+	{name: "PipelinedPersistentWatchesKeepRequestOrder", run: func(e *env) {
 		p := e.path("a")
 		for _, scope := range []tiers.Scope{tiers.ScopePersistent, tiers.ScopeRecursive} {
 			w := newRecorder()
@@ -154,7 +154,7 @@ var watches = []test{
 			e.do(set(p+"/b", "1", anyVersion))
 			e.do(remove(p+"/b", anyVersion))
 			e.do(remove(p, anyVersion))
-			e.expectEvents(w, "a life", "NodeCreated a", "NodeDataChanged a", "NodeDataChanged a",
+			e.expectEvents(w, "creating, updating and deleting the znode", "NodeCreated a", "NodeDataChanged a", "NodeDataChanged a",
 				"NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
 		}
 	}},
@@ -240,13 +240,13 @@ var watches = []test{
 		p, w := e.path("a"), newRecorder()
 		e.do(create(p, nil, tiers.Persistent))
 		seen := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
-		rearm := func(what string, want tiers.Want, scope tiers.Scope, path string, missing, armed bool) {
+		rearm := func(operation string, want tiers.Want, scope tiers.Scope, path string, missing, armed bool) {
 			e.Helper()
 			v, _ := e.read(tiers.Query{Path: path, Want: want, Watch: &tiers.WatchSpec{
 				Watcher: w, Scope: scope, Rearm: true, Since: seen, ExpectMissing: missing,
 			}})
 			if v.Armed != armed || e.tier.HasWatch(w, path, scope) != armed {
-				e.Errorf("%s: armed %v, want %v", what, v.Armed, armed)
+				e.Errorf("%s: armed %v, want %v", operation, v.Armed, armed)
 			}
 			e.tier.Unwatch(w, "", tiers.ScopeAny)
 		}
@@ -254,8 +254,8 @@ var watches = []test{
 		rearm("unchanged data", tiers.WantStat, tiers.ScopeData, p, false, true)
 		rearm("unchanged children", tiers.WantChildren, tiers.ScopeChildren, p, false, true)
 		rearm("still missing", tiers.WantStat, tiers.ScopeData, none, true, true)
-		rearm("gone", tiers.WantStat, tiers.ScopeData, none, false, false)
-		rearm("come", tiers.WantStat, tiers.ScopeData, p, true, false)
+		rearm("deleted", tiers.WantStat, tiers.ScopeData, none, false, false)
+		rearm("created", tiers.WantStat, tiers.ScopeData, p, true, false)
 		e.do(set(p, "1", anyVersion))
 		rearm("changed data", tiers.WantStat, tiers.ScopeData, p, false, false)
 		rearm("children, when only data changed", tiers.WantChildren, tiers.ScopeChildren, p, false, true)
@@ -265,7 +265,7 @@ var watches = []test{
 		rearm("data seen since", tiers.WantStat, tiers.ScopeData, p, false, true)
 		e.expectEvents(w, "rearming")
 	}},
-	{name: "EventsComeFirst", run: func(e *env) {
+	{name: "EventsPrecedeResults", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		var mu sync.Mutex
@@ -301,7 +301,7 @@ var watches = []test{
 			e.Errorf("got %d events for %d changes", events, n)
 		}
 	}},
-	{name: "AWatchSeesEverythingAfterItsPlace", run: func(e *env) {
+	{name: "PipelinedWatchFiresForNextWrite", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, []byte("0"), tiers.Persistent))
 		s := e.session(0)

@@ -14,15 +14,15 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// wrong is a tier that is wrong, now and then.
-type wrong struct {
+// faultyTier lets a test replace Submit and Read.
+type faultyTier struct {
 	tiers.Tier
-	mu     sync.Mutex // held while submit and read run, which own what they remember
-	submit func(ctx context.Context, below tiers.Tier, txn tiers.Txn) *tiers.Pending
-	read   func(ctx context.Context, below tiers.Tier, q tiers.Query) (tiers.View, error)
+	mu     sync.Mutex // serializes submit and read, and guards their state
+	submit func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending
+	read   func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error)
 }
 
-func (w *wrong) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+func (w *faultyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if w.submit == nil {
 		return w.Tier.Submit(ctx, txn)
 	}
@@ -31,7 +31,7 @@ func (w *wrong) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return w.submit(ctx, w.Tier, txn)
 }
 
-func (w *wrong) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (w *faultyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if w.read == nil {
 		return w.Tier.Read(ctx, q)
 	}
@@ -40,32 +40,32 @@ func (w *wrong) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return w.read(ctx, w.Tier, q)
 }
 
-type bell chan tiers.Event
+type eventChan chan tiers.Event
 
-func (b bell) Notify(ev tiers.Event) {
+func (b eventChan) Notify(ev tiers.Event) {
 	select {
 	case b <- ev:
 	default:
 	}
 }
 
-// record has three clients work on a few znodes of a tier in memory, over what between puts before
-// it, and checks.
-func record(t *testing.T, seed uint64, between func(tiers.Tier) tiers.Tier) (err error) {
+// runWorkload runs three clients against an in-memory tier, optionally wrapped, and checks their
+// history.
+func runWorkload(t *testing.T, seed uint64, wrap func(tiers.Tier) tiers.Tier) (err error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		below := memtier.New(memtier.Options{})
-		defer below.Close()
+		inner := memtier.New(memtier.Options{})
+		defer inner.Close()
 		rec := New()
-		tier := tiers.Tier(below)
-		if between != nil {
-			tier = between(below)
+		tier := tiers.Tier(inner)
+		if wrap != nil {
+			tier = wrap(inner)
 		}
 		var work sync.WaitGroup
 		for i := range uint64(3) {
 			c := rec.Client(fmt.Sprint("c", i), "m1", tier)
-			dice := rand.New(rand.NewPCG(seed, i))
-			work.Go(func() { c.work(t.Context(), dice) })
+			rng := rand.New(rand.NewPCG(seed, i))
+			work.Go(func() { c.work(t.Context(), rng) })
 		}
 		work.Wait()
 		synctest.Wait()
@@ -73,7 +73,7 @@ func record(t *testing.T, seed uint64, between func(tiers.Tier) tiers.Tier) (err
 		var zxid tiers.Zxid
 		for i := range 4 {
 			path := fmt.Sprint("/k", i)
-			v, err := below.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
+			v, err := inner.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 			zxid = v.Zxid
 			if err == nil {
 				final[path] = Znode{v.Data, v.Stat}
@@ -84,16 +84,16 @@ func record(t *testing.T, seed uint64, between func(tiers.Tier) tiers.Tier) (err
 	return err
 }
 
-func (c *Client) work(ctx context.Context, dice *rand.Rand) {
+func (c *Client) work(ctx context.Context, rng *rand.Rand) {
 	for i := range 120 {
-		path := fmt.Sprint("/k", dice.IntN(4))
+		path := fmt.Sprint("/k", rng.IntN(4))
 		data := []byte(fmt.Sprint(c.name, "-", i))
 		version := tiers.AnyVersion
-		if dice.IntN(2) == 0 {
-			version = int32(dice.IntN(4))
+		if rng.IntN(2) == 0 {
+			version = int32(rng.IntN(4))
 		}
 		do := func(op tiers.Op) { _, _ = tiers.Do(ctx, c, tiers.Txn{Ops: []tiers.Op{op}}) }
-		switch dice.IntN(8) {
+		switch rng.IntN(8) {
 		case 0, 1:
 			do(tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data, ACL: tiers.OpenACL})
 		case 2:
@@ -103,68 +103,67 @@ func (c *Client) work(ctx context.Context, dice *rand.Rand) {
 		case 5:
 			_, _ = c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat})
 		case 6:
-			_, _ = c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: make(bell, 8), Scope: tiers.ScopeData}})
+			_, _ = c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: make(eventChan, 8), Scope: tiers.ScopeData}})
 		default:
 			_, _ = c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 		}
-		<-time.After(time.Duration(dice.IntN(3)) * time.Millisecond)
+		<-time.After(time.Duration(rng.IntN(3)) * time.Millisecond)
 	}
 }
 
-func TestAGoodHistoryPasses(t *testing.T) {
+func TestCorrectHistoryPasses(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(10) {
-		if err := record(t, seed, nil); err != nil {
-			t.Errorf("seed %d: %v", seed, err)
+		if err := runWorkload(t, seed, nil); err != nil {
+			t.Errorf("seed %d: Check() = %v, want nil", seed, err)
 		}
 	}
-	// So does one in which answers are lost, whether the txn applied or not.
+	// Lost responses are legal, whether or not the transaction was applied.
 	for seed := range uint64(10) {
 		n := 0
-		err := record(t, seed, func(below tiers.Tier) tiers.Tier {
-			return &wrong{Tier: below, submit: func(ctx context.Context, below tiers.Tier, txn tiers.Txn) *tiers.Pending {
+		err := runWorkload(t, seed, func(inner tiers.Tier) tiers.Tier {
+			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
 				switch n++; {
 				case n%10 == 0:
-					_, _ = below.Submit(ctx, txn).Wait(ctx)
+					_, _ = inner.Submit(ctx, txn).Wait(ctx)
 					return tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("lost")})
 				case n%10 == 5:
 					return tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("lost")})
 				}
-				return below.Submit(ctx, txn)
+				return inner.Submit(ctx, txn)
 			}}
 		})
 		if err != nil {
-			t.Errorf("seed %d, with lost answers: %v", seed, err)
+			t.Errorf("seed %d with lost responses: Check() = %v, want nil", seed, err)
 		}
 	}
 }
 
-// Each of these faults is found, in every one of the seeds or nearly so.
-func TestFaultsAreFound(t *testing.T) {
+func TestInjectedFaultsAreDetected(t *testing.T) {
 	t.Parallel()
-	sometimes := func() func() bool {
+	everySeventh := func() func() bool {
 		n := 0
 		return func() bool { n++; return n%7 == 0 }
 	}
-	for name, between := range map[string]func(below tiers.Tier) tiers.Tier{
-		"a stale read": func(below tiers.Tier) tiers.Tier {
-			now, old := sometimes(), make(map[string]tiers.View)
-			return &wrong{Tier: below, read: func(ctx context.Context, below tiers.Tier, q tiers.Query) (tiers.View, error) {
-				if v, ok := old[q.Path]; ok && now() {
+	for name, wrap := range map[string]func(inner tiers.Tier) tiers.Tier{
+		"a stale read": func(inner tiers.Tier) tiers.Tier {
+			trigger, old := everySeventh(), make(map[string]tiers.View)
+			return &faultyTier{Tier: inner, read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
+				if v, ok := old[q.Path]; ok && trigger() {
 					return v, nil
 				}
-				v, err := below.Read(ctx, q)
+				v, err := inner.Read(ctx, q)
 				if err == nil && q.Want == tiers.WantData {
 					old[q.Path] = v
 				}
 				return v, err
 			}}
 		},
-		"a stale read that claims to be new": func(below tiers.Tier) tiers.Tier {
-			now, old := sometimes(), make(map[string]tiers.View)
-			return &wrong{Tier: below, read: func(ctx context.Context, below tiers.Tier, q tiers.Query) (tiers.View, error) {
-				fresh, err := below.Read(ctx, q)
-				if v, ok := old[q.Path]; ok && now() {
+		"a stale read with a current zxid": func(inner tiers.Tier) tiers.Tier {
+			trigger, old := everySeventh(), make(map[string]tiers.View)
+			return &faultyTier{Tier: inner, read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
+				fresh, err := inner.Read(ctx, q)
+				if v, ok := old[q.Path]; ok && trigger() {
 					v.Zxid = fresh.Zxid
 					return v, nil
 				}
@@ -174,52 +173,52 @@ func TestFaultsAreFound(t *testing.T) {
 				return fresh, err
 			}}
 		},
-		"a write that is applied twice": func(below tiers.Tier) tiers.Tier {
-			now := sometimes()
-			return &wrong{Tier: below, submit: func(ctx context.Context, below tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				p := below.Submit(ctx, txn)
-				if now() {
-					return below.Submit(ctx, txn)
+		"a write that is applied twice": func(inner tiers.Tier) tiers.Tier {
+			trigger := everySeventh()
+			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+				p := inner.Submit(ctx, txn)
+				if trigger() {
+					return inner.Submit(ctx, txn)
 				}
 				return p
 			}}
 		},
-		"a lost write": func(below tiers.Tier) tiers.Tier {
-			now := sometimes()
-			return &wrong{Tier: below, submit: func(ctx context.Context, below tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				p := below.Submit(ctx, txn)
-				if _, err, _ := p.Result(); err == nil && txn.Ops[0].Kind == tiers.OpCreate && now() {
-					below.Submit(ctx, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: txn.Ops[0].Path, Version: tiers.AnyVersion}}})
+		"a lost write": func(inner tiers.Tier) tiers.Tier {
+			trigger := everySeventh()
+			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+				p := inner.Submit(ctx, txn)
+				if _, err, _ := p.Result(); err == nil && txn.Ops[0].Kind == tiers.OpCreate && trigger() {
+					inner.Submit(ctx, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: txn.Ops[0].Path, Version: tiers.AnyVersion}}})
 				}
 				return p
 			}}
 		},
-		"a zxid that was given before": func(below tiers.Tier) tiers.Tier {
-			now := sometimes()
-			return &wrong{Tier: below, submit: func(ctx context.Context, below tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				r, err := below.Submit(ctx, txn).Wait(ctx)
-				if err == nil && now() {
+		"a reused zxid": func(inner tiers.Tier) tiers.Tier {
+			trigger := everySeventh()
+			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+				r, err := inner.Submit(ctx, txn).Wait(ctx)
+				if err == nil && trigger() {
 					r.Zxid--
 				}
 				return tiers.Completed(r, err)
 			}}
 		},
-		"a version that does not count": func(below tiers.Tier) tiers.Tier {
-			return &wrong{Tier: below, submit: func(ctx context.Context, below tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				asked := txn
+		"an ignored version condition": func(inner tiers.Tier) tiers.Tier {
+			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+				modified := txn
 				if txn.Ops[0].Kind == tiers.OpSetData {
 					op := txn.Ops[0]
 					op.Version = tiers.AnyVersion
-					asked.Ops = []tiers.Op{op}
+					modified.Ops = []tiers.Op{op}
 				}
-				return below.Submit(ctx, asked)
+				return inner.Submit(ctx, modified)
 			}}
 		},
-		"a lost event": func(below tiers.Tier) tiers.Tier {
-			return &wrong{Tier: below, read: func(ctx context.Context, below tiers.Tier, q tiers.Query) (tiers.View, error) {
+		"a lost event": func(inner tiers.Tier) tiers.Tier {
+			return &faultyTier{Tier: inner, read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
 				watched := q.Watch != nil
 				q.Watch = nil
-				v, err := below.Read(ctx, q)
+				v, err := inner.Read(ctx, q)
 				v.Armed = watched && err == nil
 				return v, err
 			}}
@@ -230,19 +229,19 @@ func TestFaultsAreFound(t *testing.T) {
 			found := 0
 			for seed := range uint64(5) {
 				var v *Violation
-				if err := record(t, seed, between); errors.As(err, &v) && v.Story != "" {
+				if err := runWorkload(t, seed, wrap); errors.As(err, &v) && v.Story != "" {
 					found++
 				}
 			}
 			if found < 4 {
-				t.Errorf("found in %d of 5 seeds", found)
+				t.Errorf("detected in %d of 5 seeds, want at least 4", found)
 			}
 		})
 	}
 }
 
-// Porcupine alone finds what it can find, too: it is a second opinion.
-func TestLinearizability(t *testing.T) {
+// The Porcupine check runs here without the zxid-based checks.
+func TestLinearizabilityCheckDetectsStaleRead(t *testing.T) {
 	t.Parallel()
 	rec := New()
 	c := rec.Client("c1", "m1", nil)
@@ -267,45 +266,50 @@ func TestLinearizability(t *testing.T) {
 	}
 	get("b", 1)
 	if err := check(); err == nil {
-		t.Error("a read that goes back was not found")
+		t.Error("a stale read was not detected")
 	}
 }
 
-// The zxids say that all is well: only porcupine can find that the order they tell of never was.
-func TestZxidsAreNotBelieved(t *testing.T) {
+// The invalid histories have consistent zxids, so only Porcupine detects the real-time violation.
+func TestLinearizabilityDoesNotRelyOnZxids(t *testing.T) {
 	t.Parallel()
-	tellAll(t, Options{}, map[string]story{
-		"a sequence": {func(t *teller) {
+	checkScenarios(t, Options{}, map[string]scenario{
+		"valid sequential znode": {func(t *builder) {
 			t.a.sequential(1, "/x", "/x0000000000")
-			t.b.sees(1, "/x0000000000", "", stat(1, 1, 0))
+			t.b.readsData(1, "/x0000000000", "", stat(1, 1, 0))
 			t.b.remove(2, "/x0000000000", 0)
-			t.b.misses(2, "/x0000000000")
+			t.b.readsMissing(2, "/x0000000000")
 		}, ""},
-		"a refusal in the past": {func(t *teller) {
+		"ErrNodeExists from an old state": {func(t *builder) {
 			t.a.create(1, "/x", "a")
 			t.a.remove(2, "/x", 0)
-			t.b.fails(1, tiers.OpCreate, "/x", "b", 0, tiers.ErrNodeExists) // as of 1, it says
+			t.b.fails(1, tiers.OpCreate, "/x", "b", 0, tiers.ErrNodeExists) // reported at zxid 1
 		}, "linearizability"},
-		"a write that found no znode, in the past": {func(t *teller) {
+		"ErrNoNode from an old state": {func(t *builder) {
 			t.a.create(1, "/x", "a")
 			t.b.fails(0, tiers.OpSetData, "/x", "b", 0, tiers.ErrNoNode)
 		}, "linearizability"},
 	})
 }
 
-// What is cut off is forgotten, and does not speak against what comes.
-func TestCut(t *testing.T) {
+// Operations before a Cut are discarded and cause no violations. Later ones are still checked.
+func TestCutDiscardsEarlierOperations(t *testing.T) {
 	t.Parallel()
-	tellAll(t, Options{UniqueData: true}, map[string]story{
-		"right": {func(t *teller) {
+	checkScenarios(t, Options{UniqueData: true}, map[string]scenario{
+		"valid": {func(t *builder) {
 			t.a.create(1, "/x", "a")
 			t.watches(tiers.ScopeData, 1, "/x", stat(1, 1, 0))
 			t.rec.Cut()
-			t.told(tiers.NodeDataChanged, 2, "/x")
+			t.notify(tiers.NodeDataChanged, 2, "/x")
 			t.b.create(3, "/y", "b")
-			t.b.sees(3, "/x", "c", stat(1, 2, 1))
+			t.b.readsData(3, "/x", "c", stat(1, 2, 1))
 			t.b.lists(3, "/", "x", "y")
 		}, ""},
-		"wrong": {func(t *teller) { t.a.create(1, "/x", "a"); t.rec.Cut(); t.b.create(2, "/y", "b"); t.b.misses(2, "/y") }, "stale or lost"},
+		"lost write after Cut": {func(t *builder) {
+			t.a.create(1, "/x", "a")
+			t.rec.Cut()
+			t.b.create(2, "/y", "b")
+			t.b.readsMissing(2, "/y")
+		}, "stale or lost"},
 	})
 }

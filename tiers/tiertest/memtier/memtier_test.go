@@ -23,25 +23,25 @@ func exists(t *testing.T, tier tiers.Tier, path string) bool {
 	return err == nil
 }
 
-// table is a session table over a tier of its own, with timeouts from one second to a minute.
-func table(t *testing.T) (*memtier.Tier, *memtier.Sessions) {
-	below := memtier.New(memtier.Options{})
-	s := memtier.NewSessions(below, time.Second, time.Minute)
+// newSessionTable returns a tier and a session table that allows timeouts from 1s to 1m.
+func newSessionTable(t *testing.T) (*memtier.Tier, *memtier.Sessions) {
+	tree := memtier.New(memtier.Options{})
+	s := memtier.NewSessions(tree, time.Second, time.Minute)
 	t.Cleanup(func() {
 		s.Stop()
-		below.Close()
+		tree.Close()
 	})
-	return below, s
+	return tree, s
 }
 
 func TestSessionIsLocalUntilItsFirstEphemeral(t *testing.T) {
-	below, s := table(t)
-	l, err := s.Open(t.Context(), time.Hour, func(error) { t.Error("cut") })
+	tree, s := newSessionTable(t)
+	l, err := s.Open(t.Context(), time.Hour, func(error) { t.Error("the session was lost") })
 	if err != nil {
 		t.Fatal(err)
 	}
 	if l.Timeout != time.Minute {
-		t.Errorf("timeout %v", l.Timeout)
+		t.Errorf("Timeout = %v, want the maximum of 1m", l.Timeout)
 	}
 	do := func(op tiers.Op) {
 		t.Helper()
@@ -50,31 +50,31 @@ func TestSessionIsLocalUntilItsFirstEphemeral(t *testing.T) {
 		}
 	}
 	do(create("/a", tiers.Persistent))
-	if n := below.Stats().Sessions; n != 0 {
-		t.Errorf("the tree knows %d sessions", n)
+	if n := tree.Stats().Sessions; n != 0 {
+		t.Errorf("sessions in the tree = %d, want 0", n)
 	}
 	do(create("/a/e", tiers.Ephemeral))
 	do(create("/a/f", tiers.Ephemeral))
-	if n := below.Stats().Sessions; n != 1 {
-		t.Errorf("the tree knows %d sessions", n)
+	if n := tree.Stats().Sessions; n != 1 {
+		t.Errorf("sessions in the tree = %d, want 1", n)
 	}
 	if _, err := s.Close(t.Context(), l).Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if exists(t, below, "/a/e") || exists(t, below, "/a/f") || !exists(t, below, "/a") {
-		t.Error("Close deletes what the session owned, and nothing else")
+	if exists(t, tree, "/a/e") || exists(t, tree, "/a/f") || !exists(t, tree, "/a") {
+		t.Error("Close must delete the session's ephemerals and nothing else")
 	}
 	_, err = tiers.Do(t.Context(), s.Tier(), tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/b", tiers.Persistent)}})
 	if !errors.Is(err, tiers.ErrSessionExpired) {
-		t.Errorf("a txn after Close: %v", err)
+		t.Errorf("transaction after Close = %v, want ErrSessionExpired", err)
 	}
 }
 
-func TestExpiry(t *testing.T) {
+func TestSessionExpiresOneTimeoutAfterLastTouch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		below, s := table(t)
-		cut := make(chan error, 1)
-		l, err := s.Open(t.Context(), 4*time.Second, func(err error) { cut <- err })
+		tree, s := newSessionTable(t)
+		lost := make(chan error, 1)
+		l, err := s.Open(t.Context(), 4*time.Second, func(err error) { lost <- err })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,26 +86,26 @@ func TestExpiry(t *testing.T) {
 			s.Touch(l.ID)
 		}
 		last := time.Now()
-		if err := <-cut; !errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("cut with %v", err)
+		if err := <-lost; !errors.Is(err, tiers.ErrSessionExpired) {
+			t.Errorf("callback error = %v, want ErrSessionExpired", err)
 		}
 		if d := time.Since(last); d != 4*time.Second {
-			t.Errorf("expired %v after the last touch", d)
+			t.Errorf("expired %v after the last touch, want 4s", d)
 		}
-		if exists(t, below, "/e") {
+		if exists(t, tree, "/e") {
 			t.Error("the ephemeral outlives its session")
 		}
 		if _, err := s.Attach(t.Context(), l.ID, l.Password[:], time.Second, func(error) {}); !errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("attach after the end: %v", err)
+			t.Errorf("Attach() after expiry = %v, want ErrSessionExpired", err)
 		}
 	})
 }
 
-func TestAttachCutsTheOldHolder(t *testing.T) {
+func TestAttachDisplacesPreviousHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		below, s := table(t)
-		cut := make(chan error, 1)
-		l, err := s.Open(t.Context(), 4*time.Second, func(err error) { cut <- err })
+		tree, s := newSessionTable(t)
+		lost := make(chan error, 1)
+		l, err := s.Open(t.Context(), 4*time.Second, func(err error) { lost <- err })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,31 +113,31 @@ func TestAttachCutsTheOldHolder(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := s.Attach(t.Context(), l.ID, make([]byte, 16), time.Second, func(error) {}); !errors.Is(err, tiers.ErrBadPassword) {
-			t.Errorf("a wrong password: %v", err)
+			t.Errorf("Attach() with a wrong password = %v, want ErrBadPassword", err)
 		}
 		synctest.Wait()
-		if len(cut) != 0 {
-			t.Error("a wrong password cuts the holder")
+		if len(lost) != 0 {
+			t.Error("an Attach with a wrong password displaced the holder")
 		}
-		again, err := s.Attach(t.Context(), l.ID, l.Password[:], 10*time.Second, func(error) { t.Error("the new holder is cut") })
+		reattached, err := s.Attach(t.Context(), l.ID, l.Password[:], 10*time.Second, func(error) { t.Error("the new holder lost the session") })
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := <-cut; !errors.Is(err, tiers.ErrSessionMoved) {
-			t.Errorf("the old holder is cut with %v", err)
+		if err := <-lost; !errors.Is(err, tiers.ErrSessionMoved) {
+			t.Errorf("previous holder's callback error = %v, want ErrSessionMoved", err)
 		}
-		s.Detach(l) // does nothing: another has attached
+		s.Detach(l) // ignored, since l no longer holds the session
 		if _, err := s.Close(t.Context(), l).Wait(t.Context()); !errors.Is(err, tiers.ErrSessionMoved) {
-			t.Errorf("the old holder closes: %v", err)
+			t.Errorf("Close() by the previous holder = %v, want ErrSessionMoved", err)
 		}
 		<-time.After(9 * time.Second)
-		if !exists(t, below, "/e") {
-			t.Error("the new timeout does not count")
+		if !exists(t, tree, "/e") {
+			t.Error("the session expired before its new timeout")
 		}
-		if _, err := s.Close(t.Context(), again).Wait(t.Context()); err != nil {
+		if _, err := s.Close(t.Context(), reattached).Wait(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if exists(t, below, "/e") {
+		if exists(t, tree, "/e") {
 			t.Error("the ephemeral outlives its session")
 		}
 	})
@@ -145,8 +145,8 @@ func TestAttachCutsTheOldHolder(t *testing.T) {
 
 func TestDetachedSessionLivesForItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		below, s := table(t)
-		l, err := s.Open(t.Context(), 4*time.Second, func(error) { t.Error("a holder that is gone is cut") })
+		tree, s := newSessionTable(t)
+		l, err := s.Open(t.Context(), 4*time.Second, func(error) { t.Error("a detached holder was notified") })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -155,19 +155,18 @@ func TestDetachedSessionLivesForItsTimeout(t *testing.T) {
 		}
 		s.Detach(l)
 		<-time.After(3 * time.Second)
-		if !exists(t, below, "/e") {
-			t.Error("ended before its timeout")
+		if !exists(t, tree, "/e") {
+			t.Error("the session expired before its timeout")
 		}
 		<-time.After(2 * time.Second)
 		synctest.Wait()
-		if exists(t, below, "/e") {
-			t.Error("lives beyond its timeout")
+		if exists(t, tree, "/e") {
+			t.Error("the session outlived its timeout")
 		}
 	})
 }
 
-// What the contract lacks is refused; what was mounted stays.
-func TestSmallContract(t *testing.T) {
+func TestUnsupportedOpsAndMountDeletionAreRejected(t *testing.T) {
 	tier := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "small", Ephemeral: true}, Mounts: []string{"/services"}})
 	defer tier.Close()
 	ok := create("/services/a", tiers.Persistent)
@@ -183,19 +182,19 @@ func TestSmallContract(t *testing.T) {
 	} {
 		r, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: ops})
 		if ce := (*tiers.ContractError)(nil); !errors.As(err, &ce) || ce.Tier != "small" || len(r.Results) != len(ops) {
-			t.Errorf("%s: %v, %d results", name, err, len(r.Results))
+			t.Errorf("%s: Do() = %v with %d results, want a ContractError and one result per op", name, err, len(r.Results))
 		}
 	}
 	_, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/services", Version: tiers.AnyVersion}}})
 	if !errors.Is(err, tiers.ErrBadArguments) {
-		t.Errorf("deleting the mount: %v", err)
+		t.Errorf("deleting the mount = %v, want ErrBadArguments", err)
 	}
 	if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{ok}}); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestHoldKeepsTheOrder(t *testing.T) {
+func TestHoldDelaysRequestsAndKeepsOrder(t *testing.T) {
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()
 	release := tier.Hold()
@@ -204,35 +203,35 @@ func TestHoldKeepsTheOrder(t *testing.T) {
 	d := tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/a", Version: tiers.AnyVersion}}})
 	for _, p := range []*tiers.Pending{w, r, d} {
 		if _, _, done := p.Result(); done {
-			t.Error("answered while held")
+			t.Error("a request completed while the tier was held")
 		}
 	}
 	release()
 	for _, p := range []*tiers.Pending{w, r, d} {
 		if _, err, done := p.Result(); !done || err != nil {
-			t.Errorf("after the release: %v, %v", done, err)
+			t.Errorf("after release: done = %v, error = %v; want true, nil", done, err)
 		}
 	}
 	if rec, _, _ := r.Result(); string(rec.View.Data) != "/a" {
-		t.Errorf("the read at its place: %q", rec.View.Data)
+		t.Errorf("read between create and delete = %q, want /a", rec.View.Data)
 	}
 }
 
-func TestUnavailable(t *testing.T) {
+func TestUnavailableOrClosedTierRejectsRequests(t *testing.T) {
 	tier := memtier.New(memtier.Options{})
 	tier.SetUnavailable(tiers.ErrUnavailable)
 	if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{create("/a", tiers.Persistent)}}); !errors.Is(err, tiers.ErrUnavailable) {
-		t.Error(err)
+		t.Errorf("Do() = %v, want ErrUnavailable", err)
 	}
 	if _, err := tier.Read(t.Context(), tiers.Query{Path: "/"}); !errors.Is(err, tiers.ErrUnavailable) {
-		t.Error(err)
+		t.Errorf("Read() = %v, want ErrUnavailable", err)
 	}
 	tier.SetUnavailable(nil)
 	if exists(t, tier, "/a") {
-		t.Error("a refused txn was applied")
+		t.Error("a rejected transaction was applied")
 	}
 	tier.Close()
 	if _, err := tiers.Do(t.Context(), tier, tiers.Txn{}); !errors.Is(err, tiers.ErrClosed) {
-		t.Error(err)
+		t.Errorf("Do() after Close = %v, want ErrClosed", err)
 	}
 }

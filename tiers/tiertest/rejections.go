@@ -7,8 +7,8 @@ import (
 // one returns a list containing a single operation.
 func one(op tiers.Op) []tiers.Op { return []tiers.Op{op} }
 
-var refusals = []test{
-	{name: "ReadsOfNothing", run: func(e *env) {
+var rejections = []test{
+	{name: "ReadOfMissingZnodeFails", run: func(e *env) {
 		for _, path := range []string{e.path("none"), e.path("none/deep"), e.base + "/", e.base + "//x", "relative"} {
 			for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren, tiers.WantACL} {
 				_, err := e.read(tiers.Query{Path: path, Want: want})
@@ -16,7 +16,7 @@ var refusals = []test{
 			}
 		}
 	}},
-	{name: "CreateRefusals", run: func(e *env) {
+	{name: "InvalidCreatesAreRejected", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		e.fails(one(create(p, nil, tiers.Persistent)), tiers.ErrNodeExists)
@@ -48,7 +48,7 @@ var refusals = []test{
 		}
 		e.children(e.base, "a")
 	}},
-	{name: "DeleteRefusals", run: func(e *env) {
+	{name: "InvalidDeletesAreRejected", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		e.do(create(p+"/b", nil, tiers.Persistent))
@@ -68,7 +68,7 @@ var refusals = []test{
 		}
 		e.children(p, "b")
 	}},
-	{name: "SetRefusals", run: func(e *env) {
+	{name: "InvalidUpdatesAreRejected", run: func(e *env) {
 		e.fails(one(set(e.path("none"), "", anyVersion)), tiers.ErrNoNode)
 		for _, bad := range []string{"", "relative", e.base + "/", e.base + "/./x", e.base + "//x"} {
 			e.fails(one(set(bad, "", anyVersion)), tiers.ErrBadArguments)
@@ -82,7 +82,7 @@ var refusals = []test{
 	{name: "UnknownOp", run: func(e *env) {
 		e.fails(one(tiers.Op{Kind: 99, Path: e.path("a")}), tiers.ErrBadArguments, tiers.ErrContract)
 	}},
-	{name: "ARefusalChangesNothing", run: func(e *env) {
+	{name: "RejectedWriteChangesNothing", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, []byte("1"), tiers.Persistent))
 		e.do(create(p+"/b", nil, tiers.Persistent))
@@ -98,10 +98,10 @@ var refusals = []test{
 		} {
 			r, err := e.try(tiers.Txn{Ops: one(op)})
 			if err == nil {
-				e.Errorf("%v %s succeeds", op.Kind, op.Path)
+				e.Errorf("%v %s succeeded, want an error", op.Kind, op.Path)
 			}
 			if len(r.Results) != 1 || r.Results[0].Err == nil {
-				e.Errorf("%v %s: results %+v", op.Kind, op.Path, r.Results)
+				e.Errorf("%v %s: results = %+v, want one failed result", op.Kind, op.Path, r.Results)
 			}
 		}
 		if after := e.stat(p); after != before {
@@ -110,7 +110,7 @@ var refusals = []test{
 		if after := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid; e.contract.ReplicatedZxids && e.soleWriter() && after != z {
 			e.Errorf("a rejected write changed the zxid from %v to %v", z, after)
 		}
-		e.expectEvents(w, "refusals")
+		e.expectEvents(w, "rejected writes")
 	}},
 }
 

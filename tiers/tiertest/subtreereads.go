@@ -6,8 +6,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// overviews tests the reads that cover more than one znode.
-var overviews = []test{
+// subtreeReads tests the reads that cover more than one znode.
+var subtreeReads = []test{
 	{name: "Descendants", run: func(e *env) {
 		count := func(path string, want int32) {
 			e.Helper()
@@ -51,7 +51,7 @@ var overviews = []test{
 			e.wantError("counting descendants without READ permission", err, tiers.ErrNoAuth)
 			v, err := e.read(tiers.Query{Path: op.Path, Want: tiers.WantDescendants, Caller: []tiers.Identity{op.ACL[0].Who}})
 			if err != nil || v.Count != 0 {
-				e.Errorf("%+v, %v", v, err)
+				e.Errorf("the owner's descendant count = %+v, %v; want 0", v, err)
 			}
 		}
 	}},
