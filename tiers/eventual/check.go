@@ -10,12 +10,12 @@ import (
 
 const strongHint = "route the path to the strong tier"
 
-func refuse(txn *tiers.Txn, what, hint string) error {
+func refuse(txn *tiers.Txn, feature, hint string) error {
 	path := ""
 	if len(txn.Ops) > 0 {
 		path = txn.Ops[0].Path
 	}
-	return &tiers.ContractError{Tier: "eventual", Path: path, What: what, Hint: hint}
+	return &tiers.ContractError{Tier: "eventual", Path: path, What: feature, Hint: hint}
 }
 
 // check validates txn against the tier's contract. It returns the ACL to store, or nil for the open

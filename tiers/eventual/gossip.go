@@ -240,10 +240,10 @@ func (g *gossip) updateMember(n *memberlist.Node, s State) {
 	if was && old.Incarnation == m.Incarnation && !old.Since.IsZero() {
 		m.Since = old.Since
 	}
-	switch left, said := g.departed[n.Name]; {
-	case said && left != m.Incarnation:
+	switch left, announced := g.departed[n.Name]; {
+	case announced && left != m.Incarnation:
 		delete(g.departed, n.Name)
-	case said:
+	case announced:
 		m.State = Left
 	}
 	g.known[n.Name] = m

@@ -175,10 +175,10 @@ func (m Importer) AdoptWatch(w tiers.Watcher, path string, scope tiers.Scope, ex
 	defer v.mu.Unlock()
 	z, fired := v.znodes[path], false
 	v.seq++ // earlier results precede these events
-	notify := func(what tiers.EventType) {
-		e := tiers.Event{Type: what, Path: path, Zxid: v.zxid(), Seq: v.seq, ACL: tiers.OpenACL}
+	notify := func(eventType tiers.EventType) {
+		e := tiers.Event{Type: eventType, Path: path, Zxid: v.zxid(), Seq: v.seq, ACL: tiers.OpenACL}
 		if z != nil {
-			if e.ACL = z.list().Entries; what != tiers.NodeChildrenChanged {
+			if e.ACL = z.list().Entries; eventType != tiers.NodeChildrenChanged {
 				e.Data = z.data()
 			}
 		}

@@ -177,5 +177,5 @@ func (s *replicator) broadcast() {
 // instead of broadcastLoop. The caller must hold replicator.mu.
 func (p *peer) fallBehind() {
 	p.upToDate = false
-	p.behind.Set()
+	p.sendNow.Set()
 }

@@ -4,7 +4,7 @@ import "testing"
 
 func TestOutboxOverflowTriggersAntiEntropy(t *testing.T) {
 	s := &replicator{t: openStandalone(t), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
-	p := &peer{s: s, behind: make(chan struct{}, 1)}
+	p := &peer{s: s, sendNow: make(chan struct{}, 1)}
 	s.peers["m2"] = p
 	if l, lost := s.next(p); l != nil || lost || !p.upToDate {
 		t.Fatalf("next() with an empty outbox = %+v, %v; want nil, false and an up-to-date peer", l, lost)
@@ -19,7 +19,7 @@ func TestOutboxOverflowTriggersAntiEntropy(t *testing.T) {
 	}
 	s.broadcast()
 	select {
-	case <-p.behind:
+	case <-p.sendNow:
 	default:
 		t.Fatal("the peer's sender was not woken")
 	}

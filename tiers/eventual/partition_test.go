@@ -70,7 +70,7 @@ func (l childListHistory) checkUnique(t *testing.T, c *cluster, path string) {
 // awaitSameStat waits until all members return the same Stat for path.
 func (c *cluster) awaitSameStat(t *testing.T, path string) {
 	t.Helper()
-	c.until("all have the same Stat of "+path, func() bool {
+	c.until("members agree on the Stat of "+path, func() bool {
 		want := c.members[0].stat(t, path)
 		return !slices.ContainsFunc(c.members, func(m *member) bool { return m.stat(t, path) != want })
 	})

@@ -53,12 +53,12 @@ type peer struct {
 	// upToDate means that the whole outbox has been sent, so replicator.broadcastLoop sends new
 	// records. Guarded by s.mu.
 	upToDate bool
-	behind   notify.Signal // signals that the peer's goroutine must send outbox records
+	sendNow  notify.Signal // signals that the peer's goroutine must send outbox records
 }
 
 func newPeer(s *replicator, m Member) *peer {
 	p := &peer{s: s, name: m.Name, addr: m.Addr, incarnation: m.Incarnation,
-		syncNow: notify.NewSignal(), behind: notify.NewSignal()}
+		syncNow: notify.NewSignal(), sendNow: notify.NewSignal()}
 	p.ctx, p.stop = context.WithCancel(s.ctx)
 	p.dial()
 	return p
@@ -88,8 +88,8 @@ func (p *peer) requestSync() { p.syncNow.Set() }
 func (p *peer) run() {
 	defer p.stop()
 	defer func() { p.client.Load().Close() }()
-	for behind := true; p.ctx.Err() == nil; {
-		if behind {
+	for needSync := true; p.ctx.Err() == nil; {
+		if needSync {
 			select { // this sync satisfies any pending request for one
 			case <-p.syncNow:
 			default:
@@ -99,33 +99,33 @@ func (p *peer) run() {
 				p.dial()
 			}
 			p.s.skip(p)
-			behind = !p.try("sync records", p.syncRecords)
+			needSync = !p.try("sync records", p.syncRecords)
 			// While the peer is still missing many older records, pause and sync again instead of
 			// sending it new ones.
-			if !behind && !p.laggingSince.IsZero() {
+			if !needSync && !p.laggingSince.IsZero() {
 				p.pause()
-				behind = true
+				needSync = true
 			}
 			continue
 		}
 		select {
 		case <-p.syncNow:
-			behind = true
+			needSync = true
 			continue
 		default:
 		}
 		l, lost := p.s.next(p)
 		switch {
 		case lost:
-			behind = true
+			needSync = true
 		case l != nil:
-			behind = !p.try("exchange records", func() error { return p.deliver(l) })
+			needSync = !p.try("exchange records", func() error { return p.deliver(l) })
 		default:
 			select {
 			case <-p.ctx.Done():
-			case <-p.behind:
+			case <-p.sendNow:
 			case <-p.syncNow:
-				behind = true
+				needSync = true
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func (p *peer) run() {
 
 // try runs f and reports whether it succeeded. On failure, it replaces the connection and backs
 // off.
-func (p *peer) try(what string, f func() error) bool {
+func (p *peer) try(action string, f func() error) bool {
 	err := f()
 	if err == nil {
 		return true
@@ -142,7 +142,7 @@ func (p *peer) try(what string, f func() error) bool {
 	if p.ctx.Err() != nil {
 		return false
 	}
-	p.s.t.log.Debug("failed to "+what+" with a peer; retrying",
+	p.s.t.log.Debug("failed to "+action+" with a peer; retrying",
 		"with", p.name, "address", p.addr, "err", err)
 	p.dial()
 	p.pause()
@@ -215,8 +215,8 @@ type recordID struct {
 //
 // Only one pull at a time may continue beyond its short first response. A joining member therefore
 // downloads most records once rather than from every peer.
-func (p *peer) pull(there map[recordID]bool) (*message, error) {
-	cursor, relayed := p.begin(there == nil)
+func (p *peer) pull(received map[recordID]bool) (*message, error) {
+	cursor, relayed := p.begin(received == nil)
 	limit := uint32(firstResponseBytes)
 	for {
 		b, err := p.call(methodSync, &message{known: cursor.At(), relayed: relayed, limit: limit})
@@ -229,8 +229,8 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 		}
 		p.legacy.Store(x.legacy)
 		for _, r := range x.records {
-			if there != nil {
-				there[recordID{r.Origin, r.Seq}] = true
+			if received != nil {
+				received[recordID{r.Origin, r.Seq}] = true
 			}
 		}
 		p.s.receive(x, cursor.Pass(x.records, x.known))
@@ -250,7 +250,7 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 		case <-p.ctx.Done():
 			return nil, p.ctx.Err()
 		}
-		if there == nil { // other pulls have fetched some of the records meanwhile
+		if received == nil { // other pulls have fetched some of the records meanwhile
 			cursor, relayed = p.begin(true)
 		}
 	}
@@ -258,8 +258,8 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 
 // begin returns the starting cursor for fetching records from the peer. The cursor skips the
 // records that this member already has if the argument is true, and otherwise covers all records.
-func (p *peer) begin(behind bool) (c *crdt.Cursor, relayed crdt.Vector) {
-	if !behind {
+func (p *peer) begin(needSync bool) (c *crdt.Cursor, relayed crdt.Vector) {
+	if !needSync {
 		return crdt.NewCursor(nil), nil
 	}
 	v := p.s.t.view
@@ -276,11 +276,11 @@ func (p *peer) begin(behind bool) (c *crdt.Cursor, relayed crdt.Vector) {
 // already discarded the tombstones. These are the records that the peer's version vector covers but
 // that the peer no longer has.
 func (p *peer) reconcile(theirs *message) error {
-	there := make(map[recordID]bool)
-	if _, err := p.pull(there); err != nil {
+	received := make(map[recordID]bool)
+	if _, err := p.pull(received); err != nil {
 		return err
 	}
-	n := p.s.t.writer.endForgotten(theirs.known, there)
+	n := p.s.t.writer.deleteForgotten(theirs.known, received)
 	p.s.t.log.Info("reconciled all records with a member that was out of contact for longer than tombstones are retained", "with", p.name, "ended", n)
 	p.s.reconciled(theirs.longAbsent)
 	return nil

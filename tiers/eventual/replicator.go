@@ -235,9 +235,9 @@ func (s *replicator) updatePeers(alive []Member) {
 	if s.ctx.Err() != nil {
 		return
 	}
-	there := make(map[string]bool)
+	present := make(map[string]bool)
 	for _, m := range alive {
-		there[m.Name] = true
+		present[m.Name] = true
 		if p := s.peers[m.Name]; p != nil {
 			if p.addr == m.Addr && p.incarnation == m.Incarnation {
 				continue
@@ -250,7 +250,7 @@ func (s *replicator) updatePeers(alive []Member) {
 		s.work.Go(p.run)
 	}
 	for name, p := range s.peers {
-		if !there[name] {
+		if !present[name] {
 			p.stop()
 			delete(s.peers, name)
 		}

@@ -38,7 +38,7 @@ func TestSequenceNumbersAreUniqueAcrossMembers(t *testing.T) {
 		c := newCluster(t, 3, withMemberNumbers)
 		m := c.members
 		m[0].do(t, 0, create("/services/q", tiers.Persistent))
-		c.until("all have the parent", func() bool { return m[1].has(t, "/services/q") && m[2].has(t, "/services/q") })
+		c.until("the parent reaches all members", func() bool { return m[1].has(t, "/services/q") && m[2].has(t, "/services/q") })
 		for i, want := range []string{"a-0000000001", "a-0000001001", "b-0000002001", "0000003001"} {
 			path := "/services/q/" + strings.TrimRight(want, "0123456789")
 			if got := m[0].createSequential(t, 0, path, tiers.PersistentSequential); got != "/services/q/"+want {

@@ -199,11 +199,11 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 	w.trackSuspended(r)
 	id := tiers.SessionID(r.Session)
 	s := w.sessions[id]
-	_, gone := w.moved[id]
+	_, hasMoved := w.moved[id]
 	switch {
 	case s == nil && w.t.decidedLive(id):
 		return nil // only the quorum may end this session
-	case s == nil && !gone && !r.Deleted && r.Host == w.t.origin:
+	case s == nil && !hasMoved && !r.Deleted && r.Host == w.t.origin:
 		// The ephemeral record says that its session is attached to this member, but it is not, so
 		// delete the znode. Either the znode was updated just as the session ended, or the record
 		// arrived after this member had forgotten the ended session.
@@ -308,7 +308,7 @@ func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 		}
 	}
 	for id, e := range w.ended {
-		if now.Sub(e.at) > endedKept {
+		if now.Sub(e.at) > endedRetention {
 			delete(w.ended, id)
 		}
 	}
@@ -318,7 +318,7 @@ func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 			continue
 		}
 		if w.t.view.hosted[w.t.origin][int64(id)] == 0 {
-			if now.Sub(at) > endedKept {
+			if now.Sub(at) > endedRetention {
 				delete(w.moved, id)
 			}
 			continue

@@ -214,7 +214,7 @@ func TestMovedAndClosedSessionsLeaveNoState(t *testing.T) {
 			b.do(t, s, tiers.Op{Kind: tiers.OpCloseSession})
 			c.until("the znode is deleted", func() bool { return !a.has(t, "/services/e") })
 		}
-		<-time.After(endedKept + time.Minute)
+		<-time.After(endedRetention + time.Minute)
 		for _, m := range c.members {
 			v, w := m.tier.view, m.tier.writer
 			v.mu.Lock()

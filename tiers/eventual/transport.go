@@ -55,8 +55,8 @@ func (t *transport) start() {
 }
 
 // setBlocked blocks or unblocks gossip packets to and from addr.
-func (t *transport) setBlocked(addr string, stranger bool) {
-	if t.isBlocked(addr) == stranger {
+func (t *transport) setBlocked(addr string, blocked bool) {
+	if t.isBlocked(addr) == blocked {
 		return
 	}
 	t.mu.Lock()
@@ -64,7 +64,7 @@ func (t *transport) setBlocked(addr string, stranger bool) {
 	if len(t.blocked) >= maxBlocked {
 		clear(t.blocked)
 	}
-	if t.blocked[addr] = true; !stranger {
+	if t.blocked[addr] = true; !blocked {
 		delete(t.blocked, addr)
 	}
 }

@@ -15,7 +15,7 @@ type writer struct {
 	salt     uint16 // hash of this member's name, below 1<<15
 	seq      uint64
 	sessions map[tiers.SessionID]*hosted
-	// ended holds the sessions that ended on this member. They are remembered for endedKept, so
+	// ended holds the sessions that ended on this member. They are remembered for endedRetention, so
 	// that a late request or record cannot revive them.
 	ended map[tiers.SessionID]ended
 	// moved holds the time at which each session was seen to move to another member. The new host
@@ -46,8 +46,8 @@ type ended struct {
 }
 
 const (
-	// endedKept is how long ended and moved sessions are remembered.
-	endedKept = time.Hour
+	// endedRetention is how long ended and moved sessions are remembered.
+	endedRetention = time.Hour
 	// moveGracePeriod is how long after a session has moved its previous host may still receive
 	// delayed heartbeats.
 	moveGracePeriod = 2 * time.Second
@@ -214,16 +214,16 @@ func (w *writer) claim(old *crdt.Record, s *hosted, now time.Time) *crdt.Record 
 // members writing in the same millisecond get different values.
 func (w *writer) clock(millis int64) uint64 { return millisToClock(millis) + uint64(w.salt) }
 
-// endForgotten deletes the local records that a peer's version vector covers but that the peer no
+// deleteForgotten deletes the local records that a peer's version vector covers but that the peer no
 // longer has. The peer must have deleted them and discarded the tombstones. Records of sessions
 // that are attached here are rewritten instead. It returns the number of records deleted.
-func (w *writer) endForgotten(known crdt.Vector, there map[recordID]bool) (n int) {
+func (w *writer) deleteForgotten(known crdt.Vector, received map[recordID]bool) (n int) {
 	v, now := w.t.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	var wrote []*crdt.Record
 	for _, r := range recordsOf(v.records) {
-		if r.Deleted || there[recordID{r.Origin, r.Seq}] || !known.Covers(r.Origin, r.Seq) {
+		if r.Deleted || received[recordID{r.Origin, r.Seq}] || !known.Covers(r.Origin, r.Seq) {
 			continue
 		}
 		if s := w.sessions[tiers.SessionID(r.Session)]; s != nil {

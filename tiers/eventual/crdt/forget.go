@@ -15,7 +15,7 @@ func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (d
 		if at >= before {
 			continue
 		}
-		if now, there := shown(r.Path); there && (now == nil || m.preceded(now)) {
+		if now, visible := shown(r.Path); visible && (now == nil || m.preceded(now)) {
 			continue
 		}
 		m.remove(r)
@@ -23,7 +23,7 @@ func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (d
 		dropped = append(dropped, r.Path)
 	}
 	for parent, c := range m.children {
-		if _, there := shown(parent); there || c.at >= before {
+		if _, visible := shown(parent); visible || c.at >= before {
 			continue
 		}
 		delete(m.children, parent)

@@ -19,12 +19,12 @@ func (h *history) checkAuthors() error {
 			if !f.inferred || h.authorOf(path, f) {
 				continue
 			}
-			what := "created"
+			action := "created"
 			if f.change == written {
-				what = "written"
+				action = "written"
 			}
 			return h.violation("out of nothing", h.doneOf(f.op), ops(f.op),
-				"%s was %s at %v (%.24q), but no transaction explains it", path, what, f.zxid,
+				"%s was %s at %v (%.24q), but no transaction explains it", path, action, f.zxid,
 				f.data)
 		}
 	}
@@ -37,7 +37,7 @@ func (h *history) isTracked(path string) bool { return h.named[path] || h.named[
 
 // authorOf reports whether a transaction with an unknown outcome may have caused the change f.
 func (h *history) authorOf(path string, f *fact) bool {
-	may := func(o *Op, path string) bool {
+	matches := func(o *Op, path string) bool {
 		for i := range o.txn.Ops {
 			op := &o.txn.Ops[i]
 			kind := op.Kind == tiers.OpCreate && f.change == created ||
@@ -49,10 +49,10 @@ func (h *history) authorOf(path string, f *fact) bool {
 		}
 		return false
 	}
-	if slices.ContainsFunc(h.indeterminate[path], func(o *Op) bool { return may(o, path) }) {
+	if slices.ContainsFunc(h.indeterminate[path], func(o *Op) bool { return matches(o, path) }) {
 		return true
 	}
-	asked := sequence(path)
+	requested := sequence(path)
 	return f.change == created &&
-		slices.ContainsFunc(h.indeterminate[asked], func(o *Op) bool { return may(o, asked) })
+		slices.ContainsFunc(h.indeterminate[requested], func(o *Op) bool { return matches(o, requested) })
 }

@@ -23,7 +23,7 @@ var errLostResponse = &tiers.UnknownOutcomeError{Cause: errors.New("lost")}
 
 // txn records a transaction that completes immediately at zxid z with results or err.
 func (c *Client) txn(session tiers.SessionID, z tiers.Zxid, err error, results []tiers.Result, ops ...tiers.Op) {
-	c.call(&tiers.Txn{Session: session, Ops: ops}, nil, false).answer(z, results, tiers.View{}, err)
+	c.call(&tiers.Txn{Session: session, Ops: ops}, nil, false).complete(z, results, tiers.View{}, err)
 }
 
 func createOp(path, data string) tiers.Op {
@@ -63,20 +63,20 @@ func (c *Client) fails(z tiers.Zxid, kind tiers.OpKind, path, data string, versi
 }
 
 func (c *Client) readsData(z tiers.Zxid, path, data string, stat tiers.Stat) {
-	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantData}, false).answer(z, nil, tiers.View{Data: []byte(data), Stat: stat}, nil)
+	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantData}, false).complete(z, nil, tiers.View{Data: []byte(data), Stat: stat}, nil)
 }
 
 func (c *Client) readsMissing(z tiers.Zxid, path string) {
-	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantData}, false).answer(z, nil, tiers.View{}, tiers.ErrNoNode)
+	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantData}, false).complete(z, nil, tiers.View{}, tiers.ErrNoNode)
 }
 
 func (c *Client) lists(z tiers.Zxid, path string, names ...string) {
-	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantChildren}, false).answer(z, nil, tiers.View{Children: names, Stat: tiers.Stat{}}, nil)
+	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantChildren}, false).complete(z, nil, tiers.View{Children: names, Stat: tiers.Stat{}}, nil)
 }
 
 // syncs records a sync at zxid z.
 func (c *Client) syncs(z tiers.Zxid) {
-	c.call(nil, &tiers.Query{Path: "/", Want: tiers.WantNothing}, false).answer(z, nil, tiers.View{}, nil)
+	c.call(nil, &tiers.Query{Path: "/", Want: tiers.WantNothing}, false).complete(z, nil, tiers.View{}, nil)
 }
 
 // watches records that client a sets a watch at zxid z.
@@ -91,7 +91,7 @@ func (t *builder) watches(scope tiers.Scope, z tiers.Zxid, path string, stat tie
 	if stat == (tiers.Stat{}) && scope == tiers.ScopeData {
 		err = tiers.ErrNoNode
 	}
-	o.answer(z, nil, tiers.View{Stat: stat, Armed: true}, err)
+	o.complete(z, nil, tiers.View{Stat: stat, Armed: true}, err)
 	arm.armed(o)
 }
 

@@ -59,7 +59,7 @@ func (c *Client) call(txn *tiers.Txn, q *tiers.Query, local bool) *Op {
 	return o
 }
 
-func (o *Op) answer(zxid tiers.Zxid, results []tiers.Result, view tiers.View, err error) {
+func (o *Op) complete(zxid tiers.Zxid, results []tiers.Result, view tiers.View, err error) {
 	o.client.rec.mu.Lock()
 	defer o.client.rec.mu.Unlock()
 	o.done, o.outcome, o.err = o.client.rec.now(), outcomeOf(err), err
@@ -76,7 +76,7 @@ func (o *Op) answer(zxid tiers.Zxid, results []tiers.Result, view tiers.View, er
 func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	o := c.call(&txn, nil, false)
 	p := c.Tier.Submit(ctx, txn)
-	p.Then(func(r tiers.Receipt, err error) { o.answer(r.Zxid, r.Results, tiers.View{}, err) })
+	p.Then(func(r tiers.Receipt, err error) { o.complete(r.Zxid, r.Results, tiers.View{}, err) })
 	return p
 }
 
@@ -85,7 +85,7 @@ func (c *Client) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	o := c.call(nil, &q, c.local(&q))
 	a := c.arm(o, &q)
 	view, err := c.Tier.Read(ctx, q)
-	o.answer(view.Zxid, nil, view, err)
+	o.complete(view.Zxid, nil, view, err)
 	a.armed(o)
 	return view, err
 }
@@ -96,7 +96,7 @@ func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending
 	a := c.arm(o, &q)
 	p := c.Tier.Follow(ctx, q, after)
 	p.Then(func(r tiers.Receipt, err error) {
-		o.answer(r.View.Zxid, nil, r.View, err)
+		o.complete(r.View.Zxid, nil, r.View, err)
 		a.armed(o)
 	})
 	return p

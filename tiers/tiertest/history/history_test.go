@@ -247,11 +247,11 @@ func TestLinearizabilityCheckDetectsStaleRead(t *testing.T) {
 	c := rec.Client("c1", "m1", nil)
 	txn := func(kind tiers.OpKind, data string, z tiers.Zxid, version int32, err error) {
 		o := c.call(&tiers.Txn{Ops: []tiers.Op{{Kind: kind, Path: "/x", Data: []byte(data), Version: tiers.AnyVersion}}}, nil, false)
-		o.answer(z, []tiers.Result{{Path: "/x", Stat: tiers.Stat{Czxid: 1, Mzxid: z, Version: version}}}, tiers.View{}, err)
+		o.complete(z, []tiers.Result{{Path: "/x", Stat: tiers.Stat{Czxid: 1, Mzxid: z, Version: version}}}, tiers.View{}, err)
 	}
 	get := func(data string, version int32) {
 		o := c.call(nil, &tiers.Query{Path: "/x", Want: tiers.WantData}, false)
-		o.answer(9, nil, tiers.View{Data: []byte(data), Stat: tiers.Stat{Version: version}}, nil)
+		o.complete(9, nil, tiers.View{Data: []byte(data), Stat: tiers.Stat{Version: version}}, nil)
 	}
 	check := func() error {
 		return (&history{ops: rec.ops, options: Options{SearchTime: time.Minute}}).checkLinearizable()

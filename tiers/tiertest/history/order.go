@@ -37,7 +37,7 @@ type fact struct {
 func (h *history) checkCommitOrder() error {
 	for _, check := range []func() error{
 		h.checkZxids, h.collectTxns, h.collectReads, h.checkOnce, h.checkAuthors, h.checkChains,
-		h.checkAnswers, h.checkEphemerals, h.checkChildren, h.checkSequences,
+		h.checkResults, h.checkEphemerals, h.checkChildren, h.checkSequences,
 	} {
 		if err := check(); err != nil {
 			return err
@@ -50,7 +50,7 @@ func (h *history) checkCommitOrder() error {
 // another has completed does not get a lower zxid.
 func (h *history) checkZxids() error {
 	txns := make(map[tiers.Zxid]*Op)
-	answered := make([]*Op, 0, len(h.ops))
+	completed := make([]*Op, 0, len(h.ops))
 	for _, o := range h.ops {
 		if o.outcome == OK && o.txn != nil && len(o.txn.Ops) > 0 {
 			if other := txns[o.zxid]; other != nil {
@@ -60,15 +60,15 @@ func (h *history) checkZxids() error {
 			txns[o.zxid] = o
 		}
 		if (o.outcome == OK || o.outcome == Failed) && o.zxid > 0 {
-			answered = append(answered, o)
+			completed = append(completed, o)
 		}
 	}
-	slices.SortFunc(answered, func(a, b *Op) int { return cmp.Compare(a.done.seq, b.done.seq) })
+	slices.SortFunc(completed, func(a, b *Op) int { return cmp.Compare(a.done.seq, b.done.seq) })
 	var newest *Op // the completed call with the highest zxid
 	i := 0
 	for _, o := range h.ops {
-		for ; i < len(answered) && answered[i].done.seq < o.called.seq; i++ {
-			a := answered[i]
+		for ; i < len(completed) && completed[i].done.seq < o.called.seq; i++ {
+			a := completed[i]
 			// State seen by a local read or a failed transaction was committed too, so a later
 			// linearizable read must also reflect it.
 			if newest == nil || a.zxid > newest.zxid {
@@ -80,13 +80,13 @@ func (h *history) checkZxids() error {
 			continue
 		}
 		if o.zxid < newest.zxid || o.txn != nil && o.zxid == newest.zxid {
-			what := "a linearizable read returned zxid"
+			description := "a linearizable read returned zxid"
 			if o.txn != nil {
-				what = "a transaction was applied at zxid"
+				description = "a transaction was applied at zxid"
 			}
 			return h.violation("real-time order", o.done, ops(newest, o),
 				"%s %v, but an operation with zxid %v had completed before it started",
-				what, o.zxid, newest.zxid)
+				description, o.zxid, newest.zxid)
 		}
 	}
 	return nil
@@ -257,8 +257,8 @@ func (h *history) collectReads() error {
 			for i := range o.txn.Ops {
 				if o.txn.Ops[i].Kind == tiers.OpSetData {
 					of := &o.results[i].Stat
-					made := tiers.Stat{Czxid: of.Czxid, EphemeralOwner: of.EphemeralOwner}
-					learn(o, o.txn.Ops[i].Path, made, nil, false)
+					creation := tiers.Stat{Czxid: of.Czxid, EphemeralOwner: of.EphemeralOwner}
+					learn(o, o.txn.Ops[i].Path, creation, nil, false)
 				}
 			}
 		}
@@ -288,29 +288,29 @@ func (h *history) checkChains() error {
 			if f.op != nil {
 				when = f.op.done
 			}
-			there := last != nil && last.change != deleted
+			exists := last != nil && last.change != deleted
 			switch {
-			case f.change == created && there && !h.ephemeral[path] &&
+			case f.change == created && exists && !h.ephemeral[path] &&
 				h.mayHave(tiers.OpDelete, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
 					"%s was created at zxid %v, but had existed since zxid %v",
 					path, f.zxid, last.czxid)
-			case f.change == deleted && last != nil && !there &&
+			case f.change == deleted && last != nil && !exists &&
 				h.mayHave(tiers.OpCreate, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
 					"%s was deleted at zxid %v, but had already been deleted at zxid %v",
 					path, f.zxid, last.zxid)
-			case f.change == written && last != nil && !there:
+			case f.change == written && last != nil && !exists:
 				return h.violation("commit order", when, ops(last.op, f.op),
 					"%s was written at zxid %v, but had been deleted at zxid %v",
 					path, f.zxid, last.zxid)
-			case f.change == deleted && there && f.version != tiers.AnyVersion &&
+			case f.change == deleted && exists && f.version != tiers.AnyVersion &&
 				(f.version < last.version || int(f.version-last.version) > spare) &&
 				!h.ephemeral[path] && h.mayHave(tiers.OpDelete, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
 					"a delete of %s that expected version %d succeeded at zxid %v, but the version was %d", path, f.version,
 					f.zxid, last.version)
-			case f.change == written && there && last.czxid == f.czxid:
+			case f.change == written && exists && last.czxid == f.czxid:
 				missing := int(f.version - last.version - 1)
 				if spare -= missing; f.inferred {
 					spare-- // this write is itself one of those with an unknown outcome
@@ -321,7 +321,7 @@ func (h *history) checkChains() error {
 						path, f.version,
 						f.zxid, last.version, last.zxid)
 				}
-			case f.change == written && there && !h.ephemeral[path] &&
+			case f.change == written && exists && !h.ephemeral[path] &&
 				h.mayHave(tiers.OpDelete, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
 					"%s was created at zxid %v, but the write at zxid %v reports czxid %v",

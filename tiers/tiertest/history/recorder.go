@@ -126,8 +126,8 @@ func (o *Op) session() tiers.SessionID {
 	return o.query.Session
 }
 
-// what describes the request, for reports.
-func (o *Op) what() string {
+// describe describes the request, for reports.
+func (o *Op) describe() string {
 	if o.query != nil {
 		wants := [...]string{"exists", "get", "children", "acl", "sync", "count", "ephemerals"}
 		return wants[o.query.Want] + " " + o.query.Path
@@ -151,22 +151,22 @@ func (o *Op) what() string {
 
 // String formats the call and its result as one line of a violation report.
 func (o *Op) String() string {
-	answer := o.outcome.String()
+	result := o.outcome.String()
 	switch {
 	case o.outcome == OK && o.query != nil:
-		answer = fmt.Sprintf("%.24q v%d czxid=%v mzxid=%v", o.view.Data, o.view.Stat.Version,
+		result = fmt.Sprintf("%.24q v%d czxid=%v mzxid=%v", o.view.Data, o.view.Stat.Version,
 			o.view.Stat.Czxid, o.view.Stat.Mzxid)
 	case o.outcome == OK:
 		for _, r := range o.results {
-			answer += fmt.Sprintf(" %s v%d", r.Path, r.Stat.Version)
+			result += fmt.Sprintf(" %s v%d", r.Path, r.Stat.Version)
 		}
 	case o.err != nil:
-		answer += fmt.Sprintf(" (%v)", o.err)
+		result += fmt.Sprintf(" (%v)", o.err)
 	}
 	until := "..."
 	if o.done.seq != never {
 		until = o.done.at.String()
 	}
 	return fmt.Sprintf("%s at %s, session %v: %s -> %s zxid=%v [until %s]", o.client.name,
-		o.client.member, o.session(), o.what(), answer, o.zxid, until)
+		o.client.member, o.session(), o.describe(), result, o.zxid, until)
 }

@@ -141,13 +141,13 @@ func (h *history) checkSessions() error {
 		}
 		// A read that starts after a call has completed must not return an older zxid than that
 		// call.
-		answers := slices.Clone(calls)
-		slices.SortFunc(answers, func(a, b *Op) int { return cmp.Compare(a.done.seq, b.done.seq) })
+		completed := slices.Clone(calls)
+		slices.SortFunc(completed, func(a, b *Op) int { return cmp.Compare(a.done.seq, b.done.seq) })
 		var newest *Op
 		i := 0
 		for _, o := range calls {
-			for ; i < len(answers) && answers[i].done.seq < o.called.seq; i++ {
-				if a := answers[i]; a.outcome == OK && (newest == nil || a.zxid > newest.zxid) {
+			for ; i < len(completed) && completed[i].done.seq < o.called.seq; i++ {
+				if a := completed[i]; a.outcome == OK && (newest == nil || a.zxid > newest.zxid) {
 					newest = a
 				}
 			}

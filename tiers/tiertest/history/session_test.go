@@ -53,10 +53,10 @@ func TestEarlyAndLateExpiryAreDetected(t *testing.T) {
 func TestSessionOrderViolationsAreDetected(t *testing.T) {
 	t.Parallel()
 	do := func(c *Client, z tiers.Zxid) {
-		c.call(&tiers.Txn{Session: 7}, nil, false).answer(z, nil, tiers.View{}, nil)
+		c.call(&tiers.Txn{Session: 7}, nil, false).complete(z, nil, tiers.View{}, nil)
 	}
 	get := func(c *Client, z tiers.Zxid) {
-		c.call(nil, &tiers.Query{Path: "/x", Want: tiers.WantNothing, Session: 7}, true).answer(z, nil, tiers.View{}, nil)
+		c.call(nil, &tiers.Query{Path: "/x", Want: tiers.WantNothing, Session: 7}, true).complete(z, nil, tiers.View{}, nil)
 	}
 	for name, test := range map[string]struct {
 		run  func(a, b *Client)
@@ -68,13 +68,13 @@ func TestSessionOrderViolationsAreDetected(t *testing.T) {
 		"read overtakes a write": {func(a, b *Client) {
 			write := a.call(&tiers.Txn{Session: 7}, nil, false)
 			get(a, 1)
-			write.answer(2, nil, tiers.View{}, nil)
+			write.complete(2, nil, tiers.View{}, nil)
 		}, "overtaken write"},
 		"writes out of order": {func(a, b *Client) {
 			first := a.call(&tiers.Txn{Session: 7}, nil, false)
 			second := a.call(&tiers.Txn{Session: 7}, nil, false)
-			first.answer(2, nil, tiers.View{}, nil)
-			second.answer(1, nil, tiers.View{}, nil)
+			first.complete(2, nil, tiers.View{}, nil)
+			second.complete(1, nil, tiers.View{}, nil)
 		}, "session order"},
 	} {
 		rec := New()

@@ -23,7 +23,7 @@ func (v *Violation) Error() string { return fmt.Sprintf("%s: %s\n%s", v.Check, v
 const reportLines = 60
 
 // violation builds a Violation whose report shows the history up to shortly after the given point.
-func (h *history) violation(check string, when stamp, about []*Op, what string, args ...any) error {
+func (h *history) violation(check string, when stamp, about []*Op, format string, args ...any) error {
 	type line struct {
 		when stamp
 		text string
@@ -62,5 +62,5 @@ func (h *history) violation(check string, when stamp, about []*Op, what string, 
 	for _, l := range lines[from:end] {
 		fmt.Fprintf(&b, "  %12v  %s\n", l.when.at.Round(time.Microsecond), l.text)
 	}
-	return &Violation{Check: check, What: fmt.Sprintf(what, args...), Story: b.String()}
+	return &Violation{Check: check, What: fmt.Sprintf(format, args...), Story: b.String()}
 }

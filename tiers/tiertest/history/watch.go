@@ -109,7 +109,7 @@ func (h *history) mustHaveNotified(a *arm, change, z tiers.Zxid) bool {
 	}
 	f := h.at(a.path, z)
 	return f != nil && f.change != deleted && h.mayHave(tiers.OpDelete, a.path, never) == 0 &&
-		(!h.ephemeral[a.path] || h.livesAt(f.owner, z))
+		(!h.ephemeral[a.path] || h.aliveAt(f.owner, z))
 }
 
 // exposedBefore reports whether the member that holds a watch showed the given change to a client
@@ -154,7 +154,7 @@ func (h *history) firstWatchedChange(a *arm, family map[string][]string) tiers.Z
 		return h.firstChange(a.path, a.zxid)
 	}
 	var first tiers.Zxid
-	look := func(path string, deletions bool) {
+	scan := func(path string, deletions bool) {
 		for i := range h.facts[path] {
 			if f := &h.facts[path][i]; f.zxid > a.zxid &&
 				(f.change == deleted || f.change == created && !deletions) &&
@@ -163,9 +163,9 @@ func (h *history) firstWatchedChange(a *arm, family map[string][]string) tiers.Z
 			}
 		}
 	}
-	look(a.path, true)
+	scan(a.path, true)
 	for _, child := range family[a.path] {
-		look(child, false)
+		scan(child, false)
 	}
 	return first
 }
@@ -175,8 +175,8 @@ func (h *history) finalShowsChange(a *arm) bool {
 	if h.options.Final == nil || !a.exists {
 		return false
 	}
-	z, there := h.options.Final[a.path]
-	return !there || z.Stat.Czxid > a.zxid ||
+	z, exists := h.options.Final[a.path]
+	return !exists || z.Stat.Czxid > a.zxid ||
 		a.scope == tiers.ScopeChildren && z.Stat.Pzxid > a.zxid
 }
 
@@ -184,14 +184,14 @@ func (h *history) finalShowsChange(a *arm) bool {
 // read, and before its client can read that change or a later one. It also verifies that each
 // watcher receives events in commit order.
 func (h *history) checkWatches() error {
-	told := make(map[*observer][]*receivedEvent)
+	delivered := make(map[*observer][]*receivedEvent)
 	for _, s := range h.events {
-		if before := told[s.observer]; len(before) > 0 &&
+		if before := delivered[s.observer]; len(before) > 0 &&
 			before[len(before)-1].event.Zxid > s.event.Zxid {
 			return h.violation("watch order", s.when, nil, "%s received an event for zxid %v after one for zxid %v",
 				s.observer.client.name, s.event.Zxid, before[len(before)-1].event.Zxid)
 		}
-		told[s.observer] = append(told[s.observer], s)
+		delivered[s.observer] = append(delivered[s.observer], s)
 	}
 	reads := make(map[*Client][]*Op) // completed reads, in order of completion
 	for _, o := range h.ops {
@@ -209,7 +209,7 @@ func (h *history) checkWatches() error {
 		}
 		change := h.firstWatchedChange(a, family)
 		var event *receivedEvent
-		for _, s := range told[a.observer] {
+		for _, s := range delivered[a.observer] {
 			if a.wants(&s.event) {
 				event = s
 				break

@@ -14,7 +14,7 @@ func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &refusing{f, t, q.Path}, nil
+	return &guardedFeed{f, t, q.Path}, nil
 }
 
 func newFeeder(t *Tier) *feed.Feeder {
@@ -24,14 +24,14 @@ func newFeeder(t *Tier) *feed.Feeder {
 	})
 }
 
-// refusing wraps a feed so that it fails while the tier is unavailable or closed.
-type refusing struct {
+// guardedFeed wraps a feed so that it fails while the tier is unavailable or closed.
+type guardedFeed struct {
 	tiers.Feed
 	t    *Tier
 	path string
 }
 
-func (f *refusing) Next(ctx context.Context) (*tiers.Batch, error) {
+func (f *guardedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	b, err := f.Feed.Next(ctx)
 	f.t.mu.Lock()
 	defer f.t.mu.Unlock()

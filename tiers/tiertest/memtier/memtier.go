@@ -185,10 +185,10 @@ func (t *Tier) Hold() (release func()) {
 // unlock releases t.mu and then completes the requests that finished while it was held, because
 // their callbacks may call the tier.
 func (t *Tier) unlock() {
-	answers := t.completions
+	completions := t.completions
 	t.completions = nil
 	t.mu.Unlock()
-	for _, f := range answers {
+	for _, f := range completions {
 		f()
 	}
 }

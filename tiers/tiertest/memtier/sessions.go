@@ -35,7 +35,7 @@ type session struct {
 	password   [16]byte
 	timeout    time.Duration
 	generation uint64
-	cut        func(error) // notifies the holder of session loss; nil while detached
+	onLoss     func(error) // notifies the holder of session loss; nil while detached
 	// opened maps each tier with which the session is registered to a path that the tier serves.
 	opened map[tiers.Tier]string
 
@@ -68,10 +68,10 @@ func (s *Sessions) watchEnds(t tiers.Tier) {
 		t.OnSessionEnd(func(id tiers.SessionID) {
 			s.mu.Lock()
 			x := s.live[id]
-			cut := s.forget(x)
+			onLoss := s.forget(x)
 			s.mu.Unlock()
-			if cut != nil {
-				s.timers.run(func() { cut(tiers.ErrSessionExpired) })
+			if onLoss != nil {
+				s.timers.run(func() { onLoss(tiers.ErrSessionExpired) })
 			}
 		})
 	}
@@ -88,12 +88,12 @@ func (s *Sessions) Stop() {
 
 // Open starts a session.
 func (s *Sessions) Open(
-	_ context.Context, timeout time.Duration, cut func(error),
+	_ context.Context, timeout time.Duration, onLoss func(error),
 ) (tiers.Lease, error) {
 	x := &session{
 		timeout:    s.clamp(timeout),
 		generation: 1,
-		cut:        cut,
+		onLoss:     onLoss,
 		opened:     make(map[tiers.Tier]string),
 	}
 	rand.Read(x.password[:]) // never fails: see crypto/rand
@@ -123,7 +123,7 @@ func (s *Sessions) clamp(d time.Duration) time.Duration { return min(max(d, s.mi
 // ErrSessionMoved.
 func (s *Sessions) Attach(
 	ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration,
-	cut func(error),
+	onLoss func(error),
 ) (tiers.Lease, error) {
 	s.mu.Lock()
 	x := s.live[id]
@@ -140,9 +140,9 @@ func (s *Sessions) Attach(
 		s.mu.Unlock()
 		return tiers.Lease{}, &tiers.OpError{Op: "session", Err: err}
 	}
-	old := x.cut
+	old := x.onLoss
 	x.generation++
-	x.cut, x.timeout = cut, s.clamp(timeout)
+	x.onLoss, x.timeout = onLoss, s.clamp(timeout)
 	s.timers.start(id, x.timeout)
 	lease := x.lease()
 	opened := maps.Clone(x.opened)
@@ -192,7 +192,7 @@ func (s *Sessions) Detach(l tiers.Lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if x := s.live[l.ID]; x != nil && x.generation == l.Grip {
-		x.cut = nil
+		x.onLoss = nil
 	}
 }
 
@@ -222,12 +222,12 @@ func (s *Sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 
 // forget removes the session x, which may be nil, from the table, and returns the callback that
 // notifies its client. The caller must hold s.mu.
-func (s *Sessions) forget(x *session) (cut func(error)) {
+func (s *Sessions) forget(x *session) (onLoss func(error)) {
 	if x == nil {
 		return nil
 	}
 	delete(s.live, x.id)
-	return x.cut
+	return x.onLoss
 }
 
 // closeIn closes a session that has been removed from the table, in every tree in which it is open.
@@ -287,13 +287,13 @@ func (s *Sessions) End(id tiers.SessionID) {
 func (s *Sessions) end(id tiers.SessionID) {
 	s.mu.Lock()
 	x := s.live[id]
-	cut := s.forget(x)
+	onLoss := s.forget(x)
 	s.mu.Unlock()
 	if x == nil {
 		return
 	}
 	s.closeIn(context.Background(), x, true)
-	if cut != nil {
-		cut(tiers.ErrSessionExpired)
+	if onLoss != nil {
+		onLoss(tiers.ErrSessionExpired)
 	}
 }

@@ -26,9 +26,9 @@ func (h *history) children() map[string][]string {
 	return of
 }
 
-// mayHaveMade reports whether a create with an unknown outcome, possibly a sequential one, may have
+// mayHaveCreated reports whether a create with an unknown outcome, possibly a sequential one, may have
 // created path.
-func (h *history) mayHaveMade(path string, before int64) bool {
+func (h *history) mayHaveCreated(path string, before int64) bool {
 	return h.mayHave(tiers.OpCreate, path, before) > 0 ||
 		h.mayHave(tiers.OpCreate, sequence(path), before) > 0
 }
@@ -49,14 +49,14 @@ func (h *history) checkChildren() error {
 			if f == nil && h.facts[path][0].change != created {
 				continue // the znode predates this history
 			}
-			there := f != nil && f.change != deleted
+			exists := f != nil && f.change != deleted
 			switch {
-			case listed && !there && !h.mayHaveMade(path, o.done.seq):
+			case listed && !exists && !h.mayHaveCreated(path, o.done.seq):
 				return h.violation("wrong list", o.done, ops(o),
 					"the children of %s at zxid %v include %s, which did not exist", o.query.Path,
 					o.zxid, path)
-			case !listed && there && h.mayHave(tiers.OpDelete, path, o.done.seq) == 0 &&
-				(!h.ephemeral[path] || h.livesAt(f.owner, o.zxid)):
+			case !listed && exists && h.mayHave(tiers.OpDelete, path, o.done.seq) == 0 &&
+				(!h.ephemeral[path] || h.aliveAt(f.owner, o.zxid)):
 				return h.violation("wrong list", o.done, ops(f.op, o),
 					"the children of %s at zxid %v omit %s, which has existed since zxid %v",
 					o.query.Path,
@@ -67,9 +67,9 @@ func (h *history) checkChildren() error {
 	return nil
 }
 
-// livesAt reports whether the session was certainly alive at zxid z, because it committed a
+// aliveAt reports whether the session was certainly alive at zxid z, because it committed a
 // transaction then or later.
-func (h *history) livesAt(id tiers.SessionID, z tiers.Zxid) bool {
+func (h *history) aliveAt(id tiers.SessionID, z tiers.Zxid) bool {
 	return id != 0 && h.alive[id] >= z
 }
 
@@ -102,7 +102,7 @@ func (h *history) checkEphemerals() error {
 			}
 		case o.outcome == Failed:
 			f := h.at(path, o.zxid)
-			if f != nil && f.change != deleted && h.livesAt(f.owner, o.zxid) &&
+			if f != nil && f.change != deleted && h.aliveAt(f.owner, o.zxid) &&
 				h.mayHave(tiers.OpDelete, path, o.done.seq) == 0 {
 				return h.violation("lost ephemeral", o.done, ops(f.op, o),
 					"ephemeral znode %s is missing at zxid %v, but its session %v was still alive",

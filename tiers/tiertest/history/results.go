@@ -8,9 +8,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// checkAnswers verifies that every read result and every failed transaction is consistent with the
+// checkResults verifies that every read result and every failed transaction is consistent with the
 // known changes up to its zxid.
-func (h *history) checkAnswers() error {
+func (h *history) checkResults() error {
 	for _, o := range h.ops {
 		var err error
 		switch {
@@ -38,7 +38,7 @@ func (h *history) checkAnswers() error {
 		}
 	}
 	for path := range h.facts {
-		if _, there := h.options.Final[path]; !there {
+		if _, exists := h.options.Final[path]; !exists {
 			if err := h.checkMissing(nil, path, h.options.FinalZxid); err != nil {
 				return err
 			}
@@ -107,18 +107,18 @@ func (h *history) checkMissing(o *Op, path string, z tiers.Zxid) error {
 
 func (h *history) checkRefusal(o *Op, op *tiers.Op) error {
 	f := h.at(op.Path, o.zxid)
-	there := f != nil && f.change != deleted
+	exists := f != nil && f.change != deleted
 	before := o.done.seq
 	switch {
 	case op.Kind == tiers.OpCreate && op.Mode.IsSequential() || h.ephemeral[op.Path]:
 		return nil
-	case errors.Is(o.err, tiers.ErrNodeExists) && op.Kind == tiers.OpCreate && !there &&
+	case errors.Is(o.err, tiers.ErrNodeExists) && op.Kind == tiers.OpCreate && !exists &&
 		h.mayHave(tiers.OpCreate, op.Path, before) == 0:
 		return h.violation("wrong refusal", o.done, ops(o), "ErrNodeExists for %s, which did not exist at %v", op.Path,
 			o.zxid)
 	case errors.Is(o.err, tiers.ErrNoNode) && op.Kind != tiers.OpCreate:
 		return h.checkMissing(o, op.Path, o.zxid)
-	case errors.Is(o.err, tiers.ErrBadVersion) && there &&
+	case errors.Is(o.err, tiers.ErrBadVersion) && exists &&
 		(op.Kind == tiers.OpSetData || op.Kind == tiers.OpDelete) &&
 		versionMatches(op.Version, f.version) &&
 		h.mayHave(tiers.OpSetData, op.Path, before) == 0 &&
