@@ -173,7 +173,8 @@ func TestConformance(t *testing.T) {
 		base   string
 		mirror []string
 	}{
-		"strong": {}, "cache on demand": {base: "/config"}, "mirrored": {"/config", []string{"/config"}},
+		"strong": {}, "cache on demand": {base: "/config"},
+		"mirrored": {"/config", []string{"/config"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{
@@ -218,8 +219,10 @@ func TestCachedReadsContinueWithoutMembers(t *testing.T) {
 		c.kill(1)
 		<-time.After(time.Hour)
 		v, err := get("/config/a")
-		if err != nil || string(v.Data) != "2" || v.Staleness < time.Hour || v.Staleness > time.Hour+2*time.Second {
-			t.Errorf("offline Read() = %q with staleness %v, %v; want 2 with about 1h", v.Data, v.Staleness, err)
+		if err != nil || string(v.Data) != "2" || v.Staleness < time.Hour ||
+			v.Staleness > time.Hour+2*time.Second {
+			t.Errorf("offline Read() = %q with staleness %v, %v; want 2 with about 1h",
+				v.Data, v.Staleness, err)
 		}
 		if _, err := get("/locks"); !errors.Is(err, tiers.ErrUnavailable) {
 			t.Errorf("offline strong read = %v, want ErrUnavailable", err)
@@ -231,8 +234,10 @@ func TestCachedReadsContinueWithoutMembers(t *testing.T) {
 		c.start(1)
 		c.do(set("/config/a", "4"))
 		<-time.After(5 * time.Second)
-		if v, err := get("/config/a"); err != nil || string(v.Data) != "4" || v.Staleness > 2*time.Second {
-			t.Errorf("Read() after reconnecting = %q with staleness %v, %v; want 4 with at most 2s", v.Data, v.Staleness, err)
+		if v, err := get("/config/a"); err != nil || string(v.Data) != "4" ||
+			v.Staleness > 2*time.Second {
+			t.Errorf("Read() after reconnecting = %q with staleness %v, %v; want 4 with at most 2s",
+				v.Data, v.Staleness, err)
 		}
 	})
 }
@@ -269,7 +274,8 @@ func TestReadsAreMonotonicAcrossFailovers(t *testing.T) {
 				t.Errorf("%s = %d, want at least %d", path, n, last)
 			}
 			if last = n; n+1 < len(written) && written[n+1].Before(started.Add(-v.Staleness)) {
-				t.Errorf("%s = %d with staleness %v, but the next value was written %v ago", path, n, v.Staleness, time.Since(written[n+1]))
+				t.Errorf("%s = %d with staleness %v, but the next value was written %v ago",
+					path, n, v.Staleness, time.Since(written[n+1]))
 			}
 		}
 		for i := 1; i <= 2000; i++ {

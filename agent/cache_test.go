@@ -54,7 +54,8 @@ func TestRouteWithUnreadableZnodeSharesOneFeed(t *testing.T) {
 		wantError("/config/missing", tiers.ErrNoNode)
 		n, m := once.events.Load(), persistent.events.Load()
 		if got := getData(t, a, "/config/399", nil); got != "1" || n != 1 || m != 1 {
-			t.Errorf("read %q after %d one-shot and %d persistent events, want 1 after one of each", got, n, m)
+			t.Errorf("read %q after %d one-shot and %d persistent events, want 1 after one of each",
+				got, n, m)
 		}
 	})
 }

@@ -48,7 +48,8 @@ func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		c.do(create("/config", ""), create("/config/a", `"1"`), create("/config/api", ""), create("/locks", ""))
+		c.do(create("/config", ""), create("/config/a", `"1"`), create("/config/api", ""),
+			create("/locks", ""))
 		for i := range 200 {
 			c.do(create(fmt.Sprintf("/config/api/i%d", i), strings.Repeat("x", 100)))
 		}
@@ -76,7 +77,8 @@ func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 		defer v.Close()
 		var stale *config.StaleError
 		if !errors.As(v.Err(), &stale) || time.Since(stale.Since) < time.Hour || v.Load() != "1" {
-			t.Errorf("offline config = %q, %v; want 1 and a StaleError of at least 1h", v.Load(), v.Err())
+			t.Errorf("offline config = %q, %v; want 1 and a StaleError of at least 1h",
+				v.Load(), v.Err())
 		}
 		w, err := discovery.Follow(t.Context(), a, "/config/api")
 		if err != nil {
@@ -85,7 +87,8 @@ func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 		defer w.Close()
 		if s := w.Set(); s.Len() != 200 || s.Rule() != discovery.KeptCut ||
 			!errors.Is(s.Err(), tiers.ErrStale) {
-			t.Errorf("offline discovery = %d instances, rule %v, %v; want 200, KeptCut, ErrStale", s.Len(), s.Rule(), s.Err())
+			t.Errorf("offline discovery = %d instances, rule %v, %v; want 200, KeptCut, ErrStale",
+				s.Len(), s.Rule(), s.Err())
 		}
 		_, err = a.Tier().Read(t.Context(), tiers.Query{Path: "/locks"})
 		if !errors.Is(err, tiers.ErrUnavailable) || !strings.Contains(err.Error(), "no member") {
@@ -105,7 +108,8 @@ func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 		<-time.After(10 * time.Second)
 		if s := w.Set(); v.Load() != "2" || v.Err() != nil || s.Len() != 201 ||
 			s.Rule() != discovery.Live {
-			t.Errorf("after reconnecting: config = %q, %v; %d instances, rule %v; want 2, nil; 201, Live", v.Load(), v.Err(), s.Len(),
+			t.Errorf("after reconnecting: config = %q, %v; %d instances, rule %v; want 2, nil; 201, Live",
+				v.Load(), v.Err(), s.Len(),
 				s.Rule())
 		}
 		if n := m.n.Load(); n > all/5 {

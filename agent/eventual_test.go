@@ -69,7 +69,8 @@ func TestEventualPositionsAcrossFailovers(t *testing.T) {
 				q := tiers.Query{Path: path, Want: tiers.WantData, Session: w.id, Watch: spec}
 				r, err := a.Tier().Follow(context.Background(), q, nil).Wait(t.Context())
 				if err != nil || string(r.View.Data) != strconv.Itoa(round) {
-					t.Fatalf("round %d: Follow() = %q, %v; want the round number", round, r.View.Data, err)
+					t.Fatalf("round %d: Follow() = %q, %v; want the round number",
+						round, r.View.Data, err)
 				}
 				positions = append(positions, r.View.Seq)
 			}
@@ -87,7 +88,8 @@ func TestEventualPositionsAcrossFailovers(t *testing.T) {
 			if events := w.take(); len(events) > 0 {
 				t.Fatalf("round %d: got %+v without a change", round, events)
 			}
-			written := write(tiers.Op{Kind: tiers.OpSetData, Path: path, Data: fmt.Append(nil, round+1)})
+			written := write(tiers.Op{Kind: tiers.OpSetData, Path: path,
+				Data: fmt.Append(nil, round+1)})
 			events := w.take()
 			if len(events) != 1 {
 				t.Fatalf("round %d: got %+v, want one event before the write's result", round, events)
@@ -99,7 +101,8 @@ func TestEventualPositionsAcrossFailovers(t *testing.T) {
 				}
 			}
 			if previous = events[0].Seq; written < previous {
-				t.Errorf("round %d: write at %d, want at least its event's %d", round, written, previous)
+				t.Errorf("round %d: write at %d, want at least its event's %d",
+					round, written, previous)
 			}
 		}
 	})

@@ -15,7 +15,8 @@ func (c *cluster) checkRead(a *Agent, path, want string, minAge, maxAge time.Dur
 	c.t.Helper()
 	v, err := a.Tier().Read(c.t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 	if err != nil || string(v.Data) != want || v.Staleness < minAge || v.Staleness > maxAge {
-		c.t.Errorf("Read(%s) = %q with staleness %v, %v; want %q with %v to %v", path, v.Data, v.Staleness, err, want, minAge, maxAge)
+		c.t.Errorf("Read(%s) = %q with staleness %v, %v; want %q with %v to %v",
+			path, v.Data, v.Staleness, err, want, minAge, maxAge)
 	}
 }
 

@@ -147,7 +147,8 @@ func TestOfflineWatchIsCoveredBySessionZxid(t *testing.T) {
 
 		if v := result(t, ahead.watchData(a, "/config/a")); !v.Armed || !v.Unchecked ||
 			v.Zxid >= change {
-			t.Errorf("watch of a session ahead of the cache = %+v, want Unchecked, before %v", v, change)
+			t.Errorf("watch of a session ahead of the cache = %+v, want Unchecked, before %v",
+				v, change)
 		}
 		if v := result(t, ahead.read(a, "/config/a")); string(v.Data) != "0" {
 			t.Errorf("read without a watch = %q, want the cached value", v.Data)

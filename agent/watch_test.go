@@ -88,7 +88,8 @@ func TestEventPrecedesResponsesForOtherPaths(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n, m := once.events.Load(), persistent.events.Load(); n != round || m != round {
-				t.Fatalf("round %d: got %d one-shot and %d persistent events, want one each per round", round, n, m)
+				t.Fatalf("round %d: got %d one-shot and %d persistent events, want one each per round",
+					round, n, m)
 			}
 		}
 	})

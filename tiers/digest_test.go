@@ -9,8 +9,10 @@ import (
 func TestDigestIsOrderIndependentAndLocatesDifferences(t *testing.T) {
 	for _, n := range []int{0, 1, 100, 5000, 1 << 30} {
 		d := NewDigest(n)
-		if !d.Valid() || len(d) < min(n/znodesPerBucket, maxDigestBuckets) || len(d) > 2*(n/znodesPerBucket+1) {
-			t.Errorf("digest has %d buckets for %d znodes, want about one per %d", len(d), n, znodesPerBucket)
+		if !d.Valid() || len(d) < min(n/znodesPerBucket, maxDigestBuckets) ||
+			len(d) > 2*(n/znodesPerBucket+1) {
+			t.Errorf("digest has %d buckets for %d znodes, want about one per %d",
+				len(d), n, znodesPerBucket)
 		}
 	}
 	if make(Digest, 3).Valid() || make(Digest, 2*maxDigestBuckets).Valid() || !Digest(nil).Valid() {
@@ -30,7 +32,8 @@ func TestDigestIsOrderIndependentAndLocatesDifferences(t *testing.T) {
 	}
 	b.Remove(znode(500, 7))
 	b.Add(znode(500, 8))
-	if got := a.Differing(b); !slices.Equal(got, []uint32{a.Part("/config/500")}) || a.Sum() == b.Sum() {
+	if got := a.Differing(b); !slices.Equal(got, []uint32{a.Part("/config/500")}) ||
+		a.Sum() == b.Sum() {
 		t.Errorf("Differing() = %v, want only the bucket of /config/500, and different sums", got)
 	}
 }

@@ -125,7 +125,8 @@ func TestRouterSplitsPartsByTree(t *testing.T) {
 			t.Fatal(err)
 		}
 		secret := create("/secret", "s")
-		secret.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "ip", ID: "10.0.0.1"}}}
+		secret.ACL = []tiers.ACL{{Perms: tiers.PermAll,
+			Who: tiers.Identity{Scheme: "ip", ID: "10.0.0.1"}}}
 		do(t, r, create("/a", "a"), secret)
 		do(t, r, create("/mount/b", "b"))
 		q := tiers.Query{Want: tiers.WantParts, Parts: append(
@@ -170,7 +171,8 @@ func TestPartsKeepTheRequestOrder(t *testing.T) {
 		for n := range 200 {
 			want := fmt.Sprint(n)
 			for _, path := range paths[:2] {
-				last = r.Submit(t.Context(), tiers.Txn{Session: session, Ops: []tiers.Op{set(path, want)}})
+				last = r.Submit(t.Context(),
+					tiers.Txn{Session: session, Ops: []tiers.Op{set(path, want)}})
 			}
 			q := tiers.Query{Session: session, Parts: dataParts(paths...)}
 			last = tiers.FollowParts(t.Context(), tier, q, last, func(i int, v tiers.View, err error) {

@@ -49,7 +49,8 @@ func TestCanceledWaitReturnsUnknownOutcome(t *testing.T) {
 	cancel(cause)
 	_, err := p.Wait(ctx)
 	ue := (*tiers.UnknownOutcomeError)(nil)
-	if !errors.Is(err, tiers.ErrUnknownOutcome) || !errors.Is(err, cause) || !errors.As(err, &ue) || ue.Cause != cause {
+	if !errors.Is(err, tiers.ErrUnknownOutcome) || !errors.Is(err, cause) || !errors.As(err, &ue) ||
+		ue.Cause != cause {
 		t.Errorf("Wait() = %v, want an UnknownOutcomeError with the context's cause", err)
 	}
 	if _, _, done := p.Result(); done {
@@ -73,7 +74,8 @@ func TestPendingCompletesOnceUnderConcurrency(t *testing.T) {
 		}
 		wg.Wait()
 		if wins.Load() != 1 || callbacks.Load() != 4 {
-			t.Fatalf("completed %d times with %d callbacks, want 1 and 4", wins.Load(), callbacks.Load())
+			t.Fatalf("completed %d times with %d callbacks, want 1 and 4",
+				wins.Load(), callbacks.Load())
 		}
 	}
 }

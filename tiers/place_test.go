@@ -15,7 +15,8 @@ func TestRelayKeepsPlaceAndWriteID(t *testing.T) {
 	in.SetPlace(at)
 	p := tiers.Relay(tiers.Relay(in))
 	if p.Place() != at || p.Write() != in.Write() || p.Below() != p || p.Answered() {
-		t.Errorf("relayed Place() = %+v, Write() = %v; want those of the original, still pending", p.Place(), p.Write())
+		t.Errorf("relayed Place() = %+v, Write() = %v; want those of the original, still pending",
+			p.Place(), p.Write())
 	}
 	plain := new(tiers.Pending)
 	if p = tiers.Relay(tiers.Relay(plain)); p.Below() != plain || plain.Below() != plain {
@@ -44,10 +45,14 @@ func (a *placelessTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendin
 	return a.wrap(a.Tier.Submit(ctx, txn))
 }
 
-func (a *placelessTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+func (a *placelessTier) Follow(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
 	in := a.issued[after]
 	if after != nil && in == nil {
-		return tiers.Completed(tiers.Receipt{}, fmt.Errorf("read of %s follows a Pending of another tier", q.Path))
+		return tiers.Completed(tiers.Receipt{},
+			fmt.Errorf("read of %s follows a Pending of another tier",
+				q.Path))
 	}
 	return a.wrap(a.Tier.Follow(ctx, q, in))
 }

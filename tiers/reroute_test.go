@@ -38,7 +38,8 @@ func TestRerouteMovesPathsAndKeepsWatchesRemovable(t *testing.T) {
 	if watcher.count != 0 {
 		t.Errorf("the watch on the previous tier got %d events, want 0", watcher.count)
 	}
-	if !r.Unwatch(watcher, "", tiers.ScopeAny) || services.HasWatch(watcher, "/services/a", tiers.ScopePersistent) {
+	if !r.Unwatch(watcher, "", tiers.ScopeAny) ||
+		services.HasWatch(watcher, "/services/a", tiers.ScopePersistent) {
 		t.Error("Unwatch did not remove the watch from the unrouted tier")
 	}
 }

@@ -28,7 +28,8 @@ type incomparableTier struct {
 func newTestRouter(t *testing.T) (r *tiers.Router, strong, services *memtier.Tier) {
 	t.Helper()
 	strong = memtier.New(memtier.Options{Contract: namedContract("strong")})
-	services = memtier.New(memtier.Options{Contract: namedContract("services"), Mounts: []string{"/services", "/a/b/remote"}})
+	services = memtier.New(memtier.Options{Contract: namedContract("services"),
+		Mounts: []string{"/services", "/a/b/remote"}})
 	t.Cleanup(func() {
 		strong.Close()
 		services.Close()
@@ -80,12 +81,13 @@ func TestNewRouterRejectsInvalidRoutes(t *testing.T) {
 		routes  []tiers.Route
 		wantErr string
 	}{
-		"no root":          {nil, nil, "no tier"},
-		"a nil root":       {(*memtier.Tier)(nil), nil, "no tier"},
-		"no tier":          {m, []tiers.Route{{Prefix: "/a"}}, `"/a": no tier`},
-		"by value":         {incomparableTier{Tier: m}, nil, "use a pointer"},
-		"root twice":       {m, []tiers.Route{{Prefix: "/", Tier: m}}, "given twice"},
-		"twice":            {m, []tiers.Route{{Prefix: "/a", Tier: m}, {Prefix: "/a", Tier: m}}, `"/a" is given twice`},
+		"no root":    {nil, nil, "no tier"},
+		"a nil root": {(*memtier.Tier)(nil), nil, "no tier"},
+		"no tier":    {m, []tiers.Route{{Prefix: "/a"}}, `"/a": no tier`},
+		"by value":   {incomparableTier{Tier: m}, nil, "use a pointer"},
+		"root twice": {m, []tiers.Route{{Prefix: "/", Tier: m}}, "given twice"},
+		"twice": {m, []tiers.Route{{Prefix: "/a", Tier: m}, {Prefix: "/a", Tier: m}},
+			`"/a" is given twice`},
 		"empty":            {m, []tiers.Route{{Prefix: "", Tier: m}}, "empty"},
 		"relative":         {m, []tiers.Route{{Prefix: "a", Tier: m}}, "slash"},
 		"trailing slash":   {m, []tiers.Route{{Prefix: "/a/", Tier: m}}, "ends with a slash"},
@@ -104,10 +106,13 @@ func TestNewRouterRejectsInvalidRoutes(t *testing.T) {
 func TestLongestPrefixWins(t *testing.T) {
 	r, _, _ := newTestRouter(t)
 	for path, want := range map[string]string{
-		"/": "strong", "": "strong", "/x": "strong", "/servicesx": "strong", "/config/x": "strong", "relative": "strong",
-		"/services": "services", "/services/": "services", "/services/a/b": "services", "/services//x": "services",
+		"/": "strong", "": "strong", "/x": "strong", "/servicesx": "strong", "/config/x": "strong",
+		"relative":  "strong",
+		"/services": "services", "/services/": "services", "/services/a/b": "services",
+		"/services//x":  "services",
 		"/services/own": "strong", "/services/own/x": "strong", "/services/owner": "services",
-		"/a/b": "strong", "/a/b/remote": "services", "/a/b/remote/x": "services", "/a/b/remotely": "strong",
+		"/a/b": "strong", "/a/b/remote": "services", "/a/b/remote/x": "services",
+		"/a/b/remotely": "strong",
 	} {
 		if got := r.Contract(path).Tier; got != want {
 			t.Errorf("Contract(%q).Tier = %s, want %s", path, got, want)
@@ -141,11 +146,14 @@ func TestMountsAreChildren(t *testing.T) {
 		for name, read := range readers {
 			v, err := read(tiers.Query{Path: path, Want: tiers.WantChildren})
 			if err != nil || !slices.Equal(v.Children, want) || int(v.Stat.NumChildren) != len(want) {
-				t.Errorf("%s: children of %q are %v, number %d, %v; want %v", name, path, v.Children, v.Stat.NumChildren, err, want)
+				t.Errorf("%s: children of %q are %v, number %d, %v; want %v",
+					name, path, v.Children, v.Stat.NumChildren, err, want)
 			}
 			for _, w := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantACL} {
-				if v, err := read(tiers.Query{Path: path, Want: w}); err != nil || int(v.Stat.NumChildren) != len(want) {
-					t.Errorf("%s: the Stat of %q has %d children, %v; want %d", name, path, v.Stat.NumChildren, err, len(want))
+				if v, err := read(tiers.Query{Path: path, Want: w}); err != nil ||
+					int(v.Stat.NumChildren) != len(want) {
+					t.Errorf("%s: the Stat of %q has %d children, %v; want %d",
+						name, path, v.Stat.NumChildren, err, len(want))
 				}
 			}
 		}
@@ -163,11 +171,14 @@ func TestMountsAreChildren(t *testing.T) {
 	do(t, strong, create("/services", "from before"))
 	for name, read := range readers {
 		v, err := read(tiers.Query{Path: "/", Want: tiers.WantChildren})
-		if err != nil || !slices.Equal(v.Children, []string{"a", "config", "services", "zoo", "zookeeper"}) || v.Stat.NumChildren != 5 {
-			t.Errorf("%s: children = %v, NumChildren = %d, %v; want five distinct names", name, v.Children, v.Stat.NumChildren, err)
+		if err != nil || !slices.Equal(v.Children,
+			[]string{"a", "config", "services", "zoo", "zookeeper"}) || v.Stat.NumChildren != 5 {
+			t.Errorf("%s: children = %v, NumChildren = %d, %v; want five distinct names",
+				name, v.Children, v.Stat.NumChildren, err)
 		}
 	}
-	if v, err := strong.Read(t.Context(), tiers.Query{Path: "/a/b", Want: tiers.WantChildren}); err != nil || len(v.Children) != 0 {
+	if v, err := strong.Read(t.Context(),
+		tiers.Query{Path: "/a/b", Want: tiers.WantChildren}); err != nil || len(v.Children) != 0 {
 		t.Errorf("children in the underlying tier = %v, %v; want none", v.Children, err)
 	}
 
@@ -182,12 +193,15 @@ func TestMountsAreChildren(t *testing.T) {
 
 func TestTxnMustStayInOneTree(t *testing.T) {
 	r, strong, services := newTestRouter(t)
-	rec, err := tiers.Do(t.Context(), r, tiers.Txn{Ops: []tiers.Op{create("/x", ""), create("/services/x", ""), create("/y", "")}})
+	rec, err := tiers.Do(t.Context(), r,
+		tiers.Txn{Ops: []tiers.Op{create("/x", ""), create("/services/x", ""), create("/y", "")}})
 	ce := (*tiers.ContractError)(nil)
-	if !errors.As(err, &ce) || ce.Tier != "router" || ce.Path != "/services/x" || ce.Hint == "" || !strings.Contains(ce.What, "/x") {
+	if !errors.As(err, &ce) || ce.Tier != "router" || ce.Path != "/services/x" || ce.Hint == "" ||
+		!strings.Contains(ce.What, "/x") {
 		t.Fatalf("Do() across trees = %v, want a router ContractError for /services/x", err)
 	}
-	if rs := rec.Results; len(rs) != 3 || !errors.Is(rs[0].Err, tiers.ErrRolledBack) || !errors.Is(rs[1].Err, tiers.ErrContract) || !errors.Is(rs[2].Err, tiers.ErrNotTried) {
+	if rs := rec.Results; len(rs) != 3 || !errors.Is(rs[0].Err, tiers.ErrRolledBack) ||
+		!errors.Is(rs[1].Err, tiers.ErrContract) || !errors.Is(rs[2].Err, tiers.ErrNotTried) {
 		t.Errorf("results = %v, want ErrRolledBack, ErrContract, ErrNotTried", rec.Results)
 	}
 	if strong.Zxid() != 0 {
@@ -199,7 +213,8 @@ func TestTxnMustStayInOneTree(t *testing.T) {
 	do(t, r, create("/services/x", ""), create("/a/b/remote/x", ""))
 	do(t, r)
 	z := services.Zxid()
-	do(t, r, tiers.Op{Kind: tiers.OpCheck, Path: "/services/x", Version: tiers.AnyVersion}, set("/services/x", "1"))
+	do(t, r, tiers.Op{Kind: tiers.OpCheck, Path: "/services/x", Version: tiers.AnyVersion},
+		set("/services/x", "1"))
 	if services.Zxid() != z+1 {
 		t.Error("the transaction was not applied to the services tree")
 	}
@@ -209,7 +224,9 @@ func TestSessionOpIsRoutedByItsPath(t *testing.T) {
 	r, strong, services := newTestRouter(t)
 	open := func(path string) {
 		t.Helper()
-		if _, err := tiers.Do(t.Context(), r, tiers.Txn{Session: 7, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Path: path, Timeout: 1e12}}}); err != nil {
+		if _, err := tiers.Do(t.Context(), r,
+			tiers.Txn{Session: 7, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Path: path,
+				Timeout: 1e12}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -235,7 +252,8 @@ func TestFollowKeepsSessionOrderAcrossTrees(t *testing.T) {
 
 			const session = 5
 			submit := func(path string, i int) *tiers.Pending {
-				return r.Submit(t.Context(), tiers.Txn{Session: session, Ops: []tiers.Op{set(path, fmt.Sprint(i))}})
+				return r.Submit(t.Context(),
+					tiers.Txn{Session: session, Ops: []tiers.Op{set(path, fmt.Sprint(i))}})
 			}
 			type placed struct {
 				path string
@@ -319,12 +337,14 @@ func TestQueuedRequestsFailWhenCanceled(t *testing.T) {
 	write := r.Submit(ctx, tiers.Txn{Session: 1, Ops: []tiers.Op{create("/services/1", "")}})
 	cancel()
 	for _, p := range []*tiers.Pending{read, write} {
-		if _, err := p.Wait(t.Context()); !errors.Is(err, tiers.ErrUnknownOutcome) || !errors.Is(err, context.Canceled) {
+		if _, err := p.Wait(t.Context()); !errors.Is(err, tiers.ErrUnknownOutcome) ||
+			!errors.Is(err, context.Canceled) {
 			t.Errorf("Wait() = %v, want ErrUnknownOutcome and context.Canceled", err)
 		}
 	}
 	release()
-	if _, err := services.Read(t.Context(), data("/services/1")); err != nil && !errors.Is(err, tiers.ErrNoNode) {
+	if _, err := services.Read(t.Context(), data("/services/1")); err != nil &&
+		!errors.Is(err, tiers.ErrNoNode) {
 		t.Error(err)
 	}
 	do(t, r, create("/services/2", "")) // the router is not blocked
@@ -346,7 +366,8 @@ func TestOnlyRecursiveWatchesSpanMountedTrees(t *testing.T) {
 	if err := r.AddWatch("/", tiers.ScopeRecursive, w); err != nil {
 		t.Fatal(err)
 	}
-	if !strong.HasWatch(w, "/", tiers.ScopeRecursive) || !services.HasWatch(w, "/", tiers.ScopeRecursive) || !r.HasWatch(w, "/", tiers.ScopeRecursive) {
+	if !strong.HasWatch(w, "/", tiers.ScopeRecursive) ||
+		!services.HasWatch(w, "/", tiers.ScopeRecursive) || !r.HasWatch(w, "/", tiers.ScopeRecursive) {
 		t.Error("the recursive watch was not set in the mounted tree")
 	}
 	do(t, r, create("/config", ""))
@@ -354,7 +375,8 @@ func TestOnlyRecursiveWatchesSpanMountedTrees(t *testing.T) {
 	if got := w.take(); got != "NodeCreated /config, NodeCreated /services/a" {
 		t.Errorf("events = %s, want the creation of /config and /services/a", got)
 	}
-	if !r.Unwatch(w, "/", tiers.ScopeRecursive) || r.HasWatch(w, "/", tiers.ScopeAny) || r.Unwatch(w, "/", tiers.ScopeRecursive) {
+	if !r.Unwatch(w, "/", tiers.ScopeRecursive) || r.HasWatch(w, "/", tiers.ScopeAny) ||
+		r.Unwatch(w, "/", tiers.ScopeRecursive) {
 		t.Error("Unwatch must remove the watch and return true only once")
 	}
 
@@ -372,7 +394,8 @@ func TestOnlyRecursiveWatchesSpanMountedTrees(t *testing.T) {
 	if strong.HasWatch(w, "/services", tiers.ScopeAny) {
 		t.Error("a non-recursive watch was also set in the strong tree")
 	}
-	if !r.Unwatch(w, "", tiers.ScopeAny) || r.HasWatch(w, "/a", tiers.ScopeAny) || r.HasWatch(w, "/services", tiers.ScopeAny) {
+	if !r.Unwatch(w, "", tiers.ScopeAny) || r.HasWatch(w, "/a", tiers.ScopeAny) ||
+		r.HasWatch(w, "/services", tiers.ScopeAny) {
 		t.Error("Unwatch with ScopeAny left watches behind")
 	}
 }
@@ -406,10 +429,12 @@ func (s *sharedTouchTier) TreeOf() tiers.Tier       { return s.with }
 func (s *sharedTouchTier) Touch(id tiers.SessionID) { s.with.Touch(id) }
 
 func TestTouchReachesEveryTreeOnce(t *testing.T) {
-	a, b := &touchCounter{Tier: memtier.New(memtier.Options{})}, &touchCounter{Tier: memtier.New(memtier.Options{})}
+	a, b := &touchCounter{Tier: memtier.New(memtier.Options{})},
+		&touchCounter{Tier: memtier.New(memtier.Options{})}
 	defer a.Close()
 	defer b.Close()
-	r, err := tiers.NewRouter(a, tiers.Route{Prefix: "/b", Tier: b}, tiers.Route{Prefix: "/c", Tier: b}, tiers.Route{Prefix: "/d", Tier: &sharedTouchTier{a, a}})
+	r, err := tiers.NewRouter(a, tiers.Route{Prefix: "/b", Tier: b},
+		tiers.Route{Prefix: "/c", Tier: b}, tiers.Route{Prefix: "/d", Tier: &sharedTouchTier{a, a}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,8 @@ func TestSessionIDEncodesMemberAndIncarnation(t *testing.T) {
 			for _, counter := range []uint32{0, 1, 1<<28 - 1} {
 				id, ok := tiers.NewSessionID(member, incarnation, counter)
 				if !ok || id <= 0 || seen[id] {
-					t.Errorf("NewSessionID(%d, %d, %d) = %v, %v; want a unique positive ID", member, incarnation, counter, id, ok)
+					t.Errorf("NewSessionID(%d, %d, %d) = %v, %v; want a unique positive ID",
+						member, incarnation, counter, id, ok)
 				}
 				seen[id] = true
 				if m, inc := id.Home(); m != member || inc != incarnation {
@@ -37,8 +38,10 @@ func TestSessionIDEncodesMemberAndIncarnation(t *testing.T) {
 
 func TestCreateModePredicates(t *testing.T) {
 	for mode, want := range map[tiers.CreateMode][3]bool{ // ephemeral, sequential, TTL
-		tiers.Persistent: {}, tiers.Ephemeral: {true}, tiers.PersistentSequential: {false, true}, tiers.EphemeralSequential: {true, true},
-		tiers.Container: {}, tiers.PersistentTTL: {false, false, true}, tiers.PersistentSequentialTTL: {false, true, true}, 99: {},
+		tiers.Persistent: {}, tiers.Ephemeral: {true}, tiers.PersistentSequential: {false, true},
+		tiers.EphemeralSequential: {true, true},
+		tiers.Container:           {}, tiers.PersistentTTL: {false, false, true},
+		tiers.PersistentSequentialTTL: {false, true, true}, 99: {},
 	} {
 		if got := [3]bool{mode.IsEphemeral(), mode.IsSequential(), mode.IsTTL()}; got != want {
 			t.Errorf("mode %d: ephemeral, sequential, TTL = %v, want %v", mode, got, want)
@@ -52,12 +55,17 @@ func TestErrorsMatchSentinelsAndDescribeCause(t *testing.T) {
 		is      error
 		wantErr []string
 	}{
-		{&tiers.OpError{Op: "create", Path: "/a", Err: tiers.ErrNodeExists}, tiers.ErrNodeExists, []string{"create", "/a", "exists"}},
-		{&tiers.OpError{Op: "session", Err: tiers.ErrSessionExpired}, tiers.ErrSessionExpired, []string{"session: "}},
-		{&tiers.ContractError{Tier: "eventual", Path: "/s", What: "a check", Hint: "route it"}, tiers.ErrContract, []string{"/s", "eventual", "a check", "route it"}},
+		{&tiers.OpError{Op: "create", Path: "/a", Err: tiers.ErrNodeExists}, tiers.ErrNodeExists,
+			[]string{"create", "/a", "exists"}},
+		{&tiers.OpError{Op: "session", Err: tiers.ErrSessionExpired}, tiers.ErrSessionExpired,
+			[]string{"session: "}},
+		{&tiers.ContractError{Tier: "eventual", Path: "/s", What: "a check", Hint: "route it"},
+			tiers.ErrContract, []string{"/s", "eventual", "a check", "route it"}},
 		{&tiers.StaleError{Path: "/c"}, tiers.ErrStale, []string{"/c", "not caught up"}},
-		{&tiers.StaleError{Path: "/c", Known: true, Staleness: 3 * time.Second, Bound: time.Second}, tiers.ErrStale, []string{"/c", "3s", "1s"}},
-		{&tiers.UnknownOutcomeError{Cause: tiers.ErrClosed}, tiers.ErrUnknownOutcome, []string{"unknown", "closed"}},
+		{&tiers.StaleError{Path: "/c", Known: true, Staleness: 3 * time.Second, Bound: time.Second},
+			tiers.ErrStale, []string{"/c", "3s", "1s"}},
+		{&tiers.UnknownOutcomeError{Cause: tiers.ErrClosed}, tiers.ErrUnknownOutcome,
+			[]string{"unknown", "closed"}},
 		{&tiers.UnknownOutcomeError{Cause: tiers.ErrClosed}, tiers.ErrClosed, nil},
 	} {
 		if !errors.Is(c.err, c.is) {
@@ -82,7 +90,8 @@ func TestOpKindsAndEventTypesHaveDistinctNames(t *testing.T) {
 	if len(seen) != 11 || seen["unknown op"] || seen["unknown event"] {
 		t.Errorf("names = %v, want 11 distinct known names", seen)
 	}
-	if tiers.OpKind(99).String() != "unknown op" || tiers.EventType(99).String() != "unknown event" || tiers.Zxid(255).String() != "0xff" {
+	if tiers.OpKind(99).String() != "unknown op" ||
+		tiers.EventType(99).String() != "unknown event" || tiers.Zxid(255).String() != "0xff" {
 		t.Error("wrong String() for an unknown op, an unknown event or a zxid")
 	}
 }

@@ -38,10 +38,11 @@ func instances(n int) (rs []*crdt.Record) {
 	now, host := millisToClock(time.Now().UnixMilli()), crdt.Origin{Name: "m2", Incarnation: 1}
 	for i := range n {
 		c := now + uint64(i)
-		rs = append(rs, &crdt.Record{Path: fmt.Sprintf("/services/s%d/10.0.%d.%d:80", i%100, i>>8, i&255),
-			Epoch: c, Clock: c, Origin: host, Seq: uint64(i + 1), Data: make([]byte, 100),
-			Session: int64(i + 1), Timeout: 30_000, Host: host, Attached: c,
-			Whole: true, Created: c, Changed: c, ListChange: uint32(i/100 + 1)})
+		rs = append(rs,
+			&crdt.Record{Path: fmt.Sprintf("/services/s%d/10.0.%d.%d:80", i%100, i>>8, i&255),
+				Epoch: c, Clock: c, Origin: host, Seq: uint64(i + 1), Data: make([]byte, 100),
+				Session: int64(i + 1), Timeout: 30_000, Host: host, Attached: c,
+				Whole: true, Created: c, Changed: c, ListChange: uint32(i/100 + 1)})
 	}
 	return rs
 }
@@ -88,7 +89,8 @@ func BenchmarkMerge(b *testing.B) {
 func BenchmarkSend(b *testing.B) {
 	for _, peers := range []int{30, 300} {
 		b.Run(fmt.Sprint(peers, " peers"), func(b *testing.B) {
-			s := &replicator{t: openStandalone(b), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
+			s := &replicator{t: openStandalone(b), peers: make(map[string]*peer),
+				outboxGrew: make(chan struct{}, 1)}
 			for i := range peers {
 				s.peers[fmt.Sprint(i)] = &peer{s: s}
 			}

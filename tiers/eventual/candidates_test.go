@@ -84,7 +84,9 @@ func TestCloseSessionKeepsRecreatedEphemeral(t *testing.T) {
 					}
 				}
 				b.do(t, standby, tiers.Op{Kind: tiers.OpCloseSession})
-				c.until("the znode is deleted with its session", func() bool { return !a.has(t, "/services/e") })
+				c.until("the znode is deleted with its session", func() bool {
+					return !a.has(t, "/services/e")
+				})
 			})
 		})
 	}
@@ -109,7 +111,9 @@ func TestHiddenEphemeralReappearsWhenWinnerCloses(t *testing.T) {
 		before := a.stat(t, "/services/e")
 		c.net.Heal()
 		for _, m := range c.members {
-			c.until("all members show the znode of session 2", func() bool { return m.stat(t, "/services/e").EphemeralOwner == 2 })
+			c.until("all members show the znode of session 2", func() bool {
+				return m.stat(t, "/services/e").EphemeralOwner == 2
+			})
 		}
 		if e := <-events; e.Type != tiers.NodeDataChanged {
 			t.Errorf("event on the losing member = %v, want NodeDataChanged", e)
@@ -117,11 +121,15 @@ func TestHiddenEphemeralReappearsWhenWinnerCloses(t *testing.T) {
 		both := a.stat(t, "/services/e")
 		b.do(t, 2, tiers.Op{Kind: tiers.OpCloseSession})
 		for _, m := range c.members {
-			c.until("all members show the znode of session 1", func() bool { return m.stat(t, "/services/e").EphemeralOwner == 1 })
+			c.until("all members show the znode of session 1", func() bool {
+				return m.stat(t, "/services/e").EphemeralOwner == 1
+			})
 		}
 		after := a.stat(t, "/services/e")
-		if both.Mzxid <= before.Mzxid || after.Mzxid <= both.Mzxid || after.Czxid <= both.Czxid || after.Ctime != before.Ctime {
-			t.Errorf("Stats = %+v, %+v, %+v; want increasing zxids and the original Ctime", before, both, after)
+		if both.Mzxid <= before.Mzxid || after.Mzxid <= both.Mzxid || after.Czxid <= both.Czxid ||
+			after.Ctime != before.Ctime {
+			t.Errorf("Stats = %+v, %+v, %+v; want increasing zxids and the original Ctime",
+				before, both, after)
 		}
 		for _, m := range c.members {
 			if s := m.stat(t, "/services/e"); s != after {
@@ -145,7 +153,9 @@ func TestDeleteRemovesAllCandidates(t *testing.T) {
 			<-time.After(10 * time.Millisecond)
 		}
 		c.net.Heal()
-		c.until("m1 has both candidates", func() bool { return a.stat(t, "/services/e").EphemeralOwner == 2 })
+		c.until("m1 has both candidates", func() bool {
+			return a.stat(t, "/services/e").EphemeralOwner == 2
+		})
 		events := make(chan tiers.Event, 10)
 		if err := b.tier.AddWatch("/services/e", tiers.ScopePersistent, watcher(events)); err != nil {
 			t.Fatal(err)
@@ -190,12 +200,16 @@ func TestStatsConvergeAndNeverDecrease(t *testing.T) {
 				if s == (tiers.Stat{}) || prev == (tiers.Stat{}) {
 					continue
 				}
-				if s.Mzxid < prev.Mzxid || s.Pzxid < prev.Pzxid || s.Cversion < prev.Cversion || !grows && s != prev {
-					t.Errorf("%s: Stat(%s) = %+v, want no regression from %+v and no change without writes", phase, p, s, prev)
+				if s.Mzxid < prev.Mzxid || s.Pzxid < prev.Pzxid || s.Cversion < prev.Cversion ||
+					!grows && s != prev {
+					t.Errorf("%s: Stat(%s) = %+v, want no regression from %+v and no change without writes",
+						phase, p, s, prev)
 				}
 			}
-			if prev, s := last["/services/p"], now["/services/p"]; grows && (s.Pzxid <= prev.Pzxid || s.Cversion <= prev.Cversion) {
-				t.Errorf("%s: parent Stat = %+v, want Pzxid and Cversion above those of %+v", phase, s, prev)
+			if prev, s := last["/services/p"], now["/services/p"]; grows &&
+				(s.Pzxid <= prev.Pzxid || s.Cversion <= prev.Cversion) {
+				t.Errorf("%s: parent Stat = %+v, want Pzxid and Cversion above those of %+v",
+					phase, s, prev)
 			}
 			last = now
 		}

@@ -37,7 +37,8 @@ type member struct {
 func newCluster(t *testing.T, n int, options ...func(*Config)) *cluster {
 	c := &cluster{t: t, net: simnet.New(1), options: options}
 	for i := range n {
-		c.members = append(c.members, &member{name: fmt.Sprintf("m%d", i+1), ip: fmt.Sprintf("10.0.0.%d", i+1)})
+		c.members = append(c.members,
+			&member{name: fmt.Sprintf("m%d", i+1), ip: fmt.Sprintf("10.0.0.%d", i+1)})
 	}
 	for _, m := range c.members {
 		c.start(m)
@@ -87,7 +88,8 @@ func (c *cluster) start(m *member) {
 			seeds = append(seeds, x.ip+":7400")
 		}
 	}
-	cfg := Config{Name: m.name, Identity: [16]byte{m.name[1]}, Port: port, Seeds: seeds, Mounts: []string{"/services"}, Expire: true,
+	cfg := Config{Name: m.name, Identity: [16]byte{m.name[1]}, Port: port, Seeds: seeds,
+		Mounts: []string{"/services"}, Expire: true,
 		Dir: m.dir, Zxid: func() tiers.Zxid { return 7 }, Logger: testLogger().With("member", m.name)}
 	for _, f := range c.options {
 		f(&cfg)
@@ -132,7 +134,8 @@ func (m *member) has(t *testing.T, path string) bool {
 }
 
 func create(path string, mode tiers.CreateMode) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(path), Mode: mode, ACL: tiers.OpenACL}
+	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(path), Mode: mode,
+		ACL: tiers.OpenACL}
 }
 
 func open(timeout time.Duration) tiers.Op {

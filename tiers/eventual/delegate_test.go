@@ -16,7 +16,8 @@ import (
 // would deadlock. Here there is no memberlist, and no goroutine consumes the notifications.
 func TestDelegatesNeitherBlockNorCallMemberlist(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest detects a blocked delegate
-		tier := &Tier{cfg: Config{Name: "m1", Meta: []byte("voter")}, log: slog.New(slog.DiscardHandler), origin: crdt.Origin{Name: "m1", Incarnation: 1}}
+		tier := &Tier{cfg: Config{Name: "m1", Meta: []byte("voter")},
+			log: slog.New(slog.DiscardHandler), origin: crdt.Origin{Name: "m1", Incarnation: 1}}
 		g, err := newGossip(tier)
 		if err != nil {
 			t.Fatal(err)
@@ -26,13 +27,16 @@ func TestDelegatesNeitherBlockNorCallMemberlist(t *testing.T) {
 		}
 		meta := g.NodeMeta(512)
 		if len(meta) == 0 || g.NodeMeta(len(meta)-1) != nil {
-			t.Errorf("NodeMeta(512) returned %d bytes, want some, and nil for a smaller limit", len(meta))
+			t.Errorf("NodeMeta(512) returned %d bytes, want some, and nil for a smaller limit",
+				len(meta))
 		}
 		for i := range 100 {
-			n := &memberlist.Node{Name: fmt.Sprint("m", i), Addr: net.IPv4(10, 0, 0, byte(i)), Port: 7400, Meta: meta}
+			n := &memberlist.Node{Name: fmt.Sprint("m", i), Addr: net.IPv4(10, 0, 0, byte(i)),
+				Port: 7400, Meta: meta}
 			g.NotifyJoin(n)
 			g.NotifyUpdate(n)
-			g.NotifyConflict(n, &memberlist.Node{Name: n.Name, Addr: net.IPv4(10, 0, 1, byte(i)), Port: 7400, Meta: meta})
+			g.NotifyConflict(n, &memberlist.Node{Name: n.Name, Addr: net.IPv4(10, 0, 1, byte(i)),
+				Port: 7400, Meta: meta})
 			g.NotifyLeave(n)
 			g.NotifyMsg([]byte("x"))
 			g.MergeRemoteState(nil, true)
@@ -44,10 +48,12 @@ func TestDelegatesNeitherBlockNorCallMemberlist(t *testing.T) {
 			}
 		}
 		if ms := g.members(); len(ms) != 100 || ms[0].State != Dead {
-			t.Errorf("recorded %d members starting with %+v, want 100 dead members", len(ms), ms[:min(1, len(ms))])
+			t.Errorf("recorded %d members starting with %+v, want 100 dead members",
+				len(ms), ms[:min(1, len(ms))])
 		}
 		if len(g.changed) != 1 || len(g.moved) != 1 {
-			t.Errorf("pending signals: %d changed and %d moved, want 1 each", len(g.changed), len(g.moved))
+			t.Errorf("pending signals: %d changed and %d moved, want 1 each",
+				len(g.changed), len(g.moved))
 		}
 	})
 }

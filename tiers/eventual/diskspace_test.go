@@ -108,11 +108,14 @@ func TestNearlyFullDiskRejectsLargeWritesFirst(t *testing.T) {
 			for size, ok := range map[int]bool{500_000: x.large, 100: x.small} {
 				path := fmt.Sprintf("/services/%d-%d", i, size)
 				err := try(path, size)
-				if ok != (err == nil) || err != nil && !(errors.Is(err, tiers.ErrNoSpace) && errors.Is(err, tiers.ErrUnavailable)) {
-					t.Errorf("create of %d bytes with %d MiB free = %v, want success %v (otherwise ErrNoSpace)", size, x.free, err, ok)
+				if ok != (err == nil) || err != nil &&
+					!(errors.Is(err, tiers.ErrNoSpace) && errors.Is(err, tiers.ErrUnavailable)) {
+					t.Errorf("create of %d bytes with %d MiB free = %v, want success %v (otherwise ErrNoSpace)",
+						size, x.free, err, ok)
 				}
 				if err == nil {
-					c.members[0].do(t, 0, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})
+					c.members[0].do(t, 0, tiers.Op{Kind: tiers.OpDelete, Path: path,
+						Version: tiers.AnyVersion})
 				}
 			}
 		}

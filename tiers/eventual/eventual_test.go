@@ -26,7 +26,9 @@ func TestRegistrationsSpread(t *testing.T) {
 		a.do(t, 9, open(10*time.Second))
 		a.do(t, 9, create("/services/api/one", tiers.Ephemeral))
 		for _, m := range c.members {
-			c.until("the znode reaches all members", func() bool { return m.has(t, "/services/api/one") })
+			c.until("the znode reaches all members", func() bool {
+				return m.has(t, "/services/api/one")
+			})
 		}
 		if d := time.Since(started); d > 50*time.Millisecond {
 			t.Errorf("replication took %v, want at most 50ms", d)
@@ -39,7 +41,9 @@ func TestRegistrationsSpread(t *testing.T) {
 		}
 		a.do(t, 9, tiers.Op{Kind: tiers.OpCloseSession})
 		for _, m := range c.members {
-			c.until("the ephemeral is deleted on all members", func() bool { return !m.has(t, "/services/api/one") })
+			c.until("the ephemeral is deleted on all members", func() bool {
+				return !m.has(t, "/services/api/one")
+			})
 			if !m.has(t, "/services/api") {
 				t.Errorf("%s lost the persistent parent", m.name)
 			}
@@ -76,7 +80,9 @@ func TestMembersConvergeAfterLongPartition(t *testing.T) {
 		}
 		c.net.Heal()
 		for _, m := range c.members {
-			c.until("all converge", func() bool { return m.has(t, "/services/at-a") && m.has(t, "/services/at-b") })
+			c.until("all converge", func() bool {
+				return m.has(t, "/services/at-a") && m.has(t, "/services/at-b")
+			})
 		}
 	})
 }
@@ -95,7 +101,9 @@ func TestEphemeralsOfDeadMemberExpireOnlyWithMajority(t *testing.T) {
 			defer m.keepAlive(id)()
 		}
 		for _, m := range c.members {
-			c.until("both znodes reach all members", func() bool { return m.has(t, "/services/by-m1") && m.has(t, "/services/by-m2") })
+			c.until("both znodes reach all members", func() bool {
+				return m.has(t, "/services/by-m1") && m.has(t, "/services/by-m2")
+			})
 		}
 		c.stop(a)
 		stoppedAt := time.Now()
@@ -128,7 +136,9 @@ func TestSessionKeepsEphemeralsAfterMovingToAnotherMember(t *testing.T) {
 			}
 		}
 		b.do(t, 1, tiers.Op{Kind: tiers.OpCloseSession})
-		c.until("the ephemeral is deleted with its session", func() bool { return !c.members[2].has(t, "/services/e") })
+		c.until("the ephemeral is deleted with its session", func() bool {
+			return !c.members[2].has(t, "/services/e")
+		})
 	})
 }
 
@@ -152,16 +162,19 @@ func TestRestartRecoversZnodesFromJournal(t *testing.T) {
 		c.stop(m)
 		c.start(m)
 		if m.tier.origin.Incarnation <= first.Incarnation {
-			t.Errorf("incarnation = %d, want more than %d", m.tier.origin.Incarnation, first.Incarnation)
+			t.Errorf("incarnation = %d, want more than %d",
+				m.tier.origin.Incarnation, first.Incarnation)
 		}
 		// Ephemerals are kept for their session timeout. Only session 1 reconnects.
-		if !m.has(t, "/services/kept") || m.has(t, "/services/deleted") || !m.has(t, "/services/e") || !m.has(t, "/services/f") {
+		if !m.has(t, "/services/kept") || m.has(t, "/services/deleted") ||
+			!m.has(t, "/services/e") || !m.has(t, "/services/f") {
 			t.Error("wrong znodes after restart, want kept, e and f but not deleted")
 		}
 		m.do(t, 1, open(time.Hour))
 		restarted := time.Now()
 		c.until("the ephemeral of session 2 expires", func() bool { return !m.has(t, "/services/f") })
-		if d := time.Since(restarted); d < time.Second || d > 2*time.Second || !m.has(t, "/services/e") {
+		if d := time.Since(restarted); d < time.Second || d > 2*time.Second ||
+			!m.has(t, "/services/e") {
 			t.Errorf("/services/f expired after %v, want 1s to 2s with /services/e kept", d)
 		}
 		c.stop(m)
@@ -171,7 +184,9 @@ func TestRestartRecoversZnodesFromJournal(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		frame, err := appendFrame(nil, &message{records: []*crdt.Record{{Path: "/services/late", Clock: 1, Origin: first, Seq: 99}}})
+		frame, err := appendFrame(nil,
+			&message{records: []*crdt.Record{{Path: "/services/late", Clock: 1, Origin: first,
+				Seq: 99}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -213,12 +228,14 @@ func TestConcurrentWritesConvergeDespitePacketLoss(t *testing.T) {
 					op := create(path, tiers.Persistent)
 					switch i % 3 {
 					case 1:
-						op = tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(m.name), Version: tiers.AnyVersion}
+						op = tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(m.name),
+							Version: tiers.AnyVersion}
 					case 2:
 						op = tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 					}
 					_, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Ops: []tiers.Op{op}})
-					if err != nil && !errors.Is(err, tiers.ErrNoNode) && !errors.Is(err, tiers.ErrNodeExists) {
+					if err != nil && !errors.Is(err, tiers.ErrNoNode) &&
+						!errors.Is(err, tiers.ErrNodeExists) {
 						t.Error(err)
 					}
 					<-time.After(time.Millisecond)

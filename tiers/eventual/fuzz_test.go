@@ -11,12 +11,16 @@ import (
 
 func sampleMessage() *message {
 	o := crdt.Origin{Name: "m", Incarnation: 1}
-	return &message{label: "l", from: "m", more: true, known: crdt.Vector{o: 4}, relayed: crdt.Vector{o: 5}, records: []*crdt.Record{
-		{Path: "/a", Clock: 1, Origin: o, Seq: 1, Data: []byte("x"), Ctime: 1, Mtime: 2, Version: 3},
-		{Path: "/a/b", Epoch: 2, Clock: 2, Origin: o, Seq: 2, Data: []byte{}, Session: 5, Timeout: 1000, Host: o, Attached: 2},
-		{Path: "/", Clock: 3, Origin: o, Seq: 3, Deleted: true},
-		{Path: "/a", Clock: 9, Origin: o, Seq: 4, Deleted: true, Whole: true, Ended: 7, Created: 5, Changed: 6, ListChange: 2},
-	}}
+	return &message{label: "l", from: "m", more: true, known: crdt.Vector{o: 4},
+		relayed: crdt.Vector{o: 5}, records: []*crdt.Record{
+			{Path: "/a", Clock: 1, Origin: o, Seq: 1, Data: []byte("x"), Ctime: 1, Mtime: 2,
+				Version: 3},
+			{Path: "/a/b", Epoch: 2, Clock: 2, Origin: o, Seq: 2, Data: []byte{}, Session: 5,
+				Timeout: 1000, Host: o, Attached: 2},
+			{Path: "/", Clock: 3, Origin: o, Seq: 3, Deleted: true},
+			{Path: "/a", Clock: 9, Origin: o, Seq: 4, Deleted: true, Whole: true, Ended: 7, Created: 5,
+				Changed: 6, ListChange: 2},
+		}}
 }
 
 func TestMessagesRoundTripAndInvalidRecordsAreRejected(t *testing.T) {

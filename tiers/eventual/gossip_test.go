@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -33,8 +34,10 @@ func TestMembersReportsIdentityAndMetadata(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		m := b.memberInfo("m1")
-		if m.State != Alive || m.Addr != "10.0.0.1:7400" || m.Identity != a.tier.cfg.Identity || m.Incarnation != a.tier.origin.Incarnation {
-			t.Errorf("m2's record of m1 = %+v, want alive with m1's address, identity and incarnation", m)
+		if m.State != Alive || m.Addr != "10.0.0.1:7400" || m.Identity != a.tier.cfg.Identity ||
+			m.Incarnation != a.tier.origin.Incarnation {
+			t.Errorf("m2's record of m1 = %+v, want alive with m1's address, identity and incarnation",
+				m)
 		}
 		for len(b.tier.Changed()) > 0 {
 			<-b.tier.Changed()
@@ -65,17 +68,24 @@ func TestMembersThatLeftDoNotCountTowardMajority(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.stop(m)
-			c.until("m1 marks the member as left", func() bool { return a.memberInfo(m.name).State == Left })
+			c.until("m1 marks the member as left", func() bool {
+				return a.memberInfo(m.name).State == Left
+			})
 		}
 		if !a.has(t, "/services/e") {
 			t.Error("the ephemeral was removed before its session timeout")
 		}
-		c.until("the last member removes the ephemeral", func() bool { return !a.has(t, "/services/e") })
-		if v, err := a.tier.Read(t.Context(), tiers.Query{Path: "/services"}); err != nil || v.Staleness != 0 {
+		c.until("the last member removes the ephemeral", func() bool {
+			return !a.has(t, "/services/e")
+		})
+		if v, err := a.tier.Read(t.Context(), tiers.Query{Path: "/services"}); err != nil ||
+			v.Staleness != 0 {
 			t.Errorf("Staleness without peers = %v, %v; want 0", v.Staleness, err)
 		}
 		c.start(b)
-		c.until("m2 rejoins", func() bool { return a.memberInfo("m2").State == Alive && b.memberInfo("m1").State == Alive })
+		c.until("m2 rejoins", func() bool {
+			return a.memberInfo("m2").State == Alive && b.memberInfo("m1").State == Alive
+		})
 		c.stop(b)
 		c.until("m2 is marked dead", func() bool { return a.memberInfo("m2").State == Dead })
 		if err := a.tier.Close(); err != nil {
@@ -100,7 +110,9 @@ func TestMemberRejoinsWithNewAddress(t *testing.T) {
 			return m.State == Alive && m.Addr == b.ip+":7400" && m.Identity == identity
 		})
 		b.do(t, 0, create("/services/from-there", tiers.Persistent))
-		c.until("m1 receives records from the new address", func() bool { return a.has(t, "/services/from-there") })
+		c.until("m1 receives records from the new address", func() bool {
+			return a.has(t, "/services/from-there")
+		})
 	})
 }
 
@@ -115,7 +127,8 @@ func TestRejoinWithoutSeeds(t *testing.T) {
 			c.start(m)
 		}
 		all := func() bool {
-			return c.members[0].memberInfo("m2").State == Alive && c.members[1].memberInfo("m1").State == Alive
+			return c.members[0].memberInfo("m2").State == Alive &&
+				c.members[1].memberInfo("m1").State == Alive
 		}
 		c.until("the members connect", all)
 		for _, m := range c.members {
@@ -140,7 +153,9 @@ func TestDeadMembersAreForgotten(t *testing.T) {
 		}
 		c.stop(c.members[0])
 		c.stop(c.members[1])
-		c.until("m1 and m2 are marked dead", func() bool { return a.memberInfo("m1").State == Dead && a.memberInfo("m2").State == Dead })
+		c.until("m1 and m2 are marked dead", func() bool {
+			return a.memberInfo("m1").State == Dead && a.memberInfo("m2").State == Dead
+		})
 		if a.tier.membership().majority {
 			t.Error("majority = true for two of four members without m1, want false")
 		}
@@ -185,7 +200,8 @@ func TestLargeBacklogIsReplicated(t *testing.T) {
 		c.until("m2 has the records that overflowed the outbox", func() bool { return count() == 3012 })
 		op := create("/services/larger", tiers.Persistent)
 		op.Data = make([]byte, maxData+1)
-		if _, err := tiers.Do(t.Context(), a.tier, tiers.Txn{Ops: []tiers.Op{op}}); !errors.Is(err, tiers.ErrTooLarge) {
+		if _, err := tiers.Do(t.Context(), a.tier, tiers.Txn{Ops: []tiers.Op{op}}); !errors.Is(err,
+			tiers.ErrTooLarge) {
 			t.Errorf("create with more than maxData bytes = %v, want ErrTooLarge", err)
 		}
 	})
@@ -213,11 +229,15 @@ func TestStalenessTracksReachablePeers(t *testing.T) {
 		if d := staleness(); d < 2*time.Second && len(a.tier.gossip.reachable()) > 0 {
 			t.Errorf("Staleness with unresponsive peers = %v, want at least 2s", d)
 		}
-		c.until("m1 has no peers and zero staleness", func() bool { return len(a.tier.gossip.reachable()) == 0 && staleness() == 0 })
+		c.until("m1 has no peers and zero staleness", func() bool {
+			return len(a.tier.gossip.reachable()) == 0 && staleness() == 0
+		})
 		<-time.After(time.Minute)
 		c.net.Heal()
 		c.until("a peer is reachable", func() bool { return len(a.tier.gossip.reachable()) > 0 })
-		c.until("m1 has caught up", func() bool { return len(a.tier.gossip.reachable()) == 2 && staleness() < 2*time.Second })
+		c.until("m1 has caught up", func() bool {
+			return len(a.tier.gossip.reachable()) == 2 && staleness() < 2*time.Second
+		})
 	})
 }
 
@@ -247,10 +267,12 @@ func TestDeltasWithWrongLabelOrEncodingAreRejected(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.handle(s.handleDelta)(t.Context(), c.members[0].port.Addr(), b); err == nil || !strings.Contains(err.Error(), "label") {
+		if _, err := s.handle(s.handleDelta)(t.Context(), c.members[0].port.Addr(),
+			b); err == nil || !strings.Contains(err.Error(), "label") {
 			t.Errorf("delta with label %q = %v, want a label error", x.label, err)
 		}
-		if _, err := s.handle(s.handleDelta)(t.Context(), c.members[0].port.Addr(), []byte("x")); err == nil {
+		if _, err := s.handle(s.handleDelta)(t.Context(), c.members[0].port.Addr(),
+			[]byte("x")); err == nil {
 			t.Error("handleDelta accepted a malformed message")
 		}
 		if n := c.members[0].tier.Stats().Records; n != 0 {
@@ -274,8 +296,11 @@ func TestRepeatedOpenAndCloseLeaksNoGoroutines(t *testing.T) {
 	for i := range 10 {
 		var ts []*Tier
 		for j, p := range ports {
-			x, err := Open(Config{Name: fmt.Sprint("m", j), Port: p, Seeds: []string{ports[1-j].Addr().String()}, Dir: fmt.Sprint(dir, j), Mounts: []string{"/services"},
-				ProbeInterval: 100 * time.Millisecond, ProbeTimeout: 50 * time.Millisecond, JoinInterval: 50 * time.Millisecond})
+			x, err := Open(Config{Name: fmt.Sprint("m", j), Port: p,
+				Seeds: []string{ports[1-j].Addr().String()}, Dir: fmt.Sprint(dir, j),
+				Mounts:        []string{"/services"},
+				ProbeInterval: 100 * time.Millisecond, ProbeTimeout: 50 * time.Millisecond,
+				JoinInterval: 50 * time.Millisecond})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -283,11 +308,13 @@ func TestRepeatedOpenAndCloseLeaksNoGoroutines(t *testing.T) {
 		}
 		a, b := &member{tier: ts[0]}, &member{tier: ts[1]}
 		a.do(t, 0, create(fmt.Sprintf("/services/%d", i), tiers.Persistent))
-		for deadline := time.Now().Add(20 * time.Second); b.tier.Stats().Records != i+1; <-time.After(time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("round %d: Records = %d, want %d", i, b.tier.Stats().Records, i+1)
-			}
-		}
+		polltest.UntilNoError(t, "the record is replicated", time.Millisecond, 20*time.Second,
+			func() error {
+				if got := b.tier.Stats().Records; got != i+1 {
+					return fmt.Errorf("round %d: Records = %d, want %d", i, got, i+1)
+				}
+				return nil
+			})
 		for _, x := range ts {
 			if err := errors.Join(x.Close(), x.Close()); err != nil {
 				t.Fatal(err)
@@ -300,10 +327,8 @@ func TestRepeatedOpenAndCloseLeaksNoGoroutines(t *testing.T) {
 		}
 	}
 	// memberlist's probes exit on their own timers.
-	for deadline := time.Now().Add(10 * time.Second); goleak.Find(running) != nil && time.Now().Before(deadline); {
-		<-time.After(10 * time.Millisecond)
-	}
-	goleak.VerifyNone(t, running)
+	polltest.UntilNoError(t, "all goroutines exit", 10*time.Millisecond, 10*time.Second,
+		func() error { return goleak.Find(running) })
 }
 
 // Three rolling restarts rotate the gossip key without splitting the cluster. A member with no key
@@ -357,7 +382,8 @@ func TestKeyRotationKeepsClusterConnectedAndExcludesOutsiders(t *testing.T) {
 // forgedAlive returns an unencrypted memberlist packet that announces a member as alive.
 func forgedAlive(t *testing.T, name string, ip net.IP) []byte {
 	t.Helper()
-	b, err := msgpack.Marshal(map[string]any{"Incarnation": 1, "Node": name, "Addr": []byte(ip), "Port": 7400, "Meta": []byte{}, "Vsn": []byte{1, 5, 5, 0, 0, 0}})
+	b, err := msgpack.Marshal(map[string]any{"Incarnation": 1, "Node": name, "Addr": []byte(ip),
+		"Port": 7400, "Meta": []byte{}, "Vsn": []byte{1, 5, 5, 0, 0, 0}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -374,12 +400,14 @@ func TestUnencryptedPacketIsAcceptedOnlyWithoutKeys(t *testing.T) {
 			}
 			defer from.Close()
 			a := c.members[0]
-			if _, err := from.WriteTo(forgedAlive(t, "ghost", net.IPv4(10, 0, 1, 1).To4()), packetAddr(a.ip+":7400")); err != nil {
+			if _, err := from.WriteTo(forgedAlive(t, "ghost", net.IPv4(10, 0, 1, 1).To4()),
+				packetAddr(a.ip+":7400")); err != nil {
 				t.Fatal(err)
 			}
 			<-time.After(time.Second)
 			if accepted := a.memberInfo("ghost").Name != ""; accepted != (keys == nil) {
-				t.Errorf("with %d keys: packet accepted = %v, want %v", len(keys), accepted, keys == nil)
+				t.Errorf("with %d keys: packet accepted = %v, want %v",
+					len(keys), accepted, keys == nil)
 			}
 		})
 	}

@@ -150,7 +150,8 @@ func TestOrphanedSessionsAreAddedToRegister(t *testing.T) {
 		c.stop(a)
 		<-time.After(time.Hour)
 		if !b.has(t, "/services/e") || d.listed > 0 {
-			t.Errorf("without quorum: visible = %v, List calls = %d; want true, 0", b.has(t, "/services/e"), d.listed)
+			t.Errorf("without quorum: visible = %v, List calls = %d; want true, 0",
+				b.has(t, "/services/e"), d.listed)
 		}
 		if k := b.tier.Kept(); len(k) != 1 || k[0].Member != a.name || k[0].Znodes != 1 {
 			t.Errorf("Kept() = %+v, want one znode of m1", k)
@@ -161,7 +162,8 @@ func TestOrphanedSessionsAreAddedToRegister(t *testing.T) {
 		}
 		<-time.After(time.Second)
 		if !b.has(t, "/services/e") || d.listed == 0 { // both members may call List
-			t.Errorf("with quorum: visible = %v, List calls = %d; want true, at least 1", b.has(t, "/services/e"), d.listed)
+			t.Errorf("with quorum: visible = %v, List calls = %d; want true, at least 1",
+				b.has(t, "/services/e"), d.listed)
 		}
 	})
 }
@@ -178,7 +180,8 @@ func TestCreateReplacesEphemeralOfExpiredSession(t *testing.T) {
 		d.set(func() { d.lives[id] = LifeEnded })
 		b.do(t, 2, open(5*time.Second))
 		b.do(t, 2, create("/services/e", tiers.Ephemeral))
-		for _, op := range []tiers.Op{open(time.Second), create("/services/f", tiers.Ephemeral), create("/services/f", tiers.Persistent)} {
+		for _, op := range []tiers.Op{open(time.Second), create("/services/f", tiers.Ephemeral),
+			create("/services/f", tiers.Persistent)} {
 			_, err := tiers.Do(t.Context(), a.tier, tiers.Txn{Session: id, Ops: []tiers.Op{op}})
 			if err == nil {
 				t.Errorf("%v in an expired session succeeded, want an error", op.Kind)
@@ -208,7 +211,9 @@ func TestSuspendedSessionRegainsEphemerals(t *testing.T) {
 				a.do(t, id, create("/services/e", tiers.Ephemeral))
 				a.do(t, id, tiers.Op{Kind: tiers.OpCloseSession})
 				for _, m := range c.members {
-					c.until("the ephemeral is suspended", func() bool { return m.record("/services/e").Deleted })
+					c.until("the ephemeral is suspended", func() bool {
+						return m.record("/services/e").Deleted
+					})
 				}
 				if restart {
 					<-time.After(time.Second)
@@ -217,7 +222,8 @@ func TestSuspendedSessionRegainsEphemerals(t *testing.T) {
 					c.start(b)
 				}
 				b.do(t, id, open(5*time.Second))
-				v, err := b.tier.Read(t.Context(), tiers.Query{Path: "/services/e", Want: tiers.WantData})
+				v, err := b.tier.Read(t.Context(),
+					tiers.Query{Path: "/services/e", Want: tiers.WantData})
 				if err != nil || string(v.Data) != "/services/e" || v.Stat.EphemeralOwner != id {
 					t.Errorf("Read() = %+v, %v; want the original data and owner", v, err)
 				}
@@ -253,7 +259,9 @@ func TestSessionOwnerAdoptsEphemeralsCreatedAcrossPartition(t *testing.T) {
 		c.net.Heal()
 		registers[a.name].set(func() { registers[a.name].noQuorum = false })
 		for _, m := range c.members {
-			c.until("both ephemerals are visible", func() bool { return m.has(t, "/services/e") && m.has(t, "/services/f") })
+			c.until("both ephemerals are visible", func() bool {
+				return m.has(t, "/services/e") && m.has(t, "/services/f")
+			})
 		}
 		<-time.After(time.Second)
 		for _, path := range []string{"/services/e", "/services/f"} {
@@ -284,7 +292,9 @@ func TestSessionMovesToMemberWithSlowClockWithoutQuorum(t *testing.T) {
 		a.do(t, id, create("/services/e", tiers.Ephemeral))
 		registers[a.name].set(func() { registers[a.name].allActive = true })
 		c.net.Heal()
-		c.until("m2 records m1 as the host", func() bool { return b.record("/services/e").Host == a.tier.origin })
+		c.until("m2 records m1 as the host", func() bool {
+			return b.record("/services/e").Host == a.tier.origin
+		})
 		b.do(t, id, tiers.Op{Kind: tiers.OpCloseSession}) // the session times out on m2
 		for range 600 {
 			<-time.After(10 * time.Millisecond)
@@ -317,7 +327,8 @@ func TestSessionKeepsEphemeralsAcrossPartition(t *testing.T) {
 				tiers.Query{Path: "/services/e", Want: tiers.WantData})
 			host := m.record("/services/e").Host
 			if err != nil || string(v.Data) != "latest" || host != a.tier.origin {
-				t.Errorf("%s: data = %q, %v, host = %v; want latest, hosted by m1", m.name, v.Data, err, host)
+				t.Errorf("%s: data = %q, %v, host = %v; want latest, hosted by m1",
+					m.name, v.Data, err, host)
 			}
 		}
 	})
@@ -358,18 +369,23 @@ func TestEvenSplitIsDecidedByFirstMember(t *testing.T) {
 			m.do(t, s, open(5*time.Second))
 			m.do(t, s, create("/services/"+m.name, tiers.Ephemeral))
 			defer m.keepAlive(s)()
-			c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/"+m.name)) == 4 })
+			c.until("the znode reaches all members", func() bool {
+				return len(c.membersWith("/services/"+m.name)) == 4
+			})
 		}
 		c.net.Partition([]string{a.ip, b.ip}, []string{x.ip, y.ip})
 		<-time.After(time.Minute)
 		if b.has(t, "/services/m4") || !x.has(t, "/services/m1") {
-			t.Errorf("m4's znode is visible on %v and m1's on %v, want the first hidden on m2 and the second kept on m3", c.membersWith("/services/m4"), c.membersWith("/services/m1"))
+			t.Errorf("m4's znode is visible on %v and m1's on %v, want the first hidden on m2 and the second kept on m3",
+				c.membersWith("/services/m4"), c.membersWith("/services/m1"))
 		}
 		if k := x.tier.Kept(); len(k) != 1 || k[0].Member != "m1" || k[0].Znodes != 1 ||
 			b.tier.Kept() != nil {
 			t.Errorf("Kept() = %+v on m3 and %+v on m2, want one znode of m1 and nil", k, b.tier.Kept())
 		}
 		c.net.Heal()
-		c.until("m4's znode is restored on all members", func() bool { return len(c.membersWith("/services/m4")) == 4 })
+		c.until("m4's znode is restored on all members", func() bool {
+			return len(c.membersWith("/services/m4")) == 4
+		})
 	})
 }

@@ -41,11 +41,14 @@ func (s *store) put(j *journal, r *crdt.Record) {
 
 // unlimitedDisk returns a disk that does not report its free space.
 func unlimitedDisk() *freespace.Watch {
-	return &freespace.Watch{Space: func() (uint64, uint64, error) { return 0, 0, errors.ErrUnsupported }}
+	return &freespace.Watch{Space: func() (uint64, uint64, error) {
+		return 0, 0, errors.ErrUnsupported
+	}}
 }
 
 func record(path string, seq uint64) *crdt.Record {
-	return &crdt.Record{Path: path, Clock: seq, Origin: crdt.Origin{Name: "m", Incarnation: 1}, Seq: seq, Data: []byte(path)}
+	return &crdt.Record{Path: path, Clock: seq, Origin: crdt.Origin{Name: "m", Incarnation: 1},
+		Seq: seq, Data: []byte(path)}
 }
 
 // load opens the journal in dir and returns its records.
@@ -134,7 +137,8 @@ func TestJournalToleratesTruncationAndDetectsCorruption(t *testing.T) {
 	var ends []int
 	for i := range 3 {
 		var err error
-		if whole, err = appendFrame(whole, &message{records: []*crdt.Record{record(fmt.Sprintf("/%d", i), uint64(i+1))}}); err != nil {
+		if whole, err = appendFrame(whole,
+			&message{records: []*crdt.Record{record(fmt.Sprintf("/%d", i), uint64(i+1))}}); err != nil {
 			t.Fatal(err)
 		}
 		ends = append(ends, len(whole))
@@ -157,7 +161,8 @@ func TestJournalToleratesTruncationAndDetectsCorruption(t *testing.T) {
 		write(b)
 		err := Check(dir, testLogger())
 		if last := at >= ends[1]; (err == nil) != last {
-			t.Errorf("byte %d corrupt, frames end at %v: Check() = %v, want an error only before the last frame", at, ends, err)
+			t.Errorf("byte %d corrupt, frames end at %v: Check() = %v, want an error only before the last frame",
+				at, ends, err)
 		}
 	}
 }

@@ -20,7 +20,9 @@ func TestWritesReachFiftyMembersQuickly(t *testing.T) {
 			begun := time.Now()
 			path := fmt.Sprint("/services/", i)
 			m.do(t, 0, create(path, tiers.Persistent))
-			c.until("the znode reaches all members", func() bool { return len(c.membersWith(path)) == n })
+			c.until("the znode reaches all members", func() bool {
+				return len(c.membersWith(path)) == n
+			})
 			if d := time.Since(begun); d > 50*time.Millisecond {
 				t.Errorf("replication took %v, want at most 50ms", d)
 			}

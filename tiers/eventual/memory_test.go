@@ -47,7 +47,8 @@ func TestLongAbsenceDoesNotResurrectDeletedZnodes(t *testing.T) {
 				absent.do(t, id, open(time.Hour))
 				absent.do(t, id, create("/services/e", tiers.Ephemeral))
 				c.until("the znodes reach all members", func() bool {
-					return len(c.membersWith("/services/old19")) == 4 && len(c.membersWith("/services/e")) == 4
+					return len(c.membersWith("/services/old19")) == 4 &&
+						len(c.membersWith("/services/e")) == 4
 				})
 				defer absent.keepAlive(id)()
 				<-time.After(time.Second)
@@ -67,7 +68,9 @@ func TestLongAbsenceDoesNotResurrectDeletedZnodes(t *testing.T) {
 					c.start(absent)
 				}
 				c.net.Heal()
-				c.until("the absent member has /services/kept", func() bool { return absent.has(t, "/services/kept") })
+				c.until("the absent member has /services/kept", func() bool {
+					return absent.has(t, "/services/kept")
+				})
 				<-time.After(time.Minute)
 				for i := range 20 {
 					if h := c.membersWith(fmt.Sprint("/services/old", i)); len(h) != 0 {
@@ -91,9 +94,13 @@ func TestRestartDoesNotRestoreEphemeralsOfDeadMember(t *testing.T) {
 		b, crashed := c.members[1], c.members[2]
 		crashed.do(t, id, open(30*time.Second))
 		crashed.do(t, id, create("/services/dead", tiers.Ephemeral))
-		c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/dead")) == 3 })
+		c.until("the znode reaches all members", func() bool {
+			return len(c.membersWith("/services/dead")) == 3
+		})
 		c.stop(crashed)
-		c.until("the ephemeral is removed", func() bool { return len(c.membersWith("/services/dead")) == 0 })
+		c.until("the ephemeral is removed", func() bool {
+			return len(c.membersWith("/services/dead")) == 0
+		})
 		<-time.After(2 * time.Minute)
 		c.stop(b)
 		c.start(b)
@@ -118,8 +125,10 @@ func TestRecordsFromFutureClockAreTolerated(t *testing.T) {
 		wrong := crdt.Origin{Name: "wrong", Incarnation: 1}
 		var rs []*crdt.Record
 		for i := range 3 {
-			rs = append(rs, &crdt.Record{Path: fmt.Sprint("/services/", i), Clock: advanceClock, Epoch: advanceClock,
-				Origin: wrong, Seq: uint64(i + 1), Whole: true, Created: advanceClock, Changed: advanceClock})
+			rs = append(rs, &crdt.Record{Path: fmt.Sprint("/services/", i), Clock: advanceClock,
+				Epoch:  advanceClock,
+				Origin: wrong, Seq: uint64(i + 1), Whole: true, Created: advanceClock,
+				Changed: advanceClock})
 		}
 		a.tier.replicator.mergeAndLearn(rs, nil)
 		if n := strings.Count(logged.String(), "member=wrong"); n != 1 {
@@ -201,17 +210,22 @@ func TestRecordsAreFetchedOnce(t *testing.T) {
 			a.do(t, 0, set(fmt.Sprint("/services/", i), strings.Repeat("x", size)))
 		}
 		last := fmt.Sprint("/services/", records-1)
-		c.until("the updates reach m5", func() bool { return c.members[4].stat(t, last).DataLength == size })
+		c.until("the updates reach m5", func() bool {
+			return c.members[4].stat(t, last).DataLength == size
+		})
 		var n atomic.Int64
 		joiner.wrap = func(inner peernet.Network) peernet.Network { return countingNetwork{inner, &n} }
 		start := func(phase string, maxCopies float64) {
 			t.Helper()
 			n.Store(0)
 			c.start(joiner)
-			c.until("the joining member has all records", func() bool { return joiner.stat(t, last).DataLength == size && joiner.tier.Stats().Records >= records })
+			c.until("the joining member has all records", func() bool {
+				return joiner.stat(t, last).DataLength == size && joiner.tier.Stats().Records >= records
+			})
 			<-time.After(time.Minute)
 			if copies := float64(n.Load()) / (records * size); copies > maxCopies {
-				t.Errorf("%s: received %.2f copies of the records, want at most %.2f", phase, copies, maxCopies)
+				t.Errorf("%s: received %.2f copies of the records, want at most %.2f",
+					phase, copies, maxCopies)
 			}
 			c.stop(joiner)
 		}

@@ -26,7 +26,9 @@ func TestContainersAndTTLZnodesAreReaped(t *testing.T) {
 		}
 		b.do(t, 0, create("/services/used/e", tiers.Persistent))
 		b.do(t, 0, create("/services/full/e", tiers.Persistent))
-		c.until("the znodes reach all members", func() bool { return len(c.membersWith("/services/full/e")) == 3 })
+		c.until("the znodes reach all members", func() bool {
+			return len(c.membersWith("/services/full/e")) == 3
+		})
 		<-time.After(8 * time.Minute)
 		b.do(t, 0, set("/services/ttl", "new"))
 		<-time.After(time.Second)
@@ -70,7 +72,8 @@ func TestACLsAreReplicatedAndPersisted(t *testing.T) {
 		}
 		a.do(t, 0, op)
 		read := func(caller []tiers.Identity) error {
-			_, err := b.tier.Read(t.Context(), tiers.Query{Path: op.Path, Want: tiers.WantData, Caller: caller})
+			_, err := b.tier.Read(t.Context(),
+				tiers.Query{Path: op.Path, Want: tiers.WantData, Caller: caller})
 			return err
 		}
 		for _, phase := range []string{"at first", "after a restart"} {
@@ -114,8 +117,10 @@ func TestSequenceRestartsForNewParentAndWrapsAround(t *testing.T) {
 		m.tier.view.mu.Lock()
 		s.next["/services/q"], s.reserved["/services/q"] = maxCount, maxCount+1
 		m.tier.view.mu.Unlock()
-		if last, again := next(), next(); last != "2147482001" || again != fmt.Sprintf("%010d", numberSpan+1) {
-			t.Errorf("numbers at wraparound = %s, %s; want 2147482001 and the first unused one", last, again)
+		if last, again := next(), next(); last != "2147482001" ||
+			again != fmt.Sprintf("%010d", numberSpan+1) {
+			t.Errorf("numbers at wraparound = %s, %s; want 2147482001 and the first unused one",
+				last, again)
 		}
 	})
 }

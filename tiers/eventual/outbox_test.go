@@ -3,11 +3,13 @@ package eventual
 import "testing"
 
 func TestOutboxOverflowTriggersAntiEntropy(t *testing.T) {
-	s := &replicator{t: openStandalone(t), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
+	s := &replicator{t: openStandalone(t), peers: make(map[string]*peer),
+		outboxGrew: make(chan struct{}, 1)}
 	p := &peer{s: s, sendNow: make(chan struct{}, 1)}
 	s.peers["m2"] = p
 	if l, lost := s.next(p); l != nil || lost || !p.upToDate {
-		t.Fatalf("next() with an empty outbox = %+v, %v; want nil, false and an up-to-date peer", l, lost)
+		t.Fatalf("next() with an empty outbox = %+v, %v; want nil, false and an up-to-date peer",
+			l, lost)
 	}
 	rs := instances(maxOutbox>>20 + 2)
 	for _, r := range rs {

@@ -22,7 +22,9 @@ func TestUpdateSurvivesSessionMoveAcrossPartition(t *testing.T) {
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		a.do(t, id, open(time.Hour))
 		a.do(t, id, create("/services/e", tiers.Ephemeral))
-		c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/e")) == 3 })
+		c.until("the znode reaches all members", func() bool {
+			return len(c.membersWith("/services/e")) == 3
+		})
 		c.net.Partition([]string{a.ip, x.ip}, []string{b.ip})
 		a.do(t, id, set("/services/e", "late"))
 		<-time.After(time.Second)
@@ -59,9 +61,11 @@ func (l childListHistory) checkUnique(t *testing.T, c *cluster, path string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		key, list := [2]int64{int64(v.Stat.Pzxid), int64(v.Stat.Cversion)}, strings.Join(v.Children, " ")
+		key, list := [2]int64{int64(v.Stat.Pzxid), int64(v.Stat.Cversion)},
+			strings.Join(v.Children, " ")
 		if was, ok := l[key]; ok && was != list {
-			t.Errorf("%s: children at (Pzxid, Cversion) %v = %q, want %q as before", m.name, key, list, was)
+			t.Errorf("%s: children at (Pzxid, Cversion) %v = %q, want %q as before",
+				m.name, key, list, was)
 		}
 		l[key] = list
 	}
@@ -86,7 +90,9 @@ func TestChildListStatsAreUniqueWhileSessionsExpire(t *testing.T) {
 			d.set(func() { d.lives[s] = LifeLive })
 			a.do(t, s, open(5*time.Second))
 			a.do(t, s, create("/services/"+name, tiers.Ephemeral))
-			c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/"+name)) == 3 })
+			c.until("the znode reaches all members", func() bool {
+				return len(c.membersWith("/services/"+name)) == 3
+			})
 		}
 		seen := make(childListHistory)
 		seen.checkUnique(t, c, "/services")
@@ -172,7 +178,9 @@ func TestZxidsAreNotReusedAfterCrash(t *testing.T) {
 			t.Errorf("Stat = %+v, want an Mzxid different from that of %+v", s, last)
 		}
 		c.net.Heal()
-		c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/2")) == 2 })
+		c.until("the znode reaches all members", func() bool {
+			return len(c.membersWith("/services/2")) == 2
+		})
 		c.awaitSameStat(t, "/services")
 		seen.checkUnique(t, c, "/services")
 	})
@@ -186,10 +194,13 @@ func TestConcurrentSetDataNotifiesWatchersOfWinner(t *testing.T) {
 		a, b := c.members[0], c.members[1]
 		a.advanceClock(30 * time.Second)
 		a.do(t, 0, create("/services/e", tiers.Persistent))
-		c.until("the znode reaches all members", func() bool { return len(c.membersWith("/services/e")) == 3 })
+		c.until("the znode reaches all members", func() bool {
+			return len(c.membersWith("/services/e")) == 3
+		})
 		events := make(chan tiers.Event, 10)
 		for _, m := range []*member{a, b} {
-			if err := m.tier.AddWatch("/services/e", tiers.ScopePersistent, watcher(events)); err != nil {
+			if err := m.tier.AddWatch("/services/e", tiers.ScopePersistent,
+				watcher(events)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -210,8 +221,9 @@ func TestCversionSurvivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, disks)
 		a := c.members[0]
-		lives := crdt.Record{Path: "/services/e", Epoch: 9, Clock: 9, Origin: crdt.Origin{Name: "x", Incarnation: 1},
-			Seq: 1, Session: int64(id), Whole: true, ListChange: 1}
+		lives := crdt.Record{Path: "/services/e", Epoch: 9, Clock: 9,
+			Origin: crdt.Origin{Name: "x", Incarnation: 1},
+			Seq:    1, Session: int64(id), Whole: true, ListChange: 1}
 		tombstone := lives
 		tombstone.Origin.Name, tombstone.Epoch, tombstone.Deleted = "y", 8, true
 		a.tier.replicator.mergeAndLearn([]*crdt.Record{&lives}, nil)
@@ -220,8 +232,10 @@ func TestCversionSurvivesRestart(t *testing.T) {
 		<-time.After(time.Second)
 		c.stop(a)
 		c.start(a)
-		if s := a.stat(t, "/services"); before.Cversion != 2 || s.Cversion != 2 || s.Pzxid != before.Pzxid {
-			t.Errorf("Stat after restart = %+v, before = %+v; want Cversion 2 and equal Pzxid", s, before)
+		if s := a.stat(t, "/services"); before.Cversion != 2 || s.Cversion != 2 ||
+			s.Pzxid != before.Pzxid {
+			t.Errorf("Stat after restart = %+v, before = %+v; want Cversion 2 and equal Pzxid",
+				s, before)
 		}
 	})
 }

@@ -21,7 +21,9 @@ func withMemberNumbers(cfg *Config) {
 }
 
 // createSequential creates a sequential znode on m and returns its path.
-func (m *member) createSequential(t *testing.T, s tiers.SessionID, path string, mode tiers.CreateMode) string {
+func (m *member) createSequential(
+	t *testing.T, s tiers.SessionID, path string, mode tiers.CreateMode,
+) string {
 	t.Helper()
 	r, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Session: s, Ops: []tiers.Op{create(path, mode)}})
 	if err != nil {
@@ -38,20 +40,25 @@ func TestSequenceNumbersAreUniqueAcrossMembers(t *testing.T) {
 		c := newCluster(t, 3, withMemberNumbers)
 		m := c.members
 		m[0].do(t, 0, create("/services/q", tiers.Persistent))
-		c.until("the parent reaches all members", func() bool { return m[1].has(t, "/services/q") && m[2].has(t, "/services/q") })
+		c.until("the parent reaches all members", func() bool {
+			return m[1].has(t, "/services/q") && m[2].has(t, "/services/q")
+		})
 		for i, want := range []string{"a-0000000001", "a-0000001001", "b-0000002001", "0000003001"} {
 			path := "/services/q/" + strings.TrimRight(want, "0123456789")
-			if got := m[0].createSequential(t, 0, path, tiers.PersistentSequential); got != "/services/q/"+want {
+			if got := m[0].createSequential(t, 0, path,
+				tiers.PersistentSequential); got != "/services/q/"+want {
 				t.Errorf("%d: created %s, want %s", i, got, want)
 			}
 		}
-		if got := m[0].createSequential(t, 0, "/services/", tiers.PersistentSequential); got != "/services/0000000001" {
+		if got := m[0].createSequential(t, 0, "/services/",
+			tiers.PersistentSequential); got != "/services/0000000001" {
 			t.Errorf("first path under another parent = %s, want /services/0000000001", got)
 		}
 		m[2].do(t, 9, open(20*time.Second))
 		defer m[2].keepAlive(9)()
 		m[2].do(t, 0, create("/services/q/e-0000000003", tiers.Persistent)) // the name that would be next
-		if got := m[2].createSequential(t, 9, "/services/q/e-", tiers.EphemeralSequential); got != "/services/q/e-0000001003" {
+		if got := m[2].createSequential(t, 9, "/services/q/e-",
+			tiers.EphemeralSequential); got != "/services/q/e-0000001003" {
 			t.Errorf("created %s, want e-0000001003 (skipping the existing name)", got)
 		}
 		seen := make(map[string]bool)
@@ -62,7 +69,8 @@ func TestSequenceNumbersAreUniqueAcrossMembers(t *testing.T) {
 			}
 			seen[got] = true
 		}
-		_, err := tiers.Do(t.Context(), m[0].tier, tiers.Txn{Ops: []tiers.Op{create("/services/none/x-", tiers.PersistentSequential)}})
+		_, err := tiers.Do(t.Context(), m[0].tier,
+			tiers.Txn{Ops: []tiers.Op{create("/services/none/x-", tiers.PersistentSequential)}})
 		if !errors.Is(err, tiers.ErrNoNode) {
 			t.Errorf("create under a missing parent = %v, want ErrNoNode", err)
 		}
@@ -144,13 +152,16 @@ func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 func TestSequentialCreateRequiresValidMemberNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var number uint32
-		c := newCluster(t, 1, func(cfg *Config) { cfg.Number = func() (uint32, bool) { return number, number != 0 } })
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Number = func() (uint32, bool) { return number, number != 0 }
+		})
 		for _, x := range []struct {
 			number uint32
 			err    error
 		}{{0, tiers.ErrUnavailable}, {numberSpan, tiers.ErrContract}, {numberSpan - 1, nil}} {
 			number = x.number
-			_, err := tiers.Do(t.Context(), c.members[0].tier, tiers.Txn{Ops: []tiers.Op{create("/services/x-", tiers.PersistentSequential)}})
+			_, err := tiers.Do(t.Context(), c.members[0].tier,
+				tiers.Txn{Ops: []tiers.Op{create("/services/x-", tiers.PersistentSequential)}})
 			if !errors.Is(err, x.err) {
 				t.Errorf("number %d: %v, want %v", number, err, x.err)
 			}

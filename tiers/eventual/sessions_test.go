@@ -43,22 +43,28 @@ func TestNewHostWinsOverLaterExpiryOnPreviousHost(t *testing.T) {
 		c.net.Heal()
 		for _, m := range c.members {
 			c.until("all members have the records of the new host", func() bool {
-				return m.has(t, "/services/e") && m.has(t, "/services/f") && m.record("/services/e").Host == b.tier.origin
+				return m.has(t, "/services/e") && m.has(t, "/services/f") &&
+					m.record("/services/e").Host == b.tier.origin
 			})
 		}
 		// The session can return to the member that expired it.
 		a.do(t, id, open(10*time.Second))
 		defer a.keepAlive(id)()
 		for _, m := range c.members {
-			c.until("m1 is the host on all members", func() bool { return m.record("/services/f").Host == a.tier.origin })
+			c.until("m1 is the host on all members", func() bool {
+				return m.record("/services/f").Host == a.tier.origin
+			})
 		}
 		c.until("m2 rejects the session", func() bool {
-			_, err := tiers.Do(t.Context(), b.tier, tiers.Txn{Session: id, Ops: []tiers.Op{create("/services/g", tiers.Ephemeral)}})
+			_, err := tiers.Do(t.Context(), b.tier,
+				tiers.Txn{Session: id, Ops: []tiers.Op{create("/services/g", tiers.Ephemeral)}})
 			return errors.Is(err, tiers.ErrSessionExpired)
 		})
 		a.do(t, id, tiers.Op{Kind: tiers.OpCloseSession})
 		for _, m := range c.members {
-			c.until("both ephemerals are deleted", func() bool { return !m.has(t, "/services/e") && !m.has(t, "/services/f") })
+			c.until("both ephemerals are deleted", func() bool {
+				return !m.has(t, "/services/e") && !m.has(t, "/services/f")
+			})
 		}
 	})
 }
@@ -110,7 +116,9 @@ func TestRestartedHostExpiresSessionsThatDoNotReconnect(t *testing.T) {
 		c.stop(a)
 		c.start(a)
 		started := time.Now()
-		c.until("m1 has both ephemerals", func() bool { return a.has(t, "/services/lost") && a.has(t, "/services/back") })
+		c.until("m1 has both ephemerals", func() bool {
+			return a.has(t, "/services/lost") && a.has(t, "/services/back")
+		})
 		a.do(t, 2, open(timeout))
 		defer a.keepAlive(2)()
 		for _, m := range c.members {
@@ -154,14 +162,17 @@ func TestReconnectedHostRestoresItsEphemerals(t *testing.T) {
 		}
 		// The host also overrides a tombstone that another member wrote to expire the session.
 		r := a.record("/services/e")
-		tombstone := &crdt.Record{Path: r.Path, Epoch: r.Epoch, Clock: r.Clock + 1<<40, Origin: crdt.Origin{Name: "gone", Incarnation: 1}, Seq: 1,
+		tombstone := &crdt.Record{Path: r.Path, Epoch: r.Epoch, Clock: r.Clock + 1<<40,
+			Origin: crdt.Origin{Name: "gone", Incarnation: 1}, Seq: 1,
 			Deleted: true, Session: r.Session, Host: r.Host, Attached: r.Attached}
 		x.tier.replicator.mergeAndLearn([]*crdt.Record{tombstone}, nil)
 		if x.has(t, "/services/e") {
 			t.Fatal("the tombstone did not remove the znode")
 		}
 		for _, m := range c.members {
-			c.until("the host's record replaces the tombstone", func() bool { return m.has(t, "/services/e") && m.record("/services/e").Clock > tombstone.Clock })
+			c.until("the host's record replaces the tombstone", func() bool {
+				return m.has(t, "/services/e") && m.record("/services/e").Clock > tombstone.Clock
+			})
 		}
 		// A client's delete is permanent.
 		x.do(t, 0, tiers.Op{Kind: tiers.OpDelete, Path: "/services/e", Version: tiers.AnyVersion})
@@ -185,10 +196,13 @@ func TestSetDataDoesNotResurrectEphemeralOfClosedSession(t *testing.T) {
 		c.net.Partition([]string{a.ip, c.members[1].ip}, []string{x.ip})
 		a.do(t, id, tiers.Op{Kind: tiers.OpCloseSession})
 		<-time.After(time.Second)
-		x.do(t, 0, tiers.Op{Kind: tiers.OpSetData, Path: "/services/e", Data: []byte("late"), Version: tiers.AnyVersion})
+		x.do(t, 0, tiers.Op{Kind: tiers.OpSetData, Path: "/services/e", Data: []byte("late"),
+			Version: tiers.AnyVersion})
 		c.net.Heal()
 		for _, m := range c.members {
-			c.until("m1's tombstone wins on all members", func() bool { return !m.has(t, "/services/e") && m.record("/services/e").Origin.Name == "m1" })
+			c.until("m1's tombstone wins on all members", func() bool {
+				return !m.has(t, "/services/e") && m.record("/services/e").Origin.Name == "m1"
+			})
 		}
 		<-time.After(time.Minute)
 		for _, m := range c.members {
@@ -210,7 +224,9 @@ func TestMovedAndClosedSessionsLeaveNoState(t *testing.T) {
 			a.do(t, s, create("/services/e", tiers.Ephemeral))
 			c.until("the znode reaches m2", func() bool { return b.has(t, "/services/e") })
 			b.do(t, s, open(time.Minute))
-			c.until("m1 records m2 as the host", func() bool { return a.record("/services/e").Host == b.tier.origin })
+			c.until("m1 records m2 as the host", func() bool {
+				return a.record("/services/e").Host == b.tier.origin
+			})
 			b.do(t, s, tiers.Op{Kind: tiers.OpCloseSession})
 			c.until("the znode is deleted", func() bool { return !a.has(t, "/services/e") })
 		}
@@ -219,7 +235,8 @@ func TestMovedAndClosedSessionsLeaveNoState(t *testing.T) {
 			v, w := m.tier.view, m.tier.writer
 			v.mu.Lock()
 			if n := len(w.sessions) + len(w.ended) + len(w.moved) + v.owned.len() + len(v.hosted) + len(v.hidden); n != 0 {
-				t.Errorf("%s: session tables = %v %v %v %v %v %v, want all empty", m.name, w.sessions, w.ended, w.moved, v.owned, v.hosted, v.hidden)
+				t.Errorf("%s: session tables = %v %v %v %v %v %v, want all empty",
+					m.name, w.sessions, w.ended, w.moved, v.owned, v.hosted, v.hidden)
 			}
 			v.mu.Unlock()
 		}

@@ -56,7 +56,8 @@ func (w *testView) checkEvents(t *testing.T, step string, got []string, want ...
 // A record can arrive before its parent's record or outlive it. The parent is then implicit.
 func TestViewCreatesAndRemovesImplicitParents(t *testing.T) {
 	w := newTestView("/services")
-	w.checkEvents(t, "a grandchild", w.applyRemote(crdt.Record{Path: "/services/a/b"}), "NodeCreated /services/a", "NodeCreated /services/a/b")
+	w.checkEvents(t, "a grandchild", w.applyRemote(crdt.Record{Path: "/services/a/b"}),
+		"NodeCreated /services/a", "NodeCreated /services/a/b")
 	stat := func(path string) tiers.Stat {
 		a, err := w.query(tiers.Query{Path: path})
 		if err != nil {
@@ -64,25 +65,32 @@ func TestViewCreatesAndRemovesImplicitParents(t *testing.T) {
 		}
 		return a.Stat
 	}
-	if s := stat("/services/a"); s.Czxid != 0 || s.NumChildren != 1 || s.Cversion != 1 || s.EphemeralOwner != 0 {
+	if s := stat("/services/a"); s.Czxid != 0 || s.NumChildren != 1 || s.Cversion != 1 ||
+		s.EphemeralOwner != 0 {
 		t.Errorf("Stat of implicit parent = %+v, want Czxid 0, one child, Cversion 1 and no owner", s)
 	}
-	w.checkEvents(t, "the parent's record arrives", w.applyRemote(crdt.Record{Path: "/services/a", Data: []byte("x"), Version: 2, Mtime: 5}), "NodeDataChanged /services/a")
+	w.checkEvents(t, "the parent's record arrives",
+		w.applyRemote(crdt.Record{Path: "/services/a", Data: []byte("x"), Version: 2, Mtime: 5}),
+		"NodeDataChanged /services/a")
 	if s := stat("/services/a"); s.DataLength != 1 || s.Version != 2 || s.Mtime != 5 || s.Mzxid != 2 {
 		t.Errorf("Stat = %+v, want DataLength 1, Version 2, Mtime 5 and Mzxid 2", s)
 	}
-	w.checkEvents(t, "the non-empty parent is deleted", w.applyRemote(crdt.Record{Path: "/services/a", Deleted: true}), "NodeDataChanged /services/a")
+	w.checkEvents(t, "the non-empty parent is deleted",
+		w.applyRemote(crdt.Record{Path: "/services/a", Deleted: true}), "NodeDataChanged /services/a")
 	if s := stat("/services/a"); s.NumChildren != 1 || s.DataLength != 0 || s.Mzxid <= 2 {
 		t.Errorf("Stat of deleted parent = %+v, want one child, no data and Mzxid above 2", s)
 	}
-	w.checkEvents(t, "the last child is deleted", w.applyRemote(crdt.Record{Path: "/services/a/b", Deleted: true}), "NodeDeleted /services/a/b", "NodeDeleted /services/a")
+	w.checkEvents(t, "the last child is deleted",
+		w.applyRemote(crdt.Record{Path: "/services/a/b", Deleted: true}),
+		"NodeDeleted /services/a/b", "NodeDeleted /services/a")
 	if s := stat("/services"); s.NumChildren != 0 || s.Pzxid != 3+2<<8 || s.Cversion != 2 {
 		t.Errorf("Stat of mount = %+v, want no children, Pzxid 0x203 and Cversion 2", s)
 	}
 	if _, err := w.query(tiers.Query{Path: "/services/a"}); !errors.Is(err, tiers.ErrNoNode) {
 		t.Errorf("read of deleted znode = %v, want ErrNoNode", err)
 	}
-	w.checkEvents(t, "tombstone for the mount", w.applyRemote(crdt.Record{Path: "/services", Deleted: true}))
+	w.checkEvents(t, "tombstone for the mount",
+		w.applyRemote(crdt.Record{Path: "/services", Deleted: true}))
 	stat("/services")
 }
 
@@ -101,10 +109,15 @@ func TestViewHidesEphemeralsOfUnreachableHost(t *testing.T) {
 	if len(w.events) != 1 || w.events[0].Type != tiers.NodeDeleted {
 		t.Errorf("events after hide = %v, want one NodeDeleted", w.events)
 	}
-	w.checkEvents(t, "update of a hidden znode", w.applyRemote(crdt.Record{Path: "/services/e", Session: 9, Host: host, Data: []byte("x"), Mtime: 1}))
+	w.checkEvents(t, "update of a hidden znode",
+		w.applyRemote(crdt.Record{Path: "/services/e", Session: 9, Host: host, Data: []byte("x"),
+			Mtime: 1}))
 	w.applyRemote(crdt.Record{Path: "/services/f", Deleted: true, Session: 9, Host: host})
-	w.checkEvents(t, "update of the last hidden znode", w.applyRemote(crdt.Record{Path: "/services/e", Session: 9, Host: host, Mtime: 2}))
-	w.checkEvents(t, "taken over by another host", w.applyRemote(crdt.Record{Path: "/services/e", Session: 9, Host: crdt.Origin{Name: "i"}}), "NodeCreated /services/e")
+	w.checkEvents(t, "update of the last hidden znode",
+		w.applyRemote(crdt.Record{Path: "/services/e", Session: 9, Host: host, Mtime: 2}))
+	w.checkEvents(t, "taken over by another host",
+		w.applyRemote(crdt.Record{Path: "/services/e", Session: 9, Host: crdt.Origin{Name: "i"}}),
+		"NodeCreated /services/e")
 	w.applyRemote(crdt.Record{Path: "/services/f", Deleted: true})
 	w.applyRemote(crdt.Record{Path: "/services/e", Deleted: true})
 	if w.owned.len()+len(w.hosted)+len(w.hidden) != 0 {
@@ -120,11 +133,14 @@ func TestRearmSucceedsOnlyIfZnodeIsStillMissing(t *testing.T) {
 		path    string
 		missing bool
 		armed   bool
-	}{{"/services/a", false, false}, {"/services/a", true, false}, {"/services/b", false, false}, {"/services/b", true, true}} {
-		spec := &tiers.WatchSpec{Watcher: new(testView), Scope: tiers.ScopeData, Rearm: true, Since: 100, ExpectMissing: x.missing}
+	}{{"/services/a", false, false}, {"/services/a", true, false}, {"/services/b", false, false},
+		{"/services/b", true, true}} {
+		spec := &tiers.WatchSpec{Watcher: new(testView), Scope: tiers.ScopeData, Rearm: true,
+			Since: 100, ExpectMissing: x.missing}
 		a, err := w.query(tiers.Query{Path: x.path, Watch: spec})
 		if a.Armed != x.armed || w.hub.Has(x.path, tiers.ScopeData, spec.Watcher) != x.armed {
-			t.Errorf("rearm %s with ExpectMissing %v: Armed = %v, %v; want %v", x.path, x.missing, a.Armed, err, x.armed)
+			t.Errorf("rearm %s with ExpectMissing %v: Armed = %v, %v; want %v",
+				x.path, x.missing, a.Armed, err, x.armed)
 		}
 	}
 }

@@ -42,7 +42,8 @@ func TestChunkCacheCoalescesReadsAndEvicts(t *testing.T) {
 			for _, i := range paths {
 				for range 3 {
 					work.Go(func() {
-						if v, err := p.read(t.Context(), fmt.Sprint(i)); err != nil || len(v.Data) != 1000 {
+						if v, err := p.read(t.Context(), fmt.Sprint(i)); err != nil ||
+							len(v.Data) != 1000 {
 							t.Errorf("read(%d) = %v, want 1000 bytes", i, err)
 						}
 					})

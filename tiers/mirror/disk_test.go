@@ -141,7 +141,8 @@ func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 		p := tier.Follow(t.Context(), tiers.Query{Path: "/a", Want: tiers.WantChildren}, nil)
 		if r, err := p.Wait(t.Context()); err != nil || len(r.View.Children) != 501 ||
 			r.View.Staleness < time.Hour {
-			t.Errorf("offline read = %d children with staleness %v, %v; want 501 with at least 1h", len(r.View.Children), r.View.Staleness, err)
+			t.Errorf("offline read = %d children with staleness %v, %v; want 501 with at least 1h",
+				len(r.View.Children), r.View.Staleness, err)
 		}
 		if data, _ := get(t, tier, "/b"); data != errDisconnected.Error() {
 			t.Errorf("offline read of an uncached path = %q, want %q", data, errDisconnected)
@@ -155,11 +156,14 @@ func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 		up.do(t, set("/a/x", "2"), create("/a/new"))
 		up.disconnected.Store(false)
 		if data, age := get(t, tier, "/a/x"); data != "2" || age > time.Second {
-			t.Errorf("read after reconnecting = %q with staleness %v, want 2 with at most 1s", data, age)
+			t.Errorf("read after reconnecting = %q with staleness %v, want 2 with at most 1s",
+				data, age)
 		}
 		<-time.After(3 * time.Second)
-		if got := w.take(); !slices.Equal(got, []string{"NodeDataChanged /a/x 2"}) || up.sent.Load() != 4 { // /a, two below it, and /b
-			t.Errorf("events = %q, znodes sent = %d; want one change of /a/x and 4", got, up.sent.Load())
+		if got := w.take(); !slices.Equal(got, []string{"NodeDataChanged /a/x 2"}) ||
+			up.sent.Load() != 4 { // /a, two below it, and /b
+			t.Errorf("events = %q, znodes sent = %d; want one change of /a/x and 4",
+				got, up.sent.Load())
 		}
 		stop()
 	})

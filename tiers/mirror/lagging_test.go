@@ -92,13 +92,15 @@ func TestCacheDoesNotRegressOnLaggingSource(t *testing.T) {
 				c.active.Store(1)
 				for range 30 {
 					if <-time.After(100 * time.Millisecond); sum() != want {
-						t.Fatalf("the cache reverted to the state before %v (replicated: %v)", last, replicated)
+						t.Fatalf("the cache reverted to the state before %v (replicated: %v)",
+							last, replicated)
 					}
 				}
 				<-time.After(readBarrierTimeout)
 				if age, _ := x.Fresh(); (sum() == want) != replicated || !replicated &&
 					age < time.Hour {
-					t.Errorf("%v (replicated: %v): age = %v; want the state kept if replicated, otherwise replaced and an hour old", last, replicated, age)
+					t.Errorf("%v (replicated: %v): age = %v; want the state kept if replicated, otherwise replaced and an hour old",
+						last, replicated, age)
 				}
 				do(1, last...)
 				do(1, create("/later"))

@@ -135,7 +135,8 @@ func (o *cacheChecker) check() {
 		}
 		return
 	}
-	o.s.t.Errorf("cache of %d znodes matches no state from %d on: partial transaction or regression", len(now), o.last)
+	o.s.t.Errorf("cache of %d znodes matches no state from %d on: partial transaction or regression",
+		len(now), o.last)
 }
 
 // events is a Watcher that records its events.
@@ -237,7 +238,8 @@ func TestWatchEventsAreDerivedFromCoalescedChanges(t *testing.T) {
 func TestReadHitsOnlyWhenCacheMatchesTree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
-		for _, op := range []tiers.Op{create("/a/b"), create("/a/c"), create("/a/c/d"), set("/a/b", "1")} {
+		for _, op := range []tiers.Op{create("/a/b"), create("/a/c"), create("/a/c/d"),
+			set("/a/b", "1")} {
 			if _, err := s.do(op); err != nil {
 				t.Fatal(err)
 			}
@@ -283,7 +285,8 @@ func TestReadHitsOnlyWhenCacheMatchesTree(t *testing.T) {
 			v.Staleness = 0
 			switch {
 			case ok != tt.ok || errors.Is(err, tiers.ErrNoNode) != tt.missing:
-				t.Errorf("Read(%s, Want %d) = hit %v, %v; want hit %v, missing %v", tt.path, tt.want, ok, err, tt.ok, tt.missing)
+				t.Errorf("Read(%s, Want %d) = hit %v, %v; want hit %v, missing %v",
+					tt.path, tt.want, ok, err, tt.ok, tt.missing)
 			case ok && (errors.Is(err, tiers.ErrNoNode) != errors.Is(wantErr, tiers.ErrNoNode) ||
 				fmt.Sprint(v) != fmt.Sprint(want)):
 				t.Errorf("Read(%s) = %+v, %v; want %+v, %v", tt.path, v, err, want, wantErr)
@@ -324,7 +327,8 @@ func TestReadMissesUntilCacheReachesClientZxid(t *testing.T) {
 		if <-shown; time.Since(begun) > 100*time.Millisecond {
 			t.Errorf("the write reached the cache after %v, want at most 100ms", time.Since(begun))
 		}
-		if v, ok, _ := m.Read(&tiers.Query{Path: "/a", Want: tiers.WantData}, Need{Zxid: r.Zxid}); !ok || string(v.Data) != "1" {
+		if v, ok, _ := m.Read(&tiers.Query{Path: "/a", Want: tiers.WantData},
+			Need{Zxid: r.Zxid}); !ok || string(v.Data) != "1" {
 			t.Errorf("Read() after the write = %+v, want data 1", v)
 		}
 	})

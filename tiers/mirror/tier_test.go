@@ -111,7 +111,8 @@ func TestReadWaitsForWatchEvent(t *testing.T) {
 				return r.Zxid
 			}
 			do(create("/a"))
-			tier := Over(slowUpstream{&fakeUpstream{Tier: tree, tree: tree}, by}, Options{Keep: []string{"/a"}})
+			tier := Over(slowUpstream{&fakeUpstream{Tier: tree, tree: tree}, by},
+				Options{Keep: []string{"/a"}})
 			defer tier.Close()
 			for tier.Mirror().Find("/a") == nil || !tier.Mirror().Find("/a").Wait(t.Context()) {
 				<-time.After(time.Second)
@@ -124,7 +125,8 @@ func TestReadWaitsForWatchEvent(t *testing.T) {
 			v, err := tier.Read(t.Context(), q)
 			switch got := watcher.take(); {
 			case by < readBarrierTimeout && (err != nil || string(v.Data) != "new" || len(got) != 1):
-				t.Errorf("Read() = %q, %v after events %q; want the new data after one event", v.Data, err, got)
+				t.Errorf("Read() = %q, %v after events %q; want the new data after one event",
+					v.Data, err, got)
 			case by > readBarrierTimeout && (!errors.Is(err, tiers.ErrUnavailable) || v.Data != nil):
 				t.Errorf("Read() = %q, %v; want no data and ErrUnavailable", v.Data, err)
 			}
@@ -159,10 +161,12 @@ func TestStalenessIncludesBarrierWait(t *testing.T) {
 				AtLeast: z})
 			if took := time.Since(begun); bound == 0 &&
 				(err != nil || v.Staleness < took || took == 0) {
-				t.Errorf("Staleness = %v after waiting %v (error: %v), want at least the nonzero wait", v.Staleness, took, err)
+				t.Errorf("Staleness = %v after waiting %v (error: %v), want at least the nonzero wait",
+					v.Staleness, took, err)
 			}
 			if bound > 0 && !errors.Is(err, tiers.ErrStale) {
-				t.Errorf("MaxStaleness %v: Read() = staleness %v, %v; want ErrStale", bound, v.Staleness, err)
+				t.Errorf("MaxStaleness %v: Read() = staleness %v, %v; want ErrStale",
+					bound, v.Staleness, err)
 			}
 		})
 	}

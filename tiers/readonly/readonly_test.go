@@ -66,7 +66,9 @@ func (c *fakeReplica) ReadLocal(q tiers.Query) (tiers.View, error) {
 	return c.local.Read(context.Background(), q)
 }
 
-func (c *fakeReplica) FollowLocal(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+func (c *fakeReplica) FollowLocal(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
 	return c.local.Follow(ctx, q, after)
 }
 
@@ -112,7 +114,8 @@ func read(t *testing.T, tier tiers.Tier, q tiers.Query) (tiers.View, error) {
 	return tier.Read(t.Context(), q)
 }
 
-var readers = map[string]func(*testing.T, tiers.Tier, tiers.Query) (tiers.View, error){"Read": read, "Follow": follow}
+var readers = map[string]func(*testing.T, tiers.Tier, tiers.Query) (tiers.View, error){"Read": read,
+	"Follow": follow}
 
 func TestReadsAreLocalAndReportStaleness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -125,21 +128,26 @@ func TestReadsAreLocalAndReportStaleness(t *testing.T) {
 		for name, read := range readers {
 			v, err := read(t, tier, data("/x"))
 			if err != nil || string(v.Data) != "old" || v.Zxid != z || v.Staleness != 3*time.Second {
-				t.Errorf("%s = %q at zxid %v with staleness %v, %v; want the old data, 3s stale", name, v.Data, v.Zxid, v.Staleness, err)
+				t.Errorf("%s = %q at zxid %v with staleness %v, %v; want the old data, 3s stale",
+					name, v.Data, v.Zxid, v.Staleness, err)
 			}
 			v, err = read(t, tier, tiers.Query{Path: "/y"})
 			if !errors.Is(err, tiers.ErrNoNode) || v.Staleness != 3*time.Second || v.Zxid != z {
-				t.Errorf("%s of a missing znode = staleness %v at zxid %v, %v; want 3s and ErrNoNode", name, v.Staleness, v.Zxid, err)
+				t.Errorf("%s of a missing znode = staleness %v at zxid %v, %v; want 3s and ErrNoNode",
+					name, v.Staleness, v.Zxid, err)
 			}
 			q := data("/x")
 			q.Fresh = true
 			if v, err = read(t, tier, q); err != nil || string(v.Data) != "new" || v.Staleness != 0 {
-				t.Errorf("fresh %s = %q with staleness %v, %v; want new with 0", name, v.Data, v.Staleness, err)
+				t.Errorf("fresh %s = %q with staleness %v, %v; want new with 0",
+					name, v.Data, v.Staleness, err)
 			}
 		}
 		c.catchUp(t)
-		if v, err := tier.Read(t.Context(), data("/x")); err != nil || string(v.Data) != "new" || v.Staleness != 0 {
-			t.Errorf("Read() after catching up = %q with staleness %v, %v; want new with 0", v.Data, v.Staleness, err)
+		if v, err := tier.Read(t.Context(), data("/x")); err != nil || string(v.Data) != "new" ||
+			v.Staleness != 0 {
+			t.Errorf("Read() after catching up = %q with staleness %v, %v; want new with 0",
+				v.Data, v.Staleness, err)
 		}
 	})
 }
@@ -178,8 +186,10 @@ func TestReadsFailBeyondMaxStaleness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{MaxStaleness: 10 * time.Second})
-		if got := tier.Contract("/x"); got.Tier != "readonly" || got.Linearizable || got.MaxStaleness != 10*time.Second || !got.Multi || !got.ReplicatedZxids {
-			t.Errorf("Contract() = %+v, want readonly with MaxStaleness 10s, Multi and ReplicatedZxids", got)
+		if got := tier.Contract("/x"); got.Tier != "readonly" || got.Linearizable ||
+			got.MaxStaleness != 10*time.Second || !got.Multi || !got.ReplicatedZxids {
+			t.Errorf("Contract() = %+v, want readonly with MaxStaleness 10s, Multi and ReplicatedZxids",
+				got)
 		}
 		c.write(t, create("/x", "1"))
 		c.catchUp(t)
@@ -196,8 +206,10 @@ func TestReadsFailBeyondMaxStaleness(t *testing.T) {
 			q.Watch = &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}
 			_, err := read(t, tier, q)
 			se := (*tiers.StaleError)(nil)
-			if !errors.As(err, &se) || !se.Known || se.Staleness != 10*time.Second+time.Millisecond || se.Bound != 10*time.Second {
-				t.Errorf("%s beyond the bound = %v, want a StaleError of 10.001s with bound 10s", name, err)
+			if !errors.As(err, &se) || !se.Known ||
+				se.Staleness != 10*time.Second+time.Millisecond || se.Bound != 10*time.Second {
+				t.Errorf("%s beyond the bound = %v, want a StaleError of 10.001s with bound 10s",
+					name, err)
 			}
 			q = data("/x")
 			q.Fresh = true
@@ -263,7 +275,9 @@ type currentReplica struct{ *memtier.Tier }
 func (w currentReplica) ReadLocal(q tiers.Query) (tiers.View, error) {
 	return w.Read(context.Background(), q)
 }
-func (w currentReplica) FollowLocal(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+func (w currentReplica) FollowLocal(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
 	return w.Follow(ctx, q, after)
 }
 func (w currentReplica) ReadPlaced(tiers.Query, *tiers.Pending) (tiers.View, bool, error) {
@@ -278,19 +292,21 @@ func (w currentReplica) WaitZxid(ctx context.Context, z tiers.Zxid) error {
 func TestConformance(t *testing.T) {
 	for name, routed := range map[string]bool{"Standalone": false, "Routed": true} {
 		t.Run(name, func(t *testing.T) {
-			tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test, Base: "/config", Histories: true, New: func(t *testing.T, _ int) *tiertest.Cluster {
-				strong := memtier.New(memtier.Options{Mounts: []string{"/config"}, Histories: 10})
-				t.Cleanup(strong.Close)
-				var tier tiers.Tier = readonly.New(currentReplica{strong}, strong, readonly.Options{MaxStaleness: time.Minute})
-				if routed {
-					r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/config", Tier: tier})
-					if err != nil {
-						t.Fatal(err)
+			tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test, Base: "/config",
+				Histories: true, New: func(t *testing.T, _ int) *tiertest.Cluster {
+					strong := memtier.New(memtier.Options{Mounts: []string{"/config"}, Histories: 10})
+					t.Cleanup(strong.Close)
+					var tier tiers.Tier = readonly.New(currentReplica{strong}, strong,
+						readonly.Options{MaxStaleness: time.Minute})
+					if routed {
+						r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/config", Tier: tier})
+						if err != nil {
+							t.Fatal(err)
+						}
+						tier = r
 					}
-					tier = r
-				}
-				return &tiertest.Cluster{Members: []tiertest.Member{{Tier: tier}}}
-			}})
+					return &tiertest.Cluster{Members: []tiertest.Member{{Tier: tier}}}
+				}})
 		})
 	}
 }
@@ -323,15 +339,20 @@ func TestFollowKeepsRequestOrder(t *testing.T) {
 func TestFollowKeepsRequestOrderAcrossRoutes(t *testing.T) {
 	strong := memtier.New(memtier.Options{Mounts: []string{"/config"}})
 	defer strong.Close()
-	r, err := tiers.NewRouter(strong, tiers.Route{Prefix: "/config", Tier: readonly.New(currentReplica{strong}, strong, readonly.Options{})})
+	r, err := tiers.NewRouter(strong,
+		tiers.Route{Prefix: "/config",
+			Tier: readonly.New(currentReplica{strong}, strong, readonly.Options{})})
 	if err != nil {
 		t.Fatal(err)
 	}
 	release := strong.Hold()
 	var reads []*tiers.Pending
-	r.Submit(t.Context(), tiers.Txn{Session: 1, Ops: []tiers.Op{create("/config/x", ""), create("/x", "")}})
+	r.Submit(t.Context(), tiers.Txn{Session: 1,
+		Ops: []tiers.Op{create("/config/x", ""), create("/x", "")}})
 	for i := range 10 {
-		last := r.Submit(t.Context(), tiers.Txn{Session: 1, Ops: []tiers.Op{set("/config/x", fmt.Sprint(i)), set("/x", fmt.Sprint(i))}})
+		last := r.Submit(t.Context(),
+			tiers.Txn{Session: 1, Ops: []tiers.Op{set("/config/x", fmt.Sprint(i)),
+				set("/x", fmt.Sprint(i))}})
 		for _, path := range []string{"/config/x", "/x", "/config/x", "/config/x"} {
 			last = r.Follow(t.Context(), data(path), last)
 			reads = append(reads, last)
@@ -368,7 +389,8 @@ func TestFollowFailsAfterWaitingBeyondMaxStaleness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		strong := memtier.New(memtier.Options{})
 		defer strong.Close()
-		tier := readonly.New(currentReplica{strong}, strong, readonly.Options{MaxStaleness: time.Second})
+		tier := readonly.New(currentReplica{strong}, strong,
+			readonly.Options{MaxStaleness: time.Second})
 		release := strong.Hold()
 		p := tier.Follow(t.Context(), data("/"), nil)
 		<-time.After(2 * time.Second)
@@ -387,10 +409,14 @@ func TestReadonlyRouteSharesTreeWithStrongRoute(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v, err := r.Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantChildren}); err != nil || len(v.Children) != 1 || v.Stat.NumChildren != 1 {
-		t.Errorf("children of / = %v, %+v, %v; want one child and no mount point", v.Children, v.Stat, err)
+	if v, err := r.Read(t.Context(),
+		tiers.Query{Path: "/", Want: tiers.WantChildren}); err != nil || len(v.Children) != 1 ||
+		v.Stat.NumChildren != 1 {
+		t.Errorf("children of / = %v, %+v, %v; want one child and no mount point",
+			v.Children, v.Stat, err)
 	}
-	if _, err := tiers.Do(t.Context(), r, tiers.Txn{Ops: []tiers.Op{create("/config", "1"), create("/locks", "2")}}); err != nil {
+	if _, err := tiers.Do(t.Context(), r,
+		tiers.Txn{Ops: []tiers.Op{create("/config", "1"), create("/locks", "2")}}); err != nil {
 		t.Errorf("transaction across both routes = %v, want nil", err)
 	}
 	if v, err := r.Read(t.Context(), data("/config")); err != nil || string(v.Data) != "1" {
@@ -406,7 +432,8 @@ func TestReadonlyRouteSharesTreeWithStrongRoute(t *testing.T) {
 	if len(w.events) != 1 || w.events[0].Type != tiers.NodeDataChanged {
 		t.Errorf("events = %v, want one NodeDataChanged", w.events)
 	}
-	if !ro.HasWatch(w, "/", tiers.ScopeRecursive) || !r.Unwatch(w, "", tiers.ScopeAny) || r.HasWatch(w, "/", tiers.ScopeRecursive) {
+	if !ro.HasWatch(w, "/", tiers.ScopeRecursive) || !r.Unwatch(w, "", tiers.ScopeAny) ||
+		r.HasWatch(w, "/", tiers.ScopeRecursive) {
 		t.Error("the watch must be visible on the readonly tier and removable through the router")
 	}
 }
@@ -424,7 +451,8 @@ func TestLaggingReplicaDoesNotRejectValidWrites(t *testing.T) {
 				t.Errorf("%v %s = %v, want nil", op.Kind, op.Path, err)
 			}
 		}
-		if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{create("/old", "")}}); !errors.Is(err, tiers.ErrNodeExists) {
+		if _, err := tiers.Do(t.Context(), tier,
+			tiers.Txn{Ops: []tiers.Op{create("/old", "")}}); !errors.Is(err, tiers.ErrNodeExists) {
 			t.Errorf("second create of /old = %v, want ErrNodeExists", err)
 		}
 	})

@@ -186,7 +186,8 @@ func TestRearmSucceedsOnlyWithoutMissedChange(t *testing.T) {
 			Watcher: watcher, Scope: x.scope, Rearm: true, Since: x.since, ExpectMissing: x.missing,
 		}}, &x.view, err)
 		if x.view.Armed != x.armed || w.HasWatch(watcher, "/x", x.scope) != x.armed {
-			t.Errorf("%+v: Armed = %v, want %v for both the view and HasWatch", x, x.view.Armed, x.armed)
+			t.Errorf("%+v: Armed = %v, want %v for both the view and HasWatch",
+				x, x.view.Armed, x.armed)
 		}
 	}
 }

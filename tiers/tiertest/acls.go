@@ -36,12 +36,14 @@ var acls = []test{
 		closed.ACL = forBob(tiers.PermAll, 0)
 		if !e.offered(e.contract.ACLs, tiers.Txn{Ops: one(closed)}) {
 			e.do(create(e.path("a"), nil, tiers.Persistent))
-			e.failsFor(tiers.Txn{Ops: one(setACL(e.path("a"), forBob(tiers.PermAll, 0), anyVersion))}, tiers.ErrContract)
+			e.failsFor(tiers.Txn{Ops: one(setACL(e.path("a"), forBob(tiers.PermAll, 0),
+				anyVersion))}, tiers.ErrContract)
 			return
 		}
 		// For each permission, grant only that permission to bob and try every operation.
 		for name, perm := range map[string]tiers.Perm{
-			"read": tiers.PermRead, "write": tiers.PermWrite, "create": tiers.PermCreate, "delete": tiers.PermDelete, "admin": tiers.PermAdmin,
+			"read": tiers.PermRead, "write": tiers.PermWrite, "create": tiers.PermCreate,
+			"delete": tiers.PermDelete, "admin": tiers.PermAdmin,
 		} {
 			p := e.path(name)
 			e.createACL(p, tiers.OpenACL)
@@ -65,11 +67,13 @@ var acls = []test{
 					e.Errorf("%v failed for an authorized caller: %v", op.Kind, err)
 				}
 			}
-			for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren, tiers.WantACL} {
+			for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren,
+				tiers.WantACL} {
 				_, err := e.read(tiers.Query{Path: p, Want: want, Caller: eve})
 				e.wantError("a read by an unauthorized caller", err, tiers.ErrNoAuth)
 				_, err = e.read(tiers.Query{Path: p, Want: want, Caller: bob})
-				if allowed := perm == tiers.PermRead || (want == tiers.WantACL && perm == tiers.PermAdmin); allowed && err != nil {
+				if allowed := perm == tiers.PermRead ||
+					(want == tiers.WantACL && perm == tiers.PermAdmin); allowed && err != nil {
 					e.Errorf("read with Want %d failed for an authorized caller: %v", want, err)
 				} else if !allowed {
 					e.wantError("a read with only the permission "+name, err, tiers.ErrNoAuth)
@@ -78,7 +82,8 @@ var acls = []test{
 					e.Errorf("the super user's read with Want %d failed: %v", want, err)
 				}
 			}
-			if _, err := e.try(tiers.Txn{Caller: super, Ops: one(set(p, "super", anyVersion))}); err != nil {
+			if _, err := e.try(tiers.Txn{Caller: super,
+				Ops: one(set(p, "super", anyVersion))}); err != nil {
 				e.Errorf("the super user's write failed: %v", err)
 			}
 		}
@@ -108,7 +113,8 @@ var acls = []test{
 			return
 		}
 		p := e.path("a")
-		acl := append(forBob(tiers.PermAll, tiers.PermRead), tiers.ACL{Perms: tiers.PermWrite, Who: tiers.Identity{Scheme: "ip", ID: "10.0.0.0/8"}})
+		acl := append(forBob(tiers.PermAll, tiers.PermRead),
+			tiers.ACL{Perms: tiers.PermWrite, Who: tiers.Identity{Scheme: "ip", ID: "10.0.0.0/8"}})
 		e.createACL(p, append(slices.Clone(acl), acl...)) // duplicate ACL entries are merged
 		get := func(caller []tiers.Identity) []tiers.ACL {
 			e.Helper()
@@ -127,7 +133,8 @@ var acls = []test{
 		}
 
 		auth := []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
-		e.failsFor(tiers.Txn{Caller: bob[:1], Ops: one(setACL(p, auth, anyVersion))}, tiers.ErrInvalidACL)
+		e.failsFor(tiers.Txn{Caller: bob[:1], Ops: one(setACL(p, auth, anyVersion))},
+			tiers.ErrInvalidACL)
 		version := anyVersion
 		if e.contract.Conditional {
 			version = 0
@@ -139,7 +146,8 @@ var acls = []test{
 		if r.Results[0].Stat.Aversion != 1 {
 			e.Errorf("wrong ACL version in stat %+v", r.Results[0].Stat)
 		}
-		if got, want := get(bob), []tiers.ACL{{Perms: tiers.PermAll, Who: bob[1]}}; !slices.Equal(got, want) {
+		if got, want := get(bob), []tiers.ACL{{Perms: tiers.PermAll,
+			Who: bob[1]}}; !slices.Equal(got, want) {
 			e.Errorf("the auth scheme expanded to %v, want %v", got, want)
 		}
 		if e.contract.Conditional {
@@ -152,8 +160,10 @@ var acls = []test{
 		}
 		e.do(create(e.path("a"), nil, tiers.Persistent))
 		for _, identity := range []tiers.Identity{
-			{Scheme: "world", ID: "bob"}, {Scheme: "", ID: "anyone"}, {Scheme: "super", ID: ""}, {Scheme: "nonsense", ID: "x"},
-			{Scheme: "digest", ID: "nocolon"}, {Scheme: "digest", ID: "a:b:c"}, {Scheme: "ip", ID: "nowhere"}, {Scheme: "ip", ID: "1.2.3.4/33"}, {Scheme: "auth"},
+			{Scheme: "world", ID: "bob"}, {Scheme: "", ID: "anyone"}, {Scheme: "super", ID: ""},
+			{Scheme: "nonsense", ID: "x"},
+			{Scheme: "digest", ID: "nocolon"}, {Scheme: "digest", ID: "a:b:c"},
+			{Scheme: "ip", ID: "nowhere"}, {Scheme: "ip", ID: "1.2.3.4/33"}, {Scheme: "auth"},
 		} {
 			acl := []tiers.ACL{{Perms: tiers.PermAll, Who: identity}}
 			op := create(e.path("x"), nil, tiers.Persistent)

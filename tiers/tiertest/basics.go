@@ -36,13 +36,16 @@ var basics = []test{
 		}
 	}},
 	{name: "NullIsNotEmpty", run: func(e *env) {
-		for name, data := range map[string][]byte{"null": nil, "empty": {}, "zero": {0}, "binary": {0, 0xff, 0x80, '\n'}} {
+		for name, data := range map[string][]byte{"null": nil, "empty": {}, "zero": {0},
+			"binary": {0, 0xff, 0x80, '\n'}} {
 			p := e.path(name)
 			e.do(create(p, data, tiers.Persistent))
 			check := func(how string) {
 				v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
-				if !bytes.Equal(v.Data, data) || (v.Data == nil) != (data == nil) || int(v.Stat.DataLength) != len(data) {
-					e.Errorf("%s data (%s) = %#v with length %d, want %#v", name, how, v.Data, v.Stat.DataLength, data)
+				if !bytes.Equal(v.Data, data) || (v.Data == nil) != (data == nil) ||
+					int(v.Stat.DataLength) != len(data) {
+					e.Errorf("%s data (%s) = %#v with length %d, want %#v",
+						name, how, v.Data, v.Stat.DataLength, data)
 				}
 			}
 			check("created")
@@ -71,9 +74,12 @@ var basics = []test{
 		p := e.path("a")
 		e.do(create(p, []byte("data"), tiers.Persistent))
 		e.do(create(p+"/c", nil, tiers.Persistent))
-		for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren, tiers.WantACL} {
+		for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren,
+			tiers.WantACL} {
 			v := e.mustRead(tiers.Query{Path: p, Want: want})
-			if (v.Data != nil) != (want == tiers.WantData) || (v.Children != nil) != (want == tiers.WantChildren) || (v.ACL != nil) != (want == tiers.WantACL) {
+			if (v.Data != nil) != (want == tiers.WantData) ||
+				(v.Children != nil) != (want == tiers.WantChildren) ||
+				(v.ACL != nil) != (want == tiers.WantACL) {
 				e.Errorf("read with Want %d = %+v, want only the requested field", want, v)
 			}
 			if v.Stat.DataLength != 4 || v.Stat.NumChildren != 1 {

@@ -28,9 +28,11 @@ type env struct {
 
 func newEnv(t *testing.T, h Harness, n int) *env {
 	t.Helper()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), h.Timeout, errors.New("the conformance suite timed out"))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), h.Timeout,
+		errors.New("the conformance suite timed out"))
 	t.Cleanup(cancel)
-	e := &env{T: t, Cluster: h.New(t, n), h: h, ctx: ctx, base: strings.TrimSuffix(h.Base, "/") + "/conformance"}
+	e := &env{T: t, Cluster: h.New(t, n), h: h, ctx: ctx,
+		base: strings.TrimSuffix(h.Base, "/") + "/conformance"}
 	if len(e.Members) != n {
 		t.Fatalf("the harness started %d members, want %d", len(e.Members), n)
 	}
@@ -39,7 +41,9 @@ func newEnv(t *testing.T, h Harness, n int) *env {
 	e.do(create(e.base, nil, tiers.Persistent))
 	if n > 1 {
 		for i := range e.Members {
-			e.eventually(i, tiers.Query{Path: e.base}, func(_ tiers.View, err error) bool { return err == nil })
+			e.eventually(i, tiers.Query{Path: e.base}, func(_ tiers.View, err error) bool {
+				return err == nil
+			})
 		}
 	}
 	return e
@@ -129,10 +133,12 @@ func (e *env) wantError(operation string, err error, want ...error) {
 		contract *tiers.ContractError
 		stale    *tiers.StaleError
 	)
-	if !errors.As(err, &op) && !errors.As(err, &contract) && !errors.As(err, &stale) && !errors.Is(err, tiers.ErrUnknownOutcome) {
+	if !errors.As(err, &op) && !errors.As(err, &contract) && !errors.As(err, &stale) &&
+		!errors.Is(err, tiers.ErrUnknownOutcome) {
 		e.Errorf("%s: error %v does not identify the operation and path", operation, err)
 	}
-	if errors.As(err, &contract) && (contract.Tier == "" || contract.What == "" || contract.Hint == "") {
+	if errors.As(err, &contract) &&
+		(contract.Tier == "" || contract.What == "" || contract.Hint == "") {
 		e.Errorf("%s: the ContractError lacks a tier, an operation or a hint: %+v", operation, contract)
 	}
 }
@@ -199,7 +205,8 @@ func (e *env) children(path string, want ...string) {
 	e.Helper()
 	v := e.mustRead(tiers.Query{Path: path, Want: tiers.WantChildren})
 	if !slices.Equal(v.Children, want) || int(v.Stat.NumChildren) != len(want) {
-		e.Errorf("children of %s = %v with NumChildren %d, want %v", path, v.Children, v.Stat.NumChildren, want)
+		e.Errorf("children of %s = %v with NumChildren %d, want %v",
+			path, v.Children, v.Stat.NumChildren, want)
 	}
 }
 
@@ -274,7 +281,8 @@ func (e *env) expectEvents(r *recorder, after string, want ...string) []tiers.Ev
 
 func (e *env) names(evs []tiers.Event) (names []string) {
 	for _, ev := range evs {
-		names = append(names, ev.Type.String()+" "+strings.TrimPrefix(strings.TrimPrefix(ev.Path, e.base), "/"))
+		names = append(names,
+			ev.Type.String()+" "+strings.TrimPrefix(strings.TrimPrefix(ev.Path, e.base), "/"))
 	}
 	return names
 }

@@ -167,7 +167,8 @@ var feeds = []test{
 			}
 		}, func(c *Copy) bool { return c.number(b) == writes }, func(c *Copy) error {
 			if ahead := c.number(a) - c.number(b); ahead < 0 || ahead > 1 {
-				return fmt.Errorf("the feed is inconsistent: the copy has %d together with the later write %d", c.number(a), c.number(b))
+				return fmt.Errorf("the feed is inconsistent: the copy has %d together with the later write %d",
+					c.number(a), c.number(b))
 			}
 			return nil
 		})
@@ -189,7 +190,8 @@ var feeds = []test{
 			}
 		}, func(c *Copy) bool { return c.number(a) == txns }, func(c *Copy) error {
 			if n := c.number(a); n != c.number(b) || n%2 == 1 != (c.number(odd) >= 0) {
-				return fmt.Errorf("the feed exposed part of a transaction: a = %d, b = %d, odd = %d", n, c.number(b), c.number(odd))
+				return fmt.Errorf("the feed exposed part of a transaction: a = %d, b = %d, odd = %d",
+					n, c.number(b), c.number(odd))
 			}
 			return nil
 		})
@@ -274,7 +276,8 @@ var feeds = []test{
 			// changes twice. A cache that is fed by another cache may lag and report each step
 			// separately.
 			if e.awaitConvergence(&c, f, 0, e.base, nil); len(c.Paths) > 3 || c.Told > 5 {
-				e.Errorf("the feed reported %v in %d changes, want at most 3 paths in 5 changes", c.Paths, c.Told)
+				e.Errorf("the feed reported %v in %d changes, want at most 3 paths in 5 changes",
+					c.Paths, c.Told)
 			}
 		}
 	})},
@@ -301,7 +304,8 @@ var feeds = []test{
 			c.Told = 0
 			e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, true)), 0, e.base, nil)
 			if c.Told > limit {
-				e.Errorf("the feed resent %d znodes to repair corruption case %d, want at most %d", c.Told, i, limit)
+				e.Errorf("the feed resent %d znodes to repair corruption case %d, want at most %d",
+					c.Told, i, limit)
 			}
 		}
 	})},
@@ -316,7 +320,8 @@ var feeds = []test{
 			e.do(set(fmt.Sprint(e.path("a"), "/", i%znodes), strconv.Itoa(i), anyVersion))
 		}
 		if e.awaitConvergence(&c, f, 0, e.base, nil); c.Told > writes/2 {
-			e.Errorf("after %d writes to %d znodes, the feed delivered %d changes, want at most %d", writes, znodes, c.Told, writes/2)
+			e.Errorf("after %d writes to %d znodes, the feed delivered %d changes, want at most %d",
+				writes, znodes, c.Told, writes/2)
 		}
 	})},
 	{name: "FeedFailsOnCancelCloseAndInvalidQuery", run: requireFeeder(func(e *env) {
@@ -344,7 +349,8 @@ var feeds = []test{
 				f.Close()
 			}
 			if !errors.Is(err, tiers.ErrBadArguments) {
-				e.Errorf("feed of %q with %d digest buckets = %v, want ErrBadArguments", q.Path, len(q.Have), err)
+				e.Errorf("feed of %q with %d digest buckets = %v, want ErrBadArguments",
+					q.Path, len(q.Have), err)
 			}
 		}
 	})},
@@ -366,7 +372,8 @@ var feeds = []test{
 				limit = 1
 			}
 			if c.Told > limit {
-				e.Errorf("another member's feed resent %d znodes after one change, want at most %d", c.Told, limit)
+				e.Errorf("another member's feed resent %d znodes after one change, want at most %d",
+					c.Told, limit)
 			}
 		}
 	})},
@@ -389,7 +396,8 @@ var feeds = []test{
 			mu.Lock()
 			defer mu.Unlock()
 			if n := c.number(p); n < len(acknowledged) && acknowledged[n].Before(c.Fresh) {
-				return fmt.Errorf("the copy lacks write %d, acknowledged %v before the batch's Fresh time", n+1,
+				return fmt.Errorf("the copy lacks write %d, acknowledged %v before the batch's Fresh time",
+					n+1,
 					c.Fresh.Sub(acknowledged[n]))
 			}
 			return nil

@@ -24,11 +24,14 @@ func (e *env) expectOnAllMembers(path, data string) {
 		case e.contract.ReplicatedZxids:
 			q.Fresh = true
 			if v, err := e.readAt(i, q); err != nil || string(v.Data) != data {
-				e.Errorf("a fresh read at member %d returned %q (error %v) after the write of %q was acknowledged", i, v.Data, err, data)
+				e.Errorf("a fresh read at member %d returned %q (error %v) after the write of %q was acknowledged",
+					i, v.Data, err, data)
 			}
 		}
 		q.Fresh = false
-		e.eventually(i, q, func(v tiers.View, err error) bool { return err == nil && string(v.Data) == data })
+		e.eventually(i, q, func(v tiers.View, err error) bool {
+			return err == nil && string(v.Data) == data
+		})
 	}
 }
 
@@ -45,13 +48,16 @@ var members = []test{
 			}
 		}
 		for i := range e.Members {
-			e.eventually(i, tiers.Query{Path: e.base, Want: tiers.WantChildren}, func(v tiers.View, err error) bool {
-				return err == nil && slices.Equal(v.Children, []string{"0", "1", "2"})
-			})
+			e.eventually(i, tiers.Query{Path: e.base, Want: tiers.WantChildren},
+				func(v tiers.View, err error) bool {
+					return err == nil && slices.Equal(v.Children, []string{"0", "1", "2"})
+				})
 		}
 		e.doAt(1, 0, remove(e.path("0"), anyVersion))
 		for i := range e.Members {
-			e.eventually(i, tiers.Query{Path: e.path("0")}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
+			e.eventually(i, tiers.Query{Path: e.path("0")}, func(_ tiers.View, err error) bool {
+				return errors.Is(err, tiers.ErrNoNode)
+			})
 		}
 	}},
 	{name: "SyncThenRead", members: 3, run: func(e *env) {
@@ -93,8 +99,11 @@ var members = []test{
 		e.expectOnAllMembers(p, "1")
 		e.doAt(0, 0, remove(p, anyVersion))
 		for i := range e.Members {
-			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
-			e.expectEvents(recorders[i], fmt.Sprintf("a create, update and delete, watched at member %d", i),
+			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool {
+				return errors.Is(err, tiers.ErrNoNode)
+			})
+			e.expectEvents(recorders[i],
+				fmt.Sprintf("a create, update and delete, watched at member %d", i),
 				"NodeCreated a", "NodeDataChanged a", "NodeDeleted a")
 		}
 	}},
@@ -107,11 +116,15 @@ var members = []test{
 		s.do(create(p, []byte("1"), tiers.Ephemeral))
 		e.expectOnAllMembers(p, "1")
 		for i := range e.Members {
-			e.eventually(i, tiers.Query{Path: p}, func(v tiers.View, err error) bool { return err == nil && v.Stat.EphemeralOwner == s.id })
+			e.eventually(i, tiers.Query{Path: p}, func(v tiers.View, err error) bool {
+				return err == nil && v.Stat.EphemeralOwner == s.id
+			})
 		}
 		s.close()
 		for i := range e.Members {
-			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
+			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool {
+				return errors.Is(err, tiers.ErrNoNode)
+			})
 		}
 	}},
 	{name: "SessionsMove", members: 2, run: func(e *env) {
@@ -126,7 +139,8 @@ var members = []test{
 		moved := &session{e: e, member: 1, id: s.id, lost: make(chan error, 2)}
 		if table := e.Members[1].Sessions; table != nil {
 			var err error
-			if moved.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(err error) { moved.lost <- err }); err != nil {
+			if moved.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute,
+				func(err error) { moved.lost <- err }); err != nil {
 				e.Fatal(err)
 			}
 			e.expectSessionLoss(s, tiers.ErrSessionMoved)
@@ -134,7 +148,8 @@ var members = []test{
 			moved.open(time.Minute)
 		}
 		if e.contract.ReplicatedZxids {
-			_, err := e.tryAt(0, tiers.Txn{Session: s.id, Ops: one(create(e.path("late"), nil, tiers.Persistent))})
+			_, err := e.tryAt(0, tiers.Txn{Session: s.id,
+				Ops: one(create(e.path("late"), nil, tiers.Persistent))})
 			e.wantError("a transaction on the session's previous member", err, tiers.ErrSessionMoved)
 		}
 		if v, err := e.readAt(1, tiers.Query{Path: p}); err != nil || v.Stat.EphemeralOwner != s.id {
@@ -145,7 +160,9 @@ var members = []test{
 		moved.close()
 		for i := range e.Members {
 			for _, path := range []string{p, e.path("f")} {
-				e.eventually(i, tiers.Query{Path: path}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
+				e.eventually(i, tiers.Query{Path: path}, func(_ tiers.View, err error) bool {
+					return errors.Is(err, tiers.ErrNoNode)
+				})
 			}
 		}
 	}},
@@ -153,16 +170,19 @@ var members = []test{
 		const each = 20
 		e.concurrently(len(e.Members), func(i int) error {
 			for j := range each {
-				if _, err := tiers.Do(e.ctx, e.Members[i].Tier, tiers.Txn{Ops: one(create(e.path(fmt.Sprintf("%d-%02d", i, j)), nil, tiers.Persistent))}); err != nil {
+				if _, err := tiers.Do(e.ctx, e.Members[i].Tier,
+					tiers.Txn{Ops: one(create(e.path(fmt.Sprintf("%d-%02d", i, j)), nil,
+						tiers.Persistent))}); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
 		for i := range e.Members {
-			e.eventually(i, tiers.Query{Path: e.base, Want: tiers.WantChildren}, func(v tiers.View, err error) bool {
-				return err == nil && len(v.Children) == each*len(e.Members)
-			})
+			e.eventually(i, tiers.Query{Path: e.base, Want: tiers.WantChildren},
+				func(v tiers.View, err error) bool {
+					return err == nil && len(v.Children) == each*len(e.Members)
+				})
 		}
 	}},
 	{name: "PartitionedMemberFollowsContract", members: 3, run: func(e *env) {
@@ -179,7 +199,8 @@ var members = []test{
 			// Members detect the partition at different times, but no write may be acknowledged
 			// meanwhile.
 			_, err := e.tryAt(0, tiers.Txn{Ops: one(set(p, "lost", anyVersion))})
-			e.wantError("a write without a majority", err, tiers.ErrUnavailable, tiers.ErrUnknownOutcome)
+			e.wantError("a write without a majority", err, tiers.ErrUnavailable,
+				tiers.ErrUnknownOutcome)
 		}
 		e.doAt(1, 0, create(e.path("c"), []byte("majority"), tiers.Persistent))
 		switch v, err := e.readAt(0, tiers.Query{Path: p, Want: tiers.WantData}); {
@@ -192,14 +213,21 @@ var members = []test{
 		}
 		e.Heal()
 		for i := range e.Members {
-			e.eventually(i, tiers.Query{Path: e.path("c"), Want: tiers.WantData}, func(v tiers.View, err error) bool { return err == nil && string(v.Data) == "majority" })
+			e.eventually(i, tiers.Query{Path: e.path("c"), Want: tiers.WantData},
+				func(v tiers.View, err error) bool {
+					return err == nil && string(v.Data) == "majority"
+				})
 			if e.contract.MinorityWritable {
-				e.eventually(i, tiers.Query{Path: q, Want: tiers.WantData}, func(v tiers.View, err error) bool { return err == nil && string(v.Data) == "minority" })
+				e.eventually(i, tiers.Query{Path: q, Want: tiers.WantData},
+					func(v tiers.View, err error) bool {
+						return err == nil && string(v.Data) == "minority"
+					})
 			}
 		}
 	}},
 	{name: "LocalReads", members: 3, run: func(e *env) {
-		if e.Partition == nil || e.Heal == nil || e.contract.MinorityWritable || e.contract.MaxStaleness > 0 {
+		if e.Partition == nil || e.Heal == nil || e.contract.MinorityWritable ||
+			e.contract.MaxStaleness > 0 {
 			return
 		}
 		p := e.path("a")
@@ -208,7 +236,8 @@ var members = []test{
 		e.expectOnAllMembers(p, "before")
 		if v := e.mustRead(q); string(v.Data) != "before" || e.contract.Linearizable &&
 			v.Staleness != 0 {
-			e.Errorf("local read with a quorum = %q with staleness %v, want before (staleness 0 if linearizable)", v.Data, v.Staleness)
+			e.Errorf("local read with a quorum = %q with staleness %v, want before (staleness 0 if linearizable)",
+				v.Data, v.Staleness)
 		}
 		e.Partition()
 		e.doAt(1, 0, set(p, "after", anyVersion))
@@ -236,7 +265,9 @@ var members = []test{
 			e.wantError(operation+" without a majority", err, tiers.ErrUnavailable)
 		}
 		e.Heal()
-		e.eventually(0, q, func(v tiers.View, err error) bool { return err == nil && string(v.Data) == "after" })
+		e.eventually(0, q, func(v tiers.View, err error) bool {
+			return err == nil && string(v.Data) == "after"
+		})
 		e.expectEvents(w, "the end of the partition", "NodeDataChanged a")
 		e.do(set(p, "again", anyVersion))
 	}},
@@ -252,8 +283,11 @@ var members = []test{
 		e.expectOnAllMembers(p, "1")
 		e.Kill(2)
 		for i := range e.Members[:2] {
-			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
-			e.eventually(i, tiers.Query{Path: e.path("a"), Want: tiers.WantData}, func(v tiers.View, err error) bool { return err == nil && string(v.Data) == "kept" })
+			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool {
+				return errors.Is(err, tiers.ErrNoNode)
+			})
+			e.eventually(i, tiers.Query{Path: e.path("a"), Want: tiers.WantData},
+				func(v tiers.View, err error) bool { return err == nil && string(v.Data) == "kept" })
 		}
 	}},
 }

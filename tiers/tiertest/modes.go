@@ -33,7 +33,8 @@ func sequencesPerMember(e *env, p string) {
 		e.Errorf("create result = %+v, want an ephemeral with the requested prefix", got)
 	}
 	e.fails(one(create(e.path("none/s-"), nil, tiers.PersistentSequential)), tiers.ErrNoNode)
-	e.fails(one(create(p+"/./s-", nil, tiers.PersistentSequential)), tiers.ErrNoNode, tiers.ErrBadArguments)
+	e.fails(one(create(p+"/./s-", nil, tiers.PersistentSequential)), tiers.ErrNoNode,
+		tiers.ErrBadArguments)
 }
 
 var modes = []test{
@@ -44,7 +45,8 @@ var modes = []test{
 			sequencesPerMember(e, p)
 			return
 		}
-		if !e.offered(e.contract.Sequential, tiers.Txn{Ops: one(create(p+"/s-", nil, tiers.PersistentSequential))}) {
+		if !e.offered(e.contract.Sequential,
+			tiers.Txn{Ops: one(create(p+"/s-", nil, tiers.PersistentSequential))}) {
 			return
 		}
 		next := func(name string, mode tiers.CreateMode, want string) {
@@ -77,7 +79,9 @@ var modes = []test{
 		const n = 100
 		var ps []*tiers.Pending
 		for range n {
-			ps = append(ps, e.tier.Submit(e.ctx, tiers.Txn{Session: e.session(0).id, Ops: one(create(p+"/s-", nil, tiers.PersistentSequential))}))
+			ps = append(ps, e.tier.Submit(e.ctx,
+				tiers.Txn{Session: e.session(0).id,
+					Ops: one(create(p+"/s-", nil, tiers.PersistentSequential))}))
 		}
 		seen := make(map[string]bool)
 		for _, x := range ps {
@@ -94,13 +98,16 @@ var modes = []test{
 		}
 	}},
 	{name: "ContainersAndTTLs", run: func(e *env) {
-		if !e.offered(e.contract.Expiring, tiers.Txn{Ops: one(create(e.path("c"), nil, tiers.Container))}) {
-			e.failsFor(tiers.Txn{Ops: one(ttl(e.path("c"), tiers.PersistentTTL, time.Hour))}, tiers.ErrContract)
+		if !e.offered(e.contract.Expiring,
+			tiers.Txn{Ops: one(create(e.path("c"), nil, tiers.Container))}) {
+			e.failsFor(tiers.Txn{Ops: one(ttl(e.path("c"), tiers.PersistentTTL, time.Hour))},
+				tiers.ErrContract)
 			return
 		}
 		for _, op := range []tiers.Op{
 			create(e.path("c"), nil, tiers.Container), ttl(e.path("t"), tiers.PersistentTTL, time.Hour),
-			ttl(e.path("min"), tiers.PersistentTTL, time.Millisecond), ttl(e.path("max"), tiers.PersistentTTL, tiers.MaxTTL),
+			ttl(e.path("min"), tiers.PersistentTTL, time.Millisecond),
+			ttl(e.path("max"), tiers.PersistentTTL, tiers.MaxTTL),
 		} {
 			e.do(op)
 		}
@@ -171,7 +178,8 @@ var versions = []test{
 		e.concurrently(4, func(int) error {
 			for range 10 {
 				for {
-					v, err := e.tier.Read(e.ctx, tiers.Query{Path: p, Want: tiers.WantData, Fresh: true})
+					v, err := e.tier.Read(e.ctx,
+						tiers.Query{Path: p, Want: tiers.WantData, Fresh: true})
 					if err != nil {
 						return err
 					}
@@ -179,7 +187,8 @@ var versions = []test{
 					if _, err := fmt.Sscan(string(v.Data), &n); err != nil {
 						return err
 					}
-					_, err = tiers.Do(e.ctx, e.tier, tiers.Txn{Ops: one(set(p, fmt.Sprint(n+1), v.Stat.Version))})
+					_, err = tiers.Do(e.ctx, e.tier,
+						tiers.Txn{Ops: one(set(p, fmt.Sprint(n+1), v.Stat.Version))})
 					if err == nil {
 						break
 					}

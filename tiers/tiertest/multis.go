@@ -10,7 +10,9 @@ import (
 var multis = []test{
 	{name: "Multi", run: func(e *env) {
 		p := e.path("a")
-		if !e.offered(e.contract.Multi, tiers.Txn{Ops: []tiers.Op{create(p, nil, tiers.Persistent), create(p+"/b", nil, tiers.Persistent)}}) {
+		if !e.offered(e.contract.Multi,
+			tiers.Txn{Ops: []tiers.Op{create(p, nil, tiers.Persistent),
+				create(p+"/b", nil, tiers.Persistent)}}) {
 			if e.exists(p) {
 				e.Error("part of a rejected transaction was applied")
 			}
@@ -23,10 +25,12 @@ var multis = []test{
 			}
 		}
 		// Each operation sees the effects of the preceding ones.
-		r := e.do(create(p, []byte("1"), tiers.Persistent), create(p+"/b", nil, tiers.Persistent), set(p, "2", anyVersion),
+		r := e.do(create(p, []byte("1"), tiers.Persistent), create(p+"/b", nil, tiers.Persistent),
+			set(p, "2", anyVersion),
 			checkOp(p, 1), remove(p+"/b", anyVersion), create(p+"/c", nil, tiers.Persistent))
 		all := []string{
-			"NodeCreated a", "NodeChildrenChanged ", "NodeCreated a/b", "NodeChildrenChanged a", "NodeDataChanged a",
+			"NodeCreated a", "NodeChildrenChanged ", "NodeCreated a/b", "NodeChildrenChanged a",
+			"NodeDataChanged a",
 			"NodeDeleted a/b", "NodeChildrenChanged a", "NodeChildrenChanged a",
 		}
 		merged := []string{"NodeCreated a", "NodeChildrenChanged ", "NodeChildrenChanged a"}
@@ -39,7 +43,8 @@ var multis = []test{
 			e.Errorf("read %q with stat %+v, want 2 at version 1", v.Data, v.Stat)
 		}
 		e.children(p, "c")
-		if e.contract.ReplicatedZxids && (v.Stat.Czxid != r.Zxid || v.Stat.Mzxid != r.Zxid || v.Stat.Pzxid != r.Zxid || e.stat(p+"/c").Czxid != r.Zxid) {
+		if e.contract.ReplicatedZxids && (v.Stat.Czxid != r.Zxid || v.Stat.Mzxid != r.Zxid ||
+			v.Stat.Pzxid != r.Zxid || e.stat(p+"/c").Czxid != r.Zxid) {
 			e.Errorf("the operations of the transaction at zxid %v have different zxids: %+v",
 				r.Zxid, v.Stat)
 		}
@@ -62,14 +67,17 @@ var multis = []test{
 		}
 		before, whole := e.stat(p), e.stat(e.base)
 		r, err := e.try(tiers.Txn{Ops: []tiers.Op{
-			set(p, "2", anyVersion), create(p+"/b", nil, tiers.Persistent), create(p+"/b/c", nil, tiers.Persistent), remove(p+"/b", anyVersion), create(p+"/d", nil, tiers.Persistent),
+			set(p, "2", anyVersion), create(p+"/b", nil, tiers.Persistent),
+			create(p+"/b/c", nil, tiers.Persistent), remove(p+"/b", anyVersion),
+			create(p+"/d", nil, tiers.Persistent),
 		}})
 		e.wantError("a transaction whose fourth operation is invalid", err, tiers.ErrNotEmpty)
 		oe := (*tiers.OpError)(nil)
 		if !errors.As(err, &oe) || oe.Path != p+"/b" || oe.Op != "delete" {
 			e.Errorf("the error does not identify the failed operation: %v", err)
 		}
-		want := []error{tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrNotEmpty, tiers.ErrNotTried}
+		want := []error{tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrRolledBack,
+			tiers.ErrNotEmpty, tiers.ErrNotTried}
 		if len(r.Results) != len(want) {
 			e.Fatalf("results = %+v, want %d", r.Results, len(want))
 		}
@@ -89,8 +97,10 @@ var multis = []test{
 		}
 		e.expectEvents(w, "a failed transaction")
 		if e.contract.Sequential {
-			e.fails([]tiers.Op{create(p+"/s-", nil, tiers.PersistentSequential), checkOp(p, 99)}, tiers.ErrBadVersion)
-			if r := e.do(create(p+"/s-", nil, tiers.PersistentSequential)); r.Results[0].Path != p+"/s-0000000000" {
+			e.fails([]tiers.Op{create(p+"/s-", nil, tiers.PersistentSequential), checkOp(p, 99)},
+				tiers.ErrBadVersion)
+			if r := e.do(create(p+"/s-", nil,
+				tiers.PersistentSequential)); r.Results[0].Path != p+"/s-0000000000" {
 				e.Errorf("a failed transaction consumed a sequence number: the next name is %s",
 					r.Results[0].Path)
 			}
@@ -105,7 +115,8 @@ var multis = []test{
 		p := e.path("a")
 		s := e.session(0)
 		bad := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, "", anyVersion))})
-		good := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))})
+		good := e.tier.Submit(e.ctx,
+			tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))})
 		_, err := bad.Wait(e.ctx)
 		e.wantError("setData before the create in the same session", err, tiers.ErrNoNode)
 		if _, err := good.Wait(e.ctx); err != nil {

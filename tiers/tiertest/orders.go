@@ -38,7 +38,8 @@ var orders = []test{
 		var last *tiers.Pending
 		const n = 50
 		for i := range n {
-			last = e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, fmt.Sprint(i), anyVersion))})
+			last = e.tier.Submit(e.ctx,
+				tiers.Txn{Session: s.id, Ops: one(set(p, fmt.Sprint(i), anyVersion))})
 			last = e.tier.Follow(e.ctx, tiers.Query{Path: p, Want: tiers.WantData}, last)
 			reads = append(reads, last)
 			// A read can be ordered after another read, not only after a write.
@@ -79,10 +80,15 @@ var orders = []test{
 		e.concurrently(len(ss), func(i int) error {
 			s := ss[i]
 			path := fmt.Sprintf("%s/%d", p, i)
-			ps := []*tiers.Pending{e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(create(path, nil, tiers.Persistent))})}
+			ps := []*tiers.Pending{e.tier.Submit(e.ctx,
+				tiers.Txn{Session: s.id, Ops: one(create(path, nil, tiers.Persistent))})}
 			for j := range 50 {
-				ps = append(ps, e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(create(fmt.Sprintf("%s/%d", path, j), nil, tiers.Persistent))}))
-				ps = append(ps, e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(remove(fmt.Sprintf("%s/%d", path, j), anyVersion))}))
+				ps = append(ps, e.tier.Submit(e.ctx,
+					tiers.Txn{Session: s.id,
+						Ops: one(create(fmt.Sprintf("%s/%d", path, j), nil, tiers.Persistent))}))
+				ps = append(ps, e.tier.Submit(e.ctx,
+					tiers.Txn{Session: s.id,
+						Ops: one(remove(fmt.Sprintf("%s/%d", path, j), anyVersion))}))
 			}
 			var z tiers.Zxid
 			for _, x := range ps {
@@ -108,29 +114,35 @@ var orders = []test{
 			own := newRecorder()
 			for j := range each {
 				path := fmt.Sprintf("%s/%d-%d", p, i, j)
-				if _, err := tiers.Do(e.ctx, e.tier, tiers.Txn{Ops: one(create(path, []byte("1"), tiers.Persistent))}); err != nil {
+				if _, err := tiers.Do(e.ctx, e.tier,
+					tiers.Txn{Ops: one(create(path, []byte("1"), tiers.Persistent))}); err != nil {
 					return err
 				}
-				v, err := e.tier.Read(e.ctx, tiers.Query{Path: path, Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: own, Scope: tiers.ScopeData}})
+				v, err := e.tier.Read(e.ctx,
+					tiers.Query{Path: path, Want: tiers.WantData,
+						Watch: &tiers.WatchSpec{Watcher: own, Scope: tiers.ScopeData}})
 				if err != nil || string(v.Data) != "1" {
 					return fmt.Errorf("reading the session's own write returned %q: %w",
 						v.Data, err)
 				}
-				if _, err := tiers.Do(e.ctx, e.tier, tiers.Txn{Ops: one(set(path, "2", anyVersion))}); err != nil {
+				if _, err := tiers.Do(e.ctx, e.tier,
+					tiers.Txn{Ops: one(set(path, "2", anyVersion))}); err != nil {
 					return err
 				}
 				if n := len(own.take()); n != 1 {
 					return fmt.Errorf("one change produced %d events", n)
 				}
 				if j%2 == 0 {
-					if _, err := tiers.Do(e.ctx, e.tier, tiers.Txn{Ops: one(remove(path, anyVersion))}); err != nil {
+					if _, err := tiers.Do(e.ctx, e.tier,
+						tiers.Txn{Ops: one(remove(path, anyVersion))}); err != nil {
 						return err
 					}
 				}
 			}
 			return nil
 		})
-		if n := len(e.mustRead(tiers.Query{Path: p, Want: tiers.WantChildren}).Children); n != workers*(each/2) {
+		if n := len(e.mustRead(tiers.Query{Path: p,
+			Want: tiers.WantChildren}).Children); n != workers*(each/2) {
 			e.Errorf("%d children, want %d", n, workers*(each/2))
 		}
 		if n := len(w.take()); n != workers*(each*2+(each+1)/2) {
@@ -143,8 +155,10 @@ var orders = []test{
 		cancel()
 		for i := range 10 {
 			p := e.path(fmt.Sprint(i))
-			_, err := e.tier.Submit(canceled, tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))}).Wait(e.ctx)
-			if err != nil && !errors.Is(err, tiers.ErrUnknownOutcome) && !errors.Is(err, tiers.ErrUnavailable) {
+			_, err := e.tier.Submit(canceled,
+				tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))}).Wait(e.ctx)
+			if err != nil && !errors.Is(err, tiers.ErrUnknownOutcome) &&
+				!errors.Is(err, tiers.ErrUnavailable) {
 				e.Errorf("the transaction completed with the unexpected result %v", err)
 			}
 			// Once a later transaction of the session has completed, the earlier one has been

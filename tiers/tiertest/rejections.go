@@ -9,8 +9,10 @@ func one(op tiers.Op) []tiers.Op { return []tiers.Op{op} }
 
 var rejections = []test{
 	{name: "ReadOfMissingZnodeFails", run: func(e *env) {
-		for _, path := range []string{e.path("none"), e.path("none/deep"), e.base + "/", e.base + "//x", "relative"} {
-			for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren, tiers.WantACL} {
+		for _, path := range []string{e.path("none"), e.path("none/deep"), e.base + "/",
+			e.base + "//x", "relative"} {
+			for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren,
+				tiers.WantACL} {
 				_, err := e.read(tiers.Query{Path: path, Want: want})
 				e.wantError("read "+path, err, tiers.ErrNoNode)
 			}
@@ -24,7 +26,8 @@ var rejections = []test{
 		e.fails(one(create(p, nil, tiers.CreateMode(99))), tiers.ErrBadArguments)
 		e.fails(one(create(p, nil, tiers.CreateMode(-1))), tiers.ErrBadArguments)
 		for _, bad := range []string{
-			"", "relative", p + "/", p + "/.", p + "/..", p + "/\x00", p + "/\x1f", p + "/\u007f", p + "/\u009f",
+			"", "relative", p + "/", p + "/.", p + "/..", p + "/\x00", p + "/\x1f", p + "/\u007f",
+			p + "/\u009f",
 			p + "/\ue000", p + "/\ufff0", p + "/\U0001f600",
 		} {
 			e.fails(one(create(bad, nil, tiers.Persistent)), tiers.ErrBadArguments)
@@ -94,7 +97,8 @@ var rejections = []test{
 		}
 		before, z := e.stat(p), e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
 		for _, op := range []tiers.Op{
-			create(p, nil, tiers.Persistent), create(p+"/none/x", nil, tiers.Persistent), remove(p, anyVersion), set(p+"/none", "", anyVersion),
+			create(p, nil, tiers.Persistent), create(p+"/none/x", nil, tiers.Persistent),
+			remove(p, anyVersion), set(p+"/none", "", anyVersion),
 		} {
 			r, err := e.try(tiers.Txn{Ops: one(op)})
 			if err == nil {
@@ -107,7 +111,8 @@ var rejections = []test{
 		if after := e.stat(p); after != before {
 			e.Errorf("a rejected write changed the stat from %+v to %+v", before, after)
 		}
-		if after := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid; e.contract.ReplicatedZxids && e.soleWriter() && after != z {
+		if after := e.mustRead(tiers.Query{Path: p,
+			Want: tiers.WantNothing}).Zxid; e.contract.ReplicatedZxids && e.soleWriter() && after != z {
 			e.Errorf("a rejected write changed the zxid from %v to %v", z, after)
 		}
 		e.expectEvents(w, "rejected writes")

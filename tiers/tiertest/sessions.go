@@ -89,7 +89,8 @@ var sessions = []test{
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		s, other := e.session(0), e.session(0)
-		if !e.offered(e.contract.Ephemeral, tiers.Txn{Session: s.id, Ops: one(create(p+"/e", nil, tiers.Ephemeral))}) {
+		if !e.offered(e.contract.Ephemeral,
+			tiers.Txn{Session: s.id, Ops: one(create(p+"/e", nil, tiers.Ephemeral))}) {
 			return
 		}
 		r := s.do(create(p+"/e", []byte("1"), tiers.Ephemeral))
@@ -101,7 +102,8 @@ var sessions = []test{
 				got, r.Results[0].Stat)
 		}
 		e.fails(one(create(p+"/e/child", nil, tiers.Persistent)), tiers.ErrEphemeral)
-		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/e", nil, tiers.Ephemeral))}, tiers.ErrNodeExists)
+		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/e", nil, tiers.Ephemeral))},
+			tiers.ErrNodeExists)
 		s.do(set(p+"/e", "2", anyVersion))
 		if got := e.stat(p + "/e"); got.EphemeralOwner != s.id {
 			e.Errorf("setData changed the ephemeral owner: %+v", got)
@@ -125,8 +127,10 @@ var sessions = []test{
 		if n := e.stat(p).NumChildren; n != 2 {
 			e.Errorf("NumChildren of the parent = %d, want 2", n)
 		}
-		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Ephemeral))}, tiers.ErrSessionExpired)
-		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Persistent))}, tiers.ErrSessionExpired)
+		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Ephemeral))},
+			tiers.ErrSessionExpired)
+		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Persistent))},
+			tiers.ErrSessionExpired)
 		other.do(create(p+"/e", nil, tiers.Ephemeral)) // the name can be reused
 		other.do(remove(p+"/e", anyVersion))
 		other.close()
@@ -136,9 +140,11 @@ var sessions = []test{
 		if !e.contract.Ephemeral {
 			return
 		}
-		e.fails(one(create(e.path("e"), nil, tiers.Ephemeral)), tiers.ErrSessionExpired, tiers.ErrBadArguments)
+		e.fails(one(create(e.path("e"), nil, tiers.Ephemeral)), tiers.ErrSessionExpired,
+			tiers.ErrBadArguments)
 		if e.contract.Sequential {
-			e.fails(one(create(e.path("e"), nil, tiers.EphemeralSequential)), tiers.ErrSessionExpired, tiers.ErrBadArguments)
+			e.fails(one(create(e.path("e"), nil, tiers.EphemeralSequential)),
+				tiers.ErrSessionExpired, tiers.ErrBadArguments)
 			r := e.session(0).do(create(e.path("e-"), nil, tiers.EphemeralSequential))
 			if r.Results[0].Path != e.path("e-0000000000") || r.Results[0].Stat.EphemeralOwner == 0 {
 				e.Errorf("create result = %+v, want the ephemeral e-0000000000", r.Results[0])
@@ -173,7 +179,9 @@ var sessions = []test{
 		s.close()
 		e.children(e.base)
 		e.failsFor(s.op(tiers.OpOpenSession, time.Minute), tiers.ErrSessionExpired)
-		e.failsFor(tiers.Txn{Session: 0, Ops: one(tiers.Op{Kind: tiers.OpOpenSession, Path: e.base, Timeout: time.Minute})}, tiers.ErrBadArguments)
+		e.failsFor(tiers.Txn{Session: 0,
+			Ops: one(tiers.Op{Kind: tiers.OpOpenSession, Path: e.base, Timeout: time.Minute})},
+			tiers.ErrBadArguments)
 	}},
 	{name: "SessionsWithoutHeartbeatsExpire", run: func(e *env) {
 		if !e.contract.Ephemeral {
@@ -237,10 +245,12 @@ var sessions = []test{
 
 		again := &session{e: e, id: s.id, lost: make(chan error, 2)}
 		var err error
-		if again.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(err error) { again.lost <- err }); err != nil {
+		if again.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute,
+			func(err error) { again.lost <- err }); err != nil {
 			e.Fatal(err)
 		}
-		if again.lease.ID != s.id || again.lease.Password != s.lease.Password || again.lease.Grip == s.lease.Grip {
+		if again.lease.ID != s.id || again.lease.Password != s.lease.Password ||
+			again.lease.Grip == s.lease.Grip {
 			e.Errorf("attach returned session %+v, want %+v", again.lease, s.lease)
 		}
 		e.expectSessionLoss(s, tiers.ErrSessionMoved)
@@ -267,7 +277,8 @@ var sessions = []test{
 		s := e.sessionFor(0, e.h.SessionTimeout)
 		s.do(create(e.path("e"), nil, tiers.Ephemeral))
 		table.Detach(s.lease)
-		lease, err := table.Attach(e.ctx, s.id, s.lease.Password[:], e.h.SessionTimeout, func(err error) { s.lost <- err })
+		lease, err := table.Attach(e.ctx, s.id, s.lease.Password[:], e.h.SessionTimeout,
+			func(err error) { s.lost <- err })
 		if err != nil {
 			e.Fatal(err)
 		}

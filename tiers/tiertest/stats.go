@@ -12,20 +12,24 @@ var stats = []test{
 		if s != created.Results[0].Stat {
 			e.Errorf("create returned %+v, but a read returned %+v", created.Results[0].Stat, s)
 		}
-		if s.Version != 0 || s.Aversion != 0 || s.DataLength != 3 || s.NumChildren != 0 || s.EphemeralOwner != 0 || s.Ctime == 0 || s.Mtime != s.Ctime {
-			e.Errorf("stat after create = %+v, want zero versions, DataLength 3 and equal nonzero times", s)
+		if s.Version != 0 || s.Aversion != 0 || s.DataLength != 3 || s.NumChildren != 0 ||
+			s.EphemeralOwner != 0 || s.Ctime == 0 || s.Mtime != s.Ctime {
+			e.Errorf("stat after create = %+v, want zero versions, DataLength 3 and equal nonzero times",
+				s)
 		}
 		wrote := e.do(set(p, "1234", anyVersion))
 		v := e.stat(p)
 		if v != wrote.Results[0].Stat {
 			e.Errorf("setData returned %+v, but a read returned %+v", wrote.Results[0].Stat, v)
 		}
-		if v.Version <= s.Version || v.DataLength != 4 || v.Ctime != s.Ctime || v.Mtime < s.Mtime || v.Czxid != s.Czxid {
+		if v.Version <= s.Version || v.DataLength != 4 || v.Ctime != s.Ctime || v.Mtime < s.Mtime ||
+			v.Czxid != s.Czxid {
 			e.Errorf("wrong stat after setData: %+v, was %+v", v, s)
 		}
 		e.do(create(p+"/c", nil, tiers.Persistent))
 		c := e.stat(p)
-		if c.NumChildren != 1 || c.Version != v.Version || c.Mzxid != v.Mzxid || c.Mtime != v.Mtime || c.Cversion <= v.Cversion {
+		if c.NumChildren != 1 || c.Version != v.Version || c.Mzxid != v.Mzxid ||
+			c.Mtime != v.Mtime || c.Cversion <= v.Cversion {
 			e.Errorf("wrong stat after creating a child: %+v, was %+v", c, v)
 		}
 		e.do(remove(p+"/c", anyVersion))
@@ -63,19 +67,27 @@ var stats = []test{
 				e.Errorf("after %s: %+v, want %+v", operation, got, want)
 			}
 		}
-		step("setData", func(s *tiers.Stat, z tiers.Zxid) { s.Mzxid, s.Version, s.DataLength = z, 1, 1 }, set(p, "x", anyVersion))
+		step("setData", func(s *tiers.Stat, z tiers.Zxid) {
+			s.Mzxid, s.Version, s.DataLength = z, 1, 1
+		}, set(p, "x", anyVersion))
 		step("writing the same data",
 			func(s *tiers.Stat, z tiers.Zxid) { s.Mzxid, s.Version = z, 2 }, set(p, "x", anyVersion))
-		step("creating a child", func(s *tiers.Stat, z tiers.Zxid) { s.Pzxid, s.Cversion, s.NumChildren = z, 1, 1 }, create(p+"/c", nil, tiers.Persistent))
+		step("creating a child", func(s *tiers.Stat, z tiers.Zxid) {
+			s.Pzxid, s.Cversion, s.NumChildren = z, 1, 1
+		}, create(p+"/c", nil, tiers.Persistent))
 		step("writing the child's data",
 			func(*tiers.Stat, tiers.Zxid) {}, set(p+"/c", "x", anyVersion))
-		step("creating a grandchild", func(*tiers.Stat, tiers.Zxid) {}, create(p+"/c/d", nil, tiers.Persistent))
+		step("creating a grandchild", func(*tiers.Stat, tiers.Zxid) {},
+			create(p+"/c/d", nil, tiers.Persistent))
 		step("deleting the grandchild",
 			func(*tiers.Stat, tiers.Zxid) {}, remove(p+"/c/d", anyVersion))
 		step("deleting the child",
-			func(s *tiers.Stat, z tiers.Zxid) { s.Pzxid, s.Cversion, s.NumChildren = z, 2, 0 }, remove(p+"/c", anyVersion))
+			func(s *tiers.Stat, z tiers.Zxid) {
+				s.Pzxid, s.Cversion, s.NumChildren = z, 2, 0
+			}, remove(p+"/c", anyVersion))
 		if e.contract.ACLs {
-			step("setACL", func(s *tiers.Stat, _ tiers.Zxid) { s.Aversion = 1 }, setACL(p, tiers.OpenACL, anyVersion))
+			step("setACL", func(s *tiers.Stat, _ tiers.Zxid) { s.Aversion = 1 },
+				setACL(p, tiers.OpenACL, anyVersion))
 		}
 	}},
 	{name: "ZxidsIncrease", run: func(e *env) {

@@ -33,9 +33,11 @@ var subtreeReads = []test{
 		e.do(remove(p+"/b/c", anyVersion))
 		count(p, 3)
 		if e.contract.Multi {
-			e.fails([]tiers.Op{create(p+"/x", nil, tiers.Persistent), create(p+"/x/y", nil, tiers.Persistent), remove(p, anyVersion)}, tiers.ErrNotEmpty)
+			e.fails([]tiers.Op{create(p+"/x", nil, tiers.Persistent),
+				create(p+"/x/y", nil, tiers.Persistent), remove(p, anyVersion)}, tiers.ErrNotEmpty)
 			count(p, 3)
-			e.do(create(p+"/x", nil, tiers.Persistent), create(p+"/x/y", nil, tiers.Persistent), remove(p+"/bb", anyVersion))
+			e.do(create(p+"/x", nil, tiers.Persistent), create(p+"/x/y", nil, tiers.Persistent),
+				remove(p+"/bb", anyVersion))
 			count(p, 4)
 			count(e.base, 5)
 		}
@@ -45,11 +47,13 @@ var subtreeReads = []test{
 		}
 		if e.contract.ACLs {
 			op := create(e.path("secret"), nil, tiers.Persistent)
-			op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "alice:h"}}}
+			op.ACL = []tiers.ACL{{Perms: tiers.PermAll,
+				Who: tiers.Identity{Scheme: "digest", ID: "alice:h"}}}
 			e.do(op)
 			_, err := e.read(tiers.Query{Path: op.Path, Want: tiers.WantDescendants})
 			e.wantError("counting descendants without READ permission", err, tiers.ErrNoAuth)
-			v, err := e.read(tiers.Query{Path: op.Path, Want: tiers.WantDescendants, Caller: []tiers.Identity{op.ACL[0].Who}})
+			v, err := e.read(tiers.Query{Path: op.Path, Want: tiers.WantDescendants,
+				Caller: []tiers.Identity{op.ACL[0].Who}})
 			if err != nil || v.Count != 0 {
 				e.Errorf("the owner's descendant count = %+v, %v; want 0", v, err)
 			}
@@ -91,9 +95,12 @@ var subtreeReads = []test{
 
 		e.do(remove(e.path("p/b"), anyVersion))
 		list(s, e.path("p"), "p/a", "pa")
-		p := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(create(e.path("p/c"), nil, tiers.Ephemeral))})
-		r, err := e.tier.Follow(e.ctx, tiers.Query{Path: e.path("p/"), Want: tiers.WantEphemerals, Session: s.id}, p).Wait(e.ctx)
-		if want := []string{e.path("p/a"), e.path("p/c")}; err != nil || !slices.Equal(r.View.Children, want) {
+		p := e.tier.Submit(e.ctx,
+			tiers.Txn{Session: s.id, Ops: one(create(e.path("p/c"), nil, tiers.Ephemeral))})
+		r, err := e.tier.Follow(e.ctx,
+			tiers.Query{Path: e.path("p/"), Want: tiers.WantEphemerals, Session: s.id}, p).Wait(e.ctx)
+		if want := []string{e.path("p/a"), e.path("p/c")}; err != nil ||
+			!slices.Equal(r.View.Children, want) {
 			e.Errorf("a query pipelined after a create returned %q, %v; want %q",
 				r.View.Children, err, want)
 		}

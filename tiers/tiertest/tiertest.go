@@ -82,7 +82,8 @@ func Run(t *testing.T, h Harness) {
 		h.Bubble = func(t *testing.T, f func(*testing.T)) { f(t) }
 	}
 	all := [][]test{
-		basics, subtreeReads, rejections, stats, modes, versions, multis, acls, watches, orders, sessions,
+		basics, subtreeReads, rejections, stats, modes, versions, multis, acls, watches, orders,
+		sessions,
 		members, feeds,
 	}
 	if h.Histories {

@@ -34,7 +34,8 @@ var minimalContract = tiers.Contract{Tier: "small", Ephemeral: true, MinorityWri
 
 func TestMemtierConformance(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
-		New: singleMember(memtier.Options{Histories: 10}, false), Bubble: synctest.Test, Histories: true,
+		New: singleMember(memtier.Options{Histories: 10}, false), Bubble: synctest.Test,
+		Histories: true,
 	})
 }
 
@@ -55,7 +56,8 @@ func TestConformanceWithMinimalContract(t *testing.T) {
 	o := memtier.Options{Contract: minimalContract, Mounts: []string{"/services"}}
 	for name, withSessions := range map[string]bool{"Ops": false, "Sessions": true} {
 		t.Run(name, func(t *testing.T) {
-			tiertest.Run(t, tiertest.Harness{New: singleMember(o, withSessions), Base: "/services", Bubble: synctest.Test})
+			tiertest.Run(t, tiertest.Harness{New: singleMember(o, withSessions), Base: "/services",
+				Bubble: synctest.Test})
 		})
 	}
 }
@@ -65,15 +67,18 @@ func TestRouterConformance(t *testing.T) {
 	routed := func(withSessions, rerouted bool) func(*testing.T, int) *tiertest.Cluster {
 		return func(t *testing.T, _ int) *tiertest.Cluster {
 			root := memtier.New(memtier.Options{})
-			services := memtier.New(memtier.Options{Contract: minimalContract, Mounts: []string{"/services"}})
+			services := memtier.New(memtier.Options{Contract: minimalContract,
+				Mounts: []string{"/services"}})
 			nested := memtier.New(memtier.Options{Mounts: []string{"/services/strict"}})
 			for _, m := range []*memtier.Tier{root, services, nested} {
 				t.Cleanup(m.Close)
 			}
-			routes := []tiers.Route{{Prefix: "/services", Tier: services}, {Prefix: "/services/strict", Tier: nested}}
+			routes := []tiers.Route{{Prefix: "/services", Tier: services},
+				{Prefix: "/services/strict", Tier: nested}}
 			r, err := tiers.NewRouter(root, routes...)
 			if rerouted {
-				if r, err = tiers.NewRouter(nested, tiers.Route{Prefix: "/conformance", Tier: services}); err == nil {
+				if r, err = tiers.NewRouter(nested,
+					tiers.Route{Prefix: "/conformance", Tier: services}); err == nil {
 					err = r.Reroute(root, routes...)
 				}
 			}
@@ -83,15 +88,19 @@ func TestRouterConformance(t *testing.T) {
 			return clusterOf(t, r, withSessions)
 		}
 	}
-	for name, base := range map[string]string{"Root": "/", "Services": "/services", "Nested": "/services/strict"} {
+	for name, base := range map[string]string{"Root": "/", "Services": "/services",
+		"Nested": "/services/strict"} {
 		t.Run(name, func(t *testing.T) {
-			tiertest.Run(t, tiertest.Harness{New: routed(false, false), Base: base, Bubble: synctest.Test})
+			tiertest.Run(t, tiertest.Harness{New: routed(false, false), Base: base,
+				Bubble: synctest.Test})
 		})
 		t.Run(name+"Rerouted", func(t *testing.T) {
-			tiertest.Run(t, tiertest.Harness{New: routed(false, true), Base: base, Bubble: synctest.Test})
+			tiertest.Run(t, tiertest.Harness{New: routed(false, true), Base: base,
+				Bubble: synctest.Test})
 		})
 		t.Run(name+"WithSessions", func(t *testing.T) {
-			tiertest.Run(t, tiertest.Harness{New: routed(true, false), Base: base, Bubble: synctest.Test})
+			tiertest.Run(t, tiertest.Harness{New: routed(true, false), Base: base,
+				Bubble: synctest.Test})
 		})
 	}
 }

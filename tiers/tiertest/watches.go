@@ -15,7 +15,8 @@ func (e *env) arm(path string, want tiers.Want, w tiers.Watcher) bool {
 	if want == tiers.WantChildren {
 		scope = tiers.ScopeChildren
 	}
-	v, _ := e.read(tiers.Query{Path: path, Want: want, Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}})
+	v, _ := e.read(tiers.Query{Path: path, Want: want,
+		Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}})
 	if has := e.tier.HasWatch(w, path, scope); has != v.Armed {
 		e.Errorf("read of %s: View.Armed is %v, but HasWatch is %v", path, v.Armed, has)
 	}
@@ -128,7 +129,9 @@ var watches = []test{
 			w := newRecorder()
 			e.do(create(p, nil, tiers.Persistent))
 			first := e.tier.Submit(e.ctx, tiers.Txn{Ops: []tiers.Op{set(p, "1", anyVersion)}})
-			armed := e.tier.Follow(e.ctx, tiers.Query{Path: p, Want: tiers.WantNothing, Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}}, first)
+			armed := e.tier.Follow(e.ctx,
+				tiers.Query{Path: p, Want: tiers.WantNothing,
+					Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}}, first)
 			last := e.tier.Submit(e.ctx, tiers.Txn{Ops: []tiers.Op{set(p, "2", anyVersion)}})
 			for _, pending := range []*tiers.Pending{first, armed, last} {
 				if _, err := pending.Wait(e.ctx); err != nil {
@@ -154,7 +157,8 @@ var watches = []test{
 			e.do(set(p+"/b", "1", anyVersion))
 			e.do(remove(p+"/b", anyVersion))
 			e.do(remove(p, anyVersion))
-			e.expectEvents(w, "creating, updating and deleting the znode", "NodeCreated a", "NodeDataChanged a", "NodeDataChanged a",
+			e.expectEvents(w, "creating, updating and deleting the znode", "NodeCreated a",
+				"NodeDataChanged a", "NodeDataChanged a",
 				"NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
 		}
 	}},
@@ -201,7 +205,8 @@ var watches = []test{
 	{name: "Unwatch", run: func(e *env) {
 		p, w, other := e.path("a"), newRecorder(), newRecorder()
 		e.do(create(p, nil, tiers.Persistent))
-		all := []tiers.Scope{tiers.ScopeData, tiers.ScopeChildren, tiers.ScopePersistent, tiers.ScopeRecursive}
+		all := []tiers.Scope{tiers.ScopeData, tiers.ScopeChildren, tiers.ScopePersistent,
+			tiers.ScopeRecursive}
 		arm := func() {
 			for _, s := range all {
 				e.watch(p, s, w)
@@ -221,12 +226,14 @@ var watches = []test{
 			}
 		}
 		arm()
-		if !e.tier.Unwatch(w, p, tiers.ScopeAny) || e.tier.HasWatch(w, p, tiers.ScopeAny) || e.tier.Unwatch(w, p, tiers.ScopeAny) {
+		if !e.tier.Unwatch(w, p, tiers.ScopeAny) || e.tier.HasWatch(w, p, tiers.ScopeAny) ||
+			e.tier.Unwatch(w, p, tiers.ScopeAny) {
 			e.Error("removing the watches of any scope on a path did not succeed exactly once")
 		}
 		arm()
 		e.watch(e.base, tiers.ScopePersistent, w)
-		if !e.tier.Unwatch(w, "", tiers.ScopeAny) || e.tier.HasWatch(w, e.base, tiers.ScopeAny) || e.tier.Unwatch(w, "", tiers.ScopeAny) {
+		if !e.tier.Unwatch(w, "", tiers.ScopeAny) || e.tier.HasWatch(w, e.base, tiers.ScopeAny) ||
+			e.tier.Unwatch(w, "", tiers.ScopeAny) {
 			e.Error("removing all watches of a watcher did not succeed exactly once")
 		}
 		e.do(remove(p, anyVersion))
@@ -240,7 +247,8 @@ var watches = []test{
 		p, w := e.path("a"), newRecorder()
 		e.do(create(p, nil, tiers.Persistent))
 		seen := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
-		rearm := func(operation string, want tiers.Want, scope tiers.Scope, path string, missing, armed bool) {
+		rearm := func(operation string, want tiers.Want, scope tiers.Scope, path string, missing,
+			armed bool) {
 			e.Helper()
 			v, _ := e.read(tiers.Query{Path: path, Want: want, Watch: &tiers.WatchSpec{
 				Watcher: w, Scope: scope, Rearm: true, Since: seen, ExpectMissing: missing,
@@ -258,7 +266,8 @@ var watches = []test{
 		rearm("created", tiers.WantStat, tiers.ScopeData, p, true, false)
 		e.do(set(p, "1", anyVersion))
 		rearm("changed data", tiers.WantStat, tiers.ScopeData, p, false, false)
-		rearm("children, when only data changed", tiers.WantChildren, tiers.ScopeChildren, p, false, true)
+		rearm("children, when only data changed", tiers.WantChildren, tiers.ScopeChildren, p, false,
+			true)
 		e.do(create(p+"/b", nil, tiers.Persistent))
 		rearm("changed children", tiers.WantChildren, tiers.ScopeChildren, p, false, false)
 		seen = e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
@@ -283,12 +292,14 @@ var watches = []test{
 		var last *tiers.Pending
 		const n = 20
 		for i := range n {
-			last = e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, fmt.Sprint(i), anyVersion))})
+			last = e.tier.Submit(e.ctx,
+				tiers.Txn{Session: s.id, Ops: one(set(p, fmt.Sprint(i), anyVersion))})
 			last.Then(func(tiers.Receipt, error) {
 				mu.Lock()
 				defer mu.Unlock()
 				if latest < i {
-					e.Errorf("result %d arrived before its event; the last event was for change %d", i, latest)
+					e.Errorf("result %d arrived before its event; the last event was for change %d",
+						i, latest)
 				}
 			})
 		}
@@ -314,8 +325,11 @@ var watches = []test{
 		last := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, "first", anyVersion))})
 		for i := range 20 {
 			a := armed{w: newRecorder()}
-			a.read = e.tier.Follow(e.ctx, tiers.Query{Path: p, Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: a.w, Scope: tiers.ScopeData}}, last)
-			a.next = e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, fmt.Sprint(i), anyVersion))})
+			a.read = e.tier.Follow(e.ctx,
+				tiers.Query{Path: p, Want: tiers.WantData,
+					Watch: &tiers.WatchSpec{Watcher: a.w, Scope: tiers.ScopeData}}, last)
+			a.next = e.tier.Submit(e.ctx,
+				tiers.Txn{Session: s.id, Ops: one(set(p, fmt.Sprint(i), anyVersion))})
 			last = a.next
 			as = append(as, a)
 		}

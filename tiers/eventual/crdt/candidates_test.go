@@ -35,7 +35,8 @@ func (a *testWriter) write(r Record) *Record {
 }
 
 func (a *testWriter) tombstone(r *Record) *Record {
-	return a.write(Record{Path: r.Path, Deleted: true, Session: r.Session, Created: r.Created, Changed: r.Changed, Version: r.Version})
+	return a.write(Record{Path: r.Path, Deleted: true, Session: r.Session, Created: r.Created,
+		Changed: r.Changed, Version: r.Version})
 }
 
 // The most recently created live candidate is visible. When it is deleted, the candidate that
@@ -50,7 +51,8 @@ func TestShownReturnsNewestLiveCandidate(t *testing.T) {
 			t.Errorf("%s: Shown() = %+v, want %+v", label, got.Record, want)
 		}
 		if got.Changed < last || got.Created > got.Changed {
-			t.Errorf("%s: Created = %d, Changed = %d; want Changed at least Created and at least %d", label, got.Created, got.Changed, last)
+			t.Errorf("%s: Created = %d, Changed = %d; want Changed at least Created and at least %d",
+				label, got.Created, got.Changed, last)
 		}
 		last = got.Changed + 1
 	}
@@ -86,7 +88,8 @@ func TestChangedClockIncreasesForCandidateFromSlowClock(t *testing.T) {
 func TestChangedClockIdentifiesVisibleRecord(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 4))
-		writers := []*testWriter{{m: New(), origin: Origin{Name: "a", Incarnation: 1}}, {m: New(), origin: Origin{Name: "b", Incarnation: 1}}}
+		writers := []*testWriter{{m: New(), origin: Origin{Name: "a", Incarnation: 1}},
+			{m: New(), origin: Origin{Name: "b", Incarnation: 1}}}
 		var rs []*Record
 		for i := range 12 {
 			a := writers[r.IntN(2)]
@@ -111,8 +114,10 @@ func TestChangedClockIdentifiesVisibleRecord(t *testing.T) {
 			if now.Record != nil {
 				label = fmt.Sprint(now.Record.Origin, now.Record.Seq)
 			}
-			if before, ok := seen[now.Changed]; ok && before != label && label != "nothing" && before != "nothing" {
-				t.Fatalf("seed %d: record %s reuses clock %d of record %s", seed, label, now.Changed, before)
+			if before, ok := seen[now.Changed]; ok && before != label && label != "nothing" &&
+				before != "nothing" {
+				t.Fatalf("seed %d: record %s reuses clock %d of record %s",
+					seed, label, now.Changed, before)
 			}
 			seen[now.Changed] = label
 		}
@@ -122,7 +127,8 @@ func TestChangedClockIdentifiesVisibleRecord(t *testing.T) {
 // The count of child list changes is the same on every member, even after records are superseded or
 // tombstones expire.
 func TestChildChangeCountSurvivesTombstoneExpiry(t *testing.T) {
-	a, b := testWriter{m: New(), origin: Origin{Name: "a", Incarnation: 1}}, testWriter{m: New(), origin: Origin{Name: "b", Incarnation: 1}}
+	a, b := testWriter{m: New(), origin: Origin{Name: "a", Incarnation: 1}},
+		testWriter{m: New(), origin: Origin{Name: "b", Incarnation: 1}}
 	for i := range 5 {
 		x := a.write(Record{Path: fmt.Sprint("/s/", i)})
 		b.m.Merge(x)
@@ -149,7 +155,8 @@ func TestChildChangeCountSurvivesTombstoneExpiry(t *testing.T) {
 	a.m.All(func(r *Record) bool { read.Merge(r); return true })
 	check("after a restart", read)
 	a.m.ForgetHidden(1000, func(string) (*Record, bool) { return nil, false })
-	if c := a.m.Children("/s"); c.Count != 0 || len(a.m.written[a.origin].entries) != a.m.written[a.origin].vacant {
+	if c := a.m.Children("/s"); c.Count != 0 ||
+		len(a.m.written[a.origin].entries) != a.m.written[a.origin].vacant {
 		t.Errorf("Children() of a deleted parent = %+v, want no retained state", c)
 	}
 }
@@ -165,7 +172,8 @@ func TestDifferentChildChangesHaveDistinctMarks(t *testing.T) {
 		}
 		c := m.Children("/s")
 		if other := seen[c]; other != "" || c.Mark == 0 {
-			t.Errorf("Children() = %+v for both %s and %s, want distinct values with a nonzero Mark", c, names, other)
+			t.Errorf("Children() = %+v for both %s and %s, want distinct values with a nonzero Mark",
+				c, names, other)
 		}
 		seen[c] = names
 	}
@@ -222,6 +230,7 @@ func TestRecordsRelayedByOldReleaseAreFetchedAgain(t *testing.T) {
 	n.MergeRelayed(&deleted)
 	n.Merge(two)
 	if n.Len() != 2 || n.Shown("/x", hideNone).Record != nil {
-		t.Errorf("Len() = %d, Shown() = %+v; want 2 and no visible record", n.Len(), n.Shown("/x", hideNone))
+		t.Errorf("Len() = %d, Shown() = %+v; want 2 and no visible record",
+			n.Len(), n.Shown("/x", hideNone))
 	}
 }

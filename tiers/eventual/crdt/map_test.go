@@ -144,7 +144,8 @@ func TestDeltasConverge(t *testing.T) {
 		}
 		for i, m := range maps {
 			if !equal(m, all) {
-				t.Fatalf("seed %d: map %d has not converged:\ngot  %v\nwant %v", seed, i, m.dump(), all.dump())
+				t.Fatalf("seed %d: map %d has not converged:\ngot  %v\nwant %v",
+					seed, i, m.dump(), all.dump())
 			}
 		}
 	}
@@ -162,7 +163,8 @@ func TestDeltaDoesNotResendPulledRecords(t *testing.T) {
 		t.Errorf("second pull transferred %d records, want 0", n)
 	}
 	if rs, upTo, more := a.Delta(nil, 0); len(rs) != 1 || !more || upTo[rs[0].Origin] < rs[0].Seq {
-		t.Errorf("Delta(limit 0) = %d records up to %v, want one record, covered by the vector", len(rs), upTo)
+		t.Errorf("Delta(limit 0) = %d records up to %v, want one record, covered by the vector",
+			len(rs), upTo)
 	}
 }
 
@@ -181,7 +183,8 @@ func TestForgetCollapsesIncarnationsWithoutRecords(t *testing.T) {
 	y := m.Get("/y")
 	m.Merge(&Record{Path: "/y", Clock: 6, Origin: second, Seq: 3, Deleted: true})
 	m.Forget(7)
-	if k := m.Known(); len(k) != 3 || k[first] != 0 || k[other] != 1 || !k.Covers(first, 9) || k.Covers(second, 9) {
+	if k := m.Known(); len(k) != 3 || k[first] != 0 || k[other] != 1 || !k.Covers(first, 9) ||
+		k.Covers(second, 9) {
 		t.Errorf("Known() = %v, want the first incarnation covered without an entry of its own", k)
 	}
 	// A member that was absent for a long time cannot resurrect the record.
@@ -221,7 +224,8 @@ func TestHigherEpochWinsOverLaterClock(t *testing.T) {
 	m := New()
 	taken := &Record{Path: "/e", Epoch: 2, Clock: 10, Origin: Origin{"b", 1}, Seq: 1, Session: 7}
 	m.Merge(taken)
-	if m.Merge(&Record{Path: "/e", Epoch: 1, Clock: 99, Origin: Origin{"a", 1}, Seq: 5, Deleted: true, Session: 7}) || m.Get("/e") != taken {
+	if m.Merge(&Record{Path: "/e", Epoch: 1, Clock: 99, Origin: Origin{"a", 1}, Seq: 5,
+		Deleted: true, Session: 7}) || m.Get("/e") != taken {
 		t.Error("the tombstone with the lower epoch won")
 	}
 	if c := m.Tick(0); c != 100 {

@@ -86,7 +86,8 @@ func TestSavedCachesAreLoadedAfterRestart(t *testing.T) {
 	}
 	other, log := openDisk(t, dir, "web", "a:1")
 	if _, err := other.Save(big); err == nil || !strings.Contains(log.String(), "another process") {
-		t.Errorf("Save() by a second process = %v, log: %s; want an error and a logged lock conflict", err, log)
+		t.Errorf("Save() by a second process = %v, log: %s; want an error and a logged lock conflict",
+			err, log)
 	}
 	d.Close()
 	for _, want := range []*Copy{newTestCopy("/config", 3), newTestCopy("/none", 0), big} {
@@ -103,7 +104,8 @@ func TestSavedCachesAreLoadedAfterRestart(t *testing.T) {
 	}
 	if !reflect.DeepEqual(other.Contracts(), testCluster.Contracts) || !other.Vouches("one") ||
 		other.Vouches("two") {
-		t.Errorf("Contracts() = %+v, want those of cluster one, and only that cluster trusted", other.Contracts())
+		t.Errorf("Contracts() = %+v, want those of cluster one, and only that cluster trusted",
+			other.Contracts())
 	}
 	// The index advances the position of a cache whose checksum is unchanged.
 	later := Point{Path: "/config", Sum: 7, From: tiers.Position("there"), Zxid: 20,
@@ -118,7 +120,8 @@ func TestSavedCachesAreLoadedAfterRestart(t *testing.T) {
 		t.Errorf("Point = %+v, want the position from the index", c.Point)
 	}
 	if c := third.Load("/big", 1<<20); string(c.From) != "here" {
-		t.Errorf("Point = %+v, want the saved position, since the checksum in the index differs", c.Point)
+		t.Errorf("Point = %+v, want the saved position, since the checksum in the index differs",
+			c.Point)
 	}
 	if path, ok := third.Latest([]string{"/a", "/big", "/config"}); path != "/big" || !ok {
 		t.Errorf("Latest() = %q, %v; want /big, true", path, ok)
@@ -151,7 +154,8 @@ func TestStateOfOtherIdentityOrClusterIsNotTrusted(t *testing.T) {
 		d, _ = openDisk(t, dir, tt.identity, tt.member)
 		if d.Contracts() != nil || d.Vouches("one") ||
 			(d.Load("/config", 1<<20) != nil) != tt.loads {
-			t.Errorf("%+v: Contracts() = %v, want nil, no trusted cluster, and Load as specified", tt, d.Contracts())
+			t.Errorf("%+v: Contracts() = %v, want nil, no trusted cluster, and Load as specified",
+				tt, d.Contracts())
 		}
 		d.Close()
 	}
@@ -197,7 +201,8 @@ func TestCorruptFileIsSetAside(t *testing.T) {
 			if (c != nil) != (name == indexFile) || d.Load("/other", 1<<20) == nil ||
 				d.Contracts() == nil ||
 				!strings.Contains(log.String(), "set aside") {
-				t.Fatalf("%s, corruption %d: Load() = %+v, log: %s; want only that file set aside", name, i, c, log)
+				t.Fatalf("%s, corruption %d: Load() = %+v, log: %s; want only that file set aside",
+					name, i, c, log)
 			}
 			d.Close()
 		}

@@ -46,7 +46,8 @@ func (v *largeValue) checkChunks(t *testing.T, p *Pieces, want ...byte) {
 		data, ok := p.Get(v.path(id(b)))
 		if wanted := bytes.IndexByte(want, b) >= 0; ok != wanted || ok &&
 			!bytes.Equal(data, dataOf(b)) {
-			t.Errorf("chunk %d of value %d: present = %v with %d bytes, want present = %v", b, v.store, ok, len(data), wanted)
+			t.Errorf("chunk %d of value %d: present = %v with %d bytes, want present = %v",
+				b, v.store, ok, len(data), wanted)
 		}
 	}
 }
@@ -123,6 +124,7 @@ func TestChunkStorePersistsAndEvictsValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := d.Meet(&other); err != nil || len(p.Lists()) != 0 || p.size != 0 {
-		t.Errorf("after a cluster change: manifests %q, %d bytes, %v; want an empty store", p.Lists(), p.size, err)
+		t.Errorf("after a cluster change: manifests %q, %d bytes, %v; want an empty store",
+			p.Lists(), p.size, err)
 	}
 }

@@ -178,7 +178,8 @@ func (p *cacheNode) check(x *cacheProgress) {
 			continue
 		}
 		if next := &states[n]; next.at.Before(fresh) {
-			p.w.failf("staleness understated: %s reports %s as %v old, but lacks %v, which is %v old", p.name, prefix, v.Staleness, next.zxid, time.Since(next.at))
+			p.w.failf("staleness understated: %s reports %s as %v old, but lacks %v, which is %v old",
+				p.name, prefix, v.Staleness, next.zxid, time.Since(next.at))
 		} else if !p.w.gossip && next.zxid <= v.Zxid {
 			p.w.failf("zxid overstated: %s reports %s at %v, but lacks %v",
 				p.name, prefix, v.Zxid, next.zxid)

@@ -54,5 +54,7 @@ func (h *history) authorOf(path string, f *fact) bool {
 	}
 	requested := sequence(path)
 	return f.change == created &&
-		slices.ContainsFunc(h.indeterminate[requested], func(o *Op) bool { return matches(o, requested) })
+		slices.ContainsFunc(h.indeterminate[requested], func(o *Op) bool {
+			return matches(o, requested)
+		})
 }

@@ -16,13 +16,16 @@ type builder struct {
 
 func newBuilder() *builder {
 	rec := New()
-	return &builder{rec: rec, a: rec.Client("a", "m1", nil), b: rec.Client("b", "m2", nil), watcher: new(eventChan)}
+	return &builder{rec: rec, a: rec.Client("a", "m1", nil), b: rec.Client("b", "m2", nil),
+		watcher: new(eventChan)}
 }
 
 var errLostResponse = &tiers.UnknownOutcomeError{Cause: errors.New("lost")}
 
 // txn records a transaction that completes immediately at zxid z with results or err.
-func (c *Client) txn(session tiers.SessionID, z tiers.Zxid, err error, results []tiers.Result, ops ...tiers.Op) {
+func (c *Client) txn(
+	session tiers.SessionID, z tiers.Zxid, err error, results []tiers.Result, ops ...tiers.Op,
+) {
 	c.call(&tiers.Txn{Session: session, Ops: ops}, nil, false).complete(z, results, tiers.View{}, err)
 }
 
@@ -31,14 +34,16 @@ func createOp(path, data string) tiers.Op {
 }
 
 func (c *Client) create(z tiers.Zxid, path, data string) {
-	c.txn(0, z, nil, []tiers.Result{{Path: path, Stat: tiers.Stat{Czxid: z, Mzxid: z}}}, createOp(path, data))
+	c.txn(0, z, nil, []tiers.Result{{Path: path, Stat: tiers.Stat{Czxid: z, Mzxid: z}}},
+		createOp(path, data))
 }
 
 // createEphemeral records the creation of an ephemeral.
 func (c *Client) createEphemeral(session tiers.SessionID, z tiers.Zxid, path string) {
 	op := createOp(path, "")
 	op.Mode = tiers.Ephemeral
-	c.txn(session, z, nil, []tiers.Result{{Path: path, Stat: tiers.Stat{Czxid: z, Mzxid: z, EphemeralOwner: session}}}, op)
+	c.txn(session, z, nil,
+		[]tiers.Result{{Path: path, Stat: tiers.Stat{Czxid: z, Mzxid: z, EphemeralOwner: session}}}, op)
 }
 
 func (c *Client) sequential(z tiers.Zxid, path, name string) {
@@ -63,25 +68,30 @@ func (c *Client) fails(z tiers.Zxid, kind tiers.OpKind, path, data string, versi
 }
 
 func (c *Client) readsData(z tiers.Zxid, path, data string, stat tiers.Stat) {
-	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantData}, false).complete(z, nil, tiers.View{Data: []byte(data), Stat: stat}, nil)
+	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantData}, false).complete(z, nil,
+		tiers.View{Data: []byte(data), Stat: stat}, nil)
 }
 
 func (c *Client) readsMissing(z tiers.Zxid, path string) {
-	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantData}, false).complete(z, nil, tiers.View{}, tiers.ErrNoNode)
+	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantData}, false).complete(z, nil,
+		tiers.View{}, tiers.ErrNoNode)
 }
 
 func (c *Client) lists(z tiers.Zxid, path string, names ...string) {
-	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantChildren}, false).complete(z, nil, tiers.View{Children: names, Stat: tiers.Stat{}}, nil)
+	c.call(nil, &tiers.Query{Path: path, Want: tiers.WantChildren}, false).complete(z, nil,
+		tiers.View{Children: names, Stat: tiers.Stat{}}, nil)
 }
 
 // syncs records a sync at zxid z.
 func (c *Client) syncs(z tiers.Zxid) {
-	c.call(nil, &tiers.Query{Path: "/", Want: tiers.WantNothing}, false).complete(z, nil, tiers.View{}, nil)
+	c.call(nil, &tiers.Query{Path: "/", Want: tiers.WantNothing}, false).complete(z, nil,
+		tiers.View{}, nil)
 }
 
 // watches records that client a sets a watch at zxid z.
 func (t *builder) watches(scope tiers.Scope, z tiers.Zxid, path string, stat tiers.Stat) {
-	q := &tiers.Query{Path: path, Want: tiers.WantStat, Watch: &tiers.WatchSpec{Watcher: t.watcher, Scope: scope}}
+	q := &tiers.Query{Path: path, Want: tiers.WantStat,
+		Watch: &tiers.WatchSpec{Watcher: t.watcher, Scope: scope}}
 	if scope == tiers.ScopeChildren {
 		q.Want = tiers.WantNothing // the scenarios do not check the list
 	}

@@ -97,7 +97,8 @@ func (h *history) checkEphemerals() error {
 		case o.outcome == OK && owner != 0:
 			if end := closed[owner]; end > 0 && o.zxid >= end {
 				return h.violation("outlived its session", o.done, ops(o),
-					"ephemeral znode %s exists at zxid %v, but its session %v was closed at zxid %v", path, o.zxid,
+					"ephemeral znode %s exists at zxid %v, but its session %v was closed at zxid %v",
+					path, o.zxid,
 					owner, end)
 			}
 		case o.outcome == Failed:
@@ -145,7 +146,8 @@ func (h *history) checkSequences() error {
 			if a, b := cs[i-1], cs[i]; b.number <= a.number &&
 				!h.mayBeRecreated(path, a.op.zxid, b.op.zxid) {
 				return h.violation("sequence", b.op.done, ops(a.op, b.op),
-					"under %s, sequence number %s was assigned at zxid %v, but %s was already assigned at zxid %v", path, b.number,
+					"under %s, sequence number %s was assigned at zxid %v, but %s was already assigned at zxid %v",
+					path, b.number,
 					b.op.zxid, a.number, a.op.zxid)
 			}
 		}

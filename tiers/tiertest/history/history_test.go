@@ -103,7 +103,8 @@ func (c *Client) work(ctx context.Context, rng *rand.Rand) {
 		case 5:
 			_, _ = c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat})
 		case 6:
-			_, _ = c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: make(eventChan, 8), Scope: tiers.ScopeData}})
+			_, _ = c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData,
+				Watch: &tiers.WatchSpec{Watcher: make(eventChan, 8), Scope: tiers.ScopeData}})
 		default:
 			_, _ = c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 		}
@@ -122,16 +123,19 @@ func TestCorrectHistoryPasses(t *testing.T) {
 	for seed := range uint64(10) {
 		n := 0
 		err := runWorkload(t, seed, func(inner tiers.Tier) tiers.Tier {
-			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				switch n++; {
-				case n%10 == 0:
-					_, _ = inner.Submit(ctx, txn).Wait(ctx)
-					return tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("lost")})
-				case n%10 == 5:
-					return tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("lost")})
-				}
-				return inner.Submit(ctx, txn)
-			}}
+			return &faultyTier{Tier: inner,
+				submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+					switch n++; {
+					case n%10 == 0:
+						_, _ = inner.Submit(ctx, txn).Wait(ctx)
+						return tiers.Completed(tiers.Receipt{},
+							&tiers.UnknownOutcomeError{Cause: errors.New("lost")})
+					case n%10 == 5:
+						return tiers.Completed(tiers.Receipt{},
+							&tiers.UnknownOutcomeError{Cause: errors.New("lost")})
+					}
+					return inner.Submit(ctx, txn)
+				}}
 		})
 		if err != nil {
 			t.Errorf("seed %d with lost responses: Check() = %v, want nil", seed, err)
@@ -148,80 +152,90 @@ func TestInjectedFaultsAreDetected(t *testing.T) {
 	for name, wrap := range map[string]func(inner tiers.Tier) tiers.Tier{
 		"a stale read": func(inner tiers.Tier) tiers.Tier {
 			trigger, old := everySeventh(), make(map[string]tiers.View)
-			return &faultyTier{Tier: inner, read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
-				if v, ok := old[q.Path]; ok && trigger() {
-					return v, nil
-				}
-				v, err := inner.Read(ctx, q)
-				if err == nil && q.Want == tiers.WantData {
-					old[q.Path] = v
-				}
-				return v, err
-			}}
+			return &faultyTier{Tier: inner,
+				read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
+					if v, ok := old[q.Path]; ok && trigger() {
+						return v, nil
+					}
+					v, err := inner.Read(ctx, q)
+					if err == nil && q.Want == tiers.WantData {
+						old[q.Path] = v
+					}
+					return v, err
+				}}
 		},
 		"a stale read with a current zxid": func(inner tiers.Tier) tiers.Tier {
 			trigger, old := everySeventh(), make(map[string]tiers.View)
-			return &faultyTier{Tier: inner, read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
-				fresh, err := inner.Read(ctx, q)
-				if v, ok := old[q.Path]; ok && trigger() {
-					v.Zxid = fresh.Zxid
-					return v, nil
-				}
-				if err == nil && q.Want == tiers.WantData {
-					old[q.Path] = fresh
-				}
-				return fresh, err
-			}}
+			return &faultyTier{Tier: inner,
+				read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
+					fresh, err := inner.Read(ctx, q)
+					if v, ok := old[q.Path]; ok && trigger() {
+						v.Zxid = fresh.Zxid
+						return v, nil
+					}
+					if err == nil && q.Want == tiers.WantData {
+						old[q.Path] = fresh
+					}
+					return fresh, err
+				}}
 		},
 		"a write that is applied twice": func(inner tiers.Tier) tiers.Tier {
 			trigger := everySeventh()
-			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				p := inner.Submit(ctx, txn)
-				if trigger() {
-					return inner.Submit(ctx, txn)
-				}
-				return p
-			}}
+			return &faultyTier{Tier: inner,
+				submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+					p := inner.Submit(ctx, txn)
+					if trigger() {
+						return inner.Submit(ctx, txn)
+					}
+					return p
+				}}
 		},
 		"a lost write": func(inner tiers.Tier) tiers.Tier {
 			trigger := everySeventh()
-			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				p := inner.Submit(ctx, txn)
-				if _, err, _ := p.Result(); err == nil && txn.Ops[0].Kind == tiers.OpCreate && trigger() {
-					inner.Submit(ctx, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: txn.Ops[0].Path, Version: tiers.AnyVersion}}})
-				}
-				return p
-			}}
+			return &faultyTier{Tier: inner,
+				submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+					p := inner.Submit(ctx, txn)
+					if _, err, _ := p.Result(); err == nil && txn.Ops[0].Kind == tiers.OpCreate &&
+						trigger() {
+						inner.Submit(ctx,
+							tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: txn.Ops[0].Path,
+								Version: tiers.AnyVersion}}})
+					}
+					return p
+				}}
 		},
 		"a reused zxid": func(inner tiers.Tier) tiers.Tier {
 			trigger := everySeventh()
-			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				r, err := inner.Submit(ctx, txn).Wait(ctx)
-				if err == nil && trigger() {
-					r.Zxid--
-				}
-				return tiers.Completed(r, err)
-			}}
+			return &faultyTier{Tier: inner,
+				submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+					r, err := inner.Submit(ctx, txn).Wait(ctx)
+					if err == nil && trigger() {
+						r.Zxid--
+					}
+					return tiers.Completed(r, err)
+				}}
 		},
 		"an ignored version condition": func(inner tiers.Tier) tiers.Tier {
-			return &faultyTier{Tier: inner, submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
-				modified := txn
-				if txn.Ops[0].Kind == tiers.OpSetData {
-					op := txn.Ops[0]
-					op.Version = tiers.AnyVersion
-					modified.Ops = []tiers.Op{op}
-				}
-				return inner.Submit(ctx, modified)
-			}}
+			return &faultyTier{Tier: inner,
+				submit: func(ctx context.Context, inner tiers.Tier, txn tiers.Txn) *tiers.Pending {
+					modified := txn
+					if txn.Ops[0].Kind == tiers.OpSetData {
+						op := txn.Ops[0]
+						op.Version = tiers.AnyVersion
+						modified.Ops = []tiers.Op{op}
+					}
+					return inner.Submit(ctx, modified)
+				}}
 		},
 		"a lost event": func(inner tiers.Tier) tiers.Tier {
-			return &faultyTier{Tier: inner, read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
-				watched := q.Watch != nil
-				q.Watch = nil
-				v, err := inner.Read(ctx, q)
-				v.Armed = watched && err == nil
-				return v, err
-			}}
+			return &faultyTier{Tier: inner,
+				read: func(ctx context.Context, inner tiers.Tier, q tiers.Query) (tiers.View, error) {
+					watched := q.Watch != nil
+					q.Watch = nil
+					v, err := inner.Read(ctx, q)
+					v.Armed = watched && err == nil
+					return v, err
+				}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -246,8 +260,10 @@ func TestLinearizabilityCheckDetectsStaleRead(t *testing.T) {
 	rec := New()
 	c := rec.Client("c1", "m1", nil)
 	txn := func(kind tiers.OpKind, data string, z tiers.Zxid, version int32, err error) {
-		o := c.call(&tiers.Txn{Ops: []tiers.Op{{Kind: kind, Path: "/x", Data: []byte(data), Version: tiers.AnyVersion}}}, nil, false)
-		o.complete(z, []tiers.Result{{Path: "/x", Stat: tiers.Stat{Czxid: 1, Mzxid: z, Version: version}}}, tiers.View{}, err)
+		o := c.call(&tiers.Txn{Ops: []tiers.Op{{Kind: kind, Path: "/x", Data: []byte(data),
+			Version: tiers.AnyVersion}}}, nil, false)
+		o.complete(z, []tiers.Result{{Path: "/x",
+			Stat: tiers.Stat{Czxid: 1, Mzxid: z, Version: version}}}, tiers.View{}, err)
 	}
 	get := func(data string, version int32) {
 		o := c.call(nil, &tiers.Query{Path: "/x", Want: tiers.WantData}, false)

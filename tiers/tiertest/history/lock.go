@@ -70,7 +70,8 @@ func (h *history) checkLocks() error {
 		var highest, exclusive *grant
 		for i, g := range gs {
 			if other := tokens[g.token]; other != nil {
-				return h.violation("token reuse", g.from, nil, "lock %s: %s and %s have the same fencing token %d", lock,
+				return h.violation("token reuse", g.from, nil,
+					"lock %s: %s and %s have the same fencing token %d", lock,
 					other.client, g.client, g.token)
 			}
 			tokens[g.token] = g

@@ -54,7 +54,8 @@ func (h *history) checkZxids() error {
 	for _, o := range h.ops {
 		if o.outcome == OK && o.txn != nil && len(o.txn.Ops) > 0 {
 			if other := txns[o.zxid]; other != nil {
-				return h.violation("zxid reuse", o.done, ops(other, o), "two transactions have the same zxid %v",
+				return h.violation("zxid reuse", o.done, ops(other, o),
+					"two transactions have the same zxid %v",
 					o.zxid)
 			}
 			txns[o.zxid] = o
@@ -308,7 +309,8 @@ func (h *history) checkChains() error {
 				(f.version < last.version || int(f.version-last.version) > spare) &&
 				!h.ephemeral[path] && h.mayHave(tiers.OpDelete, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
-					"a delete of %s that expected version %d succeeded at zxid %v, but the version was %d", path, f.version,
+					"a delete of %s that expected version %d succeeded at zxid %v, but the version was %d",
+					path, f.version,
 					f.zxid, last.version)
 			case f.change == written && exists && last.czxid == f.czxid:
 				missing := int(f.version - last.version - 1)

@@ -70,7 +70,8 @@ func (h *history) checkView(
 	f := h.at(path, z)
 	switch {
 	case stat.Mzxid > z || stat.Czxid > z:
-		return h.violation("commit order", h.doneOf(o), ops(o), "%s %s with zxid %v, which is later than the read's zxid %v",
+		return h.violation("commit order", h.doneOf(o), ops(o),
+			"%s %s with zxid %v, which is later than the read's zxid %v",
 			describeSource(o), path, stat.Mzxid, z)
 	case f == nil || f.zxid != stat.Mzxid || f.change == deleted:
 		var zxid tiers.Zxid
@@ -114,7 +115,8 @@ func (h *history) checkRefusal(o *Op, op *tiers.Op) error {
 		return nil
 	case errors.Is(o.err, tiers.ErrNodeExists) && op.Kind == tiers.OpCreate && !exists &&
 		h.mayHave(tiers.OpCreate, op.Path, before) == 0:
-		return h.violation("wrong refusal", o.done, ops(o), "ErrNodeExists for %s, which did not exist at %v", op.Path,
+		return h.violation("wrong refusal", o.done, ops(o),
+			"ErrNodeExists for %s, which did not exist at %v", op.Path,
 			o.zxid)
 	case errors.Is(o.err, tiers.ErrNoNode) && op.Kind != tiers.OpCreate:
 		return h.checkMissing(o, op.Path, o.zxid)

@@ -87,7 +87,8 @@ func (h *history) checkExpiry() error {
 		switch {
 		case s.closed:
 		case s.early > 0:
-			return h.violation("early expiry", s.ended[0], nil, "session %v (timeout %v, last confirmed renewal at %v) expired %v too early",
+			return h.violation("early expiry", s.ended[0], nil,
+				"session %v (timeout %v, last confirmed renewal at %v) expired %v too early",
 				id, s.timeout, s.renewed, s.early)
 		case h.options.ExpiryBound > 0 && len(s.ended) > 0 && s.late > h.options.ExpiryBound:
 			return h.violation("late expiry", s.ended[0], nil,
@@ -97,7 +98,8 @@ func (h *history) checkExpiry() error {
 		case h.options.ExpiryBound > 0 && len(s.ended) == 0 && s.timeout > 0 &&
 			h.end.at-s.touched.at-s.timeout > h.options.ExpiryBound:
 			return h.violation("late expiry", h.end, nil,
-				"session %v has not expired, although its last heartbeat was at %v and its timeout is %v", id,
+				"session %v has not expired, although its last heartbeat was at %v and its timeout is %v",
+				id,
 				s.touched.at, s.timeout)
 		}
 	}
@@ -127,14 +129,16 @@ func (h *history) checkSessions() error {
 				// The next loop covers writes that had already completed.
 				if last != nil && o.zxid < last.zxid && o.called.seq < last.done.seq {
 					return h.violation("overtaken write", o.done, ops(last, o),
-						"session %v read at zxid %v after submitting a transaction that was applied at zxid %v", id,
+						"session %v read at zxid %v after submitting a transaction that was applied at zxid %v",
+						id,
 						o.zxid, last.zxid)
 				}
 				continue
 			}
 			if last != nil && last.zxid >= o.zxid {
 				return h.violation("session order", o.done, ops(last, o),
-					"session %v: a later transaction was applied at zxid %v, before an earlier one at zxid %v", id, o.zxid,
+					"session %v: a later transaction was applied at zxid %v, before an earlier one at zxid %v",
+					id, o.zxid,
 					last.zxid)
 			}
 			byClient[o.client] = o

@@ -15,9 +15,15 @@ func TestEarlyAndLateExpiryAreDetected(t *testing.T) {
 		run  func(r *Recorder)
 		want string
 	}{
-		"in time":      {func(r *Recorder) { <-time.After(11 * time.Second); r.SessionEnded(1) }, ""},
-		"early":        {func(r *Recorder) { <-time.After(9 * time.Second); r.SessionEnded(1) }, "early expiry"},
-		"late":         {func(r *Recorder) { <-time.After(13 * time.Second); r.SessionEnded(1) }, "late expiry"},
+		"in time": {func(r *Recorder) { <-time.After(11 * time.Second); r.SessionEnded(1) }, ""},
+		"early": {func(r *Recorder) {
+			<-time.After(9 * time.Second)
+			r.SessionEnded(1)
+		}, "early expiry"},
+		"late": {func(r *Recorder) {
+			<-time.After(13 * time.Second)
+			r.SessionEnded(1)
+		}, "late expiry"},
 		"never":        {func(r *Recorder) { <-time.After(13 * time.Second) }, "late expiry"},
 		"closed early": {func(r *Recorder) { r.SessionClosed(1); r.SessionEnded(1) }, ""},
 		"renewed": {func(r *Recorder) {
@@ -56,15 +62,22 @@ func TestSessionOrderViolationsAreDetected(t *testing.T) {
 		c.call(&tiers.Txn{Session: 7}, nil, false).complete(z, nil, tiers.View{}, nil)
 	}
 	get := func(c *Client, z tiers.Zxid) {
-		c.call(nil, &tiers.Query{Path: "/x", Want: tiers.WantNothing, Session: 7}, true).complete(z, nil, tiers.View{}, nil)
+		c.call(nil, &tiers.Query{Path: "/x", Want: tiers.WantNothing, Session: 7}, true).complete(z,
+			nil, tiers.View{}, nil)
 	}
 	for name, test := range map[string]struct {
 		run  func(a, b *Client)
 		want string
 	}{
-		"in order":                        {func(a, b *Client) { do(a, 1); get(a, 1); get(b, 3); do(b, 4) }, ""},
+		"in order": {func(a, b *Client) {
+			do(a, 1)
+			get(a, 1)
+			get(b, 3)
+			do(b, 4)
+		}, ""},
 		"read misses the session's write": {func(a, b *Client) { do(a, 2); get(a, 1) }, "back in time"},
-		"older zxid after a failover":     {func(a, b *Client) { get(a, 5); get(b, 4) }, "back in time"},
+		"older zxid after a failover": {func(a, b *Client) { get(a, 5); get(b, 4) },
+			"back in time"},
 		"read overtakes a write": {func(a, b *Client) {
 			write := a.call(&tiers.Txn{Session: 7}, nil, false)
 			get(a, 1)

@@ -188,7 +188,8 @@ func (h *history) checkWatches() error {
 	for _, s := range h.events {
 		if before := delivered[s.observer]; len(before) > 0 &&
 			before[len(before)-1].event.Zxid > s.event.Zxid {
-			return h.violation("watch order", s.when, nil, "%s received an event for zxid %v after one for zxid %v",
+			return h.violation("watch order", s.when, nil,
+				"%s received an event for zxid %v after one for zxid %v",
 				s.observer.client.name, s.event.Zxid, before[len(before)-1].event.Zxid)
 		}
 		delivered[s.observer] = append(delivered[s.observer], s)
@@ -239,7 +240,8 @@ func (h *history) checkWatches() error {
 				break
 			}
 			if o.done.seq > a.from.seq && h.mustHaveNotified(a, change, o.zxid) {
-				return h.violation("late watch", o.done, nil, "%s set a watch on %s at zxid %v, and the znode changed at zxid %v, but the client read at zxid %v before it received the event",
+				return h.violation("late watch", o.done, nil,
+					"%s set a watch on %s at zxid %v, and the znode changed at zxid %v, but the client read at zxid %v before it received the event",
 					a.client.name, a.path, a.zxid, change, o.zxid)
 			}
 		}

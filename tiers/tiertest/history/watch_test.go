@@ -26,9 +26,20 @@ func TestWatchViolationsAreDetected(t *testing.T) {
 			t.notify(tiers.NodeDeleted, 5, "/x")
 			t.a.syncs(5)
 		}, ""},
-		"missing data event":     {func(t *builder) { t.a.create(1, "/x", "a"); t.watches(data, 1, "/x", x); t.b.set(2, 1, "/x", "b", 0) }, "lost watch"},
-		"missing create event":   {func(t *builder) { t.watches(data, 0, "/x", tiers.Stat{}); t.b.create(1, "/x", "a") }, "lost watch"},
-		"missing children event": {func(t *builder) { t.a.create(1, "/x", "a"); t.watches(children, 1, "/x", x); t.b.create(2, "/x/y", "") }, "lost watch"},
+		"missing data event": {func(t *builder) {
+			t.a.create(1, "/x", "a")
+			t.watches(data, 1, "/x", x)
+			t.b.set(2, 1, "/x", "b", 0)
+		}, "lost watch"},
+		"missing create event": {func(t *builder) {
+			t.watches(data, 0, "/x", tiers.Stat{})
+			t.b.create(1, "/x", "a")
+		}, "lost watch"},
+		"missing children event": {func(t *builder) {
+			t.a.create(1, "/x", "a")
+			t.watches(children, 1, "/x", x)
+			t.b.create(2, "/x/y", "")
+		}, "lost watch"},
 		"snapshot skips a create and a delete": {func(t *builder) {
 			t.watches(data, 0, "/x", tiers.Stat{})
 			t.b.create(1, "/x", "a")
@@ -104,7 +115,12 @@ func TestWatchViolationsAreDetected(t *testing.T) {
 		}, "told unasked"},
 	})
 	// The final state can reveal unrecorded changes. Here a child was created and deleted.
-	checkScenarios(t, Options{Final: map[string]Znode{"/x": {[]byte("a"), tiers.Stat{Czxid: 1, Mzxid: 1, Pzxid: 3}}}, FinalZxid: 3}, map[string]scenario{
-		"missing event for an unrecorded change": {func(t *builder) { t.a.create(1, "/x", "a"); t.watches(children, 1, "/x", x) }, "lost watch"},
-	})
+	checkScenarios(t,
+		Options{Final: map[string]Znode{"/x": {[]byte("a"),
+			tiers.Stat{Czxid: 1, Mzxid: 1, Pzxid: 3}}}, FinalZxid: 3}, map[string]scenario{
+			"missing event for an unrecorded change": {func(t *builder) {
+				t.a.create(1, "/x", "a")
+				t.watches(children, 1, "/x", x)
+			}, "lost watch"},
+		})
 }

@@ -11,7 +11,8 @@ import (
 )
 
 func create(path string, mode tiers.CreateMode) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(path), Mode: mode, ACL: tiers.OpenACL}
+	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(path), Mode: mode,
+		ACL: tiers.OpenACL}
 }
 
 func exists(t *testing.T, tier tiers.Tier, path string) bool {
@@ -45,7 +46,8 @@ func TestSessionIsLocalUntilItsFirstEphemeral(t *testing.T) {
 	}
 	do := func(op tiers.Op) {
 		t.Helper()
-		if _, err := tiers.Do(t.Context(), s.Tier(), tiers.Txn{Session: l.ID, Ops: []tiers.Op{op}}); err != nil {
+		if _, err := tiers.Do(t.Context(), s.Tier(),
+			tiers.Txn{Session: l.ID, Ops: []tiers.Op{op}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -64,7 +66,8 @@ func TestSessionIsLocalUntilItsFirstEphemeral(t *testing.T) {
 	if exists(t, tree, "/a/e") || exists(t, tree, "/a/f") || !exists(t, tree, "/a") {
 		t.Error("Close must delete the session's ephemerals and nothing else")
 	}
-	_, err = tiers.Do(t.Context(), s.Tier(), tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/b", tiers.Persistent)}})
+	_, err = tiers.Do(t.Context(), s.Tier(),
+		tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/b", tiers.Persistent)}})
 	if !errors.Is(err, tiers.ErrSessionExpired) {
 		t.Errorf("transaction after Close = %v, want ErrSessionExpired", err)
 	}
@@ -78,7 +81,8 @@ func TestSessionExpiresOneTimeoutAfterLastTouch(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := tiers.Do(t.Context(), s.Tier(), tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/e", tiers.Ephemeral)}}); err != nil {
+		if _, err := tiers.Do(t.Context(), s.Tier(),
+			tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/e", tiers.Ephemeral)}}); err != nil {
 			t.Fatal(err)
 		}
 		for range 5 {
@@ -95,7 +99,8 @@ func TestSessionExpiresOneTimeoutAfterLastTouch(t *testing.T) {
 		if exists(t, tree, "/e") {
 			t.Error("the ephemeral outlives its session")
 		}
-		if _, err := s.Attach(t.Context(), l.ID, l.Password[:], time.Second, func(error) {}); !errors.Is(err, tiers.ErrSessionExpired) {
+		if _, err := s.Attach(t.Context(), l.ID, l.Password[:], time.Second,
+			func(error) {}); !errors.Is(err, tiers.ErrSessionExpired) {
 			t.Errorf("Attach() after expiry = %v, want ErrSessionExpired", err)
 		}
 	})
@@ -109,17 +114,21 @@ func TestAttachDisplacesPreviousHolder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := tiers.Do(t.Context(), s.Tier(), tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/e", tiers.Ephemeral)}}); err != nil {
+		if _, err := tiers.Do(t.Context(), s.Tier(),
+			tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/e", tiers.Ephemeral)}}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Attach(t.Context(), l.ID, make([]byte, 16), time.Second, func(error) {}); !errors.Is(err, tiers.ErrBadPassword) {
+		if _, err := s.Attach(t.Context(), l.ID, make([]byte, 16), time.Second,
+			func(error) {}); !errors.Is(err, tiers.ErrBadPassword) {
 			t.Errorf("Attach() with a wrong password = %v, want ErrBadPassword", err)
 		}
 		synctest.Wait()
 		if len(lost) != 0 {
 			t.Error("an Attach with a wrong password displaced the holder")
 		}
-		reattached, err := s.Attach(t.Context(), l.ID, l.Password[:], 10*time.Second, func(error) { t.Error("the new holder lost the session") })
+		reattached, err := s.Attach(t.Context(), l.ID, l.Password[:], 10*time.Second, func(error) {
+			t.Error("the new holder lost the session")
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -146,11 +155,14 @@ func TestAttachDisplacesPreviousHolder(t *testing.T) {
 func TestDetachedSessionLivesForItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tree, s := newSessionTable(t)
-		l, err := s.Open(t.Context(), 4*time.Second, func(error) { t.Error("a detached holder was notified") })
+		l, err := s.Open(t.Context(), 4*time.Second, func(error) {
+			t.Error("a detached holder was notified")
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := tiers.Do(t.Context(), s.Tier(), tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/e", tiers.Ephemeral)}}); err != nil {
+		if _, err := tiers.Do(t.Context(), s.Tier(),
+			tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/e", tiers.Ephemeral)}}); err != nil {
 			t.Fatal(err)
 		}
 		s.Detach(l)
@@ -167,7 +179,8 @@ func TestDetachedSessionLivesForItsTimeout(t *testing.T) {
 }
 
 func TestUnsupportedOpsAndMountDeletionAreRejected(t *testing.T) {
-	tier := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "small", Ephemeral: true}, Mounts: []string{"/services"}})
+	tier := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "small", Ephemeral: true},
+		Mounts: []string{"/services"}})
 	defer tier.Close()
 	ok := create("/services/a", tiers.Persistent)
 	closed := []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Identity{Scheme: "world", ID: "anyone"}}}
@@ -176,16 +189,21 @@ func TestUnsupportedOpsAndMountDeletionAreRejected(t *testing.T) {
 		"sequential":  {create("/services/a", tiers.PersistentSequential)},
 		"container":   {create("/services/a", tiers.Container)},
 		"ACL":         {{Kind: tiers.OpCreate, Path: "/services/a", ACL: closed}},
-		"setACL":      {{Kind: tiers.OpSetACL, Path: "/services", ACL: closed, Version: tiers.AnyVersion}},
+		"setACL": {{Kind: tiers.OpSetACL, Path: "/services", ACL: closed,
+			Version: tiers.AnyVersion}},
 		"conditional": {{Kind: tiers.OpSetData, Path: "/services", Version: 0}},
 		"check":       {{Kind: tiers.OpCheck, Path: "/services", Version: tiers.AnyVersion}},
 	} {
 		r, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: ops})
-		if ce := (*tiers.ContractError)(nil); !errors.As(err, &ce) || ce.Tier != "small" || len(r.Results) != len(ops) {
-			t.Errorf("%s: Do() = %v with %d results, want a ContractError and one result per op", name, err, len(r.Results))
+		if ce := (*tiers.ContractError)(nil); !errors.As(err, &ce) || ce.Tier != "small" ||
+			len(r.Results) != len(ops) {
+			t.Errorf("%s: Do() = %v with %d results, want a ContractError and one result per op",
+				name, err, len(r.Results))
 		}
 	}
-	_, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/services", Version: tiers.AnyVersion}}})
+	_, err := tiers.Do(t.Context(), tier,
+		tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/services",
+			Version: tiers.AnyVersion}}})
 	if !errors.Is(err, tiers.ErrBadArguments) {
 		t.Errorf("deleting the mount = %v, want ErrBadArguments", err)
 	}
@@ -200,7 +218,8 @@ func TestHoldDelaysRequestsAndKeepsOrder(t *testing.T) {
 	release := tier.Hold()
 	w := tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{create("/a", tiers.Persistent)}})
 	r := tier.Follow(t.Context(), tiers.Query{Path: "/a", Want: tiers.WantData}, w)
-	d := tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/a", Version: tiers.AnyVersion}}})
+	d := tier.Submit(t.Context(),
+		tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/a", Version: tiers.AnyVersion}}})
 	for _, p := range []*tiers.Pending{w, r, d} {
 		if _, _, done := p.Result(); done {
 			t.Error("a request completed while the tier was held")
@@ -220,7 +239,9 @@ func TestHoldDelaysRequestsAndKeepsOrder(t *testing.T) {
 func TestUnavailableOrClosedTierRejectsRequests(t *testing.T) {
 	tier := memtier.New(memtier.Options{})
 	tier.SetUnavailable(tiers.ErrUnavailable)
-	if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{create("/a", tiers.Persistent)}}); !errors.Is(err, tiers.ErrUnavailable) {
+	if _, err := tiers.Do(t.Context(), tier,
+		tiers.Txn{Ops: []tiers.Op{create("/a", tiers.Persistent)}}); !errors.Is(err,
+		tiers.ErrUnavailable) {
 		t.Errorf("Do() = %v, want ErrUnavailable", err)
 	}
 	if _, err := tier.Read(t.Context(), tiers.Query{Path: "/"}); !errors.Is(err, tiers.ErrUnavailable) {

@@ -54,8 +54,10 @@ func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 		for _, identity := range [][]tiers.Identity{nil, all} {
 			_, err := a.Read(t.Context(), tiers.Query{Path: "/x509", Want: tiers.WantData,
 				Caller: identity})
-			if (identity == nil) != (err == nil) || identity != nil && !errors.Is(err, tiers.ErrNoAuth) {
-				t.Errorf("Read() as %v = %v, want success only without a caller (otherwise ErrNoAuth)", identity, err)
+			if (identity == nil) != (err == nil) ||
+				identity != nil && !errors.Is(err, tiers.ErrNoAuth) {
+				t.Errorf("Read() as %v = %v, want success only without a caller (otherwise ErrNoAuth)",
+					identity, err)
 			}
 		}
 		lease, err := a.Sessions().Open(t.Context(), time.Minute, func(error) {})
@@ -84,7 +86,8 @@ func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 			if _, err := c.client.rpc.roundTrip(t.Context(), l, protocol.KindOutcome, q,
 				&o); err != nil ||
 				!errors.Is(o.Err.Decode(), c.want) {
-				t.Errorf("outcome query with password %q = %v, %v; want nil, %v", c.password, err, o.Err.Decode(), c.want)
+				t.Errorf("outcome query with password %q = %v, %v; want nil, %v",
+					c.password, err, o.Err.Decode(), c.want)
 			}
 		}
 	})
@@ -138,7 +141,8 @@ func TestEventsAreFilteredByACL(t *testing.T) {
 			select {
 			case ev := <-watcher.events:
 				if !c.delivered || ev.Path != c.path || len(ev.ACL) != c.aclEntries {
-					t.Errorf("%s: got event %+v, want delivered = %v with %d ACL entries", c.path, ev, c.delivered, c.aclEntries)
+					t.Errorf("%s: got event %+v, want delivered = %v with %d ACL entries",
+						c.path, ev, c.delivered, c.aclEntries)
 				}
 			default:
 				if c.delivered {

@@ -56,7 +56,8 @@ func TestChunksAreReadFromFollowers(t *testing.T) {
 			t.Helper()
 			synctest.Wait()
 			if n, agents := h.connections(); n != connections || agents != 1 {
-				t.Errorf("%s: got %d connections from %d agents, want %d from 1", when, n, agents, connections)
+				t.Errorf("%s: got %d connections from %d agents, want %d from 1",
+					when, n, agents, connections)
 			}
 			if len(reads) > 0 && reads[0][0] > 0 {
 				t.Errorf("%s: reads per member = %v, want none on the leader (index 0)", when,

@@ -198,7 +198,8 @@ func TestStalenessIncludesTransitTime(t *testing.T) {
 				t.Errorf("Read() = staleness %v, %v; want at least 100ms", v.Staleness, err)
 			}
 			if bound > 0 && !errors.Is(err, tiers.ErrStale) {
-				t.Errorf("MaxStaleness %v: Read() = staleness %v, %v; want ErrStale", bound, v.Staleness, err)
+				t.Errorf("MaxStaleness %v: Read() = staleness %v, %v; want ErrStale",
+					bound, v.Staleness, err)
 			}
 			if _, err = c.Read(t.Context(), tiers.Query{Path: "/", Fresh: true}); err != nil {
 				t.Errorf("Read() with Fresh = %v, want nil", err)
@@ -219,7 +220,9 @@ func (c *eventCounter) Notify(tiers.Event) { c.Add(1) }
 func TestFailoverPreservesWritesSessionsAndWatches(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { runFailoverWorkload(t, rand.New(rand.NewPCG(seed, 1))) })
+			synctest.Test(t, func(t *testing.T) {
+				runFailoverWorkload(t, rand.New(rand.NewPCG(seed, 1)))
+			})
 		})
 	}
 }
@@ -396,7 +399,8 @@ func TestSessionSurvivesSilentMember(t *testing.T) {
 		started := time.Now()
 		v, err := c.Read(t.Context(), tiers.Query{Path: "/mine"})
 		if err != nil || v.Stat.EphemeralOwner != lease.ID || c.Member() == previous {
-			t.Errorf("Read() on %s (previously %s) = %+v, %v; want the ephemeral from another member", c.Member(), previous, v.Stat, err)
+			t.Errorf("Read() on %s (previously %s) = %+v, %v; want the ephemeral from another member",
+				c.Member(), previous, v.Stat, err)
 		}
 		if took := time.Since(started); took > 3*time.Second {
 			t.Errorf("failover took %v, want at most 3s", took)

@@ -33,7 +33,8 @@ func TestSettledGetNeverReturnsLaterValue(t *testing.T) {
 				host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
 				h.net.Down(host)
 				set := tiers.Op{Kind: tiers.OpSetData, Path: changed, Version: tiers.AnyVersion}
-				if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{set}}); err != nil {
+				if _, err := tiers.Do(t.Context(), h.Tier,
+					tiers.Txn{Ops: []tiers.Op{set}}); err != nil {
 					t.Fatal(err)
 				}
 				if r, err = p.Wait(t.Context()); !errors.Is(err, want) {

@@ -18,7 +18,8 @@ func TestHeartbeatsAreSentTogether(t *testing.T) {
 				wait := x.delay()
 				if wait <= 0 || wait > maxHeartbeatDelay ||
 					wait > max(timeout/50, minHeartbeatDelay) {
-					t.Errorf("timeout %v: delay() = %v, want positive and within the heartbeat bounds", timeout, wait)
+					t.Errorf("timeout %v: delay() = %v, want positive and within the heartbeat bounds",
+						timeout, wait)
 				}
 				at[time.Now().Add(wait)] = true
 				<-time.After(time.Millisecond)

@@ -41,7 +41,8 @@ func TestMissedDeletionIsReportedAfterReconnect(t *testing.T) {
 		}
 		h.start(0)
 		if ev := <-events; ev.Type != tiers.NodeDeleted || ev.Zxid < created.Zxid {
-			t.Errorf("event = %v at zxid %v, want NodeDeleted at %v or later", ev.Type, ev.Zxid, created.Zxid)
+			t.Errorf("event = %v at zxid %v, want NodeDeleted at %v or later",
+				ev.Type, ev.Zxid, created.Zxid)
 		}
 	})
 }
@@ -152,7 +153,8 @@ func TestSessionIsReclaimedOnlyFromOwnLateAttach(t *testing.T) {
 			t.Errorf("holders after the late attach = %d, want 1 and no session loss", h.holders())
 		}
 		if attachElsewhere(); len(lost) != 1 || h.holders() != 0 {
-			t.Errorf("holders after another client attached = %d, want 0 and one session loss", h.holders())
+			t.Errorf("holders after another client attached = %d, want 0 and one session loss",
+				h.holders())
 		}
 	})
 }

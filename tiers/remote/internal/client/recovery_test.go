@@ -56,7 +56,8 @@ func TestSettledWriteReportsItsOwnVersion(t *testing.T) {
 				otherWrite.Version = got.Version
 				_, err = tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{otherWrite}})
 				if !errors.Is(err, tiers.ErrBadVersion) {
-					t.Errorf("write conditional on version %d = %v, want ErrBadVersion", got.Version, err)
+					t.Errorf("write conditional on version %d = %v, want ErrBadVersion",
+						got.Version, err)
 				}
 			})
 		})

@@ -38,7 +38,8 @@ func TestTryFailsImmediatelyWithoutMember(t *testing.T) {
 			t.Errorf("Read() = %v after %v, want ErrUnavailable within 1s", err, took)
 		}
 		if c.Contract("/a/b") != strong || c.Contract("/b").Tier != "x" {
-			t.Errorf("offline contracts = %+v, %+v; want the configured ones", c.Contract("/a/b"), c.Contract("/b"))
+			t.Errorf("offline contracts = %+v, %+v; want the configured ones",
+				c.Contract("/a/b"), c.Contract("/b"))
 		}
 		h.start(0)
 		if err := c.Ready(t.Context()); err != nil {
@@ -120,7 +121,8 @@ func TestAdoptionResetsZxid(t *testing.T) {
 		_, err := c.Read(t.Context(), tiers.Query{Path: "/"})
 		now, _ := c.Whereabouts()
 		if err != nil || c.Zxid() >= before || name != "house" || now != "other" {
-			t.Errorf("Read() = %v, zxid %v in cluster %q after %v in %q; want a lower zxid in the new cluster", err, c.Zxid(), now, before, name)
+			t.Errorf("Read() = %v, zxid %v in cluster %q after %v in %q; want a lower zxid in the new cluster",
+				err, c.Zxid(), now, before, name)
 		}
 	})
 }

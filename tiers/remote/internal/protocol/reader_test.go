@@ -82,6 +82,7 @@ func TestReaderReturnsToIdleBuffer(t *testing.T) {
 		}
 	}
 	if _, err := in.next(8); !errors.Is(err, io.EOF) || from.size != ServerBuffer {
-		t.Errorf("idle read used a %d-byte buffer and returned %v, want ServerBuffer and EOF", from.size, err)
+		t.Errorf("idle read used a %d-byte buffer and returned %v, want ServerBuffer and EOF",
+			from.size, err)
 	}
 }
