@@ -39,7 +39,7 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	// changes to all the path's records, so that different states after the same deletion get
 	// different clocks.
 	last, steps := uint64(0), uint64(0)
-	consider := func(r *Record) {
+	visit := func(r *Record) {
 		steps += r.steps()
 		switch {
 		case r == s.Record:
@@ -51,9 +51,9 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 			last = max(last, r.Changed)
 		}
 	}
-	consider(top)
+	visit(top)
 	for _, r := range others {
-		consider(r)
+		visit(r)
 	}
 	last += steps
 	s.Created, s.Changed = last, last
