@@ -11,27 +11,27 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// slowTable opens sessions when there is a member.
+// slowTable blocks Open until ready is closed.
 type slowTable struct {
-	table
-	member chan struct{}
+	fakeTable
+	ready chan struct{}
 }
 
 func (x *slowTable) Open(
-	ctx context.Context, timeout time.Duration, cut func(error),
+	ctx context.Context, timeout time.Duration, disconnect func(error),
 ) (tiers.Lease, error) {
 	select {
-	case <-x.member:
-		return x.table.Open(ctx, timeout, cut)
+	case <-x.ready:
+		return x.fakeTable.Open(ctx, timeout, disconnect)
 	case <-ctx.Done():
 		return tiers.Lease{}, context.Cause(ctx)
 	}
 }
 
-// Who waits for the session that somebody else opens waits no longer than its context lasts.
-func TestSharedEndsWithItsCaller(t *testing.T) {
+// A caller that waits for another caller's Open returns when its own context ends.
+func TestSharedReturnsWhenCallerContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &slowTable{member: make(chan struct{})}
+		x := &slowTable{ready: make(chan struct{})}
 		k := NewKeeper("the test", nil, x, slog.New(slog.DiscardHandler))
 		first := make(chan *Session, 1)
 		go func() {
@@ -44,15 +44,15 @@ func TestSharedEndsWithItsCaller(t *testing.T) {
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		begun := time.Now()
+		start := time.Now()
 		_, err := k.Shared(ctx, 10*time.Second)
-		if took := time.Since(begun); !errors.Is(err, context.DeadlineExceeded) ||
+		if took := time.Since(start); !errors.Is(err, context.DeadlineExceeded) ||
 			took != time.Second {
-			t.Errorf("after %v: %v", took, err)
+			t.Errorf("Shared() returned after %v with %v, want DeadlineExceeded after 1s", took, err)
 		}
-		close(x.member)
+		close(x.ready)
 		if s, err := k.Shared(t.Context(), 10*time.Second); err != nil || s != <-first {
-			t.Errorf("another session: %v, %v", s, err)
+			t.Errorf("Shared() = %v, %v; want the first caller's session", s, err)
 		}
 		k.Close(t.Context(), false)
 	})

@@ -12,63 +12,63 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// table is a session table with one session, whose renewals the test decides.
-type table struct {
+// fakeTable is a session table with one session, whose renewals the test controls.
+type fakeTable struct {
 	tiers.Sessions
-	mu       sync.Mutex
-	cut      func(error)
-	safe     time.Time // guarded by mu
-	touched  int       // guarded by mu
-	detached bool      // guarded by mu
-	closed   error     // what Close answers
+	mu         sync.Mutex
+	disconnect func(error)
+	safe       time.Time // guarded by mu
+	touched    int       // guarded by mu
+	detached   bool      // guarded by mu
+	closeErr   error     // returned by Close
 }
 
-func (x *table) Open(
-	_ context.Context, timeout time.Duration, cut func(error),
+func (x *fakeTable) Open(
+	_ context.Context, timeout time.Duration, disconnect func(error),
 ) (tiers.Lease, error) {
-	x.cut = cut
+	x.disconnect = disconnect
 	return tiers.Lease{ID: 5, Timeout: timeout}, nil
 }
 
-func (x *table) SafeUntil(tiers.SessionID) time.Time {
+func (x *fakeTable) SafeUntil(tiers.SessionID) time.Time {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.safe
 }
 
-func (x *table) setSafe(at time.Time) {
+func (x *fakeTable) setSafe(at time.Time) {
 	x.mu.Lock()
 	x.safe = at
 	x.mu.Unlock()
 }
 
-func (x *table) Touch(tiers.SessionID) {
+func (x *fakeTable) Touch(tiers.SessionID) {
 	x.mu.Lock()
 	x.touched++
 	x.mu.Unlock()
 }
 
-func (x *table) touches() int {
+func (x *fakeTable) touches() int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.touched
 }
 
-func (x *table) Detach(tiers.Lease) {
+func (x *fakeTable) Detach(tiers.Lease) {
 	x.mu.Lock()
 	x.detached = true
 	x.mu.Unlock()
 }
 
-func (x *table) Close(context.Context, tiers.Lease) *tiers.Pending {
-	return tiers.Completed(tiers.Receipt{}, x.closed)
+func (x *fakeTable) Close(context.Context, tiers.Lease) *tiers.Pending {
+	return tiers.Completed(tiers.Receipt{}, x.closeErr)
 }
 
-func inSession(t *testing.T, f func(t *testing.T, x *table, s *Session)) {
+func runWithSession(t *testing.T, f func(t *testing.T, x *fakeTable, s *Session)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		x := new(table)
+		x := new(fakeTable)
 		s, err := Open(t.Context(), nil, x, 10*time.Second)
 		if err != nil {
 			t.Fatal(err)
@@ -80,77 +80,76 @@ func inSession(t *testing.T, f func(t *testing.T, x *table, s *Session)) {
 	})
 }
 
-func TestSessionOwnsNothing(t *testing.T) {
-	inSession(t, func(t *testing.T, x *table, s *Session) {
-		<-time.After(time.Hour) // no renewal is known, and none is needed
+func TestSessionWithoutEphemeralsNeedsNoRenewal(t *testing.T) {
+	runWithSession(t, func(t *testing.T, x *fakeTable, s *Session) {
+		<-time.After(time.Hour)
 		if err := s.Context().Err(); err != nil {
-			t.Errorf("ended: %v", context.Cause(s.Context()))
+			t.Errorf("the session ended with %v, want it alive", context.Cause(s.Context()))
 		}
 		if n := x.touches(); n < 3600/10*3 {
-			t.Errorf("touched %d times in an hour", n)
+			t.Errorf("heartbeats in one hour = %d, want at least three per timeout", n)
 		}
 	})
 }
 
-func TestSessionEndsBeforeItCouldBeEnded(t *testing.T) {
-	inSession(t, func(t *testing.T, x *table, s *Session) {
+func TestContextEndsBeforeUnrenewedSessionCanExpire(t *testing.T) {
+	runWithSession(t, func(t *testing.T, x *fakeTable, s *Session) {
 		for range 20 {
 			x.setSafe(time.Now().Add(10 * time.Second))
 			<-time.After(time.Second)
 		}
 		if s.Context().Err() != nil {
-			t.Fatalf("ended while it was renewed: %v", context.Cause(s.Context()))
+			t.Fatalf("the session ended with %v while it was being renewed", context.Cause(s.Context()))
 		}
-		safe := x.SafeUntil(5) // from now on nobody renews it
+		safe := x.SafeUntil(5) // renewals stop here
 		<-s.Context().Done()
 		if left := time.Until(safe); left < 500*time.Millisecond || left > time.Second {
-			t.Errorf("the context ended %v before the session could", left)
+			t.Errorf("the context ended %v before the deadline, want 500ms to 1s", left)
 		}
 		if cause := context.Cause(s.Context()); !errors.Is(cause, tiers.ErrSessionExpired) {
-			t.Errorf("cause %v", cause)
+			t.Errorf("context cause = %v, want ErrSessionExpired", cause)
 		}
 		synctest.Wait()
 		touched := x.touches()
 		<-time.After(time.Minute)
 		if x.touches() != touched {
-			t.Error("a session that its holder has given up is kept alive")
+			t.Error("heartbeats continued after the context ended")
 		}
 	})
 }
 
-func TestSessionIsCut(t *testing.T) {
-	inSession(t, func(t *testing.T, x *table, s *Session) {
+func TestDisconnectCancelsSessionGoroutines(t *testing.T) {
+	runWithSession(t, func(t *testing.T, x *fakeTable, s *Session) {
 		ran := make(chan error, 1)
 		s.Go(func(ctx context.Context) {
 			<-ctx.Done()
 			ran <- context.Cause(ctx)
 		})
-		x.cut(tiers.ErrSessionExpired)
+		x.disconnect(tiers.ErrSessionExpired)
 		if cause := <-ran; !errors.Is(cause, tiers.ErrSessionExpired) {
-			t.Errorf("cause %v", cause)
+			t.Errorf("context cause = %v, want ErrSessionExpired", cause)
 		}
 	})
 }
 
-func TestSessionClose(t *testing.T) {
-	inSession(t, func(t *testing.T, x *table, s *Session) {
-		x.closed = tiers.ErrUnavailable
+func TestCloseEndsSessionEvenIfTableFails(t *testing.T) {
+	runWithSession(t, func(t *testing.T, x *fakeTable, s *Session) {
+		x.closeErr = tiers.ErrUnavailable
 		if err := s.Close(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("%v", err)
+			t.Errorf("Close() = %v, want ErrUnavailable", err)
 		}
 		if cause := context.Cause(s.Context()); !errors.Is(cause, tiers.ErrClosed) {
-			t.Errorf("cause %v", cause)
+			t.Errorf("context cause = %v, want ErrClosed", cause)
 		}
 		if err := s.Close(t.Context()); err != nil {
-			t.Errorf("again: %v", err)
+			t.Errorf("second Close() = %v, want nil", err)
 		}
-		s.Go(func(context.Context) { t.Error("runs after Close") })
+		s.Go(func(context.Context) { t.Error("Go ran a function after Close") })
 	})
 }
 
-// Close of a session ends with its context, whatever the program still runs in the session.
-func TestSessionCloseIsBounded(t *testing.T) {
-	inSession(t, func(t *testing.T, x *table, s *Session) {
+func TestCloseHonorsDeadlineWhileGoroutineIsStuck(t *testing.T) {
+	runWithSession(t, func(t *testing.T, x *fakeTable, s *Session) {
 		release := make(chan struct{})
 		s.Go(func(context.Context) { <-release })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -160,10 +159,10 @@ func TestSessionCloseIsBounded(t *testing.T) {
 		if took := time.Since(begin); took != time.Second ||
 			!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(),
 			"after its timeout") {
-			t.Errorf("after %v: %v", took, err)
+			t.Errorf("Close() returned after %v with %v, want DeadlineExceeded after 1s", took, err)
 		}
 		if s.Context().Err() == nil {
-			t.Error("its context goes on")
+			t.Error("the session's context is still active after Close")
 		}
 		close(release)
 	})

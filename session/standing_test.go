@@ -11,73 +11,71 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// TestStanding follows a session from what is not at stake, over late renewals, to its end.
-func TestStanding(t *testing.T) {
-	inSession(t, func(t *testing.T, x *table, s *Session) {
-		var told []Standing // by keepAlive, or in Standing and Observe
+func TestObserverSeesLateRenewalAndExpiry(t *testing.T) {
+	runWithSession(t, func(t *testing.T, x *fakeTable, s *Session) {
+		var observed []Standing // appended by keepAlive, Standing and Observe
 		stop := s.Observe(func(now Standing) {
 			if now.Ended != nil && s.Context().Err() != nil {
-				t.Error("told of the end after the context had ended")
+				t.Error("the observer saw the end after the context was canceled, want it before")
 			}
-			told = append(told, now)
+			observed = append(observed, now)
 		})
 		defer stop()
-		if len(told) != 1 || !told[0].Renewed.IsZero() || told[0].Late {
-			t.Fatalf("at first: %+v", told)
+		if len(observed) != 1 || !observed[0].Renewed.IsZero() || observed[0].Late {
+			t.Fatalf("initial notifications = %+v, want one without a renewal", observed)
 		}
 		renewed := time.Now()
 		x.setSafe(renewed.Add(10 * time.Second))
 		if now := s.Standing(); !now.Renewed.Equal(renewed) ||
 			!now.Until.Equal(renewed.Add(9*time.Second)) || now.Late {
-			t.Errorf("renewed: %+v", now)
+			t.Errorf("Standing() after a renewal = %+v, want it valid for 9s and not late", now)
 		}
 		<-time.After(5 * time.Second)
-		if now := s.Standing(); len(told) != 2 || !told[1].Late || !now.Late {
-			t.Errorf("5 s later: %+v, told %+v", now, told)
+		if now := s.Standing(); len(observed) != 2 || !observed[1].Late || !now.Late {
+			t.Errorf("Standing() after 5s = %+v with notifications %+v, want a second, late one",
+				now, observed)
 		}
 		x.setSafe(time.Now().Add(10 * time.Second))
-		if now := s.Standing(); len(told) != 3 || told[2].Late || now.Late {
-			t.Errorf("renewed again: %+v, told %+v", now, told)
+		if now := s.Standing(); len(observed) != 3 || observed[2].Late || now.Late {
+			t.Errorf("Standing() after another renewal = %+v with notifications %+v, want a third, timely one", now, observed)
 		}
-		silent := s.Observe(func(Standing) {})
-		silent()
+		unsubscribe := s.Observe(func(Standing) {})
+		unsubscribe()
 		<-s.Context().Done()
-		if last := told[len(told)-1]; len(told) != 5 || !errors.Is(last.Ended, ErrNotRenewed) ||
+		if last := observed[len(observed)-1]; len(observed) != 5 || !errors.Is(last.Ended, ErrNotRenewed) ||
 			!errors.Is(s.Standing().Ended, tiers.ErrSessionExpired) {
-			t.Errorf("at the end: told %+v", told)
+			t.Errorf("notifications = %+v, want five, ending with ErrNotRenewed", observed)
 		}
 		ended := false
 		s.Observe(func(now Standing) { ended = now.Ended != nil })()
 		if !ended {
-			t.Error("who comes too late is not told so")
+			t.Error("an observer that subscribed after the end was not notified of it")
 		}
 	})
 }
 
-// TestStandingOfWhatIsNotAtStakeAnyMore: a session whose opening has failed owns nothing, however
-// late its renewals were.
-func TestStandingOfWhatIsNotAtStakeAnyMore(t *testing.T) {
-	inSession(t, func(t *testing.T, x *table, s *Session) {
+// After a failed registration the session owns nothing, so late renewals no longer matter.
+func TestStandingResetsWhenSessionOwnsNothing(t *testing.T) {
+	runWithSession(t, func(t *testing.T, x *fakeTable, s *Session) {
 		x.setSafe(time.Now().Add(10 * time.Second))
 		<-time.After(5 * time.Second)
 		if now := s.Standing(); !now.Late {
-			t.Errorf("not renewed: %+v", now)
+			t.Errorf("Standing() without renewals = %+v, want late", now)
 		}
 		x.setSafe(time.Time{})
 		<-time.After(time.Hour)
 		if now := s.Standing(); now != (Standing{}) || s.Context().Err() != nil {
-			t.Errorf("nothing at stake: %+v", now)
+			t.Errorf("Standing() without ephemerals = %+v, want the zero value and a live session", now)
 		}
 	})
 }
 
-// A holder's context ends when the machine has slept for longer than the session may be silent, and
-// not when it has slept a little.
-func TestHolderWhoseMachineSlept(t *testing.T) {
+// The context ends if the machine is suspended beyond the lease, but survives a short suspension.
+func TestSystemSleepCountsAgainstLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asleep time.Duration
-		x := new(table)
-		x.setSafe(time.Now().Add(10 * time.Second)) // else it is looked after more rarely
+		x := new(fakeTable)
+		x.setSafe(time.Now().Add(10 * time.Second)) // a session without a lease is polled less often
 		s, err := openOn(t.Context(), nil, x, 10*time.Second, sleepclock.Of(func() time.Duration {
 			x.mu.Lock()
 			defer x.mu.Unlock()
@@ -93,18 +91,19 @@ func TestHolderWhoseMachineSlept(t *testing.T) {
 		}
 		sleep(3 * time.Second)
 		if now := s.Standing(); now.Ended != nil || time.Until(now.Until) != 6*time.Second {
-			t.Errorf("after 3 s of sleep: %+v", now)
+			t.Errorf("Standing() after 3s of sleep = %+v, want 6s left", now)
 		}
 		<-time.After(time.Second)
-		x.setSafe(time.Now().Add(10 * time.Second)) // renewed since
+		x.setSafe(time.Now().Add(10 * time.Second)) // a renewal after waking
 		if now := s.Standing(); time.Until(now.Until) != 9*time.Second {
-			t.Errorf("renewed: %+v", now)
+			t.Errorf("Standing() after a renewal = %+v, want 9s left", now)
 		}
 		sleep(5 * time.Second)
 		sleep(5 * time.Second)
-		<-time.After(time.Second) // nobody asks
+		<-time.After(time.Second) // the session must notice without a call to Standing
 		if !errors.Is(context.Cause(s.Context()), ErrNotRenewed) {
-			t.Errorf("after 10 s of sleep: %v", context.Cause(s.Context()))
+			t.Errorf("context cause after 10s of sleep = %v, want ErrNotRenewed",
+				context.Cause(s.Context()))
 		}
 		if err := s.Abandon(t.Context(), tiers.ErrClosed); err != nil {
 			t.Error(err)

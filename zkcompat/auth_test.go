@@ -84,6 +84,7 @@ func (c *rawClient) loginSASL(first []byte, user, password string) {
 }
 
 func TestSASLDigestAuthenticatesAndAuthorizes(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, withSASL)
 	bob := ts.connect()
 	bob.do(create("/before", ""), jute.CodeOK) // requests are allowed before authentication
@@ -153,6 +154,7 @@ func TestSASLDigestAuthenticatesAndAuthorizes(t *testing.T) {
 }
 
 func TestSASLFailsWhenNotConfigured(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	if code, _ := c.saslToken([]byte{}); code != jute.CodeAuthFailed {
@@ -165,6 +167,7 @@ func scheme(s string) jute.NullString { return jute.NullString{S: s, Valid: true
 
 // The expected results are those of ZooKeeper 3.8.0.
 func TestAuthRequestAcceptsOnlyKnownSchemes(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, withSASL)
 	for _, row := range []struct {
 		scheme jute.NullString
@@ -203,6 +206,7 @@ func TestAuthRequestAcceptsOnlyKnownSchemes(t *testing.T) {
 }
 
 func TestTooManyCredentialsCloseConnection(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	for i := range 255 {
@@ -217,6 +221,7 @@ func TestTooManyCredentialsCloseConnection(t *testing.T) {
 // An ACL may have at most tiers.MaxACL entries after the auth scheme is expanded to the caller's
 // credentials.
 func TestOversizedACLIsRejected(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	for i := range 49 {
@@ -247,6 +252,7 @@ func TestOversizedACLIsRejected(t *testing.T) {
 }
 
 func TestEnforceAuthRejectsUnauthenticatedRequests(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, withSASL, enforceAuth("digest", "sasl"))
 	for name, send := range map[string]func(*rawClient) int32{
 		"ping":         func(c *rawClient) int32 { return c.send(jute.OpPing, nil) },
@@ -288,6 +294,7 @@ func TestEnforceAuthRejectsUnauthenticatedRequests(t *testing.T) {
 }
 
 func TestListenRejectsInvalidAuthConfig(t *testing.T) {
+	t.Parallel()
 	for want, o := range map[string]option{
 		`"ip"`: enforceAuth("ip"), "sasl is enforced but not configured": enforceAuth("digest",
 			"sasl"), "x509 is enforced but not configured": enforceAuth("x509"),
@@ -314,6 +321,7 @@ func (c *rawClient) trySetACL(path string, s jute.NullString, id string) jute.Co
 
 // The expected results are those of ZooKeeper 3.8.0, except for IPv6, which it did not support yet.
 func TestSetACLValidatesIDsPerScheme(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t, "ca")
 	allSchemes := newTestServer(t, withSASL, withUnifiedTLS(newCertFiles(t, ca, ca).load().Config()))
 	defaultSchemes := newTestServer(t)
@@ -371,6 +379,7 @@ func TestSetACLValidatesIDsPerScheme(t *testing.T) {
 // An ACL with a disabled scheme is rejected in ZooKeeper's order of checks. In a multi, the error
 // belongs to the operation that has the ACL.
 func TestDisabledACLSchemeErrorPrecedence(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	q := create("/a", "")
@@ -401,6 +410,7 @@ func TestDisabledACLSchemeErrorPrecedence(t *testing.T) {
 // As in ZooKeeper, create and delete need a permission on the parent, and the other operations on
 // the znode itself. sync, getEphemerals and the watch requests need none.
 func TestEachOpcodeRequiresItsPermission(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) {
 		c.SuperDigest = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
 	})

@@ -58,6 +58,7 @@ func (ts *testServer) awaitEvent(events <-chan zk.Event, kind zk.EventType, path
 }
 
 func TestGoClientBasicOperations(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	conn, _ := ts.connectGoClient(net.DialTimeout)
 	acl := zk.WorldACL(zk.PermAll)
@@ -165,6 +166,7 @@ func TestGoClientKeepsSessionStateAcrossReconnect(t *testing.T) {
 
 // The library's lock recipe uses ephemeral sequential znodes, and watches on predecessors.
 func TestGoClientLockIsExclusive(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	var holders, maxHolders, acquisitions int
 	var mu sync.Mutex

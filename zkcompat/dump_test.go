@@ -30,6 +30,7 @@ func sampleSessions() []zkcompat.SessionInfo {
 }
 
 func TestDumpListsSessionsAndEphemerals(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.SessionList = sampleSessions })
 	got := ts.fourLetterWord("dump")
 	const want = "SessionTracker dump:\nSession Sets (2)/(3):\n" +
@@ -41,6 +42,7 @@ func TestDumpListsSessionsAndEphemerals(t *testing.T) {
 }
 
 func TestWatchReportsAndAdminCommands(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.FourLetterWords = []string{"*"} })
 	a, b := ts.connect(), ts.connect()
 	if a.SessionID > b.SessionID {
@@ -98,6 +100,7 @@ func (ts *testServer) command(name string) string {
 }
 
 func TestTraceMaskAndWordAllowlist(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.FourLetterWords = []string{"stmk", "gtmk"} })
 	if got := ts.fourLetterWord("stmk\x00\x00\x00\x00\x00\x00\x01\x02"); got != "258" {
 		t.Errorf("stmk = %q, want 258", got)
@@ -137,6 +140,7 @@ func TestTraceMaskAndWordAllowlist(t *testing.T) {
 const memberList = "server.1=127.0.0.1:7401:7402:participant;127.0.0.1:2181\nserver.2=[fd00::2]:7401:7402:observer;[fd00::2]:2181\nversion=100000007"
 
 func TestMonitoringReportsLeaderAndReadOnlyMode(t *testing.T) {
+	t.Parallel()
 	info := zkcompat.ServerInfo{
 		Mode: "leader", ID: 1, Membership: memberList, LeaderID: 1, LeaderAddress: "[fd00::2]:7401",
 		LastProposal: 89, MinProposal: 36, MaxProposal: 323,
@@ -189,6 +193,7 @@ func TestMonitoringReportsLeaderAndReadOnlyMode(t *testing.T) {
 // While the server is not ready, admin commands still return valid JSON, and four-letter words
 // report that it is not serving.
 func TestMonitoringWhileNotServing(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) {
 		c.Ready = func() error { return errors.New("no") }
 		c.FourLetterWords = []string{"*"}

@@ -11,6 +11,7 @@ import (
 
 // The log may be on the full disk, so rejected writes must not each add a line.
 func TestNoSpaceErrorIsLoggedOnce(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	ts.tier.SetUnavailable(fmt.Errorf("%w: %w: make room", tiers.ErrUnavailable, tiers.ErrNoSpace))

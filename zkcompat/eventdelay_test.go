@@ -15,6 +15,7 @@ import (
 // If a client's reads of a znode are rate-limited, its events for that znode are delayed until it
 // may read again.
 func TestRateLimitDelaysWatchEvents(t *testing.T) {
+	t.Parallel()
 	const data = tiers.NodeDataChanged
 	// elapsed returns how long f takes.
 	elapsed := func(f func()) time.Duration {
@@ -121,6 +122,7 @@ func TestRateLimitDelaysWatchEvents(t *testing.T) {
 }
 
 func TestDelayedEventPrecedesReplyThatShowsChange(t *testing.T) {
+	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		g := gate.New()
 		ts := newTestServer(t, mode, withGate(g))

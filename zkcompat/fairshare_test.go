@@ -15,6 +15,7 @@ const minShare = 32
 // A client that is the only active one may have hundreds of requests in flight. Once others are
 // active, their requests wait behind at most minShare of its requests.
 func TestFairShareLimitsInFlightRequestsOfBusyClient(t *testing.T) {
+	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		const many = 500
 		ts := newTestServer(t, mode)
@@ -69,6 +70,7 @@ func TestFairShareLimitsInFlightRequestsOfBusyClient(t *testing.T) {
 // If no request completes, as during an election, a ping behind many requests still gets a timely
 // reply. The limit is lifted once the other clients have been idle for a while.
 func TestFairShareLimitExpires(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const many = 100
 		l := newPipeListener()

@@ -29,6 +29,7 @@ func (c *rawClient) setTag(name string) {
 // With a concurrency limit of one, a client's other writes wait at the gate. All of its requests,
 // including unlimited reads, get replies in order. Other clients are not delayed.
 func TestConcurrencyLimitQueuesRequestsInOrder(t *testing.T) {
+	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		g := gate.New()
 		ts := newTestServer(t, mode, withGate(g))
@@ -78,6 +79,7 @@ func TestConcurrencyLimitQueuesRequestsInOrder(t *testing.T) {
 
 // A client keeps its session during long throttling, even if it sends no pings.
 func TestThrottledClientKeepsSession(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, g := newPipeListener(), gate.New()
 		ts := newTestServer(t, withListener(l), withGate(g))

@@ -86,6 +86,7 @@ type connFromIP struct {
 func (c connFromIP) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(c.ip), Port: 4000} }
 
 func TestSessionLimitDisconnectsBeforeHandshakeTimeout(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, g := newPipeListener(), gate.New()
 		newTestServer(t, withListener(l), withGate(g))
@@ -116,6 +117,7 @@ func TestSessionLimitDisconnectsBeforeHandshakeTimeout(t *testing.T) {
 // A request that exceeds the watch limit completes when another watch fires, or after a quarter of
 // the session timeout.
 func TestWatchLimitDelaysExtraWatch(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, g := newPipeListener(), gate.New()
 		newTestServer(t, withListener(l), withGate(g))

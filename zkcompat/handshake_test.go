@@ -20,6 +20,7 @@ import (
 
 // Clients depend on the exact length: old clients neither send nor expect the readOnly byte.
 func TestConnectResponseLengthMatchesRequest(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	for _, c := range []struct {
 		readOnly  bool
@@ -57,6 +58,7 @@ func TestConnectResponseLengthMatchesRequest(t *testing.T) {
 }
 
 func TestResumeSessionRequiresPasswordAndLiveSession(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	first := ts.connect()
 	e := create("/e", "")
@@ -149,6 +151,7 @@ func (a *atLeastRecorder) Follow(
 
 // A member without a quorum must not serve older state than the client has seen elsewhere.
 func TestReadsWithoutQuorumRequireClientZxid(t *testing.T) {
+	t.Parallel()
 	tier := memtier.New(memtier.Options{})
 	t.Cleanup(tier.Close)
 	top := &atLeastRecorder{Tier: tier}
@@ -169,6 +172,7 @@ func TestReadsWithoutQuorumRequireClientZxid(t *testing.T) {
 }
 
 func TestUnreadyServerRejectsSessions(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t,
 		func(c *zkcompat.Config) { c.Ready = func() error { return errors.New("no leader") } })
 	c := ts.dial()
@@ -187,6 +191,7 @@ func TestUnreadyServerRejectsSessions(t *testing.T) {
 }
 
 func TestSessionExpiryClosesConnection(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	ts.sessions.End(tiers.SessionID(c.SessionID))
@@ -194,6 +199,7 @@ func TestSessionExpiryClosesConnection(t *testing.T) {
 }
 
 func TestHandshakeTimeoutClosesIdleConnections(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.HandshakeTimeout = 10 * time.Millisecond })
 	ts.dial().expectClosed()
 	c := ts.dial()
@@ -238,6 +244,7 @@ func TestMaxConnectionsRejectsExtraConnectionsAndLogsOnce(t *testing.T) {
 // On an event loop, a client that does not read its replies needs a second file descriptor. Only a
 // fraction of the connections may have one.
 func TestExtraDescriptorsForSlowClientsAreLimited(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxConnections = 2 })
 	if !ts.server.HasEventLoops() {
 		return // without event loops, each connection has one descriptor
@@ -252,6 +259,7 @@ func TestExtraDescriptorsForSlowClientsAreLimited(t *testing.T) {
 }
 
 func TestInvalidFrameLengthClosesConnection(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	for _, n := range []int32{-1, 0, 7, 0x100000, 1 << 30} {
 		c := ts.connect()
@@ -278,6 +286,7 @@ func TestInvalidFrameLengthClosesConnection(t *testing.T) {
 
 // A client that reconnects may send many watches in one request.
 func TestSetWatchesMayExceedMaxFrame(t *testing.T) {
+	t.Parallel()
 	const znodes = 20_000
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxFrame = 64 << 10 })
 	c := ts.connect()
@@ -305,6 +314,7 @@ func TestSetWatchesMayExceedMaxFrame(t *testing.T) {
 }
 
 func TestHandshakeSentByteByByte(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.dial()
 	q := jute.ConnectRequest{Timeout: 4000, Password: make([]byte, 16)}

@@ -24,6 +24,7 @@ func (c *rawClient) sendBacklog() (requests int32) {
 // A client whose writes wait for longer than the session timeout keeps its session. It receives
 // ping replies, although its own pings are queued behind the writes.
 func TestBackloggedClientReceivesKeepalives(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const timeout, duration = 4 * time.Second, time.Minute
 		l := newPipeListener()

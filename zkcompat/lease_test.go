@@ -113,6 +113,7 @@ func (c *rawClient) pingAnswered() bool {
 }
 
 func TestOwnerTimesOutAndIsDisconnectedBeforeDeadline(t *testing.T) {
+	t.Parallel()
 	for _, interval := range []time.Duration{time.Millisecond, time.Second, leaseTimeout / 3} {
 		for _, unknown := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
@@ -140,6 +141,7 @@ func TestOwnerTimesOutAndIsDisconnectedBeforeDeadline(t *testing.T) {
 }
 
 func TestElectionDelaysOwnerWithoutDisconnecting(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		owner := ts.listener.connect(t)
@@ -158,6 +160,7 @@ func TestElectionDelaysOwnerWithoutDisconnecting(t *testing.T) {
 }
 
 func TestUnconfirmedOwnerResumesOnlyReadOnly(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		owner := ts.listener.connect(t)
@@ -184,6 +187,7 @@ func TestUnconfirmedOwnerResumesOnlyReadOnly(t *testing.T) {
 }
 
 func TestUnconfirmedCloseOfHeldOwnerReturnsConnectionLoss(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		owner := ts.listener.connect(t)
@@ -200,6 +204,7 @@ func TestUnconfirmedCloseOfHeldOwnerReturnsConnectionLoss(t *testing.T) {
 }
 
 func TestUnknownSessionExpiresAfterRetryingForItsTimeout(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		old := ts.listener.connect(t)
@@ -216,6 +221,7 @@ func TestUnknownSessionExpiresAfterRetryingForItsTimeout(t *testing.T) {
 }
 
 func TestLedgerAdmitsOnlyNonOwnersAfterRestart(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "ownership")
 		ts := newLeaseServer(t, file)
@@ -244,6 +250,7 @@ func TestLedgerAdmitsOnlyNonOwnersAfterRestart(t *testing.T) {
 }
 
 func TestOfflineAgentResumesReadOnlyOwnerThatIsAhead(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, filepath.Join(t.TempDir(), "ownership"))
 		owner := ts.listener.connect(t)

@@ -34,6 +34,7 @@ func dropIncoming(t *testing.T, nc net.Conn) {
 // The kernel's TCP statistics show whether a client's host is alive. Queued requests of a client
 // that is unreachable or has disconnected do not renew its session.
 func TestBacklogRenewsSessionOnlyWhileClientHostIsAlive(t *testing.T) {
+	t.Parallel()
 	longtest.Require(t)
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		ts := newTestServer(t, mode)

@@ -43,6 +43,7 @@ func (ts *testServer) version(path string) int32 {
 // Whatever its writes are waiting for, a client keeps its session while packets arrive from its
 // host. The session expires about one timeout after they stop, and the queued writes are discarded.
 func TestBackloggedSessionExpiresAfterClientHostDies(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		n, size int
 		limits  []gate.Limit

@@ -65,6 +65,7 @@ func TestConcurrentRequestsUseFewGoroutines(t *testing.T) {
 // Requests of any size, including the connect request, may be split across writes or share one.
 // Other clients are served in the meantime.
 func TestFragmentedRequestsAreReassembled(t *testing.T) {
+	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		ts := newTestServer(t, mode)
 		c, other := ts.dial(), ts.connect()
@@ -95,6 +96,7 @@ func TestFragmentedRequestsAreReassembled(t *testing.T) {
 }
 
 func TestConnectionClosesOnDisconnectMoveAndShutdown(t *testing.T) {
+	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		ts := newTestServer(t, mode)
 		disconnected, moved, idle := ts.connect(), ts.connect(), ts.connect()

@@ -17,6 +17,7 @@ import (
 // Clients that never finish their requests cannot exceed the memory limit together, and other
 // clients are still served.
 func TestIncompleteRequestsStayWithinMemoryLimit(t *testing.T) {
+	t.Parallel()
 	longtest.Require(t)
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		ts := newTestServer(t, mode, func(c *zkcompat.Config) { c.MaxMemory = 4 << 20 })
@@ -41,6 +42,7 @@ func TestIncompleteRequestsStayWithinMemoryLimit(t *testing.T) {
 }
 
 func TestLargeMultiReadIsIntactUpToReplyLimit(t *testing.T) {
+	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		ts := newTestServer(t, mode)
 		c := ts.connect()
@@ -98,6 +100,7 @@ func TestLargeMultiReadIsIntactUpToReplyLimit(t *testing.T) {
 // A client restores more watches than the server registers in one batch. It receives each missed
 // event, one reply, and later events.
 func TestSetWatchesRestoresManyWatchesInBatches(t *testing.T) {
+	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		const n = 10_000
 		ts := newTestServer(t, mode)

@@ -30,6 +30,7 @@ func (r *racingTier) Follow(
 }
 
 func TestMultiReadShowsOneState(t *testing.T) {
+	t.Parallel()
 	tier := &racingTier{Tier: memtier.New(memtier.Options{})}
 	t.Cleanup(tier.Close)
 	c := newTestServerWithTier(t, tier.Tier, tier).connect()

@@ -15,6 +15,7 @@ import (
 
 // Each pipelined read also returns the write before it.
 func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
+	t.Parallel()
 	for _, held := range []bool{false, true} {
 		ts := newTestServer(t)
 		c := ts.connect()
@@ -57,6 +58,7 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 }
 
 func TestReplyEchoesXidExceptForPing(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	for _, xid := range []int32{0, 5, 5, -77, -1, -2, 1<<31 - 1} {
@@ -76,6 +78,7 @@ func TestReplyEchoesXidExceptForPing(t *testing.T) {
 }
 
 func TestUnknownOpcodeClosesConnection(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	for _, op := range []jute.Opcode{0, -1, 10, 99, 108, 1000} {
 		c := ts.connect()
@@ -97,6 +100,7 @@ func TestUnknownOpcodeClosesConnection(t *testing.T) {
 }
 
 func TestMalformedRecordFailsOnlyItsRequest(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	null := jute.AppendInt(nil, -1)
@@ -142,6 +146,7 @@ func TestMalformedRecordFailsOnlyItsRequest(t *testing.T) {
 
 // Requests after closeSession are not executed, and nothing follows its reply.
 func TestCloseSessionIsLastRequestExecuted(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	watcher := ts.connect()
@@ -201,6 +206,7 @@ func TestUnavailableTierReturnsConnectionLoss(t *testing.T) {
 // If the session has moved to another member, the connection closes without a reply, which the
 // client could mistake for a definite failure.
 func TestMovedSessionGetsNoReply(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	ts.tier.SetUnavailable(tiers.ErrSessionMoved)
@@ -212,6 +218,7 @@ func TestMovedSessionGetsNoReply(t *testing.T) {
 // An operation that the tier's contract excludes fails without closing the connection. The log
 // explains the remedy once.
 func TestUnsupportedOperationReturnsUnimplemented(t *testing.T) {
+	t.Parallel()
 	strong := memtier.New(memtier.Options{})
 	defer strong.Close()
 	eventual := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "loose", Ephemeral: true,
@@ -292,6 +299,7 @@ func TestServerStopsReadingFromClientThatNeverReads(t *testing.T) {
 
 // Unread events close the client's connection and do not delay other clients.
 func TestClientThatIgnoresEventsIsDisconnected(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	slow := ts.connect()
 	name := "/" + strings.Repeat("n", 100_000)
@@ -309,6 +317,7 @@ func TestClientThatIgnoresEventsIsDisconnected(t *testing.T) {
 }
 
 func TestServerCloseKeepsSessions(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	e := create("/e", "")
@@ -349,6 +358,7 @@ func TestServerCloseDoesNotWaitForStuckRequests(t *testing.T) {
 // addWatch, checkWatches and removeWatches take effect after earlier requests that are still
 // pending.
 func TestWatchRequestsTakeEffectInPipelineOrder(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -382,6 +392,7 @@ func TestWatchRequestsTakeEffectInPipelineOrder(t *testing.T) {
 
 // A pipelined addWatch must not delay another watch's event that belongs before an earlier reply.
 func TestPendingRecursiveWatchDoesNotDelayEarlierEvent(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	watchRecord := func(path string, n int32) []byte {

@@ -166,6 +166,7 @@ func TestConnectionLossClosesConnectionWhenServiceReturns(t *testing.T) {
 
 // The handshake reports read-only mode, but the session is a normal one.
 func TestSessionOpenedInReadOnlyModeIsResumable(t *testing.T) {
+	t.Parallel()
 	ts := newReadOnlyCapableServer(t)
 	ts.connect().do(create("/a", "1"), jute.CodeOK)
 	ts.tier.SetReadOnly(true)
@@ -193,6 +194,7 @@ func TestSessionOpenedInReadOnlyModeIsResumable(t *testing.T) {
 // Clients that did not request read-only mode can use the routes that need no quorum, and get
 // ConnectionLoss on the others.
 func TestReadWriteClientsUseOnlyQuorumFreeRoutesInReadOnlyMode(t *testing.T) {
+	t.Parallel()
 	ts := newReadOnlyCapableServer(t)
 	before := ts.connect()
 	before.do(create("/a", "1"), jute.CodeOK)

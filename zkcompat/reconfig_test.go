@@ -32,6 +32,7 @@ func (c *rawClient) reconfig(q jute.ReconfigRequest) int32 {
 }
 
 func TestReconfigTranslatesRequestsAndErrors(t *testing.T) {
+	t.Parallel()
 	requests := make(chan tiers.Reconfig, 1)
 	results := make(chan error)
 	ts := newRoutedServer(t, func(c *zkcompat.Config) {
@@ -99,6 +100,7 @@ func TestReconfigTranslatesRequestsAndErrors(t *testing.T) {
 
 // Only a marshalling error takes precedence over ReconfigDisabled.
 func TestReconfigDisabledPrecedesOtherErrors(t *testing.T) {
+	t.Parallel()
 	c := newRoutedServer(t).connect()
 	c.expectReply(c.reconfig(jute.ReconfigRequest{Joining: nonNull("?"), Version: 99}),
 		jute.CodeReconfigDisabled)

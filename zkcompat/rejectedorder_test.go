@@ -34,6 +34,7 @@ func (r *rejectingTier) Follow(
 
 // A member rejects a write immediately. Through an agent, the rejection arrives later.
 func TestReadFollowsRequestBeforeRejectedWrite(t *testing.T) {
+	t.Parallel()
 	for _, immediate := range []bool{true, false} {
 		tier := &rejectingTier{
 			memtier.New(memtier.Options{}), new(tiers.Pending), new(tiers.Pending), make(chan bool, 1),

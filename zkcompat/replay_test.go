@@ -62,6 +62,7 @@ func (c *rawClient) expectReplay(xid int32, paths ...string) {
 }
 
 func TestReplayRevealsChildrenWithoutListing(t *testing.T) {
+	t.Parallel()
 	c, _ := newReplayClient(t, "/services", "/services/api", "/services/api/a")
 	for range 2 { // Each addWatch can belong to another cache.
 		c.addWatch("/", jute.AddRecursive)
@@ -73,6 +74,7 @@ func TestReplayRevealsChildrenWithoutListing(t *testing.T) {
 }
 
 func TestReplaySkipsStrongUnwatchedAndUnreadableZnodes(t *testing.T) {
+	t.Parallel()
 	c, _ := newReplayClient(t, "/strong", "/strong/a", "/services", "/services/api",
 		"/services/api/b")
 	unreadable := create("/services/api/a", "")

@@ -11,6 +11,7 @@ import (
 )
 
 func TestAgentExpiresSessionWithForeignZxid(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.SessionsWait = true })
 	const foreign = 1000
 	if c := ts.resume(ts.connect(), foreign); c.SessionID != 0 || c.Timeout != 0 {
@@ -22,6 +23,7 @@ func TestAgentExpiresSessionWithForeignZxid(t *testing.T) {
 }
 
 func TestXidRestartOnReadIsRecorded(t *testing.T) {
+	t.Parallel()
 	tree := memtier.New(memtier.Options{})
 	ts := newTestServerWithTier(t, tree, tree)
 	c := ts.resume(ts.connect(), 0)
@@ -43,6 +45,7 @@ func (r readonlyConfig) Contract(path string) tiers.Contract {
 }
 
 func TestSetWatchesIsQuietOnUnchangedReadonlyRoutes(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = readonlyConfig{c.Tier} })
 	c := ts.connect()
 	for _, path := range []string{"/strong", "/config", "/config/a"} {

@@ -22,6 +22,7 @@ func (fakeGSSAPI) Step(token []byte) ([]byte, string, error) {
 }
 
 func TestFirstTokenSelectsSASLMechanism(t *testing.T) {
+	t.Parallel()
 	both := newTestServer(t, withSASL, func(c *zkcompat.Config) { c.SASL.GSSAPI = fakeGSSAPI{} })
 	both.connect().loginSASL([]byte{}, "bob", "secret")
 	c := both.connect()

@@ -11,6 +11,7 @@ import (
 // The client requests far more data than a socket buffers before it reads anything. All replies,
 // and an event among them, still arrive in order.
 func TestSlowReaderReceivesAllRepliesInOrder(t *testing.T) {
+	t.Parallel()
 	const requests, size = 200, 1 << 17
 	ts := newTestServer(t)
 	slow, writer := ts.connect(), ts.connect()
@@ -39,6 +40,7 @@ func TestSlowReaderReceivesAllRepliesInOrder(t *testing.T) {
 
 // Each watcher rereads the znode with a new watch after each event, and must see the change.
 func TestManyWatchersReceiveEveryEvent(t *testing.T) {
+	t.Parallel()
 	const watchers, rounds = 50, 20
 	ts := newTestServer(t)
 	ts.connect().do(create("/watched", ""), jute.CodeOK)

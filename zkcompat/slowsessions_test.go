@@ -33,6 +33,7 @@ func (s *slowSessions) Open(
 // On an agent, another process opens the sessions and may not respond. Clients that already have a
 // session are still served.
 func TestBlockedSessionOpenDoesNotDelayOtherClients(t *testing.T) {
+	t.Parallel()
 	const many = 20
 	slow := new(slowSessions)
 	ts := newTestServer(t, func(cfg *zkcompat.Config) {

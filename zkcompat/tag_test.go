@@ -8,6 +8,7 @@ import (
 )
 
 func TestTagIdentifiesClientButGrantsNoAccess(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	q := jute.AuthRequest{Scheme: "tag", Auth: []byte("shop")}

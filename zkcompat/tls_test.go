@@ -93,6 +93,7 @@ func (c *rawClient) whoAmI() string {
 }
 
 func TestSecurePortServesOnlyTLS(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t, "ca")
 	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()))
 	clientTLS := &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}
@@ -140,6 +141,7 @@ func TestSecurePortServesOnlyTLS(t *testing.T) {
 }
 
 func TestUnifiedPortServesTLSAndPlaintext(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t, "ca")
 	ts := newTestServer(t, withUnifiedTLS(newCertFiles(t, ca, ca).load().Config()))
 	if ts.server.SecureAddr() != nil {
@@ -178,6 +180,7 @@ func TestUnifiedPortServesTLSAndPlaintext(t *testing.T) {
 }
 
 func TestClientAuthModesMapCertificatesToIdentities(t *testing.T) {
+	t.Parallel()
 	ca, otherCA := newAuthority(t, "ca"), newAuthority(t, "stranger")
 	bob := pkix.Name{CommonName: "bob", Organization: []string{"Strata, Inc."}, Country: []string{"DE"}}
 	const subject = `CN=bob,O=Strata\, Inc.,C=DE`
@@ -273,6 +276,7 @@ func TestServerCloseDoesNotWaitForTLSHandshake(t *testing.T) {
 }
 
 func TestReloadReplacesCertificatesAndKeepsConnections(t *testing.T) {
+	t.Parallel()
 	ca, next := newAuthority(t, "ca"), newAuthority(t, "next")
 	f := newCertFiles(t, ca, ca)
 	certs := f.load()
@@ -315,6 +319,7 @@ func TestReloadReplacesCertificatesAndKeepsConnections(t *testing.T) {
 }
 
 func TestLoadCertificatesRejectsInvalidFiles(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t, "ca")
 	for name, corrupt := range map[string]func(*certFiles){
 		"no such file": func(f *certFiles) { f.Cert += "x" },
@@ -335,6 +340,7 @@ func TestLoadCertificatesRejectsInvalidFiles(t *testing.T) {
 }
 
 func TestListenRejectsIncompleteTLSConfig(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]*zkcompat.TLS{
 		"certificate": {Unify: true}, "listener": {Config: &tls.Config{}},
 		"super user": {Unify: true, Config: &tls.Config{}, SuperUser: "CN=x"},
@@ -354,6 +360,7 @@ func TestListenRejectsIncompleteTLSConfig(t *testing.T) {
 }
 
 func TestIPACLMatchesIPv4AndIPv6ClientsOverTLS(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t, "ca")
 	listener := &remoteAddrListener{}
 	ts := newTestServer(t, withUnifiedTLS(newCertFiles(t, ca, nil).load().Config()),

@@ -31,6 +31,7 @@ func (c *rawClient) expectNoEvent() {
 }
 
 func TestEventPrecedesReplyToTriggeringWrite(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	z := c.do(exists("/a", true), jute.CodeNoNode).Zxid
@@ -51,6 +52,7 @@ func TestEventPrecedesReplyToTriggeringWrite(t *testing.T) {
 
 // The reply that sets a watch precedes the watch's event, which precedes the write's reply.
 func TestPipelinedWatchReplyPrecedesItsEvent(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -77,6 +79,7 @@ func TestPipelinedWatchReplyPrecedesItsEvent(t *testing.T) {
 
 // An event for another client's write is delivered even if an earlier request is pending.
 func TestEventDoesNotWaitForReplies(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -96,6 +99,7 @@ func TestEventDoesNotWaitForReplies(t *testing.T) {
 }
 
 func TestOnlyExistsSetsWatchOnMissingZnode(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(get("/a", true), jute.CodeNoNode)
@@ -111,6 +115,7 @@ func TestOnlyExistsSetsWatchOnMissingZnode(t *testing.T) {
 }
 
 func TestPersistentWatchesFireRepeatedly(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	other := ts.connect()
@@ -143,6 +148,7 @@ func TestPersistentWatchesFireRepeatedly(t *testing.T) {
 }
 
 func TestCheckAndRemoveWatchesByType(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -181,6 +187,7 @@ func TestCheckAndRemoveWatchesByType(t *testing.T) {
 
 // Missed events precede the setWatches reply.
 func TestSetWatchesReportsMissedEventsAndRestoresWatches(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	for _, p := range []string{"/data", "/same", "/gone", "/kids", "/kids/same", "/kids/gone"} {
@@ -282,6 +289,7 @@ func (c *rawClient) recreate(path string) int64 {
 }
 
 func TestSetWatchesDefersWatchesWithoutService(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	seen := c.do(create("/a", ""), jute.CodeOK).Zxid
@@ -305,6 +313,7 @@ func TestSetWatchesDefersWatchesWithoutService(t *testing.T) {
 }
 
 func TestWatchesDoNotSurviveReconnect(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -315,6 +324,7 @@ func TestWatchesDoNotSurviveReconnect(t *testing.T) {
 }
 
 func TestEventsRequireReadPermission(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c, bob := ts.connect(), ts.connect()
 	bob.addDigestAuth("bob:pw")

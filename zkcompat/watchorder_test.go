@@ -13,6 +13,7 @@ import (
 )
 
 func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		tier, pipes := memtier.New(memtier.Options{Contract: memtier.Full}), newPipeListener()
 		t.Cleanup(tier.Close)
@@ -39,6 +40,7 @@ func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {
 
 // A restarted member replays changes that the client has already seen.
 func TestPersistentWatchSkipsChangesBeforeClientZxid(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.Alone = func() bool { return true } })
 	writer := ts.connect()
 	seen := writer.do(create("/a", ""), jute.CodeOK).Zxid + 2
@@ -76,6 +78,7 @@ func (o outdatedCache) Follow(ctx context.Context, q tiers.Query, _ *tiers.Pendi
 }
 
 func TestWatchOnOutdatedCacheRewindsClientZxid(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = outdatedCache{c.Tier} })
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -96,6 +99,7 @@ func (failingReads) Follow(context.Context, tiers.Query, *tiers.Pending) *tiers.
 }
 
 func TestAddWatchIsNotSetAheadOfEarlierWrite(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = failingReads{c.Tier} })
 	c := ts.connect()
 	release := ts.tier.Hold()
@@ -124,6 +128,7 @@ func (l *lateFailingRead) Follow(context.Context, tiers.Query, *tiers.Pending) *
 }
 
 func TestAddWatchIsNotSetAheadOfWriteThatPrecedesFailedRead(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = &lateFailingRead{Tier: c.Tier} })
 	c := ts.connect()
 	release := ts.tier.Hold()

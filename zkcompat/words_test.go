@@ -14,6 +14,7 @@ import (
 )
 
 func TestFourLetterWordsMatchZooKeeperFormat(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -58,6 +59,7 @@ func TestFourLetterWordsMatchZooKeeperFormat(t *testing.T) {
 }
 
 func TestMntrReportsServerMetrics(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", "data"), jute.CodeOK)
@@ -106,6 +108,7 @@ func TestMntrReportsServerMetrics(t *testing.T) {
 }
 
 func TestFragmentedWordFromHalfClosedClient(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.dial()
 	for _, b := range []byte("ruok") {
@@ -121,6 +124,7 @@ func TestFragmentedWordFromHalfClosedClient(t *testing.T) {
 }
 
 func TestGoClientParsesFourLetterWords(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.expectReply(c.send(jute.OpSync, jute.AppendString(nil, "/")), jute.CodeOK)

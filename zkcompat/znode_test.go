@@ -13,6 +13,7 @@ import (
 )
 
 func TestCreateValidatesFlagsAndTTL(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	n := 0
@@ -75,6 +76,7 @@ func TestCreateValidatesFlagsAndTTL(t *testing.T) {
 }
 
 func TestNullAndEmptyDataStayDistinct(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	for i, data := range [][]byte{nil, {}, []byte("x")} {
@@ -92,6 +94,7 @@ func TestNullAndEmptyDataStayDistinct(t *testing.T) {
 }
 
 func TestReadOpcodesEncodeReplies(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	for _, p := range []string{"/a", "/a/z", "/a/b"} {
@@ -153,6 +156,7 @@ func (c *rawClient) multi(ops ...jute.NodeOp) reply {
 }
 
 func TestMultiEncodesResultOfEachOperation(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	with := func(q jute.NodeOp, op jute.Opcode, flags int32, ttl int64) jute.NodeOp {
@@ -213,6 +217,7 @@ func (c *rawClient) expectMultiEnd(r reply) {
 
 // The reply header of a failed multi has no error. The parts carry the error codes.
 func TestFailedMultiReportsCodePerOperation(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -248,6 +253,7 @@ func TestFailedMultiReportsCodePerOperation(t *testing.T) {
 }
 
 func TestInvalidWritesReturnZooKeeperCodes(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
@@ -288,6 +294,7 @@ func TestInvalidWritesReturnZooKeeperCodes(t *testing.T) {
 }
 
 func TestACLsAreEnforcedPerConnection(t *testing.T) {
+	t.Parallel()
 	super := "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=" // the digest of super:admin
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.SuperDigest = super })
 	bob, eve := ts.connect(), ts.connect()
@@ -345,6 +352,7 @@ func TestACLsAreEnforcedPerConnection(t *testing.T) {
 }
 
 func TestGetEphemeralsAndDescendantCount(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c, other := ts.connect(), ts.connect()
 	count := func(path string) jute.NodeOp {
@@ -405,6 +413,7 @@ func TestGetEphemeralsAndDescendantCount(t *testing.T) {
 }
 
 func TestHardQuotaRejectsWritesAndTracksUsage(t *testing.T) {
+	t.Parallel()
 	tier := memtier.New(memtier.Options{EnforceQuota: true})
 	t.Cleanup(tier.Close)
 	c := newTestServerWithTier(t, tier, tier).connect()
@@ -443,6 +452,7 @@ func TestHardQuotaRejectsWritesAndTracksUsage(t *testing.T) {
 }
 
 func TestFailedAuthClosesConnectionAndDropsLaterRequests(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	for _, q := range []jute.AuthRequest{{Scheme: "world", Auth: []byte("anyone")},
 		{Scheme: "nobody", Auth: []byte{}}, {Scheme: "digest"}, {Scheme: "sasl"}} {
@@ -482,6 +492,7 @@ func TestFailedAuthClosesConnectionAndDropsLaterRequests(t *testing.T) {
 // The znode of a large value holds a manifest, which ZooKeeper clients must not receive. The same
 // bytes at another path are ordinary data.
 func TestGetDataRejectsLargeValueManifest(t *testing.T) {
+	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()
 	m := manifest.Manifest{Size: 50 << 20}

@@ -12,24 +12,24 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// world sends requests, one every tenth of a second.
-type world struct {
+// feeder feeds an Adviser one request every 100ms.
+type feeder struct {
 	*Adviser
 	now time.Time
 }
 
-func newWorld() *world {
-	return &world{New(), time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)}
+func newFeeder() *feeder {
+	return &feeder{New(), time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)}
 }
 
-func (w *world) ask(client, op, path string, more ...func(*traffic.Request)) {
-	w.now = w.now.Add(100 * time.Millisecond)
-	r := &traffic.Request{At: w.now, Op: op, Path: path, In: 50, Out: 100,
+func (feed *feeder) send(client, op, path string, more ...func(*traffic.Request)) {
+	feed.now = feed.now.Add(100 * time.Millisecond)
+	r := &traffic.Request{At: feed.now, Op: op, Path: path, In: 50, Out: 100,
 		Client: netip.MustParseAddrPort(client + ":4000")}
 	for _, f := range more {
 		f(r)
 	}
-	w.Add(r)
+	feed.Add(r)
 }
 
 func watched(r *traffic.Request)    { r.Watch = true }
@@ -39,171 +39,170 @@ func ephemeral(r *traffic.Request)  { r.Ephemeral = true }
 func sequential(r *traffic.Request) { r.Sequential = true }
 func constant(r *traffic.Request)   { r.Value = 42 }
 
-func TestHabits(t *testing.T) {
-	for want, do := range map[string]func(*world){
-		"10.0.0.1 reads /config/app 50 times in 5s, without a watch": func(w *world) {
+// Each key is the finding that its traffic must produce.
+func TestAdviserDetectsAntiPatterns(t *testing.T) {
+	for want, do := range map[string]func(*feeder){
+		"10.0.0.1 reads /config/app 50 times in 5s, without a watch": func(feed *feeder) {
 			for range 50 {
-				w.ask("10.0.0.1", "getData", "/config/app")
+				feed.send("10.0.0.1", "getData", "/config/app")
 			}
 		},
-		"10.0.0.1 (and likewise 2 other clients) reads /config/app 30 times in 9s, without a watch": func(w *world) {
+		"10.0.0.1 (and likewise 2 other clients) reads /config/app 30 times in 9s, without a watch": func(feed *feeder) {
 			for range 30 {
 				for i := range 3 {
-					w.ask(fmt.Sprintf("10.0.0.%d", i+1), "getData", "/config/app")
+					feed.send(fmt.Sprintf("10.0.0.%d", i+1), "getData", "/config/app")
 				}
 			}
 		},
-		"10.0.0.1 reads 40 children of /services/api one by one, 5 times": func(w *world) {
+		"10.0.0.1 reads 40 children of /services/api one by one, 5 times": func(feed *feeder) {
 			for range 5 {
-				w.ask("10.0.0.1", "getChildren", "/services/api", watched)
+				feed.send("10.0.0.1", "getChildren", "/services/api", watched)
 				for i := range 40 {
-					w.ask("10.0.0.1", "getData", fmt.Sprintf("/services/api/%d", i))
+					feed.send("10.0.0.1", "getData", fmt.Sprintf("/services/api/%d", i))
 				}
 			}
 		},
-		"10.0.0.1 reads 100 children of /hosts one by one, 8 times": func(w *world) {
+		"10.0.0.1 reads 100 children of /hosts one by one, 8 times": func(feed *feeder) {
 			for i := range 500 {
-				if i >= 190 && i < 283 { // of these nothing was heard
+				if i >= 190 && i < 283 { // a gap in the sampled traffic
 					continue
 				}
 				for session := range 2 {
 					as := func(r *traffic.Request) { r.Session = int64(session + 1) }
 					if i%100 == 0 {
-						w.ask("10.0.0.1", "getChildren", "/hosts", as)
+						feed.send("10.0.0.1", "getChildren", "/hosts", as)
 					}
-					w.ask("10.0.0.1", "getData", fmt.Sprintf("/hosts/%d", i%100), as)
+					feed.send("10.0.0.1", "getData", fmt.Sprintf("/hosts/%d", i%100), as)
 				}
 			}
 		},
-		"10.0.0.1 reads the children of /hosts one by one, 3 times": func(w *world) {
+		"10.0.0.1 reads the children of /hosts one by one, 3 times": func(feed *feeder) {
 			for range 3 {
-				w.ask("10.0.0.1", "getChildren", "/hosts")
-				for i := range 120 { // each of them twice
-					w.ask("10.0.0.1", "getData", fmt.Sprintf("/hosts/%d", i/2))
+				feed.send("10.0.0.1", "getChildren", "/hosts")
+				for i := range 120 { // read each child twice
+					feed.send("10.0.0.1", "getData", fmt.Sprintf("/hosts/%d", i/2))
 				}
 			}
 		},
-		"10.0.0.1 connects 30 times in 3s": func(w *world) {
+		"10.0.0.1 connects 30 times in 3s": func(feed *feeder) {
 			for range 30 {
-				w.ask("10.0.0.1", "connect", "")
+				feed.send("10.0.0.1", "connect", "")
 			}
 		},
-		"10.0.0.1 (probe) connects 30 times in 3s": func(w *world) {
+		"10.0.0.1 (probe) connects 30 times in 3s": func(feed *feeder) {
 			for range 30 {
-				w.ask("10.0.0.1", "connect", "")
-				w.now = w.now.Add(-100 * time.Millisecond)
-				w.ask("10.0.0.1", "auth", "", func(r *traffic.Request) { r.Tag = "probe" })
+				feed.send("10.0.0.1", "connect", "")
+				feed.now = feed.now.Add(-100 * time.Millisecond)
+				feed.send("10.0.0.1", "auth", "", func(r *traffic.Request) { r.Tag = "probe" })
 			}
-			for range 25 { // of these no more was heard
-				w.ask("10.0.0.1", "connect", "")
+			for range 25 { // connections whose later requests were not sampled
+				feed.send("10.0.0.1", "connect", "")
 			}
 		},
-		"10.0.0.1 connects 300 times in 30s": func(w *world) {
+		"10.0.0.1 connects 300 times in 30s": func(feed *feeder) {
 			for i := range 300 {
-				w.ask("10.0.0.1", "connect", "")
-				if i < 29 { // a tenth is not to blame
-					w.now = w.now.Add(-100 * time.Millisecond)
-					w.ask("10.0.0.2", "connect", "")
+				feed.send("10.0.0.1", "connect", "")
+				if i < 29 { // a client with under a tenth of the connects is not named
+					feed.now = feed.now.Add(-100 * time.Millisecond)
+					feed.send("10.0.0.2", "connect", "")
 				}
 			}
 		},
-		"10.0.0.1 reads /b 21 times in 2s, without a watch": func(w *world) {
-			for i := range 100 { // many sessions of one machine, of which none reads often
-				w.ask("10.0.0.1", "getData", "/a", func(r *traffic.Request) {
+		"10.0.0.1 reads /b 21 times in 2s, without a watch": func(feed *feeder) {
+			for i := range 100 { // many sessions on one host, each of which reads rarely
+				feed.send("10.0.0.1", "getData", "/a", func(r *traffic.Request) {
 					r.Session = int64(i%10 + 1)
 				})
 			}
 			for range 21 {
-				w.ask("10.0.0.1", "getData", "/b")
+				feed.send("10.0.0.1", "getData", "/b")
 			}
 		},
-		"10.0.0.1 gets error NoNode from delete on /a, 25 times in 2s": func(w *world) {
+		"10.0.0.1 gets error NoNode from delete on /a, 25 times in 2s": func(feed *feeder) {
 			for range 25 {
-				w.ask("10.0.0.1", "delete", "/a", missing)
+				feed.send("10.0.0.1", "delete", "/a", missing)
 			}
 		},
-		"10.0.0.1 rewrites /a with an unchanged value, 39 of 40 times": func(w *world) {
+		"10.0.0.1 rewrites /a with an unchanged value, 39 of 40 times": func(feed *feeder) {
 			for range 40 {
-				w.ask("10.0.0.1", "setData", "/a", constant)
+				feed.send("10.0.0.1", "setData", "/a", constant)
 			}
 		},
-		"10.0.0.1 reads /config/app 300 times in 30s, without a watch": func(w *world) {
-			w.ask("10.0.0.1", "getChildren", "/config", watched)
-			for range 300 { // and no other child
-				w.ask("10.0.0.1", "getData", "/config/app")
+		"10.0.0.1 reads /config/app 300 times in 30s, without a watch": func(feed *feeder) {
+			feed.send("10.0.0.1", "getChildren", "/config", watched)
+			for range 300 { // only one child is read
+				feed.send("10.0.0.1", "getData", "/config/app")
 			}
 		},
-		"up to 150 clients connect within 10s, 2 times": func(w *world) {
+		"up to 150 clients connect within 10s, 2 times": func(feed *feeder) {
 			for range 2 {
 				for i := range 150 {
-					w.now = w.now.Add(-50 * time.Millisecond)
-					w.ask(fmt.Sprintf("10.0.0.%d", i), "reconnect", "")
+					feed.now = feed.now.Add(-50 * time.Millisecond)
+					feed.send(fmt.Sprintf("10.0.0.%d", i), "reconnect", "")
 				}
-				w.now = w.now.Add(time.Hour)
+				feed.now = feed.now.Add(time.Hour)
 			}
 		},
-		"10.0.0.1 fails to create the ephemeral znode /leader because it already exists, and does not check its owner": func(w *world) {
-			w.ask("10.0.0.1", "create", "/leader", missing, ephemeral, func(r *traffic.Request) {
+		"10.0.0.1 fails to create the ephemeral znode /leader because it already exists, and does not check its owner": func(feed *feeder) {
+			feed.send("10.0.0.1", "create", "/leader", missing, ephemeral, func(r *traffic.Request) {
 				r.Error = "NodeExists"
 			})
 			for range 100 {
-				w.ask("10.0.0.1", "exists", "/app", watched)
+				feed.send("10.0.0.1", "exists", "/app", watched)
 			}
 		},
-		"10.0.0.0 (and likewise 9 other clients) waits for the heavily contended lock /locks/all": func(w *world) {
+		"10.0.0.0 (and likewise 9 other clients) waits for the heavily contended lock /locks/all": func(feed *feeder) {
 			for i := range 100 {
 				client := fmt.Sprintf("10.0.0.%d", i%10)
-				w.ask(client, "create", "/locks/all/lock-", ephemeral, sequential)
-				w.ask(client, "getChildren", "/locks/all", watched)
-				w.ask(client, "exists", fmt.Sprintf("/locks/all/lock-%010d", i), watched)
+				feed.send(client, "create", "/locks/all/lock-", ephemeral, sequential)
+				feed.send(client, "getChildren", "/locks/all", watched)
+				feed.send(client, "exists", fmt.Sprintf("/locks/all/lock-%010d", i), watched)
 			}
 		},
-		"10.0.0.1 reads the large value /a (1024 KiB), 50 times in 5s, 50 MiB in total": func(w *world) {
-			w.ask("10.0.0.2", "getData", "/a", large)
+		"10.0.0.1 reads the large value /a (1024 KiB), 50 times in 5s, 50 MiB in total": func(feed *feeder) {
+			feed.send("10.0.0.2", "getData", "/a", large)
 			for range 50 {
-				w.ask("10.0.0.1", "getData", "/a", large)
+				feed.send("10.0.0.1", "getData", "/a", large)
 			}
 		},
-		"10.0.0.1 reads and writes the large value /a (1024 KiB), 2 times in a second, 2048 KiB in total": func(w *world) {
-			w.ask("10.0.0.1", "getData", "/a", large)
-			w.ask("10.0.0.1", "setData", "/a", func(r *traffic.Request) { r.In = 1 << 20 })
+		"10.0.0.1 reads and writes the large value /a (1024 KiB), 2 times in a second, 2048 KiB in total": func(feed *feeder) {
+			feed.send("10.0.0.1", "getData", "/a", large)
+			feed.send("10.0.0.1", "setData", "/a", func(r *traffic.Request) { r.In = 1 << 20 })
 		},
-		"10.0.0.1 lists the children of /a (1024 KiB per response), once": func(w *world) {
-			w.ask("10.0.0.1", "getChildren", "/a", large)
+		"10.0.0.1 lists the children of /a (1024 KiB per response), once": func(feed *feeder) {
+			feed.send("10.0.0.1", "getChildren", "/a", large)
 		},
 	} {
-		w := newWorld()
-		do(w)
-		found := w.Findings(10)
+		feed := newFeeder()
+		do(feed)
+		found := feed.Findings(10)
 		if len(found) != 1 || found[0].What != want || found[0].Advice == "" ||
-			found[0].Last.Before(w.now.Add(-2*time.Hour)) {
-			t.Errorf("found %+v, want %q", found, want)
+			found[0].Last.Before(feed.now.Add(-2*time.Hour)) {
+			t.Errorf("Findings() = %+v, want only %q", found, want)
 		}
 	}
 }
 
-// TestOpenSessions: whoever comes back to its session has not left it behind.
-func TestOpenSessions(t *testing.T) {
-	for back, want := range map[bool]int{false: 2, true: 1} {
-		w := newWorld()
+func TestResumedSessionIsNotReportedAsAbandoned(t *testing.T) {
+	for resumes, want := range map[bool]int{false: 2, true: 1} {
+		feed := newFeeder()
 		for range 30 {
-			w.ask("10.0.0.1", "connect", "")
-			w.Left(&traffic.Left{At: w.now, Client: netip.MustParseAddrPort("10.0.0.1:4000")})
-			if back {
-				w.ask("10.0.0.1", "reconnect", "")
+			feed.send("10.0.0.1", "connect", "")
+			feed.Left(&traffic.Left{At: feed.now, Client: netip.MustParseAddrPort("10.0.0.1:4000")})
+			if resumes {
+				feed.send("10.0.0.1", "reconnect", "")
 			}
 		}
-		found := w.Findings(10) // that it connects all the time is one
-		if len(found) != want || !back && !slices.ContainsFunc(found, func(f Finding) bool {
+		found := feed.Findings(10) // frequent connects are always one of the findings
+		if len(found) != want || !resumes && !slices.ContainsFunc(found, func(f Finding) bool {
 			return f.What == "10.0.0.1 disconnects without closing its session, 30 times in 3s"
 		}) {
-			t.Errorf("back: %v: %+v", back, found)
+			t.Errorf("resumes = %v: Findings() = %+v, want %d", resumes, found, want)
 		}
 	}
 }
 
-// TestLive: habits are told beside the figures, while there are signs of them.
-func TestLive(t *testing.T) {
+func TestLiveFindingsLastWhileTrafficContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sink := &counter{}
 		l := Beside(sink)
@@ -216,20 +215,21 @@ func TestLive(t *testing.T) {
 		const want = "shop reads /a at least 50 times in 10s, without a watch"
 		if len(found) != 1 || found[0].What != want ||
 			!slices.Equal(found[0].Who, []Who{{Tag: "shop"}}) || sink.requests != 100 {
-			t.Errorf("%+v, of %d requests", found, sink.requests)
+			t.Errorf("Findings() = %+v after %d forwarded requests, want %q after 100", found,
+				sink.requests, want)
 		}
-		for range 60 { // others stand for the rest
+		for range 60 { // sampled requests, each with a weight of 8
 			l.Record(&traffic.Request{At: time.Now(), Op: "getData", Path: "/a", Tag: "shop",
 				For: 8})
 			time.Sleep(10 * time.Second)
 		}
 		found = l.Findings(time.Minute, 10)
 		if len(found) != 1 || time.Since(found[0].Last) > 10*time.Second {
-			t.Errorf("it goes on: %+v", found)
+			t.Errorf("Findings() during sampled traffic = %+v, want one recent finding", found)
 		}
 		time.Sleep(6 * time.Minute)
 		if found := l.Findings(time.Minute, 10); len(found) > 0 {
-			t.Errorf("later: %+v", found)
+			t.Errorf("Findings() after the traffic stopped = %+v, want none", found)
 		}
 	})
 }
@@ -241,47 +241,46 @@ type counter struct {
 
 func (c *counter) Record(*traffic.Request) { c.requests++ }
 
-// TestGoodManners: clients that do as they should are left alone.
-func TestGoodManners(t *testing.T) {
-	w := newWorld()
-	for range 90 { // programs of one machine that start together
-		w.ask("10.0.0.9", "connect", "")
-		w.now = w.now.Add(-90 * time.Millisecond)
+func TestWellBehavedClientsProduceNoFindings(t *testing.T) {
+	feed := newFeeder()
+	for range 90 { // processes on one host that start together
+		feed.send("10.0.0.9", "connect", "")
+		feed.now = feed.now.Add(-90 * time.Millisecond)
 	}
 	for i := range 1000 {
 		client := fmt.Sprintf("10.0.1.%d", i%250)
 		if i < 250 {
-			w.ask(client, "connect", "")
-			w.ask(client, "getChildren", "/services/api", watched)
+			feed.send(client, "connect", "")
+			feed.send(client, "getChildren", "/services/api", watched)
 		}
-		w.ask(client, "getData", "/config/app", watched)
-		w.ask(client, "setData", "/state", func(r *traffic.Request) { r.Value = uint64(i + 1) })
-		w.ask(client, "getData", fmt.Sprintf("/services/api/%d", i%10), watched)
-		w.ask(client, "exists", "/locks/"+strings.Repeat("x", i%7), watched)
-		if i%100 == 0 { // now and then is no polling
-			w.now = w.now.Add(5 * time.Minute)
-			w.ask("10.0.0.1", "getData", "/config/now-and-then")
+		feed.send(client, "getData", "/config/app", watched)
+		feed.send(client, "setData", "/state", func(r *traffic.Request) { r.Value = uint64(i + 1) })
+		feed.send(client, "getData", fmt.Sprintf("/services/api/%d", i%10), watched)
+		feed.send(client, "exists", "/locks/"+strings.Repeat("x", i%7), watched)
+		if i%100 == 0 { // occasional reads are not polling
+			feed.now = feed.now.Add(5 * time.Minute)
+			feed.send("10.0.0.1", "getData", "/config/now-and-then")
 		}
 	}
-	if found := w.Findings(10); len(found) > 0 {
-		t.Errorf("found %+v", found)
+	if found := feed.Findings(10); len(found) > 0 {
+		t.Errorf("Findings() = %+v, want none", found)
 	}
 }
 
 func TestLockRecipeIsNotPolling(t *testing.T) {
-	w := newWorld()
+	feed := newFeeder()
 	for range 50 {
-		w.ask("10.0.0.1", "exists", "/locks/a")
-		w.ask("10.0.0.1", "create", "/locks/a/x__lock__", ephemeral, sequential)
-		w.ask("10.0.0.1", "getChildren", "/locks/a")
+		feed.send("10.0.0.1", "exists", "/locks/a")
+		feed.send("10.0.0.1", "create", "/locks/a/x__lock__", ephemeral, sequential)
+		feed.send("10.0.0.1", "getChildren", "/locks/a")
 	}
-	if found := w.Findings(10); len(found) > 0 {
-		t.Errorf("found %+v", found)
+	if found := feed.Findings(10); len(found) > 0 {
+		t.Errorf("Findings() = %+v, want none", found)
 	}
 	for range 50 { // a waiter that spins is still reported
-		w.ask("10.0.0.1", "getChildren", "/locks/a")
+		feed.send("10.0.0.1", "getChildren", "/locks/a")
 	}
-	if found := w.Findings(10); len(found) != 1 || found[0].Habit != Polling {
+	if found := feed.Findings(10); len(found) != 1 || found[0].Habit != Polling {
 		t.Errorf("found %+v, want polling", found)
 	}
 }

@@ -30,9 +30,8 @@ func wantRows(t *testing.T, rows []Row, want ...string) {
 	}
 }
 
-// TestWhereRequestsGo: prefixes are as deep as needed, and a parent that says nothing new is left
-// out.
-func TestWhereRequestsGo(t *testing.T) {
+// Prefixes are as deep as necessary, and a parent that adds no information is omitted.
+func TestReportGroupsPathsByUsefulPrefix(t *testing.T) {
 	b := New()
 	for i := range 100 {
 		b.Add(request("getData", fmt.Sprintf("/config/shop/prices/%d", i%50), "10.0.0.1", 0))
@@ -51,8 +50,7 @@ func TestWhereRequestsGo(t *testing.T) {
 	wantRows(t, r.Clients, "10.0.0.2 140", "10.0.0.1 100")
 }
 
-// TestFigures: quantiles are within their accuracy, and failures and lost answers are counted.
-func TestFigures(t *testing.T) {
+func TestQuantilesAndErrorCounts(t *testing.T) {
 	b := New()
 	for ms := 1; ms <= 1000; ms++ {
 		b.Add(request("setData", "/a", "10.0.0.1", time.Duration(ms)*time.Millisecond))
@@ -70,17 +68,16 @@ func TestFigures(t *testing.T) {
 	}{{row.P50, 500 * time.Millisecond}, {row.P95, 950 * time.Millisecond},
 		{row.P99, 990 * time.Millisecond}} {
 		if d := time.Duration(q.got) - q.want; d.Abs() > q.want*6/100 {
-			t.Errorf("a quantile is %v, want %v", time.Duration(q.got), q.want)
+			t.Errorf("quantile = %v, want %v within 6%%", time.Duration(q.got), q.want)
 		}
 	}
 	if row.Requests != 1002 || row.Errors != 1 || row.Unanswered != 1 || row.BytesOut != 1002000 ||
 		row.Max != Millis(time.Second) || r.Seconds() != 60 || r.Paths[0].Events != 1 {
-		t.Errorf("%+v in %v s", row, r.Seconds())
+		t.Errorf("row = %+v over %v s, want 1002 requests in 60 s with one error, one unanswered and one event", row, r.Seconds())
 	}
 }
 
-// TestWhoseSession: a session has the address and the tag of its client, also after it was merged.
-func TestWhoseSession(t *testing.T) {
+func TestSessionRowKeepsClientAndTagAfterMerge(t *testing.T) {
 	b, all := New(), New()
 	for _, tag := range []string{"", "shop"} {
 		r := request("getData", "/a", "10.0.0.1", 0)
@@ -90,15 +87,15 @@ func TestWhoseSession(t *testing.T) {
 	all.merge(b)
 	r := all.Report(1)
 	if s := r.Sessions[0]; s.Name != "0x17" || s.Client != "10.0.0.1" || s.Tag != "shop" {
-		t.Errorf("%+v", s)
+		t.Errorf("session row = %+v, want 0x17 of client 10.0.0.1 with tag shop", s)
 	}
 	if r.Clients[0].Client != "" || r.Tags[0].Tag != "" {
-		t.Error("others have it twice")
+		t.Errorf("client row = %+v, tag row = %+v; want Client and Tag set only in session rows",
+			r.Clients[0], r.Tags[0])
 	}
 }
 
-// TestManyKeys: a client that begins late is found among very many, and the memory stays bounded.
-func TestManyKeys(t *testing.T) {
+func TestBoundedTablesFindLateHeavyClient(t *testing.T) {
 	b := New()
 	for i := range 20_000 {
 		b.Add(request("exists", fmt.Sprintf("/n/%d", i), fmt.Sprintf("10.1.%d.%d", i/250, i%250), 0))
@@ -108,14 +105,15 @@ func TestManyKeys(t *testing.T) {
 	}
 	r := b.Report(1)
 	if r.Clients[0].Name != "10.9.9.9" || r.Paths[0].Name != "/n/hot" {
-		t.Errorf("client %q, path %q", r.Clients[0].Name, r.Paths[0].Name)
+		t.Errorf("top client = %q, top path = %q; want 10.9.9.9 and /n/hot", r.Clients[0].Name,
+			r.Paths[0].Name)
 	}
 	if n := r.Clients[0].Requests; n < 1900 || n > 2000 {
-		t.Errorf("it is said to have sent %d requests, and sent 2000", n)
+		t.Errorf("requests of the top client = %d, want 1900 to 2000", n)
 	}
 	for _, x := range b.tables {
 		if len(x.rows) > x.capacity.rows {
-			t.Errorf("a table has %d rows", len(x.rows))
+			t.Errorf("table rows = %d, want at most %d", len(x.rows), x.capacity.rows)
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// ask is a request that was answered at once.
-func ask(r *Recorder, path string) {
+// recordRead offers one read of path to the recorder, which may sample it.
+func recordRead(r *Recorder, path string) {
 	if n, _, wanted := r.Sample(0); wanted {
 		x := request("getData", path, "10.0.0.1", time.Millisecond)
 		x.At, x.For = time.Now(), n
@@ -18,68 +18,66 @@ func ask(r *Recorder, path string) {
 	}
 }
 
-// TestTime: a report has what was asked in its time, an hour at most.
-func TestTime(t *testing.T) {
+func TestReportCoversRequestedWindowUpToOneHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		for minute := range 90 {
 			for range 10 {
-				ask(r, "/a")
+				recordRead(r, "/a")
 				time.Sleep(6 * time.Second)
 			}
 			if minute == 59 {
-				ask(r, "/old")
+				recordRead(r, "/old")
 			}
 		}
 		for _, x := range []struct {
-			last        time.Duration
-			least, most int64
+			last   time.Duration
+			lo, hi int64
 		}{{10 * time.Second, 1, 4}, {time.Minute, 10, 12}, {20 * time.Minute, 200, 310},
 			{time.Hour, 600, 710}} {
-			if n := r.Report(x.last, 1).Total.Requests; n < x.least || n > x.most {
-				t.Errorf("%d requests in %v, want %d to %d", n, x.last, x.least, x.most)
+			if n := r.Report(x.last, 1).Total.Requests; n < x.lo || n > x.hi {
+				t.Errorf("%d requests in %v, want %d to %d", n, x.last, x.lo, x.hi)
 			}
 		}
 		time.Sleep(30 * time.Minute)
 		if n := r.Report(time.Minute, 1).Total.Requests; n != 0 {
-			t.Errorf("%d requests in the last minute, and there was none", n)
+			t.Errorf("requests in an idle minute = %d, want 0", n)
 		}
 		if n := r.Report(time.Hour, 1).Total.Requests; n < 300 || n > 410 {
 			t.Errorf("%d requests in the last hour, want about 300", n)
 		}
 		time.Sleep(2 * time.Hour)
 		if n := r.Report(time.Hour, 1).Total.Requests; n != 0 {
-			t.Errorf("%d requests in the last hour, and there was none", n)
+			t.Errorf("requests in an idle hour = %d, want 0", n)
 		}
 	})
 }
 
-// TestLatest: a report is about as long as it was asked for, at any time.
-func TestLatest(t *testing.T) {
+func TestReportDurationApproximatesRequestedWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		for i := range 9000 {
-			ask(r, "/a")
+			recordRead(r, "/a")
 			time.Sleep(100 * time.Millisecond)
 			if i%7 > 0 {
 				continue
 			}
-			for last, more := range map[time.Duration]time.Duration{
+			for last, slack := range map[time.Duration]time.Duration{
 				2 * time.Second: 2 * time.Second, 10 * time.Second: 2 * time.Second,
 				time.Minute: 10 * time.Second, 10 * time.Minute: 2 * time.Minute,
 			} {
 				took := time.Duration(r.Report(last, 1).Seconds() * float64(time.Second))
-				if i >= 7200 && took < last-100*time.Millisecond || took > last+more {
-					t.Fatalf("it is %v long, want %v", took, last)
+				if i >= 7200 && took < last-100*time.Millisecond || took > last+slack {
+					t.Fatalf("report duration = %v, want about %v", took, last)
 				}
 			}
 		}
 	})
 }
 
-// TestSampling: of many requests few are added up, and the sums are about right. Afterwards all
-// are.
-func TestSampling(t *testing.T) {
+// Under load the recorder samples few requests and still estimates the totals. When the load ends,
+// it records every request again.
+func TestSamplingEstimatesTotalsUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		const rate, seconds = 200_000, 20
@@ -94,19 +92,20 @@ func TestSampling(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if added > 2000*(seconds+2) {
-			t.Errorf("%d requests were added up", added)
+			t.Errorf("sampled requests = %d, want at most about 2000 per second", added)
 		}
-		if n := r.Report(time.Minute, 1).Paths[0].Requests; n < rate*seconds*9/10 || n > rate*seconds*11/10 {
+		if n := r.Report(time.Minute, 1).Paths[0].Requests; n < rate*seconds*9/10 ||
+			n > rate*seconds*11/10 {
 			t.Errorf("%d requests, want about %d", n, rate*seconds)
 		}
 		time.Sleep(time.Minute)
-		for range 300 { // among which perhaps none is chosen at the former pace
-			ask(r, "/quiet")
+		for range 300 { // at the previous sampling rate, none of these may be sampled
+			recordRead(r, "/quiet")
 			time.Sleep(10 * time.Millisecond)
 		}
 		time.Sleep(2 * time.Minute)
 		for range 10 {
-			ask(r, "/quiet")
+			recordRead(r, "/quiet")
 		}
 		if n := r.Report(10*time.Second, 1).Total.Requests; n != 10 {
 			t.Errorf("%d requests, want 10", n)
@@ -114,8 +113,8 @@ func TestSampling(t *testing.T) {
 	})
 }
 
-// TestWhole: where few are added up, each connection has its time in which all are wanted.
-func TestWhole(t *testing.T) {
+// While sampling, the recorder selects each connection in turn for full recording.
+func TestFullRecordingRotatesAcrossConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		const connections = 512
@@ -134,39 +133,39 @@ func TestWhole(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		sum, most := 0, 1700*2*connections
+		sum, total := 0, 1700*2*connections
 		for c, n := range whole {
 			if sum += n; n < 100 {
-				t.Errorf("of connection %d, only %d requests were wanted", c, n)
+				t.Errorf("connection %d had %d fully recorded requests, want at least 100", c, n)
 			}
 		}
-		if sum > most/8 {
-			t.Errorf("%d of %d requests were wanted", sum, most)
+		if sum > total/8 {
+			t.Errorf("%d of %d requests were fully recorded, want at most an eighth", sum, total)
 		}
-		busy := 0 // one connection that has its turn, and asks more than all others
+		busy := 0 // the selected connection sends more than all the others
 		for range 10 * maxFullRecords {
 			if _, all, _ := r.Sample(r.turn.Load()); all {
 				busy++
 			}
 		}
 		if busy > maxFullRecords {
-			t.Errorf("%d requests of one connection were wanted", busy)
+			t.Errorf("%d requests of one connection were fully recorded, want at most %d", busy,
+				maxFullRecords)
 		}
 	})
 }
 
-// TestFollowers: each gets what it wants of all requests, also while few are added up.
-func TestFollowers(t *testing.T) {
+func TestFollowerReceivesAllMatchesDespiteSampling(t *testing.T) {
 	r := NewRecorder()
-	for r.pace.Every() == 1 { // until not all are added up
-		ask(r, "/busy")
+	for r.pace.Every() == 1 { // until sampling begins
+		recordRead(r, "/busy")
 	}
 	f := r.Follow(func(x *traffic.Request) bool { return x.Path == "/mine" })
 	var work sync.WaitGroup
 	for _, path := range []string{"/mine", "/other", "/mine"} {
 		work.Go(func() {
 			for range 1000 {
-				ask(r, path)
+				recordRead(r, path)
 			}
 		})
 	}
@@ -175,14 +174,14 @@ func TestFollowers(t *testing.T) {
 		t.Errorf("%d requests, want 2000", n)
 	}
 	for range 3000 {
-		ask(r, "/mine")
+		recordRead(r, "/mine")
 	}
 	if n := f.Dropped(); n != 2000+3000-int64(cap(f.c)) {
-		t.Errorf("%d were dropped", n)
+		t.Errorf("Dropped() = %d, want all that exceed the buffer of %d", n, cap(f.c))
 	}
 	f.Close()
 	f.Close()
 	if n := r.followers.Load(); n != 0 {
-		t.Errorf("%d followers are left", n)
+		t.Errorf("followers after Close = %d, want 0", n)
 	}
 }

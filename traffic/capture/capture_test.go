@@ -17,15 +17,15 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// real was captured at a ZooKeeper 3.8.0: kazoo 2.8, zkCli.sh and a four-letter word.
-const real = "testdata/zookeeper-3.8-kazoo-zkcli.pcap"
+// sampleCapture holds the traffic of kazoo 2.8, zkCli.sh and a four-letter word to ZooKeeper 3.8.0.
+const sampleCapture = "testdata/zookeeper-3.8-kazoo-zkcli.pcap"
 
 type packet struct {
 	data []byte
 	ci   gopacket.CaptureInfo
 }
 
-// packets are those of a capture.
+// packets is a packet source that replays a slice.
 type packets []packet
 
 func (p *packets) ReadPacketData() ([]byte, gopacket.CaptureInfo, error) {
@@ -39,7 +39,7 @@ func (p *packets) ReadPacketData() ([]byte, gopacket.CaptureInfo, error) {
 
 func load(t *testing.T) (all packets) {
 	t.Helper()
-	src, err := os.ReadFile(real)
+	src, err := os.ReadFile(sampleCapture)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,15 +59,15 @@ func load(t *testing.T) (all packets) {
 	}
 }
 
-// found is what a capture tells.
-type found struct {
+// parsed collects the results of parsing a capture.
+type parsed struct {
 	left     int // sessions that were left open
 	requests []traffic.Request
 	events   []string
 	stats    Stats
 }
 
-func (f *found) config() Config {
+func (f *parsed) config() Config {
 	return Config{
 		Request: func(r *traffic.Request) { f.requests = append(f.requests, *r) },
 		Event:   func(e *traffic.Event) { f.events = append(f.events, e.Path) },
@@ -75,9 +75,9 @@ func (f *found) config() Config {
 	}
 }
 
-func follow(t *testing.T, p packets) *found {
+func follow(t *testing.T, p packets) *parsed {
 	t.Helper()
-	f := &found{}
+	f := &parsed{}
 	var err error
 	if f.stats, err = Follow(t.Context(), &p, layers.LinkTypeEthernet, f.config()); err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func follow(t *testing.T, p packets) *found {
 	return f
 }
 
-func (f *found) count(ok func(*traffic.Request) bool) (n int) {
+func (f *parsed) count(ok func(*traffic.Request) bool) (n int) {
 	for i := range f.requests {
 		if ok(&f.requests[i]) {
 			n++
@@ -94,66 +94,66 @@ func (f *found) count(ok func(*traffic.Request) bool) (n int) {
 	return n
 }
 
-func TestRealClients(t *testing.T) {
-	file, err := os.Open(real)
+func TestReadParsesRealClientTraffic(t *testing.T) {
+	file, err := os.Open(sampleCapture)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	f := &found{}
+	f := &parsed{}
 	if f.stats, err = Read(t.Context(), file, f.config()); err != nil {
 		t.Fatal(err)
 	}
 	if f.stats.Connections != 2 || f.stats.Gaps != 0 || f.stats.Encrypted != 0 ||
 		len(f.requests) != 75 || f.left != 0 {
-		t.Errorf("%d requests, %+v", len(f.requests), f.stats)
+		t.Errorf("parsed %d requests with stats %+v, want 75 on two plaintext connections without gaps", len(f.requests), f.stats)
 	}
 	if !slices.Equal(f.events, []string{"/config/app"}) {
-		t.Errorf("events %q", f.events)
+		t.Errorf("events = %q, want [/config/app]", f.events)
 	}
 	sessions := make(map[int64]int)
 	for i := range f.requests {
 		r := &f.requests[i]
 		sessions[r.Session]++
 		if !r.Answered() || r.Took > time.Minute || r.In == 0 || r.Out == 0 {
-			t.Errorf("%+v", r)
+			t.Errorf("request = %+v, want a timely response and nonzero sizes", r)
 		}
 	}
 	if len(sessions) != 2 || sessions[0] != 0 {
-		t.Errorf("requests by session: %v", sessions)
+		t.Errorf("requests by session = %v, want two nonzero session IDs", sessions)
 	}
-	for what, want := range map[string]int{
+	for request, want := range map[string]int{
 		"getData /config/app ": 51, "getData /nowhere NoNode": 1, "exists /nowhere ": 1,
 		"multi /config/a ": 1, "connect  ": 2, "closeSession  ": 2, "getChildren2 / ": 1,
 	} {
 		if n := f.count(func(r *traffic.Request) bool {
-			return fmt.Sprintf("%s %s %s", r.Op, r.Path, r.Error) == what
+			return fmt.Sprintf("%s %s %s", r.Op, r.Path, r.Error) == request
 		}); n != want {
-			t.Errorf("%q: %d times, want %d", what, n, want)
+			t.Errorf("%q: %d times, want %d", request, n, want)
 		}
 	}
 	if n := f.count(func(r *traffic.Request) bool { return r.Identity == "digest:alice" }); n < 60 {
-		t.Errorf("%d requests of alice", n)
+		t.Errorf("requests with identity digest:alice = %d, want at least 60", n)
 	}
 }
 
-// TestFromTheMiddle: a capture that begins late, or that lacks packets, tells of nothing that was
-// not there, and of most of what was.
-func TestFromTheMiddle(t *testing.T) {
+// If a capture starts late, or loses or reorders packets, the parser finds most requests and
+// invents none.
+func TestIncompleteCaptureYieldsOnlyRealRequests(t *testing.T) {
 	all := load(t)
 	whole := follow(t, slices.Clone(all))
 	known := make(map[string]bool)
 	for _, r := range whole.requests {
 		known[fmt.Sprintf("%s %s %v", r.Op, r.Path, r.At)] = true
 	}
-	check := func(name string, f *found, least int) {
+	check := func(name string, f *parsed, minRequests int) {
 		t.Helper()
-		if len(f.requests) < least {
-			t.Errorf("%s: %d requests, want %d", name, len(f.requests), least)
+		if len(f.requests) < minRequests {
+			t.Errorf("%s: parsed %d requests, want at least %d", name, len(f.requests), minRequests)
 		}
 		for _, r := range f.requests {
 			if !known[fmt.Sprintf("%s %s %v", r.Op, r.Path, r.At)] {
-				t.Errorf("%s: %s %q was never asked", name, r.Op, r.Path)
+				t.Errorf("%s: parsed %s %q, which is not in the complete capture", name, r.Op, r.Path)
 			}
 		}
 	}
@@ -171,7 +171,7 @@ func TestFromTheMiddle(t *testing.T) {
 	}
 }
 
-func TestFormats(t *testing.T) {
+func TestReadAcceptsPcapngAndRejectsOtherFormats(t *testing.T) {
 	all := load(t)
 	var ng bytes.Buffer
 	w, err := pcapgo.NewNgWriter(&ng, layers.LinkTypeEthernet)
@@ -187,26 +187,26 @@ func TestFormats(t *testing.T) {
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	for name, size := range map[string]int{"whole": ng.Len(), "cut short": ng.Len() / 2} {
-		f := &found{}
+	for name, size := range map[string]int{"whole": ng.Len(), "truncated": ng.Len() / 2} {
+		f := &parsed{}
 		if _, err := Read(t.Context(), bytes.NewReader(ng.Bytes()[:size]), f.config()); err != nil ||
 			len(f.requests) < 20 {
-			t.Errorf("pcapng, %s: %d requests, %v", name, len(f.requests), err)
+			t.Errorf("%s pcapng: Read() = %d requests, %v; want at least 20", name, len(f.requests), err)
 		}
 	}
 	for _, text := range []string{"", "a", "name: one\nbind: 10.0.0.1:7400\n", "\x1f\x8b\x08\x00"} {
-		if _, err := Read(t.Context(), bytes.NewReader([]byte(text)), (&found{}).config()); !errors.Is(err,
+		if _, err := Read(t.Context(), bytes.NewReader([]byte(text)), (&parsed{}).config()); !errors.Is(err,
 			ErrFormat) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("Read(%q) = %v, want ErrFormat", text, err)
 		}
 	}
 }
 
-// FuzzDialog feeds both directions with anything.
+// FuzzDialog feeds arbitrary bytes to both directions of a connection.
 func FuzzDialog(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x08\x00\x00\x00\x01\x00\x00\x00\x0b"), []byte("\x16\x03\x01"), true)
 	f.Fuzz(func(_ *testing.T, up, down []byte, begins bool) {
-		x := &found{}
+		x := &parsed{}
 		cfg := x.config()
 		c := &connection{cfg: &cfg, stats: &x.stats, wanted: true}
 		c.callbacks = &cfg

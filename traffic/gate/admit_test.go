@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// TestAdmit: many who wait elsewhere have as much together as the limit allows, and ask little more
-// often than that.
-func TestAdmit(t *testing.T) {
+// Callers that wait outside the gate share the limit, and the retry delays keep their rejected
+// attempts few.
+func TestAdmitEnforcesSharedLimitWithFewRetries(t *testing.T) {
 	for _, x := range []struct {
-		name        string
-		limit       Limit
-		least, most int64 // admitted in ten seconds
-		refused     int64 // at most
+		name    string
+		limit   Limit
+		lo, hi  int64 // admitted in ten seconds
+		refused int64 // at most
 	}{
 		{"rate", Limit{Rate: 100}, 950, 1015, 1500},
-		{"slow", Limit{Rate: 0.01}, 1, 1, 150}, // fifty ask every five seconds
+		{"slow", Limit{Rate: 0.01}, 1, 1, 150}, // fifty callers retry every five seconds
 		{"bytes", Limit{Bytes: 100_000}, 950, 1030, 11_000},
 		{"concurrent", Limit{Concurrent: 2}, 5000, 20_010, 11_000},
 		{"two bounds", Limit{Rate: 100, Concurrent: 1}, 900, 1015, 1500},
@@ -34,10 +34,10 @@ func TestAdmit(t *testing.T) {
 					work.Go(func() {
 						p := NewPass(noisy)
 						for time.Now().Before(end) {
-							ticket, no := p.Admit(g, &get, time.Now())
-							if no != nil {
+							ticket, rejection := p.Admit(g, &get, time.Now())
+							if rejection != nil {
 								refused.Add(1)
-								time.Sleep(min(no.After, 5*time.Second))
+								time.Sleep(min(rejection.After, 5*time.Second))
 								continue
 							}
 							admitted.Add(1)
@@ -47,17 +47,18 @@ func TestAdmit(t *testing.T) {
 					})
 				}
 				work.Wait()
-				n, no := admitted.Load(), refused.Load()
-				if n < x.least || n > x.most || no > x.refused {
+				n, rejected := admitted.Load(), refused.Load()
+				if n < x.lo || n > x.hi || rejected > x.refused {
 					t.Errorf("%d were admitted, want %d to %d; %d refused, want at most %d", n,
-						x.least, x.most, no, x.refused)
+						x.lo, x.hi, rejected, x.refused)
 				}
-				if c := g.Counts(time.Now())[0]; c.Held != no || c.HeldFor == 0 || c.Waiting != 0 {
-					t.Errorf("%d refused: %+v", no, c)
+				if c := g.Counts(time.Now())[0]; c.Held != rejected || c.HeldFor == 0 || c.Waiting != 0 {
+					t.Errorf("count after %d rejections = %+v, want as many held and none waiting",
+						rejected, c)
 				}
-				if ticket, no := NewPass(quiet).Admit(g, &get, time.Now()); ticket != nil ||
-					no != nil {
-					t.Error("another client is limited")
+				if ticket, rejection := NewPass(quiet).Admit(g, &get, time.Now()); ticket != nil ||
+					rejection != nil {
+					t.Error("Admit limited a client outside the subnet")
 				}
 			})
 		})

@@ -32,39 +32,39 @@ func gateOf(t *testing.T, all ...Limit) *Gate {
 	return g
 }
 
-// ask sends one request after the other for some time, each of which takes a millisecond, and
-// returns how many were answered.
-func ask(g *Gate, who Client, r Request, answer int, patience, length time.Duration) (n int) {
-	p := NewPass(who)
+// sendFor sends sequential requests of one millisecond each for the given duration, and returns how
+// many completed.
+func sendFor(g *Gate, client Client, r Request, responseSize int, maxWait, length time.Duration) (n int) {
+	p := NewPass(client)
 	for end := time.Now().Add(length); time.Now().Before(end); n++ {
-		ticket := p.Ask(g, &r, time.Now(), patience)
+		ticket := p.Ask(g, &r, time.Now(), maxWait)
 		if ticket != nil && !ticket.Try(time.Now()) {
 			ticket.Wait(context.Background())
 		}
 		time.Sleep(time.Millisecond)
 		if ticket != nil {
-			ticket.Done(time.Now(), answer)
+			ticket.Done(time.Now(), responseSize)
 		}
 	}
 	return n
 }
 
-func TestBounds(t *testing.T) {
-	const patience = time.Second
+func TestLimitsBoundThroughput(t *testing.T) {
+	const maxWait = time.Second
 	for _, x := range []struct {
-		name        string
-		limit       Limit
-		clients     int
-		answer      int
-		least, most int // answered in ten seconds
+		name         string
+		limit        Limit
+		clients      int
+		responseSize int
+		lo, hi       int // requests completed in ten seconds
 	}{
 		{"rate", Limit{Rate: 100}, 1, 0, 990, 1015},
 		{"shared", Limit{Rate: 100}, 20, 0, 990, 1040},
 		{"bytes", Limit{Bytes: 100_000}, 1, 9_960, 90, 112},
-		{"large answers", Limit{Bytes: 1000}, 1, 100_000, 9, 11}, // patience counts
+		{"large responses", Limit{Bytes: 1000}, 1, 100_000, 9, 11}, // bounded by maxWait
 		{"concurrent", Limit{Concurrent: 2}, 5, 0, 19_900, 20_010},
-		{"patience", Limit{Rate: 0.01}, 1, 0, 10, 11},
-		{"patience of many", Limit{Rate: 0.01}, 10, 0, 100, 111},
+		{"maximum wait", Limit{Rate: 0.01}, 1, 0, 10, 11},
+		{"maximum wait of many clients", Limit{Rate: 0.01}, 10, 0, 100, 111},
 		{"two bounds", Limit{Rate: 500, Concurrent: 1}, 3, 0, 4900, 5060},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -76,78 +76,76 @@ func TestBounds(t *testing.T) {
 				all := 0
 				for range x.clients {
 					work.Go(func() {
-						n := ask(g, noisy, get, x.answer, patience, 10*time.Second)
+						n := sendFor(g, noisy, get, x.answer, maxWait, 10*time.Second)
 						mu.Lock()
 						all += n
 						mu.Unlock()
 					})
 				}
-				if n := ask(g, quiet, get, 0, patience, time.Second); n != 1000 {
-					t.Errorf("another client had %d answers in a second, want 1000", n)
+				if n := sendFor(g, quiet, get, 0, maxWait, time.Second); n != 1000 {
+					t.Errorf("an unlimited client completed %d requests in a second, want 1000", n)
 				}
 				work.Wait()
-				if all < x.least || all > x.most {
-					t.Errorf("%d answers, want %d to %d", all, x.least, x.most)
+				if all < x.lo || all > x.hi {
+					t.Errorf("completed requests = %d, want %d to %d", all, x.lo, x.hi)
 				}
 				c := g.Counts(time.Now())[0]
 				if c.Held == 0 || c.HeldFor == 0 || !strings.Contains(c.Latest, "10.0.0.7") {
-					t.Errorf("%+v", c)
+					t.Errorf("count = %+v, want held requests of 10.0.0.7", c)
 				}
-				// Nobody has to wait for what was asked long ago.
+				// Earlier requests do not delay a client indefinitely.
 				time.Sleep(2 * maxDebt)
-				if !NewPass(noisy).Ask(g, &get, time.Now(), patience).Try(time.Now()) {
-					t.Error("a request has to wait a minute later")
+				if !NewPass(noisy).Ask(g, &get, time.Now(), maxWait).Try(time.Now()) {
+					t.Error("a request was throttled after the limit's debt should have expired")
 				}
 			})
 		})
 	}
 }
 
-// TestOnePlace: of many who come at the same moment, one gets the only place.
-func TestOnePlace(t *testing.T) {
+func TestConcurrentRequestsShareSingleToken(t *testing.T) {
 	now := time.Now()
 	for _, x := range []struct {
-		name string
-		goes func(*Gate) bool
+		name  string
+		admit func(*Gate) bool
 	}{
-		{"asked", func(g *Gate) bool {
+		{"Ask", func(g *Gate) bool {
 			return NewPass(noisy).Ask(g, &get, now, time.Second).Try(now)
 		}},
-		{"admitted", func(g *Gate) bool {
+		{"Admit", func(g *Gate) bool {
 			ticket, _ := NewPass(noisy).Admit(g, &get, now)
 			return ticket != nil
 		}},
 	} {
 		for range 500 {
 			g := gateOf(t, Limit{Tag: "report", Rate: 0.01})
-			var went atomic.Int64
+			var admitted atomic.Int64
 			var work sync.WaitGroup
 			start := make(chan struct{})
 			for range 8 {
 				work.Go(func() {
 					<-start
-					if x.goes(g) {
-						went.Add(1)
+					if x.admit(g) {
+						admitted.Add(1)
 					}
 				})
 			}
 			close(start)
 			work.Wait()
-			if n := went.Load(); n != 1 {
-				t.Fatalf("%d were %s, and there was one place", n, x.name)
+			if n := admitted.Load(); n != 1 {
+				t.Fatalf("%s admitted %d concurrent requests, want 1", x.name, n)
 			}
 		}
 	}
 }
 
-// TestGivenUp: who goes while he waits leaves his place to others.
-func TestGivenUp(t *testing.T) {
+func TestCanceledWaiterReleasesItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t, Limit{Tag: "report", Concurrent: 1})
 		ticket := func() *Ticket { return NewPass(noisy).Ask(g, &get, time.Now(), time.Hour) }
 		first, second, third := ticket(), ticket(), ticket()
 		if !first.Try(time.Now()) || second.Try(time.Now()) {
-			t.Fatal("want room for one")
+			t.Fatal("Try did not admit exactly the first of two requests")
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		var work sync.WaitGroup
@@ -160,20 +158,20 @@ func TestGivenUp(t *testing.T) {
 		first.Done(time.Now(), 0)
 		work.Wait()
 		if ticket().Try(time.Now()) {
-			t.Error("there is room beside the third")
+			t.Error("Try succeeded while the third request held the only slot")
 		}
 		third.Done(time.Now(), 0)
 		if !ticket().Try(time.Now()) {
-			t.Error("there is no room when all are gone")
+			t.Error("Try failed after all requests were done")
 		}
 	})
 }
 
-func TestWhoIsMeant(t *testing.T) {
+func TestLimitSelectorsMatchRequests(t *testing.T) {
 	create := Request{Op: jute.OpCreate, Path: "/config"}
 	for _, x := range []struct {
-		limit       Limit
-		reads, made bool // whether noisy's get, or create, is meant
+		limit                     Limit
+		matchesGet, matchesCreate bool
 	}{
 		{Limit{Client: "10.0.0.7"}, true, true},
 		{Limit{Client: "::ffff:10.0.0.7"}, true, true},
@@ -197,16 +195,17 @@ func TestWhoIsMeant(t *testing.T) {
 	} {
 		x.limit.Concurrent = 1
 		g := gateOf(t, x.limit)
-		asks := func(r *Request) bool {
+		matches := func(r *Request) bool {
 			return NewPass(noisy).Ask(g, r, time.Now(), time.Second) != nil
 		}
-		if r, w := asks(&get), asks(&create); r != x.reads || w != x.made {
-			t.Errorf("%s: a read is meant: %v, a create: %v", x.limit.Name(), r, w)
+		if r, w := matches(&get), matches(&create); r != x.matchesGet || w != x.matchesCreate {
+			t.Errorf("limit %s matches get = %v, create = %v; want %v, %v", x.limit.Name(), r, w,
+				x.matchesGet, x.matchesCreate)
 		}
 	}
 }
 
-func TestWhatIsNoLimit(t *testing.T) {
+func TestInvalidLimitsAreRejected(t *testing.T) {
 	long := strings.Repeat("x", maxSelectorLength+1)
 	for want, l := range map[string]Limit{
 		"no selector":              {Rate: 1},
@@ -227,37 +226,36 @@ func TestWhatIsNoLimit(t *testing.T) {
 	} {
 		g := New()
 		if err := g.Set([]Limit{l}); err == nil || !strings.Contains(err.Error(), want) || g.Any() {
-			t.Errorf("%s: %v", want, err)
+			t.Errorf("Set(%+v) = %v, want an error containing %q and no limits", l, err, want)
 		}
 	}
 	if err := New().Set(make([]Limit, MostLimits+1)); err == nil {
-		t.Error("any number of limits is taken")
+		t.Error("Set with too many limits succeeded, want an error")
 	}
 }
 
-// TestLimitsThatStay keep what they have counted.
-func TestLimitsThatStay(t *testing.T) {
+func TestUnchangedLimitKeepsCountsAcrossSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := Limit{Tag: "report", Rate: 1}, Limit{Path: "/locks", Rate: 1}
 		g := gateOf(t, one)
-		ask(g, noisy, get, 0, time.Second, 3*time.Second)
+		sendFor(g, noisy, get, 0, time.Second, 3*time.Second)
 		held := g.Counts(time.Now())[0].Held
 		if err := g.Set([]Limit{two, one}); err != nil || held == 0 {
-			t.Fatal(err, held)
+			t.Fatalf("Set() = %v with %d held requests, want nil and some held", err, held)
 		}
 		if c := g.Counts(time.Now()); len(c) != 2 || c[0].Held != 0 || c[1].Held != held {
-			t.Errorf("%+v, want one with %d", c, held)
+			t.Errorf("Counts() = %+v, want 0 held for the new limit and %d for the old one", c, held)
 		}
 		if err := g.Set(nil); err != nil || g.Any() || g.Counts(time.Now()) != nil {
-			t.Errorf("there are limits after the last was removed: %v", err)
+			t.Errorf("Set(nil) = %v, want nil and no limits left", err)
 		}
 		if NewPass(noisy).Ask(g, &get, time.Now(), time.Second) != nil {
-			t.Error("a limit that was removed holds requests back")
+			t.Error("a removed limit still throttles requests")
 		}
 	})
 }
 
-func TestTrial(t *testing.T) {
+func TestTrialPredictsThrottledRequests(t *testing.T) {
 	noon := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	for _, x := range []struct {
 		limit Limit
@@ -282,11 +280,11 @@ func TestTrial(t *testing.T) {
 			Client: netip.AddrPortFrom(quiet.Address, 4000)})
 		v := trial.Victims()
 		if len(v) != 2 || v[0].Client != "10.0.0.7" || v[0].Requests != 1000 || v[1].Held != 0 {
-			t.Fatalf("%s: %+v", boundsOf(&x.limit), v)
+			t.Fatalf("limit %v: Victims() = %+v, want 1000 requests of 10.0.0.7, and one unthrottled client", boundsOf(&x.limit), v)
 		}
 		if d := v[0].Held - x.held; d < -3 || d > 3 {
-			t.Errorf("%s: %d requests are held back, want about %d", boundsOf(&x.limit), v[0].Held,
-				x.held)
+			t.Errorf("limit %v: throttled requests = %d, want about %d", boundsOf(&x.limit),
+				v[0].Held, x.held)
 		}
 	}
 }
@@ -298,9 +296,9 @@ func BenchmarkAsk(b *testing.B) {
 	if err := g.Set([]Limit{{Client: "10.0.0.7", Rate: 1e9}}); err != nil {
 		b.Fatal(err)
 	}
-	for name, who := range map[string]Client{"limited": noisy, "others": quiet} {
+	for name, client := range map[string]Client{"limited": noisy, "others": quiet} {
 		b.Run(name, func(b *testing.B) {
-			p, now := NewPass(who), time.Now()
+			p, now := NewPass(client), time.Now()
 			for b.Loop() {
 				if t := p.Ask(g, &get, now, time.Second); t != nil {
 					t.Done(now, 100)
@@ -310,18 +308,17 @@ func BenchmarkAsk(b *testing.B) {
 	}
 }
 
-// TestBehind: a limit for the address of an agent is for its clients, too, until the agent has
-// another one.
-func TestBehind(t *testing.T) {
+// A limit on an agent's address applies to the agent's clients for as long as it has that address.
+func TestAgentAddressLimitAppliesToItsClients(t *testing.T) {
 	g, at := gateOf(t, Limit{Client: "10.0.0.7", Rate: 100}), netip.Addr{}
 	g.Behind(func() netip.Addr { return at })
 	p := NewPass(quiet)
 	for _, host := range []string{"10.0.0.7", "10.0.0.8", "10.0.0.7"} {
 		if p.Limited(g) {
-			t.Errorf("it is limited at %v", at)
+			t.Errorf("Limited() = true with agent address %v, want false", at)
 		}
 		if at = netip.MustParseAddr(host); p.Limited(g) != (host == "10.0.0.7") {
-			t.Errorf("at %v, it is the other way round", at)
+			t.Errorf("Limited() with agent address %v = %t, want the opposite", at, p.Limited(g))
 		}
 		at = netip.Addr{}
 	}

@@ -11,56 +11,58 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// TestStock: requests that arm a watch wait for room, or for as long as they have patience. Those
-// that arm none do not wait.
-func TestStock(t *testing.T) {
+// A request that sets a watch waits for free quota, up to its maximum wait. Other requests do not
+// wait.
+func TestWatchQuotaDelaysOnlyNewWatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := gateOf(t, Limit{Tag: "report", Watches: 3})
-		var has atomic.Int32 // timers change it, too
-		has.Store(1)
-		stop := g.Count(func(of func(*Client) bool) (sessions, watches int) {
-			if !of(&noisy) || of(&quiet) {
-				t.Error("others are counted")
+		var watchCount atomic.Int32 // also changed by timers
+		watchCount.Store(1)
+		stop := g.Count(func(matches func(*Client) bool) (sessions, watches int) {
+			if !matches(&noisy) || matches(&quiet) {
+				t.Error("the count's filter does not select exactly the limited client")
 			}
-			return 0, int(has.Load())
+			return 0, int(watchCount.Load())
 		})
-		arm := get
-		arm.Arms = true
-		ask := func(r *Request) *Ticket {
+		watchRequest := get
+		watchRequest.Arms = true
+		request := func(r *Request) *Ticket {
 			return NewPass(noisy).Ask(g, r, time.Now(), time.Second)
 		}
 		for range 2 {
-			x := ask(&arm)
+			x := request(&watchRequest)
 			if !x.Try(time.Now()) {
-				t.Fatal("there is room for three")
+				t.Fatal("Try failed within the quota of three watches")
 			}
-			has.Add(1)
+			watchCount.Add(1)
 			x.Done(time.Now(), 0)
 		}
-		if ask(&get) != nil || NewPass(quiet).Ask(g, &arm, time.Now(), time.Second) != nil {
-			t.Error("others are limited")
+		if request(&get) != nil || NewPass(quiet).Ask(g, &watchRequest, time.Now(), time.Second) != nil {
+			t.Error("the quota limited a request without a watch, or another client")
 		}
 		for _, fires := range []time.Duration{300 * time.Millisecond, time.Hour} {
-			x, begun := ask(&arm), time.Now()
-			if x.Try(begun) {
-				t.Fatal("there is room for a fourth")
+			x, start := request(&watchRequest), time.Now()
+			if x.Try(start) {
+				t.Fatal("Try admitted a fourth watch, want it delayed")
 			}
-			if c := g.Counts(begun)[0]; c.Waiting != 1 || c.HasWatches != 3 {
-				t.Errorf("%+v", c)
+			if c := g.Counts(start)[0]; c.Waiting != 1 || c.HasWatches != 3 {
+				t.Errorf("count = %+v, want one waiting request and three watches", c)
 			}
-			fired := time.AfterFunc(fires, func() { has.Add(-1) })
+			fired := time.AfterFunc(fires, func() { watchCount.Add(-1) })
 			x.Wait(context.Background())
 			fired.Stop()
-			has.Add(1)
+			watchCount.Add(1)
 			x.Done(time.Now(), 0)
-			if took := time.Since(begun); took < min(fires, time.Second) ||
+			if took := time.Since(start); took < min(fires, time.Second) ||
 				took > min(fires+quotaPollInterval, time.Second) {
-				t.Errorf("it has waited for %v, and a watch fired after %v", took, fires)
+				t.Errorf("the request waited %v, want until a watch fires (%v) but at most 1s", took, fires)
 			}
 		}
-		if ticket, no := NewPass(noisy).Admit(g, &arm, time.Now()); ticket != nil || no == nil ||
-			no.After < quotaPollInterval {
-			t.Errorf("a program is told %+v", no)
+		if ticket, rejection := NewPass(noisy).Admit(g, &watchRequest, time.Now()); ticket != nil ||
+			rejection == nil ||
+			rejection.After < quotaPollInterval {
+			t.Errorf("Admit() rejection = %+v, want one with a delay of at least the poll interval",
+				rejection)
 		}
 
 		trial, err := g.Trial(Limit{Tag: "report", Watches: 5})
@@ -68,56 +70,55 @@ func TestStock(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 3 {
-			has.Add(1)
+			watchCount.Add(1)
 			trial.Add(&traffic.Request{At: time.Now(), Op: "getData", Path: "/", Watch: true,
 				Client: noisyAt, Tag: "report"})
 			trial.Add(&traffic.Request{At: time.Now(), Op: "getData", Path: "/", Client: noisyAt,
 				Tag: "report"})
 		}
 		if v := trial.Victims(); len(v) != 1 || v[0].Requests != 3 || v[0].Held != 2 {
-			t.Errorf("%+v", v)
+			t.Errorf("Victims() = %+v, want one client with 2 of 3 requests throttled", v)
 		}
-		x, begun := ask(&arm), time.Now()
+		x, start := request(&watchRequest), time.Now()
 		time.AfterFunc(time.Second/2, func() {
 			if err := g.Set([]Limit{{Tag: "report", Watches: 4}}); err != nil {
 				t.Error(err)
 			}
 		})
 		x.Wait(context.Background())
-		if took := time.Since(begun); took > time.Second/2+quotaPollInterval {
-			t.Errorf("the limit is over, and it has waited for %v", took)
+		if took := time.Since(start); took > time.Second/2+quotaPollInterval {
+			t.Errorf("the request waited %v, want it released when the limit is replaced after 500ms", took)
 		}
 		stop()
 		time.Sleep(maxCountAge)
-		if !ask(&arm).Try(time.Now()) {
-			t.Error("a server that has gone is counted")
+		if !request(&watchRequest).Try(time.Now()) {
+			t.Error("the watches of an unregistered server still count toward the quota")
 		}
 	})
 }
 
-// TestSessionsAhead tells whom a limit of sessions would let wait.
-func TestSessionsAhead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // to count takes no time
-		g, has := New(), 0
-		defer g.Count(func(func(*Client) bool) (sessions, watches int) { return has, 0 })()
+func TestTrialPredictsSessionQuotaDelays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // on fake time, counting takes no time
+		g, open := New(), 0
+		defer g.Count(func(func(*Client) bool) (sessions, watches int) { return open, 0 })()
 		trial, err := g.Trial(Limit{Client: "10.0.0.7", Sessions: 3})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range 5 {
-			has++
+			open++
 			for _, op := range []string{traffic.OpConnect, traffic.OpReconnect, "getData"} {
 				trial.Add(&traffic.Request{At: time.Now(), Op: op, Client: noisyAt,
-					Session: int64(has)})
+					Session: int64(open)})
 			}
 		}
 		if v := trial.Victims(); len(v) != 1 || v[0].Requests != 5 || v[0].Held != 2 {
-			t.Errorf("%+v", v)
+			t.Errorf("Victims() = %+v, want one client with 2 of 5 connects throttled", v)
 		}
-		comes := Request{Op: jute.OpCreateSession}
-		if NewPass(noisy).Ask(gateOf(t, Limit{Client: "10.0.0.7", Rate: 1}), &comes, time.Now(),
+		connect := Request{Op: jute.OpCreateSession}
+		if NewPass(noisy).Ask(gateOf(t, Limit{Client: "10.0.0.7", Rate: 1}), &connect, time.Now(),
 			0) != nil {
-			t.Error("a limit of requests is for new clients")
+			t.Error("a request rate limit delayed a connect")
 		}
 	})
 }

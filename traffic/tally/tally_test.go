@@ -12,17 +12,17 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// sink keeps what it is told.
+// sink stores the recorded requests.
 type sink struct{ requests []traffic.Request }
 
-func (s *sink) Sample(uint32) (stands int, whole, wanted bool) { return 1, true, true }
+func (s *sink) Sample(uint32) (weight int, whole, wanted bool) { return 1, true, true }
 func (s *sink) Record(r *traffic.Request) {
 	s.requests = append(s.requests, *r)
 }
 func (s *sink) RecordEvent(*traffic.Event) {}
 func (s *sink) RecordLeft(*traffic.Left)   {}
 
-// slow answers after a second, and keeps who asked.
+// slow delays each read by a second and records its caller.
 type slow struct {
 	tiers.Tier
 	callers [][]tiers.Identity
@@ -34,13 +34,13 @@ func (s *slow) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return s.Tier.Read(ctx, q)
 }
 
-func TestRequestsOfAProgram(t *testing.T) {
+func TestWrapperRecordsAndTagsApplicationRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		told, below := new(sink), &slow{Tier: memtier.New(memtier.Options{})}
-		m := New(Config{Tag: "shop", Sink: told, Sums: true})
+		records, below := new(sink), &slow{Tier: memtier.New(memtier.Options{})}
+		m := New(Config{Tag: "shop", Sink: records, Sums: true})
 		tree := m.Over(below)
 		if Below(tree) != tiers.Tier(below) || Below(below) != tiers.Tier(below) {
-			t.Error("another tree is below")
+			t.Error("Below() did not return the unwrapped tier")
 		}
 		ctx := traffic.WithTag(t.Context(), "night job")
 		for range 2 {
@@ -52,8 +52,8 @@ func TestRequestsOfAProgram(t *testing.T) {
 			{Path: "/a", Caller: []tiers.Identity{{Scheme: "digest", ID: "joe:secret"}}}} {
 			_, _ = tree.Read(t.Context(), q) // some fail
 		}
-		looks := traffic.WithCaller(t.Context(), traffic.Caller{Untold: true})
-		_, _ = tree.Read(looks, tiers.Query{Path: "/a"}) // is not told
+		unrecorded := traffic.WithCaller(t.Context(), traffic.Caller{Untold: true})
+		_, _ = tree.Read(unrecorded, tiers.Query{Path: "/a"}) // must not be recorded
 		want := []traffic.Request{
 			{Op: "create", Path: "/a", Tag: "night job"},
 			{Op: "create", Path: "/a", Tag: "night job", Error: "NodeExists"},
@@ -62,37 +62,40 @@ func TestRequestsOfAProgram(t *testing.T) {
 			{Op: "getChildren", Path: "/b", Tag: "shop", Took: time.Second, Error: "NoNode"},
 			{Op: "exists", Path: "/a", Tag: "shop", Took: time.Second, Identity: "digest:joe"},
 		}
-		for i, r := range told.requests {
+		for i, r := range records.requests {
 			if w := want[i]; r.Op != w.Op || r.Path != w.Path || r.Tag != w.Tag ||
 				r.Took != w.Took || r.Error != w.Error || r.Identity != w.Identity {
-				t.Errorf("%d: %+v, want %+v", i, r, w)
+				t.Errorf("request %d = %+v, want %+v", i, r, w)
 			}
 		}
-		if r := told.requests; len(r) != len(want) || r[0].Value == 0 || r[0].Value != r[1].Value {
-			t.Errorf("%d requests", len(r))
+		if r := records.requests; len(r) != len(want) || r[0].Value == 0 || r[0].Value != r[1].Value {
+			t.Errorf("recorded %+v, want %d requests, and equal value hashes for the two creates",
+				r, len(want))
 		}
-		// Who is nobody else stays so.
+		// The tag is added to each caller, except to the anonymous one.
 		if tag := []tiers.Identity{tiers.Tag("shop")}; !slices.Equal(below.callers[0], tag) ||
 			!tiers.IsAnyone(below.callers[2]) || len(below.callers[3]) != 2 {
-			t.Errorf("asked by %v", below.callers)
+			t.Errorf("callers = %v, want the tag added to all but the anonymous caller", below.callers)
 		}
 		s := m.Stats()
 		if s.Reads.Count != 4 || s.Reads.Errors != 1 || s.Writes.Count != 2 ||
 			s.Writes.Errors != 1 ||
 			s.Reads.Mean() != time.Second || s.Reads.Quantile(0.99) < time.Second ||
 			s.Reads.Quantile(0.99) > 1100*time.Millisecond {
-			t.Errorf("%+v", s)
+			t.Errorf("Stats() = %+v, want 4 reads of 1s and 2 writes, with one error each", s)
 		}
 	})
 }
 
-func TestBuckets(t *testing.T) {
+func TestBucketOfMatchesBounds(t *testing.T) {
 	for i := range Buckets - 1 {
 		if b := Bound(i); bucketOf(b-1) != i || bucketOf(b) != i+1 {
-			t.Errorf("%v: %d and %d, want %d", b, bucketOf(b-1), bucketOf(b), i)
+			t.Errorf("buckets below and at %v = %d and %d, want %d and the next", b, bucketOf(b-1),
+				bucketOf(b), i)
 		}
 	}
 	if bucketOf(-1) != 0 || bucketOf(time.Hour) != Buckets-1 {
-		t.Error("beyond the ends")
+		t.Errorf("bucketOf(-1) = %d, bucketOf(1h) = %d; want the first and last bucket",
+			bucketOf(-1), bucketOf(time.Hour))
 	}
 }

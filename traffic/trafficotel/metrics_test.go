@@ -14,12 +14,12 @@ import (
 
 var encoder = attribute.DefaultEncoder()
 
-// program is one with these Stats.
-type program tally.Stats
+// fixedStats is a source that returns constant statistics.
+type fixedStats tally.Stats
 
-func (p *program) Stats() tally.Stats { return tally.Stats(*p) }
+func (p *fixedStats) Stats() tally.Stats { return tally.Stats(*p) }
 
-// read returns the present values, by name and attributes.
+// read returns the current metric values, by name and attributes.
 func read(t *testing.T, r sdk.Reader) map[string]float64 {
 	t.Helper()
 	var all metricdata.ResourceMetrics
@@ -29,23 +29,23 @@ func read(t *testing.T, r sdk.Reader) map[string]float64 {
 	values := make(map[string]float64)
 	for _, scope := range all.ScopeMetrics {
 		for _, m := range scope.Metrics {
-			note := func(of string, v float64) { values[m.Name+" "+of] = v }
+			store := func(attrs string, v float64) { values[m.Name+" "+attrs] = v }
 			switch d := m.Data.(type) {
 			case metricdata.Sum[int64]:
 				for _, p := range d.DataPoints {
-					note(p.Attributes.Encoded(encoder), float64(p.Value))
+					store(p.Attributes.Encoded(encoder), float64(p.Value))
 				}
 			case metricdata.Gauge[int64]:
 				for _, p := range d.DataPoints {
-					note(p.Attributes.Encoded(encoder), float64(p.Value))
+					store(p.Attributes.Encoded(encoder), float64(p.Value))
 				}
 			case metricdata.Sum[float64]:
 				for _, p := range d.DataPoints {
-					note(p.Attributes.Encoded(encoder), p.Value)
+					store(p.Attributes.Encoded(encoder), p.Value)
 				}
 			case metricdata.Gauge[float64]:
 				for _, p := range d.DataPoints {
-					note(p.Attributes.Encoded(encoder), p.Value)
+					store(p.Attributes.Encoded(encoder), p.Value)
 				}
 			}
 		}
@@ -53,8 +53,8 @@ func read(t *testing.T, r sdk.Reader) map[string]float64 {
 	return values
 }
 
-func TestMetrics(t *testing.T) {
-	p := &program{Retries: 3, Reconnects: 2, Sessions: 1, Locks: 4, Watches: 5,
+func TestMetricsExportClientStatsUntilStopped(t *testing.T) {
+	p := &fixedStats{Retries: 3, Reconnects: 2, Sessions: 1, Locks: 4, Watches: 5,
 		Staleness: 2 * time.Second, StalenessKnown: true}
 	p.Reads.Count, p.Reads.Errors, p.Reads.Sum = 10, 1, 20*time.Millisecond
 	p.Reads.Buckets[23] = 10 // up to 3 ms
@@ -72,14 +72,14 @@ func TestMetrics(t *testing.T) {
 		"reconnects ": 2,
 		"staleness ":  2, "sessions ": 1, "locks ": 4, "watches ": 5,
 	} {
-		if v, there := got["strata.client."+name]; !there || v != want {
-			t.Errorf("%s is %v, want %v, of %s", name, v, want, fmt.Sprint(got))
+		if v, ok := got["strata.client."+name]; !ok || v != want {
+			t.Errorf("%s = %v, want %v; all metrics: %s", name, v, want, fmt.Sprint(got))
 		}
 	}
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
 	if got := read(t, reader); len(got) > 0 {
-		t.Errorf("after the end: %v", got)
+		t.Errorf("metrics after stop = %v, want none", got)
 	}
 }

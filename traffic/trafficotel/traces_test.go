@@ -14,43 +14,43 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-func TestTraces(t *testing.T) {
+func TestTracerLinksClientAndServerSpans(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	provider := sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))
-	x, begun := Tracer(provider), time.Now()
-	ctx, program := provider.Tracer("the program").Start(t.Context(), "order")
-	asked, answered := x.Begin(ctx, &traffic.Step{Name: "strata create", Begin: begun,
+	x, start := Tracer(provider), time.Now()
+	ctx, root := provider.Tracer("the program").Start(t.Context(), "order")
+	clientID, endClient := x.Begin(ctx, &traffic.Step{Name: "strata create", Begin: start,
 		Kind: traffic.Asks, About: []slog.Attr{slog.String("strata.path", "/a")}})
-	// Another process knows no more than the id.
-	_, served := x.Begin(t.Context(), &traffic.Step{Parent: asked, Name: "strata create",
-		Begin: begun,
+	// The server's process knows only the parent's ID.
+	_, endServer := x.Begin(t.Context(), &traffic.Step{Parent: clientID, Name: "strata create",
+		Begin: start,
 		Kind:  traffic.Serves, About: []slog.Attr{slog.Int64("strata.entry", 5)}})
-	served(begun.Add(time.Second), errors.New("no such znode"))
-	answered(begun.Add(2*time.Second), nil)
+	endServer(start.Add(time.Second), errors.New("no such znode"))
+	endClient(start.Add(2*time.Second), nil)
 
 	all := spans.Ended()
 	if len(all) != 2 {
-		t.Fatalf("%d spans", len(all))
+		t.Fatalf("ended spans = %d, want 2", len(all))
 	}
 	server, client := all[0], all[1]
-	if client.Parent().SpanID() != program.SpanContext().SpanID() ||
+	if client.Parent().SpanID() != root.SpanContext().SpanID() ||
 		server.Parent().SpanID() != client.SpanContext().SpanID() ||
-		server.SpanContext().TraceID() != program.SpanContext().TraceID() {
-		t.Error("the steps are not below each other")
+		server.SpanContext().TraceID() != root.SpanContext().TraceID() {
+		t.Error("the spans do not form the chain application, client, server")
 	}
 	if client.SpanKind() != trace.SpanKindClient || server.SpanKind() != trace.SpanKindServer ||
 		server.Status().Code != codes.Error ||
 		server.EndTime().Sub(server.StartTime()) != time.Second ||
 		server.Attributes()[0].Value.AsInt64() != 5 ||
 		client.Attributes()[0].Value.AsString() != "/a" {
-		t.Errorf("%+v, %+v", client, server)
+		t.Errorf("client span = %+v, server span = %+v; want the kinds, status, times and attributes of their steps", client, server)
 	}
 
-	// Where the first one is not wanted, no other is.
-	none := Tracer(sdk.NewTracerProvider(sdk.WithSampler(sdk.NeverSample())))
-	id, _ := none.Begin(t.Context(), &traffic.Step{Name: "strata create", Begin: begun})
-	_, end := x.Begin(t.Context(), &traffic.Step{Parent: id, Name: "strata create", Begin: begun})
+	// A child of an unsampled span is not sampled.
+	unsampled := Tracer(sdk.NewTracerProvider(sdk.WithSampler(sdk.NeverSample())))
+	id, _ := unsampled.Begin(t.Context(), &traffic.Step{Name: "strata create", Begin: start})
+	_, end := x.Begin(t.Context(), &traffic.Step{Parent: id, Name: "strata create", Begin: start})
 	if end(time.Now(), nil); len(spans.Ended()) != 2 {
-		t.Errorf("%q is not wanted, and has a step", id)
+		t.Errorf("a child of the unsampled span %q was recorded", id)
 	}
 }

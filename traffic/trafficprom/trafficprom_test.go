@@ -35,8 +35,7 @@ func series(t *testing.T, c prometheus.Collector) map[string]float64 {
 	return all
 }
 
-// TestRates: a rate is that of the time in which the requests came.
-func TestRates(t *testing.T) {
+func TestRateIsAveragedOverObservedPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := book.NewRecorder()
 		c := New(all, advice.Beside(all))
@@ -51,12 +50,12 @@ func TestRates(t *testing.T) {
 	})
 }
 
-func TestSeries(t *testing.T) {
+func TestCollectorExportsBoundedSeries(t *testing.T) {
 	all := book.NewRecorder()
-	habits := advice.Beside(all)
-	c := New(all, habits)
+	adviser := advice.Beside(all)
+	c := New(all, adviser)
 	for range 60 {
-		habits.Record(&traffic.Request{For: 20, At: time.Now(), Took: 3 * time.Millisecond,
+		adviser.Record(&traffic.Request{For: 20, At: time.Now(), Took: 3 * time.Millisecond,
 			Op:   "getData",
 			Path: "/config/app", Tag: "shop", In: 10, Out: 20, Whole: true})
 	}
@@ -68,7 +67,7 @@ func TestSeries(t *testing.T) {
 		"strata_traffic_tag_requests_per_second shop":         20,
 		"strata_traffic_habits polling":                       1,
 	} {
-		if n, there := got[name]; !there || n != want {
+		if n, ok := got[name]; !ok || n != want {
 			t.Errorf("%s is %v, want %v", name, n, want)
 		}
 	}
@@ -76,11 +75,11 @@ func TestSeries(t *testing.T) {
 	// Any client may send any operation, path and tag.
 	for i := range 1200 {
 		text := fmt.Sprint(i, "\xff", strings.Repeat("x", 1000))
-		habits.Record(&traffic.Request{For: 1, At: time.Now(),
+		adviser.Record(&traffic.Request{For: 1, At: time.Now(),
 			Took: time.Duration(i) * time.Millisecond,
 			Op:   fmt.Sprint("opcode", i), Path: "/" + text, Tag: text, Error: "NoNode"})
 	}
 	if n := len(series(t, c)); n < 4*65 || n > 4*65+2*maxSeries+1 {
-		t.Errorf("there are %d series", n)
+		t.Errorf("series = %d, want %d to %d", n, 4*65, 4*65+2*maxSeries+1)
 	}
 }

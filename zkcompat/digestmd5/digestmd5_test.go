@@ -11,15 +11,15 @@ import (
 const nonce = "OA6MG9tEQGm2hh"
 
 func users(user string) (string, bool) {
-	p, ok := map[string]string{"chris": "secret", "zoë": "schön", "漢": "字", `a"b\c`: `p"q`, "nothing": ""}[user]
+	p, ok := map[string]string{"chris": "secret", "zoë": "schön", "漢": "字", `a"b\c`: `p"q`,
+		"nothing": ""}[user]
 	return p, ok
 }
 
 func exchange() *Exchange { return &Exchange{nonce: nonce, users: users} }
 
-// Responses to a challenge with our nonce, of the clients of Java 17 and of pure-sasl 0.5 (which
-// kazoo uses).
-func TestResponsesOfOtherImplementations(t *testing.T) {
+// These responses to the fixed nonce come from Java 17 and from pure-sasl 0.5, which kazoo uses.
+func TestAcceptsJavaAndPureSASLResponses(t *testing.T) {
 	for user, sent := range map[string][]string{
 		"chris": {
 			`charset=utf-8,username="chris",realm="zk-sasl-md5",nonce="OA6MG9tEQGm2hh",nc=00000001,cnonce="BdG1YF430TBzG1OPE+I83G+L56lioRZnn377Wqi3",digest-uri="zookeeper/zk-sasl-md5",maxbuf=65536,response=19e9aace26bc8a03eb7c5ce304da3e2a,qop=auth`,
@@ -38,38 +38,42 @@ func TestResponsesOfOtherImplementations(t *testing.T) {
 	} {
 		for _, s := range sent {
 			e := exchange()
-			answer, who, err := e.Answer([]byte(s))
-			if err != nil || who != user || !bytes.HasPrefix(answer, []byte("rspauth=")) || len(answer) != 40 {
-				t.Errorf("%s: %q, %q, %v", s, answer, who, err)
+			answer, got, err := e.Answer([]byte(s))
+			if err != nil || got != user || !bytes.HasPrefix(answer, []byte("rspauth=")) ||
+				len(answer) != 40 {
+				t.Errorf("Answer(%s) = %q, %q, %v; want rspauth and user %q", s, answer, got, err, user)
 			}
 			if _, _, err := e.Answer([]byte(s)); !errors.Is(err, ErrRefused) {
-				t.Errorf("the nonce counts twice: %v", err)
+				t.Errorf("second Answer with the same nonce = %v, want ErrRefused", err)
 			}
 			if _, _, err := Begin(users).Answer([]byte(s)); !errors.Is(err, ErrRefused) {
-				t.Errorf("a nonce of somebody else counts: %v", err)
+				t.Errorf("Answer with another exchange's nonce = %v, want ErrRefused", err)
 			}
 		}
 	}
 }
 
-// The example of RFC 2831, section 4: user, realm and host are its own.
-func TestValuesOfTheRFC(t *testing.T) {
-	r := &response{nonce: "OA6MG9tEQGm2hh", cnonce: "OA6MHXh6VqTrRk", nc: "00000001", uri: "imap/elwood.innosoft.com"}
+// The user, realm and host are those of the example in RFC 2831, section 4.
+func TestDigestMatchesRFCExample(t *testing.T) {
+	r := &response{nonce: "OA6MG9tEQGm2hh", cnonce: "OA6MHXh6VqTrRk", nc: "00000001",
+		uri: "imap/elwood.innosoft.com"}
 	secret := md5.Sum([]byte("chris:elwood.innosoft.com:secret"))
 	if v := r.value(secret, "AUTHENTICATE:"); v != "d388dad90d4bbd760a152321f2143af7" {
-		t.Errorf("of the client: %s", v)
+		t.Errorf("client digest = %s, want the RFC's response value", v)
 	}
 	if v := r.value(secret, ":"); v != "ea40f60335c427b5527b84dbabcdfffd" {
-		t.Errorf("of the server: %s", v)
+		t.Errorf("server digest = %s, want the RFC's rspauth value", v)
 	}
 }
 
-// reply is a client's response, with the right digest unless another is given; empty directives are
-// left out.
+// reply builds a client's response. The digest is correct unless change overrides it, and empty
+// directives are omitted.
 func reply(user, password string, change map[string]string) []byte {
-	r := &response{user: user, nonce: nonce, cnonce: "OA6MHXh6VqTrRk", nc: "00000001", uri: "zookeeper/zk-sasl-md5"}
+	r := &response{user: user, nonce: nonce, cnonce: "OA6MHXh6VqTrRk", nc: "00000001",
+		uri: "zookeeper/zk-sasl-md5"}
 	d := map[string]string{
-		"charset": "utf-8", "username": quote(user), "realm": quote(Realm), "nonce": quote(nonce), "nc": r.nc, "cnonce": quote(r.cnonce),
+		"charset": "utf-8", "username": quote(user), "realm": quote(Realm), "nonce": quote(nonce),
+		"nc": r.nc, "cnonce": quote(r.cnonce),
 		"digest-uri": quote(r.uri), "qop": "auth", "algorithm": "md5-sess",
 	}
 	realm := Realm
@@ -101,59 +105,63 @@ func reply(user, password string, change map[string]string) []byte {
 	return []byte(strings.Join(parts, ", "))
 }
 
-func TestAnswer(t *testing.T) {
+func TestAnswerValidatesDirectives(t *testing.T) {
 	type change = map[string]string
 	for name, row := range map[string]struct {
 		user, password string
 		change         change
 		ok             bool
 	}{
-		"right":                {"chris", "secret", nil, true},
-		"no charset":           {"chris", "secret", change{"charset": ""}, true},
-		"no qop":               {"chris", "secret", change{"qop": ""}, true},
-		"no realm":             {"chris", "secret", change{"realm": ""}, true},
-		"authzid of one's own": {"chris", "secret", change{"authzid": `"chris"`}, true},
-		"other case":           {"chris", "secret", change{"digest-uri": `"ZooKeeper/ZK-sasl-md5"`}, true},
-		"serv-name":            {"chris", "secret", change{"digest-uri": `"zookeeper/zk-sasl-md5"`, "cipher": "rc4"}, true},
-		"no password":          {"nothing", "", nil, true},
-		"wrong password":       {"chris", "secreT", nil, false},
-		"unknown":              {"eve", "", nil, false},
-		"nobody":               {"", "", nil, false},
-		"authzid":              {"chris", "secret", change{"authzid": `"admin"`}, false},
-		"another realm":        {"chris", "secret", change{"realm": `"other"`}, false},
-		"another service":      {"chris", "secret", change{"digest-uri": `"imap/zk-sasl-md5"`}, false},
-		"another host":         {"chris", "secret", change{"digest-uri": `"zookeeper/host"`}, false},
-		"another nonce":        {"chris", "secret", change{"nonce": `"OA6MG9tEQGm2hg"`}, false},
-		"second use":           {"chris", "secret", change{"nc": "00000002"}, false},
-		"no cnonce":            {"chris", "secret", change{"cnonce": ""}, false},
-		"integrity":            {"chris", "secret", change{"qop": "auth-int"}, false},
-		"charset":              {"chris", "secret", change{"charset": "latin1"}, false},
-		"no response":          {"chris", "secret", change{"response": ""}, false},
-		"short response":       {"chris", "secret", change{"response": "19e9"}, false},
-		"not a token":          {"chris", "secret", change{"qop": "a=b"}, false},
-		"without end":          {"chris", "secret", change{"zz": `"`}, false},
-		"twice":                {"chris", "secret", change{"Nonce": quote(nonce)}, false},
+		"valid":       {"chris", "secret", nil, true},
+		"no charset":  {"chris", "secret", change{"charset": ""}, true},
+		"no qop":      {"chris", "secret", change{"qop": ""}, true},
+		"no realm":    {"chris", "secret", change{"realm": ""}, true},
+		"own authzid": {"chris", "secret", change{"authzid": `"chris"`}, true},
+		"other case":  {"chris", "secret", change{"digest-uri": `"ZooKeeper/ZK-sasl-md5"`}, true},
+		"serv-name": {"chris", "secret", change{"digest-uri": `"zookeeper/zk-sasl-md5"`,
+			"cipher": "rc4"}, true},
+		"no password":         {"nothing", "", nil, true},
+		"wrong password":      {"chris", "secreT", nil, false},
+		"unknown user":        {"eve", "", nil, false},
+		"empty user":          {"", "", nil, false},
+		"other authzid":       {"chris", "secret", change{"other authzid": `"admin"`}, false},
+		"another realm":       {"chris", "secret", change{"realm": `"other"`}, false},
+		"another service":     {"chris", "secret", change{"digest-uri": `"imap/zk-sasl-md5"`}, false},
+		"another host":        {"chris", "secret", change{"digest-uri": `"zookeeper/host"`}, false},
+		"another nonce":       {"chris", "secret", change{"nonce": `"OA6MG9tEQGm2hg"`}, false},
+		"second use":          {"chris", "secret", change{"nc": "00000002"}, false},
+		"no cnonce":           {"chris", "secret", change{"cnonce": ""}, false},
+		"integrity":           {"chris", "secret", change{"qop": "auth-int"}, false},
+		"charset":             {"chris", "secret", change{"charset": "latin1"}, false},
+		"no response":         {"chris", "secret", change{"response": ""}, false},
+		"short response":      {"chris", "secret", change{"response": "19e9"}, false},
+		"not a token":         {"chris", "secret", change{"qop": "a=b"}, false},
+		"unterminated quote":  {"chris", "secret", change{"zz": `"`}, false},
+		"duplicate directive": {"chris", "secret", change{"Nonce": quote(nonce)}, false},
 	} {
 		_, user, err := exchange().Answer(reply(row.user, row.password, row.change))
-		if row.ok && (err != nil || user != row.user) || !row.ok && (!errors.Is(err, ErrRefused) || user != "") {
-			t.Errorf("%s: %q, %v", name, user, err)
+		if row.ok && (err != nil || user != row.user) || !row.ok &&
+			(!errors.Is(err, ErrRefused) || user != "") {
+			t.Errorf("%s: Answer() = %q, %v; want success = %t", name, user, err, row.ok)
 		}
 	}
-	for _, garbage := range []string{"", "=", "a", ",,,", "\x00", strings.Repeat("x", maxResponse+1), `username="chris`} {
+	for _, garbage := range []string{"", "=", "a", ",,,", "\x00",
+		strings.Repeat("x", maxResponse+1), `username="chris`} {
 		if _, _, err := exchange().Answer([]byte(garbage)); !errors.Is(err, ErrRefused) {
-			t.Errorf("%q: %v", garbage, err)
+			t.Errorf("Answer(%q) = %v, want ErrRefused", garbage, err)
 		}
 	}
 }
 
-func TestChallenge(t *testing.T) {
+func TestChallengeHasRequiredDirectivesAndFreshNonce(t *testing.T) {
 	e := Begin(users)
 	d, err := directives(e.Challenge())
-	if err != nil || d["realm"] != Realm || d["qop"] != "auth" || d["algorithm"] != "md5-sess" || d["charset"] != "utf-8" || len(d["nonce"]) < 20 {
-		t.Errorf("%q, %v", d, err)
+	if err != nil || d["realm"] != Realm || d["qop"] != "auth" || d["algorithm"] != "md5-sess" ||
+		d["charset"] != "utf-8" || len(d["nonce"]) < 20 {
+		t.Errorf("challenge = %q, %v; want realm, qop, algorithm, charset and a long nonce", d, err)
 	}
 	if other, err := directives(Begin(users).Challenge()); err != nil || other["nonce"] == d["nonce"] {
-		t.Errorf("two exchanges have the nonce %q, %v", d["nonce"], err)
+		t.Errorf("second challenge = %q, %v; want a different nonce", other, err)
 	}
 }
 
@@ -166,10 +174,11 @@ func FuzzAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		answer, user, err := exchange().Answer(b)
 		if (err == nil) != (user != "") || (err == nil) != (len(answer) == 40) {
-			t.Errorf("%q, %q, %v", answer, user, err)
+			t.Errorf("Answer() = %q, %q, %v; want either rspauth and a user, or an error", answer,
+				user, err)
 		}
 		if _, known := users(user); err == nil && !known {
-			t.Errorf("%q is nobody", user)
+			t.Errorf("Answer authenticated the unknown user %q", user)
 		}
 	})
 }

@@ -26,18 +26,18 @@ func expect(t *testing.T, a zkcompat.GSSAPI, l *login, want string) {
 	user, err := l.run(t, e)
 	switch {
 	case want == "" && (err != nil || user != hbase):
-		t.Errorf("user %q, error %v", user, err)
+		t.Errorf("login = user %q, error %v; want %q", user, err, hbase)
 	case want != "" &&
 		(user != "" || !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), want)):
 		t.Errorf("user %q, error %v, want %q", user, err, want)
 	}
 	if _, _, err := e.Step(newLogin().request(t)); !errors.Is(err, ErrRefused) {
-		t.Errorf("a step after the end: %v", err)
+		t.Errorf("Step after the exchange ended = %v, want ErrRefused", err)
 	}
 }
 
 // The e2e tests cover AES-256 with SHA-384, for which the library cannot simulate a KDC.
-func TestEncryptionTypes(t *testing.T) {
+func TestLoginSucceedsWithAESEncryptionTypes(t *testing.T) {
 	for _, etype := range []int32{etypeID.AES128_CTS_HMAC_SHA1_96, aes256,
 		etypeID.AES128_CTS_HMAC_SHA256_128} {
 		key := serviceKey(service, 1, etype)
@@ -50,7 +50,7 @@ func TestEncryptionTypes(t *testing.T) {
 	}
 }
 
-func TestExchange(t *testing.T) {
+func TestExchangeValidatesTicketAuthenticatorAndFinalToken(t *testing.T) {
 	type auth = types.Authenticator
 	skewed := func(d time.Duration) func(*login) {
 		return func(l *login) { l.editAuth = func(a *auth) { a.CTime = a.CTime.Add(d) } }
@@ -104,7 +104,7 @@ func TestExchange(t *testing.T) {
 	}
 }
 
-func TestKeyRotation(t *testing.T) {
+func TestRotatedKeytabIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v1, v2 := serviceKey(service, 1, aes256), serviceKey(service, 2, aes256)
 		alias := serviceKey("zookeeper/alias", 300, aes256)
@@ -135,7 +135,7 @@ func TestKeyRotation(t *testing.T) {
 	})
 }
 
-func TestLoadErrors(t *testing.T) {
+func TestLoadRejectsInvalidConfigWithoutLeakingKeys(t *testing.T) {
 	key := serviceKey(service, 1, aes256)
 	good, truncated := newKeytab(t, key), newKeytab(t, key)
 	twoRealms := newKeytab(t, key, serviceKey("a@B", 1, aes256))
@@ -166,12 +166,12 @@ func TestReplayIsRefusedWhileTheAuthenticatorIsValid(t *testing.T) {
 		check(t, err)
 		for range 3 {
 			if _, _, err := a.Begin().Step(token); !errors.Is(err, errReplay) {
-				t.Errorf("replay at %v: %v", time.Now(), err)
+				t.Errorf("replay at %v = %v, want errReplay", time.Now(), err)
 			}
 			time.Sleep(DefaultMaxSkew)
 		}
 		if _, _, err := a.Begin().Step(token); !errors.Is(err, ErrRefused) {
-			t.Errorf("replay after the expiry: %v", err)
+			t.Errorf("replay after the expiry = %v, want ErrRefused", err)
 		}
 	})
 }
@@ -220,7 +220,7 @@ func TestShortCiphertextsAreRefused(t *testing.T) {
 		token, err := frame(headerAPReq, short)
 		check(t, err)
 		if _, _, err := a.Begin().Step(token); !errors.Is(err, ErrRefused) {
-			t.Errorf("case %d: %v", n, err)
+			t.Errorf("case %d: Step() = %v, want ErrRefused", n, err)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // The expected identities are those of ZooKeeper 3.8.0 with the default realm A.
-func TestIdentities(t *testing.T) {
+func TestPrincipalsMapToZooKeeperIdentities(t *testing.T) {
 	for _, c := range []struct{ rules, remove, principal, want string }{
 		{"DEFAULT", "", "hbase/h@A", "hbase/h@A"},
 		{"DEFAULT", "host", "hbase/h@A", "hbase@A"},
@@ -39,7 +39,7 @@ func TestIdentities(t *testing.T) {
 	}
 }
 
-func TestInvalidRules(t *testing.T) {
+func TestInvalidRulesAreRejected(t *testing.T) {
 	for _, text := range []string{
 		"RULE:[:$1]", "RULE:[1:$2]", "RULE:[1:$]", "RULE:[1:$1]s/a/b//L", "DEFAULT,DEFAULT",
 		"RULE:[1:$1]s/a(?=b)//", "RULE:[1:$1]s/a/$1/", `RULE:[1:$1]s/a/\/`, "RULE:[1:$1]s/.*/x/g",

@@ -11,8 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestAttachHere(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestReattachAtSameMemberReplacesHolder(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, first := m.open(10 * time.Second)
 
@@ -22,39 +22,39 @@ func TestAttachHere(t *testing.T) {
 		wantErr(t, err, tiers.ErrBadPassword)
 		_, err = m.Attach(t.Context(), l.ID, nil, l.Timeout, nil)
 		wantErr(t, err, tiers.ErrBadPassword)
-		first.want(t, nil)
+		first.expectDisconnect(t, nil)
 
 		again, second := m.mustAttach(l)
-		first.want(t, tiers.ErrSessionMoved)
-		m.Detach(l) // the first holder's: it does nothing
+		first.expectDisconnect(t, tiers.ErrSessionMoved)
+		m.Detach(l) // a stale lease has no effect
 		_, third := m.mustAttach(l)
-		second.want(t, tiers.ErrSessionMoved)
+		second.expectDisconnect(t, tiers.ErrSessionMoved)
 		_, err = m.Close(t.Context(), again).Wait(t.Context())
 		wantErr(t, err, tiers.ErrSessionMoved)
-		third.want(t, nil)
+		third.expectDisconnect(t, nil)
 		if all, _ := m.Stats(); all != 1 {
-			t.Errorf("%d sessions", all)
+			t.Errorf("sessions = %d, want 1", all)
 		}
 	})
 }
 
-func TestDetachedSessionsWait(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestDetachedSessionSurvivesUntilTimeout(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, first := m.open(10 * time.Second)
 		m.Detach(l)
-		pass(9 * time.Second)
+		advance(9 * time.Second)
 		_, second := m.mustAttach(l)
-		first.want(t, nil)
-		pass(9 * time.Second)
-		second.want(t, nil)
-		pass(2 * time.Second)
-		second.want(t, tiers.ErrSessionExpired)
+		first.expectDisconnect(t, nil)
+		advance(9 * time.Second)
+		second.expectDisconnect(t, nil)
+		advance(2 * time.Second)
+		second.expectDisconnect(t, tiers.ErrSessionExpired)
 	})
 }
 
-func TestANewTimeoutIsTold(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestReattachPropagatesNewTimeout(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)
 		m.mustCreate(l.ID, "/locks/1")
@@ -62,25 +62,25 @@ func TestANewTimeoutIsTold(t *testing.T) {
 		l.Timeout = 20 * time.Second
 		m.mustAttach(l)
 		if h, _ := c.hostOf(l.ID); h.timeout != 20*time.Second {
-			t.Errorf("the replicated tree has a timeout of %v", h.timeout)
+			t.Errorf("timeout in the replicated tree = %v, want 20s", h.timeout)
 		}
 		if got := m.eventual.sessions[l.ID]; got != 20*time.Second {
-			t.Errorf("the eventual tree has a timeout of %v", got)
+			t.Errorf("timeout in the eventual tree = %v, want 20s", got)
 		}
 	})
 }
 
-func TestALocalSessionIsHandedOver(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, c *cluster) {
+func TestLocalSessionIsHandedOverWithoutLogWrite(t *testing.T) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
 		a, b, d := c.members[0], c.members[1], c.members[2]
 		l, first := a.open(10 * time.Second)
 		_, second := b.mustAttach(l)
-		first.want(t, tiers.ErrSessionMoved)
+		first.expectDisconnect(t, tiers.ErrSessionMoved)
 		if !b.eventual.has(l.ID) {
-			t.Error("its records were not taken over")
+			t.Error("the session is not open in the new host's eventual tier")
 		}
 		if len(b.strong.submitted()) != 0 {
-			t.Error("it cost a write")
+			t.Errorf("the handover submitted %q, want no writes", b.strong.submitted())
 		}
 		_, err := a.create(l.ID, "/services/2").Wait(t.Context())
 		wantErr(t, err, tiers.ErrSessionMoved)
@@ -88,27 +88,27 @@ func TestALocalSessionIsHandedOver(t *testing.T) {
 		wantErr(t, err, tiers.ErrSessionMoved)
 
 		_, third := d.mustAttach(l)
-		second.want(t, tiers.ErrSessionMoved)
+		second.expectDisconnect(t, tiers.ErrSessionMoved)
 		_, back := a.mustAttach(l)
-		third.want(t, tiers.ErrSessionMoved)
+		third.expectDisconnect(t, tiers.ErrSessionMoved)
 		a.mustCreate(l.ID, "/services/3")
-		back.want(t, nil)
+		back.expectDisconnect(t, nil)
 	})
 }
 
-// A session that has ended at another member than its home is known to have ended, also when its
-// home has started again.
-func TestAnEndIsRemembered(t *testing.T) {
+// A session that ended at a member other than its home cannot be resumed, even after the home
+// member restarts.
+func TestEndedSessionStaysEndedAfterHomeRestart(t *testing.T) {
 	for name, end := range map[string]func(*member, tiers.Lease){
 		"closed":  func(m *member, l tiers.Lease) { m.Close(m.c.t.Context(), l) },
-		"expired": func(*member, tiers.Lease) { pass(7 * time.Second) },
+		"expired": func(*member, tiers.Lease) { advance(7 * time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, 3, func(t *testing.T, c *cluster) {
+			runCluster(t, 3, func(t *testing.T, c *cluster) {
 				l, _ := c.members[0].open(5 * time.Second)
 				l, _ = c.members[1].mustAttach(l)
 				end(c.members[1], l)
-				c.members[0].die()
+				c.members[0].crash()
 				c.members[0].start()
 				for _, m := range c.members {
 					_, _, err := m.attach(l)
@@ -119,32 +119,33 @@ func TestAnEndIsRemembered(t *testing.T) {
 	}
 }
 
-func TestALoggedSessionIsMovedByTheLog(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestRegisteredSessionMovesThroughLog(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, first := a.open(10 * time.Second)
 		a.mustCreate(l.ID, "/locks/1")
 		_, second := b.mustAttach(l)
-		first.want(t, tiers.ErrSessionMoved)
+		first.expectDisconnect(t, tiers.ErrSessionMoved)
 		if h, _ := c.hostOf(l.ID); h.member != 2 {
-			t.Errorf("hosted by member %d", h.member)
+			t.Errorf("host = member %d, want member 2", h.member)
 		}
 		b.mustCreate(l.ID, "/locks/2")
 		if got := b.strong.submitted(); !slices.Equal(got,
 			[]string{"openSession ", "create /locks/2"}) {
-			t.Errorf("b submitted %q", got)
+			t.Errorf("b submitted %q, want openSession and then the create", got)
 		}
 		_, err := a.create(l.ID, "/locks/3").Wait(t.Context())
 		wantErr(t, err, tiers.ErrSessionMoved)
-		second.want(t, nil)
+		second.expectDisconnect(t, nil)
 	})
 }
 
-// What the log does between the move to a member and that member's noticing is noticed.
-func TestAMoveIsOvertaken(t *testing.T) {
-	for name, want := range map[string]error{"by another move": tiers.ErrUnavailable, "by the end": tiers.ErrSessionExpired} {
+// The log can move or expire a session after a member's move commits and before its Attach returns.
+func TestAttachFailsIfMoveIsSuperseded(t *testing.T) {
+	for name, want := range map[string]error{"by another move": tiers.ErrUnavailable,
+		"by expiry": tiers.ErrSessionExpired} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, 2, func(t *testing.T, c *cluster) {
+			runCluster(t, 2, func(t *testing.T, c *cluster) {
 				a, b := c.members[0], c.members[1]
 				l, _ := a.open(10 * time.Second)
 				a.mustCreate(l.ID, "/locks/1")
@@ -165,65 +166,66 @@ func TestAMoveIsOvertaken(t *testing.T) {
 				}
 				_, h, err := b.attach(l)
 				wantErr(t, err, want)
-				h.want(t, nil) // the error has told
+				h.expectDisconnect(t, nil) // Attach reported the error instead
 				if all, _ := b.Stats(); all != 0 {
-					t.Errorf("%d sessions at the member that lost it", all)
+					t.Errorf("sessions at the member that lost the session = %d, want 0", all)
 				}
 			})
 		})
 	}
 }
 
-func TestALoggedSessionNeedsAMajority(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestRegisteredSessionCannotMoveWithoutQuorum(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, first := a.open(10 * time.Second)
 		a.mustCreate(l.ID, "/locks/1")
 		b.strong.setDown(tiers.ErrUnavailable)
 		_, _, err := b.attach(l)
 		wantErr(t, err, tiers.ErrUnavailable)
-		first.want(t, nil)
-		// Also when this copy of the tree lags, and it is the holder that knows.
+		first.expectDisconnect(t, nil)
+		// The same holds if this replica lags, and only the host knows that the session is
+		// registered.
 		b.strong.mu.Lock()
-		b.strong.apart = true
+		b.strong.stale = true
 		b.strong.mu.Unlock()
 		_, _, err = b.attach(l)
 		wantErr(t, err, tiers.ErrUnavailable)
-		first.want(t, nil)
+		first.expectDisconnect(t, nil)
 	})
 }
 
-func TestALocalSessionMovesWithoutAMajority(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestLocalSessionMovesWithoutQuorum(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, first := a.open(10 * time.Second)
 		b.strong.setDown(tiers.ErrUnavailable)
 		start := time.Now()
 		b.mustAttach(l)
 		if took := time.Since(start); took > 2*time.Second {
-			t.Errorf("took %v", took)
+			t.Errorf("Attach took %v, want at most 2s", took)
 		}
-		first.want(t, tiers.ErrSessionMoved)
+		first.expectDisconnect(t, tiers.ErrSessionMoved)
 	})
 }
 
-func TestASessionThatIsBeingOpenedIsMovedByTheLog(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestSessionWithPendingRegistrationMovesThroughLog(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, first := a.open(10 * time.Second)
 		release := a.strong.hold()
 		create := a.create(l.ID, "/locks/1")
 		_, second := b.mustAttach(l)
-		first.want(t, tiers.ErrSessionMoved)
-		release() // the opening comes late, and the create behind it
+		first.expectDisconnect(t, tiers.ErrSessionMoved)
+		release() // the registration and the create commit after the move
 		_, err := create.Wait(t.Context())
 		wantErr(t, err, tiers.ErrSessionMoved)
-		second.want(t, nil)
+		second.expectDisconnect(t, nil)
 	})
 }
 
-func TestWhatTheLogHasEndedHasEnded(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestSessionExpiredByLogCannotBeAttached(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)
 		a.mustCreate(l.ID, "/locks/1")
@@ -235,76 +237,75 @@ func TestWhatTheLogHasEndedHasEnded(t *testing.T) {
 	})
 }
 
-func TestWhatNobodyHostsHasEnded(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, c *cluster) {
-		a, b, d := c.members[0], c.members[1], c.members[2]
+func TestSessionExpiredAtNewHostCannotBeAttached(t *testing.T) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
+		a, b := c.members[0], c.members[1]
 		l, _ := a.open(5 * time.Second)
 		b.mustAttach(l)
-		pass(7 * time.Second) // it has ended at b; a only knows that it went there
+		advance(7 * time.Second) // the session expires at b; a knows only that it moved there
 		for _, m := range c.members {
 			_, _, err := m.attach(l)
 			wantErr(t, err, tiers.ErrSessionExpired)
 		}
-		_ = d
 	})
 }
 
-// Nobody knows of an end of a session whose host is gone: so it lives, with all that it owns.
-func TestTheHostIsGone(t *testing.T) {
+// If no member has recorded the end of a crashed host's session, it resumes with its ephemerals.
+func TestSessionSurvivesHostCrash(t *testing.T) {
 	for name, x := range map[string]struct {
-		away   time.Duration // how long the host has been dead at the attach
-		unsure bool          // gossip does not know since when
-		moved  bool          // the session had moved from its home to the host
-		forgot bool          // its home has started again since
+		away             time.Duration // how long the host has been dead at the attach
+		deathTimeUnknown bool          // gossip does not know the time of the crash
+		moved            bool          // the session had moved from its home to the host
+		homeRestarted    bool          // the home member has restarted since the move
 	}{
-		"just now":             {away: time.Second},
-		"for long":             {away: 11 * time.Second},
-		"nobody knows when":    {away: time.Second, unsure: true},
-		"moved there":          {away: 9 * time.Second, moved: true},
-		"moved there, long":    {away: 11 * time.Second, moved: true},
-		"moved there, unsure":  {away: time.Second, moved: true, unsure: true},
-		"home has forgotten":   {away: time.Second, moved: true, forgot: true},
-		"gone without goodbye": {away: 0},
+		"recent crash":        {away: time.Second},
+		"old crash":           {away: 11 * time.Second},
+		"unknown crash time":  {away: time.Second, deathTimeUnknown: true},
+		"moved, recent crash": {away: 9 * time.Second, moved: true},
+		"moved, old crash":    {away: 11 * time.Second, moved: true},
+		"moved, unknown time": {away: time.Second, moved: true, deathTimeUnknown: true},
+		"home restarted":      {away: time.Second, moved: true, homeRestarted: true},
+		"immediate attach":    {away: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, 3, func(t *testing.T, c *cluster) {
+			runCluster(t, 3, func(t *testing.T, c *cluster) {
 				home, host, other := c.members[0], c.members[0], c.members[2]
 				l, _ := home.open(10 * time.Second)
 				if x.moved {
 					host = c.members[1]
 					host.mustAttach(l)
 				}
-				if x.forgot {
-					home.die()
+				if x.homeRestarted {
+					home.crash()
 					home.start()
 				}
-				host.die()
+				host.crash()
 				c.mu.Lock()
-				c.unsure[host.name] = x.unsure
+				c.deathTimeUnknown[host.name] = x.deathTimeUnknown
 				c.mu.Unlock()
-				pass(x.away)
+				advance(x.away)
 				_, h := other.mustAttach(l)
 				if !other.eventual.has(l.ID) {
-					t.Error("its records were not taken over")
+					t.Error("the session is not open in the new host's eventual tier")
 				}
 				other.mustCreate(l.ID, "/locks/1")
-				h.want(t, nil)
+				h.expectDisconnect(t, nil)
 			})
 		})
 	}
 }
 
-func TestTheHostIsGoneBeforeGossipNotices(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestAttachSucceedsBeforeGossipDetectsCrash(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)
-		a.stop() // its machine refuses connections
+		a.stop() // its host now refuses connections
 		b.mustAttach(l)
 	})
 }
 
-func TestTheHostDoesNotAnswer(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestAttachFailsWhileHostIsUnreachable(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, first := a.open(10 * time.Second)
 		c.net.Partition([]string{"10.0.0.1"}, []string{"10.0.0.2"})
@@ -312,82 +313,77 @@ func TestTheHostDoesNotAnswer(t *testing.T) {
 		_, _, err := b.attach(l)
 		wantErr(t, err, tiers.ErrUnavailable)
 		if took := time.Since(start); took > 2*time.Second {
-			t.Errorf("took %v", took)
+			t.Errorf("Attach took %v, want at most 2s", took)
 		}
-		first.want(t, nil)
+		first.expectDisconnect(t, nil)
 		c.net.Heal()
-		pass(100 * time.Millisecond)
+		advance(100 * time.Millisecond)
 		synctest.Wait()
-		// What was asked may have arrived after all. Either way the session is somewhere, and its
-		// client finds it.
+		// The handover request may have arrived late. Either way, the session can be attached.
 		b.mustAttach(l)
 	})
 }
 
-func TestAStoppingHostDoesNotSayThatItHasEnded(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestStoppingHostReportsUnavailableNotExpired(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)
-		a.Manager.Stop() // its listener still answers
+		a.Manager.Stop() // its listener still responds
 		_, _, err := b.attach(l)
 		wantErr(t, err, tiers.ErrUnavailable)
 	})
 }
 
-func TestRestartOfTheHost(t *testing.T) {
+func TestSessionsSurviveHostRestart(t *testing.T) {
 	for name, down := range map[string]time.Duration{"short": 3 * time.Second, "long": 12 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, 2, func(t *testing.T, c *cluster) {
+			runCluster(t, 2, func(t *testing.T, c *cluster) {
 				a, b := c.members[0], c.members[1]
 				here, _ := a.open(10 * time.Second)
 				there, _ := a.open(10 * time.Second)
-				logged, _ := a.open(10 * time.Second)
-				a.mustCreate(logged.ID, "/locks/1")
-				a.die()
-				pass(down)
+				registered, _ := a.open(10 * time.Second)
+				a.mustCreate(registered.ID, "/locks/1")
+				a.crash()
+				advance(down)
 				a.start()
-				a.mustAttach(logged) // whatever the time: nobody has ended them
+				a.mustAttach(registered) // no member expired the sessions, however long the downtime
 				a.mustAttach(here)
 				b.mustAttach(there)
 				fresh, _ := a.open(10 * time.Second)
-				if fresh.ID == here.ID || fresh.ID == there.ID || fresh.ID == logged.ID {
-					t.Errorf("%v was given out twice", fresh.ID)
+				if fresh.ID == here.ID || fresh.ID == there.ID || fresh.ID == registered.ID {
+					t.Errorf("session ID %v was reused after the restart", fresh.ID)
 				}
 			})
 		})
 	}
 }
 
-func TestForeignIDs(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestNeverIssuedSessionIDIsExpired(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
-		// With the cluster's key anybody could write such a ticket; it proves nothing about a life.
+		// Anyone with the cluster's key can compute a password, so it does not prove that the
+		// session exists.
 		for _, parts := range [][3]uint32{{1, 1, 99}, {9, 1, 1}, {2, 7, 1}} {
 			id, ok := tiers.NewSessionID(parts[0], parts[1], parts[2])
 			if !ok {
-				t.Fatal(parts)
+				t.Fatalf("NewSessionID(%v) failed", parts)
 			}
 			_, _, err := a.attach(
-				tiers.Lease{ID: id, Password: ticket(b, id), Timeout: 10 * time.Second},
+				tiers.Lease{ID: id, Password: b.PasswordForTest(id), Timeout: 10 * time.Second},
 			)
 			wantErr(t, err, tiers.ErrSessionExpired)
 		}
 	})
 }
 
-// ticket is the password of an id, made where nobody looks whether it was ever given out.
-func ticket(m *member, id tiers.SessionID) [16]byte {
-	return m.TicketForTest(id)
-}
-
-func TestTwoComeAtOnce(t *testing.T) {
-	for _, logged := range []bool{false, true} {
-		inBubbles := func(t *testing.T) {
-			inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestConcurrentAttachesLeaveOneHolder(t *testing.T) {
+	for _, registered := range []bool{false, true} {
+		run := func(t *testing.T) {
+			runCluster(t, 2, func(t *testing.T, c *cluster) {
 				a, b := c.members[0], c.members[1]
 				c.net.SetDelay(10*time.Millisecond, 20*time.Millisecond)
 				l, first := a.open(10 * time.Second)
-				if logged {
+				if registered {
 					a.mustCreate(l.ID, "/locks/1")
 				}
 				holders := make([]*holder, 3)
@@ -396,28 +392,28 @@ func TestTwoComeAtOnce(t *testing.T) {
 					work.Go(func() { _, holders[i] = b.mustAttach(l) })
 				}
 				work.Wait()
-				first.want(t, tiers.ErrSessionMoved)
+				first.expectDisconnect(t, tiers.ErrSessionMoved)
 				attached := 0
 				for _, h := range holders {
-					if h.state(t) == nil {
+					if h.disconnectCause(t) == nil {
 						attached++
 					}
 				}
 				if attached != 1 {
-					t.Errorf("%d holders at once", attached)
+					t.Errorf("attached holders = %d, want 1", attached)
 				}
 			})
 		}
-		if logged {
-			t.Run("logged", inBubbles)
+		if registered {
+			t.Run("registered", run)
 		} else {
-			t.Run("local", inBubbles)
+			t.Run("local", run)
 		}
 	}
 }
 
-func TestAHandOverThatComesLateWaitsForItsClient(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+func TestLateHandoverKeepsSessionForRetry(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		c.net.SetDelay(400*time.Millisecond, 400*time.Millisecond)
 		l, first := a.open(20 * time.Second)
@@ -425,20 +421,19 @@ func TestAHandOverThatComesLateWaitsForItsClient(t *testing.T) {
 		defer cancel()
 		_, err := b.Attach(ctx, l.ID, l.Password[:], l.Timeout, func(error) {})
 		wantErr(t, err, tiers.ErrUnavailable)
-		pass(2 * time.Second)
-		first.want(t, tiers.ErrSessionMoved)
+		advance(2 * time.Second)
+		first.expectDisconnect(t, tiers.ErrSessionMoved)
 		c.net.SetDelay(0, 0)
 		b.mustAttach(l)
 	})
 }
 
-// A host that dies while it is being asked is asked again: then its machine says that it does not
-// run.
-func TestTheHostDiesWhileItIsAsked(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+// The retry finds that the host refuses connections, so the session can be taken over.
+func TestAttachRetriesIfHostStopsDuringHandover(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		warm, _ := a.open(10 * time.Second)
-		b.mustAttach(warm) // the members are connected
+		b.mustAttach(warm) // establish the peer connection
 		l, _ := a.open(10 * time.Second)
 		c.net.SetDelay(100*time.Millisecond, 100*time.Millisecond)
 		attached := make(chan error, 1)
@@ -446,7 +441,7 @@ func TestTheHostDiesWhileItIsAsked(t *testing.T) {
 			_, _, err := b.attach(l)
 			attached <- err
 		}()
-		pass(50 * time.Millisecond)
+		advance(50 * time.Millisecond)
 		a.stop()
 		if err := <-attached; err != nil {
 			t.Error(err)
@@ -454,10 +449,10 @@ func TestTheHostDiesWhileItIsAsked(t *testing.T) {
 	})
 }
 
-// Who asks again because the answer was lost gets the session all the same; later, and from others,
-// it is not to be had twice.
-func TestAHandOverIsRepeated(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, c *cluster) {
+// A member that retries after a lost response gets the session again. A later request, or one from
+// another member, does not.
+func TestHandoverIsIdempotentForSameMember(t *testing.T) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
 		a := c.members[0]
 		l, _ := a.open(10 * time.Second)
 		for _, x := range []struct {
@@ -465,11 +460,11 @@ func TestAHandOverIsRepeated(t *testing.T) {
 			to    string
 			held  bool
 		}{{0, "B", true}, {time.Second, "B", true}, {0, "C", false}, {2 * time.Second, "B", false}} {
-			pass(x.after)
+			advance(x.after)
 			got, err := a.Give(l.ID, x.to, 0)
 			if err != nil || got.Held != x.held || x.held && got.Timeout != l.Timeout ||
 				!x.held && got.MovedTo != "B" {
-				t.Errorf("%v later to %s: %+v, %v", x.after, x.to, got, err)
+				t.Errorf("Give(to %s) after %v = %+v, %v; want Held = %t", x.to, x.after, got, err, x.held)
 			}
 		}
 	})

@@ -9,45 +9,47 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// quiet is a replicated tree of which nothing is asked but what costs nothing.
-type quiet struct{ tiers.Tier }
+// stubReplicated is a replicated tree that supports only the calls that local sessions need.
+type stubReplicated struct{ tiers.Tier }
 
-func (quiet) Number() (member, incarnation uint32, ok bool) { return 1, 1, true }
+func (stubReplicated) Number() (member, incarnation uint32, ok bool) { return 1, 1, true }
 
-func (quiet) Key() []byte                                         { return bytes.Repeat([]byte("k"), 32) }
-func (quiet) SessionState(tiers.SessionID) (sessions.State, bool) { return sessions.Unknown, false }
-func (quiet) Route(string) (string, tiers.Tier)                   { return "/", quiet{} }
-func (quiet) Owns(tiers.SessionID) bool                           { return false }
-func (quiet) Zxid() tiers.Zxid                                    { return 1 }
-func (quiet) Renewed(tiers.SessionID) time.Time                   { return time.Time{} }
-func (quiet) RefusesLate() bool                                   { return true }
-func (quiet) ReadOnly() bool                                      { return false }
-func (quiet) ReadOnlyChanged() <-chan struct{}                    { return nil }
-func (quiet) OnSessionEnd(func(tiers.SessionID))                  {}
-func (quiet) Freshness() (time.Duration, bool)                    { return 0, true }
-func (quiet) OnSessionMove(func(sessions.Move))                   {}
+func (stubReplicated) Key() []byte { return bytes.Repeat([]byte("k"), 32) }
+func (stubReplicated) SessionState(tiers.SessionID) (sessions.State, bool) {
+	return sessions.Unknown, false
+}
+func (stubReplicated) Route(string) (string, tiers.Tier)  { return "/", stubReplicated{} }
+func (stubReplicated) Owns(tiers.SessionID) bool          { return false }
+func (stubReplicated) Zxid() tiers.Zxid                   { return 1 }
+func (stubReplicated) Renewed(tiers.SessionID) time.Time  { return time.Time{} }
+func (stubReplicated) RefusesLate() bool                  { return true }
+func (stubReplicated) ReadOnly() bool                     { return false }
+func (stubReplicated) ReadOnlyChanged() <-chan struct{}   { return nil }
+func (stubReplicated) OnSessionEnd(func(tiers.SessionID)) {}
+func (stubReplicated) Freshness() (time.Duration, bool)   { return 0, true }
+func (stubReplicated) OnSessionMove(func(sessions.Move))  {}
 
-// BenchmarkOpenClose is a session that is opened, heard of once and closed, among 10,000 others.
+// BenchmarkOpenClose opens, touches and closes one session while 10,000 others are open.
 func BenchmarkOpenClose(b *testing.B) {
 	m := sessions.New(
 		sessions.Config{
-			Replicated: quiet{},
-			Router:     quiet{},
+			Replicated: stubReplicated{},
+			Router:     stubReplicated{},
 			Tick:       time.Second,
 			Min:        time.Second,
 			Max:        time.Minute,
 		},
 	)
 	defer m.Stop()
-	ctx, cut := b.Context(), func(error) {}
+	ctx, disconnect := b.Context(), func(error) {}
 	for range 10_000 {
-		if _, err := m.Open(ctx, time.Minute, cut); err != nil {
+		if _, err := m.Open(ctx, time.Minute, disconnect); err != nil {
 			b.Fatal(err)
 		}
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		l, err := m.Open(ctx, time.Minute, cut)
+		l, err := m.Open(ctx, time.Minute, disconnect)
 		if err != nil {
 			b.Fatal(err)
 		}

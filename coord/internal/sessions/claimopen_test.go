@@ -10,7 +10,7 @@ import (
 // The first ephemeral create of a resumed session submits two registrations: the claim, and the one
 // that opens the session. An outage can drop the second after the first was sent.
 func TestDroppedOpenKeepsCommittedClaim(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)
 		l, _ = m.mustAttach(l)

@@ -11,7 +11,7 @@ import (
 // A full disk rejects the registration that precedes the close of a resumed session. The close then
 // succeeds without leaving a record in the replicated tree.
 func TestSessionClosedWithFullDiskStaysClosed(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, c *cluster) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)
 		l, _ = m.mustAttach(l)
@@ -21,7 +21,7 @@ func TestSessionClosedWithFullDiskStaysClosed(t *testing.T) {
 		if _, err := m.Close(t.Context(), l).Wait(t.Context()); err != nil {
 			t.Fatalf("Close: %v", err)
 		}
-		m.die()
+		m.crash()
 		_, _, err := c.members[1].attach(l)
 		wantErr(t, err, tiers.ErrSessionExpired)
 	})

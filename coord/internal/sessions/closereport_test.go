@@ -10,12 +10,12 @@ import (
 // A member without a quorum closes a session whose client it has refused for too long. If the
 // client holds a lock at another member by then, only the log may decide.
 func TestReportedCloseKeepsLocksAtHost(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, c *cluster) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
 		host, lagging := c.members[0], c.members[1]
 		l, _ := host.open(10 * time.Second)
 		host.mustCreate(l.ID, "/locks/a")
 		lagging.strong.setReadOnly(true)
-		guest, _, err := lagging.attachGuest(l)
+		guest, _, err := lagging.attachReadOnly(l)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -24,7 +24,7 @@ func TestReportedCloseKeepsLocksAtHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-time.After(2 * time.Second)
-		h.want(t, nil)
+		h.expectDisconnect(t, nil)
 		if !host.strong.Owns(l.ID) {
 			t.Error("the host deleted the session's lock, want it kept")
 		}
@@ -33,7 +33,7 @@ func TestReportedCloseKeepsLocksAtHost(t *testing.T) {
 
 // A partition has healed, but gossip still reports the members that know of the close as dead.
 func TestClosedSessionStaysClosedWhileGossipLags(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, c *cluster) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
 		host, other, returning := c.members[0], c.members[1], c.members[2]
 		setDead := func(members ...*member) {
 			c.mu.Lock()

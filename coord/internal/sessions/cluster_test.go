@@ -23,8 +23,8 @@ const (
 	tick       = time.Second
 )
 
-// cluster is a replicated tree's sessions in memory, and the members over it, on a simulated
-// network.
+// cluster simulates session managers on a simulated network, over one in-memory session table that
+// stands in for the replicated log. Unlike coordtest, it lets a test control each commit.
 type cluster struct {
 	t       *testing.T
 	net     *simnet.Net
@@ -34,9 +34,10 @@ type cluster struct {
 	zxid   tiers.Zxid               // guarded by mu; of the last commit
 	live   map[tiers.SessionID]host // guarded by mu
 	ended  map[tiers.SessionID]bool // guarded by mu
-	owners map[tiers.SessionID]bool // guarded by mu; of ephemerals in the tree
-	away   map[string]time.Time     // guarded by mu; since when members are dead, as gossip says
-	unsure map[string]bool          // guarded by mu; gossip has forgotten when they died
+	owners map[tiers.SessionID]bool // guarded by mu; sessions that own ephemerals in the tree
+	away   map[string]time.Time     // guarded by mu; when each member died, according to gossip
+	// guarded by mu; members whose time of death gossip does not know
+	deathTimeUnknown map[string]bool
 }
 
 type host struct {
@@ -45,7 +46,7 @@ type host struct {
 	since               tiers.Zxid
 }
 
-// member is one member: its table, its strong tier and its eventual tier.
+// member is a session manager with fake strong and eventual tiers.
 type member struct {
 	*sessions.Manager
 	c           *cluster
@@ -54,22 +55,22 @@ type member struct {
 	incarnation uint32
 	strong      *strong
 	eventual    *eventual
-	own         *eventual // a tier of the program's, which is not required
+	own         *eventual // an application's own tier, which is not required
 	port        *peernet.Port
 	peers       *sessions.Network
 	lastAlive   time.Time
 	routeMoving func() tiers.Tier // called for each route lookup of movingPath
 }
 
-// inBubble runs f with a cluster of n members on fake time.
-func inBubble(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
+// runCluster runs f with a cluster of n members on fake time.
+func runCluster(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{
 			t: t, net: simnet.New(1), zxid: 7, live: make(map[tiers.SessionID]host),
 			ended: make(map[tiers.SessionID]bool), owners: make(map[tiers.SessionID]bool),
-			away: make(map[string]time.Time), unsure: make(map[string]bool),
+			away: make(map[string]time.Time), deathTimeUnknown: make(map[string]bool),
 		}
 		for i := range n {
 			m := &member{c: c, name: string(rune('A' + i)), number: uint32(i + 1)}
@@ -87,7 +88,7 @@ func inBubble(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
 
 func (m *member) addr() string { return fmt.Sprintf("10.0.0.%d:7400", m.number) }
 
-// start begins a run of the member.
+// start starts a new incarnation of the member.
 func (m *member) start() {
 	t := m.c.t
 	port, err := peernet.Open(m.c.net.Host(fmt.Sprintf("10.0.0.%d", m.number)),
@@ -119,7 +120,7 @@ func (m *member) start() {
 	m.c.mu.Unlock()
 }
 
-// stop ends the run; gossip has not heard of that.
+// stop stops the member, while gossip still reports it as alive.
 func (m *member) stop() {
 	if m.Manager == nil {
 		return
@@ -132,8 +133,8 @@ func (m *member) stop() {
 	m.Manager = nil
 }
 
-// die ends the run, and gossip has heard of that.
-func (m *member) die() {
+// crash stops the member and makes gossip report it as dead.
+func (m *member) crash() {
 	m.stop()
 	m.c.mu.Lock()
 	m.c.away[m.name] = time.Now()
@@ -145,7 +146,7 @@ func (c *cluster) gossip() (ms []sessions.Member) {
 	defer c.mu.Unlock()
 	for _, m := range c.members {
 		since, away := c.away[m.name]
-		if c.unsure[m.name] {
+		if c.deathTimeUnknown[m.name] {
 			since = time.Time{}
 		}
 		ms = append(ms,
@@ -161,16 +162,16 @@ func (c *cluster) nameOf(number uint32) (string, bool) {
 	return c.members[number-1].name, true
 }
 
-// expire ends a session by the log, as the leader would.
+// expire ends a session through the log, as the leader would.
 func (c *cluster) expire(id tiers.SessionID) {
 	c.mu.Lock()
 	delete(c.live, id)
 	c.ended[id] = true
 	c.mu.Unlock()
-	c.tell(func(s *strong) { s.onEnd(id) })
+	c.forEachReplica(func(s *strong) { s.onEnd(id) })
 }
 
-func (c *cluster) tell(f func(*strong)) {
+func (c *cluster) forEachReplica(f func(*strong)) {
 	for _, m := range c.members {
 		if m.Manager != nil {
 			f(m.strong)
@@ -185,30 +186,30 @@ func (c *cluster) hostOf(id tiers.SessionID) (host, bool) {
 	return h, ok
 }
 
-// strong is a member's part of the replicated tree: only its sessions are kept.
+// strong is a member's replica of the fake replicated tree, which stores only sessions.
 type strong struct {
-	tiers.Tier // nil: what the table must not call
+	tiers.Tier // nil, so that unexpected calls panic
 	m          *member
 	key        []byte
 	onEnd      func(tiers.SessionID)
 	onMove     func(sessions.Move)
 
 	mu      sync.Mutex
-	log     []string                      // what was submitted, in order; guarded by mu
-	down    error                         // answers everything; guarded by mu
+	log     []string                      // guarded by mu; the submitted operations, in order
+	down    error                         // guarded by mu; if not nil, every request fails with it
 	holding bool                          // guarded by mu
-	held    []func()                      // what waits for the release; guarded by mu
+	held    []func()                      // guarded by mu; commits that wait for the release
 	touched []tiers.SessionID             // guarded by mu
 	renewed map[tiers.SessionID]time.Time // guarded by mu
-	apart   bool                          // this copy of the tree knows nothing; guarded by mu
-	// readOnly: it has been down for a while; changed is closed, and replaced, when that changes.
-	// Guarded by mu.
+	// guarded by mu; the replica has not caught up and knows no sessions
+	stale bool
+	// readOnly is set after a long loss of quorum. changed is closed and replaced whenever readOnly
+	// is set. Both are guarded by mu.
 	readOnly bool
 	changed  chan struct{}
 	lost     time.Time  // when readOnly began; guarded by mu
-	last     tiers.Zxid // what was applied then; guarded by mu
-	// beforeOpen and afterOpen are called around the submission of an opening. Set before anything
-	// is submitted.
+	last     tiers.Zxid // guarded by mu; the last zxid applied before then
+	// beforeOpen and afterOpen run around each OpOpenSession. Set them before any submission.
 	beforeOpen, afterOpen func(tiers.SessionID)
 }
 
@@ -225,9 +226,9 @@ func (s *strong) Freshness() (time.Duration, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.readOnly {
-		return time.Since(s.lost), !s.apart
+		return time.Since(s.lost), !s.stale
 	}
-	return 0, !s.apart
+	return 0, !s.stale
 }
 
 func (s *strong) Renewed(id tiers.SessionID) time.Time {
@@ -255,13 +256,13 @@ func (s *strong) touches(id tiers.SessionID) (n int) {
 
 func (s *strong) SessionState(id tiers.SessionID) (sessions.State, bool) {
 	s.mu.Lock()
-	apart := s.apart
+	stale := s.stale
 	s.mu.Unlock()
 	s.m.c.mu.Lock()
 	defer s.m.c.mu.Unlock()
 	h, ok := s.m.c.live[id]
 	switch {
-	case apart:
+	case stale:
 		return sessions.Unknown, false
 	case ok:
 		return sessions.Live, h.member == s.m.number && h.incarnation == s.m.incarnation
@@ -277,8 +278,8 @@ func (s *strong) Owns(id tiers.SessionID) bool {
 	return s.m.c.owners[id]
 }
 
-// Read is only asked for freshness. Without a majority it waits: for some seconds, and with Local
-// no longer than until read-only mode begins.
+// Read serves only freshness checks. Without a quorum it blocks for five seconds, or until
+// read-only mode begins if q.Local is set.
 func (s *strong) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -306,7 +307,7 @@ func (s *strong) setDown(err error) {
 	s.mu.Unlock()
 }
 
-// hold keeps back what is submitted, until the release.
+// hold delays the commit of submitted transactions until release is called.
 func (s *strong) hold() (release func()) {
 	s.mu.Lock()
 	s.holding = true
@@ -342,7 +343,7 @@ func (s *strong) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 	down := s.down
 	run := func() {
 		err := s.apply(&txn)
-		p.Complete(tiers.Receipt{Zxid: s.m.c.now()}, err)
+		p.Complete(tiers.Receipt{Zxid: s.m.c.lastZxid()}, err)
 	}
 	holding := s.holding
 	if holding && down == nil {
@@ -377,7 +378,7 @@ func (s *strong) apply(txn *tiers.Txn) error {
 		self.timeout, self.since = op.Timeout, c.zxid
 		c.live[id] = self
 		c.mu.Unlock()
-		c.tell(func(s *strong) {
+		c.forEachReplica(func(s *strong) {
 			to.Hosted = s.m.number == self.member && s.m.incarnation == self.incarnation
 			s.onMove(to)
 		})
@@ -399,44 +400,45 @@ func (s *strong) apply(txn *tiers.Txn) error {
 	return nil
 }
 
-// holder is a client's connection.
+// holder stands for a client's connection, and records when the manager disconnects it.
 type holder struct {
-	mu    sync.Mutex
-	cause error     // of the cut; guarded by mu
-	at    time.Time // of the cut; guarded by mu
-	cuts  int       // guarded by mu
+	mu          sync.Mutex
+	cause       error     // guarded by mu; of the disconnect
+	at          time.Time // guarded by mu; of the disconnect
+	disconnects int       // guarded by mu
 }
 
-func (h *holder) cut(why error) {
+func (h *holder) disconnect(cause error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.cause, h.at = why, time.Now()
-	h.cuts++
+	h.cause, h.at = cause, time.Now()
+	h.disconnects++
 }
 
-// state is why the holder was cut, nil while it is not.
-func (h *holder) state(t *testing.T) error {
+// disconnectCause returns why the holder was disconnected, or nil if it is still attached.
+func (h *holder) disconnectCause(t *testing.T) error {
 	t.Helper()
 	synctest.Wait()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.cuts > 1 {
-		t.Errorf("the holder was cut %d times", h.cuts)
+	if h.disconnects > 1 {
+		t.Errorf("the holder was disconnected %d times, want at most once", h.disconnects)
 	}
 	return h.cause
 }
 
-func (h *holder) want(t *testing.T, why error) {
+// expectDisconnect checks the cause of the disconnect. A nil cause means still attached.
+func (h *holder) expectDisconnect(t *testing.T, cause error) {
 	t.Helper()
-	if got := h.state(t); !errors.Is(got, why) || (got == nil) != (why == nil) {
-		t.Errorf("the holder was cut with %v, want %v", got, why)
+	if got := h.disconnectCause(t); !errors.Is(got, cause) || (got == nil) != (cause == nil) {
+		t.Errorf("disconnect cause = %v, want %v", got, cause)
 	}
 }
 
 func (m *member) open(timeout time.Duration) (tiers.Lease, *holder) {
 	m.c.t.Helper()
 	h := new(holder)
-	l, err := m.Open(m.c.t.Context(), timeout, h.cut)
+	l, err := m.Open(m.c.t.Context(), timeout, h.disconnect)
 	if err != nil {
 		m.c.t.Fatal(err)
 	}
@@ -445,7 +447,7 @@ func (m *member) open(timeout time.Duration) (tiers.Lease, *holder) {
 
 func (m *member) attach(l tiers.Lease) (tiers.Lease, *holder, error) {
 	h := new(holder)
-	again, err := m.Attach(m.c.t.Context(), l.ID, l.Password[:], l.Timeout, h.cut)
+	again, err := m.Attach(m.c.t.Context(), l.ID, l.Password[:], l.Timeout, h.disconnect)
 	return again, h, err
 }
 
@@ -453,7 +455,7 @@ func (m *member) mustAttach(l tiers.Lease) (tiers.Lease, *holder) {
 	m.c.t.Helper()
 	again, h, err := m.attach(l)
 	if err != nil {
-		m.c.t.Fatalf("at %s: %v", m.name, err)
+		m.c.t.Fatalf("Attach at %s: %v", m.name, err)
 	}
 	if again.ID != l.ID || again.Password != l.Password {
 		m.c.t.Errorf("attached as %+v, want %+v", again, l)
@@ -486,5 +488,5 @@ func wantErr(t *testing.T, err, want error) {
 	}
 }
 
-// pass lets time go by.
-func pass(d time.Duration) { <-time.After(d) }
+// advance lets fake time pass.
+func advance(d time.Duration) { <-time.After(d) }

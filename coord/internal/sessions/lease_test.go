@@ -9,30 +9,30 @@ import (
 )
 
 func TestOwnerAttachedWithoutQuorumHasNoLease(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)
 		a.mustCreate(l.ID, "/locks/1")
 		if got := b.SafeUntil(l.ID); !lease.IsUnknown(got) {
-			t.Errorf("deadline before attaching: %v", got)
+			t.Errorf("deadline before attaching = %v, want unknown", got)
 		}
 		b.strong.setReadOnly(true)
-		_, _, err := b.attachGuest(l)
+		_, _, err := b.attachReadOnly(l)
 		wantErr(t, err, nil)
 		b.create(l.ID, "/locks/2") // An attempt to create must not start a new lease.
 		if got := b.SafeUntil(l.ID); !got.Equal(lease.Unconfirmed()) {
-			t.Errorf("deadline without a quorum: %v", got)
+			t.Errorf("deadline without a quorum = %v, want unconfirmed", got)
 		}
 		b.strong.setReadOnly(false)
-		pass(2 * tick)
+		advance(2 * tick)
 		if got := b.SafeUntil(l.ID); !got.After(time.Now()) {
-			t.Errorf("deadline with a quorum: %v", got)
+			t.Errorf("deadline with a quorum = %v, want one in the future", got)
 		}
 	})
 }
 
 func TestStaleMemberCannotDetermineOwnership(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)
 		a.mustCreate(l.ID, "/services/1")
@@ -45,15 +45,15 @@ func TestStaleMemberCannotDetermineOwnership(t *testing.T) {
 			}
 		}
 		b.strong.setReadOnly(false)
-		pass(2 * tick)
+		advance(2 * tick)
 		if got := b.SafeUntil(l.ID); !got.IsZero() {
-			t.Errorf("deadline with a quorum: %v", got)
+			t.Errorf("deadline with a quorum = %v, want none", got)
 		}
 	})
 }
 
 func TestUncommittedTimeoutDoesNotExtendLease(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(5 * time.Second)
 		m.mustCreate(l.ID, "/locks/1")
@@ -62,32 +62,32 @@ func TestUncommittedTimeoutDoesNotExtendLease(t *testing.T) {
 		l.Timeout = 20 * time.Second
 		m.mustAttach(l)
 		if got := m.SafeUntil(l.ID); !got.Equal(want) {
-			t.Errorf("lease extended by %v", got.Sub(want))
+			t.Errorf("the lease was extended by %v, want no change", got.Sub(want))
 		}
 	})
 }
 
 func TestLeaseLastsFromCreateUntilLastDelete(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(20 * time.Second)
 		release := m.strong.hold()
 		m.create(l.ID, "/locks/1")
-		pass(2 * tick)
+		advance(2 * tick)
 		if m.SafeUntil(l.ID).IsZero() {
 			t.Error("no lease while the create is in flight")
 		}
 		release()
-		pass(2 * tick)
+		advance(2 * tick)
 		if m.SafeUntil(l.ID).IsZero() {
 			t.Error("no lease after the create")
 		}
 		c.mu.Lock()
 		delete(c.owners, l.ID)
 		c.mu.Unlock()
-		pass(2 * tick)
+		advance(2 * tick)
 		if got := m.SafeUntil(l.ID); !got.IsZero() {
-			t.Errorf("deadline after the delete: %v", got)
+			t.Errorf("deadline after the delete = %v, want none", got)
 		}
 	})
 }
@@ -95,7 +95,7 @@ func TestLeaseLastsFromCreateUntilLastDelete(t *testing.T) {
 // A create that a stale member submits must not hide the locks that the session has acquired
 // through other members: the member knows of no confirmed heartbeat that protects them.
 func TestPendingCreateDoesNotRenewInheritedLock(t *testing.T) {
-	inBubble(t, 2, func(t *testing.T, c *cluster) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)
 		a.mustCreate(l.ID, "/locks/1")
@@ -112,7 +112,7 @@ func TestPendingCreateDoesNotRenewInheritedLock(t *testing.T) {
 		release := b.strong.hold()
 		b.strong.setReadOnly(false)
 		b.create(l.ID, "/locks/2")
-		pass(tick)
+		advance(tick)
 		setOwner(true)
 		c.mu.Lock()
 		c.zxid = seen
@@ -121,7 +121,7 @@ func TestPendingCreateDoesNotRenewInheritedLock(t *testing.T) {
 			t.Errorf("deadline before any commit = %v, want one in the past", got)
 		}
 		release()
-		pass(2 * tick)
+		advance(2 * tick)
 		if got := b.SafeUntil(l.ID); !got.After(time.Now()) {
 			t.Errorf("deadline after the commit = %v, want one in the future", got)
 		}

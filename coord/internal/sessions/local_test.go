@@ -12,72 +12,73 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestOpenCostsNothing(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestOpenDoesNotWriteToLog(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		m.strong.setDown(tiers.ErrUnavailable)
 		l, h := m.open(10 * time.Second)
 		if member, incarnation := l.ID.Home(); member != 1 || incarnation != 1 {
-			t.Errorf("home of %v is %d/%d", l.ID, member, incarnation)
+			t.Errorf("home of %v = member %d, incarnation %d; want 1 and 1", l.ID, member, incarnation)
 		}
 		other, _ := m.open(10 * time.Second)
 		if other.ID == l.ID || other.Password == l.Password {
-			t.Errorf("two sessions: %+v and %+v", l, other)
+			t.Errorf("two sessions = %+v and %+v, want distinct IDs and passwords", l, other)
 		}
 		m.Touch(l.ID)
-		h.want(t, nil)
+		h.expectDisconnect(t, nil)
 		if log := m.strong.submitted(); len(log) != 0 || m.strong.touches(l.ID) != 0 {
-			t.Errorf("the replicated tree was told: %q", log)
+			t.Errorf("the replicated tree received %q or a heartbeat, want nothing", log)
 		}
 		if all, opened := m.Stats(); all != 2 || opened != 0 {
-			t.Errorf("%d sessions, %d of them in the replicated tree", all, opened)
+			t.Errorf("Stats() = %d sessions, %d registered; want 2 and 0", all, opened)
 		}
 	})
 }
 
 func TestTimeoutsAreClamped(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
-		for asked, want := range map[time.Duration]time.Duration{
-			-time.Second: minTimeout, time.Second: minTimeout, 10 * time.Second: 10 * time.Second, time.Hour: maxTimeout,
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
+		for requested, want := range map[time.Duration]time.Duration{
+			-time.Second: minTimeout, time.Second: minTimeout, 10 * time.Second: 10 * time.Second,
+			time.Hour: maxTimeout,
 		} {
-			if l, _ := c.members[0].open(asked); l.Timeout != want {
-				t.Errorf("asked for %v, got %v, want %v", asked, l.Timeout, want)
+			if l, _ := c.members[0].open(requested); l.Timeout != want {
+				t.Errorf("Open(%v) granted %v, want %v", requested, l.Timeout, want)
 			}
 		}
 	})
 }
 
-func TestLocalExpiry(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestLocalSessionExpiresAtFirstTickAfterTimeout(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		start := time.Now()
-		pass(300 * time.Millisecond)
+		advance(300 * time.Millisecond)
 		l, h := m.open(5 * time.Second)
 		_, detached := m.open(5 * time.Second)
-		pass(3 * time.Second)
-		m.Touch(l.ID) // at 3.3s: it ends at 8.3s, that is, by the tick at 9s
-		pass(5*time.Second - 100*time.Millisecond)
-		h.want(t, nil)
-		detached.want(t, tiers.ErrSessionExpired)
-		pass(time.Second)
-		h.want(t, tiers.ErrSessionExpired)
+		advance(3 * time.Second)
+		m.Touch(l.ID) // at 3.3s, so the deadline is 8.3s and the next tick is at 9s
+		advance(5*time.Second - 100*time.Millisecond)
+		h.expectDisconnect(t, nil)
+		detached.expectDisconnect(t, tiers.ErrSessionExpired)
+		advance(time.Second)
+		h.expectDisconnect(t, tiers.ErrSessionExpired)
 		if after := h.at.Sub(start); after != 9*time.Second {
-			t.Errorf("ended after %v", after)
+			t.Errorf("the session expired after %v, want 9s", after)
 		}
 		_, err := m.create(l.ID, "/services/b").Wait(t.Context())
 		wantErr(t, err, tiers.ErrSessionExpired)
 		_, _, err = m.attach(l)
 		wantErr(t, err, tiers.ErrSessionExpired)
 		if all, _ := m.Stats(); all != 0 {
-			t.Errorf("%d sessions are left", all)
+			t.Errorf("sessions = %d, want 0", all)
 		}
 	})
 }
 
-// What a client has written before it fell silent is done before its session ends, or never. The
-// client finds the session meanwhile.
-func TestLocalExpiryBehindWrites(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+// A silent client's writes take effect before its session ends, or never. Until they complete, the
+// client is disconnected but can reattach.
+func TestPendingWritesPostponeLocalExpiry(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, h := m.open(5 * time.Second)
 		release := m.strong.hold()
@@ -87,44 +88,44 @@ func TestLocalExpiryBehindWrites(t *testing.T) {
 			})
 		}
 		write()
-		pass(7 * time.Second)
-		h.want(t, tiers.ErrSessionMoved)
+		advance(7 * time.Second)
+		h.expectDisconnect(t, tiers.ErrSessionMoved)
 		_, again := m.mustAttach(l)
 		write()
-		pass(7 * time.Second)
-		again.want(t, tiers.ErrSessionMoved)
+		advance(7 * time.Second)
+		again.expectDisconnect(t, tiers.ErrSessionMoved)
 		release()
-		pass(1500 * time.Millisecond) // beyond the next tick
-		c.expire(l.ID)                // the second write has registered the resumed session
+		advance(1500 * time.Millisecond) // beyond the next tick
+		c.expire(l.ID)                   // the second write has registered the resumed session
 		_, _, err := m.attach(l)
 		wantErr(t, err, tiers.ErrSessionExpired)
 	})
 }
 
 func TestLocalSessionExpiresOnceItsWritesComplete(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(5 * time.Second)
 		release := m.strong.hold()
 		m.Tier().Submit(t.Context(), tiers.Txn{
 			Session: l.ID, Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/locks"}},
 		})
-		pass(7 * time.Second)
+		advance(7 * time.Second)
 		release()
-		pass(1500 * time.Millisecond) // beyond the next tick
+		advance(1500 * time.Millisecond) // beyond the next tick
 		_, _, err := m.attach(l)
 		wantErr(t, err, tiers.ErrSessionExpired)
 	})
 }
 
-func TestOpeningGoesAheadOfTheFirstEphemeral(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestRegistrationPrecedesFirstEphemeral(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)
 		release := m.strong.hold()
 		first, second := m.create(l.ID, "/locks/1"), m.create(l.ID, "/locks/2")
 		if _, _, done := first.Result(); done {
-			t.Error("the create did not wait for the tier")
+			t.Error("the create completed while the tier was blocked")
 		}
 		release()
 		for _, p := range []*tiers.Pending{first, second} {
@@ -135,53 +136,49 @@ func TestOpeningGoesAheadOfTheFirstEphemeral(t *testing.T) {
 		m.mustCreate(l.ID, "/locks/3")
 		m.mustCreate(l.ID, "/services/1")
 		m.mustCreate(l.ID, "/services/2")
-		if log, want := m.strong.submitted(), []string{"openSession /locks/1", "create /locks/1", "create /locks/2", "create /locks/3"}; !slices.Equal(
-			log,
-			want,
-		) {
-			t.Errorf("strong: %q, want %q", log, want)
+		want := []string{"openSession /locks/1", "create /locks/1", "create /locks/2", "create /locks/3"}
+		if got := m.strong.submitted(); !slices.Equal(got, want) {
+			t.Errorf("the strong tier received %q, want %q", got, want)
 		}
-		if log, want := m.eventual.log, []string{"openSession /services/1", "create /services/1", "create /services/2"}; !slices.Equal(
-			log,
-			want,
-		) {
-			t.Errorf("eventual: %q, want %q", log, want)
+		want = []string{"openSession /services/1", "create /services/1", "create /services/2"}
+		if got := m.eventual.log; !slices.Equal(got, want) {
+			t.Errorf("the eventual tier received %q, want %q", got, want)
 		}
 		if _, opened := m.Stats(); opened != 1 {
-			t.Errorf("%d sessions are known to the replicated tree", opened)
+			t.Errorf("registered sessions = %d, want 1", opened)
 		}
 		m.Touch(l.ID)
 		if m.strong.touches(l.ID) == 0 {
-			t.Error("the replicated tree is not told of touches")
+			t.Error("Touch did not reach the replicated tree")
 		}
 	})
 }
 
-// The eventual tier is told when a client is back: others may have taken over what it owns.
-func TestAClientThatComesBack(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+// Another member may have taken over the session's ephemerals while the client was detached.
+func TestReattachReopensSessionInEventualTier(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)
 		m.mustCreate(l.ID, "/services/1")
 		m.Detach(l)
 		if at, _ := m.Heard(l.ID); !at.IsZero() {
-			t.Errorf("it has left, and was heard at %v", at)
+			t.Errorf("last contact of a detached session = %v, want zero", at)
 		}
 		before := len(m.eventual.log)
 		m.mustAttach(l)
 		at, _ := m.Heard(l.ID)
 		if log := m.eventual.log[before:]; at.IsZero() ||
 			!slices.Equal(log, []string{"openSession "}) {
-			t.Errorf("eventual: %q", log)
+			t.Errorf("after Attach, the eventual tier received %q and last contact = %v; want openSession and a time", log, at)
 		}
 	})
 }
 
-func TestNoCreateOvertakesTheOpening(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestConcurrentCreatesWaitForRegistration(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		m.strong.beforeOpen = func(tiers.SessionID) {
-			for range 1000 { // the others get every chance to overtake
+			for range 1000 { // give the other creates a chance to overtake
 				runtime.Gosched()
 			}
 		}
@@ -200,63 +197,64 @@ func TestNoCreateOvertakesTheOpening(t *testing.T) {
 	})
 }
 
-func TestOpeningThatFailsIsTriedAgain(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestFailedRegistrationIsRetried(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, h := m.open(10 * time.Second)
 		m.strong.setDown(tiers.ErrUnavailable)
 		r, err := m.create(l.ID, "/locks/1").Wait(t.Context())
 		wantErr(t, err, tiers.ErrUnavailable)
 		if len(r.Results) != 1 || r.Results[0].Err == nil {
-			t.Errorf("the receipt does not tell: %+v", r)
+			t.Errorf("receipt = %+v, want one failed result", r)
 		}
 		m.strong.setDown(nil)
 		m.mustCreate(l.ID, "/locks/1")
-		h.want(t, nil)
+		h.expectDisconnect(t, nil)
 	})
 }
 
-func TestTheLogEndsWhatItKnows(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestOnlyLogExpiresRegisteredSession(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, h := m.open(5 * time.Second)
 		m.mustCreate(l.ID, "/locks/1")
 		m.mustCreate(l.ID, "/services/1")
-		pass(time.Minute) // silent, but that is the leader's business
-		h.want(t, nil)
+		advance(time.Minute) // only the leader may expire the silent session
+		h.expectDisconnect(t, nil)
 		c.expire(l.ID)
-		h.want(t, tiers.ErrSessionExpired)
+		h.expectDisconnect(t, tiers.ErrSessionExpired)
 		if m.eventual.has(l.ID) {
-			t.Error("not ended in the eventual tier")
+			t.Error("the expired session is still open in the eventual tier")
 		}
 	})
 }
 
-func TestSafeUntil(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestSafeUntilFollowsRegistrationAndRenewals(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)
 		if at := m.SafeUntil(l.ID); !at.IsZero() {
-			t.Errorf("owns nothing, but is safe until %v", at)
+			t.Errorf("SafeUntil() without ephemerals = %v, want zero", at)
 		}
-		pass(time.Second)
+		advance(time.Second)
 		opened := time.Now()
 		m.mustCreate(l.ID, "/locks/1")
 		if got := m.SafeUntil(l.ID); !got.Equal(opened.Add(l.Timeout)) {
-			t.Errorf("safe until %v after the opening", got.Sub(opened))
+			t.Errorf("SafeUntil() = registration + %v, want + %v", got.Sub(opened), l.Timeout)
 		}
-		pass(time.Second)
+		advance(time.Second)
 		m.strong.mu.Lock()
 		m.strong.renewed[l.ID] = time.Now()
 		m.strong.mu.Unlock()
 		if got := m.SafeUntil(l.ID); got.Sub(opened) != l.Timeout+time.Second {
-			t.Errorf("safe until %v after the opening, once renewed", got.Sub(opened))
+			t.Errorf("SafeUntil() after a renewal = registration + %v, want + %v", got.Sub(opened),
+				l.Timeout+time.Second)
 		}
 	})
 }
 
-func TestClose(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestCloseEndsSessionInEveryTier(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		for _, paths := range [][]string{{}, {"/services/a"}, {"/locks/a"}, {"/locks/a", "/services/a"}} {
 			l, h := m.open(10 * time.Second)
@@ -265,14 +263,14 @@ func TestClose(t *testing.T) {
 			}
 			r, err := m.Close(t.Context(), l).Wait(t.Context())
 			if err != nil || r.Zxid == 0 {
-				t.Errorf("%q: %+v, %v", paths, r, err)
+				t.Errorf("owner of %q: Close() = %+v, %v; want a zxid", paths, r, err)
 			}
-			h.want(t, nil) // by its own Close
+			h.expectDisconnect(t, nil) // Close does not disconnect its caller
 			if _, live := c.hostOf(l.ID); live || m.eventual.has(l.ID) {
-				t.Errorf("%q: not ended everywhere", paths)
+				t.Errorf("owner of %q: the session is still open in a tier after Close", paths)
 			}
 			if _, err := m.Close(t.Context(), l).Wait(t.Context()); err != nil {
-				t.Errorf("%q: closed again: %v", paths, err)
+				t.Errorf("owner of %q: second Close() = %v, want nil", paths, err)
 			}
 			_, _, err = m.attach(l)
 			wantErr(t, err, tiers.ErrSessionExpired)
@@ -280,38 +278,38 @@ func TestClose(t *testing.T) {
 			wantErr(t, err, tiers.ErrSessionExpired)
 		}
 		if all, _ := m.Stats(); all != 0 {
-			t.Errorf("%d sessions are left", all)
+			t.Errorf("sessions = %d, want 0", all)
 		}
 	})
 }
 
-func TestCloseWithoutAMajority(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestOnlyLocalSessionClosesWithoutQuorum(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		local, _ := m.open(10 * time.Second)
-		logged, _ := m.open(10 * time.Second)
-		m.mustCreate(logged.ID, "/locks/1")
+		registered, _ := m.open(10 * time.Second)
+		m.mustCreate(registered.ID, "/locks/1")
 		m.strong.setDown(tiers.ErrUnavailable)
 		if _, err := m.Close(t.Context(), local).Wait(t.Context()); err != nil {
 			t.Error(err)
 		}
-		_, err := m.Close(t.Context(), logged).Wait(t.Context())
+		_, err := m.Close(t.Context(), registered).Wait(t.Context())
 		wantErr(t, err, tiers.ErrUnavailable)
 		m.strong.setDown(nil)
-		m.mustAttach(logged)
+		m.mustAttach(registered)
 	})
 }
 
-func TestStop(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestStopRejectsCallsAndKeepsSessions(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, h := m.open(10 * time.Second)
-		logged, _ := m.open(10 * time.Second)
-		m.mustCreate(logged.ID, "/locks/1")
+		registered, _ := m.open(10 * time.Second)
+		m.mustCreate(registered.ID, "/locks/1")
 		m.Stop()
-		h.want(t, nil)
-		if _, live := c.hostOf(logged.ID); !live {
-			t.Error("Stop has ended a session")
+		h.expectDisconnect(t, nil)
+		if _, live := c.hostOf(registered.ID); !live {
+			t.Error("Stop ended a registered session, want it kept")
 		}
 		_, err := m.Open(t.Context(), time.Second, nil)
 		wantErr(t, err, tiers.ErrClosed)
@@ -321,34 +319,34 @@ func TestStop(t *testing.T) {
 		wantErr(t, err, tiers.ErrClosed)
 		_, err = m.create(l.ID, "/locks/1").Wait(t.Context())
 		wantErr(t, err, tiers.ErrClosed)
-		c.expire(logged.ID)
+		c.expire(registered.ID)
 		synctest.Wait()
 	})
 }
 
-func TestAStoppedProcessIsAnExcuse(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, c *cluster) {
+func TestProcessPauseDoesNotExpireSessions(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, h := m.open(5 * time.Second)
-		// A task that hangs stops the ticks, as a stopped process does.
-		_, blocker := m.open(5 * time.Second)
-		_ = blocker
+		m.open(5 * time.Second)
+		// A blocked disconnect callback stops the manager's ticks, which simulates a paused process.
 		hang := make(chan struct{})
 		stuck, err := m.Open(t.Context(), 5*time.Second, func(error) { <-hang })
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := m.Attach(t.Context(), stuck.ID, stuck.Password[:], 5*time.Second, func(error) {}); err != nil {
+		if _, err := m.Attach(t.Context(), stuck.ID, stuck.Password[:], 5*time.Second,
+			func(error) {}); err != nil {
 			t.Fatal(err)
 		}
-		pass(20 * time.Second)
+		advance(20 * time.Second)
 		close(hang)
-		h.want(t, nil)
-		pass(2 * time.Second)
+		h.expectDisconnect(t, nil)
+		advance(2 * time.Second)
 		m.Touch(l.ID)
-		pass(4 * time.Second)
-		h.want(t, nil)
-		pass(3 * time.Second)
-		h.want(t, tiers.ErrSessionExpired)
+		advance(4 * time.Second)
+		h.expectDisconnect(t, nil)
+		advance(3 * time.Second)
+		h.expectDisconnect(t, tiers.ErrSessionExpired)
 	})
 }

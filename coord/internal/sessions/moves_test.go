@@ -9,27 +9,27 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A member that was cut off tells the log late what it was asked before. The session stays with its
-// client, which has gone on at another member meanwhile.
-func TestLateWord(t *testing.T) {
-	// stays has a say late what it holds back, when the client of l is at b.
-	stays := func(t *testing.T, c *cluster, l tiers.Lease, h *holder, release func()) {
+// A partitioned member's claim or handover request arrives after the client has failed over. The
+// session must stay at the client's current member.
+func TestLateClaimDoesNotTakeSessionFromCurrentHost(t *testing.T) {
+	// expectStaysAtB releases a's delayed transactions, and checks that b still hosts l.
+	expectStaysAtB := func(t *testing.T, c *cluster, l tiers.Lease, h *holder, release func()) {
 		t.Helper()
 		release()
-		pass(3 * time.Second)
-		h.want(t, nil)
+		advance(3 * time.Second)
+		h.expectDisconnect(t, nil)
 		if at, _ := c.hostOf(l.ID); at.member != 2 {
-			t.Errorf("hosted by %d in the tree", at.member)
+			t.Errorf("host = member %d, want member 2", at.member)
 		}
 		c.members[1].mustCreate(l.ID, "/services/3")
 	}
-	cutOff := func(t *testing.T, f func(t *testing.T, c *cluster, a, b *member)) {
-		inBubble(t, 2, func(t *testing.T, c *cluster) {
+	withTwoMembers := func(t *testing.T, f func(t *testing.T, c *cluster, a, b *member)) {
+		runCluster(t, 2, func(t *testing.T, c *cluster) {
 			f(t, c, c.members[0], c.members[1])
 		})
 	}
-	// registered is a session that a has not listed yet when its client comes to b.
-	registered := func(c *cluster, a, b *member) (tiers.Lease, *holder, func()) {
+	// failOverBeforeRegistration moves a session to b while a's registration is pending.
+	failOverBeforeRegistration := func(c *cluster, a, b *member) (tiers.Lease, *holder, func()) {
 		l, _ := a.open(10 * time.Second)
 		release := a.strong.hold()
 		a.mustCreate(l.ID, "/services/1")
@@ -40,21 +40,21 @@ func TestLateWord(t *testing.T) {
 		_, h := b.mustAttach(l)
 		return l, h, release
 	}
-	t.Run("of a session that is listed elsewhere", func(t *testing.T) {
-		cutOff(t, func(t *testing.T, c *cluster, a, b *member) {
-			l, h, release := registered(c, a, b)
+	t.Run("session registered at the new host", func(t *testing.T) {
+		withTwoMembers(t, func(t *testing.T, c *cluster, a, b *member) {
+			l, h, release := failOverBeforeRegistration(c, a, b)
 			b.mustCreate(l.ID, "/services/2")
-			stays(t, c, l, h, release)
+			expectStaysAtB(t, c, l, h, release)
 		})
 	})
-	t.Run("of one that owns nothing there", func(t *testing.T) {
-		cutOff(t, func(t *testing.T, c *cluster, a, b *member) {
-			l, h, release := registered(c, a, b)
-			stays(t, c, l, h, release)
+	t.Run("session without ephemerals at the new host", func(t *testing.T) {
+		withTwoMembers(t, func(t *testing.T, c *cluster, a, b *member) {
+			l, h, release := failOverBeforeRegistration(c, a, b)
+			expectStaysAtB(t, c, l, h, release)
 		})
 	})
-	t.Run("of one that has come back", func(t *testing.T) {
-		cutOff(t, func(t *testing.T, c *cluster, a, b *member) {
+	t.Run("client returned to its first host", func(t *testing.T) {
+		withTwoMembers(t, func(t *testing.T, c *cluster, a, b *member) {
 			l, _ := b.open(10 * time.Second)
 			b.mustCreate(l.ID, "/locks/1")
 			release := a.strong.hold()
@@ -64,11 +64,11 @@ func TestLateWord(t *testing.T) {
 			wantErr(t, err, tiers.ErrUnavailable)
 			_, h := b.mustAttach(l)
 			synctest.Wait()
-			stays(t, c, l, h, release)
+			expectStaysAtB(t, c, l, h, release)
 		})
 	})
-	t.Run("of one that only members know", func(t *testing.T) {
-		cutOff(t, func(t *testing.T, c *cluster, a, b *member) {
+	t.Run("local session", func(t *testing.T) {
+		withTwoMembers(t, func(t *testing.T, c *cluster, a, b *member) {
 			l, _ := b.open(10 * time.Second)
 			hosts := [2]string{"10.0.0.1", "10.0.0.2"}
 			c.net.Cut(hosts[0], hosts[1])
@@ -79,10 +79,10 @@ func TestLateWord(t *testing.T) {
 			b.mustCreate(other.ID, "/locks/1")
 			_, h := b.mustAttach(l)
 			c.net.Mend(hosts[0], hosts[1])
-			pass(3 * time.Second)
-			h.want(t, nil)
+			advance(3 * time.Second)
+			h.expectDisconnect(t, nil)
 			if at, _ := b.Heard(l.ID); at.IsZero() {
-				t.Error("its member does not have it any more")
+				t.Error("b has no last contact for the session, want it still attached")
 			}
 		})
 	})

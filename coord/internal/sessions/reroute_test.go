@@ -20,7 +20,7 @@ func TestEphemeralCreateRacesRouteChange(t *testing.T) {
 	} {
 		for _, earlier := range []string{"", "/locks/earlier", "/services/earlier"} {
 			t.Run(fmt.Sprint(change, earlier), func(t *testing.T) {
-				inBubble(t, 1, func(t *testing.T, c *cluster) {
+				runCluster(t, 1, func(t *testing.T, c *cluster) {
 					for lookups := 1; lookups <= 5; lookups++ {
 						raceRouteChange(t, c.members[0], change[0], change[1], earlier, lookups)
 					}
@@ -56,7 +56,8 @@ func raceRouteChange(t *testing.T, m *member, from, to, earlier string, lookups 
 	}
 	for _, result := range r.Results {
 		if errors.Is(result.Err, tiers.ErrSessionExpired) {
-			t.Errorf("after %d lookups: the operation's result is %v", lookups, result.Err)
+			t.Errorf("after %d lookups: the operation's result = %v, want no session expiry",
+				lookups, result.Err)
 		}
 	}
 	if m.strong.Owns(l.ID) && m.SafeUntil(l.ID).IsZero() {
@@ -68,5 +69,5 @@ func raceRouteChange(t *testing.T, m *member, from, to, earlier string, lookups 
 			t.Errorf("after %d lookups: later create of %s: %v", lookups, path, err)
 		}
 	}
-	h.want(t, nil)
+	h.expectDisconnect(t, nil)
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// eventual notes which sessions it was told of.
+// eventual is a fake eventual tier that records sessions and submitted operations.
 type eventual struct {
 	tiers.Tier
 	mu       sync.Mutex
-	sessions map[tiers.SessionID]time.Duration // guarded by mu; open here
-	owners   map[tiers.SessionID]bool          // guarded by mu; of ephemerals
+	sessions map[tiers.SessionID]time.Duration // guarded by mu; the open sessions
+	owners   map[tiers.SessionID]bool          // guarded by mu; sessions that own ephemerals
 	log      []string                          // guarded by mu
 	touched  []tiers.SessionID                 // guarded by mu
-	down     error                             // answers every txn; guarded by mu
-	// beforeOpen is called before an opening. Set while nothing is submitted.
+	down     error                             // guarded by mu; if not nil, every transaction fails with it
+	// beforeOpen runs before each OpOpenSession. Set it while no submission is in flight.
 	beforeOpen func()
 }
 
@@ -65,7 +65,7 @@ func (e *eventual) Touch(id tiers.SessionID) {
 	e.touched = append(e.touched, id)
 }
 
-// Read is only asked for what a session owns.
+// Read serves only queries for a session's ephemerals.
 func (e *eventual) Read(_ context.Context, q tiers.Query) (v tiers.View, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -82,8 +82,8 @@ func (e *eventual) has(id tiers.SessionID) bool {
 	return ok
 }
 
-// router gives /services to the eventual tier, /own to the program's, and the rest to the strong
-// one.
+// router routes /services to the eventual tier, /own to the application's tier, and all other paths
+// to the strong tier.
 type router struct {
 	tiers.Tier
 	m *member

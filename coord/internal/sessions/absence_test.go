@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// setAway has gossip take a running member for dead, or for alive again.
+// setAway makes gossip report a running member as dead, or as alive again.
 func (c *cluster) setAway(m *member, away bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -16,11 +16,12 @@ func (c *cluster) setAway(m *member, away bool) {
 	}
 }
 
-// A member was stopped, or cut off, and a client went on elsewhere. When it is back, it does not take
-// the session for ended.
-func TestAHostThatWasAwayKnowsOfNoEnd(t *testing.T) {
-	stopped := func(t *testing.T, m *member) (back func()) {
-		// A holder that hangs stops the ticks, as a stopped process does.
+// A client fails over while its host is paused or partitioned. The host must not expire the session
+// when it returns.
+func TestReturningHostDoesNotExpireMovedSession(t *testing.T) {
+	pause := func(t *testing.T, m *member) (restore func()) {
+		// A blocked disconnect callback stops the manager's ticks, which simulates a paused
+		// process.
 		hang := make(chan struct{})
 		l, err := m.Open(t.Context(), 10*time.Second, func(error) { <-hang })
 		if err != nil {
@@ -29,39 +30,40 @@ func TestAHostThatWasAwayKnowsOfNoEnd(t *testing.T) {
 		m.mustAttach(l)
 		return func() { close(hang) }
 	}
-	cut := func(_ *testing.T, m *member) (back func()) {
+	partition := func(_ *testing.T, m *member) (restore func()) {
 		m.strong.setReadOnly(true)
 		return func() { m.strong.setReadOnly(false) }
 	}
 	for name, x := range map[string]struct {
-		leave func(*testing.T, *member) (back func())
+		leave func(*testing.T, *member) (restore func())
 		away  time.Duration
 	}{
-		"stopped": {stopped, 8 * time.Second},
-		"cut off": {cut, 8 * time.Second}, "cut off for long": {cut, 15 * time.Second},
+		"paused":               {pause, 8 * time.Second},
+		"partitioned":          {partition, 8 * time.Second},
+		"partitioned for long": {partition, 15 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, 3, func(t *testing.T, c *cluster) {
+			runCluster(t, 3, func(t *testing.T, c *cluster) {
 				home, host, other := c.members[0], c.members[1], c.members[2]
 				l, _ := home.open(10 * time.Second)
 				host.mustAttach(l)
-				back := x.leave(t, host)
+				restore := x.leave(t, host)
 				c.setAway(host, true)
-				pass(7 * time.Second)
+				advance(7 * time.Second)
 				_, h := other.mustAttach(l)
 				for range (x.away - 7*time.Second) / time.Second {
-					pass(time.Second)
+					advance(time.Second)
 					other.Touch(l.ID)
 				}
-				back()
+				restore()
 				c.setAway(host, false)
-				host.Touch(l.ID) // sent before the client left, and read only now
+				host.Touch(l.ID) // a heartbeat that was queued before the client left
 				for range 15 {
-					pass(time.Second)
+					advance(time.Second)
 					other.Touch(l.ID)
 				}
-				h.want(t, nil)
-				other.die()
+				h.expectDisconnect(t, nil)
+				other.crash()
 				home.mustAttach(l)
 			})
 		})
@@ -71,22 +73,22 @@ func TestAHostThatWasAwayKnowsOfNoEnd(t *testing.T) {
 // A client leaves a partitioned member, which keeps the session, and later returns to it. The member
 // that served the client in between must not expire its own copy.
 func TestSessionSurvivesReturnToPartitionedHost(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, c *cluster) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
 		host, other := c.members[0], c.members[1]
 		l, _ := host.open(10 * time.Second)
 		c.setAway(host, true)
-		pass(3 * time.Second)
+		advance(3 * time.Second)
 		away, _ := other.mustAttach(l)
 		c.setAway(host, false)
-		pass(3 * time.Second)
+		advance(3 * time.Second)
 		other.Detach(away)
 		host.mustAttach(l)
 		for range 15 {
-			pass(time.Second)
+			advance(time.Second)
 			host.Touch(l.ID)
 		}
 		c.setAway(host, true)
-		pass(time.Second)
+		advance(time.Second)
 		other.mustAttach(l)
 	})
 }
