@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestParse(t *testing.T) {
+func TestParseDerivesVersionAndCommit(t *testing.T) {
 	const commit, suffix = "318f4e0abcde", "20261224100000-318f4e0abcde"
 	vcs := []debug.BuildSetting{{Key: "vcs.revision", Value: commit + "0123456789"}}
 	for name, tc := range map[string]struct {

@@ -68,7 +68,7 @@ func TestFailedSyncKeepsCertificate(t *testing.T) {
 		t.Errorf("Renew: %v, want EIO", err)
 	}
 	if c, err := f.read("web"); err != nil || !bytes.Equal(c.Raw, old.Raw) {
-		t.Errorf("the certificate was replaced: %v", err)
+		t.Errorf("read after the failed Renew returned another certificate or an error (%v), want the old one", err)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestCAOutlivesCertificates(t *testing.T) {
 		f := newTestFolder(t, years*Year)
 		for _, name := range []string{"one", "two"} {
 			if _, _, err := f.Add(Holder{Name: name}, years*Year); err != nil {
-				t.Errorf("%d years: %v", years, err)
+				t.Errorf("Add with a lifetime of %d years = %v, want nil", years, err)
 			}
 		}
 	}

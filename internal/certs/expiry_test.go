@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestExpiry(t *testing.T) {
+func TestExpiryReportsChainAndIssuingCA(t *testing.T) {
 	must := func(a *Authority, err error) *Authority {
 		if err != nil {
 			t.Fatal(err)

@@ -12,31 +12,32 @@ import (
 	"time"
 )
 
-// files are those of a holder in a folder.
+// files returns the paths of a holder's certificate files.
 func files(f *Folder, name string) Files {
 	dir := filepath.Join(f.Dir, name)
-	return Files{Cert: filepath.Join(dir, CertName), Key: filepath.Join(dir, KeyName), CA: filepath.Join(dir, CAName)}
+	return Files{Cert: filepath.Join(dir, CertName), Key: filepath.Join(dir, KeyName),
+		CA: filepath.Join(dir, CAName)}
 }
 
-// TestFolder: certificates are added, kept and renewed, and members believe them all the time.
-func TestFolder(t *testing.T) {
+// The certificates stay valid and mutually trusted throughout.
+func TestFolderAddsAndRenewsTrustedCertificates(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tls")
 	synctest.Test(t, func(t *testing.T) {
 		one := Holder{Name: "one", Member: true, Hosts: []string{"10.0.0.1", "one.example.org"}}
 		if _, err := OpenFolder(dir); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("a folder that is not there: %v", err)
+			t.Errorf("OpenFolder of a missing directory = %v, want ErrNotExist", err)
 		}
 		f, err := NewFolder(dir, Year, []byte("secret\n"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := NewFolder(dir, Year, nil); err == nil {
-			t.Error("the CA is overwritten")
+			t.Error("NewFolder overwrote an existing CA, want an error")
 		}
 		add := func(h Holder, want bool) {
 			t.Helper()
-			if _, made, err := f.Add(h, 5*Year); err != nil || made != want {
-				t.Errorf("%v: made %v, %v", h, made, err)
+			if _, created, err := f.Add(h, 5*Year); err != nil || created != want {
+				t.Errorf("Add(%v) = created %v, %v; want created %v", h, created, err, want)
 			}
 		}
 		add(one, true)
@@ -52,19 +53,20 @@ func TestFolder(t *testing.T) {
 			t.Error(err)
 		}
 		if runtime.GOOS != "windows" {
-			for _, name := range []string{"ca/key.pem", "ca/strata.key", "one/key.pem", "one/strata.key", "web/key.pem"} {
+			for _, name := range []string{"ca/key.pem", "ca/strata.key", "one/key.pem",
+				"one/strata.key", "web/key.pem"} {
 				info, err := os.Stat(filepath.Join(dir, name))
 				if err != nil || info.Mode().Perm() != 0o600 {
-					t.Errorf("%s: %v, %v", name, info, err)
+					t.Errorf("Stat(%s) = %v, %v; want mode 0600", name, info, err)
 				}
 			}
 		}
 		if _, err := os.Stat(filepath.Join(dir, "web", ClusterKeyName)); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("an agent has the members' key: %v", err)
+			t.Errorf("Stat of the cluster key in an agent's directory = %v, want ErrNotExist", err)
 		}
 		for _, h := range []Holder{{Name: "one", Member: true}, {Name: "one", Hosts: one.Hosts}} {
 			if _, _, err := f.Add(h, Year); !errors.Is(err, ErrExists) {
-				t.Errorf("%v: %v", h, err)
+				t.Errorf("Add(%v) = %v, want ErrExists", h, err)
 			}
 		}
 		for _, h := range []Holder{
@@ -72,11 +74,11 @@ func TestFolder(t *testing.T) {
 			{Name: "x", Hosts: []string{MemberName}}, {Name: "x", Hosts: []string{"*.Strata.internal"}},
 		} {
 			if _, _, err := f.Add(h, Year); err == nil {
-				t.Errorf("made %v", h)
+				t.Errorf("Add(%v) succeeded, want an error", h)
 			}
 		}
 
-		// The agent's key is where it belongs, and no longer here.
+		// Renewal must work after the agent's private key has been moved to its host.
 		if err := os.Remove(files(f, "web").Key); err != nil {
 			t.Fatal(err)
 		}
@@ -86,19 +88,19 @@ func TestFolder(t *testing.T) {
 		}
 		<-time.After(4 * Year)
 		if renewed, err := f.Renew(17 * Year); err != nil || len(renewed) != 2 {
-			t.Fatalf("%v, %v", renewed, err)
+			t.Fatalf("Renew() = %v, %v; want two certificates", renewed, err)
 		}
 		renewed, err := files(f, "one").Read(true)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := HolderOf(renewed.Own.Leaf); got.String() != one.String() {
-			t.Errorf("renewed for %v", got)
+			t.Errorf("renewed holder = %v, want %v", got, one)
 		}
-		// The CA was renewed, too: members that have the new files speak with those that have not.
-		for _, way := range [][2]*Pair{{old, renewed}, {renewed, old}} {
-			if _, err := way[0].Own.Leaf.Verify(x509.VerifyOptions{
-				Roots: way[1].CA, DNSName: MemberName, CurrentTime: time.Now(),
+		// The CA was renewed too. Members with the old and the new files must trust each other.
+		for _, pair := range [][2]*Pair{{old, renewed}, {renewed, old}} {
+			if _, err := pair[0].Own.Leaf.Verify(x509.VerifyOptions{
+				Roots: pair[1].CA, DNSName: MemberName, CurrentTime: time.Now(),
 			}); err != nil {
 				t.Error(err)
 			}

@@ -26,16 +26,19 @@ func der(t testing.TB, rdns ...attributesSET) []byte {
 	return b
 }
 
-// The wanted strings are what java.security of a JDK 17 prints for these bytes.
-func TestSubject(t *testing.T) {
-	const utf8String, printable, ia5, bits = asn1.TagUTF8String, asn1.TagPrintableString, asn1.TagIA5String, asn1.TagBitString
+// The expected strings are the output of java.security in JDK 17 for the same bytes.
+func TestSubjectMatchesJavaFormat(t *testing.T) {
+	const utf8String, printable, ia5, bits = asn1.TagUTF8String, asn1.TagPrintableString,
+		asn1.TagIA5String, asn1.TagBitString
 	cn := func(tag int, v string) []attributesSET { return []attributesSET{{text(commonName, tag, v)}} }
 	for _, row := range []struct {
 		name []attributesSET
 		want string
 	}{
-		{[]attributesSET{{text(country, printable, "DE")}, {text(commonName, utf8String, "bob")}}, "CN=bob,C=DE"},
-		{[]attributesSET{{text(commonName, utf8String, "x"), text(country, utf8String, "DE")}, {text(mail, ia5, "m")}}, "1.2.840.113549.1.9.1=#16016d,CN=x+C=DE"},
+		{[]attributesSET{{text(country, printable, "DE")}, {text(commonName, utf8String, "bob")}},
+			"CN=bob,C=DE"},
+		{[]attributesSET{{text(commonName, utf8String, "x"), text(country, utf8String, "DE")},
+			{text(mail, ia5, "m")}}, "1.2.840.113549.1.9.1=#16016d,CN=x+C=DE"},
 		{cn(utf8String, ""), "CN="},
 		{cn(utf8String, "  a  "), `CN=\ \ a\ \ `},
 		{cn(utf8String, " "), `CN=\ `},
@@ -49,23 +52,25 @@ func TestSubject(t *testing.T) {
 		{nil, ""},
 	} {
 		if got, err := Subject(der(t, row.name...)); err != nil || got != row.want {
-			t.Errorf("%q, %v; want %q", got, err, row.want)
+			t.Errorf("Subject() = %q, %v; want %q", got, err, row.want)
 		}
 	}
-	// Not Java's way, which would make both of them one.
+	// Unlike in Java, invalid UTF-8 is hex-encoded, so that distinct names stay distinct.
 	if got, err := Subject(der(t, cn(utf8String, "a\xff")...)); err != nil || got != "CN=#0c0261ff" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("Subject of invalid UTF-8 = %q, %v; want CN=#0c0261ff", got, err)
 	}
 	for _, b := range []string{"", "\x30", "\x30\x00\x00", "\x31\x00", "bob"} {
 		if got, err := Subject([]byte(b)); err == nil {
-			t.Errorf("%q is %q", b, got)
+			t.Errorf("Subject(%q) = %q, want an error", b, got)
 		}
 	}
 }
 
 func FuzzSubject(f *testing.F) {
-	f.Add(der(f, attributesSET{text(country, asn1.TagPrintableString, "DE")}, attributesSET{text(commonName, asn1.TagUTF8String, "b=o,b ")}))
-	f.Add(der(f, attributesSET{text(mail, asn1.TagIA5String, "m@n.org"), text(commonName, asn1.TagBMPString, "\x00b")}))
+	f.Add(der(f, attributesSET{text(country, asn1.TagPrintableString, "DE")},
+		attributesSET{text(commonName, asn1.TagUTF8String, "b=o,b ")}))
+	f.Add(der(f, attributesSET{text(mail, asn1.TagIA5String, "m@n.org"),
+		text(commonName, asn1.TagBMPString, "\x00b")}))
 	f.Add([]byte("\x30\x80\x00\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := Subject(b)
@@ -73,7 +78,7 @@ func FuzzSubject(f *testing.F) {
 			return
 		}
 		if !utf8.ValidString(s) || strings.HasPrefix(s, ",") {
-			t.Errorf("%q of %x", s, b)
+			t.Errorf("Subject(%x) = %q, want valid UTF-8 without a leading comma", b, s)
 		}
 	})
 }

@@ -23,7 +23,7 @@ func decodeText(text string, f Format, into any) error {
 	return d.Decode(into, false)
 }
 
-func TestParse(t *testing.T) {
+func TestParseHandlesSyntaxEdgeCasesAndLimits(t *testing.T) {
 	for _, c := range []struct {
 		format     Format
 		text, want string
@@ -39,7 +39,8 @@ func TestParse(t *testing.T) {
 		{YAML, "a: &a [*a]", "line 1: " + errDepth.Error()},
 		{TOML, strings.Repeat("a.", 2000) + "a = 1", errDepth.Error()},
 		{JSON, `{"a": {"x": 1}, "a": {}}`, "map[a:map[]]"},
-		{DotEnv, "A=pa$5W0RD # x # y\nB=\"${A}\\n\\\"\"\nC='$A'\nD=", "map[A:pa$5W0RD B:pa$5W0RD\n\" C:$A D:]"},
+		{DotEnv, "A=pa$5W0RD # x # y\nB=\"${A}\\n\\\"\"\nC='$A'\nD=",
+			"map[A:pa$5W0RD B:pa$5W0RD\n\" C:$A D:]"},
 		{DotEnv, "A=x\n" + strings.Repeat("A=$A$A\n", 60), errExpansion.Error()},
 		{YAML, "- &a " + strings.Repeat("x", 1e4) + strings.Repeat("\n- *a", 2000), errExpansion.Error()},
 	} {
@@ -61,11 +62,11 @@ func TestRedactOmitsContent(t *testing.T) {
 	} {
 		err := fmt.Errorf("secret: %w", decodeText(text, f, new(map[string]int)))
 		if got, _ := Redact(err); got != "invalid "+strings.ToUpper(string(f))+" at line 2" {
-			t.Errorf("Redact(%v) = %q", err, got)
+			t.Errorf("Redact(%v) = %q, want only the format and line 2", err, got)
 		}
 	}
 	if got, ok := Redact(errors.New("secret")); ok || got != "" {
-		t.Errorf("Redact of another error = %q, %v", got, ok)
+		t.Errorf("Redact of another error = %q, %v; want an empty string and false", got, ok)
 	}
 }
 
@@ -138,7 +139,8 @@ func TestInteroperatesWithLibraries(t *testing.T) {
 }
 
 func TestStringsRoundTrip(t *testing.T) {
-	parts := []string{"a", " ", "\n", "\n", "\t", "\r", "\x00", "\ufeff", "\u2028", "\u0085", "#", ": ", "- ",
+	parts := []string{"a", " ", "\n", "\n", "\t", "\r", "\x00", "\ufeff", "\u2028", "\u0085", "#",
+		": ", "- ",
 		"'", `"`, `\`, "$A", "0", "1e3", "~", "---", "🎉", "<<", "\xff"}
 	r := rand.New(rand.NewPCG(2, 2))
 	for range 2000 {

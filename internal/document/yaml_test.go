@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestYAMLTagWithoutValue(t *testing.T) {
+func TestYAMLTagWithoutValueIsRejected(t *testing.T) {
 	for text, want := range map[string]error{
 		"s: !Passw0rd\nn: 1": errBareTag, "- !!Passw0rd": errBareTag,
 		"s: '!Passw0rd'": nil, "s: !!str": nil, "s: !!null": nil, "s: !a b": nil, "s: !a ''": nil,

@@ -10,7 +10,7 @@ import (
 
 // memberModel is a member that drives a Host and a Checkpointer as the session table does.
 type memberModel struct {
-	*world
+	*clusterModel
 	applied  tiers.Zxid
 	caughtUp bool
 	asOf     time.Time
@@ -33,9 +33,9 @@ type memberModel struct {
 }
 
 func TestHostAgainstModel(t *testing.T) {
-	runModel(t, func(w *world) ([]step, func()) {
+	runModel(t, func(w *clusterModel) ([]step, func()) {
 		m := &memberModel{
-			world: w, host: new(Host), connected: true, granted: modelTimeout, file: new(Checkpoint),
+			clusterModel: w, host: new(Host), connected: true, granted: modelTimeout, file: new(Checkpoint),
 		}
 		m.catchUp()
 		return []step{
@@ -197,7 +197,7 @@ func (m *memberModel) save() {
 // restart loses everything but the checkpoint and a snapshot of any age.
 func (m *memberModel) restart() {
 	*m = memberModel{
-		world: m.world, file: m.file, previous: m.file, granted: m.timeout,
+		clusterModel: m.clusterModel, file: m.file, previous: m.file, granted: m.timeout,
 		applied: min(m.applied, tiers.Zxid(m.rng.Int64N(2*int64(m.applied)+1))),
 	}
 	m.checkpointer = NewCheckpointer(m.previous, m.applied)

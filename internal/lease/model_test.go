@@ -28,8 +28,9 @@ type sessionState struct {
 	ended bool
 }
 
-// world is the true state of a cluster with one session, and the knowledge of that session's client.
-type world struct {
+// clusterModel is the true state of a cluster with one session, and the knowledge of that session's
+// client.
+type clusterModel struct {
 	t     *testing.T
 	rng   *rand.Rand
 	seed  uint64
@@ -53,9 +54,9 @@ type step struct {
 
 // runModel runs the model that start returns, on many schedules. Each schedule has its own mix of
 // steps, so that some contain long outages and others none.
-func runModel(t *testing.T, start func(*world) (steps []step, check func())) {
+func runModel(t *testing.T, start func(*clusterModel) (steps []step, check func())) {
 	for seed := range uint64(4000) {
-		w := &world{
+		w := &clusterModel{
 			t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1e9, 0),
 			log: make([]sessionState, 2), timeout: modelTimeout,
 		}
@@ -80,19 +81,21 @@ func runModel(t *testing.T, start func(*world) (steps []step, check func())) {
 	}
 }
 
-func (w *world) fail(format string, args ...any) {
+func (w *clusterModel) fail(format string, args ...any) {
 	w.t.Helper()
 	w.t.Fatalf("seed %d: %s\nafter: %s", w.seed, fmt.Sprintf(format, args...),
 		strings.Join(w.trace, ", "))
 }
 
-func (w *world) upTo(d time.Duration) time.Duration { return time.Duration(w.rng.Int64N(int64(d))) }
-func (w *world) oneIn(n int) bool                   { return w.rng.IntN(n) == 0 }
-func (w *world) zxid() tiers.Zxid                   { return tiers.Zxid(len(w.log) - 1) }
-func (w *world) state() sessionState                { return w.log[w.zxid()] }
+func (w *clusterModel) upTo(d time.Duration) time.Duration {
+	return time.Duration(w.rng.Int64N(int64(d)))
+}
+func (w *clusterModel) oneIn(n int) bool    { return w.rng.IntN(n) == 0 }
+func (w *clusterModel) zxid() tiers.Zxid    { return tiers.Zxid(len(w.log) - 1) }
+func (w *clusterModel) state() sessionState { return w.log[w.zxid()] }
 
 // renew delivers a heartbeat to a quorum, and reports whether it was confirmed.
-func (w *world) renew() bool {
+func (w *clusterModel) renew() bool {
 	if !w.state().ended {
 		w.expiry = w.now.Add(w.timeout)
 	}
@@ -100,7 +103,7 @@ func (w *world) renew() bool {
 }
 
 // commit appends an entry that adds n locks, and reports whether the session is alive.
-func (w *world) commit(n int) bool {
+func (w *clusterModel) commit(n int) bool {
 	s := w.state()
 	if !s.ended {
 		s.locks += n
@@ -110,7 +113,7 @@ func (w *world) commit(n int) bool {
 }
 
 // expire ends the session if it has timed out. The client is not notified.
-func (w *world) expire() {
+func (w *clusterModel) expire() {
 	if w.oneIn(8) {
 		w.now = later(w.now, w.expiry)
 	}
@@ -120,7 +123,7 @@ func (w *world) expire() {
 }
 
 // unlock makes the client release a lock.
-func (w *world) unlock() {
+func (w *clusterModel) unlock() {
 	if w.held > 0 && w.state().locks > 0 {
 		w.commit(-1)
 		w.held, w.seen = w.held-1, w.zxid()
@@ -128,7 +131,7 @@ func (w *world) unlock() {
 }
 
 // visitOtherServer lets the client use a server with a quorum that is not part of the model.
-func (w *world) visitOtherServer() {
+func (w *clusterModel) visitOtherServer() {
 	if !w.renew() {
 		return
 	}
@@ -140,11 +143,11 @@ func (w *world) visitOtherServer() {
 }
 
 // checkSafe fails if a lock holder may rely on its session for longer than the cluster guarantees.
-func (w *world) checkSafe(what string, until time.Time) {
+func (w *clusterModel) checkSafe(name string, until time.Time) {
 	w.t.Helper()
 	if until.IsZero() {
-		w.fail("%s is zero, but the client holds a lock", what)
+		w.fail("%s is zero, but the client holds a lock", name)
 	} else if until.After(w.expiry) {
-		w.fail("%s is %v after the earliest expiry", what, until.Sub(w.expiry))
+		w.fail("%s is %v after the earliest expiry", name, until.Sub(w.expiry))
 	}
 }

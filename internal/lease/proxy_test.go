@@ -11,7 +11,7 @@ import (
 // agentModel is an agent that drives a Proxy from the reports of members with safe deadlines.
 // Requests arrive in order, but responses may be reordered or lost.
 type agentModel struct {
-	*world
+	*clusterModel
 	slept     time.Duration
 	proxy     Proxy
 	answered  time.Time // when the latest answered request was sent
@@ -35,8 +35,8 @@ type request struct {
 // clock returns the agent's clocks. Its monotonic clock lags by the time that it has slept.
 func (a *agentModel) clock() Instant { return Instant{a.slept, a.now.Add(-a.slept)} }
 
-func newAgentModel(w *world) (*agentModel, []step) {
-	a := &agentModel{world: w, answered: w.now}
+func newAgentModel(w *clusterModel) (*agentModel, []step) {
+	a := &agentModel{clusterModel: w, answered: w.now}
 	a.proxy.Report(time.Time{}, w.now, w.now)
 	return a, []step{
 		{"create", 2, func() { a.send(true) }},
@@ -154,7 +154,7 @@ func (a *agentModel) settle() (want time.Time, alive bool) {
 }
 
 // checkHolder checks a time until which the holder relies on its session, on the agent's clock.
-func (a *agentModel) checkHolder(what string, until time.Time) {
+func (a *agentModel) checkHolder(name string, until time.Time) {
 	a.t.Helper()
 	creating := slices.ContainsFunc(a.requests, func(r request) bool { return r.create })
 	if (creating || a.state().locks > 0 && !a.lateCreate) && a.proxy.Deadline().IsZero() {
@@ -163,14 +163,14 @@ func (a *agentModel) checkHolder(what string, until time.Time) {
 	switch {
 	case a.held == 0:
 	case until.IsZero():
-		a.checkSafe(what, until)
+		a.checkSafe(name, until)
 	case !a.lockDeleted:
-		a.checkSafe(what, until.Add(a.slept))
+		a.checkSafe(name, until.Add(a.slept))
 	}
 }
 
 func TestGoSessionAgainstModel(t *testing.T) {
-	runModel(t, func(w *world) ([]step, func()) {
+	runModel(t, func(w *clusterModel) ([]step, func()) {
 		a, steps := newAgentModel(w)
 		h := NewHolder(time.Time{}, modelTimeout, 0)
 		standing := func() Standing { return h.Standing(a.proxy.Deadline(), a.held > 0, a.clock()) }
@@ -207,7 +207,7 @@ func TestGoSessionAgainstModel(t *testing.T) {
 }
 
 func TestZooKeeperClientAgainstModel(t *testing.T) {
-	runModel(t, func(w *world) ([]step, func()) {
+	runModel(t, func(w *clusterModel) ([]step, func()) {
 		a, steps := newAgentModel(w)
 		g := Gate{Holder: NewHolder(time.Time{}, modelTimeout, 0)}
 		ledger := NewLedger(nil, w.now)

@@ -53,7 +53,7 @@ func TestLoopBacksOffAndWaitsForChanges(t *testing.T) {
 	})
 }
 
-func TestLoopStops(t *testing.T) {
+func TestLoopStopsWhenDoneOrCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cause := errors.New("shutdown")
 		for _, tc := range []struct {
@@ -69,13 +69,13 @@ func TestLoopStops(t *testing.T) {
 			err := notify.Loop{}.Run(ctx, func() (bool, error) { return tc.done, tc.err })
 			cancel()
 			if !errors.Is(err, tc.want) {
-				t.Errorf("%+v: Run = %v", tc, err)
+				t.Errorf("%+v: Run = %v, want %v", tc, err, tc.want)
 			}
 		}
 	})
 }
 
-func TestLoopCustomWait(t *testing.T) {
+func TestLoopPassesDelaysToCustomWait(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	results := []error{errTransient, errFatal, nil, errTransient}

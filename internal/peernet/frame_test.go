@@ -18,16 +18,17 @@ func FuzzFrame(f *testing.F) {
 		for {
 			x, err := readFrame(r)
 			if err != nil {
-				if !errors.Is(err, ErrFrame) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-					t.Fatalf("%v", err)
+				if !errors.Is(err, ErrFrame) && !errors.Is(err, io.EOF) &&
+					!errors.Is(err, io.ErrUnexpectedEOF) {
+					t.Fatalf("readFrame() = %v, want ErrFrame or an EOF", err)
 				}
 				return
 			}
 			if read += 4 + frameHeader + len(x.body); read > len(b) {
-				t.Fatalf("%d bytes out of %d", read, len(b))
+				t.Fatalf("readFrame consumed %d bytes of an input of %d", read, len(b))
 			}
 			if x.method == replyError && x.remoteError() == nil {
-				t.Fatal("an error that is none")
+				t.Fatal("remoteError() = nil for an error frame, want an error")
 			}
 		}
 	})

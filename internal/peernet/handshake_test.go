@@ -16,36 +16,38 @@ import (
 
 func key(b byte, size int) []byte { return bytes.Repeat([]byte{b}, size) }
 
-// recorded is one side of a stream, and what it has sent.
-type recorded struct {
+// recordingConn records the bytes that are written to a connection.
+type recordingConn struct {
 	net.Conn
 	sent bytes.Buffer
 }
 
-func (r *recorded) Write(b []byte) (int, error) {
+func (r *recordingConn) Write(b []byte) (int, error) {
 	r.sent.Write(b)
 	return r.Conn.Write(b)
 }
 
-// shake is a whole handshake; the two errors are the dialer's and the listener's.
-func shake(proto Protocol, dialer, listener Keys) (got Protocol, sent []byte, dialed, listened error) {
+// runHandshake performs a handshake over a pipe. It returns the protocol that the listener saw, the
+// bytes that the dialer sent, and each side's error.
+func runHandshake(proto Protocol, dialer, listener Keys) (got Protocol, sent []byte, dialErr,
+	listenErr error) {
 	a, b := net.Pipe()
 	var work sync.WaitGroup
 	work.Go(func() {
 		defer b.Close()
 		var first [1]byte
-		if _, listened = io.ReadFull(b, first[:]); listened == nil {
-			got, listened = verify(b, listener, noTLS)
+		if _, listenErr = io.ReadFull(b, first[:]); listenErr == nil {
+			got, listenErr = verify(b, listener, noTLS)
 		}
 	})
-	r := &recorded{Conn: a}
-	dialed = prove(r, proto, dialer, false)
+	r := &recordingConn{Conn: a}
+	dialErr = prove(r, proto, dialer, false)
 	a.Close()
 	work.Wait()
-	return got, r.sent.Bytes(), dialed, listened
+	return got, r.sent.Bytes(), dialErr, listenErr
 }
 
-func TestHandshake(t *testing.T) {
+func TestHandshakeRequiresSharedKey(t *testing.T) {
 	old, next, foreign := key(1, 16), key(2, 32), key(3, 24)
 	for _, c := range []struct {
 		dialer, listener Keys
@@ -60,36 +62,35 @@ func TestHandshake(t *testing.T) {
 		{Keys{old, next}, Keys{foreign}, false},
 		{Keys{key(1, 32)}, Keys{old}, false},
 	} {
-		proto, _, dialed, listened := shake(Raft, c.dialer, c.listener)
-		if c.ok && (dialed != nil || listened != nil || proto != Raft) {
-			t.Errorf("%v with %v: %v, %v, %v", c.dialer, c.listener, proto, dialed, listened)
+		proto, _, dialErr, listenErr := runHandshake(Raft, c.dialer, c.listener)
+		if c.ok && (dialErr != nil || listenErr != nil || proto != Raft) {
+			t.Errorf("dialer keys %v, listener keys %v: handshake = %v, %v, %v; want Raft and no errors", c.dialer, c.listener, proto, dialErr, listenErr)
 		}
-		if !c.ok && (!errors.Is(dialed, ErrKey) || listened == nil) {
-			t.Errorf("%v with %v: %v, %v", c.dialer, c.listener, dialed, listened)
+		if !c.ok && (!errors.Is(dialErr, ErrKey) || listenErr == nil) {
+			t.Errorf("dialer keys %v, listener keys %v: errors = %v, %v; want ErrKey and a listener error", c.dialer, c.listener, dialErr, listenErr)
 		}
 	}
 }
 
-// answerTo is the other side of a stream: it reads nothing but this.
-type answerTo struct {
+// scriptedPeer is a stream that returns fixed input and records its output.
+type scriptedPeer struct {
 	io.Reader
 	sent bytes.Buffer
 }
 
-func (a *answerTo) Write(b []byte) (int, error) { return a.sent.Write(b) }
+func (a *scriptedPeer) Write(b []byte) (int, error) { return a.sent.Write(b) }
 
-// TestHandshakeCannotBeRepeated: neither what a member once sent, nor what the other side sends
-// now, is good for a stranger.
-func TestHandshakeCannotBeRepeated(t *testing.T) {
+func TestHandshakeRejectsReplayedAndReflectedProofs(t *testing.T) {
 	keys := Keys{key(1, 32)}
-	_, sent, dialed, listened := shake(Raft, keys, keys)
-	if dialed != nil || listened != nil {
-		t.Fatal(dialed, listened)
+	_, sent, dialErr, listenErr := runHandshake(Raft, keys, keys)
+	if dialErr != nil || listenErr != nil {
+		t.Fatal(dialErr, listenErr)
 	}
-	if _, err := verify(&answerTo{Reader: bytes.NewReader(sent[1:])}, keys, noTLS); !errors.Is(err, ErrKey) {
-		t.Errorf("a recorded dialer: %v", err)
+	if _, err := verify(&scriptedPeer{Reader: bytes.NewReader(sent[1:])}, keys,
+		noTLS); !errors.Is(err, ErrKey) {
+		t.Errorf("verify of a replayed dialer = %v, want ErrKey", err)
 	}
-	// The listener's own proof, sent back.
+	// Reflect the listener's own proof back to it.
 	a, b := net.Pipe()
 	defer a.Close()
 	done := make(chan error, 1)
@@ -108,19 +109,21 @@ func TestHandshakeCannotBeRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := <-done; !errors.Is(err, ErrKey) {
-		t.Errorf("its own proof: %v", err)
+		t.Errorf("verify of a reflected proof = %v, want ErrKey", err)
 	}
-	// A listener that was heard before, to a dialer of now.
-	if err := prove(&answerTo{Reader: bytes.NewReader(challenge[:])}, Raft, keys, false); !errors.Is(err, ErrKey) {
-		t.Errorf("a recorded listener: %v", err)
+	// Replay the listener's earlier challenge to a new dialer.
+	if err := prove(&scriptedPeer{Reader: bytes.NewReader(challenge[:])}, Raft, keys,
+		false); !errors.Is(err, ErrKey) {
+		t.Errorf("prove to a replayed listener = %v, want ErrKey", err)
 	}
-	// Another protocol than the one that was proven.
-	_, sent, _, _ = shake(Raft, keys, keys)
+	// A proof is valid only for the protocol that it was made for.
+	_, sent, _, _ = runHandshake(Raft, keys, keys)
 	hello := bytes.Clone(sent[:helloSize])
 	hello[2] = byte(Gossip)
 	nonce := make([]byte, nonceSize)
-	if bytes.Equal(proof(keys[0], "dialer", hello, nonce), proof(keys[0], "dialer", sent[:helloSize], nonce)) {
-		t.Error("the protocol is not part of the proof")
+	if bytes.Equal(proof(keys[0], "dialer", hello, nonce),
+		proof(keys[0], "dialer", sent[:helloSize], nonce)) {
+		t.Error("the proofs for two protocols are equal, want them to differ")
 	}
 }
 
@@ -138,28 +141,27 @@ func open(t *testing.T, n Network, o Options) *Port {
 	return p
 }
 
-// lines is a log that a test reads.
-type lines struct {
+// logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu  sync.Mutex
 	all strings.Builder
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.all.Write(b)
 }
 
-func (l *lines) count(s string) int {
+func (l *logBuffer) count(s string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.all.String(), s)
 }
 
-// TestPortOfKeys: streams are only for who has a key; who has none gets nothing, whatever it says,
-// and the member's log tells it once a while.
-func TestPortOfKeys(t *testing.T) {
-	var log lines
+// A peer without the key receives nothing on any protocol, and the rejections are logged once.
+func TestKeyedPortRejectsPeersWithoutKey(t *testing.T) {
+	var log logBuffer
 	open := func(keys Keys) *Port {
 		return open(t, System(), Options{Keys: keys, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	}
@@ -180,11 +182,11 @@ func TestPortOfKeys(t *testing.T) {
 	defer s.Close()
 	var b [5]byte
 	if _, err := io.ReadFull(s, b[:]); err != nil || string(b[:]) != "hello" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("read = %q, %v; want hello", b, err)
 	}
 
 	if _, err := open(Keys{key(3, 32)}).Dial(t.Context(), Strong, addr); !errors.Is(err, ErrKey) {
-		t.Errorf("with another key: %v", err)
+		t.Errorf("Dial with a wrong key = %v, want ErrKey", err)
 	}
 	for range 5 {
 		for _, proto := range []Protocol{Raft, Strong, Records, Sessions, Hello, Gossip} {
@@ -193,37 +195,35 @@ func TestPortOfKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n, err := c.Read(b[:]); err == nil {
-				t.Errorf("without a key, %v: heard %q", proto, b[:n])
+				t.Errorf("%v stream without a key received %q, want it closed", proto, b[:n])
 			}
 			c.Close()
 		}
 	}
 	if n := log.count("the peer presented no cluster key"); n != 1 {
-		t.Errorf("told %d times", n)
+		t.Errorf("the rejection was logged %d times, want once", n)
 	}
 	if _, err := member.Dial(t.Context(), Strong, open(nil).Addr().String()); err == nil {
-		t.Error("spoke to a member without a key")
+		t.Error("Dial to a member without a key succeeded, want an error")
 	}
-	// Nothing of all that was handed over.
+	// No rejected stream reached the listener.
 	l := member.Listener(Strong)
 	if n := len(l.(*listener).streams); n != 0 {
-		t.Errorf("%d streams of strangers", n)
+		t.Errorf("queued streams = %d, want 0", n)
 	}
 }
 
-// mute is a network where whoever is dialled accepts and says nothing.
-type mute struct{ Network }
+// silentNetwork accepts every dial and never responds.
+type silentNetwork struct{ Network }
 
-func (mute) Dial(context.Context, string) (net.Conn, error) {
+func (silentNetwork) Dial(context.Context, string) (net.Conn, error) {
 	a, b := net.Pipe()
 	go io.Copy(io.Discard, b) // until the dialer closes its side
 	return a, nil
 }
 
-// TestDialOfASilentMember: a handshake that is not answered ends with its context, or with its own
-// bound.
-func TestDialOfASilentMember(t *testing.T) {
-	p := open(t, mute{System()}, Options{Keys: Keys{key(1, 32)}})
+func TestUnansweredHandshakeEndsOnCancelOrTimeout(t *testing.T) {
+	p := open(t, silentNetwork{System()}, Options{Keys: Keys{key(1, 32)}})
 	ctx, cancel := context.WithCancel(t.Context())
 	running := make(chan error, 1)
 	go func() {
@@ -232,40 +232,41 @@ func TestDialOfASilentMember(t *testing.T) {
 	}()
 	cancel()
 	if err := <-running; !errors.Is(err, context.Canceled) {
-		t.Errorf("%v", err)
+		t.Errorf("Dial() = %v, want Canceled", err)
 	}
 	synctest.Test(t, func(t *testing.T) {
 		a, b := net.Pipe()
 		go io.Copy(io.Discard, b)
 		defer a.Close()
-		if err := withHandshakeTimeout(t.Context(), a, func() error { return p.announce(a, Raft) }); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%v", err)
+		if err := withHandshakeTimeout(t.Context(), a,
+			func() error { return p.announce(a, Raft) }); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("handshake = %v, want ErrDeadlineExceeded", err)
 		}
 	})
 }
 
-// FuzzHandshake: no bytes but those of who has the key pass either side, and none are read beyond
-// the handshake.
+// FuzzHandshake checks that neither side accepts input made without the key, or reads beyond the
+// handshake.
 func FuzzHandshake(f *testing.F) {
 	keys := Keys{key(1, 32), key(2, 16)}
-	_, sent, _, _ := shake(Raft, keys, keys)
+	_, sent, _, _ := runHandshake(Raft, keys, keys)
 	f.Add(sent[1:])
 	f.Add(make([]byte, helloSize+proofSize))
 	f.Add(append([]byte{handshakeVersion}, make([]byte, challengeSize)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bytes.NewReader(b)
-		if proto, err := verify(&answerTo{Reader: r}, keys, noTLS); err == nil {
-			t.Fatalf("a stranger's stream of %v", proto)
+		if proto, err := verify(&scriptedPeer{Reader: r}, keys, noTLS); err == nil {
+			t.Fatalf("verify accepted a %v stream without the key", proto)
 		}
 		if read := len(b) - r.Len(); read > helloSize-1+proofSize {
-			t.Fatalf("the listener has read %d bytes", read)
+			t.Fatalf("the listener read %d bytes, want no more than the handshake", read)
 		}
 		r = bytes.NewReader(b)
-		if err := prove(&answerTo{Reader: r}, Raft, keys, false); err == nil {
-			t.Fatal("believed a stranger")
+		if err := prove(&scriptedPeer{Reader: r}, Raft, keys, false); err == nil {
+			t.Fatal("prove accepted a listener without the key")
 		}
 		if read := len(b) - r.Len(); read > challengeSize {
-			t.Fatalf("the dialer has read %d bytes", read)
+			t.Fatalf("the dialer read %d bytes, want no more than the challenge", read)
 		}
 	})
 }

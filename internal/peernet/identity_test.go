@@ -140,7 +140,7 @@ func TestReverifyClosesRejectedStreams(t *testing.T) {
 			t.Fatal(err)
 		}
 		q.Reverify()
-		speaks(t, q, peernet.Raft, c)
+		acceptAndExchange(t, q, peernet.Raft, c)
 		b.deny.Store(true)
 		q.Reverify()
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
@@ -163,7 +163,7 @@ func TestMalformedIdentityRequestIsDropped(t *testing.T) {
 			}
 			io.WriteString(c, request)
 			if response, _ := io.ReadAll(c); len(response) > 0 {
-				t.Errorf("%s: response %q", name, response)
+				t.Errorf("%s: response = %q, want none", name, response)
 			}
 			c.Close()
 		}

@@ -11,25 +11,28 @@ import (
 	"testing"
 )
 
-func TestKeyFile(t *testing.T) {
+func TestReadKeysParsesFileAndChecksMode(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "key")
 	first, second := NewKey(), NewKey()
 	if first == second {
-		t.Fatal("twice the same key")
+		t.Fatal("NewKey returned the same key twice")
 	}
-	if err := os.WriteFile(path, []byte("# of the cluster\n"+first+"\n\n  "+second+"\r\n"), 0o640); err != nil {
+	if err := os.WriteFile(path, []byte("# of the cluster\n"+first+"\n\n  "+second+"\r\n"),
+		0o640); err != nil {
 		t.Fatal(err)
 	}
 	keys, err := ReadKeys(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(keys) != 2 || base64.StdEncoding.EncodeToString(keys[0]) != first || base64.StdEncoding.EncodeToString(keys[1]) != second {
-		t.Errorf("%q and %q were read as %q", first, second, keys)
+	if len(keys) != 2 || base64.StdEncoding.EncodeToString(keys[0]) != first ||
+		base64.StdEncoding.EncodeToString(keys[1]) != second {
+		t.Errorf("ReadKeys() = %q, want %q and %q", keys, first, second)
 	}
 
-	if _, err := ReadKeys(path + ".none"); !errors.Is(err, ErrKeyFile) || !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "strata key") {
-		t.Errorf("no file: %v", err)
+	if _, err := ReadKeys(path + ".none"); !errors.Is(err, ErrKeyFile) ||
+		!errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "strata key") {
+		t.Errorf("ReadKeys of a missing file = %v, want ErrKeyFile with advice to run strata key", err)
 	}
 	if runtime.GOOS == "windows" {
 		return
@@ -38,13 +41,14 @@ func TestKeyFile(t *testing.T) {
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ReadKeys(path); !errors.Is(err, ErrKeyFile) || !strings.Contains(err.Error(), "chmod 600 "+path) {
-			t.Errorf("mode %o: %v", mode, err)
+		if _, err := ReadKeys(path); !errors.Is(err, ErrKeyFile) ||
+			!strings.Contains(err.Error(), "chmod 600 "+path) {
+			t.Errorf("ReadKeys with mode %o = %v, want ErrKeyFile with advice to run chmod", mode, err)
 		}
 	}
 }
 
-func TestKeyFileMistakes(t *testing.T) {
+func TestParseKeysRejectsInvalidFilesWithoutLeakingKeys(t *testing.T) {
 	good := NewKey()
 	secret := base64.StdEncoding.EncodeToString([]byte("seventeen bytes !"))
 	for text, want := range map[string]string{
@@ -57,11 +61,11 @@ func TestKeyFileMistakes(t *testing.T) {
 	} {
 		_, err := ParseKeys([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.40q: %v, want %q", text, err, want)
+			t.Errorf("ParseKeys(%.40q) = %v, want an error containing %q", text, err, want)
 			continue
 		}
 		if strings.Contains(err.Error(), good[:10]) || strings.Contains(err.Error(), secret[:10]) {
-			t.Errorf("%v shows a key", err)
+			t.Errorf("the error %q contains a key", err)
 		}
 	}
 }
@@ -73,12 +77,12 @@ func FuzzParseKeys(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		keys, err := ParseKeys(b)
 		if (len(keys) == 0) == (err == nil) {
-			t.Fatalf("%d keys, %v", len(keys), err)
+			t.Fatalf("ParseKeys() = %d keys, %v; want either keys or an error", len(keys), err)
 		}
 		var again []byte
 		for _, k := range keys {
 			if len(k) != 16 && len(k) != 24 && len(k) != 32 {
-				t.Fatalf("a key of %d bytes", len(k))
+				t.Fatalf("key length = %d, want 16, 24 or 32", len(k))
 			}
 			again = append(base64.StdEncoding.AppendEncode(again, k), '\n')
 		}
@@ -87,7 +91,7 @@ func FuzzParseKeys(f *testing.F) {
 		}
 		same, err := ParseKeys(again)
 		if err != nil || !bytes.Equal(bytes.Join(same, nil), bytes.Join(keys, nil)) {
-			t.Fatalf("%v: %q became %q", err, keys, same)
+			t.Fatalf("round trip = %q, %v; want %q", same, err, keys)
 		}
 	})
 }

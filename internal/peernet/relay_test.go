@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// relay begins a relay of the port at up().
+// relay starts a relay whose upstream address is up().
 func relay(t *testing.T, own *certs.Source, up func() string) *peernet.Relay {
 	t.Helper()
 	r, err := peernet.OpenRelay(peernet.System(), "127.0.0.1:0", peernet.RelayOptions{
@@ -34,9 +34,8 @@ func relay(t *testing.T, own *certs.Source, up func() string) *peernet.Relay {
 	return r
 }
 
-// TestRelay: members know agents that come by way of relays by what they show, and nobody else gets
-// through.
-func TestRelay(t *testing.T) {
+// Members identify a relayed agent by its own credentials.
+func TestRelayForwardsOnlyAuthenticatedAgents(t *testing.T) {
 	a := newAuthority(t)
 	host, err := a.Issue(certs.Holder{Name: "relay", Hosts: []string{"127.0.0.1"}}, time.Hour)
 	if err != nil {
@@ -52,72 +51,73 @@ func TestRelay(t *testing.T) {
 	near := relay(t, own, at(secure))
 	far := relay(t, own, func() string { return near.Addr().String() })
 	open := relay(t, nil, at(plain))
-	var around *peernet.Relay
-	around = relay(t, own, func() string { return around.Addr().String() })
+	var looped *peernet.Relay
+	looped = relay(t, own, func() string { return looped.Addr().String() })
 
 	dial := func(r *peernet.Relay, own *certs.Source) (net.Conn, error) {
 		return peernet.DialAgent(t.Context(), peernet.System(), r.Addr().String(), own)
 	}
 	for name, c := range map[string]struct {
-		relay *peernet.Relay
-		port  *peernet.Port
-		agent *certs.Source
-		id    string
-		why   string // the dialer is told; empty: it gets a stream
+		relay   *peernet.Relay
+		port    *peernet.Port
+		agent   *certs.Source
+		id      string
+		wantErr string // empty if the dial succeeds
 	}{
 		"a certificate": {relay: near, port: secure, agent: a.agent("web"), id: "CN=web"},
 		"two relays":    {relay: far, port: secure, agent: a.agent("web"), id: "CN=web"},
 		"a token":       {relay: near, port: secure, agent: a.token("right"), id: "CN=batch"},
 		"plain":         {relay: open, port: plain},
-		"a wrong token": {relay: near, agent: a.token("wrong"), why: "does not recognize the agent's token"},
-		"plain to TLS":  {relay: near, why: "this relay accepts agents only over TLS"},
-		"TLS to plain":  {relay: open, agent: a.agent("web"), why: "no certificates"},
-		"in a circle": {relay: around, agent: a.agent("web"),
-			why: "the relay reaches no member now"},
+		"a wrong token": {relay: near, agent: a.token("wrong"),
+			wantErr: "does not recognize the agent's token"},
+		"plain to TLS": {relay: near, wantErr: "this relay accepts agents only over TLS"},
+		"TLS to plain": {relay: open, agent: a.agent("web"), wantErr: "no certificates"},
+		"relay loop": {relay: looped, agent: a.agent("web"),
+			wantErr: "the relay reaches no member now"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			stream, err := dial(c.relay, c.agent)
-			if c.why != "" {
-				if err == nil || !strings.Contains(err.Error(), c.why) {
-					t.Errorf("%v", err)
+			if c.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), c.wantErr) {
+					t.Errorf("DialAgent() = %v, want an error containing %q", err, c.wantErr)
 				}
 				return
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := speaks(t, c.port, peernet.Agents, stream)
-			id, anybody, err := peernet.AgentOf(s)
-			if err != nil || id != c.id || anybody != (c.id == "") || !peernet.Relayed(s) {
-				t.Errorf("it is %q, %v, %v, and relayed: %v", id, anybody, err, peernet.Relayed(s))
+			s := acceptAndExchange(t, c.port, peernet.Agents, stream)
+			id, anonymous, err := peernet.AgentOf(s)
+			if err != nil || id != c.id || anonymous != (c.id == "") || !peernet.Relayed(s) {
+				t.Errorf("AgentOf() = %q, anonymous %v, %v with Relayed() = %v; want %q, relayed",
+					id, anonymous, err, peernet.Relayed(s), c.id)
 			}
 			if peernet.Relayed(stream) {
-				t.Error("the agent's own side seems to be relayed")
+				t.Error("Relayed() = true at the agent's end, want false")
 			}
 		})
 	}
 
-	var plainAround *peernet.Relay
-	plainAround = relay(t, nil, func() string { return plainAround.Addr().String() })
-	for r, own := range map[*peernet.Relay]*certs.Source{around: a.agent("web"), plainAround: nil} {
+	var plainLooped *peernet.Relay
+	plainLooped = relay(t, nil, func() string { return plainLooped.Addr().String() })
+	for r, own := range map[*peernet.Relay]*certs.Source{looped: a.agent("web"), plainLooped: nil} {
 		if _, err := dial(r, own); !errors.Is(err, peernet.ErrNoWayUp) {
-			t.Errorf("a relay without a way up: %v", err)
+			t.Errorf("dial through a relay loop = %v, want ErrNoWayUp", err)
 		}
 	}
 
-	// A member has no business at a relay, whatever it shows.
+	// A relay does not forward member protocols.
 	member := peernet.NewDialer(peernet.System(), peernet.Options{})
 	if c, err := member.Dial(t.Context(), peernet.Raft, open.Addr().String()); err == nil {
 		var b [1]byte
 		if _, err := c.Read(b[:]); err == nil {
-			t.Error("a relay passes on a member's stream")
+			t.Error("the relay forwarded a member's stream, want it closed")
 		}
 		c.Close()
 	}
 }
 
-// TestRelayFeeds: agents get streams from a relay itself if both prove who they are.
-func TestRelayFeeds(t *testing.T) {
+func TestRelayFeedRequiresCertificatesOnBothEnds(t *testing.T) {
 	a := newAuthority(t)
 	issue := func(name string, hosts ...string) *certs.Source {
 		c, err := a.Issue(certs.Holder{Name: name, Hosts: hosts}, time.Hour)
@@ -143,21 +143,22 @@ func TestRelayFeeds(t *testing.T) {
 	}
 	defer s.Close()
 	if id, _, err := peernet.AgentOf(s); err != nil || id != "CN=web" {
-		t.Errorf("it is %q, %v", id, err)
+		t.Errorf("AgentOf() = %q, %v; want CN=web", id, err)
 	}
 	if _, err := dial(wrong, a.agent("web")); !errors.Is(err, peernet.ErrCertificate) ||
 		!strings.Contains(err.Error(), "is not valid for 127.0.0.1") {
-		t.Errorf("a relay whose certificate is for another host: %v", err)
+		t.Errorf("DialRelay with a certificate for another host = %v, want ErrCertificate", err)
 	}
 	if _, err := dial(right, a.token("right")); err == nil ||
 		!strings.Contains(err.Error(), "present a certificate") {
-		t.Errorf("an agent without a certificate: %v", err)
+		t.Errorf("DialRelay with only a token = %v, want an error that requires a certificate", err)
 	}
 	for name, own := range map[string]*certs.Source{
-		"has no host name": a.agent("web"), "cannot authenticate to other agents with a token": a.token("right"),
+		"has no host name": a.agent("web"),
+		"cannot authenticate to other agents with a token": a.token("right"),
 	} {
 		if err := own.Serves(); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%v", err)
+			t.Errorf("Serves() = %v, want an error containing %q", err, name)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func TestRevocationClosesFeedAndMemberStreams(t *testing.T) {
 		}
 		c.Close()
 	}
-	speaks(t, one, peernet.Agents, unaffected)
+	acceptAndExchange(t, one, peernet.Agents, unaffected)
 	if _, err := peernet.DialRelay(t.Context(), peernet.System(), r.Addr().String(), web); err == nil {
 		t.Error("the relay accepted a revoked certificate")
 	}

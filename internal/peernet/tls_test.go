@@ -53,16 +53,16 @@ func (a authority) certificates(name string, member bool) *certs.Source {
 
 func (a authority) agent(name string) *certs.Source { return a.certificates(name, false) }
 
-// token is an agent that has one.
+// token returns the credentials of an agent that authenticates with a token.
 func (a authority) token(token string) *certs.Source {
 	return certs.Fixed(&certs.Pair{CA: a.pool(), Token: token})
 }
 
-// log is what a Port logs.
+// log collects a Port's log output.
 type log struct {
 	mu    sync.Mutex
 	text  bytes.Buffer
-	lines chan struct{} // one for each that was written, as far as there is room
+	lines chan struct{} // signaled after each write, unless a signal is pending
 }
 
 func (l *log) Write(b []byte) (int, error) {
@@ -93,8 +93,9 @@ func openWith(t *testing.T, o peernet.Options) (*peernet.Port, *log) {
 	return p, l
 }
 
-// speaks sends a word each way, and returns the accepted side.
-func speaks(t *testing.T, p *peernet.Port, proto peernet.Protocol, c net.Conn) net.Conn {
+// acceptAndExchange accepts the other end of c, sends data in both directions, and returns that
+// end.
+func acceptAndExchange(t *testing.T, p *peernet.Port, proto peernet.Protocol, c net.Conn) net.Conn {
 	t.Helper()
 	t.Cleanup(func() { c.Close() })
 	s, err := p.Listener(proto).Accept()
@@ -102,20 +103,19 @@ func speaks(t *testing.T, p *peernet.Port, proto peernet.Protocol, c net.Conn) n
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	for _, way := range [][2]net.Conn{{c, s}, {s, c}} {
-		if _, err := way[0].Write([]byte("word")); err != nil {
+	for _, ends := range [][2]net.Conn{{c, s}, {s, c}} {
+		if _, err := ends[0].Write([]byte("word")); err != nil {
 			t.Fatal(err)
 		}
 		var b [4]byte
-		if _, err := io.ReadFull(way[1], b[:]); err != nil || string(b[:]) != "word" {
-			t.Fatalf("%q, %v", b, err)
+		if _, err := io.ReadFull(ends[1], b[:]); err != nil || string(b[:]) != "word" {
+			t.Fatalf("read = %q, %v; want word", b, err)
 		}
 	}
 	return s
 }
 
-// TestAgents: who gets a stream of an agent, and what the others are told.
-func TestAgents(t *testing.T) {
+func TestAgentAuthenticationAcceptsOrExplainsRejection(t *testing.T) {
 	a, other := newAuthority(t), newAuthority(t)
 	keys := peernet.Keys{bytes.Repeat([]byte{1}, 32)}
 	member := a.certificates("one", true)
@@ -125,49 +125,62 @@ func TestAgents(t *testing.T) {
 	}
 	tokens := func(token string) (string, bool) { return "web", token == "right" }
 	for name, c := range map[string]struct {
-		port  peernet.Options
-		agent *certs.Source
-		id    string // of the accepted side
-		why   string // the dialer is told; empty: it gets a stream
-		quiet bool   // the dialer finds out by itself
+		port    peernet.Options
+		agent   *certs.Source
+		id      string // the identity that the member sees
+		wantErr string // empty if the dial succeeds
+		quiet   bool   // the dialer fails locally, so the member logs nothing
 	}{
-		"plain":                      {port: peernet.Options{}},
-		"TLS":                        {port: peernet.Options{Certificates: member}, agent: a.agent("web"), id: "CN=web"},
-		"TLS with a key":             {port: peernet.Options{Certificates: member, Keys: keys}, agent: a.agent("web"), id: "CN=web"},
-		"plain to a key":             {port: peernet.Options{Keys: keys}, why: "no certificates"},
-		"TLS to a key":               {port: peernet.Options{Keys: keys}, agent: a.agent("web"), why: "no certificates"},
-		"TLS to plain":               {port: peernet.Options{}, agent: a.agent("web"), why: "no certificates"},
-		"plain to TLS":               {port: peernet.Options{Certificates: member}, why: "only over TLS"},
-		"plain to a key and TLS":     {port: peernet.Options{Certificates: member, Keys: keys, Mixed: true}, why: "only over TLS"},
-		"plain where both are taken": {port: peernet.Options{Certificates: member, Mixed: true}},
+		"plain": {port: peernet.Options{}},
+		"TLS": {port: peernet.Options{Certificates: member},
+			agent: a.agent("web"), id: "CN=web"},
+		"TLS with a key": {port: peernet.Options{Certificates: member, Keys: keys},
+			agent: a.agent("web"), id: "CN=web"},
+		"plain to a key": {port: peernet.Options{Keys: keys}, wantErr: "no certificates"},
+		"TLS to a key": {port: peernet.Options{Keys: keys}, agent: a.agent("web"),
+			wantErr: "no certificates"},
+		"TLS to plain": {port: peernet.Options{}, agent: a.agent("web"),
+			wantErr: "no certificates"},
+		"plain to TLS": {port: peernet.Options{Certificates: member}, wantErr: "only over TLS"},
+		"plain to a key and TLS": {port: peernet.Options{Certificates: member, Keys: keys,
+			Mixed: true}, wantErr: "only over TLS"},
+		"plain to mixed": {port: peernet.Options{Certificates: member, Mixed: true}},
 		"a certificate of another CA": {
-			port:  peernet.Options{Certificates: member},
-			agent: certs.Fixed(&certs.Pair{Own: other.issue("web", false), CA: a.pool()}),
-			why:   "the peer rejected this certificate",
+			port:    peernet.Options{Certificates: member},
+			agent:   certs.Fixed(&certs.Pair{Own: other.issue("web", false), CA: a.pool()}),
+			wantErr: "the peer rejected this certificate",
 		},
-		"no certificate": {port: peernet.Options{Certificates: member}, agent: a.token(""), why: "present a certificate or a token"},
+		"no certificate": {port: peernet.Options{Certificates: member}, agent: a.token(""),
+			wantErr: "present a certificate or a token"},
 		"an expired certificate": {
-			port: peernet.Options{Certificates: member}, agent: certs.Fixed(&certs.Pair{Own: *old, CA: a.pool()}), why: "renew it", quiet: true,
+			port:  peernet.Options{Certificates: member},
+			agent: certs.Fixed(&certs.Pair{Own: *old, CA: a.pool()}), wantErr: "renew it", quiet: true,
 		},
-		"another CA": {port: peernet.Options{Certificates: member}, agent: other.agent("web"), why: "was signed by another CA"},
+		"another CA": {port: peernet.Options{Certificates: member}, agent: other.agent("web"),
+			wantErr: "was signed by another CA"},
 		"a token": {
-			port: peernet.Options{Certificates: member, Keys: keys, AgentByToken: tokens}, agent: a.token("right"), id: "CN=web",
+			port:  peernet.Options{Certificates: member, Keys: keys, AgentByToken: tokens},
+			agent: a.token("right"), id: "CN=web",
 		},
-		"a wrong token":         {port: peernet.Options{Certificates: member, AgentByToken: tokens}, agent: a.token("wrong"), why: "does not recognize the agent's token"},
-		"a token for nobody":    {port: peernet.Options{Certificates: member}, agent: a.token("right"), why: "does not recognize the agent's token"},
-		"a token to no TLS":     {port: peernet.Options{AgentByToken: tokens}, agent: a.token("right"), why: "no certificates"},
-		"a token to a stranger": {port: peernet.Options{Certificates: member}, agent: other.token("right"), why: "was signed by another CA"},
-		"an agent that listens": {
+		"a wrong token": {port: peernet.Options{Certificates: member, AgentByToken: tokens},
+			agent: a.token("wrong"), wantErr: "does not recognize the agent's token"},
+		"tokens disabled": {port: peernet.Options{Certificates: member},
+			agent: a.token("right"), wantErr: "does not recognize the agent's token"},
+		"a token to no TLS": {port: peernet.Options{AgentByToken: tokens},
+			agent: a.token("right"), wantErr: "no certificates"},
+		"a token, another CA": {port: peernet.Options{Certificates: member},
+			agent: other.token("right"), wantErr: "was signed by another CA"},
+		"the listener is an agent": {
 			port:  peernet.Options{Certificates: a.certificates("web", false)},
-			agent: a.agent("web"), why: certs.MemberName,
+			agent: a.agent("web"), wantErr: certs.MemberName,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, log := openWith(t, c.port)
 			stream, err := peernet.DialAgent(t.Context(), peernet.System(), p.Addr().String(), c.agent)
-			if c.why != "" {
-				if err == nil || !strings.Contains(err.Error(), c.why) {
-					t.Errorf("%v", err)
+			if c.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), c.wantErr) {
+					t.Errorf("DialAgent() = %v, want an error containing %q", err, c.wantErr)
 				}
 				want := 0
 				if !c.quiet {
@@ -175,27 +188,28 @@ func TestAgents(t *testing.T) {
 					want = 1
 				}
 				if p.Close(); log.count("level=WARN") != want {
-					t.Errorf("log: %s", log.text.String())
+					t.Errorf("log = %s, want %d warnings", log.text.String(), want)
 				}
 				return
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := speaks(t, p, peernet.Agents, stream)
-			if id, anybody, err := peernet.AgentOf(s); err != nil || id != c.id || anybody != (c.id == "") {
-				t.Errorf("it is %q, %v, %v; want %q", id, anybody, err, c.id)
+			s := acceptAndExchange(t, p, peernet.Agents, stream)
+			if id, anonymous, err := peernet.AgentOf(s); err != nil || id != c.id ||
+				anonymous != (c.id == "") {
+				t.Errorf("AgentOf() = %q, anonymous %v, %v; want %q", id, anonymous, err, c.id)
 			}
 		})
 	}
 }
 
-// TestMembersByTLS: which members speak with each other, and whether inside TLS.
-func TestMembersByTLS(t *testing.T) {
+// Checks for each pair of modes whether the members connect, and whether they use TLS.
+func TestMemberTLSModesInteroperate(t *testing.T) {
 	a := newAuthority(t)
 	keys := peernet.Keys{bytes.Repeat([]byte{1}, 32)}
 	const none, mixed, only = "no certificates", "both", "only over TLS"
-	of := func(kind string, keys peernet.Keys) peernet.Options {
+	options := func(kind string, keys peernet.Keys) peernet.Options {
 		o := peernet.Options{Keys: keys, Mixed: kind == mixed}
 		if kind != none {
 			o.Certificates = a.certificates(kind, true)
@@ -205,63 +219,68 @@ func TestMembersByTLS(t *testing.T) {
 	for _, keys := range []peernet.Keys{nil, keys} {
 		for _, dialer := range []string{none, mixed, only} {
 			for _, listener := range []string{none, mixed, only} {
-				p, _ := openWith(t, of(listener, keys))
-				q, _ := openWith(t, of(dialer, keys))
+				p, _ := openWith(t, options(listener, keys))
+				q, _ := openWith(t, options(dialer, keys))
 				c, err := q.Dial(t.Context(), peernet.Strong, p.Addr().String())
 				if dialer == only && listener == none {
 					if !errors.Is(err, peernet.ErrNoTLS) {
-						t.Errorf("%s to %s: %v", dialer, listener, err)
+						t.Errorf("dial from %q to %q = %v, want ErrNoTLS", dialer, listener, err)
 					}
 					continue
 				}
 				if dialer == none && listener == only && keys != nil {
 					if !errors.Is(err, peernet.ErrCertificate) {
-						t.Errorf("%s to %s: %v", dialer, listener, err)
+						t.Errorf("dial from %q to %q = %v, want ErrCertificate", dialer, listener, err)
 					}
 					continue
 				}
 				if err != nil {
-					t.Fatalf("%s to %s: %v", dialer, listener, err)
+					t.Fatalf("dial from %q to %q = %v, want nil", dialer, listener, err)
 				}
 				if dialer == none && listener == only {
 					if n, err := c.Read(make([]byte, 1)); err == nil {
-						t.Errorf("%s to %s: heard %d bytes", dialer, listener, n)
+						t.Errorf("dial from %q to %q: read %d bytes, want the stream closed",
+							dialer, listener, n)
 					}
 					c.Close()
 					continue
 				}
-				s := speaks(t, p, peernet.Strong, c)
-				inside := dialer != none && listener != none
-				if (peernet.PeerCertificate(s) != nil) != inside || (peernet.PeerCertificate(c) != nil) != inside {
-					t.Errorf("%s to %s: TLS is not %v", dialer, listener, inside)
+				s := acceptAndExchange(t, p, peernet.Strong, c)
+				wantTLS := dialer != none && listener != none
+				if (peernet.PeerCertificate(s) != nil) != wantTLS ||
+					(peernet.PeerCertificate(c) != nil) != wantTLS {
+					t.Errorf("dial from %q to %q: the peer certificates do not match TLS = %v",
+						dialer, listener, wantTLS)
 				}
 			}
 		}
 	}
 }
 
-// TestAgentsAreNoMembers: an agent's certificate opens no members' stream, with the key or without.
-func TestAgentsAreNoMembers(t *testing.T) {
+// The cluster key makes no difference.
+func TestAgentCertificateCannotOpenMemberStreams(t *testing.T) {
 	a := newAuthority(t)
 	keys := peernet.Keys{bytes.Repeat([]byte{1}, 32)}
 	for _, keys := range []peernet.Keys{nil, keys} {
 		p, log := openWith(t, peernet.Options{Certificates: a.certificates("one", true), Keys: keys})
 		q, _ := openWith(t, peernet.Options{Certificates: a.certificates("web", false), Keys: keys})
-		for _, proto := range []peernet.Protocol{peernet.Raft, peernet.Gossip, peernet.Strong, peernet.Records, peernet.Sessions, peernet.Hello} {
+		for _, proto := range []peernet.Protocol{peernet.Raft, peernet.Gossip, peernet.Strong,
+			peernet.Records, peernet.Sessions, peernet.Hello} {
 			c, err := q.Dial(t.Context(), proto, p.Addr().String())
 			if err != nil {
 				continue
 			}
 			if n, err := c.Read(make([]byte, 1)); err == nil {
-				t.Errorf("%v: heard %d bytes", proto, n)
+				t.Errorf("%v: read %d bytes, want the stream closed", proto, n)
 			}
 			c.Close()
 		}
 		if n := log.count("is not a member certificate"); n != 1 {
-			t.Errorf("told %d times: %s", n, log.text.String())
+			t.Errorf("the rejection was logged %d times, want once: %s", n, log.text.String())
 		}
-		if _, err := p.Dial(t.Context(), peernet.Strong, q.Addr().String()); !errors.Is(err, peernet.ErrCertificate) {
-			t.Errorf("a member dials an agent: %v", err)
+		if _, err := p.Dial(t.Context(), peernet.Strong, q.Addr().String()); !errors.Is(err,
+			peernet.ErrCertificate) {
+			t.Errorf("a member's Dial to an agent = %v, want ErrCertificate", err)
 		}
 	}
 }

@@ -10,21 +10,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The system gives the other side more time while much is on its way, and the usual time behind it.
-func TestPatientWithTheSystem(t *testing.T) {
+// TCP_USER_TIMEOUT is longer while much data is in flight, and returns to normal afterwards.
+func TestUserTimeoutIsRaisedDuringLargeTransfer(t *testing.T) {
 	l, err := System().Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	const much = 4 << 20
+	const large = 4 << 20
 	go func() {
 		c, err := l.Accept()
 		if err != nil {
 			return
 		}
 		defer c.Close()
-		for _, n := range []int64{much, 1} {
+		for _, n := range []int64{large, 1} {
 			if _, err := io.CopyN(io.Discard, c, n); err != nil {
 				return
 			}
@@ -42,7 +42,7 @@ func TestPatientWithTheSystem(t *testing.T) {
 	for i, want := range []time.Duration{10 * time.Second, tcpUserTimeout} {
 		size := 1
 		if i == 0 {
-			size = much
+			size = large
 		}
 		if _, err := c.Write(make([]byte, size)); err != nil {
 			t.Fatal(err)
@@ -51,7 +51,7 @@ func TestPatientWithTheSystem(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := userTimeout(t, raw); got != want {
-			t.Errorf("behind answer %d it waits for %v, want %v", i, got, want)
+			t.Errorf("TCP_USER_TIMEOUT after reply %d = %v, want %v", i, got, want)
 		}
 	}
 }

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// Frames of many senders arrive whole and each sender's in order, although the socket takes them in
-// pieces.
+// Frames of concurrent senders arrive intact and in each sender's order, despite partial writes.
 func TestWriterKeepsOrder(t *testing.T) {
 	const senders, frames = 8, 400
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -30,13 +29,14 @@ func TestWriterKeepsOrder(t *testing.T) {
 	w := newWriter(from)
 	body := func(sender, i int) []byte { return bytes.Repeat([]byte{byte(sender), byte(i)}, 1+i*i%5000) }
 	var work sync.WaitGroup
-	full := make(chan struct{}) // closed when there is more than sockets hold
+	full := make(chan struct{}) // closed once the queue exceeds the socket buffers
 	var once sync.Once
 	for s := range senders {
 		work.Go(func() {
 			for i := range frames {
-				if !w.send(frame{call: uint64(s), method: 1, body: binary.BigEndian.AppendUint32(body(s, i), uint32(i))}) {
-					t.Error("refused")
+				if !w.send(frame{call: uint64(s), method: 1,
+					body: binary.BigEndian.AppendUint32(body(s, i), uint32(i))}) {
+					t.Error("send() = false, want true")
 					return
 				}
 				w.mu.Lock()
@@ -56,8 +56,9 @@ func TestWriterKeepsOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := int(f.call)
-		if want := binary.BigEndian.AppendUint32(body(s, next[s]), uint32(next[s])); !bytes.Equal(f.body, want) {
-			t.Fatalf("frame %d of sender %d is not what was sent", next[s], s)
+		if want := binary.BigEndian.AppendUint32(body(s, next[s]),
+			uint32(next[s])); !bytes.Equal(f.body, want) {
+			t.Fatalf("frame %d of sender %d differs from the one that was sent", next[s], s)
 		}
 		next[s]++
 	}
@@ -65,6 +66,6 @@ func TestWriterKeepsOrder(t *testing.T) {
 	from.Close()
 	w.close()
 	if w.send(frame{method: 1}) {
-		t.Error("a closed writer accepts a frame")
+		t.Error("send() = true after close, want false")
 	}
 }

@@ -9,12 +9,12 @@ import (
 
 func TestLayoutIsStable(t *testing.T) {
 	if id := Epoch(3).Qualify(5); id != 0x8000_0006_0000_0014 {
-		t.Errorf("Qualify = %#x", id)
+		t.Errorf("Qualify = %#x, want 0x8000000600000014", id)
 	}
 	const maxEpoch = 1<<epochBits - 1
 	for _, id := range Epoch(maxEpoch).Attempts(maxXid) {
 		if e, xid, ok := Split(id); !ok || e != maxEpoch || xid != maxXid {
-			t.Errorf("Split(%#x) = %d, %d, %v", id, e, xid, ok)
+			t.Errorf("Split(%#x) = %d, %d, %v; want the maximum epoch and xid", id, e, xid, ok)
 		}
 	}
 }
@@ -47,7 +47,7 @@ func TestOnlyIDsOfOneSenderAreOrdered(t *testing.T) {
 		{1, Epoch(0).Qualify(2), false},
 	} {
 		if got := Precedes(tc.a, tc.b); got != tc.want {
-			t.Errorf("Precedes(%#x, %#x) = %v", tc.a, tc.b, got)
+			t.Errorf("Precedes(%#x, %#x) = %v, want %v", tc.a, tc.b, got, tc.want)
 		}
 	}
 }

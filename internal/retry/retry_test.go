@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 )
 
-func TestSleep(t *testing.T) {
+func TestSleepEndsAtDurationOrCancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cause, start := errors.New("shutdown"), time.Now()
 		ctx, cancel := context.WithTimeoutCause(t.Context(), 3*time.Second, cause)
@@ -26,7 +26,8 @@ func TestSleep(t *testing.T) {
 		} {
 			err := retry.Sleep(ctx, step.sleep)
 			if !errors.Is(err, step.err) || time.Since(start) != step.elapsed {
-				t.Errorf("%+v: Sleep = %v at %v", step, err, time.Since(start))
+				t.Errorf("Sleep(%v) = %v at %v, want %v at %v", step.sleep, err, time.Since(start),
+					step.err, step.elapsed)
 			}
 		}
 	})
@@ -49,19 +50,19 @@ func TestBackoffJitterBounds(t *testing.T) {
 	limit := 20 * time.Millisecond
 	for range 100 {
 		if d := standard.Next(); d < limit/2 || d >= limit {
-			t.Fatalf("default jitter of %v = %v", limit, d)
+			t.Fatalf("default jitter of %v = %v, want at least half and less than all of it", limit, d)
 		}
 		if d := full.Next(); d < 0 || d >= limit {
-			t.Fatalf("full jitter of %v = %v", limit, d)
+			t.Fatalf("full jitter of %v = %v, want at least 0 and less than the limit", limit, d)
 		}
 		limit = min(2*limit, time.Second)
 	}
 	if d := (&retry.Backoff{Min: 1}).Next(); d != 0 {
-		t.Errorf("default jitter of 1ns = %v", d)
+		t.Errorf("default jitter of 1ns = %v, want 0", d)
 	}
 }
 
-func TestDo(t *testing.T) {
+func TestDoRetriesOnlyTransientErrors(t *testing.T) {
 	transient, fatal := errors.New("transient"), errors.New("fatal")
 	retryable := func(err error) bool { return errors.Is(err, transient) }
 	synctest.Test(t, func(t *testing.T) {

@@ -18,7 +18,7 @@ type transportFunc func(*http.Request) (*http.Response, error)
 
 func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func TestAttemptsAfterFailures(t *testing.T) {
+func TestRetryCountDependsOnMethodAndFailure(t *testing.T) {
 	const unlimited = 10
 	for _, tc := range []struct {
 		name, method, op string
@@ -83,7 +83,7 @@ func TestHostHeaderChangesOnlyForForwardProxy(t *testing.T) {
 	}
 }
 
-func TestRedirectedAway(t *testing.T) {
+func TestRedirectedAwayDetectsAnotherHost(t *testing.T) {
 	first, _ := http.NewRequest(http.MethodGet, "http://users/", nil)
 	first.Host = "users.example"
 	for location, want := range map[string]bool{

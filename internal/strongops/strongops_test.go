@@ -22,11 +22,11 @@ func TestRecorderGroupsAndExpires(t *testing.T) {
 		uses := r.Report(all).Uses
 		if len(uses) != 1 || uses[0].Path != "/a/b/c" || uses[0].Requests != 4 ||
 			uses[0].Operation != "conditional setData" {
-			t.Errorf("%+v", uses)
+			t.Errorf("uses = %+v, want 4 conditional setData requests under /a/b/c", uses)
 		}
 		<-time.After(Window + time.Second)
 		if got := r.Report(all); len(got.Uses) > 0 || got.Covers != Window || got.Truncated {
-			t.Errorf("after the window: %+v", got)
+			t.Errorf("report after the window = %+v, want no uses", got)
 		}
 	})
 }
@@ -37,12 +37,14 @@ func TestRecorderIsBounded(t *testing.T) {
 		r.Record(&traffic.Request{Op: "multi", Path: fmt.Sprint("/a/", i)})
 	}
 	if got := r.Report(all); len(got.Uses) != maxUses/2+1 || got.Truncated {
-		t.Errorf("many paths: %d uses, truncated %v", len(got.Uses), got.Truncated)
+		t.Errorf("many paths: %d uses, truncated %v; want %d, not truncated", len(got.Uses),
+			got.Truncated, maxUses/2+1)
 	}
 	for i := range maxUses {
 		r.Record(&traffic.Request{Op: "multi", Path: "/a", Tag: fmt.Sprint(i)})
 	}
 	if got := r.Report(all); len(got.Uses) != maxUses || !got.Truncated {
-		t.Errorf("many clients: %d uses, truncated %v", len(got.Uses), got.Truncated)
+		t.Errorf("many clients: %d uses, truncated %v; want %d, truncated", len(got.Uses),
+			got.Truncated, maxUses)
 	}
 }

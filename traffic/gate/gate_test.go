@@ -76,7 +76,7 @@ func TestLimitsBoundThroughput(t *testing.T) {
 				all := 0
 				for range x.clients {
 					work.Go(func() {
-						n := sendFor(g, noisy, get, x.answer, maxWait, 10*time.Second)
+						n := sendFor(g, noisy, get, x.responseSize, maxWait, 10*time.Second)
 						mu.Lock()
 						all += n
 						mu.Unlock()

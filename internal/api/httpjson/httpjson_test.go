@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestError(t *testing.T) {
+func TestErrorMapsToStatusAndRetryAfter(t *testing.T) {
 	errOwn := errors.New("caller's own error")
 	for _, tc := range []struct {
 		err        error
@@ -45,7 +45,7 @@ func TestError(t *testing.T) {
 	}
 }
 
-func TestWrite(t *testing.T) {
+func TestWriteEncodesJSONWithSafeHeaders(t *testing.T) {
 	const jsonType, textType = "application/json", "text/plain; charset=utf-8"
 	for _, tc := range []struct {
 		write             func(http.ResponseWriter, any)
@@ -64,7 +64,8 @@ func TestWrite(t *testing.T) {
 		if w.Code != tc.status || w.Body.String() != tc.body ||
 			h.Get("Content-Type") != tc.contentType || h.Get("Cache-Control") != "no-store" ||
 			h.Get("X-Content-Type-Options") != "nosniff" {
-			t.Errorf("%v: response = %d %v %q", tc.value, w.Code, h, w.Body)
+			t.Errorf("%v: response = %d %v %q, want %d %q with safe headers", tc.value, w.Code, h,
+				w.Body, tc.status, tc.body)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestReadUsers(t *testing.T) {
+func TestReadUsersParsesFileWithoutLeakingPasswords(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users.yaml")
 	read := func(text string) (map[string]string, error) {
 		t.Helper()
@@ -20,7 +20,7 @@ func TestReadUsers(t *testing.T) {
 	got, err := read("# users\nbob: hunter2\n\"zoë k\": 'sch: ön'\nnumber: 1234\n")
 	if want := map[string]string{"bob": "hunter2", "zoë k": "sch: ön",
 		"number": "1234"}; err != nil || !maps.Equal(got, want) {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("ReadUsers() = %q, %v; want %q", got, err, want)
 	}
 	for text, want := range map[string]string{
 		"": "no users", "# none\n": "no users", "- bob: hunter2\n": "USER: PASSWORD",
@@ -31,10 +31,10 @@ func TestReadUsers(t *testing.T) {
 	} {
 		if _, err := read(text); err == nil || !strings.Contains(err.Error(), want) ||
 			!strings.Contains(err.Error(), file) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%q: %v, want %q and no password", text, err, want)
+			t.Errorf("ReadUsers(%q) = %v, want %q and no password", text, err, want)
 		}
 	}
 	if _, err := ReadUsers(file + ".not"); err == nil {
-		t.Error("a file that is not there is read")
+		t.Error("ReadUsers of a missing file succeeded, want an error")
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestResolve(t *testing.T) {
+func TestResolveAddsSuperOnlyForSuperUsers(t *testing.T) {
 	alice := Subject("CN=alice")
 	s := SuperUsers{alice, Principal("ops"), Subject("")}
 	for name, c := range map[string]struct{ got, want []tiers.Identity }{

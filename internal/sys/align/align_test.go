@@ -10,7 +10,7 @@ import (
 
 const ms = time.Millisecond
 
-func TestUntil(t *testing.T) {
+func TestUntilReturnsTimeToNextMultiple(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fake time starts on a full second
 		if got := align.Until(200 * ms); got != 200*ms {
 			t.Errorf("Until on a multiple = %v, want a full period", got)
@@ -22,7 +22,7 @@ func TestUntil(t *testing.T) {
 	})
 }
 
-func TestTicker(t *testing.T) {
+func TestTickerFiresOnMultiplesOfPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		time.Sleep(70 * ms)

@@ -65,7 +65,7 @@ func TestWriteFileSyncsFileThenDirectory(t *testing.T) {
 	}
 }
 
-func TestSyncFailure(t *testing.T) {
+func TestSyncFailureReportsWhetherFileWasReplaced(t *testing.T) {
 	requireUnix(t)
 	errDisk := errors.New("disk failure")
 	for failing, want := range []string{"old", "new"} { // the file's sync, then the directory's
@@ -78,16 +78,16 @@ func TestSyncFailure(t *testing.T) {
 		}}
 		err := disk.WriteFile(path, []byte("new"), 0o600)
 		if !errors.Is(err, errDisk) || errors.Is(err, atomicfile.ErrDirSync) != (want == "new") {
-			t.Errorf("sync %d fails: WriteFile = %v", failing, err)
+			t.Errorf("sync %d fails: WriteFile = %v, want the disk error, marked ErrDirSync only for the directory", failing, err)
 		}
 		if ignored := atomicfile.IgnoreDirSync(err) == nil; ignored != (want == "new") {
-			t.Errorf("IgnoreDirSync(%v) ignored the error: %t", err, ignored)
+			t.Errorf("IgnoreDirSync(%v) ignored the error = %t, want the opposite", err, ignored)
 		}
 		checkFile(t, path, want)
 	}
 }
 
-func TestPendingFile(t *testing.T) {
+func TestPendingFileReplacesDestinationOnlyOnCommit(t *testing.T) {
 	errRefused := errors.New("refused")
 	refuse := func(f *atomicfile.File) error {
 		return f.CommitFunc(func(_, _ string) error { return errRefused })
@@ -108,7 +108,7 @@ func TestPendingFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			if filepath.Dir(f.Name()) != filepath.Dir(path) || filepath.Ext(f.Name()) != ".partial" {
-				t.Errorf("temporary file = %s", f.Name())
+				t.Errorf("temporary file = %s, want a .partial file beside the destination", f.Name())
 			}
 			if _, err := f.WriteString("new"); err != nil {
 				t.Fatal(err)
@@ -117,10 +117,10 @@ func TestPendingFile(t *testing.T) {
 				t.Errorf("error = %v, want %v", err, tc.err)
 			}
 			if err := f.Discard(); err != nil {
-				t.Errorf("late Discard = %v", err)
+				t.Errorf("late Discard = %v, want nil", err)
 			}
 			if err := f.Commit(); !errors.Is(err, fs.ErrClosed) {
-				t.Errorf("late Commit = %v", err)
+				t.Errorf("late Commit = %v, want ErrClosed", err)
 			}
 			checkFile(t, path, tc.content)
 		})
@@ -133,7 +133,8 @@ func TestRenameSyncsDestinationDirectory(t *testing.T) {
 	var synced string
 	disk := atomicfile.FS{Fsync: func(f *os.File) error { synced = f.Name(); return nil }}
 	if err := disk.Rename(existingFile(t), to); err != nil || synced != filepath.Dir(to) {
-		t.Errorf("Rename = %v after syncing %q", err, synced)
+		t.Errorf("Rename = %v after syncing %q, want nil after syncing the destination directory",
+			err, synced)
 	}
 	checkFile(t, to, "old")
 }

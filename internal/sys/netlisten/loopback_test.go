@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestCheckLoopback(t *testing.T) {
+func TestLoopbackAddressIsRejectedWithRemotePeers(t *testing.T) {
 	ip := netip.MustParseAddr
 	hosts := map[string][]netip.Addr{
 		"one": {ip("127.0.1.1")}, "two": {ip("10.0.0.2")}, "both": {ip("::1"), ip("10.0.0.1")},
@@ -31,7 +31,7 @@ func TestCheckLoopback(t *testing.T) {
 		err := checkLoopback(c.bind, c.advertise, strings.Fields(c.peers),
 			func(host string) []netip.Addr { return hosts[host] })
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("checkLoopback(%+v) = %v", c, err)
+			t.Errorf("checkLoopback(%+v) = %v, want %q", c, err, c.want)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func connect(t *testing.T) (net.Conn, *net.TCPConn) {
 }
 
 // The data exceeds the socket buffers, so writes are partial and both directions have to wait.
-func TestEcho(t *testing.T) {
+func TestLargeEchoSurvivesPartialWrites(t *testing.T) {
 	c, peer := connect(t)
 	want := make([]byte, 32<<20)
 	if _, err := rand.NewChaCha8([32]byte{}).Read(want); err != nil {

@@ -15,7 +15,7 @@ import (
 
 func write(t *testing.T, file, text string) {
 	t.Helper()
-	// As careful programs do: another file takes the name.
+	// Replace the file atomically.
 	if err := os.WriteFile(file+".new", []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func write(t *testing.T, file, text string) {
 	}
 }
 
-func TestValueFollowsItsFiles(t *testing.T) {
+func TestValueReloadsChangedFilesAndKeepsLastGoodValue(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "f")
 	write(t, file, "one")
 	synctest.Test(t, func(t *testing.T) {
@@ -41,25 +41,26 @@ func TestValueFollowsItsFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// after is what the value is once that much time has passed.
+		// after advances fake time by d, and checks the value and the number of loads.
 		after := func(d time.Duration, want string, loaded int) {
 			t.Helper()
-			<-time.After(d) // of the bubble's clock
+			<-time.After(d)
 			if got := v.Get(); got != want || loads != loaded {
-				t.Errorf("%q after %d loads, want %q after %d", got, loads, want, loaded)
+				t.Errorf("Get() = %q after %d loads, want %q after %d", got, loads, want, loaded)
 			}
 		}
 		after(time.Hour, "one", 1)
 		write(t, file, "two")
-		after(time.Millisecond, "one", 1) // looked at a moment ago
+		after(time.Millisecond, "one", 1) // the file was checked too recently
 		after(time.Second, "two", 2)
 
 		write(t, file, "much too long")
 		after(time.Second, "two", 3)
-		if !strings.Contains(log.String(), "level=WARN") || !strings.Contains(log.String(), "it is too long") {
-			t.Errorf("log: %s", log.String())
+		if !strings.Contains(log.String(), "level=WARN") ||
+			!strings.Contains(log.String(), "it is too long") {
+			t.Errorf("log = %s, want a warning with the load error", log.String())
 		}
-		after(time.Second, "two", 3) // a file that can't be loaded is tried once
+		after(time.Second, "two", 3) // an invalid file is loaded only once
 		write(t, file, "three")
 		after(time.Second, "three", 4)
 
@@ -69,18 +70,19 @@ func TestValueFollowsItsFiles(t *testing.T) {
 		after(time.Second, "three", 5)
 		write(t, file, "four")
 		if err := v.Reload(); err != nil || v.Get() != "four" {
-			t.Errorf("%q, %v", v.Get(), err)
+			t.Errorf("Get() = %q after Reload() = %v, want four and nil", v.Get(), err)
 		}
 		write(t, file, "much too long")
 		if err := v.Reload(); err == nil || v.Get() != "four" {
-			t.Errorf("%q, %v", v.Get(), err)
+			t.Errorf("Get() = %q after Reload() = %v, want four and an error", v.Get(), err)
 		}
 	})
 }
 
-func TestFirstLoadFails(t *testing.T) {
+func TestNewReturnsErrorOfFirstLoad(t *testing.T) {
 	broken := errors.New("broken")
-	if _, err := reload.New(nil, func() (int, error) { return 0, broken }, slog.New(slog.DiscardHandler)); !errors.Is(err, broken) {
-		t.Errorf("%v", err)
+	if _, err := reload.New(nil, func() (int, error) { return 0, broken },
+		slog.New(slog.DiscardHandler)); !errors.Is(err, broken) {
+		t.Errorf("New() = %v, want %v", err, broken)
 	}
 }

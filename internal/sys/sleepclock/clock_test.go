@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestNow(t *testing.T) {
+func TestNowIncludesTimeAsleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asleep time.Duration
 		c := Of(func() time.Duration { return asleep })
@@ -14,33 +14,34 @@ func TestNow(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		asleep += time.Hour
 		if age := c.Now().Sub(then); age != time.Hour+2*time.Second {
-			t.Errorf("it is %v old", age)
+			t.Errorf("elapsed time = %v, want 1h0m2s", age)
 		}
 	})
 }
 
-// The system is asked when the wall clock was set ahead, as by a sleep, and not each time.
-func TestSystemIsAsked(t *testing.T) {
-	asked := 0
-	c := &Clock{base: time.Now(), system: func() time.Duration { asked++; return time.Duration(asked) * time.Minute }}
+// A forward jump of the wall clock indicates a suspension. Otherwise the cached value is used.
+func TestSleptQueriesSystemOnlyAfterWallClockJump(t *testing.T) {
+	queries := 0
+	c := &Clock{base: time.Now(),
+		system: func() time.Duration { queries++; return time.Duration(queries) * time.Minute }}
 	for range 100 {
 		if got := c.Slept(); got != time.Minute {
-			t.Fatalf("slept %v, asked %d times", got, asked)
+			t.Fatalf("Slept() = %v after %d queries, want 1m after one", got, queries)
 		}
 	}
-	c.base = c.base.Add(time.Nanosecond) // keeps its two readings
+	c.base = c.base.Add(time.Nanosecond) // preserves the wall and monotonic readings
 	wall := c.base.Round(0).Add(-time.Hour)
-	c.drift.Store(int64(c.base.Round(0).Sub(wall))) // as if the wall clock had gone an hour further since
+	c.drift.Store(int64(c.base.Round(0).Sub(wall))) // simulate a wall clock jump of one hour
 	if got := c.Slept(); got != 2*time.Minute {
-		t.Errorf("behind a sleep: slept %v, asked %d times", got, asked)
+		t.Errorf("Slept() after a jump = %v after %d queries, want 2m after two", got, queries)
 	}
 }
 
-func TestSystem(t *testing.T) {
+func TestSystemClockReportsStableSleepTime(t *testing.T) {
 	c := System()
 	first := c.Slept()
 	if second := c.Slept(); first < 0 || second != first {
-		t.Errorf("slept %v, then %v", first, second)
+		t.Errorf("Slept() = %v and then %v, want the same non-negative value", first, second)
 	}
 }
 

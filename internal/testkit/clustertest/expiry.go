@@ -13,7 +13,7 @@ import (
 type heldSession struct {
 	table  tiers.Sessions
 	lease  tiers.Lease
-	notify func(error) // tells the holder that it has lost the session
+	notify func(error) // notifies the holder that it has lost the session
 }
 
 // ExpireSessions reports tiers.ErrSessionExpired to the holders of the application's sessions, and
@@ -45,13 +45,13 @@ type trackedSessions struct {
 }
 
 func (t *trackedSessions) Open(
-	ctx context.Context, timeout time.Duration, cut func(error),
+	ctx context.Context, timeout time.Duration, notify func(error),
 ) (tiers.Lease, error) {
-	lease, err := t.SafeSessions.Open(ctx, timeout, cut)
+	lease, err := t.SafeSessions.Open(ctx, timeout, notify)
 	if err == nil {
 		t.machine.mu.Lock()
 		defer t.machine.mu.Unlock()
-		t.machine.sessions[lease.ID] = heldSession{t.SafeSessions, lease, cut}
+		t.machine.sessions[lease.ID] = heldSession{t.SafeSessions, lease, notify}
 	}
 	return lease, err
 }

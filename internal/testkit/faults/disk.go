@@ -21,8 +21,8 @@ type DiskStall struct{ Who Who }
 func (s DiskStall) Kind() string { return "disk stall" }
 
 func (s DiskStall) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := s.Who.pick(c, r)
-	return setDiskFaults(c, one, simdisk.Faults{Stall: true}), "of " + one
+	member := s.Who.pick(c, r)
+	return setDiskFaults(c, member, simdisk.Faults{Stall: true}), "of " + member
 }
 
 // DiskSlow adds latency to every fsync of a member.
@@ -34,8 +34,8 @@ type DiskSlow struct {
 func (s DiskSlow) Kind() string { return "disk slow" }
 
 func (s DiskSlow) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := s.Who.pick(c, r)
-	return setDiskFaults(c, one, simdisk.Faults{Slow: s.By}), fmt.Sprintf("of %s by %v", one, s.By)
+	member := s.Who.pick(c, r)
+	return setDiskFaults(c, member, simdisk.Faults{Slow: s.By}), fmt.Sprintf("of %s by %v", member, s.By)
 }
 
 // DiskFull limits the free space on a member's disk to Room bytes.
@@ -47,8 +47,10 @@ type DiskFull struct {
 func (f DiskFull) Kind() string { return "disk full" }
 
 func (f DiskFull) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := f.Who.pick(c, r)
-	return setDiskFaults(c, one, simdisk.Faults{Capacity: c.Disk(one).Used() + max(f.Room, 1)}), fmt.Sprintf("%s has only %d bytes free", one, f.Room)
+	member := f.Who.pick(c, r)
+	return setDiskFaults(c, member,
+			simdisk.Faults{Capacity: c.Disk(member).Used() + max(f.Room, 1)}),
+		fmt.Sprintf("%s has only %d bytes free", member, f.Room)
 }
 
 // DiskFail makes a member's next writes to the Raft log fail with EIO. Writes is their number, and
@@ -62,9 +64,10 @@ type DiskFail struct {
 func (f DiskFail) Kind() string { return "disk fail" }
 
 func (f DiskFail) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := f.Who.pick(c, r)
+	member := f.Who.pick(c, r)
 	n := max(f.Writes, 1)
-	return setDiskFaults(c, one, simdisk.Faults{FailWrites: n, FailAny: f.Any}), fmt.Sprintf("%d writes of %s", n, one)
+	return setDiskFaults(c, member, simdisk.Faults{FailWrites: n, FailAny: f.Any}),
+		fmt.Sprintf("%d writes of %s", n, member)
 }
 
 // DiskSpoil flips bits in a member's stored data, whether or not the member is running. Healing
@@ -78,21 +81,21 @@ type DiskSpoil struct {
 func (DiskSpoil) Kind() string { return "disk spoil" }
 
 func (s DiskSpoil) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := s.Who.pick(c, r)
-	var mends []func()
+	member := s.Who.pick(c, r)
+	var repairs []func()
 	for range max(s.Bits, 1) {
-		if mend := c.Disk(one).Spoil(s.Part); mend != nil {
-			mends = append(mends, mend)
+		if repair := c.Disk(member).Spoil(s.Part); repair != nil {
+			repairs = append(repairs, repair)
 		}
 	}
 	return func() error {
-		for _, mend := range slices.Backward(mends) {
-			mend()
+		for _, repair := range slices.Backward(repairs) {
+			repair()
 		}
-		if s.Part == simdisk.NewestSnapshot || len(mends) == 0 || !c.Running(one) {
+		if s.Part == simdisk.NewestSnapshot || len(repairs) == 0 || !c.Running(member) {
 			return nil
 		}
-		c.Stop(one)
-		return c.Start(one)
-	}, fmt.Sprintf("%d bits in %v of %s", len(mends), s.Part, one)
+		c.Stop(member)
+		return c.Start(member)
+	}, fmt.Sprintf("%d bits in %v of %s", len(repairs), s.Part, member)
 }

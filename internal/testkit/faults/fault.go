@@ -52,7 +52,7 @@ type Fault interface {
 	Kind() string
 	// Inject starts the fault, and returns a function that ends it and a description. heal is nil
 	// for an instantaneous fault. r selects any parameters that the fault leaves unspecified.
-	Inject(c Cluster, r *rand.Rand) (heal func() error, story string)
+	Inject(c Cluster, r *rand.Rand) (heal func() error, description string)
 }
 
 // Who selects the member that a fault affects. It is a member's name, or a constant such as Leader
@@ -88,9 +88,9 @@ func (w Who) pick(c Cluster, r *rand.Rand) string {
 }
 
 // others returns all members except the named one.
-func others(c Cluster, than string) (rest []string) {
+func others(c Cluster, except string) (rest []string) {
 	for _, m := range c.Members() {
-		if m != than {
+		if m != except {
 			rest = append(rest, m)
 		}
 	}

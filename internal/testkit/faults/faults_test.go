@@ -15,109 +15,115 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
-// world is a cluster of members that do nothing.
-type world struct {
-	net   *simnet.Net
-	names []string
-	disks map[string]*simdisk.Disk
-	clock *Clock
-	dead  map[string]bool
-	log   []string
-	fails error // of Start
+// stubCluster implements Cluster and only records the calls that it receives.
+type stubCluster struct {
+	net      *simnet.Net
+	names    []string
+	disks    map[string]*simdisk.Disk
+	clock    *Clock
+	dead     map[string]bool
+	log      []string
+	startErr error // returned by Start
 }
 
-func newWorld() *world {
-	w := &world{net: simnet.New(1), names: []string{"a", "b", "c"}, disks: make(map[string]*simdisk.Disk), clock: NewClock(), dead: make(map[string]bool)}
+func newStubCluster() *stubCluster {
+	w := &stubCluster{net: simnet.New(1), names: []string{"a", "b", "c"},
+		disks: make(map[string]*simdisk.Disk), clock: NewClock(), dead: make(map[string]bool)}
 	for _, n := range w.names {
 		w.disks[n] = simdisk.New(1, 0)
 	}
 	return w
 }
 
-func (w *world) Members() []string             { return w.names }
-func (w *world) Leader() string                { return "b" }
-func (w *world) Running(m string) bool         { return !w.dead[m] }
-func (w *world) Host(m string) string          { return "host-" + m }
-func (w *world) Net() *simnet.Net              { return w.net }
-func (w *world) Disk(m string) *simdisk.Disk   { return w.disks[m] }
-func (w *world) Clock(string) *Clock           { return w.clock }
-func (w *world) Kill(m string, _ simdisk.Tail) { w.dead[m] = true; w.log = append(w.log, "kill "+m) }
-func (w *world) Stop(m string)                 { w.dead[m] = true; w.log = append(w.log, "stop "+m) }
-func (w *world) Handover(m string)             { w.log = append(w.log, "handover "+m) }
+func (w *stubCluster) Members() []string           { return w.names }
+func (w *stubCluster) Leader() string              { return "b" }
+func (w *stubCluster) Running(m string) bool       { return !w.dead[m] }
+func (w *stubCluster) Host(m string) string        { return "host-" + m }
+func (w *stubCluster) Net() *simnet.Net            { return w.net }
+func (w *stubCluster) Disk(m string) *simdisk.Disk { return w.disks[m] }
+func (w *stubCluster) Clock(string) *Clock         { return w.clock }
+func (w *stubCluster) Kill(m string, _ simdisk.Tail) {
+	w.dead[m] = true
+	w.log = append(w.log, "kill "+m)
+}
+func (w *stubCluster) Stop(m string)     { w.dead[m] = true; w.log = append(w.log, "stop "+m) }
+func (w *stubCluster) Handover(m string) { w.log = append(w.log, "handover "+m) }
 
-func (w *world) Retune(m string, _ *rand.Rand) string {
+func (w *stubCluster) Retune(m string, _ *rand.Rand) string {
 	w.log = append(w.log, "retune "+m)
 	return "others"
 }
 
-func (w *world) Exchange(m string, _ bool) string {
+func (w *stubCluster) Exchange(m string, _ bool) string {
 	w.log = append(w.log, "exchange "+m)
 	return "another"
 }
 
-func (w *world) Raise() string {
+func (w *stubCluster) Raise() string {
 	w.log = append(w.log, "raise")
 	return "done"
 }
 
-func (w *world) SetVote(m string, votes bool) {
+func (w *stubCluster) SetVote(m string, votes bool) {
 	w.log = append(w.log, fmt.Sprintf("%s votes: %t", m, votes))
 }
-func (w *world) Start(m string) error {
+func (w *stubCluster) Start(m string) error {
 	delete(w.dead, m)
 	w.log = append(w.log, "start "+m)
-	return w.fails
+	return w.startErr
 }
 
-func TestOneSeedIsOneSchedule(t *testing.T) {
+func TestSameSeedGeneratesSameSchedule(t *testing.T) {
 	kinds := make(map[string]bool)
 	for seed := range uint64(200) {
 		a := Generate(rand.New(rand.NewPCG(seed, 1)), Options{Length: time.Minute})
-		if b := Generate(rand.New(rand.NewPCG(seed, 1)), Options{Length: time.Minute}); !reflect.DeepEqual(a, b) {
-			t.Fatalf("seed %d: two schedules", seed)
+		if b := Generate(rand.New(rand.NewPCG(seed, 1)),
+			Options{Length: time.Minute}); !reflect.DeepEqual(a, b) {
+			t.Fatalf("seed %d generated two different schedules", seed)
 		}
 		for _, s := range a.Steps {
 			kinds[s.Fault.Kind()] = true
 			if s.At < 0 || s.At >= a.Length || s.For <= 0 {
-				t.Errorf("a step at %v for %v", s.At, s.For)
+				t.Errorf("a step starts at %v and lasts %v, want a start within the schedule and a positive duration", s.At, s.For)
 			}
 		}
 	}
 	if len(kinds) != 21 {
-		t.Errorf("%d kinds of faults: %v", len(kinds), kinds)
+		t.Errorf("generated %d kinds of faults, want 21: %v", len(kinds), kinds)
 	}
 }
 
 func TestNemesisHealsEverything(t *testing.T) {
 	for seed := range uint64(50) {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld()
+			w := newStubCluster()
 			n := New(w, seed)
-			begun := time.Now()
+			start := time.Now()
 			if err := n.Run(t.Context(), Generate(n.Rand(), Options{})); err != nil {
 				t.Fatal(err)
 			}
-			if d := time.Since(begun); d != 30*time.Second {
-				t.Errorf("the round took %v", d)
+			if d := time.Since(start); d != 30*time.Second {
+				t.Errorf("Run took %v, want 30s", d)
 			}
 			if len(w.dead) > 0 || !w.clock.Now().Equal(time.Now()) {
-				t.Errorf("dead are %v, the clock is ahead by %v", w.dead, time.Until(w.clock.Now()))
+				t.Errorf("after Run, members %v are down and the clock is off by %v; want all faults healed", w.dead, time.Until(w.clock.Now()))
 			}
 			for _, m := range w.names {
 				if f := w.disks[m].Faults(); f != (simdisk.Faults{}) {
-					t.Errorf("the disk of %s has %+v", m, f)
+					t.Errorf("the disk of %s has faults %+v, want none", m, f)
 				}
 			}
-			if r := n.Report(); len(r.Story) == 0 || !strings.Contains(r.String(), fmt.Sprintf("seed %d:", seed)) {
-				t.Errorf("the report is %v", r)
+			if r := n.Report(); len(r.Story) == 0 ||
+				!strings.Contains(r.String(), fmt.Sprintf("seed %d:", seed)) {
+				t.Errorf("Report() = %v, want the seed and an event log", r)
 			}
 		})
 	}
 }
 
-func TestStepsRunAtTheirTimeAndWhoIsChosen(t *testing.T) {
+func TestStepsRunOnScheduleAgainstSelectedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
+		w := newStubCluster()
 		n := New(w, 1)
 		s := Schedule{Length: time.Minute, Steps: []Step{
 			{At: time.Second, For: 10 * time.Second, Fault: Kill{Who: Leader}},
@@ -128,19 +134,19 @@ func TestStepsRunAtTheirTimeAndWhoIsChosen(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want := []string{"kill b", "kill a", "start a", "start b"}; !slices.Equal(w.log, want) {
-			t.Errorf("%v, want %v", w.log, want)
+			t.Errorf("calls = %v, want %v", w.log, want)
 		}
 		if r := n.Report(); r.Counts["kill"] != 2 || r.Counts["clock drift"] != 1 {
-			t.Errorf("counted %v", r.Counts)
+			t.Errorf("fault counts = %v, want two kills and one clock drift", r.Counts)
 		}
-		w.fails = errors.New("no")
-		if err := n.Run(t.Context(), s); !errors.Is(err, w.fails) {
-			t.Errorf("a member that does not start: %v", err)
+		w.startErr = errors.New("start failed")
+		if err := n.Run(t.Context(), s); !errors.Is(err, w.startErr) {
+			t.Errorf("Run() = %v, want the error of Start", err)
 		}
 	})
 }
 
-func TestClock(t *testing.T) {
+func TestClockAppliesJumpDriftAndCorrection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewClock()
 		c.Jump(-time.Hour)
@@ -149,11 +155,11 @@ func TestClock(t *testing.T) {
 		c.Drift(0)
 		<-time.After(10 * time.Second)
 		if d := time.Until(c.Now()); d != -time.Hour+5*time.Second {
-			t.Errorf("it is ahead by %v", d)
+			t.Errorf("clock offset = %v, want -59m55s", d)
 		}
 		c.Correct()
 		if d := time.Until(c.Now()); d != 0 {
-			t.Errorf("corrected, it is ahead by %v", d)
+			t.Errorf("clock offset after Correct = %v, want 0", d)
 		}
 	})
 }

@@ -34,11 +34,11 @@ func (f ReuseAddress) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	if !ok {
 		return nil, notOrchestrated
 	}
-	dead, heir := killPair(c, f.Who, r)
-	o.Move(heir, vacate(o, dead))
-	err := c.Start(heir)
+	dead, successor := killPair(c, f.Who, r)
+	o.Move(successor, vacate(o, dead))
+	err := c.Start(successor)
 	return func() error { return errors.Join(err, restart(c, dead)) },
-		fmt.Sprintf("%s takes the address of %s", heir, dead)
+		fmt.Sprintf("%s takes the address of %s", successor, dead)
 }
 
 // SwapAddresses kills two members, which restart at each other's address.
@@ -70,11 +70,11 @@ func (f WipeDisk) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	}
 	member := f.Who.pick(c, r)
 	c.Kill(member, 0)
-	story := member
+	description := member
 	if !o.Wipe(member) {
-		story += " keeps its disk"
+		description += " keeps its disk"
 	}
-	return func() error { return restart(c, member) }, story
+	return func() error { return restart(c, member) }, description
 }
 
 // Neighbour kills a member and gives its address to a member of another cluster that has the same
@@ -109,17 +109,17 @@ func (f NameFailure) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 // partitions and kills, because mistaking one member for another is harmful only when the real
 // majority is unavailable.
 func AnyIdentity(r *rand.Rand) Fault {
-	who := []Who{Anyone, Leader, Follower}[r.IntN(3)]
+	target := []Who{Anyone, Leader, Follower}[r.IntN(3)]
 	all := []Fault{
-		ReuseAddress{who}, ReuseAddress{Follower}, SwapAddresses{who}, WipeDisk{who},
-		Neighbour{who}, NameFailure{who}, Kill{Who: who}, Partition{Shape: Symmetric},
+		ReuseAddress{target}, ReuseAddress{Follower}, SwapAddresses{target}, WipeDisk{target},
+		Neighbour{target}, NameFailure{target}, Kill{Who: target}, Partition{Shape: Symmetric},
 	}
 	return all[r.IntN(len(all))]
 }
 
 // killPair kills the chosen member and a random other one.
-func killPair(c Cluster, who Who, r *rand.Rand) (first, second string) {
-	first = who.pick(c, r)
+func killPair(c Cluster, target Who, r *rand.Rand) (first, second string) {
+	first = target.pick(c, r)
 	rest := others(c, first)
 	second = rest[r.IntN(len(rest))]
 	c.Kill(first, 0)

@@ -16,20 +16,21 @@ import (
 type Nemesis struct {
 	c     Cluster
 	seed  uint64
-	begun time.Time
+	start time.Time
 	rand  *rand.Rand // owned by Run
 	// Note, if set before the first Run, receives each line of the event log without its timestamp.
 	Note func(format string, args ...any)
 
 	mu     sync.Mutex
 	last   time.Time      // time of the latest event; guarded by mu
-	story  []string       // guarded by mu
+	events []string       // guarded by mu
 	counts map[string]int // injected faults by kind; guarded by mu
 }
 
 // New returns a Nemesis whose random choices are determined by seed.
 func New(c Cluster, seed uint64) *Nemesis {
-	return &Nemesis{c: c, seed: seed, begun: time.Now(), rand: rand.New(rand.NewPCG(seed, 0x7e3e515)), counts: make(map[string]int)}
+	return &Nemesis{c: c, seed: seed, start: time.Now(),
+		rand: rand.New(rand.NewPCG(seed, 0x7e3e515)), counts: make(map[string]int)}
 }
 
 // Rand returns the seeded random source, for generating schedules. Do not use it during Run.
@@ -42,7 +43,8 @@ func (n *Nemesis) Say(format string, args ...any) {
 	}
 	n.mu.Lock()
 	n.last = time.Now()
-	n.story = append(n.story, fmt.Sprintf("%10.3fs  ", time.Since(n.begun).Seconds())+fmt.Sprintf(format, args...))
+	n.events = append(n.events,
+		fmt.Sprintf("%10.3fs  ", time.Since(n.start).Seconds())+fmt.Sprintf(format, args...))
 	n.mu.Unlock()
 }
 
@@ -64,7 +66,7 @@ type pendingHeal struct {
 // Run executes one schedule. When it returns nil, all faults are healed and all members have been
 // restarted. It returns an error if a member fails to start or ctx is done.
 func (n *Nemesis) Run(ctx context.Context, s Schedule) error {
-	begun := time.Now()
+	start := time.Now()
 	var open []pendingHeal
 	defer func() {
 		n.c.Net().Heal()
@@ -98,23 +100,24 @@ func (n *Nemesis) Run(ctx context.Context, s Schedule) error {
 			}
 		}
 	}
-	end := begun.Add(s.Length)
+	end := start.Add(s.Length)
 	for _, step := range s.Steps {
-		if err := until(begun.Add(step.At)); err != nil {
+		if err := until(start.Add(step.At)); err != nil {
 			return err
 		}
 		leader := n.c.Leader()
-		heal, what := step.Fault.Inject(n.c, n.rand)
+		heal, description := step.Fault.Inject(n.c, n.rand)
 		n.mu.Lock()
 		n.counts[step.Fault.Kind()]++
 		n.mu.Unlock()
-		n.Say("%s: %s, for %v; leader %s", step.Fault.Kind(), what, step.For.Round(time.Millisecond), leader)
+		n.Say("%s: %s, for %v; leader %s", step.Fault.Kind(), description,
+			step.For.Round(time.Millisecond), leader)
 		if heal != nil {
 			at := time.Now().Add(step.For)
 			if at.After(end) {
 				at = end
 			}
-			open = append(open, pendingHeal{at, step.Fault.Kind() + ", " + what, heal})
+			open = append(open, pendingHeal{at, step.Fault.Kind() + ", " + description, heal})
 		}
 	}
 	if err := until(end); err != nil {
@@ -149,7 +152,7 @@ type Report struct {
 func (n *Nemesis) Report() Report {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return Report{Seed: n.seed, Counts: maps.Clone(n.counts), Story: slices.Clone(n.story)}
+	return Report{Seed: n.seed, Counts: maps.Clone(n.counts), Story: slices.Clone(n.events)}
 }
 
 // String formats the seed and the event log.

@@ -34,61 +34,62 @@ type Partition struct {
 func (p Partition) Kind() string { return "partition/" + p.Shape.String() }
 
 func (p Partition) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	who := p.Who
-	if who == Anyone && p.Shape == Isolate {
-		who = Leader
+	target := p.Who
+	if target == Anyone && p.Shape == Isolate {
+		target = Leader
 	}
-	one := who.pick(c, r)
-	rest := others(c, one)
+	member := target.pick(c, r)
+	rest := others(c, member)
 	r.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
-	var ways [][2]string
+	var links [][2]string
 	both := func(as, bs []string) {
 		for _, a := range as {
 			for _, b := range bs {
-				ways = append(ways, [2]string{a, b}, [2]string{b, a})
+				links = append(links, [2]string{a, b}, [2]string{b, a})
 			}
 		}
 	}
-	var story string
+	var description string
 	switch p.Shape {
 	case Symmetric:
-		all := append([]string{one}, rest...)
+		all := append([]string{member}, rest...)
 		n := 1 + r.IntN(len(all)/2)
 		both(all[:n], all[n:])
-		story = fmt.Sprintf("%s | %s", strings.Join(all[:n], " "), strings.Join(all[n:], " "))
+		description = fmt.Sprintf("%s | %s", strings.Join(all[:n], " "), strings.Join(all[n:], " "))
 	case Isolate:
-		both([]string{one}, rest)
-		story = one + " is cut off"
+		both([]string{member}, rest)
+		description = member + " is cut off"
 	case Bridge:
 		n := len(rest) / 2
 		both(rest[:n], rest[n:])
-		story = fmt.Sprintf("%s | %s, and %s reaches both", strings.Join(rest[:n], " "), strings.Join(rest[n:], " "), one)
+		description = fmt.Sprintf("%s | %s, and %s reaches both", strings.Join(rest[:n], " "),
+			strings.Join(rest[n:], " "), member)
 	case OneWay, Deaf:
 		if p.Link && len(rest) > 1 {
 			rest = rest[:1]
 		}
 		for _, m := range rest {
 			if p.Shape == OneWay {
-				ways = append(ways, [2]string{one, m})
+				links = append(links, [2]string{member, m})
 			} else {
-				ways = append(ways, [2]string{m, one})
+				links = append(links, [2]string{m, member})
 			}
 		}
-		story = fmt.Sprintf("packets from %s do not reach %s", one, strings.Join(rest, " "))
+		description = fmt.Sprintf("packets from %s do not reach %s", member, strings.Join(rest, " "))
 		if p.Shape == Deaf {
-			story = fmt.Sprintf("%s receives no packets from %s", one, strings.Join(rest, " "))
+			description = fmt.Sprintf("%s receives no packets from %s", member, strings.Join(rest, " "))
 		}
 	}
-	for i, w := range ways {
-		ways[i] = [2]string{c.Host(w[0]), c.Host(w[1])} // the members may move before the heal
-		c.Net().Cut(ways[i][0], ways[i][1])
+	for i, w := range links {
+		links[i] = [2]string{c.Host(w[0]), c.Host(w[1])} // the members may move before the heal
+		c.Net().Cut(links[i][0], links[i][1])
 	}
 	return func() error {
-		for _, w := range ways {
+		for _, w := range links {
 			c.Net().Mend(w[0], w[1])
 		}
 		return nil
-	}, story
+	}, description
 }
 
 // Delay adds network latency.
@@ -106,7 +107,8 @@ func (d Delay) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 		i := r.Perm(len(all))
 		a, b := all[i[0]], all[i[1]]
 		n.SetLinkDelay(c.Host(a), c.Host(b), d.Low, d.High)
-		return func() error { n.ClearLinkDelays(); return nil }, fmt.Sprintf("%v to %v from %s to %s", d.Low, d.High, a, b)
+		return func() error { n.ClearLinkDelays(); return nil },
+			fmt.Sprintf("%v to %v from %s to %s", d.Low, d.High, a, b)
 	}
 	n.SetDelay(d.Low, d.High)
 	return func() error { n.SetDelay(0, 0); return nil }, fmt.Sprintf("%v to %v everywhere", d.Low, d.High)
@@ -130,7 +132,8 @@ func (d Duplicate) Kind() string { return "duplicate" }
 
 func (d Duplicate) Inject(c Cluster, _ *rand.Rand) (func() error, string) {
 	c.Net().SetDuplicate(d.Share)
-	return func() error { c.Net().SetDuplicate(0); return nil }, fmt.Sprintf("%.0f%% of the packets", 100*d.Share)
+	return func() error { c.Net().SetDuplicate(0); return nil },
+		fmt.Sprintf("%.0f%% of the packets", 100*d.Share)
 }
 
 // Reset breaks all TCP connections between a member and the other members.
@@ -139,9 +142,9 @@ type Reset struct{ Who Who }
 func (x Reset) Kind() string { return "reset" }
 
 func (x Reset) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := x.Who.pick(c, r)
-	for _, h := range hosts(c, others(c, one)) {
-		c.Net().Reset(c.Host(one), h)
+	member := x.Who.pick(c, r)
+	for _, h := range hosts(c, others(c, member)) {
+		c.Net().Reset(c.Host(member), h)
 	}
-	return nil, "all streams of " + one
+	return nil, "all streams of " + member
 }

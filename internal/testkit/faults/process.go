@@ -48,14 +48,14 @@ type Stop struct{ Who Who }
 func (s Stop) Kind() string { return "stop" }
 
 func (s Stop) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := s.Who.pick(c, r)
-	c.Stop(one)
+	member := s.Who.pick(c, r)
+	c.Stop(member)
 	return func() error {
-		if c.Running(one) {
+		if c.Running(member) {
 			return nil
 		}
-		return c.Start(one)
-	}, one
+		return c.Start(member)
+	}, member
 }
 
 // Retune restarts a member with timeouts and snapshot settings that differ from the other members'.
@@ -65,15 +65,15 @@ type Retune struct{ Who Who }
 func (Retune) Kind() string { return "other settings" }
 
 func (x Retune) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := x.Who.pick(c, r)
-	settings := c.Retune(one, r)
-	c.Stop(one)
+	member := x.Who.pick(c, r)
+	settings := c.Retune(member, r)
+	c.Stop(member)
 	return func() error {
-		if c.Running(one) {
+		if c.Running(member) {
 			return nil
 		}
-		return c.Start(one)
-	}, one + " with " + settings
+		return c.Start(member)
+	}, member + " with " + settings
 }
 
 // Handover makes the leader transfer its leadership.
@@ -82,11 +82,11 @@ type Handover struct{}
 func (Handover) Kind() string { return "handover" }
 
 func (Handover) Inject(c Cluster, _ *rand.Rand) (func() error, string) {
-	one := c.Leader()
-	if one != "" {
-		c.Handover(one)
+	member := c.Leader()
+	if member != "" {
+		c.Handover(member)
 	}
-	return nil, "of " + one
+	return nil, "of " + member
 }
 
 // Demote makes a member a non-voter until healed, so that the quorum changes during other faults.
@@ -96,9 +96,9 @@ type Demote struct{ Who Who }
 func (Demote) Kind() string { return "demote" }
 
 func (d Demote) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := d.Who.pick(c, r)
-	c.SetVote(one, false)
-	return func() error { c.SetVote(one, true); return nil }, one
+	member := d.Who.pick(c, r)
+	c.SetVote(member, false)
+	return func() error { c.SetVote(member, true); return nil }, member
 }
 
 // Pause simulates a long garbage collection or SIGSTOP: the member's network traffic and disk
@@ -109,11 +109,11 @@ type Pause struct{ Who Who }
 func (p Pause) Kind() string { return "pause" }
 
 func (p Pause) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := p.Who.pick(c, r)
-	h := c.Host(one)
+	member := p.Who.pick(c, r)
+	h := c.Host(member)
 	c.Net().Freeze(h)
-	wake := setDiskFaults(c, one, simdisk.Faults{Stall: true})
-	return func() error { c.Net().Thaw(h); return wake() }, one
+	wake := setDiskFaults(c, member, simdisk.Faults{Stall: true})
+	return func() error { c.Net().Thaw(h); return wake() }, member
 }
 
 // ClockJump moves a member's wall clock. Healing corrects the clock, which is a second jump.
@@ -125,9 +125,9 @@ type ClockJump struct {
 func (j ClockJump) Kind() string { return "clock jump" }
 
 func (j ClockJump) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := j.Who.pick(c, r)
-	c.Clock(one).Jump(j.By)
-	return func() error { c.Clock(one).Correct(); return nil }, fmt.Sprintf("%s by %v", one, j.By)
+	member := j.Who.pick(c, r)
+	c.Clock(member).Jump(j.By)
+	return func() error { c.Clock(member).Correct(); return nil }, fmt.Sprintf("%s by %v", member, j.By)
 }
 
 // ClockDrift makes a member's wall clock gain or lose time.
@@ -139,7 +139,8 @@ type ClockDrift struct {
 func (d ClockDrift) Kind() string { return "clock drift" }
 
 func (d ClockDrift) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := d.Who.pick(c, r)
-	c.Clock(one).Drift(d.Rate)
-	return func() error { c.Clock(one).Correct(); return nil }, fmt.Sprintf("%s by %+.3f", one, d.Rate)
+	member := d.Who.pick(c, r)
+	c.Clock(member).Drift(d.Rate)
+	return func() error { c.Clock(member).Correct(); return nil },
+		fmt.Sprintf("%s by %+.3f", member, d.Rate)
 }

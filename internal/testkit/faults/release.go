@@ -9,15 +9,15 @@ type Exchange struct{ Who Who }
 func (Exchange) Kind() string { return "exchange" }
 
 func (x Exchange) Inject(c Cluster, r *rand.Rand) (func() error, string) {
-	one := x.Who.pick(c, r)
-	release := c.Exchange(one, r.IntN(8) == 0)
-	c.Stop(one)
+	member := x.Who.pick(c, r)
+	release := c.Exchange(member, r.IntN(8) == 0)
+	c.Stop(member)
 	return func() error {
-		if c.Running(one) {
+		if c.Running(member) {
 			return nil
 		}
-		return c.Start(one)
-	}, one + " for " + release
+		return c.Start(member)
+	}, member + " for " + release
 }
 
 // Raise attempts to raise the cluster's feature level, which fails while any member runs an older

@@ -64,56 +64,57 @@ func length(r *rand.Rand, longest time.Duration) time.Duration {
 
 // Any returns a random network, process, disk or clock fault.
 func Any(r *rand.Rand) Fault {
-	who := []Who{Anyone, Leader, Follower}[r.IntN(3)]
+	target := []Who{Anyone, Leader, Follower}[r.IntN(3)]
 	tail := simdisk.Tail(r.IntN(3))
 	switch r.IntN(24) {
 	case 0:
 		return Partition{Shape: Symmetric}
 	case 1:
-		return Partition{Shape: OneWay, Who: who, Link: r.IntN(2) == 0}
+		return Partition{Shape: OneWay, Who: target, Link: r.IntN(2) == 0}
 	case 2:
-		return Partition{Shape: Bridge, Who: who}
+		return Partition{Shape: Bridge, Who: target}
 	case 3:
 		return Partition{Shape: Isolate}
 	case 4:
-		return Partition{Shape: Deaf, Who: who, Link: r.IntN(2) == 0}
+		return Partition{Shape: Deaf, Who: target, Link: r.IntN(2) == 0}
 	case 5:
 		low := between(r, 0, 100*time.Millisecond)
-		return Delay{Low: low, High: low + between(r, time.Millisecond, 150*time.Millisecond), Link: r.IntN(2) == 0}
+		return Delay{Low: low, High: low + between(r, time.Millisecond, 150*time.Millisecond),
+			Link: r.IntN(2) == 0}
 	case 6:
 		return Loss{Share: 0.02 + 0.2*r.Float64()}
 	case 7:
 		return Duplicate{Share: r.Float64()}
 	case 8:
-		return Reset{Who: who}
+		return Reset{Who: target}
 	case 9, 10:
-		return Kill{Who: who, Tail: tail}
+		return Kill{Who: target, Tail: tail}
 	case 11:
 		return Kill{Who: Leader, Tail: tail}
 	case 12:
 		return Kill{All: true, Tail: tail}
 	case 13, 14:
-		return Pause{Who: who}
+		return Pause{Who: target}
 	case 15:
-		return DiskStall{Who: who}
+		return DiskStall{Who: target}
 	case 16:
-		return DiskSlow{Who: who, By: between(r, time.Millisecond, 300*time.Millisecond)}
+		return DiskSlow{Who: target, By: between(r, time.Millisecond, 300*time.Millisecond)}
 	case 17:
 		if r.IntN(2) == 0 {
-			return DiskFull{Who: who, Room: r.Int64N(4096)}
+			return DiskFull{Who: target, Room: r.Int64N(4096)}
 		}
-		return DiskFail{Who: who, Writes: 1 + r.IntN(2), Any: r.IntN(2) == 0}
+		return DiskFail{Who: target, Writes: 1 + r.IntN(2), Any: r.IntN(2) == 0}
 	case 18:
 		return Handover{}
 	case 19:
-		return Stop{Who: who}
+		return Stop{Who: target}
 	case 20:
-		return ClockJump{Who: who, By: between(r, -time.Hour, time.Hour)}
+		return ClockJump{Who: target, By: between(r, -time.Hour, time.Hour)}
 	case 21:
-		return DiskSpoil{Who: who, Part: simdisk.NewestSnapshot}
+		return DiskSpoil{Who: target, Part: simdisk.NewestSnapshot}
 	case 22:
-		return DiskSpoil{Who: who, Part: simdisk.AnEntry}
+		return DiskSpoil{Who: target, Part: simdisk.AnEntry}
 	default:
-		return ClockDrift{Who: who, Rate: r.Float64() - 0.5}
+		return ClockDrift{Who: target, Rate: r.Float64() - 0.5}
 	}
 }

@@ -52,14 +52,14 @@ type Faults struct {
 type Disk struct {
 	latency time.Duration // the duration of an fsync
 
-	mu      sync.Mutex
-	rand    *rand.Rand
-	faults  Faults        // guarded by mu
-	changed chan struct{} // guarded by mu; closed and replaced when faults change, and at a crash
-	mounted *mount        // the current process's view of the disk; guarded by mu
-	fsyncs  int64         // guarded by mu
-	trusts  bool          // guarded by mu; see Trust
-	hooks   Hooks         // guarded by mu
+	mu           sync.Mutex
+	rand         *rand.Rand
+	faults       Faults        // guarded by mu
+	changed      chan struct{} // guarded by mu; closed and replaced when faults change, and at a crash
+	mounted      *mount        // the current process's view of the disk; guarded by mu
+	fsyncs       int64         // guarded by mu
+	skipOpenSync bool          // guarded by mu; see Trust
+	hooks        Hooks         // guarded by mu
 }
 
 // New returns an empty disk with the given fsync latency. The seed determines its torn writes and
@@ -103,7 +103,7 @@ func (d *Disk) Fsyncs() int64 {
 func (d *Disk) Flying() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.mounted.flying)
+	return len(d.mounted.inFlight)
 }
 
 // wake makes all blocked writes recheck the disk's state. Callers hold mu.
@@ -125,16 +125,16 @@ func (d *Disk) Crash(tail Tail) {
 	next.stable = maps.Clone(old.stable)
 	next.snapshots = slices.Clone(old.snapshots)
 	if tail != TailKept {
-		if i := slices.IndexFunc(next.entries, func(e entry) bool { return e.loose }); i >= 0 {
+		if i := slices.IndexFunc(next.entries, func(e entry) bool { return e.unsynced }); i >= 0 {
 			next.entries = next.entries[:i]
 		}
 		now := time.Now()
-		for n := len(next.entries); n > 0 && next.entries[n-1].safe.After(now); n-- {
+		for n := len(next.entries); n > 0 && next.entries[n-1].durableAt.After(now); n-- {
 			next.entries = next.entries[:n-1]
 		}
 	}
 	flushed := len(next.entries)
-	for _, w := range old.flying {
+	for _, w := range old.inFlight {
 		switch {
 		case tail == TailLost:
 		case w.entries == nil:
@@ -150,10 +150,10 @@ func (d *Disk) Crash(tail Tail) {
 		}
 	}
 	for i := range next.entries {
-		next.entries[i].safe = time.Time{}
-		next.entries[i].loose = next.entries[i].loose || tail == TailKept && i >= flushed
+		next.entries[i].durableAt = time.Time{}
+		next.entries[i].unsynced = next.entries[i].unsynced || tail == TailKept && i >= flushed
 	}
-	old.ghost = true
+	old.detached = true
 	close(old.crashed)
 	d.mounted = next
 	next.reportChange(true)
@@ -174,13 +174,13 @@ func (p Part) String() string { return [...]string{"the newest snapshot", "an en
 // hold them in memory.
 const recentEntries = 8
 
-// damage records the corruption of one snapshot or log entry.
-type damage struct {
+// corruption records the flipped bits of one snapshot or log entry.
+type corruption struct {
 	good []byte
 	bits []int // the positions of the flipped bits
 }
 
-func (x *damage) data() []byte {
+func (x *corruption) data() []byte {
 	if len(x.bits) == 0 {
 		return x.good
 	}
@@ -191,11 +191,11 @@ func (x *damage) data() []byte {
 	return b
 }
 
-// more flips one more random bit of a snapshot or log entry. It returns the updated list of flipped
+// flipBit flips one more random bit of a snapshot or log entry. It returns the updated list of flipped
 // bits and the new bit's position. x is nil if the data is not yet corrupt.
-func (x *damage) more(data []byte, r *rand.Rand) (*damage, int) {
+func (x *corruption) flipBit(data []byte, r *rand.Rand) (*corruption, int) {
 	if x == nil {
-		x = &damage{good: data}
+		x = &corruption{good: data}
 	}
 	bit := 8*r.IntN(len(data)) + r.IntN(8)
 	x.bits = append(x.bits, bit)
@@ -204,24 +204,24 @@ func (x *damage) more(data []byte, r *rand.Rand) (*damage, int) {
 
 // Spoil silently flips one bit of the stored data. The returned function restores the bit if the
 // data still exists. Spoil returns nil if there is nothing to corrupt.
-func (d *Disk) Spoil(p Part) (mend func()) {
+func (d *Disk) Spoil(p Part) (repair func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m := d.mounted
-	var x *damage
+	var x *corruption
 	var bit int
 	switch n := len(m.entries) - recentEntries; {
 	case p == NewestSnapshot && len(m.snapshots) > 0:
 		s := m.snapshots[0]
-		x, bit = s.damage.more(s.data, d.rand)
-		s.damage = x
+		x, bit = s.corruption.flipBit(s.data, d.rand)
+		s.corruption = x
 	case p == AnEntry && n > 0:
 		e := &m.entries[d.rand.IntN(n)]
 		if e.log.Type != raft.LogCommand || len(e.log.Data) == 0 {
 			return nil
 		}
-		x, bit = e.damage.more(e.log.Data, d.rand)
-		e.damage = x
+		x, bit = e.corruption.flipBit(e.log.Data, d.rand)
+		e.corruption = x
 	default:
 		return nil
 	}
@@ -237,16 +237,16 @@ func (d *Disk) Spoil(p Part) (mend func()) {
 
 // reread updates the stored snapshot or log entry that x corrupts, after the set of flipped bits in
 // x has changed. Callers hold d.mu.
-func (m *mount) reread(x *damage) {
+func (m *mount) reread(x *corruption) {
 	data := x.data()
 	for i, s := range m.snapshots {
-		if s.damage == x {
+		if s.corruption == x {
 			m.snapshots = slices.Clone(m.snapshots) // copy, because readers may hold the old slice
-			m.snapshots[i] = &snapshot{meta: s.meta, data: data, damage: x}
+			m.snapshots[i] = &snapshot{meta: s.meta, data: data, corruption: x}
 		}
 	}
 	for i := range m.entries {
-		if e := &m.entries[i]; e.damage == x {
+		if e := &m.entries[i]; e.corruption == x {
 			e.log.Data = data
 		}
 	}
@@ -256,7 +256,7 @@ func (m *mount) reread(x *damage) {
 // is a deliberate bug, which the test harness must detect.
 func (d *Disk) Trust() {
 	d.mu.Lock()
-	d.trusts = true
+	d.skipOpenSync = true
 	d.mu.Unlock()
 }
 
@@ -267,7 +267,7 @@ func (d *Disk) Open() (raft.LogStore, raft.StableStore, raft.SnapshotStore) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m := d.mounted
-	if !d.trusts {
+	if !d.skipOpenSync {
 		m.flush()
 	}
 	return &logStore{m}, &stableStore{m}, &snapshotStore{m}
@@ -276,37 +276,37 @@ func (d *Disk) Open() (raft.LogStore, raft.StableStore, raft.SnapshotStore) {
 // mount is one process's view of the disk.
 type mount struct {
 	d       *Disk
-	crashed chan struct{} // closed when ghost is set
+	crashed chan struct{} // closed when detached is set
 
 	// d.mu guards all the fields below.
-	ghost     bool // the process has crashed, so its writes do not reach the disk
+	detached  bool // the process has crashed, so its writes do not reach the disk
 	first     uint64
 	entries   []entry // the log entries, starting at index first
 	stable    map[string][]byte
 	snapshots []*snapshot // newest first
-	flying    []*write    // writes in flight
+	inFlight  []*write    // writes in flight
 }
 
 type entry struct {
-	log    raft.Log
-	damage *damage   // nil if the entry is intact
-	safe   time.Time // when the entry becomes durable, if Faults.Lies is set
-	// loose is set if the entry is only in the page cache, where a killed process left it. Later
+	log        raft.Log
+	corruption *corruption // nil if the entry is intact
+	durableAt  time.Time   // when the entry becomes durable, if Faults.Lies is set
+	// unsynced is set if the entry is only in the page cache, where a killed process left it. Later
 	// fsyncs do not cover it, because they may apply to other segment files.
-	loose bool
+	unsynced bool
 }
 
 // flush marks the unsynced entries at the end of the log as durable. Callers hold d.mu.
 func (m *mount) flush() {
-	for i := len(m.entries) - 1; i >= 0 && m.entries[i].loose; i-- {
-		m.entries[i].loose = false
+	for i := len(m.entries) - 1; i >= 0 && m.entries[i].unsynced; i-- {
+		m.entries[i].unsynced = false
 	}
 }
 
 // write is a write in flight.
 type write struct {
-	entries []raft.Log                // the entries to append, for a log write
-	apply   func(to *mount, some int) // stores the first few entries, or the whole value
+	entries []raft.Log             // the entries to append, for a log write
+	apply   func(to *mount, n int) // stores the first few entries, or the whole value
 }
 
 func newMount(d *Disk) *mount {
@@ -331,19 +331,19 @@ func logSize(l *raft.Log) int64 { return int64(len(l.Data)+len(l.Extensions)) + 
 func (m *mount) commit(w *write, size int64, toLog bool) error {
 	d := m.d
 	d.mu.Lock()
-	if (toLog || d.faults.FailAny) && d.faults.FailWrites > 0 && !m.ghost {
+	if (toLog || d.faults.FailAny) && d.faults.FailWrites > 0 && !m.detached {
 		d.faults.FailWrites--
 		d.mu.Unlock()
 		return fmt.Errorf("simdisk: write: %w", syscall.EIO)
 	}
-	if d.faults.Capacity > 0 && size > 0 && !m.ghost && m.size()+size > d.faults.Capacity {
+	if d.faults.Capacity > 0 && size > 0 && !m.detached && m.size()+size > d.faults.Capacity {
 		d.mu.Unlock()
 		return fmt.Errorf("simdisk: write: %w", syscall.ENOSPC)
 	}
-	m.flying = append(m.flying, w)
+	m.inFlight = append(m.inFlight, w)
 	d.fsyncs++
 	until := time.Now().Add(d.latency + d.faults.Slow)
-	for !m.ghost {
+	for !m.detached {
 		wait, changed := time.Until(until), d.changed
 		if !d.faults.Stall && wait <= 0 {
 			break
@@ -362,7 +362,7 @@ func (m *mount) commit(w *write, size int64, toLog bool) error {
 		}
 		d.mu.Lock()
 	}
-	m.flying = slices.DeleteFunc(m.flying, func(x *write) bool { return x == w })
+	m.inFlight = slices.DeleteFunc(m.inFlight, func(x *write) bool { return x == w })
 	w.apply(m, len(w.entries))
 	m.reportChange(false)
 	d.mu.Unlock()

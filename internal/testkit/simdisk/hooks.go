@@ -102,7 +102,7 @@ func (m *mount) write(c Call, w *write, size int64) error {
 
 func (m *mount) intercept(c Call) error {
 	m.d.mu.Lock()
-	intercept, crashed := m.d.hooks.Intercept, m.ghost
+	intercept, crashed := m.d.hooks.Intercept, m.detached
 	m.d.mu.Unlock()
 	if intercept == nil || crashed {
 		return nil
@@ -125,7 +125,7 @@ func (m *mount) intercept(c Call) error {
 // reportChange passes the disk's contents to Hooks.Changed. Callers hold d.mu.
 func (m *mount) reportChange(crashed bool) {
 	changed := m.d.hooks.Changed
-	if changed == nil || m.ghost {
+	if changed == nil || m.detached {
 		return
 	}
 	c := Contents{Stable: m.stable, Log: make([]*raft.Log, len(m.entries))}

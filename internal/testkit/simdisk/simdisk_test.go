@@ -28,7 +28,7 @@ func last(t *testing.T, l raft.LogStore) uint64 {
 	return n
 }
 
-func TestWhatACrashLeaves(t *testing.T) {
+func TestCrashKeepsUnsyncedWritesAccordingToTail(t *testing.T) {
 	for tail, want := range map[Tail]func(n uint64) bool{
 		TailKept: func(n uint64) bool { return n == 20 },
 		TailLost: func(n uint64) bool { return n == 10 },
@@ -51,67 +51,68 @@ func TestWhatACrashLeaves(t *testing.T) {
 				synctest.Wait()
 				d.Crash(tail)
 				if err := <-done; err != nil {
-					t.Errorf("the ghost's write: %v", err)
+					t.Errorf("the crashed process's pending write = %v, want nil", err)
 				}
 				if err := log.StoreLogs(entries(21, 22)); err != nil {
-					t.Errorf("another: %v", err)
+					t.Errorf("a write after the crash = %v, want nil", err)
 				}
 				log, stable, _ = d.Open()
 				n := last(t, log)
 				if seen[n] = true; !want(n) {
-					t.Errorf("%v: the log ends at %d", tail, n)
+					t.Errorf("%v: last index = %d, which that tail does not allow", tail, n)
 				}
 				if v, err := stable.GetUint64([]byte("term")); err != nil || v != 7 {
-					t.Errorf("%v: the term is %d, %v", tail, v, err)
+					t.Errorf("%v: term = %d, %v; want 7", tail, v, err)
 				}
 				var l raft.Log
 				if err := log.GetLog(n, &l); err != nil || string(l.Data) != fmt.Sprint(n) {
-					t.Errorf("entry %d is %q, %v", n, l.Data, err)
+					t.Errorf("GetLog(%d) = %q, %v; want its index as data", n, l.Data, err)
 				}
 			})
 		}
 		if (len(seen) > 3) != (tail == TailTorn) {
-			t.Errorf("%v: ends at %v", tail, seen)
+			t.Errorf("%v: last indexes across seeds = %v, want many only for a torn tail", tail, seen)
 		}
 	}
 }
 
-func TestFullFailingAndSlow(t *testing.T) {
+func TestDiskInjectsErrorsLatencyAndFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(1, time.Millisecond)
 		log, _, snapshots := d.Open()
 		d.Set(Faults{FailWrites: 1})
 		if err := log.StoreLogs(entries(1, 2)); !errors.Is(err, syscall.EIO) {
-			t.Errorf("a failing write: %v", err)
+			t.Errorf("StoreLogs with FailWrites = %v, want EIO", err)
 		}
-		begun := time.Now()
+		start := time.Now()
 		d.Set(Faults{Slow: 50 * time.Millisecond})
-		if err := log.StoreLogs(entries(1, 2)); err != nil || time.Since(begun) != 51*time.Millisecond {
-			t.Errorf("a slow write took %v: %v", time.Since(begun), err)
+		if err := log.StoreLogs(entries(1, 2)); err != nil || time.Since(start) != 51*time.Millisecond {
+			t.Errorf("a slow write took %v and returned %v, want 51ms and nil", time.Since(start), err)
 		}
 		d.Set(Faults{Capacity: d.Used() + 10})
 		if err := log.StoreLogs(entries(3, 3)); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("a full disk: %v", err)
+			t.Errorf("StoreLogs on a full disk = %v, want ENOSPC", err)
 		}
 		sink, err := snapshots.Create(1, 2, 1, raft.Configuration{}, 0, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := sink.Write(make([]byte, 100)); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("a snapshot on a full disk: %v", err)
+			t.Errorf("snapshot write on a full disk = %v, want ENOSPC", err)
 		}
 		if err := sink.Cancel(); err != nil {
 			t.Error(err)
 		}
 		if err := log.StoreLogs(entries(4, 4)); err == nil {
-			t.Error("a gap was taken")
+			t.Error("StoreLogs with a gap succeeded, want an error")
 		}
 		if err := log.DeleteRange(1, 1); err != nil || last(t, log) != 2 {
-			t.Errorf("cutting the log on a full disk: %v, it ends at %d", err, last(t, log))
+			t.Errorf("DeleteRange on a full disk = %v with last index %d, want nil and 2", err,
+				last(t, log))
 		}
 		d.Set(Faults{})
 		if err := log.StoreLogs(entries(3, 3)); err != nil || last(t, log) != 3 {
-			t.Errorf("with room again: %v", err)
+			t.Errorf("StoreLogs with free space = %v, want nil and last index 3", err)
 		}
 		d.Set(Faults{Lies: time.Minute})
 		if err := log.StoreLogs(entries(4, 5)); err != nil {
@@ -119,12 +120,12 @@ func TestFullFailingAndSlow(t *testing.T) {
 		}
 		d.Crash(TailLost)
 		if log, _, _ = d.Open(); last(t, log) != 3 {
-			t.Errorf("a lying disk kept up to %d", last(t, log))
+			t.Errorf("last index after a crash with false fsyncs = %d, want 3", last(t, log))
 		}
 	})
 }
 
-func TestSnapshotIsThereWholeOrNotAtAll(t *testing.T) {
+func TestSnapshotIsAtomicAcrossCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(1, time.Millisecond)
 		for i := range uint64(4) {
@@ -136,7 +137,7 @@ func TestSnapshotIsThereWholeOrNotAtAll(t *testing.T) {
 			if _, err := fmt.Fprintf(sink, "state %d", i); err != nil {
 				t.Fatal(err)
 			}
-			if i == 2 { // crashes before the end
+			if i == 2 { // crash before the snapshot is closed
 				d.Crash(TailKept)
 			}
 			if err := sink.Close(); err != nil {
@@ -146,26 +147,26 @@ func TestSnapshotIsThereWholeOrNotAtAll(t *testing.T) {
 		_, _, snapshots := d.Open()
 		ms, err := snapshots.List()
 		if err != nil || len(ms) != 3 || ms[0].Index != 4 || ms[1].Index != 2 {
-			t.Fatalf("%d snapshots, %v: %+v", len(ms), err, ms)
+			t.Fatalf("List() = %d snapshots, %v: %+v; want indexes 4, 2 and 1", len(ms), err, ms)
 		}
 		if err := snapshots.(interface{ Remove(string) error }).Remove(ms[1].ID); err != nil {
 			t.Fatal(err)
 		}
 		if ms, err = snapshots.List(); err != nil || len(ms) != 2 || ms[1].Index != 1 {
-			t.Fatalf("%d snapshots after one was removed, %v: %+v", len(ms), err, ms)
+			t.Fatalf("List() after Remove = %d snapshots, %v: %+v; want indexes 4 and 1", len(ms), err, ms)
 		}
 		m, r, err := snapshots.Open(ms[0].ID)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if b, err := io.ReadAll(r); err != nil || string(b) != "state 3" || m.Size != int64(len(b)) {
-			t.Errorf("%q, %v, size %d", b, err, m.Size)
+			t.Errorf("newest snapshot = %q, %v with size %d; want state 3 and its length", b, err, m.Size)
 		}
 	})
 }
 
-// Damage is mended in whatever order it came, also after another start.
-func TestDamageIsMended(t *testing.T) {
+// Each repair restores only its own bit, even after a crash.
+func TestCorruptionIsRepairedInAnyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(1, time.Millisecond)
 		log, _, snapshots := d.Open()
@@ -207,10 +208,10 @@ func TestDamageIsMended(t *testing.T) {
 			d.Crash(TailKept)
 			first()
 			if read() == good {
-				t.Errorf("%v: both are mended", part)
+				t.Errorf("%v: one repair restored both flipped bits", part)
 			}
 			if second(); read() != good {
-				t.Errorf("%v: %q is left of %q", part, read(), good)
+				t.Errorf("%v: data after both repairs = %q, want %q", part, read(), good)
 			}
 		}
 	})

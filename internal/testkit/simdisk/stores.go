@@ -106,12 +106,12 @@ func (s *logStore) append(ls []*raft.Log) error {
 		if len(to.entries) == 0 && n > 0 {
 			to.first = w.entries[0].Index
 		}
-		var safe time.Time
+		var durableAt time.Time
 		if lies > 0 {
-			safe = time.Now().Add(lies)
+			durableAt = time.Now().Add(lies)
 		}
 		for _, l := range w.entries[:n] {
-			to.entries = append(to.entries, entry{log: l, safe: safe})
+			to.entries = append(to.entries, entry{log: l, durableAt: durableAt})
 		}
 	}
 	return s.m.commit(w, size, true)
@@ -179,9 +179,9 @@ func (s *stableStore) GetUint64(key []byte) (uint64, error) {
 
 // snapshot is a completed, immutable snapshot.
 type snapshot struct {
-	meta   raft.SnapshotMeta
-	data   []byte
-	damage *damage // nil if the snapshot is intact
+	meta       raft.SnapshotMeta
+	data       []byte
+	corruption *corruption // nil if the snapshot is intact
 }
 
 // snapshotStore is a raft.SnapshotStore.
@@ -269,7 +269,9 @@ func (s *sink) Close() error {
 	s.meta.Size = int64(len(s.data))
 	w := &write{apply: func(to *mount, _ int) {
 		all := append([]*snapshot{{meta: s.meta, data: s.data}}, to.snapshots...)
-		slices.SortStableFunc(all, func(a, b *snapshot) int { return cmp.Compare(b.meta.Index, a.meta.Index) })
+		slices.SortStableFunc(all, func(a, b *snapshot) int {
+			return cmp.Compare(b.meta.Index, a.meta.Index)
+		})
 		to.snapshots = all
 	}}
 	return s.m.write(Call{Op: CommitSnapshot, Key: s.meta.ID}, w, s.meta.Size)

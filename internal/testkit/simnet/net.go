@@ -30,7 +30,7 @@ type Net struct {
 	delay     span               // guarded by mu
 	links     map[[2]string]span // per-link overrides of delay; guarded by mu
 	loss      float64            // probability of losing a packet; guarded by mu
-	twice     float64            // probability of duplicating a packet; guarded by mu
+	duplicate float64            // probability of duplicating a packet; guarded by mu
 	sent      map[string]int64   // TCP bytes sent, by host; guarded by mu
 	writes    map[string]int64   // TCP writes, by host; guarded by mu
 	nextPort  uint16             // guarded by mu
@@ -49,9 +49,11 @@ type span struct{ low, high time.Duration }
 func New(seed uint64) *Net {
 	return &Net{
 		rand:      rand.New(rand.NewPCG(seed, 0x5742a7a)),
-		listeners: make(map[string]*listener), packets: make(map[string]*packetConn), streams: make(map[*pipe]struct{}),
-		cut: make(map[[2]string]bool), down: make(map[string]bool), frozen: make(map[string]bool), links: make(map[[2]string]span),
-		sent: make(map[string]int64), nextPort: 40000, healed: make(chan struct{}),
+		listeners: make(map[string]*listener), packets: make(map[string]*packetConn),
+		streams: make(map[*pipe]struct{}),
+		cut:     make(map[[2]string]bool), down: make(map[string]bool), frozen: make(map[string]bool),
+		links: make(map[[2]string]span),
+		sent:  make(map[string]int64), nextPort: 40000, healed: make(chan struct{}),
 		names: make(map[string][]string), failing: make(map[string]int),
 		writes: make(map[string]int64),
 	}
@@ -86,12 +88,12 @@ func (n *Net) ClearLinkDelays() {
 // TCP data is never duplicated.
 func (n *Net) SetDuplicate(p float64) {
 	n.mu.Lock()
-	n.twice = p
+	n.duplicate = p
 	n.mu.Unlock()
 }
 
-// resend is the simulated TCP retransmission timeout, which is Linux's minimum.
-const resend = 200 * time.Millisecond
+// retransmitTimeout is the simulated TCP retransmission timeout, which is Linux's minimum.
+const retransmitTimeout = 200 * time.Millisecond
 
 // SetLoss sets the probability of packet loss. UDP packets are dropped. TCP data is instead delayed
 // by 200 ms for each retransmission.
@@ -261,8 +263,8 @@ func (n *Net) send(from, to string, bytes int) time.Duration {
 	n.sent[from] += int64(bytes)
 	n.writes[from]++
 	d := n.draw(from, to)
-	for n.loss > 0 && d < 8*resend && n.rand.Float64() < n.loss {
-		d += resend
+	for n.loss > 0 && d < 8*retransmitTimeout && n.rand.Float64() < n.loss {
+		d += retransmitTimeout
 	}
 	return d
 }
@@ -326,7 +328,8 @@ func (h host) ListenPacket(addr string) (net.PacketConn, error) {
 	if h.n.packets[addr] != nil {
 		return nil, &net.OpError{Op: "listen", Net: "udp", Addr: address(addr), Err: syscall.EADDRINUSE}
 	}
-	c := &packetConn{n: h.n, ip: h.ip, addr: addr, in: make(chan packet, 4096), done: make(chan struct{}), deadline: newDeadline()}
+	c := &packetConn{n: h.n, ip: h.ip, addr: addr, in: make(chan packet, 4096),
+		done: make(chan struct{}), deadline: newDeadline()}
 	h.n.packets[addr] = c
 	return c, nil
 }
@@ -343,9 +346,9 @@ func (h host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	addr = net.JoinHostPort(ip, port)
 	for {
-		there, changed := h.n.open(h.ip, ip)
-		back, _ := h.n.open(ip, h.ip)
-		if there && back {
+		forward, changed := h.n.open(h.ip, ip)
+		reverse, _ := h.n.open(ip, h.ip)
+		if forward && reverse {
 			break
 		}
 		select {

@@ -52,7 +52,7 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	c.n.mu.Lock()
 	lost := c.n.loss > 0 && c.n.rand.Float64() < c.n.loss
 	waits := []time.Duration{c.n.draw(c.ip, ip)}
-	if c.n.twice > 0 && c.n.rand.Float64() < c.n.twice {
+	if c.n.duplicate > 0 && c.n.rand.Float64() < c.n.duplicate {
 		waits = append(waits, c.n.draw(c.ip, ip))
 	}
 	c.n.mu.Unlock()
@@ -74,11 +74,12 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 // background until the host thaws or the sending socket closes.
 func (c *packetConn) deliver(p packet, ip, to string) {
 	c.n.mu.Lock()
-	whole, still, far, changed := c.n.connected(c.ip, ip), c.n.stalled(c.ip, ip), c.n.packets[to], c.n.healed
+	connected, stalled, dest, changed := c.n.connected(c.ip, ip), c.n.stalled(c.ip, ip),
+		c.n.packets[to], c.n.healed
 	c.n.mu.Unlock()
 	switch {
-	case !whole || far == nil:
-	case still:
+	case !connected || dest == nil:
+	case stalled:
 		go func() {
 			select {
 			case <-changed:
@@ -88,7 +89,7 @@ func (c *packetConn) deliver(p packet, ip, to string) {
 		}()
 	default:
 		select {
-		case far.in <- p:
+		case dest.in <- p:
 		default:
 		}
 	}

@@ -13,55 +13,55 @@ import (
 	"time"
 )
 
-// pair is a stream between two hosts.
-func pair(t *testing.T, n *Net) (here, far net.Conn) {
+// pair returns both ends of a connection from host a to host b.
+func pair(t *testing.T, n *Net) (client, server net.Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen("b:1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	here, err = n.Host("a").Dial(t.Context(), "b:1")
+	client, err = n.Host("a").Dial(t.Context(), "b:1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	far, err = l.Accept()
+	server, err = l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		here.Close()
-		far.Close()
+		client.Close()
+		server.Close()
 		l.Close()
 	})
-	return here, far
+	return client, server
 }
 
 func TestStreamKeepsOrderThroughDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
 		n.SetDelay(10*time.Millisecond, 50*time.Millisecond)
-		begun := time.Now()
-		here, far := pair(t, n)
-		if d := time.Since(begun); d < 20*time.Millisecond {
-			t.Errorf("dialled in %v", d)
+		start := time.Now()
+		client, server := pair(t, n)
+		if d := time.Since(start); d < 20*time.Millisecond {
+			t.Errorf("Dial took %v, want a round trip of at least 20ms", d)
 		}
 		var want []byte
 		for i := range 500 {
 			want = append(want, byte(i), byte(i>>8))
 		}
-		begun = time.Now()
+		start = time.Now()
 		for i := 0; i < len(want); i += 2 {
-			if _, err := here.Write(want[i : i+2]); err != nil {
+			if _, err := client.Write(want[i : i+2]); err != nil {
 				t.Fatal(err)
 			}
 		}
-		here.Close()
-		got, err := io.ReadAll(far)
+		client.Close()
+		got, err := io.ReadAll(server)
 		if err != nil || !bytes.Equal(got, want) {
-			t.Errorf("%d bytes of %d, %v", len(got), len(want), err)
+			t.Errorf("received %d bytes, want all %d in order; error %v", len(got), len(want), err)
 		}
-		if d := time.Since(begun); d < 10*time.Millisecond || d > 60*time.Millisecond {
-			t.Errorf("it took %v", d)
+		if d := time.Since(start); d < 10*time.Millisecond || d > 60*time.Millisecond {
+			t.Errorf("the transfer took %v, want 10ms to 60ms", d)
 		}
 	})
 }
@@ -69,7 +69,7 @@ func TestStreamKeepsOrderThroughDelay(t *testing.T) {
 func TestPartitionStallsStreamsAndDropsPackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		here, far := pair(t, n)
+		client, server := pair(t, n)
 		p, err := n.Host("a").ListenPacket("a:0")
 		if err != nil {
 			t.Fatal(err)
@@ -82,7 +82,7 @@ func TestPartitionStallsStreamsAndDropsPackets(t *testing.T) {
 		defer q.Close()
 
 		n.Partition([]string{"a"}, []string{"b"})
-		if _, err := here.Write([]byte("x")); err != nil {
+		if _, err := client.Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := p.WriteTo([]byte("lost"), q.LocalAddr()); err != nil {
@@ -90,62 +90,63 @@ func TestPartitionStallsStreamsAndDropsPackets(t *testing.T) {
 		}
 		b := make([]byte, 10)
 		for _, r := range []func() (int, error){
-			func() (int, error) { return far.Read(b) },
+			func() (int, error) { return server.Read(b) },
 			func() (int, error) { k, _, err := q.ReadFrom(b); return k, err },
 		} {
-			far.SetReadDeadline(time.Now().Add(time.Minute))
+			server.SetReadDeadline(time.Now().Add(time.Minute))
 			q.SetReadDeadline(time.Now().Add(time.Minute))
 			if _, err := r(); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("across a cut: %v", err)
+				t.Errorf("read across a partition = %v, want a timeout", err)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := n.Host("a").Dial(ctx, "b:1"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a dial across a cut: %v", err)
+			t.Errorf("Dial across a partition = %v, want DeadlineExceeded", err)
 		}
 		n.Heal()
-		far.SetReadDeadline(time.Time{})
+		server.SetReadDeadline(time.Time{})
 		q.SetReadDeadline(time.Time{})
-		if k, err := far.Read(b); err != nil || string(b[:k]) != "x" {
-			t.Errorf("after healing: %q, %v", b[:k], err)
+		if k, err := server.Read(b); err != nil || string(b[:k]) != "x" {
+			t.Errorf("read after Heal = %q, %v; want x", b[:k], err)
 		}
 		if _, err := p.WriteTo([]byte("kept"), q.LocalAddr()); err != nil {
 			t.Fatal(err)
 		}
-		if k, from, err := q.ReadFrom(b); err != nil || string(b[:k]) != "kept" || from.String() != p.LocalAddr().String() {
-			t.Errorf("after healing: %q from %v, %v", b[:k], from, err)
+		if k, from, err := q.ReadFrom(b); err != nil || string(b[:k]) != "kept" ||
+			from.String() != p.LocalAddr().String() {
+			t.Errorf("packet after Heal = %q from %v, %v; want kept, from the sender", b[:k], from, err)
 		}
-		// One way only.
+		// Cut blocks only one direction.
 		n.Cut("a", "b")
-		if _, err := far.Write([]byte("back")); err != nil {
+		if _, err := server.Write([]byte("back")); err != nil {
 			t.Fatal(err)
 		}
-		if k, err := here.Read(b); err != nil || string(b[:k]) != "back" {
-			t.Errorf("the other way: %q, %v", b[:k], err)
+		if k, err := client.Read(b); err != nil || string(b[:k]) != "back" {
+			t.Errorf("read in the open direction = %q, %v; want back", b[:k], err)
 		}
 	})
 }
 
-func TestResetDownAndLoss(t *testing.T) {
+func TestResetAddressErrorsAndPacketLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		here, far := pair(t, n)
+		client, server := pair(t, n)
 		failed := make(chan error)
-		go func() { _, err := far.Read(make([]byte, 1)); failed <- err }()
+		go func() { _, err := server.Read(make([]byte, 1)); failed <- err }()
 		synctest.Wait()
 		n.Reset("a", "b")
 		if err := <-failed; !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("a reset stream: %v", err)
+			t.Errorf("read after Reset = %v, want ECONNRESET", err)
 		}
-		if _, err := here.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("writing to it: %v", err)
+		if _, err := client.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("write after Reset = %v, want ECONNRESET", err)
 		}
 		if _, err := n.Host("b").Listen("b:1"); !errors.Is(err, syscall.EADDRINUSE) {
-			t.Errorf("a taken address: %v", err)
+			t.Errorf("Listen on a used address = %v, want EADDRINUSE", err)
 		}
 		if _, err := n.Host("a").Dial(t.Context(), "b:2"); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("nobody listens: %v", err)
+			t.Errorf("Dial without a listener = %v, want ECONNREFUSED", err)
 		}
 		p, err := n.Host("a").ListenPacket("a:0")
 		if err != nil {
@@ -167,7 +168,7 @@ func TestResetDownAndLoss(t *testing.T) {
 			got++
 		}
 		if got < 400 || got > 600 {
-			t.Errorf("%d of 1000 packets arrived at half loss", got)
+			t.Errorf("%d of 1000 packets arrived at 50%% loss, want 400 to 600", got)
 		}
 	})
 }
@@ -175,7 +176,7 @@ func TestResetDownAndLoss(t *testing.T) {
 func TestFreezeHoldsAndThawDelivers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		here, far := pair(t, n)
+		client, server := pair(t, n)
 		p, err := n.Host("a").ListenPacket("a:0")
 		if err != nil {
 			t.Fatal(err)
@@ -187,29 +188,29 @@ func TestFreezeHoldsAndThawDelivers(t *testing.T) {
 		}
 		defer q.Close()
 		n.Freeze("b")
-		if _, err := here.Write([]byte("x")); err != nil {
+		if _, err := client.Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := p.WriteTo([]byte("p"), q.LocalAddr()); err != nil {
 			t.Fatal(err)
 		}
 		b := make([]byte, 4)
-		far.SetReadDeadline(time.Now().Add(time.Second))
+		server.SetReadDeadline(time.Now().Add(time.Second))
 		q.SetReadDeadline(time.Now().Add(time.Second))
-		if _, err := far.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("a frozen host reads: %v", err)
+		if _, err := server.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("stream read on a frozen host = %v, want a timeout", err)
 		}
 		if _, _, err := q.ReadFrom(b); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("a frozen host gets packets: %v", err)
+			t.Errorf("packet read on a frozen host = %v, want a timeout", err)
 		}
 		n.Thaw("b")
-		far.SetReadDeadline(time.Time{})
+		server.SetReadDeadline(time.Time{})
 		q.SetReadDeadline(time.Time{})
-		if k, err := far.Read(b); err != nil || string(b[:k]) != "x" {
-			t.Errorf("after it: %q, %v", b[:k], err)
+		if k, err := server.Read(b); err != nil || string(b[:k]) != "x" {
+			t.Errorf("stream read after Thaw = %q, %v; want x", b[:k], err)
 		}
 		if k, _, err := q.ReadFrom(b); err != nil || string(b[:k]) != "p" {
-			t.Errorf("after it: %q, %v", b[:k], err)
+			t.Errorf("packet read after Thaw = %q, %v; want p", b[:k], err)
 		}
 	})
 }
@@ -229,7 +230,7 @@ func TestLinkDelayDuplicateAndBridge(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer q.Close()
-		begun := time.Now()
+		start := time.Now()
 		if _, err := p.WriteTo([]byte("x"), q.LocalAddr()); err != nil {
 			t.Fatal(err)
 		}
@@ -238,15 +239,16 @@ func TestLinkDelayDuplicateAndBridge(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if d := time.Since(begun); d != 30*time.Millisecond {
-			t.Errorf("it took %v", d)
+		if d := time.Since(start); d != 30*time.Millisecond {
+			t.Errorf("both copies arrived after %v, want 30ms", d)
 		}
 		n.ClearLinkDelays()
 		n.SetDuplicate(0)
 		n.Bridge("b", []string{"a", "b"}, []string{"b", "c"})
-		for way, want := range map[[2]string]bool{{"a", "b"}: true, {"b", "c"}: true, {"c", "b"}: true, {"a", "c"}: false, {"c", "a"}: false} {
-			if open, _ := n.open(way[0], way[1]); open != want {
-				t.Errorf("%v is open: %v", way, open)
+		for link, want := range map[[2]string]bool{{"a", "b"}: true, {"b", "c"}: true,
+			{"c", "b"}: true, {"a", "c"}: false, {"c", "a"}: false} {
+			if open, _ := n.open(link[0], link[1]); open != want {
+				t.Errorf("link %v is open = %v, want %v", link, open, want)
 			}
 		}
 	})

@@ -1,5 +1,5 @@
 // Package wrappertest checks that a wrapper around a [tiers.Tier] forwards the optional
-// capabilities of the wrapped tier. TestEveryTierWrapperIsChecked, in the module root, fails for a
+// capabilities of the wrapped tier. TestEveryTierWrapperIsChecked, in internal/lint, fails for a
 // wrapper whose package has no such check.
 package wrappertest
 

@@ -13,20 +13,20 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
-// narrow takes so many bytes a second, and fails a write whose deadline has passed, as TCP does.
-type narrow struct {
+// slowConn writes rate bytes per second. Like TCP, it fails a write whose deadline has passed.
+type slowConn struct {
 	net.Conn
 	rate     int
 	deadline time.Time
 }
 
-func (n *narrow) SetWriteDeadline(t time.Time) error { n.deadline = t; return nil }
-func (n *narrow) SetDeadline(t time.Time) error {
+func (n *slowConn) SetWriteDeadline(t time.Time) error { n.deadline = t; return nil }
+func (n *slowConn) SetDeadline(t time.Time) error {
 	n.deadline = t
 	return n.Conn.SetReadDeadline(t)
 }
 
-func (n *narrow) Write(b []byte) (int, error) {
+func (n *slowConn) Write(b []byte) (int, error) {
 	time.Sleep(time.Duration(len(b)) * time.Second / time.Duration(n.rate))
 	if !n.deadline.IsZero() && time.Now().After(n.deadline) {
 		return 0, os.ErrDeadlineExceeded
@@ -34,20 +34,19 @@ func (n *narrow) Write(b []byte) (int, error) {
 	return n.Conn.Write(b)
 }
 
-// Deadlines of a second let through what makes progress, and end what does not.
-func TestPatient(t *testing.T) {
+func TestProgressDeadlineFailsOnlyStalledTransfers(t *testing.T) {
 	for _, x := range []struct {
-		what   string
-		rate   int           // of the way
-		answer time.Duration // after the request has come
-		ok     bool
+		name       string
+		rate       int           // bytes per second
+		replyDelay time.Duration // after the request has arrived
+		ok         bool
 	}{
-		{"a slow way", 1 << 20, 0, true},
-		{"a slow answer", 1 << 30, 10 * time.Second, true},
-		{"hardly any way", 100 << 10, 0, false},
-		{"no answer", 1 << 30, time.Hour, false},
+		{"slow link", 1 << 20, 0, true},
+		{"slow reply", 1 << 30, 10 * time.Second, true},
+		{"stalled link", 100 << 10, 0, false},
+		{"no reply", 1 << 30, time.Hour, false},
 	} {
-		t.Run(x.what, func(t *testing.T) {
+		t.Run(x.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				host := simnet.New(1).Host("10.0.0.1")
 				l, err := host.Listen("10.0.0.1:1")
@@ -66,10 +65,10 @@ func TestPatient(t *testing.T) {
 					defer c.Close()
 					if _, err := io.CopyN(io.Discard, c, size); err == nil {
 						select {
-						case <-time.After(x.answer):
+						case <-time.After(x.replyDelay):
 						case <-ended:
 						}
-						c.Write([]byte{1}) // the test sees whether it comes
+						c.Write([]byte{1}) // the reader checks whether it arrives
 					}
 				}()
 				raw, err := host.Dial(t.Context(), "10.0.0.1:1")
@@ -77,7 +76,7 @@ func TestPatient(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer raw.Close()
-				c := peernet.Patient(&narrow{Conn: raw, rate: x.rate}, time.Second)
+				c := peernet.Patient(&slowConn{Conn: raw, rate: x.rate}, time.Second)
 				if err := c.SetDeadline(time.Now().Add(time.Second)); err != nil {
 					t.Fatal(err)
 				}
@@ -86,7 +85,7 @@ func TestPatient(t *testing.T) {
 					_, err = c.Read(make([]byte, 1))
 				}
 				if x.ok != (err == nil) || err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-					t.Error(err)
+					t.Errorf("transfer = %v, want success = %t and otherwise a timeout", err, x.ok)
 				}
 			})
 		})
