@@ -41,39 +41,40 @@ func onCluster(t *testing.T, routes []coord.Route, f func(t *testing.T, c *clust
 	})
 }
 
-// place is a value at a member or an agent.
-type place struct {
+// binding is a Value that is bound on a member or an agent.
+type binding struct {
 	name  string
 	all   *config.Group
 	value *config.Value[features]
 }
 
-// bindAt binds the features at n.
-func (c *cluster) bindAt(name string, n config.Node, opts ...config.Option[features]) place {
+// bindAt binds the features document on n, in a new group.
+func (c *cluster) bindAt(name string, n config.Node, opts ...config.Option[features]) binding {
 	c.t.Helper()
 	all := config.NewGroup(n)
 	v, err := config.Bind(c.t.Context(), all, path, config.JSON, opts...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return place{name, all, v}
+	return binding{name, all, v}
 }
 
-func (b place) wants(t *testing.T, checkout string, is error) {
+func (b binding) wantValue(t *testing.T, checkout string, is error) {
 	t.Helper()
 	t.Log(b.name)
-	want(t, b.value, checkout, is)
+	wantValue(t, b.value, checkout, is)
 }
 
-// Without a majority a value says so, on members and agents, and WithMaxAge decides about it.
-func TestMajorityIsLost(t *testing.T) {
+// Without a quorum, a Value reports ErrStale on members and agents. WithMaxAge determines whether
+// it also falls back to a safe value and makes its group unready.
+func TestValueBecomesStaleWithoutQuorum(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		safe := config.WithMaxAge(20*time.Second, func(last features) features {
 			last.Checkout = "safe"
 			return last
 		})
 		keep := config.WithMaxAge[features](20*time.Second, nil)
-		values := []place{
+		values := []binding{
 			c.bindAt("member", c.Node(2)), c.bindAt("agent", c.agent),
 			c.bindAt("member with a safe value", c.Node(2), safe),
 			c.bindAt("agent that keeps its value", c.agent, keep),
@@ -83,10 +84,10 @@ func TestMajorityIsLost(t *testing.T) {
 		}
 		<-time.After(time.Minute)
 		for _, b := range values {
-			b.wants(t, "a", nil)
+			b.wantValue(t, "a", nil)
 			<-b.value.Changed()
 			if s := b.all.Status(); len(s) != 1 || s[0].Path != path || time.Since(s[0].AsOf) > 2*time.Second {
-				t.Errorf("%s: %+v", b.name, s)
+				t.Errorf("%s: Status = %+v, want one fresh value", b.name, s)
 			}
 		}
 		lost := time.Now()
@@ -94,17 +95,18 @@ func TestMajorityIsLost(t *testing.T) {
 		c.Crash(1)
 		for _, b := range values {
 			<-b.value.Changed()
-			b.wants(t, "a", tiers.ErrStale)
+			b.wantValue(t, "a", tiers.ErrStale)
 			if took := time.Since(lost); took > 6*time.Second {
-				t.Errorf("%s: it said so after %v", b.name, took)
+				t.Errorf("%s: reported ErrStale after %v, want at most 6s", b.name, took)
 			}
 			var old *config.StaleError
 			if !errors.As(b.value.Err(), &old) || old.Since.After(lost.Add(time.Second)) ||
 				lost.Sub(old.Since) > 3*time.Second {
-				t.Errorf("%s: %v, when the majority was lost at %v", b.name, b.value.Err(), lost)
+				t.Errorf("%s: Err = %v, want a StaleError since about %v",
+					b.name, b.value.Err(), lost)
 			}
 			if err := b.all.Ready(); err != nil {
-				t.Errorf("%s: not ready for an age that nobody forbids: %v", b.name, err)
+				t.Errorf("%s: Ready within the maximum age = %v, want nil", b.name, err)
 			}
 		}
 		<-time.After(time.Minute)
@@ -113,29 +115,29 @@ func TestMajorityIsLost(t *testing.T) {
 			if i == 2 {
 				checkout = "safe"
 			}
-			b.wants(t, checkout, tiers.ErrStale)
+			b.wantValue(t, checkout, tiers.ErrStale)
 			if err := b.all.Ready(); errors.Is(err, tiers.ErrStale) != (i >= 2) {
-				t.Errorf("%s: Ready: %v", b.name, err)
+				t.Errorf("%s: Ready = %v, want ErrStale only with WithMaxAge", b.name, err)
 			}
 		}
 		c.Restart(0)
 		c.Restart(1)
 		<-time.After(time.Minute)
 		for _, b := range values {
-			b.wants(t, "a", nil)
+			b.wantValue(t, "a", nil)
 			if err := b.all.Ready(); err != nil {
-				t.Errorf("%s: %v", b.name, err)
+				t.Errorf("%s: Ready after recovery = %v, want nil", b.name, err)
 			}
 			b.value.Close()
 			if s := b.all.Status(); len(s) > 0 {
-				t.Errorf("a closed value is there: %+v", s)
+				t.Errorf("Status after Close = %+v, want no values", s)
 			}
 		}
 	})
 }
 
-// A member that was removed, and a route that refuses, are told as they are.
-func TestMemberIsRemovedAndRouteRefuses(t *testing.T) {
+// On a removed member, values become stale, sooner on a route with MaxStaleness.
+func TestValueBecomesStaleOnRemovedMember(t *testing.T) {
 	routes := []coord.Route{{Prefix: "/config", Tier: coord.TierReadonly},
 		{Prefix: "/config/quick", Tier: coord.TierReadonly, MaxStaleness: time.Second}}
 	onCluster(t, routes, func(t *testing.T, c *cluster) {
@@ -159,16 +161,16 @@ func TestMemberIsRemovedAndRouteRefuses(t *testing.T) {
 		}
 		<-time.After(3 * time.Second)
 		if err := quick.Err(); !errors.Is(err, tiers.ErrStale) || quick.Load() != 1 {
-			t.Errorf("a route that allows a second: %d, %v", quick.Load(), err)
+			t.Errorf("value on a route with a MaxStaleness of 1s = %d, %v, want 1 and ErrStale",
+				quick.Load(), err)
 		}
 		<-time.After(3 * time.Second)
-		removed.wants(t, "", tiers.ErrStale)
-		stays.wants(t, "new", nil)
+		removed.wantValue(t, "", tiers.ErrStale)
+		stays.wantValue(t, "new", nil)
 	})
 }
 
-// A program starts while its member has no majority: it gets its default, and the value later.
-func TestStartWithoutMajority(t *testing.T) {
+func TestBindWithoutQuorumUsesDefaultUntilRecovery(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		first := c.bindAt("before", c.Node(0))
 		if err := first.value.Set(t.Context(), features{Checkout: "a"}); err != nil {
@@ -179,28 +181,28 @@ func TestStartWithoutMajority(t *testing.T) {
 			c.Crash(i)
 		}
 		c.Restart(2)
-		begun := time.Now()
-		v, err := config.Bind(soon(t, 3*time.Second), c.Node(2), path, config.JSON,
+		start := time.Now()
+		v, err := config.Bind(withTimeout(t, 3*time.Second), c.Node(2), path, config.JSON,
 			config.WithDefault(features{Checkout: "default"}))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer v.Close()
-		if took := time.Since(begun); took > 4*time.Second {
-			t.Errorf("Bind took %v", took)
+		if took := time.Since(start); took > 4*time.Second {
+			t.Errorf("Bind took %v, want at most 4s", took)
 		}
-		want(t, v, "default", tiers.ErrStale)
+		wantValue(t, v, "default", tiers.ErrStale)
 		c.Restart(0)
 		c.Restart(1)
 		for v.Load().Checkout != "a" {
 			<-v.Changed()
 		}
-		want(t, v, "a", nil)
+		wantValue(t, v, "a", nil)
 	})
 }
 
-// Programs on members and agents add keys to one document while members die. None is lost.
-func TestUpdatesLoseNothing(t *testing.T) {
+// Clients on members and an agent add keys to one document while a member crashes and restarts.
+func TestConcurrentUpdatesSurviveMemberCrash(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		var mu sync.Mutex
 		written, unknown := make(map[string]bool), make(map[string]bool)
@@ -243,15 +245,16 @@ func TestUpdatesLoseNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer v.Close()
-		there := v.Load()
+		stored := v.Load()
 		for key := range written {
-			if !there[key] {
-				t.Errorf("%s is lost", key)
+			if !stored[key] {
+				t.Errorf("acknowledged key %s is missing", key)
 			}
 		}
-		if len(written) < 90 || len(there) > len(written)+len(unknown) {
-			t.Errorf("%d keys written, %d of unknown outcome, %d there", len(written), len(unknown),
-				len(there))
+		if len(written) < 90 || len(stored) > len(written)+len(unknown) {
+			t.Errorf("%d keys acknowledged, %d with an unknown outcome and %d stored, want at least 90 acknowledged and no others stored",
+				len(written), len(unknown),
+				len(stored))
 		}
 	})
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/strata-coord/strata/internal/document"
 )
 
-func TestFieldDefaults(t *testing.T) {
+func TestFieldDefaultsFillMissingFields(t *testing.T) {
 	type pool struct{ Min, Max int }
 	type settings struct {
 		Limit   int `json:"limit,omitempty" toml:"limit,omitempty"`
 		Pool    *pool
 		Weights map[string]int
 	}
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		for f, text := range map[config.Format]string{
 			config.JSON: `{"pool": {"min": 0}}`, config.YAML: "pool: {min: 0}", config.TOML: "pool.min = 0",
 		} {
@@ -49,7 +49,7 @@ func TestFieldDefaults(t *testing.T) {
 	})
 }
 
-func TestStringsAndDurations(t *testing.T) {
+func TestDecodePreservesStringsAndParsesDurations(t *testing.T) {
 	t.Parallel()
 	for _, s := range []string{"000415", "1.10", "+4930123456", "pa$5W0RD", "True", "2026-01-02"} {
 		for f, text := range map[config.Format]string{
@@ -61,7 +61,7 @@ func TestStringsAndDurations(t *testing.T) {
 				Wait time.Duration `env:"WAIT"`
 			}
 			if err := f.Decode([]byte(text), &got); err != nil || got.Text != s || got.Wait != 30*time.Second {
-				t.Errorf("%q: got %+v, %v", text, got, err)
+				t.Errorf("Decode(%q) = %+v, %v, want the exact string and 30s", text, got, err)
 			}
 		}
 	}
@@ -72,7 +72,7 @@ func TestDecodeErrorsCanBeRedacted(t *testing.T) {
 	for f, text := range map[config.Format]string{config.YAML: "limit: x", config.DotEnv: "LIMIT=x"} {
 		err := f.Decode([]byte(text), new(shop))
 		if _, ok := document.Redact(err); !ok || !errors.As(err, new(*config.FieldError)) {
-			t.Errorf("%s: %#v", f, err)
+			t.Errorf("%s: Decode = %#v, want a FieldError that can be redacted", f, err)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// shop is what all formats can say.
+// shop is a document that every format can represent.
 type shop struct {
 	Name    string   `json:"name" yaml:"name" toml:"name" env:"NAME"`
 	Limit   int      `json:"limit" yaml:"limit" toml:"limit" env:"LIMIT"`
@@ -43,8 +43,7 @@ func (s shop) String() string {
 
 const wantShop = "[Müller 5 0.5 [eu us] 5432]"
 
-// Documents are read as people save them.
-func TestTextAsPeopleSaveIt(t *testing.T) {
+func TestDecodeAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
 	t.Parallel()
 	encode := func(e unicode.Endianness) func(string) string {
 		return func(s string) string {
@@ -55,27 +54,27 @@ func TestTextAsPeopleSaveIt(t *testing.T) {
 			return text
 		}
 	}
-	ways := map[string]func(string) string{
-		"UTF-8":              func(s string) string { return s },
-		"with a mark":        func(s string) string { return "\ufeff" + s },
-		"CRLF":               func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
-		"UTF-16 of Windows":  encode(unicode.LittleEndian),
-		"UTF-16, big endian": encode(unicode.BigEndian),
+	encodings := map[string]func(string) string{
+		"UTF-8":                 func(s string) string { return s },
+		"with a BOM":            func(s string) string { return "\ufeff" + s },
+		"CRLF":                  func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
+		"UTF-16, little endian": encode(unicode.LittleEndian),
+		"UTF-16, big endian":    encode(unicode.BigEndian),
 	}
 	for format, text := range documents {
-		for name, way := range ways {
+		for name, encoding := range encodings {
 			var s shop
-			if err := format.Decode([]byte(way(text)), &s); err != nil || s.String() != wantShop {
-				t.Errorf("%s, %s: %v, %v", format, name, s, err)
+			if err := format.Decode([]byte(encoding(text)), &s); err != nil || s.String() != wantShop {
+				t.Errorf("%s, %s: Decode = %v, %v, want %s", format, name, s, err, wantShop)
 			}
 		}
-		for name, way := range map[string]func(string) string{
+		for name, encoding := range map[string]func(string) string{
 			"line 2: the byte 0xfc is not valid UTF-8": func(s string) string {
 				return strings.ReplaceAll(s, "ü", "\xfc")
 			},
 			"line 1: found a NUL byte": func(s string) string { return encode(unicode.LittleEndian)(s)[2:] },
 		} {
-			err := format.Decode([]byte(way(text)), new(shop))
+			err := format.Decode([]byte(encoding(text)), new(shop))
 			if err == nil || !strings.Contains(err.Error(), name) {
 				t.Errorf("%s: %v, want %q", format, err, name)
 			}
@@ -83,8 +82,7 @@ func TestTextAsPeopleSaveIt(t *testing.T) {
 	}
 }
 
-// What a document says wrong is told with its line and its key, and changes nothing.
-func TestMistakesInDocuments(t *testing.T) {
+func TestDecodeErrorsNameLineAndKey(t *testing.T) {
 	t.Parallel()
 	for format, cases := range map[config.Format][]struct{ old, new, want string }{
 		config.JSON: {
@@ -159,40 +157,40 @@ func TestStrictFindsUnknownFields(t *testing.T) {
 			"extra=1", "").Replace(documents[format])
 		var s shop
 		if err := format.Strict().Decode([]byte(clean), &s); err != nil || s.String() != wantShop {
-			t.Errorf("%s without it: %v, %v", format, s, err)
+			t.Errorf("%s: Decode without the unknown field = %v, %v, want %s", format, s, err, wantShop)
 		}
 	}
 }
 
-// What a format writes, it reads.
-func TestFormatsWriteWhatTheyRead(t *testing.T) {
+func TestFormatsRoundTripValues(t *testing.T) {
 	t.Parallel()
 	variables := map[string]string{"A": "007", "B": "a \"b\" $c #d", "C": "two\nlines", "D": "",
 		"E": "it's", "F": `back\slash`, "G": "-5"}
 	for format := range documents {
 		data, err := format.Encode(variables)
 		if err != nil {
-			t.Errorf("%s: %v", format, err)
+			t.Errorf("%s: Encode = %v, want nil", format, err)
 			continue
 		}
 		back := make(map[string]string)
 		if err := format.Decode(data, &back); err != nil || fmt.Sprint(back) != fmt.Sprint(variables) {
-			t.Errorf("%s: %v, %v\n%s", format, back, err, data)
+			t.Errorf("%s: Decode = %v, %v, want the encoded map:\n%s", format, back, err, data)
 		}
 	}
 	for _, format := range []config.Format{config.JSON, config.YAML, config.TOML} {
 		var empty map[string]int
 		data, err := format.Encode(empty)
 		if format == config.TOML {
-			continue // an empty document
+			continue // encodes to an empty document, which Decode rejects
 		}
 		if err := errors.Join(err, format.Decode(data, &empty)); err != nil || empty == nil {
-			t.Errorf("%s: an empty map is %q: %v", format, data, err)
+			t.Errorf("%s: a nil map encodes to %q and decodes with error %v, want an empty map",
+				format, data, err)
 		}
 	}
 }
 
-// An old program changes a document, and keeps what only new ones know.
+// An older application must preserve the fields that only newer versions know.
 func TestUpdateKeepsUnknownFields(t *testing.T) {
 	t.Parallel()
 	for format, want := range map[config.Format][]string{
@@ -223,7 +221,7 @@ func TestUpdateRefusesToLoseFieldsInLists(t *testing.T) {
 	type server struct {
 		Host string `json:"host"`
 	}
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `[{"host":"a","port":1}]`)
 		v, err := config.Bind[[]server](t.Context(), n.node(), path, config.JSON)
 		if err != nil {
@@ -235,12 +233,12 @@ func TestUpdateRefusesToLoseFieldsInLists(t *testing.T) {
 			return nil
 		})
 		if err == nil || !strings.Contains(err.Error(), "would lose them") {
-			t.Errorf("Update = %v", err)
+			t.Errorf("Update = %v, want an error about losing unknown fields", err)
 		}
 	})
 }
 
-func TestOverrides(t *testing.T) {
+func TestEnvAndFlagsOverrideValueWithoutBeingStored(t *testing.T) {
 	t.Setenv("SHOP_LIMIT", "3000000000")
 	t.Setenv("SHOP_DB_PORT", "1")
 	std := flag.NewFlagSet("std", flag.ContinueOnError)
@@ -260,31 +258,31 @@ func TestOverrides(t *testing.T) {
 	}
 	defer v.Close()
 	if got := v.Load().String(); got != "[none 3000000000 0 [ap sa] 2]" {
-		t.Errorf("the default is %s", got)
+		t.Errorf("default with overrides = %s, want [none 3000000000 0 [ap sa] 2]", got)
 	}
 	if err := v.Update(t.Context(), func(s *shop) error { s.Name, s.Limit = "x", 5; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if got := v.Load().String(); got != "[x 3000000000 0 [ap sa] 2]" {
-		t.Errorf("the value is %s", got)
+		t.Errorf("value with overrides = %s, want [x 3000000000 0 [ap sa] 2]", got)
 	}
 	view, err := n.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 	if err != nil || !strings.Contains(string(view.Data), "limit: 5\n") {
-		t.Errorf("written: %s, %v", view.Data, err)
+		t.Errorf("stored document = %s, %v, want limit 5", view.Data, err)
 	}
 	t.Setenv("SHOP_LIMIT", "many")
 	_, err = config.Bind(t.Context(), n.node(), path, config.YAML, config.WithEnv[shop]("SHOP_"))
 	if err == nil || !strings.Contains(err.Error(), `SHOP_LIMIT: want int, found "many"`) {
-		t.Errorf("a variable of the wrong type: %v", err)
+		t.Errorf("Bind with a variable of the wrong type = %v, want an error that names it", err)
 	}
 	if _, err := config.Bind(t.Context(), n.node(), path, config.YAML,
 		config.WithEnv[int]("SHOP_")); !errors.Is(err, tiers.ErrBadArguments) {
-		t.Errorf("an integer with variables: %v", err)
+		t.Errorf("Bind of an int with WithEnv = %v, want ErrBadArguments", err)
 	}
 }
 
-// Durations and other types of a program's own are left to the libraries.
-func TestFractionsElsewhere(t *testing.T) {
+// The check that rejects fractions applies only to integer fields, not to durations or other types.
+func TestYAMLAcceptsFractionsInNonIntegerFields(t *testing.T) {
 	t.Parallel()
 	type times struct {
 		Wait  time.Duration  `yaml:"wait"`
@@ -297,6 +295,6 @@ func TestFractionsElsewhere(t *testing.T) {
 	err := config.YAML.Decode([]byte("wait: 1.5s\nrate: 1.5\nany: 1.5\ntext: '1.10'\nrates: {a: 1.5}\n"), &got)
 	if err != nil || got.Wait != 1500*time.Millisecond || got.Rate != 1.5 || got.Any != 1.5 ||
 		got.Text != "1.10" || got.Rates["a"] != 1.5 {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Decode = %+v, %v, want every fraction preserved", got, err)
 	}
 }

@@ -2,7 +2,7 @@ package config_test
 
 import "testing"
 
-// FuzzDecode: no document ends or holds up the programs that read it.
+// FuzzDecode checks that no document makes a decoder panic or hang.
 func FuzzDecode(f *testing.F) {
 	for _, text := range documents {
 		f.Add([]byte(text))

@@ -13,21 +13,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// counting counts reads.
-type counting struct {
+// readCounter is a tier that counts reads.
+type readCounter struct {
 	tiers.Tier
 	reads atomic.Int64
 }
 
-func (c *counting) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (c *readCounter) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	c.reads.Add(1)
 	return c.Tier.Read(ctx, q)
 }
 
-// Many values of a group ask about as often as one, and all of them know when they are old.
-func TestGroupAsksOnce(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
-		tier := &counting{Tier: n}
+// The values of a group share one freshness check, and all of them still detect staleness.
+func TestGroupSharesFreshnessChecks(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
+		tier := &readCounter{Tier: n}
 		all := config.NewGroup(reader{tier})
 		const values = 50
 		var vs []*config.Value[int]
@@ -49,13 +49,15 @@ func TestGroupAsksOnce(t *testing.T) {
 			<-time.After(time.Second)
 			for _, s := range all.Status() {
 				if age := time.Since(s.AsOf); s.Err != nil || age > 1500*time.Millisecond {
-					t.Fatalf("%s is %v old: %v", s.Path, age, s.Err)
+					t.Fatalf("%s is %v old with error %v, want at most 1.5s and no error",
+						s.Path, age, s.Err)
 				}
 			}
 		}
-		// each by itself every half minute, and all together once a second
+		// Each value polls every 30 seconds, and the group polls once per second.
 		if reads := tier.reads.Load() - before; reads > 2*seconds+values*seconds/30*2 {
-			t.Errorf("%d reads in %d s for %d values", reads, seconds, values)
+			t.Errorf("%d reads in %d s for %d values, want about one per second plus one per value every 30 s",
+				reads, seconds, values)
 		}
 		if err := vs[7].Set(t.Context(), 100); err != nil {
 			t.Fatal(err)
@@ -64,7 +66,7 @@ func TestGroupAsksOnce(t *testing.T) {
 		<-time.After(7 * time.Second)
 		for i, v := range vs {
 			if err := v.Err(); !errors.Is(err, tiers.ErrStale) {
-				t.Errorf("value %d: %v", i, err)
+				t.Errorf("value %d: Err during the outage = %v, want ErrStale", i, err)
 			}
 		}
 		n.SetUnavailable(nil)
@@ -72,7 +74,8 @@ func TestGroupAsksOnce(t *testing.T) {
 		synctest.Wait()
 		for i, v := range vs {
 			if err := v.Err(); err != nil || v.Load() != i && v.Load() != 100 {
-				t.Errorf("value %d: %d, %v", i, v.Load(), err)
+				t.Errorf("value %d after recovery = %d, %v, want its last value and no error",
+					i, v.Load(), err)
 			}
 		}
 	})

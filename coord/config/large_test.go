@@ -17,7 +17,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// plain is the codec of a document that is no more than its bytes.
+// plain is a codec for raw bytes.
 type plain struct{}
 
 func (plain) Encode(v any) ([]byte, error) { return v.([]byte), nil }
@@ -26,8 +26,8 @@ func (plain) Decode(data []byte, into any) error {
 	return nil
 }
 
-// A large value is current everywhere at once, or not at all, whoever dies while it is written.
-func TestLargeValue(t *testing.T) {
+// Readers see a large value completely or not at all, even if members crash during the write.
+func TestLargeValueIsAtomicAcrossCrashes(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		next := make([]byte, 5<<20)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(next)
@@ -41,53 +41,55 @@ func TestLargeValue(t *testing.T) {
 			}
 			return v
 		}
-		member, behind := bind(c.Node(1)), bind(c.agent)
+		member, remote := bind(c.Node(1)), bind(c.agent)
 		defer member.Close()
-		defer behind.Close()
-		// while calls f in the middle of a write.
-		while := func(f func()) func(done, total int64) {
+		defer remote.Close()
+		// duringUpload returns a progress callback that calls f once, a third into the write.
+		duringUpload := func(f func()) func(done, total int64) {
 			return func(done, total int64) {
 				if done > total/3 && f != nil {
 					if got := member.Load(); len(got) != 5 {
-						t.Errorf("half a value is shown: %d bytes", len(got))
+						t.Errorf("value during the upload has %d bytes, want the previous 5",
+							len(got))
 					}
 					f()
 					f = nil
 				}
 			}
 		}
-		shown := func() {
+		expectPublished := func() {
 			t.Helper()
 			<-time.After(3 * time.Second)
-			for _, v := range []*config.Value[[]byte]{member, behind} {
+			for _, v := range []*config.Value[[]byte]{member, remote} {
 				if got := v.Load(); !bytes.Equal(got, next) || v.Err() != nil {
-					t.Errorf("%d bytes, want %d; %v", len(got), len(next), v.Err())
+					t.Errorf("Load = %d bytes, want the %d bytes written (Err: %v)",
+						len(got), len(next), v.Err())
 				}
 			}
 		}
 
-		ctx := data.WithProgress(t.Context(), while(func() { c.Crash(0) }))
-		if err := behind.Set(ctx, next); err != nil {
+		ctx := data.WithProgress(t.Context(), duringUpload(func() { c.Crash(0) }))
+		if err := remote.Set(ctx, next); err != nil {
 			t.Fatal(err)
 		}
-		shown()
+		expectPublished()
 
-		// A majority is lost, and comes back.
+		// The quorum is lost during the write, and then restored.
 		if _, err := data.Put(t.Context(), c.Node(1), path, []byte("small")); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(3 * time.Second)
 		next[1]++
-		ctx = data.WithProgress(t.Context(), while(func() {
+		ctx = data.WithProgress(t.Context(), duringUpload(func() {
 			c.Crash(2)
 			time.AfterFunc(10*time.Second, func() { c.Restart(0) })
 		}))
-		if err := behind.Set(ctx, next); err != nil {
+		if err := remote.Set(ctx, next); err != nil {
 			t.Fatal(err)
 		}
-		shown()
+		expectPublished()
 
-		err := behind.Update(t.Context(), func(doc *[]byte) error {
+		err := remote.Update(t.Context(), func(doc *[]byte) error {
 			*doc = append(*doc, "more"...)
 			return nil
 		})
@@ -95,25 +97,25 @@ func TestLargeValue(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		shown()
+		expectPublished()
 		v, err := c.agent.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 		if size, is := large.Size(path, v.Data); err != nil || !is || int(size) != len(next) {
-			t.Errorf("its znode has %d bytes, %v", len(v.Data), err)
+			t.Errorf("the znode has %d bytes, %v, want a manifest of the value", len(v.Data), err)
 		}
 		got, stat, err := data.Get(t.Context(), c.agent, path)
 		if err != nil || !bytes.Equal(got, next) || int(stat.DataLength) != len(next) {
-			t.Errorf("%d bytes, %+v, %v", len(got), stat, err)
+			t.Errorf("Get = %d bytes, %+v, %v, want the whole value", len(got), stat, err)
 		}
 		if stat, err = data.Stat(t.Context(), c.agent, path); int(stat.DataLength) != len(next) {
-			t.Errorf("%+v, %v", stat, err)
+			t.Errorf("Stat = %+v, %v, want the length of the whole value", stat, err)
 		}
 
-		// An agent that starts again has it from its disk, also without members.
+		// A restarted agent loads the value from its disk, even if it cannot reach a member.
 		again := agent.Config{Network: c.net.Host("10.0.1.2"), Dir: t.TempDir()}
 		for i := range members {
 			again.Members = append(again.Members, c.Host(i)+":7400")
 		}
-		starts := func() {
+		startAgent := func() {
 			t.Helper()
 			a, err := agent.Open(t.Context(), again)
 			if err != nil {
@@ -122,7 +124,8 @@ func TestLargeValue(t *testing.T) {
 			v := bind(a)
 			<-time.After(3 * time.Second)
 			if got := v.Load(); !bytes.Equal(got, next) {
-				t.Errorf("an agent that starts has %d bytes; %v", len(got), v.Err())
+				t.Errorf("a new agent has %d bytes, want the whole value (Err: %v)",
+					len(got), v.Err())
 			}
 			v.Close()
 			if err := a.Close(); err != nil {
@@ -135,26 +138,26 @@ func TestLargeValue(t *testing.T) {
 			}
 			return n
 		}
-		starts()
+		startAgent()
 		before := sent()
-		starts()
+		startAgent()
 		if n := sent() - before; n > int64(len(next)/10) {
-			t.Errorf("%d of %d bytes were sent again", n, len(next))
+			t.Errorf("%d of %d bytes were sent again, want at most a tenth", n, len(next))
 		}
 		c.net.Down("10.0.1.2")
-		starts()
+		startAgent()
 
-		// What is lost for longer than a while is refused, and the old value stays.
+		// If the quorum stays lost, the write fails.
 		c.Crash(0)
-		err = behind.Set(t.Context(), next[1:])
+		err = remote.Set(t.Context(), next[1:])
 		if !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("without a majority: %v", err)
+			t.Errorf("Set without a quorum = %v, want ErrUnavailable", err)
 		}
 	})
 }
 
-// The leader sends a large value to the other members alone. Relays get it from these once, also
-// when the leader is the member that they are connected to, and agents from their relay.
+// The leader sends a large value only to the other members. Each relay fetches it once from a
+// follower, even if it is connected to the leader, and agents fetch it from their relay.
 func TestLargeValueReachesManyAgents(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		// The leader serves chunks until a relay has connected to a follower. With latency, those
@@ -201,7 +204,7 @@ func TestLargeValueReachesManyAgents(t *testing.T) {
 			work.Go(func() {
 				if got, _, err := data.Get(t.Context(), a, path); err != nil ||
 					!bytes.Equal(got, value) {
-					t.Errorf("%d bytes, %v", len(got), err)
+					t.Errorf("Get = %d bytes, %v, want the whole value", len(got), err)
 				}
 			})
 		}
@@ -210,11 +213,11 @@ func TestLargeValueReachesManyAgents(t *testing.T) {
 		for i, n := range copies() {
 			n -= before[i]
 			if sum += n; i == leader && n > 0.3 {
-				t.Errorf("the leader has sent %.2f copies to relays", n)
+				t.Errorf("the leader has sent %.2f copies to relays, want at most 0.3", n)
 			}
 		}
 		if sum < 2 || sum > 2.2 {
-			t.Errorf("members have sent %.2f copies to two relays", sum)
+			t.Errorf("members have sent %.2f copies to two relays, want 2 to 2.2", sum)
 		}
 	})
 }

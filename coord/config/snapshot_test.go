@@ -30,7 +30,7 @@ func (l laggingTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 }
 
 func TestSnapshotNeverMixesTransactions(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		g := config.NewGroup(reader{laggingTier{n}})
 		a, err1 := config.Bind[int](t.Context(), g, "/a", config.JSON)
 		b, err2 := config.Bind[int](t.Context(), g, "/b", config.JSON)
@@ -70,7 +70,7 @@ func TestSnapshotNeverMixesTransactions(t *testing.T) {
 		n.SetUnavailable(nil)
 		commit("21", "invalid")
 		if _, err := g.Snapshot(t.Context()); !errors.As(err, new(*config.DecodeError)) {
-			t.Errorf("Snapshot with an invalid document: %v", err)
+			t.Errorf("Snapshot with an invalid document: %v, want a DecodeError", err)
 		}
 		commit("22", "22")
 		expect(22)

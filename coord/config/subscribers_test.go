@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-func TestOnChange(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestOnChangeReportsEachValidValue(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		v := bind(t, n)
 		defer v.Close()
 		var mu sync.Mutex
 		var seen []string
-		n.write(t, `{"checkout":`) // is no value
+		n.write(t, `{"checkout":`) // invalid, so it is not reported
 		v.OnChange(func(f features) {
 			mu.Lock()
 			seen = append(seen, f.Checkout)
@@ -35,9 +35,10 @@ func TestOnChange(t *testing.T) {
 	})
 }
 
-// One subscriber hangs. The value, the other subscribers and Close go on.
-func TestSlowSubscriberHoldsUpNobody(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+// A blocked subscriber delays neither the value nor other subscribers, and Close stops waiting for
+// it.
+func TestSlowSubscriberBlocksNoOthers(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		v := bind(t, n)
 		release := make(chan struct{})
 		var mu sync.Mutex
@@ -56,19 +57,19 @@ func TestSlowSubscriberHoldsUpNobody(t *testing.T) {
 		follow("quick", quick)
 		for _, checkout := range []string{"a", "b", "c"} {
 			n.write(t, `{"checkout":"`+checkout+`"}`)
-			want(t, v, checkout, nil)
+			wantValue(t, v, checkout, nil)
 		}
 		release <- struct{}{}
 		synctest.Wait()
-		begun := time.Now()
+		start := time.Now()
 		v.Close()
-		if took := time.Since(begun); took > 2*time.Second {
-			t.Errorf("Close took %v", took)
+		if took := time.Since(start); took > 2*time.Second {
+			t.Errorf("Close took %v, want at most 2s", took)
 		}
 		close(release)
 		v.Wait()
 		if got := fmt.Sprint(seen); got != "map[quick:[a b c] slow:[a c]]" {
-			t.Errorf("the subscribers saw %v", got)
+			t.Errorf("the subscribers saw %v, want map[quick:[a b c] slow:[a c]]", got)
 		}
 	})
 }

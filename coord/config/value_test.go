@@ -24,7 +24,7 @@ type features struct {
 	Regions  []string `json:"regions" yaml:"regions"`
 }
 
-// node is a member in memory. Inside a bubble, synctest.Wait waits until every Value has followed.
+// node is an in-memory member. In a synctest bubble, settle waits until every Value is up to date.
 type node struct {
 	*memtier.Tier
 	settle func()
@@ -36,8 +36,8 @@ type reader struct{ tier tiers.Tier }
 
 func (r reader) Tier() tiers.Tier { return r.tier }
 
-// inBubble runs f on fake time. At its end no goroutine and no watch of a Value may be left.
-func inBubble(t *testing.T, f func(t *testing.T, n node)) {
+// withNode runs f on fake time. It fails if a goroutine or a watch is leaked.
+func withNode(t *testing.T, f func(t *testing.T, n node)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -45,12 +45,12 @@ func inBubble(t *testing.T, f func(t *testing.T, n node)) {
 		defer tier.Close()
 		f(t, node{tier, synctest.Wait})
 		if _, _, watches := tier.WatchStats(); watches != 0 {
-			t.Errorf("%d watches are left", watches)
+			t.Errorf("%d watches leaked", watches)
 		}
 	})
 }
 
-// newNode is a member on real time.
+// newNode returns an in-memory member that runs on real time.
 func newNode(t *testing.T) node {
 	tier := memtier.New(memtier.Options{})
 	t.Cleanup(tier.Close)
@@ -66,7 +66,7 @@ func (n node) write(t *testing.T, data string) {
 	err := do(tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(data),
 		Version: tiers.AnyVersion})
 	if errors.Is(err, tiers.ErrNoNode) {
-		// it may be there
+		// The parent may already exist.
 		_ = do(tiers.Op{Kind: tiers.OpCreate, Path: "/config", ACL: tiers.OpenACL})
 		err = do(tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(data), ACL: tiers.OpenACL})
 	}
@@ -94,8 +94,8 @@ func bind(t *testing.T, n node, opts ...config.Option[features]) *config.Value[f
 	return v
 }
 
-// want checks the value and the error that it reports.
-func want(t *testing.T, v *config.Value[features], checkout string, is error) {
+// wantValue checks the value and the error that it reports.
+func wantValue(t *testing.T, v *config.Value[features], checkout string, is error) {
 	t.Helper()
 	if got := v.Load().Checkout; got != checkout {
 		t.Errorf("Load: checkout %q, want %q", got, checkout)
@@ -106,35 +106,35 @@ func want(t *testing.T, v *config.Value[features], checkout string, is error) {
 }
 
 func TestValueAppearsAndChanges(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		v := bind(t, n)
 		defer v.Close()
-		want(t, v, "", nil)
+		wantValue(t, v, "", nil)
 		n.write(t, `{"checkout":"old"}`)
-		want(t, v, "old", nil)
+		wantValue(t, v, "old", nil)
 		n.write(t, `{"checkout":"new","unknown":1}`)
-		want(t, v, "new", nil)
+		wantValue(t, v, "new", nil)
 		<-v.Changed()
 		select {
 		case <-v.Changed():
-			t.Error("two changes without a receive between them gave two values")
+			t.Error("Changed signaled twice, want consecutive changes coalesced")
 		default:
 		}
 	})
 }
 
 func TestDefaultUntilThereIsAValue(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		v := bind(t, n, config.WithDefault(features{Checkout: "default"}))
 		defer v.Close()
-		want(t, v, "default", nil)
+		wantValue(t, v, "default", nil)
 		n.write(t, `{"checkout":"set"}`)
-		want(t, v, "set", nil)
+		wantValue(t, v, "set", nil)
 	})
 }
 
 func TestBadValueKeepsTheLastGoodOne(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"good"}`)
 		v := bind(t, n)
 		defer v.Close()
@@ -143,22 +143,23 @@ func TestBadValueKeepsTheLastGoodOne(t *testing.T) {
 		if !errors.As(v.Err(), &bad) || bad.Path != path || bad.Version != 1 {
 			t.Errorf("Err = %#v, want a DecodeError of %s at version 1", v.Err(), path)
 		}
-		want(t, v, "good", v.Err())
-		<-v.Changed() // Err has
+		wantValue(t, v, "good", v.Err())
+		<-v.Changed() // signals the change of Err
 		n.remove(t)
-		want(t, v, "good", tiers.ErrNoNode)
+		wantValue(t, v, "good", tiers.ErrNoNode)
 		<-v.Changed()
 		n.write(t, `{"checkout":`)
 		if !errors.As(v.Err(), &bad) {
-			t.Errorf("the same bad value after a deletion: Err = %v", v.Err())
+			t.Errorf("Err for the same invalid value after a deletion = %v, want a DecodeError",
+				v.Err())
 		}
 		n.write(t, `{"checkout":"good"}`)
-		want(t, v, "good", nil)
+		wantValue(t, v, "good", nil)
 	})
 }
 
-func TestBadFirstValue(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestInvalidFirstValueRequiresDefault(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, ``)
 		_, err := config.Bind[features](t.Context(), n.node(), path, config.JSON)
 		var bad *config.DecodeError
@@ -170,42 +171,42 @@ func TestBadFirstValue(t *testing.T) {
 		if !errors.As(v.Err(), &bad) {
 			t.Errorf("Err = %v, want a DecodeError", v.Err())
 		}
-		want(t, v, "default", v.Err())
+		wantValue(t, v, "default", v.Err())
 		n.write(t, `{"checkout":"good"}`)
-		want(t, v, "good", nil)
+		wantValue(t, v, "good", nil)
 	})
 }
 
 func TestDeletionKeepsTheLastGoodValue(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"good"}`)
 		v := bind(t, n)
 		defer v.Close()
 		n.remove(t)
-		want(t, v, "good", tiers.ErrNoNode)
+		wantValue(t, v, "good", tiers.ErrNoNode)
 		n.write(t, `{"checkout":"again"}`)
-		want(t, v, "again", nil)
+		wantValue(t, v, "again", nil)
 	})
 }
 
-func TestLoadAnswersWithoutTheTier(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestLoadWorksWhileTierIsUnavailable(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"good"}`)
 		v := bind(t, n)
 		defer v.Close()
 		n.write(t, `{"checkout":"better"}`)
 		n.SetUnavailable(fmt.Errorf("%w: no majority", tiers.ErrUnavailable))
-		want(t, v, "better", nil)
+		wantValue(t, v, "better", nil)
 		if err := v.Set(t.Context(), features{}); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("Set = %v", err)
+			t.Errorf("Set = %v, want ErrUnavailable", err)
 		}
 		n.SetUnavailable(nil)
 		n.write(t, `{"checkout":"best"}`)
-		want(t, v, "best", nil)
+		wantValue(t, v, "best", nil)
 	})
 }
 
-// flaky fails reads while it is told to, and knows who watches the features.
+// flaky fails reads while err is set, and records the watcher of path.
 type flaky struct {
 	tiers.Tier
 	mu      sync.Mutex
@@ -236,8 +237,8 @@ func (f *flaky) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return f.Tier.Read(ctx, q)
 }
 
-func TestFailedReadIsReportedAndTriedAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestFailedReadIsReportedAndRetried(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"good"}`)
 		f := &flaky{Tier: n}
 		v, err := config.Bind[features](t.Context(), reader{f}, path, config.JSON)
@@ -247,29 +248,29 @@ func TestFailedReadIsReportedAndTriedAgain(t *testing.T) {
 		defer v.Close()
 		f.fail(&tiers.StaleError{Path: path})
 		n.write(t, `{"checkout":"new"}`)
-		want(t, v, "good", tiers.ErrStale)
+		wantValue(t, v, "good", tiers.ErrStale)
 		<-v.Changed()
-		<-time.After(time.Minute) // fake: tried again many times
+		<-time.After(time.Minute) // long enough for many retries
 		select {
 		case <-v.Changed():
-			t.Error("the same problem was announced again")
+			t.Error("Changed signaled again for the same error")
 		default:
 		}
 		f.fail(nil)
-		<-v.Changed() // on fake time, after the pause
-		want(t, v, "new", nil)
+		<-v.Changed() // after the retry backoff
+		wantValue(t, v, "new", nil)
 	})
 }
 
 func TestBindWaitsForTheFirstRead(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"good"}`)
 		f := &flaky{Tier: n, err: tiers.ErrUnavailable}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := config.Bind[features](ctx, reader{f}, path, config.JSON); !errors.Is(err,
 			tiers.ErrUnavailable) {
-			t.Errorf("Bind without the tier = %v", err)
+			t.Errorf("Bind while the tier is unavailable = %v, want ErrUnavailable", err)
 		}
 		if n.HasWatch(f.watcher, path, tiers.ScopePersistent) {
 			t.Error("a failed Bind left its watch")
@@ -281,15 +282,15 @@ func TestBindWaitsForTheFirstRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !n.HasWatch(f.watcher, path, tiers.ScopePersistent) {
-			t.Error("a bound value does not watch")
+			t.Error("a bound value has no watch")
 		}
 		defer v.Close()
-		want(t, v, "good", nil)
+		wantValue(t, v, "good", nil)
 	})
 }
 
-func TestClose(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestCloseStopsUpdatesAndKeepsValue(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"good"}`)
 		v := bind(t, n)
 		v.Close()
@@ -298,12 +299,12 @@ func TestClose(t *testing.T) {
 			t.Error("Changed is still open")
 		}
 		n.write(t, `{"checkout":"new"}`)
-		want(t, v, "good", nil)
+		wantValue(t, v, "good", nil)
 	})
 }
 
-func TestYAML(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestYAMLValueLoadsAndReportsErrors(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, "checkout: new\nregions:\n- eu\n- us\n")
 		v, err := config.Bind[features](t.Context(), n.node(), path, config.YAML)
 		if err != nil {
@@ -311,37 +312,37 @@ func TestYAML(t *testing.T) {
 		}
 		defer v.Close()
 		if got := v.Load(); got.Checkout != "new" || len(got.Regions) != 2 {
-			t.Errorf("Load = %+v", got)
+			t.Errorf("Load = %+v, want checkout new and two regions", got)
 		}
 		if err := v.Set(t.Context(), features{Checkout: "newer", Limit: 3}); err != nil {
 			t.Fatal(err)
 		}
-		want(t, v, "newer", nil)
+		wantValue(t, v, "newer", nil)
 		n.write(t, "checkout: [")
 		var bad *config.DecodeError
 		if !errors.As(v.Err(), &bad) || strings.Contains(v.Err().Error(), "\n") {
 			t.Errorf("Err = %q, want a DecodeError in one line", v.Err())
 		}
-		want(t, v, "newer", v.Err())
+		wantValue(t, v, "newer", v.Err())
 	})
 }
 
-func TestBadArguments(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestBindRejectsRelativePathAndUnknownFormat(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		if _, err := config.Bind[int](t.Context(), n.node(),
 			"features", config.JSON); !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("a relative path: %v", err)
+			t.Errorf("Bind with a relative path = %v, want ErrBadArguments", err)
 		}
 		n.write(t, "1")
 		if _, err := config.Bind[int](t.Context(), n.node(), path,
 			config.Format("ini")); err == nil {
-			t.Error("an unknown format was taken")
+			t.Error("Bind with an unknown format succeeded, want an error")
 		}
 	})
 }
 
-func TestLoadWhileItChanges(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestConcurrentLoadNeverRegresses(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		v, err := config.Bind[int](t.Context(), n.node(), path, config.JSON)
 		if err != nil {
 			t.Fatal(err)
@@ -358,7 +359,7 @@ func TestLoadWhileItChanges(t *testing.T) {
 					default:
 					}
 					if now := v.Load(); now < last {
-						t.Errorf("went back from %d to %d", last, now)
+						t.Errorf("Load regressed from %d to %d", last, now)
 					} else {
 						last = now
 					}
@@ -375,40 +376,38 @@ func TestLoadWhileItChanges(t *testing.T) {
 	})
 }
 
-func soon(t *testing.T, d time.Duration) context.Context {
+func withTimeout(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// A problem is announced when it comes, and when it goes.
-func TestOldValueIsAnEvent(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestChangedSignalsStalenessAndRecovery(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"good"}`)
 		v := bind(t, n)
 		defer v.Close()
 		<-time.After(time.Minute)
 		select {
 		case <-v.Changed():
-			t.Error("a value at rest has changed")
+			t.Error("Changed signaled without a change")
 		default:
 		}
 		n.SetUnavailable(fmt.Errorf("%w: no majority", tiers.ErrUnavailable))
-		begun := time.Now()
+		start := time.Now()
 		<-v.Changed()
-		want(t, v, "good", tiers.ErrUnavailable)
-		if took := time.Since(begun); took < 3*time.Second || took > 5*time.Second {
-			t.Errorf("it was called old after %v", took)
+		wantValue(t, v, "good", tiers.ErrUnavailable)
+		if took := time.Since(start); took < 3*time.Second || took > 5*time.Second {
+			t.Errorf("staleness was reported after %v, want 3s to 5s", took)
 		}
 		n.SetUnavailable(nil)
 		<-v.Changed()
-		want(t, v, "good", nil)
+		wantValue(t, v, "good", nil)
 	})
 }
 
-// What an access control list protects is read and written by those whom it names.
-func TestIdentity(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestWithIdentityCreatesPrivateValue(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		me := config.WithIdentity[features](config.Digest("shop", "secret"))
 		v := bind(t, n, me)
 		defer v.Close()
@@ -417,11 +416,11 @@ func TestIdentity(t *testing.T) {
 		}
 		_, err := config.Bind[features](t.Context(), n.node(), path, config.JSON)
 		if !errors.Is(err, tiers.ErrNoAuth) {
-			t.Errorf("anybody reads it: %v", err)
+			t.Errorf("anonymous Bind = %v, want ErrNoAuth", err)
 		}
 		again := bind(t, n, me)
 		defer again.Close()
-		want(t, again, "mine", nil)
+		wantValue(t, again, "mine", nil)
 		if err := again.Update(t.Context(), func(f *features) error {
 			f.Checkout = "ours"
 			return nil
@@ -429,34 +428,33 @@ func TestIdentity(t *testing.T) {
 			t.Error(err)
 		}
 		synctest.Wait()
-		want(t, v, "ours", nil)
+		wantValue(t, v, "ours", nil)
 	})
 }
 
-func TestMaxAgeThatCannotBeKept(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestBindRejectsTooShortMaxAge(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		_, err := config.Bind(t.Context(), n.node(), path, config.JSON,
 			config.WithMaxAge[features](time.Second, nil))
 		if !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("Bind = %v", err)
+			t.Errorf("Bind = %v, want ErrBadArguments", err)
 		}
 	})
 }
 
-// Load is a read of memory: it makes no garbage.
 func TestLoadAllocatesNothing(t *testing.T) {
 	n := newNode(t)
 	n.write(t, `{"checkout":"good","regions":["eu"]}`)
 	v := bind(t, n)
 	defer v.Close()
 	if allocs := testing.AllocsPerRun(100, func() { loaded = v.Load() }); allocs != 0 {
-		t.Errorf("%v allocations", allocs)
+		t.Errorf("Load allocates %v times, want 0", allocs)
 	}
 }
 
 var loaded features
 
-// BenchmarkLoad compares Load with what it can't be faster than.
+// BenchmarkLoad compares Load with its lower bound, an atomic pointer load.
 func BenchmarkLoad(b *testing.B) {
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()

@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-func TestSetMakesThePathAndIsReadBack(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestSetCreatesZnodeAndUpdatesAllValues(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		a, b := bind(t, n), bind(t, n)
 		defer a.Close()
 		defer b.Close()
@@ -22,40 +22,40 @@ func TestSetMakesThePathAndIsReadBack(t *testing.T) {
 			if err := a.Set(t.Context(), features{Checkout: name}); err != nil {
 				t.Fatal(err)
 			}
-			want(t, a, name, nil)
+			wantValue(t, a, name, nil)
 			synctest.Wait()
-			want(t, b, name, nil)
+			wantValue(t, b, name, nil)
 			<-a.Changed()
 			<-b.Changed()
 		}
 	})
 }
 
-func TestSetRefusesWhatItsCodecCannotRead(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
-		v, err := config.Bind[int](t.Context(), n.node(), path, shouting{})
+func TestSetRejectsValueThatCodecCannotDecode(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
+		v, err := config.Bind[int](t.Context(), n.node(), path, asymmetricCodec{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer v.Close()
 		if err := v.Set(t.Context(), 7); err == nil {
-			t.Error("a value that can't be decoded was set")
+			t.Error("Set of an undecodable value succeeded, want an error")
 		}
 		if _, err := n.Read(t.Context(), tiers.Query{Path: path}); !errors.Is(err,
 			tiers.ErrNoNode) {
-			t.Errorf("the znode was written: %v", err)
+			t.Errorf("Read after the rejected Set = %v, want ErrNoNode", err)
 		}
 	})
 }
 
-// shouting is a codec that can't read what it writes.
-type shouting struct{}
+// asymmetricCodec cannot decode its own output.
+type asymmetricCodec struct{}
 
-func (shouting) Encode(v any) ([]byte, error)       { return fmt.Appendf(nil, "%v!", v), nil }
-func (shouting) Decode(data []byte, into any) error { return config.JSON.Decode(data, into) }
+func (asymmetricCodec) Encode(v any) ([]byte, error)       { return fmt.Appendf(nil, "%v!", v), nil }
+func (asymmetricCodec) Decode(data []byte, into any) error { return config.JSON.Decode(data, into) }
 
-func TestUpdate(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+func TestUpdateRetriesConflictsAndReturnsErrors(t *testing.T) {
+	withNode(t, func(t *testing.T, n node) {
 		v := bind(t, n, config.WithDefault(features{Limit: 100, Regions: []string{"eu"}}))
 		defer v.Close()
 		add := func(region string) error {
@@ -70,9 +70,9 @@ func TestUpdate(t *testing.T) {
 			}
 		}
 		if got := v.Load(); got.Limit != 100 || fmt.Sprint(got.Regions) != "[eu us ap]" {
-			t.Errorf("%+v", got)
+			t.Errorf("value = %+v, want limit 100 and regions [eu us ap]", got)
 		}
-		// Somebody else writes between its read and its write.
+		// Another client writes between Update's read and its write.
 		calls := 0
 		err := v.Update(t.Context(), func(f *features) error {
 			if calls++; calls == 1 {
@@ -82,21 +82,22 @@ func TestUpdate(t *testing.T) {
 			return nil
 		})
 		if got := v.Load(); err != nil || calls != 2 || got.Checkout != "theirs" || got.Limit != 7 {
-			t.Errorf("after %d calls: %+v, %v", calls, got, err)
+			t.Errorf("after %d calls, value = %+v, %v, want both changes after 2 calls",
+				calls, got, err)
 		}
 		no := errors.New("no")
 		if err := v.Update(t.Context(), func(*features) error { return no }); !errors.Is(err, no) {
-			t.Errorf("f's error came back as %v", err)
+			t.Errorf("Update = %v, want the function's error", err)
 		}
 		n.write(t, `{"checkout":`)
 		var bad *config.DecodeError
 		if err := add("sa"); !errors.As(err, &bad) {
-			t.Errorf("over a bad document: %v", err)
+			t.Errorf("Update of an invalid document = %v, want a DecodeError", err)
 		}
 	})
 }
 
-func TestUpdateNeedsVersions(t *testing.T) {
+func TestUpdateRequiresConditionalTier(t *testing.T) {
 	t.Parallel()
 	tier := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "eventual",
 		Ephemeral: true, MinorityWritable: true}})
@@ -108,12 +109,12 @@ func TestUpdateNeedsVersions(t *testing.T) {
 	defer v.Close()
 	err = v.Update(t.Context(), func(n *int) error { *n++; return nil })
 	if !errors.Is(err, tiers.ErrContract) {
-		t.Errorf("Update = %v", err)
+		t.Errorf("Update = %v, want ErrContract", err)
 	}
 }
 
 func TestUpdateRetriesAfterRecreation(t *testing.T) {
-	inBubble(t, func(t *testing.T, n node) {
+	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"old"}`)
 		v := bind(t, n)
 		defer v.Close()

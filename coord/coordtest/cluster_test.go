@@ -48,7 +48,7 @@ func TestPackageExample(t *testing.T) {
 	})
 }
 
-func TestRealTime(t *testing.T) {
+func TestClusterRunsOnRealTime(t *testing.T) {
 	t.Parallel()
 	c := coordtest.NewCluster(t, 3)
 	a := c.AddAgent()
@@ -57,11 +57,11 @@ func TestRealTime(t *testing.T) {
 	c.Crash(leader)
 	c.Crash(a)
 	if v, _, err := c.Node(c.Leader()).Get(t.Context(), "/x"); err != nil || string(v) != "1" {
-		t.Errorf("after a crash of the leader: %q, %v", v, err)
+		t.Errorf("Get after a crash of the leader = %q, %v, want 1", v, err)
 	}
 }
 
-func TestPartition(t *testing.T) {
+func TestPartitionIsolatesMinorityUntilHeal(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 5)
 		old := c.Leader()
@@ -80,7 +80,7 @@ func TestPartition(t *testing.T) {
 			t.Error("a connection crossed the partition")
 		}
 		if _, _, err := c.Node(old).Get(t.Context(), "/x"); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("read in the minority: %v", err)
+			t.Errorf("read in the minority: %v, want ErrUnavailable", err)
 		}
 		c.Heal()
 		c.WaitReady()
@@ -113,10 +113,10 @@ func TestCrashKeepsDataAndRestartsApplications(t *testing.T) {
 				}
 				c.WaitReady()
 				if v, _, err := c.Node(2).Get(t.Context(), "/x"); err != nil || string(v) != "1" {
-					t.Errorf("after a restart of all members: %q, %v", v, err)
+					t.Errorf("Get after a restart of all members = %q, %v, want 1", v, err)
 				}
 				if starts.Load() != 2 || stops.Load() != 1 {
-					t.Errorf("%d starts and %d stops", starts.Load(), stops.Load())
+					t.Errorf("%d starts and %d stops, want 2 and 1", starts.Load(), stops.Load())
 				}
 			})
 		})
@@ -143,10 +143,10 @@ func TestFaultsOfMembersAndAgents(t *testing.T) {
 			c.ExpireSessions(i)
 			<-held.Context().Done()
 			if err := context.Cause(held.Context()); !errors.Is(err, tiers.ErrSessionExpired) {
-				t.Errorf("node %d: cause after ExpireSessions: %v", i, err)
+				t.Errorf("node %d: cause after ExpireSessions: %v, want ErrSessionExpired", i, err)
 			}
 			if d := takeOver(); d > time.Second {
-				t.Errorf("node %d: the lock outlived ExpireSessions by %v", i, d)
+				t.Errorf("node %d: the lock outlived ExpireSessions by %v, want at most 1s", i, d)
 			}
 
 			path := fmt.Sprint("/lost", i)
@@ -154,7 +154,7 @@ func TestFaultsOfMembersAndAgents(t *testing.T) {
 			must(data.Put(ctx, n, "/other", nil))
 			if _, err := data.Put(ctx, n, path, []byte("1")); !errors.Is(err,
 				tiers.ErrUnknownOutcome) {
-				t.Errorf("node %d: Put after LoseResponse: %v", i, err)
+				t.Errorf("node %d: Put after LoseResponse: %v, want ErrUnknownOutcome", i, err)
 			}
 			if v, _, err := data.Get(ctx, n, path); err != nil || string(v) != "1" {
 				t.Errorf("node %d: the write was not applied: %q, %v", i, v, err)
@@ -164,7 +164,7 @@ func TestFaultsOfMembersAndAgents(t *testing.T) {
 			must(lock.New(n, "/locks/x").Acquire(ctx))
 			c.Crash(i)
 			if d := takeOver(); d < 5*time.Second {
-				t.Errorf("node %d: the lock was released %v after a crash", i, d)
+				t.Errorf("node %d: the lock was released %v after a crash, want at least 5s", i, d)
 			}
 			c.Restart(i)
 			c.WaitReady()
@@ -173,12 +173,12 @@ func TestFaultsOfMembersAndAgents(t *testing.T) {
 		begin := time.Now()
 		must(c.Node(0).Put(ctx, "/other", nil))
 		if d := time.Since(begin); d < 100*time.Millisecond {
-			t.Errorf("a write took %v", d)
+			t.Errorf("a write with 50ms latency took %v, want at least 100ms", d)
 		}
 	})
 }
 
-func TestConfigure(t *testing.T) {
+func TestConfigureAppliesToEachMember(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 2, coordtest.Configure(func(i int, cfg *coord.Config) {
 			cfg.Routes = []coord.Route{{Prefix: "/fast", Tier: coord.TierEventual}}
@@ -187,7 +187,7 @@ func TestConfigure(t *testing.T) {
 			}
 		}))
 		if tier := c.Node(1).Tier().Contract("/fast").Tier; tier != coord.TierEventual {
-			t.Errorf("/fast is on tier %s", tier)
+			t.Errorf("/fast is on tier %s, want eventual", tier)
 		}
 		must(c.Node(c.Leader()).Backup(t.Context(), io.Discard, false))
 	})
@@ -209,7 +209,7 @@ func (r *recorder) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-func TestMisuse(t *testing.T) {
+func TestMisuseFailsTestWithExplanation(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		r := &recorder{T: t}
 		c := coordtest.NewCluster(r, 2)
@@ -245,7 +245,7 @@ func TestMisuse(t *testing.T) {
 			work.Go(misuse)
 			work.Wait()
 			if !strings.Contains(r.fatal, want) {
-				t.Errorf("got %q, want %q", r.fatal, want)
+				t.Errorf("fatal error = %q, want it to contain %q", r.fatal, want)
 			}
 		}
 	})

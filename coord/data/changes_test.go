@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestChangesAreBounded(t *testing.T) {
+func TestChangeSetOverflowForcesRescan(t *testing.T) {
 	t.Parallel()
 	c := newChanges("/a", true)
 	notify := func(n int) {
@@ -16,21 +16,22 @@ func TestChangesAreBounded(t *testing.T) {
 		}
 	}
 	if all, _ := c.take(0); !all {
-		t.Error("it does not begin with everything")
+		t.Error("first take did not request a full scan")
 	}
 	for _, known := range []int{0, 2 * minTrackedPaths} {
 		c.take(known)
-		most := max(known, minTrackedPaths)
-		notify(most)
-		if all, paths := c.take(known); all || len(paths) != most {
-			t.Errorf("%v and %d paths after %d changes", all, len(paths), most)
+		limit := max(known, minTrackedPaths)
+		notify(limit)
+		if all, paths := c.take(known); all || len(paths) != limit {
+			t.Errorf("take = rescan %v with %d paths after %d changes, want every path and no rescan",
+				all, len(paths), limit)
 		}
-		notify(most + 1)
+		notify(limit + 1)
 		if len(c.paths) > 0 {
-			t.Errorf("%d paths are kept", len(c.paths))
+			t.Errorf("%d paths are tracked after an overflow, want 0", len(c.paths))
 		}
 		if all, _ := c.take(known); !all {
-			t.Errorf("not everything is read again after %d changes", most+1)
+			t.Errorf("take did not request a full scan after %d changes", limit+1)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -19,7 +19,7 @@ func withoutExtendedOps(t *testing.T) *tree {
 	contract.ExtendedOps = false
 	m := memtier.New(memtier.Options{Contract: contract})
 	t.Cleanup(m.Close)
-	return &tree{memory: m, shown: m, t: t}
+	return &tree{memory: m, exposed: m, t: t}
 }
 
 func mustPut(t *testing.T, tr data.Tree, path string, value []byte) tiers.Stat {
@@ -42,7 +42,7 @@ func recreate(t *testing.T, tr data.Tree, path, value string) tiers.Stat {
 }
 
 func TestZxidConditionsOnMembersAndAgents(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		for _, n := range nodes[2:] {
 			for _, path := range []string{"/app/a", "/config/a"} {
@@ -50,7 +50,7 @@ func TestZxidConditionsOnMembersAndAgents(t *testing.T) {
 				now := recreate(t, nodes[0], path, "new")
 				for _, stale := range []data.Condition{data.IfMzxid(old.Mzxid), data.IfCzxid(old.Czxid)} {
 					_, err := data.Put(ctx, n, path, nil, stale, data.IfVersion(0))
-					fails(t, err, tiers.ErrBadVersion, path)
+					wantOpError(t, err, tiers.ErrBadVersion, path)
 					_, err = new(data.Txn).Put("/other", nil).Delete(path, stale).Commit(ctx, n)
 					wantTxnError(t, err, tiers.ErrBadVersion, 1, path)
 				}
@@ -64,18 +64,18 @@ func TestZxidConditionsOnMembersAndAgents(t *testing.T) {
 				}
 				for _, value := range [][]byte{nil, make([]byte, defaultMaxTxn+1)} {
 					_, err = data.Put(ctx, n, path, value, data.IfCzxid(now.Czxid))
-					fails(t, err, tiers.ErrNoNode, path)
+					wantOpError(t, err, tiers.ErrNoNode, path)
 				}
 			}
 			stat := mustPut(t, n, "/services/a", nil)
 			_, err := data.Put(ctx, n, "/services/a", nil, data.IfMzxid(stat.Mzxid))
-			fails(t, err, tiers.ErrContract, "/services/a")
+			wantOpError(t, err, tiers.ErrContract, "/services/a")
 		}
 	})
 }
 
 func TestUpdateRetriesAfterRecreationDuringUpload(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		const path = "/config/large"
 		mustPut(t, nodes[0], path, []byte("old"))
 		interfere := sync.OnceFunc(func() { recreate(t, nodes[0], path, "new") })
@@ -97,13 +97,13 @@ func TestExtendedOpsNeverReachTierWithoutSupport(t *testing.T) {
 	tr := withoutExtendedOps(t)
 	tr.put("/t", "old")
 	// This tier acknowledges operations that it does not know.
-	careless := &interceptor{tr.memory, func(_ context.Context, txn tiers.Txn) *tiers.Pending {
+	permissive := &interceptor{tr.memory, func(_ context.Context, txn tiers.Txn) *tiers.Pending {
 		t.Errorf("the tier received %+v", txn.Ops)
 		return tiers.Completed(tiers.Receipt{Results: make([]tiers.Result, len(txn.Ops))}, nil)
 	}}
-	ctx, node := t.Context(), memNode{careless}
+	ctx, node := t.Context(), memNode{permissive}
 	_, err := data.Put(ctx, node, "/t", nil, data.IfMzxid(1))
-	fails(t, err, tiers.ErrContract, "/t")
+	wantOpError(t, err, tiers.ErrContract, "/t")
 	begin := func() *data.Txn { return new(data.Txn).Put("/a", nil) }
 	for _, txn := range []*data.Txn{
 		begin().Get("/t"), begin().Check("/t", data.IfMissing()), begin().Delete("/t", data.IfCzxid(1)),
@@ -111,7 +111,7 @@ func TestExtendedOpsNeverReachTierWithoutSupport(t *testing.T) {
 		_, err := txn.Commit(ctx, node)
 		wantTxnError(t, err, tiers.ErrContract, 1, "/t")
 	}
-	router, err := tiers.NewRouter(careless)
+	router, err := tiers.NewRouter(permissive)
 	if err != nil {
 		t.Fatal(err)
 	}

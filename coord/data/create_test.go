@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestCreateSequentialAndTTLThroughAgent(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx, agent := t.Context(), nodes[3]
 		const ttl = 20*time.Second + time.Nanosecond
 		var expiring, lasting []string
@@ -33,7 +33,7 @@ func TestCreateSequentialAndTTLThroughAgent(t *testing.T) {
 			lasting = append(lasting, first, create("/plain"))
 			expiring = append(expiring, second, create("/cache/a", data.TTL(ttl)))
 			_, _, err := data.Create(ctx, agent, route+"/plain", nil)
-			fails(t, err, tiers.ErrNodeExists, route+"/plain")
+			wantOpError(t, err, tiers.ErrNodeExists, route+"/plain")
 		}
 		wantExistence := func(paths []string, want error) {
 			t.Helper()
@@ -54,7 +54,7 @@ func TestCreateSequentialAndTTLThroughAgent(t *testing.T) {
 			t.Errorf("Create with a large value = %+v, %v", stat, err)
 		}
 		_, _, err := data.Create(ctx, agent, "/large-", large, data.Sequential())
-		fails(t, err, tiers.ErrTooLarge, "/large-")
+		wantOpError(t, err, tiers.ErrTooLarge, "/large-")
 	})
 }
 
@@ -65,7 +65,7 @@ func TestCreateRejectsInvalidArguments(t *testing.T) {
 			"/slash/": data.TTL(time.Second), "/a//": data.Sequential(), "": data.Sequential(),
 		} {
 			_, _, err := data.Create(t.Context(), tr, path, nil, option)
-			fails(t, err, tiers.ErrBadArguments, path)
+			wantOpError(t, err, tiers.ErrBadArguments, path)
 		}
 	})
 }

@@ -11,30 +11,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestValues(t *testing.T) {
-	onEach(t, func(t *testing.T, tr *tree) {
+func TestPutGetStatAndChildren(t *testing.T) {
+	onEachTier(t, func(t *testing.T, tr *tree) {
 		ctx := t.Context()
 		value := []byte("1")
 		stat, err := data.Put(ctx, tr, "/a/b/c", value)
 		if err != nil || stat.DataLength != 1 {
-			t.Fatal(stat, err)
+			t.Fatalf("Put = %+v, %v, want a length of 1", stat, err)
 		}
-		value[0] = 'x' // it is the caller's again
+		value[0] = 'x' // Put must have copied the value
 		for range 2 {
 			got, seen, err := data.Get(ctx, tr, "/a/b/c")
 			if string(got) != "1" || err != nil || seen != stat {
-				t.Fatalf("%q, %+v, %v", got, seen, err)
+				t.Fatalf("Get = %q, %+v, %v, want 1 and the stat that Put returned", got, seen, err)
 			}
 			got[0] = 'x'
 		}
 		tr.put("/a/b/c", "2")
 		tr.put("/a/b/a", "")
 		if got, err := data.Stat(ctx, tr, "/a/b/c"); err != nil || got.Version != 1 {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("Stat = %+v, %v, want version 1", got, err)
 		}
 		names, err := data.Children(ctx, tr, "/a/b")
 		if err != nil || !slices.Equal(names, []string{"a", "c"}) {
-			t.Errorf("children %v, %v", names, err)
+			t.Errorf("Children = %v, %v, want [a c]", names, err)
 		}
 		if _, err := data.Children(ctx, tr, "/"); err != nil {
 			t.Error(err)
@@ -42,32 +42,32 @@ func TestValues(t *testing.T) {
 	})
 }
 
-func TestConditions(t *testing.T) {
-	onEach(t, func(t *testing.T, tr *tree) {
+func TestPutChecksIfMissingAndIfVersion(t *testing.T) {
+	onEachTier(t, func(t *testing.T, tr *tree) {
 		ctx := t.Context()
 		stat, err := data.Put(ctx, tr, "/a/b", []byte("1"), data.IfMissing())
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, err = data.Put(ctx, tr, "/a/b", nil, data.IfMissing())
-		fails(t, err, tiers.ErrNodeExists, "/a/b")
+		wantOpError(t, err, tiers.ErrNodeExists, "/a/b")
 		next, err := data.Put(ctx, tr, "/a/b", []byte("2"), data.IfVersion(stat.Version))
 		if !tr.Contract("/a").Conditional {
-			fails(t, err, tiers.ErrContract, "/a/b")
+			wantOpError(t, err, tiers.ErrContract, "/a/b")
 			return
 		}
 		if err != nil || next.Version != stat.Version+1 {
-			t.Fatal(next, err)
+			t.Fatalf("Put with IfVersion = %+v, %v, want version %d", next, err, stat.Version+1)
 		}
 		_, err = data.Put(ctx, tr, "/a/b", nil, data.IfVersion(stat.Version))
-		fails(t, err, tiers.ErrBadVersion, "/a/b")
+		wantOpError(t, err, tiers.ErrBadVersion, "/a/b")
 		_, err = data.Put(ctx, tr, "/a/c", nil, data.IfVersion(0))
-		fails(t, err, tiers.ErrNoNode, "/a/c")
+		wantOpError(t, err, tiers.ErrNoNode, "/a/c")
 	})
 }
 
-func TestErrors(t *testing.T) {
-	onEach(t, func(t *testing.T, tr *tree) {
+func TestErrorsNameCauseAndPath(t *testing.T) {
+	onEachTier(t, func(t *testing.T, tr *tree) {
 		ctx := t.Context()
 		calls := map[string]func(path string) error{
 			"get":      func(p string) error { _, _, err := data.Get(ctx, tr, p); return err },
@@ -78,7 +78,7 @@ func TestErrors(t *testing.T) {
 		}
 		for name, call := range calls {
 			t.Log(name)
-			fails(t, call("/none"), tiers.ErrNoNode, "/none")
+			wantOpError(t, call("/none"), tiers.ErrNoNode, "/none")
 		}
 		calls["put"] = func(p string) error { _, err := data.Put(ctx, tr, p, nil); return err }
 		calls["watch"] = func(p string) error {
@@ -91,25 +91,25 @@ func TestErrors(t *testing.T) {
 		for name, call := range calls {
 			t.Log(name)
 			for _, bad := range []string{"", "a", "a/b", "/a/", "/a//b", "/a/../b"} {
-				fails(t, call(bad), tiers.ErrBadArguments, bad)
+				wantOpError(t, call(bad), tiers.ErrBadArguments, bad)
 			}
-			if name != "watch" { // which waits
+			if name != "watch" { // Watch retries instead of failing
 				tr.SetUnavailable(down)
-				fails(t, call("/a"), tiers.ErrUnavailable, "/a")
+				wantOpError(t, call("/a"), tiers.ErrUnavailable, "/a")
 				tr.SetUnavailable(nil)
 			}
 		}
 		release := tr.Hold()
 		defer release()
-		gone, cancel := context.WithCancel(ctx)
+		canceled, cancel := context.WithCancel(ctx)
 		cancel()
-		_, err := data.Put(gone, tr, "/a", nil)
-		fails(t, err, tiers.ErrUnknownOutcome, "/a")
+		_, err := data.Put(canceled, tr, "/a", nil)
+		wantOpError(t, err, tiers.ErrUnknownOutcome, "/a")
 	})
 }
 
-func TestDelete(t *testing.T) {
-	onEach(t, func(t *testing.T, tr *tree) {
+func TestDeleteRemovesSubtreesButNotMounts(t *testing.T) {
+	onEachTier(t, func(t *testing.T, tr *tree) {
 		ctx := t.Context()
 		tr.put("/keep", "")
 		for i := range 600 {
@@ -118,32 +118,32 @@ func TestDelete(t *testing.T) {
 				tr.put(fmt.Sprintf("/a/b/%d/c/d", i), "")
 			}
 		}
-		fails(t, data.Delete(ctx, tr, "/a"), tiers.ErrNotEmpty, "/a")
+		wantOpError(t, data.Delete(ctx, tr, "/a"), tiers.ErrNotEmpty, "/a")
 		tr.remove("/a/b/1")
 		tr.remove("/a/b/2", data.Recursive())
 		tr.remove("/a", data.Recursive())
 		names, err := data.Children(ctx, tr, "/")
 		if err != nil || !slices.Equal(names, []string{"keep", "mount", "zookeeper"}) {
-			t.Errorf("left are %v, %v", names, err)
+			t.Errorf("children of / = %v, %v, want [keep mount zookeeper]", names, err)
 		}
 		tr.put("/mount/a", "")
 		for _, fixed := range []string{"/", "/mount"} {
-			fails(t, data.Delete(ctx, tr, fixed, data.Recursive()), tiers.ErrBadArguments, fixed)
+			wantOpError(t, data.Delete(ctx, tr, fixed, data.Recursive()), tiers.ErrBadArguments, fixed)
 		}
 		if _, err := data.Stat(ctx, tr, "/mount/a"); err != nil {
-			t.Errorf("what is below a znode that stays: %v", err)
+			t.Errorf("Stat below the mount after the rejected Delete = %v, want nil", err)
 		}
 	})
 }
 
-// busy creates a child before each deletion of a znode that the test deletes.
-type busy struct {
+// childCreatingTier creates a child of /a before each of the first n attempts to delete /a.
+type childCreatingTier struct {
 	tiers.Tier
 	tr *tree
 	n  int
 }
 
-func (b *busy) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+func (b *childCreatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if txn.Ops[0].Path == "/a" && b.n > 0 {
 		b.n--
 		op := tiers.Op{Kind: tiers.OpCreate, Path: fmt.Sprint("/a/", b.n), ACL: tiers.OpenACL}
@@ -154,15 +154,15 @@ func (b *busy) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return b.Tier.Submit(ctx, txn)
 }
 
-func TestDeleteWhileOthersCreate(t *testing.T) {
-	onEach(t, func(t *testing.T, tr *tree) {
+func TestRecursiveDeleteRetriesConcurrentCreatesUpToLimit(t *testing.T) {
+	onEachTier(t, func(t *testing.T, tr *tree) {
 		for _, creates := range []int{5, 50} {
-			tr.shown = tr.memory
+			tr.exposed = tr.memory
 			tr.put("/a", "")
-			tr.shown = &busy{Tier: tr.shown, tr: tr, n: creates}
+			tr.exposed = &childCreatingTier{Tier: tr.exposed, tr: tr, n: creates}
 			err := data.Delete(t.Context(), tr, "/a", data.Recursive())
 			if want := creates > 10; errors.Is(err, tiers.ErrNotEmpty) != want {
-				t.Errorf("with %d creates: %v", creates, err)
+				t.Errorf("Delete with %d creates = %v, want ErrNotEmpty: %t", creates, err, want)
 			}
 		}
 	})

@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// TestParentsFirst: a reader hears of a znode after those above it, whatever event comes first.
-// After the loss of a member they may come in any order.
-func TestParentsFirst(t *testing.T) {
+// A watch reports a znode's ancestors before the znode, even if the descendant's notification
+// arrives first. After a failover, notifications can arrive in any order.
+func TestWatchReportsParentsBeforeChildren(t *testing.T) {
 	t.Parallel()
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()
@@ -21,16 +21,16 @@ func TestParentsFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var told []string
+	var reported []string
 	w := &watch{
 		tier: tier, top: "/a", deep: true, known: make(map[string]version), round: 1,
 		changes: newChanges("/a", true),
-		yield:   func(e Event, _ error) bool { told = append(told, e.Path); return true },
+		yield:   func(e Event, _ error) bool { reported = append(reported, e.Path); return true },
 	}
 	if err := w.scanPaths(t.Context(), map[string]struct{}{"/a/b/c": {}}); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(told, []string{"/a", "/a/b", "/a/b/c"}) {
-		t.Errorf("it was told of %q", told)
+	if !slices.Equal(reported, []string{"/a", "/a/b", "/a/b/c"}) {
+		t.Errorf("reported paths = %q, want /a, /a/b and /a/b/c", reported)
 	}
 }

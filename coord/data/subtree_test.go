@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -22,7 +22,7 @@ func pathsOf(s data.Subtree) (paths []string) {
 }
 
 func TestGetSubtreeOnEachRoute(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		owner := tiers.Identity{Scheme: "digest", ID: "owner:hash"}
 		for i, n := range nodes[2:] {
@@ -42,7 +42,8 @@ func TestGetSubtreeOnEachRoute(t *testing.T) {
 				s, err := data.GetSubtree(ctx, n, top)
 				if err != nil || !slices.Equal(pathsOf(s), want) || s.Hidden != 1 ||
 					(s.Zxid == 0) != (route == "/services") {
-					t.Fatalf("GetSubtree(%s) = %+v, %v; want %v and one hidden znode", top, s, err, want)
+					t.Fatalf("GetSubtree(%s) = %+v, %v; want %v and one hidden znode",
+						top, s, err, want)
 				}
 				for _, z := range s.Znodes {
 					if string(z.Value) != z.Path || int(z.Stat.DataLength) != len(z.Path) {
@@ -54,18 +55,18 @@ func TestGetSubtreeOnEachRoute(t *testing.T) {
 					t.Errorf("Get(%s) = %q, %v", top, value, err)
 				}
 				_, err = data.GetSubtree(ctx, n, top+"/private")
-				fails(t, err, tiers.ErrNoAuth, top+"/private")
+				wantOpError(t, err, tiers.ErrNoAuth, top+"/private")
 				_, err = data.GetSubtree(ctx, n, top+"/missing")
-				fails(t, err, tiers.ErrNoNode, top+"/missing")
+				wantOpError(t, err, tiers.ErrNoNode, top+"/missing")
 			}
 			_, err := data.GetSubtree(ctx, n, "/") // contains /services
-			fails(t, err, tiers.ErrContract, "/")
+			wantOpError(t, err, tiers.ErrContract, "/")
 		}
 	})
 }
 
 func TestGetSubtreeShowsOneRevisionUnderConstantWrites(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		large := bytes.Repeat([]byte("l"), defaultMaxTxn+1)
 		mustPut(t, nodes[0], "/config/t/large", large)
 		mustPut(t, nodes[0], "/config/t/a/0", nil)
@@ -93,10 +94,12 @@ func TestGetSubtreeShowsOneRevisionUnderConstantWrites(t *testing.T) {
 				}
 				child, z := s.Znodes[2], s.Znodes[4]
 				if child.Path != "/config/t/a/"+string(z.Value) || z.Stat.Mzxid > s.Zxid {
-					t.Errorf("snapshot at %v has %s and %+v", s.Zxid, child.Path, z)
+					t.Errorf("snapshot at %v has %s and %+v, want the state of one revision",
+						s.Zxid, child.Path, z)
 				}
 				if !bytes.Equal(s.Znodes[3].Value, large) {
-					t.Errorf("large value has %d bytes, want %d", len(s.Znodes[3].Value), len(large))
+					t.Errorf("large value has %d bytes, want %d",
+						len(s.Znodes[3].Value), len(large))
 				}
 			}
 		}
@@ -113,7 +116,7 @@ func TestReadsAreLimitedInSize(t *testing.T) {
 			reads.Get(fmt.Sprint("/bytes/", i))
 		}
 		_, err := data.GetSubtree(ctx, tr, "/bytes")
-		fails(t, err, tiers.ErrTooLarge, "/bytes")
+		wantOpError(t, err, tiers.ErrTooLarge, "/bytes")
 		_, err = reads.Do(ctx, tr)
 		wantTxnError(t, err, tiers.ErrTooLarge, count-1, fmt.Sprint("/bytes/", count-1))
 
@@ -129,7 +132,7 @@ func TestReadsAreLimitedInSize(t *testing.T) {
 		}
 		tr.put("/znodes/0/extra", "")
 		_, err = data.GetSubtree(ctx, tr, "/znodes")
-		fails(t, err, tiers.ErrTooLarge, "/znodes")
+		wantOpError(t, err, tiers.ErrTooLarge, "/znodes")
 	})
 }
 
@@ -145,6 +148,6 @@ func TestGetSubtreeFailsIfTierIgnoresQuery(t *testing.T) {
 	onStrong(t, func(t *testing.T, tr *tree) {
 		tr.put("/t/a", "")
 		_, err := data.GetSubtree(t.Context(), memNode{statOnlyTier{tr.memory}}, "/t")
-		fails(t, err, tiers.ErrContract, "/t")
+		wantOpError(t, err, tiers.ErrContract, "/t")
 	})
 }

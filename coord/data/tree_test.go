@@ -16,18 +16,19 @@ import (
 
 type memory = memtier.Tier
 
-// tree is a tree in memory.
+// tree is an in-memory data.Tree.
 type tree struct {
 	*memory
-	shown tiers.Tier // what its users get: memory, or a tier around it
-	t     *testing.T
+	exposed tiers.Tier // the result of Tier: memory, or a wrapper around it
+	t       *testing.T
 }
 
-func (t *tree) Tier() tiers.Tier { return t.shown }
+func (t *tree) Tier() tiers.Tier { return t.exposed }
 
-// onEach runs f on fake time, over a tier that offers everything and over one without versions and
-// txns of several ops, as the eventual tier is. At its end no goroutine and no watch may be left.
-func onEach(t *testing.T, f func(t *testing.T, tr *tree)) {
+// onEachTier runs f on fake time, once with a full-featured tier, and once with a tier that lacks
+// versions and multi-operation transactions, like the eventual tier. It fails if a goroutine or a
+// watch is leaked.
+func onEachTier(t *testing.T, f func(t *testing.T, tr *tree)) {
 	t.Helper()
 	t.Parallel()
 	small := tiers.Contract{Tier: "eventual", Ephemeral: true, MinorityWritable: true}
@@ -37,10 +38,10 @@ func onEach(t *testing.T, f func(t *testing.T, tr *tree)) {
 			synctest.Test(t, func(t *testing.T) {
 				m := memtier.New(memtier.Options{Contract: c, Mounts: []string{"/mount"}})
 				defer m.Close()
-				f(t, &tree{memory: m, shown: m, t: t})
+				f(t, &tree{memory: m, exposed: m, t: t})
 				synctest.Wait()
 				if _, _, watches := m.WatchStats(); watches != 0 {
-					t.Errorf("%d watches are left", watches)
+					t.Errorf("%d watches leaked", watches)
 				}
 			})
 		})
@@ -61,25 +62,25 @@ func (t *tree) remove(path string, opts ...data.Option) {
 	}
 }
 
-// fails checks an error: what it is, and that it names the path.
-func fails(t *testing.T, err, want error, path string) {
+// wantOpError checks that err matches want and is an OpError for path.
+func wantOpError(t *testing.T, err, want error, path string) {
 	t.Helper()
 	var op *tiers.OpError
 	if !errors.Is(err, want) || !errors.As(err, &op) || op.Path != path {
-		t.Errorf("%v, want %v of %s", err, want, path)
+		t.Errorf("error = %v, want %v for path %s", err, want, path)
 	}
 }
 
-// reader takes the events of a Watch one by one, as slowly as a test wants.
+// reader consumes the events of a Watch at the pace of the test.
 type reader struct {
 	t      *testing.T
 	next   chan struct{}
 	events chan string
 	stop   context.CancelFunc
-	values map[string]string // what the events say that there is
+	values map[string]string // the tree as reconstructed from the events
 }
 
-// read starts a Watch. It gives an event for each call of take.
+// read starts a Watch, which blocks on each event until the test receives it.
 func (t *tree) read(path string, opts ...data.Option) *reader {
 	ctx, stop := context.WithCancel(t.t.Context())
 	r := &reader{t: t.t, next: make(chan struct{}), events: make(chan string), stop: stop,
@@ -109,7 +110,7 @@ func (t *tree) read(path string, opts ...data.Option) *reader {
 	return r
 }
 
-// take returns all events that come now.
+// take returns all events that arrive without advancing time.
 func (r *reader) take() (events []string) {
 	for {
 		synctest.Wait()
@@ -122,30 +123,30 @@ func (r *reader) take() (events []string) {
 	}
 }
 
-func (r *reader) wants(events ...string) {
+func (r *reader) wantEvents(events ...string) {
 	r.t.Helper()
 	if got := r.take(); !slices.Equal(got, events) {
 		r.t.Errorf("events:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(events, "\n"))
 	}
 }
 
-// close leaves the loop.
+// close stops the Watch and waits for it to return.
 func (r *reader) close() {
 	r.stop()
 	for range r.events {
 	}
 }
 
-// shows checks what all events together say.
-func (r *reader) shows(want map[string]string) {
+// wantState checks the tree that the events so far describe.
+func (r *reader) wantState(want map[string]string) {
 	r.t.Helper()
 	if !maps.Equal(r.values, want) {
-		r.t.Errorf("the events say %v, the tree has %v", r.values, want)
+		r.t.Errorf("state from the events = %v, want %v", r.values, want)
 	}
 }
 
-// below is all that is at path and below it, read one by one.
-func (t *tree) below(path string) map[string]string {
+// subtree returns the values at and below path, using one read per znode.
+func (t *tree) subtree(path string) map[string]string {
 	t.t.Helper()
 	value, _, err := data.Get(t.t.Context(), t, path)
 	if errors.Is(err, tiers.ErrNoNode) {
@@ -157,7 +158,7 @@ func (t *tree) below(path string) map[string]string {
 		t.t.Fatal(err)
 	}
 	for _, name := range names {
-		maps.Copy(all, t.below(strings.TrimSuffix(path, "/")+"/"+name))
+		maps.Copy(all, t.subtree(strings.TrimSuffix(path, "/")+"/"+name))
 	}
 	return all
 }

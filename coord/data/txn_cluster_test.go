@@ -10,44 +10,24 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
 
 const defaultMaxTxn = 4 << 20
 
-// onCluster runs f on fake time with three members, followed by an agent.
-func onCluster(t *testing.T, f func(t *testing.T, nodes []*coord.Node)) {
+// onCluster runs f on fake time. The first three nodes are members, and the fourth is an agent.
+func onCluster(t *testing.T, f func(t *testing.T, nodes []strata.Client)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		defer func() { <-time.After(time.Minute) }() // memberlist's last probe ends by its timeout
-		network := simnet.New(1)
-		network.SetDelay(time.Millisecond, 3*time.Millisecond)
-		join := []string{"127.0.0.1:7400", "127.0.0.2:7400", "127.0.0.3:7400"}
-		var nodes []*coord.Node
-		for i := range 4 {
-			config := coord.Config{Role: coord.Agent, Join: join}
-			if i < len(join) {
-				config = coord.Config{Name: fmt.Sprint("m", i), Dir: t.TempDir(), Bind: join[i],
-					Join: join, BootstrapExpect: len(join)}
-			}
-			config.Network = network.Host(fmt.Sprint("127.0.0.", i+1))
-			n, err := coord.Open(t.Context(), config)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer n.Close()
-			nodes = append(nodes, n)
-		}
-		for _, n := range nodes {
-			if err := n.Ready(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		f(t, nodes)
+		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
+		c.SetLatency(time.Millisecond, 3*time.Millisecond)
+		agent := c.Agent(c.AddAgent())
+		c.WaitReady()
+		f(t, []strata.Client{c.Node(0), c.Node(1), c.Node(2), agent})
 	})
 }
 
@@ -57,7 +37,7 @@ type pausedHolder struct{ *lock.Held }
 func (pausedHolder) Context() context.Context { return context.Background() }
 
 func TestTxnOnMembersAndAgents(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		for i, n := range nodes {
 			held, err := lock.New(n, "/locks/txn").Acquire(ctx)
@@ -71,7 +51,8 @@ func TestTxnOnMembersAndAgents(t *testing.T) {
 				t.Fatal(err)
 			}
 			if own, err := n.Session(ctx); err != nil || stats[1].EphemeralOwner != own.ID() {
-				t.Errorf("ephemeral: %+v, %v", stats[1], err)
+				t.Errorf("stat of the ephemeral = %+v, %v, want the caller's session as its owner",
+					stats[1], err)
 			}
 			if err := held.Release(ctx); err != nil {
 				t.Fatal(err)
@@ -99,7 +80,7 @@ func TestTxnOnMembersAndAgents(t *testing.T) {
 }
 
 func TestUpdateOnMembersAndAgents(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		const path, rounds = "/config/deep/count", 5
 		var all sync.WaitGroup
@@ -130,7 +111,7 @@ func TestUpdateOnMembersAndAgents(t *testing.T) {
 			}
 			_, err = data.Update(ctx, n, "/services/a", appendX)
 			if !errors.Is(err, tiers.ErrContract) {
-				t.Errorf("eventual route: %v", err)
+				t.Errorf("Update on an eventual route = %v, want ErrContract", err)
 			}
 		}
 	})

@@ -17,7 +17,7 @@ func onStrong(t *testing.T, f func(t *testing.T, tr *tree)) {
 	t.Helper()
 	t.Parallel()
 	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
-		f(t, &tree{memory: c.Tier, shown: c.Tier, t: t})
+		f(t, &tree{memory: c.Tier, exposed: c.Tier, t: t})
 	})
 }
 
@@ -33,7 +33,7 @@ func (i *interceptor) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 
 func wantTxnError(t *testing.T, err, want error, index int, path string) {
 	t.Helper()
-	fails(t, err, want, path)
+	wantOpError(t, err, want, path)
 	if failed := (*data.TxnError)(nil); !errors.As(err, &failed) || failed.Index != index {
 		t.Errorf("%v, want a failure of operation %d", err, index)
 	}
@@ -41,7 +41,7 @@ func wantTxnError(t *testing.T, err, want error, index int, path string) {
 
 func wantValues(t *testing.T, tr *tree, path string, want map[string]string) {
 	t.Helper()
-	if got := tr.below(path); !maps.Equal(got, want) {
+	if got := tr.subtree(path); !maps.Equal(got, want) {
 		t.Errorf("the tree has %v, want %v", got, want)
 	}
 }
@@ -57,11 +57,11 @@ func TestTxnCreatesAndUpdatesAtomically(t *testing.T) {
 		before := tr.Zxid()
 		stats, err := txn.Commit(t.Context(), tr)
 		if err != nil || tr.Zxid() != before+1 {
-			t.Fatalf("%v after %d commits", err, tr.Zxid()-before)
+			t.Fatalf("Commit = %v after %d transactions, want nil after 1", err, tr.Zxid()-before)
 		}
 		if len(stats) != 6 || stats[0].Version != 1 || stats[1].DataLength != 1 ||
 			stats[3].Version != 1 || stats[4] != (tiers.Stat{}) {
-			t.Errorf("stats: %+v", stats)
+			t.Errorf("stats = %+v, want one per operation that reflects its write", stats)
 		}
 		wantValues(t, tr, "/t", map[string]string{"/t": "", "/t/old": "1", "/t/a": "", "/t/a/b": "",
 			"/t/a/b/c": "1", "/t/a/d": "2", "/t/gone": "", "/t/gone/child": "1"})
@@ -72,7 +72,7 @@ func TestTxnCreatesAndUpdatesAtomically(t *testing.T) {
 			}
 		}
 		if stats, err := new(data.Txn).Commit(t.Context(), tr); stats != nil || err != nil {
-			t.Errorf("empty transaction: %v, %v", stats, err)
+			t.Errorf("Commit of an empty transaction = %v, %v, want nil, nil", stats, err)
 		}
 	})
 }
@@ -127,7 +127,7 @@ func TestTxnReplansAfterConcurrentCreate(t *testing.T) {
 		_, err := new(data.Txn).Put("/t/a", []byte("1")).Put("/t/b", []byte("2")).
 			Commit(t.Context(), memNode{racing})
 		if err != nil || submits != 3 {
-			t.Errorf("%v after %d attempts", err, submits)
+			t.Errorf("Commit = %v after %d attempts, want nil after 3", err, submits)
 		}
 		wantValues(t, tr, "/t", map[string]string{"/t": "", "/t/a": "1", "/t/b": "2"})
 	})
@@ -161,10 +161,10 @@ func TestUnknownOutcomeIsNotRetried(t *testing.T) {
 		lossy := memNode{&interceptor{tr.memory, submit}}
 		_, err := new(data.Txn).Put("/t", []byte("a")).Commit(t.Context(), lossy)
 		if !errors.Is(err, tiers.ErrUnknownOutcome) || strings.Contains(err.Error(), "operation") {
-			t.Errorf("Commit: %v", err)
+			t.Errorf("Commit = %v, want ErrUnknownOutcome without a failed operation", err)
 		}
 		_, err = data.Update(t.Context(), lossy, "/t", appendX)
-		fails(t, err, tiers.ErrUnknownOutcome, "/t")
+		wantOpError(t, err, tiers.ErrUnknownOutcome, "/t")
 		if submits != 2 {
 			t.Errorf("%d transactions, want 2", submits)
 		}

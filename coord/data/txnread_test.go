@@ -10,14 +10,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestTxnReadsOnMembersAndAgents(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		large := bytes.Repeat([]byte("l"), defaultMaxTxn+1)
 		mustPut(t, nodes[0], "/config/large", large)
@@ -33,7 +33,8 @@ func TestTxnReadsOnMembersAndAgents(t *testing.T) {
 			}
 			if string(got[0].Value) != "old" || got[1].Path != path || string(got[2].Value) != "new" ||
 				got[2].Stat != got[1].Stat || got[3].Exists() || got[5].Path != path+"/q/0000000000" {
-				t.Errorf("results = %+v", got[:6])
+				t.Errorf("results = %+v, want the old value, the write, the new value, no child and the first sequential path",
+					got[:6])
 			}
 			if !bytes.Equal(got[6].Value, large) || int(got[6].Stat.DataLength) != len(large) {
 				t.Errorf("large value has %d bytes, want %d", len(got[6].Value), len(large))
@@ -49,12 +50,12 @@ func TestTxnReadsOnMembersAndAgents(t *testing.T) {
 }
 
 func TestTxnReadIsAtomicWithWrite(t *testing.T) {
-	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		// Each client swaps in its own values, so every value must be read exactly once.
 		const rounds = 10
 		mustPut(t, nodes[0], "/config/slot", []byte("-1"))
 		seen := make([]int, rounds*len(nodes)+1)
-		swap := func(n *coord.Node, id int) {
+		swap := func(n strata.Client, id int) {
 			got, err := new(data.Txn).Get("/config/slot").
 				Put("/config/slot", []byte(strconv.Itoa(id))).Do(t.Context(), n)
 			if err != nil {
@@ -100,7 +101,7 @@ func TestTxnRoundTripsDoNotDependOnSize(t *testing.T) {
 				}
 				// Each of three round trips has at most eight hops, including those to the quorum.
 				if took := time.Since(start); took > 3*8*latency {
-					t.Errorf("commit below %s through %T took %v", route, client, took)
+					t.Errorf("commit below %s through %T took %v, want at most %v", route, client, took, 3*8*latency)
 				}
 			}
 		}

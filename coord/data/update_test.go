@@ -33,7 +33,8 @@ func TestUpdateRetriesAfterInterference(t *testing.T) {
 				calls := 0
 				modify := func(v []byte, exists bool) ([]byte, error) {
 					if exists != (v != nil) {
-						t.Errorf("value %q, exists %v", v, exists)
+						t.Errorf("Update passed value %q with exists = %v, want nil only for a missing znode",
+							v, exists)
 					}
 					if calls++; calls == 1 {
 						c.interfere(tr)
@@ -42,7 +43,7 @@ func TestUpdateRetriesAfterInterference(t *testing.T) {
 				}
 				_, err := data.Update(t.Context(), tr, "/t", modify)
 				if err != nil || calls != 2 {
-					t.Errorf("%v after %d calls", err, calls)
+					t.Errorf("Update = %v after %d calls, want nil after 2", err, calls)
 				}
 				wantValues(t, tr, "/t", map[string]string{"/t": c.want})
 			})
@@ -76,19 +77,19 @@ func TestUpdateWithoutZxidChecksReportsRecreation(t *testing.T) {
 	tr := withoutExtendedOps(t)
 	tr.put("/t", "old")
 	stat, err := data.Update(t.Context(), recreateBeforeWrite(tr), "/t", appendX)
-	fails(t, err, data.ErrRecreated, "/t")
+	wantOpError(t, err, data.ErrRecreated, "/t")
 	if stat.Version != 1 {
-		t.Errorf("stat: %+v", stat)
+		t.Errorf("stat = %+v, want version 1", stat)
 	}
 }
 
-func TestUpdateStops(t *testing.T) {
+func TestUpdateStopsOnFunctionErrorOrDeadline(t *testing.T) {
 	onStrong(t, func(t *testing.T, tr *tree) {
 		// An error from the function is final, even if it looks like a conflict.
 		_, err := data.Update(t.Context(), tr, "/t", func([]byte, bool) ([]byte, error) {
 			return nil, tiers.ErrBadVersion
 		})
-		fails(t, err, tiers.ErrBadVersion, "/t")
+		wantOpError(t, err, tiers.ErrBadVersion, "/t")
 		wantValues(t, tr, "/t", nil)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -99,9 +100,10 @@ func TestUpdateStops(t *testing.T) {
 			tr.put("/t", "other")
 			return nil, nil
 		})
-		fails(t, err, context.DeadlineExceeded, "/t")
+		wantOpError(t, err, context.DeadlineExceeded, "/t")
 		if calls > 200 || errors.Is(err, tiers.ErrUnknownOutcome) {
-			t.Errorf("%v after %d calls", err, calls)
+			t.Errorf("Update = %v after %d calls, want a known outcome and at most 200 calls",
+				err, calls)
 		}
 	})
 }

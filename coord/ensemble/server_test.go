@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestParse(t *testing.T) {
+func TestParseAcceptsOnlyValidServerLines(t *testing.T) {
 	one := Peer{"a.b", "1", "65535"}
 	for text, want := range map[string]Server{
 		"server.1=a.b:1:65535":             {ID: 1, Peers: []Peer{one}},
@@ -19,10 +19,11 @@ func TestParse(t *testing.T) {
 	} {
 		got, err := Parse(text)
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
+			t.Errorf("Parse(%s) = %+v, %v; want %+v", text, got, err, want)
 		}
 		if again, err := Parse(got.String()); err != nil || !reflect.DeepEqual(again, got) {
-			t.Errorf("%s, written as %s: %+v, %v", text, got, again, err)
+			t.Errorf("%s formats as %s, which parses as %+v, %v; want the same server",
+				text, got, again, err)
 		}
 	}
 	for _, text := range []string{
@@ -35,24 +36,24 @@ func TestParse(t *testing.T) {
 		"server.1=a:1:1;1;2",
 	} {
 		if got, err := Parse(text); err == nil {
-			t.Errorf("%q is %+v", text, got)
+			t.Errorf("Parse(%q) = %+v, want an error", text, got)
 		}
 	}
 }
 
-func TestParseList(t *testing.T) {
+func TestParseListSkipsCommentsAndRejectsDuplicates(t *testing.T) {
 	ss, err := ParseList("server.10=a:1:1;5,\n# a comment\r\nserver.2=b:1:1:observer\n\nversion=1f")
 	if err != nil || Format(ss) != "server.2=b:1:1:observer\nserver.10=a:1:1:participant;5" {
-		t.Errorf("%q, %v", Format(ss), err)
+		t.Errorf("ParseList = %q, %v, want servers 2 and 10", Format(ss), err)
 	}
 	for _, text := range []string{"server.1=a:1:1,server.1=b:1:1", "server.1=a:1:1,weight.1=2"} {
 		if ss, err := ParseList(text); err == nil {
-			t.Errorf("%q is %v", text, ss)
+			t.Errorf("ParseList(%q) = %v, want an error", text, ss)
 		}
 	}
 }
 
-// Whatever is accepted is written as it was understood, and can stand in the configuration.
+// FuzzParseList checks that every accepted list is unchanged by formatting and parsing it again.
 func FuzzParseList(f *testing.F) {
 	for _, text := range []string{
 		"server.1=a:1:2:participant;h:3\nserver.2=[::1]:1:2:observer\nversion=a",
@@ -68,16 +69,17 @@ func FuzzParseList(f *testing.F) {
 		written := Format(ss) // sorts
 		again, err := ParseList(written)
 		if err != nil || !reflect.DeepEqual(again, ss) {
-			t.Errorf("%q is %+v; written as %q it is %+v, %v", text, ss, written, again, err)
+			t.Errorf("ParseList(%q) = %+v, which formats as %q and parses as %+v, %v; want the same list",
+				text, ss, written, again, err)
 		}
 	})
 }
 
-func TestElectionPort(t *testing.T) {
+func TestElectionPortIsAdjacentToPeerPort(t *testing.T) {
 	for port, want := range map[string]string{"1": "2", "7400": "7401", "65534": "65535",
 		"65535": "65534"} {
 		if got := ElectionPort(port); got != want {
-			t.Errorf("for %s it is %s, not %s", port, got, want)
+			t.Errorf("ElectionPort(%s) = %s, want %s", port, got, want)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// tree is a program's view of a cluster.
+// tree adapts an in-memory tier to the interface that the package requires.
 type tree struct{ m *memtier.Tier }
 
 func (t tree) Tier() tiers.Tier { return t.m }
@@ -27,31 +27,31 @@ func names(all []limits.Limit) (s []string) {
 	return s
 }
 
-// TestLimits: what is set is followed, replaced, and removed, also by its end.
-func TestLimits(t *testing.T) {
+// Follow and List reflect each limit that is set, replaced, removed or expired.
+func TestFollowAndListTrackLimitChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memtier.New(memtier.Options{})
 		defer m.Close()
 		c, ctx, g := tree{m}, t.Context(), gate.New()
 		following, stop := context.WithCancel(ctx)
-		over := make(chan error)
+		done := make(chan error)
 		var changes []string
 		go func() {
-			over <- limits.Follow(following, c, g, func(all []limits.Limit) {
+			done <- limits.Follow(following, c, g, func(all []limits.Limit) {
 				changes = append(changes, fmt.Sprint(names(all)))
 			})
 		}()
-		want := func(what string) {
+		want := func(expected string) {
 			t.Helper()
 			synctest.Wait()
-			var here []limits.Limit
+			var enforced []limits.Limit
 			for _, x := range g.Counts(time.Now()) {
-				here = append(here, x.Limit)
+				enforced = append(enforced, x.Limit)
 			}
 			all, err := limits.List(ctx, c)
-			if err != nil || fmt.Sprint(names(all)) != what || fmt.Sprint(names(here)) != what {
-				t.Errorf("limits %q, %v, and followed %q: want %q", names(all), err, names(here),
-					what)
+			if err != nil || fmt.Sprint(names(all)) != expected || fmt.Sprint(names(enforced)) != expected {
+				t.Errorf("List = %q, %v and the gate has %q, want %q", names(all), err, names(enforced),
+					expected)
 			}
 		}
 		do := func(err error) {
@@ -70,19 +70,20 @@ func TestLimits(t *testing.T) {
 		do(limits.Remove(ctx, c, limits.Limit{Path: "/a b%/c", Client: "::ffff:10.0.0.7"}))
 		want("[]")
 		if err := limits.Remove(ctx, c, limits.Limit{Tag: "y"}); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("a limit that there is not is removed: %v", err)
+			t.Errorf("Remove of a missing limit = %v, want ErrNoNode", err)
 		}
 		for _, bad := range []limits.Limit{{Rate: 1}, {Tag: "x"},
 			{Tag: "x", Rate: 1, Until: time.Now()}} {
 			if err := limits.Set(ctx, c, bad); !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("%+v is set: %v", bad, err)
+				t.Errorf("Set(%+v) = %v, want ErrBadArguments", bad, err)
 			}
 		}
 
-		// Others see the limits, and can't change them; a later release may have other ones.
+		// Ordinary clients cannot write limits directly. Records that are invalid, or have fields
+		// of a later release, are ignored.
 		at := tiers.OwnPath + "/limits"
 		if _, err := data.Put(ctx, c, at+"/mine", nil); !errors.Is(err, tiers.ErrNoAuth) {
-			t.Errorf("somebody has set a limit: %v", err)
+			t.Errorf("direct write of a limit = %v, want ErrNoAuth", err)
 		}
 		for name, text := range map[string]string{"new": `{"tag":"x","rate":1,"zone":"a"}`, "bad": "x"} {
 			_, err := tiers.Do(ctx, m, tiers.Txn{Caller: []tiers.Identity{{Scheme: "super"}},
@@ -96,13 +97,13 @@ func TestLimits(t *testing.T) {
 		}
 		if err := limits.Set(ctx, c, limits.Limit{Tag: "x", Rate: 1}); !errors.Is(err,
 			limits.ErrTooMany) {
-			t.Errorf("one limit more is set: %v", err)
+			t.Errorf("Set above the maximum number of limits = %v, want ErrTooMany", err)
 		}
 		do(limits.Set(ctx, c, limits.Limit{Tag: "7", Rate: 2}))
 		stop()
-		do(<-over)
+		do(<-done)
 		if len(changes) < 4 {
-			t.Errorf("changes %q", changes)
+			t.Errorf("Follow reported %q, want at least 4 changes", changes)
 		}
 	})
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// TestLines: what a program sends without waiting for answers comes in its order, and no faster
-// than a limit allows; until somebody may wait for what stands behind.
-func TestLines(t *testing.T) {
+// Pipelined writes are applied in order, at the limit's rate. A request that must not wait, such as
+// a lock release or a read, flushes the writes queued before it.
+func TestWriteQueuesThrottleInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tree, g := memtier.New(memtier.Options{}), new(Gate)
 		defer tree.Close()
@@ -22,81 +22,84 @@ func TestLines(t *testing.T) {
 		if err := g.Set([]Limit{{Client: "10.0.0.7", Op: "create", Rate: 5}}); err != nil {
 			t.Fatal(err)
 		}
-		begun := time.Now()
-		since := func() time.Duration { return time.Since(begun).Round(time.Second) }
-		made := 0
+		start := time.Now()
+		since := func() time.Duration { return time.Since(start).Round(time.Second) }
+		created := 0
 		create := func(n int) (all []*tiers.Pending) {
 			for range n {
 				all = append(all, p.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{{
-					Kind: tiers.OpCreate, Path: fmt.Sprint("/", made), ACL: tiers.OpenACL}}}))
-				made++
+					Kind: tiers.OpCreate, Path: fmt.Sprint("/", created), ACL: tiers.OpenACL}}}))
+				created++
 			}
 			return all
 		}
-		// inOrder waits for all, and tells whether each comes behind the one before.
+		// inOrder waits for the transactions, and checks that their zxids increase.
 		inOrder := func(all []*tiers.Pending) {
 			t.Helper()
 			last := tiers.Zxid(0)
 			for i, x := range all {
 				r, err := x.Wait(t.Context())
 				if err != nil || r.Zxid <= last {
-					t.Errorf("%d: %v behind %v, %v", i, r.Zxid, last, err)
+					t.Errorf("transaction %d has zxid %v after %v with error %v, want a higher zxid and no error",
+						i, r.Zxid, last, err)
 				}
 				last = r.Zxid
 			}
 		}
 		inOrder(create(51))
 		if since() != 10*time.Second {
-			t.Errorf("51 at 5 a second took %v", since())
+			t.Errorf("51 writes at 5 per second took %v, want 10s", since())
 		}
 
-		begun = time.Now()
+		start = time.Now()
 		sent := create(20)
 		sent = append(sent, p.Submit(t.Context(), tiers.Txn{Waited: true, Ops: []tiers.Op{{
-			Kind: tiers.OpDelete, Path: fmt.Sprint("/", made-1), Version: -1}}}))
+			Kind: tiers.OpDelete, Path: fmt.Sprint("/", created-1), Version: -1}}}))
 		if inOrder(sent); since() > 0 {
-			t.Errorf("a release has waited for %v", since())
+			t.Errorf("an awaited transaction was delayed by %v, want 0s", since())
 		}
 		sent = create(20)
-		view, err := p.Follow(t.Context(), tiers.Query{Path: fmt.Sprint("/", made-1)}, nil).
+		view, err := p.Follow(t.Context(), tiers.Query{Path: fmt.Sprint("/", created-1)}, nil).
 			Wait(t.Context())
 		if err != nil || view.View.Stat.Czxid == 0 || since() > 0 {
-			t.Errorf("a read has overtaken a write: %+v, %v, after %v", view, err, since())
+			t.Errorf("read after queued writes = %+v, %v after %v, want the last write without a delay",
+				view, err, since())
 		}
 		inOrder(sent)
 
-		// There are bounds, and what is beyond them was not done.
+		// The queue is bounded, and rejects the writes that do not fit.
 		sent = create(maxQueued + 10)
 		refusals := 0
 		for _, x := range sent {
 			if _, err, done := x.Result(); done && err != nil {
-				var no *tiers.LimitedError
-				if refusals++; !errors.As(err, &no) || no.Limit == "" || no.After == 0 {
-					t.Error(err)
+				var limited *tiers.LimitedError
+				if refusals++; !errors.As(err, &limited) || limited.Limit == "" || limited.After == 0 {
+					t.Errorf("rejected write = %v, want a LimitedError with a limit and a delay", err)
 				}
 			}
 		}
 		if refusals != 10 {
-			t.Errorf("%d were refused", refusals)
+			t.Errorf("%d writes were rejected, want 10", refusals)
 		}
-		// The program has gone, and sends it again elsewhere.
+		// The client disconnects, and may resend its writes to another member.
 		p.Drop(0)
 		for _, x := range sent {
 			if _, err := x.Wait(t.Context()); err == nil {
-				t.Error("it was done although the program has gone")
+				t.Error("a queued write was applied after Drop, want an error")
 			}
 		}
 		if p.queues.any.Load() || p.queues.txns != 0 || p.queues.bytes != 0 {
-			t.Errorf("%d txns of %d bytes are left", p.queues.txns, p.queues.bytes)
+			t.Errorf("%d transactions of %d bytes remain queued, want none",
+				p.queues.txns, p.queues.bytes)
 		}
 
-		// Nobody waits for longer than five seconds for each, whatever the limit.
+		// No write waits more than five seconds at the head of the queue, however low the rate.
 		if err := g.Set([]Limit{{Client: "10.0.0.7", Rate: 0.001}}); err != nil {
 			t.Fatal(err)
 		}
-		begun = time.Now()
+		start = time.Now()
 		if inOrder(create(4)); since() != 15*time.Second {
-			t.Errorf("4 took %v", since())
+			t.Errorf("4 writes took %v, want 15s", since())
 		}
 	})
 }

@@ -15,22 +15,22 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// lossyMember joins one whose tier refuses and loses answers.
+// lossyMember returns a member whose requests and responses are randomly dropped.
 func (c *cluster) lossyMember(seed, i uint64) *member {
-	return c.member(func(below tiers.Tier) tiers.Tier {
-		return &lossy{Tier: below,
-			dice: rand.New(rand.NewPCG(seed, i))}
+	return c.member(func(inner tiers.Tier) tiers.Tier {
+		return &lossy{Tier: inner,
+			rng: rand.New(rand.NewPCG(seed, i))}
 	})
 }
 
-func TestBarrier(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestBarrierBlocksUntilRemoved(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
 		barrier := lock.NewBarrier(a, path)
 		if err := barrier.Wait(t.Context()); err != nil {
-			t.Errorf("Wait without a barrier = %v", err)
+			t.Errorf("Wait without a barrier = %v, want nil", err)
 		}
 		for range 2 {
 			if err := barrier.Create(t.Context()); err != nil {
@@ -40,15 +40,15 @@ func TestBarrier(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		if err := lock.NewBarrier(b, path).Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Wait at a barrier = %v", err)
+			t.Errorf("Wait while the barrier exists = %v, want DeadlineExceeded", err)
 		}
 		done := make(chan error, 1)
 		go func() { done <- lock.NewBarrier(b, path).Wait(t.Context()) }()
-		b.Leave() // who waits needs no session
+		b.Leave() // Wait does not need a session
 		synctest.Wait()
 		select {
 		case err := <-done:
-			t.Errorf("Wait without its session = %v", err)
+			t.Errorf("Wait returned %v when its session closed, want it to keep blocking", err)
 		default:
 		}
 		for range 2 {
@@ -57,21 +57,23 @@ func TestBarrier(t *testing.T) {
 			}
 		}
 		if err := <-done; err != nil {
-			t.Errorf("Wait = %v", err)
+			t.Errorf("Wait = %v, want nil", err)
 		}
 	})
 }
 
-func TestBarrierRefusals(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestBarrierRejectsInvalidPathAndReadonlyTier(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
-		elsewhere, end := readonly()
+		readonlyNode, end := readonlyMember()
 		defer end()
-		for what, want := range map[*lock.Barrier]error{lock.NewBarrier(m,
-			"x"): tiers.ErrBadArguments, lock.NewBarrier(elsewhere, path): tiers.ErrContract} {
-			for name, f := range map[string]func(context.Context) error{"Create": what.Create,
-				"Remove": what.Remove, "Wait": what.Wait} {
+		for barrier, want := range map[*lock.Barrier]error{
+			lock.NewBarrier(m, "x"):             tiers.ErrBadArguments,
+			lock.NewBarrier(readonlyNode, path): tiers.ErrContract,
+		} {
+			for name, f := range map[string]func(context.Context) error{"Create": barrier.Create,
+				"Remove": barrier.Remove, "Wait": barrier.Wait} {
 				if err := f(t.Context()); !errors.Is(err, want) {
 					t.Errorf("%s = %v, want %v", name, err, want)
 				}
@@ -80,13 +82,12 @@ func TestBarrierRefusals(t *testing.T) {
 	})
 }
 
-// TestBarrierOverLossyTiers: nobody passes while the barrier is up, everybody does when it is
-// removed, and a Remove whose answer was lost takes away no barrier that was put up after it
-// returned.
+// No waiter passes while the barrier exists, and all pass once it is removed. A Remove whose
+// response was lost must not delete a barrier that was created after it returned.
 func TestBarrierOverLossyTiers(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				owner := c.lossyMember(seed, 0)
 				defer owner.Leave()
 				for range 5 {
@@ -101,7 +102,8 @@ func TestBarrierOverLossyTiers(t *testing.T) {
 						wg.Go(func() {
 							err := lock.NewBarrier(m, path).Wait(t.Context())
 							if err != nil || !removing.Load() {
-								t.Errorf("passed: %v; the barrier is being removed: %v", err,
+								t.Errorf("Wait = %v with removal started = %v, want nil and true",
+									err,
 									removing.Load())
 							}
 						})

@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
-// threeNodes is a cluster of three in this process, with durable logs.
+// threeNodes starts three members in this process, on real time and with durable logs.
 func threeNodes(b *testing.B) (nodes []*coord.Node) {
 	network := simnet.New(2)
 	join := []string{ip(0) + ":7400", ip(1) + ":7400", ip(2) + ":7400"}
@@ -38,8 +38,8 @@ func threeNodes(b *testing.B) (nodes []*coord.Node) {
 	return nodes
 }
 
-// BenchmarkMutex is an acquire and a release of a lock: alone, and by many contenders spread over
-// the members.
+// BenchmarkMutex measures an Acquire and Release cycle, with one contender and with many contenders
+// spread over the members.
 func BenchmarkMutex(b *testing.B) {
 	for _, clients := range []int{1, 16} {
 		b.Run(fmt.Sprint(clients), func(b *testing.B) {

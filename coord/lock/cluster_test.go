@@ -23,8 +23,8 @@ type cluster struct {
 	t *testing.T
 }
 
-// inBubble runs f in parallel on fake time, and checks for leaked goroutines and watches.
-func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
+// withCluster runs f in parallel on fake time, and checks for leaked goroutines and watches.
+func withCluster(t *testing.T, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
 	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
@@ -35,7 +35,7 @@ func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
 // member is a lock.Node.
 type member struct {
 	*clustertest.Node
-	renewals *renewals // nil unless the member was created by timed
+	renewals *renewals // nil unless the member was created by partitionableMember
 }
 
 // member returns a new member. If wrap is not nil, it wraps the member's tier.
@@ -47,20 +47,20 @@ func (c *cluster) member(wrap func(tiers.Tier) tiers.Tier) *member {
 	return m
 }
 
-// timed returns a member that tracks its session's lease and can be partitioned.
-func (c *cluster) timed() *member {
+// partitionableMember returns a member that tracks its session's lease and can be partitioned.
+func (c *cluster) partitionableMember() *member {
 	m := c.member(nil)
 	m.renewals = &renewals{Sessions: c.Sessions}
 	m.Table = m.renewals
 	return m
 }
 
-// renewals is a session table that tells of one session how long it is safe.
+// renewals is a session table that tracks the lease of one session and can drop its renewals.
 type renewals struct {
 	*memtier.Sessions
-	mu   sync.Mutex
-	off  bool      // renewals are lost. Guarded by mu
-	last time.Time // guarded by mu
+	mu          sync.Mutex
+	partitioned bool      // renewals are dropped; guarded by mu
+	last        time.Time // guarded by mu
 }
 
 func (r *renewals) Open(
@@ -75,7 +75,7 @@ func (r *renewals) Open(
 func (r *renewals) Touch(id tiers.SessionID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.off {
+	if !r.partitioned {
 		r.last = time.Now()
 		r.Sessions.Touch(id)
 	}
@@ -87,14 +87,14 @@ func (r *renewals) SafeUntil(tiers.SessionID) time.Time {
 	return r.last.Add(clustertest.SessionTimeout)
 }
 
-// cut loses the renewals from now on, or no longer.
-func (r *renewals) cut(off bool) {
+// setPartitioned starts or stops dropping renewals.
+func (r *renewals) setPartitioned(partitioned bool) {
 	r.mu.Lock()
-	r.off = off
+	r.partitioned = partitioned
 	r.mu.Unlock()
 }
 
-// contenders are the children of the lock, in the order of the queue.
+// contenders returns the children of the lock in queue order.
 func (c *cluster) contenders() []string {
 	c.t.Helper()
 	view, err := c.Read(c.t.Context(), tiers.Query{Path: path, Want: tiers.WantChildren})
@@ -105,8 +105,8 @@ func (c *cluster) contenders() []string {
 		func(a, b string) int { return strings.Compare(a[len(a)-10:], b[len(b)-10:]) })
 }
 
-// waitFor waits until the queue is n long.
-func (c *cluster) waitFor(n int) {
+// expectContenders waits until all goroutines are blocked, and checks the length of the queue.
+func (c *cluster) expectContenders(n int) {
 	c.t.Helper()
 	synctest.Wait()
 	if got := c.contenders(); len(got) != n {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestParse(t *testing.T) {
+func TestParseRecognizesExclusiveContenders(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]int64{
 		"6ba7b8109dad41d180b400c04fd430c8__lock__0000000007":      7,
@@ -13,7 +13,7 @@ func TestParse(t *testing.T) {
 		"_c_6ba7b8109dad41d180b400c04fd430c8-lock-2147483647":     2147483647, // go-zookeeper
 		"lock-0000000000": 0,
 		"_c_6ba7b810-9dad-41d1-80b4-00c04fd430c8-latch-0000000005": 5, // Curator's LeaderLatch
-		// kazoo's reader is none of a mutex
+		// Readers are not contenders for a mutex.
 		"6ba7b8109dad41d180b400c04fd430c8__rlock__0000000007":        -1,
 		"_c_6ba7b810-9dad-41d1-80b4-00c04fd430c8-__READ__0000000001": -1,
 		"6ba7b8109dad41d180b400c04fd430c8__lock__":                   -1,
@@ -31,9 +31,9 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestBefore(t *testing.T) {
+func TestMutexPredecessorFollowsSequenceNumbers(t *testing.T) {
 	t.Parallel()
-	// Sorted by name, as a tier lists them: not the order of the queue.
+	// A tier sorts children by name, which differs from the queue order.
 	children := []string{
 		"_c_1-lock-0000000009", "_c_2-lock-0000000002", "a__lock__0000000010",
 		"b__lock__0000000004", "lock-0000000001", "note",
@@ -46,21 +46,21 @@ func TestBefore(t *testing.T) {
 		"a__lock__0000000010":  "_c_1-lock-0000000009",
 	} {
 		if got, found := mutexPredecessor(children, name); got != want || !found {
-			t.Errorf("before(%s) = %s, %v, want %s", name, got, found, want)
+			t.Errorf("mutexPredecessor(%s) = %s, %v, want %s", name, got, found, want)
 		}
 	}
 	if _, found := mutexPredecessor(children, "c__lock__0000000011"); found {
-		t.Error("a contender that is not there was found")
+		t.Error("mutexPredecessor found a contender that is not in the queue")
 	}
-	any := anyOf(isExclusive)
-	if any([]string{"note", "__lock__", "a__rlock__0000000003"}) || !any(children) {
-		t.Error("anyOf is wrong")
+	hasExclusive := anyOf(isExclusive)
+	if hasExclusive([]string{"note", "__lock__", "a__rlock__0000000003"}) || !hasExclusive(children) {
+		t.Error("anyOf(isExclusive) must be true only for the list with exclusive contenders")
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestContenderNamesMatchKazooAndCurator(t *testing.T) {
 	t.Parallel()
-	// The patterns by which the other clients find contenders, and their own creates.
+	// Other clients use these patterns to recognize contenders, including their own.
 	for want, name := range map[string]string{
 		`^[0-9a-f]{32}__lock__(-?\d{10})$`:                            new(options).mutexName(newID()) + "0000000001",
 		`^_c_[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}-lock-\d{10}$`:  (&options{curator: true}).mutexName(newID()) + "0000000001",
@@ -71,11 +71,11 @@ func TestNames(t *testing.T) {
 		}
 	}
 	if a, b := newID(), newID(); a == b {
-		t.Error("two ids are equal")
+		t.Error("newID returned the same ID twice")
 	}
 }
 
-func TestWhomReadersAndWritersWaitFor(t *testing.T) {
+func TestReadersAndWritersFindTheirPredecessors(t *testing.T) {
 	t.Parallel()
 	children := []string{
 		"a__lock__0000000003", "b__rlock__0000000004", "_c_1-__READ__0000000005",
@@ -96,7 +96,7 @@ func TestWhomReadersAndWritersWaitFor(t *testing.T) {
 	} {
 		k, _ := parse(name)
 		if k != want.k {
-			t.Errorf("%s is %v, want %v", name, k, want.k)
+			t.Errorf("kind of %s = %v, want %v", name, k, want.k)
 		}
 		waitsFor := isAny
 		if k == reader {
@@ -116,11 +116,13 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name string) {
 		k, n := parse(name)
 		if k == none && n != 0 || n < 0 || n > 9999999999 {
-			t.Errorf("parse(%q) = %v, %d", name, k, n)
+			t.Errorf("parse(%q) = %v, %d, want a sequence number of up to ten digits, or 0 for a non-contender",
+				name, k, n)
 		}
 		if ahead, _ := nearestPredecessor([]string{name},
 			"x__lock__5000000000", isAny); (ahead != "") != (k != none && n < 5000000000) {
-			t.Errorf("%q is ahead: %q", name, ahead)
+			t.Errorf("predecessor among [%q] = %q, want one only for a lower sequence number",
+				name, ahead)
 		}
 	})
 }

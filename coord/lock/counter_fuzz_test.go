@@ -15,17 +15,18 @@ func FuzzDecodeCount(f *testing.F) {
 		n, err := decodeCount(data, curator)
 		if err != nil {
 			if n != 0 || !errors.Is(err, ErrNoCounter) {
-				t.Errorf("%q: %d, %v", data, n, err)
+				t.Errorf("decodeCount(%q) = %d, %v, want 0 and ErrNoCounter", data, n, err)
 			}
 			return
 		}
 		c := &Counter{queue{options: options{curator: curator}}}
 		again, err := c.encode(n)
 		if err != nil {
-			t.Fatalf("%q is %d, which can't be written: %v", data, n, err)
+			t.Fatalf("decodeCount(%q) = %d, but encoding that value failed: %v", data, n, err)
 		}
 		if m, err := decodeCount(again, curator); m != n || err != nil {
-			t.Errorf("%q is %d, written as %q, and read as %d, %v", data, n, again, m, err)
+			t.Errorf("%q decodes to %d, which encodes to %q and decodes to %d, %v; want the same value",
+				data, n, again, m, err)
 		}
 	})
 }

@@ -31,13 +31,13 @@ func (c *cluster) setData(path, data string) {
 		Version: tiers.AnyVersion})
 }
 
-func TestCounter(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCounterAddsAndRejectsInvalidValues(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		n := lock.NewCounter(m, path)
 		if got, err := n.Get(t.Context()); got != 0 || err != nil {
-			t.Errorf("Get of what is not there = %d, %v", got, err)
+			t.Errorf("Get of a missing counter = %d, %v, want 0", got, err)
 		}
 		sum := int64(0)
 		for _, delta := range []int64{5, -7, 0, 1 << 40} {
@@ -49,53 +49,54 @@ func TestCounter(t *testing.T) {
 				t.Errorf("Get = %d, %v; want %d", got, err, sum)
 			}
 			if got := c.data(path); got != fmt.Sprint(sum) {
-				t.Errorf("in the tree: %q", got)
+				t.Errorf("stored data = %q, want %d", got, sum)
 			}
 		}
 		if _, err := n.Add(t.Context(), math.MaxInt64); !errors.Is(err, lock.ErrOverflow) {
-			t.Errorf("Add beyond 64 bits = %v", err)
+			t.Errorf("Add beyond 64 bits = %v, want ErrOverflow", err)
 		}
 		c.setData(path, "1.5")
 		if _, err := n.Add(t.Context(), 1); !errors.Is(err, lock.ErrNoCounter) {
-			t.Errorf("Add to what is no integer = %v", err)
+			t.Errorf("Add to a non-integer = %v, want ErrNoCounter", err)
 		}
 		if _, err := n.Get(t.Context()); !errors.Is(err, lock.ErrNoCounter) {
-			t.Errorf("Get of what is no integer = %v", err)
+			t.Errorf("Get of a non-integer = %v, want ErrNoCounter", err)
 		}
-		c.waitFor(0)
-		elsewhere, end := readonly()
+		c.expectContenders(0)
+		readonlyNode, end := readonlyMember()
 		defer end()
-		if _, err := lock.NewCounter(elsewhere, path).Add(t.Context(), 1); !errors.Is(err,
+		if _, err := lock.NewCounter(readonlyNode, path).Add(t.Context(), 1); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Add on a readonly route = %v", err)
+			t.Errorf("Add on a readonly route = %v, want ErrContract", err)
 		}
 	})
 }
 
-func TestCounterOfCurator(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCounterUsesCuratorEncoding(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		n := lock.NewCounter(m, path, lock.CuratorNames())
 		if got, err := n.Add(t.Context(), -2); got != -2 || err != nil ||
 			c.data(path) != "\xff\xff\xff\xfe" {
-			t.Errorf("Add = %d, %v: %q", got, err, c.data(path))
+			t.Errorf("Add = %d, %v with stored data %q, want -2 as a big-endian int32",
+				got, err, c.data(path))
 		}
 		if got, err := n.Get(t.Context()); got != -2 || err != nil {
-			t.Errorf("Get = %d, %v", got, err)
+			t.Errorf("Get = %d, %v, want -2", got, err)
 		}
 		if _, err := n.Add(t.Context(), math.MinInt32); !errors.Is(err, lock.ErrOverflow) {
-			t.Errorf("Add beyond 32 bits = %v", err)
+			t.Errorf("Add beyond 32 bits = %v, want ErrOverflow", err)
 		}
 		c.setData(path, "12345")
 		if _, err := n.Get(t.Context()); !errors.Is(err, lock.ErrNoCounter) {
-			t.Errorf("Get of 5 bytes = %v", err)
+			t.Errorf("Get of 5 bytes = %v, want ErrNoCounter", err)
 		}
 	})
 }
 
-func TestCounterIsWatched(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCounterWatchYieldsEachValue(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m, other := c.member(nil), c.member(nil)
 		defer m.Leave()
 		defer other.Leave()
@@ -121,23 +122,22 @@ func TestCounterIsWatched(t *testing.T) {
 		cancel()
 		<-done
 		if fmt.Sprint(seen) != "[0 2 4 6]" {
-			t.Errorf("watched %v", seen)
+			t.Errorf("Watch yielded %v, want [0 2 4 6]", seen)
 		}
 		c.setData(path, "x")
 		for _, err := range lock.NewCounter(m, path).Watch(t.Context()) {
 			if !errors.Is(err, lock.ErrNoCounter) {
-				t.Errorf("watched what is no counter: %v", err)
+				t.Errorf("Watch of a non-integer = %v, want ErrNoCounter", err)
 			}
 		}
 	})
 }
 
-// TestAddThatIsNotAnswered: neither counted twice nor lost, also when others write the same number
-// meanwhile.
-func TestAddThatIsNotAnswered(t *testing.T) {
+// The delta is applied exactly once, even if another client concurrently writes the same value.
+func TestAddWithUnknownOutcomeAppliesOnce(t *testing.T) {
 	for _, applies := range []bool{true, false} {
 		t.Run(fmt.Sprintf("applies=%v", applies), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				other := c.member(nil)
 				defer other.Leave()
 				for range 2 {
@@ -145,35 +145,36 @@ func TestAddThatIsNotAnswered(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				deaf := &deaf{applies: applies, then: func() {
-					// As a client without markers would: from 2 to 3 when ours is lost, and on to 4
-					// when it is not.
+				tier := &lostAddTier{applies: applies, then: func() {
+					// Increment the counter as a client that creates no marker znodes would: from 2
+					// to 3 if the first Add was dropped, and from 3 to 4 if it was applied.
 					c.setData(path, map[bool]string{true: "4", false: "3"}[applies])
 				}}
-				m := c.member(func(below tiers.Tier) tiers.Tier { deaf.Tier = below; return deaf })
+				m := c.member(func(inner tiers.Tier) tiers.Tier { tier.Tier = inner; return tier })
 				defer m.Leave()
 				if _, err := lock.NewCounter(m, path).Add(t.Context(), 1); err != nil {
 					t.Fatal(err)
 				}
 				if got := c.data(path); got != "4" {
-					t.Errorf("2, two added: %s", got)
+					t.Errorf("counter after two increments from 2 = %s, want 4", got)
 				}
-				c.waitFor(0)
+				c.expectContenders(0)
 			})
 		})
 	}
 }
 
-// deaf hears no answer to the first Add.
-type deaf struct {
+// lostAddTier reports an unknown outcome for the first Add, after calling then. The Add takes
+// effect only if applies is true.
+type lostAddTier struct {
 	tiers.Tier
-	applies bool
-	then    func()
-	asked   atomic.Bool
+	applies     bool
+	then        func()
+	intercepted atomic.Bool
 }
 
-func (d *deaf) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	if txn.Ops[0].Kind != tiers.OpSetData || d.asked.Swap(true) {
+func (d *lostAddTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if txn.Ops[0].Kind != tiers.OpSetData || d.intercepted.Swap(true) {
 		return d.Tier.Submit(ctx, txn)
 	}
 	if d.applies {
@@ -198,12 +199,12 @@ func (b *beforeSetTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendin
 }
 
 func TestAddDoesNotOverwriteRecreatedCounter(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		reset := sync.OnceFunc(func() {
 			c.do(0, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})
 			c.do(0, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte("100"), ACL: tiers.OpenACL})
 		})
-		m := c.member(func(below tiers.Tier) tiers.Tier { return &beforeSetTier{below, reset} })
+		m := c.member(func(inner tiers.Tier) tiers.Tier { return &beforeSetTier{inner, reset} })
 		defer m.Leave()
 		if sum, err := lock.NewCounter(m, path).Add(t.Context(), 1); sum != 101 || err != nil {
 			t.Errorf("Add = %d, %v; want 101", sum, err)
@@ -211,78 +212,77 @@ func TestAddDoesNotOverwriteRecreatedCounter(t *testing.T) {
 	})
 }
 
-// TestAddWhoseSessionEndsUnanswered: that is said, and it is not tried again.
-func TestAddWhoseSessionEndsUnanswered(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+// Add must not retry, because it can no longer determine whether the first attempt was applied.
+func TestAddReportsUnknownOutcomeIfSessionExpires(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		var m *member
-		deaf := &deaf{applies: true, then: func() {
+		tier := &lostAddTier{applies: true, then: func() {
 			c.do(m.LastSession().ID(),
 				tiers.Op{Kind: tiers.OpCloseSession})
 		}}
-		m = c.member(func(below tiers.Tier) tiers.Tier { deaf.Tier = below; return deaf })
+		m = c.member(func(inner tiers.Tier) tiers.Tier { tier.Tier = inner; return tier })
 		defer m.Leave()
 		_, err := lock.NewCounter(m, path).Add(t.Context(), 1)
 		var unknown *tiers.UnknownOutcomeError
 		if !errors.As(err, &unknown) || unknown.Write.Number != 3 ||
 			!errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("Add = %v", err)
+			t.Errorf("Add = %v, want an unknown outcome of write 3 and ErrSessionExpired", err)
 		}
 		if got := c.data(path); got != "1" {
-			t.Errorf("counted %s", got)
+			t.Errorf("counter = %s, want 1", got)
 		}
 	})
 }
 
-// TestCounterInStorms: over tiers that lose answers, with members that are cut off for longer than
-// their sessions last, and callers who give up: the counter is the sum of the acknowledged adds,
-// and of some of those that were said to be of unknown outcome.
-func TestCounterInStorms(t *testing.T) {
+// Responses are lost, sessions expire and callers time out. The counter must equal the sum of all
+// acknowledged deltas and a subset of the deltas with an unknown outcome.
+func TestCounterUnderRandomFaults(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
-				sum := &tally{path: path}
+			withCluster(t, func(t *testing.T, c *cluster) {
+				sum := &counterModel{path: path}
 				var wg sync.WaitGroup
 				for i := range uint64(4) {
-					m := c.timed()
-					m.Backend = &lossy{Tier: m.Backend, dice: rand.New(rand.NewPCG(seed, i))}
+					m := c.partitionableMember()
+					m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
 					defer m.Leave()
 					for j := range uint64(3) {
-						dice := rand.New(rand.NewPCG(seed, 100+10*i+j))
+						rng := rand.New(rand.NewPCG(seed, 100+10*i+j))
 						wg.Go(func() {
 							for range 10 {
-								m.renewals.cut(dice.IntN(3) == 0)
-								sum.add(t, m, dice, 1_500)
-								<-time.After(time.Duration(dice.IntN(3_000)) * time.Millisecond)
+								m.renewals.setPartitioned(rng.IntN(3) == 0)
+								sum.add(t, m, rng, 1_500)
+								<-time.After(time.Duration(rng.IntN(3_000)) * time.Millisecond)
 							}
-							m.renewals.cut(false)
+							m.renewals.setPartitioned(false)
 						})
 					}
 				}
 				wg.Wait()
 				<-time.After(time.Minute)
-				calm := c.member(nil)
-				defer calm.Leave()
-				sum.check(t, calm)
-				c.waitFor(0)
+				recovered := c.member(nil)
+				defer recovered.Leave()
+				sum.check(t, recovered)
+				c.expectContenders(0)
 			})
 		})
 	}
 }
 
-// tally knows what a counter can be.
-type tally struct {
+// counterModel tracks the values that a counter may have.
+type counterModel struct {
 	path string
 
 	mu           sync.Mutex
 	acknowledged int64   // guarded by mu
-	open         []int64 // those of unknown outcome. Guarded by mu
+	open         []int64 // deltas with an unknown outcome; guarded by mu
 }
 
-// add adds something, within so many milliseconds.
-func (y *tally) add(t *testing.T, m lock.Node, dice *rand.Rand, timeout int) {
-	delta := dice.Int64N(1<<51) - 1<<50 // so that the sum tells which are in it
+// add adds a random delta, with a random timeout of up to timeout milliseconds.
+func (y *counterModel) add(t *testing.T, m lock.Node, rng *rand.Rand, timeout int) {
+	delta := rng.Int64N(1<<51) - 1<<50 // large, so that a sum identifies its deltas
 	ctx, cancel := context.WithTimeout(t.Context(),
-		time.Duration(dice.IntN(timeout))*time.Millisecond)
+		time.Duration(rng.IntN(timeout))*time.Millisecond)
 	defer cancel()
 	_, err := lock.NewCounter(m, y.path).Add(ctx, delta)
 	y.mu.Lock()
@@ -297,19 +297,19 @@ func (y *tally) add(t *testing.T, m lock.Node, dice *rand.Rand, timeout int) {
 	}
 }
 
-func (y *tally) check(t *testing.T, m lock.Node) {
+func (y *counterModel) check(t *testing.T, m lock.Node) {
 	t.Helper()
 	got, err := lock.NewCounter(m, y.path).Get(t.Context())
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	if err != nil || !sumOfSome(got-y.acknowledged, y.open) {
-		t.Errorf("the counter is %d, %v; %d are acknowledged, and open %v", got, err,
+	if err != nil || !isSubsetSum(got-y.acknowledged, y.open) {
+		t.Errorf("Get = %d, %v, want %d plus a subset of %v", got, err,
 			y.acknowledged, y.open)
 	}
 }
 
-// sumOfSome tells whether some of the addends have that sum.
-func sumOfSome(sum int64, addends []int64) bool {
+// isSubsetSum reports whether some subset of addends adds up to sum.
+func isSubsetSum(sum int64, addends []int64) bool {
 	sums := map[int64]bool{0: true}
 	for _, a := range addends {
 		next := map[int64]bool{}

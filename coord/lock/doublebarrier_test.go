@@ -15,15 +15,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// entering is an Enter under way.
-type entering struct {
+// pendingEnter is a call to Enter that runs in the background.
+type pendingEnter struct {
 	done chan struct{}
-	in   *lock.Inside // once done
-	err  error        // once done
+	in   *lock.Inside // valid once done is closed
+	err  error        // valid once done is closed
 }
 
-func enter(ctx context.Context, m *member, count int) *entering {
-	e := &entering{done: make(chan struct{})}
+func enter(ctx context.Context, m *member, count int) *pendingEnter {
+	e := &pendingEnter{done: make(chan struct{})}
 	go func() {
 		defer close(e.done)
 		e.in, e.err = lock.NewDoubleBarrier(m, path, count).Enter(ctx)
@@ -31,8 +31,8 @@ func enter(ctx context.Context, m *member, count int) *entering {
 	return e
 }
 
-// over waits until nothing moves.
-func over(done <-chan struct{}) bool {
+// isDone waits until all goroutines are blocked, and reports whether done is closed.
+func isDone(done <-chan struct{}) bool {
 	synctest.Wait()
 	select {
 	case <-done:
@@ -42,8 +42,8 @@ func over(done <-chan struct{}) bool {
 	}
 }
 
-// leaving is a Leave under way.
-func leaving(t *testing.T, in *lock.Inside) (done chan struct{}) {
+// startLeave calls Leave in the background, and closes done when it returns.
+func startLeave(t *testing.T, in *lock.Inside) (done chan struct{}) {
 	done = make(chan struct{})
 	go func() {
 		defer close(done)
@@ -54,10 +54,10 @@ func leaving(t *testing.T, in *lock.Inside) (done chan struct{}) {
 	return done
 }
 
-// together lets count members in.
-func together(t *testing.T, members ...*member) (all []*lock.Inside) {
+// enterAll enters a barrier for len(members) participants with all the members.
+func enterAll(t *testing.T, members ...*member) (all []*lock.Inside) {
 	t.Helper()
-	var es []*entering
+	var es []*pendingEnter
 	for _, m := range members {
 		es = append(es, enter(t.Context(), m, len(members)))
 	}
@@ -71,60 +71,61 @@ func together(t *testing.T, members ...*member) (all []*lock.Inside) {
 	return all
 }
 
-// left fails unless the participants are those.
-func (c *cluster) left(want ...string) {
+// expectParticipants checks the children of the barrier.
+func (c *cluster) expectParticipants(want ...string) {
 	c.t.Helper()
 	synctest.Wait()
 	view, err := c.Read(c.t.Context(), tiers.Query{Path: path, Want: tiers.WantChildren})
 	if err != nil || !slices.Equal(view.Children, want) {
-		c.t.Errorf("at the barrier: %q, %v; want %q", view.Children, err, want)
+		c.t.Errorf("children of the barrier = %q, %v; want %q", view.Children, err, want)
 	}
 }
 
-func TestDoubleBarrier(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestDoubleBarrierEntersAndLeavesTogether(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
 		for range 3 {
 			ea, eb := enter(t.Context(), a, 3), enter(t.Context(), b, 3)
-			if over(ea.done) || over(eb.done) {
-				t.Fatal("two of three are inside")
+			if isDone(ea.done) || isDone(eb.done) {
+				t.Fatal("Enter returned with only two of three participants")
 			}
 			ec := enter(t.Context(), b, 3)
 			var left []chan struct{}
-			for _, e := range []*entering{ea, eb, ec} {
-				if !over(e.done) || e.err != nil {
-					t.Fatalf("three of three are there: %v", e.err)
+			for _, e := range []*pendingEnter{ea, eb, ec} {
+				if !isDone(e.done) || e.err != nil {
+					t.Fatalf("Enter with all three participants is blocked or failed: %v", e.err)
 				}
 				if e.in.Context().Err() != nil || e.in.State().Phase != lock.Safe {
-					t.Errorf("inside: %v", e.in.State())
+					t.Errorf("state after Enter = %v, want Safe with a live context", e.in.State())
 				}
 			}
-			for i, e := range []*entering{ea, eb, ec} {
+			for i, e := range []*pendingEnter{ea, eb, ec} {
 				for _, done := range left {
-					if over(done) {
-						t.Errorf("one has left while %d are inside", 3-i)
+					if isDone(done) {
+						t.Errorf("Leave returned while %d participants are still inside", 3-i)
 					}
 				}
-				left = append(left, leaving(t, e.in))
+				left = append(left, startLeave(t, e.in))
 			}
-			for i, e := range []*entering{ea, eb, ec} {
+			for i, e := range []*pendingEnter{ea, eb, ec} {
 				<-left[i]
 				if !errors.Is(context.Cause(e.in.Context()), lock.ErrReleased) {
-					t.Errorf("cause %v", context.Cause(e.in.Context()))
+					t.Errorf("cause after Leave = %v, want ErrReleased",
+						context.Cause(e.in.Context()))
 				}
 				if err := e.in.Leave(t.Context()); err != nil {
-					t.Errorf("Leave again = %v", err)
+					t.Errorf("Leave again = %v, want nil", err)
 				}
 			}
-			c.left()
+			c.expectParticipants()
 		}
 	})
 }
 
-func TestDoubleBarrierGivenUp(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestDoubleBarrierTimeoutsAndInvalidArguments(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
@@ -132,114 +133,114 @@ func TestDoubleBarrierGivenUp(t *testing.T) {
 		defer cancel()
 		if _, err := lock.NewDoubleBarrier(a, path, 2).Enter(ctx); !errors.Is(err,
 			context.DeadlineExceeded) {
-			t.Errorf("Enter alone = %v", err)
+			t.Errorf("Enter without a second participant = %v, want DeadlineExceeded", err)
 		}
-		c.left()
-		all := together(t, a, b, b)
+		c.expectParticipants()
+		all := enterAll(t, a, b, b)
 		for _, in := range all[:2] {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			if err := in.Leave(ctx); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("Leave before the others = %v", err)
+				t.Errorf("Leave before the others = %v, want DeadlineExceeded", err)
 			}
 		}
-		again := leaving(t, all[0])
-		if over(again) {
-			t.Error("it has left while one is inside")
+		again := startLeave(t, all[0])
+		if isDone(again) {
+			t.Error("Leave returned while a participant is still inside")
 		}
-		<-leaving(t, all[2])
+		<-startLeave(t, all[2])
 		<-again
-		c.left()
+		c.expectParticipants()
 		if _, err := lock.NewDoubleBarrier(a, path, 0).Enter(t.Context()); !errors.Is(err,
 			tiers.ErrBadArguments) {
-			t.Errorf("Enter for nobody = %v", err)
+			t.Errorf("Enter with a count of 0 = %v, want ErrBadArguments", err)
 		}
-		elsewhere, end := readonly()
+		readonlyNode, end := readonlyMember()
 		defer end()
-		if _, err := lock.NewDoubleBarrier(elsewhere, path, 1).Enter(t.Context()); !errors.Is(err,
+		if _, err := lock.NewDoubleBarrier(readonlyNode, path, 1).Enter(t.Context()); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Enter on a readonly route = %v", err)
+			t.Errorf("Enter on a readonly route = %v, want ErrContract", err)
 		}
 	})
 }
 
-func TestParticipantsThatCrash(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		a, b, dies := c.member(nil), c.member(nil), c.member(nil)
+func TestDoubleBarrierIgnoresCrashedParticipants(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b, crashing := c.member(nil), c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
-		// While the others come: it is not counted any more.
+		// A participant that crashes before the barrier opens no longer counts.
 		ctx, cancel := context.WithCancel(t.Context())
-		enter(ctx, dies, 3)
+		enter(ctx, crashing, 3)
 		ea := enter(t.Context(), a, 3)
 		synctest.Wait()
 		cancel()
-		dies.Leave()
+		crashing.Leave()
 		eb := enter(t.Context(), b, 3)
-		if over(ea.done) || over(eb.done) {
-			t.Fatal("let in with one that is gone")
+		if isDone(ea.done) || isDone(eb.done) {
+			t.Fatal("Enter counted a crashed participant")
 		}
-		dies = c.member(nil)
-		third := enter(t.Context(), dies, 3)
-		if !over(ea.done) || !over(eb.done) || !over(third.done) || ea.err != nil ||
+		crashing = c.member(nil)
+		third := enter(t.Context(), crashing, 3)
+		if !isDone(ea.done) || !isDone(eb.done) || !isDone(third.done) || ea.err != nil ||
 			eb.err != nil || third.err != nil {
-			t.Fatalf("not let in: %v, %v, %v", ea.err, eb.err, third.err)
+			t.Fatalf("Enter is blocked or failed: %v, %v, %v", ea.err, eb.err, third.err)
 		}
-		// While the others work: they don't wait for it.
-		la := leaving(t, ea.in)
-		lb := leaving(t, eb.in)
-		if over(la) || over(lb) {
-			t.Error("left while one is inside")
+		// A participant that crashes inside the barrier does not block Leave.
+		la := startLeave(t, ea.in)
+		lb := startLeave(t, eb.in)
+		if isDone(la) || isDone(lb) {
+			t.Error("Leave returned while a participant is still inside")
 		}
-		dies.Leave()
+		crashing.Leave()
 		<-la
 		<-lb
 		if err := third.in.Leave(t.Context()); !errors.Is(err, lock.ErrLost) {
-			t.Errorf("Leave of who is gone = %v", err)
+			t.Errorf("Leave of the crashed participant = %v, want ErrLost", err)
 		}
-		c.left()
-		next := together(t, a, b)
-		la, lb = leaving(t, next[0]), leaving(t, next[1])
+		c.expectParticipants()
+		next := enterAll(t, a, b)
+		la, lb = startLeave(t, next[0]), startLeave(t, next[1])
 		<-la
 		<-lb
 	})
 }
 
-// TestReadyThatWasLeftBehind: by others, who all crashed. It lets nobody in, and does not keep
-// anybody out.
-func TestReadyThatWasLeftBehind(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+// A "ready" znode remains if all participants of a round crash. It must neither open the barrier
+// early nor block the next round.
+func TestDoubleBarrierIgnoresStaleReadyZnode(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
-		for _, in := range together(t, a) {
-			<-leaving(t, in)
+		for _, in := range enterAll(t, a) {
+			<-startLeave(t, in)
 		}
 		c.do(0, tiers.Op{Kind: tiers.OpCreate, Path: path + "/ready", ACL: tiers.OpenACL})
 		ea := enter(t.Context(), a, 2)
-		if over(ea.done) {
-			t.Fatal("let in alone")
+		if isDone(ea.done) {
+			t.Fatal("Enter returned with only one of two participants")
 		}
 		eb := enter(t.Context(), b, 2)
-		if !over(ea.done) || !over(eb.done) || ea.err != nil || eb.err != nil {
-			t.Fatalf("not let in: %v, %v", ea.err, eb.err)
+		if !isDone(ea.done) || !isDone(eb.done) || ea.err != nil || eb.err != nil {
+			t.Fatalf("Enter is blocked or failed: %v, %v", ea.err, eb.err)
 		}
-		la, lb := leaving(t, ea.in), leaving(t, eb.in)
+		la, lb := startLeave(t, ea.in), startLeave(t, eb.in)
 		<-la
 		<-lb
-		c.left()
+		c.expectParticipants()
 	})
 }
 
-// TestDoubleBarrierOverLossyTiers: in each round, nobody is inside before all have come, and nobody
-// is out before all have said that they leave.
+// In each round, no Enter returns before all participants have called Enter, and no Leave returns
+// before all have called Leave.
 func TestDoubleBarrierOverLossyTiers(t *testing.T) {
 	const members, each, rounds = 3, 2, 6
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				var mu sync.Mutex
-				var came, went [rounds]int // guarded by mu
+				var enterCalls, leaveCalls [rounds]int // guarded by mu
 				count := func(of *[rounds]int, round, n int) int {
 					mu.Lock()
 					defer mu.Unlock()
@@ -251,29 +252,31 @@ func TestDoubleBarrierOverLossyTiers(t *testing.T) {
 					m := c.lossyMember(seed, i)
 					defer m.Leave()
 					for j := range uint64(each) {
-						dice := rand.New(rand.NewPCG(seed, 100+10*i+j))
-						nap := func() { <-time.After(time.Duration(dice.IntN(500)) * time.Millisecond) }
+						rng := rand.New(rand.NewPCG(seed, 100+10*i+j))
+						pause := func() { <-time.After(time.Duration(rng.IntN(500)) * time.Millisecond) }
 						wg.Go(func() {
 							for round := range rounds {
-								nap()
-								count(&came, round, 1)
+								pause()
+								count(&enterCalls, round, 1)
 								in, err := lock.NewDoubleBarrier(m,
 									path, members*each).Enter(t.Context())
 								if err != nil {
 									t.Error(err)
 									return
 								}
-								if n := count(&came, round, 0); n != members*each {
-									t.Errorf("round %d: inside when %d of %d have come", round,
+								if n := count(&enterCalls, round, 0); n != members*each {
+									t.Errorf("round %d: Enter returned after only %d of %d calls",
+										round,
 										n, members*each)
 								}
-								nap()
-								count(&went, round, 1)
+								pause()
+								count(&leaveCalls, round, 1)
 								if err := in.Leave(t.Context()); err != nil {
 									t.Error(err)
 								}
-								if n := count(&went, round, 0); n != members*each {
-									t.Errorf("round %d: out when %d of %d leave", round,
+								if n := count(&leaveCalls, round, 0); n != members*each {
+									t.Errorf("round %d: Leave returned after only %d of %d calls",
+										round,
 										n, members*each)
 								}
 							}
@@ -282,7 +285,7 @@ func TestDoubleBarrierOverLossyTiers(t *testing.T) {
 				}
 				wg.Wait()
 				<-time.After(time.Minute)
-				c.left()
+				c.expectParticipants()
 			})
 		})
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// campaign leads at once.
+// campaign blocks until m is the leader.
 func campaign(t *testing.T, m *member, data string) *lock.Leadership {
 	t.Helper()
 	l, err := lock.NewElection(m, path).Campaign(t.Context(), []byte(data))
@@ -26,7 +26,7 @@ func campaign(t *testing.T, m *member, data string) *lock.Leadership {
 	return l
 }
 
-// observer follows an election as fast as it can.
+// observer records every leader that Observe yields.
 type observer struct {
 	mu      sync.Mutex
 	seen    []lock.Leader // guarded by mu
@@ -70,39 +70,39 @@ func (o *observer) end() {
 	<-o.stopped
 }
 
-func TestElection(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestElectionReportsEachLeaderChange(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b, watching := c.member(nil), c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
 		defer watching.Leave()
 		if _, err := lock.NewElection(b, path).Leader(t.Context()); !errors.Is(err,
 			lock.ErrNoLeader) {
-			t.Errorf("Leader before anybody stood: %v", err)
+			t.Errorf("Leader without candidates = %v, want ErrNoLeader", err)
 		}
 		o := observe(t, watching)
 		synctest.Wait()
 		if all := o.all(); len(all) != 1 || !all[0].None() {
-			t.Errorf("of an election that is not there, an observer sees %+v", all)
+			t.Errorf("Observe of a missing election yielded %+v, want one empty leader", all)
 		}
 		first := campaign(t, a, "a:1")
 		synctest.Wait()
-		shown := func(l *lock.Leadership, m *member, data string) {
+		expectLeader := func(l *lock.Leadership, m *member, data string) {
 			t.Helper()
 			synctest.Wait()
-			asked, err := lock.NewElection(b, path).Leader(t.Context())
-			for who, got := range map[string]lock.Leader{"observer": o.last(), "Leader": asked} {
+			queried, err := lock.NewElection(b, path).Leader(t.Context())
+			for source, got := range map[string]lock.Leader{"observer": o.last(), "Leader": queried} {
 				if err != nil || string(got.Data) != data || got.Token != l.Token() ||
 					got.Session != m.LastSession().ID() || got.Path != l.Path() {
-					t.Errorf("%s: %+v, %v", who, got, err)
+					t.Errorf("%s reports %+v, %v, want data %q and token %d", source, got, err, data, l.Token())
 				}
 			}
 		}
-		shown(first, a, "a:1")
+		expectLeader(first, a, "a:1")
 		if err := first.SetData(t.Context(), []byte("a:2")); err != nil {
 			t.Fatal(err)
 		}
-		shown(first, a, "a:2")
+		expectLeader(first, a, "a:2")
 
 		var second *lock.Leadership
 		done := make(chan error, 1)
@@ -111,32 +111,32 @@ func TestElection(t *testing.T) {
 			second, err = lock.NewElection(b, path).Campaign(t.Context(), []byte("b"))
 			done <- err
 		}()
-		c.waitFor(2)
-		shown(first, a, "a:2")
+		c.expectContenders(2)
+		expectLeader(first, a, "a:2")
 		if err := first.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		shown(second, b, "b")
+		expectLeader(second, b, "b")
 		if err := first.SetData(t.Context(), nil); !errors.Is(err, lock.ErrReleased) {
-			t.Errorf("SetData after Resign = %v", err)
+			t.Errorf("SetData after Resign = %v, want ErrReleased", err)
 		}
 		c.remove(second.Path())
 		<-second.Context().Done()
 		if err := second.SetData(t.Context(), nil); !errors.Is(err, lock.ErrLost) {
-			t.Errorf("SetData after the loss = %v", err)
+			t.Errorf("SetData after the loss = %v, want ErrLost", err)
 		}
 		if err := second.Resign(t.Context()); !errors.Is(err, lock.ErrLost) {
-			t.Errorf("Resign after the loss = %v", err)
+			t.Errorf("Resign after the loss = %v, want ErrLost", err)
 		}
 		synctest.Wait()
 		if !o.last().None() {
-			t.Errorf("observed %+v when nobody leads", o.last())
+			t.Errorf("last observed leader = %+v, want none", o.last())
 		}
 		third := campaign(t, a, "again")
-		shown(third, a, "again")
+		expectLeader(third, a, "again")
 		if err := third.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -144,12 +144,15 @@ func TestElection(t *testing.T) {
 	})
 }
 
-// TestObserversAreNotWokenByCandidates: those who come and go behind the leader cost an observer
-// nothing.
+// Candidates that join and leave the queue after the leader cause no reads by observers.
 func TestObserversAreNotWokenByCandidates(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		var count *counting
-		m, watching := c.member(nil), c.member(func(below tiers.Tier) tiers.Tier { count = &counting{Tier: below}; return count })
+	withCluster(t, func(t *testing.T, c *cluster) {
+		var count *readCounter
+		m := c.member(nil)
+		watching := c.member(func(inner tiers.Tier) tiers.Tier {
+			count = &readCounter{Tier: inner}
+			return count
+		})
 		defer m.Leave()
 		defer watching.Leave()
 		leading := campaign(t, m, "")
@@ -160,28 +163,28 @@ func TestObserversAreNotWokenByCandidates(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			if _, err := lock.NewElection(m, path).Campaign(ctx, nil); !errors.Is(err,
 				context.DeadlineExceeded) {
-				t.Errorf("Campaign behind a leader = %v", err)
+				t.Errorf("Campaign while another candidate leads = %v, want DeadlineExceeded", err)
 			}
 			cancel()
 		}
 		synctest.Wait()
 		if n := count.reads.Load() - before; n != 0 {
-			t.Errorf("%d reads by an observer of a leader who has not changed", n)
+			t.Errorf("the observer made %d reads without a leader change, want 0", n)
 		}
 		if err := leading.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		if !o.last().None() {
-			t.Errorf("%+v", o.last())
+			t.Errorf("last observed leader = %+v, want none", o.last())
 		}
 		o.end()
 	})
 }
 
-// TestSlowObserverSeesTheLatest: it holds nobody up, and what came between is skipped.
+// A slow observer does not block the leader, and skips intermediate values.
 func TestSlowObserverSeesTheLatest(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		leading := campaign(t, m, "0")
@@ -192,7 +195,7 @@ func TestSlowObserverSeesTheLatest(t *testing.T) {
 			}
 			if seen++; seen == 2 {
 				if string(l.Data) != "100" {
-					t.Errorf("after 100 changes: %q", l.Data)
+					t.Errorf("observed data after 100 changes = %q, want 100", l.Data)
 				}
 				break
 			}
@@ -206,36 +209,36 @@ func TestSlowObserverSeesTheLatest(t *testing.T) {
 	})
 }
 
-func TestElectionRefusals(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestElectionRejectsInvalidPathAndReadonlyTier(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		for _, bad := range []string{"", "/", "x"} {
 			e := lock.NewElection(m, bad)
 			if _, err := e.Leader(t.Context()); !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("Leader at %q = %v", bad, err)
+				t.Errorf("Leader at %q = %v, want ErrBadArguments", bad, err)
 			}
 			for _, err := range e.Observe(t.Context()) {
 				if !errors.Is(err, tiers.ErrBadArguments) {
-					t.Errorf("Observe %q = %v", bad, err)
+					t.Errorf("Observe %q = %v, want ErrBadArguments", bad, err)
 				}
 			}
 		}
-		elsewhere, end := readonly()
+		readonlyNode, end := readonlyMember()
 		defer end()
-		if _, err := lock.NewElection(elsewhere, path).Leader(t.Context()); !errors.Is(err,
+		if _, err := lock.NewElection(readonlyNode, path).Leader(t.Context()); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Leader on a readonly route = %v", err)
+			t.Errorf("Leader on a readonly route = %v, want ErrContract", err)
 		}
-		if _, err := lock.NewElection(elsewhere, path).Campaign(t.Context(), nil); !errors.Is(err,
+		if _, err := lock.NewElection(readonlyNode, path).Campaign(t.Context(), nil); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Campaign on a readonly route = %v", err)
+			t.Errorf("Campaign on a readonly route = %v, want ErrContract", err)
 		}
 	})
 }
 
-// readonly is a member of a tier that may be behind.
-func readonly() (m *member, end func()) {
+// readonlyMember returns a member whose tier is not linearizable.
+func readonlyMember() (m *member, end func()) {
 	contract := memtier.Full
 	contract.Linearizable = false
 	contract.Tier = "readonly"
@@ -244,13 +247,13 @@ func readonly() (m *member, end func()) {
 	return m, func() { m.Leave(); c.Stop() }
 }
 
-// TestElectionInStorms: never two leaders; and observers, who lose answers too, never go back, and
-// end with the last word.
-func TestElectionInStorms(t *testing.T) {
-	inStorms(t, 8, 30, func(s *storm) claims {
+// There are never two leaders. An observer on a lossy tier never returns to an earlier leader, and
+// eventually sees the final state.
+func TestElectionUnderRandomFaults(t *testing.T) {
+	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc {
 		t := s.cluster.t
-		watching := s.cluster.member(func(below tiers.Tier) tiers.Tier {
-			return &lossy{Tier: below, dice: rand.New(rand.NewPCG(7, 7))}
+		watching := s.cluster.member(func(inner tiers.Tier) tiers.Tier {
+			return &lossy{Tier: inner, rng: rand.New(rand.NewPCG(7, 7))}
 		})
 		o := observe(t, watching)
 		s.after = func() {
@@ -262,26 +265,28 @@ func TestElectionInStorms(t *testing.T) {
 					continue
 				}
 				if l.Token < token {
-					t.Errorf("observed leader %d after %d", l.Token, token)
+					t.Errorf("observed token %d after %d, want tokens that never decrease",
+						l.Token, token)
 				}
 				token = l.Token
 			}
 			if !o.last().None() || len(o.all()) < 30 {
-				t.Errorf("%d observations, the last %+v, though nobody leads", len(o.all()),
+				t.Errorf("%d observations ending with %+v, want at least 30 ending with no leader",
+					len(o.all()),
 					o.last())
 			}
 		}
-		return electionClaims(t, s, path)
+		return electionAcquirer(t, s, path)
 	}, path)
 }
 
-func electionClaims(t *testing.T, s *storm, path string) claims {
-	return func(ctx context.Context, m lock.Node, dice *rand.Rand) (*lock.Held, func(string) func(), error) {
+func electionAcquirer(t *testing.T, s *faultRun, path string) acquireFunc {
+	return func(ctx context.Context, m lock.Node, rng *rand.Rand) (*lock.Held, func(string) func(), error) {
 		l, err := lock.NewElection(m, path).Campaign(ctx, []byte("data"))
 		if err != nil {
 			return nil, nil, err
 		}
-		if dice.IntN(2) > 0 {
+		if rng.IntN(2) > 0 {
 			if err := l.SetData(ctx, []byte("more")); err != nil && ctx.Err() == nil &&
 				!errors.Is(err, lock.ErrLost) && !errors.Is(err, tiers.ErrSessionExpired) {
 				t.Errorf("SetData: %v", err)

@@ -2,8 +2,8 @@ package lock
 
 import "github.com/strata-coord/strata/tiers"
 
-// Created is when the participant came.
+// Created returns the zxid that created the participant's znode.
 func (in *Inside) Created() tiers.Zxid { return in.held.claim.created }
 
-// Round is when the "ready" was made that let it in.
+// Round returns the zxid that created the "ready" znode of the participant's round.
 func (in *Inside) Round() tiers.Zxid { return in.round }

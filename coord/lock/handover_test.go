@@ -101,7 +101,7 @@ func TestHandoverCost(t *testing.T) {
 				}
 				clustertest.Advance(time.Minute)
 				if got := meter.take(); got != (requestCost{}) {
-					t.Errorf("an idle minute cost %+v", got)
+					t.Errorf("an idle minute cost %+v, want no requests", got)
 				}
 				for left := waiters; left >= 0; left-- {
 					if err := (<-granted).Release(t.Context()); err != nil {

@@ -23,15 +23,15 @@ func acquire(t *testing.T, m *member) *lock.Held {
 	return held
 }
 
-// waiting is an Acquire in the background.
-type waiting struct {
+// pendingAcquire is a call to Acquire that runs in the background.
+type pendingAcquire struct {
 	held *lock.Held
 	err  error
 	done chan struct{}
 }
 
-func wait(ctx context.Context, m *member) *waiting {
-	w := &waiting{done: make(chan struct{})}
+func wait(ctx context.Context, m *member) *pendingAcquire {
+	w := &pendingAcquire{done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
 		w.held, w.err = lock.New(m, path).Acquire(ctx)
@@ -39,7 +39,7 @@ func wait(ctx context.Context, m *member) *waiting {
 	return w
 }
 
-func (w *waiting) over() bool {
+func (w *pendingAcquire) returned() bool {
 	synctest.Wait()
 	select {
 	case <-w.done:
@@ -57,7 +57,7 @@ func release(t *testing.T, h *lock.Held) {
 }
 
 func TestAcquireAndRelease(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		held, err := lock.New(m, path, lock.Identifier("worker-1")).Acquire(t.Context())
@@ -66,49 +66,50 @@ func TestAcquireAndRelease(t *testing.T) {
 		}
 		view, err := c.Read(t.Context(), tiers.Query{Path: held.Path(), Want: tiers.WantData})
 		if err != nil || string(view.Data) != "worker-1" {
-			t.Errorf("%s holds %q, %v", held.Path(), view.Data, err)
+			t.Errorf("data of %s = %q, %v, want worker-1", held.Path(), view.Data, err)
 		}
 		if view.Stat.EphemeralOwner != m.LastSession().ID() {
-			t.Errorf("owner %v, want the session %v", view.Stat.EphemeralOwner, m.LastSession().ID())
+			t.Errorf("owner %v, want the session %v",
+				view.Stat.EphemeralOwner, m.LastSession().ID())
 		}
 		if !regexp.MustCompile(`^` + path + `/[0-9a-f]{32}__lock__\d{10}$`).MatchString(held.Path()) {
-			t.Errorf("contender %s is not as kazoo names it", held.Path())
+			t.Errorf("contender = %s, want kazoo's name format", held.Path())
 		}
 		if held.Token() != int64(view.Stat.Czxid) {
 			t.Errorf("token %d, want the creation's zxid %v", held.Token(), view.Stat.Czxid)
 		}
 		if err := held.Context().Err(); err != nil {
-			t.Errorf("the context of a held lock: %v", err)
+			t.Errorf("context error of a held lock = %v, want nil", err)
 		}
 		release(t, held)
 		release(t, held)
 		if err := context.Cause(held.Context()); !errors.Is(err, lock.ErrReleased) {
-			t.Errorf("cause after the release: %v", err)
+			t.Errorf("cause after the release: %v, want ErrReleased", err)
 		}
-		c.waitFor(0)
+		c.expectContenders(0)
 		again := acquire(t, m)
 		if again.Token() <= held.Token() {
-			t.Errorf("token %d after %d", again.Token(), held.Token())
+			t.Errorf("token %d after %d, want a higher token", again.Token(), held.Token())
 		}
 		release(t, again)
 	})
 }
 
 func TestQueueIsFirstComeFirstServed(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		const n = 20
 		members := []*member{c.member(nil), c.member(nil), c.member(nil)}
-		var ws []*waiting
+		var ws []*pendingAcquire
 		for i := range n {
 			m := members[i%len(members)]
 			defer m.Leave()
 			ws = append(ws, wait(t.Context(), m))
-			c.waitFor(i + 1)
+			c.expectContenders(i + 1)
 		}
 		last := int64(0)
 		for i, w := range ws {
 			for j, later := range ws[i:] {
-				if later.over() != (j == 0) {
+				if later.returned() != (j == 0) {
 					t.Fatalf("after %d releases: contender %d acquired: %v", i, i+j, j != 0)
 				}
 			}
@@ -116,86 +117,87 @@ func TestQueueIsFirstComeFirstServed(t *testing.T) {
 				t.Fatal(w.err)
 			}
 			if w.held.Token() <= last {
-				t.Errorf("token %d after %d", w.held.Token(), last)
+				t.Errorf("token %d after %d, want a higher token", w.held.Token(), last)
 			}
 			last = w.held.Token()
 			release(t, w.held)
 		}
-		c.waitFor(0)
+		c.expectContenders(0)
 	})
 }
 
-// counting counts reads.
-type counting struct {
+// readCounter is a tier that counts reads.
+type readCounter struct {
 	tiers.Tier
 	reads atomic.Int64
 }
 
-func (c *counting) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (c *readCounter) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	c.reads.Add(1)
 	return c.Tier.Read(ctx, q)
 }
 
 func TestReleaseWakesOneWaiter(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		count := new(counting)
-		m := c.member(func(below tiers.Tier) tiers.Tier { count.Tier = below; return count })
+	withCluster(t, func(t *testing.T, c *cluster) {
+		count := new(readCounter)
+		m := c.member(func(inner tiers.Tier) tiers.Tier { count.Tier = inner; return count })
 		defer m.Leave()
 		first := acquire(t, m)
 		ctx, cancel := context.WithCancel(t.Context())
-		var ws []*waiting
+		var ws []*pendingAcquire
 		for i := range 20 {
 			ws = append(ws, wait(ctx, m))
-			c.waitFor(i + 2)
+			c.expectContenders(i + 2)
 		}
 		count.reads.Store(0)
 		release(t, first)
-		c.waitFor(20)
+		c.expectContenders(20)
 		if n := count.reads.Load(); n != 1 {
-			t.Errorf("one release among 20 waiters made %d reads, want 1: the next one's", n)
+			t.Errorf("one release with 20 waiters caused %d reads, want 1", n)
 		}
-		if !ws[0].over() || ws[1].over() {
-			t.Error("the release did not wake exactly the next one")
+		if !ws[0].returned() || ws[1].returned() {
+			t.Error("the release must grant the lock to the first waiter only")
 		}
 		cancel()
 		for _, w := range ws {
 			<-w.done
 		}
 		release(t, ws[0].held)
-		c.waitFor(0)
+		c.expectContenders(0)
 	})
 }
 
-func TestGivingUpLeavesTheQueue(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCanceledWaiterLeavesQueue(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		held := acquire(t, m)
-		why := errors.New("shutting down")
+		cause := errors.New("shutting down")
 		ctx, cancel := context.WithCancelCause(t.Context())
-		impatient := wait(ctx, m)
-		c.waitFor(2)
-		patient := wait(t.Context(), m)
-		c.waitFor(3)
-		cancel(why)
-		<-impatient.done
-		if !errors.Is(impatient.err, why) {
-			t.Errorf("Acquire = %v, want the context's cause", impatient.err)
+		canceled := wait(ctx, m)
+		c.expectContenders(2)
+		remaining := wait(t.Context(), m)
+		c.expectContenders(3)
+		cancel(cause)
+		<-canceled.done
+		if !errors.Is(canceled.err, cause) {
+			t.Errorf("Acquire = %v, want the context's cause", canceled.err)
 		}
-		c.waitFor(2)
-		if patient.over() {
+		c.expectContenders(2)
+		if remaining.returned() {
 			t.Error("the lock was granted while it was held")
 		}
 		release(t, held)
-		if !patient.over() || patient.err != nil {
-			t.Fatalf("the one behind who gave up did not get the lock: %v", patient.err)
+		if !remaining.returned() || remaining.err != nil {
+			t.Fatalf("Acquire queued after the canceled waiter is blocked or failed: %v",
+				remaining.err)
 		}
-		release(t, patient.held)
+		release(t, remaining.held)
 	})
 }
 
-func TestTryAcquire(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestTryAcquireFailsWithoutQueueing(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
@@ -205,10 +207,10 @@ func TestTryAcquire(t *testing.T) {
 		}
 		before := c.contenders()
 		if _, err := lock.New(b, path).TryAcquire(t.Context()); !errors.Is(err, lock.ErrHeld) {
-			t.Errorf("TryAcquire of a held lock = %v", err)
+			t.Errorf("TryAcquire of a held lock = %v, want ErrHeld", err)
 		}
 		if after := c.contenders(); fmt.Sprint(after) != fmt.Sprint(before) {
-			t.Errorf("TryAcquire left %q", after)
+			t.Errorf("contenders after TryAcquire = %q, want %q", after, before)
 		}
 		release(t, held)
 		held, err = lock.New(b, path).TryAcquire(t.Context())
@@ -219,29 +221,29 @@ func TestTryAcquire(t *testing.T) {
 	})
 }
 
-// hiding hides contenders from the first look, as if they came right after it.
-type hiding struct {
+// hideFirstReadTier omits the children from the first read, as if they were created just after it.
+type hideFirstReadTier struct {
 	tiers.Tier
-	looks atomic.Int64
+	reads atomic.Int64
 }
 
-func (h *hiding) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (h *hideFirstReadTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	view, err := h.Tier.Read(ctx, q)
-	if h.looks.Add(1) == 1 {
+	if h.reads.Add(1) == 1 {
 		view.Children = nil
 	}
 	return view, err
 }
 
-func TestTryAcquireLosesARace(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestTryAcquireCleansUpAfterLosingRace(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		a := c.member(nil)
-		b := c.member(func(below tiers.Tier) tiers.Tier { return &hiding{Tier: below} })
+		b := c.member(func(inner tiers.Tier) tiers.Tier { return &hideFirstReadTier{Tier: inner} })
 		defer a.Leave()
 		defer b.Leave()
 		held := acquire(t, a)
 		if _, err := lock.New(b, path).TryAcquire(t.Context()); !errors.Is(err, lock.ErrHeld) {
-			t.Errorf("TryAcquire = %v", err)
+			t.Errorf("TryAcquire = %v, want ErrHeld", err)
 		}
 		if n := len(c.contenders()); n != 1 {
 			t.Errorf("%d contenders after TryAcquire returned, want only the holder", n)
@@ -250,30 +252,30 @@ func TestTryAcquireLosesARace(t *testing.T) {
 	})
 }
 
-func TestForeignContenders(t *testing.T) {
+func TestMutexWaitsForContendersOfOtherClients(t *testing.T) {
 	for _, name := range []string{
 		"6ba7b8109dad41d180b400c04fd430c8__lock__", "_c_6ba7b810-9dad-41d1-80b4-00c04fd430c8-lock-",
 		"lock-",
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				m := c.member(nil)
 				defer m.Leave()
-				release(t, acquire(t, m)) // makes the path
+				release(t, acquire(t, m)) // creates the lock's parent znode
 				c.do(0, tiers.Op{Kind: tiers.OpCreate, Path: path + "/unrelated-0000000000",
 					ACL: tiers.OpenACL})
 				foreign := c.do(0, tiers.Op{Kind: tiers.OpCreate, Path: path + "/" + name,
 					Mode: tiers.PersistentSequential, ACL: tiers.OpenACL})
 				w := wait(t.Context(), m)
-				if w.over() {
-					t.Fatal("the lock was granted past a contender of another client")
+				if w.returned() {
+					t.Fatal("the lock was granted ahead of another client's contender")
 				}
 				if _, err := lock.New(m, path).TryAcquire(t.Context()); !errors.Is(err,
 					lock.ErrHeld) {
-					t.Errorf("TryAcquire = %v", err)
+					t.Errorf("TryAcquire = %v, want ErrHeld", err)
 				}
 				c.remove(foreign.Results[0].Path)
-				if !w.over() || w.err != nil {
+				if !w.returned() || w.err != nil {
 					t.Fatalf("not granted after the other client's release: %v", w.err)
 				}
 				release(t, w.held)
@@ -282,8 +284,8 @@ func TestForeignContenders(t *testing.T) {
 	}
 }
 
-func TestCuratorNames(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCuratorNamedHolderExcludesDefaultContender(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		held, err := lock.New(m, path, lock.CuratorNames()).Acquire(t.Context())
@@ -291,11 +293,11 @@ func TestCuratorNames(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !regexp.MustCompile(`/_c_[0-9a-f-]{36}-lock-\d{10}$`).MatchString(held.Path()) {
-			t.Errorf("contender %s", held.Path())
+			t.Errorf("contender = %s, want Curator's name format", held.Path())
 		}
 		other := wait(t.Context(), m)
-		if other.over() {
-			t.Error("two names, two holders")
+		if other.returned() {
+			t.Error("two holders with different name formats")
 		}
 		release(t, held)
 		<-other.done
@@ -303,28 +305,28 @@ func TestCuratorNames(t *testing.T) {
 	})
 }
 
-func TestRefusals(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestMutexRejectsInvalidPathAndReadonlyTier(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		for _, bad := range []string{"", "/", "locks/a", "/locks/"} {
 			if _, err := lock.New(m, bad).Acquire(t.Context()); !errors.Is(err,
 				tiers.ErrBadArguments) {
-				t.Errorf("Acquire at %q = %v", bad, err)
+				t.Errorf("Acquire at %q = %v, want ErrBadArguments", bad, err)
 			}
 		}
-		stale, end := readonly()
+		stale, end := readonlyMember()
 		defer end()
 		var refused *tiers.ContractError
 		if _, err := lock.New(stale, path).Acquire(t.Context()); !errors.As(err, &refused) ||
 			refused.Tier != "readonly" {
-			t.Errorf("a lock on a tier that may be behind: %v", err)
+			t.Errorf("Acquire on a readonly tier = %v, want a ContractError", err)
 		}
 	})
 }
 
-func TestManyContenders(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestMutexExcludesConcurrentContenders(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		var wg sync.WaitGroup
 		var tokens []int64 // guarded by the lock under test
 		var holders atomic.Int32
@@ -340,7 +342,7 @@ func TestManyContenders(t *testing.T) {
 							return
 						}
 						if n := holders.Add(1); n != 1 {
-							t.Errorf("%d holders", n)
+							t.Errorf("%d holders, want 1", n)
 						}
 						tokens = append(tokens, held.Token())
 						holders.Add(-1)
@@ -357,7 +359,7 @@ func TestManyContenders(t *testing.T) {
 		}
 		for i := range tokens[1:] {
 			if tokens[i+1] <= tokens[i] {
-				t.Fatalf("token %d after %d", tokens[i+1], tokens[i])
+				t.Fatalf("token %d after %d, want a higher token", tokens[i+1], tokens[i])
 			}
 		}
 	})

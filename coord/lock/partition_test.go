@@ -13,10 +13,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// TestPartition cuts the holder's member, which leads, off from the two others: its context ends
-// before another member's contender gets the lock. When the network heals, it can contend again.
-func TestPartition(t *testing.T) {
-	inCluster(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
+// The holder is on the Raft leader, which is then partitioned. Its context is canceled before
+// another member acquires the lock, and it can acquire the lock again after the partition heals.
+func TestLockFailsOverFromPartitionedLeader(t *testing.T) {
+	withRealMembers(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		holder := 0
@@ -37,16 +37,16 @@ func TestPartition(t *testing.T) {
 			t.Fatal(err)
 		}
 		if held.Context().Err() == nil {
-			t.Error("two holders: the context of the one who was cut off has not ended")
+			t.Error("two holders: the partitioned holder's context is not canceled")
 		}
 		if cause := context.Cause(held.Context()); !errors.Is(cause, tiers.ErrSessionExpired) {
-			t.Errorf("its cause is %v", cause)
+			t.Errorf("cause = %v, want ErrSessionExpired", cause)
 		}
 		if next.Token() <= held.Token() {
-			t.Errorf("token %d after %d", next.Token(), held.Token())
+			t.Errorf("token %d after %d, want a higher token", next.Token(), held.Token())
 		}
 		if err := held.Release(ctx); !errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("Release of a lock that was lost = %v", err)
+			t.Errorf("Release of a lock that was lost = %v, want ErrSessionExpired", err)
 		}
 
 		network.Heal()
@@ -56,7 +56,7 @@ func TestPartition(t *testing.T) {
 			t.Fatal(err)
 		}
 		if again.Token() <= next.Token() {
-			t.Errorf("token %d after %d", again.Token(), next.Token())
+			t.Errorf("token %d after %d, want a higher token", again.Token(), next.Token())
 		}
 		release(t, again)
 	})

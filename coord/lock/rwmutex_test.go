@@ -13,9 +13,9 @@ import (
 func rlock(m *lock.RWMutex) func(context.Context) (*lock.Held, error) { return m.RLock }
 func wlock(m *lock.RWMutex) func(context.Context) (*lock.Held, error) { return m.Lock }
 
-// background runs an acquire.
-func background(ctx context.Context, acquire func(context.Context) (*lock.Held, error)) *waiting {
-	w := &waiting{done: make(chan struct{})}
+// startAcquire calls acquire in the background.
+func startAcquire(ctx context.Context, acquire func(context.Context) (*lock.Held, error)) *pendingAcquire {
+	w := &pendingAcquire{done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
 		w.held, w.err = acquire(ctx)
@@ -23,35 +23,35 @@ func background(ctx context.Context, acquire func(context.Context) (*lock.Held, 
 	return w
 }
 
-func (w *waiting) must(t *testing.T) *lock.Held {
+func (w *pendingAcquire) mustHold(t *testing.T) *lock.Held {
 	t.Helper()
-	if !w.over() || w.err != nil {
-		t.Fatalf("not granted: %v", w.err)
+	if !w.returned() || w.err != nil {
+		t.Fatalf("Acquire is blocked or failed: %v", w.err)
 	}
 	return w.held
 }
 
-// TestReadersAndWriters queues up readers and writers: r r W r r W r.
-func TestReadersAndWriters(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		count := new(counting)
-		m := c.member(func(below tiers.Tier) tiers.Tier { count.Tier = below; return count })
+// The queue is r r W r r W r, where r is a reader and W is a writer.
+func TestRWMutexGrantsInQueueOrder(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		count := new(readCounter)
+		m := c.member(func(inner tiers.Tier) tiers.Tier { count.Tier = inner; return count })
 		defer m.Leave()
 		rw := lock.NewRW(m, path)
-		var ws []*waiting
+		var ws []*pendingAcquire
 		for i, kind := range "rrWrrWr" {
 			acquire := rlock(rw)
 			if kind == 'W' {
 				acquire = wlock(rw)
 			}
-			ws = append(ws, background(t.Context(), acquire))
-			c.waitFor(i + 1)
+			ws = append(ws, startAcquire(t.Context(), acquire))
+			c.expectContenders(i + 1)
 		}
 		granted := func(want ...bool) {
 			t.Helper()
 			for i, w := range ws {
-				if w.over() != want[i] {
-					t.Errorf("contender %d is granted: %v", i, !want[i])
+				if w.returned() != want[i] {
+					t.Errorf("contender %d: granted = %v, want %v", i, !want[i], want[i])
 				}
 			}
 		}
@@ -63,61 +63,62 @@ func TestReadersAndWriters(t *testing.T) {
 		}{
 			{0, 0, []bool{y, y, n, n, n, n, n}}, // the writer waits for the second reader
 			{1, 1, []bool{y, y, y, n, n, n, n}},
-			{2, 2, []bool{y, y, y, y, y, n, n}}, // both readers, and nobody else, are woken
-			// the writer looks, and waits for the first of them
+			{2, 2, []bool{y, y, y, y, y, n, n}}, // only the next two readers wake up
+			// The writer reads the queue again, and waits for the remaining reader.
 			{4, 2, []bool{y, y, y, y, y, n, n}},
 			{3, 1, []bool{y, y, y, y, y, y, n}},
 			{5, 1, []bool{y, y, y, y, y, y, y}},
 			{6, 0, []bool{y, y, y, y, y, y, y}},
 		} {
 			count.reads.Store(0)
-			release(t, ws[x.release].must(t))
+			release(t, ws[x.release].mustHold(t))
 			granted(x.granted...)
 			if got := count.reads.Load(); got != int64(x.reads) {
 				t.Errorf("the release of %d made %d reads, want %d", x.release, got, x.reads)
 			}
 		}
-		c.waitFor(0)
+		c.expectContenders(0)
 		for i := range ws[1:] {
 			if ws[i].held.Token() >= ws[i+1].held.Token() {
-				t.Errorf("token %d after %d", ws[i+1].held.Token(), ws[i].held.Token())
+				t.Errorf("token %d after %d, want a higher token",
+					ws[i+1].held.Token(), ws[i].held.Token())
 			}
 		}
 	})
 }
 
-func TestWriterInTheQueueGivesUp(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCanceledWriterUnblocksLaterReader(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		rw := lock.NewRW(m, path)
-		first := background(t.Context(), rw.RLock)
-		c.waitFor(1)
+		first := startAcquire(t.Context(), rw.RLock)
+		c.expectContenders(1)
 		ctx, cancel := context.WithCancel(t.Context())
-		impatient := background(ctx, rw.Lock)
-		c.waitFor(2)
-		behind := background(t.Context(), rw.RLock)
-		c.waitFor(3)
-		if behind.over() {
+		canceled := startAcquire(ctx, rw.Lock)
+		c.expectContenders(2)
+		behind := startAcquire(t.Context(), rw.RLock)
+		c.expectContenders(3)
+		if behind.returned() {
 			t.Error("a reader has overtaken a writer")
 		}
 		cancel()
-		<-impatient.done
-		release(t, behind.must(t))
-		release(t, first.must(t))
-		c.waitFor(0)
+		<-canceled.done
+		release(t, behind.mustHold(t))
+		release(t, first.mustHold(t))
+		c.expectContenders(0)
 	})
 }
 
-func TestTryRW(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestRWMutexTryLockFailsOnConflict(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		rw := lock.NewRW(m, path)
 		refused := func(_ *lock.Held, err error) {
 			t.Helper()
 			if !errors.Is(err, lock.ErrHeld) {
-				t.Errorf("%v, want ErrHeld", err)
+				t.Errorf("conflicting attempt = %v, want ErrHeld", err)
 			}
 		}
 		held := func(h *lock.Held, err error) *lock.Held {
@@ -135,12 +136,12 @@ func TestTryRW(t *testing.T) {
 		w := held(rw.TryLock(t.Context()))
 		refused(rw.TryRLock(t.Context()))
 		refused(rw.TryLock(t.Context()))
-		c.waitFor(1)
+		c.expectContenders(1)
 		release(t, w)
 	})
 }
 
-func TestRWNames(t *testing.T) {
+func TestRWMutexNamesMatchKazooAndCurator(t *testing.T) {
 	for name, x := range map[string]struct {
 		opts        []lock.Option
 		read, write string
@@ -150,18 +151,18 @@ func TestRWNames(t *testing.T) {
 			`/_c_[0-9a-f-]{36}-__WRIT__\d{10}$`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				m := c.member(nil)
 				defer m.Leave()
 				rw := lock.NewRW(m, path, x.opts...)
-				r := background(t.Context(), rw.RLock).must(t)
+				r := startAcquire(t.Context(), rw.RLock).mustHold(t)
 				if !regexp.MustCompile(x.read).MatchString(r.Path()) {
-					t.Errorf("reader %s", r.Path())
+					t.Errorf("reader = %s, want a match for %s", r.Path(), x.read)
 				}
 				release(t, r)
-				w := background(t.Context(), rw.Lock).must(t)
+				w := startAcquire(t.Context(), rw.Lock).mustHold(t)
 				if !regexp.MustCompile(x.write).MatchString(w.Path()) {
-					t.Errorf("writer %s", w.Path())
+					t.Errorf("writer = %s, want a match for %s", w.Path(), x.write)
 				}
 				release(t, w)
 			})

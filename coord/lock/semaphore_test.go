@@ -12,11 +12,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func weighing(s *lock.Semaphore, weight int) func(context.Context) (*lock.Held, error) {
+func withWeight(s *lock.Semaphore, weight int) func(context.Context) (*lock.Held, error) {
 	return func(ctx context.Context) (*lock.Held, error) { return s.Acquire(ctx, weight) }
 }
 
-// children of a path that may be missing.
+// children returns the children of path, or nil if it does not exist.
 func (c *cluster) children(path string) []string {
 	c.t.Helper()
 	synctest.Wait()
@@ -34,61 +34,63 @@ func (c *cluster) wantChildren(path string, n int) {
 	}
 }
 
-const turns = path + "-__lock__"
+// queuePath is the mutex at which the contenders for a semaphore queue, in kazoo's layout.
+const queuePath = path + "-__lock__"
 
 func TestSemaphoreServesInOrder(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		count := new(counting)
-		m := c.member(func(below tiers.Tier) tiers.Tier { count.Tier = below; return count })
+	withCluster(t, func(t *testing.T, c *cluster) {
+		count := new(readCounter)
+		m := c.member(func(inner tiers.Tier) tiers.Tier { count.Tier = inner; return count })
 		defer m.Leave()
 		s := lock.NewSemaphore(m, path, 4)
-		one := background(t.Context(), weighing(s, 1)).must(t)
-		three := background(t.Context(), weighing(s, 3)).must(t)
+		one := startAcquire(t.Context(), withWeight(s, 1)).mustHold(t)
+		three := startAcquire(t.Context(), withWeight(s, 3)).mustHold(t)
 		c.wantChildren(path, 4)
-		heavy := background(t.Context(), weighing(s, 4))
-		c.wantChildren(turns, 1)
-		var light []*waiting
+		heavy := startAcquire(t.Context(), withWeight(s, 4))
+		c.wantChildren(queuePath, 1)
+		var light []*pendingAcquire
 		for i := range 10 {
-			light = append(light, background(t.Context(), weighing(s, 1)))
-			c.wantChildren(turns, 2+i)
+			light = append(light, startAcquire(t.Context(), withWeight(s, 1)))
+			c.wantChildren(queuePath, 2+i)
 		}
 		if three.Token() <= one.Token() {
-			t.Errorf("token %d after %d", three.Token(), one.Token())
+			t.Errorf("token %d after %d, want a higher token", three.Token(), one.Token())
 		}
 		count.reads.Store(0)
 		release(t, three)
-		if heavy.over() || light[0].over() {
-			t.Error("three free permits were given to those behind one that wants four, or to that one")
+		if heavy.returned() || light[0].returned() {
+			t.Error("a waiter acquired with three free permits, although the first waiter needs four")
 		}
-		// A release of weight 3 is three deletions, and one contender looks, at most after each.
+		// Releasing weight 3 deletes three znodes. Only the first waiter reads, at most once per
+		// deletion.
 		if n := count.reads.Load(); n < 1 || n > 3 {
-			t.Errorf("a release made %d reads", n)
+			t.Errorf("a release made %d reads, want 1 to 3", n)
 		}
 		release(t, one)
-		held := heavy.must(t)
-		if light[0].over() {
+		held := heavy.mustHold(t)
+		if light[0].returned() {
 			t.Error("more than the capacity is held")
 		}
 		release(t, held)
 		for _, w := range light[:4] {
-			release(t, w.must(t))
+			release(t, w.mustHold(t))
 		}
 		for _, w := range light[4:] {
-			release(t, w.must(t))
+			release(t, w.mustHold(t))
 		}
 		c.wantChildren(path, 0)
-		c.wantChildren(turns, 0)
+		c.wantChildren(queuePath, 0)
 	})
 }
 
-func TestSemaphoreLayouts(t *testing.T) {
+func TestSemaphoreLayoutsMatchKazooAndCurator(t *testing.T) {
 	for name, x := range map[string]struct {
-		opts        []lock.Option
-		pool, turns string
-		permit      string
-		foreign     tiers.Op
+		opts            []lock.Option
+		pool, queuePath string
+		permit          string
+		foreign         tiers.Op
 	}{
-		"kazoo": {nil, path, turns, `^[0-9a-f]{32}(-1)?$`,
+		"kazoo": {nil, path, queuePath, `^[0-9a-f]{32}(-1)?$`,
 			tiers.Op{Path: path + "/6ba7b8109dad41d180b400c04fd430c8"}},
 		"Curator": {[]lock.Option{lock.CuratorNames()}, path + "/leases", path + "/locks",
 			`^_c_[0-9a-f-]{36}-lease-\d{10}$`,
@@ -96,46 +98,47 @@ func TestSemaphoreLayouts(t *testing.T) {
 				Mode: tiers.PersistentSequential}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				m := c.member(nil)
 				defer m.Leave()
 				s := lock.NewSemaphore(m, path, 3, append(x.opts, lock.Identifier("worker-1"))...)
-				two := background(t.Context(), weighing(s, 2)).must(t)
+				two := startAcquire(t.Context(), withWeight(s, 2)).mustHold(t)
 				c.wantChildren(x.pool, 2)
 				for _, child := range c.children(x.pool) {
 					if !regexp.MustCompile(x.permit).MatchString(child) {
-						t.Errorf("permit %s", child)
+						t.Errorf("permit = %s, want a match for %s", child, x.permit)
 					}
 				}
 				if view, err := c.Read(t.Context(), tiers.Query{Path: two.Path(),
 					Want: tiers.WantData}); err != nil ||
 					string(view.Data) != "worker-1" || int64(view.Stat.Czxid) != two.Token() ||
 					view.Stat.EphemeralOwner != m.LastSession().ID() {
-					t.Errorf("%s: %q %+v %v", two.Path(), view.Data, view.Stat, err)
+					t.Errorf("permit %s = %q, %+v, %v, want the holder's identifier, token and session",
+						two.Path(), view.Data, view.Stat, err)
 				}
-				// Another client takes the last one, as it does it.
+				// Another client takes the last permit, using its own name format.
 				x.foreign.Kind, x.foreign.ACL = tiers.OpCreate, tiers.OpenACL
 				foreign := c.do(0, x.foreign).Results[0].Path
-				w := background(t.Context(), weighing(s, 1))
-				c.wantChildren(x.turns, 1)
-				if w.over() {
+				w := startAcquire(t.Context(), withWeight(s, 1))
+				c.wantChildren(x.queuePath, 1)
+				if w.returned() {
 					t.Fatal("granted beyond the capacity")
 				}
 				if _, err := s.TryAcquire(t.Context(), 1); !errors.Is(err, lock.ErrHeld) {
-					t.Errorf("TryAcquire while another waits = %v", err)
+					t.Errorf("TryAcquire while another waits = %v, want ErrHeld", err)
 				}
 				c.remove(foreign)
-				release(t, w.must(t))
+				release(t, w.mustHold(t))
 				release(t, two)
 				c.wantChildren(x.pool, 0)
-				c.wantChildren(x.turns, 0)
+				c.wantChildren(x.queuePath, 0)
 			})
 		})
 	}
 }
 
 func TestSemaphoreTryAcquire(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		s := lock.NewSemaphore(m, path, 3)
@@ -144,7 +147,7 @@ func TestSemaphoreTryAcquire(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := s.TryAcquire(t.Context(), 2); !errors.Is(err, lock.ErrHeld) {
-			t.Errorf("TryAcquire of more than is left = %v", err)
+			t.Errorf("TryAcquire of more permits than are free = %v, want ErrHeld", err)
 		}
 		one, err := s.TryAcquire(t.Context(), 1)
 		if err != nil {
@@ -153,95 +156,96 @@ func TestSemaphoreTryAcquire(t *testing.T) {
 		release(t, held)
 		release(t, one)
 		c.wantChildren(path, 0)
-		c.wantChildren(turns, 0)
+		c.wantChildren(queuePath, 0)
 	})
 }
 
-func TestSemaphoreRefusals(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestSemaphoreChecksWeightAndCapacity(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		for _, x := range []struct{ capacity, weight int }{{0, 1}, {1, 0}, {1, 2}, {-1, -1},
 			{lock.MaxCapacity + 1, 1}} {
 			if _, err := lock.NewSemaphore(m, path, x.capacity).Acquire(t.Context(),
 				x.weight); !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("%d of %d: %v", x.weight, x.capacity, err)
+				t.Errorf("Acquire(%d) with capacity %d = %v, want ErrBadArguments",
+					x.weight, x.capacity, err)
 			}
 		}
-		release(t, background(t.Context(), weighing(lock.NewSemaphore(m, path, 3), 1)).must(t))
+		release(t, startAcquire(t.Context(), withWeight(lock.NewSemaphore(m, path, 3), 1)).mustHold(t))
 		view, err := c.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 		if err != nil || string(view.Data) != "3" {
-			t.Errorf("the capacity is kept as %q, %v", view.Data, err)
+			t.Errorf("stored capacity = %q, %v, want 3", view.Data, err)
 		}
 		var differs *lock.CapacityError
 		if _, err := lock.NewSemaphore(m, path, 4).Acquire(t.Context(), 1); !errors.As(err,
 			&differs) || differs.Kept != 3 || differs.Here != 4 {
-			t.Errorf("another capacity: %v", err)
+			t.Errorf("Acquire with a different capacity = %v, want a CapacityError for 3 and 4",
+				err)
 		}
-		c.wantChildren(turns, 0)
+		c.wantChildren(queuePath, 0)
 		c.do(0, tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte("notes"),
 			Version: tiers.AnyVersion})
-		release(t, background(t.Context(), weighing(lock.NewSemaphore(m, path, 4), 1)).must(t))
+		release(t, startAcquire(t.Context(), withWeight(lock.NewSemaphore(m, path, 4), 1)).mustHold(t))
 	})
 }
 
-// TestSemaphoreLosesOneOfItsPermits: what is left of the grant is not left behind.
-func TestSemaphoreLosesOneOfItsPermits(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestSemaphoreReleasesAllPermitsWhenOneIsDeleted(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
-		held := background(t.Context(), weighing(lock.NewSemaphore(m, path, 3), 3)).must(t)
+		held := startAcquire(t.Context(), withWeight(lock.NewSemaphore(m, path, 3), 3)).mustHold(t)
 		c.remove(path + "/" + slices.Max(c.children(path)))
 		<-held.Context().Done()
 		c.wantChildren(path, 0)
-		lostOf(t, held, lock.Deleted)
+		expectLost(t, held, lock.Deleted)
 	})
 }
 
-// TestSemaphoreLosesItsTurn deletes the znode of the one whose turn it is, while it waits for room.
-func TestSemaphoreLosesItsTurn(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+// The first waiter's queue znode is deleted while it waits for a free permit.
+func TestSemaphoreWaiterRequeuesAfterZnodeDeletion(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		s := lock.NewSemaphore(m, path, 1)
-		first := background(t.Context(), weighing(s, 1)).must(t)
-		w := background(t.Context(), weighing(s, 1))
-		c.wantChildren(turns, 1)
-		turn := c.children(turns)[0]
-		c.remove(turns + "/" + turn)
-		w2 := background(t.Context(), weighing(s, 1))
+		first := startAcquire(t.Context(), withWeight(s, 1)).mustHold(t)
+		w := startAcquire(t.Context(), withWeight(s, 1))
+		c.wantChildren(queuePath, 1)
+		turn := c.children(queuePath)[0]
+		c.remove(queuePath + "/" + turn)
+		w2 := startAcquire(t.Context(), withWeight(s, 1))
 		c.wantChildren(path, 1)
 		release(t, first)
 		<-w2.done
-		release(t, w2.must(t))
-		<-w.done // it stood again
-		release(t, w.must(t))
+		release(t, w2.mustHold(t))
+		<-w.done // it has rejoined the queue
+		release(t, w.mustHold(t))
 		c.wantChildren(path, 0)
-		c.wantChildren(turns, 0)
+		c.wantChildren(queuePath, 0)
 	})
 }
 
-func TestSemaphoreGivesUp(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCanceledSemaphoreWaitersLeaveQueue(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		s := lock.NewSemaphore(m, path, 2)
-		held := background(t.Context(), weighing(s, 1)).must(t)
-		why := errors.New("shutting down")
+		held := startAcquire(t.Context(), withWeight(s, 1)).mustHold(t)
+		cause := errors.New("shutting down")
 		ctx, cancel := context.WithCancelCause(t.Context())
-		w := background(ctx, weighing(s, 2))
-		c.wantChildren(turns, 1)
-		behind := background(ctx, weighing(s, 1))
-		c.wantChildren(turns, 2)
-		cancel(why)
+		w := startAcquire(ctx, withWeight(s, 2))
+		c.wantChildren(queuePath, 1)
+		behind := startAcquire(ctx, withWeight(s, 1))
+		c.wantChildren(queuePath, 2)
+		cancel(cause)
 		<-w.done
 		<-behind.done
-		if !errors.Is(w.err, why) || !errors.Is(behind.err, why) {
-			t.Errorf("%v, %v, want the context's cause", w.err, behind.err)
+		if !errors.Is(w.err, cause) || !errors.Is(behind.err, cause) {
+			t.Errorf("Acquire = %v and %v, want the context's cause", w.err, behind.err)
 		}
-		c.wantChildren(turns, 0)
+		c.wantChildren(queuePath, 0)
 		c.wantChildren(path, 1)
-		release(t, background(t.Context(), weighing(s, 1)).must(t))
+		release(t, startAcquire(t.Context(), withWeight(s, 1)).mustHold(t))
 		release(t, held)
 	})
 }

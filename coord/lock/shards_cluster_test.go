@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
@@ -14,34 +13,13 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
-// TestShardsInACluster cuts each member of a real cluster of three off in turn, on fake time: its
-// shards go to the others, never to two at a time, and some come back to it.
-func TestShardsInACluster(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		defer func() { <-time.After(time.Minute) }() // memberlist does not join its last probe
+// Each of three real members is partitioned in turn. Its shards move to the others without ever
+// having two owners, and the group rebalances when it returns.
+func TestShardsFailOverDuringPartitions(t *testing.T) {
+	withRealMembers(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
 		const count = 9
 		ctx := t.Context()
-		network := simnet.New(3)
-		join := []string{ip(0) + ":7400", ip(1) + ":7400", ip(2) + ":7400"}
-		var nodes []*coord.Node
-		for i := range 3 {
-			n, err := coord.Open(ctx, coord.Config{
-				Name: fmt.Sprintf("m%d", i), Dir: t.TempDir(), Bind: join[i], Join: join,
-				BootstrapExpect: 3, Network: network.Host(ip(i)),
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer n.Close()
-			nodes = append(nodes, n)
-		}
-		for _, n := range nodes {
-			if err := n.Ready(ctx); err != nil {
-				t.Fatal(err)
-			}
-		}
-		l := newLedger()
+		l := newOwnershipLog()
 		var wg sync.WaitGroup
 		joined, leave := context.WithCancel(ctx)
 		for i, n := range nodes {
@@ -62,19 +40,20 @@ func TestShardsInACluster(t *testing.T) {
 		}
 		<-time.After(time.Minute)
 		if got := shares(); got != [3]int{3, 3, 3} {
-			t.Errorf("shares %v", got)
+			t.Errorf("shards per member = %v, want 3 each", got)
 		}
 		for i := range 3 {
 			rest := []string{ip((i + 1) % 3), ip((i + 2) % 3)}
 			network.Partition([]string{ip(i)}, rest)
 			<-time.After(time.Minute)
 			if got := shares(); got[i] != 0 || got[0]+got[1]+got[2] != count {
-				t.Errorf("without m%d, shares %v", i, got)
+				t.Errorf("with m%d partitioned, shards per member = %v, want all on the others",
+					i, got)
 			}
 			network.Heal()
 			<-time.After(time.Minute)
 			if got := shares(); got != [3]int{3, 3, 3} {
-				t.Errorf("with m%d again, shares %v", i, got)
+				t.Errorf("after m%d returned, shards per member = %v, want 3 each", i, got)
 			}
 		}
 		leave()

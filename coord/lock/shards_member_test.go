@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 )
 
-func joinRefused(t *testing.T, m *member, count int) {
+func expectCountMismatch(t *testing.T, m *member, count int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -19,22 +19,22 @@ func joinRefused(t *testing.T, m *member, count int) {
 		t.Errorf("a member with %d shards got shard %d", count, shard)
 	})
 	if !errors.Is(err, lock.ErrShardMismatch) {
-		t.Errorf("Join with %d shards = %v", count, err)
+		t.Errorf("Join with %d shards = %v, want ErrShardMismatch", count, err)
 	}
 }
 
 func TestShardCountChangesOnlyWithoutMembers(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		a, b, l := c.member(nil), c.member(nil), newLedger()
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b, l := c.member(nil), c.member(nil), newOwnershipLog()
 		defer a.Leave()
 		defer b.Leave()
 		for _, count := range []int{8, 4, 12} {
 			leave := l.join(t, a, "a", count, 1, forever)
 			<-time.After(time.Second)
-			joinRefused(t, b, count/2)
-			joinRefused(t, b, count*2)
+			expectCountMismatch(t, b, count/2)
+			expectCountMismatch(t, b, count*2)
 			if got := l.owned()["a"]; len(got) != count {
-				t.Errorf("with %d shards, the member owns %v", count, got)
+				t.Errorf("with %d shards, the member owns %v, want all", count, got)
 			}
 			leave()
 		}
@@ -43,27 +43,28 @@ func TestShardCountChangesOnlyWithoutMembers(t *testing.T) {
 
 // TestShardCountOfPreviousRelease uses the znode of a 0.2.0 member, which stores no count.
 func TestShardCountOfPreviousRelease(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		m, l := c.member(nil), newLedger()
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m, l := c.member(nil), newOwnershipLog()
 		defer m.Leave()
 		if _, err := data.Put(t.Context(), m, path+"/members/old",
 			[]byte(`{"weight":1,"shards":[0,1,2,3]}`)); err != nil {
 			t.Fatal(err)
 		}
-		joinRefused(t, m, 2)
-		joinRefused(t, m, 8)
+		expectCountMismatch(t, m, 2)
+		expectCountMismatch(t, m, 8)
 		defer l.join(t, m, "new", 4, 1, forever)()
 		<-time.After(time.Second)
 		old, _, err := data.Get(t.Context(), m, path+"/members/old")
 		if err != nil || string(old) != `{"weight":1,"shards":[0,1]}` || len(l.owned()["new"]) != 2 {
-			t.Errorf("old member: %s, %v; owned: %v", old, err, l.owned())
+			t.Errorf("old member's znode = %s, %v, and owned shards = %v, want 2 shards each",
+				old, err, l.owned())
 		}
 	})
 }
 
 func TestUnhealthyMemberHasNoShardsUntilItRecovers(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		a, b, l := c.member(nil), c.member(nil), newLedger()
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b, l := c.member(nil), c.member(nil), newOwnershipLog()
 		defer a.Leave()
 		defer b.Leave()
 		var hangs atomic.Bool
@@ -79,19 +80,20 @@ func TestUnhealthyMemberHasNoShardsUntilItRecovers(t *testing.T) {
 		defer l.join(t, b, "well", 8, 1, forever, keep)()
 		<-time.After(10 * time.Second)
 		if n := checks.Load(); n > 10 {
-			t.Errorf("%d checks in 10 intervals", n)
+			t.Errorf("%d checks in 10 intervals, want at most 10", n)
 		}
 		hangs.Store(true)
 		<-time.After(10 * time.Second)
 		grants := l.granted()
 		<-time.After(time.Minute)
 		if now := l.owned(); len(now["well"]) != 8 || l.granted() != grants {
-			t.Errorf("while unhealthy: %v, after %d more grants", now, l.granted()-grants)
+			t.Errorf("while unhealthy, owned shards = %v after %d more grants, want all on the other member and 0",
+				now, l.granted()-grants)
 		}
 		hangs.Store(false)
 		<-time.After(10 * time.Second)
 		if now := l.owned(); len(now["ill"]) != 4 {
-			t.Errorf("after recovery: %v", now)
+			t.Errorf("after recovery, owned shards = %v, want 4 each", now)
 		}
 	})
 }

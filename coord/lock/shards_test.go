@@ -15,8 +15,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
-// ledger writes down who owns which shard.
-type ledger struct {
+// ownershipLog records the owners of all shards, and a history that checks for overlapping grants.
+type ownershipLog struct {
 	rec *history.Recorder
 
 	mu     sync.Mutex
@@ -30,19 +30,22 @@ type holding struct {
 	shard  int
 }
 
-func newLedger() *ledger { return &ledger{rec: history.New(), open: make(map[*holding]func())} }
+func newOwnershipLog() *ownershipLog {
+	return &ownershipLog{rec: history.New(), open: make(map[*holding]func())}
+}
 
-// own is a callback of Join that works for a while.
-func (l *ledger) own(
+// own returns a callback for Join that keeps each shard until it is revoked or timeout elapses.
+func (l *ownershipLog) own(
 	client string, timeout func() time.Duration,
 ) func(context.Context, int, int64) {
 	return func(ctx context.Context, shard int, token int64) {
 		h := &holding{ctx, client, shard}
 		l.mu.Lock()
-		// first those whose contexts have ended, though they have not run since
-		for other, over := range l.open {
+		// First end the grants whose contexts are canceled, because their callbacks may not have
+		// been scheduled since.
+		for other, endGrant := range l.open {
 			if other.ctx.Err() != nil {
-				over()
+				endGrant()
 				delete(l.open, other)
 			}
 		}
@@ -57,8 +60,8 @@ func (l *ledger) own(
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if over := l.open[h]; over != nil {
-			over()
+		if endGrant := l.open[h]; endGrant != nil {
+			endGrant()
 			delete(l.open, h)
 		}
 	}
@@ -66,8 +69,8 @@ func (l *ledger) own(
 
 func forever() time.Duration { return 1 << 60 }
 
-// owned is who owns what now.
-func (l *ledger) owned() map[string][]int {
+// owned returns the current shards of each client.
+func (l *ownershipLog) owned() map[string][]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make(map[string][]int)
@@ -82,8 +85,8 @@ func (l *ledger) owned() map[string][]int {
 	return all
 }
 
-// join joins until the returned function is called, which waits for the end.
-func (l *ledger) join(t *testing.T, m *member, client string, count, weight int,
+// join runs Join in the background. leave cancels it and waits for it to return.
+func (l *ownershipLog) join(t *testing.T, m *member, client string, count, weight int,
 	timeout func() time.Duration, opts ...lock.Option) (leave func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -97,7 +100,7 @@ func (l *ledger) join(t *testing.T, m *member, client string, count, weight int,
 	return func() { cancel(); <-done }
 }
 
-func (c *cluster) noShardIsLeft(count int) {
+func (c *cluster) expectNoShardZnodes(count int) {
 	c.t.Helper()
 	dirs := []string{path + "/members", path + "/leader"}
 	for i := range count {
@@ -106,15 +109,15 @@ func (c *cluster) noShardIsLeft(count int) {
 	for _, dir := range dirs {
 		view, err := c.Read(c.t.Context(), tiers.Query{Path: dir, Want: tiers.WantChildren})
 		if err != nil && !errors.Is(err, tiers.ErrNoNode) || len(view.Children) > 0 {
-			c.t.Errorf("%s has %q, %v", dir, view.Children, err)
+			c.t.Errorf("children of %s = %q, %v, want none", dir, view.Children, err)
 		}
 	}
 }
 
-func TestShards(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestShardsRebalanceByWeight(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		const count = 12
-		l := newLedger()
+		l := newOwnershipLog()
 		a, b, d := c.member(nil), c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
@@ -141,49 +144,48 @@ func TestShards(t *testing.T) {
 		for client := range before {
 			for _, shard := range now[client] {
 				if !slices.Contains(before[client], shard) {
-					t.Errorf("when d joined, %s got shard %d", client, shard)
+					t.Errorf("when d joined, %s got shard %d, want moves only to d", client, shard)
 				}
 			}
 		}
-		look := lock.NewShards(d, path, count)
+		group := lock.NewShards(d, path, count)
 		for client, shards := range now {
 			for _, shard := range shards {
-				owner, err := look.Owner(t.Context(), shard)
+				owner, err := group.Owner(t.Context(), shard)
 				if err != nil || string(owner.Data) != client {
-					t.Errorf("shard %d: %+v, %v; it is %s's", shard, owner, err, client)
+					t.Errorf("Owner(%d) = %+v, %v, want %s", shard, owner, err, client)
 				}
 			}
 		}
-		leaveA() // who led
+		leaveA() // the coordinator
 		settle(map[string]int{"b": 8, "d": 4})
-		d.Leave() // crashes, and comes again with another session
+		d.Leave() // d loses its session and rejoins with a new one
 		settle(map[string]int{"b": 8, "d": 4})
 		leaveB()
 		leaveD()
-		if _, err := look.Owner(t.Context(), 0); !errors.Is(err, lock.ErrNoOwner) {
-			t.Errorf("Owner when all have left = %v", err)
+		if _, err := group.Owner(t.Context(), 0); !errors.Is(err, lock.ErrNoOwner) {
+			t.Errorf("Owner when all have left = %v, want ErrNoOwner", err)
 		}
-		c.noShardIsLeft(count)
+		c.expectNoShardZnodes(count)
 		if err := l.rec.Check(history.Options{}); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// TestOwnerThatIsSlowToLetGo: a shard moves when the old owner has returned, not before.
-func TestOwnerThatIsSlowToLetGo(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestShardMovesOnlyAfterCallbackReturns(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
 		defer a.Leave()
 		defer b.Leave()
-		var told, returned, began time.Time // the first two are a's callback's, the third b's
+		var canceled, returned, began time.Time // the first two are set by a, the third by b
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		ctxA, cancelA := context.WithCancel(t.Context())
 		wg.Go(func() {
 			_ = lock.NewShards(a, path, 1).Join(ctxA, 1, func(ctx context.Context, _ int, _ int64) {
 				<-ctx.Done()
-				told = time.Now()
+				canceled = time.Now()
 				<-time.After(time.Hour)
 				returned = time.Now()
 			})
@@ -202,18 +204,18 @@ func TestOwnerThatIsSlowToLetGo(t *testing.T) {
 		<-time.After(time.Minute)
 		cancelA()
 		<-began2
-		if began.Before(returned) || returned.Sub(told) != time.Hour {
-			t.Errorf("told at %v, returned at %v; the other began at %v", told, returned, began)
+		if began.Before(returned) || returned.Sub(canceled) != time.Hour {
+			t.Errorf("a was canceled at %v and returned at %v, and b started at %v; want b to start last",
+				canceled, returned, began)
 		}
 	})
 }
 
-// TestShardTakenByHand: an operator deletes the owner's znode; the owner stops, and stands again.
-func TestShardTakenByHand(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestOwnerReacquiresShardAfterZnodeDeletion(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
-		l := newLedger()
+		l := newOwnershipLog()
 		leave := l.join(t, m, "a", 1, 1, forever)
 		<-time.After(time.Minute)
 		shards := lock.NewShards(m, path, 1)
@@ -225,15 +227,16 @@ func TestShardTakenByHand(t *testing.T) {
 		<-time.After(time.Minute)
 		after, err := shards.Owner(t.Context(), 0)
 		if err != nil || after.Token <= before.Token || len(l.owned()["a"]) != 1 {
-			t.Errorf("owner %+v, then %+v, %v; owned: %v", before, after, err, l.owned())
+			t.Errorf("owner changed from %+v to %+v, %v with owned shards %v, want a with a higher token",
+				before, after, err, l.owned())
 		}
 		leave()
-		c.noShardIsLeft(1)
+		c.expectNoShardZnodes(1)
 	})
 }
 
-func TestShardsRefusals(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestShardsRejectInvalidArgumentsAndReadonlyTier(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
 		nothing := func(context.Context, int, int64) {}
@@ -241,77 +244,77 @@ func TestShardsRefusals(t *testing.T) {
 			{1, lock.MaxWeight + 1}} {
 			if err := lock.NewShards(m, path, bad[0]).Join(t.Context(),
 				bad[1], nothing); !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("%v: %v", bad, err)
+				t.Errorf("Join with count and weight %v = %v, want ErrBadArguments", bad, err)
 			}
 		}
-		elsewhere, end := readonly()
+		readonlyNode, end := readonlyMember()
 		defer end()
-		if err := lock.NewShards(elsewhere, path, 1).Join(t.Context(), 1, nothing); !errors.Is(err,
+		if err := lock.NewShards(readonlyNode, path, 1).Join(t.Context(), 1, nothing); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("on a readonly route: %v", err)
+			t.Errorf("Join on a readonly route = %v, want ErrContract", err)
 		}
 	})
 }
 
-// TestShardsInStorms: members that lose answers, are cut off for longer than their sessions last,
-// leave and come again, and owners who return early: never two owners of a shard, tokens that grow,
-// and when it is calm again every shard is owned, in balance, and stays where it is.
-func TestShardsInStorms(t *testing.T) {
+// Responses are lost, sessions expire, members leave and rejoin, and callbacks return early. No
+// shard has two owners, and tokens increase. After the faults, the assignment is complete, balanced
+// and stable.
+func TestShardsUnderRandomFaults(t *testing.T) {
 	const count = 7
 	for seed := range uint64(9) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			keep := lock.KeepShards(time.Duration(seed%3) * 10 * time.Second)
-			inBubble(t, func(t *testing.T, c *cluster) {
-				l := newLedger()
+			withCluster(t, func(t *testing.T, c *cluster) {
+				l := newOwnershipLog()
 				var wg sync.WaitGroup
-				calm := make(chan struct{})
+				recovered := make(chan struct{})
 				for i := range uint64(4) {
-					m := c.timed()
-					m.Backend = &lossy{Tier: m.Backend, dice: rand.New(rand.NewPCG(seed, i))}
+					m := c.partitionableMember()
+					m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
 					defer m.Leave()
-					dice := rand.New(rand.NewPCG(seed, 100+i))
-					nap := func(most int) { <-time.After(time.Duration(dice.IntN(most)) * time.Millisecond) }
+					rng := rand.New(rand.NewPCG(seed, 100+i))
+					pause := func(maxMillis int) { <-time.After(time.Duration(rng.IntN(maxMillis)) * time.Millisecond) }
 					name := fmt.Sprint("m", i)
 					wg.Go(func() {
 						for range 8 {
 							leave := l.join(t, m, name, count, 1,
 								func() time.Duration { return rand.N(30 * time.Second) }, keep)
 							for range 3 {
-								m.renewals.cut(dice.IntN(3) == 0)
-								nap(15_000)
+								m.renewals.setPartitioned(rng.IntN(3) == 0)
+								pause(15_000)
 							}
 							leave()
 						}
-						m.renewals.cut(false)
+						m.renewals.setPartitioned(false)
 						leave := l.join(t, m, name, count, 1, forever, keep)
-						<-calm
+						<-recovered
 						leave()
 					})
 				}
-				<-time.After(20 * time.Minute) // fake
+				<-time.After(20 * time.Minute)
 				before := l.owned()
 				all := 0
 				for name, shards := range before {
 					if all += len(shards); len(shards) < 1 || len(shards) > 2 {
-						t.Errorf("%s has %v", name, shards)
+						t.Errorf("%s owns %v, want 1 or 2 shards", name, shards)
 					}
 				}
 				if all != count {
-					t.Errorf("when it is calm: %v", before)
+					t.Errorf("after the faults, owned shards = %v, want all assigned", before)
 				}
 				<-time.After(5 * time.Minute)
 				if now := l.owned(); fmt.Sprint(now) != fmt.Sprint(before) {
-					t.Errorf("moved when it was calm: %v, %v", before, now)
+					t.Errorf("without faults, owned shards changed from %v to %v", before, now)
 				}
 				l.mu.Lock()
 				if l.grants < 50 {
-					t.Errorf("only %d grants", l.grants)
+					t.Errorf("%d grants, want at least 50", l.grants)
 				}
 				l.mu.Unlock()
-				close(calm)
+				close(recovered)
 				wg.Wait()
 				<-time.After(time.Minute)
-				c.noShardIsLeft(count)
+				c.expectNoShardZnodes(count)
 				if err := l.rec.Check(history.Options{}); err != nil {
 					t.Error(err)
 				}

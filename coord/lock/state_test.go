@@ -15,8 +15,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// phases collects what Watch yields.
-func phases(held *lock.Held) (done chan []lock.Phase) {
+// watchPhases collects the phases that Watch yields, and sends them when it ends.
+func watchPhases(held *lock.Held) (done chan []lock.Phase) {
 	done = make(chan []lock.Phase, 1)
 	go func() {
 		var seen []lock.Phase
@@ -35,7 +35,7 @@ func wantPhases(t *testing.T, got chan []lock.Phase, want ...lock.Phase) {
 	}
 }
 
-func lostOf(t *testing.T, held *lock.Held, want lock.Reason) *lock.LostError {
+func expectLost(t *testing.T, held *lock.Held, want lock.Reason) *lock.LostError {
 	t.Helper()
 	var lost *lock.LostError
 	if cause := context.Cause(held.Context()); !errors.As(cause, &lost) || lost.Reason != want ||
@@ -43,150 +43,155 @@ func lostOf(t *testing.T, held *lock.Held, want lock.Reason) *lock.LostError {
 		t.Fatalf("the cause is %v, want %v", cause, want)
 	}
 	if s := held.State(); s.Phase != lock.Lost || s.Lost != lost || !s.Until.IsZero() {
-		t.Errorf("state %+v", s)
+		t.Errorf("state = %+v, want Lost with the context's cause and no deadline", s)
 	}
 	if err := held.Release(t.Context()); !errors.Is(err, lost) {
-		t.Errorf("Release = %v", err)
+		t.Errorf("Release = %v, want the context's cause", err)
 	}
 	if held.Changed() != nil {
-		t.Error("another change is to come after the loss")
+		t.Error("Changed after the loss is not nil")
 	}
 	return lost
 }
 
-// tells checks that the story has these words, in this order.
-func tells(t *testing.T, lost *lock.LostError, words ...string) {
+// expectTimeline checks that lost.Story contains the given phrases in order.
+func expectTimeline(t *testing.T, lost *lock.LostError, words ...string) {
 	t.Helper()
 	story := lost.Story()
 	rest := story
 	for _, w := range words {
 		_, after, found := strings.Cut(rest, w)
 		if !found {
-			t.Fatalf("%q is missing, or not in its place:\n%s", w, story)
+			t.Fatalf("%q is missing or out of order in the timeline:\n%s", w, story)
 		}
 		rest = after
 	}
 }
 
 func TestStateFromSafeToLost(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		m, other := c.timed(), c.member(nil)
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m, other := c.partitionableMember(), c.member(nil)
 		defer m.Leave()
 		defer other.Leave()
 		held := acquire(t, m)
-		seen := phases(held)
+		seen := watchPhases(held)
 		<-time.After(time.Minute)
 		if s := held.State(); s.Phase != lock.Safe || time.Since(s.Renewed) > time.Second ||
 			time.Until(s.Until) < 8*time.Second {
-			t.Errorf("renewed all the time, but %+v", s)
+			t.Errorf("state with regular renewals = %+v, want Safe and recently renewed", s)
 		}
 		next := wait(t.Context(), other)
-		c.waitFor(2)
+		c.expectContenders(2)
 
-		m.renewals.cut(true)
+		m.renewals.setPartitioned(true)
 		cut := time.Now()
 		<-held.Changed()
 		if s := held.State(); s.Phase != lock.InJeopardy || time.Since(cut) > 4*time.Second ||
 			!s.Since.Equal(time.Now()) {
-			t.Errorf("%v after the cut: %+v", time.Since(cut), s)
+			t.Errorf("%v into the partition, state = %+v, want InJeopardy within 4s",
+				time.Since(cut), s)
 		}
-		m.renewals.cut(false)
+		m.renewals.setPartitioned(false)
 		<-held.Changed()
 		if s := held.State(); s.Phase != lock.Safe {
-			t.Errorf("renewed again, but %+v", s)
+			t.Errorf("state after renewals resumed = %+v, want Safe", s)
 		}
 
-		m.renewals.cut(true)
+		m.renewals.setPartitioned(true)
 		<-held.Changed()
 		until := held.State().Until
 		<-held.Context().Done()
-		if !time.Now().Equal(until) || next.over() {
-			t.Errorf("the context ended %v after State.Until; another holds it: %v",
-				time.Since(until), next.over())
+		if !time.Now().Equal(until) || next.returned() {
+			t.Errorf("the context was canceled %v after State.Until with the waiter granted = %v, want 0s and false",
+				time.Since(until), next.returned())
 		}
-		lost := lostOf(t, held, lock.NotRenewed)
+		lost := expectLost(t, held, lock.NotRenewed)
 		if !errors.Is(lost, session.ErrNotRenewed) || !errors.Is(lost, tiers.ErrSessionExpired) ||
 			lost.Token != held.Token() {
-			t.Errorf("%#v", lost)
+			t.Errorf("cause = %#v, want ErrNotRenewed, ErrSessionExpired and the holder's token",
+				lost)
 		}
-		tells(t, lost, "lost after 1m", "acquired with token", "in jeopardy", "safe again",
+		expectTimeline(t, lost, "lost after 1m", "acquired with token", "in jeopardy", "safe again",
 			"in jeopardy", "the last acknowledged", "lost: no quorum")
 		wantPhases(t, seen, lock.Safe, lock.InJeopardy, lock.Safe, lock.InJeopardy, lock.Lost)
 
-		<-next.done // the cluster has ended the session
+		<-next.done // the session has expired in the cluster
 		if next.err != nil || time.Since(until) < 500*time.Millisecond {
-			t.Errorf("granted %v after the holder's end, %v", time.Since(until), next.err)
+			t.Errorf("the waiter acquired %v after the holder's deadline with error %v, want at least 500ms and nil",
+				time.Since(until), next.err)
 		}
 		release(t, next.held)
 	})
 }
 
-// TestStateAfterAPause asks for the state when nothing has run for so long that the lock could be
-// another's.
-func TestStateAfterAPause(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		m := c.timed()
+// State must detect an expired lease itself, because after a long process pause it can run before
+// any timer fires.
+func TestStateReportsLossAfterProcessPause(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.partitionableMember()
 		defer m.Leave()
 		held := acquire(t, m)
-		m.renewals.mu.Lock() // keepAlive stands still
+		m.renewals.mu.Lock() // simulate a pause of the renewal goroutine
 		m.renewals.last = time.Now().Add(-time.Hour)
 		m.renewals.mu.Unlock()
 		if s := held.State(); s.Phase != lock.Lost || s.Lost.Reason != lock.NotRenewed {
-			t.Errorf("%+v", s)
+			t.Errorf("state = %+v, want Lost with reason NotRenewed", s)
 		}
 		if held.Context().Err() == nil {
-			t.Error("lost, but its context has not ended")
+			t.Error("the lock is lost, but its context is not canceled")
 		}
-		lostOf(t, held, lock.NotRenewed)
+		expectLost(t, held, lock.NotRenewed)
 	})
 }
 
 func TestStateAfterRelease(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		m := c.timed()
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.partitionableMember()
 		defer m.Leave()
 		held := acquire(t, m)
-		seen := phases(held)
+		seen := watchPhases(held)
 		synctest.Wait()
 		release(t, held)
 		wantPhases(t, seen, lock.Safe, lock.Released)
 		if s := held.State(); s.Phase != lock.Released || s.Lost != nil {
-			t.Errorf("%+v", s)
+			t.Errorf("state = %+v, want Released", s)
 		}
 	})
 }
 
-func TestReasons(t *testing.T) {
+func TestLostErrorReportsReason(t *testing.T) {
 	for name, x := range map[string]struct {
 		lose func(c *cluster, m *member, held *lock.Held)
 		want lock.Reason
 	}{
-		"the znode is deleted": {func(c *cluster, _ *member, held *lock.Held) { c.remove(held.Path()) }, lock.Deleted},
+		"the znode is deleted": {func(c *cluster, _ *member, held *lock.Held) {
+			c.remove(held.Path())
+		}, lock.Deleted},
 		"the session is closed": {func(_ *cluster, m *member, _ *lock.Held) { m.Leave() },
 			lock.Closed},
-		"the session is ended": {func(c *cluster, m *member, _ *lock.Held) {
+		"the cluster expires the session": {func(c *cluster, m *member, _ *lock.Held) {
 			c.Sessions.End(m.LastSession().ID())
 		}, lock.Deleted},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				m := c.member(nil)
 				defer m.Leave()
 				held := acquire(t, m)
 				<-time.After(3 * time.Second)
 				x.lose(c, m, held)
 				<-held.Context().Done()
-				tells(t, lostOf(t, held, x.want), "after 3s", "acquired", "lost: "+x.want.String())
+				expectTimeline(t, expectLost(t, held, x.want), "after 3s", "acquired", "lost: "+x.want.String())
 			})
 		})
 	}
 }
 
-func TestYield(t *testing.T) {
+func TestYieldPolicyDeterminesWhenLockIsLost(t *testing.T) {
 	for name, x := range map[string]struct {
 		option lock.Option
 		want   lock.Reason
-		after  time.Duration // of the cut, within a second
+		after  time.Duration // from the start of the partition, to within a second
 	}{
 		"at expiry":     {lock.YieldAtExpiry(), lock.NotRenewed, 9 * time.Second},
 		"on disconnect": {lock.YieldOnDisconnect(), lock.Disconnected, 3500 * time.Millisecond},
@@ -194,51 +199,51 @@ func TestYield(t *testing.T) {
 			5500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
-				m := c.timed()
+			withCluster(t, func(t *testing.T, c *cluster) {
+				m := c.partitionableMember()
 				defer m.Leave()
 				held, err := lock.New(m, path, x.option).Acquire(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
 				<-time.After(time.Minute)
-				m.renewals.cut(true)
+				m.renewals.setPartitioned(true)
 				cut := time.Now()
 				<-held.Context().Done()
 				if took := time.Since(cut); took < x.after-time.Second ||
 					took > x.after+time.Second {
-					t.Errorf("yielded %v after the cut, want about %v", took, x.after)
+					t.Errorf("yielded %v into the partition, want about %v", took, x.after)
 				}
-				tells(t, lostOf(t, held, x.want), "acquired", "in jeopardy",
+				expectTimeline(t, expectLost(t, held, x.want), "acquired", "in jeopardy",
 					"lost: "+x.want.String())
-				m.renewals.cut(false)
+				m.renewals.setPartitioned(false)
 				<-time.After(11 * time.Second)
-				c.waitFor(0)
+				c.expectContenders(0)
 			})
 		})
 	}
 }
 
-func TestGraceThatIsNotNeeded(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		m := c.timed()
+func TestYieldGracePeriodRestartsAfterRecovery(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.partitionableMember()
 		defer m.Leave()
 		held, err := lock.New(m, path, lock.YieldAfter(2*time.Second)).Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		for range 5 { // short cuts that together are longer than the grace
-			m.renewals.cut(true)
+		for range 5 { // short partitions whose total exceeds the grace period
+			m.renewals.setPartitioned(true)
 			<-held.Changed()
 			if s := held.State(); s.Phase != lock.InJeopardy ||
 				!s.Until.Equal(time.Now().Add(2*time.Second)) {
-				t.Fatalf("in a cut: %+v", s)
+				t.Fatalf("state during a partition = %+v, want InJeopardy for 2s", s)
 			}
 			<-time.After(time.Second)
-			m.renewals.cut(false)
+			m.renewals.setPartitioned(false)
 			<-held.Changed()
 			if s := held.State(); s.Phase != lock.Safe {
-				t.Fatalf("after a cut: %+v", s)
+				t.Fatalf("state after a partition = %+v, want Safe", s)
 			}
 		}
 		<-time.After(time.Minute)
@@ -246,21 +251,21 @@ func TestGraceThatIsNotNeeded(t *testing.T) {
 	})
 }
 
-func TestAcquireInJeopardyWithoutGrace(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		m := c.timed()
+func TestYieldOnDisconnectPreventsAcquireInJeopardy(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.partitionableMember()
 		defer m.Leave()
-		release(t, acquire(t, m)) // the session is known
-		m.renewals.cut(true)
+		release(t, acquire(t, m)) // opens the session
+		m.renewals.setPartitioned(true)
 		<-time.After(5 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := lock.New(m, path, lock.YieldOnDisconnect()).Acquire(ctx); !errors.Is(err,
 			lock.ErrLost) && !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Acquire while in jeopardy = %v", err)
+			t.Errorf("Acquire while in jeopardy = %v, want ErrLost or DeadlineExceeded", err)
 		}
-		c.waitFor(0)
-		m.renewals.cut(false)
+		c.expectContenders(0)
+		m.renewals.setPartitioned(false)
 		held, err := lock.New(m, path, lock.YieldOnDisconnect()).Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -269,23 +274,23 @@ func TestAcquireInJeopardyWithoutGrace(t *testing.T) {
 	})
 }
 
-func TestHealthy(t *testing.T) {
-	sick := errors.New("the disk is full")
+func TestConsecutiveHealthCheckFailuresReleaseLock(t *testing.T) {
+	errUnhealthy := errors.New("the disk is full")
 	for name, check := range map[string]func(ctx context.Context) error{
-		"it fails":   func(context.Context) error { return sick },
+		"it fails":   func(context.Context) error { return errUnhealthy },
 		"it hangs":   func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 		"it is slow": func(ctx context.Context) error { <-time.After(time.Minute); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				m, other := c.member(nil), c.member(nil)
 				defer m.Leave()
 				defer other.Leave()
-				calls := 0 // made one at a time
+				calls := 0 // health checks do not run concurrently
 				healthy := func(ctx context.Context) error {
 					calls++
-					if calls == 1 || calls == 3 { // two failures that are not in a row
-						return sick
+					if calls == 1 || calls == 3 { // two failures that are not consecutive
+						return errUnhealthy
 					} else if calls < 5 {
 						return nil
 					}
@@ -297,15 +302,16 @@ func TestHealthy(t *testing.T) {
 					t.Fatal(err)
 				}
 				next := wait(t.Context(), other)
-				<-next.done // the sick one has made room, though its session lives
+				<-next.done // the unhealthy holder has yielded, but keeps its session
 				if next.err != nil || m.LastSession().Context().Err() != nil {
-					t.Fatalf("%v; the session: %v", next.err, m.LastSession().Context().Err())
+					t.Fatalf("the waiter's Acquire = %v and the holder's session error = %v, want both nil",
+						next.err, m.LastSession().Context().Err())
 				}
-				lost := lostOf(t, held, lock.Unhealthy)
-				if name == "it fails" && !errors.Is(lost, sick) {
-					t.Errorf("%v does not say why", lost)
+				lost := expectLost(t, held, lock.Unhealthy)
+				if name == "it fails" && !errors.Is(lost, errUnhealthy) {
+					t.Errorf("cause = %v, want it to wrap the health check's error", lost)
 				}
-				tells(t, lost, "(1 of 3): the disk is full", "(1 of 3): the disk is full",
+				expectTimeline(t, lost, "(1 of 3): the disk is full", "(1 of 3): the disk is full",
 					"(1 of 3)", "(2 of 3)", "(3 of 3)", "lost: "+fmt.Sprint(lock.Unhealthy))
 				release(t, next.held)
 			})
@@ -313,22 +319,22 @@ func TestHealthy(t *testing.T) {
 	}
 }
 
-func TestTimelineKeepsItsEnds(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		m := c.timed()
+func TestTruncatedTimelineKeepsFirstAndLastEvents(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.partitionableMember()
 		defer m.Leave()
 		held := acquire(t, m)
 		for range 100 {
 			for _, off := range []bool{true, false} {
-				m.renewals.cut(off)
+				m.renewals.setPartitioned(off)
 				<-held.Changed()
 			}
 		}
 		c.remove(held.Path())
-		lost := lostOf(t, held, lock.Deleted)
+		lost := expectLost(t, held, lock.Deleted)
 		if len(lost.Timeline) > 40 {
-			t.Errorf("%d moments", len(lost.Timeline))
+			t.Errorf("the timeline has %d events, want at most 40", len(lost.Timeline))
 		}
-		tells(t, lost, "acquired", "in jeopardy", "safe again", "lost:")
+		expectTimeline(t, lost, "acquired", "in jeopardy", "safe again", "lost:")
 	})
 }

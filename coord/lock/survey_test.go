@@ -12,7 +12,7 @@ import (
 
 const id1, id2 = "6ba7b8109dad41d180b400c04fd430c8", "7ba7b8109dad41d180b400c04fd430c8"
 
-func TestSurvey(t *testing.T) {
+func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 	t.Parallel()
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()
@@ -49,7 +49,8 @@ func TestSurvey(t *testing.T) {
 		var text []string
 		for _, c := range list {
 			if c.Session != 7 || time.Since(c.Since).Abs() > time.Minute || len(c.Name) != 200 {
-				t.Errorf("%+v", c)
+				t.Errorf("claimant = %+v, want session 7, a recent time and a name truncated to 200 bytes",
+					c)
 			}
 			text = append(text, c.Znode[len(c.Znode)-2:])
 		}
@@ -65,6 +66,6 @@ func TestSurvey(t *testing.T) {
 	}
 	tier.SetUnavailable(tiers.ErrUnavailable)
 	if _, err := Survey(t.Context(), tier, slices.Values(all)); err == nil {
-		t.Error("what can't be read is no error")
+		t.Error("Survey of an unavailable tier succeeded, want an error")
 	}
 }

@@ -33,7 +33,8 @@ func TestTransportRetriesOnlyWhenSafe(t *testing.T) {
 					grant, _ := shard.FromContext(r.Context())
 					if body, _ := io.ReadAll(r.Body); string(body) != "body" ||
 						r.URL.Host != "a:1" || grant.Token != router.Shard(0).Token {
-						t.Errorf("request to %s with body %q and %+v", r.URL, body, grant)
+						t.Errorf("request to %s with body %q and %+v, want the primary, the whole body and the current token",
+							r.URL, body, grant)
 					}
 				})).ServeHTTP(w, r)
 				return w.Result(), nil
@@ -79,14 +80,15 @@ func TestTransportRetriesOnlyWhenSafe(t *testing.T) {
 			_, err := transport.RoundTrip(r)
 			if attempts != tc.attempts || attempts == 2 && err != nil ||
 				errors.Is(err, shard.ErrNotPrimary) != tc.notPrimary {
-				t.Errorf("%s: %d attempts, error %v", tc.name, attempts, err)
+				t.Errorf("%s: %d attempts with error %v, want %d attempts and ErrNotPrimary: %t", tc.name,
+					attempts, err, tc.attempts, tc.notPrimary)
 			}
 		}
 		primary.Close()
 		other.Close()
 		g.expect(router, ":1")
 		if err := router.Do(t.Context(), "key", nil); !errors.Is(err, shard.ErrNotPrimary) {
-			t.Errorf("Do without a primary = %v", err)
+			t.Errorf("Do without a primary = %v, want ErrNotPrimary", err)
 		}
 	})
 }
@@ -142,7 +144,7 @@ func fetch(ctx context.Context, transport *shard.Transport, method, path string)
 	return string(body), err
 }
 
-func TestTransportLeavesSilentPrimary(t *testing.T) {
+func TestTransportAbandonsUnresponsivePrimary(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
 		a, router := g.join("a", shard.Config{}), g.router()
 		g.expect(router, "a:1")
@@ -174,7 +176,7 @@ func TestTransportLeavesSilentPrimary(t *testing.T) {
 	})
 }
 
-func TestTransportLimit(t *testing.T) {
+func TestTransportStopsAtDefaultOrCallerDeadline(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
 		g.join("a", shard.Config{})
 		router := g.router()
@@ -192,7 +194,8 @@ func TestTransportLimit(t *testing.T) {
 					errors.Is(err, shard.ErrNotPrimary) == reachable ||
 					strings.Count(err.Error(), "exceeded") != 1 ||
 					strings.Contains(err.Error(), "\n") {
-					t.Errorf("reachable %v, limit %v: after %v: %v", reachable, limit,
+					t.Errorf("reachable %v, limit %v: after %v: %v, want one deadline error at the limit",
+						reachable, limit,
 						time.Since(start), err)
 				}
 			}
@@ -200,7 +203,7 @@ func TestTransportLimit(t *testing.T) {
 	})
 }
 
-func TestTransportWithoutAddr(t *testing.T) {
+func TestTransportReportsMissingAddr(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
 		node := g.node("a")
 		defer node.Leave()
@@ -211,7 +214,7 @@ func TestTransportWithoutAddr(t *testing.T) {
 		defer instance.Close()
 		_, err = fetch(t.Context(), pipeTransport(t, g.router(), true), "GET", "/")
 		if err == nil || !strings.Contains(err.Error(), "set shard.Config.Addr") {
-			t.Errorf("error = %v", err)
+			t.Errorf("error = %v, want advice to set Config.Addr", err)
 		}
 	})
 }

@@ -310,7 +310,7 @@ func TestTransportWithOldServer(t *testing.T) {
 	})
 }
 
-func TestMiddlewareTokens(t *testing.T) {
+func TestMiddlewareChecksShardAndLockTokens(t *testing.T) {
 	withWeb(t, func(t *testing.T, w *web) {
 		w.serve(primaryAddr, w.instance.Middleware(constantKey, describe("new")))
 		current := fmt.Sprint(w.router.Shard(0).Token)

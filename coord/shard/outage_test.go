@@ -60,7 +60,7 @@ func (l *copyLog) peers(t *testing.T, name string) shard.Peers {
 // agentGroup runs each instance on its own agent of a one-member cluster, on fake time.
 type agentGroup struct {
 	*coordtest.Cluster
-	*ledger
+	*primaryLog
 	copyLog
 	agents map[string]int
 }
@@ -68,7 +68,7 @@ type agentGroup struct {
 func withAgents(t *testing.T, test func(*testing.T, *agentGroup)) {
 	synctest.Test(t, func(t *testing.T) {
 		test(t, &agentGroup{Cluster: coordtest.NewCluster(t, 1),
-			ledger: &ledger{t: t, latest: make(map[int]tenure)}, agents: make(map[string]int)})
+			primaryLog: &primaryLog{t: t, latest: make(map[int]tenure)}, agents: make(map[string]int)})
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
@@ -18,8 +19,9 @@ import (
 
 const path = "/locks/users"
 
-// ledger checks that primaries never overlap and that their tokens increase.
-type ledger struct {
+// primaryLog records the latest primary of each shard, and checks that primaries never overlap and
+// that their tokens increase.
+type primaryLog struct {
 	t      *testing.T
 	mu     sync.Mutex
 	latest map[int]tenure
@@ -31,7 +33,7 @@ type tenure struct {
 	token int64
 }
 
-func (l *ledger) primary(name string) func(context.Context, int, int64, func()) {
+func (l *primaryLog) primary(name string) func(context.Context, int, int64, func()) {
 	return func(ctx context.Context, n int, token int64, ready func()) {
 		l.mu.Lock()
 		if old, ok := l.latest[n]; ctx.Err() == nil {
@@ -47,15 +49,15 @@ func (l *ledger) primary(name string) func(context.Context, int, int64, func()) 
 	}
 }
 
-func (l *ledger) tenure(n int) tenure {
+func (l *primaryLog) tenure(n int) tenure {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.latest[n]
 }
 
-// group is a group on an in-memory tree and fake time.
+// group is a shard group on an in-memory tree and fake time.
 type group struct {
-	*ledger
+	*primaryLog
 	cluster  *clustertest.Cluster
 	spec     shard.Spec
 	nodes    map[string]*clustertest.Node
@@ -64,7 +66,7 @@ type group struct {
 
 func withGroup(t *testing.T, spec shard.Spec, test func(*testing.T, *group)) {
 	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
-		g := &group{ledger: &ledger{t: t, latest: make(map[int]tenure)}, cluster: c, spec: spec,
+		g := &group{primaryLog: &primaryLog{t: t, latest: make(map[int]tenure)}, cluster: c, spec: spec,
 			nodes: make(map[string]*clustertest.Node)}
 		defer func() {
 			for _, cleanup := range g.cleanups {
@@ -87,6 +89,8 @@ type withFeed struct {
 	tiers.Feeder
 }
 
+// join starts an instance. Instances queue for the coordinator election in the order of the calls,
+// so the oldest instance is the coordinator.
 func (g *group) join(name string, cfg shard.Config) *shard.Instance {
 	g.t.Helper()
 	node := g.node(name)
@@ -99,6 +103,7 @@ func (g *group) join(name string, cfg shard.Config) *shard.Instance {
 		g.t.Fatal(err)
 	}
 	g.cleanups = append(g.cleanups, func() { instance.Close(); node.Leave() })
+	synctest.Wait() // Join can return before the instance has entered the election
 	return instance
 }
 
@@ -121,7 +126,7 @@ func (g *group) status() *shard.Status {
 	return status
 }
 
-// expect waits a little and compares the number of primaries by instance.
+// expect advances time by five seconds, and checks the number of primaries per instance.
 func (g *group) expect(router *shard.Router, want string) {
 	g.t.Helper()
 	clustertest.Advance(5 * time.Second)
@@ -162,7 +167,8 @@ func TestFailoverPromotesWarmSecondary(t *testing.T) {
 			tenures[n] = g.tenure(n)
 			if len(route.Secondaries) != 1 || route.Secondaries[0].Zone == route.Primary.Zone ||
 				route.Token != tenures[n].token {
-				t.Fatalf("route = %+v", route)
+				t.Fatalf("route = %+v, want the primary's token and one secondary in another zone",
+					route)
 			}
 		}
 		g.nodes["a1"].Leave() // the coordinator loses its session
@@ -172,16 +178,16 @@ func TestFailoverPromotesWarmSecondary(t *testing.T) {
 				continue
 			}
 			if cause := context.Cause(tenures[n].ctx); !errors.Is(cause, shard.ErrLost) {
-				t.Errorf("shard %d: cause = %v", n, cause)
+				t.Errorf("shard %d: cause = %v, want ErrLost", n, cause)
 			}
 			if now := router.Shard(n); now.Primary != old.Secondaries[0] {
-				t.Errorf("route changed from %+v to %+v", old, now)
+				t.Errorf("route changed from %+v to %+v, want the secondary promoted", old, now)
 			}
 		}
 		clustertest.Advance(time.Minute)
 		g.expect(router, "a1:3 a2:3 b1:3 b2:3")
 		if allocs := testing.AllocsPerRun(100, func() { router.Lookup("key") }); allocs > 0 {
-			t.Errorf("Lookup allocates %v times", allocs)
+			t.Errorf("Lookup allocates %v times, want 0", allocs)
 		}
 	})
 }
@@ -195,19 +201,19 @@ func TestPlannedMovesArePreparedAndThrottled(t *testing.T) {
 		moves := g.status().Moves
 		if len(moves) != 2 || moves[0] != (shard.Move{Shard: moves[0].Shard, Role: "primary",
 			From: "a", To: "b", Step: "preparing", Reason: "rebalance"}) {
-			t.Fatalf("moves = %+v", moves)
+			t.Fatalf("moves = %+v, want two moves from a to b that are preparing", moves)
 		}
 		old := g.tenure(moves[0].Shard)
 		g.expect(router, "a:6 b:2")
 		if cause := context.Cause(old.ctx); cause != shard.ErrMoved {
-			t.Errorf("cause = %v", cause)
+			t.Errorf("cause = %v, want ErrMoved", cause)
 		}
 		if err := a.Drain(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		g.expect(router, "b:8")
 		if s := g.status(); len(s.Moves) > 0 || s.Instances[0].State != "drained" {
-			t.Errorf("status = %+v", s)
+			t.Errorf("status = %+v, want a drained and no moves", s)
 		}
 		if err := a.SetWeight(t.Context(), 3); err != nil {
 			t.Fatal(err)
@@ -216,12 +222,12 @@ func TestPlannedMovesArePreparedAndThrottled(t *testing.T) {
 		b.Close()
 		g.expect(router, "a:8")
 		if err := b.Drain(t.Context()); !errors.Is(err, tiers.ErrClosed) {
-			t.Errorf("Drain after Close = %v", err)
+			t.Errorf("Drain after Close = %v, want ErrClosed", err)
 		}
 	})
 }
 
-func TestHandoverDeadlines(t *testing.T) {
+func TestHandoverTimeoutCancelsRequestsAndThenRevokesShard(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
 		stuck := make(chan struct{})
 		defer close(stuck)
@@ -235,7 +241,7 @@ func TestHandoverDeadlines(t *testing.T) {
 		g.join("b", shard.Config{})
 		token := router.Lookup("key").Token
 		if _, _, err := a.Admit(t.Context(), "key", token+1); !errors.Is(err, shard.ErrNotPrimary) {
-			t.Errorf("Admit with another token = %v", err)
+			t.Errorf("Admit with another token = %v, want ErrNotPrimary", err)
 		}
 		request, done, err := a.Admit(t.Context(), "key", token)
 		if err != nil {
@@ -245,11 +251,12 @@ func TestHandoverDeadlines(t *testing.T) {
 		a.SetWeight(t.Context(), 0)
 		g.expect(router, "a:1")
 		if _, _, err := a.Admit(t.Context(), "key", token); err == nil || request.Err() != nil {
-			t.Errorf("during the handover: new request: %v; old request: %v", err, request.Err())
+			t.Errorf("during the handover, Admit = %v and the old request's error = %v, want only Admit to fail",
+				err, request.Err())
 		}
 		g.expect(router, "a:1")
 		if cause := context.Cause(request); cause != shard.ErrMoved {
-			t.Errorf("after the first deadline, cause = %v", cause)
+			t.Errorf("after the first deadline, cause = %v, want ErrMoved", cause)
 		}
 		clustertest.Advance(2 * time.Second)
 		g.expect(router, "b:1")
@@ -271,14 +278,15 @@ func TestUnhealthyInstanceGivesUpItsPrimaries(t *testing.T) {
 		failing.Store(true)
 		g.expect(router, "b:4")
 		if in := g.status().Instances[0]; in.State != "unhealthy" || in.Secondaries != 4 {
-			t.Errorf("instance = %+v, want it unhealthy with the copies that have no replacement", in)
+			t.Errorf("instance = %+v, want it unhealthy with the copies that have no replacement",
+				in)
 		}
 		failing.Store(false)
 		g.expect(router, "a:2 b:2")
 	})
 }
 
-func TestJoinRefusals(t *testing.T) {
+func TestJoinRejectsInvalidOrMismatchedSpec(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 4, Secondaries: 1}, func(t *testing.T, g *group) {
 		g.join("a", shard.Config{}).Close()
 		node := g.node("b")
@@ -294,7 +302,7 @@ func TestJoinRefusals(t *testing.T) {
 		}
 		err := lock.NewShards(node, path, 4).Join(t.Context(), 1, nil)
 		if !errors.Is(err, lock.ErrShardMismatch) {
-			t.Errorf("lock.Shards at the group's path: %v", err)
+			t.Errorf("lock.Shards at the group's path: %v, want ErrShardMismatch", err)
 		}
 	})
 }

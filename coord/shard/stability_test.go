@@ -91,12 +91,13 @@ func TestOccasionalFailureMissesNoDeadline(t *testing.T) {
 	}
 }
 
+// The coordinator keeps the restart history in memory, so a must be the coordinator, not x.
 func TestCrashLoopRegainsNoPrimaries(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 4, Secondaries: 1}, func(t *testing.T, g *group) {
 		cfg := shard.Config{Replica: loadsIn(100 * time.Millisecond)}
 		g.join("a", cfg)
 		router := g.router()
-		g.expect(router, "a:4") // a must be the coordinator, whose history has to outlive x
+		g.expect(router, "a:4")
 		for i := range 8 {
 			x := g.join("x", cfg)
 			if clustertest.Advance(3 * time.Second); i >= 2 {

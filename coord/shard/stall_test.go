@@ -37,11 +37,12 @@ func TestStalledPrimaryLosesItsShards(t *testing.T) {
 			clustertest.Advance(5 * time.Second)
 			for n := range 6 {
 				if name := router.Shard(n).Primary.Name; name != "a" && name != "c" {
-					t.Errorf("after the deadline, the primary of shard %d is %q", n, name)
+					t.Errorf("after the deadline, the primary of shard %d is %q, want a or c",
+						n, name)
 				}
 			}
 			if cause := context.Cause(stalled); !errors.Is(cause, shard.ErrStalled) {
-				t.Errorf("cause = %v", cause)
+				t.Errorf("cause = %v, want ErrStalled", cause)
 			}
 			if err := a.Drain(t.Context()); err != nil {
 				t.Fatal(err)
@@ -51,7 +52,7 @@ func TestStalledPrimaryLosesItsShards(t *testing.T) {
 				g.expect(router, "c:6")
 			}
 			if in := g.status().Instances[0]; in.State != "stalled" {
-				t.Errorf("instance = %+v", in)
+				t.Errorf("instance = %+v, want it stalled", in)
 			}
 			// The second round of stalls, at 88 s, doubles the penalty to 160 s.
 			clustertest.Advance(2 * time.Minute)
@@ -65,7 +66,7 @@ func TestStalledPrimaryLosesItsShards(t *testing.T) {
 	}
 }
 
-func TestStalledPrimaryThatIgnoresItsContext(t *testing.T) {
+func TestStalledPrimaryIsReplacedEvenIfCallbackHangs(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
 		stuck, readies := make(chan struct{}), make(chan func(), 1)
 		defer close(stuck)
@@ -79,17 +80,17 @@ func TestStalledPrimaryThatIgnoresItsContext(t *testing.T) {
 		g.expect(router, "a:1")
 		(<-readies)()
 		if _, _, err := a.Admit(t.Context(), "key", 0); !errors.Is(err, shard.ErrNotPrimary) {
-			t.Errorf("Admit after a late call to ready = %v", err)
+			t.Errorf("Admit after a late call to ready = %v, want ErrNotPrimary", err)
 		}
 		want := shard.Move{Role: "primary", To: "a", Step: "starting", Reason: "stalled"}
 		if moves := g.status().Moves; len(moves) != 1 || moves[0] != want {
-			t.Errorf("moves = %+v", moves)
+			t.Errorf("moves = %+v, want only %+v", moves, want)
 		}
 		g.join("b", shard.Config{})
 		g.expect(router, "b:1")
 		clustertest.Advance(time.Minute)
 		if in := g.status().Instances[0]; in.State != "stalled" {
-			t.Errorf("while the callback hangs, instance = %+v", in)
+			t.Errorf("while the callback hangs, instance = %+v, want it stalled", in)
 		}
 		expectDrainError(t, a, "shards [0] remain: they have moved, but their callbacks")
 	})
@@ -112,7 +113,7 @@ func TestOnlyInstanceRetriesAfterStall(t *testing.T) {
 		}
 		done()
 		if s := g.status(); s.Instances[0].State != "active" || len(s.Moves) > 0 {
-			t.Errorf("status = %+v", s)
+			t.Errorf("status = %+v, want an active instance and no moves", s)
 		}
 	})
 }

@@ -34,8 +34,8 @@ func apply(t *testing.T, n node) {
 	}
 }
 
-// try begins a staged release.
-func try(t *testing.T, n node) {
+// beginRollout begins a staged release.
+func beginRollout(t *testing.T, n node) {
 	t.Helper()
 	some, err := rollout.ParseStage("10%")
 	if err == nil {
@@ -48,8 +48,7 @@ func try(t *testing.T, n node) {
 	}
 }
 
-// Every answer is one that the description has.
-func TestHandler(t *testing.T) {
+func TestHandlerResponsesMatchOpenAPISpec(t *testing.T) {
 	contract := memtier.Full
 	contract.Tier, contract.Linearizable = "readonly", false // as /config is
 	tree := memtier.New(memtier.Options{Contract: contract, Histories: 10})
@@ -116,24 +115,25 @@ func TestHandler(t *testing.T) {
 			apply(t, node{tree})
 		}
 		if strings.HasSuffix(c.url, "most=2") {
-			try(t, node{tree})
+			beginRollout(t, node{tree})
 		}
 		w := get(c.method, "/v1/config/"+c.url, c.body)
 		if w.Code != c.code || !strings.Contains(w.Body.String(), c.want) {
-			t.Errorf("%s %s: %d %s", c.method, c.url, w.Code, w.Body)
+			t.Errorf("%s %s = %d %s, want %d with %s", c.method, c.url, w.Code, w.Body, c.code, c.want)
 		}
 		r := httptest.NewRequestWithContext(t.Context(), c.method, "/v1/config/"+c.url, nil)
 		route, params, err := router.FindRoute(r)
 		if err != nil {
-			t.Fatalf("%s %s is not described: %v", c.method, c.url, err)
+			t.Fatalf("%s %s is missing from the OpenAPI spec: %v", c.method, c.url, err)
 		}
-		answer := &openapi3filter.ResponseValidationInput{
+		response := &openapi3filter.ResponseValidationInput{
 			RequestValidationInput: &openapi3filter.RequestValidationInput{Request: r, PathParams: params, Route: route},
 			Status:                 w.Code, Header: w.Header(), Body: io.NopCloser(bytes.NewReader(w.Body.Bytes())),
 			Options: &openapi3filter.Options{IncludeResponseStatus: true},
 		}
-		if err := openapi3filter.ValidateResponse(t.Context(), answer); err != nil {
-			t.Errorf("%s %s: %s: %v", c.method, c.url, w.Body, err)
+		if err := openapi3filter.ValidateResponse(t.Context(), response); err != nil {
+			t.Errorf("%s %s: response %s violates the OpenAPI spec: %v",
+				c.method, c.url, w.Body, err)
 		}
 	}
 }

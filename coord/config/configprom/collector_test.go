@@ -18,7 +18,7 @@ type node struct{ tier tiers.Tier }
 
 func (n node) Tier() tiers.Tier { return n.tier }
 
-func TestMetrics(t *testing.T) {
+func TestCollectorExportsAgeAndStaleness(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		tier := memtier.New(memtier.Options{})
@@ -36,7 +36,7 @@ func TestMetrics(t *testing.T) {
 			}
 			defer v.Close()
 		}
-		wants := func(want string) {
+		wantMetrics := func(want string) {
 			t.Helper()
 			families, err := registry.Gather()
 			if err != nil {
@@ -56,11 +56,11 @@ func TestMetrics(t *testing.T) {
 				t.Errorf("got\n%swant\n%s", got, want)
 			}
 		}
-		wants("strata_config_age_seconds /config/a 0\n" +
+		wantMetrics("strata_config_age_seconds /config/a 0\n" +
 			"strata_config_expired /config/a 0\nstrata_config_problem /config/a 0\n")
 		tier.SetUnavailable(tiers.ErrUnavailable)
 		<-time.After(time.Minute)
-		wants("strata_config_age_seconds /config/a 60\n" +
+		wantMetrics("strata_config_age_seconds /config/a 60\n" +
 			"strata_config_expired /config/a 1\nstrata_config_problem /config/a 1\n")
 	})
 }

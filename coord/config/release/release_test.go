@@ -11,11 +11,13 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rules"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestParse(t *testing.T) {
+func TestParseReleaseFileAndRoundTrip(t *testing.T) {
 	t.Parallel()
 	open := func(name string) ([]byte, error) {
 		if name != "nginx.conf" {
@@ -60,7 +62,8 @@ func TestParse(t *testing.T) {
 		if err != nil {
 			got = err.Error()
 		}
-		if want, part := strings.CutSuffix(x.want, "*"); got != want && (err == nil || !part && !strings.HasSuffix(got, want) || part && !strings.Contains(got, want)) {
+		if want, part := strings.CutSuffix(x.want, "*"); got != want && (err == nil ||
+			!part && !strings.HasSuffix(got, want) || part && !strings.Contains(got, want)) {
 			t.Errorf("%s\ngot  %s\nwant %s", x.text, got, x.want)
 		}
 		if err != nil {
@@ -72,35 +75,24 @@ func TestParse(t *testing.T) {
 		}
 		again, err := release.Parse(text, open)
 		if err != nil || len(again.Changes) != len(r.Changes) {
-			t.Errorf("%s: %v, %+v", text, err, again)
+			t.Errorf("Parse of the formatted release %s = %v, %+v, want the same changes",
+				text, err, again)
 		}
 	}
 }
 
+// member starts a one-member cluster, and waits until it records histories.
 func member(t *testing.T) *coord.Node {
 	t.Helper()
-	n, err := coord.Open(t.Context(), coord.Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", AutoUpgrade: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := n.Close(); err != nil {
-			t.Error(err)
-		}
+	n := coordtest.NewCluster(t, 1).Node(0)
+	polltest.Until(t, "history of /config", 5*time.Millisecond, time.Minute, func() bool {
+		_, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/config", Want: tiers.WantHistory})
+		return !errors.Is(err, tiers.ErrNoHistory)
 	})
-	if err := n.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	// The histories of a new cluster begin a moment after it.
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for err := tiers.ErrNoHistory; errors.Is(err, tiers.ErrNoHistory); <-tick.C {
-		_, err = n.Tier().Read(t.Context(), tiers.Query{Path: "/config", Want: tiers.WantHistory})
-	}
 	return n
 }
 
-func TestRelease(t *testing.T) {
+func TestReleaseAppliesAtomicallyAndCanBeUndone(t *testing.T) {
 	n := member(t)
 	ctx := t.Context()
 	put := func(path, value string) {
@@ -153,34 +145,34 @@ func TestRelease(t *testing.T) {
 	values(before)
 	r, err := sale.Apply(ctx)
 	if err != nil || len(r.Changes) != 3 || r.Time.IsZero() {
-		t.Fatalf("%+v, %v", r, err)
+		t.Fatalf("Apply = %+v, %v, want a record with 3 changes and a time", r, err)
 	}
 	const after = "/a=2 /new/deep/b=3 /new/deep= /new= /same=x"
 	values(after)
 	fails(sale, release.ErrNameTaken)
 	fails(prepare("none", set("/config/a", "2")), release.ErrNothing)
 
-	// Somebody else is faster, also between a draft and its release.
+	// Another client changes a value after the release was prepared, or after its base version.
 	late := prepare("late", set("/config/a", "4"), set("/config/c", "4"))
 	put("/config/a", "hot fix")
 	var changed *release.ChangedError
 	if _, err := late.Apply(ctx); !errors.As(err, &changed) || len(changed.Changes) != 1 || changed.Changes[0].Is.Number != 2 {
-		t.Errorf("%v", err)
+		t.Errorf("Apply after a concurrent change = %v, want a ChangedError for version 2", err)
 	}
-	made := int64(1)
-	draft := release.Change{Path: "/config/a", Value: []byte("5"), Base: &made}
+	base := int64(1)
+	draft := release.Change{Path: "/config/a", Value: []byte("5"), Base: &base}
 	if _, err := release.Prepare(ctx, n, release.Release{Name: "draft", Changes: []release.Change{draft}}); !errors.As(err, &changed) {
-		t.Errorf("%v", err)
+		t.Errorf("Prepare with an outdated base = %v, want a ChangedError", err)
 	}
 	if _, err := release.Undo(ctx, n, "sale"); !errors.As(err, &changed) {
-		t.Errorf("%v", err)
+		t.Errorf("Undo after a later change = %v, want a ChangedError", err)
 	}
 	if d, err := release.Compare(ctx, n, &r); err != nil || len(d) != 1 || d[0].Path != "/config/a" {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("Compare = %+v, %v, want only /config/a", d, err)
 	}
 	values("/a=hot fix /new/deep/b=3 /new/deep= /new= /same=x")
 
-	// Back to the versions before, and back again.
+	// Undo a release, and then undo the undo.
 	fix := prepare("fix", set("/config/a", "6"), release.Change{Path: "/config/new/deep/b", Delete: true})
 	if _, err := fix.Apply(ctx); err != nil {
 		t.Fatal(err)
@@ -191,28 +183,28 @@ func TestRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err = back.Apply(ctx); err != nil || r.Undid != name {
-			t.Fatalf("%+v, %v", r, err)
+			t.Fatalf("Apply = %+v, %v, want a record that undoes %s", r, err, name)
 		}
 		values(map[string]string{"fix": "/a=hot fix /new/deep/b=3 /new/deep= /new= /same=x",
 			"fix-undone": "/a=6 /new/deep= /new= /same=x"}[name])
 	}
 	all, err := release.Log(ctx, n)
 	if err != nil || len(all) != 4 || all[0].Name != "fix-undone-undone" || all[3].Name != "sale" {
-		t.Errorf("%+v, %v", all, err)
+		t.Errorf("Log = %+v, %v, want 4 releases, newest first", all, err)
 	}
 
-	// What a rule refuses is refused whole.
+	// If a rule rejects one value, no value is written.
 	only := rules.Rule{Checks: []rules.Check{{CEL: "text != 'bad'"}}}
 	if _, err := rules.Set(ctx, n, "/config", only); err != nil {
 		t.Fatal(err)
 	}
 	fails(prepare("refused", set("/config/a", "good"), set("/config/b", "bad")), tiers.ErrBadValue)
 	if _, err := release.Prepare(ctx, n, release.Release{Name: "a", Changes: []release.Change{set("/services/a", "1")}}); !errors.Is(err, tiers.ErrContract) {
-		t.Errorf("an eventual route: %v", err)
+		t.Errorf("Prepare on an eventual route = %v, want ErrContract", err)
 	}
 	values("/a=6 /new/deep= /new= /same=x")
 
-	// Without a history, only what was made can be taken back.
+	// Without a history, an overwritten value cannot be restored.
 	if _, err := prepare("app", set("/app/a", "1")).Apply(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -220,7 +212,7 @@ func TestRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := release.Undo(ctx, n, "app2"); !errors.Is(err, tiers.ErrNoHistory) {
-		t.Errorf("%v", err)
+		t.Errorf("Undo without a history = %v, want ErrNoHistory", err)
 	}
 }
 

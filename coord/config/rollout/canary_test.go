@@ -37,7 +37,7 @@ func (f *fleet) awaitCanaries() {
 
 func (f *fleet) expect(s rollout.State, reason string) {
 	f.Helper()
-	f.wants(f.until("r", ended), s, reason)
+	f.wantState(f.until("r", ended), s, reason)
 }
 
 func (f *fleet) bindOn(
@@ -180,8 +180,8 @@ func TestHungHealthCheckIsNotEvidence(t *testing.T) {
 func rejectStaged(limits) error { return errors.New("rejected") }
 
 func TestCanaryOutsideSampleReports(t *testing.T) {
-	for _, who := range []string{"ring=canary", "50%"} {
-		t.Run(who, func(t *testing.T) {
+	for _, selector := range []string{"ring=canary", "50%"} {
+		t.Run(selector, func(t *testing.T) {
 			onFleet(t, 0, func(f *fleet) {
 				// These hosts fill the first sample, as they would in a fleet of 8,000.
 				outside := ""
@@ -200,7 +200,7 @@ func TestCanaryOutsideSampleReports(t *testing.T) {
 					config.WithHealth(rejectStaged))
 				f.must(nil, err)
 				defer v.Close()
-				f.stageRelease(5*time.Second, who)
+				f.stageRelease(5*time.Second, selector)
 				f.expect(rollout.Back, outside+": rejected")
 			})
 		})
@@ -241,7 +241,7 @@ func TestStalledStageLogsReasonEarly(t *testing.T) {
 		f.bindOn(f, "web-0", "/config/a")
 		f.stageRelease(time.Hour, "web-0")
 		<-time.After(time.Minute)
-		f.wants(f.until("r", at(0)), rollout.Running, "waiting: no canary uses /config/b")
+		f.wantState(f.until("r", at(0)), rollout.Running, "waiting: no canary uses /config/b")
 	})
 }
 
@@ -283,7 +283,7 @@ func TestDeletionOfZnodeWithChildren(t *testing.T) {
 		r.Name = "again" // unused values can be deleted without evidence
 		r.Changes = append(r.Changes, release.Change{Path: "/config/old/y", Delete: true})
 		f.must(rollout.Begin(f.Context(), f, r, how))
-		f.wants(f.until("again", ended), rollout.Released, "")
+		f.wantState(f.until("again", ended), rollout.Released, "")
 	})
 }
 
@@ -323,7 +323,7 @@ func TestStageWithoutHostsLogsProgress(t *testing.T) {
 		<-time.After(12 * time.Second)
 		r, err := rollout.Get(f.Context(), f, "r")
 		f.must(nil, err)
-		f.wants(r, rollout.Gathering, "waiting: no host of stage web-1")
+		f.wantState(r, rollout.Gathering, "waiting: no host of stage web-1")
 		if len(r.Log) != 2 {
 			f.Errorf("log = %v, want the start and one progress entry", r.Log)
 		}

@@ -9,10 +9,10 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-func TestJudge(t *testing.T) {
+func TestJudgeDecidesStageFromEvidence(t *testing.T) {
 	t.Parallel()
 	has, silent := &Host{Name: "a", New: true}, &Host{Name: "b"}
-	ill := func(n, of, others, ofOthers int) service {
+	unhealthy := func(n, of, others, ofOthers int) service {
 		return service{path: "/s", new: of, ill: make([]string, n), illOthers: others,
 			others: ofOthers}
 	}
@@ -24,36 +24,36 @@ func TestJudge(t *testing.T) {
 		want     verdict
 		why      string
 	}{
-		{"it is too early", []*Host{has}, nil, 9, wait, ""},
-		{"all is well", []*Host{has, silent}, []service{ill(0, 3, 0, 97)}, 10, promote, ""},
-		{"nobody has told", nil, nil, 10, wait, ""},
-		{"nobody tells", nil, nil, 20, pauseStage, "0 of 0 hosts"},
-		{"few tell", []*Host{has, silent, silent}, nil, 20, pauseStage, "1 of 3 hosts"},
-		{"one can't read it", []*Host{has, {Name: "c", Wrong: "line 1"}}, nil, 1, rollBack,
+		{"bake time not over", []*Host{has}, nil, 9, wait, ""},
+		{"all healthy", []*Host{has, silent}, []service{unhealthy(0, 3, 0, 97)}, 10, promote, ""},
+		{"no host has reported yet", nil, nil, 10, wait, ""},
+		{"no host reports", nil, nil, 20, pauseStage, "0 of 0 hosts"},
+		{"too few hosts report", []*Host{has, silent, silent}, nil, 20, pauseStage, "1 of 3 hosts"},
+		{"one host cannot decode the value", []*Host{has, {Name: "c", Wrong: "line 1"}}, nil, 1, rollBack,
 			"c: line 1"},
-		{"the only one is ill", []*Host{has}, []service{ill(1, 1, 0, 99)}, 1, rollBack,
+		{"the only canary instance is unhealthy", []*Host{has}, []service{unhealthy(1, 1, 0, 99)}, 1, rollBack,
 			"1 of 1 canary instances of /s"},
-		{"one of many is ill", []*Host{has}, []service{ill(1, 10, 1, 900)}, 1, rollBack,
+		{"one of many canary instances is unhealthy", []*Host{has}, []service{unhealthy(1, 10, 1, 900)}, 1, rollBack,
 			"1 of 900 other instances"},
-		{"as many as elsewhere", []*Host{has}, []service{ill(2, 10, 20, 90)}, 10, promote, ""},
-		{"many more than elsewhere", []*Host{has}, []service{ill(8, 10, 20, 90)}, 1, rollBack,
+		{"same failure rate as other instances", []*Host{has}, []service{unhealthy(2, 10, 20, 90)}, 10, promote, ""},
+		{"much higher failure rate than other instances", []*Host{has}, []service{unhealthy(8, 10, 20, 90)}, 1, rollBack,
 			"8 of 10"},
-		{"all are ill, here and there", []*Host{has}, []service{ill(2, 2, 90, 90)}, 20, pauseStage,
+		{"all instances are unhealthy", []*Host{has}, []service{unhealthy(2, 2, 90, 90)}, 20, pauseStage,
 			"2 of 2"},
-		{"some go where there are no others", []*Host{has}, []service{ill(2, 100, 0, 0)}, 10, promote,
+		{"few failures without other instances", []*Host{has}, []service{unhealthy(2, 100, 0, 0)}, 10, promote,
 			""},
-		{"too many go where there are no others", []*Host{has}, []service{ill(4, 100, 0, 0)}, 1,
+		{"too many failures without other instances", []*Host{has}, []service{unhealthy(4, 100, 0, 0)}, 1,
 			rollBack, "4 of 100"},
-		{"no instance", []*Host{has}, []service{ill(0, 0, 0, 9)}, 20, pauseStage, "no instance of /s"},
-		{"one has just become ill", []*Host{has}, []service{{path: "/s", new: 3, unsure: true}}, 10,
+		{"no canary instance", []*Host{has}, []service{unhealthy(0, 0, 0, 9)}, 20, pauseStage, "no instance of /s"},
+		{"an instance has just become unhealthy", []*Host{has}, []service{{path: "/s", new: 3, unsure: true}}, 10,
 			wait, ""},
-		{"a metric that most tell", []*Host{has,
+		{"half of the hosts report the metric", []*Host{has,
 			{Name: "c", New: true, metrics: []string{"errors"}}},
 			nil, 10, promote, ""},
-		{"a metric that nobody tells", []*Host{has}, nil, 20, pauseStage,
+		{"no host reports the metric", []*Host{has}, nil, 20, pauseStage,
 			"0 of 1 hosts with the release report errors"},
-		{"not known", []*Host{has}, []service{{path: "/s", unknown: errors.New("cut")}}, 20, pauseStage,
-			"cut"},
+		{"service health is unknown", []*Host{has}, []service{{path: "/s", unknown: errors.New("unreachable")}}, 20, pauseStage,
+			"unreachable"},
 	} {
 		e := evidence{hosts: x.hosts, services: x.services, interval: time.Second}
 		if strings.Contains(x.name, "metric") {
@@ -72,13 +72,13 @@ func TestJudge(t *testing.T) {
 			got, why = b.judge(&e, 30*time.Second)
 		}
 		if got != x.want || !strings.Contains(why, x.why) {
-			t.Errorf("%s: %d, %q", x.name, got, why)
+			t.Errorf("%s: judge = %d, %q, want %d, %q", x.name, got, why, x.want, x.why)
 		}
 	}
 }
 
-// A share is of the hosts that there are, and at least one.
-func TestShares(t *testing.T) {
+// A percentage refers to the existing hosts, and selects at least one.
+func TestPercentageSelectsShareOfHosts(t *testing.T) {
 	t.Parallel()
 	points := func(n int, below float64) (all []float64) {
 		for i := range n {
@@ -87,16 +87,16 @@ func TestShares(t *testing.T) {
 		return all
 	}
 	for _, x := range []struct {
-		percent float64
-		hosts   int     // that tell
-		tells   float64 // their share
-		want    int     // of those that tell
+		percent  float64
+		hosts    int     // the number of hosts that report
+		fraction float64 // their fraction of the fleet
+		want     int     // the number of reporting hosts selected
 	}{
 		{1, 3, 1, 1}, {1, 100, 1, 1}, {10, 20, 1, 2}, {50, 3, 1, 2}, {100, 3, 1, 3}, {10, 1, 1, 1},
 		{99, 7, 1, 7}, {1, 200, 1. / 8, 16}, {50, 200, 1. / 8, 200},
 	} {
-		all := points(x.hosts, x.tells)
-		a := (&Stage{Percent: x.percent}).audience(all, x.tells)
+		all := points(x.hosts, x.fraction)
+		a := (&Stage{Percent: x.percent}).audience(all, x.fraction)
 		got := 0
 		for _, p := range all {
 			if p < a.Below {
@@ -108,11 +108,11 @@ func TestShares(t *testing.T) {
 		}
 	}
 	if a := (&Stage{Percent: 50}).audience(points(200, 1./8), 1./8); a.Below != 0.5 {
-		t.Errorf("half of a large fleet is below %v", a.Below)
+		t.Errorf("threshold for half of a large fleet = %v, want 0.5", a.Below)
 	}
 }
 
-func TestListed(t *testing.T) {
+func TestFormatHostsAbbreviatesLongLists(t *testing.T) {
 	t.Parallel()
 	names := strings.Split("abcdefg", "")
 	for want, got := range map[string]string{
@@ -122,7 +122,7 @@ func TestListed(t *testing.T) {
 		"a, b, c, d, e and 445 others of about 900 hosts": formatHosts(names, 0.5, 0.1, 900),
 	} {
 		if got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("formatHosts = %q, want %q", got, want)
 		}
 	}
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// narrow is a tree whose txns take 1 MiB.
-type narrow struct{ tiers.Tier }
+// smallTxnTier rejects transactions above 1 MiB.
+type smallTxnTier struct{ tiers.Tier }
 
-func (n narrow) Tree() tree { return tree{n} }
+func (n smallTxnTier) Tree() tree { return tree{n} }
 
 type tree struct{ tier tiers.Tier }
 
 func (t tree) Tier() tiers.Tier { return t.tier }
 
-func (n narrow) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+func (n smallTxnTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	size := 0
 	for i := range txn.Ops {
 		size += len(txn.Ops[i].Data)
@@ -34,19 +34,19 @@ func (n narrow) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return n.Tier.Submit(ctx, txn)
 }
 
-// A value that is too large for a txn goes through the stages, and can go back.
-func TestLargeValues(t *testing.T) {
+// A value that exceeds the transaction limit can be staged, withdrawn and promoted.
+func TestLargeValueIsStagedAndWithdrawn(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		const path = "/config/big"
 		document := func(n int) []byte {
 			more := strings.Repeat("0123456789", 120_000)
 			return []byte(fmt.Sprintf(`{"max":%d,"more":%q}`, n, more))
 		}
-		all := narrow{f.tier}.Tree()
+		all := smallTxnTier{f.tier}.Tree()
 		if _, err := config.Put(f.Context(), all, path, document(1), ""); err != nil {
 			f.Fatal(err)
 		}
-		var programs []*config.Value[limits]
+		var values []*config.Value[limits]
 		for _, host := range []string{"web-0", "web-1"} {
 			v, err := config.Bind[limits](f.Context(), config.On(f, config.Host{Name: host}), path,
 				config.JSON)
@@ -54,14 +54,14 @@ func TestLargeValues(t *testing.T) {
 				f.Fatal(err)
 			}
 			defer v.Close()
-			programs = append(programs, v)
+			values = append(values, v)
 		}
-		has := func(what string, a, b int) {
+		has := func(when string, a, b int) {
 			f.Helper()
 			<-time.After(3 * time.Second)
-			if x, y := programs[0].Load().Max, programs[1].Load().Max; x != a || y != b {
-				f.Errorf("%s: the hosts have %d and %d, want %d and %d; %v", what, x, y, a, b,
-					programs[0].Err())
+			if x, y := values[0].Load().Max, values[1].Load().Max; x != a || y != b {
+				f.Errorf("%s: the hosts have %d and %d, want %d and %d; %v", when, x, y, a, b,
+					values[0].Err())
 			}
 		}
 		begin := func(name string, n int) {
@@ -80,13 +80,14 @@ func TestLargeValues(t *testing.T) {
 		if _, err := rollout.Withdraw(f.Context(), f, "bad", "", ""); err != nil {
 			f.Error(err)
 		}
-		has("after it went back", 1, 1)
+		has("after the withdrawal", 1, 1)
 		begin("sale", 3)
-		f.wants(f.until("sale", ended), rollout.Released, "")
-		has("in the end", 3, 3)
+		f.wantState(f.until("sale", ended), rollout.Released, "")
+		has("after the promotion", 3, 3)
 		v, err := f.tier.Read(f.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 		if size, is := large.Size(path, v.Data); !is || size != int64(len(document(3))) {
-			f.Errorf("the znode has a value of %d bytes, %v, %v", size, is, err)
+			f.Errorf("large.Size = %d, %v (read error: %v), want the size of the promoted value",
+				size, is, err)
 		}
 	})
 }

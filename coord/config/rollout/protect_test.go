@@ -21,8 +21,9 @@ type identityTree struct {
 
 func (t identityTree) Tier() tiers.Tier { return tiers.As(t.tree.Tier(), t.id) }
 
-// A protected value is staged by somebody who may write it, for those who may read it.
-func TestProtectedValues(t *testing.T) {
+// Staging a protected value requires write permission, and only clients that may read the value can
+// read its staged version.
+func TestStagedValueFollowsACLOfProtectedValue(t *testing.T) {
 	onFleet(t, 2, func(f *fleet) {
 		const secret = "/config/secret"
 		ann, joe := config.Digest("ann", "1"), config.Digest("joe", "2")
@@ -44,7 +45,7 @@ func TestProtectedValues(t *testing.T) {
 			ACL: list}); err != nil {
 			f.Fatal(err)
 		}
-		var programs []*config.Value[limits]
+		var values []*config.Value[limits]
 		for _, host := range []string{"web-0", "web-1"} {
 			v, err := config.Bind(f.Context(), config.On(f, config.Host{Name: host}), secret,
 				config.YAML, config.WithIdentity[limits](joe))
@@ -52,15 +53,15 @@ func TestProtectedValues(t *testing.T) {
 				f.Fatal(err)
 			}
 			defer v.Close()
-			programs = append(programs, v)
+			values = append(values, v)
 		}
-		has := func(what string, a, b int) {
+		has := func(when string, a, b int) {
 			f.Helper()
 			<-time.After(3 * time.Second)
-			if x, y := programs[0].Load().Max, programs[1].Load().Max; x != a || y != b ||
-				programs[0].Err() != nil || programs[1].Err() != nil {
-				f.Errorf("%s: the hosts have %d and %d, want %d and %d; %v", what, x, y, a, b,
-					programs[0].Err())
+			if x, y := values[0].Load().Max, values[1].Load().Max; x != a || y != b ||
+				values[0].Err() != nil || values[1].Err() != nil {
+				f.Errorf("%s: the hosts have %d and %d, want %d and %d; %v", when, x, y, a, b,
+					values[0].Err())
 			}
 		}
 		begin := func(name, value string, as tiers.Identity) error {
@@ -73,27 +74,29 @@ func TestProtectedValues(t *testing.T) {
 			return err
 		}
 		if err := begin("sale", "max: 2", tiers.Anyone); !errors.Is(err, tiers.ErrNoAuth) {
-			f.Errorf("as anybody: %v", err)
+			f.Errorf("anonymous Begin = %v", err)
 		}
 		if err := begin("sale", "max: 2", joe); !errors.Is(err, rollout.ErrProtected) {
-			f.Errorf("as a reader: %v", err)
+			f.Errorf("Begin with only read permission = %v", err)
 		}
 		if err := begin("sale", "max: 2", ann); err != nil {
 			f.Fatal(err)
 		}
 		next := stage.ValuePath("sale", secret)
 		if got := read(joe, next) + read(tiers.Anyone, next); got != "" {
-			f.Errorf("before the first stage, others than the leader read %q", got)
+			f.Errorf("before the first stage, clients can read the staged value %q, want it hidden",
+				got)
 		}
 		f.until("sale", at(0))
 		has("in the first stage", 2, 1)
 		if got := read(joe, next); got != "max: 2" || read(tiers.Anyone, next) != "" {
-			f.Errorf("a reader reads %q, and anybody %q", got, read(tiers.Anyone, next))
+			f.Errorf("a permitted reader sees %q and an anonymous client %q, want max: 2 and nothing",
+				got, read(tiers.Anyone, next))
 		}
-		f.wants(f.until("sale", ended), rollout.Released, "")
-		has("in the end", 2, 2)
+		f.wantState(f.until("sale", ended), rollout.Released, "")
+		has("after the promotion", 2, 2)
 
-		// Who may not read the value any more can't read the new one.
+		// A client that loses read permission also loses access to the staged value.
 		if err := begin("next", "max: 3", ann); err != nil {
 			f.Fatal(err)
 		}
@@ -104,14 +107,14 @@ func TestProtectedValues(t *testing.T) {
 		}
 		<-time.After(2 * time.Second)
 		if got := read(joe, stage.ValuePath("next", secret)); got != "" {
-			f.Errorf("he reads %q", got)
+			f.Errorf("the revoked reader sees %q, want nothing", got)
 		}
 		if err := do(ann, tiers.Op{Kind: tiers.OpSetACL, Path: secret, ACL: list,
 			Version: tiers.AnyVersion}); err != nil {
 			f.Fatal(err)
 		}
 
-		has("with the former list again", 3, 2)
+		has("after restoring the ACL", 3, 2)
 
 		// Members deny replacing a staged value. One that was replaced before they enforced this,
 		// simulated here by a super user, is not promoted.
@@ -126,13 +129,13 @@ func TestProtectedValues(t *testing.T) {
 		if err := do(operator, replace...); err != nil {
 			f.Fatal(err)
 		}
-		f.wants(f.until("next", ended), rollout.Back, "not staged by a user with write permission")
-		has("after another's value", 2, 2)
+		f.wantState(f.until("next", ended), rollout.Back, "not staged by a user with write permission")
+		has("after the staged value was replaced", 2, 2)
 		if got := read(ann, secret); got != "max: 2" {
-			f.Errorf("the value is %q", got)
+			f.Errorf("stored value = %q", got)
 		}
 
-		// A release whose new values somebody has deleted can still be taken back.
+		// A release can be withdrawn even if its staged values were deleted.
 		if err := begin("lost", "max: 4", ann); err != nil {
 			f.Fatal(err)
 		}

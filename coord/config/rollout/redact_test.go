@@ -109,7 +109,7 @@ func TestStagedCreationWithLoginIsPrivate(t *testing.T) {
 				rollout.How{For: 5 * time.Second, Stages: []rollout.Stage{{Percent: 100}}}))
 		}
 		begin("typo", "max: x"+secret)
-		f.wants(f.until("typo", ended), rollout.Back, "withheld")
+		f.wantState(f.until("typo", ended), rollout.Back, "withheld")
 		begin("r", "max: "+secret)
 		f.awaitCanaries()
 		f.checkNoLeak(tiers.OwnPath, secret)

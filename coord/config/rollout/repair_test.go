@@ -95,11 +95,11 @@ func TestControllerSurvivesMalformedState(t *testing.T) {
 				f.must(rollout.List(f.Context(), f))
 				f.must(rollout.Hosts(f.Context(), f, "r"))
 				f.must(nil, f.runSteps(s, 10))
-				if len(f.have(c.value)) != 1 {
+				if len(f.hostsWith(c.value)) != 1 {
 					f.Errorf("the canary does not have the value %d", c.value)
 				}
 				if r, err := rollout.Get(f.Context(), f, "r"); err == nil && !r.State.Ended() {
-					f.Errorf("the release is %s: %s", r.State, r.Why)
+					f.Errorf("the release is %s: %s; want it ended", r.State, r.Why)
 				}
 				f.must(nil, f.begin("next", "max: 3", rollout.How{}, "web-0"))
 			})

@@ -16,14 +16,15 @@ import (
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 type limits struct{ Max int }
 
-// fleet is a tree in memory whose leader steers, and programs that bind two values, each on a host
-// of its own.
+// fleet is an in-memory tree with a rollout controller, and simulated hosts that each bind two
+// values.
 type fleet struct {
 	*testing.T
 	tier  *memtier.Tier
@@ -35,12 +36,12 @@ type host struct {
 	name string
 
 	mu   sync.Mutex
-	seen []int // the changes of a. Guarded by mu
+	seen []int // each value that a has changed to; guarded by mu
 }
 
 func (f *fleet) Tier() tiers.Tier { return f.tier }
 
-// onFleet runs test with hosts that have the value 1, on fake time.
+// onFleet runs test on fake time, with hosts whose values are initially 1.
 func onFleet(t *testing.T, hosts int, test func(f *fleet), opts ...config.Option[limits]) {
 	t.Helper()
 	t.Parallel()
@@ -67,7 +68,7 @@ func onFleet(t *testing.T, hosts int, test func(f *fleet), opts ...config.Option
 				case <-done:
 					return
 				}
-				if i%70 == 14 { // another member leads
+				if i%70 == 14 { // simulate a leader change
 					s.Forget()
 					s = rollout.NewSteerer(f)
 				}
@@ -114,7 +115,7 @@ func (f *fleet) put(path, value string) {
 	}
 }
 
-// begin gives both values the text in some stages.
+// begin starts a staged release that sets both values to text.
 func (f *fleet) begin(name, text string, how rollout.How, stages ...string) error {
 	for _, text := range stages {
 		s, err := rollout.ParseStage(text)
@@ -133,14 +134,15 @@ func (f *fleet) begin(name, text string, how rollout.How, stages ...string) erro
 	return err
 }
 
-// have returns the hosts with that value. Each has both values, or none.
-func (f *fleet) have(value int) (names []string) {
+// hostsWith returns the hosts that have the given value. It also checks that each host's two values
+// are equal.
+func (f *fleet) hostsWith(value int) (names []string) {
 	f.Helper()
 	synctest.Wait()
 	for _, h := range f.hosts {
 		a, b := h.a.Load().Max, h.b.Load().Max
 		if a != b {
-			f.Errorf("%s has %d and %d", h.name, a, b)
+			f.Errorf("%s has %d and %d, want equal values", h.name, a, b)
 		}
 		if a == value {
 			names = append(names, h.name)
@@ -149,21 +151,19 @@ func (f *fleet) have(value int) (names []string) {
 	return names
 }
 
-// until follows a release until it is in a state, for five minutes at most.
+// until polls a release until ok returns true, for at most five minutes.
 func (f *fleet) until(name string, ok func(r *rollout.Record) bool) rollout.Record {
 	f.Helper()
-	for range 300 {
-		r, err := rollout.Get(f.Context(), f, name)
-		if err != nil {
-			f.Fatal(err)
+	var r rollout.Record
+	polltest.UntilNoError(f, "release "+name, time.Second, 5*time.Minute, func() (err error) {
+		r, err = rollout.Get(f.Context(), f, name)
+		f.must(nil, err)
+		if !ok(&r) {
+			return fmt.Errorf("it is %s in stage %d: %s", r.State, r.Stage, r.Why)
 		}
-		if ok(&r) {
-			return r
-		}
-		<-time.After(time.Second)
-	}
-	f.Fatalf("%s does not get there", name)
-	return rollout.Record{}
+		return nil
+	})
+	return r
 }
 
 func ended(r *rollout.Record) bool { return r.State.Ended() || r.State == rollout.Paused }
@@ -172,15 +172,15 @@ func at(stage int) func(*rollout.Record) bool {
 	return func(r *rollout.Record) bool { return r.State == rollout.Running && r.Stage == stage }
 }
 
-// wants checks the end of a release.
-func (f *fleet) wants(r rollout.Record, s rollout.State, why string) {
+// wantState checks the state of a release and its reason.
+func (f *fleet) wantState(r rollout.Record, s rollout.State, why string) {
 	f.Helper()
 	if r.State != s || !strings.Contains(r.Why, why) {
-		f.Errorf("it is %s: %s; want %s: %s", r.State, r.Why, s, why)
+		f.Errorf("release is %s: %s; want %s: %s", r.State, r.Why, s, why)
 	}
 }
 
-func TestStages(t *testing.T) {
+func TestReleaseReachesHostsStageByStage(t *testing.T) {
 	onFleet(t, 20, func(f *fleet) {
 		if err := f.begin("sale", "max: 2", rollout.How{}, "1%", "10%,web-3",
 			"zone=1"); err != nil {
@@ -188,72 +188,73 @@ func TestStages(t *testing.T) {
 		}
 		if err := f.begin("other", "max: 3", rollout.How{}, "1%"); !errors.Is(err,
 			rollout.ErrBusy) {
-			f.Errorf("%v", err)
+			f.Errorf("Begin during another release of the same paths = %v", err)
 		}
 		var had []string
-		for i, least := range []int{1, 2, 10} {
+		for i, minHosts := range []int{1, 2, 10} {
 			f.until("sale", at(i))
 			<-time.After(time.Second)
-			has := f.have(2)
-			if len(has) < least || len(has) > least+2 ||
+			has := f.hostsWith(2)
+			if len(has) < minHosts || len(has) > minHosts+2 ||
 				slices.ContainsFunc(had, func(n string) bool { return !slices.Contains(has, n) }) {
-				f.Errorf("stage %d: %v, after %v", i, has, had)
+				f.Errorf("stage %d: canaries = %v, want about %d that include %v", i, has, minHosts, had)
 			}
 			if had = has; i > 0 && !slices.Contains(has, "web-3") {
-				f.Errorf("stage %d: %v", i, has)
+				f.Errorf("stage %d: canaries = %v, want web-3 among them", i, has)
 			}
 			if v, _, err := data.Get(f.Context(), f, "/config/a"); err != nil ||
 				string(v) != "max: 1" {
-				f.Errorf("others have %q, %v", v, err)
+				f.Errorf("stable value = %q, %v, want max: 1", v, err)
 			}
-			told, err := rollout.Hosts(f.Context(), f, "sale")
+			reported, err := rollout.Hosts(f.Context(), f, "sale")
 			n := 0
-			for _, h := range told {
+			for _, h := range reported {
 				if h.New {
 					n++
 				}
 			}
-			if err != nil || len(told) != 20 || n != len(has) {
-				f.Errorf("%d of %d hosts say that they have it, and %d do; %v", n, len(told),
+			if err != nil || len(reported) != 20 || n != len(has) {
+				f.Errorf("%d of %d hosts report the new value and %d have it (error: %v), want equal counts and 20 hosts",
+					n, len(reported),
 					len(has), err)
 			}
 		}
-		f.start(20) // a new host is at its place, too
-		f.wants(f.until("sale", ended), rollout.Released, "all hosts")
-		if n := len(f.have(2)); n != 21 {
-			f.Errorf("%d hosts have it", n)
+		f.start(20) // a host that starts during the rollout also gets the value
+		f.wantState(f.until("sale", ended), rollout.Released, "all hosts")
+		if n := len(f.hostsWith(2)); n != 21 {
+			f.Errorf("%d hosts have the new value, want 21", n)
 		}
 		if r, err := release.Get(f.Context(), f, "sale"); err != nil || len(r.Changes) != 2 {
-			f.Errorf("%+v, %v", r, err)
+			f.Errorf("release.Get = %+v, %v, want 2 changes", r, err)
 		}
 		if err := f.begin("sale", "max: 3", rollout.How{}, "1%"); !errors.Is(err,
 			release.ErrNameTaken) {
-			f.Errorf("%v", err)
+			f.Errorf("Begin with a used name = %v", err)
 		}
-		<-time.After(15 * time.Minute) // the plan forgets it
-		if n := len(f.have(2)); n != 21 {
-			f.Errorf("%d hosts have it later", n)
+		<-time.After(15 * time.Minute) // the release is pruned from the plan
+		if n := len(f.hostsWith(2)); n != 21 {
+			f.Errorf("after pruning, %d hosts have the new value, want 21", n)
 		}
 		for _, h := range f.hosts[:20] {
 			h.mu.Lock()
 			if !slices.Equal(h.seen, []int{2}) {
-				f.Errorf("%s has seen %v", h.name, h.seen)
+				f.Errorf("%s saw the values %v, want [2]", h.name, h.seen)
 			}
 			h.mu.Unlock()
 		}
 	})
 }
 
-// goesBack begins a release that is to go back by itself.
-func (f *fleet) goesBack(name, text string, how rollout.How, why string) {
+// expectRollback begins a release, and checks that it is rolled back automatically.
+func (f *fleet) expectRollback(name, text string, how rollout.How, why string) {
 	f.Helper()
 	if err := f.begin(name, text, how, "1%", "10%"); err != nil {
 		f.Fatal(err)
 	}
-	f.wants(f.until(name, ended), rollout.Back, why)
+	f.wantState(f.until(name, ended), rollout.Back, why)
 	<-time.After(3 * time.Second)
-	if n := len(f.have(1)); n != len(f.hosts) {
-		f.Errorf("%s: %d hosts are as before", name, n)
+	if n := len(f.hostsWith(1)); n != len(f.hosts) {
+		f.Errorf("%s: %d hosts have the previous value, want all", name, n)
 	}
 	for _, h := range f.hosts {
 		if err := errors.Join(h.a.Err(), h.b.Err()); err != nil {
@@ -262,18 +263,18 @@ func (f *fleet) goesBack(name, text string, how rollout.How, why string) {
 	}
 }
 
-func TestGoesBack(t *testing.T) {
-	picky := config.WithHealth(func(l limits) error {
+func TestFailingReleaseRollsBack(t *testing.T) {
+	healthCheck := config.WithHealth(func(l limits) error {
 		if l.Max == 13 {
 			return errors.New("half of the calls fail")
 		}
 		return nil
 	})
 	onFleet(t, 10, func(f *fleet) {
-		f.goesBack("typo", "max: many", rollout.How{}, `want int, found "many"`)
-		f.goesBack("metric", "max: 13", rollout.How{}, "half of the calls fail")
+		f.expectRollback("typo", "max: many", rollout.How{}, `want int, found "many"`)
+		f.expectRollback("metric", "max: 13", rollout.How{}, "half of the calls fail")
 
-		// The instances are ill where the value is 2.
+		// An instance becomes unhealthy when its host gets the value 2.
 		state := func(h *host, is string) {
 			f.put("/services/shop/"+h.name, fmt.Sprintf(`{"addr":"10.0.0.1:80","state":%q,"why":"no stock"}`, is))
 		}
@@ -285,13 +286,13 @@ func TestGoesBack(t *testing.T) {
 				}
 			})
 		}
-		f.goesBack("service", "max: 2", rollout.How{Services: []string{"/services/shop"}},
+		f.expectRollback("service", "max: 2", rollout.How{Services: []string{"/services/shop"}},
 			"1 of 1 canary instances of /services/shop became unhealthy, compared with 0 of 9 other instances: web-")
 		for _, h := range f.hosts {
 			state(h, "passing")
 		}
 
-		// Somebody else changes a value.
+		// Another client changes a value during the rollout.
 		if err := f.begin("late", "max: 3", rollout.How{}, "zone=0"); err != nil {
 			f.Fatal(err)
 		}
@@ -300,26 +301,26 @@ func TestGoesBack(t *testing.T) {
 			func(l *limits) error { l.Max++; return nil }); err != nil {
 			f.Error(err)
 		}
-		f.wants(f.until("late", ended), rollout.Back, "values have changed")
+		f.wantState(f.until("late", ended), rollout.Back, "values have changed")
 		synctest.Wait()
 		if v := f.hosts[0].a.Load(); v.Max != 2 {
-			f.Errorf("%+v", v)
+			f.Errorf("value after the rollback = %+v, want the stable value plus 1", v)
 		}
-	}, picky)
+	}, healthCheck)
 }
 
-// A metric that the program names decides. One that nobody has stops the release.
-func TestMetrics(t *testing.T) {
-	var rate atomic.Value // of errors, by the value of the host
+// A metric that violates its condition rolls the release back. A missing metric pauses it.
+func TestMetricConditionsGateRelease(t *testing.T) {
+	var rate atomic.Value // maps a host's value to its error rate
 	rate.Store(func(max int) float64 { return 0 })
 	onFleet(t, 5, func(f *fleet) {
-		errors := func(now func(max int) float64) { rate.Store(now) }
+		setRate := func(now func(max int) float64) { rate.Store(now) }
 		while := func(text string) rollout.How { return rollout.How{While: []string{text}} }
-		errors(func(max int) float64 { return float64(max) / 100 })
-		f.goesBack("many", "max: 3", while("errors<0.02"), ": errors is 0.03: want errors<0.02")
+		setRate(func(max int) float64 { return float64(max) / 100 })
+		f.expectRollback("many", "max: 3", while("errors<0.02"), ": errors is 0.03: want errors<0.02")
 
-		begun := time.Now() // a short peak does no harm, and neither does a metric without a value
-		errors(func(int) float64 {
+		begun := time.Now() // a brief spike or a NaN must not cause a rollback
+		setRate(func(int) float64 {
 			switch age := time.Since(begun); {
 			case age < 10*time.Second:
 				return math.NaN()
@@ -331,14 +332,14 @@ func TestMetrics(t *testing.T) {
 		if err := f.begin("few", "max: 4", while("errors<0.02"), "50%"); err != nil {
 			f.Fatal(err)
 		}
-		f.wants(f.until("few", ended), rollout.Released, "")
+		f.wantState(f.until("few", ended), rollout.Released, "")
 
 		if err := f.begin("none", "max: 5", while("latency<1"), "50%"); err != nil {
 			f.Fatal(err)
 		}
-		f.wants(f.until("none", ended), rollout.Paused, "hosts with the release report latency: ")
+		f.wantState(f.until("none", ended), rollout.Paused, "hosts with the release report latency: ")
 		if err := f.begin("bad", "max: 5", while("errors"), "50%"); err == nil {
-			f.Error("it has begun with a bad condition")
+			f.Error("Begin with an invalid condition succeeded, want an error")
 		}
 	}, func(v *config.Value[limits]) {
 		config.WithMetric[limits]("errors", func() float64 {
@@ -347,15 +348,16 @@ func TestMetrics(t *testing.T) {
 	})
 }
 
-// People end a release, or stop it for a while. Who steers goes no further without evidence.
-func TestByHand(t *testing.T) {
+// Operators can pause, resume and withdraw a release. The controller pauses it if evidence is
+// missing.
+func TestOperatorPausesResumesAndWithdraws(t *testing.T) {
 	onFleet(t, 4, func(f *fleet) {
 		ctx := f.Context()
 		if err := f.begin("sale", "max: 2", rollout.How{Services: []string{"/services/none"}},
 			"50%"); err != nil {
 			f.Fatal(err)
 		}
-		f.wants(f.until("sale", ended), rollout.Paused, "no instance of /services/none was healthy")
+		f.wantState(f.until("sale", ended), rollout.Paused, "no instance of /services/none was healthy")
 		if _, err := rollout.Resume(ctx, f, "sale", "ann"); err != nil {
 			f.Error(err)
 		}
@@ -364,29 +366,29 @@ func TestByHand(t *testing.T) {
 			f.Error(err)
 		}
 		<-time.After(time.Hour)
-		f.wants(f.until("sale", ended), rollout.Paused, "paused by ann")
-		if n := len(f.have(2)); n != 2 {
-			f.Errorf("%d hosts have it", n)
+		f.wantState(f.until("sale", ended), rollout.Paused, "paused by ann")
+		if n := len(f.hostsWith(2)); n != 2 {
+			f.Errorf("%d hosts have the new value, want 2", n)
 		}
 		if _, err := rollout.Withdraw(ctx, f, "sale", "joe", "no stock"); err != nil {
 			f.Error(err)
 		}
-		if n := len(f.have(1)); n != 4 {
-			f.Errorf("%d hosts are as before", n)
+		if n := len(f.hostsWith(1)); n != 4 {
+			f.Errorf("%d hosts have the previous value, want 4", n)
 		}
 		if _, err := rollout.Withdraw(ctx, f, "sale", "joe", ""); !errors.Is(err,
 			rollout.ErrState) {
-			f.Errorf("%v", err)
+			f.Errorf("second Withdraw = %v", err)
 		}
 		if err := f.begin("nobody", "max: 2", rollout.How{}, "web-9"); err != nil {
 			f.Fatal(err)
 		}
-		f.wants(f.until("nobody", ended), rollout.Paused, "no host of stage web-9")
+		f.wantState(f.until("nobody", ended), rollout.Paused, "no host of stage web-9")
 		if _, err := rollout.Withdraw(ctx, f, "nobody", "", ""); err != nil {
 			f.Error(err)
 		}
 
-		// A value that only the release has had, and one that it deletes.
+		// The release creates one value and deletes another.
 		v, err := config.Bind(ctx, config.On(f, config.Host{Name: "web-0"}), "/config/new",
 			config.YAML, config.WithDefault(limits{7}))
 		if err != nil {
@@ -403,18 +405,20 @@ func TestByHand(t *testing.T) {
 		synctest.Wait()
 		if v.Load().Max != 8 || !errors.Is(f.hosts[0].a.Err(), tiers.ErrNoNode) ||
 			f.hosts[1].a.Err() != nil {
-			f.Errorf("%v, %v", v.Load(), f.hosts[0].a.Err())
+			f.Errorf("on the canary, the created value = %v and the deleted value's Err = %v, want 8 and ErrNoNode",
+				v.Load(), f.hosts[0].a.Err())
 		}
 		if _, err := rollout.Withdraw(ctx, f, "new", "", ""); err != nil {
 			f.Error(err)
 		}
 		synctest.Wait()
 		if v.Load().Max != 7 || v.Err() != nil || f.hosts[0].a.Err() != nil {
-			f.Errorf("%v, %v, %v", v.Load(), v.Err(), f.hosts[0].a.Err())
+			f.Errorf("after Withdraw, the value = %v with errors %v, %v, want the default and no errors",
+				v.Load(), v.Err(), f.hosts[0].a.Err())
 		}
 
-		// Everybody may write staged values, so they don't count where that is not so for the
-		// znode.
+		// The values were staged anonymously, so they become invalid when the znode's ACL stops
+		// allowing anonymous writes.
 		if err := f.begin("open", "max: 2", rollout.How{For: time.Hour}, "50%"); err != nil {
 			f.Fatal(err)
 		}
@@ -425,20 +429,20 @@ func TestByHand(t *testing.T) {
 			f.Fatal(err)
 		}
 		<-time.After(time.Minute)
-		if n := len(f.have(1)); n != 4 {
-			f.Errorf("%d hosts are as before", n)
+		if n := len(f.hostsWith(1)); n != 4 {
+			f.Errorf("%d hosts have the previous value, want 4", n)
 		}
-		f.wants(f.until("open", ended), rollout.Back, "/config/a: permission denied")
+		f.wantState(f.until("open", ended), rollout.Back, "/config/a: permission denied")
 		if err := f.begin("own", "max: 2", rollout.How{}, "1%"); !errors.Is(err,
 			rollout.ErrProtected) {
-			f.Errorf("%v", err)
+			f.Errorf("Begin without write permission = %v", err)
 		}
 	})
 }
 
-// A program that starts on a host of a stage can't read the new value: it starts with the former
-// one, and the release goes back.
-func TestStartsWithABadValue(t *testing.T) {
+// An application that starts on a canary cannot decode the staged value. It uses the stable value,
+// and the release is rolled back.
+func TestBindFallsBackFromUndecodableStagedValue(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		if err := f.begin("sale", "max: 2000", rollout.How{For: time.Minute},
 			"zone=0"); err != nil {
@@ -452,8 +456,8 @@ func TestStartsWithABadValue(t *testing.T) {
 		}
 		defer v.Close()
 		if got := v.Load().Max; got != 1 || v.Err() != nil {
-			f.Errorf("%d, %v", got, v.Err())
+			f.Errorf("value = %d, %v, want the stable value 1", got, v.Err())
 		}
-		f.wants(f.until("sale", ended), rollout.Back, "web-0: decode /config/b at version 1")
+		f.wantState(f.until("sale", ended), rollout.Back, "web-0: decode /config/b at version 1")
 	})
 }

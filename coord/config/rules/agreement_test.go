@@ -66,7 +66,8 @@ func TestApplicationDecodesValidatedValue(t *testing.T) {
 					}
 					err := f.Decode(text, &got)
 					if err != nil || got.DB.Max != 0 && got.DB.Max != n {
-						t.Fatalf("%s rule %d validated %d in %q, decoded %v, %v", f, i, n, text, got, err)
+						t.Fatalf("%s rule %d validated %d in %q, decoded %v, %v",
+							f, i, n, text, got, err)
 					}
 					matches += got.DB.Max / n
 				}
@@ -78,7 +79,7 @@ func TestApplicationDecodesValidatedValue(t *testing.T) {
 	}
 }
 
-func TestAmbiguityGuards(t *testing.T) {
+func TestRulesRejectAmbiguousKeysAndValues(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ schema, cel, value, want string }{
 		{`{"not": {"required": ["debug"]}}`, "true", `{"Debug": true}`, `key "Debug"*`},
@@ -93,6 +94,6 @@ func TestAmbiguityGuards(t *testing.T) {
 			`{"host": 1, "h": {"Host": 2}}`, ""},
 	} {
 		rule := rules.Rule{Schema: []byte(c.schema), Checks: []rules.Check{{CEL: c.cel}}}
-		wants(t, compile(t, rule), c.value, c.want)
+		wantResult(t, compile(t, rule), c.value, c.want)
 	}
 }

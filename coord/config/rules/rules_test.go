@@ -22,15 +22,14 @@ const limits = `{
   "additionalProperties": false
 }`
 
-// TestFormats: the same mistake is found at its place in each format.
-func TestFormats(t *testing.T) {
+func TestSchemaViolationsNameLineInEachFormat(t *testing.T) {
 	t.Parallel()
 	c := compile(t, rules.Rule{Schema: []byte(limits), Checks: []rules.Check{
 		{CEL: "!has(value.max) || value.max + 1 > 1", Message: "max is too small"},
 	}})
 	for _, x := range []struct {
 		value string
-		want  string // of the error, without the rule; empty: it is good
+		want  string // the error without the rule's path; empty if the value is valid
 	}{
 		{"max: 5\nhost: db.example", ""},
 		{"{\"max\": 5,\n\"host\": \"db.example\"}", ""},
@@ -65,7 +64,7 @@ func TestFormats(t *testing.T) {
 		{strings.Repeat("#", rules.MaxValue+1), "the value has 1048577 bytes, and rules can*"},
 		{"max: " + strings.Repeat("[", 300) + strings.Repeat("]", 300), "*more than 200 levels*"},
 	} {
-		wants(t, c, x.value, x.want)
+		wantResult(t, c, x.value, x.want)
 	}
 }
 
@@ -78,8 +77,8 @@ func compile(t *testing.T, r rules.Rule) *rules.Checker {
 	return c
 }
 
-// wants checks a value; * in want stands for anything.
-func wants(t *testing.T, c *rules.Checker, value, want string) {
+// wantResult checks the error for a value. In want, * matches any text.
+func wantResult(t *testing.T, c *rules.Checker, value, want string) {
 	t.Helper()
 	err := c.Check("/config/limits", []byte(value))
 	var bad *tiers.ValueError
@@ -91,13 +90,13 @@ func wants(t *testing.T, c *rules.Checker, value, want string) {
 		return
 	}
 	got := strings.TrimPrefix(strings.TrimSuffix(err.Error(), " (rule of /config)"), "bad value: ")
-	if want == "" || !like(got, strings.Split(want, "*")) {
+	if want == "" || !matchesParts(got, strings.Split(want, "*")) {
 		t.Errorf("%.80q:\ngot  %s\nwant %s", value, got, want)
 	}
 }
 
-// like tells whether a text has these parts, in this order, with anything between them.
-func like(text string, parts []string) bool {
+// matchesParts reports whether text consists of the parts in order, with any text between them.
+func matchesParts(text string, parts []string) bool {
 	if !strings.HasPrefix(text, parts[0]) || !strings.HasSuffix(text, parts[len(parts)-1]) {
 		return false
 	}
@@ -111,7 +110,7 @@ func like(text string, parts []string) bool {
 	return len(parts) > 1 || text == ""
 }
 
-func TestChecks(t *testing.T) {
+func TestCELChecksValidateValues(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct{ cel, value, want string }{
 		{"value.min <= value.max", "min: 1\nmax: 1.5", ""},
@@ -122,22 +121,22 @@ func TestChecks(t *testing.T) {
 		{"value.all(k, value[k] > 0)", "a: 1\nb: 2", ""},
 		{"value.on == '2026-01-02'", "on: 2026-01-02", ""},
 		{"value[?'a'].orValue(1) == 1", "b: 2", ""},
-		// What does not ask for the document may be any text.
+		// If a check does not refer to value, the text need not be a valid document.
 		{"size(text) < 20 && path == '/config/limits'", "server { listen 80; }",
 			`the value fails the check "size*`},
 		{"text.contains('listen')", "server { listen 80;: }", ""},
 		{"text != ''", "\x00", "line 1: found a NUL byte*"},
 	} {
-		wants(t, compile(t, rules.Rule{Checks: []rules.Check{{CEL: x.cel}}}), x.value, x.want)
+		wantResult(t, compile(t, rules.Rule{Checks: []rules.Check{{CEL: x.cel}}}), x.value, x.want)
 	}
 	text := compile(t, rules.Rule{Format: rules.Text, Checks: []rules.Check{{CEL: "value == 'a: b'"}}})
-	wants(t, text, "a: b", "")
+	wantResult(t, text, "a: b", "")
 	yaml := compile(t, rules.Rule{Format: rules.YAML})
-	wants(t, yaml, "a: b", "")
-	wants(t, yaml, "a: b: c", "line 1: invalid YAML: *")
+	wantResult(t, yaml, "a: b", "")
+	wantResult(t, yaml, "a: b: c", "line 1: invalid YAML: *")
 }
 
-func TestBadRules(t *testing.T) {
+func TestCompileRejectsInvalidRules(t *testing.T) {
 	t.Parallel()
 	for want, r := range map[string]rules.Rule{
 		"rule is empty":         {},
@@ -154,13 +153,13 @@ func TestBadRules(t *testing.T) {
 		"regex":                 {Checks: []rules.Check{{CEL: "text.matches('(a{500}){9}')"}}},
 	} {
 		if _, err := rules.Compile("/a", r); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("Compile = %v, want %q", err, want)
 		}
 	}
 }
 
-// TestBounds: a rule that would take years is given up soon, and the next value finds it ready.
-func TestBounds(t *testing.T) {
+// A check with excessive cost fails at its limit, and the checker remains usable.
+func TestExpensiveRulesStopAtCostLimit(t *testing.T) {
 	t.Parallel()
 	deep := strings.Repeat(`{"a":`, 40) + "1" + strings.Repeat("}", 40)
 	twice := `{"type": "object", "anyOf": [{"properties": {"a": {"$ref": "#"}}},
@@ -170,23 +169,23 @@ func TestBounds(t *testing.T) {
 		rule  rules.Rule
 		value string
 	}{
-		"a schema of itself": {rules.Rule{Schema: []byte(twice)}, deep},
+		"a recursive schema": {rules.Rule{Schema: []byte(twice)}, deep},
 		"the same, negated":  {rules.Rule{Schema: []byte(`{"not": ` + strings.ReplaceAll(twice, "#", "#/not") + `}`)}, deep},
 		"a pattern":          {rules.Rule{Schema: []byte(`{"properties": {"a": {"pattern": "(a?){500}b"}}}`)}, long},
 		"comprehensions": {rules.Rule{Checks: []rules.Check{{
 			CEL: "text.split('').all(a, text.split('').all(b, a == b))"}}}, long},
 	} {
-		begun := time.Now()
+		start := time.Now()
 		c := compile(t, x.rule)
 		for range 2 {
 			if err := c.Check("/a", []byte(x.value)); err == nil {
-				t.Errorf("%s: no error", name)
+				t.Errorf("%s: Check succeeded, want an error", name)
 			} else if text := err.Error(); !strings.Contains(text, "too long") && !strings.Contains(text, "limit exceeded") {
-				t.Errorf("%s: %.300s", name, text)
+				t.Errorf("%s: Check = %.300s, want a cost limit error", name, text)
 			}
 		}
-		t.Log(name, time.Since(begun))
-		wants(t, c, `{"b": 1, "c": 1}`, map[bool]string{true: "*"}[name == "the same, negated" || name == "comprehensions"])
+		t.Log(name, time.Since(start))
+		wantResult(t, c, `{"b": 1, "c": 1}`, map[bool]string{true: "*"}[name == "the same, negated" || name == "comprehensions"])
 	}
 }
 

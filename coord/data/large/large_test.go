@@ -19,16 +19,17 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// tree is a cluster's tree from level 1 on, as its leader and its clients have it.
+// tree is an in-memory tree that supports large values (feature level 1). It serves both the
+// clients and the leader's collector.
 type tree struct {
 	*memtier.Tier
 	t       *testing.T
-	written atomic.Int64      // bytes of pieces
+	written atomic.Int64      // bytes of chunks
 	submit  func(*tiers.Txn)  // called before each txn; may be nil
 	read    func(tiers.Query) // called before each read; may be nil
 }
 
-func inTree(t *testing.T, f func(t *testing.T, x *tree)) {
+func withTree(t *testing.T, f func(t *testing.T, x *tree)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := memtier.New(memtier.Options{})
@@ -84,15 +85,16 @@ func (x *tree) data(path string) []byte {
 	return v.Data
 }
 
-func (x *tree) wants(value []byte) {
+func (x *tree) wantValue(value []byte) {
 	x.t.Helper()
 	got, err := Read(x.t.Context(), x, "/config/a", x.data("/config/a"), nil)
 	if err != nil || !bytes.Equal(got, value) {
-		x.t.Fatalf("%d bytes, want %d; %v", len(got), len(value), err)
+		x.t.Fatalf("Read = %d bytes, want the %d bytes written (error: %v)",
+			len(got), len(value), err)
 	}
 }
 
-// znodes is the number of those below PiecesPath.
+// znodes returns the number of znodes below tiers.PiecesPath.
 func (x *tree) znodes() int {
 	x.t.Helper()
 	v, err := x.ReadLocal(tiers.Query{
@@ -110,25 +112,26 @@ func random(seed uint64, n int) []byte {
 	return b
 }
 
-// changed is value with other bytes in the middle, and one more.
+// changed returns a copy of value with n bytes in the middle replaced by n+1 random bytes.
 func changed(value []byte, seed uint64, n int) []byte {
 	at := len(value) / 2
 	return append(append(bytes.Clone(value[:at]), random(seed, n+1)...), value[at+n:]...)
 }
 
-func TestValues(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+func TestPutAndReadTransferOnlyChangedChunks(t *testing.T) {
+	withTree(t, func(t *testing.T, x *tree) {
 		value := random(1, 16<<20)
 		if stat := x.put(value); stat.Version != 0 || int(stat.DataLength) != manifest.Size {
-			t.Errorf("%+v", stat)
+			t.Errorf("stat = %+v, want version 0 and the size of a manifest", stat)
 		}
-		x.wants(value)
+		x.wantValue(value)
 		x.written.Store(0)
 		next := changed(value, 2, len(value)/100)
 		stat := x.put(next)
-		x.wants(next)
+		x.wantValue(next)
 		if x.written.Load() > int64(len(value))/40 || stat.Version != 1 {
-			t.Errorf("a change of 1 %% wrote %d of %d bytes; version %d", x.written.Load(), len(value),
+			t.Errorf("a 1%% change wrote %d of %d bytes at version %d, want at most 2.5%% and version 1",
+				x.written.Load(), len(value),
 				stat.Version)
 		}
 		var fetched atomic.Int64
@@ -139,62 +142,62 @@ func TestValues(t *testing.T) {
 		}
 		got, err := Read(t.Context(), x, "/config/a", x.data("/config/a"), value)
 		if n := fetched.Load(); err != nil || !bytes.Equal(got, next) || n > 8 {
-			t.Errorf("%v; %d pieces were fetched by who has the value before", err, n)
+			t.Errorf("Read with the previous value = %v after fetching %d chunks, want the new value and at most 8",
+				err, n)
 		}
 		zeros := make([]byte, 3<<20)
 		x.written.Store(0)
 		x.put(zeros)
-		x.wants(zeros)
+		x.wantValue(zeros)
 		if x.written.Load() > 10_000 {
-			t.Errorf("3 MiB of zeros took %d bytes", x.written.Load())
+			t.Errorf("3 MiB of zeros wrote %d bytes, want at most 10000", x.written.Load())
 		}
 		x.put(nil)
-		x.wants(nil)
+		x.wantValue(nil)
 	})
 }
 
-func TestConditions(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+func TestPutChecksConditionsBeforeUpload(t *testing.T) {
+	withTree(t, func(t *testing.T, x *tree) {
 		value := random(1, 100<<10)
 		write := func(w Write) error {
 			w.Path, w.Value = "/config/a", value
 			_, err := Put(t.Context(), x, w)
 			return err
 		}
-		any := tiers.AnyVersion
+		anyVersion := tiers.AnyVersion
 		if err := write(Write{Version: 3}); !errors.Is(err, tiers.ErrNoNode) {
-			t.Error(err)
+			t.Errorf("Put with a version at a missing znode = %v", err)
 		}
-		if err := write(Write{Version: any, Missing: true}); err != nil {
+		if err := write(Write{Version: anyVersion, Missing: true}); err != nil {
 			t.Error(err)
 		}
 		x.written.Store(0)
-		if err := write(Write{Version: any, Missing: true}); !errors.Is(err, tiers.ErrNodeExists) {
-			t.Error(err)
+		if err := write(Write{Version: anyVersion, Missing: true}); !errors.Is(err, tiers.ErrNodeExists) {
+			t.Errorf("Put with Missing at an existing znode = %v", err)
 		}
 		if err := write(Write{Version: 3}); !errors.Is(err, tiers.ErrBadVersion) {
-			t.Error(err)
+			t.Errorf("Put with a wrong version = %v", err)
 		}
 		if err := write(Write{Version: 0}); err != nil {
 			t.Error(err)
 		}
 		if x.written.Load() > 0 {
-			t.Errorf("what was refused wrote %d bytes", x.written.Load())
+			t.Errorf("rejected and unchanged writes uploaded %d bytes, want 0", x.written.Load())
 		}
-		huge := Write{Path: "/config/a", Value: make([]byte, Most+1), Version: any}
+		huge := Write{Path: "/config/a", Value: make([]byte, Most+1), Version: anyVersion}
 		if _, err := Put(t.Context(), x, huge); !errors.Is(err, tiers.ErrTooLarge) {
-			t.Error(err)
+			t.Errorf("Put above the size limit = %v", err)
 		}
 		if _, err := Put(t.Context(), x.Tier, Write{Path: "/config/a", Value: value}); !errors.Is(err,
 			tiers.ErrTooLarge) || !strings.Contains(err.Error(), "level 1") {
-			t.Errorf("at level 0: %v", err)
+			t.Errorf("Put at feature level 0 = %v, want ErrTooLarge that mentions level 1", err)
 		}
 	})
 }
 
-// What nothing refers to goes, and nothing else, whoever writes meanwhile.
-func TestCollector(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+func TestCollectorDeletesOnlyUnreferencedChunks(t *testing.T) {
+	withTree(t, func(t *testing.T, x *tree) {
 		c := NewCollector(x)
 		pass := func(minutes int) (deleted int) {
 			t.Helper()
@@ -211,38 +214,38 @@ func TestCollector(t *testing.T) {
 		x.put(first)
 		one := x.znodes()
 		if n := pass(30); n != 0 {
-			t.Errorf("%d znodes of a value were deleted", n)
+			t.Errorf("collected %d znodes of the current value, want 0", n)
 		}
 		x.put(second)
 		if n := pass(9); n != 0 {
-			t.Errorf("%d znodes were deleted that readers may still need", n)
+			t.Errorf("collected %d znodes within the readers' grace period, want 0", n)
 		}
 		pass(5)
 		if n := x.znodes(); n > one+one/3 {
-			t.Errorf("%d znodes are left, and there were %d", n, one)
+			t.Errorf("%d znodes remain, want about the %d of one value", n, one)
 		}
-		x.wants(second)
+		x.wantValue(second)
 
-		// A writer dies in the middle.
-		ctx, die := context.WithCancel(t.Context())
+		// A writer is canceled during its upload.
+		ctx, cancel := context.WithCancel(t.Context())
 		left := 10
 		x.submit = func(*tiers.Txn) {
 			if left--; left == 0 {
-				die()
+				cancel()
 			}
 		}
 		before := x.znodes()
 		if _, err := Put(ctx, x, Write{Path: "/config/a", Value: first, Version: -1}); err == nil {
-			t.Error("a Put without an end has succeeded")
+			t.Error("the canceled Put succeeded, want an error")
 		}
 		x.submit = nil
 		if x.znodes() == before {
-			t.Error("it has left nothing behind")
+			t.Error("the canceled Put uploaded no chunks, want some to collect")
 		}
-		x.wants(second)
+		x.wantValue(second)
 		pass(15)
 		if n := x.znodes(); n != before {
-			t.Errorf("it has left %d znodes behind", n-before)
+			t.Errorf("%d znodes of the canceled Put remain, want 0", n-before)
 		}
 
 		if _, err := tiers.Do(t.Context(), x.Tier, tiers.Txn{Ops: []tiers.Op{remove("/config/a")}}); err != nil {
@@ -250,14 +253,15 @@ func TestCollector(t *testing.T) {
 		}
 		pass(15)
 		if n := x.znodes(); n != 0 {
-			t.Errorf("%d znodes are left of a znode that is gone", n)
+			t.Errorf("%d znodes of a deleted value remain, want 0", n)
 		}
 	})
 }
 
-// Writers use pieces again while these are being collected, and pause for too long.
-func TestCollectorAndWriters(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+// Writers reuse chunks that are being collected, and sometimes pause for longer than the grace
+// period.
+func TestCollectorKeepsChunksThatConcurrentWritersReuse(t *testing.T) {
+	withTree(t, func(t *testing.T, x *tree) {
 		c := NewCollector(x)
 		base := random(1, 300<<10)
 		random := rand.New(rand.NewPCG(1, 1))
@@ -289,8 +293,9 @@ func TestCollectorAndWriters(t *testing.T) {
 					value := changed(base, uint64(1+(i+j)%4), 10<<10)
 					x.put(value)
 					data := x.data("/config/a")
-					if got, err := Read(t.Context(), x, "/config/a", data, nil); err != nil || len(got) != len(base)+1 {
-						t.Errorf("%d bytes, %v", len(got), err)
+					if got, err := Read(t.Context(), x, "/config/a", data, nil); err != nil ||
+						len(got) != len(base)+1 {
+						t.Errorf("Read = %d bytes, %v, want %d bytes", len(got), err, len(base)+1)
 					}
 				}
 			})
@@ -304,10 +309,10 @@ func TestCollectorAndWriters(t *testing.T) {
 	})
 }
 
-// Who may not read the znode can read no piece of it, nor find out what it has, and a change of the
-// list is a change of the key.
-func TestSecrets(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+// Chunks are encrypted, and anonymous clients can neither list nor modify them. A change of the
+// znode's ACL rotates the key.
+func TestChunksAreProtectedAndKeyRotatesWithACL(t *testing.T) {
+	withTree(t, func(t *testing.T, x *tree) {
 		value := bytes.Repeat([]byte("password "), 100<<10)
 		stat := x.put(value)
 		m, _ := manifest.Read("/config/a", x.data("/config/a"))
@@ -315,28 +320,28 @@ func TestSecrets(t *testing.T) {
 			for _, want := range []tiers.Want{tiers.WantChildren, tiers.WantData} {
 				_, err := x.ReadLocal(tiers.Query{Path: path, Want: want})
 				if !errors.Is(err, tiers.ErrNoAuth) {
-					t.Errorf("everybody reads %s: %v", path, err)
+					t.Errorf("anonymous read of %s = %v, want ErrNoAuth", path, err)
 				}
 			}
 			_, err := tiers.Do(t.Context(), x.Tier, tiers.Txn{Ops: []tiers.Op{remove(path)}})
 			if err == nil {
-				t.Errorf("everybody deletes %s", path)
+				t.Errorf("anonymous delete of %s succeeded, want an error", path)
 			}
 		}
-		pieces, err := manifest.ReadList(x.data(listPath(&m)))
+		chunks, err := manifest.ReadList(x.data(listPath(&m)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, p := range pieces {
+		for _, p := range chunks {
 			path := piecePath(&m, p.Name)
 			if b := x.data(path); bytes.Contains(b, []byte("password")) {
-				t.Errorf("%s is %q", path, b)
+				t.Errorf("chunk %s contains plaintext: %q", path, b)
 			}
 			for _, op := range []tiers.Op{remove(path), {Kind: tiers.OpSetData, Path: path, Version: -1},
 				{Kind: tiers.OpSetACL, Path: path, ACL: tiers.OpenACL, Version: -1}} {
 				if _, err := tiers.Do(t.Context(), x.Tier, tiers.Txn{Ops: []tiers.Op{op}}); !errors.Is(err,
 					tiers.ErrNoAuth) {
-					t.Errorf("everybody may %v a piece: %v", op.Kind, err)
+					t.Errorf("anonymous %v of a chunk = %v, want ErrNoAuth", op.Kind, err)
 				}
 			}
 		}
@@ -346,17 +351,16 @@ func TestSecrets(t *testing.T) {
 			t.Fatal(err)
 		}
 		x.put(value)
-		x.wants(value)
+		x.wantValue(value)
 		if next, _ := manifest.Read("/config/a", x.data("/config/a")); next.Key == m.Key ||
 			next.Store == m.Store {
-			t.Error("the key is the same for who could read it before")
+			t.Error("the key or store is unchanged after an ACL change, want both rotated")
 		}
 	})
 }
 
-// A list that changes while a value is written counts for that value.
-func TestListChangesMeanwhile(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+func TestACLChangeDuringUploadRotatesKey(t *testing.T) {
+	withTree(t, func(t *testing.T, x *tree) {
 		value := random(1, 300<<10)
 		x.put(value)
 		left := 5
@@ -372,10 +376,11 @@ func TestListChangesMeanwhile(t *testing.T) {
 		}
 		next := changed(value, 2, 100<<10)
 		x.put(next)
-		x.wants(next)
+		x.wantValue(next)
 		v, _ := x.ReadLocal(tiers.Query{Path: "/config/a", Want: tiers.WantData})
 		if m, _ := manifest.Read("/config/a", v.Data); m.ACL != v.Stat.Aversion || m.ACL != 1 {
-			t.Errorf("the key is of version %d, the list of %d", m.ACL, v.Stat.Aversion)
+			t.Errorf("the key is for ACL version %d and the znode has ACL version %d, want both 1",
+				m.ACL, v.Stat.Aversion)
 		}
 	})
 }
@@ -383,7 +388,7 @@ func TestListChangesMeanwhile(t *testing.T) {
 // If the ACL change also revokes the writer's access, the value is published but cannot be
 // rewritten with a new key. Put must not report that nothing was written.
 func TestFailedKeyChangeHasUnknownOutcome(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+	withTree(t, func(t *testing.T, x *tree) {
 		const path = "/config/a"
 		value := random(1, 300<<10)
 		x.put(value)
@@ -409,37 +414,36 @@ func TestFailedKeyChangeHasUnknownOutcome(t *testing.T) {
 		if !errors.Is(err, tiers.ErrUnknownOutcome) {
 			t.Errorf("Put = %v, want ErrUnknownOutcome", err)
 		}
-		x.wants(next)
+		x.wantValue(next)
 	})
 }
 
-// What is damaged is never taken for the value.
-func TestDamage(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+func TestReadDetectsCorruptAndMissingChunks(t *testing.T) {
+	withTree(t, func(t *testing.T, x *tree) {
 		value := random(1, 300<<10)
 		x.put(value)
 		m, _ := manifest.Read("/config/a", x.data("/config/a"))
-		pieces, _ := manifest.ReadList(x.data(listPath(&m)))
-		spoil := func(op tiers.Op) {
+		chunks, _ := manifest.ReadList(x.data(listPath(&m)))
+		tamper := func(op tiers.Op) {
 			t.Helper()
 			if _, err := tiers.Do(t.Context(), x.Tier, tiers.Txn{Caller: super, Ops: []tiers.Op{op}}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		path := piecePath(&m, pieces[2].Name)
-		spoil(tiers.Op{Kind: tiers.OpSetData, Path: path,
-			Data: x.data(piecePath(&m, pieces[1].Name)), Version: -1})
+		path := piecePath(&m, chunks[2].Name)
+		tamper(tiers.Op{Kind: tiers.OpSetData, Path: path,
+			Data: x.data(piecePath(&m, chunks[1].Name)), Version: -1})
 		_, err := Read(t.Context(), x, "/config/a", x.data("/config/a"), nil)
 		if !errors.Is(err, errCorrupt) {
-			t.Error(err)
+			t.Errorf("Read with a corrupt chunk = %v", err)
 		}
-		spoil(remove(path))
+		tamper(remove(path))
 		if _, err = Read(t.Context(), x, "/config/a", x.data("/config/a"), nil); !errors.Is(err, ErrGone) {
-			t.Error(err)
+			t.Errorf("Read with a missing chunk = %v", err)
 		}
-		spoil(remove(listPath(&m)))
+		tamper(remove(listPath(&m)))
 		x.put(value)
-		x.wants(value)
+		x.wantValue(value)
 	})
 }
 
@@ -447,10 +451,10 @@ func FuzzList(f *testing.F) {
 	f.Add(manifest.EncodeList([]piece{{Name: name{1}, Size: 5},
 		{Name: name{2}, Size: manifest.MostPiece}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		pieces, err := manifest.ReadList(b)
-		if again, _ := manifest.ReadList(manifest.EncodeList(pieces)); err == nil &&
-			fmt.Sprint(again) != fmt.Sprint(pieces) {
-			t.Errorf("%v, and again %v", pieces, again)
+		chunks, err := manifest.ReadList(b)
+		if again, _ := manifest.ReadList(manifest.EncodeList(chunks)); err == nil &&
+			fmt.Sprint(again) != fmt.Sprint(chunks) {
+			t.Errorf("chunk list %v became %v after encoding and decoding", chunks, again)
 		}
 	})
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The pieces of a value stay as long as a staged release has it, and then as long as its znode.
-func TestStage(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+// Chunks are retained while a staged release refers to them, and then while the znode does.
+func TestCollectorRetainsChunksOfStagedValue(t *testing.T) {
+	withTree(t, func(t *testing.T, x *tree) {
 		c, before, value := NewCollector(x), random(1, 300<<10), random(2, 300<<10)
 		collect := func() {
 			t.Helper()
@@ -34,7 +34,7 @@ func TestStage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		x.wants(before)
+		x.wantValue(before)
 		to := stage.ValuePath("sale", w.Path)
 		if err := steps.MakeAll(t.Context(), x, steps.Parent(to)); err != nil {
 			t.Fatal(err)
@@ -48,22 +48,22 @@ func TestStage(t *testing.T) {
 			t.Fatal(err)
 		}
 		collect()
-		x.wants(value)
+		x.wantValue(value)
 		if x.put(before); Needs("/config/a", []byte("plain")) != nil {
-			t.Error("plain data needs pieces")
+			t.Error("Needs returned operations for plain data, want none")
 		}
 		if collect(); x.znodes() > n {
-			t.Errorf("%d znodes are left of %d", x.znodes(), n)
+			t.Errorf("%d znodes remain, want at most %d", x.znodes(), n)
 		}
 		if err := do(append(Needs(w.Path, data), set)...); err == nil ||
 			bytes.Equal(x.data(w.Path), data) {
-			t.Error("a value came back whose pieces are gone")
+			t.Error("a manifest whose chunks were collected was published, want an error")
 		}
 	})
 }
 
 func TestStageCreatesParentsUnlessSkipped(t *testing.T) {
-	inTree(t, func(t *testing.T, x *tree) {
+	withTree(t, func(t *testing.T, x *tree) {
 		for _, skip := range []bool{true, false} {
 			w := Write{Path: "/team/a", Value: []byte("value"), Version: -1, SkipParents: skip}
 			if _, err := Stage(t.Context(), x, w); err != nil {

@@ -17,16 +17,17 @@ func FuzzDecodeTarget(f *testing.F) {
 		target, err := decodeTarget(data)
 		if err != nil {
 			if !errors.Is(err, errInvalidTarget) {
-				t.Errorf("%q: %v", data, err)
+				t.Errorf("decodeTarget(%q) = %v, want errInvalidTarget", data, err)
 			}
 			return
 		}
 		if len(target.Shards) == 0 {
-			target.Shards = nil // the two are written alike
+			target.Shards = nil // nil and empty lists have the same encoding
 		}
 		if again, err := decodeTarget(target.encode()); err != nil ||
 			!reflect.DeepEqual(again, target) {
-			t.Errorf("%q is %+v, and read again %+v, %v", data, target, again, err)
+			t.Errorf("decodeTarget(%q) = %+v, but %+v, %v after encoding and decoding it",
+				data, target, again, err)
 		}
 		assign(100, []share{{id: "a", weight: target.Weight, has: target.Shards},
 			{id: "b", weight: 1}})

@@ -141,13 +141,15 @@ func TestRestartWithinGraceLoadsOnlyOwnCopies(t *testing.T) {
 			}
 			s.run(s.grace / 2)
 			if s.spec.Secondaries > 0 && len(s.serving) != len(s.shards) {
-				s.t.Fatalf("during the restart, %d of %d shards are served", len(s.serving), len(s.shards))
+				s.t.Fatalf("during the restart, %d of %d shards are served",
+					len(s.serving), len(s.shards))
 			}
 			restarted := s.start(p.Name, p.Zone, 1)
 			s.run(2 * evenOutDelay)
 			s.checkPlacement()
 			if s.loads != p.copies() || !slices.Equal(restarted.loaded, p.loaded) {
-				s.t.Fatalf("the restart loaded %d copies, want only its own %d", s.loads, p.copies())
+				s.t.Fatalf("the restart loaded %d copies, want only its own %d",
+					s.loads, p.copies())
 			}
 		}
 	})
@@ -280,15 +282,16 @@ func TestPlannerChangesOnlyAffectedShards(t *testing.T) {
 		}
 	}
 	if len(distinct) < 15 {
-		t.Errorf("only %d instances took over %d primaries", len(distinct), len(heirs))
+		t.Errorf("%d instances took over %d primaries, want at least 15 instances",
+			len(distinct), len(heirs))
 	}
 	s.run(2 * evenOutDelay)
 	if s.checkPlacement(); s.writes > 400 {
-		t.Errorf("losing 100 copies caused %d writes", s.writes)
+		t.Errorf("losing 100 copies caused %d writes, want at most 400", s.writes)
 	}
 	s.writes = 0
 	s.replaceCoordinator()
 	if s.settle(); s.writes != 0 {
-		t.Errorf("a new coordinator caused %d writes", s.writes)
+		t.Errorf("a new coordinator caused %d writes, want 0", s.writes)
 	}
 }

@@ -297,7 +297,8 @@ func (s *simulation) checkPlacement() {
 	for _, in := range s.order {
 		share, got := len(s.shards)*in.weight, primaries[in.id]
 		if got < share/total || got > (share+total-1)/total || in.draining() && len(in.held.list) > 0 {
-			s.t.Fatalf("%s has weight %d of %d, %d primaries and %d copies", in.id, in.weight, total,
+			s.t.Fatalf("%s has weight %d of %d, %d primaries and %d copies",
+				in.id, in.weight, total,
 				got, len(in.held.list))
 		}
 	}

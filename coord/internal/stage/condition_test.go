@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-func TestCondition(t *testing.T) {
+func TestParseConditionAndHolds(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
 		text, want string
@@ -20,7 +20,8 @@ func TestCondition(t *testing.T) {
 	} {
 		c, err := stage.ParseCondition(x.text)
 		if err != nil || c.String() != x.want || !c.Holds(x.good) || c.Holds(x.bad) {
-			t.Errorf("%q: %v, %v", x.text, c, err)
+			t.Errorf("ParseCondition(%q) = %v, %v, want %s, which holds for %v but not %v",
+				x.text, c, err, x.want, x.good, x.bad)
 		}
 	}
 	for text, want := range map[string]string{
@@ -31,7 +32,7 @@ func TestCondition(t *testing.T) {
 		if c, err := stage.ParseCondition(text); err == nil ||
 			!strings.Contains(err.Error(), want) ||
 			!strings.Contains(err.Error(), "such as errors<0.01") {
-			t.Errorf("%q: %v, %v", text, c, err)
+			t.Errorf("ParseCondition(%q) = %v, %v, want an error with %q", text, c, err, want)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestAudience(t *testing.T) {
+func TestAudienceSelectsByPointNameAndLabel(t *testing.T) {
 	t.Parallel()
 	all, tenth := 10_000, 0
 	for i := range all {
@@ -18,22 +18,23 @@ func TestAudience(t *testing.T) {
 		point := stage.Point("sale", h.Name)
 		a := stage.Audience{Below: 0.1}
 		if a.Has("sale", h) != (point < 0.1) {
-			t.Fatalf("%s is at %v", h.Name, point)
+			t.Fatalf("Has(%s) disagrees with the host's point %v and the threshold 0.1",
+				h.Name, point)
 		}
 		if point < 0.1 {
 			tenth++
 		}
 		wide := a.With(stage.Audience{Hosts: []string{"web-7"}, Labels: []string{"zone=1"}})
 		if wide.Has("sale", h) != (point < 0.1 || i == 7 || i%4 == 1) {
-			t.Errorf("%s: %+v", h.Name, wide)
+			t.Errorf("Has(%s) is wrong for the audience %+v", h.Name, wide)
 		}
 	}
 	if tenth < 900 || tenth > 1100 {
-		t.Errorf("%d of %d hosts are below 0.1", tenth, all)
+		t.Errorf("%d of %d hosts are below 0.1, want about a tenth", tenth, all)
 	}
 }
 
-func TestFind(t *testing.T) {
+func TestFindReturnsReleaseThatChangesPath(t *testing.T) {
 	t.Parallel()
 	p := stage.Plan{Releases: []stage.Release{
 		{Name: "old", State: stage.Done, Changes: []stage.Change{{Path: "/config/a"},
@@ -53,11 +54,11 @@ func TestFind(t *testing.T) {
 			got = fmt.Sprint(r.Name, " ", change)
 		}
 		if got != want {
-			t.Errorf("%s: %q, want %q", path, got, want)
+			t.Errorf("Find(%s) = %q, want %q", path, got, want)
 		}
 	}
 	if r, _ := stage.Find([]byte(`{"releases": 7, "/config/a"`), "/config/a"); r != nil {
-		t.Errorf("%+v", r)
+		t.Errorf("Find in a malformed plan = %+v, want nil", r)
 	}
 }
 
@@ -75,7 +76,8 @@ func FuzzReport(f *testing.F) {
 			name := path[strings.LastIndex(path, "/")+1:]
 			if got, mark, ok := stage.ParseReport(name); got != host || mark != m || !ok ||
 				!tiers.ValidPath(path) {
-				t.Errorf("%q %q is %s, and that is %q %q", host, m, path, got, mark)
+				t.Errorf("host %q and mark %q have the path %s, which parses as %q and %q",
+					host, m, path, got, mark)
 			}
 		}
 	})

@@ -18,57 +18,66 @@ func wantStale(t *testing.T, err error, token, highest int64) {
 	var stale *fence.StaleTokenError
 	if !errors.As(err, &stale) || !errors.Is(err, fence.ErrStaleToken) ||
 		*stale != (fence.StaleTokenError{Resource: "db", Token: token, Highest: highest}) {
-		t.Errorf("%v, want a stale token %d, below %d", err, token, highest)
+		t.Errorf("error = %v, want a StaleTokenError with token %d and highest token %d",
+			err, token, highest)
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckRejectsStaleAndInvalidTokens(t *testing.T) {
 	t.Parallel()
 	c := fence.NewChecker(nil)
 	for _, token := range []int64{3, 3, 7, 7} {
 		if err := c.Check(t.Context(), "db", token); err != nil {
-			t.Errorf("token %d: %v", token, err)
+			t.Errorf("Check(%d) = %v, want nil", token, err)
 		}
 	}
 	wantStale(t, c.Check(t.Context(), "db", 6), 6, 7)
 	if err := c.Check(t.Context(), "another", 1); err != nil {
-		t.Errorf("of another resource: %v", err)
+		t.Errorf("Check of another resource = %v, want nil", err)
 	}
 	for _, none := range []int64{0, -1} {
 		if err := c.Check(t.Context(), "db", none); !errors.Is(err, fence.ErrNoToken) {
-			t.Errorf("token %d: %v", none, err)
+			t.Errorf("Check(%d) = %v, want ErrNoToken", none, err)
 		}
 	}
 }
 
-// broken is a store that can't keep anything.
-type broken struct{}
+// failingStore is a fence.Store whose writes always fail.
+type failingStore struct{}
 
 var errDisk = errors.New("no space left")
 
-func (broken) Raise(context.Context, string, int64) (int64, error) { return 0, errDisk }
-
-func TestNothingPassesWithoutTheStore(t *testing.T) {
-	t.Parallel()
-	c := fence.NewChecker(broken{})
-	err := c.Do(t.Context(), "db", 1, func(context.Context) error { t.Error("it ran"); return nil })
-	if !errors.Is(err, errDisk) {
-		t.Errorf("%v", err)
+// mustNotRun returns a function for Checker.Do that fails the test if it is called.
+func mustNotRun(t *testing.T) func(context.Context) error {
+	return func(context.Context) error {
+		t.Error("Do called its function, want the call rejected")
+		return nil
 	}
 }
 
-func TestDoReturnsWhatItRan(t *testing.T) {
+func (failingStore) Raise(context.Context, string, int64) (int64, error) { return 0, errDisk }
+
+func TestDoFailsClosedWhenStoreFails(t *testing.T) {
+	t.Parallel()
+	c := fence.NewChecker(failingStore{})
+	err := c.Do(t.Context(), "db", 1, mustNotRun(t))
+	if !errors.Is(err, errDisk) {
+		t.Errorf("Do = %v, want errDisk", err)
+	}
+}
+
+func TestDoReturnsErrorOfFunction(t *testing.T) {
 	t.Parallel()
 	c := fence.NewChecker(nil)
 	if err := c.Do(t.Context(), "db", 2, func(context.Context) error { return errDisk }); err != errDisk {
-		t.Errorf("%v", err)
+		t.Errorf("Do = %v, want errDisk", err)
 	}
-	wantStale(t, c.Do(t.Context(), "db", 1, func(context.Context) error { t.Error("it ran"); return nil }), 1, 2)
+	wantStale(t, c.Do(t.Context(), "db", 1, mustNotRun(t)), 1, 2)
 }
 
-// TestDoWaitsForTheOneBefore: a write of an earlier holder that is under way is asked to stop, and
-// is over before the next one's begins.
-func TestDoWaitsForTheOneBefore(t *testing.T) {
+// A call with a higher token cancels the running call of the previous holder, and starts only after
+// that has returned.
+func TestDoCancelsAndAwaitsPreviousHolder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := fence.NewChecker(nil)
@@ -77,7 +86,7 @@ func TestDoWaitsForTheOneBefore(t *testing.T) {
 		go func() {
 			old <- c.Do(t.Context(), "db", 5, func(ctx context.Context) error {
 				<-ctx.Done()
-				<-time.After(3 * time.Second) // it takes its time
+				<-time.After(3 * time.Second) // slow to stop
 				ended = time.Now()
 				return context.Cause(ctx)
 			})
@@ -89,15 +98,14 @@ func TestDoWaitsForTheOneBefore(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := c.Do(ctx, "db", 6, func(context.Context) error { t.Error("it ran"); return nil }); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("who gives up waiting: %v", err)
+		if err := c.Do(ctx, "db", 6, mustNotRun(t)); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Do that times out while waiting = %v, want DeadlineExceeded", err)
 		}
-		// From now on the old one's token is stale, also before the new one has begun.
-		wantStale(t, c.Do(t.Context(), "db", 5,
-			func(context.Context) error { t.Error("it ran"); return nil }), 5, 6)
+		// Token 5 is now stale, even though no call with token 6 has run.
+		wantStale(t, c.Do(t.Context(), "db", 5, mustNotRun(t)), 5, 6)
 		if err := c.Do(t.Context(), "db", 7, func(context.Context) error {
 			if ended.IsZero() {
-				t.Error("it began before the old one had ended")
+				t.Error("the new call started before the previous one returned")
 			}
 			return nil
 		}); err != nil {
@@ -107,9 +115,8 @@ func TestDoWaitsForTheOneBefore(t *testing.T) {
 	})
 }
 
-// TestDoKeepsHoldersApart runs calls with random tokens: those that run together have the same one,
-// and those that run later none smaller.
-func TestDoKeepsHoldersApart(t *testing.T) {
+// With random tokens, concurrent calls always share one token, and tokens never decrease.
+func TestDoNeverRunsDifferentTokensConcurrently(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
@@ -120,20 +127,21 @@ func TestDoKeepsHoldersApart(t *testing.T) {
 			ran, refused := 0, 0
 			var wg sync.WaitGroup
 			for i := range uint64(30) {
-				dice := rand.New(rand.NewPCG(seed, i))
+				rng := rand.New(rand.NewPCG(seed, i))
 				wg.Go(func() {
 					for n := range 10 {
-						token := int64(n + 1 + dice.IntN(3))
+						token := int64(n + 1 + rng.IntN(3))
 						err := c.Do(t.Context(), "db", token, func(ctx context.Context) error {
 							mu.Lock()
 							running[token]++
 							if len(running) != 1 || token < last {
-								t.Errorf("token %d runs beside %v, after %d", token, running, last)
+								t.Errorf("token %d started with running tokens %v after token %d, want one token that never decreases",
+									token, running, last)
 							}
 							last = token
 							ran++
 							mu.Unlock()
-							<-time.After(time.Duration(dice.IntN(100)) * time.Millisecond)
+							<-time.After(time.Duration(rng.IntN(100)) * time.Millisecond)
 							mu.Lock()
 							if running[token]--; running[token] == 0 {
 								delete(running, token)
@@ -149,13 +157,14 @@ func TestDoKeepsHoldersApart(t *testing.T) {
 								t.Error(err)
 							}
 						}
-						<-time.After(time.Duration(dice.IntN(300)) * time.Millisecond)
+						<-time.After(time.Duration(rng.IntN(300)) * time.Millisecond)
 					}
 				})
 			}
 			wg.Wait()
 			if ran < 20 || refused < 20 {
-				t.Errorf("%d ran, %d were refused: the test tests little", ran, refused)
+				t.Errorf("%d calls ran and %d were rejected, want at least 20 of each",
+					ran, refused)
 			}
 		})
 	}

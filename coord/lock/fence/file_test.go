@@ -26,7 +26,7 @@ func TestFileSurvivesARestart(t *testing.T) {
 	c := fence.NewChecker(open(t, path))
 	var wg sync.WaitGroup
 	for _, token := range []int64{4, 9, 2, 8} {
-		wg.Go(func() { _ = c.Check(t.Context(), "db", token) }) // refused or not, by their order
+		wg.Go(func() { _ = c.Check(t.Context(), "db", token) }) // the result depends on the order
 	}
 	wg.Wait()
 	if err := c.Check(t.Context(), "other\nname", 1); err != nil {
@@ -39,11 +39,11 @@ func TestFileSurvivesARestart(t *testing.T) {
 	}
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) != 1 {
-		t.Errorf("left in the folder: %v, %v", left, err)
+		t.Errorf("directory entries = %v, %v, want only the token file", left, err)
 	}
 }
 
-func TestFileThatCannotBeWritten(t *testing.T) {
+func TestCheckFailsWhileFileIsUnwritable(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "gone")
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -58,16 +58,16 @@ func TestFileThatCannotBeWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.Check(t.Context(), "db", 6); err == nil {
-		t.Error("a token that could not be kept has passed")
+		t.Error("Check accepted a token that could not be stored")
 	}
 	if err := c.Check(t.Context(), "db", 5); err != nil {
-		t.Errorf("the token that was kept: %v", err)
+		t.Errorf("Check of the stored token = %v, want nil", err)
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Check(t.Context(), "db", 6); err != nil {
-		t.Errorf("when it can be kept: %v", err)
+		t.Errorf("Check once the file is writable again = %v, want nil", err)
 	}
 }
 
@@ -79,7 +79,7 @@ var badFiles = []string{
 	strings.Repeat("\x00", 100),
 }
 
-func TestFilesThatAreRefused(t *testing.T) {
+func TestOpenFileRejectsInvalidContents(t *testing.T) {
 	t.Parallel()
 	for _, bad := range badFiles {
 		path := filepath.Join(t.TempDir(), "tokens")
@@ -87,15 +87,15 @@ func TestFilesThatAreRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if f, err := fence.OpenFile(path); err == nil {
-			t.Errorf("%q was read as %v", bad, f)
+			t.Errorf("OpenFile with contents %q = %v, want an error", bad, f)
 		}
 	}
 	if _, err := fence.OpenFile(t.TempDir()); err == nil {
-		t.Error("a folder was opened")
+		t.Error("OpenFile of a directory succeeded, want an error")
 	}
 }
 
-// FuzzFile: whatever is read can be kept, and read again.
+// FuzzFile checks that every accepted file can be updated and reopened with the same tokens.
 func FuzzFile(f *testing.F) {
 	for _, bad := range badFiles {
 		f.Add([]byte(bad))
@@ -118,7 +118,8 @@ func FuzzFile(f *testing.F) {
 			x, err1 := before.Raise(t.Context(), resource, 1)
 			y, err2 := after.Raise(t.Context(), resource, 1)
 			if x != y || err1 != nil || err2 != nil {
-				t.Errorf("%s: %d, %v before and %d, %v after", resource, x, err1, y, err2)
+				t.Errorf("%s: %d, %v before and %d, %v after reopening, want equal tokens",
+					resource, x, err1, y, err2)
 			}
 		}
 	})

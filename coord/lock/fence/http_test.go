@@ -43,7 +43,7 @@ func serve(t *testing.T, h http.HandlerFunc) (url string) {
 	return s.URL
 }
 
-func TestMiddleware(t *testing.T) {
+func TestMiddlewareChecksTokensOfWrites(t *testing.T) {
 	t.Parallel()
 	url := serve(t, echo)
 	for _, x := range []struct {
@@ -74,12 +74,12 @@ func TestMiddleware(t *testing.T) {
 		if x.want == 412 {
 			wantStale(t, fence.FromResponse(resp), 6, 7)
 		} else if err := fence.FromResponse(resp); err != nil {
-			t.Errorf("%s with %q: %v", x.method, x.tokens, err)
+			t.Errorf("FromResponse for %s with %q = %v, want nil", x.method, x.tokens, err)
 		}
 	}
 }
 
-func TestTransport(t *testing.T) {
+func TestTransportSendsTokenOfHolder(t *testing.T) {
 	t.Parallel()
 	url := serve(t, echo)
 	post := func(h *holder) (string, error) {
@@ -98,20 +98,19 @@ func TestTransport(t *testing.T) {
 	old, next := newHolder(5), newHolder(6)
 	for _, h := range []*holder{old, next} {
 		if text, err := post(h); err != nil || text != "hello" {
-			t.Errorf("%q, %v", text, err)
+			t.Errorf("POST = %q, %v, want hello", text, err)
 		}
 	}
-	_, err := post(old) // it has not noticed
+	_, err := post(old) // the old holder has not noticed its loss yet
 	wantStale(t, err, 5, 6)
-	why := errors.New("its session has ended")
-	old.lose(why)
-	if _, err := post(old); !errors.Is(err, why) {
-		t.Errorf("after the loss: %v", err)
+	cause := errors.New("its session has ended")
+	old.lose(cause)
+	if _, err := post(old); !errors.Is(err, cause) {
+		t.Errorf("POST after the loss = %v, want the cause of the loss", err)
 	}
 }
 
-// TestTheNextRequestEndsTheOneBefore: also through the server.
-func TestTheNextRequestEndsTheOneBefore(t *testing.T) {
+func TestMiddlewareCancelsRequestOfPreviousHolder(t *testing.T) {
 	t.Parallel()
 	began, ended := make(chan struct{}), make(chan error, 1)
 	url := serve(t, func(w http.ResponseWriter, r *http.Request) {
@@ -125,11 +124,12 @@ func TestTheNextRequestEndsTheOneBefore(t *testing.T) {
 		case err := <-ended:
 			ended <- err
 		default:
-			t.Error("the one before has not ended")
+			t.Error("the new request started before the previous one returned")
 		}
 	})
 	post := func(token int64) {
-		resp, err := (&http.Client{Transport: &fence.Transport{Held: newHolder(token)}}).Post(url+"/db", "text/plain", nil)
+		client := &http.Client{Transport: &fence.Transport{Held: newHolder(token)}}
+		resp, err := client.Post(url+"/db", "text/plain", nil)
 		if err != nil {
 			t.Error(err)
 			return
@@ -147,24 +147,23 @@ func TestTheNextRequestEndsTheOneBefore(t *testing.T) {
 	wantStale(t, <-ended, 5, 6)
 }
 
-// TestTransportGivesUpWithTheLock loses the lock under a request.
-func TestTransportGivesUpWithTheLock(t *testing.T) {
+func TestTransportCancelsRequestWhenLockIsLost(t *testing.T) {
 	t.Parallel()
-	h, why := newHolder(5), errors.New("its session has ended")
+	h, cause := newHolder(5), errors.New("its session has ended")
 	url := serve(t, func(_ http.ResponseWriter, r *http.Request) {
-		h.lose(why)
+		h.lose(cause)
 		<-r.Context().Done()
 	})
 	_, err := (&http.Client{Transport: &fence.Transport{Held: h}}).Post(url+"/db",
 		"text/plain", nil)
-	if !errors.Is(err, why) {
-		t.Errorf("%v", err)
+	if !errors.Is(err, cause) {
+		t.Errorf("POST = %v, want the cause of the loss", err)
 	}
 }
 
-func TestMiddlewareWithoutItsStore(t *testing.T) {
+func TestMiddlewareFailsClosedWhenStoreFails(t *testing.T) {
 	t.Parallel()
-	s := httptest.NewServer(fence.Middleware(fence.NewChecker(broken{}), byPath,
+	s := httptest.NewServer(fence.Middleware(fence.NewChecker(failingStore{}), byPath,
 		http.HandlerFunc(echo)))
 	t.Cleanup(s.Close)
 	resp, err := (&http.Client{Transport: &fence.Transport{Held: newHolder(5)}}).Post(s.URL,
@@ -174,7 +173,7 @@ func TestMiddlewareWithoutItsStore(t *testing.T) {
 	}
 	_ = resp.Body.Close()
 	if resp.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("status %d", resp.StatusCode)
+		t.Errorf("status = %d, want 503", resp.StatusCode)
 	}
 }
 
@@ -186,7 +185,8 @@ func FuzzParseToken(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		token, err := fence.ParseToken(s)
 		if (err == nil) != (token > 0) || err == nil && fmt.Sprint(token) != s {
-			t.Errorf("ParseToken(%q) = %d, %v", s, token, err)
+			t.Errorf("ParseToken(%q) = %d, %v, want a positive token in canonical form or an error",
+				s, token, err)
 		}
 	})
 }

@@ -22,7 +22,7 @@ func (x table) Delete(ctx context.Context, key string) error {
 	return ctx.Err()
 }
 
-func TestKV(t *testing.T) {
+func TestKVRejectsWritesOfPreviousHolder(t *testing.T) {
 	t.Parallel()
 	x := table{}
 	kv := fence.NewKV(fence.NewChecker(nil), "db", x)
@@ -37,14 +37,14 @@ func TestKV(t *testing.T) {
 	wantStale(t, ours.Delete(t.Context(), "a"), 5, 6)
 	wantStale(t, kv.Put(t.Context(), 5, "c", nil), 5, 6)
 	if want := (table{"a": "2"}); !maps.Equal(x, want) {
-		t.Errorf("%v, want %v", x, want)
+		t.Errorf("table = %v, want %v", x, want)
 	}
-	why := errors.New("its session has ended")
-	next.lose(why)
-	if err := theirs.Put(t.Context(), "a", nil); !errors.Is(err, why) {
-		t.Errorf("after the loss: %v", err)
+	cause := errors.New("its session has ended")
+	next.lose(cause)
+	if err := theirs.Put(t.Context(), "a", nil); !errors.Is(err, cause) {
+		t.Errorf("Put after the loss = %v, want the cause of the loss", err)
 	}
 	if x["a"] != "2" {
-		t.Error("written after the loss")
+		t.Error("Put changed the table after the loss")
 	}
 }

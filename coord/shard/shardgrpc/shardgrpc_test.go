@@ -94,7 +94,8 @@ func TestCallsAreRetriedUntilExecutedOnce(t *testing.T) {
 		}
 		_, err = client.Check(ctx, &health.HealthCheckRequest{Service: "fail"})
 		if status.Code(err) != codes.Unavailable || handler.calls.Load() != 2 {
-			t.Errorf("two calls were executed %d times, with error %v", handler.calls.Load(), err)
+			t.Errorf("two calls were executed %d times, with error %v, want 2 and Unavailable",
+				handler.calls.Load(), err)
 		}
 		stream, err := client.Watch(ctx, &health.HealthCheckRequest{})
 		if err == nil {
@@ -124,7 +125,7 @@ func (silent) Watch(_ *health.HealthCheckRequest, stream health.Health_WatchServ
 	return err
 }
 
-func TestCallsLeaveSilentPrimary(t *testing.T) {
+func TestCallsAbandonUnresponsivePrimary(t *testing.T) {
 	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
 		ctx, node := t.Context(), c.NewNode()
 		defer node.Leave()
@@ -201,7 +202,7 @@ func TestCallsLeaveSilentPrimary(t *testing.T) {
 			t.Errorf("message that arrived before the move: %v", err)
 		}
 		if _, err := stream.Recv(); status.Code(err) != codes.Unavailable {
-			t.Errorf("waiting for the old primary: %v", err)
+			t.Errorf("Recv from the old primary = %v, want Unavailable", err)
 		}
 	})
 }

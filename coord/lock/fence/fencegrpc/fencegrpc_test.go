@@ -20,8 +20,8 @@ import (
 	"github.com/strata-coord/strata/coord/lock/fence/fencegrpc"
 )
 
-// service echoes. Its unary calls run call if there is one; its streams say in ended why they
-// ended.
+// service is an echo service. Unary calls run call if it is not nil. Each stream sends its final
+// error to ended.
 type service struct {
 	pb.UnimplementedTestServiceServer
 	call  func(context.Context)
@@ -59,7 +59,7 @@ func resource(_ context.Context, method string, _ any) (string, bool) {
 	return "db", !strings.HasSuffix(method, "/EmptyCall")
 }
 
-// serve starts a server; it returns how to connect to it, with what options.
+// serve starts a server, and returns a function that dials it.
 func serve(
 	t *testing.T, s *service, store fence.Store,
 ) func(...grpc.DialOption) pb.TestServiceClient {
@@ -106,7 +106,7 @@ type holder struct {
 func (h *holder) Token() int64             { return h.token }
 func (h *holder) Context() context.Context { return h.ctx }
 
-func as(token int64) (*holder, []grpc.DialOption) {
+func holderWithToken(token int64) (*holder, []grpc.DialOption) {
 	h := &holder{token: token}
 	h.ctx, h.lose = context.WithCancelCause(context.Background())
 	return h, []grpc.DialOption{grpc.WithUnaryInterceptor(fencegrpc.UnaryClientInterceptor(h)),
@@ -118,33 +118,34 @@ func wantStale(t *testing.T, err error, token, highest int64) {
 	var stale *fence.StaleTokenError
 	if !errors.As(err, &stale) || *stale != (fence.StaleTokenError{Resource: "db", Token: token,
 		Highest: highest}) {
-		t.Errorf("%v, want a stale token %d, below %d", err, token, highest)
+		t.Errorf("error = %v, want a StaleTokenError with token %d and highest token %d",
+			err, token, highest)
 	}
 }
 
 var hello = &pb.SimpleRequest{Payload: &pb.Payload{Body: []byte("hello")}}
 
-func TestUnary(t *testing.T) {
+func TestUnaryInterceptorsCheckTokens(t *testing.T) {
 	t.Parallel()
 	dial := serve(t, &service{}, nil)
-	holder5, opts5 := as(5)
-	_, opts6 := as(6)
+	holder5, opts5 := holderWithToken(5)
+	_, opts6 := holderWithToken(6)
 	old, next := dial(opts5...), dial(opts6...)
 	for _, c := range []pb.TestServiceClient{old, next} {
 		if r, err := c.UnaryCall(t.Context(), hello); err != nil ||
 			string(r.GetPayload().GetBody()) != "hello" {
-			t.Errorf("%v, %v", r, err)
+			t.Errorf("UnaryCall = %v, %v, want hello", r, err)
 		}
 	}
 	_, err := old.UnaryCall(t.Context(), hello)
 	wantStale(t, err, 5, 6)
 	if _, err := old.EmptyCall(t.Context(), &pb.Empty{}); err != nil {
-		t.Errorf("a call that needs no token: %v", err)
+		t.Errorf("EmptyCall, which needs no token, = %v, want nil", err)
 	}
-	why := errors.New("its session has ended")
-	holder5.lose(why)
-	if _, err := old.UnaryCall(t.Context(), hello); !errors.Is(err, why) {
-		t.Errorf("after the loss: %v", err)
+	cause := errors.New("its session has ended")
+	holder5.lose(cause)
+	if _, err := old.UnaryCall(t.Context(), hello); !errors.Is(err, cause) {
+		t.Errorf("UnaryCall after the loss = %v, want the cause of the loss", err)
 	}
 
 	plain := dial()
@@ -154,55 +155,53 @@ func TestUnary(t *testing.T) {
 			ctx = metadata.AppendToOutgoingContext(ctx, fencegrpc.Key, token)
 		}
 		if _, err := plain.UnaryCall(ctx, hello); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("tokens %q: %v", tokens, err)
+			t.Errorf("UnaryCall with tokens %q = %v, want InvalidArgument", tokens, err)
 		}
 	}
 	_, err = plain.UnaryCall(metadata.AppendToOutgoingContext(t.Context(), fencegrpc.Key, "1"),
 		hello)
 	if status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a stale token: %v", err)
+		t.Errorf("UnaryCall with a stale token = %v, want FailedPrecondition", err)
 	}
 	wantStale(t, fencegrpc.FromError(err), 1, 6)
 }
 
-// broken is a store that can't keep anything.
-type broken struct{}
+// failingStore is a fence.Store whose writes always fail.
+type failingStore struct{}
 
-func (broken) Raise(context.Context, string, int64) (int64, error) {
+func (failingStore) Raise(context.Context, string, int64) (int64, error) {
 	return 0, errors.New("no space left")
 }
 
-func TestNothingPassesWithoutTheStore(t *testing.T) {
+func TestInterceptorFailsClosedWhenStoreFails(t *testing.T) {
 	t.Parallel()
-	_, opts := as(5)
-	c := serve(t, &service{call: func(context.Context) { t.Error("it ran") }}, broken{})(opts...)
+	_, opts := holderWithToken(5)
+	c := serve(t, &service{call: func(context.Context) { t.Error("the handler ran") }}, failingStore{})(opts...)
 	if _, err := c.UnaryCall(t.Context(), hello); status.Code(err) != codes.Unavailable {
-		t.Errorf("%v", err)
+		t.Errorf("UnaryCall = %v, want Unavailable", err)
 	}
 }
 
-// TestUnaryGivesUpWithTheLock loses the lock under a call.
-func TestUnaryGivesUpWithTheLock(t *testing.T) {
+func TestUnaryCallIsCanceledWhenLockIsLost(t *testing.T) {
 	t.Parallel()
-	h, opts := as(5)
-	why := errors.New("its session has ended")
+	h, opts := holderWithToken(5)
+	cause := errors.New("its session has ended")
 	c := serve(t, &service{call: func(ctx context.Context) {
-		h.lose(why)
+		h.lose(cause)
 		<-ctx.Done()
 	}}, nil)(opts...)
-	if _, err := c.UnaryCall(t.Context(), hello); !errors.Is(err, why) {
-		t.Errorf("%v", err)
+	if _, err := c.UnaryCall(t.Context(), hello); !errors.Is(err, cause) {
+		t.Errorf("UnaryCall = %v, want the cause of the loss", err)
 	}
 }
 
-// TestTheNextCallEndsTheStreamBefore: the old holder's stream waits in Recv when the next one
-// comes.
-func TestTheNextCallEndsTheStreamBefore(t *testing.T) {
+// The previous holder's stream is blocked in Recv when the new holder's call arrives.
+func TestNewHolderCancelsStreamOfPreviousHolder(t *testing.T) {
 	t.Parallel()
 	s := &service{}
 	dial := serve(t, s, nil)
-	_, opts5 := as(5)
-	_, opts6 := as(6)
+	_, opts5 := holderWithToken(5)
+	_, opts6 := holderWithToken(6)
 	stream, err := dial(opts5...).FullDuplexCall(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -212,7 +211,7 @@ func TestTheNextCallEndsTheStreamBefore(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := stream.Recv(); err != nil || string(r.GetPayload().GetBody()) != "hello" {
-			t.Fatalf("%v, %v", r, err)
+			t.Fatalf("Recv = %v, %v, want hello", r, err)
 		}
 	}
 	if _, err := dial(opts6...).UnaryCall(t.Context(), hello); err != nil {
@@ -227,10 +226,10 @@ func TestTheNextCallEndsTheStreamBefore(t *testing.T) {
 	wantStale(t, err, 5, 6)
 }
 
-func TestStreamEndsWithTheLock(t *testing.T) {
+func TestStreamIsCanceledWhenLockIsLost(t *testing.T) {
 	t.Parallel()
 	s := &service{}
-	h, opts := as(5)
+	h, opts := holderWithToken(5)
 	c := serve(t, s, nil)(opts...)
 	stream, err := c.FullDuplexCall(t.Context())
 	if err != nil {
@@ -240,21 +239,21 @@ func TestStreamEndsWithTheLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
-		t.Errorf("at its end: %v", err)
+		t.Errorf("Recv after CloseSend = %v, want EOF", err)
 	}
 	if err := <-s.ended; err != nil {
-		t.Errorf("the server's side: %v", err)
+		t.Errorf("the handler's result = %v, want nil", err)
 	}
 	if stream, err = c.FullDuplexCall(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	why := errors.New("its session has ended")
-	h.lose(why)
-	if _, err := stream.Recv(); !errors.Is(err, why) {
-		t.Errorf("after the loss: %v", err)
+	cause := errors.New("its session has ended")
+	h.lose(cause)
+	if _, err := stream.Recv(); !errors.Is(err, cause) {
+		t.Errorf("Recv after the loss = %v, want the cause of the loss", err)
 	}
-	if _, err = c.FullDuplexCall(t.Context()); !errors.Is(err, why) {
-		t.Errorf("another one after the loss: %v", err)
+	if _, err = c.FullDuplexCall(t.Context()); !errors.Is(err, cause) {
+		t.Errorf("FullDuplexCall after the loss = %v, want the cause of the loss", err)
 	}
 }
 

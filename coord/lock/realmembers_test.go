@@ -17,8 +17,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
-// inCluster runs f with a real cluster of three on fake time.
-func inCluster(t *testing.T, f func(t *testing.T, nodes []*coord.Node, network *simnet.Net)) {
+// withRealMembers runs f with three real members on a simulated network and fake time.
+func withRealMembers(t *testing.T, f func(t *testing.T, nodes []*coord.Node, network *simnet.Net)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -30,47 +30,46 @@ func inCluster(t *testing.T, f func(t *testing.T, nodes []*coord.Node, network *
 	})
 }
 
-// TestRecipesInARealStorm lets contenders of all recipes work in a real cluster whose network is
-// cut, frozen, one-way and slow in turns: no grant is made beside another, tokens grow, and nothing
-// is left.
-func TestRecipesInARealStorm(t *testing.T) {
-	inCluster(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
+// All recipes run on real members while the network is partitioned, frozen, asymmetric or slow. No
+// grants conflict, tokens increase, and no znodes are left.
+func TestRecipesUnderRandomNetworkFaults(t *testing.T) {
+	withRealMembers(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
 		const seed = 1
-		s := newStorm(nil)
-		s.timeout, s.hold = time.Minute, 20*time.Second // long enough to be lost
-		recipes := map[string]claims{
-			"/locks/mutex": mutexClaims(s, "/locks/mutex"), "/locks/rw": rwClaims(s, "/locks/rw"),
-			"/locks/semaphore": semaphoreClaims(s, "/locks/semaphore"),
-			"/locks/lease":     leaseClaims(s, "/locks/lease"),
-			"/locks/election":  electionClaims(t, s, "/locks/election"),
+		s := newFaultRun(nil)
+		s.timeout, s.hold = time.Minute, 20*time.Second // long enough for sessions to expire
+		recipes := map[string]acquireFunc{
+			"/locks/mutex": mutexAcquirer(s, "/locks/mutex"), "/locks/rw": rwAcquirer(s, "/locks/rw"),
+			"/locks/semaphore": semaphoreAcquirer(s, "/locks/semaphore"),
+			"/locks/lease":     leaseAcquirer(s, "/locks/lease"),
+			"/locks/election":  electionAcquirer(t, s, "/locks/election"),
 		}
-		var work, weather sync.WaitGroup
+		var work, faults sync.WaitGroup
 		n := uint64(0)
 		for path, claim := range recipes {
 			for i, node := range nodes {
 				n++
-				dice := rand.New(rand.NewPCG(seed, n))
+				rng := rand.New(rand.NewPCG(seed, n))
 				work.Go(func() {
 					s.contend(t, 3, node, fmt.Sprintf("%s of %d", path, i),
-						dice, claim)
+						rng, claim)
 				})
 			}
 		}
-		orders := &tally{path: "/locks/orders"}
+		orders := &counterModel{path: "/locks/orders"}
 		for i, node := range nodes {
-			dice := rand.New(rand.NewPCG(seed, uint64(1000+i)))
+			rng := rand.New(rand.NewPCG(seed, uint64(1000+i)))
 			work.Go(func() {
 				for range 10 {
-					orders.add(t, node, dice, 20_000)
-					<-time.After(time.Duration(dice.IntN(10_000)) * time.Millisecond)
+					orders.add(t, node, rng, 20_000)
+					<-time.After(time.Duration(rng.IntN(10_000)) * time.Millisecond)
 				}
 			})
 		}
 		ctx, over := context.WithCancel(t.Context())
-		weather.Go(func() { turbulent(ctx, network, rand.New(rand.NewPCG(seed, 0))) })
+		faults.Go(func() { injectNetworkFaults(ctx, network, rand.New(rand.NewPCG(seed, 0))) })
 		work.Wait()
 		over()
-		weather.Wait()
+		faults.Wait()
 		<-time.After(time.Minute)
 		if err := s.rec.Check(history.Options{}); err != nil {
 			t.Errorf("seed %d: %v", seed, err)
@@ -78,22 +77,22 @@ func TestRecipesInARealStorm(t *testing.T) {
 		orders.check(t, nodes[0])
 		for _, path := range []string{"/locks/mutex", "/locks/rw", "/locks/semaphore",
 			"/locks/semaphore-__lock__", "/locks/lease", "/locks/election", "/locks/orders"} {
-			nothingLeft(t, nodes[0].Tier(), path)
+			expectNoChildren(t, nodes[0].Tier(), path)
 		}
 		t.Logf("%d grants, %d of them lost", s.grants, s.lost)
 		if s.grants < 10 {
-			t.Errorf("seed %d: only %d grants", seed, s.grants)
+			t.Errorf("seed %d: %d grants, want at least 10", seed, s.grants)
 		}
 	})
 }
 
-// turbulent changes the network until ctx ends, and heals it.
-func turbulent(ctx context.Context, network *simnet.Net, dice *rand.Rand) {
+// injectNetworkFaults applies and heals random faults until ctx is done.
+func injectNetworkFaults(ctx context.Context, network *simnet.Net, rng *rand.Rand) {
 	for {
-		a := dice.IntN(3)
+		a := rng.IntN(3)
 		b, c := (a+1)%3, (a+2)%3
 		heal := network.Heal
-		switch dice.IntN(6) {
+		switch rng.IntN(6) {
 		case 0, 1:
 			network.Partition([]string{ip(a)}, []string{ip(b), ip(c)})
 		case 2:
@@ -110,7 +109,7 @@ func turbulent(ctx context.Context, network *simnet.Net, dice *rand.Rand) {
 		}
 		wait := func(longest int) {
 			select {
-			case <-time.After(time.Duration(dice.IntN(longest)) * time.Millisecond):
+			case <-time.After(time.Duration(rng.IntN(longest)) * time.Millisecond):
 			case <-ctx.Done():
 			}
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Members that hang, one after the other, are no reason to call a value old; a member that is cut
-// off is, for the programs that have only that.
-func TestCutsAndHangs(t *testing.T) {
+// A frozen member does not make values stale elsewhere. A partition makes values stale only on the
+// isolated member.
+func TestOnlyUnreachableMemberHasStaleValues(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		member, remote := c.bindAt("member", c.Node(2)), c.bindAt("agent", c.agent)
 		defer member.value.Close()
@@ -26,10 +26,11 @@ func TestCutsAndHangs(t *testing.T) {
 			for range 100 {
 				<-time.After(100 * time.Millisecond)
 				if err := remote.value.Err(); err != nil {
-					t.Fatalf("while %s hangs: %v", c.Node(i).Name(), err)
+					t.Fatalf("Err on the agent while %s is frozen = %v, want nil",
+						c.Node(i).Name(), err)
 				}
 				if err := member.value.Err(); err != nil && i != 2 {
-					t.Fatalf("beside %s, which hangs: %v", c.Node(i).Name(), err)
+					t.Fatalf("Err on a member while %s is frozen = %v", c.Node(i).Name(), err)
 				}
 			}
 			c.net.Thaw(c.Host(i))
@@ -40,30 +41,30 @@ func TestCutsAndHangs(t *testing.T) {
 		if err := remote.value.Set(t.Context(), features{Checkout: "b"}); err != nil {
 			t.Fatal(err)
 		}
-		member.wants(t, "a", tiers.ErrStale)
-		remote.wants(t, "b", nil)
+		member.wantValue(t, "a", tiers.ErrStale)
+		remote.wantValue(t, "b", nil)
 		c.Heal()
 		<-time.After(10 * time.Second)
-		member.wants(t, "b", nil)
-		remote.wants(t, "b", nil)
+		member.wantValue(t, "b", nil)
+		remote.wantValue(t, "b", nil)
 	})
 }
 
-// The path of a value goes to another tier, where zxids count anew. The value follows.
-func TestRouteGoesToAnotherTree(t *testing.T) {
+// The value's route moves to another tier, whose zxids are unrelated to the previous ones.
+func TestValueFollowsRouteToAnotherTier(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
-		values := []place{c.bindAt("member", c.Node(2)), c.bindAt("agent", c.agent)}
+		values := []binding{c.bindAt("member", c.Node(2)), c.bindAt("agent", c.agent)}
 		for _, b := range values {
 			defer b.value.Close()
 		}
 		if err := values[0].value.Set(t.Context(), features{Checkout: "a"}); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(10 * time.Second) // the members get to know each other
+		<-time.After(10 * time.Second) // lets the members discover each other
 		if _, err := c.Node(0).Upgrade(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(10 * time.Second) // and decide their routes
+		<-time.After(10 * time.Second) // lets the members agree on their routes
 		for _, tier := range []string{coord.TierEventual, coord.TierStrong} {
 			_, err := c.Node(0).ChangeRoutes(t.Context(), coord.RouteChange{
 				Set: []coord.Route{{Prefix: "/config", Tier: tier}}, Hide: true})
@@ -73,7 +74,7 @@ func TestRouteGoesToAnotherTree(t *testing.T) {
 			<-time.After(10 * time.Second)
 			if tier == coord.TierEventual {
 				for _, b := range values {
-					b.wants(t, "a", tiers.ErrNoNode) // it is hidden in the other tree
+					b.wantValue(t, "a", tiers.ErrNoNode) // the znode is hidden in the previous tier
 				}
 			}
 			if err := values[0].value.Set(t.Context(), features{Checkout: tier}); err != nil {
@@ -81,29 +82,28 @@ func TestRouteGoesToAnotherTree(t *testing.T) {
 			}
 			<-time.After(10 * time.Second)
 			for _, b := range values {
-				b.wants(t, tier, nil)
+				b.wantValue(t, tier, nil)
 			}
 		}
 	})
 }
 
-// An access control list protects a value from programs at members and through agents alike.
-func TestIdentityThroughAgents(t *testing.T) {
+func TestACLProtectsValueOnMembersAndAgents(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		me := config.WithIdentity[features](config.Digest("shop", "secret"))
-		values := []place{c.bindAt("agent", c.agent, me), c.bindAt("member", c.Node(2), me)}
+		values := []binding{c.bindAt("agent", c.agent, me), c.bindAt("member", c.Node(2), me)}
 		if err := values[0].value.Set(t.Context(), features{Checkout: "mine"}); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(time.Second)
 		for _, b := range values {
-			b.wants(t, "mine", nil)
+			b.wantValue(t, "mine", nil)
 			b.value.Close()
 		}
 		for _, n := range []config.Node{c.agent, c.Node(0)} {
 			if _, err := config.Bind[features](t.Context(), n, path, config.JSON); !errors.Is(err,
 				tiers.ErrNoAuth) {
-				t.Errorf("anybody reads it: %v", err)
+				t.Errorf("anonymous Bind = %v, want ErrNoAuth", err)
 			}
 		}
 	})

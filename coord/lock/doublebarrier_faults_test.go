@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// census knows how many participants there were after each txn.
-type census struct {
+// participantLog records the number of participants after each transaction.
+type participantLog struct {
 	mu sync.Mutex
 	of []count // guarded by mu
 }
@@ -26,9 +26,9 @@ type count struct {
 }
 
 // Notify implements tiers.Watcher.
-func (c *census) Notify(ev tiers.Event) {
-	name, below := strings.CutPrefix(ev.Path, path+"/")
-	if !below || name == "ready" {
+func (c *participantLog) Notify(ev tiers.Event) {
+	name, inner := strings.CutPrefix(ev.Path, path+"/")
+	if !inner || name == "ready" {
 		return
 	}
 	c.mu.Lock()
@@ -46,43 +46,43 @@ func (c *census) Notify(ev tiers.Event) {
 	c.of = append(c.of, count{ev.Zxid, n})
 }
 
-// most is how many there were at a time between two txns.
-func (c *census) most(from, to tiers.Zxid) (most int) {
+// peak returns the highest number of participants between two transactions, inclusive.
+func (c *participantLog) peak(from, to tiers.Zxid) (peak int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, x := range c.of {
 		if x.zxid >= from && x.zxid <= to {
-			most = max(most, x.n)
+			peak = max(peak, x.n)
 		}
 	}
-	return most
+	return peak
 }
 
-// barrierStorm is a model test of DoubleBarrier: participants enter, give up, leave and lose their
-// sessions at random.
-type barrierStorm struct {
-	t      *testing.T
-	size   int
-	census census
+// barrierFaultRun is a randomized test of DoubleBarrier: participants enter, time out, leave and
+// lose their sessions.
+type barrierFaultRun struct {
+	t              *testing.T
+	size           int
+	participantLog participantLog
 
 	mu            sync.Mutex
-	inside        map[*lock.Inside]bool // who has entered and not begun to leave. Guarded by mu
+	inside        map[*lock.Inside]bool // entered and not yet leaving; guarded by mu
 	entered, lost int                   // guarded by mu
 }
 
-// pass goes through the barrier once: in and out.
-func (s *barrierStorm) pass(m *member, timeout time.Duration, work func(in *lock.Inside)) {
+// pass enters the barrier, calls work and leaves.
+func (s *barrierFaultRun) pass(m *member, timeout time.Duration, work func(in *lock.Inside)) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
 	defer cancel()
 	in, err := lock.NewDoubleBarrier(m, path, s.size).Enter(ctx)
 	if err != nil {
 		if !errors.Is(err, context.DeadlineExceeded) {
-			s.t.Errorf("Enter: %v", err)
+			s.t.Errorf("Enter: %v, want DeadlineExceeded", err)
 		}
 		return
 	}
-	if most := s.census.most(in.Created(), in.Round()); most < s.size {
-		s.t.Errorf("let in when there were %d of %d", most, s.size)
+	if peak := s.participantLog.peak(in.Created(), in.Round()); peak < s.size {
+		s.t.Errorf("Enter returned with at most %d participants, want %d", peak, s.size)
 	}
 	s.mu.Lock()
 	s.entered++
@@ -106,38 +106,38 @@ func (s *barrierStorm) pass(m *member, timeout time.Duration, work func(in *lock
 	default:
 		for other := range s.inside {
 			if other.Round() <= in.Round() && other.Context().Err() == nil {
-				s.t.Errorf("out while another one of the round works inside")
+				s.t.Errorf("Leave returned while a participant of the same round is still inside")
 			}
 		}
 	}
 }
 
-func TestDoubleBarrierInStorms(t *testing.T) {
+func TestDoubleBarrierUnderRandomFaults(t *testing.T) {
 	const members, each, times = 3, 2, 12
 	var mu sync.Mutex
 	var entered, lost int // guarded by mu
 	t.Cleanup(func() {
 		t.Logf("%d entered, %d lost", entered, lost)
 		if entered < 100 || lost < 10 {
-			t.Errorf("entered %d times and lost %d times: the storms prove little", entered, lost)
+			t.Errorf("%d entries and %d losses, want at least 100 and 10", entered, lost)
 		}
 	})
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
-				s := &barrierStorm{t: t, size: members * each, inside: make(map[*lock.Inside]bool)}
-				if err := c.AddWatch(path, tiers.ScopeRecursive, &s.census); err != nil {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				s := &barrierFaultRun{t: t, size: members * each, inside: make(map[*lock.Inside]bool)}
+				if err := c.AddWatch(path, tiers.ScopeRecursive, &s.participantLog); err != nil {
 					t.Fatal(err)
 				}
-				defer c.Unwatch(&s.census, "", tiers.ScopeAny)
+				defer c.Unwatch(&s.participantLog, "", tiers.ScopeAny)
 				all := make([]*member, members)
 				for i := range all {
-					m := c.timed()
-					m.Backend = &lossy{Tier: m.Backend, dice: rand.New(rand.NewPCG(seed, uint64(i)))}
+					m := c.partitionableMember()
+					m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, uint64(i)))}
 					defer m.Leave()
 					all[i] = m
 				}
-				each := func(f func(m *member, dice *rand.Rand)) {
+				each := func(f func(m *member, rng *rand.Rand)) {
 					var wg sync.WaitGroup
 					for i := range s.size {
 						wg.Go(func() {
@@ -147,31 +147,34 @@ func TestDoubleBarrierInStorms(t *testing.T) {
 					}
 					wg.Wait()
 				}
-				each(func(m *member, dice *rand.Rand) {
-					nap := func(most time.Duration) <-chan time.Time { return time.After(time.Duration(dice.Int64N(int64(most)))) }
+				each(func(m *member, rng *rand.Rand) {
+					pause := func(limit time.Duration) <-chan time.Time {
+						return time.After(time.Duration(rng.Int64N(int64(limit))))
+					}
 					for range times {
-						<-nap(3 * time.Second)
-						m.renewals.cut(dice.IntN(4) == 0)
+						<-pause(3 * time.Second)
+						m.renewals.setPartitioned(rng.IntN(4) == 0)
 						s.pass(m, 40*time.Second, func(in *lock.Inside) {
 							select {
-							case <-nap(10 * time.Second):
+							case <-pause(10 * time.Second):
 							case <-in.Context().Done():
 							}
 						})
 					}
 				})
 				for _, m := range all {
-					m.renewals.cut(false)
+					m.renewals.setPartitioned(false)
 				}
-				// what was given up is gone, and so are the sessions that were lost
+				// Wait until abandoned znodes are deleted and lost sessions have expired.
 				<-time.After(time.Minute)
 				before := s.entered
 				each(func(m *member, _ *rand.Rand) { s.pass(m, time.Hour, func(*lock.Inside) {}) })
 				if s.entered != before+s.size {
-					t.Errorf("after the storm %d of %d went through", s.entered-before, s.size)
+					t.Errorf("after the faults, %d participants passed, want %d",
+						s.entered-before, s.size)
 				}
 				<-time.After(time.Minute)
-				c.left()
+				c.expectParticipants()
 				mu.Lock()
 				entered, lost = entered+s.entered, lost+s.lost
 				mu.Unlock()
