@@ -67,7 +67,7 @@ func (f Format) read(data []byte, into any, strict bool) (err error) {
 	}
 	if e, ok := errors.AsType[*document.Error](err); ok && e.Line > 0 {
 		// Keep the original error in the chain, because document.Redact needs it.
-		return &FieldError{Line: e.Line, Key: e.Key, Err: &reworded{e.Err.Error(), err}}
+		return &FieldError{Line: e.Line, Key: e.Key, Err: &rewordedError{e.Err.Error(), err}}
 	}
 	return err
 }
@@ -104,11 +104,11 @@ func (e *FieldError) Error() string {
 }
 func (e *FieldError) Unwrap() error { return e.Err }
 
-// reworded wraps an error and replaces its message.
-type reworded struct {
+// rewordedError wraps an error and replaces its message.
+type rewordedError struct {
 	text string
 	err  error
 }
 
-func (e *reworded) Error() string { return e.text }
-func (e *reworded) Unwrap() error { return e.err }
+func (e *rewordedError) Error() string { return e.text }
+func (e *rewordedError) Unwrap() error { return e.err }

@@ -28,7 +28,7 @@ func (v *Value[T]) initialRead(ctx context.Context) error {
 			bad := v.known.bad
 			v.mu.Unlock()
 			if bad != nil && v.staging.shown != nil {
-				v.staging.refuse(ctx, bad)
+				v.staging.rejectStaged(ctx, bad)
 				continue
 			}
 			if v.hasDefault {
@@ -115,7 +115,7 @@ func (v *Value[T]) read(ctx context.Context) error {
 	k := &v.known
 	k.due = v.watcher.dirty.Swap(false) || k.due
 	v.lastDirectRead = time.Now()
-	unchanged := k.at != 0 && !k.due && k.failed == nil && k.gone == nil && k.tree == tree
+	unchanged := k.at != 0 && !k.due && k.failed == nil && k.deleted == nil && k.tree == tree
 	at := k.at
 	v.mu.Unlock()
 	begun := time.Now()
@@ -147,7 +147,7 @@ func (v *Value[T]) read(ctx context.Context) error {
 			k.manifest = view.Data
 		}
 		return nil
-	case errors.Is(err, errNever):
+	case errors.Is(err, errOnlyStaged):
 		k.due = false
 		k.confirm(asOf)
 		v.resetToDefault()
@@ -160,7 +160,7 @@ func (v *Value[T]) read(ctx context.Context) error {
 			k.tree = tree
 		}
 		if k.at != 0 { // a znode that has never existed does not count as deleted
-			k.gone = err
+			k.deleted = err
 		}
 		v.renew()
 		return nil
@@ -179,7 +179,7 @@ func (v *Value[T]) applyData(data []byte, stat *tiers.Stat, tree treeID, asOf ti
 		return
 	}
 	same := k.at != 0 && bytes.Equal(data, k.data)
-	k.tree, k.at, k.data, k.manifest, k.gone = tree, stat.Mzxid, data, nil, nil
+	k.tree, k.at, k.data, k.manifest, k.deleted = tree, stat.Mzxid, data, nil, nil
 	if same {
 		return
 	}
@@ -202,7 +202,7 @@ func (v *Value[T]) applyData(data []byte, stat *tiers.Stat, tree treeID, asOf ti
 // v.mu.
 func (v *Value[T]) resetToDefault() {
 	if k := &v.known; k.at != 0 {
-		k.at, k.data, k.manifest, k.bad, k.gone = 0, nil, nil, nil, nil
+		k.at, k.data, k.manifest, k.bad, k.deleted = 0, nil, nil, nil, nil
 		v.good = v.initialValue()
 		if v.expired == nil {
 			v.publish(v.good)
@@ -254,7 +254,7 @@ func (v *Value[T]) expire() {
 // notifiedState is the state of a Value at the time of its last notification.
 type notifiedState struct {
 	generation uint64
-	trouble    trouble
+	errorState errorState
 	expired    bool
 }
 
@@ -262,7 +262,7 @@ func (v *Value[T]) state() notifiedState {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now()
-	problem, _ := v.known.trouble(v.path, now, v.staleAfter())
+	problem, _ := v.known.errorState(v.path, now, v.staleAfter())
 	return notifiedState{v.generation, problem, v.isExpired(now)}
 }
 

@@ -18,20 +18,20 @@ type Host struct {
 
 // On returns a Node that presents itself as host h when rollouts select canaries, overriding the
 // name and labels from the environment. To use it with a Group, call NewGroup(On(node, h)).
-func On(node Node, h Host) Node { return hosted{node, h} }
+func On(node Node, h Host) Node { return hostNode{node, h} }
 
 // HostOf returns the host name and labels by which rollouts select node as a canary: those passed
 // to [On], or else the defaults described at [Host]. The caller must not modify the labels.
 func HostOf(node Node) Host { return Host(hostOf(node)) }
 
-type hosted struct {
+type hostNode struct {
 	Node
 	host Host
 }
 
 func hostOf(node Node) stage.Host {
 	switch n := node.(type) {
-	case hosted:
+	case hostNode:
 		return stage.Host(n.host)
 	case *Group:
 		return hostOf(n.node)

@@ -55,7 +55,7 @@ type known struct {
 	// manifest is the znode's raw data if the document is stored in chunks; see package large.
 	manifest []byte
 	bad      error // a *DecodeError if data is invalid
-	gone     error // non-nil if the znode existed and was deleted
+	deleted  error // non-nil if the znode existed and was deleted
 	stage    stageState
 
 	asOf   time.Time // see Status.AsOf
@@ -94,28 +94,31 @@ func (k *known) age(now time.Time) time.Duration {
 	return now.Sub(k.asOf)
 }
 
-// trouble identifies an error condition of a Value, so that each condition is signaled only once.
-type trouble struct {
-	what string
+// errorState identifies an error condition of a Value, so that each condition is signaled only
+// once.
+type errorState struct {
+	kind string
 	at   tiers.Zxid // the version that was deleted or is invalid
 }
 
-// trouble returns the reason why the value may differ from the znode's content, if there is one.
-func (k *known) trouble(path string, now time.Time, doubt time.Duration) (trouble, error) {
+// errorState returns the reason why the value may differ from the znode's content, if there is one.
+func (k *known) errorState(
+	path string, now time.Time, staleAfter time.Duration,
+) (errorState, error) {
 	// A transient read failure does not by itself make the value stale, unless the znode is known
 	// to have changed since the last successful read.
 	passing := errors.Is(k.failed, tiers.ErrUnavailable) ||
 		errors.Is(k.failed, tiers.ErrUnknownOutcome)
 	switch {
-	case k.failed != nil && (k.due || !passing), k.age(now) >= doubt:
-		return trouble{what: "old"},
+	case k.failed != nil && (k.due || !passing), k.age(now) >= staleAfter:
+		return errorState{kind: "stale"},
 			&StaleError{Path: path, Since: k.asOf, Err: k.failed}
-	case k.gone != nil:
-		return trouble{what: "gone", at: k.at}, k.gone
+	case k.deleted != nil:
+		return errorState{kind: "deleted", at: k.at}, k.deleted
 	case k.bad != nil:
-		return trouble{what: "bad", at: k.at}, k.bad
+		return errorState{kind: "invalid", at: k.at}, k.bad
 	}
-	return trouble{}, nil
+	return errorState{}, nil
 }
 
 // left returns the time until the value's age reaches the next of the given age limits, or 0 if it

@@ -142,7 +142,7 @@ func (p *plans) value(
 	t = tiers.Uncached(t)
 	may, err := steps.IsOpen(ctx, p.tier, c.Path, at)
 	if err == nil && !may && !c.Deleted {
-		may, err = stage.Vouched(ctx, t, r.Name, c.Path, at)
+		may, err = stage.WriteAuthorized(ctx, t, r.Name, c.Path, at)
 	}
 	switch {
 	// the leader has not yet copied the path's ACL to the staged value

@@ -204,7 +204,7 @@ func (v *Value[T]) reportHealth(ctx context.Context) {
 		}
 		// If the release deletes the znode, Load keeps returning the previous value, so passing
 		// checks do not show that the deletion is safe.
-		u.healthy = len(to.breaches) == 0 && !s.shown.gone
+		u.healthy = len(to.breaches) == 0 && !s.shown.deleted
 	}
 	if staged && loaded {
 		v.checked.Store(&checkResult{s.shown, to.failure != "" && r.State == stage.Staged})

@@ -178,7 +178,7 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 	switch {
 	case k.stage.value != nil:
 		current = view.Stat.Mzxid == k.stage.base
-	case k.at == 0 || k.gone != nil:
+	case k.at == 0 || k.deleted != nil:
 		current = missing
 	case !missing && view.Stat.Mzxid < k.at:
 		// After a rollout, the Value remembers the zxid of the list of active rollouts rather than
@@ -193,7 +193,7 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 		return fmt.Errorf("%s: %w", v.path, errCatchingUp)
 	case k.stage.rejected:
 		return fmt.Errorf("%s: %w", v.path, errStageRejected)
-	case k.gone == nil && k.bad != nil:
+	case k.deleted == nil && k.bad != nil:
 		return k.bad
 	case k.stage.value != nil:
 		return v.verifyHealth(k.stage.value)

@@ -43,7 +43,7 @@ type stagedTier struct {
 type stagedValue struct {
 	release string
 	data    []byte
-	gone    bool       // the release deletes the znode
+	deleted bool       // the release deletes the znode
 	under   tiers.Zxid // the real znode's Mzxid, or 0 if it does not exist
 	list    int32      // the real znode's ACL version
 }
@@ -108,8 +108,8 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 	s.never = s.never && missing
 	switch x := s.shown; {
 	case x == nil && s.never:
-		return v, fmt.Errorf("%w: %w", errNever, err)
-	case x == nil && missing, x != nil && x.gone:
+		return v, fmt.Errorf("%w: %w", errOnlyStaged, err)
+	case x == nil && missing, x != nil && x.deleted:
 		return v, &tiers.OpError{Op: "read", Path: s.path, Err: tiers.ErrNoNode}
 	case x != nil:
 		v.Data = x.data
@@ -123,8 +123,9 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 	return v, nil
 }
 
-// errNever indicates that the znode existed only on canaries, in a release that was rolled back.
-var errNever = errors.New("the znode existed only in a staged release that was rolled back")
+// errOnlyStaged indicates that the znode existed only on canaries, in a release that was rolled
+// back.
+var errOnlyStaged = errors.New("the znode existed only in a staged release that was rolled back")
 
 // loadPlan finds the active rollout that changes the Value's path, if any. If the read fails, the
 // previous result stays in effect.
@@ -171,7 +172,7 @@ func (s *stagedTier) choose(ctx context.Context, is *tiers.Stat) error {
 			case errors.Is(err, tiers.ErrNoNode):
 				return nil // the release has just ended; the next plan shows its outcome
 			case errors.Is(err, errProtected):
-				s.refuse(ctx, err)
+				s.rejectStaged(ctx, err)
 				return nil
 			case err != nil:
 				return err
@@ -180,7 +181,7 @@ func (s *stagedTier) choose(ctx context.Context, is *tiers.Stat) error {
 				s.drop() // without heartbeats, the controller could not see this canary fail
 				return nil
 			}
-			s.shown = &stagedValue{release: r.Name, data: data, gone: r.Changes[s.change].Deleted}
+			s.shown = &stagedValue{release: r.Name, data: data, deleted: r.Changes[s.change].Deleted}
 			s.since = s.at
 		}
 		s.shown.under, s.shown.list = is.Mzxid, is.Aversion
@@ -197,14 +198,14 @@ func (s *stagedTier) choose(ctx context.Context, is *tiers.Stat) error {
 func (s *stagedTier) drop() {
 	if x := s.shown; x != nil {
 		s.shown, s.since = nil, s.at
-		s.never = x.under == 0 && !x.gone
+		s.never = x.under == 0 && !x.deleted
 	}
 }
 
-// refuse tells the rollout controller that the application has rejected the new value, and uses the
-// znode's data until the rollout ends.
-func (s *stagedTier) refuse(ctx context.Context, why error) {
-	s.reports.fail(ctx, s.release, why)
+// rejectStaged tells the rollout controller that the application has rejected the new value, and
+// uses the znode's data until the rollout ends.
+func (s *stagedTier) rejectStaged(ctx context.Context, cause error) {
+	s.reports.fail(ctx, s.release, cause)
 	s.announce(ctx)
 	s.refused = s.release.Name
 	s.drop()

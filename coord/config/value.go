@@ -114,7 +114,7 @@ func (v *Value[T]) Load() T { return *v.current.Load() }
 func (v *Value[T]) Err() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	_, err := v.known.trouble(v.path, time.Now(), v.staleAfter())
+	_, err := v.known.errorState(v.path, time.Now(), v.staleAfter())
 	return err
 }
 
@@ -123,7 +123,7 @@ func (v *Value[T]) Status() Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now()
-	_, err := v.known.trouble(v.path, now, v.staleAfter())
+	_, err := v.known.errorState(v.path, now, v.staleAfter())
 	return Status{Path: v.path, Err: err, AsOf: v.known.asOf, Expired: v.isExpired(now)}
 }
 

@@ -111,7 +111,7 @@ func setVariables(
 		one := env.ParseWithOptions(reflect.New(reflect.TypeOf(into).Elem()).Interface(), opts)
 		var wrong env.ParseError
 		if errors.As(one, &wrong) {
-			return nil, &FieldError{Key: name, Err: &reworded{
+			return nil, &FieldError{Key: name, Err: &rewordedError{
 				fmt.Sprintf("want %v, found %.40q", wrong.Type, values[name]), wrong}}
 		}
 	}

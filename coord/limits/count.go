@@ -21,11 +21,11 @@ func Count(g *Gate, each func(func(t tiers.Tier, sessions, watches int))) (stop 
 			if of(&p.self) {
 				sessions += opened
 			}
-			who := p.last.Load()
-			if who == nil {
-				who = &p.self
+			client := p.last.Load()
+			if client == nil {
+				client = &p.self
 			}
-			if of(who) {
+			if of(client) {
 				watches += armed
 			}
 		})

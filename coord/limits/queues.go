@@ -33,10 +33,10 @@ type writeQueues struct {
 // writeQueue holds the throttled transactions of one session. Its fields are guarded by
 // writeQueues.mu.
 type writeQueue struct {
-	steps []*queuedTxn
-	why   *tiers.LimitedError // the limit that blocks the first transaction
-	late  time.Time           // when the first transaction is sent regardless of limits
-	timer *time.Timer         // calls advance
+	steps     []*queuedTxn
+	blockedBy *tiers.LimitedError // the limit that blocks the first transaction
+	late      time.Time           // when the first transaction is sent regardless of limits
+	timer     *time.Timer         // calls advance
 }
 
 type queuedTxn struct {
@@ -66,14 +66,14 @@ func (l *writeQueues) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 		if txn.Waits {
 			return refused(&txn, no)
 		}
-		x = &writeQueue{why: no, late: time.Now().Add(tiers.MaxThrottleDelay)}
+		x = &writeQueue{blockedBy: no, late: time.Now().Add(tiers.MaxThrottleDelay)}
 	}
 	if l.txns >= maxQueued || l.txns > 0 && l.bytes+s.asked.Bytes > maxQueuedBytes {
-		return refused(&txn, x.why)
+		return refused(&txn, x.blockedBy)
 	}
 	if l.of[txn.Session] = x; x.timer == nil {
 		l.any.Store(true)
-		x.timer = time.AfterFunc(min(x.why.After, tiers.MaxThrottleDelay),
+		x.timer = time.AfterFunc(min(x.blockedBy.After, tiers.MaxThrottleDelay),
 			func() { l.advance(txn.Session, x) })
 	}
 	x.steps = append(x.steps, s)
@@ -90,7 +90,7 @@ func (l *writeQueues) advance(id tiers.SessionID, x *writeQueue) {
 		s, now := x.steps[0], time.Now()
 		ticket, no := l.program.admit(s.txn.Caller, id, &s.asked)
 		if no != nil && now.Before(x.late) {
-			x.why = no
+			x.blockedBy = no
 			x.timer.Reset(min(no.After, x.late.Sub(now)))
 			return
 		}

@@ -176,8 +176,8 @@ func requestOf(txn *tiers.Txn) gate.Request {
 }
 
 // failed returns the result of a transaction that was rejected without being applied.
-func failed(txn *tiers.Txn, why error) (tiers.Receipt, error) {
-	err := &tiers.OpError{Op: txn.Ops[0].Kind.String(), Path: txn.Ops[0].Path, Err: why}
+func failed(txn *tiers.Txn, cause error) (tiers.Receipt, error) {
+	err := &tiers.OpError{Op: txn.Ops[0].Kind.String(), Path: txn.Ops[0].Path, Err: cause}
 	return tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, err)}, err
 }
 
@@ -194,17 +194,17 @@ func (p *limitedTier) admit(
 	if tiers.AtOrBelow(r.Path, tiers.OwnPath) {
 		return nil, nil
 	}
-	who := p.clientOf(p.self.Address, session, caller)
+	client := p.clientOf(p.self.Address, session, caller)
 	if r.Arms {
-		p.last.Store(&who)
+		p.last.Store(&client)
 	}
-	return p.admitClient(who, r)
+	return p.admitClient(client, r)
 }
 
 func (p *limitedTier) admitClient(
-	who gate.Client, r *gate.Request,
+	client gate.Client, r *gate.Request,
 ) (*gate.Ticket, *tiers.LimitedError) {
-	ticket, no := gate.NewPass(who).Admit(p.gate, r, time.Now())
+	ticket, no := gate.NewPass(client).Admit(p.gate, r, time.Now())
 	if no != nil {
 		return nil, &tiers.LimitedError{Limit: no.Limit, After: no.After}
 	}
@@ -215,15 +215,15 @@ func (p *limitedTier) admitClient(
 func (p *limitedTier) clientOf(
 	from netip.Addr, session tiers.SessionID, caller []tiers.Identity,
 ) gate.Client {
-	who := gate.Client{Address: from, Session: int64(session)}
+	client := gate.Client{Address: from, Session: int64(session)}
 	for _, id := range caller {
 		if name := id.Name(); name != "" {
-			who.Identities = append(who.Identities, name)
+			client.Identities = append(client.Identities, name)
 		} else if id == tiers.Tag(id.ID) && id.ID != p.mute {
-			who.Tag = id.ID
+			client.Tag = id.ID
 		}
 	}
-	return who
+	return client
 }
 
 // Enter implements remote.Holder. It checks whether the session limits allow the client another

@@ -159,13 +159,13 @@ func (c *Counter) resolveOutcome(
 }
 
 // unknownOutcomeError returns the error for a write whose outcome could not be determined.
-func unknownOutcomeError(unknown, why error) error {
-	answer := &tiers.UnknownOutcomeError{Cause: why}
+func unknownOutcomeError(unknown, cause error) error {
+	result := &tiers.UnknownOutcomeError{Cause: cause}
 	var known *tiers.UnknownOutcomeError
 	if errors.As(unknown, &known) {
-		answer.Write = known.Write
+		result.Write = known.Write
 	}
-	return answer
+	return result
 }
 
 // deleteMarker deletes the ephemeral znode that shows whether a write to the counter was applied.

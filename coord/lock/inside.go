@@ -128,13 +128,13 @@ func (in *Inside) step(
 		}
 		return false, err
 	}
-	gone := c.ctx.Done()
+	ended := c.ctx.Done()
 	if in.left {
-		gone = nil
+		ended = nil
 	}
 	select {
 	case <-wake:
-	case <-gone:
+	case <-ended:
 	case <-s.Context().Done():
 	case <-ctx.Done():
 		return true, context.Cause(ctx)

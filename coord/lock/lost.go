@@ -87,12 +87,12 @@ type Moment struct {
 }
 
 func (e *LostError) Error() string {
-	return fmt.Sprintf("%s: %v after %v: %s", e.Path, ErrLost, e.after(), e.why())
+	return fmt.Sprintf("%s: %v after %v: %s", e.Path, ErrLost, e.after(), e.describeReason())
 }
 
-// why describes why the lock was lost. It appends the underlying error only for a failed health
+// describeReason explains the loss. It appends the underlying error only for a failed health
 // check, because a session's error would repeat the reason.
-func (e *LostError) why() string {
+func (e *LostError) describeReason() string {
 	if e.Cause == nil || e.Reason != Unhealthy {
 		return e.Reason.String()
 	}
@@ -127,13 +127,13 @@ func (e *LostError) after() time.Duration {
 func rounded(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
 // reasonOf maps the error that ended a session to a Reason.
-func reasonOf(why error) Reason {
+func reasonOf(cause error) Reason {
 	switch {
-	case errors.Is(why, session.ErrNotRenewed):
+	case errors.Is(cause, session.ErrNotRenewed):
 		return NotRenewed
-	case errors.Is(why, tiers.ErrSessionMoved):
+	case errors.Is(cause, tiers.ErrSessionMoved):
 		return Moved
-	case errors.Is(why, tiers.ErrClosed):
+	case errors.Is(cause, tiers.ErrClosed):
 		return Closed
 	}
 	return Expired

@@ -119,8 +119,8 @@ func (q *queue) checkContract(c tiers.Contract) error {
 
 // withContextCause adds the cause of ctx to err if ctx is done.
 func withContextCause(ctx context.Context, err error) error {
-	if why := context.Cause(ctx); why != nil && !errors.Is(err, why) {
-		return fmt.Errorf("%w: %w", why, err)
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
+		return fmt.Errorf("%w: %w", cause, err)
 	}
 	return err
 }

@@ -149,7 +149,7 @@ func (s *faultRun) contend(
 		if errors.Is(err, context.DeadlineExceeded) {
 			continue
 		} else if err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: acquire = %v, want nil or a timeout", name, err)
 			return
 		}
 		s.granted(held, func() func() { return record(name) })
@@ -160,7 +160,7 @@ func (s *faultRun) contend(
 		s.finish(held)
 		if err := held.Release(t.Context()); err != nil && !errors.Is(err, lock.ErrLost) &&
 			!errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Release = %v, want nil or a loss", name, err)
 		}
 	}
 }

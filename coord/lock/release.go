@@ -17,10 +17,10 @@ func (c *claim) release(ctx context.Context) error {
 		return nil
 	}
 	// Cancel the holder's context first, so that its work stops before the lock becomes free.
-	why := c.endForRelease()
+	cause := c.endForRelease()
 	c.tier.Unwatch(c, "", tiers.ScopeAny)
-	if why != nil {
-		return why
+	if cause != nil {
+		return cause
 	}
 	existed, err := c.remove(ctx)
 	switch {

@@ -106,7 +106,7 @@ func (s *Semaphore) acquire(
 	}
 	var backoff retry.Backoff
 	for {
-		held, err := s.inTurn(ctx, weight, turn, wait)
+		held, err := s.acquirePermitsLocked(ctx, weight, turn, wait)
 		lost := errors.Is(err, ErrLost) || errors.Is(err, tiers.ErrSessionExpired)
 		// If the queue's mutex or the session was lost before the permits were granted, start over.
 		if err == nil {
@@ -117,9 +117,9 @@ func (s *Semaphore) acquire(
 	}
 }
 
-// inTurn acquires the permits while holding the semaphore's internal mutex, which prevents other
-// contenders from acquiring permits at the same time.
-func (s *Semaphore) inTurn(
+// acquirePermitsLocked acquires the permits while holding the semaphore's internal mutex, which
+// prevents other contenders from acquiring permits at the same time.
+func (s *Semaphore) acquirePermitsLocked(
 	ctx context.Context, weight int, turn func(context.Context) (*Held, error), wait bool,
 ) (*Held, error) {
 	mine, err := turn(ctx)

@@ -27,7 +27,7 @@ func TestShardsFailOverDuringPartitions(t *testing.T) {
 				name := fmt.Sprint("m", i)
 				if err := lock.NewShards(n, path, count, lock.Identifier(name)).Join(joined, 1,
 					l.own(name, forever)); err != nil {
-					t.Errorf("%s: %v", name, err)
+					t.Errorf("%s: Join = %v, want nil", name, err)
 				}
 			})
 		}

@@ -94,7 +94,7 @@ func (l *ownershipLog) join(t *testing.T, m *member, client string, count, weigh
 		defer close(done)
 		if err := lock.NewShards(m, path, count, append(opts, lock.Identifier(client))...).Join(ctx,
 			weight, l.own(client, timeout)); err != nil {
-			t.Errorf("%s: %v", client, err)
+			t.Errorf("%s: Join = %v, want nil", client, err)
 		}
 	}()
 	return func() { cancel(); <-done }

@@ -193,14 +193,14 @@ func (c *claim) checkTerm() time.Duration {
 
 // lose marks the lock as lost for the given reason, and cancels the holder's context. It does
 // nothing if the lock is already lost or released.
-func (c *claim) lose(why Reason, cause error) {
+func (c *claim) lose(reason Reason, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.loseLocked(why, cause)
+	c.loseLocked(reason, cause)
 }
 
 // loseLocked marks the lock as lost, like lose. The caller must hold c.mu.
-func (c *claim) loseLocked(why Reason, cause error) {
+func (c *claim) loseLocked(reason Reason, cause error) {
 	switch {
 	case c.ctx.Err() != nil:
 		return
@@ -208,7 +208,7 @@ func (c *claim) loseLocked(why Reason, cause error) {
 		c.end(cause)
 		return
 	case !c.held:
-		c.end(fmt.Errorf("%s: %w: %v", c.path(), ErrLost, why))
+		c.end(fmt.Errorf("%s: %w: %v", c.path(), ErrLost, reason))
 		return
 	}
 	now := time.Now()
@@ -216,8 +216,8 @@ func (c *claim) loseLocked(why Reason, cause error) {
 		c.timeline.add(now, "the last acknowledged session renewal was sent %v ago",
 			rounded(now.Sub(s.Renewed)))
 	}
-	c.lost = &LostError{Path: c.path(), Token: int64(c.created), Reason: why, Cause: cause}
-	c.timeline.add(now, "lost: %s", c.lost.why())
+	c.lost = &LostError{Path: c.path(), Token: int64(c.created), Reason: reason, Cause: cause}
+	c.timeline.add(now, "lost: %s", c.lost.describeReason())
 	c.lost.Timeline = c.timeline
 	c.end(c.lost)
 	c.enterPhase(Lost)
@@ -225,9 +225,9 @@ func (c *claim) loseLocked(why Reason, cause error) {
 
 // yieldLocked gives up the lock voluntarily and deletes its znodes in the background. The caller
 // must hold c.mu.
-func (c *claim) yieldLocked(why Reason, cause error) {
+func (c *claim) yieldLocked(reason Reason, cause error) {
 	if c.ctx.Err() == nil {
-		c.loseLocked(why, cause)
+		c.loseLocked(reason, cause)
 		c.removeLater()
 	}
 }
@@ -244,8 +244,8 @@ func (c *claim) endForRelease() error {
 			c.enterPhase(Released)
 		}
 	}
-	if why := context.Cause(c.ctx); !errors.Is(why, ErrReleased) {
-		return why
+	if reason := context.Cause(c.ctx); !errors.Is(reason, ErrReleased) {
+		return reason
 	}
 	return nil
 }

@@ -234,10 +234,10 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 		requestTimeout+time.Duration(len(data)>>20)*timeoutPerMiB)
 	defer cancel()
 	var stat tiers.Stat
-	if message, who := queryParam(r, "message"), h.cfg.Caller(r); known {
-		stat, err = config.PutIf(ctx, h.cfg.Node, path, data, seen, message, who...)
+	if message, caller := queryParam(r, "message"), h.cfg.Caller(r); known {
+		stat, err = config.PutIf(ctx, h.cfg.Node, path, data, seen, message, caller...)
 	} else {
-		stat, err = config.Put(ctx, h.cfg.Node, path, data, message, who...)
+		stat, err = config.Put(ctx, h.cfg.Node, path, data, message, caller...)
 	}
 	if err != nil {
 		return nil, err
@@ -288,10 +288,10 @@ func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if message, who := queryParam(r, "message"), h.cfg.Caller(r); known {
-		n, err = config.RollbackIf(ctx, h.cfg.Node, path, n, seen, message, who...)
+	if message, caller := queryParam(r, "message"), h.cfg.Caller(r); known {
+		n, err = config.RollbackIf(ctx, h.cfg.Node, path, n, seen, message, caller...)
 	} else {
-		n, err = config.Rollback(ctx, h.cfg.Node, path, n, message, who...)
+		n, err = config.Rollback(ctx, h.cfg.Node, path, n, message, caller...)
 	}
 	return Written{Path: path, Version: n}, err
 }

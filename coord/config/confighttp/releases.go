@@ -40,10 +40,10 @@ func releaseOf(r *release.Record) Release {
 }
 
 func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
-	most := defaultReleases
+	limit := defaultReleases
 	if text := queryParam(r, "most"); text != "" {
 		var err error
-		if most, err = strconv.Atoi(text); err != nil || most < 1 {
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 {
 			return nil, fmt.Errorf("%w: most=%s: want a number", tiers.ErrBadArguments, text)
 		}
 	}
@@ -57,7 +57,7 @@ func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 		if x.Undone = undone[x.Name]; x.Undid != "" && undone[x.Undid] == "" {
 			undone[x.Undid] = x.Name
 		}
-		if i < most {
+		if i < limit {
 			list = append(list, x)
 		}
 	}
@@ -105,9 +105,9 @@ func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 	}
 	d.Diffs = make([]Diff, min(maxDiffs, len(x.Changes)))
 	return d, steps.Each(len(d.Diffs), func(i int) error {
-		diff, who, err := h.diffChange(ctx, &x.Changes[i])
+		diff, authors, err := h.diffChange(ctx, &x.Changes[i])
 		if i == 0 {
-			d.Who = who
+			d.Who = authors
 		}
 		d.Diffs[i] = Diff{x.Changes[i].Path, diff}
 		return err
@@ -118,7 +118,7 @@ func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 // versions are no longer retained, the diff is a message that says so.
 func (h *Handler) diffChange(
 	ctx context.Context, c *release.Changed,
-) (diff string, who []string, err error) {
+) (diff string, authors []string, err error) {
 	var was, is []byte
 	var made tiers.Revision
 	if c.Before != release.None {
@@ -127,19 +127,19 @@ func (h *Handler) diffChange(
 	if err == nil && c.After != release.None {
 		is, made, err = config.At(ctx, h.cfg.Node, c.Path, c.After)
 	}
-	who = VersionOf(&made).Who
+	authors = VersionOf(&made).Who
 	switch {
 	case errors.Is(err, tiers.ErrNoRevision), errors.Is(err, tiers.ErrNoHistory),
 		errors.Is(err, tiers.ErrNoNode):
-		return "no diff is available: the versions are no longer retained\n", who, nil
+		return "no diff is available: the versions are no longer retained\n", authors, nil
 	case err != nil:
-		return "", who, err
+		return "", authors, err
 	}
 	diff = config.Diff(fmt.Sprint("version ", c.Before), fmt.Sprint("version ", c.After), was, is)
 	if len(diff) > maxDiffSize {
 		diff = strings.ToValidUTF8(diff[:maxDiffSize], "") + "\n...\n"
 	}
-	return diff, who, nil
+	return diff, authors, nil
 }
 
 // rollbackRelease rolls back a configuration release by applying a new release that restores the

@@ -70,15 +70,15 @@ func (h *Handler) withdraw(
 	case err != nil:
 		return x, true, err
 	}
-	caller, who := h.cfg.Caller(r), ""
+	caller, operator := h.cfg.Caller(r), ""
 	if len(caller) > 0 {
-		who = caller[0].ID
+		operator = caller[0].ID
 		if caller[0].Scheme == "digest" { // the record is public, so omit the password hash
-			who, _, _ = strings.Cut(who, ":")
+			operator, _, _ = strings.Cut(operator, ":")
 		}
 	}
 	tree := callerTree{tiers.As(h.cfg.Node.Tier(), caller...)}
-	staged, err = rollout.Withdraw(ctx, tree, name, who, "")
+	staged, err = rollout.Withdraw(ctx, tree, name, operator, "")
 	return Release{Name: name, Message: staged.Why, Undid: name, Time: time.Now().UTC(),
 		Changes: []release.Changed{}}, true, err
 }

@@ -42,7 +42,7 @@ func (s *Steerer) observe(ctx context.Context, t *stepState) error {
 		if err != nil {
 			return err
 		}
-		t.watch[path] = &watch{Watcher: w, ill: make(map[string]*instanceFailures)}
+		t.watch[path] = &watch{Watcher: w, unhealthy: make(map[string]*instanceFailures)}
 	}
 	hosts, scan, err := readReports(ctx, s.root.Tier(), t.entry)
 	if err != nil {
@@ -50,7 +50,7 @@ func (s *Steerer) observe(ctx context.Context, t *stepState) error {
 	}
 	t.trackReporters(scan)
 	if t.entry.Heartbeat > 0 {
-		if err := s.pruneReporters(ctx, t.course, t.entry); err != nil {
+		if err := s.pruneReporters(ctx, t.releaseState, t.entry); err != nil {
 			return err
 		}
 	}

@@ -208,11 +208,11 @@ func recordOf(p *release.Plan, how How, own []bool) *Record {
 		}
 		r.Changes = append(r.Changes, c)
 	}
-	why := "started"
+	reason := "started"
 	if r.By != "" {
-		why += " by " + r.By
+		reason += " by " + r.By
 	}
-	r.setState(Gathering, why)
+	r.setState(Gathering, reason)
 	return r
 }
 
@@ -376,19 +376,19 @@ func prune(ctx context.Context, t Tree) {
 
 // Pause suspends a rollout. Hosts that have the new values keep them, and no further hosts receive
 // them. The operator's name, who, is recorded in the rollout's log.
-func Pause(ctx context.Context, t Tree, name, who string) (Record, error) {
+func Pause(ctx context.Context, t Tree, name, operator string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, _ *stage.Release) error {
 		if !r.State.progresses() {
 			return r.stateError("paused")
 		}
-		r.setState(Paused, formatAction("paused", who, ""))
+		r.setState(Paused, formatAction("paused", operator, ""))
 		return nil
 	})
 }
 
 // Resume continues a paused rollout from the start of its current stage. The operator's name, who,
 // is recorded in the rollout's log.
-func Resume(ctx context.Context, t Tree, name, who string) (Record, error) {
+func Resume(ctx context.Context, t Tree, name, operator string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, _ *stage.Release) error {
 		if r.State != Paused {
 			return r.stateError("resumed")
@@ -398,7 +398,7 @@ func Resume(ctx context.Context, t Tree, name, who string) (Record, error) {
 			s = Gathering
 		}
 		r.Before = nil // the health baseline may be outdated
-		r.setState(s, formatAction("resumed", who, ""))
+		r.setState(s, formatAction("resumed", operator, ""))
 		return nil
 	})
 }
@@ -406,20 +406,20 @@ func Resume(ctx context.Context, t Tree, name, who string) (Record, error) {
 // Withdraw rolls back an unfinished rollout, so that all hosts return to the previous values. The
 // operator's name and reason are recorded in the rollout's log. To roll back a completed release,
 // use release.Undo.
-func Withdraw(ctx context.Context, t Tree, name, who, why string) (Record, error) {
+func Withdraw(ctx context.Context, t Tree, name, operator, reason string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, in *stage.Release) error {
 		if r.State.Ended() {
 			return r.stateError("withdrawn")
 		}
-		r.back(in, formatAction("withdrawn", who, why))
+		r.markRolledBack(in, formatAction("withdrawn", operator, reason))
 		return nil
 	})
 }
 
-// back marks the rollout as rolled back, both in its Record and in its entry in the list of active
-// rollouts. It changes them only in memory.
-func (r *Record) back(in *stage.Release, why string) {
-	r.setState(Back, why)
+// markRolledBack marks the rollout as rolled back, both in its Record and in its entry in the list
+// of active rollouts. It changes them only in memory.
+func (r *Record) markRolledBack(in *stage.Release, reason string) {
+	r.setState(Back, reason)
 	r.Before = nil
 	in.State, in.Has = stage.Back, stage.Audience{}
 }
@@ -427,16 +427,16 @@ func (r *Record) back(in *stage.Release, why string) {
 // ErrState indicates that the operation is not allowed in the release's current state.
 var ErrState = errors.New("the operation is not allowed in the release's current state")
 
-func (r *Record) stateError(what string) error {
-	return fmt.Errorf("%w: the release cannot be %s in state %q (%s)", ErrState, what, r.State, r.Why)
+func (r *Record) stateError(action string) error {
+	return fmt.Errorf("%w: the release cannot be %s in state %q (%s)", ErrState, action, r.State, r.Why)
 }
 
-func formatAction(what, who, why string) string {
-	if who != "" {
-		what += " by " + who
+func formatAction(action, operator, reason string) string {
+	if operator != "" {
+		action += " by " + operator
 	}
-	if why != "" {
-		what += ": " + why
+	if reason != "" {
+		action += ": " + reason
 	}
-	return strings.ToValidUTF8(what, "?")
+	return strings.ToValidUTF8(action, "?")
 }

@@ -27,13 +27,13 @@ const (
 // watch monitors the health of one service's instances during a rollout.
 type watch struct {
 	*discovery.Watcher
-	ill map[string]*instanceFailures // failures since the stage began, by instance ID
+	unhealthy map[string]*instanceFailures // failures since the stage began, by instance ID
 }
 
 // instanceFailures records the failed checks of one service instance.
 type instanceFailures struct {
 	times   int
-	why     string
+	reason  string
 	now     bool // the most recent check failed
 	purpose bool // the instance is draining, or deregistered after draining
 }
@@ -83,13 +83,13 @@ func sampleIDs(ids []string) []string {
 
 // service summarizes the health of one service during a stage.
 type service struct {
-	path      string
-	new       int      // number of baseline instances on canary hosts
-	ill       []string // the canary instances that became unhealthy, with reasons
-	others    int
-	illOthers int
-	unknown   error // non-nil if the service's health cannot be determined
-	unsure    bool  // a canary instance has just failed, but may only be restarting
+	path            string
+	new             int      // number of baseline instances on canary hosts
+	unhealthy       []string // the canary instances that became unhealthy, with reasons
+	others          int
+	unhealthyOthers int
+	unknown         error // non-nil if the service's health cannot be determined
+	unsure          bool  // a canary instance has just failed, but may only be restarting
 }
 
 // checkHealth counts the instances that have become unhealthy since the stage began.
@@ -103,42 +103,42 @@ func (w *watch) checkHealth(path string, b Instances) service {
 	for _, id := range b.New {
 		x := w.examine(set, id)
 		if x.times >= unhealthyAfter {
-			s.ill = append(s.ill, id+": "+x.why)
+			s.unhealthy = append(s.unhealthy, id+": "+x.reason)
 		}
 		s.unsure = s.unsure || x.now && x.times < unhealthyAfter
 	}
 	for _, id := range b.Others {
 		if w.examine(set, id).times >= unhealthyAfter {
-			s.illOthers++
+			s.unhealthyOthers++
 		}
 	}
 	return s
 }
 
 func (w *watch) examine(set *discovery.Set, id string) instanceFailures {
-	x, i := w.ill[id], set.Get(id)
+	x, i := w.unhealthy[id], set.Get(id)
 	if x == nil {
 		if i != nil && i.State.TakesCalls() {
 			return instanceFailures{}
 		}
 		x = new(instanceFailures)
-		w.ill[id] = x
+		w.unhealthy[id] = x
 	}
 	x.now = false
 	switch {
 	case i == nil && !x.purpose:
 		x.times++
 		x.now = true
-		x.why = "the instance is no longer registered"
+		x.reason = "the instance is no longer registered"
 	case i == nil || i.State.TakesCalls():
 	case i.State == discovery.Draining:
 		x.purpose = true
 	default:
 		x.times++
 		x.now, x.purpose = true, false
-		x.why = i.State.String()
+		x.reason = i.State.String()
 		if i.Why != "" {
-			x.why += ": " + i.Why
+			x.reason += ": " + i.Why
 		}
 	}
 	return *x
@@ -149,20 +149,20 @@ func (w *watch) examine(set *discovery.Set, id string) instanceFailures {
 func (s *service) tooMany() bool {
 	share := 0.01 // assumed failure rate if there is no control group
 	if s.others > 0 {
-		share = float64(s.illOthers) / float64(s.others)
+		share = float64(s.unhealthyOthers) / float64(s.others)
 	}
 	expected := share * float64(s.new)
-	return float64(len(s.ill)) > expected+2*math.Sqrt(expected)
+	return float64(len(s.unhealthy)) > expected+2*math.Sqrt(expected)
 }
 
 func (s *service) String() string {
 	text := fmt.Sprintf("%d of %d canary instances of %s became unhealthy",
-		len(s.ill), s.new, s.path)
+		len(s.unhealthy), s.new, s.path)
 	if s.others > 0 {
-		text += fmt.Sprintf(", compared with %d of %d other instances", s.illOthers, s.others)
+		text += fmt.Sprintf(", compared with %d of %d other instances", s.unhealthyOthers, s.others)
 	}
-	if len(s.ill) > 0 {
-		text += ": " + strings.Join(s.ill[:min(3, len(s.ill))], "; ")
+	if len(s.unhealthy) > 0 {
+		text += ": " + strings.Join(s.unhealthy[:min(3, len(s.unhealthy))], "; ")
 	}
 	return text
 }

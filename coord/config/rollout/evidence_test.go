@@ -13,7 +13,7 @@ func TestJudgeDecidesStageFromEvidence(t *testing.T) {
 	t.Parallel()
 	has, silent := &Host{Name: "a", New: true}, &Host{Name: "b"}
 	unhealthy := func(n, of, others, ofOthers int) service {
-		return service{path: "/s", new: of, ill: make([]string, n), illOthers: others,
+		return service{path: "/s", new: of, unhealthy: make([]string, n), unhealthyOthers: others,
 			others: ofOthers}
 	}
 	for _, x := range []struct {

@@ -19,10 +19,10 @@ import (
 // If the file has no stage, Stages is empty, and the release is meant for all hosts at once.
 func ParseHow(text []byte) (h How, err error) {
 	var d struct {
-		Stage    words  `yaml:"stage"`
-		For      string `yaml:"for"`
-		While    words  `yaml:"while"`
-		Services words  `yaml:"watch-service"`
+		Stage    stringList `yaml:"stage"`
+		For      string     `yaml:"for"`
+		While    stringList `yaml:"while"`
+		Services stringList `yaml:"watch-service"`
 	}
 	doc, err := document.Parse(text, document.YAML)
 	if errors.Is(err, document.ErrEmpty) {
@@ -49,14 +49,14 @@ func ParseHow(text []byte) (h How, err error) {
 	return h, nil
 }
 
-// words is a list of strings that may also be written as a single string.
-type words []string
+// stringList is a list of strings that may also be written as a single string.
+type stringList []string
 
 // UnmarshalYAML accepts a scalar or a sequence.
-func (w *words) UnmarshalYAML(decode func(any) error) error {
+func (w *stringList) UnmarshalYAML(decode func(any) error) error {
 	var one string
 	if decode(&one) == nil {
-		*w = words{one}
+		*w = stringList{one}
 		return nil
 	}
 	return decode((*[]string)(w))

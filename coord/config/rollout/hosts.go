@@ -218,12 +218,12 @@ func (hs hosts) byAddr() map[string]string {
 // formatHosts describes the hosts that have a release, naming at most five. If only a sample of
 // hosts reports, it estimates their number from the fraction of hosts that the stage selects.
 func formatHosts(names []string, share, sample float64, fleet int) string {
-	const most = 5
+	const maxNames = 5
 	all := len(names)
 	if share > sample {
 		all = max(all, int(share*float64(fleet)+0.5))
 	}
-	some := names[:min(most, len(names))]
+	some := names[:min(maxNames, len(names))]
 	text := strings.Join(some, ", ")
 	if n := all - len(some); n > 0 {
 		text += fmt.Sprintf(" and %d others", n)

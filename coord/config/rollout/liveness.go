@@ -53,7 +53,7 @@ func (p *reporter) isIn(release string, a *stage.Audience) bool {
 // trackReporters updates the controller's list of heartbeat senders from the heartbeats that it has
 // just read. A sender whose znode was deleted or corrupted stays in the list, and therefore times
 // out.
-func (c *course) trackReporters(scan []*reporter) {
+func (c *releaseState) trackReporters(scan []*reporter) {
 	first := c.reporters == nil
 	if first {
 		c.reporters = make(map[string]*reporter)
@@ -67,7 +67,7 @@ func (c *course) trackReporters(scan []*reporter) {
 }
 
 // canaries returns the heartbeat senders that run on the selected canary hosts, in a stable order.
-func (c *course) canaries(release string, a *stage.Audience) (all []*reporter) {
+func (c *releaseState) canaries(release string, a *stage.Audience) (all []*reporter) {
 	for _, path := range slices.Sorted(maps.Keys(c.reporters)) {
 		if p := c.reporters[path]; p.isIn(release, a) {
 			all = append(all, p)
@@ -80,7 +80,7 @@ func (c *course) canaries(release string, a *stage.Audience) (all []*reporter) {
 // a process that exited long ago would look like a crashed canary once a later stage selects its
 // host. A new leader can thus treat every stale heartbeat of a canary as a failure, without any
 // other state.
-func (s *Steerer) pruneReporters(ctx context.Context, c *course, in *stage.Release) error {
+func (s *Steerer) pruneReporters(ctx context.Context, c *releaseState, in *stage.Release) error {
 	var stale []string
 	for path, p := range c.reporters {
 		if c.now-p.seen > freshFor(in.Heartbeat)+in.Heartbeat && !p.isIn(in.Name, &in.Has) {
@@ -104,7 +104,7 @@ func (s *Steerer) pruneReporters(ctx context.Context, c *course, in *stage.Relea
 }
 
 // consumed returns the indexes of the release's changes that at least one process reports using.
-func (c *course) consumed() map[int]bool {
+func (c *releaseState) consumed() map[int]bool {
 	used := make(map[int]bool)
 	for _, p := range c.reporters {
 		for _, i := range p.Uses {
@@ -116,7 +116,7 @@ func (c *course) consumed() map[int]bool {
 
 // missingCanaries returns the hosts to add to a stage so that at least one canary tests every
 // changed value that is in use. It prefers the hosts that a larger percentage would select next.
-func (c *course) missingCanaries(in *stage.Release, has *stage.Audience) (names []string) {
+func (c *releaseState) missingCanaries(in *stage.Release, has *stage.Audience) (names []string) {
 	covered := make(map[int]bool)
 	uses, points := make(map[string][]int), make(map[string]float64)
 	for _, p := range c.reporters {

@@ -132,7 +132,7 @@ func (s *Steerer) verifyAuthorized(ctx context.Context, r *Record) error {
 		c := &r.Changes[i]
 		may, err := isOpenChange(ctx, t, c.Path, c.Deleted)
 		if err == nil && !may && !c.Deleted {
-			may, err = stage.Vouched(ctx, tiers.As(t, super...), r.Name, c.Path, 0)
+			may, err = stage.WriteAuthorized(ctx, tiers.As(t, super...), r.Name, c.Path, 0)
 		}
 		if err == nil && !may {
 			err = fmt.Errorf("%s: %w: the value was not staged by a user with write permission", c.Path,

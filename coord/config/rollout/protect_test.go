@@ -36,7 +36,7 @@ func TestStagedValueFollowsACLOfProtectedValue(t *testing.T) {
 			v, err := f.tier.Read(f.Context(), tiers.Query{Path: path, Want: tiers.WantData,
 				Caller: []tiers.Identity{as}})
 			if err != nil && !errors.Is(err, tiers.ErrNoAuth) {
-				f.Errorf("%s: %v", path, err)
+				f.Errorf("Read(%s) = %v, want nil or ErrNoAuth", path, err)
 			}
 			return string(v.Data)
 		}

@@ -97,13 +97,13 @@ type Step struct {
 const maxSteps = 50
 
 // setState changes the state and appends the reason to the log.
-func (r *Record) setState(s State, why string) {
-	r.State, r.Why = s, why
+func (r *Record) setState(s State, reason string) {
+	r.State, r.Why = s, reason
 	r.Log = slices.Clone(r.Log)
 	if len(r.Log) >= maxSteps {
 		r.Log = slices.Delete(r.Log, maxSteps/2, maxSteps/2+1)
 	}
-	r.Log = append(r.Log, Step{time.Now().UTC().Truncate(time.Millisecond), why})
+	r.Log = append(r.Log, Step{time.Now().UTC().Truncate(time.Millisecond), reason})
 }
 
 // ErrNoRollout indicates that there is no staged release with the given name.

@@ -39,7 +39,7 @@ func (s *Steerer) repair(ctx context.Context, p plan) error {
 		// only because it began after that list was read, the commit's compare-and-set fails
 		// harmlessly.
 		entry := stage.Release{Name: r.Name, Private: true}
-		r.back(&entry, "rolled back because the release's entry in the rollout plan was missing or malformed: "+stageAgain)
+		r.markRolledBack(&entry, "rolled back because the release's entry in the rollout plan was missing or malformed: "+stageAgain)
 		p.Releases = append(p.Releases, entry)
 		return commit(ctx, tier, r, &p)
 	}

@@ -173,10 +173,10 @@ func at(stage int) func(*rollout.Record) bool {
 }
 
 // wantState checks the state of a release and its reason.
-func (f *fleet) wantState(r rollout.Record, s rollout.State, why string) {
+func (f *fleet) wantState(r rollout.Record, s rollout.State, reason string) {
 	f.Helper()
-	if r.State != s || !strings.Contains(r.Why, why) {
-		f.Errorf("release is %s: %s; want %s: %s", r.State, r.Why, s, why)
+	if r.State != s || !strings.Contains(r.Why, reason) {
+		f.Errorf("release is %s: %s; want %s: %s", r.State, r.Why, s, reason)
 	}
 }
 
@@ -246,12 +246,12 @@ func TestReleaseReachesHostsStageByStage(t *testing.T) {
 }
 
 // expectRollback begins a release, and checks that it is rolled back automatically.
-func (f *fleet) expectRollback(name, text string, how rollout.How, why string) {
+func (f *fleet) expectRollback(name, text string, how rollout.How, reason string) {
 	f.Helper()
 	if err := f.begin(name, text, how, "1%", "10%"); err != nil {
 		f.Fatal(err)
 	}
-	f.wantState(f.until(name, ended), rollout.Back, why)
+	f.wantState(f.until(name, ended), rollout.Back, reason)
 	<-time.After(3 * time.Second)
 	if n := len(f.hostsWith(1)); n != len(f.hosts) {
 		f.Errorf("%s: %d hosts have the previous value, want all", name, n)

@@ -45,11 +45,11 @@ func ParseStage(text string) (s Stage, err error) {
 
 // String returns the stage in the format that [ParseStage] accepts.
 func (s Stage) String() string {
-	words := slices.Concat(s.Hosts, s.Labels)
+	stringList := slices.Concat(s.Hosts, s.Labels)
 	if s.Percent > 0 {
-		words = append(words, strconv.FormatFloat(s.Percent, 'g', -1, 64)+"%")
+		stringList = append(stringList, strconv.FormatFloat(s.Percent, 'g', -1, 64)+"%")
 	}
-	return strings.Join(words, ",")
+	return strings.Join(stringList, ",")
 }
 
 // MarshalText implements encoding.TextMarshaler.

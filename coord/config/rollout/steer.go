@@ -28,18 +28,18 @@ const (
 // compare-and-set. A Steerer is not safe for concurrent use.
 type Steerer struct {
 	tree    Tree
-	root    Tree               // tree with all permissions
-	courses map[string]*course // the releases in the plan, by name
-	checked *tiers.Zxid        // zxid of the plan that repair last found consistent, or nil
+	root    Tree                     // tree with all permissions
+	courses map[string]*releaseState // the releases in the plan, by name
+	checked *tiers.Zxid              // zxid of the plan that repair last found consistent, or nil
 }
 
 type rootTree struct{ tree Tree }
 
 func (t rootTree) Tier() tiers.Tier { return tiers.As(t.tree.Tier(), super...) }
 
-// course is the controller's in-memory state of one release. A new leader starts with an empty
-// one, which can prolong a stage but never shorten it.
-type course struct {
+// releaseState is the controller's in-memory state of one release. A new leader starts with an
+// empty one, which can prolong a stage but never shorten it.
+type releaseState struct {
 	// now is the rollout's clock: the time for which the controller has observed it. Stalls of the
 	// controller are excluded, so they count neither as healthy time nor as missed heartbeats.
 	now      time.Duration
@@ -67,7 +67,7 @@ type phase struct {
 
 // stepState holds the inputs of one controller step for one release.
 type stepState struct {
-	*course
+	*releaseState
 	record Record
 	plan   plan
 	entry  *stage.Release // points into plan
@@ -76,7 +76,7 @@ type stepState struct {
 
 // NewSteerer returns a controller for the staged releases in t.
 func NewSteerer(t Tree) *Steerer {
-	return &Steerer{tree: t, root: rootTree{t}, courses: make(map[string]*course)}
+	return &Steerer{tree: t, root: rootTree{t}, courses: make(map[string]*releaseState)}
 }
 
 // Forget closes the controller's watches and discards its in-memory state. A member calls it when
@@ -119,7 +119,7 @@ func (s *Steerer) Step(ctx context.Context) error {
 
 // steer tries once to advance a rollout, and pauses the rollout if such attempts keep failing.
 func (s *Steerer) steer(ctx context.Context, name string) (err error) {
-	t := &stepState{course: s.courses[name]}
+	t := &stepState{releaseState: s.courses[name]}
 	if t.plan, err = readPlan(ctx, s.root.Tier(), false); err != nil {
 		return err
 	}
@@ -133,10 +133,10 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 	} else if err != nil {
 		return err
 	}
-	if t.course == nil {
-		t.course = &course{lastStep: time.Now(), watch: make(map[string]*watch),
+	if t.releaseState == nil {
+		t.releaseState = &releaseState{lastStep: time.Now(), watch: make(map[string]*watch),
 			redacted: make(map[string]bool)}
-		s.courses[name] = t.course
+		s.courses[name] = t.releaseState
 	}
 	t.now += min(time.Since(t.lastStep), maxTick)
 	t.lastStep = time.Now()
@@ -172,7 +172,7 @@ func (t *stepState) updatePhase() {
 	t.phase, t.since, t.lastOK = now, time.Now(), t.now
 	t.bake = bake{start: t.now, credited: t.now}
 	for _, w := range t.watch {
-		clear(w.ill)
+		clear(w.unhealthy)
 	}
 }
 
@@ -219,7 +219,7 @@ func (s *Steerer) commit(ctx context.Context, t *stepState) error {
 }
 
 func (s *Steerer) rollBack(ctx context.Context, t *stepState, reason string) error {
-	t.record.back(t.entry, "rolled back: "+reason)
+	t.record.markRolledBack(t.entry, "rolled back: "+reason)
 	return s.commit(ctx, t)
 }
 

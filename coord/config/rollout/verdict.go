@@ -184,7 +184,7 @@ func (e *evidence) serviceGap() string {
 			return fmt.Sprintf("the health of %s is unknown: %v", s.path, s.unknown)
 		case s.new == 0:
 			return "no instance of " + s.path + " was healthy on a canary when the stage began"
-		case len(s.ill) == s.new:
+		case len(s.unhealthy) == s.new:
 			return s.String()
 		case s.unsure:
 			return "instances of " + s.path + " are flapping on hosts with the release"

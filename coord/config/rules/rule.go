@@ -70,7 +70,7 @@ type Checker struct {
 	document bool
 }
 
-var errNothing = errors.New("the rule is empty: specify a schema, a check or a format for validation")
+var errEmptyRule = errors.New("the rule is empty: specify a schema, a check or a format for validation")
 
 // Compile compiles a rule for the values at and below prefix. It returns an error if the rule is
 // invalid.
@@ -82,7 +82,7 @@ func Compile(prefix string, r Rule) (*Checker, error) {
 	case len(r.Checks) > MaxChecks:
 		return nil, fmt.Errorf("the validation rule has %d checks: the maximum per rule is %d", len(r.Checks), MaxChecks)
 	case r.Format == "" && len(r.Schema) == 0 && len(r.Checks) == 0:
-		return nil, errNothing
+		return nil, errEmptyRule
 	}
 	if len(r.Schema) > 0 {
 		var err error

@@ -111,13 +111,13 @@ func (c *Collector) collectPath(
 	ctx context.Context, path string, stores []string,
 ) (deleted int, err error) {
 	contents := make([]*content, len(stores))
-	lists := make(map[string][]piece)
+	lists := make(map[string][]chunk)
 	for i, store := range stores {
 		if contents[i], err = c.readStore(store); err != nil {
 			return 0, err
 		} else if contents[i] != nil {
-			for name, pieces := range contents[i].lists {
-				lists[store+"/"+name] = pieces
+			for name, chunks := range contents[i].lists {
+				lists[store+"/"+name] = chunks
 			}
 		}
 	}
@@ -154,7 +154,7 @@ func (c *Collector) read(path string, want tiers.Want) (tiers.View, error) {
 type content struct {
 	turn  int32              // version of the store's turn znode
 	known map[string]bool    // names of all children
-	lists map[string][]piece // chunk lists, by znode name
+	lists map[string][]chunk // chunk lists, by znode name
 	later bool               // a chunk list uses a newer release's format
 }
 
@@ -172,7 +172,7 @@ func (c *Collector) readStore(store string) (*content, error) {
 	}
 	x := &content{
 		turn: turn.Stat.Version, known: make(map[string]bool, len(children.Children)),
-		lists: make(map[string][]piece),
+		lists: make(map[string][]chunk),
 	}
 	for _, name := range children.Children {
 		x.known[name] = true
@@ -191,7 +191,7 @@ func (c *Collector) readStore(store string) (*content, error) {
 
 // retainedLists returns the paths of the chunk lists to keep for path: those of the current value,
 // of values in a rollout, and of as many recent versions as fit the size limit.
-func (c *Collector) retainedLists(path string, lists map[string][]piece) (map[string]bool, error) {
+func (c *Collector) retainedLists(path string, lists map[string][]chunk) (map[string]bool, error) {
 	staged, err := c.staged(path)
 	if err != nil {
 		return nil, err
@@ -225,15 +225,15 @@ func (c *Collector) sweep(
 	ctx context.Context, store string, x *content, retained map[string]bool,
 ) (deleted int, err error) {
 	keep, over := make(map[string]bool), []string(nil)
-	for name, pieces := range x.lists {
+	for name, chunks := range x.lists {
 		if retained[store+"/"+name] {
 			delete(c.idle, store+"/"+name)
-		} else if c.expired(store+"/"+name, pieces, x.known) {
+		} else if c.expired(store+"/"+name, chunks, x.known) {
 			over = append(over, name)
 			continue
 		}
 		keep[name] = true
-		for _, p := range pieces {
+		for _, p := range chunks {
 			keep[hex.EncodeToString(p.Name[:])] = true
 		}
 	}
@@ -299,9 +299,9 @@ func listOf(path string, data []byte) string {
 
 // expired reports whether a chunk list has been unreferenced for long enough to be deleted. The
 // wait restarts whenever the number of stored chunks changes, because a writer is still uploading.
-func (c *Collector) expired(list string, pieces []piece, known map[string]bool) bool {
+func (c *Collector) expired(list string, chunks []chunk, known map[string]bool) bool {
 	there := 0
-	for _, p := range pieces {
+	for _, p := range chunks {
 		if known[hex.EncodeToString(p.Name[:])] {
 			there++
 		}

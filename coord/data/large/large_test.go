@@ -333,7 +333,7 @@ func TestChunksAreProtectedAndKeyRotatesWithACL(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, p := range chunks {
-			path := piecePath(&m, p.Name)
+			path := chunkPath(&m, p.Name)
 			if b := x.data(path); bytes.Contains(b, []byte("password")) {
 				t.Errorf("chunk %s contains plaintext: %q", path, b)
 			}
@@ -430,9 +430,9 @@ func TestReadDetectsCorruptAndMissingChunks(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		path := piecePath(&m, chunks[2].Name)
+		path := chunkPath(&m, chunks[2].Name)
 		tamper(tiers.Op{Kind: tiers.OpSetData, Path: path,
-			Data: x.data(piecePath(&m, chunks[1].Name)), Version: -1})
+			Data: x.data(chunkPath(&m, chunks[1].Name)), Version: -1})
 		_, err := Read(t.Context(), x, "/config/a", x.data("/config/a"), nil)
 		if !errors.Is(err, errCorrupt) {
 			t.Errorf("Read with a corrupt chunk = %v", err)
@@ -448,7 +448,7 @@ func TestReadDetectsCorruptAndMissingChunks(t *testing.T) {
 }
 
 func FuzzList(f *testing.F) {
-	f.Add(manifest.EncodeList([]piece{{Name: name{1}, Size: 5},
+	f.Add(manifest.EncodeList([]chunk{{Name: name{1}, Size: 5},
 		{Name: name{2}, Size: manifest.MostPiece}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		chunks, err := manifest.ReadList(b)

@@ -71,7 +71,7 @@ func Copy(
 		return opError(path, err)
 	}
 	defer r.codec.close()
-	if r.pieces, err = r.list(ctx); err == nil && size > 0 {
+	if r.chunks, err = r.list(ctx); err == nil && size > 0 {
 		r.old, err = r.codec.index(old, size)
 	}
 	if err == nil {
@@ -96,16 +96,16 @@ func Same(
 		return false, opError(path, err)
 	}
 	defer r.codec.close()
-	if r.pieces, err = r.list(ctx); err != nil {
+	if r.chunks, err = r.list(ctx); err != nil {
 		return false, opError(path, err)
 	}
 	same, i := true, 0
-	err = r.codec.each(old, size, func(x piece, _ int64) bool {
-		same = i < len(r.pieces) && r.pieces[i] == x
+	err = r.codec.each(old, size, func(x chunk, _ int64) bool {
+		same = i < len(r.chunks) && r.chunks[i] == x
 		i++
 		return same
 	})
-	return same && i == len(r.pieces), err
+	return same && i == len(r.chunks), err
 }
 
 // Check returns [ErrGone] if a version of the znode at path can no longer be read, because its
@@ -129,7 +129,7 @@ type reader struct {
 	m      *manifest.Manifest
 	codec  *codec
 	old    *old // nil if the caller has no other version
-	pieces []piece
+	chunks []chunk
 }
 
 // fetch reads the znode at path and passes its data to a callback. If the znode is missing or the
@@ -156,30 +156,30 @@ func (r *reader) fetch(ctx context.Context, path string, take func([]byte) error
 	})
 }
 
-func (r *reader) list(ctx context.Context) (pieces []piece, err error) {
+func (r *reader) list(ctx context.Context) (chunks []chunk, err error) {
 	err = r.fetch(ctx, listPath(r.m), func(b []byte) error {
 		var err error
-		pieces, err = manifest.ReadList(b)
+		chunks, err = manifest.ReadList(b)
 		return err
 	})
 	size := int64(0)
-	for _, p := range pieces {
+	for _, p := range chunks {
 		size += int64(p.Size)
 	}
 	if err == nil && size != r.m.Size {
 		err = fmt.Errorf("%w: the large value's chunks total %d bytes, but its manifest specifies %d", errCorrupt,
 			size, r.m.Size)
 	}
-	return pieces, err
+	return chunks, err
 }
 
 // content returns the plaintext of a chunk, reusing the given buffer if it is large enough.
-func (r *reader) content(ctx context.Context, p piece, to []byte) ([]byte, error) {
+func (r *reader) content(ctx context.Context, p chunk, to []byte) ([]byte, error) {
 	if had := r.old.read(r.codec, p, to); had != nil {
 		return had, nil
 	}
 	var content []byte
-	err := r.fetch(ctx, piecePath(r.m, p.Name), func(sealed []byte) (err error) {
+	err := r.fetch(ctx, chunkPath(r.m, p.Name), func(sealed []byte) (err error) {
 		content, err = r.codec.open(p, sealed, to)
 		return err
 	})
@@ -190,7 +190,7 @@ func (r *reader) content(ctx context.Context, p piece, to []byte) ([]byte, error
 func (r *reader) copy(ctx context.Context, to io.Writer) error {
 	tell, done := progressOf(ctx), int64(0)
 	var memory []byte
-	for some := range slices.Chunk(r.pieces, readBatchSize) {
+	for some := range slices.Chunk(r.chunks, readBatchSize) {
 		sealed := r.fetchBatch(ctx, some)
 		for i, x := range some {
 			content, err := r.open(ctx, x, sealed[i], memory)
@@ -210,14 +210,14 @@ func (r *reader) copy(ctx context.Context, to io.Writer) error {
 
 // fetchBatch fetches encrypted chunks concurrently. An entry is nil if the fetch failed, or if the
 // reader already has the chunk from an earlier version.
-func (r *reader) fetchBatch(ctx context.Context, some []piece) (sealed [readBatchSize][]byte) {
+func (r *reader) fetchBatch(ctx context.Context, some []chunk) (sealed [readBatchSize][]byte) {
 	var work sync.WaitGroup
 	for i, x := range some {
 		if r.old.has(x) {
 			continue
 		}
 		work.Go(func() {
-			q := tiers.Query{Path: piecePath(r.m, x.Name), Want: tiers.WantData}
+			q := tiers.Query{Path: chunkPath(r.m, x.Name), Want: tiers.WantData}
 			if v, err := r.tier.Read(ctx, q); err == nil {
 				sealed[i] = v.Data
 			}
@@ -229,7 +229,7 @@ func (r *reader) fetchBatch(ctx context.Context, some []piece) (sealed [readBatc
 
 // open decodes a chunk that fetchBatch returned, reusing the given buffer if it is large enough. If
 // the chunk is missing or corrupt, open obtains it again.
-func (r *reader) open(ctx context.Context, x piece, sealed, to []byte) ([]byte, error) {
+func (r *reader) open(ctx context.Context, x chunk, sealed, to []byte) ([]byte, error) {
 	if sealed != nil {
 		if content, err := r.codec.open(x, sealed, to); err == nil {
 			return content, nil

@@ -36,7 +36,7 @@ func Needs(path string, data []byte) []tiers.Op {
 		return nil
 	}
 	p := &put{m: m}
-	return []tiers.Op{check(listPath(&m)), p.turn()}
+	return []tiers.Op{check(listPath(&m)), p.invalidateCollection()}
 }
 
 // staged returns the paths of the chunk lists that belong to new values of path that are still

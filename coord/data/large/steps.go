@@ -60,18 +60,18 @@ func (w *Write) checkSupported(ctx context.Context, t tiers.Tier) error {
 		return fmt.Errorf("%w: store the data elsewhere and keep a reference to it in the znode",
 			&tiers.TooLargeError{Size: len(w.Value), Limit: Most})
 	}
-	why := w.Refused
-	if why == nil {
-		why = fmt.Errorf("%w: the value has %d bytes", tiers.ErrTooLarge, len(w.Value))
+	cause := w.Refused
+	if cause == nil {
+		cause = fmt.Errorf("%w: the value has %d bytes", tiers.ErrTooLarge, len(w.Value))
 	}
 	if c := t.Contract(w.Path); !c.ReplicatedZxids || !c.Multi || !c.Conditional {
-		return fmt.Errorf("%w: larger values require a strong or readonly route", why)
+		return fmt.Errorf("%w: larger values require a strong or readonly route", cause)
 	}
 	var backoff retry.Backoff
 	for begun := time.Now(); t.Contract(tiers.PiecesPath).Linearizable; {
 		if time.Since(begun) > featureLevelWait || backoff.Wait(ctx) != nil {
 			return fmt.Errorf("%w: larger values require feature level 1: see \"strata upgrade\"",
-				why)
+				cause)
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ const uploadBatchBytes = 96 << 10
 
 // pendingChunk is an encrypted chunk that is being uploaded.
 type pendingChunk struct {
-	piece
+	chunk
 
 	sealed []byte
 	stored bool
@@ -26,14 +26,14 @@ func (p *put) upload(ctx context.Context) error {
 	tell, at := progressOf(ctx), 0
 	var some []pendingChunk
 	size := 0
-	for i, x := range p.pieces {
+	for i, x := range p.chunks {
 		if !p.stored[x.Name] {
 			p.stored[x.Name] = true
-			s := pendingChunk{piece: x, sealed: p.codec.seal(p.Value[at : at+x.Size])}
+			s := pendingChunk{chunk: x, sealed: p.codec.seal(p.Value[at : at+x.Size])}
 			some, size = append(some, s), size+len(s.sealed)
 		}
 		at += x.Size
-		if size < uploadBatchBytes && i < len(p.pieces)-1 {
+		if size < uploadBatchBytes && i < len(p.chunks)-1 {
 			continue
 		}
 		if err := p.send(ctx, some); err != nil {
@@ -70,7 +70,7 @@ func (p *put) sendOnce(ctx context.Context, some []pendingChunk) error {
 	for i := range some {
 		if s := &some[i]; !s.stored {
 			answers[i] = p.tier.Submit(context.WithoutCancel(ctx), tiers.Txn{Ops: []tiers.Op{
-				create(piecePath(&p.m, s.Name), s.sealed, readable),
+				create(chunkPath(&p.m, s.Name), s.sealed, readable),
 			}})
 		}
 	}
@@ -81,7 +81,7 @@ func (p *put) sendOnce(ctx context.Context, some []pendingChunk) error {
 		}
 		_, err := answers[i].Wait(ctx)
 		if errors.Is(err, tiers.ErrNodeExists) {
-			err = p.verifyChunk(ctx, some[i].piece)
+			err = p.verifyChunk(ctx, some[i].chunk)
 		}
 		if some[i].stored = err == nil; errors.Is(err, tiers.ErrNoNode) {
 			err = errCollected
@@ -96,7 +96,7 @@ func (p *put) sendOnce(ctx context.Context, some []pendingChunk) error {
 // verifyChunk checks a chunk that already existed, written by another client or by an attempt whose
 // response was lost. A client with only read access to the value could have planted a corrupt
 // chunk; in that case the upload starts over in a new location.
-func (p *put) verifyChunk(ctx context.Context, x piece) error {
+func (p *put) verifyChunk(ctx context.Context, x chunk) error {
 	r := &reader{tier: p.tier, m: &p.m, codec: p.codec}
 	_, err := r.content(ctx, x, nil)
 	if errors.Is(err, errCorrupt) {

@@ -92,7 +92,7 @@ type put struct {
 	tier          tiers.Tier
 	codec         *codec
 	m             manifest.Manifest
-	pieces        []piece
+	chunks        []chunk
 	previousList  *manifest.ID  // the previous value's chunk list in the same store, or nil
 	stored        map[name]bool // chunks that are already in the store
 	exists        bool          // the znode exists
@@ -155,9 +155,9 @@ func (p *put) begin(ctx context.Context) error {
 	if old, ok := manifest.Read(p.Path, v.Data); ok && old.ACL == v.Stat.Aversion &&
 		!p.needsNewStore {
 		r := &reader{tier: p.tier, m: &old}
-		if pieces, err := r.list(ctx); err == nil {
+		if chunks, err := r.list(ctx); err == nil {
 			p.m.Key, p.m.Store, p.previousList = old.Key, old.Store, &old.List
-			for _, x := range pieces {
+			for _, x := range chunks {
 				p.stored[x.Name] = true
 			}
 		} else if ctx.Err() != nil || !errors.Is(err, ErrGone) &&
@@ -172,7 +172,7 @@ func (p *put) begin(ctx context.Context) error {
 	_, _ = rand.Read(p.m.List[:])
 	p.m.Size = int64(len(p.Value))
 	if p.codec, err = newCodec(&p.m); err == nil {
-		p.pieces = p.codec.split(p.Value)
+		p.chunks = p.codec.split(p.Value)
 	}
 	return err
 }
@@ -251,16 +251,16 @@ func check(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCheck, Path: path, Version: tiers.AnyVersion}
 }
 
-// turn returns the operation that increments the version of the chunk store's "turn" znode. The
-// garbage collector's deletions are conditional on that version, so this aborts any collection that
-// has not seen the new reference to the chunks.
-func (p *put) turn() tiers.Op {
+// invalidateCollection returns the operation that increments the version of the chunk store's
+// "turn" znode. The garbage collector's deletions are conditional on that version, so this aborts
+// any collection that has not seen the new reference to the chunks.
+func (p *put) invalidateCollection() tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: turnPath(&p.m), Version: tiers.AnyVersion}
 }
 
 // writeList creates the value's chunk list, which protects its chunks from garbage collection.
 func (p *put) writeList(ctx context.Context) error {
-	list := create(listPath(&p.m), manifest.EncodeList(p.pieces), readable)
+	list := create(listPath(&p.m), manifest.EncodeList(p.chunks), readable)
 	ops := []tiers.Op{
 		create(storePath(&p.m), []byte(p.Path), growing), create(turnPath(&p.m), nil, counting),
 		list,
@@ -268,7 +268,7 @@ func (p *put) writeList(ctx context.Context) error {
 	if p.previousList != nil { // the previous value's chunks exist for as long as its list does
 		had := p.m
 		had.List = *p.previousList
-		ops = []tiers.Op{check(listPath(&had)), p.turn(), list}
+		ops = []tiers.Op{check(listPath(&had)), p.invalidateCollection(), list}
 	}
 	return retryStep(ctx, func() error {
 		_, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})
@@ -302,7 +302,7 @@ func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 	for {
 		var r tiers.Receipt
 		var err error
-		ops := append([]tiers.Op{check(listPath(&p.m)), p.turn()}, p.Checks...)
+		ops := append([]tiers.Op{check(listPath(&p.m)), p.invalidateCollection()}, p.Checks...)
 		ops = append(ops, p.op())
 		_ = retryStep(ctx, func() error { // the result is captured in err
 			r, err = steps.Do(ctx, p.tier, tiers.Txn{Ops: ops, Note: p.Note})

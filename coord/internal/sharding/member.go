@@ -81,8 +81,8 @@ type Member struct {
 	failures  failures
 	probed    string
 	checked   bool        // the member's health is known
-	illness   error       // nil while the member is healthy
-	onHealth  func(error) // applies a new illness to the current registration, if any
+	healthErr error       // nil while the member is healthy
+	onHealth  func(error) // applies a change of health to the current registration, if any
 	exited    error       // why Run returned; nil until then
 }
 
@@ -109,7 +109,7 @@ func (m *Member) Run(ctx context.Context) error {
 	inner, stop := context.WithCancel(ctx)
 	defer stop()
 	if m.cfg.Health.Check != nil {
-		monitor.Go(func() { m.cfg.Health.monitor(inner, m.setIllness) })
+		monitor.Go(func() { m.cfg.Health.monitor(inner, m.setHealthErr) })
 	}
 	// ErrNoNode means that the registration or the group was deleted. Joining recreates both.
 	retryable := func(err error) bool {
@@ -183,10 +183,10 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	var status report
 	m.update(func() {
 		status, _ = m.report()
-		m.onHealth = func(illness error) { end(cmp.Or(illness, errRecovered)) }
+		m.onHealth = func(healthErr error) { end(cmp.Or(healthErr, errRecovered)) }
 		if layout.rewritable() {
-			m.onHealth = w.setIllness
-			m.onHealth(m.illness)
+			m.onHealth = w.setHealthErr
+			m.onHealth(m.healthErr)
 		}
 	})
 	path, data := layout.registration(w.id, status)
@@ -222,7 +222,7 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 // report returns the member's current status, and the time at which it changes by itself, or zero.
 // The caller must hold m.mu.
 func (m *Member) report() (r report, expiry time.Time) {
-	r = report{Process: m.process, Weight: m.weight, Unhealthy: m.illness != nil, Probed: m.probed}
+	r = report{Process: m.process, Weight: m.weight, Unhealthy: m.healthErr != nil, Probed: m.probed}
 	expiry = m.failures.report(&r, time.Now())
 	return r, expiry
 }
@@ -270,8 +270,8 @@ func (m *Member) respondToProbe(probe string) {
 	m.wake.Set()
 }
 
-// setIllness records a change of the member's health. cause is nil if it is healthy.
-func (m *Member) setIllness(cause error) {
+// setHealthErr records a change of the member's health. cause is nil if it is healthy.
+func (m *Member) setHealthErr(cause error) {
 	if cause != nil {
 		m.cfg.Logger.Warn("shard member is unhealthy and serves no shards", "cause", cause)
 		cause = &UnhealthyError{cause}
@@ -279,7 +279,7 @@ func (m *Member) setIllness(cause error) {
 		m.cfg.Logger.Info("shard member is healthy")
 	}
 	m.update(func() {
-		if m.illness, m.checked = cause, true; m.onHealth != nil {
+		if m.healthErr, m.checked = cause, true; m.onHealth != nil {
 			m.onHealth(cause)
 		}
 	})

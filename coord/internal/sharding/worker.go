@@ -33,9 +33,9 @@ type worker struct {
 	active  context.Context // its cause is passed on to the primaries
 	running sync.WaitGroup
 
-	mu      sync.Mutex    // guards the fields below
-	duties  map[int]*duty // has an entry for each running goroutine
-	illness error         // while it is set, no primary runs
+	mu        sync.Mutex    // guards the fields below
+	duties    map[int]*duty // has an entry for each running goroutine
+	healthErr error         // while it is set, no primary runs
 }
 
 // duty is the current role for a shard. Its context is canceled when the role changes.
@@ -101,14 +101,14 @@ func (w *worker) dropRetained() {
 	}
 }
 
-// setIllness stops all primaries because of the given cause, or lets them start if it is nil.
-func (w *worker) setIllness(cause error) {
+// setHealthErr stops all primaries because of the given cause, or lets them start if it is nil.
+func (w *worker) setHealthErr(cause error) {
 	if cause != nil {
 		cause = w.member.cfg.Lost(cause)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.illness = cause
+	w.healthErr = cause
 	for shard, d := range w.duties {
 		if d.role == Primary {
 			d.cancel(cause)
@@ -141,7 +141,7 @@ func (w *worker) duty(shard int) duty {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	d := *w.duties[shard]
-	if d.role == Primary && w.illness != nil {
+	if d.role == Primary && w.healthErr != nil {
 		d.role = Secondary
 	}
 	return d

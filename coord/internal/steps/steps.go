@@ -35,10 +35,10 @@ func Parent(path string) string { return tiers.ParentPath(path) }
 
 // IsOpen reports whether every client may read and write the znode at path or, if it does not
 // exist, create it. It reads a state no older than the given zxid.
-func IsOpen(ctx context.Context, t tiers.Tier, path string, least tiers.Zxid) (bool, error) {
+func IsOpen(ctx context.Context, t tiers.Tier, path string, minZxid tiers.Zxid) (bool, error) {
 	need := tiers.PermRead | tiers.PermWrite
 	for {
-		open, err := AnyoneMay(ctx, t, path, need, least)
+		open, err := AnyoneMay(ctx, t, path, need, minZxid)
 		if !errors.Is(err, tiers.ErrNoNode) || path == "/" {
 			return open, err
 		}
@@ -49,9 +49,9 @@ func IsOpen(ctx context.Context, t tiers.Tier, path string, least tiers.Zxid) (b
 // AnyoneMay reports whether a znode's ACL grants the given permissions to every client. It reads a
 // state no older than the given zxid.
 func AnyoneMay(
-	ctx context.Context, t tiers.Tier, path string, need tiers.Perm, least tiers.Zxid,
+	ctx context.Context, t tiers.Tier, path string, need tiers.Perm, minZxid tiers.Zxid,
 ) (bool, error) {
-	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, AtLeast: least})
+	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, AtLeast: minZxid})
 	if errors.Is(err, tiers.ErrNoAuth) {
 		return false, nil
 	} else if err != nil {

@@ -92,7 +92,7 @@ func (c *Checker) Do(
 	if err := c.Check(ctx, resource, token); err != nil {
 		return err
 	}
-	for _, earlier := range c.smaller(resource, token) {
+	for _, earlier := range c.runsBelow(resource, token) {
 		earlier.cancel(&StaleTokenError{Resource: resource, Token: earlier.token, Highest: token})
 		select {
 		case <-earlier.done:
@@ -130,8 +130,8 @@ func (c *Checker) leave(resource string, r *run) {
 	close(r.done)
 }
 
-// smaller returns the running calls for resource whose tokens are lower than token.
-func (c *Checker) smaller(resource string, token int64) (rs []*run) {
+// runsBelow returns the running calls for resource whose tokens are lower than token.
+func (c *Checker) runsBelow(resource string, token int64) (rs []*run) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range c.running[resource] {

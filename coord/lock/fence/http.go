@@ -53,12 +53,12 @@ func Middleware(c *Checker, resource func(*http.Request) string, next http.Handl
 		if served || err == nil {
 			return
 		}
-		refuse(w, err)
+		writeRejection(w, err)
 	})
 }
 
-// refuse writes the error response for a request that the checker rejected.
-func refuse(w http.ResponseWriter, err error) {
+// writeRejection writes the error response for a request that the checker rejected.
+func writeRejection(w http.ResponseWriter, err error) {
 	var stale *StaleTokenError
 	if !errors.As(err, &stale) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)

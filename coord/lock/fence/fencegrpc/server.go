@@ -87,8 +87,8 @@ func do(
 	err = c.Do(ctx, resource, token, func(ctx context.Context) error {
 		ran = true
 		err := f(ctx)
-		if why := stale(context.Cause(ctx)); err != nil && why != nil {
-			return why // f failed because a higher token canceled it
+		if cause := stale(context.Cause(ctx)); err != nil && cause != nil {
+			return cause // f failed because a higher token canceled it
 		}
 		return err
 	})

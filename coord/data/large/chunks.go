@@ -32,7 +32,7 @@ const (
 )
 
 type (
-	piece = manifest.Piece
+	chunk = manifest.Piece
 	name  = manifest.ID
 )
 
@@ -49,7 +49,7 @@ func listPath(m *manifest.Manifest) string {
 	return storePath(m) + "/" + manifest.ListPrefix + hex.EncodeToString(m.List[:])
 }
 
-func piecePath(m *manifest.Manifest, n name) string {
+func chunkPath(m *manifest.Manifest, n name) string {
 	return storePath(m) + "/" + hex.EncodeToString(n[:])
 }
 
@@ -104,14 +104,14 @@ func (c *codec) seal(content []byte) []byte {
 
 var errCorrupt = errors.New("corrupt chunk")
 
-// packs is a pool of buffers for chunks that are decrypted but still compressed.
-var packs = sync.Pool{New: func() any { return new([]byte) }}
+// compressedBuffers is a pool of buffers for chunks that are decrypted but still compressed.
+var compressedBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // open decrypts, decompresses and verifies a chunk, reusing the given buffer if it is large enough.
 // It returns errCorrupt on failure.
-func (c *codec) open(p piece, sealed, to []byte) ([]byte, error) {
-	memory := packs.Get().(*[]byte)
-	defer packs.Put(memory)
+func (c *codec) open(p chunk, sealed, to []byte) ([]byte, error) {
+	memory := compressedBuffers.Get().(*[]byte)
+	defer compressedBuffers.Put(memory)
 	packed, err := c.sealer.Open((*memory)[:0], nil, sealed, nil)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errCorrupt, err)
@@ -128,7 +128,7 @@ func (c *codec) open(p piece, sealed, to []byte) ([]byte, error) {
 }
 
 // split divides a value into content-defined chunks.
-func (c *codec) split(value []byte) (pieces []piece) {
+func (c *codec) split(value []byte) (chunks []chunk) {
 	cutter := chunker.NewBase(polynomial, chunker.WithBaseAverageBits(averageBits),
 		chunker.WithBaseBoundaries(minChunkSize, manifest.MostPiece))
 	for len(value) > 0 {
@@ -136,10 +136,10 @@ func (c *codec) split(value []byte) (pieces []piece) {
 		if n < 0 {
 			n = len(value)
 		}
-		pieces = append(pieces, piece{Name: c.nameOf(value[:n]), Size: n})
+		chunks = append(chunks, chunk{Name: c.nameOf(value[:n]), Size: n})
 		value = value[n:]
 	}
-	return pieces
+	return chunks
 }
 
 // old indexes a version of the value that the reader already has, so that unchanged chunks need not
@@ -151,7 +151,7 @@ type old struct {
 
 // each splits a value into chunks and calls f with each chunk and its offset, until f returns
 // false.
-func (c *codec) each(from io.ReaderAt, size int64, f func(x piece, at int64) bool) error {
+func (c *codec) each(from io.ReaderAt, size int64, f func(x chunk, at int64) bool) error {
 	cutter := chunker.New(io.NewSectionReader(from, 0, size), polynomial,
 		chunker.WithAverageBits(averageBits),
 		chunker.WithBoundaries(minChunkSize, manifest.MostPiece))
@@ -162,7 +162,7 @@ func (c *codec) each(from io.ReaderAt, size int64, f func(x piece, at int64) boo
 		} else if err != nil {
 			return err
 		}
-		if !f(piece{Name: c.nameOf(x.Data), Size: len(x.Data)}, int64(x.Start)) {
+		if !f(chunk{Name: c.nameOf(x.Data), Size: len(x.Data)}, int64(x.Start)) {
 			return nil
 		}
 		buf = x.Data
@@ -173,7 +173,7 @@ func (c *codec) each(from io.ReaderAt, size int64, f func(x piece, at int64) boo
 // version.
 func (c *codec) index(from io.ReaderAt, size int64) (*old, error) {
 	o := &old{from, make(map[name]int64)}
-	return o, c.each(from, size, func(x piece, at int64) bool {
+	return o, c.each(from, size, func(x chunk, at int64) bool {
 		o.at[x.Name] = at
 		return true
 	})
@@ -181,7 +181,7 @@ func (c *codec) index(from io.ReaderAt, size int64) (*old, error) {
 
 // has reports whether the reader's earlier version of the value contained the chunk when that
 // version was indexed.
-func (o *old) has(p piece) bool {
+func (o *old) has(p chunk) bool {
 	if o == nil {
 		return false
 	}
@@ -191,7 +191,7 @@ func (o *old) has(p piece) bool {
 
 // read copies a chunk from the reader's earlier version of the value, reusing the given buffer. It
 // returns nil if that version does not contain the chunk.
-func (o *old) read(c *codec, p piece, to []byte) []byte {
+func (o *old) read(c *codec, p chunk, to []byte) []byte {
 	if o == nil {
 		return nil
 	}

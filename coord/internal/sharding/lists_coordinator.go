@@ -12,9 +12,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// assigner is the coordinator of the [Lists] layout. Only the goroutine that runs coordinate uses
-// it.
-type assigner struct {
+// listCoordinator connects the planner to the [Lists] layout. It makes no placement decisions: it
+// reads the members, calls [assign] and stores the result. Only the goroutine that runs coordinate
+// uses it.
+//
+// It cannot share the loop of [coordinator], which follows a change feed and stores each step of a
+// move. lock.Shards must also work on tiers without a feed, and its workers report no progress.
+// Those of releases 0.2.0 and 0.3.0 expect their final shards in their own znodes.
+type listCoordinator struct {
 	*Lists
 	term         term
 	wake         notify.Signal
@@ -22,75 +27,75 @@ type assigner struct {
 }
 
 // coordinate recomputes the assignment after every membership change. It retries all errors itself,
-// because a new assigner would restart the grace periods.
+// because a new coordinator would restart the grace periods.
 func (l *Lists) coordinate(ctx context.Context, t term) error {
-	a := &assigner{Lists: l, term: t, wake: notify.NewSignal(),
+	c := &listCoordinator{Lists: l, term: t, wake: notify.NewSignal(),
 		missingSince: make(map[string]time.Time)}
-	defer t.tier().Unwatch(a.wake, "", tiers.ScopeAny)
+	defer t.tier().Unwatch(c.wake, "", tiers.ScopeAny)
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
-		next, err := a.assignOnce(ctx)
+		next, err := c.assignOnce(ctx)
 		if err != nil {
 			// The retry reads the member list again, so it also picks up intervening changes.
 			_ = backoff.Wait(ctx)
 			continue
 		}
 		backoff.Reset()
-		a.awaitChange(ctx, next)
+		c.awaitChange(ctx, next)
 	}
 	return context.Cause(ctx)
 }
 
 // awaitChange waits for a membership change, or until next if it is not zero. The caller checks
 // ctx.
-func (a *assigner) awaitChange(ctx context.Context, next time.Time) {
+func (c *listCoordinator) awaitChange(ctx context.Context, next time.Time) {
 	if next.IsZero() {
-		_ = a.wake.Wait(ctx)
+		_ = c.wake.Wait(ctx)
 	} else {
-		_ = a.wake.WaitFor(ctx, time.Until(next))
+		_ = c.wake.WaitFor(ctx, time.Until(next))
 	}
 }
 
-// shardMember is a candidate for shard assignment: either a present member, or an absent one within
+// listMember is a candidate for shard assignment: either a present member, or an absent one within
 // its grace period.
-type shardMember struct {
+type listMember struct {
 	target
 	id      string // znode name; for an absent member, a name that no znode can have
-	here    bool
+	present bool
 	version int32
 	created tiers.Zxid
 	share   share
 }
 
 // assignOnce computes and writes the shard assignment. The transaction commits only if this member
-// is still the assigner and no member's znode has changed since it was read, so a shard is never
+// is still the coordinator and no member's znode has changed since it was read, so a shard is never
 // assigned twice. next is when the earliest grace period ends, or zero if none is running.
-func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
-	seats, err := a.readMembers(ctx, a.term.tier(),
-		&tiers.WatchSpec{Watcher: a.wake, Scope: tiers.ScopeChildren})
+func (c *listCoordinator) assignOnce(ctx context.Context) (next time.Time, err error) {
+	members, err := c.readMembers(ctx, c.term.tier(),
+		&tiers.WatchSpec{Watcher: c.wake, Scope: tiers.ScopeChildren})
 	if err != nil {
 		return next, err
 	}
-	var was []byte
-	if a.Keep > 0 {
-		if was, err = a.readKept(ctx); err != nil {
+	var stored []byte
+	if c.Keep > 0 {
+		if stored, err = c.readKept(ctx); err != nil {
 			return next, err
 		}
-		seats, next = a.applyGracePeriod(seats, decodeKept(was))
+		members, next = c.applyGracePeriod(members, decodeKept(stored))
 	}
-	shares := make([]share, len(seats))
-	for i, m := range seats {
+	shares := make([]share, len(members))
+	for i, m := range members {
 		shares[i] = m.share
 	}
 	var ops []tiers.Op
 	changed := false
-	for i, shards := range assign(a.Count, shares) {
-		m := &seats[i]
+	for i, shards := range assign(c.Count, shares) {
+		m := &members[i]
 		same := slices.Equal(shards, m.Shards)
 		m.Shards = shards
-		path := a.membersPath() + "/" + m.id
+		path := c.membersPath() + "/" + m.id
 		switch {
-		case !m.here:
+		case !m.present:
 		case same:
 			ops = append(ops, tiers.Op{Kind: tiers.OpCheck, Path: path, Version: m.version})
 		default:
@@ -99,9 +104,9 @@ func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
 			changed = true
 		}
 	}
-	if a.Keep > 0 {
-		if now := encodeKept(seats); !bytes.Equal(now, was) {
-			ops = append(ops, tiers.Op{Kind: tiers.OpSetData, Path: a.keptPath(), Data: now,
+	if c.Keep > 0 {
+		if now := encodeKept(members); !bytes.Equal(now, stored) {
+			ops = append(ops, tiers.Op{Kind: tiers.OpSetData, Path: c.keptPath(), Data: now,
 				Version: tiers.AnyVersion})
 			changed = true
 		}
@@ -109,20 +114,20 @@ func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
 	if !changed {
 		return next, nil
 	}
-	_, err = a.term.commit(ctx, ops...)
+	_, err = c.term.commit(ctx, ops...)
 	return next, err
 }
 
 // readMembers reads the current members. watch, if not nil, is set on the member list.
 func (l *Lists) readMembers(
 	ctx context.Context, t tiers.Tier, watch *tiers.WatchSpec,
-) ([]shardMember, error) {
+) ([]listMember, error) {
 	view, err := t.Read(ctx,
 		tiers.Query{Path: l.membersPath(), Want: tiers.WantChildren, Watch: watch})
 	if err != nil {
 		return nil, err
 	}
-	var seats []shardMember
+	var members []listMember
 	for _, name := range view.Children {
 		view, err := t.Read(ctx, tiers.Query{Path: l.membersPath() + "/" + name,
 			Want: tiers.WantData})
@@ -135,10 +140,11 @@ func (l *Lists) readMembers(
 		if err != nil {
 			continue // ignore znodes that lock.Shards did not create
 		}
-		seats = append(seats, shardMember{
-			target: to, id: name, here: true, version: view.Stat.Version, created: view.Stat.Czxid,
-			share: share{id: name, weight: to.Weight, has: to.Shards},
+		members = append(members, listMember{
+			target: to, id: name, present: true, version: view.Stat.Version,
+			created: view.Stat.Czxid,
+			share:   share{id: name, weight: to.Weight, has: to.Shards},
 		})
 	}
-	return seats, nil
+	return members, nil
 }

@@ -24,7 +24,7 @@ type share struct {
 // loses. If all weights are zero, no shard is assigned.
 func assign(n int, members []share) [][]int {
 	p := newPlanner(Spec{Shards: n}, nil)
-	p.observed = instantly{p}
+	p.observed = completedObserver{p}
 	byID := func(a, b share) int { return strings.Compare(a.id, b.id) }
 	for _, m := range slices.SortedFunc(slices.Values(members), byID) {
 		p.setInstance(m.id, participant{weight: m.weight, maxMoves: math.MaxInt})
@@ -45,21 +45,21 @@ func assign(n int, members []share) [][]int {
 	return lists
 }
 
-// instantly is an observer that tells the planner that every step of a shard move is already
-// complete, so that one call to plan yields the final assignment.
-type instantly struct{ p *planner }
+// completedObserver is an observer that tells the planner that every step of a shard move is
+// already complete, so that one call to plan yields the final assignment.
+type completedObserver struct{ p *planner }
 
-func (o instantly) holder(shard int) string {
+func (o completedObserver) holder(shard int) string {
 	if in := o.p.shards[shard].primary; in != nil {
 		return in.id
 	}
 	return ""
 }
 
-func (o instantly) Loaded(shard int, id string) bool {
+func (o completedObserver) Loaded(shard int, id string) bool {
 	return o.p.shards[shard].copyOn(o.p.instances[id]) != nil
 }
 
-func (instantly) Serving(int) bool              { return true }
-func (instantly) everServed(int) bool           { return true }
-func (instantly) loadedBy(int) iter.Seq[string] { return func(func(string) bool) {} }
+func (completedObserver) Serving(int) bool              { return true }
+func (completedObserver) everServed(int) bool           { return true }
+func (completedObserver) loadedBy(int) iter.Seq[string] { return func(func(string) bool) {} }

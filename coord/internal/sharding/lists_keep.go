@@ -13,15 +13,15 @@ import (
 )
 
 // keptPath returns the path of a persistent znode that stores the assignments of named members as a
-// JSON list of targets. Only the elected assigner writes it, in the same transaction as the
+// JSON list of targets. Only the coordinator writes it, in the same transaction as the
 // members' znodes.
 func (l *Lists) keptPath() string { return l.Path + "/kept" }
 
 // readKept returns the data of the znode at keptPath, and creates the znode if it is missing.
-func (a *assigner) readKept(ctx context.Context) ([]byte, error) {
-	view, err := a.term.tier().Read(ctx, tiers.Query{Path: a.keptPath(), Want: tiers.WantData})
+func (c *listCoordinator) readKept(ctx context.Context) ([]byte, error) {
+	view, err := c.term.tier().Read(ctx, tiers.Query{Path: c.keptPath(), Want: tiers.WantData})
 	if errors.Is(err, tiers.ErrNoNode) {
-		return nil, steps.MakeAll(ctx, a.term.tier(), a.keptPath())
+		return nil, steps.MakeAll(ctx, c.term.tier(), c.keptPath())
 	}
 	return view.Data, err
 }
@@ -37,9 +37,9 @@ func decodeKept(data []byte) []target {
 	return kept
 }
 
-func encodeKept(seats []shardMember) []byte {
+func encodeKept(members []listMember) []byte {
 	kept := []target{}
-	for _, m := range seats {
+	for _, m := range members {
 		if m.Name != "" && m.share.weight > 0 {
 			kept = append(kept, m.target)
 		}
@@ -55,13 +55,13 @@ func encodeKept(seats []shardMember) []byte {
 // A killed process may rejoin before its old session expires, so two members can have the same
 // name. The newer one is assigned the shards, and acquires each of them when the old session's lock
 // is released.
-func (a *assigner) applyGracePeriod(
-	seats []shardMember, kept []target,
-) (all []shardMember, next time.Time) {
-	slices.SortFunc(seats, func(a, b shardMember) int { return cmp.Compare(a.created, b.created) })
-	newest := make(map[string]*shardMember)
-	for i := range seats {
-		m := &seats[i]
+func (c *listCoordinator) applyGracePeriod(
+	members []listMember, kept []target,
+) (all []listMember, next time.Time) {
+	slices.SortFunc(members, func(a, b listMember) int { return cmp.Compare(a.created, b.created) })
+	newest := make(map[string]*listMember)
+	for i := range members {
+		m := &members[i]
 		if m.Name == "" {
 			continue
 		}
@@ -72,25 +72,25 @@ func (a *assigner) applyGracePeriod(
 		newest[m.Name] = m
 	}
 	owned := make(map[int]bool)
-	for _, m := range seats {
+	for _, m := range members {
 		for _, shard := range m.share.has {
 			owned[shard] = true
 		}
 	}
-	now, gone := time.Now(), make(map[string]time.Time)
+	now, missing := time.Now(), make(map[string]time.Time)
 	for _, t := range kept {
 		has := slices.DeleteFunc(slices.Clone(t.Shards),
 			func(shard int) bool { return owned[shard] })
-		if back := newest[t.Name]; back != nil {
-			back.share.has = append(slices.Clone(back.share.has), has...)
+		if rejoined := newest[t.Name]; rejoined != nil {
+			rejoined.share.has = append(slices.Clone(rejoined.share.has), has...)
 			continue
 		}
-		since, missed := a.missingSince[t.Name]
+		since, missed := c.missingSince[t.Name]
 		if !missed {
 			since = now
 		}
-		gone[t.Name] = since
-		ends := since.Add(a.Keep)
+		missing[t.Name] = since
+		ends := since.Add(c.Keep)
 		if !now.Before(ends) {
 			continue // the grace period is over, so the reservation is dropped
 		}
@@ -98,9 +98,9 @@ func (a *assigner) applyGracePeriod(
 			next = ends
 		}
 		id := "/" + t.Name
-		seats = append(seats, shardMember{target: t, id: id,
+		members = append(members, listMember{target: t, id: id,
 			share: share{id: id, weight: t.Weight, has: has}})
 	}
-	a.missingSince = gone
-	return seats, next
+	c.missingSince = missing
+	return members, next
 }
