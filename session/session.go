@@ -151,15 +151,15 @@ func (s *Session) Close(ctx context.Context) error {
 }
 
 // Abandon ends the session locally without closing it in the cluster, where the session and its
-// ephemeral znodes remain until the timeout. why becomes the cause of the session's context.
+// ephemeral znodes remain until the timeout. The session's context is canceled with cause.
 // Abandon waits for goroutines like Close. Subsequent calls to Abandon or Close do nothing.
-func (s *Session) Abandon(ctx context.Context, why error) error {
-	return s.shutdown(ctx, why, func() error { return nil })
+func (s *Session) Abandon(ctx context.Context, cause error) error {
+	return s.shutdown(ctx, cause, func() error { return nil })
 }
 
 // shutdown cancels the session's context, waits for its goroutines, and then runs the final step
 // that the caller supplies. It stops waiting when ctx is done.
-func (s *Session) shutdown(ctx context.Context, why error, last func() error) error {
+func (s *Session) shutdown(ctx context.Context, cause error, last func() error) error {
 	s.mu.Lock()
 	first := !s.closed
 	s.closed = true
@@ -171,7 +171,7 @@ func (s *Session) shutdown(ctx context.Context, why error, last func() error) er
 	// Run the shutdown in a goroutine, so that the caller can stop waiting when ctx is done. The
 	// goroutine outlives the call if an application goroutine or observer does not return.
 	go func() {
-		s.terminate(why)
+		s.terminate(cause)
 		s.work.Wait()
 		if ctx.Err() == nil {
 			done <- last()

@@ -94,19 +94,19 @@ func (s *Session) notifyObservers() {
 
 // finish ends the session locally. It notifies the observers and then cancels the context.
 // Subsequent calls do nothing. The caller must hold s.standingMu.
-func (s *Session) finish(why error) {
+func (s *Session) finish(cause error) {
 	if s.standing.Ended != nil {
 		return
 	}
-	s.standing.Ended = why
+	s.standing.Ended = cause
 	s.notifyObservers()
 	s.observers = nil
-	s.end(why)
+	s.end(cause)
 }
 
 // terminate ends the session locally, like finish, for callers that do not hold s.standingMu.
-func (s *Session) terminate(why error) {
+func (s *Session) terminate(cause error) {
 	s.standingMu.Lock()
 	defer s.standingMu.Unlock()
-	s.finish(why)
+	s.finish(cause)
 }

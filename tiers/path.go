@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// ValidPath reports whether p is a valid znode path under ZooKeeper's rules (zk-protocol 6.1).
+// ValidPath reports whether p is a valid znode path under ZooKeeper's rules.
 // ZooKeeper checks for forbidden characters in UTF-16 code units, so all code points above U+FFEF
 // are invalid. Invalid UTF-8 decodes as U+FFFD and is therefore rejected too.
 func ValidPath(p string) bool {

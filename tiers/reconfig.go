@@ -3,7 +3,7 @@ package tiers
 import "errors"
 
 // Reconfig is a request to change the cluster's membership, expressed like ZooKeeper's reconfig
-// operation (zk-protocol 10.5).
+// operation.
 type Reconfig struct {
 	Session SessionID  // the caller's session, or 0 if it has none
 	Caller  []Identity // must have write permission on /zookeeper/config

@@ -49,7 +49,7 @@ func (id SessionID) Home() (member, incarnation uint32) {
 		uint32(u >> sessionCounterBits & (1<<sessionIncarnationBits - 1))
 }
 
-// Stat is the metadata of a znode (zk-protocol 4.2). Times are milliseconds since the Unix epoch.
+// Stat is the metadata of a znode. Times are milliseconds since the Unix epoch.
 type Stat struct {
 	Czxid          Zxid      // zxid of the transaction that created the znode
 	Mzxid          Zxid      // zxid of the transaction that last set the data

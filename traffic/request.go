@@ -73,7 +73,7 @@ type Sink interface {
 	// Sample decides whether to record the next request or event of a connection, given a stable
 	// identifier of that connection. The last result is the decision. If it is true, the other
 	// results are the values for [Request.For] and [Request.Whole].
-	Sample(of uint32) (stands int, whole, wanted bool)
+	Sample(of uint32) (weight int, whole, wanted bool)
 	// Record receives a sampled request or a connection handshake. It must not retain its argument.
 	Record(*Request)
 	RecordEvent(*Event)

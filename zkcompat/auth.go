@@ -170,7 +170,7 @@ func (l *login) refuseUnauthenticated(s *slot) error {
 }
 
 // refuse logs an authentication failure, replies with code, and closes the connection.
-func (l *login) refuse(s *slot, code jute.Code, scheme, why string) error {
+func (l *login) refuse(s *slot, code jute.Code, scheme, cause string) error {
 	c := s.conn
 	c.srv.totals.authFailures.Add(1)
 	if len(scheme) > 32 {
@@ -178,7 +178,7 @@ func (l *login) refuse(s *slot, code jute.Code, scheme, why string) error {
 	}
 	if c.srv.logLimiter.allow("auth", scheme+" "+c.remote.String()) {
 		c.srv.cfg.Logger.Warn("audit: authentication failed",
-			"scheme", scheme, "why", why, "client", c.logName(), "session", c.session().String())
+			"scheme", scheme, "why", cause, "client", c.logName(), "session", c.session().String())
 	}
 	s.zxid = zxidNone
 	if err := c.reply(s, code); err != nil {

@@ -137,8 +137,8 @@ func (a *clients) remove(c *conn) {
 func (a *clients) secondFD() (release func(), err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if most := a.srv.cfg.MaxConnections; most > 0 &&
-		len(a.conns)+a.secondFDs >= most+most/secondFDShare+1 {
+	if maxConns := a.srv.cfg.MaxConnections; maxConns > 0 &&
+		len(a.conns)+a.secondFDs >= maxConns+maxConns/secondFDShare+1 {
 		return nil, errTooSlow
 	}
 	a.secondFDs++

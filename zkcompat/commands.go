@@ -81,8 +81,8 @@ func fields(f func(*console) Fields) func(*console, func(string) string) (Fields
 	return func(o *console, _ func(string) string) (Fields, error) { return f(o), nil }
 }
 
-func refused(why string) func(*console, func(string) string) (Fields, error) {
-	return func(*console, func(string) string) (Fields, error) { return nil, errors.New(why) }
+func refused(cause string) func(*console, func(string) string) (Fields, error) {
+	return func(*console, func(string) string) (Fields, error) { return nil, errors.New(cause) }
 }
 
 func (o *console) confFields() Fields {

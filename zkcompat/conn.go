@@ -195,8 +195,8 @@ func (c *conn) wake() {
 
 // abort closes the connection without sending pending replies. It does not block, and may be called
 // from any goroutine.
-func (c *conn) abort(why error) {
-	c.out.kill(why)
+func (c *conn) abort(cause error) {
+	c.out.kill(cause)
 	c.wake()
 }
 
@@ -222,8 +222,8 @@ func (c *conn) Identities() []tiers.Identity {
 }
 
 // cut closes the connection because its session has expired or moved.
-func (c *conn) cut(why error) {
-	c.abort(why)
+func (c *conn) cut(cause error) {
+	c.abort(cause)
 }
 
 // leave starts a graceful close: no new requests are accepted, and requests in flight have up to
@@ -296,17 +296,17 @@ func (c *conn) open(s *slot) bool {
 // complete stores a request's result in s and marks its reply as ready. The caller must not use s
 // afterwards.
 func (c *conn) complete(s *slot, r tiers.Receipt, err error) {
-	why := s.refuseLarge(r.View.Data, err)
+	cause := s.refuseLarge(r.View.Data, err)
 	g := guardOf(c)
 	if len(r.Results) > 0 {
 		g.recordWrite(r.Zxid)
 	}
 	unchecked := s.subject.path != "" && c.isUnchecked(s.subject.path, &r.View)
 	if unchecked && !g.allowsRewind(r.View.Zxid) {
-		why, unchecked = fmt.Errorf("%w: %w", tiers.ErrUnavailable, errLeaseUnconfirmed), false
+		cause, unchecked = fmt.Errorf("%w: %w", tiers.ErrUnavailable, errLeaseUnconfirmed), false
 	}
 	alive := c.out.fill(s, func() {
-		s.receipt, s.err, s.fatal = r, why, isSessionMoved(why)
+		s.receipt, s.err, s.fatal = r, cause, isSessionMoved(cause)
 		if unchecked {
 			c.out.markUnchecked(s, r.View.Zxid)
 		}

@@ -57,7 +57,7 @@ func (c *conn) dispatch(body []byte) error {
 	case jute.OpCheckWatches, jute.OpRemoveWatches:
 		return c.findWatches(s, d)
 	case jute.OpWhoAmI:
-		s.who = c.out.caller
+		s.identities = c.out.caller
 		return c.reply(s, jute.CodeOK)
 	case jute.OpCloseSession:
 		return c.closeSession(s)

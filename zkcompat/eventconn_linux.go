@@ -31,7 +31,7 @@ type eventConn struct {
 	// in holds unprocessed input: requests that had to wait, or an incomplete request.
 	in        []byte
 	postponed func() error // the blocking remainder of a request, for a worker to run
-	why       error        // the reason why the connection must close
+	closeErr  error        // the reason why the connection must close
 
 	// These fields link the connection into a timeoutList, whose mu guards them.
 	limit      *timeoutList // nil if the connection is not in a list
@@ -117,7 +117,7 @@ func (e *eventConn) handleEvent(ends bool) {
 			err = errLate
 		}
 	}
-	e.why = err
+	e.closeErr = err
 	if waits || e.stage != hangingUp && (c.leaving.Load() || !c.out.killIfIdle(err)) {
 		c.srv.runOnWorker(c)
 		return
@@ -133,16 +133,16 @@ func (e *eventConn) runBlocking() {
 		e.end()
 		return
 	}
-	if e.why == nil {
-		e.why = c.closeReason()
+	if e.closeErr == nil {
+		e.closeErr = c.closeReason()
 	}
-	if e.why == nil && e.late.Load() {
-		e.why = errLate
+	if e.closeErr == nil && e.late.Load() {
+		e.closeErr = errLate
 	}
-	if e.why == nil {
-		e.why = e.processBlocked()
+	if e.closeErr == nil {
+		e.closeErr = e.processBlocked()
 	}
-	if e.why == nil {
+	if e.closeErr == nil {
 		if c.out.tryClaim() {
 			c.send()
 		}
@@ -169,7 +169,7 @@ func (e *eventConn) processBlocked() error {
 // end flushes the output and closes the connection. It may block on a slow client.
 func (e *eventConn) end() {
 	c := e.conn
-	err, polite := e.why, false
+	err, polite := e.closeErr, false
 	if err == nil {
 		err = c.closeReason()
 	}
@@ -348,7 +348,7 @@ func (e *eventConn) hasLargeRequest() bool { return frameLen(e.in) > loopBuffer 
 func (e *eventConn) requests(b []byte, wait bool) (rest []byte, waits bool, err error) {
 	c := e.conn
 	count, bytes := 0, 0 // remaining capacity for requests that will not block
-	heard := false
+	touched := false
 	for len(b) >= 4 {
 		n := frameLen(b)
 		if len(b) < 4+jute.RequestHeaderLen && c.srv.sizeDependsOnOp(n-4) {
@@ -374,7 +374,7 @@ func (e *eventConn) requests(b []byte, wait bool) (rest []byte, waits bool, err 
 		} else if err := c.srv.memory.awaitCapacity(c, n); err != nil {
 			return nil, false, err
 		}
-		if wait || !heard { // requests that arrived together share one check
+		if wait || !touched { // requests that arrived together share one check
 			if err := c.unservable(); err != nil {
 				return nil, false, err
 			}
@@ -382,11 +382,11 @@ func (e *eventConn) requests(b []byte, wait bool) (rest []byte, waits bool, err 
 		if ok, err := c.passRateLimits(b[4:n], wait); !ok || err != nil {
 			return b, err == nil, err
 		}
-		if !heard {
+		if !touched {
 			c.receivedAt = time.Now()
 		}
-		c.lease.Load().touch(c, !heard)
-		heard = true
+		c.lease.Load().touch(c, !touched)
+		touched = true
 		c.srv.totals.received.Add(1)
 		// Handlers must copy the body if it is in the loop's buffer, or if retaining it would pin a
 		// much larger buffer.

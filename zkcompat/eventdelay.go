@@ -40,7 +40,7 @@ func (o *output) eventDelay() *eventDelay {
 
 // delayEvent decides whether ev is delayed. It returns true if ev can be dropped, because an
 // identical event is already queued and no reply can come between the two. Callers hold mu.
-func (o *output) delayEvent(ev *tiers.Event) (told bool) {
+func (o *output) delayEvent(ev *tiers.Event) (queued bool) {
 	l := o.eventDelay()
 	if l == nil {
 		return false

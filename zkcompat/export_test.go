@@ -21,5 +21,5 @@ func (s *Server) AllowStalls(d time.Duration) { s.memory.stall.Store(int64(d)) }
 
 // SetReceivedBytesFunc replaces the kernel's count of the bytes received from a client's host.
 func (s *Server) SetReceivedBytesFunc(received func() uint32) {
-	s.signs = func(*conn) (uint32, bool) { return received(), true }
+	s.hostActivity = func(*conn) (uint32, bool) { return received(), true }
 }

@@ -85,8 +85,8 @@ func (c *conn) handleConnect(
 	q *jute.ConnectRequest, b []byte, wait bool,
 ) (answer []byte, err error) {
 	c.readOnly = q.ReadOnly && (c.srv.cfg.Quarantined == nil || !c.srv.cfg.Quarantined())
-	begun := time.Now()
-	c.receivedAt = begun
+	start := time.Now()
+	c.receivedAt = start
 	lease, err := c.establishSession(q, wait)
 	if err != nil && !errors.Is(err, tiers.ErrBadPassword) &&
 		!errors.Is(err, tiers.ErrSessionExpired) {
@@ -101,7 +101,7 @@ func (c *conn) handleConnect(
 	c.srv.totals.received.Add(1)
 	c.srv.totals.sent.Add(1)
 	answer = jute.EndFrame(r.Append(jute.BeginFrame(b)), 0)
-	c.reportConnect(q, begun, len(answer), err)
+	c.reportConnect(q, start, len(answer), err)
 	return answer, err
 }
 

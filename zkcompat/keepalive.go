@@ -23,9 +23,9 @@ type attachment struct {
 	// waited is set when the server pauses reading from the client, for example for a rate limit.
 	// Requests read afterwards may be old, so they do not renew the session until TCP activity
 	// shows that the client is alive, which clears the flag.
-	waited atomic.Bool
-	heard  atomic.Uint32 // the last result of tcpActivity
-	shown  atomic.Int64  // the highest zxid sent to the client
+	waited       atomic.Bool
+	lastActivity atomic.Uint32 // the last result of tcpActivity
+	shown        atomic.Int64  // the highest zxid sent to the client
 	// guard stops the output to a client whose session a quorum has not confirmed in time. It is
 	// nil if the session was opened on this connection and has not tried to create an ephemeral
 	// znode in the replicated tree.
@@ -49,8 +49,8 @@ func (l *attachment) touch(c *conn, arrived bool) {
 // clientAlive reports whether the connection is open and the client's host has shown TCP activity
 // since the last call. It returns true if the operating system does not report activity.
 func (l *attachment) clientAlive(c *conn) bool {
-	n, open := c.srv.signs(c)
-	return open && (n == 0 || l.heard.Swap(n) != n)
+	n, open := c.srv.hostActivity(c)
+	return open && (n == 0 || l.lastActivity.Swap(n) != n)
 }
 
 // tcpActivity returns [lifesigns.Count] for the client's socket. The caller must be the reader, or

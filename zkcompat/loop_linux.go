@@ -232,9 +232,9 @@ func (ls *loops) accept() {
 		case errors.Is(err, syscall.EINTR), errors.Is(err, syscall.ECONNABORTED):
 			continue
 		case !errors.Is(err, syscall.EAGAIN):
-			why := err
+			cause := err
 			ls.all[0].work.Go(func() {
-				if !ls.srv.handleAcceptError(ls.listener, why) {
+				if !ls.srv.handleAcceptError(ls.listener, cause) {
 					_ = ls.listen() // it fails only when the listener is closed
 				}
 			})

@@ -18,10 +18,10 @@ import (
 //
 // The first freeBytes of each connection are not counted, so most connections need no account.
 type memory struct {
-	limit   int
-	drop    func([]*conn) // closes connections; called with locks held, so it must not block
-	stall   atomic.Int64  // stallTime as a Duration; tests on busy machines increase it
-	pressed atomic.Bool   // unanswered exceeds a sixteenth of limit; written under mu
+	limit      int
+	drop       func([]*conn) // closes connections; called with locks held, so it must not block
+	stall      atomic.Int64  // stallTime as a Duration; tests on busy machines increase it
+	overloaded atomic.Bool   // unanswered exceeds a sixteenth of limit; written under mu
 
 	mu sync.Mutex
 	// used is the total number of bytes accounted for. mu guards it, the fields below, and all
@@ -90,8 +90,8 @@ func (p *memory) addUnanswered(n int) {
 func (p *memory) addUnansweredLocked(n int) {
 	p.unanswered += n
 	p.used += n
-	if pressed := p.unanswered > p.limit/16; pressed != p.pressed.Load() {
-		p.pressed.Store(pressed)
+	if overloaded := p.unanswered > p.limit/16; overloaded != p.overloaded.Load() {
+		p.overloaded.Store(overloaded)
 	}
 }
 
@@ -254,14 +254,14 @@ func (p *memory) reserve(c *conn, n int) error {
 // eventually completes. The caller must call unprotect after handling the request.
 func (p *memory) awaitCapacity(c *conn, n int) error {
 	c.awaitShare()
-	if !p.pressed.Load() {
+	if !p.overloaded.Load() {
 		return nil
 	}
 	if c.out.awaitRelief(n); n <= freeBytes {
 		return nil
 	}
 	p.protect(c, n)
-	err := p.await(c, 0, func() bool { return !p.pressed.Load() })
+	err := p.await(c, 0, func() bool { return !p.overloaded.Load() })
 	if err != nil {
 		p.unprotect(c)
 	}
@@ -272,11 +272,11 @@ func (p *memory) awaitCapacity(c *conn, n int) error {
 // timeout of 0 means no limit.
 func (p *memory) await(c *conn, limit time.Duration, met func() bool) error {
 	c.out.letSend()
-	for begun := time.Now(); !met(); {
+	for start := time.Now(); !met(); {
 		if err := c.closeReason(); err != nil {
 			return err
 		}
-		if limit > 0 && time.Since(begun) > limit {
+		if limit > 0 && time.Since(start) > limit {
 			return errNoMemory
 		}
 		select {

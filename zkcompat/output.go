@@ -162,7 +162,7 @@ func (o *output) charge(arrived bool) {
 
 // underPressure reports whether the server is short of memory, and therefore limits each connection
 // to freeBytes of requests in flight.
-func (o *output) underPressure() bool { return o.conn != nil && o.conn.srv.memory.pressed.Load() }
+func (o *output) underPressure() bool { return o.conn != nil && o.conn.srv.memory.overloaded.Load() }
 
 // awaitRelief blocks while the server is short of memory, until the connection can queue n more
 // bytes without exceeding freeBytes, or its queue is empty.

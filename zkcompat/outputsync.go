@@ -49,24 +49,24 @@ func (o *output) idle() bool {
 
 // killIfIdle closes the output and returns true if it is idle. Otherwise it does nothing and
 // returns false.
-func (o *output) killIfIdle(why error) bool {
+func (o *output) killIfIdle(cause error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.claimed || len(o.slots) > 0 {
 		return false
 	}
 	if o.dead == nil {
-		o.dead = why
+		o.dead = cause
 	}
 	return true
 }
 
 // kill closes the output, so that nothing more is sent. If it is already closed, the original
 // reason is kept.
-func (o *output) kill(why error) {
+func (o *output) kill(cause error) {
 	o.mu.Lock()
 	if o.dead == nil {
-		o.dead = why
+		o.dead = cause
 	}
 	o.broadcast()
 	o.mu.Unlock()

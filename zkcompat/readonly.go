@@ -37,7 +37,7 @@ func (c *conn) attach(
 
 // restricted reports whether the connection belongs in read-only mode: the client accepts that
 // mode, and either the member has no quorum or no quorum has confirmed the session since the
-// handshake. Requests follow the mode that the client was told; see acceptsStale.
+// handshake. Requests follow the mode reported to the client; see acceptsStale.
 func (c *conn) restricted() bool {
 	return c.readOnly && (c.srv.cfg.ReadOnly() || guardOf(c).isReadOnly())
 }

@@ -31,7 +31,7 @@ func (s *slot) appendReply(b []byte, seen int64) []byte {
 			b = appendEvent(b, e.kind, e.path, -1)
 		}
 	}
-	if s.silent {
+	if s.noReply {
 		return b
 	}
 	start := len(b)
@@ -105,8 +105,8 @@ func (s *slot) appendRecord(b []byte) []byte {
 	case jute.OpSASL:
 		return jute.AppendBuffer(b, s.token)
 	case jute.OpWhoAmI:
-		b = jute.AppendInt(b, int32(len(s.who)))
-		for _, id := range s.who {
+		b = jute.AppendInt(b, int32(len(s.identities)))
+		for _, id := range s.identities {
 			user := id.ID
 			if id.Scheme == "digest" {
 				user, _, _ = strings.Cut(user, ":")

@@ -260,8 +260,8 @@ func (q *sender) append(it *item, t *tally) {
 func (q *sender) broken(err error) { q.end(fmt.Errorf("%w: %w", errGone, err)) }
 
 // end closes the connection's output, wakes its reader, and gives up the exclusive right to send.
-func (q *sender) end(why error) {
-	q.conn.out.kill(why)
+func (q *sender) end(cause error) {
+	q.conn.out.kill(cause)
 	q.conn.wake()
 	q.conn.out.release()
 }

@@ -49,9 +49,9 @@ type Server struct {
 
 	majorityOnly atomic.Bool // see SetMajorityOnly
 	stopCounting func()      // unregisters countUsage from Config.Gate; immutable
-	// signs reports whether a client's host shows TCP activity. It is tcpActivity, except in tests,
-	// whose in-memory pipes have no TCP statistics.
-	signs func(*conn) (bytes uint32, open bool)
+	// hostActivity reports whether a client's host shows TCP activity. It is tcpActivity, except
+	// in tests, whose in-memory pipes have no TCP statistics.
+	hostActivity func(*conn) (bytes uint32, open bool)
 }
 
 // Listen starts a server that accepts ZooKeeper clients on the listeners in cfg, and returns
@@ -62,7 +62,7 @@ func Listen(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
-	s.signs, s.contract, s.interruptions = tcpActivity, cfg.Tier.Contract, notify.NewSignal()
+	s.hostActivity, s.contract, s.interruptions = tcpActivity, cfg.Tier.Contract, notify.NewSignal()
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
 	s.memory.stall.Store(int64(stallTime))

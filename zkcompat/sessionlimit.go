@@ -12,15 +12,15 @@ import (
 // clientOf describes a connection with the given credentials in the form that rate limits match
 // against.
 func clientOf(c *conn, caller []tiers.Identity) gate.Client {
-	who := gate.Client{Address: c.remote, Session: int64(c.session())}
+	client := gate.Client{Address: c.remote, Session: int64(c.session())}
 	for _, id := range caller {
 		if id.Scheme == "tag" {
-			who.Tag = id.ID
+			client.Tag = id.ID
 		} else if name := nameOf(id); name != "" {
-			who.Identities = append(who.Identities, name)
+			client.Identities = append(client.Identities, name)
 		}
 	}
-	return who
+	return client
 }
 
 // countUsage counts the sessions and watches of the connected clients that match the filter.
@@ -30,7 +30,7 @@ func (s *Server) countUsage(of func(*gate.Client) bool) (sessions, watches int) 
 		if c.session() == 0 {
 			continue
 		}
-		if who := clientOf(c, c.Identities()); of(&who) {
+		if client := clientOf(c, c.Identities()); of(&client) {
 			sessions++
 			watches += s.cfg.WatchesOf(c)
 		}

@@ -49,11 +49,11 @@ type slot struct {
 	ops   []jute.Opcode   // for multi: the opcode of each operation
 	late  []lateEvent     // for setWatches: missed events, sent before the reply
 	gap   watchGap        // set if the request leaves a watch that may have missed changes
-	// silent suppresses the reply frame. It is set on all but the last part of a split setWatches
+	// noReply suppresses the reply frame. It is set on all but the last part of a split setWatches
 	// request.
-	silent bool
-	who    []tiers.Identity // for whoAmI: the client's credentials
-	token  []byte           // for sasl: the server's token
+	noReply    bool
+	identities []tiers.Identity // for whoAmI: the client's credentials
+	token      []byte           // for sasl: the server's token
 
 	// The result of the request.
 	filled     bool // guarded by output.mu

@@ -104,8 +104,8 @@ func (s *stream) serve() error {
 func (s *stream) read() error {
 	c := s.conn
 	for {
-		heard := !s.hasBufferedRequest()
-		if heard {
+		drained := !s.hasBufferedRequest()
+		if drained {
 			if c.out.tryClaim() {
 				c.send()
 			}
@@ -121,7 +121,7 @@ func (s *stream) read() error {
 		if err != nil {
 			return err
 		}
-		c.lease.Load().touch(c, heard)
+		c.lease.Load().touch(c, drained)
 		c.srv.totals.received.Add(1)
 		if err := s.handle(body); err != nil {
 			return err

@@ -68,10 +68,10 @@ func (c *conn) ticketOf(body []byte) *gate.Ticket {
 		return l.ticket
 	}
 	if l.pass == nil || len(caller) != len(l.caller) || &caller[0] != &l.caller[0] {
-		who := clientOf(c, caller)
-		l.pass, l.caller = gate.NewPass(who), caller
+		client := clientOf(c, caller)
+		l.pass, l.caller = gate.NewPass(client), caller
 		c.out.mu.Lock()
-		l.events.pass = gate.NewPass(who)
+		l.events.pass = gate.NewPass(client)
 		c.out.mu.Unlock()
 	}
 	if !l.pass.Limited(g) {

@@ -17,13 +17,13 @@ import (
 // positioned at the request body.
 func (s *slot) sample(d jute.Decoder) {
 	c := s.conn
-	stands, whole, wanted := c.srv.cfg.Traffic.Sample(uint32(c.session()))
+	weight, whole, wanted := c.srv.cfg.Traffic.Sample(uint32(c.session()))
 	if !wanted {
 		return
 	}
 	f := d.Describe(s.op)
 	s.trafficRecord = &traffic.Request{
-		For: stands, At: c.receivedAt, Op: s.op.String(), Path: f.Path, Watch: f.Watch,
+		For: weight, At: c.receivedAt, Op: s.op.String(), Path: f.Path, Watch: f.Watch,
 		In:     4 + s.cost,
 		Client: c.address(), Session: int64(c.session()), Whole: whole, Ephemeral: f.Ephemeral,
 		Sequential: f.Sequential, Conditional: f.Conditional,
@@ -54,19 +54,19 @@ func (c *conn) reportEvent(path string) {
 	if c.srv.cfg.Traffic == nil {
 		return
 	}
-	if stands, _, _ := c.srv.cfg.Traffic.Sample(uint32(c.session())); stands > 0 {
-		c.srv.cfg.Traffic.RecordEvent(&traffic.Event{For: stands, At: time.Now(), Path: path,
+	if weight, _, _ := c.srv.cfg.Traffic.Sample(uint32(c.session())); weight > 0 {
+		c.srv.cfg.Traffic.RecordEvent(&traffic.Event{For: weight, At: time.Now(), Path: path,
 			Client: c.address()})
 	}
 }
 
 // reportConnect reports a client's connect request and its outcome to Config.Traffic.
-func (c *conn) reportConnect(q *jute.ConnectRequest, begun time.Time, out int, err error) {
+func (c *conn) reportConnect(q *jute.ConnectRequest, start time.Time, out int, err error) {
 	if c.srv.cfg.Traffic == nil {
 		return
 	}
 	r := &traffic.Request{At: c.receivedAt, Took: time.Since(c.receivedAt),
-		Held: c.receivedAt.Sub(begun),
+		Held: c.receivedAt.Sub(start),
 		Op:   traffic.OpConnect, Whole: true,
 		Client: c.address(), Session: int64(c.session()), In: connectSize, Out: out}
 	r.For, _, _ = c.srv.cfg.Traffic.Sample(uint32(r.Session))
@@ -84,8 +84,8 @@ const connectSize = 49
 
 // reportDisconnect notifies Config.Traffic if the client disconnected without closing its session.
 func (c *conn) reportDisconnect() {
-	why := c.out.closeReason()
-	if c.srv.cfg.Traffic == nil || !errors.Is(why, io.EOF) && !errors.Is(why, syscall.ECONNRESET) {
+	cause := c.out.closeReason()
+	if c.srv.cfg.Traffic == nil || !errors.Is(cause, io.EOF) && !errors.Is(cause, syscall.ECONNRESET) {
 		return
 	}
 	l := &traffic.Left{At: time.Now(), Client: c.address()}

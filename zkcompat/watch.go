@@ -160,7 +160,7 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 			q, last = p.Next(rearmBatch)
 			part := s
 			if !last {
-				part = &slot{conn: c, op: s.op, silent: true}
+				part = &slot{conn: c, op: s.op, noReply: true}
 			}
 			part.cost, part.weight = 0, rearmBatch*readWeight
 			if err := rearmWatches(c, part, &q); err != nil {
@@ -210,7 +210,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 		return errGone
 	}
 	err := restorePersistentWatches(c, q)
-	if err != nil && s.silent {
+	if err != nil && s.noReply {
 		return err
 	}
 	if len(all) == 0 || err != nil {

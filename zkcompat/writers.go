@@ -61,14 +61,14 @@ func (s *writers) push(c *conn) {
 }
 
 func (s *writers) run() {
-	var mine [maxTake]*conn
+	var batch [maxTake]*conn
 	for {
-		n := s.take(mine[:])
+		n := s.take(batch[:])
 		if n == 0 {
 			return
 		}
-		for i, c := range mine[:n] {
-			mine[i] = nil
+		for i, c := range batch[:n] {
+			batch[i] = nil
 			c.send()
 		}
 	}
@@ -76,7 +76,7 @@ func (s *writers) run() {
 
 // take blocks until connections are queued, moves some of them into the caller's array, and returns
 // their number. It returns 0 after stop.
-func (s *writers) take(mine []*conn) int {
+func (s *writers) take(batch []*conn) int {
 	s.mu.Lock()
 	for s.head == len(s.queue) && !s.stopped {
 		s.idle++
@@ -84,8 +84,8 @@ func (s *writers) take(mine []*conn) int {
 		s.idle--
 	}
 	left := len(s.queue) - s.head
-	n := min(max(left/8, 1), len(mine), left)
-	copy(mine, s.queue[s.head:s.head+n])
+	n := min(max(left/8, 1), len(batch), left)
+	copy(batch, s.queue[s.head:s.head+n])
 	clear(s.queue[s.head : s.head+n])
 	if s.head += n; s.head == len(s.queue) {
 		s.queue, s.head = s.queue[:0], 0

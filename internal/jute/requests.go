@@ -220,9 +220,9 @@ func NewWatchParts(d *Decoder, two bool) (*WatchParts, error) {
 // Own copies the remaining input, so that the caller may reuse its buffer.
 func (p *WatchParts) Own() { p.d.b = bytes.Clone(p.d.b) }
 
-// Next returns the next batch, with at most the given number of paths, and whether it is the last
-// batch.
-func (p *WatchParts) Next(most int) (part SetWatches, last bool) {
+// Next returns the next batch, with at most limit paths, and whether it is the last
+// one.
+func (p *WatchParts) Next(limit int) (part SetWatches, last bool) {
 	part.Since = p.since
 	lists := [...]*[]string{
 		&part.Data,
@@ -238,12 +238,12 @@ func (p *WatchParts) Next(most int) (part SetWatches, last bool) {
 			}
 			p.left = max(p.d.count(4), 0)
 		}
-		if most == 0 {
+		if limit == 0 {
 			return part, false
 		}
 		l := lists[p.list]
 		*l = append(*l, p.d.String())
-		most--
+		limit--
 		p.left--
 	}
 }

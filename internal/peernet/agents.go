@@ -44,10 +44,10 @@ const unrecognizedName tls.AlertError = 112
 var noCertificates = []byte{0x15, 3, 3, 0, 2, 2, byte(unrecognizedName)}
 
 const (
-	lacksCertificates = "this member has no certificates, which it needs for TLS with agents: " +
+	msgNoCertificates = "this member has no certificates, which it needs for TLS with agents: " +
 		`make them with "strata ca", and restart the members with them`
 	wantsCertificate = "this member accepts agents only over TLS: connect with a certificate from the cluster's CA, or with a token"
-	wantsProof       = "this member requires authentication: present a certificate or a token"
+	msgNeedsAuth     = "this member requires authentication: present a certificate or a token"
 	unknownToken     = "this member does not recognize the agent's token"
 )
 
@@ -108,14 +108,14 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	// Accept agents without credentials if the cluster has no cluster key and does not require TLS,
 	// because it then trusts every peer.
 	anybody := len(p.opts.Keys) == 0 && (!certified || p.opts.Mixed) && first != agentToken
-	var why string
+	var reason string
 	switch {
 	case !inside && (anybody || p.opts.AnonymousAgents && first != agentToken):
 		return stream, nil
 	case !inside && !certified:
-		why = lacksCertificates
+		reason = msgNoCertificates
 	case !inside:
-		why = wantsCertificate
+		reason = wantsCertificate
 	case first == agentToken:
 		token, err := readToken(stream)
 		if err != nil {
@@ -126,18 +126,18 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 				return p.monitorToken(stream.(secured), token, name), nil
 			}
 		}
-		why = unknownToken
+		reason = unknownToken
 	case PeerCertificate(stream) == nil:
-		why = wantsProof
+		reason = msgNeedsAuth
 	default:
 		_, err := certs.AgentSubject(PeerCertificate(stream))
 		if err == nil {
 			return stream, nil
 		}
-		why = err.Error()
+		reason = err.Error()
 	}
-	refuse(stream, encodeText(why))
-	return nil, fmt.Errorf("%w: %s", errAgent, why)
+	refuse(stream, encodeText(reason))
+	return nil, fmt.Errorf("%w: %s", errAgent, reason)
 }
 
 // monitorToken closes the stream s once its token no longer maps to the given agent name.

@@ -22,7 +22,7 @@ const helloTimeout = 5 * time.Second
 func (p *Port) Dial(ctx context.Context, proto Protocol, addr string) (net.Conn, error) {
 	c, err := p.dial(ctx, proto, addr)
 	if proto == Agents && errors.Is(err, ErrNoTLS) {
-		err = &Refusal{lacksCertificates}
+		err = &Refusal{msgNoCertificates}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("dial member %s: %w", addr, err)
@@ -134,7 +134,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 	if first == tlsHandshake {
 		if p.opts.Certificates == nil {
 			refuse(c, noCertificates)
-			return nil, 0, fmt.Errorf("%w: %s", errAgent, lacksCertificates)
+			return nil, 0, fmt.Errorf("%w: %s", errAgent, msgNoCertificates)
 		}
 		t := tls.Server(&peekedConn{c, []byte{byte(first)}}, p.opts.Certificates.Server())
 		if err := t.Handshake(); err != nil {

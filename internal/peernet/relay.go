@@ -48,7 +48,7 @@ const (
 // cannot forward.
 const certificateUnobtainable tls.AlertError = 111
 
-var noWayUp = []byte{0x15, 3, 3, 0, 2, 2, byte(certificateUnobtainable)}
+var noUpstreamAlert = []byte{0x15, 3, 3, 0, 2, 2, byte(certificateUnobtainable)}
 
 var (
 	// ErrNoWayUp indicates that the dialed relay has no connection to the cluster. Agents recognize
@@ -197,7 +197,7 @@ func (r *Relay) serve(c net.Conn) error {
 	up, err := r.dialUpstream(way, first)
 	if err != nil {
 		if first == tlsHandshake {
-			refuse(c, noWayUp)
+			refuse(c, noUpstreamAlert)
 		} else {
 			refuse(c, encodeText(ErrNoWayUp.Error()))
 		}
@@ -266,7 +266,7 @@ func (r *Relay) admit(c net.Conn) error {
 			return certs.Explain(err)
 		}
 		if PeerCertificate(t) == nil {
-			refuse(t, encodeText(wantsProof))
+			refuse(t, encodeText(msgNeedsAuth))
 			return fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
 		}
 		stream = t.monitored(&r.monitor, r.opts.Certificates)

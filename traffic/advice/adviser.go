@@ -67,7 +67,7 @@ type sessionPath struct {
 // failure identifies requests of one client that fail with the same operation, path and error.
 type failure struct {
 	clientPath
-	op, why string
+	op, errorCode string
 }
 
 // Adviser detects inefficient access patterns in a stream of requests. Its memory use is bounded.

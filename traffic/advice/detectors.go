@@ -64,12 +64,12 @@ func (s *series) text(partly time.Time) string {
 }
 
 // formatCount returns "once" or "n times". If the count is only a lower bound, it adds "at least".
-func formatCount(n int64, least bool) string {
+func formatCount(n int64, lowerBound bool) string {
 	text := "once"
 	if n > 1 {
 		text = fmt.Sprintf("%d times", n)
 	}
-	if least {
+	if lowerBound {
 		return "at least " + text
 	}
 	return text
@@ -278,21 +278,21 @@ func (q *queue) crowded() bool {
 
 // storms detects bursts in which many clients connect at the same time.
 type storms struct {
-	begun time.Time // start of the current window
-	now   int       // connections in the current window
-	count int
-	most  int
-	last  time.Time // time of the latest storm
+	windowStart time.Time // start of the current window
+	now         int       // connections in the current window
+	count       int
+	peak        int
+	last        time.Time // time of the latest storm
 }
 
 func (s *storms) recordConnect(at time.Time) {
-	if at.Sub(s.begun) >= stormTime {
-		s.begun, s.now = at, 0
+	if at.Sub(s.windowStart) >= stormTime {
+		s.windowStart, s.now = at, 0
 	}
 	if s.now++; s.now == stormConnections {
 		s.count++
 	}
 	if s.now >= stormConnections {
-		s.most, s.last = max(s.most, s.now), at
+		s.peak, s.last = max(s.peak, s.now), at
 	}
 }

@@ -11,15 +11,15 @@ import (
 
 // Findings returns the inefficient access patterns that were detected, starting with those that
 // involve the most requests. The argument limits their number.
-func (a *Adviser) Findings(most int) []Finding { return a.Since(time.Time{}, most) }
+func (a *Adviser) Findings(limit int) []Finding { return a.Since(time.Time{}, limit) }
 
 // Since is like [Adviser.Findings], but omits patterns that were last observed before the given
 // time.
-func (a *Adviser) Since(begin time.Time, most int) []Finding {
+func (a *Adviser) Since(begin time.Time, limit int) []Finding {
 	all := slices.Concat(a.readFindings(), a.clientFindings(), a.writeFindings(), a.sizeFindings())
 	all = slices.DeleteFunc(all, func(f finding) bool { return f.last.Before(begin) })
 	found := merge(all)
-	return found[:min(len(found), most)]
+	return found[:min(len(found), limit)]
 }
 
 // each calls f for every cache entry without changing the eviction order.
@@ -75,7 +75,7 @@ func (a *Adviser) readFindings() (all []finding) {
 	each(a.failures, func(f failure, s *series) {
 		if s.isPattern() {
 			all = append(all, finding{Failing, f.path, &f.clientKey, s.lastSeen(), s.count,
-				fmt.Sprintf("gets error %s from %s on %s, %s", f.why, f.op, f.path,
+				fmt.Sprintf("gets error %s from %s on %s, %s", f.errorCode, f.op, f.path,
 					s.text(a.partly))})
 		}
 	})
@@ -106,8 +106,8 @@ func (a *Adviser) clientFindings() (all []finding) {
 		}
 	})
 	if s := &a.storms; s.count > 0 {
-		all = append(all, finding{Storms, "", nil, s.last, int64(s.most), fmt.Sprintf(
-			"up to %d clients connect within %v, %s", s.most, stormTime,
+		all = append(all, finding{Storms, "", nil, s.last, int64(s.peak), fmt.Sprintf(
+			"up to %d clients connect within %v, %s", s.peak, stormTime,
 			formatCount(int64(s.count), false))})
 	}
 	each(a.ignored, func(at clientPath, s *series) {

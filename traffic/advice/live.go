@@ -78,12 +78,12 @@ func (l *Live) RecordLeft(x *traffic.Left) {
 
 // Findings returns the inefficient access patterns observed during the given recent period, which
 // is extended to at least five minutes. See [Adviser.Findings].
-func (l *Live) Findings(last time.Duration, most int) []Finding {
+func (l *Live) Findings(last time.Duration, limit int) []Finding {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pending.Flush(l.analyze)
 	if at := l.partly.Load(); at != 0 {
 		l.adviser.partly = time.Unix(0, at)
 	}
-	return l.adviser.Since(time.Now().Add(-max(last, minWindow)), most)
+	return l.adviser.Since(time.Now().Add(-max(last, minWindow)), limit)
 }

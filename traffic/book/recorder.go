@@ -28,11 +28,11 @@ var _ traffic.Sink = (*Recorder)(nil)
 // It uses a few megabytes at most, and samples requests to keep its CPU cost roughly constant. Its
 // methods may be called concurrently.
 type Recorder struct {
-	pace      traffic.Pace  // samples the requests that are aggregated
-	turn      atomic.Uint32 // selects the connections that are recorded in full
-	wholes    atomic.Int64  // requests recorded in full during this turn
-	followers atomic.Int32
-	totals    totals
+	pace        traffic.Pace  // samples the requests that are aggregated
+	turn        atomic.Uint32 // selects the connections that are recorded in full
+	fullRecords atomic.Int64  // requests recorded in full during this turn
+	followers   atomic.Int32
+	totals      totals
 
 	mu     sync.Mutex // guards the fields below
 	levels []level    // ordered from the finest and most recent to the coarsest
@@ -85,14 +85,14 @@ func NewRecorder() *Recorder {
 // nanoseconds. Under load it selects a random fraction of the requests. So that access patterns can
 // still be detected, it also selects all requests of the same fraction of the connections, rotating
 // every ten seconds.
-func (r *Recorder) Sample(of uint32) (stands int, whole, wanted bool) {
+func (r *Recorder) Sample(of uint32) (weight int, whole, wanted bool) {
 	n := r.pace.Every()
 	if n == 1 {
 		return 1, true, true
 	}
-	stands = r.pace.Next()
-	whole = (of^r.turn.Load())&(n-1) == 0 && r.wholes.Load() < maxFullRecords && r.wholes.Add(1) > 0
-	return stands, whole, whole || stands > 0 || r.followers.Load() > 0
+	weight = r.pace.Next()
+	whole = (of^r.turn.Load())&(n-1) == 0 && r.fullRecords.Load() < maxFullRecords && r.fullRecords.Add(1) > 0
+	return weight, whole, whole || weight > 0 || r.followers.Load() > 0
 }
 
 // Record counts a sampled request and passes it to the subscribers; see [Recorder.Follow]. It does
@@ -147,7 +147,7 @@ func (r *Recorder) noteSample() time.Time {
 	if r.pace.Chose(now) {
 		turn := uint32(now.Unix() / int64(turnTime/time.Second))
 		if r.turn.Swap(turn) != turn {
-			r.wholes.Store(0)
+			r.fullRecords.Store(0)
 		}
 	}
 	return now

@@ -100,7 +100,7 @@ func (f *rowStats) row(name string, requests int64) Row {
 }
 
 // top returns the rows with the most requests.
-func (t *table) top(most int) []Row { return t.rowsOf(t.ranked(), most) }
+func (t *table) top(limit int) []Row { return t.rowsOf(t.ranked(), limit) }
 
 // ranked returns the keys of the table's rows by descending request count.
 func (t *table) ranked() []string {
@@ -114,9 +114,9 @@ func (t *table) ranked() []string {
 	return keys
 }
 
-func (t *table) rowsOf(keys []string, most int) []Row {
-	rows := make([]Row, 0, min(len(keys), most))
-	for _, k := range keys[:min(len(keys), most)] {
+func (t *table) rowsOf(keys []string, limit int) []Row {
+	rows := make([]Row, 0, min(len(keys), limit))
+	for _, k := range keys[:min(len(keys), limit)] {
 		rows = append(rows, t.rows[k].row(k, t.count(k)))
 	}
 	return rows
@@ -128,7 +128,7 @@ const heavy = 0.1
 // paths returns the rows of the path table: all prefixes of up to two components, and deeper
 // prefixes that receive at least a tenth of all requests. A prefix that accounts for nearly all of
 // its parent's requests replaces the parent. The caller must hold mu.
-func (b *Book) paths(most int) []Row {
+func (b *Book) paths(limit int) []Row {
 	t := b.tables[byPath]
 	shown := func(path string) bool {
 		return strings.Count(path, "/") <= firstLevel ||
@@ -146,5 +146,5 @@ func (b *Book) paths(most int) []Row {
 			return strings.HasPrefix(other, path+"/") && t.count(other)*10 > t.count(path)*9
 		})
 	})
-	return t.rowsOf(keys, most)
+	return t.rowsOf(keys, limit)
 }

@@ -54,16 +54,16 @@ func (t *table) evict(key string) bool {
 	if t.misses++; t.misses%evictEvery != 0 {
 		return false
 	}
-	least, requests := "", int64(0)
+	victim, requests := "", int64(0)
 	for k, f := range t.rows {
-		if least == "" || f.requests < requests {
-			least, requests = k, f.requests
+		if victim == "" || f.requests < requests {
+			victim, requests = k, f.requests
 		}
 	}
 	if n, err := t.counts.GetLowerBound(key); err != nil || n <= requests {
 		return false
 	}
-	delete(t.rows, least)
+	delete(t.rows, victim)
 	return true
 }
 

@@ -35,7 +35,7 @@ func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 	g.taking.Lock()
 	defer g.taking.Unlock()
 	var all []*meter
-	for _, m := range p.mine {
+	for _, m := range p.matched {
 		if !m.appliesTo(r, now) {
 			continue
 		}
@@ -98,7 +98,7 @@ func (p *slot) retryDelay() time.Duration {
 
 // refuse counts a rejected request and computes its retry delay. Retries are staggered so that
 // rejected clients do not all return at once to compete for the same capacity.
-func (m *meter) refuse(who *Client, now time.Time, missing time.Duration) *Refusal {
+func (m *meter) refuse(client *Client, now time.Time, missing time.Duration) *Refusal {
 	d := missing + timeUntilTokens(m.returns, now, almostOneToken)
 	if d <= maxRetryHorizon {
 		m.returns.ReserveN(now, 1)
@@ -106,7 +106,7 @@ func (m *meter) refuse(who *Client, now time.Time, missing time.Duration) *Refus
 		d = max(missing, maxRetryHorizon)
 	}
 	d = max(d, time.Second/maxRetryRate)
-	m.count(who, min(d, maxRetryHorizon))
+	m.count(client, min(d, maxRetryHorizon))
 	return &Refusal{Limit: m.name, After: d}
 }
 

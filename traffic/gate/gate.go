@@ -158,10 +158,10 @@ type Request struct {
 // Pass checks one client's requests against the rate limits, and caches the limits that may apply
 // to that client. It is not safe for concurrent use.
 type Pass struct {
-	client Client
-	of     *[]*meter  // the Gate's limits at the time mine was computed
-	at     netip.Addr // the Gate's shared address at the time mine was computed
-	mine   []*meter
+	client  Client
+	of      *[]*meter  // the Gate's limits at the time matched was computed
+	at      netip.Addr // the Gate's shared address at the time matched was computed
+	matched []*meter
 }
 
 // NewPass returns a Pass for the client c.
@@ -177,16 +177,16 @@ func (p *Pass) Limited(g *Gate) bool {
 		at = g.sharedAddress()
 	}
 	if of != p.of || at != p.at {
-		p.of, p.at, p.mine = of, at, nil
+		p.of, p.at, p.matched = of, at, nil
 		if of != nil {
 			for _, m := range *of {
 				if m.clients(&p.client) {
-					p.mine = append(p.mine, m)
+					p.matched = append(p.matched, m)
 				}
 			}
 		}
 	}
-	return len(p.mine) > 0
+	return len(p.matched) > 0
 }
 
 // Ask reserves capacity for a request and returns a Ticket to wait on, or nil if no limit applies.
@@ -198,12 +198,12 @@ func (p *Pass) Ask(g *Gate, r *Request, now time.Time, maxDelay time.Duration) *
 	g.taking.Lock()
 	defer g.taking.Unlock()
 	var t *Ticket
-	for _, m := range p.mine {
+	for _, m := range p.matched {
 		if !m.appliesTo(r, now) {
 			continue
 		}
 		if t == nil {
-			t = &Ticket{client: &p.client, asked: now, due: now, late: now.Add(maxDelay)}
+			t = &Ticket{client: &p.client, requested: now, due: now, late: now.Add(maxDelay)}
 		}
 		if due := now.Add(min(m.delay(now, r, maxDelay), maxDelay)); due.After(t.due) {
 			t.due, t.by = due, m
@@ -219,7 +219,7 @@ func (p *Pass) Ahead(g *Gate, r *Request, now time.Time) (d time.Duration) {
 	if !p.Limited(g) {
 		return 0
 	}
-	for _, m := range p.mine {
+	for _, m := range p.matched {
 		if !m.appliesTo(r, now) {
 			continue
 		}
@@ -233,15 +233,15 @@ func (p *Pass) Ahead(g *Gate, r *Request, now time.Time) (d time.Duration) {
 // Ticket is one request's reservation with the limits that apply to it. The caller must call Done
 // when the request completes or is abandoned. A Ticket is not safe for concurrent use.
 type Ticket struct {
-	client   *Client
-	asked    time.Time
-	due      time.Time // the earliest time that the rates allow
-	late     time.Time // the deadline after which the request proceeds regardless of limits
-	by       *meter    // the limit that delays the request, if any
-	at       *meter    // the limit whose waiting count includes the request, if any
-	held     time.Duration
-	slots    []slot // concurrency slots that the request needs
-	acquired int    // number of slots acquired so far
+	client    *Client
+	requested time.Time
+	due       time.Time // the earliest time that the rates allow
+	late      time.Time // the deadline after which the request proceeds regardless of limits
+	by        *meter    // the limit that delays the request, if any
+	at        *meter    // the limit whose waiting count includes the request, if any
+	held      time.Duration
+	slots     []slot // concurrency slots that the request needs
+	acquired  int    // number of slots acquired so far
 }
 
 // slotPool is a semaphore that limits concurrent requests, watches or sessions.
@@ -321,7 +321,7 @@ func (t *Ticket) unmarkWaiting() {
 func (t *Ticket) endWait(now time.Time) {
 	t.unmarkWaiting()
 	if t.by != nil && t.held == 0 {
-		t.held = max(1, now.Sub(t.asked))
+		t.held = max(1, now.Sub(t.requested))
 		t.by.count(t.client, t.held)
 	}
 }

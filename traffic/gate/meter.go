@@ -164,8 +164,8 @@ func timeUntilTokens(l *rate.Limiter, now time.Time, n float64) time.Duration {
 
 // charge removes n tokens from the bucket, which may go into debt by up to maxDebt.
 func charge(l *rate.Limiter, now time.Time, n int) {
-	least := -float64(l.Limit()) * maxDebt.Seconds()
-	for n > 0 && l.TokensAt(now) > least {
+	minTokens := -float64(l.Limit()) * maxDebt.Seconds()
+	for n > 0 && l.TokensAt(now) > minTokens {
 		some := min(n, l.Burst())
 		l.ReserveN(now, some)
 		n -= some
@@ -173,9 +173,9 @@ func charge(l *rate.Limiter, now time.Time, n int) {
 }
 
 // count records a throttled request and its delay.
-func (m *meter) count(who *Client, d time.Duration) {
+func (m *meter) count(client *Client, d time.Duration) {
 	m.held.Add(1)
 	m.heldFor.Add(int64(d))
-	name := who.Name()
+	name := client.Name()
 	m.latest.Store(&name)
 }

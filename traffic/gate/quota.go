@@ -15,7 +15,7 @@ type Census func(of func(*Client) bool) (sessions, watches int)
 // Count registers a server's function for counting sessions and watches, so that the limits on
 // those include the server's clients. The returned function unregisters it.
 func (g *Gate) Count(c Census) (stop func()) {
-	mine := &c
+	matched := &c
 	change := func(to func(all []*Census) []*Census) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -26,10 +26,10 @@ func (g *Gate) Count(c Census) (stop func()) {
 		all = to(all)
 		g.servers.Store(&all)
 	}
-	change(func(all []*Census) []*Census { return append(all, mine) })
+	change(func(all []*Census) []*Census { return append(all, matched) })
 	return func() {
 		change(func(all []*Census) []*Census {
-			return slices.DeleteFunc(all, func(c *Census) bool { return c == mine })
+			return slices.DeleteFunc(all, func(c *Census) bool { return c == matched })
 		})
 	}
 }
@@ -78,10 +78,10 @@ type quota struct {
 func (s *quota) recount(age time.Duration) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if begun := time.Now(); begun.Sub(s.last) >= max(age, s.rest) {
+	if start := time.Now(); start.Sub(s.last) >= max(age, s.rest) {
 		s.known.Store(int64(s.count()))
 		s.last = time.Now()
-		s.rest = countShare * s.last.Sub(begun)
+		s.rest = countShare * s.last.Sub(start)
 	}
 	return int(s.known.Load())
 }

@@ -49,18 +49,18 @@ func (g *Gate) Trial(l Limit) (*Trial, error) {
 // Add evaluates whether the limit would have throttled a request that was served without it.
 func (t *Trial) Add(x *traffic.Request) {
 	op, _ := jute.OpcodeOf(x.Op)
-	who := Client{Address: x.Client.Addr(), Session: x.Session, Tag: x.Tag,
+	client := Client{Address: x.Client.Addr(), Session: x.Session, Tag: x.Tag,
 		Identities: []string{x.Identity}}
 	r := Request{Op: op, Path: x.Path, Bytes: x.In, Arms: x.Watch}
-	comes := x.Op == traffic.OpConnect
-	if comes {
+	isConnect := x.Op == traffic.OpConnect
+	if isConnect {
 		r.Op = jute.OpCreateSession
 	}
-	if !comes && !Limited(op) || !t.meter.clients(&who) || !t.meter.appliesTo(&r, x.At) {
+	if !isConnect && !Limited(op) || !t.meter.clients(&client) || !t.meter.appliesTo(&r, x.At) {
 		return
 	}
-	key := Asker{Client: who.Address.String(), Identity: x.Identity, Tag: x.Tag}
-	if x.Session != 0 && !comes { // group a client's new sessions into one row
+	key := Asker{Client: client.Address.String(), Identity: x.Identity, Tag: x.Tag}
+	if x.Session != 0 && !isConnect { // group a client's new sessions into one row
 		key.Session = sessionName(x.Session)
 	}
 	v := t.all[key]

@@ -43,7 +43,7 @@ func TestLogsSlowRequestsWithRateLimit(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		record(time.Second)
-		if n := strings.Count(out.String(), "\n"); n != atOnce+1 || sink.requests != 1004 ||
+		if n := strings.Count(out.String(), "\n"); n != burst+1 || sink.requests != 1004 ||
 			!strings.HasSuffix(out.String(), "left_out_before=951\n") {
 			t.Errorf("logged %d lines for %d requests, ending with %s; want one burst and a line that counts 951 omitted", n, sink.requests, out.String()[strings.LastIndex(out.String(), "op="):])
 		}

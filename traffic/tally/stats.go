@@ -88,8 +88,8 @@ type calls struct {
 	buckets            [Buckets]atomic.Int64
 }
 
-func (s *sums) add(r *traffic.Request, stands int, writes bool) {
-	c, n := &s.reads, int64(stands)
+func (s *sums) add(r *traffic.Request, weight int, writes bool) {
+	c, n := &s.reads, int64(weight)
 	if writes {
 		c = &s.writes
 	}

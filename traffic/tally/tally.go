@@ -201,7 +201,7 @@ type sample struct {
 	at     time.Time
 	wanted bool // whether the sink or the sums need the request
 	sum    int  // the request's weight in the sums
-	stands int  // the request's weight in the sink
+	weight int  // the request's weight in the sink
 	whole  bool
 	toSink bool // whether to report the request to the sink
 }
@@ -212,7 +212,7 @@ func (m *Meter) begin() (x sample) {
 		x.sum = m.pace.Next()
 	}
 	if m.cfg.Sink != nil {
-		x.stands, x.whole, x.toSink = m.cfg.Sink.Sample(m.number)
+		x.weight, x.whole, x.toSink = m.cfg.Sink.Sample(m.number)
 	}
 	x.wanted = x.toSink || x.sum > 0
 	return x
@@ -290,7 +290,7 @@ func (m *Meter) request(
 	x *sample, from *traffic.Caller, caller []tiers.Identity, op, path string, err error,
 ) *traffic.Request {
 	r := &traffic.Request{
-		For: x.stands, At: x.at, Took: time.Since(x.at), Op: op, Path: path, Client: from.Client,
+		For: x.weight, At: x.at, Took: time.Since(x.at), Op: op, Path: path, Client: from.Client,
 		Tag: from.Tag, Whole: x.whole, In: headerSize + len(path), Out: headerSize,
 		Error: nameOf(err),
 	}

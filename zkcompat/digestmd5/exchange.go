@@ -85,7 +85,7 @@ func (e *Exchange) read(b []byte) (*response, error) {
 		r.user = fromLatin1(r.user)
 	}
 	service, host, _ := strings.Cut(r.uri, "/")
-	qop, asked := d["qop"]
+	qop, hasQOP := d["qop"]
 	switch {
 	case unicode && !strings.EqualFold(charset, "utf-8"):
 		return nil, fmt.Errorf("unsupported charset %q", charset)
@@ -99,7 +99,7 @@ func (e *Exchange) read(b []byte) (*response, error) {
 		return nil, errors.New("the DIGEST-MD5 response has no client nonce")
 	case r.nc != "00000001":
 		return nil, fmt.Errorf("invalid nonce count %q: a nonce may be used only once", r.nc)
-	case asked && qop != "auth":
+	case hasQOP && qop != "auth":
 		return nil, fmt.Errorf("unsupported qop %q", qop)
 	case !strings.EqualFold(service, Service) || !strings.EqualFold(host, Realm):
 		return nil, fmt.Errorf("unexpected digest-uri %q", r.uri)

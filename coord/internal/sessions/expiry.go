@@ -27,20 +27,20 @@ func (m *Manager) forget(s *session) {
 
 // drop removes the session from the table, and disconnects its client with the given error. Callers
 // hold mu.
-func (m *Manager) drop(s *session, why error) {
+func (m *Manager) drop(s *session, cause error) {
 	delete(m.sessions, s.id)
-	if errors.Is(why, tiers.ErrSessionMoved) {
-		s.pipeline.Fail(why)
+	if errors.Is(cause, tiers.ErrSessionMoved) {
+		s.pipeline.Fail(cause)
 	}
-	disconnectHolder(m, s, why)
+	disconnectHolder(m, s, cause)
 }
 
 // disconnectHolder schedules the disconnection of the session's client, if one is attached. Callers
 // hold m.mu.
-func disconnectHolder(m *Manager, s *session, why error) {
+func disconnectHolder(m *Manager, s *session, cause error) {
 	if cut := s.cut; cut != nil {
 		s.cut = nil
-		m.enqueue(func() { cut(why) })
+		m.enqueue(func() { cut(cause) })
 	}
 }
 

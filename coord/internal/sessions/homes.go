@@ -43,7 +43,7 @@ type hostedReport struct {
 func (n *Network) runReports(ctx context.Context, m *Manager) {
 	tick := align.NewTicker(reportInterval)
 	defer tick.Stop()
-	var told []tiers.SessionID
+	var reported []tiers.SessionID
 	var last time.Time
 	for {
 		select {
@@ -52,12 +52,12 @@ func (n *Network) runReports(ctx context.Context, m *Manager) {
 		case now := <-tick.C:
 			guests := m.Guests()
 			if len(guests) == 0 ||
-				slices.Equal(guests, told) && now.Sub(last) < reportRepeatInterval {
+				slices.Equal(guests, reported) && now.Sub(last) < reportRepeatInterval {
 				continue
 			}
-			told, last = guests, now
+			reported, last = guests, now
 		}
-		n.reportToHomes(told)
+		n.reportToHomes(reported)
 	}
 }
 

@@ -10,20 +10,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Valid reports whether who may appear in an ACL entry (zk-protocol 8.1).
-func Valid(who tiers.Identity) bool {
-	switch who.Scheme {
+// Valid reports whether id has a known scheme and is well-formed for it, as an ACL entry requires.
+func Valid(id tiers.Identity) bool {
+	switch id.Scheme {
 	case "world":
-		return who.ID == "anyone"
+		return id.ID == "anyone"
 	case "digest":
-		return strings.Count(strings.TrimRight(who.ID, ":"), ":") == 1
+		return strings.Count(strings.TrimRight(id.ID, ":"), ":") == 1
 	case "ip":
-		_, ok := tiers.ParseNetwork(who.ID)
+		_, ok := tiers.ParseNetwork(id.ID)
 		return ok
 	case "sasl":
-		return kerberosName(who.ID)
+		return kerberosName(id.ID)
 	case "x509":
-		return distinguishedName(who.ID)
+		return distinguishedName(id.ID)
 	}
 	return false
 }

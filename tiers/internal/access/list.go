@@ -1,4 +1,4 @@
-// Package access evaluates and validates ZooKeeper access control lists (zk-protocol 8).
+// Package access evaluates and validates ZooKeeper access control lists.
 package access
 
 import (
@@ -56,8 +56,8 @@ func New(entries []tiers.ACL) *List {
 	return a
 }
 
-// Allows reports whether the list grants any of perms to any of the caller's identities
-// (zk-protocol 8.2). An empty list allows everything, and the superuser is always allowed.
+// Allows reports whether the list grants any of perms to any of the caller's identities.
+// An empty list allows everything, and the superuser is always allowed.
 func (a *List) Allows(perms tiers.Perm, caller []tiers.Identity) bool {
 	if len(a.Entries) == 0 || a.world&perms != 0 {
 		return true
@@ -114,7 +114,7 @@ func (a *List) Redacted(caller []tiers.Identity) []tiers.ACL {
 	return out
 }
 
-// Storable returns the ACL to store for a create or setACL op (zk-protocol 8.3). It removes
+// Storable returns the ACL to store for a create or setACL op. It removes
 // duplicates and then replaces each `auth` entry with the caller's authenticated identities, even
 // if they are already listed. ok is false if the list is invalid.
 //

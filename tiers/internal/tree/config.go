@@ -38,7 +38,7 @@ func (t *Tree) SetStandings(ss []Standing) {
 }
 
 // Configure writes the member list to ConfigPath in a separate commit. As in ZooKeeper, the last
-// line holds the configuration version, which is the zxid of that commit (zk-protocol 10.5).
+// line holds the configuration version, which is the zxid of that commit.
 func (t *Tree) Configure(at int64, servers []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

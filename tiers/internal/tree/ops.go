@@ -12,7 +12,7 @@ import (
 )
 
 // This file implements the operations on znodes. Each one performs its checks in ZooKeeper's order
-// (zk-protocol 5.2), because clients depend on which error is reported first.
+// (permission before version, for example), because clients depend on which error is reported.
 
 // creation describes a create that has passed all checks except quotas and validation rules.
 type creation struct {

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/paths"
 )
 
-// As in ZooKeeper (zk-protocol 6.8), a quota on /qa consists of two znodes. Clients write the
+// As in ZooKeeper, a quota on /qa consists of two znodes. Clients write the
 // limits to /zookeeper/quota/qa/zookeeper_limits. The tree maintains the usage in
 // /zookeeper/quota/qa/zookeeper_stats, without changing its version or firing watches. There is no
 // other quota state, so if a client overwrites the usage, the tree continues counting from the new

@@ -81,7 +81,7 @@ func (t *Tree) readZnode(q *tiers.Query, v *tiers.View) error {
 	return nil
 }
 
-// readPath maps the empty path to the root, as ZooKeeper does for reads (zk-protocol 6.1).
+// readPath maps the empty path to the root, as ZooKeeper does for reads.
 func readPath(path string) string {
 	if path == "" {
 		return "/"
@@ -90,7 +90,7 @@ func readPath(path string) string {
 }
 
 // readable returns the error for a read of z, which is nil if the znode does not exist. It checks
-// in ZooKeeper's order (zk-protocol 5.2).
+// in ZooKeeper's order: existence, and then permission.
 func readable(z *state, path string, q *tiers.Query) error {
 	perms := tiers.PermRead
 	if q.Want == tiers.WantACL {
@@ -109,7 +109,7 @@ func readable(z *state, path string, q *tiers.Query) error {
 
 // arm registers the watch of a read that found z, or nil if the znode does not exist, and reports
 // whether it did. A watch that is being restored after a reconnect is not registered if the client
-// has missed an event for it (zk-protocol 7.4).
+// has missed an event for it.
 func arm(hub *watch.Hub, path string, z *state, w *tiers.WatchSpec) bool {
 	if w == nil || w.Watcher == nil {
 		return false

@@ -106,7 +106,7 @@ func newContent() content {
 }
 
 // New returns the initial tree of a cluster, which contains the root and ZooKeeper's built-in
-// znodes (zk-protocol 6.5).
+// znodes.
 func New() *Tree {
 	t := &Tree{hub: watch.New(), content: newContent()}
 	t.changes.content = &t.content

@@ -30,7 +30,7 @@ func scopesOf(s tiers.Scope) scopes {
 	return 0
 }
 
-// matched returns the scopes that fire for an event of type t on their own path (zk-protocol 7.2),
+// matched returns the scopes that fire for an event of type t on their own path,
 // and the one-shot scopes among them. A child watch fires when its znode is deleted, and a
 // recursive watch never fires for NodeChildrenChanged.
 func matched(t tiers.EventType) (oneShot, matching scopes) {

@@ -22,48 +22,48 @@ const (
 // write fails only if it makes no progress for the given duration, and the read deadline is
 // extended in proportion to the size of the request. Otherwise, a transfer that takes longer than
 // the fixed deadline, on a slow link or to a slow disk, could never succeed.
-func Patient(c net.Conn, patience time.Duration) net.Conn {
-	return &patientConn{Conn: c, patience: patience}
+func Patient(c net.Conn, timeout time.Duration) net.Conn {
+	return &progressConn{Conn: c, timeout: timeout}
 }
 
-type patientConn struct {
+type progressConn struct {
 	net.Conn
-	patience time.Duration
-	timed    atomic.Bool  // the caller has set a write deadline
-	awaited  atomic.Bool  // the caller has set a read deadline
-	sent     atomic.Int64 // bytes written since the last response
-	before   atomic.Int64 // bytes written before the last response, possibly still in flight
-	slack    atomic.Bool  // the TCP user timeout is currently extended
+	timeout time.Duration
+	timed   atomic.Bool  // the caller has set a write deadline
+	awaited atomic.Bool  // the caller has set a read deadline
+	sent    atomic.Int64 // bytes written since the last response
+	before  atomic.Int64 // bytes written before the last response, possibly still in flight
+	slack   atomic.Bool  // the TCP user timeout is currently extended
 }
 
-func (c *patientConn) SetDeadline(t time.Time) error {
+func (c *progressConn) SetDeadline(t time.Time) error {
 	c.timed.Store(!t.IsZero())
 	c.awaited.Store(!t.IsZero())
 	return c.Conn.SetDeadline(t)
 }
 
-func (c *patientConn) SetReadDeadline(t time.Time) error {
+func (c *progressConn) SetReadDeadline(t time.Time) error {
 	c.awaited.Store(!t.IsZero())
 	return c.Conn.SetReadDeadline(t)
 }
 
-func (c *patientConn) SetWriteDeadline(t time.Time) error {
+func (c *progressConn) SetWriteDeadline(t time.Time) error {
 	c.timed.Store(!t.IsZero())
 	return c.Conn.SetWriteDeadline(t)
 }
 
-func (c *patientConn) Write(b []byte) (n int, err error) {
+func (c *progressConn) Write(b []byte) (n int, err error) {
 	for {
 		part := b[:min(len(b), bulk)]
 		if len(part) == bulk && c.timed.Load() {
-			if err := c.Conn.SetWriteDeadline(time.Now().Add(c.patience)); err != nil {
+			if err := c.Conn.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 				return n, err
 			}
 		}
 		k, err := c.Conn.Write(part)
 		n += k
 		if c.sent.Add(int64(k)) > extendTimeoutAfter && !c.slack.Swap(true) {
-			adjustUserTimeout(c.Conn, c.patience)
+			adjustUserTimeout(c.Conn, c.timeout)
 		}
 		if err != nil || k == len(b) {
 			return n, err
@@ -72,9 +72,9 @@ func (c *patientConn) Write(b []byte) (n int, err error) {
 	}
 }
 
-func (c *patientConn) Read(b []byte) (int, error) {
+func (c *progressConn) Read(b []byte) (int, error) {
 	if open := c.sent.Load() + c.before.Load(); open >= bulk && c.awaited.Load() {
-		late := c.patience + time.Duration(open)*time.Second/minPeerThroughput
+		late := c.timeout + time.Duration(open)*time.Second/minPeerThroughput
 		if err := c.Conn.SetReadDeadline(time.Now().Add(late)); err != nil {
 			return 0, err
 		}
