@@ -30,7 +30,7 @@ func TestCandidatesAtOneAddressDoNotShareAVote(t *testing.T) {
 		}
 		for range 2 {
 			if !granted(c.members[0]) {
-				t.Fatal("the first candidate was denied the vote")
+				t.Fatal("first candidate was denied the vote, want it granted")
 			}
 		}
 		if granted(c.members[1]) {
@@ -46,7 +46,8 @@ func TestUnadmittedMemberRejectsQuorumRequests(t *testing.T) {
 		for _, admitted := range []bool{false, true} {
 			for _, method := range []byte{methodTerm, methodPreVote} {
 				if _, err := peer.Call(t.Context(), method, nil); (err == nil) != admitted {
-					t.Errorf("method %d, admitted %t: %v", method, admitted, err)
+					t.Errorf("Call(method %d) with admitted = %t returned %v, want success only after admission",
+						method, admitted, err)
 				}
 			}
 			c.members[1].tier.Admit()

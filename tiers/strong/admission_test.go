@@ -11,23 +11,23 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// wipe gives a member that is down empty stores, and another identity.
+// wipe replaces the stores of a stopped member with empty ones.
 func (c *cluster) wipe(m *member) {
 	log := raft.NewInmemStore()
 	m.stores = &Stores{Log: log, Stable: log, Snapshots: raft.NewInmemSnapshotStore()}
 }
 
-// TestWipedVoterIsNoVoter: a write is acknowledged by the leader and a voter that then loses its
-// disk. Started again under its name, it must not elect, with the one that never heard of the
-// write, a leader that does not have it.
-func TestWipedVoterIsNoVoter(t *testing.T) {
+// The leader and one voter acknowledge a write, and that voter then loses its disk. After it
+// restarts under the same name, it must not help the third member, which lacks the write, to win an
+// election.
+func TestWipedVoterCannotVoteUntilReadmitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wiped := make(map[string]byte)
 		c := tunedCluster(t, 3, func(cfg *Config) {
 			cfg.Guard = true
 			cfg.Identity[1] = wiped[cfg.Name]
 		})
-		for _, m := range c.members { // as when they form a cluster
+		for _, m := range c.members { // as when a cluster forms
 			m.tier.Admit()
 		}
 		c.form()
@@ -54,13 +54,14 @@ func TestWipedVoterIsNoVoter(t *testing.T) {
 		if _, err := leader.tier.Read(
 			t.Context(), tiers.Query{Path: "/acknowledged", Want: tiers.WantData, Fresh: true},
 		); err != nil {
-			t.Errorf("what was acknowledged: %v", err)
+			t.Errorf("Read(/acknowledged) = %v, want success", err)
 		}
 		if lost.tier.raft.LastIndex() != 0 {
-			t.Error("it takes part before its place is free")
+			t.Errorf("the wiped member's last index = %d before readmission, want 0",
+				lost.tier.raft.LastIndex())
 		}
 
-		// Its place is freed, it is known as a new one, and catches up before it has a vote.
+		// Remove the old registration and enroll the member anew. It catches up before it can vote.
 		leader = c.leader("")
 		for _, r := range leader.tier.Registered() {
 			if r.Name == lost.name {
@@ -85,15 +86,14 @@ func TestWipedVoterIsNoVoter(t *testing.T) {
 		}
 		c.ready(lost)
 		if err := lost.tier.WaitZxid(ctx, leader.tier.tree.Zxid()); err != nil ||
-			imageOf(t, lost) != imageOf(t, leader) {
-			t.Errorf("it has not caught up: %v", err)
+			snapshotOf(t, lost) != snapshotOf(t, leader) {
+			t.Errorf("WaitZxid at the readmitted member = %v, want nil and the leader's tree", err)
 		}
 	})
 }
 
-// TestVoteOnlyWhenCaughtUp: a new voter that can't catch up stays without a vote, so the cluster
-// does not wait for it.
-func TestVoteOnlyWhenCaughtUp(t *testing.T) {
+// A new member remains a non-voter until it has caught up, so that it cannot stall the quorum.
+func TestAddPromotesMemberOnlyAfterCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 4)
 		joining := c.members[3]
@@ -111,13 +111,13 @@ func TestVoteOnlyWhenCaughtUp(t *testing.T) {
 		leader := c.leader("")
 		c.stop(joining)
 		addr, _ := c.addr(joining.name)
-		add := func(patience time.Duration) error {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+		add := func(timeout time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			return leader.tier.Add(ctx, Server{Name: joining.name, Address: addr, Voter: true})
 		}
 		if err := add(10 * time.Second); err == nil {
-			t.Error("a member that is not there was given a vote")
+			t.Error("Add of a stopped member succeeded, want an error")
 		}
 		votes := func() (yes bool) {
 			for _, s := range leader.tier.Servers() {
@@ -126,17 +126,17 @@ func TestVoteOnlyWhenCaughtUp(t *testing.T) {
 			return yes
 		}
 		if votes() {
-			t.Fatal("it has a vote")
+			t.Fatal("the stopped member is a voter, want a non-voter")
 		}
 		mustCreate(t, leader.tier, 0, "/meanwhile", tiers.Persistent)
 		c.start(joining)
 		if err := add(time.Minute); err != nil || !votes() {
-			t.Fatalf("once it is there: %v", err)
+			t.Fatalf("Add of the running member = %v, want nil and a promotion", err)
 		}
 		if _, err := joining.tier.ReadLocal(
 			tiers.Query{Path: "/meanwhile", Want: tiers.WantData},
 		); err != nil {
-			t.Errorf("it had its vote before it had caught up: %v", err)
+			t.Errorf("ReadLocal(/meanwhile) at the new voter = %v, want success", err)
 		}
 	})
 }

@@ -15,20 +15,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// lostFuture is one that raft forgot.
+// lostFuture is a Raft future that does not complete until found is closed.
 type lostFuture struct{ found chan struct{} }
 
 func (f lostFuture) Error() error { <-f.found; return nil }
 
-func TestLostFuture(t *testing.T) {
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+func TestAwaitGivesUpOnLostFuture(t *testing.T) {
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		f := lostFuture{make(chan struct{})}
 		defer close(f.found)
-		tier := c.members[0].now()
+		tier := c.members[0].currentTier()
 		begun := time.Now()
 		if err := tier.await(f); !errors.Is(err, tiers.ErrUnknownOutcome) ||
 			time.Since(begun) > 3*tier.cfg.Patience {
-			t.Errorf("after %v: %v", time.Since(begun), err)
+			t.Errorf("await returned after %v with %v, want ErrUnknownOutcome within 3*Patience",
+				time.Since(begun), err)
 		}
 		waits := make(chan error, 1)
 		go func() { waits <- tier.await(f) }()
@@ -37,17 +38,17 @@ func TestLostFuture(t *testing.T) {
 			t.Error(err)
 		}
 		if err := <-waits; err == nil {
-			t.Error("a lost future succeeded")
+			t.Error("await of a lost future during Close = nil, want an error")
 		}
 	})
 }
 
-// handovers is how often the leadership changes hands under load.
+// handovers is the number of leadership transfers under load.
 const handovers = 1000
 
-func TestThousandHandovers(t *testing.T) {
+func TestRepeatedHandoversLoseNoWrites(t *testing.T) {
 	longtest.Require(t)
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var clients sync.WaitGroup
@@ -57,7 +58,7 @@ func TestThousandHandovers(t *testing.T) {
 			clients.Go(func() {
 				for n := 0; ctx.Err() == nil; n++ {
 					r, err := tiers.Do(
-						ctx, m.now(),
+						ctx, m.currentTier(),
 						tiers.Txn{
 							Ops: []tiers.Op{
 								create(
@@ -71,7 +72,7 @@ func TestThousandHandovers(t *testing.T) {
 					case err == nil:
 						acknowledged[i] = append(acknowledged[i], r.Results[0].Path[len(m.name)+2:])
 					case ctx.Err() == nil:
-						t.Errorf("a write at %s: %v", m.name, err)
+						t.Errorf("write at %s = %v, want success", m.name, err)
 						return
 					}
 					select {
@@ -83,45 +84,43 @@ func TestThousandHandovers(t *testing.T) {
 		}
 		moved := 0
 		for i := range handovers {
-			leader := c.leads(t)
+			leader := c.awaitLeader(t)
 			handed := make(chan error, 1)
 			go func() {
 				callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 				defer cancel()
-				handed <- leader.now().Handover(callCtx)
+				handed <- leader.currentTier().Handover(callCtx)
 			}()
-			if i%20 == 19 { // the leader hands over, or loses its followers, meanwhile
-				c.net.Down(leader.host)
+			if i%20 == 19 { // disconnect the leader during its handover
+				c.net.Down(leader.ip)
 				<-time.After(time.Duration(i%400) * time.Millisecond)
-				c.net.Up(leader.host)
+				c.net.Up(leader.ip)
 			}
 			if err := <-handed; err == nil && i%20 != 19 {
 				moved++
 			}
-			until(t, "somebody leads", 10*time.Second, func() bool { return c.Leader() != "" })
-			asked := c.members[i%len(c.members)]
-			if took := asked.write(t, fmt.Sprintf("/after%d", i)); took > 3*time.Second {
-				t.Errorf("a write after handover %d took %v", i, took)
+			until(t, "a leader is elected", 10*time.Second, func() bool { return c.Leader() != "" })
+			writer := c.members[i%len(c.members)]
+			if took := writer.write(t, fmt.Sprintf("/after%d", i)); took > 3*time.Second {
+				t.Errorf("write after handover %d took %v, want at most 3s", i, took)
 			}
 			<-time.After(20 * time.Millisecond)
 		}
 		cancel()
 		clients.Wait()
 		if moved < handovers*9/10 {
-			t.Errorf("%d of %d handovers succeeded", moved, handovers)
+			t.Errorf("%d of %d handovers succeeded, want at least 90%%", moved, handovers)
 		}
 		for i, m := range c.members {
-			v, err := c.leads(t).now().Read(
+			v, err := c.awaitLeader(t).currentTier().Read(
 				t.Context(), tiers.Query{Path: "/" + m.name, Want: tiers.WantChildren},
 			)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if len(v.Children) < len(acknowledged[i]) || len(acknowledged[i]) < handovers {
-				t.Errorf(
-					"%d writes of %s were acknowledged, %d are there", len(acknowledged[i]), m.name,
-					len(v.Children),
-				)
+				t.Errorf("%d writes at %s were acknowledged and %d exist, want none lost and at least %d",
+					len(acknowledged[i]), m.name, len(v.Children), handovers)
 			}
 			for _, name := range acknowledged[i] {
 				if !slices.Contains(v.Children, name) {
@@ -132,10 +131,10 @@ func TestThousandHandovers(t *testing.T) {
 	})
 }
 
-// What a bubble leaves behind at its end fails the test, so this one needs no count.
-func TestCloseAndOpenOften(t *testing.T) {
+// synctest fails the test if a goroutine leaks.
+func TestRepeatedRestartsLeakNoGoroutines(t *testing.T) {
 	longtest.Require(t)
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		for i := range 200 {
 			m := c.members[i%3]
 			m.mu.Lock()
@@ -149,17 +148,17 @@ func TestCloseAndOpenOften(t *testing.T) {
 			}
 			until(
 				t, m.name+" is back", 10*time.Second,
-				func() bool { return m.now() != nil && c.Leader() != "" },
+				func() bool { return m.currentTier() != nil && c.Leader() != "" },
 			)
 			m.write(t, fmt.Sprintf("/%d", i))
 		}
-		if n := len(c.leads(t).children(t)); n != 200 {
+		if n := len(c.awaitLeader(t).children(t)); n != 200 {
 			t.Errorf("%d znodes, want 200", n)
 		}
 	})
 }
 
-func TestCloseAndOpenOnDisk(t *testing.T) {
+func TestRepeatedRestartsOnDiskLeakNoGoroutines(t *testing.T) {
 	dir := t.TempDir()
 	before := 0
 	for i := range 15 {
@@ -182,9 +181,10 @@ func TestCloseAndOpenOnDisk(t *testing.T) {
 		}
 	}
 	deadline := time.Now().Add(10 * time.Second)
-	for runtime.NumGoroutine() > before+5 { // those of the last one end a moment later
+	for runtime.NumGoroutine() > before+5 { // the last tier's goroutines exit shortly after Close
 		if time.Now().After(deadline) {
-			t.Fatalf("%d goroutines after 15 starts, %d after 5", runtime.NumGoroutine(), before)
+			t.Fatalf("%d goroutines after 15 starts, want about %d, as after 5",
+				runtime.NumGoroutine(), before)
 		}
 		runtime.Gosched()
 	}

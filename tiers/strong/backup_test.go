@@ -22,7 +22,7 @@ func backupOf(t *testing.T, tier *Tier) []byte {
 	return b.Bytes()
 }
 
-func TestBackup(t *testing.T) {
+func TestReadBackupVerifiesBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
@@ -46,28 +46,28 @@ func TestBackup(t *testing.T) {
 		if info.Zxid != tier.tree.Zxid() || info.Member != "m1" || info.Cluster != "c" ||
 			info.Bytes != int64(len(raw)) || info.Tree.Znodes != 104 || info.LastEntry.IsZero() ||
 			info.Time.IsZero() {
-			t.Errorf("%+v", info)
+			t.Errorf("ReadBackup = %+v, want member m1, cluster c, 104 znodes, and the current zxid, size and times",
+				info)
 		}
 		for _, cut := range []int{0, 3, 11, 30, len(raw) / 2, len(raw) - 1} {
 			if _, err := ReadBackup(bytes.NewReader(raw[:cut])); !errors.Is(err, ErrBackup) {
-				t.Errorf("cut at %d: %v", cut, err)
+				t.Errorf("ReadBackup truncated to %d bytes = %v, want ErrBackup", cut, err)
 			}
 		}
 		for i := range raw {
 			bad := bytes.Clone(raw)
 			bad[i] ^= 1
 			if _, err := ReadBackup(bytes.NewReader(bad)); !errors.Is(err, ErrBackup) {
-				t.Fatalf("a flipped bit at %d: %v", i, err)
+				t.Fatalf("ReadBackup with a flipped bit in byte %d = %v, want ErrBackup", i, err)
 			}
 		}
 		if _, err := ReadBackup(bytes.NewReader(append(raw, 0))); !errors.Is(err, ErrBackup) {
-			t.Errorf("something follows: %v", err)
+			t.Errorf("ReadBackup with a trailing byte = %v, want ErrBackup", err)
 		}
 	})
 }
 
-// TestBackupWaitsForSnapshot: raft's own snapshot goes first, and a backup that is given up leaves
-// nothing behind.
+// A backup waits for a snapshot in progress. A canceled or failed backup does not block later ones.
 func TestBackupWaitsForSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -92,10 +92,10 @@ func TestBackupWaitsForSnapshot(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		if err := <-given; !errors.Is(err, context.Canceled) {
-			t.Errorf("given up: %v", err)
+			t.Errorf("canceled Backup = %v, want context.Canceled", err)
 		}
 		if b.Len() != 0 {
-			t.Error("a backup began while another snapshot was written")
+			t.Errorf("Backup wrote %d bytes while another snapshot was open, want 0", b.Len())
 		}
 		other.Release()
 		if err := <-done; err != nil {
@@ -104,18 +104,18 @@ func TestBackupWaitsForSnapshot(t *testing.T) {
 		if _, err := ReadBackup(&b); err != nil {
 			t.Error(err)
 		}
-		if _, err := tier.Backup(t.Context(), failing{}, "c"); !errors.Is(err, errFull) {
-			t.Errorf("to a full disk: %v", err)
+		if _, err := tier.Backup(t.Context(), fullWriter{}, "c"); !errors.Is(err, errFull) {
+			t.Errorf("Backup to a full disk = %v, want errFull", err)
 		}
-		backupOf(t, tier) // the failed one has let go
+		backupOf(t, tier) // blocks if the failed backup still holds its snapshot
 	})
 }
 
 var errFull = errors.New("full")
 
-type failing struct{}
+type fullWriter struct{}
 
-func (failing) Write([]byte) (int, error) { return 0, errFull }
+func (fullWriter) Write([]byte) (int, error) { return 0, errFull }
 
 func FuzzReadBackup(f *testing.F) {
 	f.Add([]byte(backupMagic))
@@ -123,14 +123,13 @@ func FuzzReadBackup(f *testing.F) {
 	f.Add([]byte(backupMagic + "\x00\x00\x00\x02{}strata\x00\x01"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if _, err := ReadBackup(bytes.NewReader(b)); err != nil && !errors.Is(err, ErrBackup) {
-			t.Errorf("an error without its kind: %v", err)
+			t.Errorf("ReadBackup = %v, want nil or ErrBackup", err)
 		}
 	})
 }
 
-// TestASlowReaderHoldsUpNoSnapshot: once a snapshot is due, what the reader of a backup has not
-// taken yet waits in a file.
-func TestASlowReaderHoldsUpNoSnapshot(t *testing.T) {
+// When a Raft snapshot becomes due, the unread part of a backup is spooled to a file.
+func TestSlowBackupReaderDoesNotBlockSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		c := tunedCluster(t, 1, func(cfg *Config) { cfg.Dir = dir })
@@ -158,17 +157,15 @@ func TestASlowReaderHoldsUpNoSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := tier.raft.Snapshot().Error(); err == nil {
-			t.Fatal(
-				"a snapshot is taken beside the backup: this test needs another way to see waiting",
-			)
+			t.Fatal("Raft snapshot succeeded during the backup, want it blocked until spooling starts")
 		}
-		// What it was about to write; the rest goes to the file.
+		// Unblock the write in progress, so that the rest of the backup goes to the spool file.
 		if _, err := io.CopyN(&got, r, 300_000); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		if err := tier.raft.Snapshot().Error(); err != nil {
-			t.Errorf("with a backup that nobody takes: %v", err)
+			t.Errorf("Raft snapshot during a stalled backup = %v, want success", err)
 		}
 		if _, err := io.Copy(&got, r); err != nil {
 			t.Fatal(err)
@@ -180,7 +177,7 @@ func TestASlowReaderHoldsUpNoSnapshot(t *testing.T) {
 			t.Error(err)
 		}
 		if left, err := filepath.Glob(filepath.Join(dir, "*.spool")); err != nil || len(left) != 0 {
-			t.Errorf("left behind: %v, %v", left, err)
+			t.Errorf("spool files = %v, %v; want none", left, err)
 		}
 	})
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// threeOnDisk is three members of one cluster in one process, on the system's loopback and disk.
-// tune may be nil.
-func threeOnDisk(b testing.TB, tune func(*Config)) []*Tier {
+// startThreeOnDisk starts three members in this process, using loopback TCP and real disks. tune may be
+// nil.
+func startThreeOnDisk(b testing.TB, tune func(*Config)) []*Tier {
 	ctx, cancel := context.WithTimeout(b.Context(), 30*time.Second)
 	defer cancel()
 	var ports []*peernet.Port
@@ -56,8 +56,8 @@ func threeOnDisk(b testing.TB, tune func(*Config)) []*Tier {
 	return ts
 }
 
-// atEach runs do at the leader and at a follower, one call at a time and many at once.
-func atEach(b *testing.B, ts []*Tier, do func(*Tier) error) {
+// benchmarkAtEachRole benchmarks do at the leader and at a follower, with one caller and with many.
+func benchmarkAtEachRole(b *testing.B, ts []*Tier, do func(*Tier) error) {
 	for _, leads := range []bool{true, false} {
 		var at *Tier
 		for _, t := range ts {
@@ -88,24 +88,24 @@ func atEach(b *testing.B, ts []*Tier, do func(*Tier) error) {
 	}
 }
 
-// BenchmarkSetData is durable writes of 100 bytes.
+// BenchmarkSetData measures durable writes of 100 bytes.
 func BenchmarkSetData(b *testing.B) {
-	ts := threeOnDisk(b, nil)
+	ts := startThreeOnDisk(b, nil)
 	if _, err := tiers.Do(
 		b.Context(), ts[0], tiers.Txn{Ops: []tiers.Op{create("/x", "", tiers.Persistent)}},
 	); err != nil {
 		b.Fatal(err)
 	}
 	data := string(make([]byte, 100))
-	atEach(b, ts, func(t *Tier) error {
+	benchmarkAtEachRole(b, ts, func(t *Tier) error {
 		_, err := tiers.Do(b.Context(), t, tiers.Txn{Ops: []tiers.Op{set("/x", data)}})
 		return err
 	})
 }
 
-// BenchmarkRead is linearizable reads.
+// BenchmarkRead measures linearizable reads.
 func BenchmarkRead(b *testing.B) {
-	atEach(b, threeOnDisk(b, nil), func(t *Tier) error {
+	benchmarkAtEachRole(b, startThreeOnDisk(b, nil), func(t *Tier) error {
 		_, err := t.Read(b.Context(), tiers.Query{Path: "/"})
 		return err
 	})

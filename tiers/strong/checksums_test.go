@@ -220,7 +220,7 @@ func TestQuarantinedLeaderSendsNoSnapshot(t *testing.T) {
 		}
 
 		log := raft.NewInmemStore()
-		joiner := &member{name: "m2", ip: "10.0.0.2",
+		joiner := &member{simNode: newSimNode(1),
 			stores: &Stores{Log: log, Stable: log, Snapshots: raft.NewInmemSnapshotStore()}}
 		c.members = append(c.members, joiner)
 		c.start(joiner)
@@ -372,7 +372,7 @@ func (m *member) disableChecksums(t *testing.T) {
 	if err := m.tier.server.Close(); err != nil {
 		t.Fatal(err)
 	}
-	m.tier.server = peernet.Serve(m.port.Listener(peernet.Strong), methods, m.tier.log)
+	m.tier.server = peernet.Serve(m.tier.cfg.Port.Listener(peernet.Strong), methods, m.tier.log)
 }
 
 // startWriter overwrites and creates znodes through m until the returned function is called.

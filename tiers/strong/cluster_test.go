@@ -2,7 +2,6 @@ package strong
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"os"
 	"testing"
@@ -10,24 +9,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// cluster is a strong tier of several members on a simulated network, for tests in synctest
-// bubbles.
-type cluster struct {
-	t       *testing.T
-	net     *simnet.Net
-	members []*member
-	tune    func(*Config) // nil: the defaults; called at each start
-}
+// cluster is a strong tier on a simulated network, with in-memory stores. Its members start and
+// stop synchronously. It must be used in a synctest bubble.
+type cluster struct{ simCluster[*member] }
 
 type member struct {
-	name   string
-	ip     string
-	port   *peernet.Port
+	simNode
 	tier   *Tier
 	stores *Stores       // survive a restart
 	touch  time.Duration // Config.TouchInterval of the next start
@@ -36,12 +27,12 @@ type member struct {
 func newCluster(t *testing.T, n int) *cluster { return tunedCluster(t, n, nil) }
 
 func tunedCluster(t *testing.T, n int, tune func(*Config)) *cluster {
-	c := &cluster{t: t, net: simnet.New(1), tune: tune}
+	c := &cluster{simCluster[*member]{t: t, net: simnet.New(1), tune: tune}}
 	for i := range n {
 		log := raft.NewInmemStore()
 		c.members = append(c.members, &member{
-			name: fmt.Sprintf("m%d", i+1), ip: fmt.Sprintf("10.0.0.%d", i+1),
-			stores: &Stores{Log: log, Stable: log, Snapshots: raft.NewInmemSnapshotStore()},
+			simNode: newSimNode(i),
+			stores:  &Stores{Log: log, Stable: log, Snapshots: raft.NewInmemSnapshotStore()},
 		})
 	}
 	for _, m := range c.members {
@@ -55,15 +46,6 @@ func tunedCluster(t *testing.T, n int, tune func(*Config)) *cluster {
 	return c
 }
 
-func (c *cluster) addr(name string) (string, bool) {
-	for _, m := range c.members {
-		if m.name == name {
-			return m.ip + ":7400", true
-		}
-	}
-	return "", false
-}
-
 func testLogger() *slog.Logger {
 	level := slog.LevelError
 	if os.Getenv("STRATA_TEST_LOG") != "" {
@@ -74,21 +56,12 @@ func testLogger() *slog.Logger {
 
 func (c *cluster) start(m *member) {
 	c.t.Helper()
-	port, err := peernet.Open(c.net.Host(m.ip), m.ip+":7400", peernet.Options{})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	m.port = port
 	m.stores.Incarnation++
-	cfg := Config{
-		Name: m.name, Identity: [16]byte{m.ip[len(m.ip)-1]}, Port: port, Resolve: c.addr,
+	var err error
+	m.tier, err = c.open(m.simNode, c.net.Host(m.ip), Config{
 		Logger: testLogger().With("member", m.name), TouchInterval: m.touch,
 		Stores: func() (*Stores, error) { return m.stores, nil },
-	}
-	if c.tune != nil {
-		c.tune(&cfg)
-	}
-	m.tier, err = Open(cfg)
+	}, nil)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -102,7 +75,7 @@ func (c *cluster) stop(m *member) {
 	if err := m.tier.Close(); err != nil {
 		c.t.Errorf("close %s: %v", m.name, err)
 	}
-	if err := m.port.Close(); err != nil {
+	if err := m.tier.cfg.Port.Close(); err != nil {
 		c.t.Errorf("close the port of %s: %v", m.name, err)
 	}
 	m.tier = nil
@@ -111,12 +84,7 @@ func (c *cluster) stop(m *member) {
 // form bootstraps the cluster of all members and waits until each is ready.
 func (c *cluster) form() {
 	c.t.Helper()
-	var voters []Server
-	for _, m := range c.members {
-		a, _ := c.addr(m.name)
-		voters = append(voters, Server{Name: m.name, Address: a, Voter: true})
-	}
-	if err := c.members[0].tier.Bootstrap(voters); err != nil {
+	if err := c.members[0].tier.Bootstrap(c.voters()); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, m := range c.members {
@@ -133,7 +101,7 @@ func (c *cluster) ready(m *member) {
 	}
 }
 
-// leader waits until some running member leads, other than the one named.
+// leader waits until a running member other than the named one is the leader, and returns it.
 func (c *cluster) leader(other string) *member {
 	c.t.Helper()
 	for range 2000 {
@@ -144,7 +112,7 @@ func (c *cluster) leader(other string) *member {
 		}
 		<-time.After(5 * time.Millisecond)
 	}
-	c.t.Fatal("no leader")
+	c.t.Fatal("no leader was elected within 10s")
 	return nil
 }
 
@@ -173,7 +141,7 @@ func (m *member) do(t *testing.T, s tiers.SessionID, ops ...tiers.Op) tiers.Rece
 	t.Helper()
 	r, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Session: s, Ops: ops})
 	if err != nil {
-		t.Fatalf("at %s: %v", m.name, err)
+		t.Fatalf("transaction at %s = %v, want success", m.name, err)
 	}
 	return r
 }
@@ -182,7 +150,7 @@ func (m *member) get(t *testing.T, path string) string {
 	t.Helper()
 	v, err := m.tier.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 	if err != nil {
-		t.Fatalf("at %s: %v", m.name, err)
+		t.Fatalf("Read(%s) at %s = %v, want success", path, m.name, err)
 	}
 	return string(v.Data)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-// conformance is a cluster for the suite; shown is what its members show of their tiers.
+// conformance returns a cluster constructor for tiertest. expose wraps each member's tier.
 func conformance(
 	shown func(*Tier) tiers.Tier, tune func(*Config),
 ) func(*testing.T, int) *tiertest.Cluster {
@@ -44,13 +44,13 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// The order of sessions, and all else, is the same where writes wait for each other.
-func TestConformanceInTurn(t *testing.T) {
+// All guarantees, including session order, also hold when writes queue in the backlog.
+func TestConformanceWithBacklog(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
 		Members: 3, Bubble: synctest.Test, Histories: true,
-		New: conformance(func(s *Tier) tiers.Tier { return s }, inTurn),
+		New: conformance(func(s *Tier) tiers.Tier { return s }, forceBacklog),
 	})
 }
 
-// inTurn has writes wait for each other as if the log had enough to do.
-func inTurn(c *Config) { c.narrowBacklog = true }
+// forceBacklog makes writes queue in the backlog, as they do when the log is overloaded.
+func forceBacklog(c *Config) { c.narrowBacklog = true }

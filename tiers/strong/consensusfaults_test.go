@@ -261,7 +261,7 @@ func (f *faultInjector) pickCandidate(r *rand.Rand) string {
 		return members[0].name
 	}
 	lastIndex := func(m *faultMember) uint64 {
-		if tier := m.now(); tier != nil {
+		if tier := m.currentTier(); tier != nil {
 			return tier.raft.LastIndex()
 		}
 		return math.MaxUint64
@@ -274,7 +274,7 @@ func (f *faultInjector) pickCandidate(r *rand.Rand) string {
 // campaign sends a member the request with which another member's pre-vote starts an election.
 // Such a request can be delayed arbitrarily, so it must be safe at any time.
 func (f *faultInjector) campaign(ctx context.Context, member string) {
-	tier := f.cluster.member(member).now()
+	tier := f.cluster.member(member).currentTier()
 	if tier == nil {
 		return
 	}
@@ -291,7 +291,7 @@ func (f *faultInjector) changeMembership(ctx context.Context, member string, rem
 	if leader == "" {
 		return
 	}
-	tier := c.member(leader).now()
+	tier := c.member(leader).currentTier()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	changing := f.changing
@@ -313,11 +313,11 @@ func (f *faultInjector) changeMembership(ctx context.Context, member string, rem
 			c.vote(member, false)
 		default:
 			f.tracef("FAULT removal of %s by %s", member, leader)
-			c.polls.Add(1)
+			c.pendingChanges.Add(1)
 			if reachable, voters := tier.Without(ctx, member); 2*reachable > voters {
 				tier.Remove(member) // the faults may make it fail
 			}
-			c.polls.Add(-1)
+			c.pendingChanges.Add(-1)
 		}
 		f.mu.Lock()
 		delete(changing, leader)

@@ -48,7 +48,7 @@ func (o *consensusMonitor) attach(c *faultCluster, latency func(from, to string)
 	o.checker, o.tiers = newRaftChecker(o.names), make(map[string]*Tier)
 	nameOf := make(map[string]string)
 	for _, m := range c.members {
-		nameOf[m.host] = m.name
+		nameOf[m.ip] = m.name
 		m.disk.SetHooks(simdisk.Hooks{
 			Intercept: func(call simdisk.Call) simdisk.Injection { return o.onCall(m.name, call) },
 			Changed:   func(s simdisk.Contents, crashed bool) { o.onChange(m.name, s, crashed) },

@@ -45,7 +45,7 @@ func newConsensusRun(t *testing.T, seed uint64) *consensusRun {
 	x := &consensusRun{ctx: ctx, acknowledged: make(map[string]tiers.Zxid)}
 	x.injector = &faultInjector{seed: seed, write: x.startWrite}
 	x.monitor = &consensusMonitor{inject: x.injector.inject, onViolation: func() {
-		x.logs = x.cluster.said.String()
+		x.logs = x.cluster.logs.String()
 		time.AfterFunc(aftermath, cancel)
 	}}
 
@@ -161,7 +161,7 @@ func (x *consensusRun) startWrite(member string) {
 	x.clients.Go(func() {
 		ctx, cancel := context.WithTimeout(x.ctx, 2*time.Second)
 		defer cancel()
-		if tier := x.cluster.member(member).now(); tier != nil {
+		if tier := x.cluster.member(member).currentTier(); tier != nil {
 			x.write(ctx, tier) // the faults may make it fail
 		}
 	})
@@ -207,7 +207,7 @@ func (x *consensusRun) await(goal string, done func() bool) {
 func (x *consensusRun) describeMembers() string {
 	var b strings.Builder
 	for _, m := range x.cluster.members {
-		tier := m.now()
+		tier := m.currentTier()
 		if tier == nil {
 			fmt.Fprintf(&b, "\n%s does not start", m.name)
 			continue
@@ -229,14 +229,14 @@ func (x *consensusRun) awaitCatchUp() {
 	x.await("catch up without writes", func() bool {
 		name := c.Leader()
 		if name == "" || slices.ContainsFunc(c.members, func(m *faultMember) bool {
-			return m.now() == nil
+			return m.currentTier() == nil
 		}) {
 			return false
 		}
-		leader := c.member(name).now().Status()
+		leader := c.member(name).currentTier().Status()
 		return leader.CommitIndex == leader.LastIndex &&
 			!slices.ContainsFunc(leader.Servers, func(s Server) bool {
-				return c.member(s.Name).now().Status().Applied != leader.LastIndex
+				return c.member(s.Name).currentTier().Status().Applied != leader.LastIndex
 			})
 	})
 }
@@ -246,12 +246,12 @@ func (x *consensusRun) awaitCatchUp() {
 func (x *consensusRun) checkFinalState() {
 	c := x.cluster
 	x.clients.Wait()
-	x.await("finish the membership changes", func() bool { return c.polls.Load() == 0 })
+	x.await("finish the membership changes", func() bool { return c.pendingChanges.Load() == 0 })
 	for _, m := range c.members {
 		x.await("promote "+m.name, func() bool { return c.vote(m.name, true) })
 	}
 	for _, m := range c.members {
-		x.await("write through "+m.name, func() bool { return x.write(x.ctx, m.now()) == nil })
+		x.await("write through "+m.name, func() bool { return x.write(x.ctx, m.currentTier()) == nil })
 	}
 	x.awaitCatchUp()
 	if x.ctx.Err() != nil {
@@ -263,7 +263,7 @@ func (x *consensusRun) checkFinalState() {
 		x.monitor.failf(convergence, "%v", err)
 	}
 	for _, m := range c.members {
-		tier := m.now()
+		tier := m.currentTier()
 		x.await("clear the disk error of "+m.name, func() bool { return tier.DiskErr() == nil })
 		for _, path := range slices.Sorted(maps.Keys(x.acknowledged)) {
 			v, err := tier.ReadLocal(tiers.Query{Path: path, Want: tiers.WantData, Caller: super})

@@ -19,7 +19,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
-// openOnDisk opens one member on the system's network and the stores in dir.
+// openOnDisk opens a member on loopback TCP with its stores in dir.
 func openOnDisk(t *testing.T, dir string) *Tier {
 	t.Helper()
 	tier, err := tryOnDisk(t, dir)
@@ -29,7 +29,7 @@ func openOnDisk(t *testing.T, dir string) *Tier {
 	return tier
 }
 
-// newOnDisk is a new cluster of one, which serves.
+// newOnDisk bootstraps a single-member cluster in dir and waits until it is ready.
 func newOnDisk(t *testing.T, dir string) *Tier {
 	t.Helper()
 	tier := openOnDisk(t, dir)
@@ -44,8 +44,8 @@ func newOnDisk(t *testing.T, dir string) *Tier {
 	return tier
 }
 
-// onDisk is a member alone on a real disk, which is slow where much else runs, and does not hang.
-func onDisk(dir string, port *peernet.Port) Config {
+// singleMemberConfig configures a single member on a real disk, with timeouts that tolerate a busy machine.
+func singleMemberConfig(dir string, port *peernet.Port) Config {
 	return Config{
 		Name: "alone", Dir: dir, Port: port, Logger: testLogger(),
 		DiskDeadline: time.Minute, Patience: time.Minute,
@@ -63,7 +63,7 @@ func tryOnDisk(t *testing.T, dir string) (*Tier, error) {
 			t.Error(err)
 		}
 	})
-	tier, err := Open(onDisk(dir, port))
+	tier, err := Open(singleMemberConfig(dir, port))
 	if err == nil {
 		t.Cleanup(func() {
 			if err := tier.Close(); err != nil {
@@ -74,16 +74,17 @@ func tryOnDisk(t *testing.T, dir string) (*Tier, error) {
 	return tier, err
 }
 
-func TestRestartFromDisk(t *testing.T) {
+func TestStateSurvivesRestartFromDisk(t *testing.T) {
 	dir := t.TempDir()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	var before uint32 // the last start's number; that of the first is left to chance
+	var before uint32 // the previous incarnation; the first one is random
 	for start := uint32(1); start <= 3; start++ {
 		tier := openOnDisk(t, dir)
 		fresh, err := tier.Fresh()
 		if err != nil || fresh != (start == 1) {
-			t.Fatalf("start %d: fresh is %v, %v", start, fresh, err)
+			t.Fatalf("start %d: Fresh() = %v, %v; want true only at the first start",
+				start, fresh, err)
 		}
 		if fresh {
 			if err := tier.Bootstrap(
@@ -97,7 +98,8 @@ func TestRestartFromDisk(t *testing.T) {
 		}
 		n, inc, _ := tier.Number()
 		if n != 1 || inc == 0 || start > 1 && inc != before+1 {
-			t.Errorf("start %d: number %d, incarnation %d after %d", start, n, inc, before)
+			t.Errorf("start %d: Number() = %d, %d; want 1 and the incarnation after %d",
+				start, n, inc, before)
 		}
 		before = inc
 		var last *tiers.Pending
@@ -114,7 +116,8 @@ func TestRestartFromDisk(t *testing.T) {
 		}
 		v, err := tier.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantChildren})
 		if err != nil || len(v.Children) != int(start)*1000+1 {
-			t.Errorf("start %d: %d children, %v", start, len(v.Children), err)
+			t.Errorf("start %d: Read(/) = %d children, %v; want %d",
+				start, len(v.Children), err, start*1000+1)
 		}
 		if start == 2 {
 			takeSnapshot(t, tier)
@@ -125,8 +128,8 @@ func TestRestartFromDisk(t *testing.T) {
 	}
 }
 
-// takeSnapshot takes one at the leader. Raft refuses while the configuration, which each leader
-// puts into the log once more, is not applied.
+// takeSnapshot takes a Raft snapshot on the leader. It first applies the configuration that every
+// new leader recommits, because Raft refuses to take a snapshot until then.
 func takeSnapshot(t *testing.T, leader *Tier) {
 	t.Helper()
 	if err := leader.members.recommitConfig(); err != nil {
@@ -140,9 +143,9 @@ func takeSnapshot(t *testing.T, leader *Tier) {
 	}
 }
 
-// When the newest snapshot is damaged, a start takes the one before if the log leads on from there,
-// and refuses if it does not.
-func TestDamagedSnapshot(t *testing.T) {
+// If the newest snapshot is corrupt, Open uses the previous one, provided that the log continues
+// from it. Otherwise Open fails.
+func TestOpenFallsBackFromCorruptSnapshot(t *testing.T) {
 	for _, trailing := range []uint64{1000, 1} {
 		t.Run(fmt.Sprintf("%d entries kept", trailing), func(t *testing.T) {
 			dir := t.TempDir()
@@ -172,7 +175,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			}
 			states, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", stateFile))
 			if err != nil || len(states) != disk.SnapshotsKept {
-				t.Fatalf("%v, %v", states, err)
+				t.Fatalf("snapshot files = %v, %v; want %d", states, err, disk.SnapshotsKept)
 			}
 			newest := states[len(states)-1]
 			b, err := os.ReadFile(newest)
@@ -187,7 +190,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			if trailing == 1 {
 				if !errors.Is(err, ErrCorrupt) ||
 					!strings.Contains(err.Error(), "empty data directory and --join") {
-					t.Errorf("%v; want ErrCorrupt, and what to do", err)
+					t.Errorf("Open = %v, want ErrCorrupt with a remedy", err)
 				}
 				return
 			}
@@ -198,22 +201,23 @@ func TestDamagedSnapshot(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n := again.tree.Stats().Znodes; n != znodes+4 {
-				t.Errorf("%d znodes", n)
+				t.Errorf("tree has %d znodes, want %d", n, znodes+4)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			// Members that lag must not get the damaged one.
+			// A new snapshot must replace the corrupt one, which lagging members would otherwise
+			// receive.
 			for again.Figures().Snapshot.Count == 0 {
 				if ctx.Err() != nil {
-					t.Fatal("no other snapshot was taken")
+					t.Fatal("no replacement snapshot was taken within a minute")
 				}
-				<-time.After(time.Millisecond) // the snapshot needs a processor, too
+				<-time.After(time.Millisecond)
 			}
 		})
 	}
 }
 
-func TestDamagedStableStore(t *testing.T) {
+func TestOpenRejectsCorruptStableStore(t *testing.T) {
 	longtest.Require(t)
 	dir := t.TempDir()
 	tier := newOnDisk(t, dir)
@@ -225,8 +229,8 @@ func TestDamagedStableStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// open opens a damaged copy: what can't be opened again in one process, as a fault has left it
-	// locked, lies elsewhere.
+	// open opens a copy of dir whose stable store holds b. Each call needs a new directory, because
+	// a failed open can leave the file locked.
 	open := func(b []byte) error {
 		t.Helper()
 		cfg := Config{Dir: filepath.Join(t.TempDir(), "copy"), Logger: testLogger()}
@@ -243,7 +247,7 @@ func TestDamagedStableStore(t *testing.T) {
 		return err
 	}
 	if err := open(whole); err != nil {
-		t.Fatalf("the whole one: %v", err)
+		t.Fatalf("open of the intact store = %v, want success", err)
 	}
 	page := os.Getpagesize()
 	refused := 0
@@ -255,19 +259,21 @@ func TestDamagedStableStore(t *testing.T) {
 		if err := open(bad); err != nil {
 			refused++
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "stable.db") {
-				t.Errorf("with other bytes at %d: %v; want ErrCorrupt that names the file", at, err)
+				t.Errorf("open with corruption at offset %d = %v, want ErrCorrupt that names the file",
+					at, err)
 			}
 		}
 	}
 	if refused == 0 {
-		t.Error("damage was never noticed")
+		t.Error("open accepted every corrupt store, want at least one error")
 	}
 	both := bytes.Clone(whole)
 	clear(both[:2*page])
 	for _, bad := range [][]byte{both, []byte("no database"), whole[:3*page]} {
 		if err := open(bad); !errors.Is(err, ErrCorrupt) ||
 			!strings.Contains(err.Error(), "empty data directory and --join") {
-			t.Errorf("%d bytes: %v; want ErrCorrupt, and what to do", len(bad), err)
+			t.Errorf("open of an invalid %d-byte store = %v, want ErrCorrupt with a remedy",
+				len(bad), err)
 		}
 	}
 }

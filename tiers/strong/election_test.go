@@ -14,8 +14,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// gap writes at m, one at a time, and returns the longest time without an answer during f.
-func gap(t *testing.T, m *member, f func()) time.Duration {
+// longestWriteOutage writes sequentially through m while f runs, and returns the longest interval without an
+// acknowledged write.
+func longestWriteOutage(t *testing.T, m *member, f func()) time.Duration {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	longest := make(chan time.Duration)
@@ -42,7 +43,8 @@ func gap(t *testing.T, m *member, f func()) time.Duration {
 	return <-longest
 }
 
-func (c *cluster) elections() (terms uint64) {
+// maxTerm returns the highest term of any running member.
+func (c *cluster) maxTerm() (terms uint64) {
 	for _, m := range c.members {
 		if m.tier != nil {
 			terms = max(terms, m.tier.raft.CurrentTerm())
@@ -51,13 +53,13 @@ func (c *cluster) elections() (terms uint64) {
 	return terms
 }
 
-func TestSuccession(t *testing.T) {
+func TestFailoverTakesOneFastElection(t *testing.T) {
 	longtest.Require(t)
 	for _, test := range []struct {
 		name    string
 		members int
 		fault   func(c *cluster, leader *member)
-		within  time.Duration // writes are answered again
+		within  time.Duration // the longest acceptable write outage
 	}{
 		{"killed", 3, func(c *cluster, leader *member) { c.stop(leader) }, 100 * time.Millisecond},
 		{
@@ -69,7 +71,7 @@ func TestSuccession(t *testing.T) {
 				c.net.Partition([]string{leader.ip}, []string{m.ip})
 			}
 		}, 450 * time.Millisecond},
-		{"hung of five, with a dead one", 5, func(c *cluster, leader *member) {
+		{"hung of five, with a stopped follower", 5, func(c *cluster, leader *member) {
 			c.stop(c.others(leader)[3])
 			for _, m := range c.others(leader) {
 				c.net.Partition([]string{leader.ip}, []string{m.ip})
@@ -90,47 +92,46 @@ func TestSuccession(t *testing.T) {
 				leader := c.leader("")
 				m := c.others(leader)[0]
 				m.do(t, 0, create("/x", "", tiers.Persistent))
-				before := c.elections()
-				worst := gap(t, m, func() { test.fault(c, leader) })
+				before := c.maxTerm()
+				worst := longestWriteOutage(t, m, func() { test.fault(c, leader) })
 				if worst > test.within {
 					t.Errorf(
 						"%v without an acknowledged write, want at most %v", worst, test.within,
 					)
 				}
-				if n := c.elections() - before; n != 1 {
-					t.Errorf("%d terms for one succession", n)
+				if n := c.maxTerm() - before; n != 1 {
+					t.Errorf("failover took %d terms, want 1", n)
 				}
 				if now := c.leader(""); now == leader && test.name != "handed over" {
-					t.Error("the old leader leads")
+					t.Error("the failed member is still the leader, want another one")
 				}
 			})
 		})
 	}
 }
 
-// A member that alone does not hear the leader deposes nobody, whatever the reason.
-func TestALoneMemberDeposesNobody(t *testing.T) {
+func TestPartitionedFollowerDoesNotDeposeLeader(t *testing.T) {
 	longtest.Require(t)
 	for _, test := range []struct {
 		name string
-		cut  func(c *cluster, leader, alone, other *member)
+		cut  func(c *cluster, leader, victim, other *member)
 	}{
-		{"cut off", func(c *cluster, leader, alone, other *member) {
-			c.net.Partition([]string{alone.ip}, []string{leader.ip, other.ip})
+		{"isolated", func(c *cluster, leader, victim, other *member) {
+			c.net.Partition([]string{victim.ip}, []string{leader.ip, other.ip})
 		}},
 		{
-			"cut from the leader",
-			func(c *cluster, leader, alone, _ *member) {
-				c.net.Partition([]string{alone.ip}, []string{leader.ip})
+			"partitioned from the leader",
+			func(c *cluster, leader, victim, _ *member) {
+				c.net.Partition([]string{victim.ip}, []string{leader.ip})
 			},
 		},
 		{
-			"deaf to the leader",
-			func(c *cluster, leader, alone, _ *member) { c.net.Cut(leader.ip, alone.ip) },
+			"cannot receive from the leader",
+			func(c *cluster, leader, victim, _ *member) { c.net.Cut(leader.ip, victim.ip) },
 		},
 		{
-			"unheard by the leader",
-			func(c *cluster, leader, alone, _ *member) { c.net.Cut(alone.ip, leader.ip) },
+			"cannot send to the leader",
+			func(c *cluster, leader, victim, _ *member) { c.net.Cut(victim.ip, leader.ip) },
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -141,26 +142,26 @@ func TestALoneMemberDeposesNobody(t *testing.T) {
 				leader := c.leader("")
 				others := c.others(leader)
 				leader.do(t, 0, create("/x", "", tiers.Persistent))
-				before := c.elections()
-				worst := gap(t, others[1], func() {
+				before := c.maxTerm()
+				worst := longestWriteOutage(t, others[1], func() {
 					test.cut(c, leader, others[0], others[1])
 					<-time.After(6 * time.Second)
 				})
 				c.net.Heal()
 				<-time.After(5 * time.Second)
 				if worst > 100*time.Millisecond {
-					t.Errorf("%v without an acknowledged write", worst)
+					t.Errorf("longest write outage = %v, want at most 100ms", worst)
 				}
-				if n := c.elections() - before; n != 0 {
-					t.Errorf("%d elections", n)
+				if n := c.maxTerm() - before; n != 0 {
+					t.Errorf("the partition caused %d elections, want 0", n)
 				}
 			})
 		})
 	}
 }
 
-// A leader that stands still is replaced just as fast if the one before has only just come back.
-func TestOneHungLeaderAfterAnother(t *testing.T) {
+// A hung leader is replaced just as quickly if the previous leader has only just resumed.
+func TestConsecutiveHungLeadersAreReplacedQuickly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -170,7 +171,7 @@ func TestOneHungLeaderAfterAnother(t *testing.T) {
 		for i := range 20 {
 			leader := c.leader("")
 			writer := c.others(leader)[0]
-			// The same one as often as possible, so that what it has sent in vain adds up.
+			// Reuse the same writer where possible, so that its unanswered requests accumulate.
 			for m := range c.members {
 				if c.members[m] != leader {
 					writer = c.members[m]
@@ -183,21 +184,20 @@ func TestOneHungLeaderAfterAnother(t *testing.T) {
 				c.others(leader), func(m *member) bool { return m.tier.leaderTerm() != 0 },
 			) {
 				if time.Since(begin) > time.Minute {
-					t.Fatalf("hung leader %d: none other", i)
+					t.Fatalf("hung leader %d: no successor within a minute", i)
 				}
 				<-time.After(time.Millisecond)
 			}
 			if took := time.Since(begin); took > 450*time.Millisecond {
-				t.Errorf("hung leader %d: another one leads after %v", i, took)
+				t.Errorf("hung leader %d: failover took %v, want at most 450ms", i, took)
 			}
 			if _, err := written.Wait(t.Context()); err != nil ||
 				time.Since(begin) > 550*time.Millisecond {
-				t.Errorf(
-					"hung leader %d: a write was answered after %v, %v", i, time.Since(begin), err,
-				)
+				t.Errorf("hung leader %d: write returned after %v with %v, want success within 550ms",
+					i, time.Since(begin), err)
 			}
 			if i%2 > 0 {
-				// It steps down by itself, and refuses what has waited for it.
+				// Let the old leader step down and reject its pending requests.
 				<-time.After(400 * time.Millisecond)
 			}
 			c.net.Thaw(leader.ip)
@@ -209,9 +209,9 @@ func TestOneHungLeaderAfterAnother(t *testing.T) {
 	})
 }
 
-// Three sites with 40 ms between them: the patience follows the round trips, nobody is deposed, and
-// a hung leader is still replaced.
-func TestSuccessionAcrossSites(t *testing.T) {
+// With up to 40 ms of latency between three sites, the failure timeout adapts to the round-trip
+// time. A healthy leader stays, and a hung one is replaced.
+func TestFailureTimeoutAdaptsToWANLatency(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -220,18 +220,19 @@ func TestSuccessionAcrossSites(t *testing.T) {
 		leader := c.leader("")
 		m := c.others(leader)[0]
 		m.do(t, 0, create("/x", "", tiers.Persistent))
-		before := c.elections()
-		if worst := gap(t, m, func() { <-time.After(time.Minute) }); worst > 500*time.Millisecond {
-			t.Errorf("%v without an acknowledged write while nothing happened", worst)
+		before := c.maxTerm()
+		if worst := longestWriteOutage(t, m, func() { <-time.After(time.Minute) }); worst > 500*time.Millisecond {
+			t.Errorf("longest write outage without faults = %v, want at most 500ms", worst)
 		}
-		if n := c.elections() - before; n != 0 {
-			t.Errorf("%d elections while nothing happened", n)
+		if n := c.maxTerm() - before; n != 0 {
+			t.Errorf("%d elections without faults, want 0", n)
 		}
 		if bound, rtt := m.tier.elections.detector.timings(); rtt < 40*time.Millisecond ||
 			bound < 4*rtt || bound > 500*time.Millisecond {
-			t.Errorf("bound %v with round trips of at most %v", bound, rtt)
+			t.Errorf("timeout = %v with an RTT of %v, want an RTT of at least 40ms and a timeout from 4 RTTs to 500ms",
+				bound, rtt)
 		}
-		worst := gap(
+		worst := longestWriteOutage(
 			t, m,
 			func() {
 				c.net.Partition(
@@ -240,92 +241,93 @@ func TestSuccessionAcrossSites(t *testing.T) {
 			},
 		)
 		if worst > 1200*time.Millisecond {
-			t.Errorf("%v without an acknowledged write after the leader's site was lost", worst)
+			t.Errorf("write outage after losing the leader's site = %v, want at most 1.2s", worst)
 		}
 	})
 }
 
-func TestDetector(t *testing.T) {
+func TestDetectorReportsLeaderFailure(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	now := time.Now()
 	d := newDetector(200*ms, 2*time.Second, now)
 	e := epoch{"m1", 3}
-	gone := func() bool { g, _ := d.leaderFailed(now); return g }
-	pass := func(by time.Duration, answer func(sent time.Time)) {
+	failed := func() bool { g, _ := d.leaderFailed(now); return g }
+	advance := func(by time.Duration, respond func(sent time.Time)) {
 		for end := now.Add(by); now.Before(end); {
 			now = now.Add(d.interval)
-			if d.tick(e, now) && answer != nil {
-				answer(now)
+			if d.tick(e, now) && respond != nil {
+				respond(now)
 			}
 		}
 	}
-	yes := func(sent time.Time) { d.recordProbe(e, e, sent, sent.Add(ms), true, false, nil) }
-	pass(time.Second, yes)
-	if gone() {
-		t.Error("a leader that answers is gone")
+	confirm := func(sent time.Time) { d.recordProbe(e, e, sent, sent.Add(ms), true, false, nil) }
+	advance(time.Second, confirm)
+	if failed() {
+		t.Error("leaderFailed = true for a responsive leader, want false")
 	}
-	pass(280*ms, nil)
-	if gone() {
-		t.Error("gone before the bound")
+	advance(280*ms, nil)
+	if failed() {
+		t.Error("leaderFailed = true before the timeout, want false")
 	}
-	pass(60*ms, nil)
-	if !gone() {
-		t.Error("not gone after the bound")
+	advance(60*ms, nil)
+	if !failed() {
+		t.Error("leaderFailed = false after the timeout, want true")
 	}
-	// A pause of this process is not a silence of the leader.
-	pass(100*ms, yes)
+	// A pause of this process does not count against the leader.
+	advance(100*ms, confirm)
 	now = now.Add(time.Minute)
-	pass(200*ms, nil)
-	if gone() {
-		t.Error("gone because this process was paused")
+	advance(200*ms, nil)
+	if failed() {
+		t.Error("leaderFailed = true after a local pause, want false")
 	}
 	d.recordProbe(e, e, now.Add(-30*time.Second), now, true, false, nil)
 	if _, rtt := d.timings(); rtt != ms {
-		t.Errorf("round trip %v because this process was paused", rtt)
+		t.Errorf("RTT after a local pause = %v, want 1ms", rtt)
 	}
-	pass(100*ms, yes)
-	// An answer from an old leader says nothing about the new one.
+	advance(100*ms, confirm)
+	// A response from a previous leader does not affect the timing of the current one.
 	old := e
 	e = epoch{"m2", 4}
-	pass(20*ms, nil)
+	advance(20*ms, nil)
 	d.recordProbe(old, e, now.Add(-time.Second), now, true, false, nil)
 	d.inFlight++
-	// No tick since there is another one.
+	// The leader has changed again, but no tick has observed that yet.
 	d.recordProbe(e, epoch{"m1", 5}, now.Add(-time.Second), now, true, false, nil)
 	if bound, rtt := d.timings(); bound != 300*ms || rtt != ms {
-		t.Errorf("bound %v, round trip %v after a late answer of an old leader", bound, rtt)
+		t.Errorf("timeout = %v, RTT = %v after a previous leader's late response; want 300ms, 1ms",
+			bound, rtt)
 	}
 	d.recordProbe(e, e, now, now, false, true, errors.New("refused"))
-	if !gone() {
-		t.Error("a leader whose address refuses is not gone")
+	if !failed() {
+		t.Error("leaderFailed = false after a refused connection, want true")
 	}
-	pass(20*ms, yes)
-	if gone() {
-		t.Error("still gone after an answer")
+	advance(20*ms, confirm)
+	if failed() {
+		t.Error("leaderFailed = true after a successful probe, want false")
 	}
 	d.recordProbe(e, e, now, now, false, false, nil)
-	if !gone() {
-		t.Error("a leader that says no is not gone")
+	if !failed() {
+		t.Error("leaderFailed = false after the member denied being the leader, want true")
 	}
-	// Long round trips stretch the bound, up to its own.
-	pass(20*ms, func(now time.Time) { d.recordProbe(e, e, now.Add(-200*ms), now, true, false, nil) })
+	// Long round trips increase the timeout.
+	advance(20*ms, func(now time.Time) { d.recordProbe(e, e, now.Add(-200*ms), now, true, false, nil) })
 	if bound, _ := d.timings(); bound != 800*ms {
-		t.Errorf("bound %v with round trips of 200 ms", bound)
+		t.Errorf("timeout with an RTT of 200ms = %v, want 800ms", bound)
 	}
-	pass(40*time.Second, yes)
+	advance(40*time.Second, confirm)
 	if bound, _ := d.timings(); bound != 300*ms {
-		t.Errorf("bound %v long after", bound)
+		t.Errorf("timeout after the RTT recovered = %v, want 300ms", bound)
 	}
 	e = epoch{"", 4}
-	pass(200*ms, nil)
-	if !gone() {
-		t.Error("no leader, and not gone")
+	advance(200*ms, nil)
+	if !failed() {
+		t.Error("leaderFailed = false without a leader, want true")
 	}
 }
 
-// A member that comes back after a minute is at once one that the cluster can stand on.
-func TestAReturnedMemberCountsAtOnce(t *testing.T) {
+// A member that restarts after a minute of downtime counts toward the quorum within 500 ms.
+func TestRestartedMemberRejoinsQuorumQuickly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -344,14 +346,13 @@ func TestAReturnedMemberCountsAtOnce(t *testing.T) {
 		begin := time.Now()
 		leader.do(t, 0, set("/x", "w"))
 		if d := time.Since(begin); d > 200*time.Millisecond {
-			t.Errorf("a write took %v", d)
+			t.Errorf("write took %v, want at most 200ms", d)
 		}
 	})
 }
 
-// Where an election takes longer than raft's timeout at first, as the disks are slow, the cluster
-// still finds a leader.
-func TestElectionsOnSlowDisks(t *testing.T) {
+// The cluster elects a leader even if slow disks make an election outlast Raft's initial timeout.
+func TestElectionSucceedsOnSlowDisks(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -364,15 +365,15 @@ func TestElectionsOnSlowDisks(t *testing.T) {
 		c.form()
 		m := c.others(c.leader(""))[0]
 		m.do(t, 0, create("/x", "", tiers.Persistent))
-		if worst := gap(
+		if worst := longestWriteOutage(
 			t, m, func() { c.stop(c.leader("")); <-time.After(20 * time.Second) },
 		); worst > 15*time.Second {
-			t.Errorf("%v without an acknowledged write", worst)
+			t.Errorf("longest write outage = %v, want at most 15s", worst)
 		}
 	})
 }
 
-// slowStable takes its time for each write.
+// slowStable delays each write to the stable store by d.
 type slowStable struct {
 	raft.StableStore
 	d time.Duration

@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
-// load is the clients of one cluster. All that they see goes into one history.
+// load is the client workload of one cluster. All clients record into one history.
 type load struct {
 	c        *faultCluster
 	rec      *history.Recorder
@@ -24,11 +24,11 @@ type load struct {
 	payloads atomic.Int64 // the last payload
 	ops      atomic.Int64
 	versions versions
-	// Names the paths: each round has its own, so that none gets too many calls.
+	// round is part of each path, which limits the number of operations to check per znode.
 	round atomic.Int64
 }
 
-// pace is how long clients think between two calls, on average.
+// pace is the mean delay between a client's calls.
 type pace struct {
 	burst time.Duration // shortly after a fault began or ended
 	calm  time.Duration
@@ -37,34 +37,34 @@ type pace struct {
 const (
 	burstLength   = 1500 * time.Millisecond
 	registers     = 3
-	clientTimeout = 6 * time.Second // of sessions
+	clientTimeout = 6 * time.Second // the session timeout
 	callTimeout   = 8 * time.Second
 )
 
-// watcher is one client's at one member; the history writes its events down.
+// watcher counts the events of one client at one member. The history records them separately.
 type watcher struct{ events atomic.Int64 }
 
 func (w *watcher) Notify(tiers.Event) { w.events.Add(1) }
 
-// faultClient is one client: a session at one member at a time.
+// faultClient is a client with one session, which is attached to one member at a time.
 type faultClient struct {
 	l    *load
 	name string
 	rand *rand.Rand // owned by run
 
 	mu      sync.Mutex
-	session tiers.SessionID // guarded by mu; 0: none
-	at      *attachment     // guarded by mu; nil: nowhere
+	session tiers.SessionID // guarded by mu; 0 without a session
+	at      *attachment     // guarded by mu; nil while detached
 }
 
-// attachment is a client at a member.
+// attachment is a client's connection to a member.
 type attachment struct {
 	home    *Tier
 	tier    *history.Client
 	watcher *watcher
 }
 
-// run works until ctx ends.
+// run issues random operations until ctx is canceled.
 func (c *faultClient) run(ctx context.Context) {
 	var touching sync.WaitGroup
 	defer touching.Wait()
@@ -86,7 +86,7 @@ func (c *faultClient) run(ctx context.Context) {
 	}
 }
 
-// pause is false when ctx ends first.
+// pause sleeps for d. It returns false if ctx is canceled first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -98,7 +98,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// touch keeps the session alive, and notes what its host was promised.
+// touch sends the session's heartbeats and records the renewals that its host confirms.
 func (c *faultClient) touch(ctx context.Context) {
 	for pause(ctx, clientTimeout/6) {
 		at, id := c.where()
@@ -130,18 +130,18 @@ func (c *faultClient) move(at *attachment, id tiers.SessionID) {
 	}
 }
 
-// attach sees to it that the client has a session at a running member; nil: not now.
+// attach ensures that the client has a session at a running member. It returns nil on failure.
 func (c *faultClient) attach(ctx context.Context) (*attachment, tiers.SessionID) {
 	at, id := c.where()
 	if at != nil && c.rand.IntN(60) > 0 {
 		for _, m := range c.l.c.members {
-			if m.now() == at.home {
+			if m.currentTier() == at.home {
 				return at, id
 			}
 		}
 	}
 	m := c.l.c.members[c.rand.IntN(len(c.l.c.members))]
-	home := m.now()
+	home := m.currentTier()
 	if home == nil {
 		return nil, 0
 	}
@@ -170,7 +170,7 @@ func (c *faultClient) attach(ctx context.Context) (*attachment, tiers.SessionID)
 	return next, id
 }
 
-// do submits ops of the session. A session that has ended is forgotten.
+// do submits ops in the session, and detaches the client if the session has expired.
 func (c *faultClient) do(
 	ctx context.Context, at *attachment, id tiers.SessionID, ops ...tiers.Op,
 ) (tiers.Receipt, error) {
@@ -184,7 +184,7 @@ func (c *faultClient) do(
 	return r, err
 }
 
-// payload is data that nobody else writes.
+// payload returns data that is unique within the history.
 func (c *faultClient) payload() string { return fmt.Sprintf("%s.%d", c.name, c.l.payloads.Add(1)) }
 
 func (c *faultClient) op(ctx context.Context, at *attachment, id tiers.SessionID) {
@@ -192,7 +192,7 @@ func (c *faultClient) op(ctx context.Context, at *attachment, id tiers.SessionID
 	reg := fmt.Sprintf("/r%d.%d", round, c.rand.IntN(registers))
 	node := fmt.Sprintf("/n%d.%d", round, c.rand.IntN(2))
 	data := tiers.Query{Path: reg, Want: tiers.WantData, Session: id}
-	// Calls return errors when faults are on; the history judges them.
+	// Errors are expected during faults. The history checker validates all results.
 	switch k := c.rand.IntN(100); {
 	case k < 18:
 		c.do(ctx, at, id, set(reg, c.payload()))
@@ -227,17 +227,17 @@ func (c *faultClient) op(ctx context.Context, at *attachment, id tiers.SessionID
 			ctx, at, id,
 			tiers.Op{Kind: tiers.OpDelete, Path: "/e." + c.name, Version: tiers.AnyVersion},
 		)
-	case k < 77: // a list, and a watch of it
+	case k < 77: // list and watch children
 		path := []string{"/lock", fmt.Sprintf("/q%d", round), node}[c.rand.IntN(3)]
 		at.tier.Follow(ctx, tiers.Query{
 			Path: path, Want: tiers.WantChildren, Session: id,
 			Watch: &tiers.WatchSpec{Watcher: at.watcher, Scope: tiers.ScopeChildren},
 		}, nil).Wait(ctx)
-	case k < 82: // a watch of a register, a znode that comes and goes, or somebody's ephemeral
+	case k < 82: // watch a register, a transient znode or a client's ephemeral znode
 		path := []string{reg, node, fmt.Sprintf("/e.c%d", c.rand.IntN(4))}[c.rand.IntN(3)]
 		at.tier.Follow(ctx, tiers.Query{Path: path, Want: tiers.WantStat, Session: id,
 			Watch: &tiers.WatchSpec{Watcher: at.watcher, Scope: tiers.ScopeData}}, nil).Wait(ctx)
-	case k < 92: // without waiting: two writes, and a read behind them
+	case k < 92: // pipeline two writes and a read
 		a := at.tier.Submit(ctx, tiers.Txn{Session: id, Ops: []tiers.Op{set(reg, c.payload())}})
 		b := at.tier.Submit(ctx, tiers.Txn{Session: id, Ops: []tiers.Op{set(reg, c.payload())}})
 		r := at.tier.Follow(ctx, data, b)
@@ -254,7 +254,7 @@ func (c *faultClient) op(ctx context.Context, at *attachment, id tiers.SessionID
 func (c *faultClient) lock(ctx context.Context, at *attachment, id tiers.SessionID) {
 	r, err := c.do(ctx, at, id, create("/lock/x", "", tiers.EphemeralSequential))
 	if err != nil {
-		// The znode may be there and hold everyone up: it shall go with the session.
+		// The znode may exist and block other clients, so close the session to delete it.
 		if errors.Is(err, tiers.ErrUnknownOutcome) {
 			c.l.rec.SessionClosed(id)
 			c.do(ctx, at, id, tiers.Op{Kind: tiers.OpCloseSession})
@@ -281,10 +281,10 @@ func (c *faultClient) lock(ctx context.Context, at *attachment, id tiers.Session
 	c.do(ctx, at, id, tiers.Op{Kind: tiers.OpDelete, Path: own.Path, Version: tiers.AnyVersion})
 }
 
-// hold holds the lock for a while, but never longer than the session lives for sure.
+// hold holds the lock for a random time, but never beyond the session's confirmed lease.
 func (c *faultClient) hold(ctx context.Context, at *attachment, id tiers.SessionID, token int64) {
-	// For a session that was not renewed yet it is the least duration there is: nothing may be
-	// taken off that.
+	// Without a renewal, time.Until returns the minimum duration, so subtract the margin from the
+	// timeout to avoid an overflow.
 	sure := func() time.Duration {
 		return time.Until(at.home.Renewed(id).Add(clientTimeout - time.Millisecond))
 	}

@@ -3,7 +3,6 @@ package strong
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -19,18 +18,16 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
-// faultCluster is a strong tier on a simulated network and simulated disks, for a faults.Nemesis.
-// To be used in a synctest bubble.
+// faultCluster is a strong tier on a simulated network and simulated disks. Its members start and
+// stop asynchronously, so a faults.Nemesis can drive it. It must be used in a synctest bubble.
 type faultCluster struct {
-	t       *testing.T
-	net     *simnet.Net
-	members []*faultMember
-	tune    func(*Config)
-	rec     *history.Recorder // is told of the ends of sessions; nil: nobody is
-	starts  sync.WaitGroup    // the goroutines that start and stop members
-	over    chan struct{}     // closed by stop
-	said    lastWords         // by the members
-	polls   atomic.Int32      // changes of votes that are under way
+	simCluster[*faultMember]
+
+	rec            *history.Recorder // if not nil, records the end of each session
+	starts         sync.WaitGroup    // the goroutines that start and stop members
+	over           chan struct{}     // closed by stop
+	logs           logTail           // the members' most recent log lines
+	pendingChanges atomic.Int32      // the number of membership changes in flight
 
 	// onStart, if not nil, receives each tier that starts. It must not call the cluster's methods.
 	onStart func(name string, tier *Tier)
@@ -39,47 +36,47 @@ type faultCluster struct {
 	fastRestarts bool
 
 	releases releases
-	history  *History // that the cluster begins with, at the newest level; nil: at the first one
+	history  *History // if not nil, the cluster starts at the newest feature level with these rules
 }
 
 var _ faults.Cluster = (*faultCluster)(nil)
 
 type faultMember struct {
+	simNode
 	c     *faultCluster
-	name  string
-	host  string
 	disk  *simdisk.Disk
 	clock *faults.Clock
 
-	mu      sync.Mutex
-	tier    *Tier         // guarded by mu; nil while it is dead or starting
-	running bool          // guarded by mu
-	start   uint64        // guarded by mu; counts starts
-	stopped chan struct{} // guarded by mu; closed when the last process has left its port
-	votes   uint64        // guarded by mu; counts what was said about its vote
-	abort   func()        // guarded by mu; cancels the dials of the newest process, if not nil
-	own     func(*Config) // guarded by mu; settings that the others don't have; nil: none
+	mu       sync.Mutex
+	tier     *Tier         // guarded by mu; nil while the member is down or starting
+	running  bool          // guarded by mu
+	start    uint64        // guarded by mu; counts starts
+	stopped  chan struct{} // guarded by mu; closed when the last process has released its port
+	votes    uint64        // guarded by mu; counts calls of SetVote
+	abort    func()        // guarded by mu; cancels the dials of the newest process, if not nil
+	override func(*Config) // guarded by mu; if not nil, adjusts only this member's configuration
 }
 
 func newFaultCluster(t *testing.T, seed uint64, size int, tune func(*Config)) *faultCluster {
-	c := &faultCluster{t: t, net: simnet.New(seed), tune: tune, over: make(chan struct{})}
+	c := &faultCluster{
+		simCluster: simCluster[*faultMember]{t: t, net: simnet.New(seed), tune: tune},
+		over:       make(chan struct{}),
+	}
 	for i := range size {
-		gone := make(chan struct{})
-		close(gone)
+		closed := make(chan struct{})
+		close(closed)
 		c.members = append(c.members, &faultMember{
-			c: c, name: fmt.Sprintf("m%d", i+1), host: fmt.Sprintf("10.0.0.%d", i+1),
+			simNode: newSimNode(i), c: c,
 			disk: simdisk.New(seed*16+uint64(i), 300*time.Microsecond), clock: faults.NewClock(),
-			stopped: gone,
+			stopped: closed,
 		})
 	}
 	return c
 }
 
-// form starts all members and makes them one cluster.
+// form starts all members, bootstraps the cluster and waits until each member is ready.
 func (c *faultCluster) form(ctx context.Context) error {
-	var voters []Server
 	for _, m := range c.members {
-		voters = append(voters, Server{Name: m.name, Address: m.host + ":7400", Voter: true})
 		if err := c.Start(m.name); err != nil {
 			return err
 		}
@@ -87,31 +84,22 @@ func (c *faultCluster) form(ctx context.Context) error {
 	c.starts.Wait()
 	if c.history != nil {
 		for _, m := range c.members {
-			m.now().BeginAt(NewestLevel, c.history)
+			m.currentTier().BeginAt(NewestLevel, c.history)
 		}
 	}
-	if err := c.members[0].now().Bootstrap(voters); err != nil {
+	if err := c.members[0].currentTier().Bootstrap(c.voters()); err != nil {
 		return err
 	}
 	for _, m := range c.members {
-		if err := m.now().Wait(ctx); err != nil {
+		if err := m.currentTier().Wait(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *faultCluster) member(name string) *faultMember {
-	for _, m := range c.members {
-		if m.name == name {
-			return m
-		}
-	}
-	return nil
-}
-
-// now is the tier of the running process; nil while there is none.
-func (m *faultMember) now() *Tier {
+// currentTier returns the tier of the running process, or nil if the member is down.
+func (m *faultMember) currentTier() *Tier {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.tier
@@ -128,7 +116,7 @@ func (c *faultCluster) Leader() string {
 	var term uint64
 	var leader string
 	for _, m := range c.members {
-		if t := m.now(); t != nil && t.Leads() && t.raft.CurrentTerm() > term {
+		if t := m.currentTier(); t != nil && t.Leads() && t.raft.CurrentTerm() > term {
 			term, leader = t.raft.CurrentTerm(), m.name
 		}
 	}
@@ -142,18 +130,13 @@ func (c *faultCluster) Running(name string) bool {
 	return m.running
 }
 
-func (c *faultCluster) Host(name string) string         { return c.member(name).host }
+func (c *faultCluster) Host(name string) string         { return c.member(name).ip }
 func (c *faultCluster) Net() *simnet.Net                { return c.net }
 func (c *faultCluster) Disk(name string) *simdisk.Disk  { return c.member(name).disk }
 func (c *faultCluster) Clock(name string) *faults.Clock { return c.member(name).clock }
-func (c *faultCluster) addr(name string) (string, bool) {
-	if m := c.member(name); m != nil {
-		return m.host + ":7400", true
-	}
-	return "", false
-}
 
-// Kill takes network and disk away from the process at once; what is left of it is stopped beside.
+// Kill immediately disconnects the process from its network and disk, and closes it in the
+// background.
 func (c *faultCluster) Kill(name string, tail simdisk.Tail) {
 	m := c.member(name)
 	m.mu.Lock()
@@ -162,7 +145,7 @@ func (c *faultCluster) Kill(name string, tail simdisk.Tail) {
 		return
 	}
 	m.running = false
-	c.net.Down(m.host)
+	c.net.Down(m.ip)
 	m.disk.Crash(tail)
 	if m.abort != nil {
 		m.abort()
@@ -187,7 +170,7 @@ func (m *faultMember) stop() {
 	})
 }
 
-// Stop hands the leadership over and closes the member, as a planned stop does.
+// Stop transfers leadership and closes the member in the background, like a graceful shutdown.
 func (c *faultCluster) Stop(name string) {
 	m := c.member(name)
 	m.mu.Lock()
@@ -216,9 +199,9 @@ func (c *faultCluster) Stop(name string) {
 	})
 }
 
-// Handover hands the leadership over beside.
+// Handover transfers leadership in the background.
 func (c *faultCluster) Handover(name string) {
-	tier := c.member(name).now()
+	tier := c.member(name).currentTier()
 	if tier == nil {
 		return
 	}
@@ -231,17 +214,18 @@ func (c *faultCluster) Handover(name string) {
 	})
 }
 
-// SetVote asks the leader, in the background, until it is done or something else is said.
+// SetVote promotes or demotes a member in the background. It retries until it succeeds or a later
+// call supersedes it.
 func (c *faultCluster) SetVote(name string, votes bool) {
 	m := c.member(name)
 	m.mu.Lock()
 	m.votes++
-	said := m.votes
+	call := m.votes
 	m.mu.Unlock()
 	c.starts.Go(func() {
 		for {
 			m.mu.Lock()
-			current := m.votes == said
+			current := m.votes == call
 			m.mu.Unlock()
 			if !current || c.vote(name, votes) {
 				return
@@ -255,18 +239,17 @@ func (c *faultCluster) SetVote(name string, votes bool) {
 	})
 }
 
-// vote tells whether the leader has done it. A leader keeps its vote: it hands over first, as in
-// coord.
-//
-// It may take half a minute, if raft loses what it is asked.
+// vote makes one attempt to promote or demote a member, and reports whether to stop retrying. Like
+// coord, it makes a leader transfer leadership before its demotion. It can take 30 seconds if Raft
+// loses the request.
 func (c *faultCluster) vote(name string, votes bool) bool {
-	c.polls.Add(1)
-	defer c.polls.Add(-1)
+	c.pendingChanges.Add(1)
+	defer c.pendingChanges.Add(-1)
 	leader := c.Leader()
 	if leader == "" {
 		return false
 	}
-	tier := c.member(leader).now()
+	tier := c.member(leader).currentTier()
 	if tier == nil {
 		return false
 	}
@@ -277,16 +260,15 @@ func (c *faultCluster) vote(name string, votes bool) bool {
 	case votes:
 		return tier.Add(ctx, Server{Name: name, Address: addr, Voter: true}) == nil
 	case leader == name:
-		return tier.Handover(ctx) != nil // tried again, at the next one
+		return tier.Handover(ctx) != nil // the next leader performs the demotion
 	}
-	if there, of := tier.Without(ctx, name); 2*there <= of { // nor would coord do it
+	if reachable, voters := tier.Without(ctx, name); 2*reachable <= voters { // like coord, keep a quorum
 		return false
 	}
 	return tier.Demote(name) == nil
 }
 
-// Start begins to start the member; a process that can't start is started again every second, as a
-// supervisor would.
+// Start starts the member in the background. Like a supervisor, it retries every second.
 func (c *faultCluster) Start(name string) error {
 	m := c.member(name)
 	m.mu.Lock()
@@ -300,7 +282,7 @@ func (c *faultCluster) Start(name string) error {
 			m.mu.Lock()
 			current := m.running && m.start == start
 			if current && first {
-				c.net.Up(m.host)
+				c.net.Up(m.ip)
 			}
 			m.mu.Unlock()
 			if !current {
@@ -343,7 +325,7 @@ func (n processNetwork) Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
 func (m *faultMember) open() (*Tier, error) {
-	network := m.c.net.Host(m.host)
+	network := m.c.net.Host(m.ip)
 	if m.c.fastRestarts {
 		alive, abort := context.WithCancel(context.Background())
 		network = processNetwork{network, alive}
@@ -351,12 +333,7 @@ func (m *faultMember) open() (*Tier, error) {
 		m.abort = abort
 		m.mu.Unlock()
 	}
-	port, err := peernet.Open(network, m.host+":7400", peernet.Options{})
-	if err != nil {
-		return nil, err
-	}
 	cfg := Config{
-		Name: m.name, Identity: [16]byte{m.host[len(m.host)-1]}, Port: port, Resolve: m.c.addr,
 		Clock: m.clock.Now, firstRelease: m.c.releases.isOld(m.name),
 		Logger: m.c.logger().With("member", m.name),
 		Stores: func() (*Stores, error) {
@@ -368,16 +345,11 @@ func (m *faultMember) open() (*Tier, error) {
 		},
 	}
 	m.mu.Lock()
-	own := m.own
+	override := m.override
 	m.mu.Unlock()
-	for _, tune := range []func(*Config){m.c.tune, own} {
-		if tune != nil {
-			tune(&cfg)
-		}
-	}
-	tier, err := Open(cfg)
+	tier, err := m.c.open(m.simNode, network, cfg, override)
 	if err != nil {
-		return nil, errors.Join(err, port.Close())
+		return nil, err
 	}
 	if m.c.rec != nil {
 		tier.OnSessionEnd(m.c.rec.SessionEnded)
@@ -385,7 +357,7 @@ func (m *faultMember) open() (*Tier, error) {
 	return tier, nil
 }
 
-// stop ends everything.
+// stop stops all members and waits for the background goroutines.
 func (c *faultCluster) stop() {
 	close(c.over)
 	for _, m := range c.members {

@@ -8,12 +8,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// keepVersions has a cluster keep former versions, in so little room that some are forgotten.
+// keepVersions enables znode history, with so little capacity that some versions are evicted.
 func keepVersions(c *faultCluster) {
 	c.history = &History{Room: 100_000, Rules: []HistoryRule{{Prefix: "/", Versions: 40}}}
 }
 
-// versions are the data that clients were told were written.
+// versions records the data of acknowledged writes.
 type versions struct {
 	mu  sync.Mutex
 	all []writtenData // guarded by mu
@@ -39,7 +39,7 @@ func (v *versions) add(ops []tiers.Op, r *tiers.Receipt) {
 	}
 }
 
-// check finds acknowledged data that the history of its path lacks, though it has older versions.
+// check fails if a path's history lacks an acknowledged write but retains older versions.
 func (v *versions) check(t *Tier) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -59,7 +59,7 @@ func (v *versions) check(t *Tier) error {
 			logs[w.path] = log
 		}
 		if len(log) == 0 || log[len(log)-1].Zxid > w.zxid {
-			continue // it is forgotten
+			continue // evicted
 		}
 		found := false
 		for _, r := range log {

@@ -10,12 +10,12 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faults"
 )
 
-// releases says which members of a faultCluster pretend to be of release 0.1.0.
+// releases records which members of a faultCluster emulate release 0.1.0.
 type releases struct {
-	mu     sync.Mutex
-	old    map[string]bool // guarded by mu; of the next start
-	raised bool            // guarded by mu; an operator has raised the level: nobody goes back
-	hasty  bool            // constant: the operator does not ask whether all can follow
+	mu        sync.Mutex
+	old       map[string]bool // guarded by mu; applies at the next start
+	raised    bool            // guarded by mu; the feature level was raised, which forbids downgrades
+	premature bool            // raise the feature level even if old members remain; constant
 }
 
 func (r *releases) isOld(name string) bool {
@@ -24,7 +24,7 @@ func (r *releases) isOld(name string) bool {
 	return r.old[name]
 }
 
-// begin makes all members old.
+// begin makes all members emulate the old release.
 func (r *releases) begin(names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -34,20 +34,21 @@ func (r *releases) begin(names []string) {
 	}
 }
 
-// raise returns the members that can't follow; empty: from now on none goes back.
-func (r *releases) raise() (who string) {
+// raise returns an old member that prevents raising the feature level. If there is none, it returns
+// "" and forbids further downgrades.
+func (r *releases) raise() (member string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, old := range r.old {
-		if old && !r.hasty {
-			who = max(who, name)
+		if old && !r.premature {
+			member = max(member, name)
 		}
 	}
-	r.raised = r.raised || who == ""
-	return who
+	r.raised = r.raised || member == ""
+	return member
 }
 
-// Exchange chooses the program of the next start.
+// Exchange selects the release that the member runs after its next start.
 func (c *faultCluster) Exchange(name string, back bool) string {
 	r := &c.releases
 	r.mu.Lock()
@@ -56,20 +57,20 @@ func (c *faultCluster) Exchange(name string, back bool) string {
 		r.old[name] = back && !r.raised
 	}
 	if r.old[name] {
-		return "the older program"
+		return "the old release"
 	}
-	return "the newer program"
+	return "the new release"
 }
 
-// Raise asks the leader, in the background, until it is done.
+// Raise raises the feature level in the background, and retries until it succeeds.
 func (c *faultCluster) Raise() string {
-	if who := c.releases.raise(); who != "" {
-		return "refused, as " + who + " can't follow"
+	if member := c.releases.raise(); member != "" {
+		return "refused because " + member + " runs the old release"
 	}
 	c.starts.Go(func() {
 		for {
 			if m := c.member(c.Leader()); m != nil {
-				if tier := m.now(); tier != nil && tier.RaiseLevel(NewestLevel) == nil {
+				if tier := m.currentTier(); tier != nil && tier.RaiseLevel(NewestLevel) == nil {
 					return
 				}
 			}
@@ -80,11 +81,11 @@ func (c *faultCluster) Raise() string {
 			}
 		}
 	})
-	return "by whoever leads"
+	return "requested from the leader"
 }
 
-// A level that is raised while a member can't follow is found by the kit's checks.
-func TestARaiseTooEarlyIsFound(t *testing.T) {
+// The fault checks must detect a feature level that is raised while a member runs an old release.
+func TestPrematureLevelRaiseIsDetected(t *testing.T) {
 	x := trial{
 		seed: 1, size: 3, rounds: 1, tune: slowTimers,
 		pace: pace{150 * time.Millisecond, 2 * time.Second},
@@ -95,20 +96,20 @@ func TestARaiseTooEarlyIsFound(t *testing.T) {
 			{At: 5 * time.Second, Fault: faults.Raise{}},
 		}}
 	}
-	for _, hasty := range []bool{false, true} {
+	for _, premature := range []bool{false, true} {
 		x.prepare = func(c *faultCluster) {
 			c.releases.begin(c.Members())
-			c.releases.hasty = hasty
+			c.releases.premature = premature
 		}
-		if o := x.run(t); len(o.wrong) > 0 != hasty {
-			t.Errorf("hasty %v: %q\n%v", hasty, o.wrong, o.report)
+		if o := x.run(t); len(o.failures) > 0 != premature {
+			t.Errorf("premature = %v: failures = %q, want failures only after a premature raise\n%v",
+				premature, o.failures, o.report)
 		}
 	}
 }
 
-// exchanging mixes exchanges of programs, one member after the other, and attempts to raise the
-// level into schedules.
-func exchanging(size int, mixed func(*rand.Rand) faults.Schedule) func(*rand.Rand) faults.Schedule {
+// withUpgrades adds rolling upgrades and attempts to raise the feature level to the schedules.
+func withUpgrades(size int, mixed func(*rand.Rand) faults.Schedule) func(*rand.Rand) faults.Schedule {
 	next := 0
 	return func(r *rand.Rand) faults.Schedule {
 		s := faults.Generate(r, faults.Options{})

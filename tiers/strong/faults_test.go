@@ -24,39 +24,39 @@ import (
 )
 
 var (
-	faultSeeds = flag.Int("faults.seeds", 1, "how many seeds TestFaults runs")
+	faultSeeds = flag.Int("faults.seeds", 1, "the number of seeds that TestFaults runs")
 	faultSeed  = flag.Uint64(
-		"faults.seed", 1, "the first seed of TestFaults; 0: a new one, by the clock",
+		"faults.seed", 1, "the first seed of TestFaults; 0 derives it from the clock",
 	)
 	faultTime = flag.Duration(
-		"faults.time", 0, "TestFaults goes on with new seeds for that long, by the real clock",
+		"faults.time", 0, "run TestFaults with new seeds for this much real time",
 	)
 	faultHours = flag.Float64(
 		"faults.hours", 0,
-		"TestFaults goes on with new seeds until that many fake cluster-hours are done",
+		"run TestFaults with new seeds for this many simulated cluster-hours",
 	)
 )
 
-const faultRounds = 6 // of each seed
+const faultRounds = 6 // per seed
 
-// outcome is what became of one seed.
+// outcome is the result of one seed.
 type outcome struct {
-	took   time.Duration // fake
-	ops    int64
-	report faults.Report
-	wrong  []string
-	said   string // by the members, last
+	took     time.Duration // fake time
+	ops      int64
+	report   faults.Report
+	failures []string
+	logs     string // the members' most recent log lines
 }
 
-// TestFaults runs clusters under mixed faults, a seed each, as many at a time as there are
-// processors, and checks what their clients saw. See docs/internals/fault-testing.md.
+// TestFaults runs one cluster per seed under mixed faults, on all processors, and checks the
+// history that the clients observed. See docs/internals/fault-testing.md.
 func TestFaults(t *testing.T) {
 	first := *faultSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix())
 		t.Logf("-faults.seed %d", first)
 	}
-	c := &campaign{next: first, begun: time.Now(), said: time.Now(), counts: make(map[string]int)}
+	c := &campaign{next: first, begun: time.Now(), printed: time.Now(), counts: make(map[string]int)}
 	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
@@ -64,18 +64,16 @@ func TestFaults(t *testing.T) {
 				t.Run(fmt.Sprint(seed), func(t *testing.T) {
 					stuck := time.AfterFunc(3*time.Minute, func() {
 						fmt.Printf(
-							"seed %d does not end: its time may stand still while a loop spins; SIGQUIT shows which\n",
+							"seed %d is stuck: a busy loop may have stopped fake time; send SIGQUIT for stack traces\n",
 							seed,
 						)
 					})
 					defer stuck.Stop()
 					o := runSeed(t, seed)
 					c.add(o)
-					if len(o.wrong) > 0 {
-						t.Errorf(
-							"%s\n%v\nThe members said last:\n%s", strings.Join(o.wrong, "\n"),
-							o.report, o.said,
-						)
+					if len(o.failures) > 0 {
+						t.Errorf("%s\n%v\nMost recent member logs:\n%s",
+							strings.Join(o.failures, "\n"), o.report, o.logs)
 					}
 				})
 			}
@@ -88,21 +86,21 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// campaign is what all seeds of one run have come to.
+// campaign hands out the seeds of one run and aggregates their results.
 type campaign struct {
 	begun time.Time
 
-	mu     sync.Mutex
-	next   uint64    // guarded by mu, as all below
-	taken  int       // seeds
-	said   time.Time // when the progress was printed
-	seeds  int       // that are done
-	hours  float64   // fake
-	ops    int64
-	counts map[string]int // of faults
+	mu      sync.Mutex
+	next    uint64    // guarded by mu, like the following fields
+	taken   int       // seeds started
+	printed time.Time // when progress was last printed
+	seeds   int       // seeds finished
+	hours   float64   // fake time
+	ops     int64
+	counts  map[string]int // by kind of fault
 }
 
-// take is the next seed, while there is more to do.
+// take returns the next seed, and whether the campaign should run it.
 func (c *campaign) take() (seed uint64, more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,8 +127,8 @@ func (c *campaign) add(o outcome) {
 	for k, n := range o.report.Counts {
 		c.counts[k] += n
 	}
-	if *faultHours > 0 && time.Since(c.said) > 10*time.Second {
-		c.said = time.Now()
+	if *faultHours > 0 && time.Since(c.printed) > 10*time.Second {
+		c.printed = time.Now()
 		fmt.Printf("%s, faults %v\n", c.sum(), c.counts)
 	}
 }
@@ -154,9 +152,9 @@ func runSeed(t *testing.T, seed uint64) outcome {
 		pace: pace{150 * time.Millisecond, 2 * time.Second},
 	}
 	switch seed % 4 {
-	case 0: // as members that are near each other have them
+	case 0: // default timers, as on a LAN
 		x.tune = nil
-	case 1: // everything is twice as slow, the faults too
+	case 1: // double all timers and fault durations
 		x.tune = slowerTimers
 		x.pace = pace{200 * time.Millisecond, 4 * time.Second}
 		x.faults = func(r *rand.Rand) faults.Schedule {
@@ -168,7 +166,7 @@ func runSeed(t *testing.T, seed uint64) outcome {
 			)
 		}
 	}
-	if tune := x.tune; seed%3 == 0 { // and members that were away catch up by snapshots
+	if tune := x.tune; seed%3 == 0 { // lagging members catch up from snapshots
 		x.tune = func(c *Config) {
 			if tune != nil {
 				tune(c)
@@ -177,7 +175,7 @@ func runSeed(t *testing.T, seed uint64) outcome {
 		}
 		x.prepare = keepVersions
 	}
-	if seed%7 == 0 { // votes are taken and given meanwhile
+	if seed%7 == 0 { // add demotions and promotions
 		mixed := x.faults
 		x.faults = func(r *rand.Rand) faults.Schedule {
 			s := faults.Generate(r, faults.Options{})
@@ -195,26 +193,25 @@ func runSeed(t *testing.T, seed uint64) outcome {
 		}
 	}
 	if seed%3 == 1 {
-		x.faults = retuning(x.faults)
+		x.faults = withRetuning(x.faults)
 	}
-	if seed%3 == 2 { // a rolling upgrade from release 0.1.0, and back, until the level is raised
-		x.faults = exchanging(size, x.faults)
+	if seed%3 == 2 { // a rolling upgrade from release 0.1.0
+		x.faults = withUpgrades(size, x.faults)
 		x.prepare = func(c *faultCluster) { c.releases.begin(c.Members()) }
 	}
-	if seed%2 == 0 { // and writes wait for each other, as where there are too many
+	if seed%2 == 0 { // writes queue in the backlog, as under overload
 		tune := x.tune
 		x.tune = func(c *Config) {
 			if tune != nil {
 				tune(c)
 			}
-			inTurn(c)
+			forceBacklog(c)
 		}
 	}
 	return x.run(t)
 }
 
-// slowTimers are those of a cluster whose members are far from each other: more fake time passes
-// for the same work.
+// slowTimers configures timers for a WAN, so that the same CPU time covers more fake time.
 func slowTimers(c *Config) { timers(c, 500*time.Millisecond) }
 
 func slowerTimers(c *Config) { timers(c, time.Second) }
@@ -228,18 +225,18 @@ func timers(c *Config, heartbeat time.Duration) {
 	}
 }
 
-// trial is one cluster and what is done to it.
+// trial describes a cluster, its workload and its faults.
 type trial struct {
-	seed   uint64
-	size   int
-	rounds int
-	tune   func(*Config)
-	pace   pace
-	crowd  int // clients; 0: four
-	bulk   int // znodes of 8 KiB that nobody changes
-	// faults makes a round's schedule; nil: anything.
+	seed    uint64
+	size    int
+	rounds  int
+	tune    func(*Config)
+	pace    pace
+	clients int // number of clients; 0 means 4
+	bulk    int // number of static 8 KiB znodes
+	// faults generates the schedule of a round. If nil, all kinds of faults are mixed.
 	faults func(*rand.Rand) faults.Schedule
-	// prepare is called before the first member starts; nil: nothing.
+	// prepare, if not nil, is called before the first member starts.
 	prepare func(*faultCluster)
 }
 
@@ -254,16 +251,16 @@ func (x trial) run(t *testing.T) (o outcome) {
 		l := &load{c: c, rec: history.New(), nemesis: faults.New(c, x.seed), pace: x.pace}
 		c.rec = l.rec
 		l.nemesis.Note = l.rec.Note
-		if err := x.rush(t.Context(), l); err != nil {
-			o.wrong, o.said = append(o.wrong, err.Error()), c.said.String()
+		if err := x.runRounds(t.Context(), l); err != nil {
+			o.failures, o.logs = append(o.failures, err.Error()), c.logs.String()
 		}
 		o.took, o.report, o.ops = time.Since(begun), l.nemesis.Report(), l.ops.Load()
 	})
 	return o
 }
 
-// rush runs the rounds and returns what was wrong.
-func (x trial) rush(ctx context.Context, l *load) error {
+// runRounds forms the cluster, runs the rounds and returns any violation.
+func (x trial) runRounds(ctx context.Context, l *load) error {
 	c := l.c
 	formCtx, cancel := context.WithTimeout(ctx, time.Minute)
 	err := c.form(formCtx)
@@ -276,14 +273,14 @@ func (x trial) rush(ctx context.Context, l *load) error {
 	defer clients.Wait()
 	defer stop()
 	for round := range x.rounds {
-		if err := l.furnish(ctx, round); err != nil {
+		if err := l.createRoundZnodes(ctx, round); err != nil {
 			return fmt.Errorf("round %d: prepare: %w", round, err)
 		}
 		if round == 0 {
 			if err := l.fill(ctx, x.bulk); err != nil {
 				return fmt.Errorf("fill the tree: %w", err)
 			}
-			for i := range cmp.Or(x.crowd, 4) {
+			for i := range cmp.Or(x.clients, 4) {
 				fc := &faultClient{
 					l: l, name: fmt.Sprintf("c%d", i),
 					rand: rand.New(rand.NewPCG(x.seed, uint64(i))),
@@ -311,8 +308,8 @@ func (x trial) rush(ctx context.Context, l *load) error {
 	return l.check(ctx)
 }
 
-// furnish makes the znodes of a round.
-func (l *load) furnish(ctx context.Context, round int) error {
+// createRoundZnodes creates the znodes of a round.
+func (l *load) createRoundZnodes(ctx context.Context, round int) error {
 	l.round.Store(int64(round))
 	var ops []tiers.Op
 	if round == 0 {
@@ -323,14 +320,14 @@ func (l *load) furnish(ctx context.Context, round int) error {
 		ops = append(ops, create(fmt.Sprintf("/r%d.%d", round, i), "", tiers.Persistent))
 	}
 	m := l.c.members[0]
-	_, err := tiers.Do(ctx, l.rec.Client("setup", m.name, m.now()), tiers.Txn{Ops: ops})
+	_, err := tiers.Do(ctx, l.rec.Client("setup", m.name, m.currentTier()), tiers.Txn{Ops: ops})
 	return err
 }
 
-// fill makes the tree bigger.
+// fill creates n znodes of 8 KiB.
 func (l *load) fill(ctx context.Context, n int) error {
 	m := l.c.members[0]
-	setup := l.rec.Client("setup", m.name, m.now())
+	setup := l.rec.Client("setup", m.name, m.currentTier())
 	for i := range n {
 		op := create(fmt.Sprintf("/bulk%d", i), fmt.Sprintf("%8192d", i), tiers.Persistent)
 		if _, err := tiers.Do(ctx, setup, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
@@ -340,13 +337,13 @@ func (l *load) fill(ctx context.Context, n int) error {
 	return nil
 }
 
-// check waits until the members agree and the sessions, which get no heartbeats any more, have
-// ended, and checks everything.
+// check waits until the replicas converge and the abandoned sessions expire, and then checks the
+// history and the final state.
 func (l *load) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	// A change of the voters gives all sessions their timeout anew.
-	for l.c.polls.Load() > 0 && pause(ctx, 100*time.Millisecond) {
+	// A change of voters restarts all session timeouts.
+	for l.c.pendingChanges.Load() > 0 && pause(ctx, 100*time.Millisecond) {
 	}
 	if err := l.c.agree(ctx); err != nil {
 		return errors.Join(err, l.rec.Check(history.Options{UniqueData: true}))
@@ -355,7 +352,7 @@ func (l *load) check(ctx context.Context) error {
 	if err := l.c.agree(ctx); err != nil {
 		return errors.Join(err, l.rec.Check(history.Options{UniqueData: true}))
 	}
-	tier := l.c.members[0].now()
+	tier := l.c.members[0].currentTier()
 	if err := l.versions.check(tier); err != nil {
 		return err
 	}
@@ -368,7 +365,7 @@ func (l *load) check(ctx context.Context) error {
 		errs = append(
 			errs,
 			fmt.Errorf(
-				"late expiry: %d sessions and %d ephemerals live on, %v after their clients went\n%s",
+				"late expiry: %d sessions and %d ephemerals remain %v after their clients stopped\n%s",
 				s.Sessions, s.Ephemerals, clientTimeout+3*time.Second, l.c.sessions(),
 			),
 		)
@@ -386,7 +383,7 @@ func (l *load) check(ctx context.Context) error {
 	)
 }
 
-// walk reads everything at and below path.
+// walk reads the subtree at path into to.
 func walk(t *Tier, path string, to map[string]history.Znode) error {
 	v, err := t.ReadLocal(tiers.Query{Path: path, Want: tiers.WantData, Caller: super})
 	if err != nil {

@@ -10,15 +10,14 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faults"
 )
 
-// Retune chooses what members of one cluster may have different: their timeouts, and when they
-// take snapshots.
+// Retune randomizes the settings that may differ between members: timeouts and snapshot thresholds.
 func (c *faultCluster) Retune(name string, r *rand.Rand) string {
 	factor := []float64{0.5, 1, 2}[r.IntN(3)]
 	threshold, trailing := uint64(50+r.IntN(1000)), uint64(10+r.IntN(500))
 	m := c.member(name)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.own = func(cfg *Config) {
+	m.override = func(cfg *Config) {
 		if cfg.Heartbeat == 0 {
 			cfg.Heartbeat = 200 * time.Millisecond
 		}
@@ -34,8 +33,8 @@ func (c *faultCluster) Retune(name string, r *rand.Rand) string {
 	)
 }
 
-// retuning mixes restarts with other settings into schedules.
-func retuning(mixed func(*rand.Rand) faults.Schedule) func(*rand.Rand) faults.Schedule {
+// withRetuning adds restarts with different settings to the schedules.
+func withRetuning(mixed func(*rand.Rand) faults.Schedule) func(*rand.Rand) faults.Schedule {
 	return func(r *rand.Rand) faults.Schedule {
 		s := faults.Generate(r, faults.Options{})
 		if mixed != nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-// feedStory has copies read at changing members of a cluster whose members are cut off now and
-// then, while txns write /a and /b together. It returns what the copies show that they must not.
-func feedStory(t *testing.T, seed uint64, plant func(*Tier)) (wrong []string) {
+// runFeedScenario runs caches that follow feeds at random members during partitions, while transactions
+// write /a and /b together. It returns the violations that the caches observe.
+func runFeedScenario(t *testing.T, seed uint64, plant func(*Tier)) (violations []string) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	c := newCluster(t, 3)
 	c.form()
@@ -73,14 +73,14 @@ func feedStory(t *testing.T, seed uint64, plant func(*Tier)) (wrong []string) {
 					a, b := x.Znodes["/a"].Stat.Mzxid, x.Znodes["/b"].Stat.Mzxid
 					mu.Lock()
 					if a != b {
-						wrong = append(wrong, fmt.Sprintf("half a txn: %v, %v", a, b))
+						violations = append(violations, fmt.Sprintf("partial transaction: /a at %v, /b at %v", a, b))
 					}
 					if a < last {
-						wrong = append(wrong, fmt.Sprintf("back from %v to %v", last, a))
+						violations = append(violations, fmt.Sprintf("zxid decreased from %v to %v", last, a))
 					}
 					for _, w := range acked {
 						if w.zxid > a && w.at.Before(x.Fresh) {
-							wrong = append(wrong, fmt.Sprintf("%v is missing, %v after it was acknowledged",
+							violations = append(violations, fmt.Sprintf("%v is missing, %v after it was acknowledged",
 								w.zxid, x.Fresh.Sub(w.at)))
 							break
 						}
@@ -96,33 +96,33 @@ func feedStory(t *testing.T, seed uint64, plant func(*Tier)) (wrong []string) {
 		})
 	}
 	for ctx.Err() == nil {
-		c.cutOff(c.members[r.IntN(3)])
+		c.isolate(c.members[r.IntN(3)])
 		<-time.After(time.Duration(r.IntN(5000)) * time.Millisecond)
 		c.net.Heal()
 		<-time.After(time.Duration(r.IntN(3000)) * time.Millisecond)
 	}
 	work.Wait()
 	if len(acked) < 100 {
-		t.Errorf("only %d txns were acknowledged", len(acked))
+		t.Errorf("%d transactions were acknowledged, want at least 100", len(acked))
 	}
-	return wrong
+	return violations
 }
 
-// TestFeedsUnderFaults: copies show whole txns, never go back, and are as fresh as they say.
-func TestFeedsUnderFaults(t *testing.T) {
+// Caches observe whole transactions, never move backward, and are as fresh as they report.
+func TestFeedsStayConsistentUnderPartitions(t *testing.T) {
 	longtest.Require(t)
 	for seed := range uint64(3) {
 		synctest.Test(t, func(t *testing.T) {
-			for _, w := range feedStory(t, seed, nil) {
+			for _, w := range runFeedScenario(t, seed, nil) {
 				t.Errorf("seed %d: %s", seed, w)
 			}
 		})
 	}
 }
 
-// TestPlantedInFeeds: the story finds a member that takes its state for the present one, and one
-// that forgets which state its reader has.
-func TestPlantedInFeeds(t *testing.T) {
+// runFeedScenario must detect a feed that overstates its freshness, and one that loses its reader's
+// position.
+func TestPlantedFeedBugsAreDetected(t *testing.T) {
 	longtest.Require(t)
 	now := func() (time.Time, bool) { return time.Now(), true }
 	for name, plant := range map[string]func(*Tier) feed.Options{
@@ -137,21 +137,20 @@ func TestPlantedInFeeds(t *testing.T) {
 			found := false
 			for seed := uint64(0); seed < 5 && !found; seed++ {
 				synctest.Test(t, func(t *testing.T) {
-					found = len(feedStory(t, seed, func(x *Tier) {
+					found = len(runFeedScenario(t, seed, func(x *Tier) {
 						x.feeds.feeder.Close()
 						x.feeds.feeder = feed.New(plant(x))
 					})) > 0
 				})
 			}
 			if !found {
-				t.Error("not found")
+				t.Error("none of 5 seeds detected the bug, want at least one")
 			}
 		})
 	}
 }
 
-// TestFeedOfRestoredTree: when a backup is restored, a copy is told what differs.
-func TestFeedOfRestoredTree(t *testing.T) {
+func TestFeedSendsDifferencesAfterRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
@@ -179,14 +178,15 @@ func TestFeedOfRestoredTree(t *testing.T) {
 			return err
 		}
 		if err := follow(); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("the feed goes on over the restore: %v", err)
+			t.Errorf("feed during a restore = %v, want ErrUnavailable", err)
 		}
 		x.Told = 0
 		if err := follow(); err != nil || x.Told > 120 {
-			t.Errorf("told of %d znodes, %v", x.Told, err)
+			t.Errorf("resumed feed sent %d znodes with error %v, want at most 120 and nil",
+				x.Told, err)
 		}
 		if _, has := x.Znodes["/later"]; has || len(x.Znodes) != 204 {
-			t.Errorf("%d znodes, one of them too new: %v", len(x.Znodes), has)
+			t.Errorf("cache has %d znodes, has /later = %v; want 204, false", len(x.Znodes), has)
 		}
 	})
 }

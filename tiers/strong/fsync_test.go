@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestFsyncLatency(t *testing.T) {
+func TestFsyncLatencyTracksHistogramAndAverage(t *testing.T) {
 	var l fsyncLatency
 	l.observe(time.Minute) // beyond the last bucket
 	for range 100 {

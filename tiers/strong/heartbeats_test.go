@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The snapshots that a member takes of its own have the last configuration that was committed,
-// perhaps not the last one that it has heard of: they change nothing for sessions. Those that are
-// installed do: the voters may be others by then.
-func TestSnapshotsAndVoters(t *testing.T) {
+// A member's own snapshot holds the last committed configuration, which may not be its latest, so
+// it must not affect session timing. An installed snapshot must, because the voters may have
+// changed.
+func TestOnlyInstalledSnapshotsUpdateSessionVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 5, snapshotOften)
 		defer c.stop()
@@ -28,62 +28,64 @@ func TestSnapshotsAndVoters(t *testing.T) {
 		}
 		m := others[0]
 		known := func() (uint64, time.Time) {
-			s := m.now().heartbeats.times
+			s := m.currentTier().heartbeats.times
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return s.voterSet, s.since
 		}
 
-		// As of an entry that is not committed yet.
-		m.now().heartbeats.times.configured(
+		// Simulate a configuration entry that is not committed yet.
+		m.currentTier().heartbeats.times.configured(
 			raft.Configuration{Servers: []raft.Server{{ID: "m1"}, {ID: "m2"}}},
 		)
 		_, before := known()
 		<-time.After(time.Second)
 		leader.write(t, "/x")
 		<-time.After(time.Second)
-		if err := m.now().raft.Snapshot().Error(); err != nil {
+		if err := m.currentTier().raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		if _, since := known(); since != before {
-			t.Error("a snapshot of its own counts as a change of the voters")
+			t.Errorf("time of the last voter change = %v after a local snapshot, want %v",
+				since, before)
 		}
 
-		last, err := m.now().raftLog.LastIndex()
+		last, err := m.currentTier().raftLog.LastIndex()
 		if err != nil {
 			t.Fatal(err)
 		}
 		var rest []string
 		for _, x := range c.members {
 			if x != m {
-				rest = append(rest, x.host)
+				rest = append(rest, x.ip)
 			}
 		}
-		c.net.Partition([]string{m.host}, rest)
-		for i := range 200 { // more than what is on its way to it by then
+		c.net.Partition([]string{m.ip}, rest)
+		for i := range 200 { // more entries than can be in flight to m
 			leader.write(t, fmt.Sprint("/a", i))
 		}
-		if err := leader.now().Demote(others[1].name); err != nil {
+		if err := leader.currentTier().Demote(others[1].name); err != nil {
 			t.Fatal(err)
 		}
-		for i := range 20 { // more than what its log keeps behind a snapshot
+		for i := range 20 { // more than TrailingLogs
 			leader.write(t, fmt.Sprint("/b", i))
 		}
-		if err := leader.now().raft.Snapshot().Error(); err != nil {
+		if err := leader.currentTier().raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		c.net.Heal()
 		until(
-			t, "it has caught up", time.Minute,
-			func() bool { return m.now().applied.load() == leader.now().applied.load() },
+			t, "the follower catches up", time.Minute,
+			func() bool { return m.currentTier().applied.load() == leader.currentTier().applied.load() },
 		)
 		<-time.After(time.Second)
-		// 0: it has no entry yet.
-		if first, err := m.now().raftLog.FirstIndex(); err != nil || first != 0 && first <= last {
-			t.Errorf("its log begins at %d, %v: no snapshot was installed", first, err)
+		// FirstIndex is 0 if the log is empty.
+		if first, err := m.currentTier().raftLog.FirstIndex(); err != nil || first != 0 && first <= last {
+			t.Errorf("FirstIndex() = %d, %v; want 0 or above %d after a snapshot installation",
+				first, err, last)
 		}
-		if e, _ := known(); e != voterSetHash(votersOf(leader.now().configuration())) {
-			t.Error("the voters of an installed snapshot are not known")
+		if e, _ := known(); e != voterSetHash(votersOf(leader.currentTier().configuration())) {
+			t.Errorf("voter set hash = %x after a snapshot installation, want the leader's", e)
 		}
 	})
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// A key counts before a majority is there only if the log proves that it was committed.
-func TestProvenKey(t *testing.T) {
+// Without a quorum, a member trusts a cluster key only if its log proves that the key was
+// committed.
+func TestProvenKeyRequiresEvidenceOfCommit(t *testing.T) {
 	entries := map[rune]*tree.Entry{
 		'k': {TermStart: &tree.TermStart{Member: "a"}, Key: []byte("key")},
 		'l': {TermStart: &tree.TermStart{Member: "b"}, Key: []byte("later")},
@@ -23,19 +24,19 @@ func TestProvenKey(t *testing.T) {
 		"ckrt": "key", "ckrst": "key", "cksrrtt": "key", "cklrt": "key",
 	} {
 		log := raft.NewInmemStore()
-		for i, what := range text {
+		for i, kind := range text {
 			l := &raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogCommand}
-			if what == 'c' {
+			if kind == 'c' {
 				l.Type = raft.LogConfiguration
 			} else {
-				l.Data = tree.AppendEntry(nil, entries[what])
+				l.Data = tree.AppendEntry(nil, entries[kind])
 			}
 			if err := log.StoreLog(l); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if got := string(provenKey(log)); got != want {
-			t.Errorf("%s: %q, want %q", strings.ToUpper(text), got, want)
+			t.Errorf("provenKey(%s) = %q, want %q", strings.ToUpper(text), got, want)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// idleCluster returns three members that have had nothing to do for two seconds.
+// idleCluster returns three members that have been idle for two seconds.
 func idleCluster(t *testing.T) *cluster {
 	c := newCluster(t, 3)
 	c.net.SetDelay(100*time.Microsecond, time.Millisecond)
@@ -44,8 +44,8 @@ func TestIdleMessageBudget(t *testing.T) {
 	})
 }
 
-// Failover from an idle state is as fast as under load, at whichever point of a rest it happens.
-func TestIdleFailover(t *testing.T) {
+// Failover from an idle state is as fast as under load, at any phase of the detector's probe pause.
+func TestIdleFailoverIsFast(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		name   string
@@ -82,7 +82,7 @@ func TestIdleLeaderSurvivesShortPauses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := idleCluster(t)
-		leader, before := c.leader(""), c.elections()
+		leader, before := c.leader(""), c.maxTerm()
 		for range 20 {
 			c.net.Freeze(leader.ip)
 			<-time.After(190 * time.Millisecond)
@@ -97,28 +97,28 @@ func TestIdleLeaderSurvivesShortPauses(t *testing.T) {
 	})
 }
 
-func TestDetectorRest(t *testing.T) {
+func TestDetectorPausesProbesOnlyForHealthyLeader(t *testing.T) {
 	t.Parallel()
 	const ms, pause = time.Millisecond, 200 * time.Millisecond
 	e := epoch{"m1", 3}
 	var d *detector
 	var now time.Time
-	// begin starts a rest, during which the probe of its tick is unanswered.
+	// begin starts a rest (a pause in probing) while one probe is in flight.
 	begin := func() {
 		now = time.Now()
 		d = newDetector(200*ms, 2*time.Second, now)
 		d.tick(e, now)
 		if d.rest(now, now, pause) {
-			t.Fatal("rests before the leader has confirmed a probe")
+			t.Fatal("rest = true before the leader confirmed a probe, want false")
 		}
 		d.recordProbe(e, e, now, now.Add(ms), true, false, nil)
 		now = now.Add(d.interval)
 		d.tick(e, now)
 		if !d.rest(now, now, pause) {
-			t.Fatal("does not rest although the leader is healthy")
+			t.Fatal("rest = false with a healthy leader, want true")
 		}
 	}
-	// wake ends the rest after the given time. Raft has just heard from the leader.
+	// wake ends the rest after the given time, just after Raft received a heartbeat.
 	wake := func(after time.Duration) (rests bool) {
 		now = now.Add(after)
 		d.tick(e, now)
@@ -128,26 +128,26 @@ func TestDetectorRest(t *testing.T) {
 	begin()
 	d.recordProbe(e, e, now, now.Add(ms), true, false, nil)
 	if !wake(pause) {
-		t.Error("Raft's heartbeats do not prolong the rest")
+		t.Error("rest = false after a Raft heartbeat, want true")
 	}
 
 	begin()
 	d.recordProbe(e, e, now, now.Add(120*ms), true, false, nil)
 	if wake(pause) {
-		t.Error("rests after a slow response")
+		t.Error("rest = true after a slow response, want false")
 	}
 
 	begin()
 	if wake(pause) || wake(60*ms) {
-		t.Error("rests although a probe is unanswered")
+		t.Error("rest = true with an unanswered probe, want false")
 	}
-	if gone, _ := d.leaderFailed(now); !gone {
-		t.Error("a rest or Raft's heartbeats hid a leader that does not answer probes")
+	if failed, _ := d.leaderFailed(now); !failed {
+		t.Error("leaderFailed = false for a leader that sends heartbeats but ignores probes, want true")
 	}
 
 	begin()
 	wake(time.Minute)
-	if gone, why := d.leaderFailed(now); gone {
-		t.Errorf("a pause of this process during a rest counts as a failure: %s", why)
+	if failed, reason := d.leaderFailed(now); failed {
+		t.Errorf("leaderFailed = true (%s) after a local pause during a rest, want false", reason)
 	}
 }

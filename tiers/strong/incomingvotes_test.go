@@ -10,27 +10,27 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A member got its vote while another one was away. When the leader fails, these two are the
-// majority.
-func TestAVoterThatAnotherDoesNotKnow(t *testing.T) {
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
-		leader := c.leads(t)
+// One member is promoted while another is down. When the leader fails, these two must form a
+// quorum, although the second does not know of the promotion.
+func TestElectionSucceedsIfVoterMissedPromotion(t *testing.T) {
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+		leader := c.awaitLeader(t)
 		others := c.others(leader)
 		promoted, away := others[0], others[1]
-		if err := leader.now().Demote(promoted.name); err != nil {
+		if err := leader.currentTier().Demote(promoted.name); err != nil {
 			t.Fatal(err)
 		}
 		until(
-			t, "the other one knows of it", time.Minute,
+			t, "the other follower learns of the demotion", time.Minute,
 			func() bool {
-				return !slices.Contains(votersOf(away.now().configuration()), promoted.name)
+				return !slices.Contains(votersOf(away.currentTier().configuration()), promoted.name)
 			},
 		)
 		c.Kill(away.name, simdisk.TailKept)
 		addr, _ := c.addr(promoted.name)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := leader.now().Add(
+		if err := leader.currentTier().Add(
 			ctx, Server{Name: promoted.name, Address: addr, Voter: true},
 		); err != nil {
 			t.Fatal(err)
@@ -39,8 +39,8 @@ func TestAVoterThatAnotherDoesNotKnow(t *testing.T) {
 		if err := c.Start(away.name); err != nil {
 			t.Fatal(err)
 		}
-		if err := tiers.Sync(ctx, promoted.now(), "/"); err != nil {
-			t.Errorf("no majority: %v", err)
+		if err := tiers.Sync(ctx, promoted.currentTier(), "/"); err != nil {
+			t.Errorf("Sync at the promoted member = %v, want success", err)
 		}
 	})
 }

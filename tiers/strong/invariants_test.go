@@ -17,7 +17,7 @@ import (
 // inject delivers a Raft RPC to m as if it came from the network.
 func (m *faultMember) inject(t *testing.T, command any) {
 	t.Helper()
-	if err := m.now().transport.Tell(t.Context(), command); err != nil {
+	if err := m.currentTier().transport.Tell(t.Context(), command); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -59,16 +59,16 @@ func TestHeartbeatDuringTermWriteDoesNotLowerTerm(t *testing.T) {
 			return s, err
 		}
 	}
-	onDisks(t, 3, tune, func(t *testing.T, c *faultCluster) {
-		first := c.leads(t)
+	runWithSimDisks(t, 3, tune, func(t *testing.T, c *faultCluster) {
+		first := c.awaitLeader(t)
 		leader, voter := c.others(first)[0], c.others(first)[1]
-		c.net.Partition([]string{voter.host}, []string{first.host, leader.host})
+		c.net.Partition([]string{voter.ip}, []string{first.ip, leader.ip})
 		leader.write(t, "/a")
-		if err := first.now().HandoverTo(t.Context(), []string{leader.name}); err != nil {
+		if err := first.currentTier().HandoverTo(t.Context(), []string{leader.name}); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(time.Second)
-		higher := leader.now().raft.CurrentTerm() + 1
+		higher := leader.currentTier().raft.CurrentTerm() + 1
 		mu.Lock()
 		during = func(member string, term uint64) {
 			if member == voter.name && term == higher {
@@ -82,7 +82,7 @@ func TestHeartbeatDuringTermWriteDoesNotLowerTerm(t *testing.T) {
 			Term:      higher, LeadershipTransfer: true,
 		})
 		for range 1000 {
-			if term, err := voter.now().raft.CurrentTerm(), voter.now().DiskErr(); term < higher || errors.Is(err, disk.ErrInvariant) {
+			if term, err := voter.currentTier().raft.CurrentTerm(), voter.currentTier().DiskErr(); term < higher || errors.Is(err, disk.ErrInvariant) {
 				t.Fatalf("the voter is in term %d with disk error %v, want at least term %d", term, err, higher)
 			}
 			<-time.After(time.Millisecond)
@@ -96,37 +96,37 @@ func TestHeartbeatDuringTermWriteDoesNotLowerTerm(t *testing.T) {
 
 func TestMemberHaltsInsteadOfTruncatingAppliedEntries(t *testing.T) {
 	for _, restart := range []bool{false, true} {
-		onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
-			leader := c.leads(t)
+		runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+			leader := c.awaitLeader(t)
 			victim := c.others(leader)[0]
 			victim.write(t, "/a")
 			<-time.After(time.Second) // the applied index is saved
-			c.net.Partition([]string{victim.host}, []string{leader.host, c.others(leader)[1].host})
-			index, term := victim.now().applied.load(), victim.now().raft.CurrentTerm()
+			c.net.Partition([]string{victim.ip}, []string{leader.ip, c.others(leader)[1].ip})
+			index, term := victim.currentTier().applied.load(), victim.currentTier().raft.CurrentTerm()
 			if restart {
 				c.Stop(victim.name)
 				if err := c.Start(victim.name); err != nil {
 					t.Fatal(err)
 				}
-				until(t, "the restart", 5*time.Second, func() bool { return victim.now() != nil })
+				until(t, "the restart", 5*time.Second, func() bool { return victim.currentTier() != nil })
 			}
-			_ = victim.now().transport.Tell(t.Context(), &raft.AppendEntriesRequest{
+			_ = victim.currentTier().transport.Tell(t.Context(), &raft.AppendEntriesRequest{
 				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
 				Term:      term + 1, PrevLogEntry: index - 1, PrevLogTerm: term,
 				Entries: []*raft.Log{{Index: index, Term: term + 1, Type: raft.LogNoop}},
 			})
-			if err := victim.now().DiskErr(); !errors.Is(err, disk.ErrInvariant) {
+			if err := victim.currentTier().DiskErr(); !errors.Is(err, disk.ErrInvariant) {
 				t.Errorf("restart = %v: DiskErr() = %v, want ErrInvariant", restart, err)
 			}
-			if !victim.now().rpcFilter.hasEntry(index, term) {
+			if !victim.currentTier().rpcFilter.hasEntry(index, term) {
 				t.Errorf("restart = %v: entry %d was replaced", restart, index)
 			}
 			c.net.Heal()
 			synctest.Wait()
-			if err := tiers.Sync(t.Context(), victim.now(), "/"); !errors.Is(err, disk.ErrInvariant) {
+			if err := tiers.Sync(t.Context(), victim.currentTier(), "/"); !errors.Is(err, disk.ErrInvariant) {
 				t.Errorf("restart = %v: Sync = %v, want an error that names the violation", restart, err)
 			}
-			if _, err := victim.now().ReadLocal(tiers.Query{Path: "/a", Want: tiers.WantData}); !errors.Is(err, disk.ErrInvariant) {
+			if _, err := victim.currentTier().ReadLocal(tiers.Query{Path: "/a", Want: tiers.WantData}); !errors.Is(err, disk.ErrInvariant) {
 				t.Errorf("restart = %v: ReadLocal = %v, want an error that names the violation", restart, err)
 			}
 			leader.write(t, "/b")

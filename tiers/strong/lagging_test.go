@@ -22,7 +22,7 @@ func withoutSnapshots(c *Config) {
 func (m *faultMember) writeEntries(t *testing.T, path string, n int) {
 	t.Helper()
 	for range n {
-		if _, err := tiers.Do(t.Context(), m.now(), tiers.Txn{Ops: []tiers.Op{set(path, "x")}}); err != nil {
+		if _, err := tiers.Do(t.Context(), m.currentTier(), tiers.Txn{Ops: []tiers.Op{set(path, "x")}}); err != nil {
 			t.Fatalf("set %s at %s: %v", path, m.name, err)
 		}
 	}
@@ -31,9 +31,9 @@ func (m *faultMember) writeEntries(t *testing.T, path string, n int) {
 // awaitApplied waits until m has applied everything that the leader has committed so far.
 func (m *faultMember) awaitApplied(t *testing.T, leader *faultMember, limit time.Duration) {
 	t.Helper()
-	want := leader.now().raft.CommitIndex()
+	want := leader.currentTier().raft.CommitIndex()
 	until(t, fmt.Sprint(m.name, " applies entry ", want), limit, func() bool {
-		return m.now() != nil && m.now().applied.load() >= want
+		return m.currentTier() != nil && m.currentTier().applied.load() >= want
 	})
 }
 
@@ -42,8 +42,8 @@ func TestFollowerCatchesUpQuicklyWithoutNewWrites(t *testing.T) {
 	const missed, limit = 2500, time.Second
 	for name, outage := range map[string]func(*faultCluster, *faultMember) (end func()){
 		"paused": func(c *faultCluster, m *faultMember) func() {
-			c.net.Freeze(m.host)
-			return func() { c.net.Thaw(m.host) }
+			c.net.Freeze(m.ip)
+			return func() { c.net.Thaw(m.ip) }
 		},
 		"stalled disk": func(_ *faultCluster, m *faultMember) func() {
 			m.disk.Set(simdisk.Faults{Stall: true})
@@ -59,8 +59,8 @@ func TestFollowerCatchesUpQuicklyWithoutNewWrites(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
-				leader := c.leads(t)
+			runWithSimDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
+				leader := c.awaitLeader(t)
 				leader.write(t, "/a")
 				follower := c.others(leader)[0]
 				end := outage(c, follower)
@@ -78,13 +78,13 @@ func TestFollowerCatchesUpQuicklyWithoutNewWrites(t *testing.T) {
 }
 
 func TestWritesResumeQuicklyIfQuorumNeedsLaggingFollower(t *testing.T) {
-	onDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
-		leader := c.leads(t)
+	runWithSimDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
+		leader := c.awaitLeader(t)
 		leader.write(t, "/a")
 		lagging, current := c.others(leader)[0], c.others(leader)[1]
-		c.net.Freeze(lagging.host)
+		c.net.Freeze(lagging.ip)
 		leader.writeEntries(t, "/a", 10_000)
-		c.net.Thaw(lagging.host)
+		c.net.Thaw(lagging.ip)
 		c.Kill(current.name, simdisk.TailKept)
 		if took := leader.write(t, "/b"); took > 200*time.Millisecond {
 			t.Errorf("the write took %v, want at most 200ms", took)
@@ -111,17 +111,17 @@ func TestLeaderRetainsLogDuringSnapshotTransfer(t *testing.T) {
 	tune := func(c *Config) {
 		c.tune = func(rc *raft.Config) { rc.SnapshotThreshold, rc.TrailingLogs = 1<<30, 10 }
 	}
-	onDisks(t, 3, tune, func(t *testing.T, c *faultCluster) {
-		leader := c.leads(t)
+	runWithSimDisks(t, 3, tune, func(t *testing.T, c *faultCluster) {
+		leader := c.awaitLeader(t)
 		follower := c.others(leader)[0]
 		c.Kill(follower.name, simdisk.TailKept)
 		leader.write(t, "/a")
 		leader.writeEntries(t, "/a", 100)
-		takeSnapshot(t, leader.now())
+		takeSnapshot(t, leader.currentTier())
 
 		var created atomic.Int32
 		follower.mu.Lock()
-		follower.own = func(c *Config) {
+		follower.override = func(c *Config) {
 			open := c.Stores
 			c.Stores = func() (*Stores, error) {
 				s, err := open()
@@ -136,7 +136,7 @@ func TestLeaderRetainsLogDuringSnapshotTransfer(t *testing.T) {
 		until(t, "the transfer starts", 5*time.Second, func() bool { return created.Load() > 0 })
 		for range 3 {
 			leader.writeEntries(t, "/a", 100)
-			takeSnapshot(t, leader.now())
+			takeSnapshot(t, leader.currentTier())
 		}
 		follower.awaitApplied(t, leader, time.Minute)
 		if n := created.Load(); n != 1 {
@@ -145,9 +145,9 @@ func TestLeaderRetainsLogDuringSnapshotTransfer(t *testing.T) {
 
 		<-time.After(time.Second)
 		leader.writeEntries(t, "/a", 1)
-		takeSnapshot(t, leader.now())
-		first, _ := leader.now().raftLog.FirstIndex()
-		if n := leader.now().raft.LastIndex() + 1 - first; n > 10 {
+		takeSnapshot(t, leader.currentTier())
+		first, _ := leader.currentTier().raftLog.FirstIndex()
+		if n := leader.currentTier().raft.LastIndex() + 1 - first; n > 10 {
 			t.Errorf("the leader keeps %d entries after the follower caught up, want 10", n)
 		}
 	})
@@ -156,7 +156,7 @@ func TestLeaderRetainsLogDuringSnapshotTransfer(t *testing.T) {
 // keepSession opens a session with an ephemeral znode at m, and renews it until the test ends.
 func (m *faultMember) keepSession(t *testing.T, id tiers.SessionID, timeout time.Duration) {
 	t.Helper()
-	tier := m.now()
+	tier := m.currentTier()
 	for _, op := range []tiers.Op{
 		{Kind: tiers.OpOpenSession, Timeout: timeout},
 		create(fmt.Sprint("/session-", id), "", tiers.Ephemeral),
@@ -178,7 +178,7 @@ func (m *faultMember) keepSession(t *testing.T, id tiers.SessionID, timeout time
 }
 
 func (m *faultMember) sessionID() tiers.SessionID {
-	member, incarnation, _ := m.now().Number()
+	member, incarnation, _ := m.currentTier().Number()
 	id, _ := tiers.NewSessionID(member, incarnation, 1)
 	return id
 }
@@ -187,10 +187,10 @@ func TestSlowFollowerDisksCauseNoElectionOrExpiry(t *testing.T) {
 	for _, slowFollowers := range []int{1, 2} {
 		for _, fsync := range []time.Duration{100 * time.Millisecond, 700 * time.Millisecond, 2 * time.Second} {
 			t.Run(fmt.Sprint(slowFollowers, " with ", fsync), func(t *testing.T) {
-				onDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
-					leader := c.leads(t)
+				runWithSimDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
+					leader := c.awaitLeader(t)
 					leader.write(t, "/a")
-					term := leader.now().raft.CurrentTerm()
+					term := leader.currentTier().raft.CurrentTerm()
 					for _, m := range c.members {
 						m.keepSession(t, m.sessionID(), 4*time.Second)
 					}
@@ -198,14 +198,14 @@ func TestSlowFollowerDisksCauseNoElectionOrExpiry(t *testing.T) {
 						m.disk.Set(simdisk.Faults{Slow: fsync})
 					}
 					for end := time.Now().Add(time.Minute); time.Now().Before(end); {
-						leader.now().Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/a", "x")}})
+						leader.currentTier().Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/a", "x")}})
 						<-time.After(50 * time.Millisecond)
 					}
 					for _, m := range c.members {
-						if got := m.now().raft.CurrentTerm(); got != term {
+						if got := m.currentTier().raft.CurrentTerm(); got != term {
 							t.Errorf("%s is in term %d, want %d", m.name, got, term)
 						}
-						if _, state := leader.now().Lookup(m.sessionID()); state != SessionLive {
+						if _, state := leader.currentTier().Lookup(m.sessionID()); state != SessionLive {
 							t.Errorf("the session at %s expired", m.name)
 						}
 						m.disk.Set(simdisk.Faults{})
@@ -218,10 +218,10 @@ func TestSlowFollowerDisksCauseNoElectionOrExpiry(t *testing.T) {
 }
 
 func TestStalledFollowerLagsAndReleasesItsSessions(t *testing.T) {
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
-		leader := c.leads(t)
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+		leader := c.awaitLeader(t)
 		follower := c.others(leader)[0]
-		tier, id := follower.now(), follower.sessionID()
+		tier, id := follower.currentTier(), follower.sessionID()
 		follower.keepSession(t, id, 4*time.Second)
 		follower.disk.Set(simdisk.Faults{Stall: true})
 		leader.write(t, "/a")
@@ -230,7 +230,7 @@ func TestStalledFollowerLagsAndReleasesItsSessions(t *testing.T) {
 			t.Errorf("CatchUpErr() = %v, want a report of the lag", err)
 		}
 		until(t, "the follower's session expires", 17*time.Second, func() bool {
-			_, state := leader.now().Lookup(id)
+			_, state := leader.currentTier().Lookup(id)
 			return state == SessionEnded
 		})
 		follower.disk.Set(simdisk.Faults{})
@@ -245,23 +245,23 @@ func TestFollowerWithUnhealthyDiskReleasesSessionsAfterElection(t *testing.T) {
 	for name, fault := range map[string]func(*faultMember){
 		"stalled": func(m *faultMember) { m.disk.Set(simdisk.Faults{Stall: true}) },
 		"failing": func(m *faultMember) { m.disk.Set(simdisk.Faults{FailWrites: 1 << 30, FailAny: true}) },
-		"halted":  func(m *faultMember) { m.now().disk.Spoil(ErrCorrupt, "replace it") },
+		"halted":  func(m *faultMember) { m.currentTier().disk.Spoil(ErrCorrupt, "replace it") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
-				leader := c.leads(t)
+			runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+				leader := c.awaitLeader(t)
 				follower, next := c.others(leader)[0], c.others(leader)[1]
 				id := follower.sessionID()
 				follower.keepSession(t, id, 4*time.Second)
 				fault(follower)
-				if err := leader.now().HandoverTo(t.Context(), []string{next.name}); err != nil {
+				if err := leader.currentTier().HandoverTo(t.Context(), []string{next.name}); err != nil {
 					t.Fatal(err)
 				}
 				until(t, "the follower's session expires", 25*time.Second, func() bool {
-					_, state := next.now().Lookup(id)
+					_, state := next.currentTier().Lookup(id)
 					return state == SessionEnded
 				})
-				if follower.now().CatchUpErr() == nil {
+				if follower.currentTier().CatchUpErr() == nil {
 					t.Error("CatchUpErr() = nil, want an error")
 				}
 			})
@@ -272,17 +272,17 @@ func TestFollowerWithUnhealthyDiskReleasesSessionsAfterElection(t *testing.T) {
 // A member that cannot reach a quorum must stay ready, even if it has not applied the last index
 // that it learned of.
 func TestQuorumLossIsNotLag(t *testing.T) {
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
-		leader := c.leads(t)
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+		leader := c.awaitLeader(t)
 		follower := c.others(leader)[0]
 		follower.disk.Set(simdisk.Faults{Stall: true})
 		leader.write(t, "/a")
 		<-time.After(time.Second)
-		c.net.Partition([]string{follower.host}, []string{leader.host, c.others(leader)[1].host})
+		c.net.Partition([]string{follower.ip}, []string{leader.ip, c.others(leader)[1].ip})
 		follower.disk.Set(simdisk.Faults{})
 		never := func(d time.Duration) {
 			for end := time.Now().Add(d); time.Now().Before(end); <-time.After(10 * time.Millisecond) {
-				if err := follower.now().CatchUpErr(); err != nil {
+				if err := follower.currentTier().CatchUpErr(); err != nil {
 					t.Fatalf("CatchUpErr() = %v, want nil", err)
 				}
 			}

@@ -11,9 +11,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A cluster begins at the level that its first member was told, and is raised by its leader. What a
-// later level wrote is not restored into a cluster whose members may not read it.
-func TestLevelOfACluster(t *testing.T) {
+// A cluster starts at the feature level of its first member, and only the leader raises it. A
+// backup from a higher level cannot be restored, because some members may be unable to read it.
+func TestFeatureLevelGatesRestoreAndSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, later := newCluster(t, 3), newCluster(t, 1)
 		old.form()
@@ -21,7 +21,7 @@ func TestLevelOfACluster(t *testing.T) {
 		later.form()
 		if a, b := old.members[1].tier.Level(), later.members[0].tier.Level(); a != 0 ||
 			b != NewestLevel {
-			t.Fatalf("levels %d and %d", a, b)
+			t.Fatalf("feature levels = %d and %d, want 0 and %d", a, b, NewestLevel)
 		}
 		mustCreate(t, later.members[0].tier, 0, "/later", tiers.Persistent)
 		backup := backupOf(t, later.members[0].tier)
@@ -29,40 +29,41 @@ func TestLevelOfACluster(t *testing.T) {
 		if _, err := at.tier.RestoreBackup(
 			t.Context(), bytes.NewReader(backup),
 		); !errors.Is(err, ErrNotRestored) {
-			t.Errorf("restored into an earlier level: %v", err)
+			t.Errorf("RestoreBackup from a higher feature level = %v, want ErrNotRestored", err)
 		}
 		if err := at.tier.SetSettings([]byte("x"), nil); err == nil {
-			t.Error("settings at level 0")
+			t.Error("SetSettings at feature level 0 succeeded, want an error")
 		}
 		leader := old.leader("")
 		if err := leader.tier.RaiseLevel(NewestLevel + 1); err == nil {
-			t.Error("raised to an unknown level")
+			t.Error("RaiseLevel to an unknown level succeeded, want an error")
 		}
 		if err := leader.tier.RaiseLevel(NewestLevel); err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range old.members {
-			for m.tier.Level() != NewestLevel { // or the bubble says that nothing goes on
+			for m.tier.Level() != NewestLevel {
 				<-time.After(10 * time.Millisecond)
 			}
 		}
 		if _, err := at.tier.RestoreBackup(t.Context(), bytes.NewReader(backup)); err != nil ||
 			at.get(t, "/later") != "/later" {
-			t.Errorf("at the same level: %v", err)
+			t.Errorf("RestoreBackup at the same feature level = %v, want nil and /later restored",
+				err)
 		}
 	})
 }
 
-// A member whose program is too old for the level stands still, and loses nothing: with the right
-// program it goes on.
-func TestAMemberBehindTheLevelStandsStill(t *testing.T) {
+// A member whose binary is too old for the feature level halts without losing data, and resumes
+// after an upgrade.
+func TestOutdatedMemberHaltsUntilUpgraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := true
 		c := tunedCluster(t, 3, func(cfg *Config) { cfg.firstRelease = old && cfg.Name == "m3" })
 		c.form()
 		leader, m := c.leader(""), c.members[2]
 		if leader == m {
-			c.stop(m) // another one has to lead
+			c.stop(m) // the old member must not be the leader
 			leader = c.leader(m.name)
 			c.start(m)
 			c.ready(m)
@@ -75,33 +76,34 @@ func TestAMemberBehindTheLevelStandsStill(t *testing.T) {
 		for m.tier.disk.Damage() == nil {
 			<-time.After(10 * time.Millisecond)
 		}
-		if why := m.tier.disk.Damage().Error(); !strings.Contains(why, "newer version") ||
+		if reason := m.tier.disk.Damage().Error(); !strings.Contains(reason, "newer version") ||
 			!strings.Contains(
-				why, "upgrade it to the version that the other members run",
+				reason, "upgrade it to the version that the other members run",
 			) {
-			t.Error(why)
+			t.Errorf("halt reason = %q, want advice to upgrade", reason)
 		}
 		c.stop(m)
 		old = false
 		c.start(m)
 		c.ready(m)
 		if got := m.get(t, "/after"); got != "" || m.tier.Level() != NewestLevel {
-			t.Errorf("%q, level %d", got, m.tier.Level())
+			t.Errorf("/after = %q at feature level %d, want empty data at level %d",
+				got, m.tier.Level(), NewestLevel)
 		}
 	})
 }
 
-// What members of release 0.1.0 can't read is left out for them alone.
-func TestOpsAtTheFirstLevel(t *testing.T) {
+// Release 0.1.0 cannot decode AsOf, so it is removed from a copy of the operations.
+func TestWithoutAsOfClearsFieldInCopy(t *testing.T) {
 	ops := []tiers.Op{
 		{Kind: tiers.OpDelete}, {Kind: tiers.OpOpenSession, AsOf: 5}, {Kind: tiers.OpOpenSession},
 	}
 	for i, op := range withoutAsOf(ops) {
 		if op.AsOf != 0 || op.Kind != ops[i].Kind {
-			t.Errorf("op %d is %+v", i, op)
+			t.Errorf("withoutAsOf: op %d = %+v, want the same kind and AsOf 0", i, op)
 		}
 	}
 	if ops[1].AsOf != 5 {
-		t.Error("the caller's ops have changed")
+		t.Errorf("the caller's AsOf = %v, want 5", ops[1].AsOf)
 	}
 }

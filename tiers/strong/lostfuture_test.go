@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Raft never answers some of its futures when it shuts down; those too must end, or each leaves a
-// goroutine behind.
-func TestLostFuturesEndWithRaft(t *testing.T) {
+// Raft abandons some futures when it shuts down. Each would leak a goroutine unless it is bound to
+// the shutdown channel.
+func TestFuturesAreBoundToRaftShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
@@ -17,10 +17,10 @@ func TestLostFuturesEndWithRaft(t *testing.T) {
 		f := tier.raft.Apply(nil, time.Second)
 		tier.bindToShutdown(f)
 		if reflect.ValueOf(f).Elem().FieldByName("ShutdownCh").IsNil() {
-			t.Error("this version of raft has no way to end a lost future")
+			t.Error("the future's ShutdownCh is nil, want it set by bindToShutdown")
 		}
 		if err := f.Error(); err != nil {
-			t.Errorf("one that is answered: %v", err)
+			t.Errorf("Error() of a completed future = %v, want nil", err)
 		}
 	})
 }

@@ -22,12 +22,13 @@ func FuzzNotification(f *testing.F) {
 		x, err := decodeNotification(b)
 		if err != nil {
 			if !errors.Is(err, errNotification) || len(b) >= notificationNumbers+1<<16 {
-				t.Fatalf("%d bytes: %v", len(b), err)
+				t.Fatalf("decodeNotification of %d bytes = %v, want errNotification for a short input",
+					len(b), err)
 			}
 			return
 		}
 		if again := x.append(nil); !bytes.Equal(again, b) {
-			t.Fatalf("%x became %x", b, again)
+			t.Fatalf("round trip of %x = %x, want the same bytes", b, again)
 		}
 	})
 }
@@ -51,7 +52,7 @@ func TestReadsResumePromptlyAfterFailover(t *testing.T) {
 			m.get(t, "/x")
 		}
 		if took := time.Since(start); took > 100*time.Millisecond {
-			t.Errorf("reads took %v after the election", took)
+			t.Errorf("reads after the election took %v, want at most 100ms", took)
 		}
 	})
 }

@@ -12,16 +12,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// unknown submits with a context that has ended, so that the outcome is unknown at once, and
-// returns the id.
-func unknown(t *testing.T, m *member, txn tiers.Txn) tiers.WriteID {
+// submitCanceled submits txn with a canceled context, so that its outcome is unknown, and returns its ID.
+func submitCanceled(t *testing.T, m *member, txn tiers.Txn) tiers.WriteID {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := m.tier.Submit(ctx, txn).Wait(t.Context())
 	var u *tiers.UnknownOutcomeError
 	if !errors.As(err, &u) || u.Write == (tiers.WriteID{}) {
-		t.Fatalf("%v, want an unknown outcome with an id", err)
+		t.Fatalf("canceled Submit = %v, want an unknown outcome with a write ID", err)
 	}
 	return u.Write
 }
@@ -37,7 +36,7 @@ func outcomeAt(t *testing.T, m *member, id tiers.WriteID, settle bool) tiers.Out
 	return o
 }
 
-func TestOutcomeThroughElectionsAndRestarts(t *testing.T) {
+func TestOutcomeSurvivesElectionsAndRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -45,23 +44,23 @@ func TestOutcomeThroughElectionsAndRestarts(t *testing.T) {
 		origin, other := c.others(leader)[0], c.others(leader)[1]
 		origin.do(t, 0, create("/x", "", tiers.Persistent))
 
-		// The leader dies with the write on its way; the write is sent again.
-		id := unknown(t, origin, tiers.Txn{Request: 1, Ops: []tiers.Op{set("/x", "1")}})
+		// The leader stops while the write is in flight, so the write is retried.
+		id := submitCanceled(t, origin, tiers.Txn{Request: 1, Ops: []tiers.Op{set("/x", "1")}})
 		c.stop(leader)
 		c.leader(leader.name)
 		<-time.After(time.Second)
 		if o := outcomeAt(t, other, id, true); o.Fate != tiers.FateApplied || o.Zxid == 0 {
-			t.Errorf("%+v", o)
+			t.Errorf("outcome of the retried write = %+v, want FateApplied with a zxid", o)
 		}
 		c.start(leader)
 		c.ready(leader)
 
-		// The write never leaves its member, which starts again.
+		// The write never leaves its member, which then restarts.
 		c.net.Partition([]string{origin.ip}, []string{leader.ip, other.ip})
 		<-time.After(2 * time.Second)
-		id = unknown(t, origin, tiers.Txn{Ops: []tiers.Op{set("/x", "2")}})
+		id = submitCanceled(t, origin, tiers.Txn{Ops: []tiers.Op{set("/x", "2")}})
 		if o := outcomeAt(t, other, id, false); o.Fate != tiers.FateOpen {
-			t.Errorf("on its way: %+v", o)
+			t.Errorf("outcome of the pending write = %+v, want FateOpen", o)
 		}
 		c.stop(origin)
 		c.net.Heal()
@@ -69,77 +68,77 @@ func TestOutcomeThroughElectionsAndRestarts(t *testing.T) {
 		c.ready(origin)
 		origin.do(t, 0, create("/y", "", tiers.Persistent))
 		if o := outcomeAt(t, other, id, false); o.Fate != tiers.FateNever {
-			t.Errorf("after its member started again: %+v", o)
+			t.Errorf("outcome after its member restarted = %+v, want FateNever", o)
 		}
 
-		// The write waits in a member that is cut off, and is sealed elsewhere. What was told then
-		// stays true when it arrives.
+		// The write waits on a partitioned member while another member seals it. The reported
+		// outcome must still hold after the write reaches the leader.
 		c.net.Partition([]string{origin.ip}, []string{leader.ip, other.ip})
 		<-time.After(2 * time.Second)
-		id = unknown(t, origin, tiers.Txn{Ops: []tiers.Op{set("/x", "3")}})
+		id = submitCanceled(t, origin, tiers.Txn{Ops: []tiers.Op{set("/x", "3")}})
 		next := origin.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/y", "next")}})
 		if o := outcomeAt(t, other, id, true); o.Fate != tiers.FateNever {
-			t.Errorf("sealed: %+v", o)
+			t.Errorf("outcome of the sealed write = %+v, want FateNever", o)
 		}
 		c.net.Heal()
 		if _, err := next.Wait(t.Context()); err != nil {
-			t.Errorf("the one behind it: %v", err)
+			t.Errorf("write after the sealed one = %v, want success", err)
 		}
 		if o := outcomeAt(t, origin, id, false); o.Fate != tiers.FateNever {
-			t.Errorf("after it arrived: %+v", o)
+			t.Errorf("outcome after the partition healed = %+v, want FateNever", o)
 		}
 		if got := other.get(t, "/x"); got != "1" {
-			t.Errorf("/x is %q", got)
+			t.Errorf("/x = %q, want 1", got)
 		}
 		if _, err := origin.tier.Outcome(
 			t.Context(),
 			tiers.WriteID{Member: id.Member, Incarnation: id.Incarnation, Number: 1 << 40}, true,
 		); !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("an invented id: %v", err)
+			t.Errorf("Outcome of an unissued write ID = %v, want ErrBadArguments", err)
 		}
 		if _, err := other.tier.Outcome(
 			t.Context(), tiers.WriteID{Member: 99, Incarnation: 1, Number: 1}, true,
 		); !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("an id of nobody: %v", err)
+			t.Errorf("Outcome for an unknown member = %v, want ErrBadArguments", err)
 		}
 	})
 }
 
-// A txn that was refused as it could not be sent is one that never applies, and its number is not
-// given to another one.
-func TestARefusedWriteStaysRefused(t *testing.T) {
+// A write that was rejected because it could not be sent is never applied, and its ID is not
+// reused.
+func TestUnsentWriteIsNeverApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
-		alone := c.others(leader)[0]
+		isolated := c.others(leader)[0]
 		leader.do(t, 0, create("/x", "", tiers.Persistent))
-		alone.get(t, "/x") // otherwise the write is held back for an eager check, and has no ID
+		isolated.get(t, "/x") // otherwise the write is held back for an eager check, and has no ID
 		ids := func(p *tiers.Pending) tiers.WriteID { return p.Write() }
-		c.net.Partition([]string{alone.ip}, []string{leader.ip, c.others(leader)[1].ip})
-		<-time.After(3 * time.Second) // raft has forgotten the leader
-		first := alone.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/x", "first")}})
+		c.net.Partition([]string{isolated.ip}, []string{leader.ip, c.others(leader)[1].ip})
+		<-time.After(3 * time.Second) // Raft forgets the leader
+		first := isolated.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/x", "first")}})
 		if _, err := first.Wait(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
 			t.Fatal(err)
 		}
 		c.net.Heal()
-		c.ready(alone)
-		second := alone.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/x", "second")}})
+		c.ready(isolated)
+		second := isolated.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/x", "second")}})
 		if _, err := second.Wait(t.Context()); err != nil || ids(first) == ids(second) {
-			t.Fatalf("%v; ids %v and %v", err, ids(first), ids(second))
+			t.Fatalf("second write = %v with IDs %v and %v, want success and distinct IDs",
+				err, ids(first), ids(second))
 		}
 		if o := outcomeAt(t, leader, ids(first), false); o.Fate != tiers.FateNever {
-			t.Errorf("the first: %+v", o)
+			t.Errorf("outcome of the rejected write = %+v, want FateNever", o)
 		}
 		if o := outcomeAt(t, leader, ids(second), false); o.Fate != tiers.FateApplied {
-			t.Errorf("the second: %+v", o)
+			t.Errorf("outcome of the second write = %+v, want FateApplied", o)
 		}
 	})
 }
 
-// Whatever happens to the members, each unknown outcome is answered definitely in the end, and the
-// answer agrees with what is there.
-func TestOutcomesUnderFaults(t *testing.T) {
+// Despite restarts and partitions, every unknown outcome eventually resolves and matches the tree.
+func TestUnknownOutcomesResolveUnderFaults(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -147,15 +146,15 @@ func TestOutcomesUnderFaults(t *testing.T) {
 				c := newCluster(t, 3)
 				c.net.SetDelay(100*time.Microsecond, 5*time.Millisecond)
 				c.form()
-				dice := rand.New(rand.NewPCG(seed, 3))
+				rng := rand.New(rand.NewPCG(seed, 3))
 				c.members[0].do(t, 0, create("/w", "", tiers.Persistent))
-				type asked struct {
+				type write struct {
 					path string
 					id   tiers.WriteID
-					fate tiers.Fate // once told
+					fate tiers.Fate // the last reported fate
 				}
-				var all []*asked
-				check := func(a *asked, m *member, settle bool) {
+				var all []*write
+				check := func(a *write, m *member, settle bool) {
 					ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 					defer cancel()
 					o, err := m.tier.Outcome(ctx, a.id, settle)
@@ -163,49 +162,51 @@ func TestOutcomesUnderFaults(t *testing.T) {
 						return
 					}
 					if a.fate != tiers.FateOpen && a.fate != o.Fate {
-						t.Errorf("%s (%v) was %v and is %v", a.path, a.id, a.fate, o.Fate)
+						t.Errorf("fate of %s (%v) changed from %v to %v, want it to be final",
+							a.path, a.id, a.fate, o.Fate)
 					}
 					a.fate = o.Fate
 				}
 				for i := range 40 {
-					m := c.members[dice.IntN(3)]
-					c.ready(m) // what it can't send it refuses, and that is no unknown outcome
+					m := c.members[rng.IntN(3)]
+					c.ready(m) // an unready member would reject the write with a known outcome
 					for j := range 3 {
-						a := &asked{path: fmt.Sprintf("/w/%d-%d", i, j)}
-						a.id = unknown(
+						a := &write{path: fmt.Sprintf("/w/%d-%d", i, j)}
+						a.id = submitCanceled(
 							t, m, tiers.Txn{Ops: []tiers.Op{create(a.path, "", tiers.Persistent)}},
 						)
 						all = append(all, a)
 					}
-					switch dice.IntN(5) {
+					switch rng.IntN(5) {
 					case 0:
 						c.stop(m)
-						<-time.After(time.Duration(dice.IntN(1000)) * time.Millisecond)
+						<-time.After(time.Duration(rng.IntN(1000)) * time.Millisecond)
 						c.start(m)
 						c.ready(m)
 					case 1:
 						c.net.Partition(
 							[]string{m.ip}, []string{c.others(m)[0].ip, c.others(m)[1].ip},
 						)
-						<-time.After(time.Duration(dice.IntN(8000)) * time.Millisecond)
-						check(all[dice.IntN(len(all))], c.others(m)[0], true)
+						<-time.After(time.Duration(rng.IntN(8000)) * time.Millisecond)
+						check(all[rng.IntN(len(all))], c.others(m)[0], true)
 						c.net.Heal()
 						c.ready(m)
 					case 2:
-						check(all[dice.IntN(len(all))], c.members[dice.IntN(3)], dice.IntN(2) == 0)
+						check(all[rng.IntN(len(all))], c.members[rng.IntN(3)], rng.IntN(2) == 0)
 					}
 				}
 				for _, m := range c.members {
 					c.ready(m)
 				}
 				for _, a := range all {
-					check(a, c.members[dice.IntN(3)], true)
+					check(a, c.members[rng.IntN(3)], true)
 					_, err := c.members[0].tier.Read(
 						t.Context(), tiers.Query{Path: a.path, Want: tiers.WantStat},
 					)
-					if there := err == nil; a.fate != tiers.FateApplied &&
-						a.fate != tiers.FateNever || there != (a.fate == tiers.FateApplied) {
-						t.Errorf("%s (%v) is %v, and there: %v", a.path, a.id, a.fate, there)
+					if exists := err == nil; a.fate != tiers.FateApplied &&
+						a.fate != tiers.FateNever || exists != (a.fate == tiers.FateApplied) {
+						t.Errorf("fate of %s (%v) = %v and exists = %v, want a final fate that matches the tree",
+							a.path, a.id, a.fate, exists)
 					}
 				}
 			})

@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// slowCluster has three members with slow logs.
+// slowCluster returns three members whose logs write speed bytes per second.
 func slowCluster(t *testing.T, speed int) *cluster {
 	c := tunedCluster(t, 3, func(cfg *Config) {
 		cfg.DiskDeadline = time.Minute
@@ -30,20 +30,20 @@ func slowCluster(t *testing.T, speed int) *cluster {
 }
 
 const (
-	logSpeed = 4 << 20
-	bulkSize = 32 << 10
-	underWay = 4
-	tooMany  = 40 // writers with underWay writes each: five seconds of the log's time
+	logSpeed        = 4 << 20
+	bulkSize        = 32 << 10
+	writesInFlight  = 4
+	overloadWriters = 40 // writers; their writes in flight take the log five seconds
 )
 
-// overload has sessions write at all members, until stop is called, which returns how much they
-// wrote in a second. Each writes several values at a time.
+// overload saturates the log with concurrent writes from sessions at all members. stop ends the
+// load and returns its throughput in bytes per second.
 func (c *cluster) overload() (stop func() (bytes int)) {
 	var work sync.WaitGroup
-	var over atomic.Bool
+	var stopped atomic.Bool
 	var wrote atomic.Int64
 	var ids []tiers.SessionID
-	for i := range tooMany {
+	for i := range overloadWriters {
 		id, _ := tiers.NewSessionID(1, 1, uint32(100+i))
 		m := c.members[i%len(c.members)]
 		m.do(c.t, id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Minute})
@@ -53,9 +53,9 @@ func (c *cluster) overload() (stop func() (bytes int)) {
 	begun, value := time.Now(), strings.Repeat("x", bulkSize)
 	for i, id := range ids {
 		m, path := c.members[i%len(c.members)], fmt.Sprintf("/bulk%d", i)
-		for range underWay {
+		for range writesInFlight {
 			work.Go(func() {
-				for !over.Load() {
+				for !stopped.Load() {
 					m.do(c.t, id, set(path, value))
 					wrote.Add(bulkSize)
 				}
@@ -63,7 +63,7 @@ func (c *cluster) overload() (stop func() (bytes int)) {
 		}
 	}
 	return func() int {
-		over.Store(true)
+		stopped.Store(true)
 		took := time.Since(begun)
 		n := int(wrote.Load())
 		work.Wait()
@@ -71,21 +71,20 @@ func (c *cluster) overload() (stop func() (bytes int)) {
 	}
 }
 
-// While sessions write more than the log takes, locks are taken and released, and sessions closed,
-// as if little was to be written, and a little write goes before the large ones of others. Those go
-// on.
-func TestUrgentFirst(t *testing.T) {
+// Under overload, lock and session operations stay fast, small writes overtake large ones, and the
+// large ones still make progress.
+func TestUrgentWritesStayFastUnderOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		stop := c.overload()
-		time.Sleep(4 * time.Second) // until the members know how fast the log is
+		time.Sleep(4 * time.Second) // the members measure the log's throughput
 		var work sync.WaitGroup
-		ask := func(m *member, id tiers.SessionID) {
-			within := func(most time.Duration, what string, op tiers.Op) tiers.Receipt {
+		runSession := func(m *member, id tiers.SessionID) {
+			within := func(limit time.Duration, name string, op tiers.Op) tiers.Receipt {
 				begun := time.Now()
 				r := m.do(t, id, op)
-				if took := time.Since(begun); took > most {
-					t.Errorf("at %s: %s took %v, want at most %v", m.name, what, took, most)
+				if took := time.Since(begun); took > limit {
+					t.Errorf("at %s: %s took %v, want at most %v", m.name, name, took, limit)
 				}
 				return r
 			}
@@ -95,28 +94,28 @@ func TestUrgentFirst(t *testing.T) {
 			r := within(soon, "taking a lock", create("/lock-", "", tiers.EphemeralSequential))
 			within(soon, "releasing it",
 				tiers.Op{Kind: tiers.OpDelete, Path: r.Results[0].Path, Version: tiers.AnyVersion})
-			within(2*soon, "a little write", create("/small"+m.name, "", tiers.Persistent))
+			within(2*soon, "a small write", create("/small"+m.name, "", tiers.Persistent))
 			within(soon, "closing the session", tiers.Op{Kind: tiers.OpCloseSession})
 		}
 		for i, m := range c.members {
 			id, _ := tiers.NewSessionID(1, 1, uint32(i+1))
-			work.Go(func() { ask(m, id) })
+			work.Go(func() { runSession(m, id) })
 		}
 		work.Wait()
 		if got := stop(); got < logSpeed/2 {
-			t.Errorf("the others wrote %d bytes a second, of %d", got, logSpeed)
+			t.Errorf("bulk throughput = %d bytes/s, want at least half of %d", got, logSpeed)
 		}
 	})
 }
 
-// Of the writes without a session, those that would wait for long are refused, and told when to
-// come again. So all have an answer in time.
-func TestRefusedInOverload(t *testing.T) {
+// Under overload, sessionless writes that would wait too long are rejected with a retry delay, so
+// every write gets a timely response.
+func TestSessionlessWritesAreThrottledUnderOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		m := c.others(c.leader(""))[0]
 		m.do(t, 0, create("/x", "", tiers.Persistent))
-		const many = 400 // three seconds of the log's time
+		const many = 400 // these take the log three seconds
 		write := tiers.Txn{Ops: []tiers.Op{set("/x", strings.Repeat("x", bulkSize))}}
 		flood := func(do func()) {
 			var work sync.WaitGroup
@@ -125,11 +124,11 @@ func TestRefusedInOverload(t *testing.T) {
 			}
 			work.Wait()
 		}
-		// Who can wait comes again, and gets through. The member learns how fast the log is.
+		// tiers.Do retries until it succeeds. Meanwhile the member measures the log's throughput.
 		flood(func() { m.do(t, 0, write.Ops...) })
 
 		before := m.tier.Status().Waiting.Refused
-		var answered, refused atomic.Int32
+		var succeeded, refused atomic.Int32
 		write.Waits = true
 		flood(func() {
 			begun := time.Now()
@@ -137,29 +136,31 @@ func TestRefusedInOverload(t *testing.T) {
 			var limited *tiers.LimitedError
 			switch took := time.Since(begun); {
 			case took > 2*time.Second:
-				t.Errorf("an answer took %v", took)
+				t.Errorf("response took %v, want at most 2s", took)
 			case err == nil:
-				answered.Add(1)
+				succeeded.Add(1)
 			case errors.As(err, &limited) && errors.Is(err, tiers.ErrUnavailable) &&
 				limited.After > 0 && limited.After <= tiers.MaxThrottleDelay:
 				refused.Add(1)
 			default:
-				t.Error(err)
+				t.Errorf("write = %v, want success or a LimitedError with a retry delay", err)
 			}
 		})
-		if a, r := answered.Load(), refused.Load(); a < many/10 || r < many/10 {
-			t.Errorf("%d were answered, %d refused", a, r)
+		if a, r := succeeded.Load(), refused.Load(); a < many/10 || r < many/10 {
+			t.Errorf("%d writes succeeded and %d were rejected, want at least %d each",
+				a, r, many/10)
 		}
 		if n := m.tier.Status().Waiting; n.Writes != 0 ||
 			n.Refused-before != int64(refused.Load()) {
-			t.Errorf("%+v", n)
+			t.Errorf("Waiting = %+v, want no writes and %d refused",
+				n, before+int64(refused.Load()))
 		}
 	})
 }
 
-// A write whose caller gives up while it waits is never done, and the caller is told so. What its
-// session has sent before and after it is done.
-func TestGivenUpInOverload(t *testing.T) {
+// A write that is canceled in the backlog is never applied, and its error reports that. The
+// session's earlier and later writes are applied.
+func TestWriteCanceledInBacklogIsNotApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		m := c.members[0]
@@ -181,22 +182,22 @@ func TestGivenUpInOverload(t *testing.T) {
 		var limited *tiers.LimitedError
 		if !errors.As(err, &limited) || !errors.Is(err, context.DeadlineExceeded) ||
 			errors.Is(err, tiers.ErrUnknownOutcome) {
-			t.Errorf("who gives up is told: %v", err)
+			t.Errorf("canceled write = %v, want a LimitedError with DeadlineExceeded and a known outcome",
+				err)
 		}
 		if r, err := submit(set("/x", "last")).Wait(t.Context()); err != nil ||
 			r.Results[0].Stat.Version != 21 {
-			t.Errorf("what follows it: %+v, %v", r.Results, err)
+			t.Errorf("next write = %+v, %v; want version 21", r.Results, err)
 		}
 		stop()
 		_, err = m.tier.Read(t.Context(), tiers.Query{Path: "/never"})
 		if !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("a write of which nothing was to be done: %v", err)
+			t.Errorf("Read(/never) = %v, want ErrNoNode", err)
 		}
 	})
 }
 
-// What goes ahead of others.
-func TestUrgent(t *testing.T) {
+func TestUrgentClassifiesTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
@@ -208,25 +209,25 @@ func TestUrgent(t *testing.T) {
 		remove := func(path string) tiers.Op { return tiers.Op{Kind: tiers.OpDelete, Path: path} }
 		check := tiers.Op{Kind: tiers.OpCheck, Path: "/kept"}
 		for _, x := range []struct {
-			what string
+			name string
 			ops  []tiers.Op
 			want bool
 		}{
-			{"a session's end", []tiers.Op{{Kind: tiers.OpCloseSession}}, true},
+			{"closing a session", []tiers.Op{{Kind: tiers.OpCloseSession}}, true},
 			{"taking a lock", []tiers.Op{create("/lock-", "", tiers.EphemeralSequential)}, true},
-			{"releasing it", []tiers.Op{check, remove("/held")}, true},
+			{"releasing a lock", []tiers.Op{check, remove("/held")}, true},
 			{"an operator's limit", []tiers.Op{set(tiers.OwnPath+"/limits", "{}")}, true},
-			{"its first one", []tiers.Op{create(tiers.OwnPath, "", tiers.Persistent)}, true},
-			{"a check alone", []tiers.Op{check}, false},
+			{"creating the control root", []tiers.Op{create(tiers.OwnPath, "", tiers.Persistent)}, true},
+			{"only a check", []tiers.Op{check}, false},
 			{"a value", []tiers.Op{set("/kept", "x")}, false},
 			{"a value beside a lock", []tiers.Op{remove("/held"), set("/kept", "x")}, false},
-			{"a znode that is gone", []tiers.Op{remove("/gone")}, false},
-			{"a piece of a large value", []tiers.Op{
+			{"deleting a missing znode", []tiers.Op{remove("/gone")}, false},
+			{"a chunk of a large value", []tiers.Op{
 				create(tiers.PiecesPath+"/1", "x", tiers.Persistent)}, false},
 			{"much data", []tiers.Op{set("/held", strings.Repeat("x", urgentBytes+1))}, false},
 		} {
 			if got := urgent(m.tier.tree, &tiers.Txn{Session: id, Ops: x.ops}); got != x.want {
-				t.Errorf("%s: %v", x.what, got)
+				t.Errorf("urgent(%s) = %v, want %v", x.name, got, x.want)
 			}
 		}
 	})

@@ -16,24 +16,25 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
-// planted is a known bug, the faults that bring it out, and what must find it.
+// planted describes an injected bug, the faults that trigger it, and the checks that detect it.
 type planted struct {
 	name  string
 	flaw  flaw
-	found []string // the checks, one of which must find it: the beginnings of what they say
+	found []string // the failure must contain one of these strings
 	trial trial
-	first uint64 // seed; 0: 1
+	first uint64 // the first seed; 0 means 1
 }
 
 var plantedBugs = flag.Int(
-	"planted.bugs", 0, "how many of the bugs TestPlanted plants: the first of them; 0: all",
+	"planted.bugs", 0, "limit TestPlanted to the first n bugs; 0 runs all",
 )
 
-// plantedSeeds is within how many seeds a planted bug must be found. The rarest shows in one of
-// ten.
+// plantedSeeds is the number of seeds within which a bug must be detected. The rarest bug appears
+// in one seed out of ten.
 const plantedSeeds = 150
 
-// every repeats steps, each of them at its time after the beginning of a period.
+// every returns a schedule that repeats steps in each period. Step times are relative to the
+// period.
 func every(period time.Duration, steps ...faults.Step) func(*rand.Rand) faults.Schedule {
 	return func(*rand.Rand) faults.Schedule {
 		s := faults.Schedule{Length: 4 * period}
@@ -51,7 +52,7 @@ func step(at, last time.Duration, f faults.Fault) faults.Step {
 	return faults.Step{At: at, For: last, Fault: f}
 }
 
-// resets breaks the leader's streams many times, on a slow network.
+// resets returns steps that reset the leader's connections n times on a slow network.
 func resets(n int) []faults.Step {
 	steps := []faults.Step{step(0, 2500*ms, faults.Delay{Low: ms, High: 20 * ms})}
 	for i := range n {
@@ -62,15 +63,15 @@ func resets(n int) []faults.Step {
 	return steps
 }
 
-// brisk clients keep going, whatever happens.
-var brisk = pace{60 * ms, 60 * ms}
+// fastPace is a high request rate that does not depend on the faults.
+var fastPace = pace{60 * ms, 60 * ms}
 
-// flawed are the planted bugs. The load is that of TestFaults.
-var flawed = []planted{
+// plantedCases lists the injected bugs. They run under the workload of TestFaults.
+var plantedCases = []planted{
 	{
 		name: "stale read after deposition", flaw: flawNoRound,
 		found: []string{"real-time order", "stale or lost", "linearizability", "back in time"},
-		trial: trial{pace: brisk, faults: every(8*time.Second,
+		trial: trial{pace: fastPace, faults: every(8*time.Second,
 			step(0, 3*time.Second, faults.DiskStall{Who: faults.Leader}),
 			step(50*ms, 3*time.Second, faults.Partition{Shape: faults.Isolate}))},
 	},
@@ -78,7 +79,7 @@ var flawed = []planted{
 		name: "read before the round's index is applied", flaw: flawNoWait,
 		found: []string{"real-time order", "stale or lost", "back in time"},
 		trial: trial{
-			pace: brisk,
+			pace: fastPace,
 			faults: every(
 				6*time.Second,
 				step(0, 5*time.Second, faults.DiskSlow{Who: faults.Follower, By: 150 * ms}),
@@ -92,13 +93,13 @@ var flawed = []planted{
 			"session order", "out of nothing",
 		},
 		trial: trial{
-			pace: brisk, faults: every(5*time.Second, step(0, time.Second, faults.Kill{})),
+			pace: fastPace, faults: every(5*time.Second, step(0, time.Second, faults.Kill{})),
 		},
 	},
 	{
-		name: "double grant: expiry without a majority's word", flaw: flawExpireAlone,
+		name: "double grant: expiry without a quorum", flaw: flawExpireWithoutQuorum,
 		found: []string{"early expiry", "mutual exclusion"}, first: 15,
-		trial: trial{size: 5, pace: brisk, faults: every(16*time.Second,
+		trial: trial{size: 5, pace: fastPace, faults: every(16*time.Second,
 			step(
 				0, 15*time.Second,
 				faults.Partition{Shape: faults.Deaf, Who: faults.Follower, Link: true},
@@ -109,10 +110,10 @@ var flawed = []planted{
 			step(13*time.Second, time.Second, faults.Kill{Who: faults.Leader}))},
 	},
 	{
-		name: "early expiry at an election", flaw: flawLeaderHears,
+		name: "early expiry at an election", flaw: flawLeaderOnlyHeartbeats,
 		found: []string{"early expiry", "mutual exclusion"},
 		trial: trial{
-			pace:   brisk,
+			pace:   fastPace,
 			faults: every(9*time.Second, step(0, time.Second, faults.Kill{Who: faults.Leader})),
 		},
 	},
@@ -120,7 +121,7 @@ var flawed = []planted{
 		name: "sessions timed by the wall clock", flaw: flawWallClock,
 		found: []string{"early expiry", "mutual exclusion"},
 		trial: trial{
-			pace: brisk,
+			pace: fastPace,
 			faults: every(
 				9*time.Second,
 				step(0, time.Second, faults.ClockJump{Who: faults.Leader, By: time.Minute}),
@@ -130,14 +131,14 @@ var flawed = []planted{
 	{
 		name: "sessions never expire", flaw: flawNeverExpire, found: []string{"late expiry"},
 		trial: trial{
-			pace: brisk, faults: every(5*time.Second, step(0, time.Second, faults.Kill{})),
+			pace: fastPace, faults: every(5*time.Second, step(0, time.Second, faults.Kill{})),
 		},
 	},
 	{
 		name: "a read overtakes its session's write", flaw: flawOvertake,
 		found: []string{"overtaken write"},
 		trial: trial{
-			pace: brisk,
+			pace: fastPace,
 			faults: every(
 				5*time.Second, step(0, 4*time.Second, faults.Delay{Low: 5 * ms, High: 40 * ms}),
 			),
@@ -146,7 +147,7 @@ var flawed = []planted{
 	{
 		name: "a session's txns out of order", flaw: flawReorder, found: []string{"session order"},
 		trial: trial{
-			pace: brisk, faults: every(5*time.Second, step(0, time.Second, faults.Kill{})),
+			pace: fastPace, faults: every(5*time.Second, step(0, time.Second, faults.Kill{})),
 		},
 	},
 	{
@@ -156,38 +157,38 @@ var flawed = []planted{
 			"lost or repeated write", "applied twice", "wrong stat", "out of nothing",
 		},
 		trial: trial{
-			pace: brisk,
+			pace: fastPace,
 			faults: every(
 				6*time.Second, step(0, time.Second, faults.Kill{All: true, Tail: simdisk.TailLost}),
 			),
 		},
 	},
 	{
-		name: "what a killed process left in memory counts as flushed", flaw: flawTrustTail,
+		name: "unsynced log tail counts as durable", flaw: flawTrustTail,
 		found: []string{
 			"does not start", "stale or lost", "real-time order", "zxid reuse", "the trees of",
 			"linearizability", "lost or repeated write", "applied twice", "wrong stat",
 			"out of nothing",
 		},
-		trial: trial{pace: brisk, faults: every(6*time.Second,
+		trial: trial{pace: fastPace, faults: every(6*time.Second,
 			step(0, 300*ms, faults.DiskSlow{Who: "m1", By: 50 * ms}),
 			step(0, 300*ms, faults.DiskSlow{Who: "m2", By: 50 * ms}),
 			step(200*ms, 500*ms, faults.Kill{All: true}),
 			step(2*time.Second, 500*ms, faults.Kill{All: true, Tail: simdisk.TailLost}))},
 	},
 	{
-		name: "a damaged snapshot is sent", flaw: flawSendDamaged,
+		name: "a damaged snapshot is sent", flaw: flawSendCorruptSnapshot,
 		found: []string{"does not start", "does not serve"},
-		trial: trial{pace: brisk, tune: snapshotOften, faults: every(12*time.Second,
+		trial: trial{pace: fastPace, tune: snapshotOften, faults: every(12*time.Second,
 			step(0, 4*time.Second, faults.Partition{Shape: faults.Isolate, Who: "m2"}),
 			step(3900*ms, 6*time.Second, faults.DiskSpoil{Who: faults.Leader}),
 			step(4000*ms, 6*time.Second, faults.DiskSpoil{Who: faults.Leader}),
 			step(4600*ms, 200*ms, faults.Kill{Who: "m2"}))},
 	},
 	{
-		name: "a damaged entry is sent", flaw: flawSendSpoiled,
+		name: "a damaged entry is sent", flaw: flawSendCorruptEntry,
 		found: []string{"does not start", "does not serve"},
-		trial: trial{pace: brisk, faults: every(12*time.Second,
+		trial: trial{pace: fastPace, faults: every(12*time.Second,
 			step(0, 4*time.Second, faults.Partition{Shape: faults.Isolate, Who: "m2"}),
 			step(3900*ms, 5*time.Second, faults.DiskSpoil{
 				Who: faults.Leader, Part: simdisk.AnEntry, Bits: 40,
@@ -197,16 +198,16 @@ var flawed = []planted{
 		name: "term and vote forgotten", flaw: flawForgetVote,
 		found: []string{
 			"stale or lost", "real-time order", "zxid reuse", "the trees of",
-			"the members stay apart", "linearizability", "lost or repeated write", "applied twice",
+			"the members did not converge", "linearizability", "lost or repeated write", "applied twice",
 			"out of nothing",
 		},
-		trial: trial{pace: brisk, faults: every(4*time.Second,
+		trial: trial{pace: fastPace, faults: every(4*time.Second,
 			step(0, 3*time.Second, faults.Partition{Shape: faults.Isolate}),
 			step(300*ms, 500*ms, faults.Kill{Who: faults.Follower}),
 			step(time.Second, 200*ms, faults.Kill{All: true}))},
 	},
 	{
-		name: "double grant: others vote by now", flaw: flawOldVoters,
+		name: "double grant: renewal by previous voters", flaw: flawOldVoters,
 		found: []string{"early expiry", "mutual exclusion"},
 		trial: trial{pace: pace{150 * ms, 2 * time.Second}, faults: every(12*time.Second,
 			step(0, 5*time.Second, faults.Demote{Who: "m2"}),
@@ -214,17 +215,17 @@ var flawed = []planted{
 			step(5500*ms, 5*time.Second, faults.Kill{Who: faults.Leader}))},
 	},
 	{
-		// In the end there are two leaders, and then anything may be found.
-		name: "a change of the members that was not written", flaw: flawUnwritten,
+		// This bug leads to two leaders, so any check may fail.
+		name: "unstored membership change takes effect", flaw: flawUnwritten,
 		found: []string{
 			"has no vote", "does not serve", "early expiry", "mutual exclusion", "stale or lost",
-			"real-time order", "zxid reuse", "the trees of", "the members stay apart",
+			"real-time order", "zxid reuse", "the trees of", "the members did not converge",
 			"linearizability",
 			"lost or repeated write", "applied twice", "wrong stat", "out of nothing",
 			"session order", "back in time", "token", "late expiry", "lost watch", "late watch",
 			"overtaken write"},
 		trial: trial{
-			pace: brisk,
+			pace: fastPace,
 			faults: every(
 				12*time.Second, step(0, 3*time.Second, faults.DiskStall{Who: faults.Leader}),
 				step(0, 300*ms, faults.Demote{Who: faults.Follower}),
@@ -235,7 +236,7 @@ var flawed = []planted{
 		name: "a batch sent again is applied again", flaw: flawRepeat,
 		found: []string{"lost or repeated write", "applied twice", "out of nothing"},
 		trial: trial{
-			crowd: 12, pace: pace{20 * ms, 20 * ms}, tune: slowTimers,
+			clients: 12, pace: pace{20 * ms, 20 * ms}, tune: slowTimers,
 			faults: every(3*time.Second, resets(20)...),
 		},
 	},
@@ -247,7 +248,7 @@ var flawed = []planted{
 			"out of nothing",
 		},
 		trial: trial{
-			crowd: 12, pace: pace{20 * ms, 20 * ms}, tune: slowTimers,
+			clients: 12, pace: pace{20 * ms, 20 * ms}, tune: slowTimers,
 			faults: every(3*time.Second, resets(20)...),
 		},
 	},
@@ -255,7 +256,7 @@ var flawed = []planted{
 		name: "ephemerals outlive their session", flaw: flawOrphan,
 		found: []string{"late expiry", "does not serve"},
 		trial: trial{
-			pace: brisk,
+			pace: fastPace,
 			faults: every(
 				12*time.Second,
 				step(
@@ -268,7 +269,7 @@ var flawed = []planted{
 	{
 		name: "zxids begin again after a restore", flaw: flawForgetZxid,
 		found: []string{
-			"the members stay apart", "zxid reuse", "real-time order", "the trees of", "token",
+			"the members did not converge", "zxid reuse", "real-time order", "the trees of", "token",
 		},
 		trial: trial{
 			pace:   pace{20 * ms, 20 * ms},
@@ -279,7 +280,7 @@ var flawed = []planted{
 		name: "former versions are lost by a restart", flaw: flawForgetPast,
 		found: []string{"the trees of", "lost version"},
 		trial: trial{
-			pace: brisk, tune: snapshotOften, prepare: keepVersions,
+			pace: fastPace, tune: snapshotOften, prepare: keepVersions,
 			faults: every(5*time.Second, step(2*time.Second, time.Second, faults.Kill{Who: "m1"})),
 		},
 	},
@@ -287,7 +288,7 @@ var flawed = []planted{
 		name: "lost watch: changes that came by a snapshot", flaw: flawRestoreEvent,
 		found: []string{"lost watch", "late watch"},
 		trial: trial{
-			crowd: 8, pace: brisk, tune: snapshotOften,
+			clients: 8, pace: fastPace, tune: snapshotOften,
 			faults: every(
 				7*time.Second,
 				step(
@@ -300,7 +301,7 @@ var flawed = []planted{
 		name: "lost watch: the end of a session", flaw: flawSessionEvent,
 		found: []string{"lost watch", "late watch"},
 		trial: trial{
-			pace: brisk,
+			pace: fastPace,
 			faults: every(
 				12*time.Second,
 				step(
@@ -312,7 +313,7 @@ var flawed = []planted{
 	},
 	{
 		name: "a snapshot mixed with later changes", flaw: flawLeakySnapshot,
-		found: []string{"the trees of", "the members stay apart", "lost or repeated write"},
+		found: []string{"the trees of", "the members did not converge", "lost or repeated write"},
 		trial: trial{pace: pace{20 * ms, 20 * ms}, bulk: 64, faults: every(16*time.Second,
 			step(0, 12*time.Second, faults.DiskSlow{Who: "m1", By: 40 * ms}),
 			step(13*time.Second, time.Second, faults.Kill{Who: "m1"}))},
@@ -327,7 +328,7 @@ var flawed = []planted{
 // The search then continues with the next seed.
 func TestPlanted(t *testing.T) {
 	longtest.Require(t)
-	bugs := flawed
+	bugs := plantedCases
 	if *plantedBugs > 0 {
 		bugs = bugs[:min(*plantedBugs, len(bugs))]
 	}
@@ -364,7 +365,7 @@ func firstLine(s string) string {
 	return first
 }
 
-// run returns what was wrong.
+// run runs one seed with flaw f and returns the failure, or "" if all checks pass.
 func (p *planted) run(t *testing.T, seed uint64, f flaw) string {
 	x := p.trial
 	x.seed, x.size, x.rounds = seed, max(x.size, 3), 1
@@ -390,40 +391,42 @@ func (p *planted) run(t *testing.T, seed uint64, f flaw) string {
 		}
 	}
 	o := x.run(t)
-	if len(o.wrong) == 0 {
+	if len(o.failures) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s\n%v", strings.Join(o.wrong, "\n"), o.report)
+	return fmt.Sprintf("%s\n%v", strings.Join(o.failures, "\n"), o.report)
 }
 
 // A leader that does not verify its snapshots sends a corrupt one. The follower keeps its own
 // snapshot and can restart.
-func TestADamagedSnapshotIsNotTaken(t *testing.T) {
+func TestPlantedCorruptSnapshotIsRejectedByFollower(t *testing.T) {
 	longtest.Require(t)
-	var careless string
-	onDisks(t, 3, func(c *Config) {
+	var faulty string
+	runWithSimDisks(t, 3, func(c *Config) {
 		onlySnapshots(c)
-		if c.Name == careless || careless == "" {
-			flawSendDamaged.plant(c)
+		if c.Name == faulty || faulty == "" {
+			flawSendCorruptSnapshot.plant(c)
 		}
 	}, func(t *testing.T, c *faultCluster) {
-		leader, late := c.ends()
-		careless = leader.name
-		behind(t, c, late, leader)
+		leader, late := c.leaderAndFollower()
+		faulty = leader.name
+		restartBehindCorruptSnapshot(t, c, late, leader)
 		<-time.After(10 * time.Second)
-		if good, all := late.whole(t); good != all || good == 0 {
-			t.Errorf("it has %d snapshots, of which %d are whole", all, good)
+		if good, all := late.validSnapshots(t); good != all || good == 0 {
+			t.Errorf("the follower has %d snapshots and %d are valid, want at least one and all valid",
+				all, good)
 		}
-		if n := late.now().tree.Stats().Znodes; n >= 64 {
-			t.Errorf("%d znodes: the damaged snapshot was restored", n)
+		if n := late.currentTier().tree.Stats().Znodes; n >= 64 {
+			t.Errorf("the follower has %d znodes, want fewer than the 64 of the corrupt snapshot",
+				n)
 		}
 		c.Kill(late.name, simdisk.TailKept)
 		if err := c.Start(late.name); err != nil {
 			t.Fatal(err)
 		}
 		c.starts.Wait()
-		if late.now() == nil {
-			t.Error("it does not start again")
+		if late.currentTier() == nil {
+			t.Error("the follower failed to restart")
 		}
 	})
 }

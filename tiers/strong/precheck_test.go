@@ -48,7 +48,7 @@ func TestDoomedWritesTakeNoLogEntry(t *testing.T) {
 			{[]tiers.Op{stale}, tiers.ErrBadVersion},
 			{[]tiers.Op{{Kind: tiers.OpCheck, Path: "/a"}, stale, set("/a", "")}, tiers.ErrBadVersion},
 		} {
-			entries := c.logged(func() {
+			entries := c.entriesAppendedBy(func() {
 				var pipeline []*tiers.Pending
 				for range 200 {
 					txn := tiers.Txn{Session: id, Ops: test.ops}
@@ -62,7 +62,7 @@ func TestDoomedWritesTakeNoLogEntry(t *testing.T) {
 				}
 			})
 			if entries != 0 {
-				t.Errorf("%v took %d log entries", test.ops, entries)
+				t.Errorf("%v appended %d log entries, want 0", test.ops, entries)
 			}
 		}
 	})
@@ -120,7 +120,8 @@ func TestStaleReplicaDoesNotRejectWrite(t *testing.T) {
 		c.net.Heal()
 		r, err := p.Wait(t.Context())
 		if err != nil || r.Write == (tiers.WriteID{}) || p.Write() != r.Write {
-			t.Fatalf("got %+v, %v with ID %v", r, err, p.Write())
+			t.Fatalf("write = %+v, %v with ID %v; want success and the same nonzero ID",
+				r, err, p.Write())
 		}
 	})
 }
@@ -173,8 +174,8 @@ func TestOutcomeOfRejectedWrite(t *testing.T) {
 		xids.Observe(1)
 		write(xids.Epoch().Qualify(1))
 		expect(1, tiers.FateAmbiguous)
-		if entries := c.logged(func() { write(xids.Epoch().Qualify(3)) }); entries != 0 {
-			t.Errorf("the second write of a connection took %d log entries", entries)
+		if entries := c.entriesAppendedBy(func() { write(xids.Epoch().Qualify(3)) }); entries != 0 {
+			t.Errorf("the second write of a connection appended %d log entries, want 0", entries)
 		}
 
 		txn := tiers.Txn{Session: id, Ops: []tiers.Op{create("/a", "", 0)}}

@@ -13,24 +13,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// journal is what a member logs.
-type journal struct {
+// logBuffer collects a member's log output.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer // guarded by mu
 }
 
-func (j *journal) Write(b []byte) (int, error) {
+func (j *logBuffer) Write(b []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.text.Write(b)
 }
 
-// lines are those that contain what.
-func (j *journal) lines(what string) (ls []string) {
+// lines returns the log lines that contain substr.
+func (j *logBuffer) lines(substr string) (ls []string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for l := range strings.Lines(j.text.String()) {
-		if strings.Contains(l, what) {
+		if strings.Contains(l, substr) {
 			ls = append(ls, l)
 		}
 	}
@@ -44,7 +44,7 @@ func (m *member) limit(t *testing.T, path, limits string) {
 	m.do(t, 0, create("/zookeeper/quota"+path+"/zookeeper_stats", "", tiers.Persistent))
 }
 
-// The leader's setting decides, at every member.
+// The leader's EnforceQuota setting applies to writes through every member.
 func TestQuotaIsEnforcedByTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		enforced := "m1"
@@ -61,7 +61,7 @@ func TestQuotaIsEnforcedByTheLeader(t *testing.T) {
 		}
 		leader := c.leader("")
 		if leader.name != enforced {
-			t.Fatalf("%s leads", leader.name)
+			t.Fatalf("leader = %s, want %s", leader.name, enforced)
 		}
 		m := c.others(leader)[0]
 		m.do(t, 0, create("/q", "", tiers.Persistent))
@@ -70,26 +70,26 @@ func TestQuotaIsEnforcedByTheLeader(t *testing.T) {
 		if _, err := tiers.Do(
 			t.Context(), m.tier, tiers.Txn{Ops: []tiers.Op{create("/q/b", "", tiers.Persistent)}},
 		); !errors.Is(err, tiers.ErrQuotaExceeded) {
-			t.Errorf("beyond a hard limit: %v", err)
+			t.Errorf("create above a hard limit = %v, want ErrQuotaExceeded", err)
 		}
 		c.net.Down(leader.ip)
 		c.leader(leader.name)
 		m.do(t, 0, create("/q/b", "", tiers.Persistent))
 		for _, x := range c.others(leader) {
 			if got := x.get(t, "/zookeeper/quota/q/zookeeper_stats"); got != "count=3,bytes=0" {
-				t.Errorf("at %s: %q", x.name, got)
+				t.Errorf("quota statistics at %s = %q, want count=3,bytes=0", x.name, got)
 			}
 		}
 	})
 }
 
-func TestExcessIsLoggedOnceAMinuteByTheLeader(t *testing.T) {
+func TestLeaderLogsExceededQuotaOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		journals := map[string]*journal{"m1": {}, "m2": {}, "m3": {}}
+		logs := map[string]*logBuffer{"m1": {}, "m2": {}, "m3": {}}
 		c := tunedCluster(
 			t, 3,
 			func(cfg *Config) {
-				cfg.Logger = slog.New(slog.NewTextHandler(journals[cfg.Name], nil))
+				cfg.Logger = slog.New(slog.NewTextHandler(logs[cfg.Name], nil))
 			},
 		)
 		c.form()
@@ -102,21 +102,23 @@ func TestExcessIsLoggedOnceAMinuteByTheLeader(t *testing.T) {
 		}
 		m.do(t, 0, create("/q/a", "", tiers.Persistent))
 		synctest.Wait()
-		const what = "a quota is exceeded"
-		for name, j := range journals {
-			if got := j.lines(what); (len(got) == 3) != (name == leader.name) || len(got) != 0 &&
+		const message = "a quota is exceeded"
+		for name, j := range logs {
+			if got := j.lines(message); (len(got) == 3) != (name == leader.name) || len(got) != 0 &&
 				name != leader.name {
-				t.Errorf("%s says %q", name, got)
+				t.Errorf("%s logged %q, want 3 lines on the leader and none on followers",
+					name, got)
 			}
 		}
 		<-time.After(time.Minute)
 		m.do(t, 0, set("/q", "1234567"))
 		synctest.Wait()
-		got := journals[leader.name].lines(what)
+		got := logs[leader.name].lines(message)
 		if len(got) != 4 || !strings.Contains(
 			got[3], "path=/q of=bytes used=7 limit=3 kind=hard",
 		) || !strings.Contains(got[0], "used=3 limit=2 kind=soft") {
-			t.Errorf("a minute later: %q", got)
+			t.Errorf("log after a minute = %q, want 4 lines, the first for the soft and the last for the hard limit",
+				got)
 		}
 	})
 }

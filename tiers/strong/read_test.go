@@ -37,7 +37,7 @@ func TestReadAtLeastFailsWhenMemberCannotCatchUp(t *testing.T) {
 			}
 		}
 		local, linearizable := read(true), read(false)
-		c.cutOff(m)
+		c.isolate(m)
 		m.awaitMode(t, true)
 		expect("a local read from before read-only mode", local, tiers.ErrUnavailable)
 		expect("a local read in read-only mode", read(true), tiers.ErrUnavailable)
@@ -53,9 +53,9 @@ func TestLeaderReportsNoLastContact(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		old := c.leader("")
-		c.cutOff(old)
+		c.isolate(old)
 		if at := c.leader(old.name).tier.Status().LastContact; !at.IsZero() {
-			t.Errorf("the new leader reports a last contact at %v", at)
+			t.Errorf("the new leader's LastContact = %v, want zero", at)
 		}
 	})
 }

@@ -9,18 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// cutOff parts m from all others.
-func (c *cluster) cutOff(m *member) {
-	var rest []string
-	for _, o := range c.members {
-		if o != m {
-			rest = append(rest, o.ip)
-		}
-	}
-	c.net.Partition([]string{m.ip}, rest)
-}
-
-// awaitMode waits until the member is in that mode, and tells how long that took.
+// awaitMode waits until ReadOnly returns the given value, and returns the time that took.
 func (m *member) awaitMode(t *testing.T, readOnly bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
@@ -33,7 +22,7 @@ func (m *member) awaitMode(t *testing.T, readOnly bool) time.Duration {
 		select {
 		case <-changed:
 		case <-late:
-			t.Fatalf("%s never gets to ReadOnly() = %v", m.name, readOnly)
+			t.Fatalf("%s did not reach ReadOnly() = %v within a minute", m.name, readOnly)
 		}
 	}
 }
@@ -42,123 +31,122 @@ func local(path string) tiers.Query {
 	return tiers.Query{Path: path, Want: tiers.WantData, Local: true}
 }
 
-// A member that is cut off, leader or follower, gets into read-only mode after the grace, and out
-// of it when the majority is back.
-func TestReadOnlyMode(t *testing.T) {
+// An isolated leader or follower enters read-only mode after the grace period, and leaves it when
+// it reaches a quorum again.
+func TestIsolatedMemberEntersAndLeavesReadOnlyMode(t *testing.T) {
 	for name, ofLeader := range map[string]bool{"Leader": true, "Follower": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				c.form()
-				alone := c.leader("")
+				isolated := c.leader("")
 				if !ofLeader {
-					alone = c.others(alone)[0]
+					isolated = c.others(isolated)[0]
 				}
-				alone.do(t, 0, create("/x", "before", tiers.Persistent))
-				c.cutOff(alone)
-				// This read waits for the majority when the mode begins, and is answered then.
-				waiting := alone.tier.Follow(t.Context(), local("/x"), nil)
-				took, grace := alone.awaitMode(t, true), alone.tier.cfg.ReadOnlyAfter
+				isolated.do(t, 0, create("/x", "before", tiers.Persistent))
+				c.isolate(isolated)
+				// This read waits for a quorum, and is served locally as soon as read-only mode
+				// begins.
+				waiting := isolated.tier.Follow(t.Context(), local("/x"), nil)
+				took, grace := isolated.awaitMode(t, true), isolated.tier.cfg.ReadOnlyAfter
 				if took < grace/2 || took > grace*3/2 {
-					t.Errorf("read-only after %v; the grace is %v", took, grace)
+					t.Errorf("entered read-only mode after %v, want about %v", took, grace)
 				}
 				begin := time.Now()
 				r, err := waiting.Wait(t.Context())
 				if err != nil || string(r.View.Data) != "before" ||
-					r.View.Staleness < alone.tier.cfg.ReadOnlyAfter/2 || time.Since(begin) > 0 {
-					t.Errorf(
-						"the read that waited: %q, %v old, %v after the mode began, %v",
-						r.View.Data, r.View.Staleness, time.Since(begin), err,
-					)
+					r.View.Staleness < isolated.tier.cfg.ReadOnlyAfter/2 || time.Since(begin) > 0 {
+					t.Errorf("pending read = %q with staleness %v after %v, %v; want the stale value immediately",
+						r.View.Data, r.View.Staleness, time.Since(begin), err)
 				}
-				other := c.leader(alone.name)
+				other := c.leader(isolated.name)
 				other.do(t, 0, set("/x", "after"))
 				if other.tier.ReadOnly() {
-					t.Error("the majority is in read-only mode")
+					t.Error("ReadOnly() = true in the majority, want false")
 				}
 
-				v, err := alone.tier.Read(t.Context(), local("/x"))
+				v, err := isolated.tier.Read(t.Context(), local("/x"))
 				if err != nil || string(v.Data) != "before" || v.Staleness == 0 ||
 					time.Since(begin) > time.Second {
-					t.Errorf("%q, %v old, %v", v.Data, v.Staleness, err)
+					t.Errorf("local read = %q with staleness %v, %v; want the stale value within a second",
+						v.Data, v.Staleness, err)
 				}
 				fresh := local("/x")
 				fresh.Fresh = true
-				if _, err := alone.tier.Read(t.Context(), fresh); !errors.Is(
+				if _, err := isolated.tier.Read(t.Context(), fresh); !errors.Is(
 					err, tiers.ErrUnavailable,
 				) {
-					t.Errorf("a fresh read: %v", err)
+					t.Errorf("fresh read = %v, want ErrUnavailable", err)
 				}
 				ahead := local("/x")
 				ahead.AtLeast = v.Zxid + 1
-				if _, err := alone.tier.Follow(
+				if _, err := isolated.tier.Follow(
 					t.Context(), ahead, nil,
 				).Wait(t.Context()); !errors.Is(
 					err, tiers.ErrUnavailable,
 				) {
-					t.Errorf("a read of what is not here: %v", err)
+					t.Errorf("read of a future zxid = %v, want ErrUnavailable", err)
 				}
 
-				// A read without Local is refused: at once, when Config.Patience is over.
-				<-time.After(alone.tier.cfg.Patience)
+				// Once Config.Patience has elapsed, linearizable reads fail immediately.
+				<-time.After(isolated.tier.cfg.Patience)
 				begin = time.Now()
-				if _, err := alone.tier.Read(
+				if _, err := isolated.tier.Read(
 					t.Context(), tiers.Query{Path: "/x"},
 				); !errors.Is(err, tiers.ErrUnavailable) || time.Since(begin) > 0 {
-					t.Errorf("a linearizable read: %v after %v", err, time.Since(begin))
+					t.Errorf("linearizable read = %v after %v, want ErrUnavailable immediately",
+						err, time.Since(begin))
 				}
 
 				c.net.Heal()
-				t.Logf("read-only mode ends %v after the heal", alone.awaitMode(t, false))
-				if v, err := alone.tier.Read(t.Context(), local("/x")); err != nil ||
+				t.Logf("read-only mode ends %v after the heal", isolated.awaitMode(t, false))
+				if v, err := isolated.tier.Read(t.Context(), local("/x")); err != nil ||
 					string(v.Data) != "after" || v.Staleness != 0 {
-					t.Errorf("with the majority back: %q, %v old, %v", v.Data, v.Staleness, err)
+					t.Errorf("read after the partition healed = %q with staleness %v, %v; want the current value",
+						v.Data, v.Staleness, err)
 				}
-				alone.do(t, 0, set("/x", "again"))
+				isolated.do(t, 0, set("/x", "again"))
 			})
 		})
 	}
 }
 
-// A read behind a write that was under way when the mode began waits for that write, not for its
-// own turn with a majority.
-func TestReadOnlyBehindAWrite(t *testing.T) {
+// A read that follows a write in flight when read-only mode begins waits for that write, but not
+// for a quorum of its own.
+func TestReadOnlyReadWaitsOnlyForPrecedingWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
-		alone := c.others(c.leader(""))[0]
-		alone.do(t, 0, create("/x", "before", tiers.Persistent))
-		c.cutOff(alone)
+		isolated := c.others(c.leader(""))[0]
+		isolated.do(t, 0, create("/x", "before", tiers.Persistent))
+		c.isolate(isolated)
 		begin := time.Now()
-		write := alone.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/x", "lost?")}})
-		early := alone.tier.Follow(t.Context(), local("/x"), write)
-		alone.awaitMode(t, true)
-		late := alone.tier.Follow(t.Context(), local("/x"), write)
-		unrelated, err := alone.tier.Follow(t.Context(), local("/x"), nil).Wait(t.Context())
+		write := isolated.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/x", "lost?")}})
+		early := isolated.tier.Follow(t.Context(), local("/x"), write)
+		isolated.awaitMode(t, true)
+		late := isolated.tier.Follow(t.Context(), local("/x"), write)
+		unrelated, err := isolated.tier.Follow(t.Context(), local("/x"), nil).Wait(t.Context())
 		if err != nil || string(unrelated.View.Data) != "before" ||
 			time.Since(begin) > 3*time.Second {
-			t.Errorf(
-				"a read behind nothing: %q, %v, after %v", unrelated.View.Data, err,
-				time.Since(begin),
-			)
+			t.Errorf("independent read = %q, %v after %v; want the old value within 3s",
+				unrelated.View.Data, err, time.Since(begin))
 		}
 		if _, err := write.Wait(t.Context()); !errors.Is(err, tiers.ErrUnknownOutcome) &&
 			!errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("the write: %v", err)
+			t.Errorf("write = %v, want ErrUnknownOutcome or ErrUnavailable", err)
 		}
 		for _, p := range []*tiers.Pending{early, late} {
 			if r, err := p.Wait(t.Context()); err != nil || string(r.View.Data) != "before" {
-				t.Errorf("a read behind the write: %q, %v", r.View.Data, err)
+				t.Errorf("read after the write = %q, %v; want the old value", r.View.Data, err)
 			}
 		}
-		if took := time.Since(begin); took > 2*alone.tier.cfg.Patience {
-			t.Errorf("the reads were answered after %v", took)
+		if took := time.Since(begin); took > 2*isolated.tier.cfg.Patience {
+			t.Errorf("reads returned after %v, want at most 2*Patience", took)
 		}
 	})
 }
 
-// An election is no read-only mode, whichever way the leader is lost.
-func TestElectionsAreNoReadOnlyMode(t *testing.T) {
+func TestElectionsDoNotTriggerReadOnlyMode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		c.form()
@@ -179,19 +167,19 @@ func TestElectionsAreNoReadOnlyMode(t *testing.T) {
 			select {
 			case <-began[m.name]:
 				if !lost[m.name] {
-					t.Errorf("%s was in read-only mode", m.name)
+					t.Errorf("%s entered read-only mode, want only disconnected members to do so",
+						m.name)
 				}
 			default:
 				if lost[m.name] {
-					t.Errorf("%s is cut off and was never in read-only mode", m.name)
+					t.Errorf("disconnected member %s never entered read-only mode", m.name)
 				}
 			}
 		}
 	})
 }
 
-// A process that was stopped has not listened: that is no silence.
-func TestQuiet(t *testing.T) {
+func TestSilenceTimerDiscountsProcessPauses(t *testing.T) {
 	now := time.Now()
 	s := silenceTimer{every: time.Second, last: now}
 	for i, step := range []struct {
@@ -205,39 +193,39 @@ func TestQuiet(t *testing.T) {
 	} {
 		now = now.Add(step.passed)
 		if got := s.tick(now, step.heard); got != step.want {
-			t.Errorf("step %d: %v, want %v", i, got, step.want)
+			t.Errorf("step %d: tick = %v, want %v", i, got, step.want)
 		}
 	}
 }
 
-// When the mode ends, the majority hears of this member's sessions at once, not with the next
+// When read-only mode ends, the member sends its sessions' heartbeats without waiting for the next
 // batch.
-func TestSessionsAreTouchedWhenTheModeEnds(t *testing.T) {
+func TestHeartbeatsAreSentWhenReadOnlyModeEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
-		alone := c.others(c.leader(""))[0]
-		c.stop(alone)
-		alone.touch = time.Hour
-		c.start(alone)
-		c.ready(alone)
+		isolated := c.others(c.leader(""))[0]
+		c.stop(isolated)
+		isolated.touch = time.Hour
+		c.start(isolated)
+		c.ready(isolated)
 		id, _ := tiers.NewSessionID(9, 9, 9)
-		alone.do(t, id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Minute})
-		c.cutOff(alone)
-		alone.awaitMode(t, true)
-		alone.tier.Touch(id)
+		isolated.do(t, id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Minute})
+		c.isolate(isolated)
+		isolated.awaitMode(t, true)
+		isolated.tier.Touch(id)
 		touched := time.Now()
 		<-time.After(5 * time.Second)
 		c.net.Heal()
-		alone.awaitMode(t, false)
+		isolated.awaitMode(t, false)
 		<-time.After(time.Second)
-		if got := alone.tier.Renewed(id); !got.Equal(touched) {
-			t.Errorf("renewed at %v, touched at %v", got, touched)
+		if got := isolated.tier.Renewed(id); !got.Equal(touched) {
+			t.Errorf("Renewed() = %v, want %v", got, touched)
 		}
 		other := c.leader("")
 		if got := other.tier.heartbeats.times.lastSeen(id).Sub(touched); got < -time.Second ||
 			got > time.Second {
-			t.Errorf("the leader has heard of it %v after the touch", got)
+			t.Errorf("the leader's last heartbeat is %v after the touch, want within a second", got)
 		}
 	})
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A follower whose question carries its own term needs nobody but the leader where the two are a
-// majority; and never where they are not.
-func TestFollowerVouches(t *testing.T) {
+// A ReadIndex request that carries a voter's current term confirms the leader's term, provided that
+// the two members form a quorum.
+func TestReadIndexRequestConfirmsLeaderTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -24,7 +24,7 @@ func TestFollowerVouches(t *testing.T) {
 		leader.do(t, 0, create("/x", "1", tiers.Persistent))
 		c.net.Down(third.ip)
 		if got := follower.get(t, "/x"); got != "1" {
-			t.Errorf("a follower reads %q", got)
+			t.Errorf("/x at the follower = %q, want 1", got)
 		}
 
 		term := follower.tier.raft.CurrentTerm()
@@ -33,25 +33,26 @@ func TestFollowerVouches(t *testing.T) {
 		}
 		reply, ok := leader.tier.readIndex.confirmByRequest(follower.tier.readIndex.requestBody())
 		if !ok || binary.BigEndian.Uint64(reply) != leader.tier.raft.CommitIndex() {
-			t.Errorf("the leader and a voter of its term: %d, %v", reply, ok)
+			t.Errorf("confirmByRequest from a voter in the same term = %d, %v; want the commit index, true",
+				reply, ok)
 		}
-		for what, b := range map[string][]byte{
-			"an older member, which asks without": nil, "the term alone": body(term, ""),
+		for name, b := range map[string][]byte{
+			"an empty request from an old release": nil, "a term without a name": body(term, ""),
 			"a different term": body(term+1, follower.name),
 			"no voter":         body(term, "x"), "the leader itself": body(term, leader.name),
 		} {
 			if _, ok := leader.tier.readIndex.confirmByRequest(b); ok {
-				t.Errorf("%s was taken for a majority", what)
+				t.Errorf("confirmByRequest(%s) = true, want false", name)
 			}
 		}
 		if _, ok := follower.tier.readIndex.confirmByRequest(body(term, third.name)); ok {
-			t.Error("a follower answers as if it were the leader")
+			t.Error("confirmByRequest at a follower = true, want false")
 		}
 	})
 }
 
-// Two of five are no majority, also when the leader is one of them.
-func TestMinorityWithItsLeaderReadsNothing(t *testing.T) {
+// Two of five members are not a quorum, even if one of them is the leader.
+func TestMinorityWithLeaderServesNoReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		c.form()
@@ -68,7 +69,7 @@ func TestMinorityWithItsLeaderReadsNothing(t *testing.T) {
 					if v, err := m.tier.Read(
 						t.Context(), tiers.Query{Path: "/x", Want: tiers.WantData},
 					); !errors.Is(err, tiers.ErrUnavailable) {
-						t.Errorf("%s answers %q, %v", m.name, v.Data, err)
+						t.Errorf("Read at %s = %q, %v; want ErrUnavailable", m.name, v.Data, err)
 					}
 				})
 			}
@@ -79,9 +80,8 @@ func TestMinorityWithItsLeaderReadsNothing(t *testing.T) {
 	})
 }
 
-// Reads and writes of many callers: each Read sees what was acknowledged before it, one caller or
-// many at a time, at every member.
-func TestManyReadsShareRounds(t *testing.T) {
+// Concurrent reads share ReadIndex rounds, and each still observes all earlier acknowledged writes.
+func TestConcurrentReadsObserveAcknowledgedWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -92,7 +92,7 @@ func TestManyReadsShareRounds(t *testing.T) {
 			for n := range i * 3 {
 				wg.Go(func() {
 					if got := c.members[n%3].get(t, "/x"); got != fmt.Sprint(i) {
-						t.Errorf("read %q after %d was written", got, i)
+						t.Errorf("/x = %q, want %d", got, i)
 					}
 				})
 			}
@@ -101,8 +101,7 @@ func TestManyReadsShareRounds(t *testing.T) {
 	})
 }
 
-// A Read is behind what its session has under way.
-func TestReadBehindItsSessionsWrites(t *testing.T) {
+func TestReadWaitsForPendingWritesOfSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -119,27 +118,27 @@ func TestReadBehindItsSessionsWrites(t *testing.T) {
 					t.Context(), tiers.Query{Path: "/" + m.name, Want: tiers.WantData, Session: id},
 				)
 				if err != nil || string(v.Data) != fmt.Sprint(i) {
-					t.Errorf("%s: read %q behind write %d, %v", m.name, v.Data, i, err)
+					t.Errorf("Read at %s = %q, want %d (error: %v)", m.name, v.Data, i, err)
 				}
 			}
 		}
 	})
 }
 
-// A Read ends with its context, and with the tier, whatever it waits for.
-func TestReadEnds(t *testing.T) {
+func TestBlockedReadReturnsOnCancelOrClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		m := c.others(c.leader(""))[0]
-		c.cutOff(m)
-		for range 2 { // the second one finds that the last read round failed
+		c.isolate(m)
+		for range 2 { // the second read starts after a failed round
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 			begun := time.Now()
 			if _, err := m.tier.Read(ctx, tiers.Query{Path: "/"}); !errors.Is(
 				err, context.DeadlineExceeded,
 			) || time.Since(begun) != 300*time.Millisecond {
-				t.Errorf("a read whose context ends: %v after %v", err, time.Since(begun))
+				t.Errorf("Read = %v after %v, want DeadlineExceeded after 300ms",
+					err, time.Since(begun))
 			}
 			cancel()
 		}
@@ -150,29 +149,29 @@ func TestReadEnds(t *testing.T) {
 				if _, err := tier.Read(
 					t.Context(), tiers.Query{Path: "/"},
 				); !errors.Is(err, tiers.ErrClosed) {
-					t.Errorf("a read when the tier closes: %v", err)
+					t.Errorf("Read during Close = %v, want ErrClosed", err)
 				}
 			})
 		}
 		synctest.Wait()
-		// One whose read round is done, and whose index is never applied here.
+		// This read has a confirmed index that the member never applies.
 		late := &readGroup{done: make(chan struct{})}
 		tier.rounds.confirmed(late, nil, 1<<40, time.Now())
 		c.stop(m)
 		wg.Wait()
 		if <-late.done; !errors.Is(late.err, tiers.ErrClosed) {
-			t.Errorf("a read that waits for an entry when the tier closes: %v", late.err)
+			t.Errorf("read waiting for an index during Close = %v, want ErrClosed", late.err)
 		}
 		if _, err := tier.Read(
 			t.Context(), tiers.Query{Path: "/"},
 		); !errors.Is(err, tiers.ErrClosed) {
-			t.Errorf("a read of a closed tier: %v", err)
+			t.Errorf("Read after Close = %v, want ErrClosed", err)
 		}
 	})
 }
 
-// The index of a read round is not waited for longer than Config.Patience.
-func TestReadOfWhatIsNeverApplied(t *testing.T) {
+// A read waits at most about Config.Patience for its index to be applied.
+func TestReadTimesOutIfIndexIsNeverApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
@@ -181,7 +180,8 @@ func TestReadOfWhatIsNeverApplied(t *testing.T) {
 		tier.rounds.confirmed(late, nil, 1<<40, begun)
 		if <-late.done; !errors.Is(late.err, tiers.ErrUnavailable) ||
 			time.Since(begun) > tier.cfg.Patience*3/2 {
-			t.Errorf("%v after %v", late.err, time.Since(begun))
+			t.Errorf("read = %v after %v, want ErrUnavailable within 1.5*Patience",
+				late.err, time.Since(begun))
 		}
 	})
 }

@@ -20,10 +20,10 @@ func remove(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 }
 
-// told is a Watcher that passes on.
-type told chan tiers.Event
+// eventChan is a Watcher that sends events to a channel.
+type eventChan chan tiers.Event
 
-func (c told) Notify(ev tiers.Event) { c <- ev }
+func (c eventChan) Notify(ev tiers.Event) { c <- ev }
 
 func (m *member) has(t *testing.T, path string) bool {
 	t.Helper()
@@ -34,7 +34,7 @@ func (m *member) has(t *testing.T, path string) bool {
 	return err == nil
 }
 
-func TestReapsAtEveryMember(t *testing.T) {
+func TestReaperDeletesContainersAndTTLZnodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const interval = 50 * time.Millisecond
 		c := tunedCluster(t, 3, func(cfg *Config) { cfg.ReapInterval = interval })
@@ -48,14 +48,14 @@ func TestReapsAtEveryMember(t *testing.T) {
 			t, 0, expiring("/soon", time.Millisecond), expiring("/touched", 10*time.Second),
 			expiring("/late", time.Hour),
 		)
-		gone := make(told, 9)
-		if err := m.tier.AddWatch("/c", tiers.ScopePersistent, gone); err != nil {
+		events := make(eventChan, 9)
+		if err := m.tier.AddWatch("/c", tiers.ScopePersistent, events); err != nil {
 			t.Fatal(err)
 		}
 		m.do(t, 0, remove("/c/x"))
-		<-gone // the child
-		if ev := <-gone; ev.Type != tiers.NodeDeleted || ev.Path != "/c" {
-			t.Errorf("%+v", ev)
+		<-events // the child
+		if ev := <-events; ev.Type != tiers.NodeDeleted || ev.Path != "/c" {
+			t.Errorf("event = %+v, want deletion of /c", ev)
 		}
 		for range 3 {
 			<-time.After(5 * time.Second)
@@ -67,27 +67,24 @@ func TestReapsAtEveryMember(t *testing.T) {
 				"/touched": true, "/late": true,
 			} {
 				if got := x.has(t, path); got != want {
-					t.Errorf("at %s, %s is there: %v", x.name, path, got)
+					t.Errorf("at %s, %s exists = %v, want %v", x.name, path, got, want)
 				}
 			}
 		}
-		// The next leader goes on with it.
+		// The next leader continues reaping.
 		leader := c.leader("")
 		c.net.Down(leader.ip)
 		c.leader(leader.name)
 		m.do(t, 0, remove("/kept/x"))
 		<-time.After(11 * time.Second)
 		if m.has(t, "/kept") || m.has(t, "/touched") || !m.has(t, "/late") {
-			t.Errorf(
-				"after an election: %v %v %v", m.has(t, "/kept"), m.has(t, "/touched"),
-				m.has(t, "/late"),
-			)
+			t.Errorf("after an election, /kept, /touched and /late exist = %v, %v, %v; want false, false, true",
+				m.has(t, "/kept"), m.has(t, "/touched"), m.has(t, "/late"))
 		}
 	})
 }
 
-// What is reaped in a minute is bounded.
-func TestReapsTenThousandAMinute(t *testing.T) {
+func TestReaperIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 1, func(cfg *Config) { cfg.ReapInterval = time.Second })
 		c.form()
@@ -111,7 +108,7 @@ func TestReapsTenThousandAMinute(t *testing.T) {
 		for _, want := range []int32{n - reapedPerMinute, n - 2*reapedPerMinute, 0} {
 			<-time.After(30 * time.Second)
 			if got := left(); got != want {
-				t.Errorf("%d are left, want %d", got, want)
+				t.Errorf("%d znodes remain, want %d", got, want)
 			}
 			<-time.After(31 * time.Second)
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// sessionAtFollower starts three members, and opens a session at one that does not lead. The caller
-// stops them.
+// sessionAtFollower starts three members and opens a session at a follower. The caller must stop
+// the cluster.
 func sessionAtFollower(
 	t *testing.T, id tiers.SessionID, timeout time.Duration,
 ) (c *faultCluster, leader, host *faultMember) {
@@ -24,7 +24,7 @@ func sessionAtFollower(
 		host = c.members[1]
 	}
 	if _, err := tiers.Do(
-		t.Context(), host.now(),
+		t.Context(), host.currentTier(),
 		tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Timeout: timeout}}},
 	); err != nil {
 		t.Fatal(err)
@@ -32,38 +32,39 @@ func sessionAtFollower(
 	return c, leader, host
 }
 
-// A renewal that is promised counts, also when the leader has decided before it to expire the
-// session and the entry is still on its way to a slow disk.
-func TestNoRenewalBehindADecidedExpiry(t *testing.T) {
+// A confirmed renewal must hold, even if the leader had already decided to expire the session and
+// is still writing that entry to a slow disk.
+func TestPendingExpiryDoesNotBreakConfirmedRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const id, timeout = tiers.SessionID(5), 2 * time.Second
 		c, leader, host := sessionAtFollower(t, id, timeout)
 		defer c.stop()
-		tier := host.now()
+		tier := host.currentTier()
 		ended := make(chan time.Time, 1)
 		tier.OnSessionEnd(func(tiers.SessionID) { ended <- time.Now() })
 		<-time.After(timeout - 100*time.Millisecond)
 		leader.disk.Set(simdisk.Faults{Stall: true})
-		<-time.After(600 * time.Millisecond) // the leader decides, and can't write
+		<-time.After(600 * time.Millisecond) // the leader decides to expire the session
 		if leader.disk.Flying() == 0 {
-			t.Error("the leader writes nothing: this shows nothing")
+			t.Error("the leader has no write in flight, want the stalled expiry entry")
 		}
 		tier.Touch(id)
 		<-time.After(300 * time.Millisecond)
-		promised := tier.Renewed(id)
+		confirmed := tier.Renewed(id)
 		leader.disk.Set(simdisk.Faults{})
-		if at := <-ended; !promised.IsZero() && at.Before(promised.Add(timeout)) {
-			t.Errorf("it ended %v before what was promised", promised.Add(timeout).Sub(at))
+		if at := <-ended; !confirmed.IsZero() && at.Before(confirmed.Add(timeout)) {
+			t.Errorf("the session expired %v before the end of its confirmed lease",
+				confirmed.Add(timeout).Sub(at))
 		}
 	})
 }
 
-// No voter takes a session to be older than what its host is promised, not by a part of a
-// millisecond either.
-func TestPromisesAreHeardInFull(t *testing.T) {
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+// A quorum must record a heartbeat time no earlier than the renewal that the host reports, even by
+// less than a millisecond.
+func TestQuorumRecordsRenewalTimeWithoutRoundingDown(t *testing.T) {
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		const id = tiers.SessionID(5)
-		host := c.others(c.leads(t))[0].now()
+		host := c.others(c.awaitLeader(t))[0].currentTier()
 		if _, err := tiers.Do(
 			t.Context(), host,
 			tiers.Txn{
@@ -77,27 +78,25 @@ func TestPromisesAreHeardInFull(t *testing.T) {
 			begun := time.Now()
 			host.Touch(id)
 			until(
-				t, "it is renewed", time.Second,
+				t, "the session is renewed", time.Second,
 				func() bool { return !host.Renewed(id).Before(begun) },
 			)
-			heard := 0
+			recorded := 0
 			for _, m := range c.members {
-				if !m.now().heartbeats.times.lastSeen(id).Before(host.Renewed(id)) {
-					heard++
+				if !m.currentTier().heartbeats.times.lastSeen(id).Before(host.Renewed(id)) {
+					recorded++
 				}
 			}
-			if heard < 2 {
-				t.Errorf(
-					"the promise counts from %v, and only %d of 3 voters have heard of the session since",
-					host.Renewed(id), heard,
-				)
+			if recorded < 2 {
+				t.Errorf("Renewed() = %v, but %d of 3 voters recorded a heartbeat since then, want at least 2",
+					host.Renewed(id), recorded)
 			}
 		}
 	})
 }
 
-// Renewals go on under every leader, also after an expiry that was not committed.
-func TestRenewalsAfterALostExpiry(t *testing.T) {
+// The next leader renews a session whose expiry was proposed but never committed.
+func TestRenewalsResumeAfterUncommittedExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
@@ -110,7 +109,7 @@ func TestRenewalsAfterALostExpiry(t *testing.T) {
 			host = c.members[1]
 		}
 		const id, timeout = tiers.SessionID(5), 2 * time.Second
-		tier := host.now()
+		tier := host.currentTier()
 		if _, err := tiers.Do(
 			t.Context(), tier,
 			tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Timeout: timeout}}},
@@ -121,10 +120,10 @@ func TestRenewalsAfterALostExpiry(t *testing.T) {
 		old.disk.Set(simdisk.Faults{Stall: true})
 		c.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
 		until(
-			t, "the leader decides, and writes", time.Second,
+			t, "the leader writes the expiry", time.Second,
 			func() bool { return old.disk.Flying() > 0 },
 		)
-		c.Kill(old.name, simdisk.TailLost) // before anybody has heard of it
+		c.Kill(old.name, simdisk.TailLost) // before the entry is replicated
 		c.net.SetDelay(0, 0)
 		begun := time.Now()
 		for tier.Renewed(id).IsZero() && time.Since(begun) < timeout {
@@ -132,38 +131,36 @@ func TestRenewalsAfterALostExpiry(t *testing.T) {
 			<-time.After(100 * time.Millisecond)
 		}
 		if _, state := tier.Lookup(id); state != SessionLive || tier.Renewed(id).IsZero() {
-			t.Errorf(
-				"under the next leader the session is %v, renewed at %v", state, tier.Renewed(id),
-			)
+			t.Errorf("under the next leader, the session is %v and renewed at %v; want it live and renewed",
+				state, tier.Renewed(id))
 		}
 	})
 }
 
-// A host that has not heard yet that the leader has expired a session is not promised anything for
-// it.
-func TestNoRenewalOfAnEndedSession(t *testing.T) {
+// A host that has not yet applied a session's expiry must not obtain a renewal for it.
+func TestExpiredSessionIsNotRenewedAtLaggingHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const id, timeout = tiers.SessionID(5), 2 * time.Second
 		c, leader, host := sessionAtFollower(t, id, timeout)
 		defer c.stop()
-		tier := host.now()
-		host.disk.Set(simdisk.Faults{Stall: true}) // it hears of nothing any more
+		tier := host.currentTier()
+		host.disk.Set(simdisk.Faults{Stall: true}) // the host applies no more entries
 		ended := make(chan struct{})
-		leader.now().OnSessionEnd(func(tiers.SessionID) { close(ended) })
+		leader.currentTier().OnSessionEnd(func(tiers.SessionID) { close(ended) })
 		<-ended
 		before := tier.Renewed(id)
 		tier.Touch(id)
 		<-time.After(time.Second)
 		if now := tier.Renewed(id); now != before {
-			t.Errorf("renewed %v after its end", now.Sub(before))
+			t.Errorf("Renewed() advanced by %v after the expiry, want no change", now.Sub(before))
 		}
 		host.disk.Set(simdisk.Faults{})
 	})
 }
 
-// The next leader knows nothing of a renewal that was heard by a sole voter, with all others back
-// in their places since: the session lives for its timeout all the same.
-func TestRenewalOutlivesItsVoters(t *testing.T) {
+// A sole voter confirms a renewal, promotes the other members and fails. The next leader has no
+// record of the renewal, but must still honor it.
+func TestRenewalSurvivesChangeOfVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
@@ -171,7 +168,7 @@ func TestRenewalOutlivesItsVoters(t *testing.T) {
 			t.Fatal(err)
 		}
 		host := c.member(c.Leader())
-		tier := host.now()
+		tier := host.currentTier()
 		var others []*faultMember
 		for _, m := range c.members {
 			if m != host {
@@ -186,7 +183,7 @@ func TestRenewalOutlivesItsVoters(t *testing.T) {
 			t.Fatal(err)
 		}
 		ended := make(chan time.Time, 1)
-		others[0].now().OnSessionEnd(func(tiers.SessionID) { ended <- time.Now() })
+		others[0].currentTier().OnSessionEnd(func(tiers.SessionID) { ended <- time.Now() })
 		for _, m := range others {
 			if err := tier.Demote(m.name); err != nil {
 				t.Fatal(err)
@@ -200,50 +197,51 @@ func TestRenewalOutlivesItsVoters(t *testing.T) {
 		}
 		for _, m := range others {
 			if err := tier.Add(
-				t.Context(), Server{Name: m.name, Address: m.host + ":7400", Voter: true},
+				t.Context(), Server{Name: m.name, Address: m.ip + ":7400", Voter: true},
 			); err != nil {
 				t.Fatal(err)
 			}
 		}
-		promised := tier.Renewed(id).Add(timeout)
+		confirmed := tier.Renewed(id).Add(timeout)
 		c.Kill(host.name, simdisk.TailLost)
-		if at := <-ended; at.Before(promised) {
-			t.Errorf("it ended %v before what was promised", promised.Sub(at))
+		if at := <-ended; at.Before(confirmed) {
+			t.Errorf("the session expired %v before the end of its confirmed lease",
+				confirmed.Sub(at))
 		}
 	})
 }
 
-// The leader's word is about its own voters: a host that has not heard yet that they are others
-// goes by the wrong majority.
-func TestRenewalIsCountedAmongTheLeadersVoters(t *testing.T) {
+// A host with an outdated configuration would count the wrong quorum, so a renewal requires that
+// its voter set matches the leader's.
+func TestRenewalRequiresLeadersVoterSet(t *testing.T) {
 	before, now := voterSetHash([]string{"a", "b", "c"}), voterSetHash([]string{"c", "d", "e"})
 	if before == now || before != voterSetHash([]string{"c", "a", "b"}) {
-		t.Fatal("electorates are not told apart")
+		t.Fatal("voterSetHash must depend on the voters, but not on their order")
 	}
 	r := renewal{need: 2, voterSet: before}
 	r.add(heartbeatReply{Term: 3})
 	if _, ok := r.add(heartbeatReply{Term: 3, Leads: true, Electorate: now}); ok {
-		t.Error("renewed by a majority of the voters before")
+		t.Error("renewal with an outdated voter set = true, want false")
 	}
 	r = renewal{need: 2, voterSet: now}
 	r.add(heartbeatReply{Term: 3})
 	if _, ok := r.add(heartbeatReply{Term: 3, Leads: true, Electorate: now}); !ok {
-		t.Error("not renewed")
+		t.Error("renewal with the leader's voter set = false, want true")
 	}
 }
 
-// A voter that has just started may have heard of any session before. The others are a majority
-// without it.
-func TestRestartsDelayNoExpiry(t *testing.T) {
+// A restarted voter has forgotten its heartbeats and cannot confirm an expiry, but the other voters
+// form a quorum without it.
+func TestVoterRestartDoesNotDelayExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const id, timeout = tiers.SessionID(5), 4 * time.Second
 		c, leader, host := sessionAtFollower(t, id, timeout)
 		defer c.stop()
 		begun, ended := time.Now(), make(chan time.Time, 1)
-		leader.now().OnSessionEnd(func(tiers.SessionID) { ended <- time.Now() })
+		leader.currentTier().OnSessionEnd(func(tiers.SessionID) { ended <- time.Now() })
 		for _, m := range c.members {
-			if m != leader && m != host { // its answers come last
-				c.net.SetLinkDelay(m.host, leader.host, 50*time.Millisecond, 50*time.Millisecond)
+			if m != leader && m != host { // make the third member respond last
+				c.net.SetLinkDelay(m.ip, leader.ip, 50*time.Millisecond, 50*time.Millisecond)
 			}
 		}
 		<-time.After(timeout - 500*time.Millisecond)
@@ -252,7 +250,8 @@ func TestRestartsDelayNoExpiry(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := (<-ended).Sub(begun); took > timeout+time.Second {
-			t.Errorf("it ended after %v, with a timeout of %v", took, timeout)
+			t.Errorf("the session expired after %v, want at most a second more than %v",
+				took, timeout)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-func TestWorthSnapshot(t *testing.T) {
+func TestWorthSnapshotComparesReplayCostWithStateSize(t *testing.T) {
 	big := tree.Stats{Znodes: 1_000_000, DataBytes: 100_000_000}
 	for _, row := range []struct {
 		work  uint64
@@ -25,7 +25,7 @@ func TestWorthSnapshot(t *testing.T) {
 		{minReplayWork + 1, big, false, false},
 		{600_000, big, false, false},
 		{900_000, big, false, true},
-		// A few big ones cost as much.
+		// A few large znodes make a snapshot equally expensive.
 		{900_000, tree.Stats{Znodes: 10, DataBytes: 1 << 30}, false, false},
 		{3_000_000, tree.Stats{Znodes: 10, DataBytes: 1 << 30}, false, true},
 		{minIdleReplayWork, tree.Stats{}, true, false},
@@ -36,14 +36,15 @@ func TestWorthSnapshot(t *testing.T) {
 		if got := worthSnapshot(
 			replayCost{work: row.work}, row.state, "m1", row.rests,
 		); got != row.want {
-			t.Errorf("work %d, %+v, rests %v: %v", row.work, row.state, row.rests, got)
+			t.Errorf("worthSnapshot(work %d, %+v, idle %v) = %v, want %v",
+				row.work, row.state, row.rests, got, row.want)
 		}
 	}
 }
 
-// Few entries with many ops bring a snapshot, from which the next start goes on.
-func TestALongReplayBringsASnapshot(t *testing.T) {
-	onDisks(t, 1, func(c *Config) {
+// A few entries with many operations trigger a snapshot, which shortens the next replay.
+func TestExpensiveReplayTriggersSnapshot(t *testing.T) {
+	runWithSimDisks(t, 1, func(c *Config) {
 		c.tune = func(rc *raft.Config) {
 			rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = time.Hour, 1<<40, 8192
 		}
@@ -52,8 +53,8 @@ func TestALongReplayBringsASnapshot(t *testing.T) {
 		m.write(t, "/x")
 		const each = 5000
 		for range minReplayWork/each + 1 {
-			if n := m.now().Figures().Snapshot.Count; n != 0 {
-				t.Fatalf("%d snapshots already", n)
+			if n := m.currentTier().Figures().Snapshot.Count; n != 0 {
+				t.Fatalf("%d snapshots below the replay threshold, want 0", n)
 			}
 			txn := tiers.Txn{Ops: make([]tiers.Op, each)}
 			for i := range txn.Ops {
@@ -62,27 +63,28 @@ func TestALongReplayBringsASnapshot(t *testing.T) {
 					Version: tiers.AnyVersion,
 				}
 			}
-			if _, err := m.now().Submit(t.Context(), txn).Wait(t.Context()); err != nil {
+			if _, err := m.currentTier().Submit(t.Context(), txn).Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		until(
 			t, "a snapshot is taken", time.Second,
-			func() bool { return m.now().Figures().Snapshot.Count == 1 },
+			func() bool { return m.currentTier().Figures().Snapshot.Count == 1 },
 		)
-		if left := m.now().snapshotter.unsaved.sinceSnapshot(); left.work > 10*entryWork {
-			t.Errorf("after it a start would still apply %+v", left)
+		if left := m.currentTier().snapshotter.unsaved.sinceSnapshot(); left.work > 10*entryWork {
+			t.Errorf("replay cost after the snapshot = %+v, want work of at most %d",
+				left, 10*entryWork)
 		}
-		<-time.After(time.Minute) // of the bubble's clock
-		if n := m.now().Figures().Snapshot.Count; n != 1 {
-			t.Errorf("%d snapshots, and nothing was written", n)
+		<-time.After(time.Minute)
+		if n := m.currentTier().Figures().Snapshot.Count; n != 1 {
+			t.Errorf("%d snapshots without further writes, want 1", n)
 		}
 	})
 }
 
-// What a bulk load has left is saved when nobody writes any more, and not while somebody does.
-func TestAtRestASnapshotIsTaken(t *testing.T) {
-	onDisks(t, 1, func(c *Config) {
+// After a bulk load, the member takes a snapshot once writes have stopped.
+func TestIdleMemberTakesSnapshotAfterBulkLoad(t *testing.T) {
+	runWithSimDisks(t, 1, func(c *Config) {
 		c.tune = func(rc *raft.Config) {
 			rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = time.Hour, 1<<40, 8192
 		}
@@ -94,33 +96,33 @@ func TestAtRestASnapshotIsTaken(t *testing.T) {
 			for i := range txn.Ops {
 				txn.Ops[i] = tiers.Op{Kind: tiers.OpSetData, Path: "/x", Version: tiers.AnyVersion}
 			}
-			if _, err := m.now().Submit(t.Context(), txn).Wait(t.Context()); err != nil {
+			if _, err := m.currentTier().Submit(t.Context(), txn).Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		for range 90 {
 			load(300)
-			<-time.After(idlePeriod / 2) // of the bubble's clock
+			<-time.After(idlePeriod / 2)
 		}
-		if n := m.now().Figures().Snapshot.Count; n != 0 {
-			t.Errorf("%d snapshots while somebody writes", n)
+		if n := m.currentTier().Figures().Snapshot.Count; n != 0 {
+			t.Errorf("%d snapshots during the load, want 0", n)
 		}
 		until(
 			t, "a snapshot is taken", 4*idlePeriod,
-			func() bool { return m.now().Figures().Snapshot.Count == 1 },
+			func() bool { return m.currentTier().Figures().Snapshot.Count == 1 },
 		)
 		load(300)
 		<-time.After(time.Minute)
-		if n := m.now().Figures().Snapshot.Count; n != 1 {
-			t.Errorf("%d snapshots, and next to nothing was written", n)
+		if n := m.currentTier().Figures().Snapshot.Count; n != 1 {
+			t.Errorf("%d snapshots after one more small write, want 1", n)
 		}
 	})
 }
 
-// A member that is alone does not wait for anybody when it starts, and applies again what no
-// snapshot has.
-func TestStartAlone(t *testing.T) {
-	onDisks(t, 1, nil, func(t *testing.T, c *faultCluster) {
+// A single-member cluster replays its log and serves writes without waiting for an election
+// timeout.
+func TestSingleMemberRestartsWithoutElectionDelay(t *testing.T) {
+	runWithSimDisks(t, 1, nil, func(t *testing.T, c *faultCluster) {
 		m := c.members[0]
 		for i := range 100 {
 			m.write(t, fmt.Sprintf("/n%d", i))
@@ -129,14 +131,14 @@ func TestStartAlone(t *testing.T) {
 		if err := c.Start(m.name); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "it starts", time.Minute, func() bool { return m.now() != nil })
+		until(t, "the member starts", time.Minute, func() bool { return m.currentTier() != nil })
 		began := time.Now()
 		m.write(t, "/again")
-		if took, beat := time.Since(began), m.now().cfg.Heartbeat; took > beat/2 {
-			t.Errorf("the first write took %v, with a heartbeat of %v", took, beat)
+		if took, beat := time.Since(began), m.currentTier().cfg.Heartbeat; took > beat/2 {
+			t.Errorf("the first write took %v, want at most half of the %v heartbeat", took, beat)
 		}
 		if n := len(m.children(t)); n != 101 {
-			t.Errorf("%d znodes", n)
+			t.Errorf("tree has %d znodes, want 101", n)
 		}
 	})
 }

@@ -44,8 +44,8 @@ func openSession(t *testing.T, tier *Tier, id tiers.SessionID) {
 	}
 }
 
-// imageOf is what a member's tree holds.
-func imageOf(t *testing.T, m *member) string {
+// snapshotOf returns a snapshot of the member's tree.
+func snapshotOf(t *testing.T, m *member) string {
 	t.Helper()
 	s, err := m.tier.tree.Snapshot()
 	if err != nil {
@@ -59,18 +59,18 @@ func imageOf(t *testing.T, m *member) string {
 	return b.String()
 }
 
-func TestRestore(t *testing.T) {
+func TestRestoreReplacesTreeAndExpiresSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
-		at := c.others(leader)[0] // it is asked of a follower
+		at := c.others(leader)[0] // restore through a follower
 		const before, later = tiers.SessionID(5<<48 + 1), tiers.SessionID(5<<48 + 2)
 		openSession(t, at.tier, before)
 		mustCreate(t, at.tier, 0, "/kept", tiers.Persistent)
 		mustCreate(t, at.tier, 0, "/queue", tiers.Persistent)
 		mustCreate(t, at.tier, before, "/queue/n-", tiers.EphemeralSequential)
-		for i := range 1000 { // several pieces
+		for i := range 1000 { // enough for several chunks
 			mustCreate(
 				t, at.tier, 0, fmt.Sprint("/many-", i, string(bytes.Repeat([]byte("x"), 300))),
 				tiers.Persistent,
@@ -94,7 +94,8 @@ func TestRestore(t *testing.T) {
 			if _, err := at.tier.RestoreBackup(
 				t.Context(), bytes.NewReader(raw[:cut]),
 			); !errors.Is(err, ErrBackup) || at.tier.tree.Zxid() != present {
-				t.Errorf("cut at %d: %v", cut, err)
+				t.Errorf("RestoreBackup truncated to %d bytes = %v, want ErrBackup and no change",
+					cut, err)
 			}
 		}
 		bad := bytes.Clone(raw)
@@ -102,11 +103,11 @@ func TestRestore(t *testing.T) {
 		if _, err := at.tier.RestoreBackup(
 			t.Context(), bytes.NewReader(bad),
 		); !errors.Is(err, ErrBackup) || at.tier.tree.Zxid() != present {
-			t.Errorf("damaged: %v", err)
+			t.Errorf("RestoreBackup with a flipped bit = %v, want ErrBackup and no change", err)
 		}
 
 		busy := make(chan error, 1)
-		go func() { // writes go on meanwhile, and none is lost or unknown
+		go func() { // concurrent writes must all succeed
 			for i := range 200 {
 				if _, err := c.try(
 					leader.tier, 0,
@@ -126,54 +127,53 @@ func TestRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := <-busy; err != nil {
-			t.Errorf("a write meanwhile: %v", err)
+			t.Errorf("concurrent write = %v, want success", err)
 		}
 		if done.Zxid <= present || done.Ended != 2 || done.Backup.Tree.Sessions != 1 {
-			t.Errorf("%+v", done)
+			t.Errorf("RestoreBackup = %+v, want a zxid above %v, 2 closed sessions and 1 in the backup",
+				done, present)
 		}
 		for _, id := range []tiers.SessionID{before, later} {
 			if _, err := c.try(
 				at.tier, id,
 				tiers.Op{Kind: tiers.OpCreate, Path: "/of-an-ended-session", ACL: tiers.OpenACL},
 			); !errors.Is(err, tiers.ErrSessionExpired) {
-				t.Errorf("a session of before: %v", err)
+				t.Errorf("write in a session from before the restore = %v, want ErrSessionExpired",
+					err)
 			}
 		}
 		for path, want := range map[string]error{"/kept": nil, "/forgotten": tiers.ErrNoNode} {
 			if _, err := at.tier.Read(
 				t.Context(), tiers.Query{Path: path, Want: tiers.WantData, Fresh: true},
 			); !errors.Is(err, want) {
-				t.Errorf("%s: %v, want %v", path, err, want)
+				t.Errorf("Read(%s) = %v, want %v", path, err, want)
 			}
 		}
 		next := mustCreate(t, leader.tier, 0, "/queue/n-", tiers.PersistentSequential)
 		if next.Path <= last.Path || next.Stat.Czxid <= last.Stat.Czxid {
-			t.Errorf(
-				"a lock's name %s and token %v after %s and %v", next.Path, next.Stat.Czxid,
-				last.Path, last.Stat.Czxid,
-			)
+			t.Errorf("sequential create = %s with zxid %v, want values above %s and %v",
+				next.Path, next.Stat.Czxid, last.Path, last.Stat.Czxid)
 		}
 		for _, m := range c.members {
 			if err := m.tier.WaitZxid(t.Context(), leader.tier.tree.Zxid()); err != nil {
 				t.Fatal(err)
 			}
-			if imageOf(t, m) != imageOf(t, leader) {
-				t.Errorf("%s has another tree than the leader", m.name)
+			if snapshotOf(t, m) != snapshotOf(t, leader) {
+				t.Errorf("the tree of %s differs from the leader's", m.name)
 			}
 		}
-		// A member that starts again comes to the same by its log.
+		// A restarted member reaches the same state by replaying its log.
 		c.stop(at)
 		c.start(at)
 		c.ready(at)
-		if imageOf(t, at) != imageOf(t, leader) {
-			t.Error("after its restart, a member has another tree than the leader")
+		if snapshotOf(t, at) != snapshotOf(t, leader) {
+			t.Error("the tree of the restarted member differs from the leader's")
 		}
 	})
 }
 
-// TestRestoreWithoutItsLeader: a restore that loses its leader changes nothing, or all; and what
-// was staged is not kept.
-func TestRestoreWithoutItsLeader(t *testing.T) {
+// A restore that loses its leader changes nothing, and its staged chunks are discarded.
+func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -188,46 +188,45 @@ func TestRestoreWithoutItsLeader(t *testing.T) {
 		raw := backupOf(t, at.tier)
 		mustCreate(t, at.tier, 0, "/new", tiers.Persistent)
 		ended := make(chan error, 1)
-		held := &heldReader{
+		held := &pausingReader{
 			Reader: bytes.NewReader(raw), half: int64(len(raw) / 2), open: make(chan struct{}),
 		}
 		go func() {
 			_, err := at.tier.RestoreBackup(t.Context(), held)
 			ended <- err
 		}()
+		until(t, "the restore is staged", time.Minute, at.tier.tree.Staging)
 		synctest.Wait()
-		if !at.tier.tree.Staging() {
-			t.Fatal("nothing is staged")
-		}
 		if _, err := at.tier.RestoreBackup(
 			t.Context(), bytes.NewReader(raw),
 		); !errors.Is(err, ErrRestoring) {
-			t.Errorf("a second one at once: %v", err)
+			t.Errorf("concurrent RestoreBackup = %v, want ErrRestoring", err)
 		}
 		if f := leader.tier.raft.Snapshot(); f.Error() == nil {
-			t.Error("a snapshot was taken that does not have what is staged")
+			t.Error("Raft snapshot succeeded while a restore was staged, want an error")
 		}
 		c.stop(leader)
 		c.leader(leader.name)
 		close(held.open)
 		if err := <-ended; !errors.Is(err, ErrNotRestored) {
-			t.Errorf("without its leader: %v", err)
+			t.Errorf("RestoreBackup after leader loss = %v, want ErrNotRestored", err)
 		}
 		c.ready(at)
 		if _, err := at.tier.Read(
 			t.Context(), tiers.Query{Path: "/new", Want: tiers.WantData, Fresh: true},
 		); err != nil || at.tier.tree.Staging() {
-			t.Errorf("half of a restore has happened: %v", err)
+			t.Errorf("Read(/new) after the aborted restore = %v, want success and nothing staged",
+				err)
 		}
 		if _, err := at.tier.RestoreBackup(t.Context(), bytes.NewReader(raw)); err != nil {
-			t.Errorf("again: %v", err)
+			t.Errorf("retried RestoreBackup = %v, want success", err)
 		}
 		c.start(leader)
 		c.ready(leader)
 		for _, m := range c.others(at) {
 			if err := m.tier.WaitZxid(t.Context(), at.tier.tree.Zxid()); err != nil ||
-				imageOf(t, m) != imageOf(t, at) {
-				t.Errorf("%s has another tree: %v", m.name, err)
+				snapshotOf(t, m) != snapshotOf(t, at) {
+				t.Errorf("WaitZxid at %s = %v, want nil and an identical tree", m.name, err)
 			}
 		}
 		for _, m := range c.members {
@@ -240,7 +239,7 @@ func TestRestoreWithoutItsLeader(t *testing.T) {
 		if _, err := at.tier.RestoreBackup(
 			ctx, bytes.NewReader(raw),
 		); !errors.Is(err, ErrNotRestored) {
-			t.Errorf("without a majority: %v", err)
+			t.Errorf("RestoreBackup without a quorum = %v, want ErrNotRestored", err)
 		}
 	})
 }
@@ -261,13 +260,14 @@ func TestRestoreIsDroppedIfRequesterStopsDuringLeaseWait(t *testing.T) {
 			_, err := tier.RestoreBackup(ctx, bytes.NewReader(raw))
 			result <- err
 		}()
+		until(t, "the restore is staged", time.Minute, leader.tier.tree.Staging)
 		if time.Sleep(time.Second); !leader.tier.tree.Staging() {
-			t.Error("the restore is not waiting for the lease")
+			t.Error("Staging() = false after a second, want the restore to wait for the lease")
 		}
 		c.stop(requester)
-		if time.Sleep(time.Second); leader.tier.tree.Staging() {
-			t.Error("the abandoned restore is still staged")
-		}
+		until(t, "the abandoned restore is dropped", time.Second, func() bool {
+			return !leader.tier.tree.Staging()
+		})
 		mustCreate(t, leader.tier, holder, "/another-lock", tiers.Ephemeral)
 		if cancel(); <-result == nil {
 			t.Error("the abandoned restore succeeded")
@@ -275,20 +275,20 @@ func TestRestoreIsDroppedIfRequesterStopsDuringLeaseWait(t *testing.T) {
 	})
 }
 
-// heldReader stops, when it is read for the second time, at half of it, until open is closed.
-type heldReader struct {
+// pausingReader blocks halfway through its second pass until open is closed.
+type pausingReader struct {
 	*bytes.Reader
 	half  int64
 	again bool
 	open  chan struct{}
 }
 
-func (h *heldReader) Seek(offset int64, whence int) (int64, error) {
+func (h *pausingReader) Seek(offset int64, whence int) (int64, error) {
 	h.again = true
 	return h.Reader.Seek(offset, whence)
 }
 
-func (h *heldReader) Read(b []byte) (int, error) {
+func (h *pausingReader) Read(b []byte) (int, error) {
 	if h.again && h.Size()-int64(h.Len()) > h.half {
 		<-h.open
 	}

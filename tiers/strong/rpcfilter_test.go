@@ -16,8 +16,7 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// A snapshot that is older than what a member has applied changes nothing there: neither its tree
-// nor its log.
+// A snapshot that is older than a member's applied index changes neither its tree nor its log.
 func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
@@ -33,14 +32,14 @@ func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 		write := func(name string) {
 			t.Helper()
 			if _, err := tiers.Do(
-				t.Context(), leader.now(),
+				t.Context(), leader.currentTier(),
 				tiers.Txn{Ops: []tiers.Op{create(name, "", tiers.Persistent)}},
 			); err != nil {
 				t.Fatal(err)
 			}
 		}
 		write("/old")
-		if err := leader.now().raft.Snapshot().Error(); err != nil {
+		if err := leader.currentTier().raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 5 {
@@ -49,51 +48,52 @@ func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 		if err := agreeSoon(t, c); err != nil {
 			t.Fatal(err)
 		}
-		zxid, last := follower.now().tree.Zxid(), follower.now().raft.LastIndex()
+		zxid, last := follower.currentTier().tree.Zxid(), follower.currentTier().raft.LastIndex()
 
 		_, _, snapshots := leader.disk.Open()
 		metas, err := snapshots.List()
 		if err != nil || len(metas) == 0 {
-			t.Fatalf("%d snapshots, %v", len(metas), err)
+			t.Fatalf("List() = %d snapshots, %v; want at least one", len(metas), err)
 		}
 		meta, r, err := snapshots.Open(metas[0].ID)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer r.Close()
-		trans := leader.now().transport
+		trans := leader.currentTier().transport
 		self := trans.EncodePeer(
-			raft.ServerID(leader.name), raft.ServerAddress(leader.host+":7400"),
+			raft.ServerID(leader.name), raft.ServerAddress(leader.ip+":7400"),
 		)
 		req := &raft.InstallSnapshotRequest{
 			RPCHeader: raft.RPCHeader{
 				ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.name), Addr: self,
 			},
-			SnapshotVersion: meta.Version, Term: leader.now().raft.CurrentTerm(), Leader: self,
+			SnapshotVersion: meta.Version, Term: leader.currentTier().raft.CurrentTerm(), Leader: self,
 			LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 			Size: meta.Size, Configuration: raft.EncodeConfiguration(meta.Configuration),
 			ConfigurationIndex: meta.ConfigurationIndex,
 		}
 		var resp raft.InstallSnapshotResponse
 		if err := trans.InstallSnapshot(
-			raft.ServerID(follower.name), raft.ServerAddress(follower.host+":7400"), req, &resp, r,
+			raft.ServerID(follower.name), raft.ServerAddress(follower.ip+":7400"), req, &resp, r,
 		); err != nil || !resp.Success {
-			t.Errorf("the answer is %+v, %v", resp, err)
+			t.Errorf("InstallSnapshot = %+v, %v; want success", resp, err)
 		}
-		if z := follower.now().tree.Zxid(); z != zxid {
-			t.Errorf("the tree went from %v to %v", zxid, z)
+		if z := follower.currentTier().tree.Zxid(); z != zxid {
+			t.Errorf("zxid after the old snapshot = %v, want %v", z, zxid)
 		}
-		// Nor does one that is newer than what is applied, and in the log: see settled.
-		tier := follower.now()
+		// hasEntry identifies snapshots whose last entry is already in the log, which are also
+		// skipped.
+		tier := follower.currentTier()
 		first := tier.raft.LastIndex()
-		if !tier.rpcFilter.hasEntry(first, leader.now().raft.CurrentTerm()) ||
+		if !tier.rpcFilter.hasEntry(first, leader.currentTier().raft.CurrentTerm()) ||
 			tier.rpcFilter.hasEntry(first, 77) ||
-			tier.rpcFilter.hasEntry(first+1, leader.now().raft.CurrentTerm()) {
-			t.Error("it does not know what its log holds")
+			tier.rpcFilter.hasEntry(first+1, leader.currentTier().raft.CurrentTerm()) {
+			t.Error("hasEntry must report true for the last entry, and false for another term or a later index")
 		}
 		log, _, _ := follower.disk.Open()
 		if n, err := log.LastIndex(); err != nil || n != last {
-			t.Errorf("the log ends at %d instead of %d, %v", n, last, err)
+			t.Errorf("last log index = %d, want %d (error: %v)", n, last, err)
 		}
 		write("/after")
 		if err := agreeSoon(t, c); err != nil {
@@ -102,16 +102,16 @@ func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 	})
 }
 
-// agreeSoon is agree within a minute.
+// agreeSoon calls agree with a timeout of one minute.
 func agreeSoon(t *testing.T, c *faultCluster) error {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	return c.agree(ctx)
 }
 
-// A follower whose disk is full for long is sent ever older entries, and then a snapshot. It never
-// goes back, and catches up when there is room.
-func TestFullFollowerNeverGoesBack(t *testing.T) {
+// A follower whose disk stays full receives ever older entries, and then a snapshot. Its state must
+// never move backward, and it catches up once it has free space.
+func TestFollowerWithFullDiskNeverRegresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, snapshotOften)
 		defer c.stop()
@@ -133,14 +133,14 @@ func TestFullFollowerNeverGoesBack(t *testing.T) {
 				Version: tiers.AnyVersion,
 			}
 			if _, err := tiers.Do(
-				t.Context(), leader.now(), tiers.Txn{Ops: []tiers.Op{op}},
+				t.Context(), leader.currentTier(), tiers.Txn{Ops: []tiers.Op{op}},
 			); err != nil {
 				t.Fatal(err)
 			}
 			<-time.After(20 * time.Millisecond)
-			z := follower.now().tree.Zxid()
+			z := follower.currentTier().tree.Zxid()
 			if z < newest {
-				t.Fatalf("write %d: the follower went from %v to %v", i, newest, z)
+				t.Fatalf("write %d: the follower's zxid decreased from %v to %v", i, newest, z)
 			}
 			newest = z
 		}
@@ -151,9 +151,9 @@ func TestFullFollowerNeverGoesBack(t *testing.T) {
 	})
 }
 
-// A deposed leader whose log is longer than the snapshot that it is sent takes the entries behind
-// the snapshot.
-func TestSnapshotShorterThanADivergentLog(t *testing.T) {
+// A deposed leader whose log extends beyond the snapshot that it receives must accept the entries
+// after that snapshot.
+func TestDeposedLeaderCatchesUpFromShorterSnapshot(t *testing.T) {
 	watchdog := time.AfterFunc(30*time.Second, func() { panic("the leader spins") })
 	defer watchdog.Stop()
 	synctest.Test(t, func(t *testing.T) {
@@ -173,36 +173,37 @@ func TestSnapshotShorterThanADivergentLog(t *testing.T) {
 		for _, m := range c.members {
 			if m != old {
 				rest = append(rest, m)
-				c.net.Partition([]string{old.host}, []string{m.host})
+				c.net.Partition([]string{old.ip}, []string{m.ip})
 			}
 		}
 		submit := func(m *faultMember, name string) *tiers.Pending {
-			return m.now().Submit(
+			return m.currentTier().Submit(
 				t.Context(), tiers.Txn{Ops: []tiers.Op{create(name, "", tiers.Persistent)}},
 			)
 		}
 		for range 20 {
-			old.now().raft.Apply(tree.AppendEntry(nil, &tree.Entry{}), time.Second)
+			old.currentTier().raft.Apply(tree.AppendEntry(nil, &tree.Entry{}), time.Second)
 		}
 		if _, err := submit(rest[0], "/new").Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		leader := rest[0] // the old one may not know yet that it is none
-		if rest[1].now().leaderTerm() != 0 {
+		leader := rest[0] // the old leader may not have stepped down yet
+		if rest[1].currentTier().leaderTerm() != 0 {
 			leader = rest[1]
 		}
-		if err := leader.now().raft.Snapshot().Error(); err != nil {
+		if err := leader.currentTier().raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
-		mine, theirs := old.now().raft.LastIndex(), leader.now().raft.LastIndex()
+		mine, theirs := old.currentTier().raft.LastIndex(), leader.currentTier().raft.LastIndex()
 		if mine <= theirs {
-			t.Fatalf("the old log ends at %d, the new one at %d: this shows nothing", mine, theirs)
+			t.Fatalf("the old log ends at %d, want it longer than the new one, which ends at %d",
+				mine, theirs)
 		}
 		c.net.Heal()
 		if err := agreeSoon(t, c); err != nil {
 			t.Fatal(err)
 		}
-		for i := range 40 { // also beyond the old end
+		for i := range 40 { // beyond the end of the old log
 			if _, err := submit(rest[0], fmt.Sprintf("/after%d", i)).Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -213,30 +214,30 @@ func TestSnapshotShorterThanADivergentLog(t *testing.T) {
 	})
 }
 
-// blockedFirst writes the first snapshot only when it is let.
-type blockedFirst struct {
+// blockFirstSnapshot blocks writes to its first snapshot until let is closed.
+type blockFirstSnapshot struct {
 	raft.SnapshotStore
-	let   chan struct{}
-	first *atomic.Bool
+	unblock chan struct{}
+	first   *atomic.Bool
 }
 
-func (s blockedFirst) Create(
+func (s blockFirstSnapshot) Create(
 	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, tr raft.Transport,
 ) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(v, index, term, c, ci, tr)
 	if err == nil && s.first.CompareAndSwap(false, true) {
-		return slowSink{sink, s.let}, nil
+		return slowSink{sink, s.unblock}, nil
 	}
 	return sink, err
 }
 
-// A member's own snapshot that is done only after a newer one of the leader was installed changes
-// nothing: raft would take the older one for the last, and refuse all that follows the newer one.
-func TestOwnSnapshotBehindAnInstalledOne(t *testing.T) {
+// A local snapshot that completes after a newer one was installed must be discarded. Otherwise Raft
+// would regard it as the latest, and reject the entries after the installed one.
+func TestLocalSnapshotOlderThanInstalledOneIsDiscarded(t *testing.T) {
 	watchdog := time.AfterFunc(30*time.Second, func() { panic("leader and member spin") })
 	defer watchdog.Stop()
-	let := make(chan struct{})
-	onDisks(t, 3, func(c *Config) {
+	unblock := make(chan struct{})
+	runWithSimDisks(t, 3, func(c *Config) {
 		tune := c.tune
 		c.tune = func(rc *raft.Config) {
 			tune(rc)
@@ -245,35 +246,38 @@ func TestOwnSnapshotBehindAnInstalledOne(t *testing.T) {
 		if open := c.Stores; c.Name == "m3" {
 			c.Stores = func() (*Stores, error) {
 				s, err := open()
-				let = make(chan struct{})
-				s.Snapshots = blockedFirst{s.Snapshots, let, new(atomic.Bool)}
+				unblock = make(chan struct{})
+				s.Snapshots = blockFirstSnapshot{s.Snapshots, unblock, new(atomic.Bool)}
 				return s, err
 			}
 		}
 	}, func(t *testing.T, c *faultCluster) {
 		leader, m := c.member(c.Leader()), c.members[2]
 		if leader == m {
-			t.Fatal("m3 leads: choose another member")
+			if err := m.currentTier().Handover(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			leader = c.awaitLeader(t)
 		}
 		leader.write(t, "/before")
-		own := m.now().raft.Snapshot()
+		own := m.currentTier().raft.Snapshot()
 		synctest.Wait()
 		for _, other := range c.members[:2] {
-			c.net.Partition([]string{m.host}, []string{other.host})
+			c.net.Partition([]string{m.ip}, []string{other.ip})
 		}
 		for i := range 10 {
 			leader.write(t, fmt.Sprintf("/away%d", i))
 		}
-		if err := leader.now().raft.Snapshot().Error(); err != nil {
+		if err := leader.currentTier().raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
 		c.net.Heal()
-		for m.now().tree.Zxid() < leader.now().tree.Zxid() {
+		for m.currentTier().tree.Zxid() < leader.currentTier().tree.Zxid() {
 			<-time.After(10 * time.Millisecond)
 		}
-		close(let)
+		close(unblock)
 		if err := own.Error(); err == nil {
-			t.Error("the older snapshot is the last one")
+			t.Error("the outdated local snapshot succeeded, want an error")
 		}
 		for i := range 5 {
 			leader.write(t, fmt.Sprintf("/after%d", i))

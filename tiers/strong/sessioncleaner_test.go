@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// fill opens a session with a lock and that many other ephemerals.
+// fill opens a session that owns a lock and n other ephemeral znodes.
 func (m *member) fill(t *testing.T, s tiers.SessionID, timeout time.Duration, n int) {
 	t.Helper()
 	m.do(
@@ -37,7 +37,7 @@ func (m *member) children(t *testing.T, path string) []string {
 	return v.Children
 }
 
-// gate stops the goroutine that applies at the first deletion.
+// gate is a Watcher that blocks the state machine at the first deletion until open is closed.
 type gate struct {
 	reached, open chan struct{}
 	once          sync.Once
@@ -53,8 +53,8 @@ func (g *gate) Notify(ev tiers.Event) {
 	})
 }
 
-// TestFewFirst: locks don't wait for a mass of others.
-func TestFewFirst(t *testing.T) {
+// Locks are deleted first, so that they do not wait for a large group of other ephemeral znodes.
+func TestSmallGroupsAreDeletedFirst(t *testing.T) {
 	var paths []string
 	for i := range 100 {
 		paths = append(paths, fmt.Sprintf("/hosts/%d", i))
@@ -62,13 +62,14 @@ func TestFewFirst(t *testing.T) {
 	paths = append(paths, "/locks/a", "/hosts/x", "/locks/b", "/c")
 	if got := smallGroupsFirst(paths)[:3]; !slices.Equal(got, []string{"/locks/a", "/locks/b", "/c"}) ||
 		len(paths) != 104 {
-		t.Errorf("first are %q of %d", got, len(paths))
+		t.Errorf("smallGroupsFirst starts with %q of %d paths, want /locks/a, /locks/b and /c of 104",
+			got, len(paths))
 	}
 }
 
-// TestEndsInPieces: the ephemerals of a session that has expired go in pieces, also when the leader
-// is lost after the first one.
-func TestEndsInPieces(t *testing.T) {
+// The ephemeral znodes of an expired session are deleted in chunks, even if the leader fails after
+// the first chunk.
+func TestChunkedEphemeralDeletionSurvivesFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 20_000
 		c := newCluster(t, 3)
@@ -91,19 +92,20 @@ func TestEndsInPieces(t *testing.T) {
 			t.Context(), m.tier,
 			tiers.Txn{Session: 7, Ops: []tiers.Op{create("/late", "", tiers.Ephemeral)}},
 		); !errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("in the name of a session that has ended: %v", err)
+			t.Errorf("create in the expired session = %v, want ErrSessionExpired", err)
 		}
 		for m.tier.tree.Stats().Ephemerals > 0 {
 			<-time.After(10 * time.Millisecond)
 		}
 		if left := len(m.children(t, "/hosts")) + len(m.children(t, "/locks")); left != 0 {
-			t.Errorf("behind the next leader %d are left", left)
+			t.Errorf("%d ephemeral znodes remain after the failover, want 0", left)
 		}
 	})
 }
 
-// TestClosesInPieces: at the first level the most goes before the end, so that others can write.
-func TestClosesInPieces(t *testing.T) {
+// At the first feature level, most ephemeral znodes are deleted in chunks before the session
+// closes, so that other writes can interleave.
+func TestCloseDeletesEphemeralsInChunksAtFirstLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 10_000
 		c := newCluster(t, 3)
@@ -114,17 +116,17 @@ func TestClosesInPieces(t *testing.T) {
 		before := m.tier.tree.Zxid()
 		m.do(t, 7, tiers.Op{Kind: tiers.OpCloseSession})
 		if s := m.tier.tree.Stats(); s.Ephemerals+s.Sessions != 0 {
-			t.Errorf("left: %+v", s)
+			t.Errorf("Stats() = %+v, want no sessions or ephemeral znodes", s)
 		}
 		if pieces := m.tier.tree.Zxid() - before; pieces < n/maxEphemeralsPerClose {
-			t.Errorf("all went in %d txns", pieces)
+			t.Errorf("close took %d transactions, want at least %d",
+				pieces, n/maxEphemeralsPerClose)
 		}
 	})
 }
 
-// TestExpiresMany: what one entry deletes is bounded also when very many sessions fall silent at
-// once.
-func TestExpiresMany(t *testing.T) {
+// The number of deletions per log entry is bounded, even if many sessions expire together.
+func TestMassExpiryIsSplitAcrossEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
@@ -138,7 +140,8 @@ func TestExpiresMany(t *testing.T) {
 			<-time.After(10 * time.Millisecond)
 		}
 		if entries := m.tier.applied.load() - index; entries < 2 {
-			t.Errorf("10 sessions with 1000 ephemerals each ended in %d entry", entries)
+			t.Errorf("expiring 10 sessions with 1000 ephemeral znodes each took %d entries, want at least 2",
+				entries)
 		}
 	})
 }

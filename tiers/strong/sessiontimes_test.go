@@ -9,57 +9,58 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// The expiry calls sessionTimes while it holds the tree; a batch that asked the tree while it held
-// sessionTimes would stop both, and with them every member that waits for this one.
-func TestTakeFreshAsksTheTreeUnlocked(t *testing.T) {
+// Expiry locks sessionTimes while it holds the tree's lock, so takeQueued would deadlock if it
+// queried the tree while holding the lock of sessionTimes.
+func TestTakeQueuedCallsFilterWithoutLock(t *testing.T) {
 	s := newSessionTimes()
 	now := time.Now()
 	s.enqueue(1, now)
 	s.enqueue(2, now)
-	asked := 0
+	calls := 0
 	batch := s.takeQueued(func(id tiers.SessionID) bool {
 		if !s.mu.TryLock() {
-			t.Fatal("the tree is asked under the lock")
+			t.Fatal("takeQueued called its filter with the lock held")
 		}
 		s.mu.Unlock()
-		asked++
+		calls++
 		return id == 1
 	})
-	if asked != 2 || len(batch) != 1 || !batch[1].Equal(now) {
-		t.Errorf("asked about %d sessions, took %v", asked, batch)
+	if calls != 2 || len(batch) != 1 || !batch[1].Equal(now) {
+		t.Errorf("takeQueued filtered %d sessions and returned %v, want 2 and only session 1",
+			calls, batch)
 	}
 	if again := s.takeQueued(func(tiers.SessionID) bool { return true }); len(again) != 0 {
-		t.Errorf("took %v a second time", again)
+		t.Errorf("second takeQueued = %v, want none", again)
 	}
 }
 
-// A session that its leader has decided to expire is not renewed in that term, and may be in a
-// later one unless the entry may be in the log.
-func TestDecidedExpiries(t *testing.T) {
+// Once a leader decides to expire a session, it refuses renewals for as long as the entry may still
+// commit in its term.
+func TestPendingExpiryRefusesRenewals(t *testing.T) {
 	const id, timeout = tiers.SessionID(1), 10 * time.Second
 	xs := []tree.Expiry{{Session: id}}
 	for name, test := range map[string]struct {
-		last    uint64 // the term in which the entry may be; 0: it was dropped
-		term    uint64 // of the leader that gets the batch
+		last    uint64 // the last term in which the entry may commit; 0 if it was dropped
+		term    uint64 // the term of the leader that receives the batch
 		refused bool
 	}{
-		"the entry is dropped":          {0, 3, false},
-		"the entry may be in the log":   {3, 3, true},
-		"it was of an earlier leader":   {3, 4, false},
-		"the batch is for a replica":    {3, 0, false},
-		"the leader comes back too old": {3, 2, true},
+		"the entry is dropped":              {0, 3, false},
+		"the entry may be in the log":       {3, 3, true},
+		"the entry is from an earlier term": {3, 4, false},
+		"the batch is for a replica":        {3, 0, false},
+		"the leader's term is older":        {3, 2, true},
 	} {
 		s, now := newSessionTimes(), time.Now()
 		s.since = now.Add(-timeout)
 		if s.markExpiring(id, timeout, now) {
-			t.Fatal("a session is expired before its timeout is over")
+			t.Fatal("markExpiring = true before the timeout, want false")
 		}
 		now = now.Add(time.Second)
 		if !s.markExpiring(id, timeout, now) {
-			t.Fatal("a silent session is not expired")
+			t.Fatal("markExpiring = false after the timeout, want true")
 		}
 		if batch := []heartbeat{{Session: id}}; len(s.observeBatch(batch, now, 3)) != 1 {
-			t.Error("a session is renewed while the entry that ends it is on its way")
+			t.Error("observeBatch renewed a session whose expiry is in flight, want a refusal")
 		}
 		s.resolveExpiry(xs, test.last)
 		refused := s.observeBatch([]heartbeat{{Session: id}}, now, test.term)
@@ -69,8 +70,8 @@ func TestDecidedExpiries(t *testing.T) {
 	}
 }
 
-// Heartbeats that no majority has acknowledged go again, unless there are newer ones.
-func TestHeartbeatsGoAgain(t *testing.T) {
+// Heartbeats that no quorum has acknowledged are queued again, unless newer ones exist.
+func TestUnacknowledgedHeartbeatsAreRequeued(t *testing.T) {
 	s, now := newSessionTimes(), time.Now()
 	all := func(tiers.SessionID) bool { return true }
 	s.enqueue(1, now)
@@ -80,12 +81,13 @@ func TestHeartbeatsGoAgain(t *testing.T) {
 	s.putBack(batch)
 	again := s.takeQueued(all)
 	if len(again) != 2 || !again[1].Equal(now) || !again[2].Equal(now.Add(time.Second)) {
-		t.Errorf("the next batch is %v", again)
+		t.Errorf("next batch = %v, want the old heartbeat of session 1 and the new one of session 2",
+			again)
 	}
 	s.renew(again)
 	s.renew(batch)
 	if at := s.lastRenewed(2); !at.Equal(now.Add(time.Second)) {
-		t.Errorf("an older batch counts, of %v", at)
+		t.Errorf("lastRenewed = %v after an older batch, want %v", at, now.Add(time.Second))
 	}
 }
 

@@ -18,31 +18,31 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// slowSnapshots writes a snapshot only as long as it is let.
+// slowSnapshots blocks snapshot writes until let is closed.
 type slowSnapshots struct {
 	raft.SnapshotStore
-	let chan struct{}
+	unblock chan struct{}
 }
 
 func (s slowSnapshots) Create(
 	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, tr raft.Transport,
 ) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(v, index, term, c, ci, tr)
-	return slowSink{sink, s.let}, err
+	return slowSink{sink, s.unblock}, err
 }
 
 type slowSink struct {
 	raft.SnapshotSink
-	let chan struct{}
+	unblock chan struct{}
 }
 
 func (s slowSink) Write(b []byte) (int, error) {
-	<-s.let
+	<-s.unblock
 	return s.SnapshotSink.Write(b)
 }
 
-func TestASnapshotHoldsUpNothing(t *testing.T) {
-	onDisks(t, 3, func(c *Config) {
+func TestSnapshotDoesNotBlockWrites(t *testing.T) {
+	runWithSimDisks(t, 3, func(c *Config) {
 		if open := c.Stores; c.Name == "m1" {
 			c.Stores = func() (*Stores, error) {
 				s, err := open()
@@ -53,23 +53,23 @@ func TestASnapshotHoldsUpNothing(t *testing.T) {
 	}, func(t *testing.T, c *faultCluster) {
 		m := c.members[0]
 		m.write(t, "/before")
-		f := m.now().raft.Snapshot()
+		f := m.currentTier().raft.Snapshot()
 		synctest.Wait()
 		for i := range 100 {
 			if took := m.write(t, fmt.Sprintf("/n%d", i)); took > 100*time.Millisecond {
-				t.Fatalf("a write took %v while a snapshot is written", took)
+				t.Fatalf("write during a snapshot took %v, want at most 100ms", took)
 			}
 		}
 		if n := len(m.children(t)); n != 101 {
-			t.Errorf("%d znodes", n)
+			t.Errorf("tree has %d znodes, want 101", n)
 		}
-		if s := m.now().Status(); s.Disk != "" {
-			t.Errorf("a slow snapshot is trouble: %s", s.Disk)
+		if s := m.currentTier().Status(); s.Disk != "" {
+			t.Errorf("disk status during a slow snapshot = %q, want empty", s.Disk)
 		}
-		if m.now().Figures().Snapshot.Count != 0 {
-			t.Fatal("the snapshot is written already")
+		if m.currentTier().Figures().Snapshot.Count != 0 {
+			t.Fatal("the snapshot completed while its writes were blocked")
 		}
-		close(m.now().stores.Snapshots.(slowSnapshots).let)
+		close(m.currentTier().stores.Snapshots.(slowSnapshots).unblock)
 		if err := f.Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -86,36 +86,36 @@ func TestASnapshotHoldsUpNothing(t *testing.T) {
 			t.Error(err)
 		}
 		if _, err := back.Read(tiers.Query{Path: "/n99"}); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("it has what was written after it was taken: %v", err)
+			t.Errorf("Read of a znode created after the snapshot began = %v, want ErrNoNode", err)
 		}
 	})
 }
 
-func TestASnapshotWithoutRoomIsTriedAgain(t *testing.T) {
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+func TestSnapshotCanBeRetriedAfterFullDisk(t *testing.T) {
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		m := c.members[0]
 		for i := range 50 {
 			m.write(t, fmt.Sprintf("/n%d", i))
 		}
 		m.disk.Set(simdisk.Faults{Capacity: m.disk.Used() + 1000})
-		if err := m.now().raft.Snapshot().Error(); err == nil ||
+		if err := m.currentTier().raft.Snapshot().Error(); err == nil ||
 			!strings.Contains(err.Error(), "no space") {
-			t.Fatalf("a snapshot without room: %v", err)
+			t.Fatalf("snapshot on a full disk = %v, want a no space error", err)
 		}
-		if ss, err := m.now().stores.Snapshots.List(); err != nil || len(ss) != 0 {
-			t.Errorf("%d snapshots, %v", len(ss), err)
+		if ss, err := m.currentTier().stores.Snapshots.List(); err != nil || len(ss) != 0 {
+			t.Errorf("List() = %d snapshots, %v; want none", len(ss), err)
 		}
-		if err := m.now().disk.Unfit(); err != nil {
-			t.Errorf("it can't lead for want of a snapshot: %v", err)
+		if err := m.currentTier().disk.Unfit(); err != nil {
+			t.Errorf("Unfit() after a failed snapshot = %v, want nil", err)
 		}
 		m.disk.Set(simdisk.Faults{})
-		if err := m.now().raft.Snapshot().Error(); err != nil {
-			t.Errorf("with room: %v", err)
+		if err := m.currentTier().raft.Snapshot().Error(); err != nil {
+			t.Errorf("snapshot with free space = %v, want success", err)
 		}
 	})
 }
 
-// heapReader notes the live heap every few MiB.
+// heapReader samples the live heap every 4 MiB and records its peak.
 type heapReader struct {
 	io.Reader
 	read, peak uint64
@@ -137,10 +137,9 @@ func liveHeap() uint64 {
 	return m.HeapAlloc
 }
 
-// What a member holds while it restores a snapshot is at most twice the state: it is not read into
-// memory first.
-func TestRestoreStreams(t *testing.T) {
-	onDisks(t, 1, nil, func(t *testing.T, c *faultCluster) {
+// Restoring a snapshot streams it, and so needs at most twice the size of the state.
+func TestSnapshotRestoreHasBoundedMemory(t *testing.T) {
+	runWithSimDisks(t, 1, nil, func(t *testing.T, c *faultCluster) {
 		m := c.members[0]
 		const size = 50 << 20
 		data := string(bytes.Repeat([]byte("x"), 100<<10))
@@ -163,10 +162,11 @@ func TestRestoreStreams(t *testing.T) {
 		}
 		r.peak = max(r.peak, liveHeap())
 		if took := r.peak - before; took > 2*size {
-			t.Errorf("it held %d MiB for a state of %d", took>>20, size>>20)
+			t.Errorf("Restore used %d MiB, want at most twice the state's %d MiB",
+				took>>20, size>>20)
 		}
 		if n := back.Stats().DataBytes; n < size*9/10 {
-			t.Errorf("%d bytes came back", n)
+			t.Errorf("restored %d bytes, want at least %d", n, size*9/10)
 		}
 	})
 }

@@ -12,42 +12,42 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// rooms is the room on each member's disk.
-type rooms struct {
+// fakeFreeSpace simulates the free space on each member's disk.
+type fakeFreeSpace struct {
 	mu   sync.Mutex
-	free map[string]uint64
+	used map[string]uint64 // bytes, by member
 }
 
 const total = 10 << 30
 
-func newRooms() *rooms { return &rooms{free: make(map[string]uint64)} }
+func newFakeFreeSpace() *fakeFreeSpace { return &fakeFreeSpace{used: make(map[string]uint64)} }
 
-func (r *rooms) set(free uint64, names ...string) {
+func (r *fakeFreeSpace) set(free uint64, names ...string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, name := range names {
-		r.free[name] = total - free // what is used: none before the first call
+		r.used[name] = total - free
 	}
 }
 
-func (r *rooms) tune(c *Config) {
+func (r *fakeFreeSpace) tune(c *Config) {
 	name := c.Name
 	c.Space = func() (uint64, uint64, error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return total - r.free[name], total, nil
+		return total - r.used[name], total, nil
 	}
 }
 
 func (m *faultMember) try(t *testing.T, ops ...tiers.Op) error {
-	_, err := tiers.Do(t.Context(), m.now(), tiers.Txn{Ops: ops})
+	_, err := tiers.Do(t.Context(), m.currentTier(), tiers.Txn{Ops: ops})
 	return err
 }
 
-func TestDisksOfAMajorityNearlyFull(t *testing.T) {
-	r := newRooms()
-	onDisks(t, 3, r.tune, func(t *testing.T, c *faultCluster) {
-		leader := c.leads(t)
+func TestWritesAreRejectedIfMajorityIsLowOnSpace(t *testing.T) {
+	r := newFakeFreeSpace()
+	runWithSimDisks(t, 3, r.tune, func(t *testing.T, c *faultCluster) {
+		leader := c.awaitLeader(t)
 		for i := range 3 {
 			leader.write(t, fmt.Sprintf("/old%d", i))
 		}
@@ -63,27 +63,27 @@ func TestDisksOfAMajorityNearlyFull(t *testing.T) {
 				err := m.try(t, create("/new", "x", tiers.Persistent))
 				if !errors.Is(err, tiers.ErrNoSpace) || !errors.Is(err, tiers.ErrUnavailable) ||
 					errors.Is(err, tiers.ErrUnknownOutcome) {
-					t.Errorf("at %s: %v; want ErrNoSpace", m.name, err)
+					t.Errorf("create at %s = %v, want ErrNoSpace", m.name, err)
 				}
 				for _, want := range []string{
 					full[0].name + " has 60 MiB free, with a reserve", "free disk space",
 				} {
 					if !strings.Contains(err.Error(), want) {
-						t.Errorf("%q does not say %q", err, want)
+						t.Errorf("error = %q, want it to contain %q", err, want)
 					}
 				}
 				if n := len(m.children(t)); n < 1 {
-					t.Errorf("%d znodes", n)
+					t.Errorf("tree has %d znodes, want at least 1", n)
 				}
 			}
-			if s := full[0].now().Status(); !strings.Contains(s.Disk, "60 MiB free") {
-				t.Errorf("its status says of its disk: %q", s.Disk)
+			if s := full[0].currentTier().Status(); !strings.Contains(s.Disk, "60 MiB free") {
+				t.Errorf("disk status = %q, want it to report 60 MiB free", s.Disk)
 			}
 			<-time.After(10 * time.Second)
-			if now := c.leads(t); now != leader {
-				t.Errorf("%s leads now", now.name)
+			if now := c.awaitLeader(t); now != leader {
+				t.Errorf("leader = %s, want %s", now.name, leader.name)
 			}
-			// What makes room is taken.
+			// Deletes are accepted, because they free space.
 			if err := full[0].try(
 				t,
 				tiers.Op{
@@ -91,16 +91,16 @@ func TestDisksOfAMajorityNearlyFull(t *testing.T) {
 					Version: tiers.AnyVersion,
 				},
 			); err != nil {
-				t.Errorf("a delete: %v", err)
+				t.Errorf("delete = %v, want success", err)
 			}
 			for _, m := range full {
-				r.set(70<<20, m.name) // too little more
+				r.set(70<<20, m.name) // not enough to resume writes
 			}
 			<-time.After(time.Second)
 			if err := leader.try(
 				t, create("/new", "x", tiers.Persistent),
 			); !errors.Is(err, tiers.ErrNoSpace) {
-				t.Errorf("with little more room: %v", err)
+				t.Errorf("create with 70 MiB free = %v, want ErrNoSpace", err)
 			}
 			for _, m := range full {
 				r.set(total/2, m.name)
@@ -115,10 +115,10 @@ func TestDisksOfAMajorityNearlyFull(t *testing.T) {
 	})
 }
 
-func TestLeaderIsWhereThereIsRoom(t *testing.T) {
-	r := newRooms()
-	onDisks(t, 3, r.tune, func(t *testing.T, c *faultCluster) {
-		old := c.leads(t)
+func TestLeaderLowOnSpaceTransfersLeadership(t *testing.T) {
+	r := newFakeFreeSpace()
+	runWithSimDisks(t, 3, r.tune, func(t *testing.T, c *faultCluster) {
+		old := c.awaitLeader(t)
 		<-time.After(5 * time.Second)
 		r.set(40<<20, old.name)
 		until(
@@ -128,23 +128,22 @@ func TestLeaderIsWhereThereIsRoom(t *testing.T) {
 		for i := range 20 {
 			for _, m := range c.members {
 				if took := m.write(t, fmt.Sprintf("/%s-%d", m.name, i)); took > time.Second {
-					t.Errorf("a write at %s took %v", m.name, took)
+					t.Errorf("write at %s took %v, want at most 1s", m.name, took)
 				}
 			}
 			<-time.After(500 * time.Millisecond)
 			if c.Leader() == old.name {
-				t.Fatal("it leads again")
+				t.Fatal("the member that is low on space became the leader again")
 			}
 		}
 	})
 }
 
-// Disks that really are full, on all members at once: reads go on, and so do writes when there is
-// room again.
-func TestFullDisks(t *testing.T) {
-	r := newRooms()
-	onDisks(t, 3, r.tune, func(t *testing.T, c *faultCluster) {
-		leader := c.leads(t)
+// When all disks are completely full, reads continue, and writes resume once there is free space.
+func TestReadsContinueWhenAllDisksAreFull(t *testing.T) {
+	r := newFakeFreeSpace()
+	runWithSimDisks(t, 3, r.tune, func(t *testing.T, c *faultCluster) {
+		leader := c.awaitLeader(t)
 		leader.write(t, "/old")
 		for _, m := range c.members {
 			m.disk.Set(simdisk.Faults{Capacity: m.disk.Used() + 1})
@@ -153,7 +152,7 @@ func TestFullDisks(t *testing.T) {
 		for range 100 {
 			for _, m := range c.members {
 				if got := m.children(t); len(got) != 1 {
-					t.Errorf("%s shows %v", m.name, got)
+					t.Errorf("children at %s = %v, want [old]", m.name, got)
 				}
 			}
 			<-time.After(300 * time.Millisecond)
@@ -162,7 +161,7 @@ func TestFullDisks(t *testing.T) {
 			if err := m.try(
 				t, create("/"+m.name, "x", tiers.Persistent),
 			); !errors.Is(err, tiers.ErrNoSpace) {
-				t.Errorf("at %s: %v", m.name, err)
+				t.Errorf("create at %s = %v, want ErrNoSpace", m.name, err)
 			}
 		}
 		for _, m := range c.members {
@@ -178,32 +177,33 @@ func TestFullDisks(t *testing.T) {
 	})
 }
 
-// The disk of one member is full, and nobody knew before.
-func TestOneFullDisk(t *testing.T) {
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+// One member's disk fills up without a prior low-space warning.
+func TestWritesContinueWhenOneDiskIsFull(t *testing.T) {
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		for _, full := range c.members {
 			full.disk.Set(simdisk.Faults{Capacity: full.disk.Used() + 1})
-			asked := c.others(full)[0]
+			writer := c.others(full)[0]
 			for i := range 30 {
 				limit := 300 * time.Millisecond
 				if i == 0 {
 					limit = 2 * time.Second
 				}
-				if took := asked.write(t, fmt.Sprintf("/%s-%d", full.name, i)); took > limit {
-					t.Errorf("with %s full, write %d took %v", full.name, i, took)
+				if took := writer.write(t, fmt.Sprintf("/%s-%d", full.name, i)); took > limit {
+					t.Errorf("with %s full, write %d took %v, want at most %v",
+						full.name, i, took, limit)
 				}
 				<-time.After(100 * time.Millisecond)
 			}
 			if c.Leader() == full.name {
-				t.Error("the member with the full disk leads")
+				t.Error("the member with the full disk is the leader, want another one")
 			}
-			if s := full.now().Status(); !strings.Contains(s.Disk, "no space left") {
-				t.Errorf("%s says of its disk: %q", full.name, s.Disk)
+			if s := full.currentTier().Status(); !strings.Contains(s.Disk, "no space left") {
+				t.Errorf("disk status of %s = %q, want no space left", full.name, s.Disk)
 			}
 			full.disk.Set(simdisk.Faults{})
 			until(t, full.name+" catches up", 5*time.Second, func() bool {
-				return full.now().Status().Disk == "" &&
-					full.now().Status().Zxid == asked.now().Status().Zxid
+				return full.currentTier().Status().Disk == "" &&
+					full.currentTier().Status().Zxid == writer.currentTier().Status().Zxid
 			})
 		}
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestWritesAndReadsAtEveryMember(t *testing.T) {
+func TestWritesAreVisibleAtEveryMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -22,18 +22,19 @@ func TestWritesAndReadsAtEveryMember(t *testing.T) {
 			m.do(t, 0, create("/"+m.name, "by "+m.name, tiers.Persistent))
 			for _, reader := range c.members {
 				if got := reader.get(t, "/"+m.name); got != "by "+m.name {
-					t.Errorf("%s reads %q after %s wrote", reader.name, got, m.name)
+					t.Errorf("read at %s = %q, want the value written by %s",
+						reader.name, got, m.name)
 				}
 			}
 		}
 		if a, b := c.members[0].tier.Key(), c.members[2].tier.Key(); len(a) != 32 ||
 			!slices.Equal(a, b) {
-			t.Errorf("keys differ: %x and %x", a, b)
+			t.Errorf("cluster keys = %x and %x, want the same 32 bytes", a, b)
 		}
 	})
 }
 
-func TestOneMemberAlone(t *testing.T) {
+func TestSingleMemberKeepsStateAcrossRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
@@ -43,17 +44,16 @@ func TestOneMemberAlone(t *testing.T) {
 		c.start(m)
 		c.ready(m)
 		if got := m.get(t, "/a"); got != "1" {
-			t.Errorf("after a restart: %q", got)
+			t.Errorf("/a after a restart = %q, want 1", got)
 		}
 		if n, inc, ok := m.tier.Number(); n != 1 || inc != 2 || !ok {
-			t.Errorf("number %d, incarnation %d, %v", n, inc, ok)
+			t.Errorf("Number() = %d, %d, %v; want 1, 2, true", n, inc, ok)
 		}
 	})
 }
 
-// Reads behind a session's writes see exactly what was written before them, also when later writes
-// are on their way.
-func TestFollowKeepsItsPlace(t *testing.T) {
+// A pipelined read observes exactly the writes before it, even while later writes are in flight.
+func TestFollowPreservesPipelineOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -75,15 +75,15 @@ func TestFollowKeepsItsPlace(t *testing.T) {
 			for i, p := range reads {
 				r, err := p.Wait(t.Context())
 				if err != nil || string(r.View.Data) != fmt.Sprint(i) {
-					t.Fatalf("read %d: %q, %v", i, r.View.Data, err)
+					t.Fatalf("read %d = %q, %v; want %d", i, r.View.Data, err, i)
 				}
 			}
 		}
 	})
 }
 
-// What was unanswered when the leader died is sent again and applied exactly once, in order.
-func TestExactlyOnceThroughAnElection(t *testing.T) {
+// Writes in flight when the leader fails are retried and applied exactly once, in order.
+func TestWritesApplyExactlyOnceAcrossElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -118,7 +118,7 @@ func TestExactlyOnceThroughAnElection(t *testing.T) {
 				for n, p := range pending {
 					r, err := p.Wait(t.Context())
 					if err != nil {
-						t.Errorf("%s, %d: %v", m.name, n, err)
+						t.Errorf("at %s, create %d = %v, want success", m.name, n, err)
 						return
 					}
 					names[i] = append(names[i], strings.TrimPrefix(r.Results[0].Path, "/q/"))
@@ -133,11 +133,11 @@ func TestExactlyOnceThroughAnElection(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(v.Children) != 2*each {
-			t.Errorf("%d children after %d creates", len(v.Children), 2*each)
+			t.Errorf("/q has %d children, want %d", len(v.Children), 2*each)
 		}
 		for i, m := range followers {
 			if !slices.IsSorted(names[i]) {
-				t.Errorf("%s: its creates are out of order", m.name)
+				t.Errorf("creates at %s = %v, want ascending order", m.name, names[i])
 			}
 			for _, n := range names[i] {
 				if !slices.Contains(v.Children, n) {
@@ -148,8 +148,8 @@ func TestExactlyOnceThroughAnElection(t *testing.T) {
 	})
 }
 
-// A leader that is cut off answers no read with the past, and refuses; the others go on.
-func TestCutOffLeaderNeverAnswersWithThePast(t *testing.T) {
+// An isolated leader rejects requests instead of serving stale data, while the majority continues.
+func TestIsolatedLeaderServesNoStaleReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -164,9 +164,9 @@ func TestCutOffLeaderNeverAnswersWithThePast(t *testing.T) {
 				if v, err := old.tier.Read(
 					t.Context(), tiers.Query{Path: "/x", Want: tiers.WantData},
 				); err == nil && string(v.Data) == "old" {
-					t.Errorf("the cut-off leader answered %q", v.Data)
+					t.Errorf("Read at the isolated leader = %q, want ErrUnavailable", v.Data)
 				} else if err != nil && !errors.Is(err, tiers.ErrUnavailable) {
-					t.Errorf("the cut-off leader refuses with %v", err)
+					t.Errorf("Read at the isolated leader = %v, want ErrUnavailable", err)
 				}
 			})
 		}
@@ -176,19 +176,20 @@ func TestCutOffLeaderNeverAnswersWithThePast(t *testing.T) {
 		if _, err := tiers.Do(
 			t.Context(), old.tier, tiers.Txn{Ops: []tiers.Op{set("/x", "lost")}},
 		); !errors.Is(err, tiers.ErrUnavailable) && !errors.Is(err, tiers.ErrUnknownOutcome) {
-			t.Errorf("a write at the minority: %v", err)
+			t.Errorf("write at the isolated leader = %v, want ErrUnavailable or ErrUnknownOutcome",
+				err)
 		}
 		c.net.Heal()
 		c.ready(old)
 		if got := old.get(t, "/x"); got != "new" && got != "lost" {
-			t.Errorf("after healing: %q", got)
+			t.Errorf("/x after the partition healed = %q, want new or lost", got)
 		}
 	})
 }
 
-// A session lives while its host reports heartbeats, through a change of leader, and ends one
-// timeout after the last.
-func TestSessionExpiry(t *testing.T) {
+// A session survives a leader change while its host reports heartbeats, and expires one timeout
+// after the last heartbeat.
+func TestSessionExpiresOneTimeoutAfterLastHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -208,34 +209,35 @@ func TestSessionExpiry(t *testing.T) {
 			}
 		}
 		if _, state := host.tier.Lookup(id); state != SessionLive {
-			t.Fatalf("the session is %v although it was touched", state)
+			t.Fatalf("session state despite heartbeats = %v, want live", state)
 		}
 		if age := time.Since(host.tier.Renewed(id)); age > 2*time.Second {
-			t.Errorf("last renewal %v ago", age)
+			t.Errorf("the last renewal was %v ago, want at most 2s", age)
 		}
 		host.tier.Touch(id)
 		last := time.Now()
 		at := <-ended
 		if d := at.Sub(last); d < timeout || d > timeout+time.Second {
-			t.Errorf("expired %v after the last touch, the timeout is %v", d, timeout)
+			t.Errorf("the session expired %v after its last heartbeat, want %v plus at most 1s",
+				d, timeout)
 		}
 		if _, err := host.tier.Read(
 			t.Context(), tiers.Query{Path: "/e"},
 		); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("its ephemeral: %v", err)
+			t.Errorf("Read of the ephemeral znode = %v, want ErrNoNode", err)
 		}
 		if _, err := tiers.Do(
 			t.Context(), host.tier,
 			tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Timeout: timeout}}},
 		); !errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("opening it again: %v", err)
+			t.Errorf("reopening the session = %v, want ErrSessionExpired", err)
 		}
 	})
 }
 
-// A member whose link is cut expires nobody, and a session hosted on the minority's side ends on
-// the majority's.
-func TestMinorityExpiresNobody(t *testing.T) {
+// An isolated leader expires no sessions. The majority expires those that the isolated member
+// hosts.
+func TestOnlyMajorityExpiresSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -250,18 +252,18 @@ func TestMinorityExpiresNobody(t *testing.T) {
 			<-time.After(500 * time.Millisecond)
 		}
 		if _, s := leader.tier.Lookup(6); s != SessionLive {
-			t.Errorf("the cut-off leader ended a session by itself: %v", s)
+			t.Errorf("the majority's session at the isolated leader = %v, want live", s)
 		}
 		if _, s := rest[1].tier.Lookup(6); s != SessionLive {
-			t.Errorf("the majority lost a live session: %v", s)
+			t.Errorf("the majority's session in the majority = %v, want live", s)
 		}
 		if _, s := rest[1].tier.Lookup(5); s != SessionEnded {
-			t.Errorf("the majority keeps the session of a silent host: %v", s)
+			t.Errorf("the isolated host's session in the majority = %v, want ended", s)
 		}
 	})
 }
 
-func TestReplicaJoinsAndVoterIsPromoted(t *testing.T) {
+func TestAddJoinsVotersAndNonVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		first := c.members[0]
@@ -280,7 +282,7 @@ func TestReplicaJoinsAndVoterIsPromoted(t *testing.T) {
 			}
 			c.ready(m)
 			if got := m.get(t, "/a"); got != "1" {
-				t.Errorf("%s reads %q", m.name, got)
+				t.Errorf("/a at %s = %q, want 1", m.name, got)
 			}
 			m.do(t, 0, create("/"+m.name, "", tiers.Persistent))
 		}
@@ -294,7 +296,7 @@ func TestReplicaJoinsAndVoterIsPromoted(t *testing.T) {
 	})
 }
 
-func TestHandover(t *testing.T) {
+func TestHandoverTransfersLeadershipQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -305,15 +307,15 @@ func TestHandover(t *testing.T) {
 		}
 		next := c.leader(old.name)
 		if d := time.Since(begun); d > 100*time.Millisecond {
-			t.Errorf("handing over took %v", d)
+			t.Errorf("Handover took %v, want at most 100ms", d)
 		}
 		next.do(t, 0, create("/a", "", tiers.Persistent))
 	})
 }
 
-func TestCloseAnswersWhatWaits(t *testing.T) {
+func TestCloseFailsPendingRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3) // never formed: nothing can be answered
+		c := newCluster(t, 3) // not bootstrapped, so requests stay pending
 		m := c.members[0]
 		w := m.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/", "x")}})
 		r := m.tier.Follow(t.Context(), tiers.Query{Path: "/"}, w)
@@ -321,19 +323,19 @@ func TestCloseAnswersWhatWaits(t *testing.T) {
 		c.stop(m)
 		for _, p := range []*tiers.Pending{w, r} {
 			if _, err := p.Wait(t.Context()); !errors.Is(err, tiers.ErrClosed) {
-				t.Errorf("after Close: %v", err)
+				t.Errorf("pending request after Close = %v, want ErrClosed", err)
 			}
 		}
 		if _, err := tiers.Do(
 			t.Context(), tier, tiers.Txn{Ops: []tiers.Op{set("/", "x")}},
 		); err == nil {
-			t.Error("a closed tier takes a txn")
+			t.Error("write after Close succeeded, want an error")
 		}
 	})
 }
 
-// While nobody leads, requests wait for Config.Patience and then say why.
-func TestNoLeaderIsAClearRefusal(t *testing.T) {
+// Without a leader, the first request fails after Config.Patience, and later ones fail promptly.
+func TestRequestsFailAsUnavailableWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		m := c.members[0]
@@ -341,13 +343,15 @@ func TestNoLeaderIsAClearRefusal(t *testing.T) {
 		_, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Ops: []tiers.Op{set("/", "x")}})
 		if !errors.Is(err, tiers.ErrUnavailable) || time.Since(begun) < 4*time.Second ||
 			time.Since(begun) > 7*time.Second {
-			t.Errorf("after %v: %v", time.Since(begun), err)
+			t.Errorf("write returned after %v with %v, want ErrUnavailable after 4s to 7s",
+				time.Since(begun), err)
 		}
 		begun = time.Now()
 		if _, err = m.tier.Read(
 			t.Context(), tiers.Query{Path: "/"},
 		); !errors.Is(err, tiers.ErrUnavailable) || time.Since(begun) > time.Second {
-			t.Errorf("after %v: %v", time.Since(begun), err)
+			t.Errorf("Read returned after %v with %v, want ErrUnavailable within 1s",
+				time.Since(begun), err)
 		}
 		c.form()
 		m.do(t, 0, create("/a", "", tiers.Persistent))

@@ -89,18 +89,18 @@ func TestLeaderAcceptsWritesAfterFailedTransfers(t *testing.T) {
 // The target's disk stalls after it has reported a complete log, so each handover fails while the
 // leader's writes are paused.
 func TestWriteWaitsForFailingHandover(t *testing.T) {
-	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
-		leader := c.leads(t)
-		term := leader.now().Status().Term
+	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+		leader := c.awaitLeader(t)
+		term := leader.currentTier().Status().Term
 		for i, target := range c.others(leader) {
 			<-time.After(5 * time.Second) // both followers catch up
 			leader.write(t, fmt.Sprintf("/before%d", i))
 			<-time.After(50 * time.Millisecond)
 			target.disk.Set(simdisk.Faults{Stall: true})
 			result := make(chan error, 1)
-			go func() { result <- leader.now().HandoverTo(t.Context(), []string{target.name}) }()
+			go func() { result <- leader.currentTier().HandoverTo(t.Context(), []string{target.name}) }()
 			until(t, "writes are paused", time.Second, func() bool {
-				return leader.now().paused.Load() != nil
+				return leader.currentTier().paused.Load() != nil
 			})
 			if took := leader.write(t, fmt.Sprintf("/n%d", i)); took > 2*time.Second {
 				t.Errorf("write during the handover took %v, want at most 2s", took)
@@ -110,7 +110,7 @@ func TestWriteWaitsForFailingHandover(t *testing.T) {
 			}
 			target.disk.Set(simdisk.Faults{})
 		}
-		if s := leader.now().Status(); s.Term != term || s.State != "Leader" {
+		if s := leader.currentTier().Status(); s.Term != term || s.State != "Leader" {
 			t.Errorf("state = %s in term %d, want Leader in term %d", s.State, s.Term, term)
 		}
 	})

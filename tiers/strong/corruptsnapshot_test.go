@@ -11,8 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// whole tells how many of a member's snapshots can be read to their end, and how many it has.
-func (m *faultMember) whole(t *testing.T) (good, all int) {
+// validSnapshots returns the number of valid snapshots that the member has, and the total.
+func (m *faultMember) validSnapshots(t *testing.T) (good, all int) {
 	t.Helper()
 	_, _, snapshots := m.disk.Open()
 	metas, err := snapshots.List()
@@ -31,23 +31,23 @@ func (m *faultMember) whole(t *testing.T) (good, all int) {
 	return good, len(metas)
 }
 
-// behind ends a member, lets the leader go on without it, and spoils the snapshot that it will
-// need.
-func behind(t *testing.T, c *faultCluster, late, leader *faultMember) {
+// restartBehindCorruptSnapshot stops late, advances the leader beyond it, corrupts the snapshot that late will need, and
+// restarts late.
+func restartBehindCorruptSnapshot(t *testing.T, c *faultCluster, late, leader *faultMember) {
 	t.Helper()
 	for i := range 30 {
 		leader.write(t, fmt.Sprintf("/a%d", i))
 	}
 	until(t, "the late member has a snapshot", time.Minute, func() bool {
-		_ = late.now().raft.Snapshot().Error() // not while a change of the members is under way
-		_, all := late.whole(t)
+		_ = late.currentTier().raft.Snapshot().Error() // fails during a membership change
+		_, all := late.validSnapshots(t)
 		return all > 0
 	})
 	c.Kill(late.name, simdisk.TailKept)
 	for i := range 30 {
 		leader.write(t, fmt.Sprintf("/b%d", i))
 	}
-	if err := leader.now().raft.Snapshot().Error(); err != nil {
+	if err := leader.currentTier().raft.Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
 	if leader.disk.Spoil(simdisk.NewestSnapshot) == nil {
@@ -59,8 +59,8 @@ func behind(t *testing.T, c *faultCluster, late, leader *faultMember) {
 	c.starts.Wait()
 }
 
-// ends are the leader and another member.
-func (c *faultCluster) ends() (leader, other *faultMember) {
+// leaderAndFollower returns the leader and one follower.
+func (c *faultCluster) leaderAndFollower() (leader, other *faultMember) {
 	for _, m := range c.members {
 		if m.name == c.Leader() {
 			leader = m
@@ -79,18 +79,18 @@ func onlySnapshots(c *Config) {
 	}
 }
 
-// A leader whose snapshot is damaged sends it to nobody, and takes another one.
-func TestADamagedSnapshotIsNotSent(t *testing.T) {
-	onDisks(t, 3, onlySnapshots, func(t *testing.T, c *faultCluster) {
-		leader, late := c.ends()
-		behind(t, c, late, leader)
+// A leader does not send a corrupt snapshot, and takes a new one instead.
+func TestLeaderReplacesCorruptSnapshotBeforeSending(t *testing.T) {
+	runWithSimDisks(t, 3, onlySnapshots, func(t *testing.T, c *faultCluster) {
+		leader, late := c.leaderAndFollower()
+		restartBehindCorruptSnapshot(t, c, late, leader)
 		until(
-			t, "the one that was away has caught up", time.Minute,
-			func() bool { return late.now().tree.Stats().Znodes == 64 },
+			t, "the restarted member catches up", time.Minute,
+			func() bool { return late.currentTier().tree.Stats().Znodes == 64 },
 		)
 		for _, m := range c.members {
-			if good, all := m.whole(t); good != all {
-				t.Errorf("%s has %d snapshots, of which %d are whole", m.name, all, good)
+			if good, all := m.validSnapshots(t); good != all {
+				t.Errorf("%s has %d snapshots and %d are valid, want all valid", m.name, all, good)
 			}
 		}
 	})

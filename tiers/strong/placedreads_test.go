@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A local read is answered at once unless a write is before it: the one that it follows, or any of
-// its session.
-func TestReadPlaced(t *testing.T) {
+// A local read returns immediately unless it must follow a pending write: the given one, or any
+// write of its session.
+func TestReadPlacedWaitsOnlyForPrecedingWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -20,7 +20,7 @@ func TestReadPlaced(t *testing.T) {
 		other, _ := tiers.NewSessionID(1, 1, 2)
 		m.do(t, id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Minute})
 		m.do(t, id, create("/x", "before", tiers.Persistent))
-		c.net.SetDelay(time.Millisecond, time.Millisecond) // the write is not answered at once
+		c.net.SetDelay(time.Millisecond, time.Millisecond) // keeps the write pending
 		write := m.tier.Submit(
 			t.Context(), tiers.Txn{Session: id, Ops: []tiers.Op{set("/x", "after")}},
 		)
@@ -38,22 +38,20 @@ func TestReadPlaced(t *testing.T) {
 		}
 		if a, b, c, d := at(id, nil), at(0, write), at(other, nil), at(0, nil); a != "waits" ||
 			b != "waits" || c != "before" || d != "before" {
-			t.Errorf(
-				"behind the session's write: %s; behind that write: %s; of another session: %s; of nobody's: %s",
-				a, b, c, d,
-			)
+			t.Errorf("reads in the session = %s, after the write = %s, in another session = %s, without a session = %s; want waits, waits, before, before",
+				a, b, c, d)
 		}
 		if _, err := write.Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if a, b := at(id, nil), at(id, write); a != "after" || b != "after" {
-			t.Errorf("when the write is answered: %s, %s", a, b)
+			t.Errorf("reads after the write completed = %s, %s; want after, after", a, b)
 		}
 		tier := m.tier
 		c.stop(m)
 		if _, ok, err := tier.ReadPlaced(tiers.Query{Path: "/x"}, nil); !ok ||
 			!errors.Is(err, tiers.ErrClosed) {
-			t.Errorf("of a closed tier: %v, %v", ok, err)
+			t.Errorf("ReadPlaced on a closed tier = %v, %v; want true, ErrClosed", ok, err)
 		}
 	})
 }

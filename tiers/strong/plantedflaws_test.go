@@ -16,56 +16,55 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// flaw is a known bug that TestPlanted plants to show that the fault kit finds it. The zero value
-// is none.
+// flaw is a bug that TestPlanted injects to show that the fault checks detect it.
 type flaw uint8
 
 const (
-	flawNone        flaw = iota
-	flawNoRound          // a leader answers reads without asking a majority whether it still leads
-	flawNoWait           // a member answers reads before it has applied the index of the read round
-	flawEarlyAck         // a write is acknowledged when it is sent to the leader
-	flawExpireAlone      // a leader expires sessions by what it has heard itself
-	// Only the leader remembers heartbeats, and the next leader allows nothing for that.
-	flawLeaderHears
-	flawWallClock   // sessions are timed by the wall clock
-	flawNeverExpire // no session expires
-	flawOvertake    // a read behind a session's own write does not wait for it
-	flawReorder     // a session's txn may go before the one submitted just before it
-	flawShortLog    // a log that has lost its end is taken as it is at the start
-	flawForgetVote  // term and vote are kept in memory only
-	flawOldVoters   // renewals count though the voters have changed since
-	flawUnwritten   // a change of the members that was not written is left to raft
-	flawSendDamaged // a snapshot is sent, and taken, without a look at it
-	flawSendSpoiled // an entry is sent as it is read from the disk
-	// What a killed process left of the log is taken for flushed: see simdisk.Trust.
+	flawNone                flaw = iota
+	flawNoRound                  // a leader serves reads without confirming its term with a quorum
+	flawNoWait                   // a member serves reads before it has applied the read index
+	flawEarlyAck                 // a write is acknowledged when it is sent to the leader
+	flawExpireWithoutQuorum      // a leader expires sessions without consulting a quorum
+	// Only the leader records heartbeats, and the next leader grants no grace period.
+	flawLeaderOnlyHeartbeats
+	flawWallClock           // sessions are timed by the wall clock
+	flawNeverExpire         // no session expires
+	flawOvertake            // a read does not wait for its session's earlier write
+	flawReorder             // a session's transaction may overtake the previous one
+	flawShortLog            // a member starts with a log whose tail was lost
+	flawForgetVote          // term and vote are kept in memory only
+	flawOldVoters           // renewals remain valid after the voters change
+	flawUnwritten           // a membership change that was not stored is not rolled back
+	flawSendCorruptSnapshot // snapshots are sent without verification
+	flawSendCorruptEntry    // entries are sent without verification
+	// The unsynced log tail of a killed process is treated as durable. See simdisk.Trust.
 	flawTrustTail
-	flawRepeat // see tree.Flaw, as all below
-	flawGap    // and the txns of the gap are answered as done
+	flawRepeat // see tree.Flaw for this and the following flaws
+	flawGap    // also acknowledges the skipped transactions
 	flawOrphan
 	flawForgetZxid
 	flawRestoreEvent
 	flawSessionEvent
 	flawLeakySnapshot
 	flawForgetPast
-	flaws // how many there are
+	flaws // the number of flaws
 )
 
-// plant gives the member of c the bug.
+// plant injects the bug into the member that c configures.
 func (f flaw) plant(c *Config) {
 	switch f {
 	case flawShortLog:
-		wrapStable(c, func(s raft.StableStore) raft.StableStore { return unmarked{s} })
+		wrapStable(c, func(s raft.StableStore) raft.StableStore { return noHighWaterStore{s} })
 	case flawForgetVote:
 		wrapStable(c, func(s raft.StableStore) raft.StableStore {
-			return &forgetful{StableStore: s, memory: raft.NewInmemStore()}
+			return &volatileVoteStore{StableStore: s, memory: raft.NewInmemStore()}
 		})
 	default:
 		c.bugs.plant = f.change
 	}
 }
 
-// change replaces steps of the member.
+// change replaces parts of the tier with faulty versions.
 func (f flaw) change(t *Tier) {
 	switch f {
 	case flawNoRound:
@@ -78,9 +77,9 @@ func (f flaw) change(t *Tier) {
 			ackEarly(t.tree, &txn, p)
 			return p
 		}
-	case flawExpireAlone:
+	case flawExpireWithoutQuorum:
 		t.expiry.confirm = func(context.Context, []tree.SessionInfo) error { return nil }
-	case flawLeaderHears:
+	case flawLeaderOnlyHeartbeats:
 		t.heartbeats.record = func(b []heartbeat, now time.Time, term uint64) []tiers.SessionID {
 			if term == 0 {
 				return nil
@@ -103,9 +102,9 @@ func (f flaw) change(t *Tier) {
 		t.configured = func(raft.Configuration) {}
 	case flawUnwritten:
 		t.members.confirm = func(raft.Server) error { return nil }
-	case flawSendDamaged:
+	case flawSendCorruptSnapshot:
 		t.checkSnapshot = nil
-	case flawSendSpoiled:
+	case flawSendCorruptEntry:
 		t.checkEntry = nil
 	case flawRepeat:
 		t.tree.Plant(tree.FlawRepeat)
@@ -122,14 +121,14 @@ func (f flaw) change(t *Tier) {
 				return isRepeat
 			}
 			before := t.outbox.Before(n + 1)
-			if len(before) == 0 { // the tier closes
+			if len(before) == 0 { // the tier is closing
 				return inOrder
 			}
 			before[len(before)-1].Then(func(r tiers.Receipt, _ error) {
 				if len(r.Results) == 0 {
 					r.Results = make([]tiers.Result, 1)
 				}
-				for _, p := range before { // those of the gap are answered as done
+				for _, p := range before { // acknowledge the skipped transactions
 					p.Complete(r, nil)
 				}
 			})
@@ -150,19 +149,19 @@ func (f flaw) change(t *Tier) {
 	}
 }
 
-// ackEarly answers p before anything is committed, with what the ops would do.
+// ackEarly completes p with a predicted result before the transaction commits.
 func ackEarly(t *tree.Tree, txn *tiers.Txn, p *tiers.Pending) {
 	r := tiers.Receipt{Zxid: t.Zxid() + 1, Results: make([]tiers.Result, len(txn.Ops))}
 	for i, op := range txn.Ops {
 		if op.Mode.IsSequential() || op.Kind == tiers.OpOpenSession {
-			return // nothing sensible to say
+			return // the result cannot be predicted
 		}
 		r.Results[i].Path = op.Path
 	}
 	p.Complete(r, nil)
 }
 
-// wrapStable changes the member's stable store at each start.
+// wrapStable wraps the member's stable store at each start.
 func wrapStable(c *Config, wrap func(raft.StableStore) raft.StableStore) {
 	open := c.Stores
 	c.Stores = func() (*Stores, error) {
@@ -174,35 +173,35 @@ func wrapStable(c *Config, wrap func(raft.StableStore) raft.StableStore) {
 	}
 }
 
-// unmarked does not tell how far the log has reached.
-type unmarked struct{ raft.StableStore }
+// noHighWaterStore is a stable store that hides the highest log index recorded in it.
+type noHighWaterStore struct{ raft.StableStore }
 
-func (s unmarked) Get(key []byte) ([]byte, error) {
+func (s noHighWaterStore) Get(key []byte) ([]byte, error) {
 	if bytes.Equal(key, storage.ReachKey) {
 		return nil, errors.New("not found")
 	}
 	return s.StableStore.Get(key)
 }
 
-// forgetful keeps raft's term and vote in memory only.
-type forgetful struct {
+// volatileVoteStore is a stable store that keeps Raft's term and vote only in memory.
+type volatileVoteStore struct {
 	raft.StableStore
 	memory  *raft.InmemStore
 	started bool // the first write, which would restore the term from the log, was dropped
 }
 
-func (s *forgetful) of(key []byte) raft.StableStore {
+func (s *volatileVoteStore) of(key []byte) raft.StableStore {
 	if k := string(key); k == "CurrentTerm" || k == "LastVoteTerm" || k == "LastVoteCand" {
 		return s.memory
 	}
 	return s.StableStore
 }
 
-func (s *forgetful) Set(key, value []byte) error          { return s.of(key).Set(key, value) }
-func (s *forgetful) Get(key []byte) ([]byte, error)       { return s.of(key).Get(key) }
-func (s *forgetful) GetUint64(key []byte) (uint64, error) { return s.of(key).GetUint64(key) }
+func (s *volatileVoteStore) Set(key, value []byte) error          { return s.of(key).Set(key, value) }
+func (s *volatileVoteStore) Get(key []byte) ([]byte, error)       { return s.of(key).Get(key) }
+func (s *volatileVoteStore) GetUint64(key []byte) (uint64, error) { return s.of(key).GetUint64(key) }
 
-func (s *forgetful) SetUint64(key []byte, v uint64) error {
+func (s *volatileVoteStore) SetUint64(key []byte, v uint64) error {
 	if !s.started {
 		s.started = true
 		return nil

@@ -13,11 +13,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// used is what the files below dir take.
-func used(dir string) (n uint64) {
+// dirSize returns the total size of the files under dir.
+func dirSize(dir string) (n uint64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
-			return nil // it may be removed meanwhile
+			return nil // the file may have been removed concurrently
 		}
 		if i, err := d.Info(); err == nil {
 			n += uint64(i.Size())
@@ -27,9 +27,9 @@ func used(dir string) (n uint64) {
 	return n
 }
 
-// A disk that is full of znodes takes writes again when nine of ten are deleted, and the next start
-// finds what is left.
-func TestDeletesMakeRoom(t *testing.T) {
+// A full disk accepts writes again after 90% of the znodes are deleted, and the rest survive a
+// restart.
+func TestDeletesReclaimDiskSpace(t *testing.T) {
 	longtest.Require(t)
 	const size, value = 240 << 20, 1 << 20
 	dir := t.TempDir()
@@ -39,8 +39,8 @@ func TestDeletesMakeRoom(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { port.Close() })
-		free := func() (uint64, uint64, error) { return size - min(size, used(dir)), size, nil }
-		cfg := onDisk(dir, port)
+		free := func() (uint64, uint64, error) { return size - min(size, dirSize(dir)), size, nil }
+		cfg := singleMemberConfig(dir, port)
 		cfg.Space = free
 		m, err := Open(cfg)
 		if err != nil {
@@ -58,9 +58,9 @@ func TestDeletesMakeRoom(t *testing.T) {
 	if err := m.Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	// do tries for as long as room may still be made.
-	do := func(op tiers.Op, patience time.Duration) error {
-		for end := time.Now().Add(patience); ; <-time.After(50 * time.Millisecond) {
+	// do retries op while the disk is full, up to the timeout.
+	do := func(op tiers.Op, timeout time.Duration) error {
+		for end := time.Now().Add(timeout); ; <-time.After(50 * time.Millisecond) {
 			_, err := tiers.Do(t.Context(), m, tiers.Txn{Ops: []tiers.Op{op}})
 			if !errors.Is(err, tiers.ErrNoSpace) || time.Now().After(end) {
 				return err
@@ -79,8 +79,9 @@ func TestDeletesMakeRoom(t *testing.T) {
 			break
 		}
 	}
-	if left := size - used(dir); count*value > size*9/10 || left < 8<<20 {
-		t.Errorf("%d znodes were taken, and %d MiB are left", count, left>>20)
+	if left := size - dirSize(dir); count*value > size*9/10 || left < 8<<20 {
+		t.Errorf("accepted %d znodes with %d MiB left, want at most 90%% of the disk used and 8 MiB left",
+			count, left>>20)
 	}
 	for i := range count * 9 / 10 {
 		if err := do(

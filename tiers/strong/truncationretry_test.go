@@ -10,9 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A follower whose disk fails just when it replaces the end of its log takes the leader's entries
-// when the disk is well again.
-func TestFailedWriteBehindACutIsTriedAgain(t *testing.T) {
+// A follower whose write fails just after it truncates its log accepts the leader's entries once
+// its disk recovers.
+func TestFailedAppendAfterTruncationIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
@@ -24,18 +24,18 @@ func TestFailedWriteBehindACutIsTriedAgain(t *testing.T) {
 		for _, m := range c.members {
 			if m != old {
 				rest = append(rest, m)
-				c.net.Partition([]string{old.host}, []string{m.host})
+				c.net.Partition([]string{old.ip}, []string{m.ip})
 			}
 		}
-		for i := range 3 { // these stay at the old leader
-			old.now().Submit(
+		for i := range 3 { // these entries are never replicated
+			old.currentTier().Submit(
 				t.Context(),
 				tiers.Txn{Ops: []tiers.Op{create(fmt.Sprintf("/old%d", i), "", tiers.Persistent)}},
 			)
 		}
 		for i := range 10 {
 			if _, err := tiers.Do(
-				t.Context(), rest[0].now(),
+				t.Context(), rest[0].currentTier(),
 				tiers.Txn{Ops: []tiers.Op{create(fmt.Sprintf("/new%d", i), "", tiers.Persistent)}},
 			); err != nil {
 				t.Fatal(err)
@@ -48,7 +48,8 @@ func TestFailedWriteBehindACutIsTriedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d := time.Since(begun); d > 10*time.Second || old.disk.Faults().FailWrites != 0 {
-			t.Errorf("it took %v, and %d writes are still to fail", d, old.disk.Faults().FailWrites)
+			t.Errorf("convergence took %v with %d injected failures left, want at most 10s and 0",
+				d, old.disk.Faults().FailWrites)
 		}
 	})
 }

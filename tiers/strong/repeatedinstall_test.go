@@ -2,8 +2,6 @@ package strong
 
 import (
 	"log/slog"
-	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -12,29 +10,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// logText is a log that a test reads.
-type logText struct {
-	mu  sync.Mutex
-	all strings.Builder
-}
-
-func (l *logText) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.all.Write(b)
-}
-
-func (l *logText) count(s string) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Count(l.all.String(), s)
-}
-
-// A leader that sends one snapshot after the other, and no entry in between, gets this member
-// nowhere: the log says so, from the second on.
-func TestAlarmOfSnapshotsWithoutProgress(t *testing.T) {
+// Consecutive snapshot installations without an applied entry in between indicate a lack of
+// progress. The member logs a warning for each one after the first.
+func TestRepeatedSnapshotInstallsLogWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log logText
+		var log logBuffer
 		c := tunedCluster(
 			t, 1, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) },
 		)
@@ -43,7 +23,7 @@ func TestAlarmOfSnapshotsWithoutProgress(t *testing.T) {
 		m.do(t, 0, create("/x", "1", tiers.Persistent))
 		restore := func() {
 			t.Helper()
-			synctest.Wait() // raft gives one thing at a time to the state machine
+			synctest.Wait() // Raft never calls the state machine concurrently
 			s, err := m.tier.fsm.Snapshot()
 			if err != nil {
 				t.Fatal(err)
@@ -67,18 +47,18 @@ func TestAlarmOfSnapshotsWithoutProgress(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		alarms := func() int { return log.count("repeated snapshots from the leader") }
+		alarms := func() int { return len(log.lines("repeated snapshots from the leader")) }
 		for i, want := range []int{0, 1, 2} {
 			if restore(); alarms() != want {
-				t.Errorf("%d alarms after %d snapshots in a row", alarms(), i+1)
+				t.Errorf("%d warnings after %d consecutive snapshots, want %d", alarms(), i+1, want)
 			}
 		}
 		m.do(t, 0, set("/x", "2"))
 		if restore(); alarms() != 2 {
-			t.Error("an alarm although entries are applied between the snapshots")
+			t.Errorf("%d warnings after an entry and another snapshot, want 2", alarms())
 		}
 		if m.get(t, "/x") != "2" {
-			t.Error("not the state of the snapshot")
+			t.Errorf("/x = %q after the restore, want 2", m.get(t, "/x"))
 		}
 	})
 }

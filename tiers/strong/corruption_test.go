@@ -18,15 +18,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// stateFile is what a snapshot keeps the tree in.
+// stateFile is the file of a snapshot that holds the tree.
 const stateFile = "state.bin"
 
 const lastData = "the last write before the end"
 
-// oldMember makes the directory of a member that was killed right after its last write: 30 znodes,
-// the last of them with lastData, and two snapshots, after the 10th and the 20th. The log has all
-// entries behind the first snapshot, but not those before.
-func oldMember(t *testing.T) string {
+// killedMemberDir returns the data directory of a member that was killed just after its last write. It
+// has 30 znodes, the last of which holds lastData, and snapshots taken after the 10th and the 20th.
+// The log is compacted up to the first snapshot.
+func killedMemberDir(t *testing.T) string {
 	t.Helper()
 	running, dir := t.TempDir(), filepath.Join(t.TempDir(), "strong")
 	tier := newOnDisk(t, running)
@@ -59,9 +59,9 @@ func oldMember(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	copyFile("stable.db") // it does not hear of the last write
+	copyFile("stable.db") // the copy does not record the last write
 	write("/last", lastData)
-	for name := range sums(t, running) {
+	for name := range hashFiles(t, running) {
 		if name != "stable.db" {
 			copyFile(name)
 		}
@@ -69,8 +69,8 @@ func oldMember(t *testing.T) string {
 	return dir
 }
 
-// sums are of all files below dir, by their names from there.
-func sums(t *testing.T, dir string) map[string][32]byte {
+// hashFiles returns the SHA-256 hash of each file under dir, by relative path.
+func hashFiles(t *testing.T, dir string) map[string][32]byte {
 	t.Helper()
 	all := make(map[string][32]byte)
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -88,17 +88,17 @@ func sums(t *testing.T, dir string) map[string][32]byte {
 	return all
 }
 
-// newest is the last one that matches, by its name.
-func newest(t *testing.T, dir, pattern string) string {
+// lastMatch returns the lexically last file that matches pattern.
+func lastMatch(t *testing.T, dir, pattern string) string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, pattern))
 	if err != nil || len(names) == 0 {
-		t.Fatalf("no %s: %v", pattern, err)
+		t.Fatalf("Glob(%s) found no file, want at least one (error: %v)", pattern, err)
 	}
 	return names[len(names)-1]
 }
 
-func flip(t *testing.T, path string, where func([]byte) int) {
+func flipBit(t *testing.T, path string, where func([]byte) int) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -110,61 +110,61 @@ func flip(t *testing.T, path string, where func([]byte) int) {
 	}
 }
 
-func lose(t *testing.T, path string) {
+func removeFile(t *testing.T, path string) {
 	t.Helper()
 	if err := os.RemoveAll(path); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// A start refuses what is damaged or gone, names it, and changes nothing. Recover goes on from the
-// rest.
-func TestDamagedFilesAreRefusedAndRecovered(t *testing.T) {
-	whole := oldMember(t)
+// Open rejects a corrupt or missing file, names it and changes nothing. Recover salvages the
+// remaining data.
+func TestCorruptFilesAreRejectedAndRecovered(t *testing.T) {
+	whole := killedMemberDir(t)
 	middle := func(b []byte) int { return len(b) / 2 }
 	for _, test := range []struct {
-		name   string
-		damage func(t *testing.T, dir string)
-		says   string
-		kept   int // znodes of 30; -1: nothing can be recovered
+		name     string
+		damage   func(t *testing.T, dir string)
+		wantText string
+		kept     int // recoverable znodes out of 30, or -1 if Recover must fail
 	}{
 		{
 			"no stable store",
-			func(t *testing.T, dir string) { lose(t, filepath.Join(dir, "stable.db")) },
+			func(t *testing.T, dir string) { removeFile(t, filepath.Join(dir, "stable.db")) },
 			"stable.db", 30,
 		},
 		{
-			"no metadata of the log",
-			func(t *testing.T, dir string) { lose(t, filepath.Join(dir, "log/wal-meta.db")) },
+			"no log metadata",
+			func(t *testing.T, dir string) { removeFile(t, filepath.Join(dir, "log/wal-meta.db")) },
 			"wal-meta.db", 30,
 		},
 		{
-			"no log", func(t *testing.T, dir string) { lose(t, filepath.Join(dir, "log")) },
+			"no log", func(t *testing.T, dir string) { removeFile(t, filepath.Join(dir, "log")) },
 			"wal-meta.db", 20,
 		},
 		{
-			"no segment", func(t *testing.T, dir string) { lose(t, newest(t, dir, "log/*.wal")) },
+			"no segment", func(t *testing.T, dir string) { removeFile(t, lastMatch(t, dir, "log/*.wal")) },
 			".wal", 20,
 		},
-		{"a bit in the last write", func(t *testing.T, dir string) {
-			flip(
-				t, newest(t, dir, "log/*.wal"),
+		{"flipped bit in the last write", func(t *testing.T, dir string) {
+			flipBit(
+				t, lastMatch(t, dir, "log/*.wal"),
 				func(b []byte) int { return bytes.LastIndex(b, []byte(lastData)) },
 			)
 		}, ".wal", 29},
 		{
 			"no snapshots",
-			func(t *testing.T, dir string) { lose(t, filepath.Join(dir, "snapshots")) },
+			func(t *testing.T, dir string) { removeFile(t, filepath.Join(dir, "snapshots")) },
 			"snapshots", -1,
 		},
-		{"a bit in both snapshots", func(t *testing.T, dir string) {
-			flip(t, newest(t, dir, "snapshots/*/"+stateFile), middle)
-			lose(t, filepath.Dir(newest(t, dir, "snapshots/*/"+stateFile))+"/meta.json")
+		{"flipped bit in both snapshots", func(t *testing.T, dir string) {
+			flipBit(t, lastMatch(t, dir, "snapshots/*/"+stateFile), middle)
+			removeFile(t, filepath.Dir(lastMatch(t, dir, "snapshots/*/"+stateFile))+"/meta.json")
 			older, err := filepath.Glob(filepath.Join(dir, "snapshots/*/"+stateFile))
 			if err != nil {
 				t.Fatal(err)
 			}
-			flip(t, older[0], middle)
+			flipBit(t, older[0], middle)
 		}, stateFile, -1},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -173,61 +173,61 @@ func TestDamagedFilesAreRefusedAndRecovered(t *testing.T) {
 				t.Fatal(err)
 			}
 			test.damage(t, dir)
-			before := sums(t, dir)
+			before := hashFiles(t, dir)
 			for range 2 {
 				_, err := tryOnDisk(t, dir)
-				if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), test.says) ||
+				if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), test.wantText) ||
 					!strings.Contains(err.Error(), "strata recover") {
-					t.Fatalf("%v; want ErrCorrupt that names %s, and what to do", err, test.says)
+					t.Fatalf("Open = %v, want ErrCorrupt that names %s and the remedy",
+						err, test.wantText)
 				}
 			}
 			a := Alone{
 				Name: "alone", Address: "127.0.0.1:1", Time: time.Now(), Logger: testLogger(),
 			}
 			left, _, err := Recover(dir, a, true)
-			if after := sums(t, dir); !maps.Equal(after, before) {
-				t.Errorf("files were changed: %v, before %v", after, before)
+			if after := hashFiles(t, dir); !maps.Equal(after, before) {
+				t.Errorf("file hashes = %v, want unchanged %v", after, before)
 			}
 			if test.kept < 0 {
 				if !errors.Is(err, ErrCorrupt) {
-					t.Errorf("%v; want ErrCorrupt", err)
+					t.Errorf("dry run of Recover = %v, want ErrCorrupt", err)
 				}
 				return
 			}
 			if err != nil || len(left.Damage) == 0 {
-				t.Fatalf("%+v, %v", left, err)
+				t.Fatalf("dry run of Recover = %+v, %v; want a report of the corruption", left, err)
 			}
 			done, _, err := Recover(dir, a, false)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if kept := sums(t, done.Kept); !maps.Equal(kept, before) {
-				t.Errorf("the old files are not kept: %v", kept)
+			if kept := hashFiles(t, done.Kept); !maps.Equal(kept, before) {
+				t.Errorf("hashes of the preserved files = %v, want %v", kept, before)
 			}
 			tier := openOnDisk(t, dir)
 			if err := tier.Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if n := tier.tree.Stats().Znodes; n != test.kept+4 {
-				t.Errorf("%d znodes are there, want %d; damage: %v", n-4, test.kept, left.Damage)
+				t.Errorf("recovered %d znodes, want %d; corruption: %v",
+					n-4, test.kept, left.Damage)
 			}
 			if _, start, _ := tier.Number(); start < 2 {
-				t.Errorf("starts are counted anew: %d", start)
+				t.Errorf("incarnation after Recover = %d, want at least 2", start)
 			}
 		})
 	}
 }
 
-// The last write is there when the member was killed right behind it, and one that was cut short is
-// not missed.
-func TestTheLastWriteBeforeTheEnd(t *testing.T) {
-	dir := oldMember(t)
+func TestLastWriteSurvivesKill(t *testing.T) {
+	dir := killedMemberDir(t)
 	tier := openOnDisk(t, dir)
 	if err := tier.Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	v, err := tier.Read(t.Context(), tiers.Query{Path: "/last", Want: tiers.WantData})
 	if err != nil || string(v.Data) != lastData {
-		t.Errorf("%q, %v", v.Data, err)
+		t.Errorf("Read(/last) = %q, %v; want %q", v.Data, err, lastData)
 	}
 }

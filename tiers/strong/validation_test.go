@@ -11,8 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// logged is how many entries f adds to the log.
-func (c *cluster) logged(f func()) uint64 {
+// entriesAppendedBy returns the number of log entries that f appends.
+func (c *cluster) entriesAppendedBy(f func()) uint64 {
 	c.t.Helper()
 	l := c.leader("")
 	before := l.tier.raft.LastIndex()
@@ -25,9 +25,8 @@ func (c *cluster) try(tier tiers.Tier, s tiers.SessionID, op tiers.Op) (tiers.Re
 	return tiers.Do(c.t.Context(), tier, tiers.Txn{Session: s, Ops: []tiers.Op{op}})
 }
 
-// What is wrong by itself is refused by the member that was asked: no entry, and nobody else is
-// asked.
-func TestRefusedAtTheEdge(t *testing.T) {
+// The receiving member rejects a write that is invalid in any state, without a log entry.
+func TestInvalidWritesAreRejectedWithoutLogEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -36,7 +35,7 @@ func TestRefusedAtTheEdge(t *testing.T) {
 		m.do(t, 0, create("/x", "", tiers.Persistent))
 		noACL, bad, big := create("/y", "", 0), create("/y", "", 99), set("/x", "")
 		noACL.ACL, big.Data = nil, make([]byte, 5<<20)
-		wrong := []struct {
+		invalid := []struct {
 			op   tiers.Op
 			want error
 		}{
@@ -49,8 +48,8 @@ func TestRefusedAtTheEdge(t *testing.T) {
 			{tiers.Op{Kind: tiers.OpSetACL, Path: "/x"}, tiers.ErrInvalidACL},
 		}
 		for _, x := range []*member{leader, m} {
-			for _, row := range wrong {
-				n := c.logged(func() {
+			for _, row := range invalid {
+				n := c.entriesAppendedBy(func() {
 					r, err := c.try(x.tier, 0, row.op)
 					var oe *tiers.OpError
 					if !errors.Is(err, row.want) || !errors.As(err, &oe) ||
@@ -61,27 +60,27 @@ func TestRefusedAtTheEdge(t *testing.T) {
 					}
 				})
 				if n != 0 {
-					t.Errorf("%v %q took %d entries", row.op.Kind, row.op.Path, n)
+					t.Errorf("%v %q appended %d log entries, want 0", row.op.Kind, row.op.Path, n)
 				}
 			}
 		}
-		// A session that has ended is told that first.
+		// Session errors take precedence over validation errors.
 		id, _ := tiers.NewSessionID(9, 1, 1)
 		m.do(t, id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Minute})
 		if _, err := c.try(m.tier, id, noACL); !errors.Is(err, tiers.ErrInvalidACL) {
-			t.Error(err)
+			t.Errorf("invalid create in a live session = %v, want ErrInvalidACL", err)
 		}
 		if _, err := c.try(leader.tier, id, noACL); !errors.Is(err, tiers.ErrSessionMoved) {
-			t.Error(err)
+			t.Errorf("invalid create at another member = %v, want ErrSessionMoved", err)
 		}
 		m.do(t, id, tiers.Op{Kind: tiers.OpCloseSession})
 		if _, err := c.try(m.tier, id, noACL); !errors.Is(err, tiers.ErrSessionExpired) {
-			t.Error(err)
+			t.Errorf("invalid create in a closed session = %v, want ErrSessionExpired", err)
 		}
 	})
 }
 
-// localFirst is the tier as the readonly tier uses it.
+// localFirst serves reads from the local replica, as the readonly tier does.
 type localFirst struct{ *Tier }
 
 func (l localFirst) Follow(
@@ -90,8 +89,8 @@ func (l localFirst) Follow(
 	return l.FollowLocal(ctx, q, after)
 }
 
-// A read behind what was refused at once is still behind what the session wrote before.
-func TestReadsBehindARefusalKeepTheirPlace(t *testing.T) {
+// A read that follows an immediately rejected write still observes the session's earlier writes.
+func TestReadAfterRejectedWriteKeepsSessionOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -115,7 +114,8 @@ func TestReadsBehindARefusalKeepTheirPlace(t *testing.T) {
 				)
 				if _, err, done := refused.Result(); !done ||
 					!errors.Is(err, tiers.ErrBadArguments) {
-					t.Fatalf("%s: %v %v", name, done, err)
+					t.Fatalf("%s: invalid write: done = %v, error = %v; want an immediate ErrBadArguments",
+						name, done, err)
 				}
 				reads = append(
 					reads,
@@ -128,7 +128,8 @@ func TestReadsBehindARefusalKeepTheirPlace(t *testing.T) {
 			for i, p := range reads {
 				if r, err := p.Wait(t.Context()); err != nil ||
 					string(r.View.Data) != fmt.Sprint(name, i) {
-					t.Errorf("%s: read %d: %q, %v", name, i, r.View.Data, err)
+					t.Errorf("%s: read %d = %q, %v; want %q",
+						name, i, r.View.Data, err, fmt.Sprint(name, i))
 				}
 			}
 		}

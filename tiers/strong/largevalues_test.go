@@ -20,30 +20,30 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// narrowNetwork lets through so many bytes a second to addresses that begin with to; small messages
-// have room.
-type narrowNetwork struct {
+// throttledNetwork limits the bandwidth to addresses with the prefix to. Small messages are not
+// delayed.
+type throttledNetwork struct {
 	peernet.Network
 	to   string
 	rate int
 }
 
-func (s narrowNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+func (s throttledNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := s.Network.Dial(ctx, addr)
 	if err == nil && strings.HasPrefix(addr, s.to) {
-		return &narrowConn{Conn: c, rate: s.rate}, nil
+		return &throttledConn{Conn: c, rate: s.rate}, nil
 	}
 	return c, err
 }
 
-// narrowConn fails a write that is behind its deadline, as TCP does.
-type narrowConn struct {
+// throttledConn limits writes to rate bytes per second. Like TCP, it fails a write after its deadline.
+type throttledConn struct {
 	net.Conn
 	rate     int
 	deadline atomic.Int64
 }
 
-func (s *narrowConn) note(t time.Time) {
+func (s *throttledConn) note(t time.Time) {
 	if t.IsZero() {
 		s.deadline.Store(0)
 	} else {
@@ -51,13 +51,13 @@ func (s *narrowConn) note(t time.Time) {
 	}
 }
 
-func (s *narrowConn) SetDeadline(t time.Time) error { s.note(t); return s.Conn.SetDeadline(t) }
-func (s *narrowConn) SetWriteDeadline(t time.Time) error {
+func (s *throttledConn) SetDeadline(t time.Time) error { s.note(t); return s.Conn.SetDeadline(t) }
+func (s *throttledConn) SetWriteDeadline(t time.Time) error {
 	s.note(t)
 	return s.Conn.SetWriteDeadline(t)
 }
 
-func (s *narrowConn) Write(b []byte) (n int, err error) {
+func (s *throttledConn) Write(b []byte) (n int, err error) {
 	for len(b) > 0 {
 		part := b[:min(len(b), 64<<10)]
 		if len(part) > 1000 {
@@ -76,24 +76,24 @@ func (s *narrowConn) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// slowWay opens all members again on a network that is slow towards some.
-func (c *cluster) slowWay(to string, rate int) {
+// limitBandwidth restarts all members on a network with limited bandwidth to addresses with the prefix to.
+func (c *cluster) limitBandwidth(to string, rate int) {
 	tune := c.tune
 	c.tune = func(cfg *Config) {
 		if tune != nil {
 			tune(cfg)
 		}
 		m := c.members[cfg.Name[1]-'1']
-		if err := m.port.Close(); err != nil {
+		if err := cfg.Port.Close(); err != nil {
 			c.t.Fatal(err)
 		}
 		port, err := peernet.Open(
-			narrowNetwork{c.net.Host(m.ip), to, rate}, m.ip+":7400", peernet.Options{},
+			throttledNetwork{c.net.Host(m.ip), to, rate}, m.ip+":7400", peernet.Options{},
 		)
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		m.port, cfg.Port = port, port
+		cfg.Port = port
 	}
 	for _, m := range c.members {
 		c.stop(m)
@@ -101,14 +101,14 @@ func (c *cluster) slowWay(to string, rate int) {
 	}
 }
 
-// A member behind a way of 2 MiB a second catches up with entries that take longer than any
-// deadline, and with a snapshot.
-func TestSlowWayToAMember(t *testing.T) {
+// A member on a 2 MiB/s link catches up from the log or a snapshot, although the transfer outlasts
+// every RPC timeout.
+func TestMemberCatchesUpOverSlowLink(t *testing.T) {
 	for _, snapshot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot=%v", snapshot), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
-				c.slowWay("10.0.0.3", 2<<20)
+				c.limitBandwidth("10.0.0.3", 2<<20)
 				c.form()
 				slow := c.members[2]
 				c.stop(slow)
@@ -131,18 +131,16 @@ func TestSlowWayToAMember(t *testing.T) {
 				c.start(slow)
 				select {
 				case <-slow.tier.applied.reached(l.tier.applied.load()):
-				case <-time.After(40 * time.Second): // 30 are needed
-					t.Errorf(
-						"it has applied %d of %d entries after %v", slow.tier.applied.load(),
-						l.tier.applied.load(), time.Since(begin),
-					)
+				case <-time.After(40 * time.Second): // the transfer takes 30s
+					t.Errorf("the member applied %d entries, want %d after %v",
+						slow.tier.applied.load(), l.tier.applied.load(), time.Since(begin))
 				}
 			})
 		})
 	}
 }
 
-// slowLog writes so many bytes a second.
+// slowLog limits log writes to rate bytes per second.
 type slowLog struct {
 	raft.LogStore
 	rate int
@@ -155,16 +153,16 @@ func (s slowLog) StoreLogs(xs []*raft.Log) error {
 	return s.LogStore.StoreLogs(xs)
 }
 
-// Values of 15 MiB, which take longer than a sign of life may, on the way to the leader or on its
-// disk, depose nobody.
-func TestBigValuesDeposeNoLeader(t *testing.T) {
+// Values of 15 MiB cause no election, although sending or storing one outlasts the heartbeat
+// timeout.
+func TestLargeValuesCauseNoElection(t *testing.T) {
 	longtest.Require(t)
 	for _, slow := range []string{"network", "disk"} {
 		t.Run(slow, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := tunedCluster(t, 3, func(cfg *Config) { cfg.MaxTxn = 32 << 20 })
 				if slow == "network" {
-					c.slowWay("10.0.0.", 10<<20)
+					c.limitBandwidth("10.0.0.", 10<<20)
 				} else {
 					for _, m := range c.members {
 						c.stop(m)
@@ -187,15 +185,15 @@ func TestBigValuesDeposeNoLeader(t *testing.T) {
 					}
 				}
 				if now := l.tier.raft.CurrentTerm(); now != term {
-					t.Errorf("the leader of term %d was replaced: it is term %d", term, now)
+					t.Errorf("term = %d, want %d", now, term)
 				}
 			})
 		})
 	}
 }
 
-// What the log could not read back is refused before it gets there, whatever MaxTxn says.
-func TestWhatTheLogCanHold(t *testing.T) {
+// An entry that the log could not read back is rejected, regardless of MaxTxn.
+func TestEntriesAboveLogLimitAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 1, func(cfg *Config) { cfg.MaxTxn = 256 << 20 })
 		c.form()
@@ -213,22 +211,22 @@ func TestWhatTheLogCanHold(t *testing.T) {
 		var large *tiers.TooLargeError
 		if !errors.As(err, &large) || !errors.Is(err, tiers.ErrTooLarge) ||
 			large.Limit != MaxTxnLimit || !strings.Contains(err.Error(), "/x") {
-			t.Errorf("64 MiB: %v", err)
+			t.Errorf("64 MiB write = %v, want a TooLargeError with MaxTxnLimit and the path", err)
 		}
-		many := tiers.Txn{Ops: make([]tiers.Op, 2<<20)} // each takes more than it seems
+		many := tiers.Txn{Ops: make([]tiers.Op, 2<<20)} // the encoding overhead exceeds the limit
 		for i := range many.Ops {
 			many.Ops[i] = tiers.Op{
 				Kind: tiers.OpCheck, Path: "/x", Version: -1, TTL: 1 << 62, Timeout: 1 << 62,
 			}
 		}
 		if _, err := tiers.Do(t.Context(), m.tier, many); !errors.Is(err, tiers.ErrTooLarge) {
-			t.Errorf("many ops: %v", err)
+			t.Errorf("transaction with 2 Mi operations = %v, want ErrTooLarge", err)
 		}
 		m.do(t, 0, set("/x", string(make([]byte, 62<<20))))
 		if _, err := encode(
 			&tree.Entry{Key: make([]byte, maxEntry)}, 0,
 		); !errors.Is(err, tiers.ErrTooLarge) {
-			t.Errorf("an entry beyond the limit: %v", err)
+			t.Errorf("encode of an oversized entry = %v, want ErrTooLarge", err)
 		}
 	})
 }

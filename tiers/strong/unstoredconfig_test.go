@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
-// A leader that can't write a change of the members steps down. Raft goes by the change there all
-// the same, until it hears of a later configuration.
-func TestAChangeThatWasNotWritten(t *testing.T) {
+// A leader that cannot store a membership change steps down. Raft on that member still uses the
+// change until it receives a later configuration, so the next leader must recommit its own.
+func TestUnstoredMembershipChangeIsOverwritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
@@ -25,18 +25,18 @@ func TestAChangeThatWasNotWritten(t *testing.T) {
 		}
 		<-time.After(time.Second)
 		old.disk.Set(simdisk.Faults{Stall: true})
-		if err := old.now().Demote(other.name); err == nil {
-			t.Fatal("a leader that can't write has changed the members")
+		if err := old.currentTier().Demote(other.name); err == nil {
+			t.Fatal("Demote on a leader with a stalled disk succeeded, want an error")
 		}
 		for c.Leader() == "" || c.Leader() == old.name {
 			<-time.After(10 * time.Millisecond)
 		}
 		old.disk.Set(simdisk.Faults{})
 		<-time.After(10 * time.Second)
-		want := fmt.Sprint(c.member(c.Leader()).now().Servers())
+		want := fmt.Sprint(c.member(c.Leader()).currentTier().Servers())
 		for _, m := range c.members {
-			if got := fmt.Sprint(m.now().Servers()); got != want {
-				t.Errorf("%s goes by %s, the leader by %s", m.name, got, want)
+			if got := fmt.Sprint(m.currentTier().Servers()); got != want {
+				t.Errorf("Servers() at %s = %s, want the leader's %s", m.name, got, want)
 			}
 		}
 	})

@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// A member that has had state does not begin anew where that is gone, and makes nothing there.
-func TestAnEstablishedMemberNeedsItsState(t *testing.T) {
+// A member that has had state must not start afresh, or create files, if its directory is missing.
+func TestEstablishedMemberRejectsMissingDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "strong")
 	_, err := openStores(&Config{Dir: dir, Logger: testLogger(), Established: true})
 	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "empty data directory and --join") {
-		t.Errorf("%v; want ErrCorrupt, and what to do", err)
+		t.Errorf("openStores = %v, want ErrCorrupt with a remedy", err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the directory was made: %v", err)
+		t.Errorf("Stat of the data directory = %v, want ErrNotExist", err)
 	}
 }

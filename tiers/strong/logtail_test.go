@@ -7,34 +7,35 @@ import (
 	"sync"
 )
 
-// lastWords are the last lines that were written.
-type lastWords struct {
+// logTail retains the most recent log lines.
+type logTail struct {
 	mu    sync.Mutex
 	lines []string // guarded by mu
 }
 
-const wordsKept = 80
+const logTailLines = 80
 
-func (w *lastWords) Write(line []byte) (int, error) {
+func (w *logTail) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.lines) == wordsKept {
+	if len(w.lines) == logTailLines {
 		w.lines = append(w.lines[:0], w.lines[1:]...)
 	}
 	w.lines = append(w.lines, string(line))
 	return len(line), nil
 }
 
-func (w *lastWords) String() string {
+func (w *logTail) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return strings.Join(w.lines, "")
 }
 
-// logger keeps what is said for the report of a failure, unless everything is to be shown.
+// logger returns a logger that buffers lines for failure reports, or prints them if STRATA_TEST_LOG
+// is set.
 func (c *faultCluster) logger() *slog.Logger {
 	if os.Getenv("STRATA_TEST_LOG") == "" {
-		return slog.New(slog.NewTextHandler(&c.said, nil))
+		return slog.New(slog.NewTextHandler(&c.logs, nil))
 	}
 	return testLogger()
 }

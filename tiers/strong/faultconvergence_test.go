@@ -14,17 +14,17 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// agree waits until all members have applied the same, and tells in what their trees differ. Equal
-// zxids are not enough: a txn that was refused or withdrawn has none, and changes the tree all the
-// same, as it is remembered.
+// agree waits until all members have applied the same index, and returns an error if their trees
+// differ. Comparing zxids would not suffice: a rejected or withdrawn transaction has no zxid, but
+// the tree records its outcome.
 func (c *faultCluster) agree(ctx context.Context) error {
 	if err := c.ready(ctx); err != nil {
 		return err
 	}
 	for {
-		synctest.Wait() // until the clock goes on, nothing changes
-		images, apart := c.images()
-		if apart == nil {
+		synctest.Wait() // nothing changes until fake time advances
+		images, err := c.images()
+		if err == nil {
 			for i, m := range c.members {
 				if at := firstDifference(images[0], images[i]); at >= 0 {
 					return fmt.Errorf(
@@ -32,29 +32,29 @@ func (c *faultCluster) agree(ctx context.Context) error {
 						c.members[0].name, m.name, around(images[0], at), around(images[i], at),
 					)
 				}
-				if s := m.now().Status().Checksum; len(s.Differing)+len(s.Quarantined) > 0 {
+				if s := m.currentTier().Status().Checksum; len(s.Differing)+len(s.Quarantined) > 0 {
 					return fmt.Errorf("%s reports divergence of identical trees: %+v", m.name, s)
 				}
 			}
 			return nil
 		}
 		if !pause(ctx, 50*time.Millisecond) {
-			return apart
+			return err
 		}
 	}
 }
 
-// images are the members' trees as snapshots; an error if they have not applied the same, or one of
-// them is taking a snapshot.
-func (c *faultCluster) images() (images [][]byte, apart error) {
+// images returns a snapshot of each member's tree. It fails if the applied indexes differ or a
+// member is already taking a snapshot.
+func (c *faultCluster) images() (images [][]byte, _ error) {
 	var applied []uint64
 	var zxids []tiers.Zxid
 	for _, m := range c.members {
-		tier := m.now()
+		tier := m.currentTier()
 		applied, zxids = append(applied, tier.applied.load()), append(zxids, tier.tree.Zxid())
 	}
 	if slices.Max(applied) != slices.Min(applied) {
-		return nil, fmt.Errorf("the members stay apart: applied %v, zxids %v", applied, zxids)
+		return nil, fmt.Errorf("the members did not converge: applied %v, zxids %v", applied, zxids)
 	}
 	for _, m := range c.members {
 		image, err := m.image()
@@ -66,9 +66,9 @@ func (c *faultCluster) images() (images [][]byte, apart error) {
 	return images, nil
 }
 
-// image is the member's tree as a snapshot; an error while another one is taken.
+// image returns a snapshot of the member's tree. It fails while another snapshot is open.
 func (m *faultMember) image() ([]byte, error) {
-	s, err := m.now().tree.Snapshot()
+	s, err := m.currentTier().tree.Snapshot()
 	if err != nil {
 		return nil, err
 	}
@@ -78,12 +78,12 @@ func (m *faultMember) image() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// firstDifference is -1 for equal ones.
+// firstDifference returns the offset at which two snapshots first differ, or -1 if they are equal.
 func firstDifference(a, b []byte) int {
 	if bytes.Equal(a, b) {
 		return -1
 	}
-	const chunkHead = 16 // a magic, then the first chunk's length and checksum, which always differ
+	const chunkHead = 16 // skip the magic number and the first chunk's length and checksum
 	for i := chunkHead; i < min(len(a), len(b)); i++ {
 		if a[i] != b[i] {
 			return i
@@ -94,10 +94,10 @@ func firstDifference(a, b []byte) int {
 
 func around(b []byte, at int) []byte { return b[max(0, min(at, len(b))-40):min(at+40, len(b))] }
 
-// withoutVote is a member that has no vote, as far as any member knows; empty: there is none.
-func (c *faultCluster) withoutVote() string {
+// nonVoter returns a member that any member regards as a non-voter, or "" if there is none.
+func (c *faultCluster) nonVoter() string {
 	for _, m := range c.members {
-		if tier := m.now(); tier != nil {
+		if tier := m.currentTier(); tier != nil {
 			for _, s := range tier.Servers() {
 				if !s.Voter {
 					return s.Name
@@ -108,38 +108,38 @@ func (c *faultCluster) withoutVote() string {
 	return ""
 }
 
-// ready waits until every member serves again, and votes.
+// ready waits until every member serves requests and is a voter.
 func (c *faultCluster) ready(ctx context.Context) error {
 	var errs []error
 	for _, m := range c.members {
-		for m.now() == nil && pause(ctx, 100*time.Millisecond) {
+		for m.currentTier() == nil && pause(ctx, 100*time.Millisecond) {
 		}
-		if tier := m.now(); tier == nil {
+		if tier := m.currentTier(); tier == nil {
 			errs = append(errs, fmt.Errorf("%s does not start", m.name))
 		} else if err := tier.Wait(ctx); err != nil {
 			errs = append(
 				errs,
 				fmt.Errorf(
-					"%s does not serve a minute after everything was healed: %w", m.name, err,
+					"%s does not serve a minute after the faults ended: %w", m.name, err,
 				),
 			)
 		}
 	}
 	for len(errs) == 0 {
-		without := c.withoutVote()
+		without := c.nonVoter()
 		if without == "" {
 			break
 		}
-		c.vote(without, true) // a change that was given up may have come late
+		c.vote(without, true) // an abandoned demotion may have committed late
 		if !pause(ctx, 100*time.Millisecond) {
 			errs = append(
-				errs, fmt.Errorf("%s has no vote a minute after everything was healed", without),
+				errs, fmt.Errorf("%s has no vote a minute after the faults ended", without),
 			)
 		}
 	}
 	if len(errs) > 0 {
 		for _, m := range c.members {
-			if tier := m.now(); tier != nil {
+			if tier := m.currentTier(); tier != nil {
 				s := tier.Status()
 				errs = append(errs, fmt.Errorf(
 					"%s: %s, leader %q, term %d, commit %d, applied %d, last %d, zxid %v, leads %v, read-only %v",
@@ -151,22 +151,22 @@ func (c *faultCluster) ready(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// sessions is what each member knows of the sessions that live.
+// sessions describes each member's view of the live sessions.
 func (c *faultCluster) sessions() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "at %v\n", time.Now().UTC())
 	for _, m := range c.members {
-		tier := m.now()
+		tier := m.currentTier()
 		tier.heartbeats.times.mu.Lock()
 		since := tier.heartbeats.times.since
 		tier.heartbeats.times.mu.Unlock()
 		fmt.Fprintf(
-			&b, "%s, leads %v, term %d, hears since %v:", m.name, tier.Leads(),
+			&b, "%s, leads %v, term %d, listening for %v:", m.name, tier.Leads(),
 			tier.raft.CurrentTerm(), time.Since(since),
 		)
 		tier.tree.EachSession(func(s tree.SessionInfo) bool {
 			fmt.Fprintf(
-				&b, " %v of member %d since zxid %v, %d ephemerals, heard %v ago;", s.ID,
+				&b, " %v of member %d since zxid %v, %d ephemerals, last heartbeat %v ago;", s.ID,
 				s.Host.Member, s.Since, s.Ephemerals,
 				time.Since(tier.heartbeats.times.lastSeen(s.ID)),
 			)
