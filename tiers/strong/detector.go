@@ -58,15 +58,15 @@ func newDetector(heartbeat, high time.Duration, now time.Time) *detector {
 // tick advances the failure detector's clock and sets the leader to monitor. It must be called at
 // least once per d.interval, except while rest has paused probing. If it returns true, the caller
 // must probe the leader and pass the result to recordProbe.
-func (d *detector) tick(e epoch, now time.Time) (ask bool) {
+func (d *detector) tick(e epoch, now time.Time) (probe bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	due := d.lastTick.Add(d.interval)
 	if d.restUntil.After(due) {
 		due = d.restUntil
 	}
-	if deaf := now.Sub(due); deaf > d.interval {
-		d.lastAck, d.resumedAt = d.lastAck.Add(deaf), now
+	if paused := now.Sub(due); paused > d.interval {
+		d.lastAck, d.resumedAt = d.lastAck.Add(paused), now
 	}
 	d.lastTick = now
 	if e != d.watched {
@@ -142,12 +142,16 @@ func (d *detector) rest(contact, now time.Time, pause time.Duration) bool {
 	return true
 }
 
-// leaderFailed reports whether the leader is considered failed, with a reason for the log.
-func (d *detector) leaderFailed(now time.Time) (gone bool, why string) {
+// leaderFailed reports whether the leader is considered failed, with a reason for the log. A
+// leader in current that no tick has seen yet has not failed: the evidence is about its
+// predecessor, or about the time without a leader.
+func (d *detector) leaderFailed(current epoch, now time.Time) (gone bool, why string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	silence := now.Sub(d.lastAck)
 	switch {
+	case current.hasNewLeaderSince(d.watched):
+		return false, ""
 	case d.watched.leader == "":
 		return silence > d.timeout()/3, "there is no leader"
 	case d.reason != "":

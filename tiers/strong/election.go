@@ -117,7 +117,8 @@ func (el *elections) run(ctx context.Context) {
 			el.unfit() != nil {
 			continue
 		}
-		gone, why := el.detector.leaderFailed(now)
+		e := el.epoch()
+		gone, why := el.detector.leaderFailed(e, now)
 		others, self := el.voters()
 		if self && len(others) == 0 {
 			gone, why = true, "this member is the only voter"
@@ -132,7 +133,7 @@ func (el *elections) run(ctx context.Context) {
 		busy.Store(true)
 		el.work.Go(func() {
 			defer busy.Store(false)
-			elected, err := el.runPreVote(ctx, others, why)
+			elected, err := el.runPreVote(ctx, e, others, why)
 			if err != nil {
 				el.log.Debug("did not start an election because the other voters did not support one",
 					"leader", el.epoch().leader, "why", why, "err", err)
@@ -270,12 +271,12 @@ func (el *elections) handleProbe(report []byte) ([]byte, error) {
 	return append(binary.BigEndian.AppendUint64(nil, term), el.space.refusalReason()...), nil
 }
 
-// runPreVote asks all other voters except the leader whether the leader has failed. If a quorum
-// agrees, it tells the best candidate to campaign. It reports whether a member is campaigning.
+// runPreVote asks all other voters except the leader whether the leader of e has failed. If a
+// quorum agrees and no new leader has appeared, it tells the best candidate to campaign. It reports
+// whether a member is campaigning.
 func (el *elections) runPreVote(
-	ctx context.Context, others []string, why string,
+	ctx context.Context, e epoch, others []string, why string,
 ) (elected bool, err error) {
-	e := el.epoch()
 	mine := el.localPreVote(true)
 	type answer struct {
 		from string
@@ -340,6 +341,9 @@ func (el *elections) runPreVote(
 			have, len(others)+1, need, last,
 		)
 	}
+	if current := el.epoch(); current.hasNewLeaderSince(e) {
+		return false, fmt.Errorf("%s became the leader during the pre-vote", current.leader)
+	}
 	el.log.Info(
 		"starting a leader election", "leader", e.leader, "term", e.term, "why", why, "agree", have,
 		"voters", len(others)+1, "candidate", who,
@@ -369,7 +373,7 @@ func (el *elections) localPreVote(gone bool) preVote {
 // handlePreVote responds to another member's pre-vote. If the leader still appears healthy, it
 // probes the leader first, because the caller may have noticed the failure slightly earlier.
 func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error) {
-	gone, _ := el.detector.leaderFailed(time.Now())
+	gone, _ := el.detector.leaderFailed(el.epoch(), time.Now())
 	if e := el.epoch(); !gone && e.leader != "" && e.leader != el.cfg.Name &&
 		el.detector.tick(e, time.Now()) {
 		seen := make(chan struct{})
@@ -382,7 +386,7 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
-		gone, _ = el.detector.leaderFailed(time.Now())
+		gone, _ = el.detector.leaderFailed(el.epoch(), time.Now())
 	}
 	b, err := wire.Marshal(el.localPreVote(gone))
 	if err != nil {

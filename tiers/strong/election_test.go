@@ -252,7 +252,7 @@ func TestDetectorReportsLeaderFailure(t *testing.T) {
 	now := time.Now()
 	d := newDetector(200*ms, 2*time.Second, now)
 	e := epoch{"m1", 3}
-	failed := func() bool { g, _ := d.leaderFailed(now); return g }
+	failed := func() bool { g, _ := d.leaderFailed(e, now); return g }
 	advance := func(by time.Duration, respond func(sent time.Time)) {
 		for end := now.Add(by); now.Before(end); {
 			now = now.Add(d.interval)

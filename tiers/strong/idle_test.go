@@ -141,13 +141,13 @@ func TestDetectorPausesProbesOnlyForHealthyLeader(t *testing.T) {
 	if wake(pause) || wake(60*ms) {
 		t.Error("rest = true with an unanswered probe, want false")
 	}
-	if failed, _ := d.leaderFailed(now); !failed {
+	if failed, _ := d.leaderFailed(e, now); !failed {
 		t.Error("leaderFailed = false for a leader that sends heartbeats but ignores probes, want true")
 	}
 
 	begin()
 	wake(time.Minute)
-	if failed, reason := d.leaderFailed(now); failed {
+	if failed, reason := d.leaderFailed(e, now); failed {
 		t.Errorf("leaderFailed = true (%s) after a local pause during a rest, want false", reason)
 	}
 }

@@ -68,3 +68,6 @@ type epoch struct {
 	leader string
 	term   uint64
 }
+
+// hasNewLeaderSince reports whether e has a known leader, and a different leader or term than old.
+func (e epoch) hasNewLeaderSince(old epoch) bool { return e.leader != "" && e != old }
