@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestInherited(t *testing.T) {
+func TestInheritedACLGrantsUseToCreator(t *testing.T) {
 	const r, c, use, all = tiers.PermRead, tiers.PermCreate, usePerms, tiers.PermAll
 	var (
 		root    = tiers.Identity{Scheme: "digest", ID: "root:h"}
@@ -21,7 +21,7 @@ func TestInherited(t *testing.T) {
 	)
 	type acl = []tiers.ACL
 	type ids = []tiers.Identity
-	e := func(who tiers.Identity, p tiers.Perm) tiers.ACL { return tiers.ACL{Perms: p, Who: who} }
+	e := func(id tiers.Identity, p tiers.Perm) tiers.ACL { return tiers.ACL{Perms: p, Who: id} }
 	for _, row := range []struct {
 		name          string
 		parent        acl
@@ -61,12 +61,13 @@ func TestInherited(t *testing.T) {
 func TestInheritedStaysWithinMaxACL(t *testing.T) {
 	entries := []tiers.ACL{{Perms: tiers.PermCreate, Who: tiers.Anyone}}
 	for i := 1; i < tiers.MaxACL; i++ {
-		who := tiers.Identity{Scheme: "sasl", ID: "user" + strconv.Itoa(i)}
-		entries = append(entries, tiers.ACL{Perms: tiers.PermRead, Who: who})
+		id := tiers.Identity{Scheme: "sasl", ID: "user" + strconv.Itoa(i)}
+		entries = append(entries, tiers.ACL{Perms: tiers.PermRead, Who: id})
 	}
 	creator := []tiers.Identity{{Scheme: "sasl", ID: "new"}}
 	got := New(entries).Inherited(tiers.InheritOwned, creator)
 	if len(got) > tiers.MaxACL || !New(got).allowsUse(creator) {
-		t.Errorf("the ACL has %d entries, and allowsUse = %v", len(got), New(got).allowsUse(creator))
+		t.Errorf("ACL has %d entries and allowsUse = %v, want at most MaxACL and true",
+			len(got), New(got).allowsUse(creator))
 	}
 }

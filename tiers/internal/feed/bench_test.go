@@ -8,11 +8,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// BenchmarkCommit is what a commit takes the goroutine that applies, with so many who follow it.
+// BenchmarkCommit measures the cost of a commit to the apply goroutine, by number of readers.
 func BenchmarkCommit(b *testing.B) {
 	for _, readers := range []int{0, 1, 1000} {
 		b.Run(fmt.Sprint(readers), func(b *testing.B) {
-			t := newToy(new([][]tiers.Change))
+			t := newFakeTree(new([][]tiers.Change))
 			f := feederOf(t)
 			t.commit(tiers.Change{Path: "/a"})
 			var reading, begun sync.WaitGroup

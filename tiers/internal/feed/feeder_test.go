@@ -17,30 +17,30 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-var feedSeeds = flag.Uint64("feed.seeds", 5, "how many seeds TestPrefixes runs")
+var feedSeeds = flag.Uint64("feed.seeds", 5, "the number of seeds that TestFeedsDeliverLogPrefixes runs")
 
-// TestPrefixes has readers of all kinds read at members that are at different places of one log,
-// and holds each complete copy against the log.
-func TestPrefixes(t *testing.T) {
+// Readers with different paths and identities switch between members at different positions of one
+// log. Every complete cache must equal the state after some prefix of that log.
+func TestFeedsDeliverLogPrefixes(t *testing.T) {
 	for seed := range *feedSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { prefixes(t, seed) })
+			synctest.Test(t, func(t *testing.T) { checkLogPrefixes(t, seed) })
 		})
 	}
 }
 
-func prefixes(t *testing.T, seed uint64) {
+func checkLogPrefixes(t *testing.T, seed uint64) {
 	const commits = 700
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	var log [][]tiers.Change
-	truth := []map[string]tiers.Change{}
-	writer := newToy(&log)
-	truth = append(truth, maps.Clone(writer.znodes))
+	states := []map[string]tiers.Change{}
+	writer := newFakeTree(&log)
+	states = append(states, maps.Clone(writer.znodes))
 	for range commits {
-		writer.commit(random(rnd)...)
-		truth = append(truth, maps.Clone(writer.znodes))
+		writer.commit(randomTxn(rnd)...)
+		states = append(states, maps.Clone(writer.znodes))
 	}
-	members := []*toy{newToy(&log), newToy(&log), newToy(&log)}
+	members := []*fakeTree{newFakeTree(&log), newFakeTree(&log), newFakeTree(&log)}
 	feeders := make([]*Feeder, len(members))
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
@@ -57,8 +57,8 @@ func prefixes(t *testing.T, seed uint64) {
 		})
 	}
 	for i := range 12 {
-		r := &tester{
-			Rand: rand.New(rand.NewPCG(seed, uint64(i)+200)), T: t, truth: truth, feeders: feeders,
+		r := &checkingReader{
+			Rand: rand.New(rand.NewPCG(seed, uint64(i)+200)), T: t, states: states, feeders: feeders,
 			path: []string{"/", "/1", "/2/3", "/nowhere"}[i%4],
 		}
 		if i%3 > 0 {
@@ -70,11 +70,11 @@ func prefixes(t *testing.T, seed uint64) {
 	cancel()
 }
 
-// tester reads a path, at one member after the other and at its own pace.
-type tester struct {
+// checkingReader follows a path at random members, at a random pace, and checks its cache.
+type checkingReader struct {
 	*rand.Rand
 	*testing.T
-	truth   []map[string]tiers.Change
+	states  []map[string]tiers.Change
 	feeders []*Feeder
 	path    string
 	caller  []tiers.Identity
@@ -82,7 +82,7 @@ type tester struct {
 	last    uint64
 }
 
-func (r *tester) read(ctx context.Context, to uint64) {
+func (r *checkingReader) read(ctx context.Context, to uint64) {
 	for r.last < to {
 		if r.IntN(20) == 0 {
 			r.copy = tiertest.Copy{}
@@ -109,7 +109,7 @@ func (r *tester) read(ctx context.Context, to uint64) {
 	}
 }
 
-func (r *tester) next(ctx context.Context, f tiers.Feed) error {
+func (r *checkingReader) next(ctx context.Context, f tiers.Feed) error {
 	time.Sleep(time.Duration(r.IntN(10)*r.IntN(100)) * time.Millisecond / 10)
 	b, err := f.Next(ctx)
 	if err == nil {
@@ -120,11 +120,11 @@ func (r *tester) next(ctx context.Context, f tiers.Feed) error {
 	}
 	at := binary.BigEndian.Uint64(b.At[8:])
 	if at < r.last {
-		return fmt.Errorf("back from %d to %d", r.last, at)
+		return fmt.Errorf("position decreased from %d to %d", r.last, at)
 	}
 	r.last = at
 	want, whole := make(map[string]tiers.Change), true
-	for path, z := range r.truth[at] {
+	for path, z := range r.states[at] {
 		if !tiers.AtOrBelow(path, r.path) {
 			continue
 		}
@@ -135,13 +135,13 @@ func (r *tester) next(ctx context.Context, f tiers.Feed) error {
 		}
 	}
 	if b.Whole != whole {
-		return fmt.Errorf("at %d it says that nothing is hidden: %v", at, b.Whole)
+		return fmt.Errorf("at %d: Whole = %v, want %v", at, b.Whole, whole)
 	}
 	same := maps.EqualFunc(r.copy.Znodes, want, func(a, b tiers.Change) bool {
 		return a.Stat == b.Stat && string(a.Data) == string(b.Data) && fmt.Sprint(a.ACL) == fmt.Sprint(b.ACL)
 	})
 	if !same {
-		return fmt.Errorf("at %d there is %v, want %v", at, r.copy.Znodes, want)
+		return fmt.Errorf("at %d: cache = %v, want %v", at, r.copy.Znodes, want)
 	}
 	return nil
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-// grown returns two members with so many znodes below /a, and their feeders.
-func grown(t *testing.T, znodes int) (log *[][]tiers.Change, ms [2]*toy, fs [2]*Feeder) {
+// newMembers returns two members with the given number of znodes under /a, and their feeders.
+func newMembers(t *testing.T, znodes int) (log *[][]tiers.Change, ms [2]*fakeTree, fs [2]*Feeder) {
 	log = new([][]tiers.Change)
 	for i := range ms {
-		ms[i] = newToy(log)
+		ms[i] = newFakeTree(log)
 		fs[i] = feederOf(ms[i])
 		t.Cleanup(fs[i].Close)
 	}
@@ -39,15 +39,17 @@ func feed(t *testing.T, f *Feeder, q tiers.FeedQuery) tiers.Feed {
 	return r
 }
 
-func now() bool { return true }
+// firstComplete makes Follow return at the first complete batch.
+func firstComplete() bool { return true }
 
-// TestChangeOfSource: who has 100,000 znodes, and changes its source, gets what it missed.
-func TestChangeOfSource(t *testing.T) {
+// A reader that caches 100,000 znodes and switches members receives only the changes that it
+// missed.
+func TestSwitchingSourceSendsOnlyMissedChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const znodes, missed = 100_000, 50
-		log, ms, fs := grown(t, znodes)
+		log, ms, fs := newMembers(t, znodes)
 		var c tiertest.Copy
-		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), now); err != nil {
+		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), firstComplete); err != nil {
 			t.Fatal(err)
 		}
 		all := c.Bytes
@@ -58,29 +60,30 @@ func TestChangeOfSource(t *testing.T) {
 			ms[1].follow(len(*log))
 			c.Told, c.Bytes = 0, 0
 			r := feed(t, fs[1], c.Query("/a", nil, compare))
-			if err := c.Follow(t.Context(), r, now); err != nil {
+			if err := c.Follow(t.Context(), r, firstComplete); err != nil {
 				t.Fatal(err)
 			}
-			most := missed + 1 // the parent
+			limit := missed + 1 // the parent
 			if compare {
-				most *= 3 * 16 // the other znodes of the same parts
+				limit *= 3 * 16 // the other znodes in the same digest buckets
 			}
-			if c.Told > most || c.Bytes > all*most/znodes {
-				t.Errorf("told of %d znodes, %d bytes; all are %d bytes", c.Told, c.Bytes, all)
+			if c.Told > limit || c.Bytes > all*limit/znodes {
+				t.Errorf("received %d znodes in %d bytes, want at most %d in %d bytes",
+					c.Told, c.Bytes, limit, all*limit/znodes)
 			}
 		}
 		if len(c.Znodes) != znodes+1-missed {
-			t.Errorf("%d znodes", len(c.Znodes))
+			t.Errorf("cache has %d znodes, want %d", len(c.Znodes), znodes+1-missed)
 		}
 	})
 }
 
-// TestSlowReader: who begins with much, and takes its time, is told the latest states, and comes to
-// the end while much changes.
-func TestSlowReader(t *testing.T) {
+// A slow reader of a large tree receives only the latest states, and so catches up despite frequent
+// changes.
+func TestSlowReaderCatchesUpUnderWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const znodes = 10_000
-		_, ms, fs := grown(t, znodes)
+		_, ms, fs := newMembers(t, znodes)
 		var c tiertest.Copy
 		r := feed(t, fs[0], c.Query("/", nil, false))
 		n := 0
@@ -100,23 +103,24 @@ func TestSlowReader(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		if told := c.Told; told > 5*znodes || len(c.Znodes) != znodes+2 {
-			t.Errorf("told %d times of %d znodes, in %d batches", told, len(c.Znodes), n)
+		if received := c.Told; received > 5*znodes || len(c.Znodes) != znodes+2 {
+			t.Errorf("received %d changes for %d znodes in %d batches, want at most %d for %d",
+				received, len(c.Znodes), n, 5*znodes, znodes+2)
 		}
 	})
 }
 
-// TestLeftBehind: who has left for so long that the tree has forgotten is told so, or has its copy
-// compared.
-func TestLeftBehind(t *testing.T) {
+// A reader that falls behind the retained history gets ErrUnavailable, and then resynchronizes by
+// comparing digests.
+func TestReaderBehindHistoryFailsAndResynchronizes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, ms, fs := grown(t, 100)
+		_, ms, fs := newMembers(t, 100)
 		var c tiertest.Copy
 		r := feed(t, fs[0], c.Query("/a", nil, false))
-		if err := c.Follow(t.Context(), r, now); err != nil {
+		if err := c.Follow(t.Context(), r, firstComplete); err != nil {
 			t.Fatal(err)
 		}
-		fs[0].mu.Lock() // it has no time to look
+		fs[0].mu.Lock() // block the feeder
 		for i := range maxHistoryEntries + 1 {
 			ms[0].commit(tiers.Change{Path: fmt.Sprint("/a/", i%2), Data: []byte("new")})
 		}
@@ -125,26 +129,26 @@ func TestLeftBehind(t *testing.T) {
 		for n := 0; err == nil && n < keptSteps; n++ {
 			_, err = r.Next(t.Context())
 		}
-		for range 2 { // it does not go on behind the gap
+		for range 2 { // the feed must not continue after the gap
 			if !errors.Is(err, tiers.ErrUnavailable) {
 				t.Fatal(err)
 			}
 			_, err = r.Next(t.Context())
 		}
 		c.Told = 0
-		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), now); err != nil {
+		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), firstComplete); err != nil {
 			t.Fatal(err)
 		}
 		if c.Told == 0 || c.Told > 60 || string(c.Znodes["/a/1"].Data) != "new" {
-			t.Errorf("told of %d znodes; one is %+v", c.Told, c.Znodes["/a/1"])
+			t.Errorf("received %d znodes and /a/1 = %+v, want 1 to 60 znodes and the new data",
+				c.Told, c.Znodes["/a/1"])
 		}
 	})
 }
 
-// TestShared: all who see the same are given the same batches.
-func TestShared(t *testing.T) {
+func TestReadersWithSameVisibilityShareBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, ms, fs := grown(t, 2000)
+		_, ms, fs := newMembers(t, 2000)
 		callers := [][]tiers.Identity{nil, {ann}, {{Scheme: "ip", ID: "::1"}}}
 		var rs []tiers.Feed
 		next := func() (bs []*tiers.Batch) {
@@ -161,91 +165,91 @@ func TestShared(t *testing.T) {
 			rs = append(rs, feed(t, fs[0], tiers.FeedQuery{Path: "/a", Caller: caller}))
 		}
 		if bs := next(); !bs[0].RenewAll {
-			t.Error("the first state does not begin anew")
+			t.Error("RenewAll = false in the first batch, want true")
 		}
 		for bs := next(); !bs[0].Complete; bs = next() {
 			if len(bs[0].Changes) == 0 || bs[0] != bs[1] || bs[0] != bs[2] {
-				t.Fatal("a piece of the first state was made several times")
+				t.Fatal("readers received different or empty batches of the initial state, want one shared batch")
 			}
 		}
 		ms[0].commit(tiers.Change{Path: "/a/1"})
 		if bs := next(); bs[0] != bs[1] || bs[0] != bs[2] {
-			t.Error("what all see was made several times")
+			t.Error("readers received different batches for a public znode, want one shared batch")
 		}
 		ms[0].commit(tiers.Change{Path: "/a/2", ACL: []tiers.ACL{{Perms: tiers.PermAll, Who: ann}}})
 		if bs := next(); bs[0] == bs[1] || bs[0] != bs[2] || !bs[0].Changes[0].Deleted {
-			t.Errorf("a secret: %+v", bs[0])
+			t.Errorf("batch for a private znode = %+v, want a deletion shared only by the unauthorized readers",
+				bs[0])
 		}
 	})
 }
 
-// TestNobodyReads: a tree without readers has nothing to do for them.
-func TestNobodyReads(t *testing.T) {
+func TestFeederDetachesFromTreeWithoutReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, ms, fs := grown(t, 10)
+		_, ms, fs := newMembers(t, 10)
 		for range 2 {
 			r := feed(t, fs[0], tiers.FeedQuery{Path: "/"})
 			for range 3 {
 				if b, err := r.Next(t.Context()); err != nil || !b.Complete || time.Since(b.Fresh) > 0 {
-					t.Fatal(b, err)
+					t.Fatalf("Next = %+v, %v; want a complete and fresh batch", b, err)
 				}
 			}
 			r.Close()
 			if _, err := r.Next(t.Context()); !errors.Is(err, tiers.ErrClosed) {
-				t.Error(err)
+				t.Errorf("Next after Close = %v, want ErrClosed", err)
 			}
 			time.Sleep((idleTicks + 2) * tickInterval)
 			synctest.Wait()
 			if ms[0].history.wake != nil || len(fs[0].streams) > 0 || fs[0].above.Len() > 0 {
-				t.Error("it still listens")
+				t.Error("the feeder still follows the tree without readers, want it detached")
 			}
 		}
 	})
 }
 
-// TestBehind: a member that is behind what the reader has tells nothing before it has reached that.
-func TestBehind(t *testing.T) {
+// A member that is behind the reader's position sends nothing until it has caught up.
+func TestLaggingMemberWaitsForReadersPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, ms, fs := grown(t, 10)
+		log, ms, fs := newMembers(t, 10)
 		ms[0].commit(tiers.Change{Path: "/a/1", Data: []byte("new")})
 		var c tiertest.Copy
-		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), now); err != nil {
+		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), firstComplete); err != nil {
 			t.Fatal(err)
 		}
 		r := feed(t, fs[1], c.Query("/a", nil, false))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if b, err := r.Next(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatal(b, err)
+			t.Fatalf("Next at a lagging member = %+v, %v; want DeadlineExceeded", b, err)
 		}
 		if b, err := r.Next(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Fatal(b, err)
+			t.Fatalf("Next without a deadline = %+v, %v; want ErrUnavailable", b, err)
 		}
 		time.AfterFunc(time.Second, func() { ms[1].follow(len(*log)) })
 		r = feed(t, fs[1], c.Query("/a", nil, false))
 		c.Told = 0
-		if err := c.Follow(t.Context(), r, now); err != nil || c.Told != 0 {
-			t.Error(c.Told, err)
+		if err := c.Follow(t.Context(), r, firstComplete); err != nil || c.Told != 0 {
+			t.Errorf("Follow received %d znodes with error %v, want 0 and nil", c.Told, err)
 		}
 	})
 }
 
-func TestBadQueries(t *testing.T) {
-	f := feederOf(newToy(new([][]tiers.Change)))
+func TestFeedRejectsInvalidQueriesAndUseAfterClose(t *testing.T) {
+	f := feederOf(newFakeTree(new([][]tiers.Change)))
 	for _, q := range []tiers.FeedQuery{{Path: "a"}, {Path: "/a/"}, {Path: "/a", Have: make(tiers.Digest, 3)}} {
 		if _, err := f.Feed(q); !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("%+v: %v", q, err)
+			t.Errorf("Feed(%+v) = %v, want ErrBadArguments", q, err)
 		}
 	}
 	r := feed(t, f, tiers.FeedQuery{Path: "", From: []byte("nonsense")})
 	if b, err := r.Next(t.Context()); err != nil || len(b.Changes) != 1 {
-		t.Error(b, err)
+		t.Errorf("Next from an invalid position = %+v, %v; want the root znode", b, err)
 	}
 	f.Close()
 	if _, err := r.Next(t.Context()); !errors.Is(err, tiers.ErrClosed) {
-		t.Error(err)
+		t.Errorf("Next after Close = %v, want ErrClosed", err)
 	}
 	if _, err := f.Feed(tiers.FeedQuery{Path: "/"}); !errors.Is(err, tiers.ErrClosed) {
-		t.Error(err)
+		t.Errorf("Feed after Close = %v, want ErrClosed", err)
 	}
 }

@@ -46,7 +46,7 @@ func TestCreatesAndDeletesClearLosses(t *testing.T) {
 	table.Deleted("/s")
 	expect(t, &table, "/s", "")
 	if !table.Empty() {
-		t.Error("the table is not empty")
+		t.Error("Empty() = false, want true")
 	}
 }
 
@@ -81,6 +81,7 @@ func TestTableIsBounded(t *testing.T) {
 		table.Add("/large", tiers.Loss{Name: fmt.Sprint(n), Time: epoch, Data: data}, open, open)
 	}
 	if losses, _ := table.List("/large", nil, nil); len(losses) != 15 || table.bytes > maxBytes {
-		t.Errorf("%d losses in %d bytes", len(losses), table.bytes)
+		t.Errorf("table has %d losses in %d bytes, want 15 in at most %d",
+			len(losses), table.bytes, maxBytes)
 	}
 }

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// TestIndex holds an index against a map.
-func TestIndex(t *testing.T) {
+func TestIndexMatchesMap(t *testing.T) {
 	all := []string{"/", "/a", "/ab", "/a/b", "/a/b/c", "/a/b/c/d", "/a/bc", "/d/e/f", "/d", "/a/", "//a"}
 	r := rand.New(rand.NewPCG(1, 2))
 	var x Index[string]
@@ -35,17 +34,19 @@ func TestIndex(t *testing.T) {
 			got = append(got, p)
 		}
 		if !slices.Equal(got, want) || x.Len() != len(m) {
-			t.Fatalf("step %d: above %s are %q, and %d in all; want %q, %d", step, of, got, x.Len(), want, len(m))
+			t.Fatalf("step %d: Above(%s) = %q and Len() = %d, want %q and %d",
+				step, of, got, x.Len(), want, len(m))
 		}
 		nearest, ok := x.Nearest(of)
 		if ok != (len(want) > 0) || ok && nearest != want[len(want)-1] {
-			t.Fatalf("step %d: nearest above %s is %q, %v; want the last of %q", step, of, nearest, ok, want)
+			t.Fatalf("step %d: Nearest(%s) = %q, %v; want the last of %q",
+				step, of, nearest, ok, want)
 		}
 	}
 	for path := range m {
 		x.Remove(path)
 	}
 	if len(x.root.below) != 0 {
-		t.Errorf("an empty index holds %d nodes", len(x.root.below))
+		t.Errorf("the empty index has %d nodes, want 0", len(x.root.below))
 	}
 }

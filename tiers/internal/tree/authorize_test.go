@@ -32,7 +32,7 @@ func putPrivate(path, data string) tiers.Op {
 // legacyControlPlane returns a tree that was upgraded with two staged releases in progress: "mine"
 // changes an open value and "theirs" a private one.
 func legacyControlPlane(t *testing.T, level Level) *driver {
-	d := drive(t)
+	d := newDriver(t)
 	d.must(0, put("/open", ""), putPrivate("/open/leaf", ""), putPrivate("/team", ""),
 		put(tiers.OwnPath, ""))
 	if err := d.submitAs([]tiers.Identity{alice}, put("/team/shared", "")); err != nil {
@@ -56,7 +56,7 @@ func (d *driver) submitAs(caller []tiers.Identity, ops ...tiers.Op) error {
 		return err
 	}
 	d.n++
-	_, err := d.Apply(int64(1000+d.n), here, d.n, txn)
+	_, err := d.Apply(int64(1000+d.n), testOrigin, d.n, txn)
 	return err
 }
 
@@ -133,8 +133,8 @@ func TestAuthorizeAnonymousTransactions(t *testing.T) {
 
 func TestAuthorizeReports(t *testing.T) {
 	d := legacyControlPlane(t, Level2)
-	web, db := who("x509", "CN=web"), who("x509", "CN=db")
-	local, remote := who("ip", "fe80::1%eth0"), who("ip", "10.0.0.2")
+	web, db := identity("x509", "CN=web"), identity("x509", "CN=db")
+	local, remote := identity("ip", "fe80::1%eth0"), identity("ip", "10.0.0.2")
 	host, denied := controlDir+"reports/theirs/web", tiers.ErrNoAuth
 	check := func(name string, want error, op tiers.Op, caller ...tiers.Identity) {
 		t.Helper()
@@ -178,7 +178,7 @@ func TestOnlyExpiredRecordsCanBePruned(t *testing.T) {
 }
 
 func TestControlRootBelowReadOnlyParent(t *testing.T) {
-	d := drive(t)
+	d := newDriver(t)
 	d.Raise(Level2)
 	d.must(0, tiers.Op{Kind: tiers.OpSetACL, Path: "/zookeeper", Version: tiers.AnyVersion,
 		ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}})

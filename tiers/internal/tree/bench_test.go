@@ -11,8 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// benchTree has n znodes of 100 bytes below 100 parents, and histories elsewhere, as most clusters
-// have.
+// benchTree returns a tree with n znodes of 100 bytes under 100 parents. As in most clusters,
+// history is enabled only for other paths.
 func benchTree(b *testing.B, n int) (*driver, []string) {
 	d := &driver{Tree: New()}
 	d.Raise(NewestLevel)
@@ -27,7 +27,7 @@ func benchTree(b *testing.B, n int) (*driver, []string) {
 		}
 	}
 	for i := range 100 {
-		do(mk(fmt.Sprintf("/parent-%02d", i), 0))
+		do(createWithPath(fmt.Sprintf("/parent-%02d", i), 0))
 	}
 	for i := range paths {
 		paths[i] = fmt.Sprintf("/parent-%02d/znode-%09d", i%100, i)
@@ -38,7 +38,7 @@ func benchTree(b *testing.B, n int) (*driver, []string) {
 
 const benchSize = 100_000
 
-// scatter visits all indexes in an order that caches don't like.
+// scatter permutes the indexes to defeat CPU caches.
 func scatter(i int) int { return i * 7919 % benchSize }
 
 func BenchmarkSetData(b *testing.B) {
@@ -55,7 +55,7 @@ func BenchmarkSetData(b *testing.B) {
 
 func BenchmarkCreate(b *testing.B) {
 	d, _ := benchTree(b, 0)
-	op := mk("/parent-00/n-", tiers.PersistentSequential)
+	op := createWithPath("/parent-00/n-", tiers.PersistentSequential)
 	b.ReportAllocs()
 	b.ResetTimer()
 	for range b.N {
@@ -76,11 +76,11 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// BenchmarkChildrenAfterCreate lists 100,000 children after each create: the worst that a lazily
-// sorted list meets.
+// BenchmarkChildrenAfterCreate lists 100,000 children after each create, which is the worst case
+// for a lazily sorted list.
 func BenchmarkChildrenAfterCreate(b *testing.B) {
 	d, _ := benchTree(b, 0)
-	op := mk("/parent-00/n-", tiers.PersistentSequential)
+	op := createWithPath("/parent-00/n-", tiers.PersistentSequential)
 	for range 100_000 {
 		if _, err := d.do(0, op); err != nil {
 			b.Fatal(err)
@@ -90,13 +90,13 @@ func BenchmarkChildrenAfterCreate(b *testing.B) {
 	for range b.N {
 		_, _ = d.do(0, op)
 		if v, err := d.Read(tiers.Query{Path: "/parent-00", Want: tiers.WantChildren}); err != nil || len(v.Children) < 100_000 {
-			b.Fatal(len(v.Children), err)
+			b.Fatalf("Read = %d children, %v; want at least 100,000", len(v.Children), err)
 		}
 	}
 }
 
-// BenchmarkSnapshotUnderWrites tells how long a snapshot takes to begin, and the longest that a
-// write takes meanwhile.
+// BenchmarkSnapshotUnderWrites measures the time to start a snapshot, and the slowest write while
+// it is streamed.
 func BenchmarkSnapshotUnderWrites(b *testing.B) {
 	d, paths := benchTree(b, benchSize)
 	data := make([]byte, 100)
@@ -135,7 +135,7 @@ func BenchmarkSnapshotUnderWrites(b *testing.B) {
 }
 
 func BenchmarkEntry(b *testing.B) {
-	e := &Entry{Batches: []Batch{{Origin: here, First: 1}}}
+	e := &Entry{Batches: []Batch{{Origin: testOrigin, First: 1}}}
 	for i := range 100 {
 		op := tiers.Op{Kind: tiers.OpSetData, Path: fmt.Sprintf("/parent-00/znode-%09d", i), Data: make([]byte, 100), Version: -1}
 		e.Batches[0].Txns = append(e.Batches[0].Txns, tiers.Txn{Session: 1 << 50, Ops: []tiers.Op{op}})
@@ -157,7 +157,7 @@ func BenchmarkEntry(b *testing.B) {
 	})
 }
 
-// BenchmarkRestore is most of what a restart costs.
+// BenchmarkRestore measures loading a snapshot, which dominates the cost of a restart.
 func BenchmarkRestore(b *testing.B) {
 	d, _ := benchTree(b, benchSize)
 	s, err := d.Snapshot()
@@ -178,18 +178,18 @@ func BenchmarkRestore(b *testing.B) {
 	}
 }
 
-// BenchmarkFootprint tells what a znode of 100 bytes costs in memory, at a million.
+// BenchmarkFootprint measures the memory per 100-byte znode in a tree of a million.
 func BenchmarkFootprint(b *testing.B) {
 	for range b.N {
-		before := live()
+		before := liveHeap()
 		d, _ := benchTree(b, 1_000_000)
-		after := live()
+		after := liveHeap()
 		b.ReportMetric(float64(after-before)/1e6, "B/znode")
 		runtime.KeepAlive(d)
 	}
 }
 
-func live() uint64 {
+func liveHeap() uint64 {
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&m)

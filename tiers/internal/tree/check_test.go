@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// Check finds each wrong byte, and an early or late end.
-func TestCheck(t *testing.T) {
+func TestCheckDetectsCorruptionAndTruncation(t *testing.T) {
 	s, err := New().Snapshot()
 	if err != nil {
 		t.Fatal(err)
@@ -23,17 +22,18 @@ func TestCheck(t *testing.T) {
 	}
 	for i := range whole {
 		if i == len(snapshotMagic)-1 {
-			continue // of another format, which may have the same
+			continue // the format byte may become another valid format
 		}
 		bad := bytes.Clone(whole)
 		bad[i] ^= 1
 		for _, b := range [][]byte{bad, whole[:i]} {
 			if err := Check(bytes.NewReader(b)); !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrVersion) {
-				t.Errorf("byte %d of %d, %d bytes left: %v", i, len(whole), len(b), err)
+				t.Errorf("Check with byte %d of %d flipped or cut (%d bytes) = %v, want ErrCorrupt or ErrVersion",
+					i, len(whole), len(b), err)
 			}
 		}
 	}
 	if err := Check(bytes.NewReader(append(bytes.Clone(whole), 0))); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a byte more: %v", err)
+		t.Errorf("Check with a trailing byte = %v, want ErrCorrupt", err)
 	}
 }

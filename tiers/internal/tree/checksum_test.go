@@ -58,7 +58,7 @@ func importedTree(t *testing.T) *Tree {
 }
 
 // randomChange returns a function that makes the same random change to any tree in the state of tr.
-func randomChange(t *testing.T, w world, tr *Tree, at int64, backup []byte) func(*Tree) {
+func randomChange(t *testing.T, w txnGenerator, tr *Tree, at int64, backup []byte) func(*Tree) {
 	t.Helper()
 	n := w.IntN(1000)
 	switch w.IntN(60) {
@@ -87,7 +87,7 @@ func randomChange(t *testing.T, w world, tr *Tree, at int64, backup []byte) func
 		return func(x *Tree) { x.SetHistory(h) }
 	case 11:
 		if n%4 == 0 {
-			return func(x *Tree) { restage(t, x, at, backup) }
+			return func(x *Tree) { restoreByStages(t, x, at, backup) }
 		}
 	case 12:
 		if n%4 == 0 {
@@ -113,7 +113,7 @@ func randomChange(t *testing.T, w world, tr *Tree, at int64, backup []byte) func
 
 func TestChecksumDependsOnlyOnState(t *testing.T) {
 	for seed := range uint64(12) {
-		w := world{rand.New(rand.NewPCG(seed, 54))}
+		w := txnGenerator{rand.New(rand.NewPCG(seed, 54))}
 		replayed := New()
 		if seed%3 == 0 {
 			replayed = importedTree(t)
@@ -142,7 +142,7 @@ func TestChecksumDependsOnlyOnState(t *testing.T) {
 }
 
 func TestChecksumCoversDeferredEphemeralDeletion(t *testing.T) {
-	d := massive(t, NewestLevel)
+	d := treeWithLargeSession(t, NewestLevel)
 	d.must(1, tiers.Op{Kind: tiers.OpCloseSession})
 	got := d.checksum()
 	if want := loadTree(t, snapshotOf(t, d.Tree)).checksum(); got != want || got != recomputeChecksum(d.Tree) {
@@ -158,7 +158,7 @@ func TestChecksumOfVersion1IsStable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, tr := range map[string]*Tree{"replayed": varied(t), "format 1": loadTree(t, old)} {
+	for name, tr := range map[string]*Tree{"replayed": variedTree(t), "format 1": loadTree(t, old)} {
 		if got := tr.checksum().Sum(); got != want || ChecksumVersion != 1 {
 			t.Errorf("%s: checksum = %#x, want %#x", name, got, want)
 		}
@@ -192,10 +192,10 @@ func TestChecksumDetectsEachKindOfDifference(t *testing.T) {
 		"level":         func(tr *Tree) { tr.Raise(1) },
 		"zxid":          func(tr *Tree) { tr.zxid++ },
 		"failed write": func(tr *Tree) {
-			tr.ApplyBatch(0, &Batch{Origin: Origin{2, 1}, First: 1, Txns: []tiers.Txn{{Ops: []tiers.Op{mk("/c", 0)}}}})
+			tr.ApplyBatch(0, &Batch{Origin: Origin{2, 1}, First: 1, Txns: []tiers.Txn{{Ops: []tiers.Op{createWithPath("/c", 0)}}}})
 		},
 	} {
-		tr := varied(t)
+		tr := variedTree(t)
 		before := tr.checksum().Sum()
 		if change(tr); tr.checksum().Sum() == before {
 			t.Errorf("%s: the checksum did not change", name)
@@ -204,7 +204,7 @@ func TestChecksumDetectsEachKindOfDifference(t *testing.T) {
 }
 
 func TestChecksumAtRetainsRecentIndexes(t *testing.T) {
-	d := drive(t)
+	d := newDriver(t)
 	const last = 2*minCheckpoints + 1
 	for index := uint64(1); index <= last; index++ {
 		d.Checkpoint(index)
@@ -214,15 +214,15 @@ func TestChecksumAtRetainsRecentIndexes(t *testing.T) {
 			t.Errorf("ChecksumAt(%d) known = %v, want %v", index, ok, want)
 		}
 	}
-	restage(t, d.Tree, 1, snapshotOf(t, New()))
+	restoreByStages(t, d.Tree, 1, snapshotOf(t, New()))
 	if _, ok := d.ChecksumAt(last); ok {
 		t.Error("ChecksumAt returned a checksum from before a restore")
 	}
 }
 
 func TestJournalListsEarlierIndexes(t *testing.T) {
-	w, tr := world{rand.New(rand.NewPCG(1, 54))}, New()
-	wander(t, w, tr, 100, 1000)
+	w, tr := txnGenerator{rand.New(rand.NewPCG(1, 54))}, New()
+	applyRandomTxns(t, w, tr, 100, 1000)
 	tr.Checkpoint(1)
 	j := tr.OpenJournal()
 	defer j.Close()
@@ -231,7 +231,7 @@ func TestJournalListsEarlierIndexes(t *testing.T) {
 	}
 	want := map[uint64]Checksum{1: tr.checksum()}
 	for index := uint64(2); index < 50; index++ {
-		wander(t, w, tr, 20, 1000)
+		applyRandomTxns(t, w, tr, 20, 1000)
 		tr.Checkpoint(index)
 		want[index] = tr.checksum()
 	}
@@ -243,16 +243,16 @@ func TestJournalListsEarlierIndexes(t *testing.T) {
 	if _, err := j.List(50); !errors.Is(err, errJournalIndex) {
 		t.Errorf("List of a future index = %v, want %v", err, errJournalIndex)
 	}
-	restage(t, tr, 2000, snapshotOf(t, New()))
+	restoreByStages(t, tr, 2000, snapshotOf(t, New()))
 	if _, err := j.List(1); !errors.Is(err, errJournalReplaced) {
 		t.Errorf("List after a restore = %v, want %v", err, errJournalReplaced)
 	}
 }
 
 func TestJournalOpenedDuringEntryStartsAtNextCheckpoint(t *testing.T) {
-	d := drive(t)
+	d := newDriver(t)
 	d.Checkpoint(1)
-	d.must(0, mk("/a", 0))
+	d.must(0, createWithPath("/a", 0))
 	j := d.OpenJournal()
 	defer j.Close()
 	during := j.First()
@@ -262,9 +262,9 @@ func TestJournalOpenedDuringEntryStartsAtNextCheckpoint(t *testing.T) {
 }
 
 func TestJournalAndListingAreBounded(t *testing.T) {
-	d := drive(t)
+	d := newDriver(t)
 	long := "/" + strings.Repeat("p", 2*maxListedPath)
-	d.must(0, mk(long, 0))
+	d.must(0, createWithPath(long, 0))
 	d.Checkpoint(1)
 	j := d.OpenJournal()
 	defer j.Close()

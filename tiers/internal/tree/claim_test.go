@@ -10,21 +10,21 @@ import (
 )
 
 func openingFor(c writeorder.Connection) tiers.Op {
-	op := opening
+	op := openSessionOp
 	op.Data = c.Encode()
 	return op
 }
 
 func TestSupersededConnectionCannotReattach(t *testing.T) {
 	for level, want := range map[Level]error{Level2: nil, Level3: writeorder.ErrSuperseded} {
-		d := drive(t)
+		d := newDriver(t)
 		d.Raise(level)
 		d.must(7, openingFor(writeorder.Connection{ID: 1}))
 		first := writeorder.Connection{ID: 1, AsOf: d.Zxid()}
 		d.must(7, openingFor(first)) // an agent fails over
 		second := writeorder.Connection{ID: 2, AsOf: d.Zxid()}
 		d.must(7, openingFor(writeorder.Connection{ID: 2}))
-		d.must(7, opening) // a registration that names no connection keeps the claim
+		d.must(7, openSessionOp) // a registration that names no connection keeps the claim
 
 		restored := New()
 		if err := restored.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
@@ -43,11 +43,11 @@ func TestSupersededConnectionCannotReattach(t *testing.T) {
 
 func TestConnectionsAreReplicatedOnlyFromLevel3(t *testing.T) {
 	for _, level := range []Level{Level2, Level3} {
-		named, unnamed := drive(t), drive(t)
+		named, unnamed := newDriver(t), newDriver(t)
 		named.Raise(level)
 		unnamed.Raise(level)
 		named.must(7, openingFor(writeorder.Connection{ID: 1}))
-		unnamed.must(7, opening)
+		unnamed.must(7, openSessionOp)
 		sameBytes := bytes.Equal(snapshotOf(t, named.Tree), snapshotOf(t, unnamed.Tree))
 		sameSum := named.checksum() == unnamed.checksum()
 		if want := level < Level3; sameBytes != want || sameSum != want {

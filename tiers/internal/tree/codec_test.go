@@ -18,8 +18,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// full is an entry with everything in it.
-func full() *Entry {
+// fullEntry returns an entry with every field set.
+func fullEntry() *Entry {
 	return &Entry{
 		At: -5, Key: []byte("k"), Register: &Registration{"m", [16]byte{3}}, TermStart: &TermStart{"m"},
 		Expire: []Expiry{{-9, 1 << 40}, {1, 2}}, Reap: []Reaping{{"/c", 1 << 40}, {}}, EnforceQuota: true,
@@ -27,7 +27,7 @@ func full() *Entry {
 		Seal:  []Sealing{{Write: tiers.WriteID{Member: 1 << 31, Incarnation: math.MaxUint32, Number: 1 << 63}}, {Session: -1, Request: 1 << 63}},
 		Stage: &Stage{ID: [16]byte{7}, Step: 3, Data: []byte("chunks"), Last: true},
 		Level: NewestLevel, Settings: []byte("settings"), History: histories,
-		Batches: []Batch{{Origin: here}, {Origin: Origin{1 << 31, math.MaxUint32}, First: 1 << 63, Txns: []tiers.Txn{{}, {
+		Batches: []Batch{{Origin: testOrigin}, {Origin: Origin{1 << 31, math.MaxUint32}, First: 1 << 63, Txns: []tiers.Txn{{}, {
 			Session: -1, Request: 1 << 63, Caller: []tiers.Identity{alice, {}}, Note: "why",
 			Ops: []tiers.Op{
 				{Kind: tiers.OpCreate, Path: "/ä", Data: []byte{}, Mode: tiers.PersistentTTL, TTL: time.Hour, ACL: append(grantTo(-1, bob), tiers.OpenACL...), Version: -1},
@@ -42,62 +42,63 @@ func full() *Entry {
 }
 
 func TestEntryRoundTrip(t *testing.T) {
-	for _, e := range []*Entry{full(), {}, {At: math.MinInt64, Register: &Registration{}, TermStart: &TermStart{}, Key: []byte{}}} {
+	for _, e := range []*Entry{fullEntry(), {}, {At: math.MinInt64, Register: &Registration{}, TermStart: &TermStart{}, Key: []byte{}}} {
 		raw := AppendEntry([]byte("prefix"), e)[6:]
 		got, err := DecodeEntry(raw)
 		if err != nil || !reflect.DeepEqual(got, e) {
-			t.Errorf("%+v, %v; want %+v", got, err, e)
+			t.Errorf("DecodeEntry = %+v, %v; want %+v", got, err, e)
 		}
 		for cut := range min(len(raw), 400) {
 			if _, err := DecodeEntry(raw[:cut]); err == nil {
-				t.Errorf("cut at %d of %d: no error", cut, len(raw))
+				t.Errorf("DecodeEntry of %d of %d bytes succeeded, want an error", cut, len(raw))
 			}
 			bad := bytes.Clone(raw)
 			bad[cut] ^= 1
 			if _, err := DecodeEntry(bad); !errors.Is(err, ErrChecksum) && !errors.Is(err, ErrVersion) {
-				t.Errorf("a flipped bit at %d: %v", cut, err)
+				t.Errorf("DecodeEntry with a flipped bit in byte %d = %v, want ErrChecksum or ErrVersion",
+					cut, err)
 			}
 		}
-		if _, err := DecodeEntry(sealed(append(bytes.Clone(raw[headerSize:]), 0xc0))); err == nil {
-			t.Error("bytes after the end: no error")
+		if _, err := DecodeEntry(withEntryHeader(append(bytes.Clone(raw[headerSize:]), 0xc0))); err == nil {
+			t.Error("DecodeEntry with a trailing byte succeeded, want an error")
 		}
 	}
-	b := &full().Batches[1]
+	b := &fullEntry().Batches[1]
 	raw := AppendBatch([]byte("prefix"), b)[6:]
 	if got, err := DecodeBatch(raw); err != nil || !reflect.DeepEqual(got, b) {
-		t.Errorf("%+v, %v; want %+v", got, err, b)
+		t.Errorf("DecodeBatch = %+v, %v; want %+v", got, err, b)
 	}
 	if _, err := DecodeEntry(raw); err == nil {
-		t.Error("a batch passed as an entry")
+		t.Error("DecodeEntry of a batch succeeded, want an error")
 	}
 }
 
-// TestEntryOfBefore: the log of a version that knew six fields is read, and what has no more is
-// written as that version did.
-func TestEntryOfBefore(t *testing.T) {
+// Entries in the original six-field format are decoded, and entries that need no newer field are
+// encoded in that format.
+func TestSixFieldEntryFormatIsPreserved(t *testing.T) {
 	raw := []byte{1, 0x2f, 0x77, 0x13, 0x67, 0x96, 7, 0x90, 0x91, 0xa1, 'm', 0xc0, 0xc4, 1, 'k', 0x91, 0x92, 9, 3}
 	want := &Entry{At: 7, TermStart: &TermStart{"m"}, Key: []byte("k"), Expire: []Expiry{{9, 3}}}
 	if got, err := DecodeEntry(raw); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%+v, %v; want %+v", got, err, want)
+		t.Errorf("DecodeEntry = %+v, %v; want %+v", got, err, want)
 	}
 	if got := AppendEntry(nil, want); !bytes.Equal(got, raw) {
-		t.Errorf("written as %x, was %x", got, raw)
+		t.Errorf("AppendEntry = %x, want %x", got, raw)
 	}
 	for _, msg := range [][]byte{{0x95, 7, 0x90, 0xc0, 0xc0, 0xc0}, {0x9b, 7, 0x90, 0xc0, 0xc0, 0xc0, 0x90, 0x90, 1, 0x90, 0xc0, 0}} {
-		if e, err := DecodeEntry(sealed(msg)); err == nil {
-			t.Errorf("%d fields: %+v", msg[0]&15, e)
+		if e, err := DecodeEntry(withEntryHeader(msg)); err == nil {
+			t.Errorf("DecodeEntry with %d fields = %+v, want an error", msg[0]&15, e)
 		}
 	}
 }
 
-// sealed is msgpack as an entry or batch travels.
-func sealed(msg []byte) []byte {
+// withEntryHeader prepends the version and checksum of an entry or batch to msg.
+func withEntryHeader(msg []byte) []byte {
 	b := append([]byte{entryVersion}, binary.BigEndian.AppendUint32(nil, crc32.Checksum(msg, castagnoli))...)
 	return append(b, msg...)
 }
 
-// TestMsgpackCompatible: another msgpack writes the same bytes for the same values, and reads ours.
-func TestMsgpackCompatible(t *testing.T) {
+// The hand-written codec must produce and accept the same bytes as the msgpack library.
+func TestCodecMatchesMsgpackLibrary(t *testing.T) {
 	encode := func(v any) []byte {
 		var b bytes.Buffer
 		enc := msgpack.NewEncoder(&b)
@@ -107,12 +108,12 @@ func TestMsgpackCompatible(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	e := full()
+	e := fullEntry()
 	if theirs, ours := encode(entryValue(e)), AppendEntry(nil, e)[headerSize:]; !bytes.Equal(theirs, ours) {
-		t.Errorf("an entry:\n%x\n%x", theirs[:200], ours[:200])
+		t.Errorf("entry encoding starts with\n%x, want\n%x", ours[:200], theirs[:200])
 	}
 	if theirs, ours := encode(batchValue(&e.Batches[1])), AppendBatch(nil, &e.Batches[1])[headerSize:]; !bytes.Equal(theirs, ours) {
-		t.Errorf("a batch:\n%x\n%x", theirs[:200], ours[:200])
+		t.Errorf("batch encoding starts with\n%x, want\n%x", ours[:200], theirs[:200])
 	}
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for range 20_000 {
@@ -122,14 +123,14 @@ func TestMsgpackCompatible(t *testing.T) {
 		s := string(make([]byte, 1<<rnd.IntN(10)-1))
 		ours := appendString(appendBytes(appendUint(appendInt(nil, i), u), data), s)
 		if theirs := bytes.Join([][]byte{encode(i), encode(u), encode(data), encode(s)}, nil); !bytes.Equal(theirs, ours) {
-			t.Fatalf("%d %d: %x, %x", i, u, theirs, ours)
+			t.Fatalf("encoding of %d, %d = %x, want %x", i, u, ours, theirs)
 		}
 		r := &reader{b: ours}
 		if r.int() != i || r.uint() != u || !bytes.Equal(r.bytes(), data) || r.string() != s || r.err != nil {
-			t.Fatalf("%d %d: %v", i, u, r.err)
+			t.Fatalf("decoding of %d, %d returned different values or error %v", i, u, r.err)
 		}
 	}
-	// Also the wide forms, which we don't write.
+	// The decoder also accepts the wide integer forms, which the encoder never writes.
 	for _, v := range []any{int8(5), int16(5), int32(5), int64(5), uint8(5), uint16(5), uint32(5), uint64(5), int8(-5), int16(-5), int32(-5), int64(-5)} {
 		raw, err := msgpack.Marshal(v)
 		if err != nil {
@@ -137,20 +138,21 @@ func TestMsgpackCompatible(t *testing.T) {
 		}
 		r := &reader{b: raw}
 		if got, want := r.int(), reflect.ValueOf(v); r.err != nil || (want.CanInt() && got != want.Int()) || (want.CanUint() && uint64(got) != want.Uint()) {
-			t.Errorf("%T %v: %d, %v", v, v, got, r.err)
+			t.Errorf("decoding of %T %v = %d, %v; want the same value", v, v, got, r.err)
 		}
 	}
-	// And a snapshot: its payloads are msgpack to anyone.
-	d := drive(t)
-	d.must(1, opening, mk("/e", tiers.Ephemeral))
+	// Snapshot chunks are valid msgpack too.
+	d := newDriver(t)
+	d.must(1, openSessionOp, createWithPath("/e", tiers.Ephemeral))
 	raw := snapshotOf(t, d.Tree)[len(snapshotMagic):]
 	var records []any
 	if err := msgpack.Unmarshal(raw[8:8+binary.BigEndian.Uint32(raw)], &records); err != nil || len(records) < 6 {
-		t.Errorf("%d records, %v", len(records), err)
+		t.Errorf("Unmarshal of a snapshot chunk = %d records, %v; want at least 6",
+			len(records), err)
 	}
 }
 
-// The values as lists of lists, for an encoder that knows nothing of ours.
+// entryValue converts e to nested slices for the msgpack library.
 
 func entryValue(e *Entry) any {
 	batches, expire, reap, standings, seals := []any{}, []any{}, []any{}, []any{}, []any{}
@@ -208,20 +210,20 @@ func batchValue(b *Batch) any {
 	return []any{uint64(b.Origin.Member), uint64(b.Origin.Incarnation), b.First, txns}
 }
 
-// TestLengthsAreNotBelieved: a few bytes that claim to be millions of ops must not cost their
-// memory.
-func TestLengthsAreNotBelieved(t *testing.T) {
-	claims := sealed([]byte{0x96, 0, 0xdd, 0x0f, 0xff, 0xff, 0xff, 0x94})
+// A short input that declares a huge array must not cause a large allocation.
+func TestDecodeDoesNotTrustDeclaredLengths(t *testing.T) {
+	claims := withEntryHeader([]byte{0x96, 0, 0xdd, 0x0f, 0xff, 0xff, 0xff, 0x94})
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	_, err := DecodeEntry(claims)
 	runtime.ReadMemStats(&after)
 	if n := after.TotalAlloc - before.TotalAlloc; err == nil || n > 64<<10 {
-		t.Errorf("%d bytes were allocated for %d, %v", n, len(claims), err)
+		t.Errorf("DecodeEntry allocated %d bytes for %d with error %v, want at most 64 KiB and an error",
+			n, len(claims), err)
 	}
 }
 
-// framed is a payload as a chunk of a snapshot.
+// framed returns payload as a snapshot chunk.
 func framed(payload []byte) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload)))
 	return append(binary.BigEndian.AppendUint32(b, crc32.Checksum(payload, castagnoli)), payload...)

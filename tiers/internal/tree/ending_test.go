@@ -11,57 +11,60 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// massive has a session with a lock and so many ephemerals that they don't go at once.
-func massive(t *testing.T, level Level) *driver {
-	d := drive(t)
+// treeWithLargeSession returns a tree whose session 1 owns a lock and more ephemeral znodes than one entry
+// deletes.
+func treeWithLargeSession(t *testing.T, level Level) *driver {
+	d := newDriver(t)
 	d.Raise(level)
-	d.must(0, mk("/locks", 0), mk("/hosts", 0))
-	d.must(1, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, mk("/locks/first", tiers.Ephemeral))
+	d.must(0, createWithPath("/locks", 0), createWithPath("/hosts", 0))
+	d.must(1, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, createWithPath("/locks/first", tiers.Ephemeral))
 	var ops []tiers.Op
 	for i := range 3 * maxEphemeralsPerEnd {
-		ops = append(ops, mk(fmt.Sprintf("/hosts/%d", i), tiers.Ephemeral))
+		ops = append(ops, createWithPath(fmt.Sprintf("/hosts/%d", i), tiers.Ephemeral))
 	}
 	d.must(1, ops...)
 	return d
 }
 
-var closing = tiers.Op{Kind: tiers.OpCloseSession}
+var closeSessionOp = tiers.Op{Kind: tiers.OpCloseSession}
 
-func TestEndAtOnceAtFirstLevel(t *testing.T) {
-	d := massive(t, FirstLevel)
+func TestCloseDeletesAllEphemeralsAtFirstLevel(t *testing.T) {
+	d := treeWithLargeSession(t, FirstLevel)
 	z := d.Zxid()
-	d.must(1, closing)
+	d.must(1, closeSessionOp)
 	if s := d.Stats(); d.Zxid() != z+1 || s.Ephemerals+s.Sessions != 0 || len(d.Ending()) != 0 {
-		t.Errorf("zxid %v behind %v, %+v", d.Zxid(), z, s)
+		t.Errorf("zxid = %v after %v with %+v, want one commit and no sessions or ephemeral znodes",
+			d.Zxid(), z, s)
 	}
 }
 
-func TestEndInPieces(t *testing.T) {
-	d := massive(t, NewestLevel)
-	var w heard
+func TestCloseDefersDeletionOfManyEphemerals(t *testing.T) {
+	d := treeWithLargeSession(t, NewestLevel)
+	var w eventRecorder
 	d.Hub().Add("/", tiers.ScopeRecursive, &w)
-	d.must(1, closing)
+	d.must(1, closeSessionOp)
 	if !slices.Equal(d.Ending(), []tiers.SessionID{1}) || d.Stats().Ephemerals != 3*maxEphemeralsPerEnd+1 {
-		t.Fatalf("at the end: %v, %+v", d.Ending(), d.Stats())
+		t.Fatalf("after the close, Ending() = %v and Stats() = %+v; want [1] and all ephemeral znodes",
+			d.Ending(), d.Stats())
 	}
 	if _, status := d.Session(1); status != SessionEnded {
-		t.Errorf("status %d", status)
+		t.Errorf("session status = %d, want SessionEnded", status)
 	}
-	for _, op := range []tiers.Op{mk("/late", tiers.Ephemeral), {Kind: tiers.OpOpenSession, Timeout: time.Second}} {
+	for _, op := range []tiers.Op{createWithPath("/late", tiers.Ephemeral), {Kind: tiers.OpOpenSession, Timeout: time.Second}} {
 		if _, err := d.do(1, op); !errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("%v in its name: %v", op.Kind, err)
+			t.Errorf("%v in the closed session = %v, want ErrSessionExpired", op.Kind, err)
 		}
 	}
 
-	// What is left stands in nobody's way, is not lost by a txn that fails, and can be deleted.
+	// The remaining znodes can be replaced or deleted, and a failed transaction leaves them intact.
 	d.must(2, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second})
-	if _, err := d.do(2, mk("/hosts/7", tiers.Ephemeral), tiers.Op{Kind: tiers.OpDelete, Path: "/hosts/8", Version: -1}, mk("/hosts", 0)); !errors.Is(err, tiers.ErrNodeExists) {
+	if _, err := d.do(2, createWithPath("/hosts/7", tiers.Ephemeral), tiers.Op{Kind: tiers.OpDelete, Path: "/hosts/8", Version: -1}, createWithPath("/hosts", 0)); !errors.Is(err, tiers.ErrNodeExists) {
 		t.Fatal(err)
 	}
-	d.must(2, mk("/hosts/7", tiers.Ephemeral), mk("/mine", tiers.Ephemeral))
+	d.must(2, createWithPath("/hosts/7", tiers.Ephemeral), createWithPath("/mine", tiers.Ephemeral))
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/hosts/9", Version: -1})
 
-	// One member goes on, another begins with a snapshot after the first piece, and does the same.
+	// A member that loads a snapshot after the first chunk must make the same changes.
 	next := func(x *Tree) {
 		paths := d.Owned(1)
 		slices.Sort(paths)
@@ -82,48 +85,49 @@ func TestEndInPieces(t *testing.T) {
 	for pieces := 0; len(d.Ending()) > 0; pieces++ {
 		next(other)
 		if !bytes.Equal(snapshotOf(t, d.Tree), snapshotOf(t, other)) {
-			t.Fatal("two members go different ways")
+			t.Fatal("the snapshots of the two members differ")
 		}
 		if pieces > 4 {
-			t.Fatalf("no end: %+v", d.Stats())
+			t.Fatalf("deletion did not finish in 5 chunks: %+v", d.Stats())
 		}
 	}
 	z := d.Zxid()
 	next(nil)
 	if v, err := d.Read(tiers.Query{Path: "/hosts", Want: tiers.WantChildren}); err != nil || !slices.Equal(v.Children, []string{"7"}) || !d.has("/mine") || d.Zxid() != z {
-		t.Errorf("left: %d, %v", len(v.Children), err)
+		t.Errorf("/hosts has %d children (error: %v), want only 7, with /mine kept and the zxid unchanged",
+			len(v.Children), err)
 	}
-	gone := make(map[string]int)
+	deleted := make(map[string]int)
 	for _, ev := range w.events {
 		if ev.Type == tiers.NodeDeleted {
-			gone[ev.Path]++
+			deleted[ev.Path]++
 		}
 	}
-	if len(gone) != 3*maxEphemeralsPerEnd+1 || gone["/hosts/7"] != 1 {
-		t.Errorf("%d deletions were told", len(gone))
+	if len(deleted) != 3*maxEphemeralsPerEnd+1 || deleted["/hosts/7"] != 1 {
+		t.Errorf("%d paths had deletion events, want %d with one for /hosts/7",
+			len(deleted), 3*maxEphemeralsPerEnd+1)
 	}
 }
 
-// TestEndTakenBack: a txn that ends such a session and then fails has changed nothing.
-func TestEndTakenBack(t *testing.T) {
+func TestFailedTxnRollsBackCloseOfLargeSession(t *testing.T) {
 	for _, level := range []Level{FirstLevel, NewestLevel} {
-		d := massive(t, level)
+		d := treeWithLargeSession(t, level)
 		before := d.Stats()
-		if _, err := d.do(1, closing, mk("/late", 0)); !errors.Is(err, tiers.ErrSessionExpired) {
+		if _, err := d.do(1, closeSessionOp, createWithPath("/late", 0)); !errors.Is(err, tiers.ErrSessionExpired) {
 			t.Fatal(err)
 		}
 		if d.Stats() != before || len(d.Ending()) != 0 {
-			t.Errorf("level %d: %+v, and %+v before; ending: %v", level, d.Stats(), before, d.Ending())
+			t.Errorf("level %d: Stats() = %+v, want %+v; Ending() = %v, want none",
+				level, d.Stats(), before, d.Ending())
 		}
-		d.must(1, mk("/late", tiers.Ephemeral))
+		d.must(1, createWithPath("/late", tiers.Ephemeral))
 	}
 }
 
-// TestRestoreEndsWhatIsLeft: a backup that was taken between two pieces brings nothing of the
-// session back.
-func TestRestoreEndsWhatIsLeft(t *testing.T) {
-	d := massive(t, NewestLevel)
-	d.must(1, closing)
+// A backup taken between two deletion chunks must not bring back the session's ephemeral znodes.
+func TestRestoreDeletesEphemeralsOfEndingSession(t *testing.T) {
+	d := treeWithLargeSession(t, NewestLevel)
+	d.must(1, closeSessionOp)
 	raw := snapshotOf(t, d.Tree)
 	for _, s := range stages(t, raw) {
 		if err := d.Stage(9, s); err != nil {
@@ -139,7 +143,8 @@ func TestRestoreEndsWhatIsLeft(t *testing.T) {
 	}
 	for _, x := range []*Tree{d.Tree, born} {
 		if s := x.Stats(); s.Ephemerals != 0 || len(x.Ending()) != 0 || !(&driver{Tree: x, t: t}).has("/hosts") {
-			t.Errorf("%+v, ending: %v", s, x.Ending())
+			t.Errorf("Stats() = %+v and Ending() = %v, want no ephemeral znodes or ending sessions, and /hosts kept",
+				s, x.Ending())
 		}
 	}
 }

@@ -14,7 +14,7 @@ func deletionOf(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 }
 
-func TestChurnSparesOtherHistories(t *testing.T) {
+func TestChurnDoesNotEvictOtherHistories(t *testing.T) {
 	job := strings.Repeat("j", 1000)
 	for name, churn := range map[string]func(id string) []tiers.Op{
 		"deleted siblings": func(id string) []tiers.Op {
@@ -25,20 +25,20 @@ func TestChurnSparesOtherHistories(t *testing.T) {
 		},
 		"live subtree": func(id string) []tiers.Op {
 			dir := "/c/jobs/" + id
-			return []tiers.Op{mk(dir, 0), put(dir+"/state", job), overwrite(dir+"/state", "")}
+			return []tiers.Op{createWithPath(dir, 0), put(dir+"/state", job), overwrite(dir+"/state", "")}
 		},
 	} {
 		// Level 1 must keep the eviction order of release 0.2.0.
 		for level, want := range map[Level]bool{1: false, NewestLevel: true} {
-			d := drive(t)
+			d := newDriver(t)
 			d.Raise(level)
 			d.SetHistory(&History{Room: 100_000, Rules: []HistoryRule{{Prefix: "/c", Versions: 9}}})
-			d.must(0, mk("/c", 0), mk("/c/jobs", 0), put("/c/doc", job+job), put("/c/old", "old"))
+			d.must(0, createWithPath("/c", 0), createWithPath("/c/jobs", 0), put("/c/doc", job+job), put("/c/old", "old"))
 			d.must(0, overwrite("/c/doc", "typo"), deletionOf("/c/old"))
 			for i := range 200 {
 				d.must(0, churn(fmt.Sprint(i))...)
 			}
-			if kept := len(d.log("/c/doc")) == 2 && len(d.log("/c/old")) == 2; kept != want {
+			if kept := len(d.revisions("/c/doc")) == 2 && len(d.revisions("/c/old")) == 2; kept != want {
 				t.Errorf("%s at level %d: kept = %v, want %v", name, level, kept, want)
 			}
 		}
@@ -47,14 +47,14 @@ func TestChurnSparesOtherHistories(t *testing.T) {
 
 func TestEvictionIsIndependentOfSnapshots(t *testing.T) {
 	const room = 30_000
-	d, r := keeping(t, 10, room, 0), rand.New(rand.NewPCG(1, 1))
+	d, r := newHistoryDriver(t, 10, room, 0), rand.New(rand.NewPCG(1, 1))
 	var dirs []string
 	for dir := "/c"; len(dirs) < maxUsageDepth+2; dir += "/d" {
-		d.must(0, mk(dir, 0))
+		d.must(0, createWithPath(dir, 0))
 		dirs = append(dirs, dir)
 	}
 	for range 10 {
-		twin := d.reread()
+		twin := d.reloaded()
 		for range 200 {
 			path := fmt.Sprint(dirs[r.IntN(len(dirs))], "/", r.IntN(10))
 			value := strings.Repeat(fmt.Sprint(r.IntN(10)), 200*r.IntN(4))
@@ -66,8 +66,8 @@ func TestEvictionIsIndependentOfSnapshots(t *testing.T) {
 			twin.must(0, op)
 		}
 		if s := &d.pasts; s.bytes > room || s.live.bytes()+s.deleted.bytes() != s.bytes {
-			t.Fatalf("%d live and %d deleted bytes, %d in total", s.live.bytes(),
-				s.deleted.bytes(), s.bytes)
+			t.Fatalf("%d live and %d deleted bytes, %d in total; want their sum, at most %d",
+				s.live.bytes(), s.deleted.bytes(), s.bytes, room)
 		}
 		if !bytes.Equal(snapshotOf(t, d.Tree), snapshotOf(t, twin.Tree)) {
 			t.Fatal("a member that loaded a snapshot evicted other versions")

@@ -9,12 +9,12 @@ import (
 )
 
 func TestPrefetchChangesNothing(t *testing.T) {
-	d := drive(t)
+	d := newDriver(t)
 	paths := []string{"", "/", "/none", "/7", "/7"}
 	d.Prefetch(paths)
 	ops := make([]tiers.Op, prefetchThreshold)
 	for i := range ops {
-		ops[i] = mk(fmt.Sprint("/", i), 0)
+		ops[i] = createWithPath(fmt.Sprint("/", i), 0)
 	}
 	d.must(0, ops...)
 	before := snapshotOf(t, d.Tree)

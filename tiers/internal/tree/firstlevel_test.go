@@ -12,16 +12,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// asRelease is what this test gives with the tree of release 0.1.0 (commit 6992969), whose members
-// apply the same entries in a cluster at FirstLevel. After a change of world, run the test there,
-// and note the new sum.
-const asRelease = "ca1cc83c7325e8b16c53aede3dd20a6031ca07c82bfd0ddf80997bba15526eb0"
+// release010Hash is the hash that this test computes with release 0.1.0 (commit 6992969), whose members
+// apply the same entries in a cluster at FirstLevel. After changing txnGenerator, run the test at
+// that commit and update the hash.
+const release010Hash = "ca1cc83c7325e8b16c53aede3dd20a6031ca07c82bfd0ddf80997bba15526eb0"
 
-// TestFirstLevelIsRelease010: at FirstLevel every result and every state is that of release 0.1.0.
-func TestFirstLevelIsRelease010(t *testing.T) {
+// At FirstLevel, every result and every state must be identical to those of release 0.1.0.
+func TestFirstLevelMatchesRelease010(t *testing.T) {
 	sum := sha256.New()
 	for seed := range uint64(100) {
-		w := world{rand.New(rand.NewPCG(seed, 77))}
+		w := txnGenerator{rand.New(rand.NewPCG(seed, 77))}
 		tr := New()
 		tr.SetKey([]byte("key"))
 		tr.Register("a", [16]byte{1})
@@ -56,12 +56,12 @@ func TestFirstLevelIsRelease010(t *testing.T) {
 			case 4:
 				raw = snapshotOf(t, tr)
 			case 8:
-				restage(t, tr, 2000, raw)
+				restoreByStages(t, tr, 2000, raw)
 			}
 			_, _ = sum.Write(snapshotOf(t, tr))
 		}
 	}
-	if got := hex.EncodeToString(sum.Sum(nil)); got != asRelease {
-		t.Errorf("the sum of all results and states is %s", got)
+	if got := hex.EncodeToString(sum.Sum(nil)); got != release010Hash {
+		t.Errorf("hash of all results and states = %s, want %s", got, release010Hash)
 	}
 }

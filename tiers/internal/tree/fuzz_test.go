@@ -9,12 +9,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The decoders meet bytes of other members, and of disks. Whatever they accept must come out of the
-// encoder as what it says.
+// The decoders receive untrusted bytes from disks and other members. Any value that they accept
+// must survive a round trip through the encoder.
 
-// few is full without the bulk: a fuzzer is quicker on short inputs.
-func few() *Entry {
-	e := full()
+// few returns fullEntry with short values, because fuzzing is faster on short inputs.
+func smallEntry() *Entry {
+	e := fullEntry()
 	txn := &e.Batches[1].Txns[1]
 	for i := range txn.Ops {
 		op := &txn.Ops[i]
@@ -24,7 +24,7 @@ func few() *Entry {
 }
 
 func FuzzDecodeEntry(f *testing.F) {
-	for _, e := range []*Entry{few(), {}, {At: 1, Batches: few().Batches}, {TermStart: &TermStart{"m"}}, {Reap: few().Reap}, {EnforceQuota: true}, {Standings: few().Standings}, {Config: few().Config}, {Stage: few().Stage}, {Stage: &Stage{Drop: true}}, {Level: NewestLevel}, {Settings: []byte("s")}, {History: histories}} {
+	for _, e := range []*Entry{smallEntry(), {}, {At: 1, Batches: smallEntry().Batches}, {TermStart: &TermStart{"m"}}, {Reap: smallEntry().Reap}, {EnforceQuota: true}, {Standings: smallEntry().Standings}, {Config: smallEntry().Config}, {Stage: smallEntry().Stage}, {Stage: &Stage{Drop: true}}, {Level: NewestLevel}, {Settings: []byte("s")}, {History: histories}} {
 		raw := AppendEntry(nil, e)
 		f.Add(raw, false)
 		f.Add(raw[headerSize:], true)
@@ -33,8 +33,8 @@ func FuzzDecodeEntry(f *testing.F) {
 	f.Add([]byte{}, false)
 	f.Add([]byte{0x96, 0, 0xdd, 0xff, 0xff, 0xff, 0xff}, true)
 	f.Fuzz(func(t *testing.T, raw []byte, seal bool) {
-		if seal { // so that more than the checksum is tried
-			raw = sealed(raw)
+		if seal { // get past the checksum
+			raw = withEntryHeader(raw)
 		}
 		e, err := DecodeEntry(raw)
 		if err != nil {
@@ -42,23 +42,23 @@ func FuzzDecodeEntry(f *testing.F) {
 		}
 		again, err := DecodeEntry(AppendEntry(nil, e))
 		if err != nil || !reflect.DeepEqual(e, again) {
-			t.Errorf("%+v became %+v, %v", e, again, err)
+			t.Errorf("round trip = %+v, %v; want %+v", again, err, e)
 		}
 	})
 }
 
 func FuzzDecodeBatch(f *testing.F) {
-	for i := range few().Batches {
-		raw := AppendBatch(nil, &few().Batches[i])
+	for i := range smallEntry().Batches {
+		raw := AppendBatch(nil, &smallEntry().Batches[i])
 		f.Add(raw, false)
 		f.Add(raw[headerSize:], true)
 	}
-	limits := []tiers.Op{mk("/q", 0), put(quotaRoot+"/q", ""), put(quotaRoot+"/q"+limitsName, "count=2;byteHardLimit=5"), put(quotaRoot+"/q"+statsName, "")}
-	f.Add(AppendBatch(nil, &Batch{Origin: here, First: 1, Txns: []tiers.Txn{{Ops: limits}, {Ops: []tiers.Op{mk("/q/x", tiers.ContainerSequential)}}}}), false)
+	limits := []tiers.Op{createWithPath("/q", 0), put(quotaRoot+"/q", ""), put(quotaRoot+"/q"+limitsName, "count=2;byteHardLimit=5"), put(quotaRoot+"/q"+statsName, "")}
+	f.Add(AppendBatch(nil, &Batch{Origin: testOrigin, First: 1, Txns: []tiers.Txn{{Ops: limits}, {Ops: []tiers.Op{createWithPath("/q/x", tiers.ContainerSequential)}}}}), false)
 	f.Add([]byte{0x94, 1, 1, 1, 0xdd, 0xff, 0xff, 0xff, 0xff}, true)
 	f.Fuzz(func(t *testing.T, raw []byte, seal bool) {
 		if seal {
-			raw = sealed(raw)
+			raw = withEntryHeader(raw)
 		}
 		b, err := DecodeBatch(raw)
 		if err != nil {
@@ -66,9 +66,9 @@ func FuzzDecodeBatch(f *testing.F) {
 		}
 		again, err := DecodeBatch(AppendBatch(nil, b))
 		if err != nil || !reflect.DeepEqual(b, again) {
-			t.Errorf("%+v became %+v, %v", b, again, err)
+			t.Errorf("round trip = %+v, %v; want %+v", again, err, b)
 		}
-		// What was decoded must be safe to apply, however odd it is.
+		// Every decoded batch must be safe to apply.
 		tr := New()
 		if len(raw)%2 == 0 {
 			tr.Raise(NewestLevel)
@@ -79,18 +79,18 @@ func FuzzDecodeBatch(f *testing.F) {
 		tr.EnforceQuota(b.Origin.Member%2 == 0)
 		for i := range b.Txns {
 			r, err := tr.Refusal(b.Origin, &b.Txns[i])
-			if applied, said := tr.Apply(1, b.Origin, b.First+uint64(i), &b.Txns[i]); err != nil {
-				sameRefusal(t, &b.Txns[i], r, applied, err, said)
+			if applied, applyErr := tr.Apply(1, b.Origin, b.First+uint64(i), &b.Txns[i]); err != nil {
+				sameRefusal(t, &b.Txns[i], r, applied, err, applyErr)
 			}
 		}
 		if err := New().Restore(bytes.NewReader(snapshotOf(t, tr))); err != nil {
-			t.Errorf("the state that %+v led to can't be restored: %v", b, err)
+			t.Errorf("Restore of the state after %+v = %v, want success", b, err)
 		}
 	})
 }
 
-// merged returns a snapshot as two payloads.
-func merged(f *testing.F, t *Tree) (first, last []byte) {
+// mergedChunks returns a snapshot as two chunk payloads: all records, and the end record.
+func mergedChunks(f *testing.F, t *Tree) (first, last []byte) {
 	s, err := t.Snapshot()
 	if err != nil {
 		f.Fatal(err)
@@ -118,7 +118,7 @@ func merged(f *testing.F, t *Tree) (first, last []byte) {
 
 func FuzzRestore(f *testing.F) {
 	d := &driver{Tree: New(), t: nil}
-	ops := []tiers.Op{opening, mk("/e", tiers.Ephemeral), mk("/p", 0), mk("/p/s-", tiers.PersistentSequential), mk("/c", tiers.Container)}
+	ops := []tiers.Op{openSessionOp, createWithPath("/e", tiers.Ephemeral), createWithPath("/p", 0), createWithPath("/p/s-", tiers.PersistentSequential), createWithPath("/c", tiers.Container)}
 	if _, err := d.do(3, ops...); err != nil {
 		f.Fatal(err)
 	}
@@ -145,17 +145,17 @@ func FuzzRestore(f *testing.F) {
 	}
 	records, end = splitChunks(old)
 	f.Add(records, end, true)
-	k := keeping(f, 2, 1<<20, 0)
+	k := newHistoryDriver(f, 2, 1<<20, 0)
 	for range 4 {
-		if _, err := k.do(0, mk("/c", 0), overwrite("/c", "one"), overwrite("/c", "more"), tiers.Op{Kind: tiers.OpDelete, Path: "/c", Version: -1}); err != nil {
+		if _, err := k.do(0, createWithPath("/c", 0), overwrite("/c", "one"), overwrite("/c", "more"), tiers.Op{Kind: tiers.OpDelete, Path: "/c", Version: -1}); err != nil {
 			f.Fatal(err)
 		}
 	}
-	records, end = merged(f, k.Tree)
+	records, end = mergedChunks(f, k.Tree)
 	f.Add(records, end, true)
 	f.Fuzz(func(t *testing.T, first, last []byte, frame bool) {
 		raw := first
-		if frame { // so that more than the checksums is tried
+		if frame { // get past the checksums
 			raw = append([]byte(snapshotMagic), framed(first)...)
 			raw = append(raw, framed(last)...)
 		}
@@ -163,17 +163,17 @@ func FuzzRestore(f *testing.F) {
 		untouched := snapshotOf(t, tr)
 		if err := tr.Restore(bytes.NewReader(raw)); err != nil {
 			if !bytes.Equal(untouched, snapshotOf(t, tr)) {
-				t.Errorf("%v, and the tree has changed", err)
+				t.Errorf("Restore failed with %v and changed the tree, want it unchanged", err)
 			}
 			return
 		}
 		once := snapshotOf(t, tr)
 		again := New()
 		if err := again.Restore(bytes.NewReader(once)); err != nil {
-			t.Fatalf("what was restored can't be restored again: %v", err)
+			t.Fatalf("second Restore = %v, want success", err)
 		}
 		if !bytes.Equal(once, snapshotOf(t, again)) {
-			t.Error("restored twice, it is another state")
+			t.Error("the state differs after a second snapshot and Restore")
 		}
 	})
 }

@@ -11,26 +11,26 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Histories as the model has them: each version whole, in a list.
+// The model stores the history of each path as a list of complete versions.
 
-// mrev is a version; the last one of a path is the present one.
-type mrev struct {
-	number     int64
-	data       string
-	null, gone bool
-	zxid       tiers.Zxid
-	at         int64
-	who, note  string
-	acl        []tiers.ACL // once another version has taken its place
+// mrev is a version in the model. The last one of a path is the current one.
+type modelRevision struct {
+	number        int64
+	data          string
+	null, deleted bool
+	zxid          tiers.Zxid
+	at            int64
+	author, note  string
+	acl           []tiers.ACL // set when a later version replaces this one
 }
 
-// histories are the rules that the model knows.
+// histories holds the rules that modelRetention implements.
 var histories = &History{Room: 1 << 40, Rules: []HistoryRule{
 	{Prefix: "/a", Versions: 5}, {Prefix: "/a/x"}, {Prefix: "/b", Versions: 4, Age: 60e6}, {Prefix: "/a/x/1", Versions: 1},
 }}
 
-// kept is how many former versions of a path are kept, and for how many milliseconds.
-func kept(path string) (n int, age int64) {
+// modelRetention returns how many previous versions of a path are retained, and for how many milliseconds.
+func modelRetention(path string) (n int, age int64) {
 	switch {
 	case path == "/a/x/1":
 		return 1, 0
@@ -44,16 +44,16 @@ func kept(path string) (n int, age int64) {
 	return 0, 0
 }
 
-// version notes the state of a path, which had that ACL before; gone: it was deleted.
-func (m *model) version(path string, was *mz, gone bool) {
-	n, age := kept(path)
+// version records the current state of path. was is its previous state, or nil for a create.
+func (m *model) version(path string, was *modelZnode, deleted bool) {
+	n, age := modelRetention(path)
 	z := m.znodes[path]
 	if m.pasts == nil || n == 0 || z.stat.EphemeralOwner != 0 {
 		return
 	}
 	all := slices.Clone(m.pasts[path])
-	r := mrev{data: z.data, null: z.null, gone: gone, zxid: m.zxid, at: m.at, who: m.who, note: m.note}
-	if gone {
+	r := modelRevision{data: z.data, null: z.null, deleted: deleted, zxid: m.zxid, at: m.at, author: m.author, note: m.note}
+	if deleted {
 		r.data, r.null = "", false
 	}
 	if last := len(all) - 1; last >= 0 {
@@ -61,7 +61,7 @@ func (m *model) version(path string, was *mz, gone bool) {
 		if was != nil {
 			all[last].acl = was.acl
 		}
-		if gone {
+		if deleted {
 			r.acl = was.acl
 		}
 	}
@@ -69,14 +69,14 @@ func (m *model) version(path string, was *mz, gone bool) {
 	for len(all) > n+1 || age > 0 && len(all) > 1 && all[1].at < m.at-age {
 		all = all[1:]
 	}
-	if len(all) == 1 && gone {
+	if len(all) == 1 && deleted {
 		delete(m.pasts, path)
 		return
 	}
 	m.pasts[path] = all
 }
 
-func whoOf(txn *tiers.Txn) string {
+func callerNames(txn *tiers.Txn) string {
 	var names []string
 	for _, c := range txn.Caller {
 		names = append(names, c.Scheme+" "+strings.TrimSuffix(c.ID, ":h"))
@@ -84,10 +84,10 @@ func whoOf(txn *tiers.Txn) string {
 	return fmt.Sprint(names)
 }
 
-// compareHistories reads all versions of all paths.
+// compareHistories compares every version of every path with the model.
 func (m *model) compareHistories(t *testing.T, tr *Tree, when string) (versions int) {
 	t.Helper()
-	paths := map[string][]mrev{}
+	paths := map[string][]modelRevision{}
 	maps.Copy(paths, m.pasts)
 	for path := range m.znodes {
 		paths[path] = m.pasts[path]
@@ -96,20 +96,20 @@ func (m *model) compareHistories(t *testing.T, tr *Tree, when string) (versions 
 		for _, caller := range [][]tiers.Identity{{{Scheme: "super"}}, {alice}, nil} {
 			m.compareHistory(t, tr, when, path, all, caller)
 		}
-		if n, _ := kept(path); n > 0 && len(all) > 0 {
+		if n, _ := modelRetention(path); n > 0 && len(all) > 0 {
 			versions += len(all) - 1
 		}
 	}
 	return versions
 }
 
-func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []mrev, caller []tiers.Identity) {
+func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []modelRevision, caller []tiers.Identity) {
 	t.Helper()
-	z, there := m.znodes[path]
+	z, exists := m.znodes[path]
 	v, err := tr.Read(tiers.Query{Path: path, Want: tiers.WantHistory, Caller: caller})
-	if n, _ := kept(path); m.pasts == nil || n == 0 || len(all) == 0 {
+	if n, _ := modelRetention(path); m.pasts == nil || n == 0 || len(all) == 0 {
 		if !errors.Is(err, tiers.ErrNoHistory) {
-			t.Fatalf("%s: the history of %s: %+v, %v", when, path, v, err)
+			t.Fatalf("%s: history of %s = %+v, %v; want ErrNoHistory", when, path, v, err)
 		}
 		return
 	}
@@ -117,7 +117,7 @@ func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []
 	for i := len(all) - 1; i >= 0; i-- {
 		r := all[i]
 		acl := r.acl
-		if i == len(all)-1 && there && z.stat.EphemeralOwner == 0 {
+		if i == len(all)-1 && exists && z.stat.EphemeralOwner == 0 {
 			acl = z.acl
 		}
 		may := slices.Contains(caller, tiers.Identity{Scheme: "super"}) || acl == nil
@@ -127,22 +127,26 @@ func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []
 		one, err := tr.Read(tiers.Query{Path: path, Want: tiers.WantRevision, Revision: r.number, Caller: caller})
 		if !may {
 			if !errors.Is(err, tiers.ErrNoAuth) {
-				t.Fatalf("%s: %v reads version %d of %s: %v", when, caller, r.number, path, err)
+				t.Fatalf("%s: read by %v of version %d of %s = %v, want ErrNoAuth",
+					when, caller, r.number, path, err)
 			}
 			continue
 		}
-		if err != nil || string(one.Data) != r.data || (one.Data == nil) != (r.null || r.gone) || len(got) == 0 {
-			t.Fatalf("%s: version %d of %s is %q, %v; the model says %q, of %+v", when, r.number, path, one.Data, err, r.data, v)
+		if err != nil || string(one.Data) != r.data || (one.Data == nil) != (r.null || r.deleted) || len(got) == 0 {
+			t.Fatalf("%s: version %d of %s = %q, %v; want %q (history: %+v)",
+				when, r.number, path, one.Data, err, r.data, v)
 		}
 		x := got[0]
 		got = got[1:]
-		who := whoOf(&tiers.Txn{Caller: x.Who})
-		if x.Number != r.number || x.Zxid != r.zxid || x.Time.UnixMilli() != r.at || who != r.who || x.Note != r.note ||
-			x.Size != len(r.data) || x.Deleted != r.gone || fmt.Sprint(one.History) != fmt.Sprint([]tiers.Revision{x}) {
-			t.Fatalf("%s: %s: %+v, and alone %+v; the model says %+v", when, path, x, one.History, r)
+		author := callerNames(&tiers.Txn{Caller: x.Who})
+		if x.Number != r.number || x.Zxid != r.zxid || x.Time.UnixMilli() != r.at || author != r.author || x.Note != r.note ||
+			x.Size != len(r.data) || x.Deleted != r.deleted || fmt.Sprint(one.History) != fmt.Sprint([]tiers.Revision{x}) {
+			t.Fatalf("%s: revision of %s = %+v in the list and %+v by number, want %+v",
+				when, path, x, one.History, r)
 		}
 	}
-	if len(got) > 0 || there && err == nil && v.Stat != z.stat {
-		t.Fatalf("%s: %s has %+v more, %+v", when, path, got, v.Stat)
+	if len(got) > 0 || exists && err == nil && v.Stat != z.stat {
+		t.Fatalf("%s: %s has extra revisions %+v and Stat %+v, want none and %+v",
+			when, path, got, v.Stat, z.stat)
 	}
 }

@@ -34,14 +34,14 @@ func TestReapKeepsImplicitParentThatWasAdopted(t *testing.T) {
 	}{
 		"data":                   {ops: []tiers.Op{setData}, kept: true},
 		"ACL":                    {ops: []tiers.Op{setACL}, kept: true},
-		"deleted ordinary child": {ops: []tiers.Op{mk("/p/c", 0), remove("/p/c")}, kept: true},
+		"deleted ordinary child": {ops: []tiers.Op{createWithPath("/p/c", 0), remove("/p/c")}, kept: true},
 		"implicit child":         {ops: []tiers.Op{implicitOp("/p/c")}, kept: true},
-		"recreated":              {ops: []tiers.Op{remove("/p"), mk("/p", 0)}, kept: true},
+		"recreated":              {ops: []tiers.Op{remove("/p"), createWithPath("/p", 0)}, kept: true},
 		"deleted implicit child": {ops: []tiers.Op{implicitOp("/p/c"), remove("/p/c")}},
 		"rolled back":            {ops: []tiers.Op{setData, remove("/missing")}, fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := drive(t)
+			d := newDriver(t)
 			d.Raise(Level3)
 			d.must(0, implicitOp("/p"))
 			proposed, _ := d.EmptyImplicit(0)
@@ -61,7 +61,7 @@ func TestReapKeepsImplicitParentThatWasAdopted(t *testing.T) {
 
 func TestImplicitParentsAreReplicatedOnlyFromLevel3(t *testing.T) {
 	for level, want := range map[Level][]string{Level2: nil, Level3: {"/p"}} {
-		implicit, ordinary := drive(t), drive(t)
+		implicit, ordinary := newDriver(t), newDriver(t)
 		implicit.Raise(level)
 		ordinary.Raise(level)
 		for _, path := range []string{"/p", "/zookeeper/p"} {
@@ -86,7 +86,7 @@ func TestImplicitParentsAreReplicatedOnlyFromLevel3(t *testing.T) {
 
 func TestRestoreBelowLevel3DropsImplicitParents(t *testing.T) {
 	for level, want := range map[Level][]string{Level2: nil, Level3: {"/p", "/q"}} {
-		backup, running := drive(t), drive(t)
+		backup, running := newDriver(t), newDriver(t)
 		backup.Raise(Level3)
 		backup.must(0, implicitOp("/p"), implicitOp("/q"))
 		running.Raise(level)

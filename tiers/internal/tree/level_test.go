@@ -8,27 +8,29 @@ import (
 	"testing"
 )
 
-// A cluster at the first level writes what 0.1.0 reads.
+// Release 0.1.0 must be able to read what a cluster at the first feature level writes.
 func TestFirstLevelWritesFormat2(t *testing.T) {
 	tr := New()
 	tr.SetSettings([]byte("too early"))
 	if raw := snapshotOf(t, tr); raw[len(snapshotMagic)-1] != 2 || tr.Settings() != nil {
-		t.Errorf("format %d, settings %q", raw[len(snapshotMagic)-1], tr.Settings())
+		t.Errorf("snapshot format = %d with settings %q, want 2 and none",
+			raw[len(snapshotMagic)-1], tr.Settings())
 	}
 	if few, full := len(AppendEntry(nil, &Entry{})), headerSize+minFields+1; few != full {
-		t.Errorf("an empty entry takes %d bytes, and %d in 0.1.0", few, full)
+		t.Errorf("an empty entry has %d bytes, want %d as in release 0.1.0", few, full)
 	}
 }
 
-func TestLevelIsKept(t *testing.T) {
+func TestLevelAndSettingsSurviveSnapshotsAndRestores(t *testing.T) {
 	tr := New()
 	tr.Raise(NewestLevel)
 	tr.Raise(FirstLevel)
 	tr.SetSettings([]byte("routes"))
-	check := func(what string, x *Tree) {
+	check := func(desc string, x *Tree) {
 		t.Helper()
 		if x.Level() != NewestLevel || string(x.Settings()) != "routes" {
-			t.Errorf("%s: level %d, settings %q", what, x.Level(), x.Settings())
+			t.Errorf("%s: level = %d with settings %q, want %d and routes",
+				desc, x.Level(), x.Settings(), NewestLevel)
 		}
 	}
 	check("after a lower level", tr)
@@ -43,39 +45,40 @@ func TestLevelIsKept(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	check("behind a backup of the first level", tr)
+	check("after restoring a backup of the first level", tr)
 	for _, s := range stages(t, raw) {
 		if err := read.Stage(1, s); err != nil {
 			t.Fatal(err)
 		}
 	}
-	check("behind a backup of its own level", read)
+	check("after restoring a backup of the same level", read)
 }
 
-// What a later release writes is called that, not damaged.
-func TestLaterLevels(t *testing.T) {
+// Data from a newer release is reported as a version error, not as corruption.
+func TestNewerFormatsReturnErrVersion(t *testing.T) {
 	tr := New()
 	tr.Raise(NewestLevel + 1)
 	err := New().Restore(bytes.NewReader(snapshotOf(t, tr)))
 	if !errors.Is(err, ErrVersion) || errors.Is(err, ErrCorrupt) {
-		t.Errorf("a snapshot of a later level: %v", err)
+		t.Errorf("Restore of a snapshot from a newer level = %v, want only ErrVersion", err)
 	}
 	_, err = DecodeEntry(AppendEntry(nil, &Entry{Level: NewestLevel + 1}))
 	if !errors.Is(err, ErrVersion) ||
 		!strings.Contains(err.Error(), fmt.Sprint("level ", NewestLevel+1)) {
-		t.Errorf("an entry that raises the level further: %v", err)
+		t.Errorf("DecodeEntry of a raise to an unknown level = %v, want ErrVersion that names the level",
+			err)
 	}
 	full := AppendEntry(nil, &Entry{History: &History{}})
 	if full[headerSize] != 0x90|historyField {
-		t.Fatalf("an entry begins with %x", full[headerSize])
+		t.Fatalf("entry starts with %x, want %x", full[headerSize], 0x90|historyField)
 	}
 	more := append(appendArray(bytes.Clone(full[:headerSize]), historyField+1), full[headerSize+1:]...)
 	if _, err = DecodeEntry(addChecksum(appendNil(more), 0)); !errors.Is(err, ErrVersion) {
-		t.Errorf("an entry with one field more: %v", err)
+		t.Errorf("DecodeEntry with an extra field = %v, want ErrVersion", err)
 	}
 	staged := AppendEntry(nil, &Entry{Stage: &Stage{}})
 	staged[headerSize]++
 	if _, err = DecodeEntry(addChecksum(appendNil(staged), 0)); !errors.Is(err, ErrVersion) {
-		t.Errorf("an entry with a level that is not set: %v", err)
+		t.Errorf("DecodeEntry with a nil level field = %v, want ErrVersion", err)
 	}
 }

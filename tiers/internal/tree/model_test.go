@@ -16,23 +16,22 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
-// model is the state machine as one would explain it: a map that is copied for every txn, child
-// lists by looking at all paths, and counters that are counted. It knows nothing of how the tree
-// does it.
+// model is a naive reference implementation of the tree. It copies its map for each transaction,
+// and finds children by scanning all paths.
 type model struct {
 	zxid     tiers.Zxid
 	at       int64
-	znodes   map[string]mz
+	znodes   map[string]modelZnode
 	sessions map[tiers.SessionID]Origin
 	ended    map[tiers.SessionID]bool
 	events   []string
 	enforce  bool
 
-	pasts     map[string][]mrev // nil: there are no histories
-	who, note string            // of the txn
+	pasts        map[string][]modelRevision // nil if history is disabled
+	author, note string                     // the author and note of the current transaction
 }
 
-type mz struct {
+type modelZnode struct {
 	data    string
 	null    bool
 	acl     []tiers.ACL
@@ -43,25 +42,25 @@ type mz struct {
 }
 
 func newModel() *model {
-	m := &model{znodes: map[string]mz{}, sessions: map[tiers.SessionID]Origin{}, ended: map[tiers.SessionID]bool{}}
-	m.znodes["/"] = mz{acl: tiers.OpenACL, stat: tiers.Stat{Cversion: -1, NumChildren: 1}}
-	m.znodes["/zookeeper"] = mz{acl: tiers.OpenACL, stat: tiers.Stat{Cversion: -2, NumChildren: 2}}
-	m.znodes["/zookeeper/quota"] = mz{acl: tiers.OpenACL}
-	m.znodes["/zookeeper/config"] = mz{acl: []tiers.ACL{{Perms: 1, Who: tiers.Identity{Scheme: "world", ID: "anyone"}}}, stat: tiers.Stat{Aversion: -1}}
+	m := &model{znodes: map[string]modelZnode{}, sessions: map[tiers.SessionID]Origin{}, ended: map[tiers.SessionID]bool{}}
+	m.znodes["/"] = modelZnode{acl: tiers.OpenACL, stat: tiers.Stat{Cversion: -1, NumChildren: 1}}
+	m.znodes["/zookeeper"] = modelZnode{acl: tiers.OpenACL, stat: tiers.Stat{Cversion: -2, NumChildren: 2}}
+	m.znodes["/zookeeper/quota"] = modelZnode{acl: tiers.OpenACL}
+	m.znodes["/zookeeper/config"] = modelZnode{acl: []tiers.ACL{{Perms: 1, Who: tiers.Identity{Scheme: "world", ID: "anyone"}}}, stat: tiers.Stat{Aversion: -1}}
 	return m
 }
 
 func (m *model) copy() *model {
-	return &model{m.zxid, m.at, maps.Clone(m.znodes), maps.Clone(m.sessions), maps.Clone(m.ended), nil, m.enforce, maps.Clone(m.pasts), m.who, m.note}
+	return &model{m.zxid, m.at, maps.Clone(m.znodes), maps.Clone(m.sessions), maps.Clone(m.ended), nil, m.enforce, maps.Clone(m.pasts), m.author, m.note}
 }
 
-// apply returns the model after the txn, which failed if err is set; index is that of the op.
+// apply returns the model after txn. If txn fails, index identifies the failed operation.
 func (m *model) apply(at int64, from Origin, txn *tiers.Txn) (after *model, results []tiers.Result, index int, err error) {
 	m.at = max(m.at, at)
 	n := m.copy()
 	n.zxid++
-	n.who, n.note = whoOf(txn), txn.Note
-	if len(txn.Ops) == 0 { // the session counts even so
+	n.author, n.note = callerNames(txn), txn.Note
+	if len(txn.Ops) == 0 { // the session is still checked
 		_, err = n.op(from, txn, &tiers.Op{Kind: tiers.OpKind(99)})
 	}
 	if err != nil {
@@ -108,7 +107,7 @@ func (m *model) op(from Origin, txn *tiers.Txn, op *tiers.Op) (r tiers.Result, e
 	if live && host != from {
 		return r, tiers.ErrSessionMoved
 	}
-	z, there := m.znodes[op.Path]
+	z, exists := m.znodes[op.Path]
 	switch op.Kind {
 	case tiers.OpCloseSession:
 		m.end(s)
@@ -124,7 +123,7 @@ func (m *model) op(from Origin, txn *tiers.Txn, op *tiers.Op) (r tiers.Result, e
 			return r, tiers.ErrBadArguments
 		case !m.may(parent, tiers.PermDelete, txn.Caller):
 			return r, tiers.ErrNoAuth
-		case !there:
+		case !exists:
 			return r, tiers.ErrNoNode
 		case op.Version != -1 && op.Version != z.stat.Version:
 			return r, tiers.ErrBadVersion
@@ -134,11 +133,11 @@ func (m *model) op(from Origin, txn *tiers.Txn, op *tiers.Op) (r tiers.Result, e
 		m.remove(op.Path)
 	case tiers.OpSetData:
 		switch {
-		case !there:
+		case !exists:
 			return r, tiers.ErrNoNode
 		case !m.may(op.Path, tiers.PermWrite, txn.Caller):
 			return r, tiers.ErrNoAuth
-		case m.beyond(op.Path, 0, len(op.Data)-len(z.data)):
+		case m.exceedsQuota(op.Path, 0, len(op.Data)-len(z.data)):
 			return r, tiers.ErrQuotaExceeded
 		case op.Version != -1 && op.Version != z.stat.Version:
 			return r, tiers.ErrBadVersion
@@ -155,7 +154,7 @@ func (m *model) op(from Origin, txn *tiers.Txn, op *tiers.Op) (r tiers.Result, e
 		r.Stat = z.stat
 	case tiers.OpSetACL:
 		switch {
-		case !there:
+		case !exists:
 			return r, tiers.ErrNoNode
 		case !m.may(op.Path, tiers.PermAdmin, txn.Caller):
 			return r, tiers.ErrNoAuth
@@ -168,7 +167,7 @@ func (m *model) op(from Origin, txn *tiers.Txn, op *tiers.Op) (r tiers.Result, e
 		r.Stat = z.stat
 	case tiers.OpCheck:
 		switch {
-		case !there:
+		case !exists:
 			return r, tiers.ErrNoNode
 		case !m.may(op.Path, tiers.PermRead, txn.Caller):
 			return r, tiers.ErrNoAuth
@@ -188,7 +187,7 @@ func (m *model) create(txn *tiers.Txn, op *tiers.Op) (r tiers.Result, err error)
 	if op.Mode == 2 || op.Mode == 3 || op.Mode == 6 || op.Mode == 7 {
 		path += fmt.Sprintf("%010d", p.created)
 	}
-	_, there := m.znodes[path]
+	_, exists := m.znodes[path]
 	switch {
 	case owned && !live:
 		return r, tiers.ErrSessionExpired
@@ -196,14 +195,14 @@ func (m *model) create(txn *tiers.Txn, op *tiers.Op) (r tiers.Result, err error)
 		return r, tiers.ErrNoNode
 	case !m.may(parent, tiers.PermCreate, txn.Caller):
 		return r, tiers.ErrNoAuth
-	case there:
+	case exists:
 		return r, tiers.ErrNodeExists
 	case p.stat.EphemeralOwner != 0:
 		return r, tiers.ErrEphemeral
-	case m.beyond(path, 1, len(op.Data)):
+	case m.exceedsQuota(path, 1, len(op.Data)):
 		return r, tiers.ErrQuotaExceeded
 	}
-	z := mz{data: string(op.Data), null: op.Data == nil, acl: op.ACL, mode: op.Mode, ttl: op.TTL.Milliseconds()}
+	z := modelZnode{data: string(op.Data), null: op.Data == nil, acl: op.ACL, mode: op.Mode, ttl: op.TTL.Milliseconds()}
 	z.stat = tiers.Stat{Czxid: m.zxid, Mzxid: m.zxid, Pzxid: m.zxid, Ctime: m.at, Mtime: m.at, DataLength: int32(len(op.Data))}
 	if owned {
 		z.stat.EphemeralOwner = txn.Session
@@ -251,15 +250,15 @@ func (m *model) end(s tiers.SessionID) {
 	m.ended[s] = true
 }
 
-// log hears all of a tree. It stands for many watchers: each event of a child list comes to it too.
-type log struct{ events []string }
+// eventLog is a Watcher that records events as text.
+type eventLog struct{ events []string }
 
-func (l *log) Notify(ev tiers.Event) {
+func (l *eventLog) Notify(ev tiers.Event) {
 	l.events = append(l.events, fmt.Sprint(ev.Type, " ", ev.Path, " ", ev.Zxid))
 }
 
-// arm watches all that there is, and all that there will be.
-func (l *log) arm(t *Tree, m *model, events []string) {
+// arm watches every path that exists in the model or occurs in events.
+func (l *eventLog) arm(t *Tree, m *model, events []string) {
 	t.Hub().Add("/", tiers.ScopeRecursive, l)
 	for path := range m.znodes {
 		t.Hub().Add(path, tiers.ScopePersistent, l)
@@ -269,14 +268,14 @@ func (l *log) arm(t *Tree, m *model, events []string) {
 	}
 }
 
-func TestAgainstModel(t *testing.T) {
+func TestTreeMatchesModel(t *testing.T) {
 	longtest.Require(t)
 	outcomes, reaped, exceeded, refusals, versions := map[error]int{}, 0, 0, 0, 0
 	for seed := range uint64(60) {
-		w := world{rand.New(rand.NewPCG(seed, 1))}
+		w := txnGenerator{rand.New(rand.NewPCG(seed, 1))}
 		tr, now := New(), newModel()
 		if seed%3 > 0 {
-			now.pasts = map[string][]mrev{}
+			now.pasts = map[string][]modelRevision{}
 			tr.Raise(NewestLevel)
 			tr.SetHistory(histories)
 		}
@@ -284,7 +283,8 @@ func TestAgainstModel(t *testing.T) {
 		tr.OnExcess(func(x Excess) {
 			excesses++
 			if x.Used <= x.Limit || x.Limit < 0 || x.Hard && now.enforce {
-				t.Errorf("seed %d: %+v", seed, x)
+				t.Errorf("seed %d: OnExcess received %+v, want usage above a limit that is not enforced",
+					seed, x)
 			}
 		})
 		var numbers [3]uint64
@@ -302,8 +302,8 @@ func TestAgainstModel(t *testing.T) {
 			before.enforce = w.IntN(3) > 0
 			tr.EnforceQuota(before.enforce)
 			m, results, index, want := before.apply(at, from, txn)
-			heard := &log{}
-			heard.arm(tr, before, m.events)
+			watcher := &eventLog{}
+			watcher.arm(tr, before, m.events)
 			numbers[from.Member]++
 			early, refused := tr.Refusal(from, txn)
 			receipt, err := tr.Apply(at, from, numbers[from.Member], txn)
@@ -311,19 +311,19 @@ func TestAgainstModel(t *testing.T) {
 				refusals++
 				sameRefusal(t, txn, early, receipt, refused, err)
 			}
-			tr.Hub().Remove("", tiers.ScopeAny, heard)
-			what := fmt.Sprintf("seed %d, step %d, %+v", seed, step, txn)
+			tr.Hub().Remove("", tiers.ScopeAny, watcher)
+			desc := fmt.Sprintf("seed %d, step %d, %+v", seed, step, txn)
 			switch {
 			case !errors.Is(err, want) || (want == nil) != (err == nil):
-				t.Fatalf("%s: %v; the model says %v", what, err, want)
+				t.Fatalf("%s: Apply = %v, want %v", desc, err, want)
 			case want == nil && !reflect.DeepEqual(append([]tiers.Result{}, results...), receipt.Results):
-				t.Fatalf("%s:\n%+v; the model says\n%+v", what, receipt.Results, results)
+				t.Fatalf("%s: results =\n%+v, want\n%+v", desc, receipt.Results, results)
 			case want != nil && !failedAt(receipt.Results, index, want):
-				t.Fatalf("%s: %+v; the model says that op %d failed", what, receipt.Results, index)
+				t.Fatalf("%s: results = %+v, want op %d to fail", desc, receipt.Results, index)
 			case receipt.Zxid != m.zxid:
-				t.Fatalf("%s: zxid %v; the model says %v", what, receipt.Zxid, m.zxid)
-			case !slices.Equal(heard.events, m.events):
-				t.Fatalf("%s:\nevents %v; the model says\n%v", what, heard.events, m.events)
+				t.Fatalf("%s: zxid = %v, want %v", desc, receipt.Zxid, m.zxid)
+			case !slices.Equal(watcher.events, m.events):
+				t.Fatalf("%s: events =\n%v, want\n%v", desc, watcher.events, m.events)
 			}
 			m.events, now = nil, m
 			outcomes[want]++
@@ -331,10 +331,10 @@ func TestAgainstModel(t *testing.T) {
 				m.expire(tr, tiers.SessionID(1+w.IntN(4+step/30)))
 			}
 			if w.IntN(20) == 0 {
-				reaped += m.reap(t, tr, at, what)
+				reaped += m.reap(t, tr, at, desc)
 			}
 			if step%10 == 0 {
-				m.compare(t, tr, what)
+				m.compare(t, tr, desc)
 			}
 		}
 		now.compare(t, tr, fmt.Sprint("seed ", seed))
@@ -345,36 +345,38 @@ func TestAgainstModel(t *testing.T) {
 		}
 		now.compare(t, back, fmt.Sprintf("seed %d, restored", seed))
 		if tr.Stats() != back.Stats() {
-			t.Errorf("seed %d: %+v, restored %+v", seed, tr.Stats(), back.Stats())
+			t.Errorf("seed %d: Stats() after Restore = %+v, want %+v",
+				seed, back.Stats(), tr.Stats())
 		}
 		versions += back.Stats().Versions
 	}
 	checkOutcomes(t, outcomes)
 	if versions < 150 {
-		t.Errorf("only %d versions were kept", versions)
+		t.Errorf("%d versions were retained, want at least 150", versions)
 	}
 	if reaped < 50 || exceeded < 20 || refusals < 50 {
-		t.Errorf("only %d znodes were reaped, %d limits exceeded, %d txns refused", reaped, exceeded, refusals)
+		t.Errorf("%d znodes reaped, %d limits exceeded, %d transactions rejected; want at least 50, 20, 50",
+			reaped, exceeded, refusals)
 	}
 }
 
-// Everything that can happen must have happened, or the test says less than it seems to.
+// checkOutcomes verifies that the random transactions covered every kind of result.
 func checkOutcomes(t *testing.T, outcomes map[error]int) {
 	for _, err := range []error{nil, tiers.ErrNoNode, tiers.ErrNodeExists, tiers.ErrNoAuth, tiers.ErrBadVersion, tiers.ErrNotEmpty,
 		tiers.ErrEphemeral, tiers.ErrSessionExpired, tiers.ErrSessionMoved, tiers.ErrBadArguments, tiers.ErrQuotaExceeded} {
 		if outcomes[err] < 5 {
-			t.Errorf("%v: only %d times", err, outcomes[err])
+			t.Errorf("result %v occurred %d times, want at least 5", err, outcomes[err])
 		}
 	}
 	t.Log(outcomes)
 }
 
-// expire ends a session in both.
+// expire expires a session in both the tree and the model.
 func (m *model) expire(tr *Tree, id tiers.SessionID) {
 	info, _ := tr.Session(id)
 	tr.Expire(0, []Expiry{{id, info.Since}, {id, info.Since}})
 	if _, live := m.sessions[id]; live {
-		m.who, m.note = whoOf(&tiers.Txn{}), ""
+		m.author, m.note = callerNames(&tiers.Txn{}), ""
 		m.zxid++
 		m.end(id)
 	}
@@ -397,7 +399,7 @@ func failedAt(rs []tiers.Result, at int, err error) bool {
 	return true
 }
 
-// compare holds everything that can be read of the tree, and what it counts, against the model.
+// compare checks all readable state and statistics of the tree against the model.
 func (m *model) compare(t *testing.T, tr *Tree, when string) {
 	t.Helper()
 	super := []tiers.Identity{{Scheme: "super"}}
@@ -405,13 +407,14 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 	for path, want := range m.znodes {
 		v, err := tr.Read(tiers.Query{Path: path, Want: tiers.WantData, Caller: super})
 		if err != nil || string(v.Data) != want.data || v.Stat != want.stat || v.Zxid != m.zxid {
-			t.Fatalf("%s: %s is %q %+v, %v; the model says %q %+v", when, path, v.Data, v.Stat, err, want.data, want.stat)
+			t.Fatalf("%s: Read(%s) = %q %+v, %v; want %q %+v",
+				when, path, v.Data, v.Stat, err, want.data, want.stat)
 		}
 		if want.stat.Czxid != 0 && (v.Data == nil) != want.null {
-			t.Fatalf("%s: %s: null and empty are mixed up", when, path)
+			t.Fatalf("%s: data of %s = %#v, want nil = %v", when, path, v.Data, want.null)
 		}
 		if v, _ = tr.Read(tiers.Query{Path: path, Want: tiers.WantACL, Caller: super}); !slices.Equal(v.ACL, want.acl) {
-			t.Fatalf("%s: the ACL of %s is %v, the model says %v", when, path, v.ACL, want.acl)
+			t.Fatalf("%s: ACL of %s = %v, want %v", when, path, v.ACL, want.acl)
 		}
 		var kids []string
 		for other := range m.znodes {
@@ -421,7 +424,7 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 		}
 		slices.Sort(kids)
 		if v, _ = tr.Read(tiers.Query{Path: path, Want: tiers.WantChildren, Caller: super}); !slices.Equal(v.Children, kids) {
-			t.Fatalf("%s: the children of %s are %v, the model says %v", when, path, v.Children, kids)
+			t.Fatalf("%s: children of %s = %v, want %v", when, path, v.Children, kids)
 		}
 		below := int32(0)
 		for other := range m.znodes {
@@ -430,7 +433,7 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 			}
 		}
 		if v, err = tr.Read(tiers.Query{Path: path, Want: tiers.WantDescendants, Caller: super}); err != nil || v.Count != below {
-			t.Fatalf("%s: %d below %s, %v; the model says %d", when, v.Count, path, err, below)
+			t.Fatalf("%s: descendants of %s = %d, %v; want %d", when, path, v.Count, err, below)
 		}
 		bytes += len(want.data)
 		if want.stat.EphemeralOwner != 0 {
@@ -442,25 +445,26 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 		all += ephemerals[id]
 		m.compareEphemerals(t, tr, id, when)
 		if info, status := tr.Session(id); status != SessionLive || info.Host != m.sessions[id] || info.Ephemerals != ephemerals[id] {
-			t.Fatalf("%s: session %v: %+v %v, the model says %v with %d ephemerals", when, id, info, status, m.sessions[id], ephemerals[id])
+			t.Fatalf("%s: Session(%v) = %+v, %v; want it live at %v with %d ephemerals",
+				when, id, info, status, m.sessions[id], ephemerals[id])
 		}
 	}
 	for id := range m.ended {
 		if _, status := tr.Session(id); status != SessionEnded {
-			t.Fatalf("%s: session %v: %v", when, id, status)
+			t.Fatalf("%s: status of session %v = %v, want SessionEnded", when, id, status)
 		}
 	}
 	want := Stats{Znodes: len(m.znodes), Ephemerals: all, Sessions: len(m.sessions), DataBytes: int64(bytes)}
 	want.Versions, want.PastBytes = m.compareHistories(t, tr, when), tr.Stats().PastBytes
 	if st := tr.Stats(); st != want {
-		t.Fatalf("%s: %+v, the model says %+v", when, st, want)
+		t.Fatalf("%s: Stats() = %+v, want %+v", when, st, want)
 	}
 	lists := map[string]bool{}
 	for _, z := range m.znodes {
 		lists[fmt.Sprint(z.acl)] = true
 	}
 	if len(tr.acls.used) != len(lists) {
-		t.Fatalf("%s: %d ACLs are kept for %d", when, len(tr.acls.used), len(lists))
+		t.Fatalf("%s: %d interned ACLs, want %d", when, len(tr.acls.used), len(lists))
 	}
 }
 
@@ -476,7 +480,8 @@ func (m *model) compareEphemerals(t *testing.T, tr *Tree, id tiers.SessionID, wh
 		slices.Sort(want)
 		v, err := tr.Read(tiers.Query{Path: prefix, Want: tiers.WantEphemerals, Session: id})
 		if err != nil || !slices.Equal(v.Children, want) {
-			t.Fatalf("%s: session %v has %q beginning with %q, %v; the model says %q", when, id, v.Children, prefix, err, want)
+			t.Fatalf("%s: ephemerals of session %v with prefix %q = %q, %v; want %q",
+				when, id, prefix, v.Children, err, want)
 		}
 	}
 }

@@ -11,23 +11,23 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func who(scheme, id string) tiers.Identity { return tiers.Identity{Scheme: scheme, ID: id} }
+func identity(scheme, id string) tiers.Identity { return tiers.Identity{Scheme: scheme, ID: id} }
 
 func grantTo(p tiers.Perm, w tiers.Identity) []tiers.ACL { return []tiers.ACL{{Perms: p, Who: w}} }
 
-// TestPrecedence has several things wrong with each op: the first one of zk-protocol 5.2 is what is
-// told.
-func TestPrecedence(t *testing.T) {
-	d := drive(t)
+// Most of these operations are invalid in several ways. Each must fail with the error that
+// ZooKeeper checks first.
+func TestErrorPrecedenceMatchesZooKeeper(t *testing.T) {
+	d := newDriver(t)
 	closed := grantTo(tiers.PermAll, alice)
-	d.must(0, mk("/open", 0), mk("/open/kid", 0))
-	d.must(0, tiers.Op{Kind: tiers.OpCreate, Path: "/closed", ACL: tiers.OpenACL}, mk("/closed/kid", 0),
+	d.must(0, createWithPath("/open", 0), createWithPath("/open/kid", 0))
+	d.must(0, tiers.Op{Kind: tiers.OpCreate, Path: "/closed", ACL: tiers.OpenACL}, createWithPath("/closed/kid", 0),
 		tiers.Op{Kind: tiers.OpSetACL, Path: "/closed", ACL: closed, Version: -1})
-	d.must(5, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, mk("/eph", tiers.Ephemeral))
+	d.must(5, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, createWithPath("/eph", tiers.Ephemeral))
 	d.must(6, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, tiers.Op{Kind: tiers.OpCloseSession})
 
 	create := func(path string, change ...func(*tiers.Op)) tiers.Op {
-		op := mk(path, 0)
+		op := createWithPath(path, 0)
 		for _, c := range change {
 			c(&op)
 		}
@@ -115,34 +115,35 @@ func TestPrecedence(t *testing.T) {
 		r, err := d.do(row.session, row.op)
 		var oe *tiers.OpError
 		if !errors.Is(err, row.want) || !errors.As(err, &oe) || oe.Path != row.op.Path || oe.Op != row.op.Kind.String() {
-			t.Errorf("%d: %v %q: %v, want %v", i, row.op.Kind, row.op.Path, err, row.want)
+			t.Errorf("row %d: %v %q = %v, want %v", i, row.op.Kind, row.op.Path, err, row.want)
 		}
 		if d.Zxid() != before || r.Zxid != before || len(r.Results) != 1 || !errors.Is(r.Results[0].Err, row.want) {
-			t.Errorf("%d: %v %q: %+v, %v after %v", i, row.op.Kind, row.op.Path, r, d.Zxid(), before)
+			t.Errorf("row %d: %v %q = %+v at zxid %v, want one failed result and zxid %v",
+				i, row.op.Kind, row.op.Path, r, d.Zxid(), before)
 		}
 	}
-	// The super identity passes, and only in its one form; the configuration is not even its.
+	// Only the exact superuser identity bypasses ACLs, and even it cannot write the config znode.
 	for _, row := range []struct {
 		caller tiers.Identity
 		path   string
 		want   error
 	}{
-		{who("super", ""), "/closed", nil}, {who("super", "x"), "/closed", tiers.ErrNoAuth}, {alice, "/closed", nil},
-		{bob, "/closed", tiers.ErrNoAuth}, {who("super", ""), ConfigPath, tiers.ErrNoAuth},
+		{identity("super", ""), "/closed", nil}, {identity("super", "x"), "/closed", tiers.ErrNoAuth}, {alice, "/closed", nil},
+		{bob, "/closed", tiers.ErrNoAuth}, {identity("super", ""), ConfigPath, tiers.ErrNoAuth},
 	} {
 		d.n++
-		_, err := d.Apply(0, here, d.n, &tiers.Txn{Caller: []tiers.Identity{row.caller}, Ops: []tiers.Op{op(tiers.OpSetData, row.path, -1)}})
+		_, err := d.Apply(0, testOrigin, d.n, &tiers.Txn{Caller: []tiers.Identity{row.caller}, Ops: []tiers.Op{op(tiers.OpSetData, row.path, -1)}})
 		if !errors.Is(err, row.want) {
-			t.Errorf("%v sets %s: %v, want %v", row.caller, row.path, err, row.want)
+			t.Errorf("SetData by %v on %s = %v, want %v", row.caller, row.path, err, row.want)
 		}
 	}
 }
 
-func TestSequenceNumbers(t *testing.T) {
-	d := drive(t)
+func TestSequenceNumbersCountCreatedChildren(t *testing.T) {
+	d := newDriver(t)
 	next := func(path string, m tiers.CreateMode) string {
 		t.Helper()
-		op := mk(path, m)
+		op := createWithPath(path, m)
 		if m.IsTTL() {
 			op.TTL = time.Second
 		}
@@ -154,70 +155,70 @@ func TestSequenceNumbers(t *testing.T) {
 	}
 	want := []string{"/0000000000", "/q", "/q/a-0000000000", "/q/b-0000000001", "/q/plain", "/q/0000000003"}
 	if !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("paths = %q, want %q", got, want)
 	}
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/q/plain", Version: -1})
-	if _, err := d.do(0, mk("/q/c-", tiers.PersistentSequential), mk("/none/x", 0)); !errors.Is(err, tiers.ErrNoNode) {
-		t.Error(err)
+	if _, err := d.do(0, createWithPath("/q/c-", tiers.PersistentSequential), createWithPath("/none/x", 0)); !errors.Is(err, tiers.ErrNoNode) {
+		t.Errorf("multi with a missing parent = %v, want ErrNoNode", err)
 	}
 	if p := next("/q/c-", tiers.PersistentSequential); p != "/q/c-0000000004" {
-		t.Errorf("after a delete and a failed multi: %s", p)
+		t.Errorf("path after a delete and a failed multi = %s, want /q/c-0000000004", p)
 	}
-	r := d.must(0, mk("/q/d-", tiers.PersistentSequential), mk("/q/d-", tiers.PersistentSequential))
+	r := d.must(0, createWithPath("/q/d-", tiers.PersistentSequential), createWithPath("/q/d-", tiers.PersistentSequential))
 	if r.Results[0].Path != "/q/d-0000000005" || r.Results[1].Path != "/q/d-0000000006" {
-		t.Errorf("two in a multi: %+v", r.Results)
+		t.Errorf("results of two creates in a multi = %+v, want numbers 5 and 6", r.Results)
 	}
 	for n, want := range map[int32]string{0: "0000000000", 9: "0000000009", 10: "0000000010", 999999999: "0999999999", 1e9: "1000000000", math.MaxInt32: "2147483647"} {
 		if got := numbered("/p", n); got != "/p"+want || got != fmt.Sprintf("/p%010d", n) {
-			t.Errorf("%d: %s", n, got)
+			t.Errorf("numbered(/p, %d) = %s, want /p%s", n, got, want)
 		}
 	}
 }
 
-func TestSequenceNumbersEnd(t *testing.T) {
-	d := drive(t)
-	d.must(0, mk("/q", 0))
-	worn := d.znode("/q")
-	worn.creates = math.MaxInt32 - 1
-	d.set("/q", worn)
-	if p := d.must(0, mk("/q/", tiers.PersistentSequential)).Results[0].Path; p != "/q/2147483646" {
-		t.Error(p)
+func TestSequentialCreateFailsWhenNumbersAreExhausted(t *testing.T) {
+	d := newDriver(t)
+	d.must(0, createWithPath("/q", 0))
+	nearLimit := d.znode("/q")
+	nearLimit.creates = math.MaxInt32 - 1
+	d.set("/q", nearLimit)
+	if p := d.must(0, createWithPath("/q/", tiers.PersistentSequential)).Results[0].Path; p != "/q/2147483646" {
+		t.Errorf("path = %s, want /q/2147483646", p)
 	}
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/q/2147483646", Version: -1})
-	if _, err := d.do(0, mk("/q/", tiers.PersistentSequential)); !errors.Is(err, tiers.ErrNodeExists) {
-		t.Errorf("beyond the last number: %v", err)
+	if _, err := d.do(0, createWithPath("/q/", tiers.PersistentSequential)); !errors.Is(err, tiers.ErrNodeExists) {
+		t.Errorf("create after the last number = %v, want ErrNodeExists", err)
 	}
-	d.must(0, mk("/q/plain", 0))
+	d.must(0, createWithPath("/q/plain", 0))
 }
 
-func TestStatOfExpiringKinds(t *testing.T) {
-	d := drive(t)
-	d.must(0, mk("/c", tiers.Container))
-	ttl := mk("/t", tiers.PersistentTTL)
+func TestContainerAndTTLZnodesHaveNoOwner(t *testing.T) {
+	d := newDriver(t)
+	d.must(0, createWithPath("/c", tiers.Container))
+	ttl := createWithPath("/t", tiers.PersistentTTL)
 	ttl.TTL = tiers.MaxTTL
 	d.must(0, ttl)
-	d.must(0, mk("/c/kid", 0), mk("/t/kid", 0))
+	d.must(0, createWithPath("/c/kid", 0), createWithPath("/t/kid", 0))
 	for _, p := range []string{"/c", "/t"} {
 		if v, err := d.Read(tiers.Query{Path: p}); err != nil || v.Stat.EphemeralOwner != 0 || v.Stat.NumChildren != 1 {
-			t.Errorf("%s: %+v, %v", p, v.Stat, err)
+			t.Errorf("Stat of %s = %+v, %v; want no owner and one child", p, v.Stat, err)
 		}
 	}
 	if c, e := d.znode("/c"), d.znode("/t"); c.kind != container || e.kind != expiring || e.ttl != tiers.MaxTTL {
-		t.Errorf("%+v, %+v", c, e)
+		t.Errorf("znodes = %+v, %+v; want a container and a TTL znode with MaxTTL", c, e)
 	}
 }
 
-// TestTimeNeverGoesBack: the clock of a new leader may be behind that of the last one.
-func TestTimeNeverGoesBack(t *testing.T) {
+// A new leader's clock may be behind the previous leader's.
+func TestTimestampsAreMonotonic(t *testing.T) {
 	tr := New()
 	for i, at := range []int64{100, 50, 101} {
-		if _, err := tr.Apply(at, here, uint64(i+1), &tiers.Txn{Ops: []tiers.Op{mk(fmt.Sprint("/", i), 0)}}); err != nil {
+		if _, err := tr.Apply(at, testOrigin, uint64(i+1), &tiers.Txn{Ops: []tiers.Op{createWithPath(fmt.Sprint("/", i), 0)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for i, want := range []int64{100, 100, 101} {
 		if v, _ := tr.Read(tiers.Query{Path: fmt.Sprint("/", i)}); v.Stat.Ctime != want || v.Stat.Mtime != want {
-			t.Errorf("%d: %+v", i, v.Stat)
+			t.Errorf("Stat of /%d = %+v, want ctime and mtime %d", i, v.Stat, want)
 		}
 	}
 }

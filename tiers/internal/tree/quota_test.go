@@ -31,42 +31,42 @@ func (d *driver) text(path string) string {
 	return string(v.Data)
 }
 
-// limit makes a quota as setquota does.
+// limit creates a quota as zkCli's setquota does.
 func (d *driver) limit(path, limits string) {
 	d.t.Helper()
 	for i := 1; i <= len(path); i++ {
 		if i == len(path) || path[i] == '/' {
-			_, _ = d.do(0, put(quotaRoot+path[:i], "")) // may be there
+			_, _ = d.do(0, put(quotaRoot+path[:i], "")) // may already exist
 		}
 	}
 	d.must(0, put(quotaRoot+path+limitsName, limits))
 	d.must(0, put(quotaRoot+path+statsName, "count=0,bytes=0"))
 }
 
-func TestQuotaIsCounted(t *testing.T) {
-	d := drive(t)
+func TestQuotaStatsTrackUsage(t *testing.T) {
+	d := newDriver(t)
 	d.must(0, put("/qa", "1234"), put("/qa/x", "5678"))
 	d.limit("/qa", "count=-1,bytes=-1")
 	stats := quotaRoot + "/qa" + statsName
 	want := func(text string) {
 		t.Helper()
 		if got := d.text(stats); got != text {
-			t.Errorf("the stats are %q, want %q", got, text)
+			t.Errorf("quota statistics = %q, want %q", got, text)
 		}
 	}
 	want("count=2,bytes=8")
 	before, _ := d.Read(tiers.Query{Path: stats})
-	heard := &log{}
-	d.Hub().Add(stats, tiers.ScopePersistent, heard)
+	watcher := &eventLog{}
+	d.Hub().Add(stats, tiers.ScopePersistent, watcher)
 	d.must(0, put("/qa/yyy", "12"))
 	want("count=3,bytes=10")
 	d.must(0, overwrite("/qa/yyy", "123456"))
 	want("count=3,bytes=14")
-	d.must(7, opening, mk("/qa/e", tiers.Ephemeral))
+	d.must(7, openSessionOp, createWithPath("/qa/e", tiers.Ephemeral))
 	want("count=4,bytes=19")
 	d.must(7, tiers.Op{Kind: tiers.OpCloseSession})
 	want("count=3,bytes=14")
-	c := mk("/qa/ttl", tiers.PersistentTTL)
+	c := createWithPath("/qa/ttl", tiers.PersistentTTL)
 	c.TTL = time.Millisecond
 	d.must(0, c)
 	due, _ := d.Due(1<<40, 0)
@@ -75,13 +75,14 @@ func TestQuotaIsCounted(t *testing.T) {
 	d.must(0, put("/qab", "not below"), put("/qa/yyy/z", ""))
 	want("count=4,bytes=14")
 	if _, err := d.do(0, put("/qa/no", "x"), tiers.Op{Kind: tiers.OpDelete, Path: "/qa/x", Version: -1}, tiers.Op{Kind: tiers.OpCheck, Path: "/none"}); err == nil {
-		t.Error("the multi succeeds")
+		t.Error("multi with a failing check succeeded, want an error")
 	}
 	want("count=4,bytes=14")
 	after, _ := d.Read(tiers.Query{Path: stats})
 	before.Stat.DataLength = after.Stat.DataLength
-	if after.Stat != before.Stat || len(heard.events) != 0 {
-		t.Errorf("the stats changed from %+v to %+v, with events %v", before.Stat, after.Stat, heard.events)
+	if after.Stat != before.Stat || len(watcher.events) != 0 {
+		t.Errorf("Stat of the statistics znode changed from %+v to %+v with events %v, want neither",
+			before.Stat, after.Stat, watcher.events)
 	}
 
 	back := &driver{Tree: New(), t: t, n: d.n}
@@ -91,14 +92,14 @@ func TestQuotaIsCounted(t *testing.T) {
 	for _, x := range []*driver{d, back} {
 		x.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/qa/yyy/z", Version: -1}, tiers.Op{Kind: tiers.OpDelete, Path: "/qa/x", Version: -1})
 		if got := x.text(stats); got != "count=2,bytes=10" {
-			t.Errorf("the stats are %q", got)
+			t.Errorf("quota statistics = %q, want count=2,bytes=10", got)
 		}
 	}
 	if !bytes.Equal(snapshotOf(t, d.Tree), snapshotOf(t, back.Tree)) {
-		t.Error("restored, it goes another way")
+		t.Error("the restored tree diverged from the original")
 	}
 
-	// What is written into the stats is what is counted on from; without limits nothing is counted.
+	// Counting continues from values that a client writes, and stops when the limits are deleted.
 	d.must(0, overwrite(stats, "bytes=100,a=1,count=7"))
 	d.must(0, put("/qa/n", "1"))
 	want("count=8,bytes=101=;a=1")
@@ -106,44 +107,45 @@ func TestQuotaIsCounted(t *testing.T) {
 	d.must(0, put("/qa/m", "1"))
 	want("count=8,bytes=101=;a=1")
 
-	// The root has no quota, and what only looks like one is none.
+	// The root cannot have a quota, and similar paths outside the quota tree have no effect.
 	d.must(0, put(quotaRoot+limitsName, "count=0"), put(quotaRoot+statsName, "as it is"), put("/zookeeper/quotax", ""), put("/zookeeper/quotax"+limitsName, ""))
 	d.must(0, put("/x", ""))
 	if got := d.text(quotaRoot + statsName); got != "as it is" || d.quotas.limited.Len() != 0 {
-		t.Errorf("%q, %d", got, d.quotas.limited.Len())
+		t.Errorf("root statistics = %q with %d quotas, want them unchanged with 0",
+			got, d.quotas.limited.Len())
 	}
 	d.limit("/not/there", "count=-1,bytes=-1")
 	if got := d.text(quotaRoot + "/not/there" + statsName); got != "count=0,bytes=0" {
-		t.Errorf("%q", got)
+		t.Errorf("statistics of a missing path = %q, want count=0,bytes=0", got)
 	}
 }
 
-func TestQuotaIsEnforced(t *testing.T) {
-	d := drive(t)
-	var told []Excess
-	d.OnExcess(func(x Excess) { told = append(told, x) })
-	says := func(want ...Excess) {
+func TestQuotaReportsExcessAndEnforcesHardLimits(t *testing.T) {
+	d := newDriver(t)
+	var reported []Excess
+	d.OnExcess(func(x Excess) { reported = append(reported, x) })
+	expectExcess := func(want ...Excess) {
 		t.Helper()
-		if !slices.Equal(told, want) {
-			t.Errorf("told of %+v, want %+v", told, want)
+		if !slices.Equal(reported, want) {
+			t.Errorf("OnExcess received %+v, want %+v", reported, want)
 		}
-		told = nil
+		reported = nil
 	}
 	d.must(0, put("/q", "12345"))
 	d.limit("/q", "count=3,bytes=-1=;byteHardLimit=10;countHardLimit=4")
 	d.must(0, put("/q/a", ""))
 	d.must(0, put("/q/b", ""))
-	says()
+	expectExcess()
 	d.must(0, put("/q/c", ""))
-	says(Excess{"/q", "count", 4, 3, false})
+	expectExcess(Excess{"/q", "count", 4, 3, false})
 	d.must(0, put("/q/d", "123456"))
-	says(Excess{"/q", "count", 5, 4, true}, Excess{"/q", "bytes", 11, 10, true})
+	expectExcess(Excess{"/q", "count", 5, 4, true}, Excess{"/q", "bytes", 11, 10, true})
 
 	d.EnforceQuota(true)
 	quota := func(ops ...tiers.Op) {
 		t.Helper()
 		if _, err := d.do(0, ops...); !errors.Is(err, tiers.ErrQuotaExceeded) {
-			t.Errorf("%+v: %v", ops, err)
+			t.Errorf("Apply(%+v) = %v, want ErrQuotaExceeded", ops, err)
 		}
 	}
 	quota(put("/q/e", ""))
@@ -154,9 +156,9 @@ func TestQuotaIsEnforced(t *testing.T) {
 	quota(put("/q/a", ""), put("/q/b", "")) // in one txn too
 	d.must(0, put("/q/a", ""))
 	quota(overwrite("/q/a", "x"))
-	says(Excess{"/q", "count", 4, 3, false})
+	expectExcess(Excess{"/q", "count", 4, 3, false})
 
-	// What is told first is what zk-protocol 5.2 says.
+	// As in ZooKeeper, quotas are checked after existence and before the version.
 	for i, row := range []struct {
 		op   tiers.Op
 		want error
@@ -167,25 +169,25 @@ func TestQuotaIsEnforced(t *testing.T) {
 		{overwrite("/q/none", "too much data"), tiers.ErrNoNode},
 	} {
 		if _, err := d.do(0, row.op); !errors.Is(err, row.want) {
-			t.Errorf("row %d: %v, want %v", i, err, row.want)
+			t.Errorf("row %d: Apply = %v, want %v", i, err, row.want)
 		}
 	}
 
-	// The longest quota alone counts.
+	// Only the quota with the longest path applies.
 	d.limit("/q/d", "count=-1,bytes=1")
 	d.must(0, put("/q/d/x", ""), put("/q/d/y", ""))
-	says()
+	expectExcess()
 	d.must(0, put("/q/d/z", "1"))
-	says(Excess{"/q/d", "bytes", 7, 1, false})
+	expectExcess(Excess{"/q/d", "bytes", 7, 1, false})
 	if got := d.text(quotaRoot + "/q" + statsName); got != "count=4,bytes=10" {
-		t.Errorf("%q", got)
+		t.Errorf("statistics of the outer quota = %q, want count=4,bytes=10", got)
 	}
-	// Without stats there is nothing to hold against the limits.
+	// Without a statistics znode, the limits are not enforced.
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: quotaRoot + "/q" + statsName, Version: -1})
 	d.must(0, put("/q/e", "12345678901234567890"))
 }
 
-func TestUsage(t *testing.T) {
+func TestUsageIsParsedAndFormatted(t *testing.T) {
 	for text, want := range map[string]usage{
 		"":                {-1, -1, nil},
 		"count=5,bytes=6": {5, 6, nil},
@@ -199,7 +201,7 @@ func TestUsage(t *testing.T) {
 		"count=1" + strings.Repeat(",", maxUsage) + "bytes=1":  {1, -1, nil},
 	} {
 		if got := parseUsage([]byte(text)); !reflect.DeepEqual(got, want) {
-			t.Errorf("%.60q: %+v, want %+v", text, got, want)
+			t.Errorf("parseUsage(%.60q) = %+v, want %+v", text, got, want)
 		}
 	}
 	for want, u := range map[string]usage{
@@ -207,12 +209,12 @@ func TestUsage(t *testing.T) {
 		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4": {5, 20, []usageField{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
 	} {
 		if got := string(u.append(nil)); got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("formatted usage = %q, want %q", got, want)
 		}
 	}
 }
 
-// FuzzUsage: whatever clients write, what is read of it is what is read of what is written for it.
+// FuzzUsage checks that any parsed usage survives formatting and parsing again.
 func FuzzUsage(f *testing.F) {
 	for _, s := range []string{"", "count=1,bytes=2", "count=5,bytes=20=;byteHardLimit=30;countHardLimit=4", ";;a==,=,b=-0;count=+7", "\xff\x00=1"} {
 		f.Add([]byte(s))
@@ -220,15 +222,15 @@ func FuzzUsage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		u := parseUsage(text)
 		if len(text) > maxUsage/4 {
-			return // what is written for it may be longer than what is read
+			return // the formatted text could exceed the parser's limit
 		}
 		if again := parseUsage(u.append(nil)); !reflect.DeepEqual(u, again) {
-			t.Errorf("%q: %+v became %+v", text, u, again)
+			t.Errorf("round trip of %q = %+v, want %+v", text, again, u)
 		}
 	})
 }
 
-// BenchmarkSetDataBelowQuota is what a quota adds to BenchmarkSetData.
+// BenchmarkSetDataBelowQuota is BenchmarkSetData with quotas.
 func BenchmarkSetDataBelowQuota(b *testing.B) {
 	d, paths := benchTree(b, benchSize)
 	for i := range 100 {
@@ -249,13 +251,13 @@ func BenchmarkSetDataBelowQuota(b *testing.B) {
 	}
 }
 
-// TestCountsBelow: what is below each znode is counted as it changes, so that a new stats znode
-// takes no walk; also when txns fail, and behind a snapshot.
-func TestCountsBelow(t *testing.T) {
+// Subtree totals are maintained incrementally, so that a new quota needs no scan. They must remain
+// correct after failed transactions and snapshots.
+func TestSubtreeTotalsMatchRecount(t *testing.T) {
 	for seed := range uint64(20) {
-		w := world{rand.New(rand.NewPCG(seed, 12))}
+		w := txnGenerator{rand.New(rand.NewPCG(seed, 12))}
 		tr := New()
-		wander(t, w, tr, 500, 1000)
+		applyRandomTxns(t, w, tr, 500, 1000)
 		read := New()
 		if err := read.Restore(bytes.NewReader(snapshotOf(t, tr))); err != nil {
 			t.Fatal(err)
@@ -276,7 +278,8 @@ func TestCountsBelow(t *testing.T) {
 			})
 			for path, kids := range x.lists {
 				if n, data := kids.descendants(); want[path] != (sum{n, data}) {
-					t.Fatalf("seed %d: below %s are %d znodes with %d bytes, want %+v", seed, path, n, data, want[path])
+					t.Fatalf("seed %d: descendants of %s = %d znodes with %d bytes, want %+v",
+						seed, path, n, data, want[path])
 				}
 			}
 		}

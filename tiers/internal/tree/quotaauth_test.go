@@ -47,7 +47,7 @@ func TestQuotaChangesRequireAdminOnTheirPath(t *testing.T) {
 		{"superuser", []tiers.Identity{{Scheme: "super"}}, quota("/apps"), true},
 	} {
 		for level := range NewestLevel + 1 {
-			d := drive(t)
+			d := newDriver(t)
 			d.must(0, put("/open", ""), put("/apps", ""), putPrivate("/apps/mine", ""),
 				put("/capped", ""), putPrivate("/capped/mine", ""))
 			d.must(0, append(quota("/capped"), put(q+"/capped/mine", ""))...)
@@ -62,7 +62,7 @@ func TestQuotaChangesRequireAdminOnTheirPath(t *testing.T) {
 }
 
 func TestQuotaCanBeSetBelowLargeProtectedSubtree(t *testing.T) {
-	d := drive(t)
+	d := newDriver(t)
 	d.must(0, put("/apps", ""))
 	readOnly := []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}
 	for i := range 2000 {

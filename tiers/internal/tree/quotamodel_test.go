@@ -9,10 +9,9 @@ import (
 	"strings"
 )
 
-// Quotas as the model has them: found by looking at all znodes, read by regular expressions.
+// The model finds quotas by scanning the znodes, and parses them with regular expressions.
 
-// quota is the znode of that name of the longest path at or above path that has limits; "" if there
-// is none.
+// quota returns the path of the named znode in the nearest quota at or above path, or "".
 func (m *model) quota(path, name string) string {
 	for ; path != "/"; path = path[:max(strings.LastIndex(path, "/"), 1)] {
 		if _, ok := m.znodes["/zookeeper/quota"+path+"/zookeeper_limits"]; ok {
@@ -24,7 +23,7 @@ func (m *model) quota(path, name string) string {
 
 var pair = regexp.MustCompile(`([^,;=]*)=(=?)(-?[0-9]*)=?[,;]`)
 
-// numbers are the pairs of a text.
+// numbers parses the name=value pairs of a quota znode.
 func numbers(text string) map[string]int {
 	ns := map[string]int{"count": -1, "bytes": -1}
 	for _, p := range pair.FindAllStringSubmatch(text+",", -1) {
@@ -48,16 +47,16 @@ func text(ns map[string]int) string {
 	return s
 }
 
-// beyond tells whether a change is refused.
-func (m *model) beyond(path string, count, bytes int) bool {
+// exceedsQuota reports whether a change exceeds an enforced hard limit.
+func (m *model) exceedsQuota(path string, count, bytes int) bool {
 	limits, stats := m.quota(path, "/zookeeper_limits"), m.quota(path, "/zookeeper_stats")
 	if _, ok := m.znodes[stats]; !ok || !m.enforce {
 		return false
 	}
 	limit, used := numbers(m.znodes[limits].data), numbers(m.znodes[stats].data)
-	over := func(name, what string, by int) bool {
+	over := func(name, desc string, by int) bool {
 		hard, ok := limit[name]
-		return ok && by > 0 && hard >= 0 && used[what]+by > hard
+		return ok && by > 0 && hard >= 0 && used[desc]+by > hard
 	}
 	return over("countHardLimit", "count", count) || over("byteHardLimit", "bytes", bytes)
 }
@@ -73,7 +72,7 @@ func (m *model) account(path string, count, bytes int) {
 	m.fill(stats, text(ns))
 }
 
-// recount counts for a new stats znode.
+// recount computes the usage for a new statistics znode.
 func (m *model) recount(path string) {
 	of, ok := strings.CutSuffix(strings.TrimPrefix(path, "/zookeeper/quota"), "/zookeeper_stats")
 	if !ok || !strings.HasPrefix(path, "/zookeeper/quota/") || of == "" {

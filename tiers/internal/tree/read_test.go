@@ -12,13 +12,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestReads(t *testing.T) {
-	d := drive(t)
-	secret := mk("/secret", 0)
+func TestReadValidatesPathsAndEnforcesACLs(t *testing.T) {
+	d := newDriver(t)
+	secret := createWithPath("/secret", 0)
 	secret.ACL = grantTo(tiers.PermAll, alice)
-	null := mk("/null", 0)
+	null := createWithPath("/null", 0)
 	null.Data = nil
-	d.must(0, mk("/b", 0), mk("/a", 0), secret, null)
+	d.must(0, createWithPath("/b", 0), createWithPath("/a", 0), secret, null)
 	for _, row := range []struct {
 		q    tiers.Query
 		want error
@@ -39,27 +39,28 @@ func TestReads(t *testing.T) {
 		v, err := d.Read(row.q)
 		var oe *tiers.OpError
 		if !errors.Is(err, row.want) || (err != nil && (!errors.As(err, &oe) || oe.Path != row.q.Path)) || v.Zxid != 1 || v.Armed {
-			t.Errorf("%+v: %+v, %v; want %v", row.q, v, err, row.want)
+			t.Errorf("Read(%+v) = %+v, %v; want error %v", row.q, v, err, row.want)
 		}
 	}
 	if v, err := d.Read(tiers.Query{Path: "", Want: tiers.WantChildren}); err != nil || !slices.Equal(v.Children, []string{"a", "b", "null", "secret", "zookeeper"}) {
-		t.Errorf("the root by its other name: %v, %v", v.Children, err)
+		t.Errorf("children of the empty path = %v, %v; want those of the root", v.Children, err)
 	}
 	if v, _ := d.Read(tiers.Query{Path: "/null", Want: tiers.WantData}); v.Data != nil {
-		t.Errorf("null reads as %v", v.Data)
+		t.Errorf("null data = %#v, want nil", v.Data)
 	}
 	if v, _ := d.Read(tiers.Query{Path: "/", Want: tiers.WantData}); v.Data == nil {
-		t.Error("empty reads as null")
+		t.Error("empty data = nil, want an empty slice")
 	}
 }
 
-// TestArming goes through the table of zk-protocol 7.4, and what a read that fails arms.
-func TestArming(t *testing.T) {
-	d := drive(t)
-	secret := mk("/secret", 0)
+// As in ZooKeeper, only exists sets a watch on a missing znode, and a watch is set again after a
+// reconnect only if the znode has not changed since the given zxid.
+func TestReadSetsWatchesAsZooKeeperDoes(t *testing.T) {
+	d := newDriver(t)
+	secret := createWithPath("/secret", 0)
 	secret.ACL = grantTo(tiers.PermAll, alice)
-	d.must(0, mk("/a", 0), secret)                                         // 1
-	d.must(0, mk("/a/kid", 0))                                             // 2
+	d.must(0, createWithPath("/a", 0), secret)                             // 1
+	d.must(0, createWithPath("/a/kid", 0))                                 // 2
 	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/a", Version: -1})    // 3
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/a/kid", Version: -1}) // 4
 	const data, children = tiers.ScopeData, tiers.ScopeChildren
@@ -88,7 +89,7 @@ func TestArming(t *testing.T) {
 		{"/none", tiers.WantStat, tiers.WatchSpec{Scope: data, Rearm: true, Since: 4, ExpectMissing: true}, true},
 		{"/a", tiers.WantStat, tiers.WatchSpec{Scope: data, Rearm: true, Since: 4, ExpectMissing: true}, false},
 	} {
-		w := &log{}
+		w := &eventLog{}
 		row.watch.Watcher = w
 		v, _ := d.Read(tiers.Query{Path: row.path, Want: row.want, Watch: &row.watch})
 		path := row.path
@@ -96,24 +97,24 @@ func TestArming(t *testing.T) {
 			path = "/"
 		}
 		if v.Armed != row.armed || d.Hub().Has(path, row.watch.Scope, w) != row.armed {
-			t.Errorf("%d: %s %+v: armed %v, in the hub %v", i, row.path, row.watch, v.Armed, d.Hub().Has(path, row.watch.Scope, w))
+			t.Errorf("row %d: Read(%s, %+v): Armed = %v and Has = %v, want %v",
+				i, row.path, row.watch, v.Armed, d.Hub().Has(path, row.watch.Scope, w), row.armed)
 		}
 	}
 	if v, err := d.Read(tiers.Query{Path: "/a", Watch: &tiers.WatchSpec{Scope: data}}); err != nil || v.Armed {
-		t.Errorf("without a watcher: %+v, %v", v, err)
+		t.Errorf("Read without a watcher = %+v, %v; want Armed = false", v, err)
 	}
 }
 
-// next is a watcher that waits for one event.
-type next struct{ ev chan tiers.Event }
+// eventChan is a Watcher that sends events to a channel.
+type eventChan struct{ ev chan tiers.Event }
 
-func (n *next) Notify(ev tiers.Event) { n.ev <- ev }
+func (n *eventChan) Notify(ev tiers.Event) { n.ev <- ev }
 
-// TestReadAndArmAreOneStep: with a writer that never rests, the event is always that of the very
-// next change.
-func TestReadAndArmAreOneStep(t *testing.T) {
-	d := drive(t)
-	d.must(0, mk("/x", 0))
+// Under continuous writes, a watch always reports the first change after its read.
+func TestReadAndWatchAreAtomic(t *testing.T) {
+	d := newDriver(t)
+	d.must(0, createWithPath("/x", 0))
 	stop := make(chan struct{})
 	var writer, readers sync.WaitGroup
 	writer.Go(func() {
@@ -124,7 +125,7 @@ func TestReadAndArmAreOneStep(t *testing.T) {
 			default:
 			}
 			op := tiers.Op{Kind: tiers.OpSetData, Path: "/x", Version: -1}
-			if _, err := d.Apply(0, here, n, &tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+			if _, err := d.Apply(0, testOrigin, n, &tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 				t.Error(err)
 				return
 			}
@@ -133,10 +134,11 @@ func TestReadAndArmAreOneStep(t *testing.T) {
 	for range 3 {
 		readers.Go(func() {
 			for range 300 {
-				w := &next{make(chan tiers.Event, 1)}
+				w := &eventChan{make(chan tiers.Event, 1)}
 				v, err := d.Read(tiers.Query{Path: "/x", Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}})
 				if ev := <-w.ev; err != nil || ev.Zxid != v.Zxid+1 || v.Stat.Mzxid != v.Zxid {
-					t.Errorf("read at %v with mzxid %v, event at %v, %v", v.Zxid, v.Stat.Mzxid, ev.Zxid, err)
+					t.Errorf("read at %v with mzxid %v, event at %v, error %v; want the event at the next zxid",
+						v.Zxid, v.Stat.Mzxid, ev.Zxid, err)
 				}
 			}
 		})
@@ -146,15 +148,14 @@ func TestReadAndArmAreOneStep(t *testing.T) {
 	writer.Wait()
 }
 
-// TestEverythingAtOnce is for the race detector: one applier, readers of all kinds, and a snapshot
-// now and then.
-func TestEverythingAtOnce(t *testing.T) {
+// This test is for the race detector.
+func TestConcurrentApplyReadAndSnapshot(t *testing.T) {
 	tr := New()
 	stop := make(chan struct{})
 	var readers sync.WaitGroup
 	for i := range uint64(3) {
 		readers.Go(func() {
-			w := world{rand.New(rand.NewPCG(i, 9))}
+			w := txnGenerator{rand.New(rand.NewPCG(i, 9))}
 			for {
 				select {
 				case <-stop:
@@ -163,7 +164,7 @@ func TestEverythingAtOnce(t *testing.T) {
 				}
 				v, err := tr.Read(tiers.Query{Path: w.path(), Want: tiers.Want(w.IntN(5)), Caller: []tiers.Identity{alice}})
 				if err == nil && !slices.IsSorted(v.Children) {
-					t.Errorf("%v is not sorted", v.Children)
+					t.Errorf("children = %v, want them sorted", v.Children)
 				}
 				tr.Session(tiers.SessionID(w.IntN(9)))
 				tr.EachSession(func(SessionInfo) bool { return w.IntN(2) == 0 })
@@ -172,9 +173,9 @@ func TestEverythingAtOnce(t *testing.T) {
 			}
 		})
 	}
-	w := world{rand.New(rand.NewPCG(9, 9))}
+	w := txnGenerator{rand.New(rand.NewPCG(9, 9))}
 	for n := range uint64(3000) {
-		_, _ = tr.Apply(int64(n), here, n+1, w.txn(20+int(n)/50)) // failing is part of it
+		_, _ = tr.Apply(int64(n), testOrigin, n+1, w.txn(20+int(n)/50)) // failures are expected
 		if n%500 == 0 {
 			snapshotOf(t, tr)
 		}
@@ -183,11 +184,11 @@ func TestEverythingAtOnce(t *testing.T) {
 	readers.Wait()
 }
 
-func TestChildList(t *testing.T) {
+func TestChildListStaysSortedAndImmutable(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(4, 2))
 	for range 30 {
 		c, names := newChildren(nil, maphash.MakeSeed()), map[string]bool{}
-		reads := 1 + rnd.IntN(60) // seldom or often
+		reads := 1 + rnd.IntN(60) // vary the frequency of reads
 		for range 2000 {
 			name := fmt.Sprint(rnd.IntN(150))
 			if rnd.IntN(2) == 0 {
@@ -210,10 +211,10 @@ func TestChildList(t *testing.T) {
 				before := slices.Clone(c.last)
 				held := c.last
 				if got := c.list(); !slices.Equal(got, want) || c.len() != len(want) {
-					t.Fatalf("%v, want %v", got, want)
+					t.Fatalf("list() = %v, want %v", got, want)
 				}
 				if !slices.Equal(held, before) {
-					t.Fatal("a list that was given away has changed")
+					t.Fatal("a previously returned list was modified")
 				}
 			}
 		}

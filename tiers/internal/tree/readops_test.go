@@ -38,7 +38,7 @@ func (r *opRunner) mustApply(ops ...tiers.Op) tiers.Receipt {
 	return receipt
 }
 
-func TestExtendedChecks(t *testing.T) {
+func TestExtendedChecksCompareZxidsAndExistence(t *testing.T) {
 	r := newOpRunner(t, Level3)
 	private := []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "a:b"}}}
 	created := r.mustApply(tiers.Op{Kind: tiers.OpCreate, Path: "/a", ACL: tiers.OpenACL},

@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// stages are the steps that bring a snapshot.
+// stages splits a snapshot into the steps of a restore.
 func stages(t *testing.T, raw []byte) (steps []*Stage) {
 	t.Helper()
 	for piece, err := range Pieces(bytes.NewReader(append(slices.Clone(raw), "what follows is not read"...))) {
@@ -24,7 +24,7 @@ func stages(t *testing.T, raw []byte) (steps []*Stage) {
 	return append(steps, &Stage{ID: [16]byte{1}, Step: uint64(len(steps)), Last: true})
 }
 
-func restage(t *testing.T, tr *Tree, at int64, raw []byte) {
+func restoreByStages(t *testing.T, tr *Tree, at int64, raw []byte) {
 	t.Helper()
 	for _, s := range stages(t, raw) {
 		if err := tr.Stage(at, s); err != nil {
@@ -33,8 +33,8 @@ func restage(t *testing.T, tr *Tree, at int64, raw []byte) {
 	}
 }
 
-// wander applies some random txns of two members.
-func wander(t *testing.T, w world, tr *Tree, n int, at int64) {
+// applyRandomTxns applies n random transactions from two members.
+func applyRandomTxns(t *testing.T, w txnGenerator, tr *Tree, n int, at int64) {
 	t.Helper()
 	for range n {
 		m := uint32(1 + w.IntN(2))
@@ -45,62 +45,65 @@ func wander(t *testing.T, w world, tr *Tree, n int, at int64) {
 	}
 }
 
-// goesOn checks that nothing that old has counted is counted again in now.
-func goesOn(t *testing.T, now, old *content) {
+// checkCountersAdvance checks that now reuses no zxid, version, sequence number or session ID of old.
+func checkCountersAdvance(t *testing.T, now, old *content) {
 	t.Helper()
 	if now.zxid <= old.zxid || now.at < old.at {
-		t.Errorf("zxid %v after %v, time %d after %d", now.zxid, old.zxid, now.at, old.at)
+		t.Errorf("zxid = %v after %v and time = %d after %d, want them to advance",
+			now.zxid, old.zxid, now.at, old.at)
 	}
 	old.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
 		if !now.sessions.ended.has(id) {
-			t.Errorf("session %v has not ended", id)
+			t.Errorf("session %v is not marked as ended", id)
 		}
 		return true
 	})
 	old.sessions.ended.runs(func(first, n uint64) bool {
 		for i := range n {
 			if !now.sessions.ended.has(tiers.SessionID(first + i)) {
-				t.Errorf("the end of session %x is forgotten", first+i)
+				t.Errorf("previously ended session %x is not marked as ended", first+i)
 			}
 		}
 		return true
 	})
 	if now.sessions.live.size != 0 || now.ephemerals != 0 {
-		t.Errorf("%d sessions and %d ephemerals live", now.sessions.live.size, now.ephemerals)
+		t.Errorf("%d sessions and %d ephemerals remain, want none",
+			now.sessions.live.size, now.ephemerals)
 	}
 	now.znodes.each(func(path string, _ packed) bool {
 		z, w := now.znode(path), old.znode(path)
 		if z.kind == ephemeral {
-			t.Errorf("%s is ephemeral", path)
+			t.Errorf("%s is ephemeral, want no ephemeral znodes", path)
 		}
-		if w == nil || path == ConfigPath { // that one tells of the running members
+		if w == nil || path == ConfigPath { // the config znode describes the running members
 			return true
 		}
 		was, is := w.stat(), z.stat()
 		if is.Version < was.Version || is.Aversion < was.Aversion || is.Cversion < was.Cversion || is.Czxid < was.Czxid || is.Mzxid < was.Mzxid || is.Pzxid < was.Pzxid || z.creates < w.creates {
-			t.Errorf("%s goes back: %+v after %+v", path, is, was)
+			t.Errorf("Stat of %s = %+v, want no counter below %+v", path, is, was)
 		}
 		if !bytes.Equal(z.data, w.data) && (is.Version == was.Version || is.Mzxid != now.zxid) {
-			t.Errorf("%s has other data: %+v after %+v", path, is, was)
+			t.Errorf("data of %s changed with Stat %+v, want a new version and mzxid after %+v",
+				path, is, was)
 		}
 		return true
 	})
 }
 
-func TestStageGoesOnFromBothStates(t *testing.T) {
+func TestStageAdvancesCountersBeyondBackupAndCurrentState(t *testing.T) {
 	for seed := range uint64(20) {
-		w := world{rand.New(rand.NewPCG(seed, 4))}
+		w := txnGenerator{rand.New(rand.NewPCG(seed, 4))}
 		tr := New()
 		tr.SetKey([]byte("secret"))
 		tr.Register("a", [16]byte{1})
 		tr.Register("b", [16]byte{2})
-		wander(t, w, tr, 300, 1000)
+		applyRandomTxns(t, w, tr, 300, 1000)
 		raw := snapshotOf(t, tr)
 		saved := tr.content
-		if err := tr.Restore(bytes.NewReader(raw)); err != nil { // so that saved is changed no more
+		if err := tr.Restore(bytes.NewReader(raw)); err != nil { // detaches saved from the tree
 			t.Fatal(err)
 		}
-		wander(t, w, tr, 300, 2000)
+		applyRandomTxns(t, w, tr, 300, 2000)
 		tr.Register("c", [16]byte{3})
 		tr.Configure(2500, []byte("server.1=x"))
 		config := string(tr.znode(ConfigPath).data)
@@ -114,64 +117,65 @@ func TestStageGoesOnFromBothStates(t *testing.T) {
 		var ended []tiers.SessionID
 		tr.changes.callbacks.onEnd = nil
 		tr.OnSessionEnd(func(id tiers.SessionID) { ended = append(ended, id) })
-		restage(t, tr, 3000, raw)
-		goesOn(t, &tr.content, &old)
-		goesOn(t, &tr.content, &saved)
+		restoreByStages(t, tr, 3000, raw)
+		checkCountersAdvance(t, &tr.content, &old)
+		checkCountersAdvance(t, &tr.content, &saved)
 		if len(ended) != old.sessions.live.size {
-			t.Errorf("%d of %d sessions were told to have ended", len(ended), old.sessions.live.size)
+			t.Errorf("OnSessionEnd was called for %d sessions, want %d",
+				len(ended), old.sessions.live.size)
 		}
 		if i, n := tr.Last(1); i != inc || n != last || len(tr.members) != 3 || string(tr.Key()) != "secret" || string(tr.znode(ConfigPath).data) != config {
-			t.Error("what belongs to the running members is lost")
+			t.Error("the restore changed the write positions, members, key or config znode, want them kept")
 		}
 		saved.znodes.each(func(path string, _ packed) bool {
 			z := saved.znode(path)
 			switch is := tr.znode(path); {
 			case z.kind == ephemeral || path == ConfigPath:
 			case is == nil || !bytes.Equal(is.data, z.data):
-				t.Errorf("%s is not what it was in the backup", path)
+				t.Errorf("%s is missing or differs from the backup", path)
 			}
 			return true
 		})
-		// Another member does the same, byte for byte.
-		restage(t, other, 3000, raw)
+		// Another member reaches an identical state.
+		restoreByStages(t, other, 3000, raw)
 		after := snapshotOf(t, tr)
 		if !bytes.Equal(after, snapshotOf(t, other)) {
-			t.Error("two members have different states")
+			t.Error("the snapshots of the two members differ")
 		}
 		if err := other.Restore(bytes.NewReader(after)); err != nil {
-			t.Errorf("the state is not whole: %v", err)
+			t.Errorf("Restore of the resulting snapshot = %v, want success", err)
 		}
-		wander(t, w, tr, 100, 4000)
+		applyRandomTxns(t, w, tr, 100, 4000)
 	}
 }
 
-func TestStageOfAnotherClusterTakesNoSessions(t *testing.T) {
-	d := drive(t)
+func TestStageOfForeignBackupIgnoresItsSessions(t *testing.T) {
+	d := newDriver(t)
 	d.SetKey([]byte("theirs"))
 	d.must(9, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second})
-	d.must(0, mk("/q", 0))
-	d.must(0, mk("/q/n-", tiers.PersistentSequential))
+	d.must(0, createWithPath("/q", 0))
+	d.must(0, createWithPath("/q/n-", tiers.PersistentSequential))
 	raw := snapshotOf(t, d.Tree)
 	mine := New()
 	mine.SetKey([]byte("mine"))
-	restage(t, mine, 1, raw)
+	restoreByStages(t, mine, 1, raw)
 	if mine.sessions.ended.has(9) || mine.znode("/q/n-0000000000") == nil || string(mine.Key()) != "mine" {
-		t.Error("sessions of another cluster mean nothing here, znodes do")
+		t.Error("a foreign backup must restore znodes, but neither sessions nor the cluster key")
 	}
 	if q := mine.znode("/q"); q.creates < minSequenceGap {
-		t.Errorf("sequence numbers go on at %d: that cluster may have gone further", q.creates)
+		t.Errorf("next sequence number = %d, want at least %d", q.creates, minSequenceGap)
 	}
 }
 
-func TestStageRefuses(t *testing.T) {
-	d := drive(t)
+func TestStageRejectsInvalidSteps(t *testing.T) {
+	d := newDriver(t)
 	for i := range 3000 {
-		d.must(0, mk(fmt.Sprint("/a-long-name-so-that-there-is-more-than-one-piece-of-this-", i), 0))
+		d.must(0, createWithPath(fmt.Sprint("/a-long-name-so-that-there-is-more-than-one-piece-of-this-", i), 0))
 	}
 	raw := snapshotOf(t, d.Tree)
 	steps := stages(t, raw)
 	if len(steps) < 3 {
-		t.Fatalf("%d steps", len(steps))
+		t.Fatalf("the snapshot has %d steps, want at least 3", len(steps))
 	}
 	bad := func(i int, f func(*Stage)) []*Stage {
 		all := slices.Clone(steps)
@@ -184,20 +188,20 @@ func TestStageRefuses(t *testing.T) {
 	far := New()
 	far.zxid = maxZxid + 1
 	for _, c := range []struct {
-		what  string
+		desc  string
 		steps []*Stage
 		want  error
 	}{
 		{"a gap", slices.Delete(slices.Clone(steps), 1, 2), ErrNotStaged},
 		{"a repeat", slices.Insert(slices.Clone(steps), 1, steps[1], steps[1]), ErrNotStaged},
-		{"another's", bad(1, func(s *Stage) { s.ID[0]++ }), ErrNotStaged},
+		{"another restore's ID", bad(1, func(s *Stage) { s.ID[0]++ }), ErrNotStaged},
 		{"no end", []*Stage{steps[0], {ID: steps[0].ID, Step: 1, Last: true}}, ErrCorrupt},
 		{"a flipped bit", bad(1, func(s *Stage) { s.Data[len(s.Data)/2] ^= 1 }), ErrChecksum},
-		{"another beginning", bad(0, func(s *Stage) { s.Data[0] ^= 1 }), ErrCorrupt},
+		{"wrong magic", bad(0, func(s *Stage) { s.Data[0] ^= 1 }), ErrCorrupt},
 		{"another version", bad(0, func(s *Stage) { s.Data[7] = levelFormat + 1 }), ErrVersion},
-		{"something behind", bad(len(steps)-1, func(s *Stage) { s.Data = steps[1].Data }), ErrCorrupt},
-		{"no room", stages(t, snapshotOf(t, far)), errZxidTooLarge},
-		{"given up", bad(1, func(s *Stage) { s.Drop = true }), ErrNotStaged},
+		{"trailing data", bad(len(steps)-1, func(s *Stage) { s.Data = steps[1].Data }), ErrCorrupt},
+		{"zxid too large", stages(t, snapshotOf(t, far)), errZxidTooLarge},
+		{"aborted", bad(1, func(s *Stage) { s.Drop = true }), ErrNotStaged},
 	} {
 		tr := New()
 		before := snapshotOf(t, tr)
@@ -208,14 +212,15 @@ func TestStageRefuses(t *testing.T) {
 			}
 		}
 		if !errors.Is(err, c.want) {
-			t.Errorf("%s: %v, want %v", c.what, err, c.want)
+			t.Errorf("%s: Stage = %v, want %v", c.desc, err, c.want)
 		}
 		tr.StartTerm()
 		if err := tr.Stage(1, steps[len(steps)-1]); !errors.Is(err, ErrNotStaged) || tr.Staging() {
-			t.Errorf("%s: what was staged is not dropped: %v", c.what, err)
+			t.Errorf("%s: Stage after StartTerm = %v, want ErrNotStaged and nothing staged",
+				c.desc, err)
 		}
 		if !bytes.Equal(before, snapshotOf(t, tr)) {
-			t.Errorf("%s: the state has changed", c.what)
+			t.Errorf("%s: the failed restore changed the tree", c.desc)
 		}
 	}
 	for _, cut := range []int{0, 20, len(raw) - 1} {
@@ -223,20 +228,20 @@ func TestStageRefuses(t *testing.T) {
 		for _, err = range Pieces(bytes.NewReader(raw[:cut])) {
 		}
 		if !errors.Is(err, ErrCorrupt) {
-			t.Errorf("pieces of a snapshot cut at %d: %v", cut, err)
+			t.Errorf("Pieces of a snapshot truncated to %d bytes = %v, want ErrCorrupt", cut, err)
 		}
 	}
 }
 
-func TestRebirth(t *testing.T) {
+func TestRebirthResetsMembersAndAdvancesCounters(t *testing.T) {
 	for seed := range uint64(10) {
-		w := world{rand.New(rand.NewPCG(seed, 5))}
+		w := txnGenerator{rand.New(rand.NewPCG(seed, 5))}
 		tr := New()
 		tr.SetKey([]byte("old"))
 		tr.Register("a", [16]byte{1})
 		tr.Register("b", [16]byte{2})
 		tr.SetStandings([]Standing{{Member: 1, Rank: RankReplica}})
-		wander(t, w, tr, 300, 1000)
+		applyRandomTxns(t, w, tr, 300, 1000)
 		tr.Configure(1000, []byte("server.1=x"))
 		raw := snapshotOf(t, tr)
 		old := New()
@@ -247,25 +252,28 @@ func TestRebirth(t *testing.T) {
 		if err := tr.Rebirth(1000+hour, []byte("new"), [16]byte{1}); err != nil {
 			t.Fatal(err)
 		}
-		goesOn(t, &tr.content, &old.content)
+		checkCountersAdvance(t, &tr.content, &old.content)
 		if string(tr.Key()) != "new" || len(tr.znode(ConfigPath).data) != 0 || tr.members[1].Rank != RankOwn || tr.members[2].Rank != RankRemoved {
-			t.Errorf("%s, %v", tr.Key(), tr.members)
+			t.Errorf("key = %s and members = %v, want the new key, only member 1 kept, and an empty config znode",
+				tr.Key(), tr.members)
 		}
 		if n := tr.Register("c", [16]byte{3}); n < 2+minMemberGap+1 {
-			t.Errorf("number %d may have been another's", n)
+			t.Errorf("Register = %d, want at least %d", n, 2+minMemberGap+1)
 		}
 		tr.znodes.each(func(path string, _ packed) bool {
 			z := tr.znode(path)
 			if was := old.znode(path); z.kind == container && was.creates == 0 && z.creates != 0 {
-				t.Errorf("container %s looks as if it had had a child", path)
+				t.Errorf("unused container %s has a nonzero create count, which makes it due for deletion",
+					path)
 			} else if z.kind != container && z.creates < was.creates+minSequenceGap+hour/10 {
-				t.Errorf("%s: sequence numbers go on at %d after %d", path, z.creates, was.creates)
+				t.Errorf("next sequence number of %s = %d, want a gap after %d",
+					path, z.creates, was.creates)
 			}
 			return true
 		})
 		again := New()
 		if err := again.Restore(bytes.NewReader(snapshotOf(t, tr))); err != nil {
-			t.Errorf("the state is not whole: %v", err)
+			t.Errorf("Restore of the resulting snapshot = %v, want success", err)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func restartedEpoch() requestid.Epoch {
 	return s.Epoch()
 }
 
-func TestLookupByXid(t *testing.T) {
+func TestOutcomeOfDetectsReusedXids(t *testing.T) {
 	type ids = []tiers.RequestID
 	first, resumed := requestid.Epoch(0).Qualify, requestid.Epoch(5).Qualify
 	restarted := restartedEpoch().Qualify

@@ -13,20 +13,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-type heard struct{ events []tiers.Event }
+type eventRecorder struct{ events []tiers.Event }
 
-func (h *heard) Notify(e tiers.Event) { h.events = append(h.events, e) }
+func (h *eventRecorder) Notify(e tiers.Event) { h.events = append(h.events, e) }
 
-func TestRestoreTellsWatchersWhatTheyMissed(t *testing.T) {
-	d := drive(t)
+func TestRestoreFiresWatchesForMissedChanges(t *testing.T) {
+	d := newDriver(t)
 	for _, p := range []string{"/same", "/set", "/gone", "/parent", "/tree", "/tree/x"} {
-		d.must(0, mk(p, 0))
+		d.must(0, createWithPath(p, 0))
 	}
 	behind := New()
 	if err := behind.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
 		t.Fatal(err)
 	}
-	var w, deep heard
+	var w, deep eventRecorder
 	for _, p := range []string{"/same", "/set", "/gone", "/new"} {
 		behind.Hub().Add(p, tiers.ScopeData, &w)
 	}
@@ -35,9 +35,9 @@ func TestRestoreTellsWatchersWhatTheyMissed(t *testing.T) {
 
 	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/set", Version: tiers.AnyVersion})
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/gone", Version: tiers.AnyVersion})
-	d.must(0, mk("/new", 0))
-	d.must(0, mk("/parent/child", 0))
-	d.must(0, mk("/tree/y", 0))
+	d.must(0, createWithPath("/new", 0))
+	d.must(0, createWithPath("/parent/child", 0))
+	d.must(0, createWithPath("/tree/y", 0))
 	if err := behind.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
 		t.Fatal(err)
 	}
@@ -48,16 +48,15 @@ func TestRestoreTellsWatchersWhatTheyMissed(t *testing.T) {
 	want := map[string]tiers.EventType{"/set": tiers.NodeDataChanged, "/gone": tiers.NodeDeleted, "/new": tiers.NodeCreated,
 		"/parent": tiers.NodeChildrenChanged, "/tree/y": tiers.NodeCreated}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("told %v, want %v", got, want)
+		t.Errorf("events = %v, want %v", got, want)
 	}
 }
 
-// TestRestoreWhileStreaming: the snapshot is still of its moment, and the tree is what was
-// restored.
-func TestRestoreWhileStreaming(t *testing.T) {
-	d, other := drive(t), drive(t)
-	d.must(0, mk("/old", 0))
-	other.must(0, mk("/new", 0), mk("/newer", 0))
+// An open snapshot keeps its point-in-time state, while the tree takes the restored state.
+func TestRestoreDoesNotAffectOpenSnapshot(t *testing.T) {
+	d, other := newDriver(t), newDriver(t)
+	d.must(0, createWithPath("/old", 0))
+	other.must(0, createWithPath("/new", 0), createWithPath("/newer", 0))
 	before, next := snapshotOf(t, d.Tree), snapshotOf(t, other.Tree)
 	s, err := d.Snapshot()
 	if err != nil {
@@ -67,17 +66,17 @@ func TestRestoreWhileStreaming(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.n = other.n
-	d.must(0, mk("/newest", 0))
+	d.must(0, createWithPath("/newest", 0))
 	var b bytes.Buffer
 	if n, err := s.WriteTo(&b); err != nil || n != int64(b.Len()) || !bytes.Equal(b.Bytes(), before) {
-		t.Errorf("the snapshot changed: %v", err)
+		t.Errorf("WriteTo after Restore = %v, want nil and the state from before", err)
 	}
 	s.Release()
 	if v, err := d.Read(tiers.Query{Path: "/", Want: tiers.WantChildren}); err != nil || !slices.Equal(v.Children, []string{"new", "newer", "newest", "zookeeper"}) {
-		t.Errorf("%v, %v", v.Children, err)
+		t.Errorf("children = %v, %v; want new, newer, newest and zookeeper", v.Children, err)
 	}
 	if got := snapshotOf(t, d.Tree); bytes.Equal(got, next) {
-		t.Error("the next snapshot lacks what came later")
+		t.Error("the next snapshot lacks the write after the restore")
 	}
 }
 
@@ -90,7 +89,7 @@ func chunkOf(records ...[]byte) []byte {
 	return framed(payload)
 }
 
-// recordOf is a record of numbers.
+// recordOf encodes a snapshot record with integer fields.
 func recordOf(kind int, fields ...uint64) []byte {
 	b := appendUint(appendArray(nil, recordFields[kind]), uint64(kind))
 	for _, f := range fields {
@@ -99,8 +98,8 @@ func recordOf(kind int, fields ...uint64) []byte {
 	return b
 }
 
-// TestRestoreRefuses what is whole by its checksums, and yet no state of a tree.
-func TestRestoreRefuses(t *testing.T) {
+// Most of these snapshots have valid checksums, but describe an impossible tree.
+func TestRestoreRejectsInvalidSnapshots(t *testing.T) {
 	z := func(path string, change ...func(*state)) []byte {
 		s := &state{data: []byte{}}
 		for _, c := range change {
@@ -126,15 +125,15 @@ func TestRestoreRefuses(t *testing.T) {
 	before := snapshotOf(t, tr)
 	with := func(records ...[]byte) [][]byte { return append(slices.Clone(roots), records...) }
 	for name, raw := range map[string][]byte{
-		"nothing":                       nil,
+		"empty input":                   nil,
 		"another file":                  []byte("something else entirely"),
 		"no head":                       slices.Concat([]byte(snapshotMagic), chunkOf(roots...), chunkOf(end(0, 0, 0, 0, 4))),
 		"two heads":                     snapshot(end(0, 0, 0, 0, 4), with(head)...),
 		"no root":                       snapshot(end(0, 0, 0, 0, 0)),
-		"a child of the childless":      snapshot(end(0, 0, 0, 0, 6), with(z("/a"), z("/a/b"))...),
+		"a child of a leaf":             snapshot(end(0, 0, 0, 0, 6), with(z("/a"), z("/a/b"))...),
 		"an orphan":                     snapshot(end(0, 0, 0, 0, 5), with(z("/a/b"))...),
 		"a child of an ephemeral":       snapshot(end(0, 0, 1, 0, 6), with(session, z("/e", owned(7)), z("/e/x"))...),
-		"an ephemeral of nobody":        snapshot(end(0, 0, 0, 0, 5), with(z("/e", owned(7)))...),
+		"an unknown ephemeral owner":    snapshot(end(0, 0, 0, 0, 5), with(z("/e", owned(7)))...),
 		"an ephemeral without an owner": snapshot(end(0, 0, 1, 0, 5), with(session, z("/e", func(s *state) { s.kind = ephemeral }))...),
 		"a znode twice":                 snapshot(end(0, 0, 0, 0, 5), with(z("/"))...),
 		"a bad path":                    snapshot(end(0, 0, 0, 0, 5), with(z("/a/"))...),
@@ -150,45 +149,45 @@ func TestRestoreRefuses(t *testing.T) {
 		"a count that is wrong":         snapshot(end(0, 0, 0, 0, 5), roots...),
 		"an unknown record":             snapshot(end(0, 0, 0, 0, 4), with(appendUint(appendArray(nil, 1), 99))...),
 		"a record with another length":  snapshot(end(0, 0, 0, 0, 4), with(appendUint(appendArray(nil, 1), recordOrigin))...),
-		"something after the end":       append(bytes.Clone(good), 0),
+		"a trailing byte":               append(bytes.Clone(good), 0),
 		"records after the end":         snapshot(end(0, 0, 0, 0, 4), with(end(0, 0, 0, 0, 4), z("/a"))...),
 		"bytes after a chunk's records": slices.Concat([]byte(snapshotMagic), chunkOf(append(bytes.Clone(head), 1))),
-		"a length beyond all bounds":    append([]byte(snapshotMagic), 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0),
-		"a length beyond its bytes":     append([]byte(snapshotMagic), 0x03, 0xff, 0xff, 0xff, 0, 0, 0, 0, 1),
+		"an oversized chunk length":     append([]byte(snapshotMagic), 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0),
+		"a truncated chunk":             append([]byte(snapshotMagic), 0x03, 0xff, 0xff, 0xff, 0, 0, 0, 0, 1),
 	} {
 		if err := tr.Restore(bytes.NewReader(raw)); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Restore(%s) = %v, want ErrCorrupt", name, err)
 		}
 	}
 	for cut := range good {
 		if err := tr.Restore(bytes.NewReader(good[:cut])); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("cut at %d: %v", cut, err)
+			t.Errorf("Restore truncated to %d bytes = %v, want ErrCorrupt", cut, err)
 		}
 		bad := bytes.Clone(good)
 		bad[cut] ^= 4
 		if err := tr.Restore(bytes.NewReader(bad)); !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrVersion) {
-			t.Errorf("a flipped bit at %d: %v", cut, err)
+			t.Errorf("Restore with a flipped bit in byte %d = %v, want ErrCorrupt or ErrVersion",
+				cut, err)
 		}
 	}
 	newer := bytes.Clone(good)
 	newer[len(snapshotMagic)-1] = levelFormat + 1
 	if err := tr.Restore(bytes.NewReader(newer)); !errors.Is(err, ErrVersion) {
-		t.Errorf("a newer format: %v", err)
+		t.Errorf("Restore of a newer format = %v, want ErrVersion", err)
 	}
 	if err := tr.Restore(io.MultiReader(bytes.NewReader(good[:50]), iotest.ErrReader(errDisk))); !errors.Is(err, errDisk) {
-		t.Errorf("a disk that fails: %v", err)
+		t.Errorf("Restore from a failing reader = %v, want errDisk", err)
 	}
 	if !bytes.Equal(before, snapshotOf(t, tr)) {
 		t.Error("a restore that failed changed the tree")
 	}
 }
 
-// TestRestoreTellsOfSessions: the host of a session must hear that it ended or went elsewhere
-// while this member was behind.
-func TestRestoreTellsOfSessions(t *testing.T) {
-	d := drive(t)
+// A session's host must learn that the session ended or moved while the member was behind.
+func TestRestoreReportsEndedAndMovedSessions(t *testing.T) {
+	d := newDriver(t)
 	for id := range tiers.SessionID(3) {
-		d.must(id+1, opening)
+		d.must(id+1, openSessionOp)
 	}
 	behind := New()
 	var ended, moved []tiers.SessionID
@@ -199,30 +198,30 @@ func TestRestoreTellsOfSessions(t *testing.T) {
 	}
 	slices.Sort(moved)
 	if !slices.Equal(moved, []tiers.SessionID{1, 2, 3}) || len(ended) != 0 {
-		t.Errorf("at first: %v moved, %v ended", moved, ended)
+		t.Errorf("first Restore: moved = %v, ended = %v; want [1 2 3] and none", moved, ended)
 	}
 	moved = nil
 	d.must(1, tiers.Op{Kind: tiers.OpCloseSession})
-	d.must(2, opening)
-	d.must(4, opening)
+	d.must(2, openSessionOp)
+	d.must(4, openSessionOp)
 	if err := behind.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
 		t.Fatal(err)
 	}
 	slices.Sort(moved)
 	if !slices.Equal(moved, []tiers.SessionID{2, 4}) || !slices.Equal(ended, []tiers.SessionID{1}) {
-		t.Errorf("%v moved, %v ended", moved, ended)
+		t.Errorf("second Restore: moved = %v, ended = %v; want [2 4] and [1]", moved, ended)
 	}
 }
 
-// TestRestoreTellsEachDifferenceOnce, in an order that could have happened.
-func TestRestoreTellsEachDifferenceOnce(t *testing.T) {
-	d := drive(t)
-	d.must(0, mk("/t", 0), mk("/t/again", 0), mk("/t/gone", 0), mk("/t/gone/kid", 0), mk("/t/set", 0), mk("/t/same", 0))
+// The events must also arrive in an order that real transactions could have produced.
+func TestRestoreReportsEachDifferenceOnce(t *testing.T) {
+	d := newDriver(t)
+	d.must(0, createWithPath("/t", 0), createWithPath("/t/again", 0), createWithPath("/t/gone", 0), createWithPath("/t/gone/kid", 0), createWithPath("/t/set", 0), createWithPath("/t/same", 0))
 	behind := New()
 	if err := behind.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
 		t.Fatal(err)
 	}
-	w, once := &log{}, &log{}
+	w, once := &eventLog{}, &eventLog{}
 	behind.Hub().Add("/", tiers.ScopeRecursive, w)
 	behind.Hub().Add("/t", tiers.ScopeRecursive, w)
 	behind.Hub().Add("/t/set", tiers.ScopeData, w)
@@ -231,7 +230,7 @@ func TestRestoreTellsEachDifferenceOnce(t *testing.T) {
 	behind.Hub().Add("/t/set", tiers.ScopeChildren, once)
 	v := tiers.AnyVersion
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/t/gone/kid", Version: v}, tiers.Op{Kind: tiers.OpDelete, Path: "/t/gone", Version: v},
-		tiers.Op{Kind: tiers.OpDelete, Path: "/t/again", Version: v}, mk("/t/again", 0), mk("/t/again/kid", 0), mk("/t/new", 0),
+		tiers.Op{Kind: tiers.OpDelete, Path: "/t/again", Version: v}, createWithPath("/t/again", 0), createWithPath("/t/again/kid", 0), createWithPath("/t/new", 0),
 		tiers.Op{Kind: tiers.OpSetData, Path: "/t/set", Version: v}, tiers.Op{Kind: tiers.OpSetData, Path: "/t/set", Version: v})
 	if err := behind.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
 		t.Fatal(err)
@@ -239,9 +238,10 @@ func TestRestoreTellsEachDifferenceOnce(t *testing.T) {
 	want := []string{"NodeDeleted /t/gone/kid 0x2", "NodeDeleted /t/gone 0x2", "NodeDeleted /t/again 0x2",
 		"NodeCreated /t/again 0x2", "NodeChildrenChanged /t/again 0x2", "NodeCreated /t/again/kid 0x2", "NodeCreated /t/new 0x2", "NodeDataChanged /t/set 0x2"}
 	if !slices.Equal(w.events, want) {
-		t.Errorf("told\n%v, want\n%v", w.events, want)
+		t.Errorf("events =\n%v, want\n%v", w.events, want)
 	}
 	if !slices.Equal(once.events, []string{"NodeDeleted /t/again 0x2"}) || !behind.Hub().Has("/t/set", tiers.ScopeChildren, once) {
-		t.Errorf("one-shot watches: %v", once.events)
+		t.Errorf("one-shot events = %v, want only the deletion of /t/again, with the child watch still set",
+			once.events)
 	}
 }

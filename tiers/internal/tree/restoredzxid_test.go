@@ -10,10 +10,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-const noon = zxidTimeOrigin + 7*365*dayMS // of a day in 2026
+const noon = zxidTimeOrigin + 7*365*dayMS // milliseconds, on a day in 2026
 
-// born is the tree of a new cluster, made from a saved state.
-func born(t *testing.T, raw []byte, at int64, key string) *Tree {
+// rebornTree returns the tree of a new cluster that is created from a snapshot.
+func rebornTree(t *testing.T, raw []byte, at int64, key string) *Tree {
 	t.Helper()
 	x := New()
 	if err := x.Restore(bytes.NewReader(raw)); err != nil {
@@ -25,10 +25,10 @@ func born(t *testing.T, raw []byte, at int64, key string) *Tree {
 	return x
 }
 
-// TestOneBackupInManyClusters: it comes back into the running cluster, and into new ones, one soon
-// after the other. Zxids grow from each to the next.
-func TestOneBackupInManyClusters(t *testing.T) {
-	d := drive(t)
+// One backup is restored in quick succession into the running cluster and into new ones. Zxids must
+// increase from each restore to the next.
+func TestZxidsIncreaseAcrossRepeatedRestores(t *testing.T) {
+	d := newDriver(t)
 	d.Raise(NewestLevel)
 	write := func(x *Tree, member uint32, at int64) tiers.Zxid {
 		t.Helper()
@@ -53,11 +53,11 @@ func TestOneBackupInManyClusters(t *testing.T) {
 				}
 			}
 		} else {
-			x = born(t, raw, now, fmt.Sprint("key", i))
+			x = rebornTree(t, raw, now, fmt.Sprint("key", i))
 		}
 		first := write(x, 9, now+1)
 		if first <= given {
-			t.Fatalf("restore %d goes on with %v, and %v was given before", i, first, given)
+			t.Fatalf("restore %d: first zxid = %v, want it above %v", i, first, given)
 		}
 		given = first
 		for range 1000 {
@@ -66,20 +66,22 @@ func TestOneBackupInManyClusters(t *testing.T) {
 	}
 }
 
-// TestDawn: whatever clocks say, zxids go on above what was given away, and no two restores come
-// close.
-func TestDawn(t *testing.T) {
+// Regardless of the clock, zxids continue above all earlier ones, and different restores use
+// distant ranges.
+func TestRestoredZxidIsHigherAndDistinct(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 9))
-	for _, now := range []int64{-5, 0, noon - 400*dayMS, noon - 1, noon} { // none is later than the last entry
+	for _, now := range []int64{-5, 0, noon - 400*dayMS, noon - 1, noon} { // none is after the last entry's time
 		seen := make(map[tiers.Zxid]bool)
 		for range 100 {
 			saved := zxidAt(noon) - tiers.Zxid(r.Int64N(1e6))
 			z := restoredZxid(saved, 0, noon, now, binary.BigEndian.AppendUint64(nil, r.Uint64()))
 			if z <= saved || z > zxidAt(noon+2*dayMS) {
-				t.Fatalf("at %d: %v after %v", now, z, saved)
+				t.Fatalf("at time %d: restoredZxid = %v, want it above %v and less than two days ahead",
+					now, z, saved)
 			}
 			if seen[z>>20] { // a million writes apart
-				t.Fatalf("at %d: two restores give the same zxids from %v on", now, z)
+				t.Fatalf("at time %d: two restores start within 2^20 of zxid %v, want distinct ranges",
+					now, z)
 			}
 			seen[z>>20] = true
 		}
@@ -87,10 +89,10 @@ func TestDawn(t *testing.T) {
 	for range 1000 {
 		saved, present := tiers.Zxid(r.Int64N(maxZxid)), tiers.Zxid(r.Int64N(maxZxid))
 		if z := restoredZxid(saved, present, r.Int64(), r.Int64(), []byte("x")); z <= saved || z <= present {
-			t.Fatalf("%v after %v and %v", z, saved, present)
+			t.Fatalf("restoredZxid = %v, want it above %v and %v", z, saved, present)
 		}
 	}
 	if z := restoredZxid(100, 0, noon, noon+1, nil); z >= 1<<53 {
-		t.Errorf("%v is not exact in a float64", z)
+		t.Errorf("restoredZxid = %v, want less than 2^53 so that a float64 holds it exactly", z)
 	}
 }

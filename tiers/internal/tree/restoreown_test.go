@@ -6,36 +6,36 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestRestoreAdjustsOwnZnodes(t *testing.T) {
+func TestRestoreAdjustsControlZnodes(t *testing.T) {
 	const store, staged = tiers.PiecesPath + "/store", stagedValuesRoot + "/sale"
 	// Level 1 must restore exactly as release 0.2.0 does.
 	for level, want := range map[Level]bool{1: false, NewestLevel: true} {
-		d := drive(t)
+		d := newDriver(t)
 		d.Raise(1)
-		d.must(0, mk(tiers.OwnPath, 0), mk(tiers.PiecesPath, 0), mk(store, 0),
-			mk(store+"/"+chunkFence, 0), mk(stagedValuesRoot, 0), mk(staged, 0),
+		d.must(0, createWithPath(tiers.OwnPath, 0), createWithPath(tiers.PiecesPath, 0), createWithPath(store, 0),
+			createWithPath(store+"/"+chunkFence, 0), createWithPath(stagedValuesRoot, 0), createWithPath(staged, 0),
 			put(staged+"/value", "new"))
 		backup := snapshotOf(t, d.Tree)
 		d.must(0, put(store+"/chunk", "later"))
 		d.Raise(level)
 
-		reborn := d.reread()
+		reborn := d.reloaded()
 		if err := reborn.Rebirth(9000, []byte("key"), [16]byte{9}); err != nil {
 			t.Fatal(err)
 		}
-		if got := !reborn.reread().exists(staged); got != want {
+		if got := !reborn.reloaded().exists(staged); got != want {
 			t.Errorf("level %d: new cluster discarded staged values = %v, want %v", level, got, want)
 		}
 
-		restage(t, d.Tree, 5000, backup)
-		d = d.reread()
-		for what, got := range map[string]bool{
+		restoreByStages(t, d.Tree, 5000, backup)
+		d = d.reloaded()
+		for desc, got := range map[string]bool{
 			"chunk kept":              d.exists(store + "/chunk"),
 			"collector fenced":        d.znode(store+"/"+chunkFence).version > 0,
 			"staged values discarded": !d.exists(staged),
 		} {
 			if got != want {
-				t.Errorf("level %d: %s = %v, want %v", level, what, got, want)
+				t.Errorf("level %d: %s = %v, want %v", level, desc, got, want)
 			}
 		}
 	}

@@ -8,19 +8,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A value of a member that does not know a rule is refused, once the rule counts; also by a member
-// that has restored the tree. Who may not administer a path can't give it a rule.
-func TestRulesAreKnown(t *testing.T) {
-	d := drive(t)
+// Once a rule is in effect, the tree rejects values that a member validated without knowing the
+// rule. Rules survive snapshots, and changing one requires ADMIN on its path.
+func TestRulesRejectWritesValidatedBeforeThem(t *testing.T) {
+	d := newDriver(t)
 	write := func(ops []tiers.Op, by tiers.Zxid, caller ...tiers.Identity) error {
 		d.n++
 		txn := &tiers.Txn{Ops: ops, Checked: by, Caller: caller}
-		b := AppendBatch(nil, &Batch{Origin: here, First: d.n, Txns: []tiers.Txn{*txn}})
+		b := AppendBatch(nil, &Batch{Origin: testOrigin, First: d.n, Txns: []tiers.Txn{*txn}})
 		x, err := DecodeBatch(b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = d.Apply(int64(1000+d.n), here, d.n, &x.Txns[0])
+		_, err = d.Apply(int64(1000+d.n), testOrigin, d.n, &x.Txns[0])
 		return err
 	}
 	rule := tiers.RulePath("/a")
@@ -37,28 +37,30 @@ func TestRulesAreKnown(t *testing.T) {
 		all, at := d.Rules("/a/b")
 		if level == FirstLevel {
 			if len(all) > 0 {
-				t.Errorf("rules at level 0: %v", all)
+				t.Errorf("Rules at level 0 = %v, want none", all)
 			}
 		} else if len(all) != 1 || all[0].Prefix != "/a" || string(all[0].Text) != "2" || all[0].Zxid != at {
-			t.Errorf("rules %+v at %v", all, at)
+			t.Errorf("Rules = %+v at zxid %v, want one rule for /a with text 2 and that zxid",
+				all, at)
 		}
 		before := at - 1
 		if err := write([]tiers.Op{overwrite("/a", "1")}, before); err != nil {
-			t.Errorf("before it counts: %v", err)
+			t.Errorf("write before the rule took effect = %v, want success", err)
 		}
 		d.must(0, known...)
 		for by, refused := range map[tiers.Zxid]bool{0: true, before: true, at: false, at + 9: false} {
 			refused = refused && level > FirstLevel
 			for _, op := range []tiers.Op{overwrite("/a", "1"), put("/a/b", "1")} {
 				if err := write([]tiers.Op{put("/c", ""), op}, by); errors.Is(err, tiers.ErrUnavailable) != refused {
-					t.Errorf("level %d, %s by %v: %v", level, op.Path, by, err)
+					t.Errorf("level %d: write to %s validated at zxid %v = %v, want rejected = %v",
+						level, op.Path, by, err, refused)
 				}
 				_ = write([]tiers.Op{{Kind: tiers.OpDelete, Path: "/c", Version: -1}}, at)
 				_ = write([]tiers.Op{{Kind: tiers.OpDelete, Path: "/a/b", Version: -1}}, at)
 			}
 		}
 		if err := write([]tiers.Op{overwrite("/ab", "1"), overwrite("/", "1")}, 0); err != nil {
-			t.Errorf("elsewhere: %v", err)
+			t.Errorf("write outside the rule's path = %v, want success", err)
 		}
 	}
 
@@ -76,7 +78,7 @@ func TestRulesAreKnown(t *testing.T) {
 		t.Fatal(err)
 	}
 	if all, _ := restored.Rules("/a"); len(all) != 1 {
-		t.Errorf("restored: %v", all)
+		t.Errorf("Rules after Restore = %v, want one rule", all)
 	}
 
 	ann, bob := tiers.Identity{Scheme: "digest", ID: "ann:x"}, tiers.Identity{Scheme: "digest", ID: "bob:x"}
@@ -85,12 +87,12 @@ func TestRulesAreKnown(t *testing.T) {
 	d.must(0, own)
 	of := []tiers.Op{put(tiers.RulePath("/own/x/y"), "1")}
 	if err := write(of, 0, bob); !errors.Is(err, tiers.ErrNoAuth) {
-		t.Errorf("bob: %v", err)
+		t.Errorf("creating a rule without ADMIN = %v, want ErrNoAuth", err)
 	}
 	if err := write(of, 0, ann); err != nil {
-		t.Errorf("ann: %v", err)
+		t.Errorf("creating a rule with ADMIN = %v, want success", err)
 	}
 	if err := write([]tiers.Op{{Kind: tiers.OpDelete, Path: of[0].Path, Version: -1}}, 0, bob); !errors.Is(err, tiers.ErrNoAuth) {
-		t.Errorf("bob removes it: %v", err)
+		t.Errorf("deleting a rule without ADMIN = %v, want ErrNoAuth", err)
 	}
 }

@@ -20,20 +20,20 @@ func TestRunEndsBeforeNotification(t *testing.T) {
 		ops  []tiers.Op
 		want int
 	}{
-		{"unwatched", []tiers.Op{mk("/quiet/a", 0)}, 3},
+		{"unwatched", []tiers.Op{createWithPath("/quiet/a", 0)}, 3},
 		{"data watch", []tiers.Op{overwrite("/watched", "x")}, 1},
-		{"child watch", []tiers.Op{mk("/parent/a", 0)}, 1},
-		{"recursive watch", []tiers.Op{mk("/recursive/a/b", 0)}, 1},
-		{"sequential name", []tiers.Op{mk("/quiet/a", tiers.PersistentSequential)}, 1},
-		{"multi", []tiers.Op{mk("/quiet/a", 0), mk("/quiet/b", 0)}, 1},
+		{"child watch", []tiers.Op{createWithPath("/parent/a", 0)}, 1},
+		{"recursive watch", []tiers.Op{createWithPath("/recursive/a/b", 0)}, 1},
+		{"sequential name", []tiers.Op{createWithPath("/quiet/a", tiers.PersistentSequential)}, 1},
+		{"multi", []tiers.Op{createWithPath("/quiet/a", 0), createWithPath("/quiet/b", 0)}, 1},
 		{"session", []tiers.Op{{Kind: tiers.OpCloseSession}}, 1},
 	} {
-		d := drive(t)
-		d.must(0, mk("/quiet", 0), mk("/watched", 0), mk("/parent", 0))
+		d := newDriver(t)
+		d.must(0, createWithPath("/quiet", 0), createWithPath("/watched", 0), createWithPath("/parent", 0))
 		d.Hub().Add("/watched", tiers.ScopeData, ignoreEvents{})
 		d.Hub().Add("/parent", tiers.ScopeChildren, ignoreEvents{})
 		d.Hub().Add("/recursive", tiers.ScopeRecursive, ignoreEvents{})
-		results := d.ApplyRun(1, here, d.n+1, []tiers.Txn{quiet, {Ops: test.ops}, quiet}, nil)
+		results := d.ApplyRun(1, testOrigin, d.n+1, []tiers.Txn{quiet, {Ops: test.ops}, quiet}, nil)
 		if len(results) != test.want {
 			t.Errorf("%s: run has length %d, want %d", test.name, len(results), test.want)
 		}

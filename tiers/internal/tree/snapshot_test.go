@@ -28,13 +28,13 @@ func snapshotOf(t *testing.T, tr *Tree) []byte {
 	return b.Bytes()
 }
 
-func TestSnapshotIsTheMomentItWasTaken(t *testing.T) {
-	d := drive(t)
+func TestSnapshotIsPointInTime(t *testing.T) {
+	d := newDriver(t)
 	d.Register("a", [16]byte{1})
 	d.SetKey([]byte("secret"))
 	d.must(9, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second})
 	for i := range 2000 {
-		d.must(9, mk(fmt.Sprintf("/n%d", i), tiers.CreateMode(i%2)))
+		d.must(9, createWithPath(fmt.Sprintf("/n%d", i), tiers.CreateMode(i%2)))
 	}
 	want := snapshotOf(t, d.Tree)
 	s, err := d.Snapshot()
@@ -42,7 +42,7 @@ func TestSnapshotIsTheMomentItWasTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := d.Snapshot(); !errors.Is(err, ErrSnapshotting) {
-		t.Errorf("a second snapshot at once: %v", err)
+		t.Errorf("second concurrent Snapshot = %v, want ErrSnapshotting", err)
 	}
 	var got bytes.Buffer
 	written := make(chan error)
@@ -54,7 +54,7 @@ func TestSnapshotIsTheMomentItWasTaken(t *testing.T) {
 		case 1:
 			d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: fmt.Sprintf("/n%d", i), Data: []byte("later"), Version: tiers.AnyVersion})
 		default:
-			d.must(0, mk(fmt.Sprintf("/m%d", i), 0))
+			d.must(0, createWithPath(fmt.Sprintf("/m%d", i), 0))
 		}
 	}
 	d.must(9, tiers.Op{Kind: tiers.OpCloseSession})
@@ -63,37 +63,37 @@ func TestSnapshotIsTheMomentItWasTaken(t *testing.T) {
 	}
 	s.Release()
 	if !bytes.Equal(got.Bytes(), want) {
-		t.Error("the snapshot has something of what came later")
+		t.Error("the snapshot includes later writes")
 	}
 	back := New()
 	if err := back.Restore(bytes.NewReader(want)); err != nil {
 		t.Fatal(err)
 	}
 	if again := snapshotOf(t, back); !bytes.Equal(again, want) {
-		t.Error("what was restored is not what was saved")
+		t.Error("the snapshot of the restored tree differs from the original")
 	}
 	if back.Register("a", [16]byte{1}) != 1 || string(back.Key()) != "secret" || back.Stats().Ephemerals != 1000 {
-		t.Error("members, key or ephemerals are lost")
+		t.Error("Restore lost the members, the key or the ephemeral znodes")
 	}
 	for _, cut := range []int{0, 5, len(want) / 2, len(want) - 1} {
 		if err := back.Restore(bytes.NewReader(want[:cut])); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("cut at %d: %v", cut, err)
+			t.Errorf("Restore truncated to %d bytes = %v, want ErrCorrupt", cut, err)
 		}
 	}
 	bad := bytes.Clone(want)
 	bad[len(bad)/2] ^= 1
 	if err := back.Restore(bytes.NewReader(bad)); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("with a flipped bit: %v", err)
+		t.Errorf("Restore with a flipped bit = %v, want ErrCorrupt", err)
 	}
 	if again := snapshotOf(t, back); !bytes.Equal(again, want) {
 		t.Error("a failed restore changed the tree")
 	}
 }
 
-// TestSameEntriesSameBytes: three members that apply the same log, one of them from a snapshot on,
-// another one while it streams snapshots, have the same snapshot in the end.
-func TestSameEntriesSameBytes(t *testing.T) {
-	w := world{rand.New(rand.NewPCG(7, 7))}
+// Three members apply the same log: one from the start, one from a snapshot, and one while it
+// streams snapshots. Their final snapshots must be identical.
+func TestSameLogProducesIdenticalSnapshots(t *testing.T) {
+	w := txnGenerator{rand.New(rand.NewPCG(7, 7))}
 	var numbers [3]uint64
 	var raft [][]byte
 	for i := range 400 {
@@ -119,7 +119,7 @@ func TestSameEntriesSameBytes(t *testing.T) {
 		}
 		for _, b := range e.Batches {
 			for i := range b.Txns {
-				_, _ = tr.Apply(e.At, b.Origin, b.First+uint64(i), &b.Txns[i]) // failing is part of it
+				_, _ = tr.Apply(e.At, b.Origin, b.First+uint64(i), &b.Txns[i]) // failures are expected
 			}
 		}
 		tr.Expire(e.At, e.Expire)
@@ -163,12 +163,13 @@ func TestSameEntriesSameBytes(t *testing.T) {
 		t.Error("the same log led to different states")
 	}
 	if st := plain.Stats(); st.Znodes < 10 || plain.Zxid() < 100 {
-		t.Errorf("the log did too little to tell: %+v at %v", st, plain.Zxid())
+		t.Errorf("Stats() = %+v at zxid %v, want at least 10 znodes and zxid 100 for a meaningful test",
+			st, plain.Zxid())
 	}
 }
 
-// TestWalk has a table change between the pieces of a walk in every way, against a copy.
-func TestWalk(t *testing.T) {
+// An incremental walk returns the table as it was at the start, despite changes between its steps.
+func TestTableWalkIsPointInTime(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 3))
 	x := newTable[string, int](hashString)
 	now := map[string]int{}
@@ -193,9 +194,9 @@ func TestWalk(t *testing.T) {
 		}
 		for i := range 2000 {
 			k := fmt.Sprint(i)
-			v, there := x.get(k)
-			if want, is := now[k]; v != want || there != is {
-				t.Fatalf("%s is %d %v, not %d %v", k, v, there, want, is)
+			v, exists := x.get(k)
+			if want, is := now[k]; v != want || exists != is {
+				t.Fatalf("get(%s) = %d, %v; want %d, %v", k, v, exists, want, is)
 			}
 		}
 		x.begin()
@@ -207,48 +208,49 @@ func TestWalk(t *testing.T) {
 			es, more = x.step(es)
 		}
 		if _, more := x.step(nil); more {
-			t.Error("there is more after the end")
+			t.Error("step after the end reported more entries, want none")
 		}
 		x.end()
 		for _, e := range es {
-			if v, there := then[e.key]; !there || v != e.value {
-				t.Fatalf("%s is %d, was %d %v", e.key, e.value, v, there)
+			if v, exists := then[e.key]; !exists || v != e.value {
+				t.Fatalf("walk returned %s = %d, want %d (existed = %v)", e.key, e.value, v, exists)
 			}
 			delete(then, e.key)
 		}
 		if len(then) != 0 || x.size != len(now) {
-			t.Fatalf("%d entries left out; size %d of %d", len(then), x.size, len(now))
+			t.Fatalf("the walk omitted %d entries and size = %d, want 0 and %d",
+				len(then), x.size, len(now))
 		}
 		for i := range x.undo {
 			if x.undo[i] != nil {
-				t.Fatal("old values are kept after the walk")
+				t.Fatal("undo records remain after the walk, want none")
 			}
 		}
 	}
 }
 
-func TestSnapshotOfMuchData(t *testing.T) {
-	d := drive(t)
+func TestLargeSnapshotRestoresFromShortReads(t *testing.T) {
+	d := newDriver(t)
 	big := bytes.Repeat([]byte("x"), 300<<10)
 	for i := range 20 {
 		d.must(0, tiers.Op{Kind: tiers.OpCreate, Path: fmt.Sprint("/", i), Data: big, ACL: tiers.OpenACL})
 	}
 	raw := snapshotOf(t, d.Tree)
 	back := New()
-	// A reader that gives little at a time, and the end with the last bytes.
+	// This reader returns short reads, and io.EOF together with the last bytes.
 	if err := back.Restore(iotest.DataErrReader(iotest.HalfReader(bytes.NewReader(raw)))); err != nil {
 		t.Fatal(err)
 	}
 	if st := back.Stats(); st.DataBytes != 20*300<<10 || !bytes.Equal(raw, snapshotOf(t, back)) {
-		t.Errorf("%+v", st)
+		t.Errorf("Stats() after Restore = %+v, want 6000 KiB of data and an identical snapshot", st)
 	}
 }
 
-type brokenDisk struct{ room int }
+type limitedWriter struct{ room int }
 
 var errDisk = errors.New("disk is full")
 
-func (d *brokenDisk) Write(b []byte) (int, error) {
+func (d *limitedWriter) Write(b []byte) (int, error) {
 	if n := min(d.room, len(b)); n < len(b) {
 		d.room = 0
 		return n, errDisk
@@ -258,20 +260,21 @@ func (d *brokenDisk) Write(b []byte) (int, error) {
 }
 
 func TestSnapshotIsWrittenOnce(t *testing.T) {
-	d := drive(t)
+	d := newDriver(t)
 	for i := range 100 {
-		d.must(0, mk(fmt.Sprint("/", i), 0))
+		d.must(0, createWithPath(fmt.Sprint("/", i), 0))
 	}
 	for _, room := range []int{0, 8, 10, 20, 4000} {
 		s, err := d.Snapshot()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n, err := s.WriteTo(&brokenDisk{room}); !errors.Is(err, errDisk) || n != int64(room) {
-			t.Errorf("a disk of %d bytes: %d, %v", room, n, err)
+		if n, err := s.WriteTo(&limitedWriter{room}); !errors.Is(err, errDisk) || n != int64(room) {
+			t.Errorf("WriteTo with %d bytes of space = %d, %v; want that many bytes and errDisk",
+				room, n, err)
 		}
 		if _, err := s.WriteTo(io.Discard); err == nil {
-			t.Error("written twice")
+			t.Error("second WriteTo succeeded, want an error")
 		}
 		d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/1", Version: -1})
 		s.Release()
@@ -283,20 +286,19 @@ func TestSnapshotIsWrittenOnce(t *testing.T) {
 	}
 	s.Release()
 	if _, err := s.WriteTo(io.Discard); err == nil {
-		t.Error("written after its release")
+		t.Error("WriteTo after Release succeeded, want an error")
 	}
 	if d.znodes.walking || d.sessions.live.walking {
-		t.Error("a walk is on without a snapshot")
+		t.Error("a table walk is still active after Release")
 	}
 }
 
-// TestSnapshotKeepsEverything: each kind of record changes after the moment and before it is
-// written.
-func TestSnapshotKeepsEverything(t *testing.T) {
-	d := drive(t)
-	d.must(1, opening, mk("/gone", tiers.Ephemeral), mk("/set", 0))
-	d.must(2, opening)
-	d.must(3, opening, tiers.Op{Kind: tiers.OpCloseSession})
+// Every kind of record changes between taking the snapshot and writing it.
+func TestSnapshotIsolatesEveryRecordKind(t *testing.T) {
+	d := newDriver(t)
+	d.must(1, openSessionOp, createWithPath("/gone", tiers.Ephemeral), createWithPath("/set", 0))
+	d.must(2, openSessionOp)
+	d.must(3, openSessionOp, tiers.Op{Kind: tiers.OpCloseSession})
 	d.Register("a", [16]byte{1})
 	want := snapshotOf(t, d.Tree)
 	s, err := d.Snapshot()
@@ -304,13 +306,13 @@ func TestSnapshotKeepsEverything(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Release()
-	d.must(1, tiers.Op{Kind: tiers.OpSetData, Path: "/set", Version: -1}, mk("/new", 0), tiers.Op{Kind: tiers.OpCloseSession})
-	d.must(2, opening)
-	d.must(4, opening)
+	d.must(1, tiers.Op{Kind: tiers.OpSetData, Path: "/set", Version: -1}, createWithPath("/new", 0), tiers.Op{Kind: tiers.OpCloseSession})
+	d.must(2, openSessionOp)
+	d.must(4, openSessionOp)
 	d.Register("b", [16]byte{2})
 	d.SetKey([]byte("key"))
 	var got bytes.Buffer
 	if _, err := s.WriteTo(&got); err != nil || !bytes.Equal(got.Bytes(), want) {
-		t.Errorf("the snapshot has something of what came later, %v", err)
+		t.Errorf("WriteTo = %v, want nil and none of the later changes", err)
 	}
 }

@@ -10,42 +10,42 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
-// TestDifferenceCostsWhatIsWatched: of a big tree, only the watched znodes are looked at, each
-// once.
-func TestDifferenceCostsWhatIsWatched(t *testing.T) {
+// The comparison of two states visits only the watched znodes, each of them once.
+func TestStateDiffVisitsOnlyWatchedZnodes(t *testing.T) {
 	const znodes, watches = 5000, 500
-	d := drive(t)
-	d.must(0, mk("/config", 0))
+	d := newDriver(t)
+	d.must(0, createWithPath("/config", 0))
 	for i := range znodes {
-		d.must(0, mk(fmt.Sprintf("/config/app-%d", i), 0))
+		d.must(0, createWithPath(fmt.Sprintf("/config/app-%d", i), 0))
 	}
 	behind := New()
 	hub := watch.New()
 	for i := range watches {
-		hub.Add(fmt.Sprintf("/config/app-%d", i), tiers.ScopeRecursive, &heard{})
+		hub.Add(fmt.Sprintf("/config/app-%d", i), tiers.ScopeRecursive, &eventRecorder{})
 	}
 	x := stateDiff{old: &behind.content, now: &d.content}
 	x.compareArea(hub.Survey())
 	if x.seen != watches || len(x.found) != watches {
-		t.Errorf("%d recursive watches: looked at %d znodes, and %d differ", watches, x.seen, len(x.found))
+		t.Errorf("%d recursive watches: visited %d znodes and found %d differences, want one per watch",
+			watches, x.seen, len(x.found))
 	}
-	hub.Add("/config", tiers.ScopeRecursive, &heard{})
+	hub.Add("/config", tiers.ScopeRecursive, &eventRecorder{})
 	x = stateDiff{old: &behind.content, now: &d.content}
 	x.compareArea(hub.Survey())
 	if x.seen != znodes+1 || len(x.found) != znodes+1 {
-		t.Errorf("with one above them: looked at %d znodes, and %d differ; want %d", x.seen, len(x.found), znodes+1)
+		t.Errorf("with a watch on the parent: visited %d znodes and found %d differences, want %d",
+			x.seen, len(x.found), znodes+1)
 	}
 }
 
-// TestRestoreBesideReads: a client that sees the old state at the last moment before a snapshot
-// takes its place, and arms a watch, is told.
-func TestRestoreBesideReads(t *testing.T) {
-	d := drive(t)
-	d.must(0, mk("/a", 0))
+// A read that sets a watch just before Restore replaces the state must still get its event.
+func TestRestoreFiresWatchSetByConcurrentRead(t *testing.T) {
+	d := newDriver(t)
+	d.must(0, createWithPath("/a", 0))
 	before := snapshotOf(t, d.Tree)
 	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/a", Data: []byte("new"), Version: tiers.AnyVersion})
 	for _, scope := range []tiers.Scope{tiers.ScopeData, tiers.ScopeRecursive} {
-		var w heard
+		var w eventRecorder
 		d.mu.RLock() // a read
 		restored := make(chan error, 1)
 		go func() { restored <- d.Restore(bytes.NewReader(before)) }()
@@ -59,7 +59,7 @@ func TestRestoreBesideReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(w.events) != 1 {
-			t.Errorf("scope %d: told %v", scope, w.events)
+			t.Errorf("scope %d: events = %v, want one", scope, w.events)
 		}
 		d.n = 1
 		d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/a", Data: []byte("new"), Version: tiers.AnyVersion})

@@ -7,8 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// BenchmarkArmAndFire is one change of a path that many watch, per watch: each is armed, told and
-// consumed.
+// BenchmarkArmAndFire measures the cost per watch of setting and firing one-shot watches on a path.
 func BenchmarkArmAndFire(b *testing.B) {
 	for _, n := range []int{1, 100, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -25,7 +24,7 @@ func BenchmarkArmAndFire(b *testing.B) {
 	}
 }
 
-// BenchmarkFirePersistent is one change of a path that many watch for good, per watch.
+// BenchmarkFirePersistent measures the cost per watch of firing persistent watches on a path.
 func BenchmarkFirePersistent(b *testing.B) {
 	for _, n := range []int{1, 100, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

@@ -10,14 +10,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ear writes down what it hears.
-type ear struct{ heard []string }
+// recorder is a Watcher that records its events.
+type recorder struct{ events []string }
 
-func (e *ear) Notify(ev tiers.Event) { e.heard = append(e.heard, fmt.Sprint(ev.Type, " ", ev.Path)) }
+func (e *recorder) Notify(ev tiers.Event) {
+	e.events = append(e.events, fmt.Sprint(ev.Type, " ", ev.Path))
+}
 
-func (e *ear) take() []string {
-	h := e.heard
-	e.heard = nil
+func (e *recorder) take() []string {
+	h := e.events
+	e.events = nil
 	return h
 }
 
@@ -25,14 +27,14 @@ var scopeNames = map[tiers.Scope]string{
 	tiers.ScopeData: "data", tiers.ScopeChildren: "children", tiers.ScopePersistent: "persistent", tiers.ScopeRecursive: "recursive",
 }
 
-// TestTriggers holds the hub against the table of zk-protocol 7.2.
-func TestTriggers(t *testing.T) {
+// Each event type must fire and consume the same kinds of watches as in ZooKeeper.
+func TestEventsTriggerMatchingScopes(t *testing.T) {
 	const d, c, p, r = tiers.ScopeData, tiers.ScopeChildren, tiers.ScopePersistent, tiers.ScopeRecursive
 	for _, row := range []struct {
-		event tiers.EventType
-		path  string // of the event; the watches are on /a
-		hear  []tiers.Scope
-		stay  []tiers.Scope // what is still armed afterwards
+		event     tiers.EventType
+		path      string // of the event; the watches are on /a
+		fired     []tiers.Scope
+		remaining []tiers.Scope // the watches that remain set
 	}{
 		{tiers.NodeCreated, "/a", []tiers.Scope{d, p, r}, []tiers.Scope{c, p, r}},
 		{tiers.NodeDataChanged, "/a", []tiers.Scope{d, p, r}, []tiers.Scope{c, p, r}},
@@ -45,27 +47,30 @@ func TestTriggers(t *testing.T) {
 		{tiers.NodeDeleted, "/", nil, []tiers.Scope{d, c, p, r}},
 	} {
 		h := New()
-		ears := map[tiers.Scope]*ear{d: {}, c: {}, p: {}, r: {}}
-		for s, e := range ears {
+		recorders := map[tiers.Scope]*recorder{d: {}, c: {}, p: {}, r: {}}
+		for s, e := range recorders {
 			h.Add("/a", s, e)
 		}
 		h.Fire(tiers.Event{Type: row.event, Path: row.path})
-		for s, e := range ears {
-			if heard := len(e.heard) == 1; heard != slices.Contains(row.hear, s) {
-				t.Errorf("%v %s: the %s watch heard %v", row.event, row.path, scopeNames[s], e.heard)
+		for s, e := range recorders {
+			if events := len(e.events) == 1; events != slices.Contains(row.fired, s) {
+				t.Errorf("%v %s: the %s watch received %v, want an event only for scopes %v",
+					row.event, row.path, scopeNames[s], e.events, row.fired)
 			}
-			if h.Has("/a", s, e) != slices.Contains(row.stay, s) {
-				t.Errorf("%v %s: the %s watch is armed: %v", row.event, row.path, scopeNames[s], h.Has("/a", s, e))
+			if h.Has("/a", s, e) != slices.Contains(row.remaining, s) {
+				t.Errorf("%v %s: the %s watch is set = %v, want only scopes %v set",
+					row.event, row.path, scopeNames[s], h.Has("/a", s, e), row.remaining)
 			}
 		}
-		if _, _, watches := h.Stats(); watches != len(row.stay) {
-			t.Errorf("%v %s: %d watches stay", row.event, row.path, watches)
+		if _, _, watches := h.Stats(); watches != len(row.remaining) {
+			t.Errorf("%v %s: %d watches remain, want %d",
+				row.event, row.path, watches, len(row.remaining))
 		}
 	}
 }
 
-func TestOneEventForEachWatcher(t *testing.T) {
-	h, e := New(), &ear{}
+func TestOverlappingWatchesDeliverOneEvent(t *testing.T) {
+	h, e := New(), &recorder{}
 	for range 2 {
 		h.Add("/", tiers.ScopeRecursive, e)
 		h.Add("/a", tiers.ScopeRecursive, e)
@@ -76,20 +81,21 @@ func TestOneEventForEachWatcher(t *testing.T) {
 	}
 	if watchers, paths, watches := h.Stats(); watchers != 1 || paths != 3 || watches != 6 ||
 		h.Of(e) != 6 {
-		t.Errorf("%d watchers, %d paths, %d watches", watchers, paths, watches)
+		t.Errorf("Stats() = %d watchers, %d paths, %d watches; want 1, 3, 6",
+			watchers, paths, watches)
 	}
-	for range 2 { // also when the one-shot ones are consumed
+	for range 2 { // the second time, the one-shot watches are gone
 		h.Fire(tiers.Event{Type: tiers.NodeDeleted, Path: "/a/b"})
-		if heard := e.take(); !slices.Equal(heard, []string{"NodeDeleted /a/b"}) {
-			t.Errorf("heard %v", heard)
+		if events := e.take(); !slices.Equal(events, []string{"NodeDeleted /a/b"}) {
+			t.Errorf("events = %v, want one deletion of /a/b", events)
 		}
 		h.Fire(tiers.Event{Type: tiers.NodeChildrenChanged, Path: "/a"})
-		if heard := e.take(); len(heard) != 0 {
-			t.Errorf("a recursive watch heard %v", heard)
+		if events := e.take(); len(events) != 0 {
+			t.Errorf("the recursive watch received %v, want no child event", events)
 		}
 		h.Fire(tiers.Event{Type: tiers.NodeCreated, Path: "/a/b/c"})
-		if heard := e.take(); !slices.Equal(heard, []string{"NodeCreated /a/b/c"}) {
-			t.Errorf("heard %v", heard)
+		if events := e.take(); !slices.Equal(events, []string{"NodeCreated /a/b/c"}) {
+			t.Errorf("events = %v, want one creation of /a/b/c", events)
 		}
 	}
 	if h.Has("/a/b", tiers.ScopeData, e) || h.Has("/a/b", tiers.ScopeChildren, e) || !h.Has("/a/b", tiers.ScopePersistent, e) {
@@ -100,70 +106,68 @@ func TestOneEventForEachWatcher(t *testing.T) {
 	}
 }
 
-func TestRemove(t *testing.T) {
-	h, e, other := New(), &ear{}, &ear{}
+func TestRemoveDeletesMatchingWatches(t *testing.T) {
+	h, e, other := New(), &recorder{}, &recorder{}
 	h.Add("/a", tiers.ScopeData, e)
 	h.Add("/a", tiers.ScopePersistent, e)
 	h.Add("/a", tiers.ScopeData, other)
 	h.Add("/b", tiers.ScopeRecursive, e)
 	if h.Remove("/a", tiers.ScopeChildren, e) || h.Remove("/c", tiers.ScopeAny, e) {
-		t.Error("removed what is not there")
+		t.Error("Remove of a missing watch = true, want false")
 	}
 	if !h.Remove("/a", tiers.ScopeData, e) || h.Has("/a", tiers.ScopeData, e) || !h.Has("/a", tiers.ScopeAny, e) {
-		t.Error("one scope should be gone, the other not")
+		t.Error("Remove of one scope must succeed and keep the other scope")
 	}
 	if !h.Remove("", tiers.ScopeAny, e) || h.Remove("", tiers.ScopeAny, e) || h.Has("/b", tiers.ScopeAny, e) {
-		t.Error("all of a watcher's watches should be gone at once")
+		t.Error("Remove with an empty path must remove all of the watcher's watches")
 	}
 	if a := h.Survey(); !slices.Equal(a.Paths, []string{"/a"}) || len(a.Below) != 0 {
-		t.Errorf("watched: %+v", a)
+		t.Errorf("Survey() = %+v, want only the path /a", a)
 	}
 	h.Remove("/a", tiers.ScopeAny, other)
 	if watchers, paths, watches := h.Stats(); watchers+paths+watches+len(h.owners)+len(h.byPath)+h.roots.Len() != 0 {
-		t.Errorf("left: %d watchers, %d paths, %d watches", watchers, paths, watches)
+		t.Errorf("Stats() = %d watchers, %d paths, %d watches; want an empty hub",
+			watchers, paths, watches)
 	}
 }
 
-func TestNoSuchScope(t *testing.T) {
-	h, e := New(), &ear{}
+func TestAddIgnoresInvalidScopes(t *testing.T) {
+	h, e := New(), &recorder{}
 	for _, s := range []tiers.Scope{0, tiers.ScopeAny, tiers.ScopeAny + 1, 200} {
 		h.Add("/a", s, e)
 		if s != tiers.ScopeAny && h.Has("/a", s, e) {
-			t.Errorf("scope %d", s)
+			t.Errorf("Has with invalid scope %d = true, want false", s)
 		}
 	}
 	if watchers, _, _ := h.Stats(); watchers != 0 {
-		t.Error("armed what is no watch")
+		t.Errorf("hub has %d watchers, want 0", watchers)
 	}
 }
 
-// TestSurvey: what is armed while somebody looks at all watches is told apart.
-func TestSurvey(t *testing.T) {
-	h, e := New(), &ear{}
+func TestSurveyedReportsWatchesAddedDuringSurvey(t *testing.T) {
+	h, e := New(), &recorder{}
 	h.Add("/", tiers.ScopeRecursive, e)
 	h.Add("/", tiers.ScopeData, e)
 	if a := h.Survey(); len(a.Paths) != 0 || !slices.Equal(a.Below, []string{"/"}) {
-		t.Errorf("before: %+v", a)
+		t.Errorf("Survey() = %+v, want only the subtree /", a)
 	}
 	h.Add("/a", tiers.ScopeRecursive, e)
 	h.Add("/b", tiers.ScopeChildren, e)
 	a := h.Surveyed(false)
 	if !slices.Equal(a.Paths, []string{"/b"}) || !slices.Equal(a.Below, []string{"/a"}) {
-		t.Errorf("meanwhile: %+v", a)
+		t.Errorf("first Surveyed = %+v, want the path /b and the subtree /a", a)
 	}
 	h.Add("/c", tiers.ScopeData, e)
 	if a = h.Surveyed(true); !slices.Equal(a.Paths, []string{"/c"}) {
-		t.Errorf("since then: %+v", a)
+		t.Errorf("second Surveyed = %+v, want the path /c", a)
 	}
 	h.Add("/d", tiers.ScopeData, e)
 	if a = h.Surveyed(true); !a.Empty() {
-		t.Errorf("after the end: %+v", a)
+		t.Errorf("Surveyed after the survey ended = %+v, want it empty", a)
 	}
 }
 
-// TestFireInPlace: telling many watchers of an event takes no memory, whether they watch the znode
-// or all above it.
-func TestFireInPlace(t *testing.T) {
+func TestFireDoesNotAllocate(t *testing.T) {
 	for path, scope := range map[string]tiers.Scope{"/a/b": tiers.ScopePersistent, "/a": tiers.ScopeRecursive, "/": tiers.ScopeRecursive} {
 		h, ws := New(), make([]counter, 1000)
 		for i := range ws {
@@ -171,10 +175,10 @@ func TestFireInPlace(t *testing.T) {
 		}
 		ev := tiers.Event{Type: tiers.NodeDataChanged, Path: "/a/b"}
 		if n := testing.AllocsPerRun(100, func() { h.Fire(ev) }); n > 0 {
-			t.Errorf("an event takes %v pieces of memory with watches on %s", n, path)
+			t.Errorf("Fire made %v allocations with watches on %s, want 0", n, path)
 		}
 		if n := ws[0].n.Load(); n != 101 {
-			t.Errorf("a watch on %s saw %d of 101 events", path, n)
+			t.Errorf("a watch on %s received %d events, want 101", path, n)
 		}
 	}
 }
@@ -183,9 +187,8 @@ type counter struct{ n atomic.Int64 }
 
 func (c *counter) Notify(tiers.Event) { c.n.Add(1) }
 
-// TestConcurrent has watches come and go while events are fired; a one-shot watch fires once
-// however often it was told to.
-func TestConcurrent(t *testing.T) {
+// Watches are added and removed while events fire. A one-shot watch must still fire only once.
+func TestConcurrentAddRemoveAndFire(t *testing.T) {
 	h := New()
 	var done, working sync.WaitGroup
 	stop := make(chan struct{})
@@ -215,7 +218,7 @@ func TestConcurrent(t *testing.T) {
 				h.Fire(tiers.Event{Type: tiers.NodeCreated, Path: "/once"})
 			}
 			if c.n.Load() != 1 {
-				t.Errorf("a one-shot watch fired %d times", c.n.Load())
+				t.Errorf("a one-shot watch fired %d times, want 1", c.n.Load())
 			}
 		})
 	}
@@ -223,6 +226,7 @@ func TestConcurrent(t *testing.T) {
 	close(stop)
 	done.Wait()
 	if watchers, paths, watches := h.Stats(); watchers+paths+watches != 0 {
-		t.Errorf("left: %d watchers, %d paths, %d watches", watchers, paths, watches)
+		t.Errorf("Stats() = %d watchers, %d paths, %d watches; want an empty hub",
+			watchers, paths, watches)
 	}
 }

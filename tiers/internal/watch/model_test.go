@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// model is a hub without any index.
+// model is a naive reference implementation of Hub.
 type model map[*counter]map[string]scopes
 
 func (m model) add(w *counter, path string, s scopes) {
@@ -19,19 +19,19 @@ func (m model) add(w *counter, path string, s scopes) {
 	m[w][path] |= s
 }
 
-func (m model) fire(t tiers.EventType, path string) (told []*counter) {
+func (m model) fire(t tiers.EventType, path string) (notified []*counter) {
 	oneShot, matching := matched(t)
 	for w, on := range m {
-		tell := on[path]&matching != 0
+		notify := on[path]&matching != 0
 		for up := parent(path); up != "" && matching&recursive != 0; up = parent(up) {
-			tell = tell || on[up]&recursive != 0
+			notify = notify || on[up]&recursive != 0
 		}
-		if tell {
-			told = append(told, w)
+		if notify {
+			notified = append(notified, w)
 		}
 		on[path] &^= oneShot
 	}
-	return told
+	return notified
 }
 
 func (m model) counts() (watchers, paths, watches int) {
@@ -52,9 +52,8 @@ func (m model) counts() (watchers, paths, watches int) {
 	return watchers, len(seen), watches
 }
 
-// TestModel holds a hub of few watchers with many watches, and many watchers of few paths, against
-// the model.
-func TestModel(t *testing.T) {
+// The test covers both watchers with many watches and paths with many watchers.
+func TestHubMatchesModel(t *testing.T) {
 	paths := []string{"/", "/a", "/a/b", "/a/b/c", "/d"}
 	for i := range 2 * mapThreshold {
 		paths = append(paths, "/a/"+string(rune('p'+i)))
@@ -75,7 +74,8 @@ func TestModel(t *testing.T) {
 					had = had || has != 0
 				}
 				if h.Remove("", tiers.ScopeAny, w) != had {
-					t.Fatalf("seed %d step %d: removed all of a watcher: not %v", seed, step, had)
+					t.Fatalf("seed %d step %d: Remove of all watches = %v, want %v",
+						seed, step, !had, had)
 				}
 				delete(m, w)
 			case 1, 2, 3:
@@ -84,22 +84,24 @@ func TestModel(t *testing.T) {
 				}
 				had := m[w][path]&scopesOf(scope) != 0
 				if h.Remove(path, scope, w) != had || h.Has(path, scope, w) {
-					t.Fatalf("seed %d step %d: removed scope %d of %s: not %v", seed, step, scope, path, had)
+					t.Fatalf("seed %d step %d: Remove(scope %d, %s) must return %v and leave no such watch",
+						seed, step, scope, path, had)
 				}
 				if had {
 					m[w][path] &^= scopesOf(scope)
 				}
 			case 4, 5, 6:
 				ev := tiers.Event{Type: tiers.EventType(1 + r.IntN(4)), Path: path}
-				told := m.fire(ev.Type, path)
+				notified := m.fire(ev.Type, path)
 				h.Fire(ev)
 				for i, w := range ws {
 					want := int64(0)
-					if slices.Contains(told, w) {
+					if slices.Contains(notified, w) {
 						want = 1
 					}
 					if w.n.Swap(0) != want {
-						t.Fatalf("seed %d step %d: %v %s: watcher %d should be told %d times", seed, step, ev.Type, path, i, want)
+						t.Fatalf("seed %d step %d: %v %s: wrong event count for watcher %d, want %d",
+							seed, step, ev.Type, path, i, want)
 					}
 				}
 			default:
@@ -114,7 +116,7 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// parent is the path one level up; empty above the root.
+// parent returns the parent of path, or "" for the root.
 func parent(path string) string {
 	if path == "/" {
 		return ""

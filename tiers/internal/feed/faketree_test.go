@@ -13,8 +13,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// toy is the smallest tree: all that happens to it is in a log, which other toys may follow.
-type toy struct {
+// fakeTree is a minimal Tree. It records its transactions in a log that other instances can replay.
+type fakeTree struct {
 	mu      sync.RWMutex
 	history History
 	znodes  map[string]tiers.Change
@@ -22,21 +22,21 @@ type toy struct {
 	log     *[][]tiers.Change
 }
 
-func newToy(log *[][]tiers.Change) *toy {
-	t := &toy{znodes: make(map[string]tiers.Change), names: make(map[string]map[string]bool), log: log}
+func newFakeTree(log *[][]tiers.Change) *fakeTree {
+	t := &fakeTree{znodes: make(map[string]tiers.Change), names: make(map[string]map[string]bool), log: log}
 	t.znodes["/"] = tiers.Change{Path: "/"}
 	return t
 }
 
-func (t *toy) View(f func(Moment)) {
+func (t *fakeTree) View(f func(Moment)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	f(t)
 }
 
-func (t *toy) History() *History { return &t.history }
+func (t *fakeTree) History() *History { return &t.history }
 
-func (t *toy) Read(z *tiers.Change) bool {
+func (t *fakeTree) Read(z *tiers.Change) bool {
 	is, ok := t.znodes[z.Path]
 	if ok {
 		*z = is
@@ -44,32 +44,32 @@ func (t *toy) Read(z *tiers.Change) bool {
 	return ok
 }
 
-func (t *toy) Children(path string) iter.Seq[string] { return maps.Keys(t.names[path]) }
+func (t *fakeTree) Children(path string) iter.Seq[string] { return maps.Keys(t.names[path]) }
 
-// follow applies the log up to there.
-func (t *toy) follow(to int) {
+// follow applies the log up to the given position.
+func (t *fakeTree) follow(to int) {
 	for int(t.history.at) < to {
 		t.apply((*t.log)[t.history.at])
 	}
 }
 
-// commit puts a txn into the log and applies it. A change without a Path in the tree creates.
-func (t *toy) commit(txn ...tiers.Change) {
+// commit appends a transaction to the log and applies it. A change to a missing path creates it.
+func (t *fakeTree) commit(txn ...tiers.Change) {
 	*t.log = append(*t.log, txn)
 	t.apply(txn)
 }
 
-func (t *toy) apply(txn []tiers.Change) {
+func (t *fakeTree) apply(txn []tiers.Change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at := t.history.at + 1
 	for _, c := range txn {
-		old, there := t.znodes[c.Path]
+		old, exists := t.znodes[c.Path]
 		up, name := tiers.SplitPath(c.Path)
 		switch {
-		case c.Deleted && (!there || len(t.names[c.Path]) > 0), c.Path != "/" && t.znodes[up].Path == "":
+		case c.Deleted && (!exists || len(t.names[c.Path]) > 0), c.Path != "/" && t.znodes[up].Path == "":
 			continue
-		case there:
+		case exists:
 			t.history.Changed(at, c.Path, access.New(old.ACL))
 		default:
 			t.history.Created(at, c.Path)
@@ -82,7 +82,7 @@ func (t *toy) apply(txn []tiers.Change) {
 			c.Stat.Mzxid, c.Stat.Aversion = tiers.Zxid(at), c.Stat.Aversion+1
 			t.znodes[c.Path] = c
 		}
-		if there != c.Deleted {
+		if exists != c.Deleted {
 			continue
 		}
 		parent := t.znodes[up]
@@ -99,8 +99,8 @@ func (t *toy) apply(txn []tiers.Change) {
 	t.history.Commit(at)
 }
 
-// random is some txn, on few paths.
-func random(r *rand.Rand) (txn []tiers.Change) {
+// randomTxn returns a random transaction on a small set of paths.
+func randomTxn(r *rand.Rand) (txn []tiers.Change) {
 	for range 1 + r.IntN(4) {
 		path := ""
 		for range 1 + r.IntN(3) {

@@ -10,28 +10,28 @@ import (
 
 var alice, bob = tiers.Identity{Scheme: "digest", ID: "alice:h"}, tiers.Identity{Scheme: "digest", ID: "bob:h"}
 
-// world makes random txns on a few paths by a few sessions, so that everything meets everything.
-type world struct{ *rand.Rand }
+// txnGenerator generates random transactions on few paths and sessions, so that they often conflict.
+type txnGenerator struct{ *rand.Rand }
 
-func (w world) path() string {
+func (w txnGenerator) path() string {
 	names := []string{"/a", "/b", "/a/x", "/a/y", "/b/x", "/b/z", "/a/x/1", "/a/x/2", "/b/x/1", "/c", "/", "/a/x-", "/b/z-", "/zookeeper/q"}
 	return names[w.IntN(len(names))]
 }
 
-// quotas are znodes that make quotas, nested ones too.
-func (w world) quota() string {
+// quota returns a random path in the quota tree, including nested quotas.
+func (w txnGenerator) quota() string {
 	return []string{"/zookeeper/quota/a", "/zookeeper/quota/a/x", "/zookeeper/quota/b"}[w.IntN(3)] + []string{"", limitsName, statsName, statsName}[w.IntN(4)]
 }
 
-func (w world) limits() []byte {
+func (w txnGenerator) limits() []byte {
 	return []byte([]string{
 		"count=3,bytes=8", "count=-1,bytes=-1=;byteHardLimit=12;countHardLimit=4", "count=-1,bytes=20=;countHardLimit=2", "bytes=1;;byteHardLimit=6,odd=7",
 		"", "count", "count=x,bytes==3,countHardLimit=5=;",
 	}[w.IntN(7)])
 }
 
-// quotaTxn makes quotas on the top znodes.
-func (w world) quotaTxn() *tiers.Txn {
+// quotaTxn returns a transaction that sets quotas on /a and /b.
+func (w txnGenerator) quotaTxn() *tiers.Txn {
 	txn := &tiers.Txn{Caller: []tiers.Identity{{Scheme: "super"}}}
 	for _, top := range []string{"/a", "/b"} {
 		for _, name := range []string{"", limitsName, statsName} {
@@ -41,7 +41,7 @@ func (w world) quotaTxn() *tiers.Txn {
 	return txn
 }
 
-func (w world) acl() []tiers.ACL {
+func (w txnGenerator) acl() []tiers.ACL {
 	switch w.IntN(6) {
 	case 0:
 		return []tiers.ACL{{Perms: tiers.PermAll, Who: alice}, {Perms: tiers.PermRead, Who: bob}}
@@ -51,7 +51,7 @@ func (w world) acl() []tiers.ACL {
 	return tiers.OpenACL
 }
 
-func (w world) op(session tiers.SessionID) tiers.Op {
+func (w txnGenerator) op(session tiers.SessionID) tiers.Op {
 	op := tiers.Op{Path: w.path(), Version: int32(w.IntN(3)) - 1}
 	if w.IntN(2) == 0 {
 		op.Version = -1
@@ -88,7 +88,7 @@ func (w world) op(session tiers.SessionID) tiers.Op {
 	return op
 }
 
-func (w world) txn(sessions int) *tiers.Txn {
+func (w txnGenerator) txn(sessions int) *tiers.Txn {
 	txn := &tiers.Txn{Session: tiers.SessionID(w.IntN(sessions + 1))}
 	switch w.IntN(4) {
 	case 0:
