@@ -57,13 +57,20 @@ func TestPersistentWatchSkipsChangesBeforeClientZxid(t *testing.T) {
 	c.expectEvent(created, "/new")
 }
 
+// Fake time keeps the server from closing the connection before the second write arrives.
 func TestReadOnlyConnectionRejectsWritesUntilItCloses(t *testing.T) {
-	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
-	ts.tier.SetReadOnly(true)
-	c := ts.connectReadOnly()
-	c.do(create("/a", ""), jute.CodeNotReadOnly)
-	ts.tier.SetReadOnly(false)
-	c.do(create("/b", ""), jute.CodeNotReadOnly)
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipeListener()
+		ts := newReadOnlyCapableServer(t, withListener(l),
+			func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
+		ts.tier.SetReadOnly(true)
+		c := &rawClient{t: t, nc: l.dial()}
+		defer c.nc.Close()
+		c.handshake(jute.ConnectRequest{Timeout: 30000, HasReadOnly: true, ReadOnly: true})
+		c.do(create("/a", ""), jute.CodeNotReadOnly)
+		ts.tier.SetReadOnly(false)
+		c.do(create("/b", ""), jute.CodeNotReadOnly)
+	})
 }
 
 // outdatedCache serves reads with watches as an offline agent does from a cache at zxid 1.
