@@ -300,7 +300,8 @@ func (t *Tier) observeRead(
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	c := t.up.Contract(q.Path)
 	after = t.herds.resolve(after)
-	if seen := t.marks.of(q.Session); seen.open == 0 && (after == nil || after.Answered()) {
+	first := after == nil || after.Answered() // before the mark, which must include that result
+	if seen := t.marks.of(q.Session); first && seen.open == 0 {
 		if v, ok, err := t.read(&q, &c, &seen); ok {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}

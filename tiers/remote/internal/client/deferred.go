@@ -106,7 +106,7 @@ func (ws *watchTable) attach(l *protocol.Link) {
 	defer ws.mu.Unlock()
 	for _, s := range ws.byNumber {
 		s.done = false // an unanswered read is resent, and arms its watch even if that has fired
-		s.since = tiers.Zxid(ws.c.floor.Load())
+		s.since = ws.startZxid(s)
 	}
 	ws.each(func(s *subscription) {
 		b := ws.deferred.all[s]
@@ -116,7 +116,7 @@ func (ws *watchTable) attach(l *protocol.Link) {
 		s.link = nil
 		ws.postpone(s, b.cluster, b.zxid)
 	})
-	ws.link, ws.latest, ws.mayLag = l, [2]change{}, true
+	ws.link, ws.latest = l, [2]change{}
 }
 
 // rearm restores the watches on a new connection, before that takes requests. The persistent

@@ -95,16 +95,17 @@ func (ws *watchTable) deliverEvent(e *protocol.Event) {
 	var to []tiers.Watcher
 	var lost []subscriber
 	ws.mu.Lock()
-	behind := tree == replicatedTree && ws.isBehindCache(e.Zxid)
 	for _, n := range e.Watches {
 		s := ws.byNumber[n]
-		switch {
-		case s == nil || s.done:
+		if s == nil || s.done {
 			continue
-		case behind && s.session && !s.once():
-			lost = append(lost, s.watchers...)
-			continue
-		case tree == replicatedTree && s.isReplay(ev.Zxid):
+		}
+		if tree == replicatedTree && !s.once() && ev.Zxid > 0 && ev.Zxid <= s.since {
+			// The change precedes the watch. Reads wait only for the floor, so a session could still
+			// read a state that lacks a later change, and would then need its event.
+			if s.session && e.Zxid > ws.c.floor.Load() {
+				lost = append(lost, s.watchers...)
+			}
 			continue
 		}
 		if s.once() {
@@ -118,26 +119,15 @@ func (ws *watchTable) deliverEvent(e *protocol.Event) {
 	ws.notify(to, &ev, false)
 }
 
-// isBehindCache reports whether a new member is still catching up with the states that the cache has
-// served, given the zxid of its event. A persistent watch there does not continue from what its
-// session has read. The caller must hold ws.mu.
-func (ws *watchTable) isBehindCache(zxid int64) bool {
-	ws.mayLag = ws.mayLag && zxid <= ws.cachedZxid.Load()
-	return ws.mayLag && zxid > 0
-}
-
-// isReplay reports whether a change precedes the persistent subscription s. A member that has
-// restarted or lags sends events for such changes while it catches up.
-func (s *subscription) isReplay(z tiers.Zxid) bool { return !s.once() && z > 0 && z <= s.since }
-
 // fire records that s reports the change with the given ID, and appends the watchers that have not
-// received that change yet. The caller must hold ws.mu.
+// received that change yet. A persistent watch skips a change that another subscription had reported
+// before it was set. The caller must hold ws.mu.
 func (ws *watchTable) fire(
 	to []tiers.Watcher, s *subscription, ev *tiers.Event, tree int, id uint64,
 ) []tiers.Watcher {
 	s.last[tree] = id
 	for _, w := range s.watchers {
-		if w.last[tree] != id {
+		if w.last[tree] != id && (s.once() || w.joined < id) {
 			w.last[tree], to = id, append(to, w.watcher)
 		}
 	}

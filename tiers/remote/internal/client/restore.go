@@ -46,6 +46,7 @@ func (ws *watchTable) restore(
 	lost = nil
 	ws.mu.Lock()
 	for _, k := range attempts {
+		k.s.unsettled++
 		missed, lost = ws.conclude(l, k, missed, lost)
 		if ws.deferred.all[k.s] != nil {
 			left = append(left, k.s)
@@ -61,6 +62,7 @@ func (ws *watchTable) restore(
 			ws.mu.Lock()
 			defer ws.mu.Unlock()
 			for _, k := range attempts {
+				k.s.unsettled--
 				ws.merge(k.s)
 			}
 		})

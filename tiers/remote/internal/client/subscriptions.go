@@ -38,8 +38,6 @@ type watchTable struct {
 	byPath   map[string][]*subscription // the confirmed subscriptions
 	owners   map[tiers.Watcher]*watchOwner
 	deferred deferredWatches
-	// mayLag is set until the latest member has sent an event for a change after cachedZxid.
-	mayLag bool
 }
 
 type watchKey struct {
@@ -70,7 +68,10 @@ type subscription struct {
 	// started and confirmed are the values of watchTable.clock when the watch was requested and
 	// when the response arrived. confirmed is 0 until then.
 	started, confirmed uint64
-	since              tiers.Zxid // its watchers need no events for changes up to this zxid
+	since              tiers.Zxid // changes up to this zxid precede the watch; see startZxid
+	// unsettled counts its confirmations that have overtaken the inbox. It is not merged meanwhile,
+	// because other subscriptions may have undelivered events for changes that it does not report.
+	unsettled int
 	// done is set once the subscription has fired for the last time or has no watchers.
 	done bool
 	last [2]uint64 // the ID of the last change that it reported in each tree
@@ -162,11 +163,20 @@ func (ws *watchTable) start(
 	w tiers.Watcher, key subscriptionKey, caller []tiers.Identity,
 ) *subscription {
 	s, o := &subscription{subscriptionKey: key, caller: caller}, ws.owner(w, &key)
-	s.since = tiers.Zxid(ws.c.floor.Load())
+	s.since = ws.startZxid(s)
 	ws.renumber(s)
 	o.unconfirmed++
 	s.watchers = []subscriber{{o, s.started}}
 	return s
+}
+
+// startZxid returns the newest state that the watchers of a new subscription can have seen, and that
+// the current member may lack. A member that lags sends events for older changes as it catches up.
+func (ws *watchTable) startZxid(s *subscription) tiers.Zxid {
+	if s.session {
+		return tiers.Zxid(max(ws.c.floor.Load(), ws.cachedZxid.Load()))
+	}
+	return tiers.Zxid(ws.c.floor.Load())
 }
 
 // finish ends the request that started s, and keeps s if keep is set and s has not fired. It
@@ -263,6 +273,9 @@ func (ws *watchTable) merge(s *subscription) {
 // inStep reports whether no change has been reported by one subscription and may still be reported
 // by the other.
 func inStep(s, t *subscription) bool {
+	if s.unsettled > 0 || t.unsettled > 0 {
+		return false
+	}
 	for i := range s.last {
 		if s.last[i] != t.last[i] && max(s.last[i], t.last[i]) > max(s.started, t.started) {
 			return false

@@ -114,40 +114,45 @@ func (ws *watchTable) addAtMember(
 	var got protocol.Response
 	_, err = ws.c.rpc.roundTrip(ws.c.ctx, l, protocol.KindAddWatch, &record, &got)
 	ws.mu.Lock()
-	defer ws.mu.Unlock()
 	if answered = err == nil && ws.link == l; answered {
 		err = got.Err.Decode()
 	}
-	if ws.finish(s, answered && err == nil) {
+	armed := ws.finish(s, answered && err == nil)
+	if armed {
 		s.link = l
-		ws.c.inbox.put(func() { ws.settle(s) }) // roundTrip has overtaken the inbox
+		s.unsettled++
+	}
+	ws.mu.Unlock()
+	if armed {
+		ws.settle(l, s)
 	}
 	return answered, err
 }
 
-// settle merges a subscription that was armed without a read. If it remains, and its watchers rely
-// on the client to report what they miss during a failover, settle reads the znode's state.
-func (ws *watchTable) settle(s *subscription) {
-	ws.mu.Lock()
-	ws.merge(s)
-	l, needed := s.link, !s.done && (s.once() || !s.session)
-	ws.mu.Unlock()
-	if !needed || l == nil {
-		return
-	}
+// settle merges a subscription that was armed on l without a read. The confirmation has no position
+// among the member's events, so settle waits for the response to a read, which follows the events
+// of all earlier changes. If the watchers rely on the client to report what they miss during a
+// failover, that read also returns the znode's state.
+func (ws *watchTable) settle(l *protocol.Link, s *subscription) {
 	q := &protocol.Query{Path: s.path, Caller: protocol.EncodeIdentities(s.caller), Prefix: true}
+	needsState := s.once() || !s.session
+	if !needsState {
+		q.Want = uint8(tiers.WantNothing)
+	}
 	ws.c.rpc.start(&call{kind: protocol.KindRead, record: q, link: l,
 		done: func(body []byte, err error) {
 			var got protocol.Response
-			if err != nil || wire.Unmarshal(body, &got) != nil {
-				return
-			}
-			r, err := got.Decode()
+			answered := err == nil && wire.Unmarshal(body, &got) == nil
 			ws.mu.Lock()
 			defer ws.mu.Unlock()
-			if s.state == (watch.State{}) { // otherwise an event has reported a later state
+			if s.unsettled--; !answered {
+				return
+			}
+			if needsState && s.state == (watch.State{}) { // otherwise an event has reported a later one
+				r, err := got.Decode()
 				s.state = watch.StateOf(&r.View.Stat, err)
 			}
+			ws.merge(s)
 		}})
 }
 

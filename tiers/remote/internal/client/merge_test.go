@@ -1,0 +1,76 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// The inbox still holds the response that confirms one watch, and its event, when an equal watch is
+// armed after that change.
+func TestWatchIsNotMergedIntoOneThatOvertookTheInbox(t *testing.T) {
+	for name, tc := range map[string]struct {
+		scope tiers.Scope
+		arm   func(h *testCluster, c *Client, scope tiers.Scope)
+	}{
+		"added":    {tiers.ScopeRecursive, addSecondWatch},
+		"restored": {tiers.ScopePersistent, restoreSecondWatch},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newTestCluster(t, 1, memtier.Options{})
+				c, first, release := h.client(), new(eventCounter), make(chan struct{})
+				c.inbox.put(func() {
+					<-release
+					tc.arm(h, c, tc.scope)
+				})
+				spec := &tiers.WatchSpec{Watcher: first, Scope: tc.scope}
+				c.Follow(t.Context(), tiers.Query{Path: "/a", Want: tiers.WantNothing, Watch: spec}, nil)
+				<-time.After(100 * time.Millisecond)
+				txn := tiers.Txn{Ops: []tiers.Op{create("/a", tiers.Persistent)}}
+				if _, err := h.Tier.Submit(t.Context(), txn).Wait(t.Context()); err != nil {
+					t.Errorf("create /a: %v", err)
+				}
+				<-time.After(100 * time.Millisecond)
+				close(release)
+				<-time.After(100 * time.Millisecond)
+				if got := first.Load(); got != 1 {
+					t.Errorf("the first watch got %d events, want 1", got)
+				}
+			})
+		})
+	}
+}
+
+func addSecondWatch(h *testCluster, c *Client, scope tiers.Scope) {
+	if err := c.AddWatch("/a", scope, new(eventCounter)); err != nil {
+		h.t.Errorf("add the second watch: %v", err)
+	}
+}
+
+func restoreSecondWatch(h *testCluster, c *Client, scope tiers.Scope) {
+	c.WatchStream().Resume(watch.Resumption{
+		Watcher: new(eventCounter), Path: "/a", Scope: scope, Since: h.Tier.Zxid(),
+	})
+	all := c.watches.selectDeferred(func(*subscription, *baseline) bool { return true })
+	c.watches.restore(h.t.Context(), all, nil)
+}
+
+// A client can react to the event of its one-shot watch before the agent has processed the event of
+// a persistent subscription for the same change.
+func TestJoinedWatchSkipsChangeThatWasAlreadyReported(t *testing.T) {
+	ws, w := newScriptedTable(t, replicated), new(eventCounter)
+	persistent := ws.arm(new(eventCounter), tiers.ScopePersistent)
+	ws.change(2, ws.arm(w, tiers.ScopeData))
+	if !ws.join(w, keyOf(w, watchKey{"/a", tiers.ScopePersistent}, nil), nil) {
+		t.Fatal("join() = false, want true")
+	}
+	ws.change(2, persistent)
+	if ws.change(3, persistent); w.Load() != 2 {
+		t.Errorf("got %d events for two changes, want 2", w.Load())
+	}
+}
