@@ -53,6 +53,7 @@ func Open(cfg Config) (*Tier, error) {
 	t.space.handover = t.Handover
 	t.outbox, t.queue = order.NewOutbox(), order.NewQueue()
 	t.fresh = new(freshness)
+	t.tree.Hub().AwaitCatchUp(func() bool { return t.fresh.at.Load() != nil })
 	makeChecksums(t)
 	if err := t.quarantine.load(); err != nil {
 		return nil, errors.Join(err, stores.close())

@@ -31,6 +31,8 @@ type Hub struct {
 	// spare is an empty slice that the next Fire reuses. It is guarded by mu.
 	spare []tiers.Watcher
 	muted func(path string) bool // see Mute; guarded by mu
+
+	caughtUp func() bool // see AwaitCatchUp; may be nil
 }
 
 // maxSpare is the largest capacity of a watcher slice that is reused between events.
@@ -121,8 +123,11 @@ func (h *Hub) Fire(ev tiers.Event) {
 		return
 	}
 	to := h.match(ev)
+	replayed := len(to) > 0 && h.caughtUp != nil && !h.caughtUp()
 	for _, w := range to {
-		w.Notify(ev)
+		if !replayed || !h.dismiss(w) {
+			w.Notify(ev)
+		}
 	}
 	if cap(to) < 2 || cap(to) > maxSpare {
 		return
