@@ -104,6 +104,15 @@ func (s simulation) NewSession(
 	return running.(sessionOpener).NewSession(ctx, timeout)
 }
 
+func (s simulation) Upstream(node int) int64 {
+	running, _ := s.running.Load(node)
+	a, ok := running.(*agent.Agent)
+	if !ok || a.Member() == "" || a.QuorumLost() {
+		return 0
+	}
+	return a.Stats().Reconnects + 1
+}
+
 func (s simulation) Block(links [][2]int) (heal func()) {
 	for _, link := range links {
 		s.net.Cut(s.Host(link[0]), s.Host(link[1]))

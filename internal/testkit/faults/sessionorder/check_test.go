@@ -205,13 +205,25 @@ var cases = []struct {
 		c.get(b, either(violate, nil, c.change(jute.OpSetData, b)))
 		c.event(nodeDataChanged, a)
 	}},
-	{"event overtakes a write at an agent", eventOrder, func(c scripted, violate bool) {
-		c.atAgent = true
+	{"event overtakes a write only after a failover", eventOrder, func(c scripted, violate bool) {
 		c.getAndWatch(a, nil)
 		write := c.send(jute.OpSetData, b)
 		if c.commit(write); !violate {
-			c.firstFault = c.now()
+			c.failover = c.now()
 		}
+		c.change(jute.OpSetData, a)
+		c.event(nodeDataChanged, a)
+		c.respond(write, jute.CodeOK)
+	}},
+	{"persistent event overtakes a write after a failover", eventOrder, func(c scripted, violate bool) {
+		if c.failover = c.now(); violate {
+			c.watch(jute.OpAddWatch, watch{persistentWatch, a})
+			c.get(a, nil)
+		} else {
+			c.getAndWatch(a, nil)
+		}
+		write := c.send(jute.OpSetData, b)
+		c.commit(write)
 		c.change(jute.OpSetData, a)
 		c.event(nodeDataChanged, a)
 		c.respond(write, jute.CodeOK)
@@ -284,8 +296,10 @@ var cases = []struct {
 		c.change(jute.OpSetData, either(violate, a, b))
 		c.reconnect(watch{dataWatch, a}).event(nodeDataChanged, a)
 	}},
-	{"only an agent may merge changes", eventsAreTrue, func(c scripted, violate bool) {
-		c.atAgent = !violate
+	{"only a failover may merge changes", eventsAreTrue, func(c scripted, violate bool) {
+		if !violate {
+			c.failover = c.now()
+		}
 		c.getAndWatch(flagZnode, c.change(jute.OpCreate, flagZnode))
 		c.change(jute.OpDelete, flagZnode)
 		created := c.change(jute.OpCreate, flagZnode)
@@ -293,7 +307,7 @@ var cases = []struct {
 		c.get(flagZnode, created)
 	}},
 	{"agent misses an existing znode", watchFires, func(c scripted, violate bool) {
-		c.atAgent = true
+		c.failover = c.now()
 		c.watchMissing(flagZnode)
 		if c.change(jute.OpCreate, flagZnode); !violate {
 			c.change(jute.OpDelete, flagZnode)

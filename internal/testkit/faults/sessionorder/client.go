@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -36,14 +36,15 @@ type client struct {
 	dirty   map[int]bool // the nodes at which the session has left requests unanswered
 
 	// The run's lock guards these fields.
-	session wire.Session
+	session zkclient.Session
 	watches watchSet
 }
 
 // link is an open connection and its record. The run's lock guards its mutable fields.
 type link struct {
 	*connection
-	wire     *wire.Conn
+	wire     *zkclient.Conn
+	upstream int64 // the result of upstreamOf before the handshake, at an agent
 	inFlight int
 	progress time.Duration // when inFlight last decreased or left zero
 	// mustClose is set once the server is obliged to close the connection. The client then keeps
@@ -56,7 +57,7 @@ func (c *client) loop(ctx context.Context) {
 	for ctx.Err() == nil {
 		isNew := c.session.ID == 0
 		l, err := c.connect(ctx)
-		if errors.Is(err, wire.ErrExpired) {
+		if errors.Is(err, zkclient.ErrExpired) {
 			c.newSession()
 		}
 		if err != nil {
@@ -80,7 +81,7 @@ func (c *client) loop(ctx context.Context) {
 func (c *client) newSession() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.session = wire.Session{
+	c.session = zkclient.Session{
 		Timeout:       pick(c.rng, 6*time.Second, 20*time.Second, 40*time.Second),
 		AllowReadOnly: c.rng.IntN(4) == 0,
 	}
@@ -97,8 +98,10 @@ func (c *client) connect(ctx context.Context) (*link, error) {
 		c.node = node
 	}
 	l := &link{connection: &connection{node: c.node, allowReadOnly: c.session.AllowReadOnly}}
-	l.atAgent = l.node >= c.scenario.Members
 	c.mu.Lock()
+	if l.atAgent = l.node >= c.scenario.Members; l.atAgent {
+		l.upstream = c.upstreamOf(l.node)
+	}
 	l.dialed = c.now()
 	c.session.BaseXid += c.xidStep
 	c.mu.Unlock()
@@ -199,16 +202,16 @@ func (c *client) send(l *link, requests ...*request) {
 		}
 		record := encode(r, c.operations(r), c.session.Seen)
 		c.mu.Unlock()
-		l.wire.Send(r.op, record, func(reply wire.Reply) { c.complete(l, r, reply) })
+		l.wire.Send(r.op, record, func(reply zkclient.Reply) { c.complete(l, r, reply) })
 	}
 }
 
-func (c *client) complete(l *link, r *request, reply wire.Reply) {
+func (c *client) complete(l *link, r *request, reply zkclient.Reply) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l.inFlight--
 	// ZooKeeper skips a response when it closes the connection of a session that has moved.
-	if errors.Is(reply.Err, wire.ErrOutOfOrder) && l.left == 0 && !c.scenario.zookeeper {
+	if errors.Is(reply.Err, zkclient.ErrOutOfOrder) && l.left == 0 && !c.scenario.zookeeper {
 		l.protocolErr = reply.Err
 	}
 	if reply.Err != nil {
@@ -243,6 +246,9 @@ func (c *client) complete(l *link, r *request, reply wire.Reply) {
 // receive records a message. The caller holds the run's lock.
 func (c *client) receive(l *link, m message) {
 	l.received = append(l.received, m)
+	if l.atAgent && l.failover == 0 && (l.upstream == 0 || c.upstreamOf(l.node) != l.upstream) {
+		l.failover = m.at
+	}
 	if l.left == 0 {
 		c.watches.update(m)
 	}

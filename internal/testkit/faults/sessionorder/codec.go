@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/config"
-	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -109,7 +109,7 @@ func encode(r *request, ops []jute.NodeOp, lastZxid int64) []byte {
 }
 
 // decode stores a response's code and observations in r.
-func decode(r *request, reply wire.Reply) error {
+func decode(r *request, reply zkclient.Reply) error {
 	d := jute.NewDecoder(reply.Body)
 	r.code = reply.Code
 	if r.op != jute.OpMulti && r.op != jute.OpMultiRead {

@@ -1,7 +1,6 @@
 package sessionorder
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"math/rand/v2"
@@ -49,7 +48,7 @@ func (n *nemesis) injectAll() {
 		}
 		sleep(n.ctx, period-time.Since(n.start)%period+between(n.rng, 0, busyTime))
 		n.mu.Lock()
-		n.history.firstFault = cmp.Or(n.history.firstFault, n.now())
+		n.faulted = true
 		n.mu.Unlock()
 		pick(n.rng, faults...)()
 	}

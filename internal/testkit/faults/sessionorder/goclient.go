@@ -17,6 +17,9 @@ import (
 type Embedded interface {
 	// NewSession opens a session at a member or an agent. It may be called concurrently.
 	NewSession(ctx context.Context, node int, timeout time.Duration) (*session.Session, error)
+	// Upstream returns a number that identifies an agent's current connection to a member, or 0 if
+	// it has none or the member has no quorum. It may be called concurrently.
+	Upstream(agent int) int64
 }
 
 const (

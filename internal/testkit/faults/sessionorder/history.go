@@ -16,13 +16,6 @@ type history struct {
 	connections []*connection // in the order of their handshakes
 	groups      []*group
 	journal     []int // the IDs of the shared group's applied writes, in order
-	// firstFault is when the first fault began, or 0 if there was none.
-	firstFault time.Duration
-}
-
-// followsFault reports whether a fault had begun at the given time.
-func (h *history) followsFault(at time.Duration) bool {
-	return h.firstFault != 0 && h.firstFault <= at
 }
 
 // group is a set of directories whose writes have a known total order.
@@ -58,6 +51,9 @@ type connection struct {
 	// of its data. Only an agent without a member may do that.
 	heldBack bool
 	dialed   time.Duration
+	// failover is when the client first received a message after its agent had lost its member, or
+	// that member its quorum. It is 0 if that did not happen. Only then can watches miss changes.
+	failover time.Duration
 	// left is when the client stopped using the connection's responses and events, or 0 if it has
 	// not. The connection may stay open, and send further writes.
 	left     time.Duration

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -47,6 +47,7 @@ type run struct {
 	history    history
 	clock      time.Duration
 	lastID     int
+	faulted    bool              // the first fault has begun
 	latestName map[string]string // by directory, the znode that was most recently named
 	suspects   map[*link]bool    // the connections in use that the server must close
 }
@@ -111,6 +112,18 @@ func (r *run) hasSuspects() bool {
 	return len(r.suspects) > 0
 }
 
+// upstreamOf implements [Embedded.Upstream] for all deployments. Unless the agent runs in this
+// process, any fault may have affected it. The caller holds r.mu.
+func (r *run) upstreamOf(agent int) int64 {
+	if nodes, ok := r.deployment.(Embedded); ok {
+		return nodes.Upstream(agent)
+	}
+	if r.faulted {
+		return 0
+	}
+	return 1
+}
+
 // now returns a new timestamp. The caller holds r.mu.
 func (r *run) now() time.Duration {
 	r.clock = max(r.clock+1, time.Since(r.start))
@@ -144,35 +157,35 @@ func (r *run) logTotals() {
 }
 
 // dial connects to a node. If the znodes are protected, it authenticates the connection.
-func (r *run) dial(ctx context.Context, node int, s wire.Session) (*wire.Conn, error) {
+func (r *run) dial(ctx context.Context, node int, s zkclient.Session) (*zkclient.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	conn, err := wire.Dial(ctx, func(ctx context.Context, _ string) (net.Conn, error) {
+	conn, err := zkclient.Dial(ctx, func(ctx context.Context, _ string) (net.Conn, error) {
 		return r.deployment.Dial(ctx, node)
 	}, "", s)
 	if err == nil && r.scenario.protected {
 		user := credentials[uint64(conn.Session().ID)%uint64(len(credentials))]
 		auth := jute.AuthRequest{Scheme: "digest", Auth: []byte(user)}
-		conn.Send(jute.OpAuth, auth.Append(nil), func(wire.Reply) {})
+		conn.Send(jute.OpAuth, auth.Append(nil), func(zkclient.Reply) {})
 	}
 	return conn, err
 }
 
 // retry sends unrecorded requests in a new session, until all of them succeed or find that their
 // znode exists. It returns the last response.
-func (r *run) retry(ctx context.Context, node int, requests ...*request) (wire.Reply, error) {
+func (r *run) retry(ctx context.Context, node int, requests ...*request) (zkclient.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
-	attempt := func() (reply wire.Reply, err error) {
-		conn, err := r.dial(ctx, node, wire.Session{Timeout: 30 * time.Second})
+	attempt := func() (reply zkclient.Reply, err error) {
+		conn, err := r.dial(ctx, node, zkclient.Session{Timeout: 30 * time.Second})
 		if err != nil {
 			return reply, err
 		}
 		defer conn.Close()
 		defer context.AfterFunc(ctx, conn.Close)()
 		for _, q := range requests {
-			replies := make(chan wire.Reply, 1)
-			conn.Send(q.op, encode(q, r.operations(q), 0), func(reply wire.Reply) { replies <- reply })
+			replies := make(chan zkclient.Reply, 1)
+			conn.Send(q.op, encode(q, r.operations(q), 0), func(reply zkclient.Reply) { replies <- reply })
 			reply = <-replies
 			if err := errors.Join(reply.Err, decode(q, reply)); err != nil {
 				return reply, err

@@ -40,6 +40,7 @@ type sequence struct {
 	messages []message
 	index    int      // of the current message
 	cursors  []cursor // sorted
+	streamed int      // the earliest position that explains the events of persistent watches
 	watches  watchSet
 	// pending holds new persistent watches. Their responses show no state, so they may take effect
 	// at any position up to the next response that does.
@@ -76,7 +77,7 @@ func (s *sequence) begin(c *connection) {
 			previous[w] = span{0, since.high}
 		}
 	}
-	s.conn, s.messages, s.uncertain = c, nil, 0
+	s.conn, s.messages, s.uncertain, s.streamed = c, nil, 0, 0
 	s.cursors, s.watches, s.restored = []cursor{{position: s.floor}}, watchSet{}, map[watch]span{}
 	s.pending = watchSet{}
 	if len(c.requests) == 0 {
@@ -121,11 +122,16 @@ func (s *sequence) suspend(match func(watch) bool) (found bool) {
 // restores its one-shot watches as setWatches does, without notifying its clients. The result
 // reports whether the message should be checked again on that assumption.
 func (s *sequence) assumeFailover(match func(watch) bool) bool {
-	if !s.conn.atAgent || !s.suspend(match) {
+	if !s.followsFailover() || !s.suspend(match) {
 		return false
 	}
 	s.dropUnwatched()
 	return true
+}
+
+// followsFailover reports whether the connection's agent has failed over before the current message.
+func (s *sequence) followsFailover() bool {
+	return s.conn.failover != 0 && s.conn.failover <= s.messages[s.index].at
 }
 
 // dropUnwatched stops expecting the unsent events that no watch covers any longer.
@@ -213,9 +219,9 @@ func (s *sequence) checkResponse(m message, limit int) {
 	if len(next) == 0 {
 		if s.assumeFailover(func(w watch) bool { return w.kind == existWatch }) {
 			s.checkResponse(m, limit)
-		} else if s.conn.atAgent && r.writes() && s.followsFault(m.at) &&
+		} else if r.writes() && s.followsFailover() && s.streamed <= floor &&
 			s.cursors[0].position > floor {
-			// The events that an agent missed during a failover can precede a recovered write.
+			// The undated events that one-shot watches missed can precede an earlier write.
 			s.cursors = []cursor{{position: floor}}
 			s.assumeFailover(watch.oneShot)
 			s.checkResponse(m, limit)
@@ -301,7 +307,9 @@ func (s *sequence) checkEvent(m message) {
 	delete(s.restored, e.oneShotWatch())
 	switch {
 	case len(next) > 0:
-		s.cursors = normalize(next)
+		if s.cursors = normalize(next); !restored && !s.watches[e.oneShotWatch()] {
+			s.streamed = s.cursors[0].position
+		}
 		s.watches.update(m)
 	case !restored && s.watches[e.oneShotWatch()] && s.assumeFailover(watch.oneShot):
 		s.checkEvent(m)
