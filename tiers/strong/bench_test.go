@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// startThreeOnDisk starts three members in this process, using loopback TCP and real disks. tune may be
-// nil.
+// startThreeOnDisk starts three members in this process, using loopback TCP and real disks. tune
+// may be nil.
 func startThreeOnDisk(b testing.TB, tune func(*Config)) []*Tier {
 	ctx, cancel := context.WithTimeout(b.Context(), 30*time.Second)
 	defer cancel()

@@ -78,7 +78,8 @@ func (c *cluster) replaceData(m *member) {
 	}
 	c.start(m)
 	addr, _ := c.addr(m.name)
-	if err := leader.tier.Add(c.t.Context(), Server{Name: m.name, Address: addr, Voter: true}); err != nil {
+	if err := leader.tier.Add(c.t.Context(),
+		Server{Name: m.name, Address: addr, Voter: true}); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -289,7 +290,8 @@ func TestDifferenceWithoutMajorityIsOnlyReported(t *testing.T) {
 				leader.do(t, 0, set("/a", "served"))
 				c.expectStates(divergence.Conflict, c.members...)
 				for _, m := range c.members {
-					if got := m.get(t, "/a"); got != "served" || len(m.tier.Status().Checksum.Differing) != voters-1 {
+					if got := m.get(t, "/a"); got != "served" ||
+						len(m.tier.Status().Checksum.Differing) != voters-1 {
 						t.Errorf("%s: /a = %q with status %+v, want served and all others differing",
 							m.name, got, m.tier.Status().Checksum)
 					}
@@ -326,7 +328,8 @@ func TestQuarantineSurvivesRestartUntilDataIsReplaced(t *testing.T) {
 
 		c.replaceData(m)
 		c.expectStates(divergence.OK, c.members...)
-		if got, s := m.get(t, "/a"), leader.tier.Status().Checksum; got != "right" || len(s.Quarantined) > 0 {
+		if got, s := m.get(t, "/a"), leader.tier.Status().Checksum; got != "right" ||
+			len(s.Quarantined) > 0 {
 			t.Errorf("after the repair, /a = %q and the leader's status is %+v; want right and no quarantine", got, s)
 		}
 	})
@@ -355,7 +358,8 @@ func TestDivergedSnapshotIsDetectedPromptly(t *testing.T) {
 					c.start(m)
 				}
 				if <-time.After(2 * m.tier.cfg.Heartbeat); m.tier.DivergenceErr() == nil {
-					t.Errorf("status two heartbeats after loading = %+v, want a quarantine", m.tier.Status().Checksum)
+					t.Errorf("status two heartbeats after loading = %+v, want a quarantine",
+						m.tier.Status().Checksum)
 				}
 				c.expectStates(divergence.OK, c.others(m)...)
 			})
@@ -399,8 +403,10 @@ func TestRoutineOperationsRaiseNoAlarm(t *testing.T) {
 			for range 30 {
 				<-time.After(100 * time.Millisecond)
 				for _, m := range c.others(nil) {
-					if s := m.tier.Status().Checksum; s.State == divergence.Diverged || len(s.Differing) > 0 {
-						t.Fatalf("after %s, status of %s = %+v, want no difference", operation, m.name, s)
+					if s := m.tier.Status().Checksum; s.State == divergence.Diverged ||
+						len(s.Differing) > 0 {
+						t.Fatalf("after %s, status of %s = %+v, want no difference", operation,
+							m.name, s)
 					}
 				}
 			}
@@ -416,7 +422,8 @@ func TestRoutineOperationsRaiseNoAlarm(t *testing.T) {
 		leader.compactLog(t)
 		c.start(m)
 		check("installing a snapshot")
-		if _, err := leader.tier.RestoreBackup(t.Context(), bytes.NewReader(backup.Bytes())); err != nil {
+		if _, err := leader.tier.RestoreBackup(t.Context(),
+			bytes.NewReader(backup.Bytes())); err != nil {
 			t.Fatal(err)
 		}
 		check("restoring a backup")
@@ -427,8 +434,10 @@ func TestRoutineOperationsRaiseNoAlarm(t *testing.T) {
 		}
 		check("demoting a voter")
 		for _, m := range c.members {
-			if s := m.tier.Status(); s.Checksum.State != divergence.OK || s.Checksum.Index+200 < s.Applied {
-				t.Errorf("status of %s = %+v at index %d, want a recent match", m.name, s.Checksum, s.Applied)
+			if s := m.tier.Status(); s.Checksum.State != divergence.OK ||
+				s.Checksum.Index+200 < s.Applied {
+				t.Errorf("status of %s = %+v at index %d, want a recent match", m.name, s.Checksum,
+					s.Applied)
 			}
 		}
 	})

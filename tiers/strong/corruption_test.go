@@ -23,9 +23,9 @@ const stateFile = "state.bin"
 
 const lastData = "the last write before the end"
 
-// killedMemberDir returns the data directory of a member that was killed just after its last write. It
-// has 30 znodes, the last of which holds lastData, and snapshots taken after the 10th and the 20th.
-// The log is compacted up to the first snapshot.
+// killedMemberDir returns the data directory of a member that was killed just after its last write.
+// It has 30 znodes, the last of which holds lastData, and snapshots taken after the 10th and the
+// 20th. The log is compacted up to the first snapshot.
 func killedMemberDir(t *testing.T) string {
 	t.Helper()
 	running, dir := t.TempDir(), filepath.Join(t.TempDir(), "strong")
@@ -143,7 +143,10 @@ func TestCorruptFilesAreRejectedAndRecovered(t *testing.T) {
 			"wal-meta.db", 20,
 		},
 		{
-			"no segment", func(t *testing.T, dir string) { removeFile(t, lastMatch(t, dir, "log/*.wal")) },
+			"no segment", func(t *testing.T,
+				dir string) {
+				removeFile(t, lastMatch(t, dir, "log/*.wal"))
+			},
 			".wal", 20,
 		},
 		{"flipped bit in the last write", func(t *testing.T, dir string) {

@@ -31,8 +31,8 @@ func (m *faultMember) validSnapshots(t *testing.T) (good, all int) {
 	return good, len(metas)
 }
 
-// restartBehindCorruptSnapshot stops late, advances the leader beyond it, corrupts the snapshot that late will need, and
-// restarts late.
+// restartBehindCorruptSnapshot stops late, advances the leader beyond it, corrupts the snapshot
+// that late will need, and restarts late.
 func restartBehindCorruptSnapshot(t *testing.T, c *faultCluster, late, leader *faultMember) {
 	t.Helper()
 	for i := range 30 {

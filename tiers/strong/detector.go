@@ -145,7 +145,7 @@ func (d *detector) rest(contact, now time.Time, pause time.Duration) bool {
 // leaderFailed reports whether the leader is considered failed, with a reason for the log. A
 // leader in current that no tick has seen yet has not failed: the evidence is about its
 // predecessor, or about the time without a leader.
-func (d *detector) leaderFailed(current epoch, now time.Time) (gone bool, why string) {
+func (d *detector) leaderFailed(current epoch, now time.Time) (failed bool, why string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	silence := now.Sub(d.lastAck)

@@ -44,7 +44,8 @@ func newOnDisk(t *testing.T, dir string) *Tier {
 	return tier
 }
 
-// singleMemberConfig configures a single member on a real disk, with timeouts that tolerate a busy machine.
+// singleMemberConfig configures a single member on a real disk, with timeouts that tolerate a busy
+// machine.
 func singleMemberConfig(dir string, port *peernet.Port) Config {
 	return Config{
 		Name: "alone", Dir: dir, Port: port, Logger: testLogger(),

@@ -168,7 +168,8 @@ func TestFollowerWithStalledDiskDoesNotDisruptCluster(t *testing.T) {
 				now.State, now.Term, term)
 		}
 		// The stalled member has the shortest log, and must not campaign even on request.
-		if _, err := hung.currentTier().elections.handleCampaign(t.Context(), make([]byte, 8)); err == nil {
+		if _, err := hung.currentTier().elections.handleCampaign(t.Context(),
+			make([]byte, 8)); err == nil {
 			t.Error("handleCampaign with a stalled disk succeeded, want an error")
 		}
 		hung.disk.Set(simdisk.Faults{})

@@ -118,12 +118,12 @@ func (el *elections) run(ctx context.Context) {
 			continue
 		}
 		e := el.epoch()
-		gone, why := el.detector.leaderFailed(e, now)
+		leaderDown, reason := el.detector.leaderFailed(e, now)
 		others, self := el.voters()
 		if self && len(others) == 0 {
-			gone, why = true, "this member is the only voter"
+			leaderDown, reason = true, "this member is the only voter"
 		}
-		if !gone {
+		if !leaderDown {
 			failed = 0
 			continue
 		}
@@ -133,10 +133,10 @@ func (el *elections) run(ctx context.Context) {
 		busy.Store(true)
 		el.work.Go(func() {
 			defer busy.Store(false)
-			elected, err := el.runPreVote(ctx, e, others, why)
+			elected, err := el.runPreVote(ctx, e, others, reason)
 			if err != nil {
 				el.log.Debug("did not start an election because the other voters did not support one",
-					"leader", el.epoch().leader, "why", why, "err", err)
+					"leader", el.epoch().leader, "why", reason, "err", err)
 			}
 			select {
 			case outcome <- elected:
@@ -275,7 +275,7 @@ func (el *elections) handleProbe(report []byte) ([]byte, error) {
 // quorum agrees and no new leader has appeared, it tells the best candidate to campaign. It reports
 // whether a member is campaigning.
 func (el *elections) runPreVote(
-	ctx context.Context, e epoch, others []string, why string,
+	ctx context.Context, e epoch, others []string, reason string,
 ) (elected bool, err error) {
 	mine := el.localPreVote(true)
 	type answer struct {
@@ -284,12 +284,12 @@ func (el *elections) runPreVote(
 		err error
 	}
 	answers := make(chan answer, len(others))
-	asked, have, need := 0, 1, (len(others)+1)/2+1
+	pending, have, need := 0, 1, (len(others)+1)/2+1
 	for _, v := range others {
 		if v == e.leader {
 			continue
 		}
-		asked++
+		pending++
 		el.peers.Get(v).Go(methodPreVote, nil, func(b []byte, err error) {
 			a := answer{from: v, err: err}
 			if err == nil {
@@ -298,11 +298,11 @@ func (el *elections) runPreVote(
 			answers <- a
 		})
 	}
-	best, who := mine, el.cfg.Name
+	best, candidate := mine, el.cfg.Name
 	late := time.NewTimer(el.electionTime())
 	defer late.Stop()
 	var last error
-	for range asked {
+	for range pending {
 		select {
 		case a := <-answers:
 			switch {
@@ -321,17 +321,17 @@ func (el *elections) runPreVote(
 				if have++; have == need { // wait briefly for a better candidate
 					late.Reset(el.electionTime() / 8)
 				}
-				if !a.Unfit && betterCandidate(a.preVote, a.from, best, who) {
-					best, who = a.preVote, a.from
+				if !a.Unfit && betterCandidate(a.preVote, a.from, best, candidate) {
+					best, candidate = a.preVote, a.from
 				}
 			}
 		case <-late.C:
-			asked = 0
+			pending = 0
 			last = errors.New("timed out waiting for the other voters")
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}
-		if asked == 0 {
+		if pending == 0 {
 			break
 		}
 	}
@@ -345,24 +345,24 @@ func (el *elections) runPreVote(
 		return false, fmt.Errorf("%s became the leader during the pre-vote", current.leader)
 	}
 	el.log.Info(
-		"starting a leader election", "leader", e.leader, "term", e.term, "why", why, "agree", have,
-		"voters", len(others)+1, "candidate", who,
+		"starting a leader election", "leader", e.leader, "term", e.term, "why", reason,
+		"agree", have, "voters", len(others)+1, "candidate", candidate,
 	)
-	if who == el.cfg.Name {
+	if candidate == el.cfg.Name {
 		return true, el.campaign(ctx, mine.Term)
 	}
 	callCtx, cancel := context.WithTimeout(ctx, el.electionTime())
 	defer cancel()
 	body := binary.BigEndian.AppendUint64(nil, best.Term)
-	_, err = el.peers.Get(who).Call(callCtx, methodCampaign, body)
+	_, err = el.peers.Get(candidate).Call(callCtx, methodCampaign, body)
 	return err == nil, err
 }
 
 // localPreVote returns this member's own response to a pre-vote.
-func (el *elections) localPreVote(gone bool) preVote {
+func (el *elections) localPreVote(leaderDown bool) preVote {
 	state := el.raft.State()
 	c := preVote{
-		Term: el.raft.CurrentTerm(), Gone: gone && state != raft.Leader,
+		Term: el.raft.CurrentTerm(), Gone: leaderDown && state != raft.Leader,
 		Campaigns: state == raft.Candidate, Unfit: el.unfit() != nil,
 		LastIndex: el.raft.LastIndex(),
 	}
@@ -373,8 +373,8 @@ func (el *elections) localPreVote(gone bool) preVote {
 // handlePreVote responds to another member's pre-vote. If the leader still appears healthy, it
 // probes the leader first, because the caller may have noticed the failure slightly earlier.
 func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error) {
-	gone, _ := el.detector.leaderFailed(el.epoch(), time.Now())
-	if e := el.epoch(); !gone && e.leader != "" && e.leader != el.cfg.Name &&
+	leaderDown, _ := el.detector.leaderFailed(el.epoch(), time.Now())
+	if e := el.epoch(); !leaderDown && e.leader != "" && e.leader != el.cfg.Name &&
 		el.detector.tick(e, time.Now()) {
 		seen := make(chan struct{})
 		el.probeLeader(e, time.Now(), func() { close(seen) })
@@ -386,9 +386,9 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
-		gone, _ = el.detector.leaderFailed(el.epoch(), time.Now())
+		leaderDown, _ = el.detector.leaderFailed(el.epoch(), time.Now())
 	}
-	b, err := wire.Marshal(el.localPreVote(gone))
+	b, err := wire.Marshal(el.localPreVote(leaderDown))
 	if err != nil {
 		return nil, fmt.Errorf("strong: encode a pre-vote: %w", err)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// longestWriteOutage writes sequentially through m while f runs, and returns the longest interval without an
-// acknowledged write.
+// longestWriteOutage writes sequentially through m while f runs, and returns the longest interval
+// without an acknowledged write.
 func longestWriteOutage(t *testing.T, m *member, f func()) time.Duration {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -221,7 +221,8 @@ func TestFailureTimeoutAdaptsToWANLatency(t *testing.T) {
 		m := c.others(leader)[0]
 		m.do(t, 0, create("/x", "", tiers.Persistent))
 		before := c.maxTerm()
-		if worst := longestWriteOutage(t, m, func() { <-time.After(time.Minute) }); worst > 500*time.Millisecond {
+		if worst := longestWriteOutage(t, m,
+			func() { <-time.After(time.Minute) }); worst > 500*time.Millisecond {
 			t.Errorf("longest write outage without faults = %v, want at most 500ms", worst)
 		}
 		if n := c.maxTerm() - before; n != 0 {

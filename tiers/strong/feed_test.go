@@ -17,8 +17,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-// runFeedScenario runs caches that follow feeds at random members during partitions, while transactions
-// write /a and /b together. It returns the violations that the caches observe.
+// runFeedScenario runs caches that follow feeds at random members during partitions, while
+// transactions write /a and /b together. It returns the violations that the caches observe.
 func runFeedScenario(t *testing.T, seed uint64, plant func(*Tier)) (violations []string) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	c := newCluster(t, 3)
@@ -73,22 +73,26 @@ func runFeedScenario(t *testing.T, seed uint64, plant func(*Tier)) (violations [
 					a, b := x.Znodes["/a"].Stat.Mzxid, x.Znodes["/b"].Stat.Mzxid
 					mu.Lock()
 					if a != b {
-						violations = append(violations, fmt.Sprintf("partial transaction: /a at %v, /b at %v", a, b))
+						violations = append(violations,
+							fmt.Sprintf("partial transaction: /a at %v, /b at %v", a, b))
 					}
 					if a < last {
-						violations = append(violations, fmt.Sprintf("zxid decreased from %v to %v", last, a))
+						violations = append(violations,
+							fmt.Sprintf("zxid decreased from %v to %v", last, a))
 					}
 					for _, w := range acked {
 						if w.zxid > a && w.at.Before(x.Fresh) {
-							violations = append(violations, fmt.Sprintf("%v is missing, %v after it was acknowledged",
-								w.zxid, x.Fresh.Sub(w.at)))
+							violations = append(violations,
+								fmt.Sprintf("%v is missing, %v after it was acknowledged",
+									w.zxid, x.Fresh.Sub(w.at)))
 							break
 						}
 					}
 					mu.Unlock()
 					last = a
 				}
-				if end(); !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, tiers.ErrUnavailable) {
+				if end(); !errors.Is(err, context.DeadlineExceeded) &&
+					!errors.Is(err, tiers.ErrUnavailable) {
 					t.Error(err)
 				}
 				f.Close()

@@ -117,14 +117,14 @@ func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
 	case f.disk.Damage() != nil:
 		return
 	case errors.Is(d.err, tree.ErrVersion):
-		why := fmt.Errorf(
+		cause := fmt.Errorf(
 			"log entry %d was written by a newer version of Strata: %w", l.Index, d.err,
 		)
-		f.disk.Spoil(why, "upgrade it to the version that the other members run")
+		f.disk.Spoil(cause, "upgrade it to the version that the other members run")
 		return
 	case d.err != nil:
-		why := fmt.Errorf("%w: log entry %d: %w", ErrCorrupt, l.Index, d.err)
-		f.disk.Spoil(why, disk.StartEmpty)
+		cause := fmt.Errorf("%w: log entry %d: %w", ErrCorrupt, l.Index, d.err)
+		f.disk.Spoil(cause, disk.StartEmpty)
 		return
 	}
 	f.announceCommit(l) // first, so that followers apply the entry in parallel

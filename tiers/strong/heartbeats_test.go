@@ -80,7 +80,8 @@ func TestOnlyInstalledSnapshotsUpdateSessionVoters(t *testing.T) {
 		)
 		<-time.After(time.Second)
 		// FirstIndex is 0 if the log is empty.
-		if first, err := m.currentTier().raftLog.FirstIndex(); err != nil || first != 0 && first <= last {
+		if first, err := m.currentTier().raftLog.FirstIndex(); err != nil || first != 0 &&
+			first <= last {
 			t.Errorf("FirstIndex() = %d, %v; want 0 or above %d after a snapshot installation",
 				first, err, last)
 		}

@@ -153,11 +153,12 @@ func TestVoterComparesCandidateWithInstalledSnapshot(t *testing.T) {
 		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 		installed := make(chan raft.RPCResponse, 1)
 		synctest.Wait()
-		voter.tier.transport.Offer(raft.RPC{RespChan: installed, Reader: data, Command: &raft.InstallSnapshotRequest{
-			RPCHeader: header, SnapshotVersion: meta.Version, Term: meta.Term, Size: meta.Size,
-			LastLogIndex: meta.Index, LastLogTerm: meta.Term,
-			Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
-		}})
+		voter.tier.transport.Offer(raft.RPC{RespChan: installed, Reader: data,
+			Command: &raft.InstallSnapshotRequest{
+				RPCHeader: header, SnapshotVersion: meta.Version, Term: meta.Term, Size: meta.Size,
+				LastLogIndex: meta.Index, LastLogTerm: meta.Term,
+				Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
+			}})
 		if r := <-installed; r.Error != nil {
 			t.Fatal(r.Error)
 		}

@@ -83,7 +83,8 @@ func TestHeartbeatDuringTermWriteDoesNotLowerTerm(t *testing.T) {
 		})
 		for range 1000 {
 			if term, err := voter.currentTier().raft.CurrentTerm(), voter.currentTier().DiskErr(); term < higher || errors.Is(err, disk.ErrInvariant) {
-				t.Fatalf("the voter is in term %d with disk error %v, want at least term %d", term, err, higher)
+				t.Fatalf("the voter is in term %d with disk error %v, want at least term %d", term,
+					err, higher)
 			}
 			<-time.After(time.Millisecond)
 		}
@@ -108,7 +109,8 @@ func TestMemberHaltsInsteadOfTruncatingAppliedEntries(t *testing.T) {
 				if err := c.Start(victim.name); err != nil {
 					t.Fatal(err)
 				}
-				until(t, "the restart", 5*time.Second, func() bool { return victim.currentTier() != nil })
+				until(t, "the restart", 5*time.Second,
+					func() bool { return victim.currentTier() != nil })
 			}
 			_ = victim.currentTier().transport.Tell(t.Context(), &raft.AppendEntriesRequest{
 				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
@@ -123,11 +125,15 @@ func TestMemberHaltsInsteadOfTruncatingAppliedEntries(t *testing.T) {
 			}
 			c.net.Heal()
 			synctest.Wait()
-			if err := tiers.Sync(t.Context(), victim.currentTier(), "/"); !errors.Is(err, disk.ErrInvariant) {
-				t.Errorf("restart = %v: Sync = %v, want an error that names the violation", restart, err)
+			if err := tiers.Sync(t.Context(), victim.currentTier(), "/"); !errors.Is(err,
+				disk.ErrInvariant) {
+				t.Errorf("restart = %v: Sync = %v, want an error that names the violation", restart,
+					err)
 			}
-			if _, err := victim.currentTier().ReadLocal(tiers.Query{Path: "/a", Want: tiers.WantData}); !errors.Is(err, disk.ErrInvariant) {
-				t.Errorf("restart = %v: ReadLocal = %v, want an error that names the violation", restart, err)
+			if _, err := victim.currentTier().ReadLocal(tiers.Query{Path: "/a",
+				Want: tiers.WantData}); !errors.Is(err, disk.ErrInvariant) {
+				t.Errorf("restart = %v: ReadLocal = %v, want an error that names the violation",
+					restart, err)
 			}
 			leader.write(t, "/b")
 		})

@@ -22,7 +22,8 @@ func withoutSnapshots(c *Config) {
 func (m *faultMember) writeEntries(t *testing.T, path string, n int) {
 	t.Helper()
 	for range n {
-		if _, err := tiers.Do(t.Context(), m.currentTier(), tiers.Txn{Ops: []tiers.Op{set(path, "x")}}); err != nil {
+		if _, err := tiers.Do(t.Context(), m.currentTier(),
+			tiers.Txn{Ops: []tiers.Op{set(path, "x")}}); err != nil {
 			t.Fatalf("set %s at %s: %v", path, m.name, err)
 		}
 	}
@@ -161,7 +162,8 @@ func (m *faultMember) keepSession(t *testing.T, id tiers.SessionID, timeout time
 		{Kind: tiers.OpOpenSession, Timeout: timeout},
 		create(fmt.Sprint("/session-", id), "", tiers.Ephemeral),
 	} {
-		if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Session: id, Ops: []tiers.Op{op}}); err != nil {
+		if _, err := tiers.Do(t.Context(), tier,
+			tiers.Txn{Session: id, Ops: []tiers.Op{op}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -185,7 +187,8 @@ func (m *faultMember) sessionID() tiers.SessionID {
 
 func TestSlowFollowerDisksCauseNoElectionOrExpiry(t *testing.T) {
 	for _, slowFollowers := range []int{1, 2} {
-		for _, fsync := range []time.Duration{100 * time.Millisecond, 700 * time.Millisecond, 2 * time.Second} {
+		for _, fsync := range []time.Duration{100 * time.Millisecond, 700 * time.Millisecond,
+			2 * time.Second} {
 			t.Run(fmt.Sprint(slowFollowers, " with ", fsync), func(t *testing.T) {
 				runWithSimDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
 					leader := c.awaitLeader(t)
@@ -198,7 +201,8 @@ func TestSlowFollowerDisksCauseNoElectionOrExpiry(t *testing.T) {
 						m.disk.Set(simdisk.Faults{Slow: fsync})
 					}
 					for end := time.Now().Add(time.Minute); time.Now().Before(end); {
-						leader.currentTier().Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/a", "x")}})
+						leader.currentTier().Submit(t.Context(),
+							tiers.Txn{Ops: []tiers.Op{set("/a", "x")}})
 						<-time.After(50 * time.Millisecond)
 					}
 					for _, m := range c.members {
@@ -244,8 +248,11 @@ func TestStalledFollowerLagsAndReleasesItsSessions(t *testing.T) {
 func TestFollowerWithUnhealthyDiskReleasesSessionsAfterElection(t *testing.T) {
 	for name, fault := range map[string]func(*faultMember){
 		"stalled": func(m *faultMember) { m.disk.Set(simdisk.Faults{Stall: true}) },
-		"failing": func(m *faultMember) { m.disk.Set(simdisk.Faults{FailWrites: 1 << 30, FailAny: true}) },
-		"halted":  func(m *faultMember) { m.currentTier().disk.Spoil(ErrCorrupt, "replace it") },
+		"failing": func(m *faultMember) {
+			m.disk.Set(simdisk.Faults{FailWrites: 1 << 30,
+				FailAny: true})
+		},
+		"halted": func(m *faultMember) { m.currentTier().disk.Spoil(ErrCorrupt, "replace it") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
@@ -254,7 +261,8 @@ func TestFollowerWithUnhealthyDiskReleasesSessionsAfterElection(t *testing.T) {
 				id := follower.sessionID()
 				follower.keepSession(t, id, 4*time.Second)
 				fault(follower)
-				if err := leader.currentTier().HandoverTo(t.Context(), []string{next.name}); err != nil {
+				if err := leader.currentTier().HandoverTo(t.Context(),
+					[]string{next.name}); err != nil {
 					t.Fatal(err)
 				}
 				until(t, "the follower's session expires", 25*time.Second, func() bool {

@@ -36,7 +36,8 @@ func (s throttledNetwork) Dial(ctx context.Context, addr string) (net.Conn, erro
 	return c, err
 }
 
-// throttledConn limits writes to rate bytes per second. Like TCP, it fails a write after its deadline.
+// throttledConn limits writes to rate bytes per second. Like TCP, it fails a write after its
+// deadline.
 type throttledConn struct {
 	net.Conn
 	rate     int
@@ -76,7 +77,8 @@ func (s *throttledConn) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// limitBandwidth restarts all members on a network with limited bandwidth to addresses with the prefix to.
+// limitBandwidth restarts all members on a network with limited bandwidth to addresses with the
+// prefix to.
 func (c *cluster) limitBandwidth(to string, rate int) {
 	tune := c.tune
 	c.tune = func(cfg *Config) {

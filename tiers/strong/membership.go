@@ -123,9 +123,9 @@ func (t *Tier) Reachable(ctx context.Context, names []string) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
 	defer cancel()
 	answered := make(chan string, len(names))
-	var asks sync.WaitGroup
+	var probes sync.WaitGroup
 	for _, name := range names {
-		asks.Go(func() {
+		probes.Go(func() {
 			if name == t.cfg.Name {
 				answered <- name
 			} else if _, err := t.members.statusOf(ctx, name); err == nil {
@@ -133,7 +133,7 @@ func (t *Tier) Reachable(ctx context.Context, names []string) map[string]bool {
 			}
 		})
 	}
-	asks.Wait()
+	probes.Wait()
 	close(answered)
 	there := make(map[string]bool)
 	for name := range answered {
@@ -161,10 +161,10 @@ func (t *Tier) Progress(ctx context.Context, names []string) map[string]uint64 {
 	ctx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
 	defer cancel()
 	var mu sync.Mutex
-	var asks sync.WaitGroup
+	var probes sync.WaitGroup
 	applied := make(map[string]uint64)
 	for _, name := range names {
-		asks.Go(func() {
+		probes.Go(func() {
 			s := t.peerStatus()
 			if name != t.cfg.Name {
 				var err error
@@ -177,7 +177,7 @@ func (t *Tier) Progress(ctx context.Context, names []string) map[string]uint64 {
 			mu.Unlock()
 		})
 	}
-	asks.Wait()
+	probes.Wait()
 	return applied
 }
 

@@ -12,7 +12,8 @@ import (
 func TestEstablishedMemberRejectsMissingDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "strong")
 	_, err := openStores(&Config{Dir: dir, Logger: testLogger(), Established: true})
-	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "empty data directory and --join") {
+	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(),
+		"empty data directory and --join") {
 		t.Errorf("openStores = %v, want ErrCorrupt with a remedy", err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {

@@ -12,7 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// submitCanceled submits txn with a canceled context, so that its outcome is unknown, and returns its ID.
+// submitCanceled submits txn with a canceled context, so that its outcome is unknown, and returns
+// its ID.
 func submitCanceled(t *testing.T, m *member, txn tiers.Txn) tiers.WriteID {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

@@ -39,7 +39,8 @@ func TestUnresponsiveMemberDoesNotDelayStart(t *testing.T) {
 			_, known := m.tier.Freshness()
 			return known
 		})
-		until(t, "the member is ready", 50*time.Millisecond, func() bool { return m.tier.CatchUpErr() == nil })
+		until(t, "the member is ready", 50*time.Millisecond,
+			func() bool { return m.tier.CatchUpErr() == nil })
 	})
 }
 

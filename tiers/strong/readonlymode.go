@@ -113,10 +113,10 @@ type silenceTimer struct {
 
 // tick returns the time since a quorum was last confirmed. It must be called at the timer's fixed
 // interval, with whether there was a confirmation since the previous call.
-func (s *silenceTimer) tick(now time.Time, heard bool) time.Duration {
+func (s *silenceTimer) tick(now time.Time, contacted bool) time.Duration {
 	s.sum += min(now.Sub(s.last), 2*s.every)
 	s.last = now
-	if heard {
+	if contacted {
 		s.sum = 0
 	}
 	return s.sum

@@ -197,7 +197,7 @@ func (r *readRounds) finishGroup(c *readGroup, err error) {
 
 // failOverdue fails the linearizable reads whose ReadIndex round began before t and that are still
 // waiting for this member to catch up.
-func (r *readRounds) failOverdue(t time.Time, why error) {
+func (r *readRounds) failOverdue(t time.Time, cause error) {
 	r.mu.Lock()
 	var late []*readGroup
 	for c := range r.awaitingApply {
@@ -207,7 +207,7 @@ func (r *readRounds) failOverdue(t time.Time, why error) {
 	}
 	r.mu.Unlock()
 	for _, c := range late {
-		r.finishGroup(c, why)
+		r.finishGroup(c, cause)
 	}
 }
 

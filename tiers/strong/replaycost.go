@@ -88,14 +88,14 @@ func (r *replayTracker) sinceSnapshot() replayCost {
 // The threshold grows by up to a ninth depending on the member's name, so that members do not all
 // take snapshots at the same time.
 func worthSnapshot(replay replayCost, state tree.Stats, name string, rests bool) bool {
-	part, least := uint64(2), uint64(minReplayWork)
+	part, minWork := uint64(2), uint64(minReplayWork)
 	if rests {
-		part, least = 16, minIdleReplayWork
+		part, minWork = 16, minIdleReplayWork
 	}
 	size := uint64(state.DataBytes+state.PastBytes) / workBytes
 	limit := (uint64(state.Znodes) + size) / part
 	limit += limit / 64 * staggerSlot(name)
-	return replay.work > max(least, limit)
+	return replay.work > max(minWork, limit)
 }
 
 // staggerSlot hashes a member name to one of eight slots, which staggers the members' snapshots.

@@ -29,7 +29,8 @@ func TestCompareFindsNoDifferenceUnderWrites(t *testing.T) {
 		for i := range 3 * maxComparisons {
 			<-time.After(33 * time.Millisecond)
 			report := compareAt(t, c.members[i%3], 10)
-			if report.Differs() || slices.ContainsFunc(report.Members, func(m divergence.Member) bool { return !m.Majority }) {
+			if report.Differs() || slices.ContainsFunc(report.Members,
+				func(m divergence.Member) bool { return !m.Majority }) {
 				t.Fatalf("report = %+v, want all members equal", report)
 			}
 		}
@@ -54,8 +55,10 @@ func TestCompareListsPathsOfQuarantinedMember(t *testing.T) {
 				got = append(got, p.Kind+" "+p.Path)
 			}
 			want := []string{"missing /deleted", "missing /extra", "data /data", "acl /acl", "stat /"}
-			if !slices.Equal(got, want) || report.TotalPaths < 50 || !slices.Equal(report.Other, []string{"metadata"}) {
-				t.Fatalf("report at %s = %+v, want paths %v of at least 50, and metadata", at.name, report, want)
+			if !slices.Equal(got, want) || report.TotalPaths < 50 ||
+				!slices.Equal(report.Other, []string{"metadata"}) {
+				t.Fatalf("report at %s = %+v, want paths %v of at least 50, and metadata", at.name,
+					report, want)
 			}
 			for _, v := range report.Paths[1].Variants {
 				if v.Exists != slices.Equal(v.Members, []string{m.name}) {
@@ -77,7 +80,8 @@ func TestCompareReportsOldAndUnreachableMembers(t *testing.T) {
 		c.stop(c.members[2])
 		report := compareAt(t, c.members[0], 1)
 		for i, want := range []string{"", "0.3.0", "unreachable"} {
-			if got := report.Members[i]; !strings.Contains(got.Error, want) || (got.Checksum == "") == (want == "") {
+			if got := report.Members[i]; !strings.Contains(got.Error, want) ||
+				(got.Checksum == "") == (want == "") {
 				t.Errorf("member = %+v, want error %q", got, want)
 			}
 		}
@@ -90,7 +94,8 @@ func TestCompareReportsOldAndUnreachableMembers(t *testing.T) {
 func TestAbandonedComparisonsAreLimitedAndExpire(t *testing.T) {
 	runChecksumCluster(t, 1, func(t *testing.T, _ *cluster, m *member) {
 		for i := range maxComparisons + 1 {
-			if _, err := m.tier.listings.begin(t.Context(), fmt.Sprint(i)); (err != nil) != (i == maxComparisons) {
+			if _, err := m.tier.listings.begin(t.Context(),
+				fmt.Sprint(i)); (err != nil) != (i == maxComparisons) {
 				t.Errorf("opening comparison %d = %v, want an error only above the limit", i, err)
 			}
 		}
@@ -103,19 +108,22 @@ func TestAbandonedComparisonsAreLimitedAndExpire(t *testing.T) {
 
 func FuzzListingRequest(f *testing.F) {
 	for step := range stepClose + 1 {
-		body, _ := wire.Marshal(&listingRequest{Version: tree.ChecksumVersion, Step: step, Index: 1, Bucket: -1})
+		body, _ := wire.Marshal(&listingRequest{Version: tree.ChecksumVersion, Step: step, Index: 1,
+			Bucket: -1})
 		f.Add(body)
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		e := &engine{cfg: Config{Patience: time.Millisecond}, diverged: func() error { return nil }}
-		ls := &listings{engine: e, tree: tree.New(), applied: new(watermark), open: make(map[string]*openListing)}
+		ls := &listings{engine: e, tree: tree.New(), applied: new(watermark),
+			open: make(map[string]*openListing)}
 		defer ls.close()
 		ls.tree.Checkpoint(1)
 		ls.applied.advance(1)
 		if _, err := ls.begin(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ls.serve(t.Context(), &listingRequest{Version: tree.ChecksumVersion, Step: stepList, Index: 1}); err != nil {
+		if _, err := ls.serve(t.Context(),
+			&listingRequest{Version: tree.ChecksumVersion, Step: stepList, Index: 1}); err != nil {
 			t.Fatal(err)
 		}
 		_, _ = ls.handle(t.Context(), body) // must not panic

@@ -132,7 +132,7 @@ func (rs *restores) step(
 			failed <- err
 		}
 	})
-	var why error
+	var cause error
 	for {
 		select {
 		case d := <-steps.done:
@@ -147,16 +147,16 @@ func (rs *restores) step(
 				return d, fmt.Errorf("%w: %w", d.err, ErrNotRestored)
 			}
 			return d, nil
-		case why = <-failed:
-			if errors.Is(why, errNoLeader) {
+		case cause = <-failed:
+			if errors.Is(cause, errNoLeader) {
 				return stepResult{}, fmt.Errorf("%w: %w", rs.unavailable(), ErrNotRestored)
 			}
 		case <-ctx.Done():
-			why = errors.Join(context.Cause(ctx), why)
+			cause = errors.Join(context.Cause(ctx), cause)
 			if s.Last {
-				return stepResult{}, &tiers.UnknownOutcomeError{Cause: why}
+				return stepResult{}, &tiers.UnknownOutcomeError{Cause: cause}
 			}
-			return stepResult{}, fmt.Errorf("%w: %w", why, ErrNotRestored)
+			return stepResult{}, fmt.Errorf("%w: %w", cause, ErrNotRestored)
 		}
 	}
 }

@@ -66,7 +66,7 @@ func (t *Tier) Renewed(id tiers.SessionID) time.Time { return t.heartbeats.times
 // heartbeat. For sessions attached to other members, that time lags by a fraction of a second, and
 // on a non-voter it can be arbitrarily old. f runs under the tree's lock, so it must return quickly
 // and must not call the tier.
-func (t *Tier) EachSession(f func(s Session, heard time.Time)) {
+func (t *Tier) EachSession(f func(s Session, lastSeen time.Time)) {
 	t.tree.EachSession(func(s tree.SessionInfo) bool {
 		f(sessionOf(&s), t.heartbeats.times.lastSeen(s.ID))
 		return true

@@ -45,10 +45,10 @@ func tooLarge(txn *tiers.Txn, size, limit int) error {
 
 // largestPath returns the path of the op with the most data.
 func largestPath(txn *tiers.Txn) (path string) {
-	most := -1
+	largestSize := -1
 	for i := range txn.Ops {
-		if op := &txn.Ops[i]; len(op.Data) > most {
-			most, path = len(op.Data), op.Path
+		if op := &txn.Ops[i]; len(op.Data) > largestSize {
+			largestSize, path = len(op.Data), op.Path
 		}
 	}
 	return path

@@ -177,14 +177,14 @@ func (s *snapshotter) snapshotWhenFree(ctx context.Context) (*tree.Snapshot, err
 
 // run takes snapshots as they become due, until ctx is canceled.
 func (s *snapshotter) run(ctx context.Context) {
-	most := s.raft.ReloadableConfig().TrailingLogs
+	maxTrailing := s.raft.ReloadableConfig().TrailingLogs
 	tick := align.NewTicker(s.cfg.Heartbeat)
 	defer tick.Stop()
 	var (
 		next     time.Time // earliest retry after a failed snapshot
 		looked   time.Time // time of the last attempt to reclaim space
 		trailing uint64    // number of entries to retain before a snapshot
-		calm     idleDetector
+		idleness idleDetector
 		// Stagger the idle period so that members do not all take snapshots at the same time.
 		restTime = idlePeriod + idlePeriod/4*time.Duration(staggerSlot(s.cfg.Name))
 	)
@@ -200,7 +200,7 @@ func (s *snapshotter) run(ctx context.Context) {
 			s.reclaimSpace(left)
 			continue
 		}
-		rests := calm.observe(now, s.unsaved.total().work, restTime)
+		rests := idleness.observe(now, s.unsaved.total().work, restTime)
 		if now.Before(next) ||
 			!s.store.Needed() && !worthSnapshot(left, s.tree.Stats(), s.cfg.Name, rests) {
 			continue
@@ -212,7 +212,7 @@ func (s *snapshotter) run(ctx context.Context) {
 		// since the last snapshot, but no more, because startup reads them all. A snapshot taken
 		// while the member is idle covers few entries, so it never lowers that number.
 		if !rests || left.entries > trailing {
-			trailing = min(most, max(minTrailing, left.entries))
+			trailing = min(maxTrailing, max(minTrailing, left.entries))
 		}
 		s.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing })
 		if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {

@@ -33,10 +33,10 @@ func (s *spool) Write(b []byte) (int, error) {
 	if s.f == nil {
 		return s.w.Write(b)
 	}
-	if why := s.s.space.lowSpaceWarning(); why != "" {
+	if cause := s.s.space.lowSpaceWarning(); cause != "" {
 		return 0, fmt.Errorf(
 			"the client reads too slowly, and there is no disk space to buffer the backup: %s",
-			why,
+			cause,
 		)
 	}
 	return s.f.Write(b)

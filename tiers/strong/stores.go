@@ -69,11 +69,11 @@ func nextIncarnation(stable raft.StableStore) (uint32, error) {
 	return n, stable.Set(storage.IncarnationKey, binary.BigEndian.AppendUint32(nil, n))
 }
 
-// randomBelow returns a random number less than most, which must be a power of two.
-func randomBelow(most uint32) uint32 {
+// randomBelow returns a random number less than limit, which must be a power of two.
+func randomBelow(limit uint32) uint32 {
 	var b [4]byte
 	rand.Read(b[:])
-	return binary.BigEndian.Uint32(b[:]) % most
+	return binary.BigEndian.Uint32(b[:]) % limit
 }
 
 func (s *Stores) close() error {

@@ -37,17 +37,17 @@ func (to *timeouts) run(ctx context.Context) {
 // already forwarded to the leader fail with an unknown outcome.
 func (to *timeouts) failOverdue(before time.Time) {
 	refused, unknown, reads, orphans := to.outbox.Overdue(before)
-	why := to.unavailable()
+	cause := to.unavailable()
 	at := tiers.Receipt{Zxid: to.tree.Zxid()}
 	for _, x := range refused {
-		x.Pending.Complete(at, &tiers.OpError{Op: "submit", Path: firstPath(&x.Txn), Err: why})
+		x.Pending.Complete(at, &tiers.OpError{Op: "submit", Path: firstPath(&x.Txn), Err: cause})
 	}
 	for _, p := range unknown {
-		p.Complete(at, p.Unknown(why))
+		p.Complete(at, p.Unknown(cause))
 	}
 	for _, f := range reads {
-		f.Pending.Complete(at, &tiers.OpError{Op: "read", Path: f.Query.Path, Err: why})
+		f.Pending.Complete(at, &tiers.OpError{Op: "read", Path: f.Query.Path, Err: cause})
 	}
 	completeReads(orphans, to.placed.readAll(orphans))
-	to.rounds.failOverdue(before, why)
+	to.rounds.failOverdue(before, cause)
 }

@@ -125,19 +125,19 @@ func (t *traces) handle(body []byte) error {
 // track emits the spans for a transaction, immediately if it was recently committed and otherwise
 // when it commits.
 func (t *traces) track(id tiers.WriteID, parent string) {
-	var told []func()
+	var emitters []func()
 	t.mu.Lock()
 	for i := range t.entries {
 		if e := &t.entries[i]; e.has(id) {
-			told = append(told, t.spanEmitter(parent, e))
+			emitters = append(emitters, t.spanEmitter(parent, e))
 		}
 	}
-	if len(told) == 0 && len(t.wanted) < maxTraced {
+	if len(emitters) == 0 && len(t.wanted) < maxTraced {
 		t.wanted[id] = parent
 	}
 	t.mu.Unlock()
-	for _, tell := range told {
-		tell()
+	for _, emit := range emitters {
+		emit()
 	}
 }
 
@@ -167,27 +167,27 @@ func (t *traces) committed(x *tree.Entry, f raft.IndexFuture, begin time.Time, e
 		e.batches = append(e.batches, tracedBatch{b.Origin, b.First, len(b.Txns)})
 		e.txns += len(b.Txns)
 	}
-	var told []func()
+	var emitters []func()
 	t.mu.Lock()
 	t.entries[t.entry] = e
 	t.entry = (t.entry + 1) % recentLogs
 	for id, parent := range t.wanted {
 		if e.has(id) {
-			told = append(told, t.spanEmitter(parent, &e))
+			emitters = append(emitters, t.spanEmitter(parent, &e))
 		}
 		if e.has(id) || err != nil { // after a failure, the rest may go to another leader
 			delete(t.wanted, id)
 		}
 	}
 	t.mu.Unlock()
-	for _, tell := range told {
-		tell()
+	for _, emit := range emitters {
+		emit()
 	}
 }
 
 // spanEmitter returns a function that emits the commit span and the disk write span of e. The
 // caller must hold t.mu, and must call the function after releasing it.
-func (t *traces) spanEmitter(parent string, e *tracedEntry) (tell func()) {
+func (t *traces) spanEmitter(parent string, e *tracedEntry) (emit func()) {
 	s := TracedStep{Parent: parent, Name: "strata commit", Begin: e.begin, End: e.end,
 		Leader: t.cfg.Name, Entry: e.index, Txns: e.txns, Err: e.err}
 	var disk tracedWrite

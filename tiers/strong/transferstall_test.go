@@ -98,7 +98,10 @@ func TestWriteWaitsForFailingHandover(t *testing.T) {
 			<-time.After(50 * time.Millisecond)
 			target.disk.Set(simdisk.Faults{Stall: true})
 			result := make(chan error, 1)
-			go func() { result <- leader.currentTier().HandoverTo(t.Context(), []string{target.name}) }()
+			go func() {
+				result <- leader.currentTier().HandoverTo(t.Context(),
+					[]string{target.name})
+			}()
 			until(t, "writes are paused", time.Second, func() bool {
 				return leader.currentTier().paused.Load() != nil
 			})

@@ -31,11 +31,16 @@ func TestStorableValidatesAndExpandsACL(t *testing.T) {
 		{[]tiers.ACL{}, nil, nil},
 		{grantTo(-1, identity("world", "anyone")), nil, grantTo(-1, identity("world", "anyone"))},
 		{grantTo(0, alice), nil, grantTo(0, alice)},
-		{[]tiers.ACL{tiers.OpenACL[0], {Perms: 1, Who: alice}, tiers.OpenACL[0], {Perms: 2, Who: alice}}, nil,
+		{[]tiers.ACL{tiers.OpenACL[0], {Perms: 1, Who: alice}, tiers.OpenACL[0],
+			{Perms: 2, Who: alice}}, nil,
 			[]tiers.ACL{tiers.OpenACL[0], {Perms: 1, Who: alice}, {Perms: 2, Who: alice}}},
-		{grantTo(3, identity("auth", "whatever")), []tiers.Identity{ip, alice, identity("super", ""), carol}, []tiers.ACL{{Perms: 3, Who: alice}, {Perms: 3, Who: carol}}},
+		{grantTo(3, identity("auth", "whatever")),
+			[]tiers.Identity{ip, alice, identity("super", ""),
+				carol}, []tiers.ACL{{Perms: 3, Who: alice}, {Perms: 3, Who: carol}}},
 		{grantTo(3, identity("auth", "")), []tiers.Identity{ip}, nil},
-		{[]tiers.ACL{{Perms: 3, Who: alice}, {Perms: 3, Who: identity("auth", "")}, {Perms: 3, Who: identity("auth", "")}}, []tiers.Identity{alice}, []tiers.ACL{{Perms: 3, Who: alice}, {Perms: 3, Who: alice}}},
+		{[]tiers.ACL{{Perms: 3, Who: alice}, {Perms: 3, Who: identity("auth", "")},
+			{Perms: 3, Who: identity("auth", "")}}, []tiers.Identity{alice}, []tiers.ACL{{Perms: 3,
+			Who: alice}, {Perms: 3, Who: alice}}},
 		{[]tiers.ACL{tiers.OpenACL[0], {Perms: 1, Who: identity("world", "someone")}}, nil, nil},
 		{grantTo(1, identity("world", "someone")), nil, nil},
 		{grantTo(1, identity("", "x")), nil, nil},
@@ -43,9 +48,12 @@ func TestStorableValidatesAndExpandsACL(t *testing.T) {
 		{grantTo(1, identity("nonsense", "x")), nil, nil},
 		{grantTo(1, carol), nil, grantTo(1, carol)},
 		{grantTo(1, identity("sasl", "a/b/c@d")), nil, nil},
-		{grantTo(1, identity("x509", "CN=carol,C=DE")), nil, grantTo(1, identity("x509", "CN=carol,C=DE"))},
+		{grantTo(1, identity("x509", "CN=carol,C=DE")), nil,
+			grantTo(1, identity("x509", "CN=carol,C=DE"))},
 		{grantTo(1, identity("x509", "carol")), nil, nil},
-		{grantTo(1, identity("auth", "")), []tiers.Identity{ip, identity("x509", "CN=carol"), identity("super", "")}, grantTo(1, identity("x509", "CN=carol"))},
+		{grantTo(1, identity("auth", "")),
+			[]tiers.Identity{ip, identity("x509", "CN=carol"), identity("super", "")}, grantTo(1,
+				identity("x509", "CN=carol"))},
 		{grantTo(1, identity("digest", ":x")), nil, grantTo(1, identity("digest", ":x"))},
 		{grantTo(1, identity("digest", "a:b::")), nil, grantTo(1, identity("digest", "a:b::"))},
 		{grantTo(1, identity("digest", "nocolon")), nil, nil},
@@ -76,27 +84,45 @@ func TestAllowsMatchesCallerAgainstEntries(t *testing.T) {
 	}{
 		{nil, tiers.PermAdmin, nil, true},
 		{tiers.OpenACL, tiers.PermAll, nil, true},
-		{grantTo(tiers.PermRead, identity("world", "anyone")), tiers.PermWrite, []tiers.Identity{alice}, false},
+		{grantTo(tiers.PermRead, identity("world", "anyone")), tiers.PermWrite,
+			[]tiers.Identity{alice}, false},
 		{grantTo(tiers.PermWrite, alice), tiers.PermWrite, []tiers.Identity{bob, alice}, true},
 		{grantTo(tiers.PermWrite, alice), tiers.PermWrite, []tiers.Identity{bob}, false},
-		{grantTo(tiers.PermWrite, alice), tiers.PermRead | tiers.PermWrite, []tiers.Identity{alice}, true},
-		{grantTo(tiers.PermRead, alice), tiers.PermRead, []tiers.Identity{identity("sasl", alice.ID)}, false},
-		{grantTo(tiers.PermRead, identity("sasl", "carol")), tiers.PermRead, []tiers.Identity{identity("sasl", "carol")}, true},
-		{grantTo(tiers.PermRead, identity("sasl", "carol")), tiers.PermRead, []tiers.Identity{identity("sasl", "super")}, true},
-		{grantTo(tiers.PermRead, identity("sasl", "carol")), tiers.PermWrite, []tiers.Identity{identity("sasl", "super")}, false},
-		{grantTo(tiers.PermRead, alice), tiers.PermRead, []tiers.Identity{identity("sasl", "super")}, false},
-		{grantTo(tiers.PermRead, identity("x509", "CN=carol")), tiers.PermRead, []tiers.Identity{identity("x509", "CN=carol")}, true},
-		{grantTo(tiers.PermRead, identity("x509", "CN=carol")), tiers.PermRead, []tiers.Identity{identity("x509", "CN=super"), identity("digest", "CN=carol")}, false},
+		{grantTo(tiers.PermWrite, alice), tiers.PermRead | tiers.PermWrite, []tiers.Identity{alice},
+			true},
+		{grantTo(tiers.PermRead, alice), tiers.PermRead,
+			[]tiers.Identity{identity("sasl", alice.ID)}, false},
+		{grantTo(tiers.PermRead, identity("sasl", "carol")), tiers.PermRead,
+			[]tiers.Identity{identity("sasl", "carol")}, true},
+		{grantTo(tiers.PermRead, identity("sasl", "carol")), tiers.PermRead,
+			[]tiers.Identity{identity("sasl", "super")}, true},
+		{grantTo(tiers.PermRead, identity("sasl", "carol")), tiers.PermWrite,
+			[]tiers.Identity{identity("sasl", "super")}, false},
+		{grantTo(tiers.PermRead, alice), tiers.PermRead,
+			[]tiers.Identity{identity("sasl", "super")}, false},
+		{grantTo(tiers.PermRead, identity("x509", "CN=carol")), tiers.PermRead,
+			[]tiers.Identity{identity("x509", "CN=carol")}, true},
+		{grantTo(tiers.PermRead, identity("x509", "CN=carol")), tiers.PermRead,
+			[]tiers.Identity{identity("x509", "CN=super"), identity("digest", "CN=carol")}, false},
 		{grantTo(0, alice), tiers.PermRead, []tiers.Identity{identity("super", "")}, true},
-		{grantTo(tiers.PermRead, identity("ip", "10.1.0.0/16")), tiers.PermRead, []tiers.Identity{identity("ip", "10.1.2.3")}, true},
-		{grantTo(tiers.PermRead, identity("ip", "10.1.0.0/16")), tiers.PermRead, []tiers.Identity{identity("ip", "::ffff:10.1.2.3")}, true},
-		{grantTo(tiers.PermRead, identity("ip", "::ffff:10.1.0.0/112")), tiers.PermRead, []tiers.Identity{identity("ip", "10.1.2.3")}, true},
-		{grantTo(tiers.PermRead, identity("ip", "10.1.0.0/16")), tiers.PermRead, []tiers.Identity{identity("ip", "10.2.2.3")}, false},
-		{grantTo(tiers.PermRead, identity("ip", "10.1.0.0/16")), tiers.PermWrite, []tiers.Identity{identity("ip", "10.1.2.3")}, false},
-		{grantTo(tiers.PermRead, identity("ip", "0.0.0.0/0")), tiers.PermRead, []tiers.Identity{identity("ip", "::1")}, false},
-		{grantTo(tiers.PermRead, identity("ip", "::/0")), tiers.PermRead, []tiers.Identity{identity("ip", "10.0.0.1")}, false},
-		{grantTo(tiers.PermRead, identity("ip", "fe80::/10")), tiers.PermRead, []tiers.Identity{identity("ip", "fe80::1%eth0")}, true},
-		{grantTo(tiers.PermRead, identity("ip", "10.0.0.1")), tiers.PermRead, []tiers.Identity{identity("ip", "not an address")}, false},
+		{grantTo(tiers.PermRead, identity("ip", "10.1.0.0/16")), tiers.PermRead,
+			[]tiers.Identity{identity("ip", "10.1.2.3")}, true},
+		{grantTo(tiers.PermRead, identity("ip", "10.1.0.0/16")), tiers.PermRead,
+			[]tiers.Identity{identity("ip", "::ffff:10.1.2.3")}, true},
+		{grantTo(tiers.PermRead, identity("ip", "::ffff:10.1.0.0/112")), tiers.PermRead,
+			[]tiers.Identity{identity("ip", "10.1.2.3")}, true},
+		{grantTo(tiers.PermRead, identity("ip", "10.1.0.0/16")), tiers.PermRead,
+			[]tiers.Identity{identity("ip", "10.2.2.3")}, false},
+		{grantTo(tiers.PermRead, identity("ip", "10.1.0.0/16")), tiers.PermWrite,
+			[]tiers.Identity{identity("ip", "10.1.2.3")}, false},
+		{grantTo(tiers.PermRead, identity("ip", "0.0.0.0/0")), tiers.PermRead,
+			[]tiers.Identity{identity("ip", "::1")}, false},
+		{grantTo(tiers.PermRead, identity("ip", "::/0")), tiers.PermRead,
+			[]tiers.Identity{identity("ip", "10.0.0.1")}, false},
+		{grantTo(tiers.PermRead, identity("ip", "fe80::/10")), tiers.PermRead,
+			[]tiers.Identity{identity("ip", "fe80::1%eth0")}, true},
+		{grantTo(tiers.PermRead, identity("ip", "10.0.0.1")), tiers.PermRead,
+			[]tiers.Identity{identity("ip", "not an address")}, false},
 	} {
 		if got := New(row.acl).Allows(row.perms, row.caller); got != row.want {
 			t.Errorf("ACL %v: Allows(%v, %v) = %v, want %v",
@@ -110,7 +136,8 @@ func TestLongACLMatchesLinearScan(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 1))
 	randomIdentity := func() tiers.Identity {
 		scheme := []string{"digest", "sasl", "x509", "ip", "super"}[r.IntN(5)]
-		return tiers.Identity{Scheme: scheme, ID: []string{"a:x", "b:x", "super", "10.0.0.1", "10.0.0.0/8", ""}[r.IntN(6)]}
+		return tiers.Identity{Scheme: scheme,
+			ID: []string{"a:x", "b:x", "super", "10.0.0.1", "10.0.0.0/8", ""}[r.IntN(6)]}
 	}
 	granted := 0
 	for range 20_000 {
@@ -121,7 +148,8 @@ func TestLongACLMatchesLinearScan(t *testing.T) {
 		if r.IntN(9) == 0 {
 			list[0].Who = tiers.OpenACL[0].Who
 		}
-		caller, perms := []tiers.Identity{randomIdentity(), randomIdentity()}[:r.IntN(3)], tiers.Perm(1+r.IntN(31))
+		caller, perms := []tiers.Identity{randomIdentity(),
+			randomIdentity()}[:r.IntN(3)], tiers.Perm(1+r.IntN(31))
 		for i := range caller {
 			if caller[i].Scheme == "ip" {
 				caller[i].ID = "10.0.0.1" // a client's identity is a single address
@@ -151,7 +179,8 @@ func TestAllowsCostIsIndependentOfACLLength(t *testing.T) {
 	cost := func(entries int) time.Duration {
 		list := make([]tiers.ACL, entries)
 		for i := range list {
-			list[i] = tiers.ACL{Perms: tiers.PermRead, Who: tiers.Identity{Scheme: "digest", ID: fmt.Sprintf("u%d:x", i)}}
+			list[i] = tiers.ACL{Perms: tiers.PermRead,
+				Who: tiers.Identity{Scheme: "digest", ID: fmt.Sprintf("u%d:x", i)}}
 		}
 		a, fastest := New(list), time.Hour
 		for range 50 {

@@ -23,7 +23,8 @@ type fakeTree struct {
 }
 
 func newFakeTree(log *[][]tiers.Change) *fakeTree {
-	t := &fakeTree{znodes: make(map[string]tiers.Change), names: make(map[string]map[string]bool), log: log}
+	t := &fakeTree{znodes: make(map[string]tiers.Change), names: make(map[string]map[string]bool),
+		log: log}
 	t.znodes["/"] = tiers.Change{Path: "/"}
 	return t
 }
@@ -67,7 +68,8 @@ func (t *fakeTree) apply(txn []tiers.Change) {
 		old, exists := t.znodes[c.Path]
 		up, name := tiers.SplitPath(c.Path)
 		switch {
-		case c.Deleted && (!exists || len(t.names[c.Path]) > 0), c.Path != "/" && t.znodes[up].Path == "":
+		case c.Deleted && (!exists || len(t.names[c.Path]) > 0), c.Path != "/" &&
+			t.znodes[up].Path == "":
 			continue
 		case exists:
 			t.history.Changed(at, c.Path, access.New(old.ACL))
@@ -113,7 +115,8 @@ func randomTxn(r *rand.Rand) (txn []tiers.Change) {
 			case 0:
 				c.ACL = []tiers.ACL{{Perms: tiers.PermRead, Who: ann}}
 			case 1:
-				c.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "bob:secret"}}}
+				c.ACL = []tiers.ACL{{Perms: tiers.PermAll,
+					Who: tiers.Identity{Scheme: "digest", ID: "bob:secret"}}}
 			}
 		}
 		txn = append(txn, c)

@@ -124,9 +124,9 @@ func (f *Feeder) Close() {
 }
 
 // End terminates all open change feeds with the given error. New feeds can still be opened.
-func (f *Feeder) End(why error) {
+func (f *Feeder) End(cause error) {
 	f.mu.Lock()
-	f.endAll(why)
+	f.endAll(cause)
 	f.mu.Unlock()
 }
 
@@ -180,8 +180,8 @@ func (f *Feeder) open(path string) *stream {
 
 // drop stops tracking a subtree and fails its readers with the given error. The caller must hold
 // f.mu.
-func (f *Feeder) drop(s *stream, why error) {
-	s.end(why)
+func (f *Feeder) drop(s *stream, cause error) {
+	s.end(cause)
 	for _, m := range s.znodes {
 		f.classes.count(m.class, -1)
 	}
@@ -189,9 +189,9 @@ func (f *Feeder) drop(s *stream, why error) {
 	f.above.Remove(s.path)
 }
 
-func (f *Feeder) endAll(why error) {
+func (f *Feeder) endAll(cause error) {
 	for _, s := range f.streams {
-		f.drop(s, why)
+		f.drop(s, cause)
 	}
 }
 

@@ -17,7 +17,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-var feedSeeds = flag.Uint64("feed.seeds", 5, "the number of seeds that TestFeedsDeliverLogPrefixes runs")
+var feedSeeds = flag.Uint64("feed.seeds", 5,
+	"the number of seeds that TestFeedsDeliverLogPrefixes runs")
 
 // Readers with different paths and identities switch between members at different positions of one
 // log. Every complete cache must equal the state after some prefix of that log.
@@ -138,7 +139,8 @@ func (r *checkingReader) next(ctx context.Context, f tiers.Feed) error {
 		return fmt.Errorf("at %d: Whole = %v, want %v", at, b.Whole, whole)
 	}
 	same := maps.EqualFunc(r.copy.Znodes, want, func(a, b tiers.Change) bool {
-		return a.Stat == b.Stat && string(a.Data) == string(b.Data) && fmt.Sprint(a.ACL) == fmt.Sprint(b.ACL)
+		return a.Stat == b.Stat && string(a.Data) == string(b.Data) &&
+			fmt.Sprint(a.ACL) == fmt.Sprint(b.ACL)
 	})
 	if !same {
 		return fmt.Errorf("at %d: cache = %v, want %v", at, r.copy.Znodes, want)

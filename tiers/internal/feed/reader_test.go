@@ -49,7 +49,8 @@ func TestSwitchingSourceSendsOnlyMissedChanges(t *testing.T) {
 		const znodes, missed = 100_000, 50
 		log, ms, fs := newMembers(t, znodes)
 		var c tiertest.Copy
-		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), firstComplete); err != nil {
+		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)),
+			firstComplete); err != nil {
 			t.Fatal(err)
 		}
 		all := c.Bytes
@@ -136,7 +137,8 @@ func TestReaderBehindHistoryFailsAndResynchronizes(t *testing.T) {
 			_, err = r.Next(t.Context())
 		}
 		c.Told = 0
-		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), firstComplete); err != nil {
+		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)),
+			firstComplete); err != nil {
 			t.Fatal(err)
 		}
 		if c.Told == 0 || c.Told > 60 || string(c.Znodes["/a/1"].Data) != "new" {
@@ -213,7 +215,8 @@ func TestLaggingMemberWaitsForReadersPosition(t *testing.T) {
 		log, ms, fs := newMembers(t, 10)
 		ms[0].commit(tiers.Change{Path: "/a/1", Data: []byte("new")})
 		var c tiertest.Copy
-		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)), firstComplete); err != nil {
+		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)),
+			firstComplete); err != nil {
 			t.Fatal(err)
 		}
 		r := feed(t, fs[1], c.Query("/a", nil, false))
@@ -236,7 +239,8 @@ func TestLaggingMemberWaitsForReadersPosition(t *testing.T) {
 
 func TestFeedRejectsInvalidQueriesAndUseAfterClose(t *testing.T) {
 	f := feederOf(newFakeTree(new([][]tiers.Change)))
-	for _, q := range []tiers.FeedQuery{{Path: "a"}, {Path: "/a/"}, {Path: "/a", Have: make(tiers.Digest, 3)}} {
+	for _, q := range []tiers.FeedQuery{{Path: "a"}, {Path: "/a/"},
+		{Path: "/a", Have: make(tiers.Digest, 3)}} {
 		if _, err := f.Feed(q); !errors.Is(err, tiers.ErrBadArguments) {
 			t.Errorf("Feed(%+v) = %v, want ErrBadArguments", q, err)
 		}

@@ -197,10 +197,10 @@ func (s *stream) publish(at uint64, end checkpoint) {
 
 // end terminates the stream with the given error, unless it has already ended. The caller must hold
 // Feeder.mu.
-func (s *stream) end(why error) {
+func (s *stream) end(cause error) {
 	s.mu.Lock()
 	if s.err == nil {
-		s.err = why
+		s.err = cause
 		close(s.more)
 	}
 	s.mu.Unlock()

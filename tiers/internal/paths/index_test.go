@@ -8,7 +8,8 @@ import (
 )
 
 func TestIndexMatchesMap(t *testing.T) {
-	all := []string{"/", "/a", "/ab", "/a/b", "/a/b/c", "/a/b/c/d", "/a/bc", "/d/e/f", "/d", "/a/", "//a"}
+	all := []string{"/", "/a", "/ab", "/a/b", "/a/b/c", "/a/b/c/d", "/a/bc", "/d/e/f", "/d", "/a/",
+		"//a"}
 	r := rand.New(rand.NewPCG(1, 2))
 	var x Index[string]
 	m := make(map[string]bool)

@@ -11,7 +11,8 @@ import (
 
 func TestGetACLRedactsDigestsForNonAdmins(t *testing.T) {
 	d := newDriver(t)
-	list := []tiers.ACL{{Perms: tiers.PermRead, Who: bob}, {Perms: tiers.PermAdmin, Who: alice}, {Perms: tiers.PermWrite, Who: identity("ip", "::1")}}
+	list := []tiers.ACL{{Perms: tiers.PermRead, Who: bob}, {Perms: tiers.PermAdmin, Who: alice},
+		{Perms: tiers.PermWrite, Who: identity("ip", "::1")}}
 	op := createWithPath("/a", 0)
 	op.ACL = list
 	d.must(0, op)
@@ -19,7 +20,8 @@ func TestGetACLRedactsDigestsForNonAdmins(t *testing.T) {
 		v, err := d.Read(tiers.Query{Path: "/a", Want: tiers.WantACL, Caller: caller})
 		return v.ACL, err
 	}
-	hidden := []tiers.ACL{{Perms: tiers.PermRead, Who: identity("digest", "bob:x")}, {Perms: tiers.PermAdmin, Who: identity("digest", "alice:x")}, list[2]}
+	hidden := []tiers.ACL{{Perms: tiers.PermRead, Who: identity("digest", "bob:x")},
+		{Perms: tiers.PermAdmin, Who: identity("digest", "alice:x")}, list[2]}
 	if got, err := seen(bob); err != nil || !slices.Equal(got, hidden) {
 		t.Errorf("ACL for a reader = %v, %v; want %v", got, err, hidden)
 	}
@@ -35,7 +37,9 @@ func TestGetACLRedactsDigestsForNonAdmins(t *testing.T) {
 func TestUnreferencedACLsAreReleased(t *testing.T) {
 	d := newDriver(t)
 	set := func(author string) tiers.Op {
-		return tiers.Op{Kind: tiers.OpSetACL, Path: "/a", Version: -1, ACL: []tiers.ACL{tiers.OpenACL[0], {Perms: 1, Who: tiers.Identity{Scheme: "digest", ID: author + ":h"}}}}
+		return tiers.Op{Kind: tiers.OpSetACL, Path: "/a", Version: -1,
+			ACL: []tiers.ACL{tiers.OpenACL[0],
+				{Perms: 1, Who: tiers.Identity{Scheme: "digest", ID: author + ":h"}}}}
 	}
 	d.must(0, createWithPath("/a", 0))
 	few := len(d.acls.used)
@@ -45,7 +49,8 @@ func TestUnreferencedACLsAreReleased(t *testing.T) {
 	if _, err := d.do(0, set("x"), set("99"), set("y"), createWithPath("/none/x", 0)); err == nil {
 		t.Fatal("multi with a missing parent succeeded, want an error")
 	}
-	if z := d.znode("/a"); len(d.acls.used) != few+1 || d.acls.used[z.acl.key] != z.acl || z.acl.refs != 1 {
+	if z := d.znode("/a"); len(d.acls.used) != few+1 || d.acls.used[z.acl.key] != z.acl ||
+		z.acl.refs != 1 {
 		t.Errorf("%d interned ACLs and /a has %+v, want %d and one reference",
 			len(d.acls.used), z.acl, few+1)
 	}

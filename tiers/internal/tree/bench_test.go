@@ -18,7 +18,8 @@ func benchTree(b *testing.B, n int) (*driver, []string) {
 	d.Raise(NewestLevel)
 	d.SetHistory(&History{Room: 1 << 27, Rules: []HistoryRule{
 		{Prefix: "/"}, {Prefix: "/locks"}, {Prefix: "/services"},
-		{Prefix: "/config", Versions: 100, Age: time.Hour}, {Prefix: "/configs", Versions: 100, Age: time.Hour},
+		{Prefix: "/config", Versions: 100, Age: time.Hour}, {Prefix: "/configs", Versions: 100,
+			Age: time.Hour},
 	}})
 	paths := make([]string, n)
 	do := func(op tiers.Op) {
@@ -47,7 +48,8 @@ func BenchmarkSetData(b *testing.B) {
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := range b.N {
-		if _, err := d.do(0, tiers.Op{Kind: tiers.OpSetData, Path: paths[scatter(i)], Data: data, Version: -1}); err != nil {
+		if _, err := d.do(0, tiers.Op{Kind: tiers.OpSetData, Path: paths[scatter(i)], Data: data,
+			Version: -1}); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -89,7 +91,8 @@ func BenchmarkChildrenAfterCreate(b *testing.B) {
 	b.ResetTimer()
 	for range b.N {
 		_, _ = d.do(0, op)
-		if v, err := d.Read(tiers.Query{Path: "/parent-00", Want: tiers.WantChildren}); err != nil || len(v.Children) < 100_000 {
+		if v, err := d.Read(tiers.Query{Path: "/parent-00",
+			Want: tiers.WantChildren}); err != nil || len(v.Children) < 100_000 {
 			b.Fatalf("Read = %d children, %v; want at least 100,000", len(v.Children), err)
 		}
 	}
@@ -123,7 +126,8 @@ func BenchmarkSnapshotUnderWrites(b *testing.B) {
 				}
 			default:
 				start := time.Now()
-				_, _ = d.do(0, tiers.Op{Kind: tiers.OpSetData, Path: paths[scatter(writes)], Data: data, Version: -1})
+				_, _ = d.do(0, tiers.Op{Kind: tiers.OpSetData, Path: paths[scatter(writes)],
+					Data: data, Version: -1})
 				worst = max(worst, time.Since(start))
 			}
 		}
@@ -137,7 +141,8 @@ func BenchmarkSnapshotUnderWrites(b *testing.B) {
 func BenchmarkEntry(b *testing.B) {
 	e := &Entry{Batches: []Batch{{Origin: testOrigin, First: 1}}}
 	for i := range 100 {
-		op := tiers.Op{Kind: tiers.OpSetData, Path: fmt.Sprintf("/parent-00/znode-%09d", i), Data: make([]byte, 100), Version: -1}
+		op := tiers.Op{Kind: tiers.OpSetData, Path: fmt.Sprintf("/parent-00/znode-%09d", i),
+			Data: make([]byte, 100), Version: -1}
 		e.Batches[0].Txns = append(e.Batches[0].Txns, tiers.Txn{Session: 1 << 50, Ops: []tiers.Op{op}})
 	}
 	var buf []byte

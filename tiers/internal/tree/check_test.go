@@ -27,7 +27,8 @@ func TestCheckDetectsCorruptionAndTruncation(t *testing.T) {
 		bad := bytes.Clone(whole)
 		bad[i] ^= 1
 		for _, b := range [][]byte{bad, whole[:i]} {
-			if err := Check(bytes.NewReader(b)); !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrVersion) {
+			if err := Check(bytes.NewReader(b)); !errors.Is(err, ErrCorrupt) &&
+				!errors.Is(err, ErrVersion) {
 				t.Errorf("Check with byte %d of %d flipped or cut (%d bytes) = %v, want ErrCorrupt or ErrVersion",
 					i, len(whole), len(b), err)
 			}

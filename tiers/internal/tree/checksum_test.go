@@ -108,7 +108,10 @@ func randomChange(t *testing.T, w txnGenerator, tr *Tree, at int64, backup []byt
 	if from.Incarnation = incarnation; incarnation == 0 || n < 20 {
 		from.Incarnation, last = incarnation+1, 0
 	}
-	return func(x *Tree) { x.ApplyBatch(at, &Batch{Origin: from, First: last + 1, Txns: []tiers.Txn{*txn}}) }
+	return func(x *Tree) {
+		x.ApplyBatch(at,
+			&Batch{Origin: from, First: last + 1, Txns: []tiers.Txn{*txn}})
+	}
 }
 
 func TestChecksumDependsOnlyOnState(t *testing.T) {
@@ -135,7 +138,8 @@ func TestChecksumDependsOnlyOnState(t *testing.T) {
 				t.Fatalf("seed %d, step %d: incremental checksum = %x, want %x", seed, step, got, want)
 			}
 			if other := loaded.checksum(); other != got {
-				t.Fatalf("seed %d, step %d: checksum after a snapshot = %x, want %x", seed, step, other, got)
+				t.Fatalf("seed %d, step %d: checksum after a snapshot = %x, want %x", seed, step,
+					other, got)
 			}
 		}
 	}
@@ -145,7 +149,8 @@ func TestChecksumCoversDeferredEphemeralDeletion(t *testing.T) {
 	d := treeWithLargeSession(t, NewestLevel)
 	d.must(1, tiers.Op{Kind: tiers.OpCloseSession})
 	got := d.checksum()
-	if want := loadTree(t, snapshotOf(t, d.Tree)).checksum(); got != want || got != recomputeChecksum(d.Tree) {
+	if want := loadTree(t, snapshotOf(t, d.Tree)).checksum(); got != want ||
+		got != recomputeChecksum(d.Tree) {
 		t.Errorf("checksum = %x, want %x", got, want)
 	}
 }
@@ -177,10 +182,13 @@ func TestChecksumDetectsEachKindOfDifference(t *testing.T) {
 		"data":       edit("/ttl", func(z *state) { z.data = []byte("SET") }),
 		"large data": edit("/größe", func(z *state) { z.data = bytes.Repeat([]byte("y"), 300) }),
 		"null data":  edit("/secret", func(z *state) { z.data = nil }),
-		"ACL":        edit("/secret", func(z *state) { z.acl = newACL(nil, string(appendACL(nil, grantTo(tiers.PermAll, bob)))) }),
-		"version":    edit("/ttl", func(z *state) { z.version++ }),
-		"mtime":      edit("/ttl", func(z *state) { z.mtime++ }),
-		"path":       func(tr *Tree) { tr.put("/other", tr.put("/ttl", nil)) },
+		"ACL": edit("/secret", func(z *state) {
+			z.acl = newACL(nil,
+				string(appendACL(nil, grantTo(tiers.PermAll, bob))))
+		}),
+		"version": edit("/ttl", func(z *state) { z.version++ }),
+		"mtime":   edit("/ttl", func(z *state) { z.mtime++ }),
+		"path":    func(tr *Tree) { tr.put("/other", tr.put("/ttl", nil)) },
 		"swap": func(tr *Tree) {
 			secret, _ := tr.znodes.get("/secret")
 			tr.put("/secret", tr.put("/ttl", secret))
@@ -192,7 +200,8 @@ func TestChecksumDetectsEachKindOfDifference(t *testing.T) {
 		"level":         func(tr *Tree) { tr.Raise(1) },
 		"zxid":          func(tr *Tree) { tr.zxid++ },
 		"failed write": func(tr *Tree) {
-			tr.ApplyBatch(0, &Batch{Origin: Origin{2, 1}, First: 1, Txns: []tiers.Txn{{Ops: []tiers.Op{createWithPath("/c", 0)}}}})
+			tr.ApplyBatch(0, &Batch{Origin: Origin{2, 1}, First: 1,
+				Txns: []tiers.Txn{{Ops: []tiers.Op{createWithPath("/c", 0)}}}})
 		},
 	} {
 		tr := variedTree(t)
@@ -209,7 +218,8 @@ func TestChecksumAtRetainsRecentIndexes(t *testing.T) {
 	for index := uint64(1); index <= last; index++ {
 		d.Checkpoint(index)
 	}
-	for index, want := range map[uint64]bool{1: false, last - minCheckpoints: true, last: true, last + 1: false} {
+	for index, want := range map[uint64]bool{1: false, last - minCheckpoints: true, last: true,
+		last + 1: false} {
 		if _, ok := d.ChecksumAt(index); ok != want {
 			t.Errorf("ChecksumAt(%d) known = %v, want %v", index, ok, want)
 		}

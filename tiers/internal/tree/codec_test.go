@@ -22,27 +22,34 @@ import (
 func fullEntry() *Entry {
 	return &Entry{
 		At: -5, Key: []byte("k"), Register: &Registration{"m", [16]byte{3}}, TermStart: &TermStart{"m"},
-		Expire: []Expiry{{-9, 1 << 40}, {1, 2}}, Reap: []Reaping{{"/c", 1 << 40}, {}}, EnforceQuota: true,
+		Expire: []Expiry{{-9, 1 << 40}, {1, 2}}, Reap: []Reaping{{"/c", 1 << 40},
+			{}}, EnforceQuota: true,
 		Standings: []Standing{{1 << 31, RankRemoved}, {}}, Config: []byte("server.1="),
-		Seal:  []Sealing{{Write: tiers.WriteID{Member: 1 << 31, Incarnation: math.MaxUint32, Number: 1 << 63}}, {Session: -1, Request: 1 << 63}},
+		Seal: []Sealing{{Write: tiers.WriteID{Member: 1 << 31, Incarnation: math.MaxUint32,
+			Number: 1 << 63}}, {Session: -1, Request: 1 << 63}},
 		Stage: &Stage{ID: [16]byte{7}, Step: 3, Data: []byte("chunks"), Last: true},
 		Level: NewestLevel, Settings: []byte("settings"), History: histories,
-		Batches: []Batch{{Origin: testOrigin}, {Origin: Origin{1 << 31, math.MaxUint32}, First: 1 << 63, Txns: []tiers.Txn{{}, {
-			Session: -1, Request: 1 << 63, Caller: []tiers.Identity{alice, {}}, Note: "why",
-			Ops: []tiers.Op{
-				{Kind: tiers.OpCreate, Path: "/ä", Data: []byte{}, Mode: tiers.PersistentTTL, TTL: time.Hour, ACL: append(grantTo(-1, bob), tiers.OpenACL...), Version: -1},
-				{Kind: tiers.OpOpenSession, Timeout: time.Minute},
-				{Kind: tiers.OpOpenSession, Timeout: time.Minute, AsOf: 1 << 60},
-				{Kind: tiers.OpSetData, Path: "/" + strings.Repeat("p", 300), Data: bytes.Repeat([]byte{7}, 70000), Version: math.MinInt32},
-				{Kind: tiers.OpSetACL, Path: "/" + strings.Repeat("long", 20000), ACL: make([]tiers.ACL, 20), Version: math.MaxInt32},
-				{Kind: 255, Mode: -1, Data: bytes.Repeat([]byte{1}, 300), TTL: -time.Hour},
-			},
-		}}}},
+		Batches: []Batch{{Origin: testOrigin},
+			{Origin: Origin{1 << 31, math.MaxUint32}, First: 1 << 63, Txns: []tiers.Txn{{}, {
+				Session: -1, Request: 1 << 63, Caller: []tiers.Identity{alice, {}}, Note: "why",
+				Ops: []tiers.Op{
+					{Kind: tiers.OpCreate, Path: "/ä", Data: []byte{}, Mode: tiers.PersistentTTL,
+						TTL: time.Hour, ACL: append(grantTo(-1, bob), tiers.OpenACL...), Version: -1},
+					{Kind: tiers.OpOpenSession, Timeout: time.Minute},
+					{Kind: tiers.OpOpenSession, Timeout: time.Minute, AsOf: 1 << 60},
+					{Kind: tiers.OpSetData, Path: "/" + strings.Repeat("p", 300),
+						Data: bytes.Repeat([]byte{7}, 70000), Version: math.MinInt32},
+					{Kind: tiers.OpSetACL, Path: "/" + strings.Repeat("long", 20000),
+						ACL: make([]tiers.ACL, 20), Version: math.MaxInt32},
+					{Kind: 255, Mode: -1, Data: bytes.Repeat([]byte{1}, 300), TTL: -time.Hour},
+				},
+			}}}},
 	}
 }
 
 func TestEntryRoundTrip(t *testing.T) {
-	for _, e := range []*Entry{fullEntry(), {}, {At: math.MinInt64, Register: &Registration{}, TermStart: &TermStart{}, Key: []byte{}}} {
+	for _, e := range []*Entry{fullEntry(), {},
+		{At: math.MinInt64, Register: &Registration{}, TermStart: &TermStart{}, Key: []byte{}}} {
 		raw := AppendEntry([]byte("prefix"), e)[6:]
 		got, err := DecodeEntry(raw)
 		if err != nil || !reflect.DeepEqual(got, e) {
@@ -59,7 +66,8 @@ func TestEntryRoundTrip(t *testing.T) {
 					cut, err)
 			}
 		}
-		if _, err := DecodeEntry(withEntryHeader(append(bytes.Clone(raw[headerSize:]), 0xc0))); err == nil {
+		if _, err := DecodeEntry(withEntryHeader(append(bytes.Clone(raw[headerSize:]),
+			0xc0))); err == nil {
 			t.Error("DecodeEntry with a trailing byte succeeded, want an error")
 		}
 	}
@@ -76,7 +84,8 @@ func TestEntryRoundTrip(t *testing.T) {
 // Entries in the original six-field format are decoded, and entries that need no newer field are
 // encoded in that format.
 func TestSixFieldEntryFormatIsPreserved(t *testing.T) {
-	raw := []byte{1, 0x2f, 0x77, 0x13, 0x67, 0x96, 7, 0x90, 0x91, 0xa1, 'm', 0xc0, 0xc4, 1, 'k', 0x91, 0x92, 9, 3}
+	raw := []byte{1, 0x2f, 0x77, 0x13, 0x67, 0x96, 7, 0x90, 0x91, 0xa1, 'm', 0xc0, 0xc4, 1, 'k',
+		0x91, 0x92, 9, 3}
 	want := &Entry{At: 7, TermStart: &TermStart{"m"}, Key: []byte("k"), Expire: []Expiry{{9, 3}}}
 	if got, err := DecodeEntry(raw); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("DecodeEntry = %+v, %v; want %+v", got, err, want)
@@ -84,7 +93,8 @@ func TestSixFieldEntryFormatIsPreserved(t *testing.T) {
 	if got := AppendEntry(nil, want); !bytes.Equal(got, raw) {
 		t.Errorf("AppendEntry = %x, want %x", got, raw)
 	}
-	for _, msg := range [][]byte{{0x95, 7, 0x90, 0xc0, 0xc0, 0xc0}, {0x9b, 7, 0x90, 0xc0, 0xc0, 0xc0, 0x90, 0x90, 1, 0x90, 0xc0, 0}} {
+	for _, msg := range [][]byte{{0x95, 7, 0x90, 0xc0, 0xc0, 0xc0},
+		{0x9b, 7, 0x90, 0xc0, 0xc0, 0xc0, 0x90, 0x90, 1, 0x90, 0xc0, 0}} {
 		if e, err := DecodeEntry(withEntryHeader(msg)); err == nil {
 			t.Errorf("DecodeEntry with %d fields = %+v, want an error", msg[0]&15, e)
 		}
@@ -93,7 +103,8 @@ func TestSixFieldEntryFormatIsPreserved(t *testing.T) {
 
 // withEntryHeader prepends the version and checksum of an entry or batch to msg.
 func withEntryHeader(msg []byte) []byte {
-	b := append([]byte{entryVersion}, binary.BigEndian.AppendUint32(nil, crc32.Checksum(msg, castagnoli))...)
+	b := append([]byte{entryVersion}, binary.BigEndian.AppendUint32(nil,
+		crc32.Checksum(msg, castagnoli))...)
 	return append(b, msg...)
 }
 
@@ -109,10 +120,12 @@ func TestCodecMatchesMsgpackLibrary(t *testing.T) {
 		return b.Bytes()
 	}
 	e := fullEntry()
-	if theirs, ours := encode(entryValue(e)), AppendEntry(nil, e)[headerSize:]; !bytes.Equal(theirs, ours) {
+	if theirs, ours := encode(entryValue(e)), AppendEntry(nil, e)[headerSize:]; !bytes.Equal(theirs,
+		ours) {
 		t.Errorf("entry encoding starts with\n%x, want\n%x", ours[:200], theirs[:200])
 	}
-	if theirs, ours := encode(batchValue(&e.Batches[1])), AppendBatch(nil, &e.Batches[1])[headerSize:]; !bytes.Equal(theirs, ours) {
+	if theirs, ours := encode(batchValue(&e.Batches[1])), AppendBatch(nil,
+		&e.Batches[1])[headerSize:]; !bytes.Equal(theirs, ours) {
 		t.Errorf("batch encoding starts with\n%x, want\n%x", ours[:200], theirs[:200])
 	}
 	rnd := rand.New(rand.NewPCG(1, 1))
@@ -122,22 +135,26 @@ func TestCodecMatchesMsgpackLibrary(t *testing.T) {
 		data := make([]byte, 1<<rnd.IntN(10)-1)
 		s := string(make([]byte, 1<<rnd.IntN(10)-1))
 		ours := appendString(appendBytes(appendUint(appendInt(nil, i), u), data), s)
-		if theirs := bytes.Join([][]byte{encode(i), encode(u), encode(data), encode(s)}, nil); !bytes.Equal(theirs, ours) {
+		if theirs := bytes.Join([][]byte{encode(i), encode(u), encode(data), encode(s)},
+			nil); !bytes.Equal(theirs, ours) {
 			t.Fatalf("encoding of %d, %d = %x, want %x", i, u, ours, theirs)
 		}
 		r := &reader{b: ours}
-		if r.int() != i || r.uint() != u || !bytes.Equal(r.bytes(), data) || r.string() != s || r.err != nil {
+		if r.int() != i || r.uint() != u || !bytes.Equal(r.bytes(), data) || r.string() != s ||
+			r.err != nil {
 			t.Fatalf("decoding of %d, %d returned different values or error %v", i, u, r.err)
 		}
 	}
 	// The decoder also accepts the wide integer forms, which the encoder never writes.
-	for _, v := range []any{int8(5), int16(5), int32(5), int64(5), uint8(5), uint16(5), uint32(5), uint64(5), int8(-5), int16(-5), int32(-5), int64(-5)} {
+	for _, v := range []any{int8(5), int16(5), int32(5), int64(5), uint8(5), uint16(5), uint32(5),
+		uint64(5), int8(-5), int16(-5), int32(-5), int64(-5)} {
 		raw, err := msgpack.Marshal(v)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r := &reader{b: raw}
-		if got, want := r.int(), reflect.ValueOf(v); r.err != nil || (want.CanInt() && got != want.Int()) || (want.CanUint() && uint64(got) != want.Uint()) {
+		if got, want := r.int(), reflect.ValueOf(v); r.err != nil ||
+			(want.CanInt() && got != want.Int()) || (want.CanUint() && uint64(got) != want.Uint()) {
 			t.Errorf("decoding of %T %v = %d, %v; want the same value", v, v, got, r.err)
 		}
 	}
@@ -146,7 +163,8 @@ func TestCodecMatchesMsgpackLibrary(t *testing.T) {
 	d.must(1, openSessionOp, createWithPath("/e", tiers.Ephemeral))
 	raw := snapshotOf(t, d.Tree)[len(snapshotMagic):]
 	var records []any
-	if err := msgpack.Unmarshal(raw[8:8+binary.BigEndian.Uint32(raw)], &records); err != nil || len(records) < 6 {
+	if err := msgpack.Unmarshal(raw[8:8+binary.BigEndian.Uint32(raw)], &records); err != nil ||
+		len(records) < 6 {
 		t.Errorf("Unmarshal of a snapshot chunk = %d records, %v; want at least 6",
 			len(records), err)
 	}
@@ -169,7 +187,8 @@ func entryValue(e *Entry) any {
 		standings = append(standings, []any{uint64(x.Member), uint64(x.Rank)})
 	}
 	for _, x := range e.Seal {
-		seals = append(seals, []any{uint64(x.Write.Member), uint64(x.Write.Incarnation), x.Write.Number, int64(x.Session), uint64(x.Request)})
+		seals = append(seals, []any{uint64(x.Write.Member), uint64(x.Write.Incarnation),
+			x.Write.Number, int64(x.Session), uint64(x.Request)})
 	}
 	rules := []any{}
 	for _, r := range e.History.Rules {
@@ -195,7 +214,8 @@ func batchValue(b *Batch) any {
 			for _, a := range o.ACL {
 				list = append(list, []any{int64(a.Perms), a.Who.Scheme, a.Who.ID})
 			}
-			op := []any{uint64(o.Kind), o.Path, o.Data, int64(o.Mode), o.TTL.Milliseconds(), list, int64(o.Version), o.Timeout.Milliseconds()}
+			op := []any{uint64(o.Kind), o.Path, o.Data, int64(o.Mode), o.TTL.Milliseconds(), list,
+				int64(o.Version), o.Timeout.Milliseconds()}
 			if o.AsOf != 0 {
 				op = append(op, int64(o.AsOf))
 			}

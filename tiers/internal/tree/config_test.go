@@ -13,7 +13,8 @@ func TestConfigureUpdatesConfigZnode(t *testing.T) {
 	d := newDriver(t)
 	d.must(0, createWithPath("/a", 0))
 	var w, deep eventRecorder
-	if _, err := d.Read(tiers.Query{Path: ConfigPath, Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: &w, Scope: tiers.ScopeData}}); err != nil {
+	if _, err := d.Read(tiers.Query{Path: ConfigPath, Want: tiers.WantData,
+		Watch: &tiers.WatchSpec{Watcher: &w, Scope: tiers.ScopeData}}); err != nil {
 		t.Fatal(err)
 	}
 	d.Hub().Add("/zookeeper", tiers.ScopeRecursive, &deep)
@@ -25,14 +26,16 @@ func TestConfigureUpdatesConfigZnode(t *testing.T) {
 		t.Errorf("Read = %q at zxid %v, %v; want the configuration with version=d at zxid 13",
 			v.Data, v.Zxid, err)
 	}
-	want := tiers.Stat{Mzxid: 13, Mtime: 2011, Version: -1, Aversion: -1, DataLength: int32(len(v.Data))}
+	want := tiers.Stat{Mzxid: 13, Mtime: 2011, Version: -1, Aversion: -1,
+		DataLength: int32(len(v.Data))}
 	if v.Stat != want {
 		t.Errorf("Stat = %+v, want %+v", v.Stat, want)
 	}
 	if d.dataBytes != int64(len("/a")+len(v.Data)) {
 		t.Errorf("dataBytes = %d, want %d", d.dataBytes, len("/a")+len(v.Data))
 	}
-	if len(w.events) != 1 || w.events[0].Type != tiers.NodeDataChanged || w.events[0].Path != ConfigPath || w.events[0].Zxid != 2 {
+	if len(w.events) != 1 || w.events[0].Type != tiers.NodeDataChanged ||
+		w.events[0].Path != ConfigPath || w.events[0].Zxid != 2 {
 		t.Errorf("events = %+v, want one NodeDataChanged at zxid 2", w.events)
 	}
 	if len(deep.events) != 12 {
@@ -42,7 +45,8 @@ func TestConfigureUpdatesConfigZnode(t *testing.T) {
 	if err := behind.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := behind.Read(tiers.Query{Path: ConfigPath, Want: tiers.WantData}); err != nil || !bytes.Equal(got.Data, v.Data) || got.Stat != v.Stat {
+	if got, err := behind.Read(tiers.Query{Path: ConfigPath, Want: tiers.WantData}); err != nil ||
+		!bytes.Equal(got.Data, v.Data) || got.Stat != v.Stat {
 		t.Errorf("Read after Restore = %q, %+v, %v; want %q, %+v",
 			got.Data, got.Stat, err, v.Data, v.Stat)
 	}
@@ -51,18 +55,23 @@ func TestConfigureUpdatesConfigZnode(t *testing.T) {
 func TestMayConfigureFollowsConfigACL(t *testing.T) {
 	d := newDriver(t)
 	root := identity("super", "")
-	if d.MayConfigure([]tiers.Identity{alice}) || d.MayConfigure(nil) || !d.MayConfigure([]tiers.Identity{alice, root}) {
+	if d.MayConfigure([]tiers.Identity{alice}) || d.MayConfigure(nil) ||
+		!d.MayConfigure([]tiers.Identity{alice, root}) {
 		t.Error("MayConfigure with the default ACL must allow only the superuser")
 	}
 	d.n++
-	op := tiers.Op{Kind: tiers.OpSetACL, Path: ConfigPath, ACL: grantTo(tiers.PermWrite, alice), Version: -1}
-	if r, err := d.Apply(3000, testOrigin, d.n, &tiers.Txn{Caller: []tiers.Identity{root}, Ops: []tiers.Op{op}}); err != nil || r.Results[0].Stat.Aversion != 0 {
+	op := tiers.Op{Kind: tiers.OpSetACL, Path: ConfigPath, ACL: grantTo(tiers.PermWrite, alice),
+		Version: -1}
+	if r, err := d.Apply(3000, testOrigin, d.n,
+		&tiers.Txn{Caller: []tiers.Identity{root}, Ops: []tiers.Op{op}}); err != nil ||
+		r.Results[0].Stat.Aversion != 0 {
 		t.Fatalf("SetACL by the superuser = %+v, %v; want ACL version 0", r, err)
 	}
 	if !d.MayConfigure([]tiers.Identity{alice}) || d.MayConfigure([]tiers.Identity{bob}) {
 		t.Error("MayConfigure with the new ACL must allow alice and deny bob")
 	}
-	if _, err := d.do(0, tiers.Op{Kind: tiers.OpSetData, Path: ConfigPath, Version: -1}); !errors.Is(err, tiers.ErrNoAuth) {
+	if _, err := d.do(0, tiers.Op{Kind: tiers.OpSetData, Path: ConfigPath,
+		Version: -1}); !errors.Is(err, tiers.ErrNoAuth) {
 		t.Errorf("SetData on the config znode = %v, want ErrNoAuth", err)
 	}
 }

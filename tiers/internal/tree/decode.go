@@ -66,16 +66,16 @@ func (d *decoder) znodeOf(r *reader) decodedZnode {
 func (d *decoder) oldZnodeOf(r *reader) decodedZnode {
 	path := r.string()
 	z := state{data: r.bytes()}
-	list, what := r.acl(), r.uint()
+	list, rawKind := r.acl(), r.uint()
 	z.owner = tiers.SessionID(r.int())
 	z.ttl = r.milliseconds()
 	z.czxid, z.mzxid, z.pzxid = tiers.Zxid(r.int()), tiers.Zxid(r.int()), tiers.Zxid(r.int())
 	z.ctime, z.mtime = r.int(), r.int()
 	z.version, z.aversion, z.creates = r.int32(), r.int32(), r.int32()
-	if r.err != nil || what >= uint64(kinds) {
+	if r.err != nil || rawKind >= uint64(kinds) {
 		return decodedZnode{path: path}
 	}
-	z.kind = kind(what)
+	z.kind = kind(rawKind)
 	key := ""
 	if !isOpen(list) {
 		key = string(appendACL(nil, list))

@@ -168,14 +168,14 @@ func load(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
 
 // commonHead returns the length of the common prefix of a and b.
 func commonHead(a, b []byte) (n int) {
-	most := min(len(a), len(b))
-	for n+block <= most {
+	limit := min(len(a), len(b))
+	for n+block <= limit {
 		if x := load(a[n:]) ^ load(b[n:]); x != 0 {
 			return n + bits.TrailingZeros64(x)/8
 		}
 		n += block
 	}
-	for n < most && a[n] == b[n] {
+	for n < limit && a[n] == b[n] {
 		n++
 	}
 	return n
@@ -183,15 +183,15 @@ func commonHead(a, b []byte) (n int) {
 
 // commonTail returns the length of the common suffix of a and b.
 func commonTail(a, b []byte) (n int) {
-	most := min(len(a), len(b))
-	for n+block <= most {
+	limit := min(len(a), len(b))
+	for n+block <= limit {
 		x := load(a[len(a)-n-block:]) ^ load(b[len(b)-n-block:])
 		if x != 0 {
 			return n + bits.LeadingZeros64(x)/8
 		}
 		n += block
 	}
-	for n < most && a[len(a)-n-1] == b[len(b)-n-1] {
+	for n < limit && a[len(a)-n-1] == b[len(b)-n-1] {
 		n++
 	}
 	return n

@@ -58,7 +58,7 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	c.editSession(id, nil) // first, so that the deletions do not modify s.owned
 	c.sessions.ended.add(id)
 	c.callbacks.ended = append(c.callbacks.ended, id)
-	told := len(c.events)
+	eventCount := len(c.events)
 	switch {
 	case c.bugs.keepEphemerals():
 	case len(s.owned) <= maxEphemeralsPerEnd:
@@ -71,7 +71,7 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 		c.sessions.leftovers[id] = s.owned
 	}
 	if c.bugs.dropSessionEvents() {
-		c.events = c.events[:told]
+		c.events = c.events[:eventCount]
 	}
 }
 

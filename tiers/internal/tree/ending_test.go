@@ -11,13 +11,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// treeWithLargeSession returns a tree whose session 1 owns a lock and more ephemeral znodes than one entry
-// deletes.
+// treeWithLargeSession returns a tree whose session 1 owns a lock and more ephemeral znodes than
+// one entry deletes.
 func treeWithLargeSession(t *testing.T, level Level) *driver {
 	d := newDriver(t)
 	d.Raise(level)
 	d.must(0, createWithPath("/locks", 0), createWithPath("/hosts", 0))
-	d.must(1, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, createWithPath("/locks/first", tiers.Ephemeral))
+	d.must(1, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second},
+		createWithPath("/locks/first", tiers.Ephemeral))
 	var ops []tiers.Op
 	for i := range 3 * maxEphemeralsPerEnd {
 		ops = append(ops, createWithPath(fmt.Sprintf("/hosts/%d", i), tiers.Ephemeral))
@@ -43,14 +44,16 @@ func TestCloseDefersDeletionOfManyEphemerals(t *testing.T) {
 	var w eventRecorder
 	d.Hub().Add("/", tiers.ScopeRecursive, &w)
 	d.must(1, closeSessionOp)
-	if !slices.Equal(d.Ending(), []tiers.SessionID{1}) || d.Stats().Ephemerals != 3*maxEphemeralsPerEnd+1 {
+	if !slices.Equal(d.Ending(), []tiers.SessionID{1}) ||
+		d.Stats().Ephemerals != 3*maxEphemeralsPerEnd+1 {
 		t.Fatalf("after the close, Ending() = %v and Stats() = %+v; want [1] and all ephemeral znodes",
 			d.Ending(), d.Stats())
 	}
 	if _, status := d.Session(1); status != SessionEnded {
 		t.Errorf("session status = %d, want SessionEnded", status)
 	}
-	for _, op := range []tiers.Op{createWithPath("/late", tiers.Ephemeral), {Kind: tiers.OpOpenSession, Timeout: time.Second}} {
+	for _, op := range []tiers.Op{createWithPath("/late", tiers.Ephemeral),
+		{Kind: tiers.OpOpenSession, Timeout: time.Second}} {
 		if _, err := d.do(1, op); !errors.Is(err, tiers.ErrSessionExpired) {
 			t.Errorf("%v in the closed session = %v, want ErrSessionExpired", op.Kind, err)
 		}
@@ -58,7 +61,9 @@ func TestCloseDefersDeletionOfManyEphemerals(t *testing.T) {
 
 	// The remaining znodes can be replaced or deleted, and a failed transaction leaves them intact.
 	d.must(2, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second})
-	if _, err := d.do(2, createWithPath("/hosts/7", tiers.Ephemeral), tiers.Op{Kind: tiers.OpDelete, Path: "/hosts/8", Version: -1}, createWithPath("/hosts", 0)); !errors.Is(err, tiers.ErrNodeExists) {
+	if _, err := d.do(2, createWithPath("/hosts/7", tiers.Ephemeral),
+		tiers.Op{Kind: tiers.OpDelete, Path: "/hosts/8", Version: -1}, createWithPath("/hosts",
+			0)); !errors.Is(err, tiers.ErrNodeExists) {
 		t.Fatal(err)
 	}
 	d.must(2, createWithPath("/hosts/7", tiers.Ephemeral), createWithPath("/mine", tiers.Ephemeral))
@@ -93,7 +98,8 @@ func TestCloseDefersDeletionOfManyEphemerals(t *testing.T) {
 	}
 	z := d.Zxid()
 	next(nil)
-	if v, err := d.Read(tiers.Query{Path: "/hosts", Want: tiers.WantChildren}); err != nil || !slices.Equal(v.Children, []string{"7"}) || !d.has("/mine") || d.Zxid() != z {
+	if v, err := d.Read(tiers.Query{Path: "/hosts", Want: tiers.WantChildren}); err != nil ||
+		!slices.Equal(v.Children, []string{"7"}) || !d.has("/mine") || d.Zxid() != z {
 		t.Errorf("/hosts has %d children (error: %v), want only 7, with /mine kept and the zxid unchanged",
 			len(v.Children), err)
 	}
@@ -113,7 +119,8 @@ func TestFailedTxnRollsBackCloseOfLargeSession(t *testing.T) {
 	for _, level := range []Level{FirstLevel, NewestLevel} {
 		d := treeWithLargeSession(t, level)
 		before := d.Stats()
-		if _, err := d.do(1, closeSessionOp, createWithPath("/late", 0)); !errors.Is(err, tiers.ErrSessionExpired) {
+		if _, err := d.do(1, closeSessionOp, createWithPath("/late", 0)); !errors.Is(err,
+			tiers.ErrSessionExpired) {
 			t.Fatal(err)
 		}
 		if d.Stats() != before || len(d.Ending()) != 0 {
@@ -142,7 +149,8 @@ func TestRestoreDeletesEphemeralsOfEndingSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, x := range []*Tree{d.Tree, born} {
-		if s := x.Stats(); s.Ephemerals != 0 || len(x.Ending()) != 0 || !(&driver{Tree: x, t: t}).has("/hosts") {
+		if s := x.Stats(); s.Ephemerals != 0 || len(x.Ending()) != 0 ||
+			!(&driver{Tree: x, t: t}).has("/hosts") {
 			t.Errorf("Stats() = %+v and Ending() = %v, want no ephemeral znodes or ending sessions, and /hosts kept",
 				s, x.Ending())
 		}

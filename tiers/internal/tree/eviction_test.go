@@ -25,7 +25,8 @@ func TestChurnDoesNotEvictOtherHistories(t *testing.T) {
 		},
 		"live subtree": func(id string) []tiers.Op {
 			dir := "/c/jobs/" + id
-			return []tiers.Op{createWithPath(dir, 0), put(dir+"/state", job), overwrite(dir+"/state", "")}
+			return []tiers.Op{createWithPath(dir, 0), put(dir+"/state", job),
+				overwrite(dir+"/state", "")}
 		},
 	} {
 		// Level 1 must keep the eviction order of release 0.2.0.
@@ -33,12 +34,14 @@ func TestChurnDoesNotEvictOtherHistories(t *testing.T) {
 			d := newDriver(t)
 			d.Raise(level)
 			d.SetHistory(&History{Room: 100_000, Rules: []HistoryRule{{Prefix: "/c", Versions: 9}}})
-			d.must(0, createWithPath("/c", 0), createWithPath("/c/jobs", 0), put("/c/doc", job+job), put("/c/old", "old"))
+			d.must(0, createWithPath("/c", 0), createWithPath("/c/jobs", 0), put("/c/doc", job+job),
+				put("/c/old", "old"))
 			d.must(0, overwrite("/c/doc", "typo"), deletionOf("/c/old"))
 			for i := range 200 {
 				d.must(0, churn(fmt.Sprint(i))...)
 			}
-			if kept := len(d.revisions("/c/doc")) == 2 && len(d.revisions("/c/old")) == 2; kept != want {
+			if kept := len(d.revisions("/c/doc")) == 2 &&
+				len(d.revisions("/c/old")) == 2; kept != want {
 				t.Errorf("%s at level %d: kept = %v, want %v", name, level, kept, want)
 			}
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// release010Hash is the hash that this test computes with release 0.1.0 (commit 6992969), whose members
-// apply the same entries in a cluster at FirstLevel. After changing txnGenerator, run the test at
-// that commit and update the hash.
+// release010Hash is the hash that this test computes with release 0.1.0 (commit 6992969), whose
+// members apply the same entries in a cluster at FirstLevel. After changing txnGenerator, run the
+// test at that commit and update the hash.
 const release010Hash = "ca1cc83c7325e8b16c53aede3dd20a6031ca07c82bfd0ddf80997bba15526eb0"
 
 // At FirstLevel, every result and every state must be identical to those of release 0.1.0.

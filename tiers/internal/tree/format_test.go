@@ -16,13 +16,20 @@ func variedTree(t *testing.T) *Tree {
 	d.SetKey([]byte("key"))
 	d.must(1, openSessionOp)
 	d.must(2, openSessionOp)
-	secret := []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "joe:x"}}, {Perms: tiers.PermRead, Who: tiers.Identity{Scheme: "ip", ID: "10.0.0.0/8"}}}
-	d.must(1, createWithPath("/e", tiers.Ephemeral), createWithPath("/c", tiers.Container), createWithPath("/s-", tiers.PersistentSequential),
-		tiers.Op{Kind: tiers.OpCreate, Path: "/ttl", Mode: tiers.PersistentTTL, TTL: time.Hour, Data: []byte("ends"), ACL: tiers.OpenACL},
+	secret := []tiers.ACL{{Perms: tiers.PermAll,
+		Who: tiers.Identity{Scheme: "digest",
+			ID: "joe:x"}}, {Perms: tiers.PermRead, Who: tiers.Identity{Scheme: "ip", ID: "10.0.0.0/8"}}}
+	d.must(1, createWithPath("/e", tiers.Ephemeral), createWithPath("/c", tiers.Container),
+		createWithPath("/s-", tiers.PersistentSequential),
+		tiers.Op{Kind: tiers.OpCreate, Path: "/ttl", Mode: tiers.PersistentTTL, TTL: time.Hour,
+			Data: []byte("ends"), ACL: tiers.OpenACL},
 		tiers.Op{Kind: tiers.OpCreate, Path: "/secret", ACL: secret, Data: []byte{}},
-		tiers.Op{Kind: tiers.OpCreate, Path: "/größe", Data: bytes.Repeat([]byte("x"), 300), ACL: tiers.OpenACL})
-	d.must(2, createWithPath("/c/kid", 0), createWithPath("/c/kid/kid", 0), tiers.Op{Kind: tiers.OpSetData, Path: "/ttl", Data: []byte("set"), Version: tiers.AnyVersion})
-	d.must(2, tiers.Op{Kind: tiers.OpDelete, Path: "/c/kid/kid", Version: tiers.AnyVersion}, tiers.Op{Kind: tiers.OpCloseSession})
+		tiers.Op{Kind: tiers.OpCreate, Path: "/größe", Data: bytes.Repeat([]byte("x"), 300),
+			ACL: tiers.OpenACL})
+	d.must(2, createWithPath("/c/kid", 0), createWithPath("/c/kid/kid", 0),
+		tiers.Op{Kind: tiers.OpSetData, Path: "/ttl", Data: []byte("set"), Version: tiers.AnyVersion})
+	d.must(2, tiers.Op{Kind: tiers.OpDelete, Path: "/c/kid/kid", Version: tiers.AnyVersion},
+		tiers.Op{Kind: tiers.OpCloseSession})
 	return d.Tree
 }
 

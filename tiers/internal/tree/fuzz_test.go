@@ -18,13 +18,15 @@ func smallEntry() *Entry {
 	txn := &e.Batches[1].Txns[1]
 	for i := range txn.Ops {
 		op := &txn.Ops[i]
-		op.Path, op.Data, op.ACL = op.Path[:min(len(op.Path), 6)], op.Data[:min(len(op.Data), 3)], op.ACL[:min(len(op.ACL), 2)]
+		op.Path, op.Data, op.ACL = op.Path[:min(len(op.Path), 6)], op.Data[:min(len(op.Data),
+			3)], op.ACL[:min(len(op.ACL), 2)]
 	}
 	return e
 }
 
 func FuzzDecodeEntry(f *testing.F) {
-	for _, e := range []*Entry{smallEntry(), {}, {At: 1, Batches: smallEntry().Batches}, {TermStart: &TermStart{"m"}}, {Reap: smallEntry().Reap}, {EnforceQuota: true}, {Standings: smallEntry().Standings}, {Config: smallEntry().Config}, {Stage: smallEntry().Stage}, {Stage: &Stage{Drop: true}}, {Level: NewestLevel}, {Settings: []byte("s")}, {History: histories}} {
+	for _, e := range []*Entry{smallEntry(), {}, {At: 1, Batches: smallEntry().Batches},
+		{TermStart: &TermStart{"m"}}, {Reap: smallEntry().Reap}, {EnforceQuota: true}, {Standings: smallEntry().Standings}, {Config: smallEntry().Config}, {Stage: smallEntry().Stage}, {Stage: &Stage{Drop: true}}, {Level: NewestLevel}, {Settings: []byte("s")}, {History: histories}} {
 		raw := AppendEntry(nil, e)
 		f.Add(raw, false)
 		f.Add(raw[headerSize:], true)
@@ -53,8 +55,11 @@ func FuzzDecodeBatch(f *testing.F) {
 		f.Add(raw, false)
 		f.Add(raw[headerSize:], true)
 	}
-	limits := []tiers.Op{createWithPath("/q", 0), put(quotaRoot+"/q", ""), put(quotaRoot+"/q"+limitsName, "count=2;byteHardLimit=5"), put(quotaRoot+"/q"+statsName, "")}
-	f.Add(AppendBatch(nil, &Batch{Origin: testOrigin, First: 1, Txns: []tiers.Txn{{Ops: limits}, {Ops: []tiers.Op{createWithPath("/q/x", tiers.ContainerSequential)}}}}), false)
+	limits := []tiers.Op{createWithPath("/q", 0), put(quotaRoot+"/q", ""),
+		put(quotaRoot+"/q"+limitsName, "count=2;byteHardLimit=5"), put(quotaRoot+"/q"+statsName, "")}
+	f.Add(AppendBatch(nil, &Batch{Origin: testOrigin, First: 1,
+		Txns: []tiers.Txn{{Ops: limits}, {Ops: []tiers.Op{createWithPath("/q/x",
+			tiers.ContainerSequential)}}}}), false)
 	f.Add([]byte{0x94, 1, 1, 1, 0xdd, 0xff, 0xff, 0xff, 0xff}, true)
 	f.Fuzz(func(t *testing.T, raw []byte, seal bool) {
 		if seal {
@@ -118,7 +123,8 @@ func mergedChunks(f *testing.F, t *Tree) (first, last []byte) {
 
 func FuzzRestore(f *testing.F) {
 	d := &driver{Tree: New(), t: nil}
-	ops := []tiers.Op{openSessionOp, createWithPath("/e", tiers.Ephemeral), createWithPath("/p", 0), createWithPath("/p/s-", tiers.PersistentSequential), createWithPath("/c", tiers.Container)}
+	ops := []tiers.Op{openSessionOp, createWithPath("/e", tiers.Ephemeral), createWithPath("/p", 0),
+		createWithPath("/p/s-", tiers.PersistentSequential), createWithPath("/c", tiers.Container)}
 	if _, err := d.do(3, ops...); err != nil {
 		f.Fatal(err)
 	}
@@ -147,7 +153,9 @@ func FuzzRestore(f *testing.F) {
 	f.Add(records, end, true)
 	k := newHistoryDriver(f, 2, 1<<20, 0)
 	for range 4 {
-		if _, err := k.do(0, createWithPath("/c", 0), overwrite("/c", "one"), overwrite("/c", "more"), tiers.Op{Kind: tiers.OpDelete, Path: "/c", Version: -1}); err != nil {
+		if _, err := k.do(0, createWithPath("/c", 0), overwrite("/c", "one"),
+			overwrite("/c", "more"), tiers.Op{Kind: tiers.OpDelete, Path: "/c",
+				Version: -1}); err != nil {
 			f.Fatal(err)
 		}
 	}

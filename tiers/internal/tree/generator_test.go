@@ -8,19 +8,23 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-var alice, bob = tiers.Identity{Scheme: "digest", ID: "alice:h"}, tiers.Identity{Scheme: "digest", ID: "bob:h"}
+var alice, bob = tiers.Identity{Scheme: "digest", ID: "alice:h"}, tiers.Identity{Scheme: "digest",
+	ID: "bob:h"}
 
-// txnGenerator generates random transactions on few paths and sessions, so that they often conflict.
+// txnGenerator generates random transactions on few paths and sessions, so that they often
+// conflict.
 type txnGenerator struct{ *rand.Rand }
 
 func (w txnGenerator) path() string {
-	names := []string{"/a", "/b", "/a/x", "/a/y", "/b/x", "/b/z", "/a/x/1", "/a/x/2", "/b/x/1", "/c", "/", "/a/x-", "/b/z-", "/zookeeper/q"}
+	names := []string{"/a", "/b", "/a/x", "/a/y", "/b/x", "/b/z", "/a/x/1", "/a/x/2", "/b/x/1",
+		"/c", "/", "/a/x-", "/b/z-", "/zookeeper/q"}
 	return names[w.IntN(len(names))]
 }
 
 // quota returns a random path in the quota tree, including nested quotas.
 func (w txnGenerator) quota() string {
-	return []string{"/zookeeper/quota/a", "/zookeeper/quota/a/x", "/zookeeper/quota/b"}[w.IntN(3)] + []string{"", limitsName, statsName, statsName}[w.IntN(4)]
+	return []string{"/zookeeper/quota/a", "/zookeeper/quota/a/x",
+		"/zookeeper/quota/b"}[w.IntN(3)] + []string{"", limitsName, statsName, statsName}[w.IntN(4)]
 }
 
 func (w txnGenerator) limits() []byte {
@@ -35,7 +39,8 @@ func (w txnGenerator) quotaTxn() *tiers.Txn {
 	txn := &tiers.Txn{Caller: []tiers.Identity{{Scheme: "super"}}}
 	for _, top := range []string{"/a", "/b"} {
 		for _, name := range []string{"", limitsName, statsName} {
-			txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpCreate, Path: quotaRoot + top + name, ACL: tiers.OpenACL, Data: w.limits()})
+			txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpCreate, Path: quotaRoot + top + name,
+				ACL: tiers.OpenACL, Data: w.limits()})
 		}
 	}
 	return txn
@@ -46,7 +51,8 @@ func (w txnGenerator) acl() []tiers.ACL {
 	case 0:
 		return []tiers.ACL{{Perms: tiers.PermAll, Who: alice}, {Perms: tiers.PermRead, Who: bob}}
 	case 1:
-		return []tiers.ACL{{Perms: tiers.PermRead | tiers.PermCreate | tiers.PermDelete, Who: tiers.OpenACL[0].Who}, {Perms: tiers.PermAdmin, Who: bob}}
+		return []tiers.ACL{{Perms: tiers.PermRead | tiers.PermCreate | tiers.PermDelete,
+			Who: tiers.OpenACL[0].Who}, {Perms: tiers.PermAdmin, Who: bob}}
 	}
 	return tiers.OpenACL
 }

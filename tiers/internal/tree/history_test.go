@@ -18,7 +18,8 @@ func newHistoryDriver(t testing.TB, versions int, room int64, age time.Duration)
 	d := &driver{Tree: New()}
 	d.t, _ = t.(*testing.T)
 	d.Raise(NewestLevel)
-	d.SetHistory(&History{Room: room, Rules: []HistoryRule{{Prefix: "/c", Versions: versions, Age: age}}})
+	d.SetHistory(&History{Room: room, Rules: []HistoryRule{{Prefix: "/c", Versions: versions,
+		Age: age}}})
 	return d
 }
 
@@ -89,7 +90,8 @@ func TestEnablingHistoryStartsFromCurrentState(t *testing.T) {
 	d := newDriver(t)
 	d.must(0, createWithPath("/c", 0), put("/c/x", "old"))
 	d.must(0, overwrite("/c/x", "older than the history"))
-	if _, err := d.Read(tiers.Query{Path: "/c/x", Want: tiers.WantHistory}); !errors.Is(err, tiers.ErrNoHistory) {
+	if _, err := d.Read(tiers.Query{Path: "/c/x", Want: tiers.WantHistory}); !errors.Is(err,
+		tiers.ErrNoHistory) {
 		t.Errorf("Read without history rules = %v, want ErrNoHistory", err)
 	}
 	d.SetHistory(histories)
@@ -97,22 +99,26 @@ func TestEnablingHistoryStartsFromCurrentState(t *testing.T) {
 		t.Error("SetHistory took effect at the first feature level, want it ignored")
 	}
 	d.Raise(NewestLevel)
-	rules := &History{Room: 1 << 20, Rules: []HistoryRule{{Prefix: "/", Versions: 3}, {Prefix: "/zookeeper/quota", Versions: 3}}}
+	rules := &History{Room: 1 << 20, Rules: []HistoryRule{{Prefix: "/", Versions: 3},
+		{Prefix: "/zookeeper/quota", Versions: 3}}}
 	d.SetHistory(rules)
 	if r := d.revisions("/c/x"); len(r) != 1 || r[0].Number != 1 || r[0].Who != nil || r[0].Size != 22 {
 		t.Errorf("history of an unchanged znode = %+v, want only revision 1, with 22 bytes and no author",
 			r)
 	}
 	d.must(0, overwrite("/c/x", "new"))
-	if r := d.revisions("/c/x"); len(r) != 2 || r[0].Number != 2 || d.version("/c/x", 1) != "older than the history" {
+	if r := d.revisions("/c/x"); len(r) != 2 || r[0].Number != 2 ||
+		d.version("/c/x", 1) != "older than the history" {
 		t.Errorf("history after a write = %+v, want revisions 2 and 1", r)
 	}
 	for _, path := range []string{"/zookeeper/config", "/zookeeper/quota"} {
-		if _, err := d.Read(tiers.Query{Path: path, Want: tiers.WantHistory}); !errors.Is(err, tiers.ErrNoHistory) {
+		if _, err := d.Read(tiers.Query{Path: path, Want: tiers.WantHistory}); !errors.Is(err,
+			tiers.ErrNoHistory) {
 			t.Errorf("history of %s = %v, want ErrNoHistory", path, err)
 		}
 	}
-	if _, err := d.Read(tiers.Query{Path: "/c/x", Want: tiers.WantRevision, Revision: 0}); !errors.Is(err, tiers.ErrNoRevision) {
+	if _, err := d.Read(tiers.Query{Path: "/c/x", Want: tiers.WantRevision,
+		Revision: 0}); !errors.Is(err, tiers.ErrNoRevision) {
 		t.Errorf("Read of a revision from before the history = %v, want ErrNoRevision", err)
 	}
 	rules.Rules = []HistoryRule{{Prefix: "/d", Versions: 1}}
@@ -133,25 +139,30 @@ func TestRevisionsKeepTheirACLAndHideCredentials(t *testing.T) {
 	txn := func(ops ...tiers.Op) {
 		d.n++
 		author := []tiers.Identity{alice, {Scheme: "ip", ID: "10.0.0.7"}, tiers.Anyone}
-		if _, err := d.Apply(1, testOrigin, d.n, &tiers.Txn{Caller: author, Ops: ops, Note: "why"}); err != nil {
+		if _, err := d.Apply(1, testOrigin, d.n,
+			&tiers.Txn{Caller: author, Ops: ops, Note: "why"}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	txn(secret)
-	txn(tiers.Op{Kind: tiers.OpSetACL, Path: "/c/x", ACL: tiers.OpenACL, Version: -1}, overwrite("/c/x", "public"))
+	txn(tiers.Op{Kind: tiers.OpSetACL, Path: "/c/x", ACL: tiers.OpenACL, Version: -1},
+		overwrite("/c/x", "public"))
 	txn(overwrite("/c/x", "more"))
 	list := d.revisions("/c/x")
-	if len(list) != 3 || fmt.Sprint(list[0].Who) != "[{digest alice} {ip 10.0.0.7}]" || list[0].Note != "why" || list[0].Member != "one" {
+	if len(list) != 3 || fmt.Sprint(list[0].Who) != "[{digest alice} {ip 10.0.0.7}]" ||
+		list[0].Note != "why" || list[0].Member != "one" {
 		t.Errorf("history = %+v, want 3 revisions with the author without its digest, the note and the member",
 			list)
 	}
-	txn(tiers.Op{Kind: tiers.OpSetACL, Path: "/c/x", ACL: grantTo(tiers.PermAll, alice), Version: -1}, overwrite("/c/x", "hidden"))
+	txn(tiers.Op{Kind: tiers.OpSetACL, Path: "/c/x", ACL: grantTo(tiers.PermAll, alice),
+		Version: -1}, overwrite("/c/x", "hidden"))
 	if list = d.revisions("/c/x"); fmt.Sprint(d.numbers("/c/x")) != "[1 0]" {
 		t.Errorf("history for an anonymous caller = %+v, want revisions 1 and 0", list)
 	}
 	txn(tiers.Op{Kind: tiers.OpDelete, Path: "/c/x", Version: -1})
 	if fmt.Sprint(d.reloaded().numbers("/c/x")) != "[1 0]" {
-		t.Errorf("anonymous history after the delete = %+v, want revisions 1 and 0", d.revisions("/c/x"))
+		t.Errorf("anonymous history after the delete = %+v, want revisions 1 and 0",
+			d.revisions("/c/x"))
 	}
 }
 
@@ -207,7 +218,8 @@ func TestHistoryExpiresByAge(t *testing.T) {
 		at += 20_000
 		for _, x := range []*driver{d, twin} {
 			x.n++
-			if _, err := x.Apply(at, testOrigin, x.n, &tiers.Txn{Ops: []tiers.Op{overwrite("/c", "")}}); err != nil {
+			if _, err := x.Apply(at, testOrigin, x.n,
+				&tiers.Txn{Ops: []tiers.Op{overwrite("/c", "")}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -219,7 +231,8 @@ func TestHistoryExpiresByAge(t *testing.T) {
 			t.Fatalf("at time %d, the snapshots of the two members differ", at)
 		}
 	}
-	if n := d.Stats().Versions; n > 100 || len(d.revisions("/c/x")) != 1 || d.version("/c/x", 50) != "49" || d.revisions("/c/y") != nil {
+	if n := d.Stats().Versions; n > 100 || len(d.revisions("/c/x")) != 1 ||
+		d.version("/c/x", 50) != "49" || d.revisions("/c/y") != nil {
 		t.Errorf("after the age limit: %d versions, /c/x has %+v, /c/y has %+v; want at most 100, one and none",
 			n, d.revisions("/c/x"), d.revisions("/c/y"))
 	}
@@ -228,7 +241,8 @@ func TestHistoryExpiresByAge(t *testing.T) {
 // Restoring a backup into a running cluster adds a revision. A new cluster inherits the history.
 func TestRestoreAddsRevisionsAndCarriesHistory(t *testing.T) {
 	d := newHistoryDriver(t, 100, 1<<20, 0)
-	d.must(0, createWithPath("/c", 0), put("/c/x", "0"), put("/c/y", "0"), put("/c/z", "0"), put("/c/same", "0"))
+	d.must(0, createWithPath("/c", 0), put("/c/x", "0"), put("/c/y", "0"), put("/c/z", "0"),
+		put("/c/same", "0"))
 	d.must(0, overwrite("/c/x", "1"), overwrite("/c/y", "1"))
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/c/z", Version: -1})
 	backup := snapshotOf(t, d.Tree)
@@ -237,16 +251,19 @@ func TestRestoreAddsRevisionsAndCarriesHistory(t *testing.T) {
 	fresh.must(0, createWithPath("/c", 0), put("/c/y", "other"))
 	restoreByStages(t, fresh.Tree, 5000, backup)
 	fresh = fresh.reloaded()
-	if fmt.Sprint(fresh.numbers("/c/x"), fresh.numbers("/c/z")) != "[1 0] [1 0]" || fresh.version("/c/x", 0) != "0" {
+	if fmt.Sprint(fresh.numbers("/c/x"), fresh.numbers("/c/z")) != "[1 0] [1 0]" ||
+		fresh.version("/c/x", 0) != "0" {
 		t.Errorf("histories in a new cluster = %+v, %+v; want revisions 1 and 0 in each",
 			fresh.revisions("/c/x"), fresh.revisions("/c/z"))
 	}
-	if r := fresh.revisions("/c/y"); len(r) != 2 || r[0].Number != 2 || r[0].Note == "" || fresh.version("/c/y", 0) != "other" || fresh.version("/c/y", 2) != "1" {
+	if r := fresh.revisions("/c/y"); len(r) != 2 || r[0].Number != 2 || r[0].Note == "" ||
+		fresh.version("/c/y", 0) != "other" || fresh.version("/c/y", 2) != "1" {
 		t.Errorf("history after restoring over another znode = %+v, want revision 2 with a note, and revision 0",
 			r)
 	}
 
-	d.must(0, overwrite("/c/x", "2"), tiers.Op{Kind: tiers.OpDelete, Path: "/c/y", Version: -1}, put("/c/z", "2"), put("/c/new", "0"))
+	d.must(0, overwrite("/c/x", "2"), tiers.Op{Kind: tiers.OpDelete, Path: "/c/y", Version: -1},
+		put("/c/z", "2"), put("/c/new", "0"))
 	restoreByStages(t, d.Tree, 5000, backup)
 	d = d.reloaded()
 	for path, want := range map[string]string{
@@ -267,7 +284,8 @@ func TestRestoreAddsRevisionsAndCarriesHistory(t *testing.T) {
 }
 
 func TestNotesAreBounded(t *testing.T) {
-	txn := &tiers.Txn{Ops: []tiers.Op{createWithPath("/c", 0)}, Note: strings.Repeat("x", tiers.MaxNote+1)}
+	txn := &tiers.Txn{Ops: []tiers.Op{createWithPath("/c", 0)},
+		Note: strings.Repeat("x", tiers.MaxNote+1)}
 	if r, err := New().OverLimit(txn); !errors.Is(err, tiers.ErrBadArguments) || len(r.Results) != 1 {
 		t.Errorf("OverLimit with an oversized note = %+v, %v; want one result and ErrBadArguments",
 			r, err)
@@ -317,7 +335,8 @@ func TestDeltasAreCompactAndReversible(t *testing.T) {
 }
 
 func FuzzDelta(f *testing.F) {
-	f.Add([]byte("the quick brown fox jumps over the lazy dog"), []byte("the quick brown cat jumps over the lazy dog"))
+	f.Add([]byte("the quick brown fox jumps over the lazy dog"),
+		[]byte("the quick brown cat jumps over the lazy dog"))
 	f.Add(bytes.Repeat([]byte("ab"), 50), bytes.Repeat([]byte("ba"), 60))
 	f.Add([]byte{}, []byte{1})
 	f.Fuzz(func(t *testing.T, source, target []byte) {
@@ -327,7 +346,8 @@ func FuzzDelta(f *testing.F) {
 			t.Errorf("applyDelta(%q) = %q, want %q", delta, got, target)
 		}
 		size, ok := deltaSteps(target, len(source), func([]byte, int, int) {}) // treat target as an untrusted delta
-		if got, same := applyDelta(target, source, min(size, 1<<20)); ok && size <= 1<<20 && (!same || len(got) != size) {
+		if got, same := applyDelta(target, source, min(size, 1<<20)); ok && size <= 1<<20 &&
+			(!same || len(got) != size) {
 			t.Errorf("applyDelta(%q) = %q, want %d bytes", target, got, size)
 		}
 	})
@@ -358,7 +378,8 @@ func BenchmarkHistory(b *testing.B) {
 							}
 							text = string(data)
 						} else {
-							lines[r.IntN(len(lines))] = fmt.Sprintf("setting_xx: value %06d", r.IntN(1e6))
+							lines[r.IntN(len(lines))] = fmt.Sprintf("setting_xx: value %06d",
+								r.IntN(1e6))
 							text = strings.Join(lines, "\n")
 						}
 						_, _ = d.do(0, overwrite(fmt.Sprint("/c/", i), text))

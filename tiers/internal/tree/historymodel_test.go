@@ -26,10 +26,12 @@ type modelRevision struct {
 
 // histories holds the rules that modelRetention implements.
 var histories = &History{Room: 1 << 40, Rules: []HistoryRule{
-	{Prefix: "/a", Versions: 5}, {Prefix: "/a/x"}, {Prefix: "/b", Versions: 4, Age: 60e6}, {Prefix: "/a/x/1", Versions: 1},
+	{Prefix: "/a", Versions: 5}, {Prefix: "/a/x"}, {Prefix: "/b", Versions: 4,
+		Age: 60e6}, {Prefix: "/a/x/1", Versions: 1},
 }}
 
-// modelRetention returns how many previous versions of a path are retained, and for how many milliseconds.
+// modelRetention returns how many previous versions of a path are retained, and for how many
+// milliseconds.
 func modelRetention(path string) (n int, age int64) {
 	switch {
 	case path == "/a/x/1":
@@ -52,7 +54,8 @@ func (m *model) version(path string, was *modelZnode, deleted bool) {
 		return
 	}
 	all := slices.Clone(m.pasts[path])
-	r := modelRevision{data: z.data, null: z.null, deleted: deleted, zxid: m.zxid, at: m.at, author: m.author, note: m.note}
+	r := modelRevision{data: z.data, null: z.null, deleted: deleted, zxid: m.zxid, at: m.at,
+		author: m.author, note: m.note}
 	if deleted {
 		r.data, r.null = "", false
 	}
@@ -122,9 +125,11 @@ func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []
 		}
 		may := slices.Contains(caller, tiers.Identity{Scheme: "super"}) || acl == nil
 		for _, a := range acl {
-			may = may || a.Perms&tiers.PermRead != 0 && (a.Who.Scheme == "world" || slices.Contains(caller, a.Who))
+			may = may || a.Perms&tiers.PermRead != 0 &&
+				(a.Who.Scheme == "world" || slices.Contains(caller, a.Who))
 		}
-		one, err := tr.Read(tiers.Query{Path: path, Want: tiers.WantRevision, Revision: r.number, Caller: caller})
+		one, err := tr.Read(tiers.Query{Path: path, Want: tiers.WantRevision, Revision: r.number,
+			Caller: caller})
 		if !may {
 			if !errors.Is(err, tiers.ErrNoAuth) {
 				t.Fatalf("%s: read by %v of version %d of %s = %v, want ErrNoAuth",
@@ -132,15 +137,18 @@ func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []
 			}
 			continue
 		}
-		if err != nil || string(one.Data) != r.data || (one.Data == nil) != (r.null || r.deleted) || len(got) == 0 {
+		if err != nil || string(one.Data) != r.data || (one.Data == nil) != (r.null || r.deleted) ||
+			len(got) == 0 {
 			t.Fatalf("%s: version %d of %s = %q, %v; want %q (history: %+v)",
 				when, r.number, path, one.Data, err, r.data, v)
 		}
 		x := got[0]
 		got = got[1:]
 		author := callerNames(&tiers.Txn{Caller: x.Who})
-		if x.Number != r.number || x.Zxid != r.zxid || x.Time.UnixMilli() != r.at || author != r.author || x.Note != r.note ||
-			x.Size != len(r.data) || x.Deleted != r.deleted || fmt.Sprint(one.History) != fmt.Sprint([]tiers.Revision{x}) {
+		if x.Number != r.number || x.Zxid != r.zxid || x.Time.UnixMilli() != r.at ||
+			author != r.author || x.Note != r.note ||
+			x.Size != len(r.data) || x.Deleted != r.deleted ||
+			fmt.Sprint(one.History) != fmt.Sprint([]tiers.Revision{x}) {
 			t.Fatalf("%s: revision of %s = %+v in the list and %+v by number, want %+v",
 				when, path, x, one.History, r)
 		}

@@ -32,9 +32,10 @@ func TestReapKeepsImplicitParentThatWasAdopted(t *testing.T) {
 		ops         []tiers.Op
 		fails, kept bool
 	}{
-		"data":                   {ops: []tiers.Op{setData}, kept: true},
-		"ACL":                    {ops: []tiers.Op{setACL}, kept: true},
-		"deleted ordinary child": {ops: []tiers.Op{createWithPath("/p/c", 0), remove("/p/c")}, kept: true},
+		"data": {ops: []tiers.Op{setData}, kept: true},
+		"ACL":  {ops: []tiers.Op{setACL}, kept: true},
+		"deleted ordinary child": {ops: []tiers.Op{createWithPath("/p/c", 0), remove("/p/c")},
+			kept: true},
 		"implicit child":         {ops: []tiers.Op{implicitOp("/p/c")}, kept: true},
 		"recreated":              {ops: []tiers.Op{remove("/p"), createWithPath("/p", 0)}, kept: true},
 		"deleted implicit child": {ops: []tiers.Op{implicitOp("/p/c"), remove("/p/c")}},

@@ -19,12 +19,16 @@ func TestDepthLimitAppliesOnlyToNewZnodes(t *testing.T) {
 		d.must(0, createWithPath(paths[n], 0))
 	}
 	deepest, last := paths[len(paths)-1], paths[tiers.MaxDepth-1]
-	if _, err := d.OverLimit(&tiers.Txn{Ops: []tiers.Op{createWithPath(last, 0), {Kind: tiers.OpDelete, Path: deepest}}}); err != nil {
+	if _, err := d.OverLimit(&tiers.Txn{Ops: []tiers.Op{createWithPath(last, 0),
+		{Kind: tiers.OpDelete, Path: deepest}}}); err != nil {
 		t.Errorf("OverLimit at depth %d = %v, want nil", strings.Count(last, "/"), err)
 	}
-	r, err := d.OverLimit(&tiers.Txn{Ops: []tiers.Op{createWithPath("/x", 0), createWithPath(last+"/d", 0), createWithPath("/y", 0)}})
-	if !errors.Is(err, tiers.ErrBadArguments) || len(r.Results) != 3 || !errors.Is(r.Results[0].Err, tiers.ErrRolledBack) ||
-		!errors.Is(r.Results[1].Err, tiers.ErrBadArguments) || !errors.Is(r.Results[2].Err, tiers.ErrNotTried) {
+	r, err := d.OverLimit(&tiers.Txn{Ops: []tiers.Op{createWithPath("/x", 0),
+		createWithPath(last+"/d", 0), createWithPath("/y", 0)}})
+	if !errors.Is(err, tiers.ErrBadArguments) || len(r.Results) != 3 ||
+		!errors.Is(r.Results[0].Err, tiers.ErrRolledBack) ||
+		!errors.Is(r.Results[1].Err, tiers.ErrBadArguments) ||
+		!errors.Is(r.Results[2].Err, tiers.ErrNotTried) {
 		t.Errorf("OverLimit above MaxDepth = %v, %+v; want ErrBadArguments for the second operation",
 			err, r.Results)
 	}
@@ -67,7 +71,9 @@ func TestACLLimitCountsExpandedEntries(t *testing.T) {
 	} {
 		for _, kind := range []tiers.OpKind{tiers.OpCreate, tiers.OpSetACL} {
 			op := tiers.Op{Kind: kind, Path: "/a", ACL: c.acl, Version: tiers.AnyVersion}
-			if _, err := d.OverLimit(&tiers.Txn{Caller: caller, Ops: []tiers.Op{op}}); c.ok != (err == nil) || !c.ok && !errors.Is(err, tiers.ErrInvalidACL) {
+			if _, err := d.OverLimit(&tiers.Txn{Caller: caller,
+				Ops: []tiers.Op{op}}); c.ok != (err == nil) || !c.ok &&
+				!errors.Is(err, tiers.ErrInvalidACL) {
 				t.Errorf("%v, %s: OverLimit = %v, want ok = %v (otherwise ErrInvalidACL)",
 					kind, c.desc, err, c.ok)
 			}

@@ -42,16 +42,20 @@ type modelZnode struct {
 }
 
 func newModel() *model {
-	m := &model{znodes: map[string]modelZnode{}, sessions: map[tiers.SessionID]Origin{}, ended: map[tiers.SessionID]bool{}}
+	m := &model{znodes: map[string]modelZnode{}, sessions: map[tiers.SessionID]Origin{},
+		ended: map[tiers.SessionID]bool{}}
 	m.znodes["/"] = modelZnode{acl: tiers.OpenACL, stat: tiers.Stat{Cversion: -1, NumChildren: 1}}
-	m.znodes["/zookeeper"] = modelZnode{acl: tiers.OpenACL, stat: tiers.Stat{Cversion: -2, NumChildren: 2}}
+	m.znodes["/zookeeper"] = modelZnode{acl: tiers.OpenACL,
+		stat: tiers.Stat{Cversion: -2, NumChildren: 2}}
 	m.znodes["/zookeeper/quota"] = modelZnode{acl: tiers.OpenACL}
-	m.znodes["/zookeeper/config"] = modelZnode{acl: []tiers.ACL{{Perms: 1, Who: tiers.Identity{Scheme: "world", ID: "anyone"}}}, stat: tiers.Stat{Aversion: -1}}
+	m.znodes["/zookeeper/config"] = modelZnode{acl: []tiers.ACL{{Perms: 1,
+		Who: tiers.Identity{Scheme: "world", ID: "anyone"}}}, stat: tiers.Stat{Aversion: -1}}
 	return m
 }
 
 func (m *model) copy() *model {
-	return &model{m.zxid, m.at, maps.Clone(m.znodes), maps.Clone(m.sessions), maps.Clone(m.ended), nil, m.enforce, maps.Clone(m.pasts), m.author, m.note}
+	return &model{m.zxid, m.at, maps.Clone(m.znodes), maps.Clone(m.sessions), maps.Clone(m.ended),
+		nil, m.enforce, maps.Clone(m.pasts), m.author, m.note}
 }
 
 // apply returns the model after txn. If txn fails, index identifies the failed operation.
@@ -202,8 +206,10 @@ func (m *model) create(txn *tiers.Txn, op *tiers.Op) (r tiers.Result, err error)
 	case m.exceedsQuota(path, 1, len(op.Data)):
 		return r, tiers.ErrQuotaExceeded
 	}
-	z := modelZnode{data: string(op.Data), null: op.Data == nil, acl: op.ACL, mode: op.Mode, ttl: op.TTL.Milliseconds()}
-	z.stat = tiers.Stat{Czxid: m.zxid, Mzxid: m.zxid, Pzxid: m.zxid, Ctime: m.at, Mtime: m.at, DataLength: int32(len(op.Data))}
+	z := modelZnode{data: string(op.Data), null: op.Data == nil, acl: op.ACL, mode: op.Mode,
+		ttl: op.TTL.Milliseconds()}
+	z.stat = tiers.Stat{Czxid: m.zxid, Mzxid: m.zxid, Pzxid: m.zxid, Ctime: m.at, Mtime: m.at,
+		DataLength: int32(len(op.Data))}
 	if owned {
 		z.stat.EphemeralOwner = txn.Session
 	}
@@ -316,7 +322,8 @@ func TestTreeMatchesModel(t *testing.T) {
 			switch {
 			case !errors.Is(err, want) || (want == nil) != (err == nil):
 				t.Fatalf("%s: Apply = %v, want %v", desc, err, want)
-			case want == nil && !reflect.DeepEqual(append([]tiers.Result{}, results...), receipt.Results):
+			case want == nil && !reflect.DeepEqual(append([]tiers.Result{}, results...),
+				receipt.Results):
 				t.Fatalf("%s: results =\n%+v, want\n%+v", desc, receipt.Results, results)
 			case want != nil && !failedAt(receipt.Results, index, want):
 				t.Fatalf("%s: results = %+v, want op %d to fail", desc, receipt.Results, index)
@@ -362,7 +369,8 @@ func TestTreeMatchesModel(t *testing.T) {
 
 // checkOutcomes verifies that the random transactions covered every kind of result.
 func checkOutcomes(t *testing.T, outcomes map[error]int) {
-	for _, err := range []error{nil, tiers.ErrNoNode, tiers.ErrNodeExists, tiers.ErrNoAuth, tiers.ErrBadVersion, tiers.ErrNotEmpty,
+	for _, err := range []error{nil, tiers.ErrNoNode, tiers.ErrNodeExists, tiers.ErrNoAuth,
+		tiers.ErrBadVersion, tiers.ErrNotEmpty,
 		tiers.ErrEphemeral, tiers.ErrSessionExpired, tiers.ErrSessionMoved, tiers.ErrBadArguments, tiers.ErrQuotaExceeded} {
 		if outcomes[err] < 5 {
 			t.Errorf("result %v occurred %d times, want at least 5", err, outcomes[err])
@@ -413,7 +421,8 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 		if want.stat.Czxid != 0 && (v.Data == nil) != want.null {
 			t.Fatalf("%s: data of %s = %#v, want nil = %v", when, path, v.Data, want.null)
 		}
-		if v, _ = tr.Read(tiers.Query{Path: path, Want: tiers.WantACL, Caller: super}); !slices.Equal(v.ACL, want.acl) {
+		if v, _ = tr.Read(tiers.Query{Path: path, Want: tiers.WantACL,
+			Caller: super}); !slices.Equal(v.ACL, want.acl) {
 			t.Fatalf("%s: ACL of %s = %v, want %v", when, path, v.ACL, want.acl)
 		}
 		var kids []string
@@ -423,7 +432,8 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 			}
 		}
 		slices.Sort(kids)
-		if v, _ = tr.Read(tiers.Query{Path: path, Want: tiers.WantChildren, Caller: super}); !slices.Equal(v.Children, kids) {
+		if v, _ = tr.Read(tiers.Query{Path: path, Want: tiers.WantChildren,
+			Caller: super}); !slices.Equal(v.Children, kids) {
 			t.Fatalf("%s: children of %s = %v, want %v", when, path, v.Children, kids)
 		}
 		below := int32(0)
@@ -432,7 +442,8 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 				below++
 			}
 		}
-		if v, err = tr.Read(tiers.Query{Path: path, Want: tiers.WantDescendants, Caller: super}); err != nil || v.Count != below {
+		if v, err = tr.Read(tiers.Query{Path: path, Want: tiers.WantDescendants,
+			Caller: super}); err != nil || v.Count != below {
 			t.Fatalf("%s: descendants of %s = %d, %v; want %d", when, path, v.Count, err, below)
 		}
 		bytes += len(want.data)
@@ -444,7 +455,8 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 	for id := range m.sessions {
 		all += ephemerals[id]
 		m.compareEphemerals(t, tr, id, when)
-		if info, status := tr.Session(id); status != SessionLive || info.Host != m.sessions[id] || info.Ephemerals != ephemerals[id] {
+		if info, status := tr.Session(id); status != SessionLive || info.Host != m.sessions[id] ||
+			info.Ephemerals != ephemerals[id] {
 			t.Fatalf("%s: Session(%v) = %+v, %v; want it live at %v with %d ephemerals",
 				when, id, info, status, m.sessions[id], ephemerals[id])
 		}
@@ -454,7 +466,8 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 			t.Fatalf("%s: status of session %v = %v, want SessionEnded", when, id, status)
 		}
 	}
-	want := Stats{Znodes: len(m.znodes), Ephemerals: all, Sessions: len(m.sessions), DataBytes: int64(bytes)}
+	want := Stats{Znodes: len(m.znodes), Ephemerals: all, Sessions: len(m.sessions),
+		DataBytes: int64(bytes)}
 	want.Versions, want.PastBytes = m.compareHistories(t, tr, when), tr.Stats().PastBytes
 	if st := tr.Stats(); st != want {
 		t.Fatalf("%s: Stats() = %+v, want %+v", when, st, want)

@@ -103,9 +103,10 @@ type reader struct {
 	paths  *strings.Builder // memory for the next paths, or nil; see reader.path
 }
 
-func (r *reader) fail(what string) {
+func (r *reader) fail(problem string) {
 	if r.err == nil {
-		r.err = fmt.Errorf("%w: invalid MessagePack: %s, with %d bytes left", errMalformed, what, len(r.b))
+		r.err = fmt.Errorf("%w: invalid MessagePack: %s, with %d bytes left",
+			errMalformed, problem, len(r.b))
 	}
 	r.b = nil
 }
@@ -145,7 +146,7 @@ func (r *reader) big(n uint64) (v uint64) {
 // array reads the length of an array, given the minimum encoded size of an element. It rejects a
 // length that the remaining input could not hold, so malicious input can allocate only a small
 // multiple of its own size.
-func (r *reader) array(least int) int {
+func (r *reader) array(minElementSize int) int {
 	c := r.byte()
 	var n uint64
 	switch {
@@ -159,7 +160,7 @@ func (r *reader) array(least int) int {
 		r.fail("expected an array")
 		return 0
 	}
-	if n > uint64(len(r.b)/least) {
+	if n > uint64(len(r.b)/minElementSize) {
 		r.fail("array length exceeds the input")
 		return 0
 	}

@@ -125,7 +125,7 @@ func numbered(path string, n int32) string {
 	}
 	b := make([]byte, 0, len(path)+10)
 	b = append(b, path...)
-	for least := int32(1e9); least > max(n, 1); least /= 10 {
+	for magnitude := int32(1e9); magnitude > max(n, 1); magnitude /= 10 {
 		b = append(b, '0')
 	}
 	return string(strconv.AppendInt(b, int64(n), 10))

@@ -21,10 +21,13 @@ func TestErrorPrecedenceMatchesZooKeeper(t *testing.T) {
 	d := newDriver(t)
 	closed := grantTo(tiers.PermAll, alice)
 	d.must(0, createWithPath("/open", 0), createWithPath("/open/kid", 0))
-	d.must(0, tiers.Op{Kind: tiers.OpCreate, Path: "/closed", ACL: tiers.OpenACL}, createWithPath("/closed/kid", 0),
+	d.must(0, tiers.Op{Kind: tiers.OpCreate, Path: "/closed", ACL: tiers.OpenACL},
+		createWithPath("/closed/kid", 0),
 		tiers.Op{Kind: tiers.OpSetACL, Path: "/closed", ACL: closed, Version: -1})
-	d.must(5, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, createWithPath("/eph", tiers.Ephemeral))
-	d.must(6, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, tiers.Op{Kind: tiers.OpCloseSession})
+	d.must(5, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second},
+		createWithPath("/eph", tiers.Ephemeral))
+	d.must(6, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second},
+		tiers.Op{Kind: tiers.OpCloseSession})
 
 	create := func(path string, change ...func(*tiers.Op)) tiers.Op {
 		op := createWithPath(path, 0)
@@ -47,7 +50,8 @@ func TestErrorPrecedenceMatchesZooKeeper(t *testing.T) {
 		{0, create("no", mode(8), noACL), tiers.ErrBadArguments},
 		{0, create("/x", mode(-1)), tiers.ErrBadArguments},
 		{0, create("no", mode(tiers.PersistentTTL), noACL), tiers.ErrBadArguments},
-		{0, create("/x", mode(tiers.PersistentTTL), ttl(tiers.MaxTTL+time.Millisecond)), tiers.ErrBadArguments},
+		{0, create("/x", mode(tiers.PersistentTTL), ttl(tiers.MaxTTL+time.Millisecond)),
+			tiers.ErrBadArguments},
 		{0, create("/x", mode(tiers.PersistentTTL), ttl(-time.Second)), tiers.ErrBadArguments},
 		{0, create("/x", mode(tiers.PersistentTTL), ttl(time.Microsecond)), tiers.ErrBadArguments},
 		{0, create("no", mode(tiers.Ephemeral), noACL), tiers.ErrSessionExpired},
@@ -114,10 +118,12 @@ func TestErrorPrecedenceMatchesZooKeeper(t *testing.T) {
 		before := d.Zxid()
 		r, err := d.do(row.session, row.op)
 		var oe *tiers.OpError
-		if !errors.Is(err, row.want) || !errors.As(err, &oe) || oe.Path != row.op.Path || oe.Op != row.op.Kind.String() {
+		if !errors.Is(err, row.want) || !errors.As(err, &oe) || oe.Path != row.op.Path ||
+			oe.Op != row.op.Kind.String() {
 			t.Errorf("row %d: %v %q = %v, want %v", i, row.op.Kind, row.op.Path, err, row.want)
 		}
-		if d.Zxid() != before || r.Zxid != before || len(r.Results) != 1 || !errors.Is(r.Results[0].Err, row.want) {
+		if d.Zxid() != before || r.Zxid != before || len(r.Results) != 1 ||
+			!errors.Is(r.Results[0].Err, row.want) {
 			t.Errorf("row %d: %v %q = %+v at zxid %v, want one failed result and zxid %v",
 				i, row.op.Kind, row.op.Path, r, d.Zxid(), before)
 		}
@@ -128,11 +134,14 @@ func TestErrorPrecedenceMatchesZooKeeper(t *testing.T) {
 		path   string
 		want   error
 	}{
-		{identity("super", ""), "/closed", nil}, {identity("super", "x"), "/closed", tiers.ErrNoAuth}, {alice, "/closed", nil},
+		{identity("super", ""), "/closed", nil}, {identity("super", "x"), "/closed",
+			tiers.ErrNoAuth}, {alice, "/closed", nil},
 		{bob, "/closed", tiers.ErrNoAuth}, {identity("super", ""), ConfigPath, tiers.ErrNoAuth},
 	} {
 		d.n++
-		_, err := d.Apply(0, testOrigin, d.n, &tiers.Txn{Caller: []tiers.Identity{row.caller}, Ops: []tiers.Op{op(tiers.OpSetData, row.path, -1)}})
+		_, err := d.Apply(0, testOrigin, d.n,
+			&tiers.Txn{Caller: []tiers.Identity{row.caller},
+				Ops: []tiers.Op{op(tiers.OpSetData, row.path, -1)}})
 		if !errors.Is(err, row.want) {
 			t.Errorf("SetData by %v on %s = %v, want %v", row.caller, row.path, err, row.want)
 		}
@@ -151,24 +160,29 @@ func TestSequenceNumbersCountCreatedChildren(t *testing.T) {
 	}
 	got := []string{
 		next("/", tiers.PersistentSequential), next("/q", 0), next("/q/a-", tiers.PersistentSequential),
-		next("/q/b-", tiers.PersistentSequentialTTL), next("/q/plain", 0), next("/q/", tiers.PersistentSequential),
+		next("/q/b-", tiers.PersistentSequentialTTL), next("/q/plain", 0), next("/q/",
+			tiers.PersistentSequential),
 	}
-	want := []string{"/0000000000", "/q", "/q/a-0000000000", "/q/b-0000000001", "/q/plain", "/q/0000000003"}
+	want := []string{"/0000000000", "/q", "/q/a-0000000000", "/q/b-0000000001", "/q/plain",
+		"/q/0000000003"}
 	if !slices.Equal(got, want) {
 		t.Errorf("paths = %q, want %q", got, want)
 	}
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/q/plain", Version: -1})
-	if _, err := d.do(0, createWithPath("/q/c-", tiers.PersistentSequential), createWithPath("/none/x", 0)); !errors.Is(err, tiers.ErrNoNode) {
+	if _, err := d.do(0, createWithPath("/q/c-", tiers.PersistentSequential),
+		createWithPath("/none/x", 0)); !errors.Is(err, tiers.ErrNoNode) {
 		t.Errorf("multi with a missing parent = %v, want ErrNoNode", err)
 	}
 	if p := next("/q/c-", tiers.PersistentSequential); p != "/q/c-0000000004" {
 		t.Errorf("path after a delete and a failed multi = %s, want /q/c-0000000004", p)
 	}
-	r := d.must(0, createWithPath("/q/d-", tiers.PersistentSequential), createWithPath("/q/d-", tiers.PersistentSequential))
+	r := d.must(0, createWithPath("/q/d-", tiers.PersistentSequential),
+		createWithPath("/q/d-", tiers.PersistentSequential))
 	if r.Results[0].Path != "/q/d-0000000005" || r.Results[1].Path != "/q/d-0000000006" {
 		t.Errorf("results of two creates in a multi = %+v, want numbers 5 and 6", r.Results)
 	}
-	for n, want := range map[int32]string{0: "0000000000", 9: "0000000009", 10: "0000000010", 999999999: "0999999999", 1e9: "1000000000", math.MaxInt32: "2147483647"} {
+	for n, want := range map[int32]string{0: "0000000000", 9: "0000000009", 10: "0000000010",
+		999999999: "0999999999", 1e9: "1000000000", math.MaxInt32: "2147483647"} {
 		if got := numbered("/p", n); got != "/p"+want || got != fmt.Sprintf("/p%010d", n) {
 			t.Errorf("numbered(/p, %d) = %s, want /p%s", n, got, want)
 		}
@@ -181,11 +195,13 @@ func TestSequentialCreateFailsWhenNumbersAreExhausted(t *testing.T) {
 	nearLimit := d.znode("/q")
 	nearLimit.creates = math.MaxInt32 - 1
 	d.set("/q", nearLimit)
-	if p := d.must(0, createWithPath("/q/", tiers.PersistentSequential)).Results[0].Path; p != "/q/2147483646" {
+	if p := d.must(0, createWithPath("/q/",
+		tiers.PersistentSequential)).Results[0].Path; p != "/q/2147483646" {
 		t.Errorf("path = %s, want /q/2147483646", p)
 	}
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/q/2147483646", Version: -1})
-	if _, err := d.do(0, createWithPath("/q/", tiers.PersistentSequential)); !errors.Is(err, tiers.ErrNodeExists) {
+	if _, err := d.do(0, createWithPath("/q/", tiers.PersistentSequential)); !errors.Is(err,
+		tiers.ErrNodeExists) {
 		t.Errorf("create after the last number = %v, want ErrNodeExists", err)
 	}
 	d.must(0, createWithPath("/q/plain", 0))
@@ -199,11 +215,13 @@ func TestContainerAndTTLZnodesHaveNoOwner(t *testing.T) {
 	d.must(0, ttl)
 	d.must(0, createWithPath("/c/kid", 0), createWithPath("/t/kid", 0))
 	for _, p := range []string{"/c", "/t"} {
-		if v, err := d.Read(tiers.Query{Path: p}); err != nil || v.Stat.EphemeralOwner != 0 || v.Stat.NumChildren != 1 {
+		if v, err := d.Read(tiers.Query{Path: p}); err != nil || v.Stat.EphemeralOwner != 0 ||
+			v.Stat.NumChildren != 1 {
 			t.Errorf("Stat of %s = %+v, %v; want no owner and one child", p, v.Stat, err)
 		}
 	}
-	if c, e := d.znode("/c"), d.znode("/t"); c.kind != container || e.kind != expiring || e.ttl != tiers.MaxTTL {
+	if c, e := d.znode("/c"), d.znode("/t"); c.kind != container || e.kind != expiring ||
+		e.ttl != tiers.MaxTTL {
 		t.Errorf("znodes = %+v, %+v; want a container and a TTL znode with MaxTTL", c, e)
 	}
 }
@@ -212,12 +230,14 @@ func TestContainerAndTTLZnodesHaveNoOwner(t *testing.T) {
 func TestTimestampsAreMonotonic(t *testing.T) {
 	tr := New()
 	for i, at := range []int64{100, 50, 101} {
-		if _, err := tr.Apply(at, testOrigin, uint64(i+1), &tiers.Txn{Ops: []tiers.Op{createWithPath(fmt.Sprint("/", i), 0)}}); err != nil {
+		if _, err := tr.Apply(at, testOrigin, uint64(i+1),
+			&tiers.Txn{Ops: []tiers.Op{createWithPath(fmt.Sprint("/", i), 0)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for i, want := range []int64{100, 100, 101} {
-		if v, _ := tr.Read(tiers.Query{Path: fmt.Sprint("/", i)}); v.Stat.Ctime != want || v.Stat.Mtime != want {
+		if v, _ := tr.Read(tiers.Query{Path: fmt.Sprint("/", i)}); v.Stat.Ctime != want ||
+			v.Stat.Mtime != want {
 			t.Errorf("Stat of /%d = %+v, want ctime and mtime %d", i, v.Stat, want)
 		}
 	}

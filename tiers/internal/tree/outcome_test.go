@@ -21,23 +21,29 @@ func TestOutcomesAreRecordedAndSurviveSnapshots(t *testing.T) {
 	tr := New()
 	from := Origin{Member: 1, Incarnation: 3}
 	id := func(n uint64) tiers.WriteID { return tiers.WriteID{Member: 1, Incarnation: 3, Number: n} }
-	r, err := tr.Apply(1000, from, 1, &tiers.Txn{Session: 9, Request: 5, Ops: []tiers.Op{createOp("/a-", tiers.PersistentSequential)}})
+	r, err := tr.Apply(1000, from, 1, &tiers.Txn{Session: 9, Request: 5,
+		Ops: []tiers.Op{createOp("/a-", tiers.PersistentSequential)}})
 	if err != nil || r.Write != id(1) {
 		t.Fatalf("Apply = write %v, %v; want write %v", r.Write, err, id(1))
 	}
-	_, err = tr.Apply(2000, from, 2, &tiers.Txn{Session: 9, Request: 6, Ops: []tiers.Op{createOp("/b", tiers.Persistent), {Kind: tiers.OpDelete, Path: "/none", Version: tiers.AnyVersion}}})
+	_, err = tr.Apply(2000, from, 2, &tiers.Txn{Session: 9, Request: 6,
+		Ops: []tiers.Op{createOp("/b", tiers.Persistent),
+			{Kind: tiers.OpDelete, Path: "/none", Version: tiers.AnyVersion}}})
 	if !errors.Is(err, tiers.ErrNoNode) {
 		t.Fatal(err)
 	}
 	check := func(tr *Tree) {
 		t.Helper()
-		for name, o := range map[string]tiers.Outcome{"by id": tr.Outcome(id(1)), "by request": tr.OutcomeOf(9, 5, time.Time{})} {
-			if o.Fate != tiers.FateApplied || o.Zxid != r.Zxid || o.Path != "/a-0000000000" || o.Write != id(1) || o.Session != 9 || o.Request != 5 || o.Time.UnixMilli() != 1000 {
+		for name, o := range map[string]tiers.Outcome{"by id": tr.Outcome(id(1)),
+			"by request": tr.OutcomeOf(9, 5, time.Time{})} {
+			if o.Fate != tiers.FateApplied || o.Zxid != r.Zxid || o.Path != "/a-0000000000" ||
+				o.Write != id(1) || o.Session != 9 || o.Request != 5 || o.Time.UnixMilli() != 1000 {
 				t.Errorf("outcome %s = %+v, want the applied write 1 with its zxid, path, request and time",
 					name, o)
 			}
 		}
-		if o := tr.Outcome(id(2)); o.Fate != tiers.FateFailed || !errors.Is(o.Err, tiers.ErrNoNode) || o.Op != 1 || o.Path != "/none" || o.Zxid != r.Zxid {
+		if o := tr.Outcome(id(2)); o.Fate != tiers.FateFailed ||
+			!errors.Is(o.Err, tiers.ErrNoNode) || o.Op != 1 || o.Path != "/none" || o.Zxid != r.Zxid {
 			t.Errorf("outcome of the failed write = %+v, want FateFailed with ErrNoNode at op 1", o)
 		}
 		if o := tr.Outcome(id(3)); o.Fate != tiers.FateOpen {
@@ -73,7 +79,8 @@ func TestOutcomeWindowEvictsOldWrites(t *testing.T) {
 	t.Parallel()
 	tr := New()
 	from := Origin{Member: 1, Incarnation: 1}
-	txn := &tiers.Txn{Session: 9, Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/", Version: tiers.AnyVersion}}}
+	txn := &tiers.Txn{Session: 9, Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/",
+		Version: tiers.AnyVersion}}}
 	total := uint64(outcomesKept + 3*outcomeChunk)
 	for n := uint64(1); n <= total; n++ {
 		txn.Request = tiers.RequestID(n)
@@ -83,10 +90,12 @@ func TestOutcomeWindowEvictsOldWrites(t *testing.T) {
 	}
 	again := restored(t, tr)
 	for i, x := range []*Tree{tr, again} {
-		if o := x.Outcome(tiers.WriteID{Member: 1, Incarnation: 1, Number: 10}); o.Fate != tiers.FateForgotten {
+		if o := x.Outcome(tiers.WriteID{Member: 1, Incarnation: 1,
+			Number: 10}); o.Fate != tiers.FateForgotten {
 			t.Errorf("tree %d: fate of an evicted write = %v, want FateForgotten", i, o.Fate)
 		}
-		if o := x.Outcome(tiers.WriteID{Member: 1, Incarnation: 1, Number: total - outcomesKept}); o.Fate != tiers.FateApplied {
+		if o := x.Outcome(tiers.WriteID{Member: 1, Incarnation: 1,
+			Number: total - outcomesKept}); o.Fate != tiers.FateApplied {
 			t.Errorf("tree %d: fate of a write in the window = %v, want FateApplied", i, o.Fate)
 		}
 		// A lookup by request returns FateForgotten, unless the window provably covers the request.
@@ -117,7 +126,8 @@ func TestOutcomeWindowEvictsOldWrites(t *testing.T) {
 		}
 	}
 	tr.writes.outcomes.oldest().version = 0 // the only field that snapshots omit
-	if a, b := tr.writes.outcomes.oldest(), again.writes.outcomes.oldest(); *a != *b || tr.writes.outcomes.base != again.writes.outcomes.base {
+	if a, b := tr.writes.outcomes.oldest(), again.writes.outcomes.oldest(); *a != *b ||
+		tr.writes.outcomes.base != again.writes.outcomes.base {
 		t.Errorf("oldest outcomes = %+v and %+v, want them equal", a, b)
 	}
 }
@@ -143,8 +153,11 @@ func TestOutcomesAreFinal(t *testing.T) {
 			switch rng.IntN(10) {
 			case 0, 1, 2: // a caller submits
 				request++
-				m.sent = append(m.sent, tiers.Txn{Session: tiers.SessionID(m.from.Member), Request: request, Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/", Version: tiers.AnyVersion}}})
-				ids = append(ids, tiers.WriteID{Member: m.from.Member, Incarnation: m.from.Incarnation, Number: uint64(len(m.sent))})
+				m.sent = append(m.sent, tiers.Txn{Session: tiers.SessionID(m.from.Member),
+					Request: request, Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/",
+						Version: tiers.AnyVersion}}})
+				ids = append(ids, tiers.WriteID{Member: m.from.Member,
+					Incarnation: m.from.Incarnation, Number: uint64(len(m.sent))})
 			case 3, 4, 5: // some writes arrive, possibly again
 				for n := rng.IntN(len(m.sent) + 1); n < len(m.sent) && rng.IntN(4) > 0; n++ {
 					r, err := tr.Apply(0, m.from, uint64(n+1), &m.sent[n])
@@ -177,7 +190,8 @@ func TestOutcomesAreFinal(t *testing.T) {
 							seed, id, o.Fate)
 					}
 				}
-				if before, queried := reported[id]; queried && before != tiers.FateOpen && before != o.Fate {
+				if before, queried := reported[id]; queried && before != tiers.FateOpen &&
+					before != o.Fate {
 					t.Fatalf("seed %d: fate of %v changed from %v to %v, want it to be final",
 						seed, id, before, o.Fate)
 				}
@@ -190,7 +204,8 @@ func TestOutcomesAreFinal(t *testing.T) {
 				t.Fatalf("seed %d: fate of %v changed from %v to %v, want it to be final",
 					seed, id, before, fate)
 			}
-			if ok, seen := applied[id]; seen && (ok != (fate == tiers.FateApplied)) || !seen && fate == tiers.FateApplied {
+			if ok, seen := applied[id]; seen && (ok != (fate == tiers.FateApplied)) || !seen &&
+				fate == tiers.FateApplied {
 				t.Fatalf("seed %d: fate of %v = %v, want it to match applied = %v, received = %v",
 					seed, id, fate, ok, seen)
 			}
@@ -203,7 +218,8 @@ func TestSealedRequestIsNeverApplied(t *testing.T) {
 	tr := New()
 	from := Origin{Member: 1, Incarnation: 1}
 	txn := func(request tiers.RequestID) *tiers.Txn {
-		return &tiers.Txn{Session: 9, Request: request, Ops: []tiers.Op{createOp(fmt.Sprint("/r", request), tiers.Persistent)}}
+		return &tiers.Txn{Session: 9, Request: request,
+			Ops: []tiers.Op{createOp(fmt.Sprint("/r", request), tiers.Persistent)}}
 	}
 	if _, err := tr.Apply(0, from, 1, txn(1)); err != nil {
 		t.Fatal(err)

@@ -132,13 +132,13 @@ type checkedReader struct {
 }
 
 // number reads an unsigned varint, and sets u.bad if it is malformed or exceeds the given maximum.
-func (u *checkedReader) number(most uint64) uint64 {
+func (u *checkedReader) number(limit uint64) uint64 {
 	if b := u.b; len(b) > 0 && b[0] < 0x80 {
 		u.b = b[1:]
 		return uint64(b[0])
 	}
 	v, n := binary.Uvarint(u.b)
-	if n <= 0 || v > most {
+	if n <= 0 || v > limit {
 		u.bad = true
 		return 0
 	}

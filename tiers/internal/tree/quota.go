@@ -137,16 +137,16 @@ func (a *txnApplier) checkQuota(path string, count, bytes int) error {
 }
 
 // checkLimit compares a usage with its hard and soft limits. A negative limit means no limit.
-func (a *txnApplier) checkLimit(of, what string, used, hard, soft int64) error {
+func (a *txnApplier) checkLimit(of, resource string, used, hard, soft int64) error {
 	switch {
 	case hard >= 0 && used > hard:
 		if a.enforce {
 			return fmt.Errorf("%w: the write would raise the %s of %s to %d, but the limit is %d",
-				tiers.ErrQuotaExceeded, what, of, used, hard)
+				tiers.ErrQuotaExceeded, resource, of, used, hard)
 		}
-		a.callbacks.excess = append(a.callbacks.excess, Excess{of, what, used, hard, true})
+		a.callbacks.excess = append(a.callbacks.excess, Excess{of, resource, used, hard, true})
 	case soft >= 0 && used > soft:
-		a.callbacks.excess = append(a.callbacks.excess, Excess{of, what, used, soft, false})
+		a.callbacks.excess = append(a.callbacks.excess, Excess{of, resource, used, soft, false})
 	}
 	return nil
 }

@@ -74,7 +74,9 @@ func TestQuotaStatsTrackUsage(t *testing.T) {
 	want("count=3,bytes=14")
 	d.must(0, put("/qab", "not below"), put("/qa/yyy/z", ""))
 	want("count=4,bytes=14")
-	if _, err := d.do(0, put("/qa/no", "x"), tiers.Op{Kind: tiers.OpDelete, Path: "/qa/x", Version: -1}, tiers.Op{Kind: tiers.OpCheck, Path: "/none"}); err == nil {
+	if _, err := d.do(0, put("/qa/no", "x"),
+		tiers.Op{Kind: tiers.OpDelete, Path: "/qa/x", Version: -1}, tiers.Op{Kind: tiers.OpCheck,
+			Path: "/none"}); err == nil {
 		t.Error("multi with a failing check succeeded, want an error")
 	}
 	want("count=4,bytes=14")
@@ -90,7 +92,8 @@ func TestQuotaStatsTrackUsage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, x := range []*driver{d, back} {
-		x.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/qa/yyy/z", Version: -1}, tiers.Op{Kind: tiers.OpDelete, Path: "/qa/x", Version: -1})
+		x.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/qa/yyy/z", Version: -1},
+			tiers.Op{Kind: tiers.OpDelete, Path: "/qa/x", Version: -1})
 		if got := x.text(stats); got != "count=2,bytes=10" {
 			t.Errorf("quota statistics = %q, want count=2,bytes=10", got)
 		}
@@ -108,7 +111,8 @@ func TestQuotaStatsTrackUsage(t *testing.T) {
 	want("count=8,bytes=101=;a=1")
 
 	// The root cannot have a quota, and similar paths outside the quota tree have no effect.
-	d.must(0, put(quotaRoot+limitsName, "count=0"), put(quotaRoot+statsName, "as it is"), put("/zookeeper/quotax", ""), put("/zookeeper/quotax"+limitsName, ""))
+	d.must(0, put(quotaRoot+limitsName, "count=0"), put(quotaRoot+statsName, "as it is"),
+		put("/zookeeper/quotax", ""), put("/zookeeper/quotax"+limitsName, ""))
 	d.must(0, put("/x", ""))
 	if got := d.text(quotaRoot + statsName); got != "as it is" || d.quotas.limited.Len() != 0 {
 		t.Errorf("root statistics = %q with %d quotas, want them unchanged with 0",
@@ -152,7 +156,8 @@ func TestQuotaReportsExcessAndEnforcesHardLimits(t *testing.T) {
 	quota(overwrite("/q", "1234567"))
 	d.must(0, overwrite("/q", "1234")) // it shrinks
 	d.must(0, overwrite("/q", "4321")) // it does not grow
-	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/q/a", Version: -1}, tiers.Op{Kind: tiers.OpDelete, Path: "/q/b", Version: -1})
+	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/q/a", Version: -1},
+		tiers.Op{Kind: tiers.OpDelete, Path: "/q/b", Version: -1})
 	quota(put("/q/a", ""), put("/q/b", "")) // in one txn too
 	d.must(0, put("/q/a", ""))
 	quota(overwrite("/q/a", "x"))
@@ -165,7 +170,8 @@ func TestQuotaReportsExcessAndEnforcesHardLimits(t *testing.T) {
 	}{
 		{put("/q/a", "too much data"), tiers.ErrNodeExists},
 		{put("/q/none/x", "too much data"), tiers.ErrNoNode},
-		{tiers.Op{Kind: tiers.OpSetData, Path: "/q/a", Data: []byte("too much data"), Version: 9}, tiers.ErrQuotaExceeded},
+		{tiers.Op{Kind: tiers.OpSetData, Path: "/q/a", Data: []byte("too much data"), Version: 9},
+			tiers.ErrQuotaExceeded},
 		{overwrite("/q/none", "too much data"), tiers.ErrNoNode},
 	} {
 		if _, err := d.do(0, row.op); !errors.Is(err, row.want) {
@@ -191,14 +197,17 @@ func TestUsageIsParsedAndFormatted(t *testing.T) {
 	for text, want := range map[string]usage{
 		"":                {-1, -1, nil},
 		"count=5,bytes=6": {5, 6, nil},
-		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4":  {5, 20, []usageField{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
-		"countHardLimit=4;;,count=1;byteHardLimit=-1,,bytes=2": {1, 2, []usageField{{"byteHardLimit", -1}, {"countHardLimit", 4}}},
-		"count=1,count=2,x=1,x=2":                              {2, -1, []usageField{{"x", 2}}},
-		"count=,bytes":                                         {-1, -1, nil},
-		"count=1x,bytes= 1,a=99999999999999999999":             {-1, -1, nil},
-		"count==3,bytes=9223372036854775807":                   {-1, 1<<63 - 1, nil},
-		"\xff=1,=2":                                            {-1, -1, []usageField{{"", 2}, {"\xff", 1}}},
-		"count=1" + strings.Repeat(",", maxUsage) + "bytes=1":  {1, -1, nil},
+		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4": {5, 20,
+			[]usageField{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
+		"countHardLimit=4;;,count=1;byteHardLimit=-1,,bytes=2": {1, 2,
+			[]usageField{{"byteHardLimit", -1}, {"countHardLimit", 4}}},
+		"count=1,count=2,x=1,x=2":                  {2, -1, []usageField{{"x", 2}}},
+		"count=,bytes":                             {-1, -1, nil},
+		"count=1x,bytes= 1,a=99999999999999999999": {-1, -1, nil},
+		"count==3,bytes=9223372036854775807":       {-1, 1<<63 - 1, nil},
+		"\xff=1,=2": {-1, -1,
+			[]usageField{{"", 2}, {"\xff", 1}}},
+		"count=1" + strings.Repeat(",", maxUsage) + "bytes=1": {1, -1, nil},
 	} {
 		if got := parseUsage([]byte(text)); !reflect.DeepEqual(got, want) {
 			t.Errorf("parseUsage(%.60q) = %+v, want %+v", text, got, want)
@@ -206,7 +215,8 @@ func TestUsageIsParsedAndFormatted(t *testing.T) {
 	}
 	for want, u := range map[string]usage{
 		"count=-1,bytes=3": {-1, 3, nil},
-		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4": {5, 20, []usageField{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
+		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4": {5, 20,
+			[]usageField{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
 	} {
 		if got := string(u.append(nil)); got != want {
 			t.Errorf("formatted usage = %q, want %q", got, want)
@@ -216,7 +226,8 @@ func TestUsageIsParsedAndFormatted(t *testing.T) {
 
 // FuzzUsage checks that any parsed usage survives formatting and parsing again.
 func FuzzUsage(f *testing.F) {
-	for _, s := range []string{"", "count=1,bytes=2", "count=5,bytes=20=;byteHardLimit=30;countHardLimit=4", ";;a==,=,b=-0;count=+7", "\xff\x00=1"} {
+	for _, s := range []string{"", "count=1,bytes=2",
+		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4", ";;a==,=,b=-0;count=+7", "\xff\x00=1"} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
@@ -235,7 +246,9 @@ func BenchmarkSetDataBelowQuota(b *testing.B) {
 	d, paths := benchTree(b, benchSize)
 	for i := range 100 {
 		top := fmt.Sprintf("%s/parent-%02d", quotaRoot, i)
-		for _, op := range []tiers.Op{put(top, ""), put(top+limitsName, "count=-1,bytes=-1=;byteHardLimit=1000000000"), put(top+statsName, "")} {
+		for _, op := range []tiers.Op{put(top, ""),
+			put(top+limitsName, "count=-1,bytes=-1=;byteHardLimit=1000000000"), put(top+statsName,
+				"")} {
 			if _, err := d.do(0, op); err != nil {
 				b.Fatal(err)
 			}
@@ -244,7 +257,8 @@ func BenchmarkSetDataBelowQuota(b *testing.B) {
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := range b.N {
-		op := tiers.Op{Kind: tiers.OpSetData, Path: paths[scatter(i)], Data: make([]byte, 100+i%7), Version: -1}
+		op := tiers.Op{Kind: tiers.OpSetData, Path: paths[scatter(i)], Data: make([]byte, 100+i%7),
+			Version: -1}
 		if _, err := d.do(0, op); err != nil {
 			b.Fatal(err)
 		}

@@ -38,7 +38,8 @@ func numbers(text string) map[string]int {
 
 func text(ns map[string]int) string {
 	s := fmt.Sprintf("count=%d,bytes=%d", ns["count"], ns["bytes"])
-	for i, name := range slices.DeleteFunc(slices.Sorted(maps.Keys(ns)), func(n string) bool { return n == "count" || n == "bytes" }) {
+	for i, name := range slices.DeleteFunc(slices.Sorted(maps.Keys(ns)),
+		func(n string) bool { return n == "count" || n == "bytes" }) {
 		if i == 0 {
 			s += "="
 		}

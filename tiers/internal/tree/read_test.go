@@ -38,11 +38,13 @@ func TestReadValidatesPathsAndEnforcesACLs(t *testing.T) {
 	} {
 		v, err := d.Read(row.q)
 		var oe *tiers.OpError
-		if !errors.Is(err, row.want) || (err != nil && (!errors.As(err, &oe) || oe.Path != row.q.Path)) || v.Zxid != 1 || v.Armed {
+		if !errors.Is(err, row.want) || (err != nil &&
+			(!errors.As(err, &oe) || oe.Path != row.q.Path)) || v.Zxid != 1 || v.Armed {
 			t.Errorf("Read(%+v) = %+v, %v; want error %v", row.q, v, err, row.want)
 		}
 	}
-	if v, err := d.Read(tiers.Query{Path: "", Want: tiers.WantChildren}); err != nil || !slices.Equal(v.Children, []string{"a", "b", "null", "secret", "zookeeper"}) {
+	if v, err := d.Read(tiers.Query{Path: "", Want: tiers.WantChildren}); err != nil ||
+		!slices.Equal(v.Children, []string{"a", "b", "null", "secret", "zookeeper"}) {
 		t.Errorf("children of the empty path = %v, %v; want those of the root", v.Children, err)
 	}
 	if v, _ := d.Read(tiers.Query{Path: "/null", Want: tiers.WantData}); v.Data != nil {
@@ -86,8 +88,10 @@ func TestReadSetsWatchesAsZooKeeperDoes(t *testing.T) {
 		{"/a", tiers.WantChildren, tiers.WatchSpec{Scope: children, Rearm: true, Since: 3}, false},
 		{"/a", tiers.WantChildren, tiers.WatchSpec{Scope: children, Rearm: true, Since: 4}, true},
 		{"/none", tiers.WantStat, tiers.WatchSpec{Scope: data, Rearm: true, Since: 4}, false},
-		{"/none", tiers.WantStat, tiers.WatchSpec{Scope: data, Rearm: true, Since: 4, ExpectMissing: true}, true},
-		{"/a", tiers.WantStat, tiers.WatchSpec{Scope: data, Rearm: true, Since: 4, ExpectMissing: true}, false},
+		{"/none", tiers.WantStat, tiers.WatchSpec{Scope: data, Rearm: true, Since: 4,
+			ExpectMissing: true}, true},
+		{"/a", tiers.WantStat, tiers.WatchSpec{Scope: data, Rearm: true, Since: 4,
+			ExpectMissing: true}, false},
 	} {
 		w := &eventLog{}
 		row.watch.Watcher = w
@@ -101,7 +105,8 @@ func TestReadSetsWatchesAsZooKeeperDoes(t *testing.T) {
 				i, row.path, row.watch, v.Armed, d.Hub().Has(path, row.watch.Scope, w), row.armed)
 		}
 	}
-	if v, err := d.Read(tiers.Query{Path: "/a", Watch: &tiers.WatchSpec{Scope: data}}); err != nil || v.Armed {
+	if v, err := d.Read(tiers.Query{Path: "/a",
+		Watch: &tiers.WatchSpec{Scope: data}}); err != nil || v.Armed {
 		t.Errorf("Read without a watcher = %+v, %v; want Armed = false", v, err)
 	}
 }
@@ -135,7 +140,8 @@ func TestReadAndWatchAreAtomic(t *testing.T) {
 		readers.Go(func() {
 			for range 300 {
 				w := &eventChan{make(chan tiers.Event, 1)}
-				v, err := d.Read(tiers.Query{Path: "/x", Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}})
+				v, err := d.Read(tiers.Query{Path: "/x",
+					Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}})
 				if ev := <-w.ev; err != nil || ev.Zxid != v.Zxid+1 || v.Stat.Mzxid != v.Zxid {
 					t.Errorf("read at %v with mzxid %v, event at %v, error %v; want the event at the next zxid",
 						v.Zxid, v.Stat.Mzxid, ev.Zxid, err)
@@ -162,7 +168,8 @@ func TestConcurrentApplyReadAndSnapshot(t *testing.T) {
 					return
 				default:
 				}
-				v, err := tr.Read(tiers.Query{Path: w.path(), Want: tiers.Want(w.IntN(5)), Caller: []tiers.Identity{alice}})
+				v, err := tr.Read(tiers.Query{Path: w.path(), Want: tiers.Want(w.IntN(5)),
+					Caller: []tiers.Identity{alice}})
 				if err == nil && !slices.IsSorted(v.Children) {
 					t.Errorf("children = %v, want them sorted", v.Children)
 				}

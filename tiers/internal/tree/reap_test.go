@@ -33,7 +33,9 @@ func TestReapDeletesOnlyZnodesThatAreStillDue(t *testing.T) {
 	d := newDriver(t)
 	ttl := createWithPath("/ttl", tiers.PersistentTTL)
 	ttl.TTL = 100 * time.Millisecond
-	d.must(0, createWithPath("/c", tiers.Container), createWithPath("/used", tiers.Container), createWithPath("/used/x", 0), createWithPath("/kept", tiers.Container), createWithPath("/kept/x", 0), createWithPath("/plain", 0), ttl)
+	d.must(0, createWithPath("/c", tiers.Container), createWithPath("/used", tiers.Container),
+		createWithPath("/used/x", 0), createWithPath("/kept",
+			tiers.Container), createWithPath("/kept/x", 0), createWithPath("/plain", 0), ttl)
 	made := d.at
 	if got := d.dueAt(made + 100); got != nil {
 		t.Errorf("due at the end of the TTL = %v, want none", got)
@@ -51,11 +53,13 @@ func TestReapDeletesOnlyZnodesThatAreStillDue(t *testing.T) {
 	d.must(0, createWithPath("/used/x", 0), createWithPath("/ttl/x", 0))
 	z := d.Zxid()
 	d.Reap(made+101, proposed)
-	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/ttl/x", Version: -1}, tiers.Op{Kind: tiers.OpDelete, Path: "/used/x", Version: -1})
+	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/ttl/x", Version: -1},
+		tiers.Op{Kind: tiers.OpDelete, Path: "/used/x", Version: -1})
 	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/ttl", Version: -1}) // restarts the TTL
 	d.Reap(d.at, proposed)
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/ttl", Version: -1}, ttl)
-	d.Reap(d.at+1000, []Reaping{proposed[slices.IndexFunc(proposed, func(r Reaping) bool { return r.Path == "/ttl" })], {"/plain", 1}, {"/", 0}, {"/none", 0}, {"", 0}})
+	d.Reap(d.at+1000, []Reaping{proposed[slices.IndexFunc(proposed,
+		func(r Reaping) bool { return r.Path == "/ttl" })], {"/plain", 1}, {"/", 0}, {"/none", 0}, {"", 0}})
 	if !d.has("/ttl") || d.has("/used") || !d.has("/c") || !d.has("/kept") || !d.has("/plain") {
 		t.Errorf("/ttl exists = %v, /used exists = %v; want only /used deleted",
 			d.has("/ttl"), d.has("/used"))
@@ -70,7 +74,8 @@ func TestReapDeletesOnlyZnodesThatAreStillDue(t *testing.T) {
 	watcher := &eventLog{}
 	d.Hub().Add("/", tiers.ScopeRecursive, watcher)
 	d.Reap(0, due)
-	if want := fmt.Sprint("NodeDeleted /ttl ", d.Zxid()); d.has("/ttl") || !slices.Equal(watcher.events, []string{want}) {
+	if want := fmt.Sprint("NodeDeleted /ttl ", d.Zxid()); d.has("/ttl") ||
+		!slices.Equal(watcher.events, []string{want}) {
 		t.Errorf("events = %v, want %s", watcher.events, want)
 	}
 }
@@ -82,7 +87,8 @@ func TestReapableIndexTracksZnodes(t *testing.T) {
 	const n = reapScan + 10
 	for i := range n {
 		c := fmt.Sprintf("/c%d", i)
-		d.must(0, createWithPath(c, tiers.Container), createWithPath(c+"/x", 0), tiers.Op{Kind: tiers.OpDelete, Path: c + "/x", Version: -1})
+		d.must(0, createWithPath(c, tiers.Container), createWithPath(c+"/x", 0),
+			tiers.Op{Kind: tiers.OpDelete, Path: c + "/x", Version: -1})
 	}
 	if due, next := d.Due(0, 0); len(due) != reapScan || next != reapScan {
 		t.Errorf("Due(0, 0) = %d znodes, next %d; want %d for both", len(due), next, reapScan)
@@ -97,7 +103,9 @@ func TestReapableIndexTracksZnodes(t *testing.T) {
 		d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: fmt.Sprintf("/c%d", i), Version: -1})
 	}
 	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/c1", Version: -1})
-	if _, err := d.do(0, createWithPath("/new", tiers.Container), tiers.Op{Kind: tiers.OpDelete, Path: "/c3", Version: -1}, tiers.Op{Kind: tiers.OpCheck, Path: "/none"}); err == nil {
+	if _, err := d.do(0, createWithPath("/new", tiers.Container),
+		tiers.Op{Kind: tiers.OpDelete, Path: "/c3", Version: -1}, tiers.Op{Kind: tiers.OpCheck,
+			Path: "/none"}); err == nil {
 		t.Error("multi with a failing check succeeded, want an error")
 	}
 	want := d.dueAt(0)

@@ -15,11 +15,13 @@ import (
 // stages splits a snapshot into the steps of a restore.
 func stages(t *testing.T, raw []byte) (steps []*Stage) {
 	t.Helper()
-	for piece, err := range Pieces(bytes.NewReader(append(slices.Clone(raw), "what follows is not read"...))) {
+	for piece, err := range Pieces(bytes.NewReader(append(slices.Clone(raw),
+		"what follows is not read"...))) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		steps = append(steps, &Stage{ID: [16]byte{1}, Step: uint64(len(steps)), Data: bytes.Clone(piece)})
+		steps = append(steps, &Stage{ID: [16]byte{1}, Step: uint64(len(steps)),
+			Data: bytes.Clone(piece)})
 	}
 	return append(steps, &Stage{ID: [16]byte{1}, Step: uint64(len(steps)), Last: true})
 }
@@ -39,13 +41,15 @@ func applyRandomTxns(t *testing.T, w txnGenerator, tr *Tree, n int, at int64) {
 	for range n {
 		m := uint32(1 + w.IntN(2))
 		_, number := tr.Last(m)
-		if _, err := tr.Apply(at, Origin{Member: m, Incarnation: 1}, number+1, w.txn(12)); errors.Is(err, ErrGap) || errors.Is(err, ErrRepeat) {
+		if _, err := tr.Apply(at, Origin{Member: m, Incarnation: 1}, number+1,
+			w.txn(12)); errors.Is(err, ErrGap) || errors.Is(err, ErrRepeat) {
 			t.Fatal(err)
 		}
 	}
 }
 
-// checkCountersAdvance checks that now reuses no zxid, version, sequence number or session ID of old.
+// checkCountersAdvance checks that now reuses no zxid, version, sequence number or session ID of
+// old.
 func checkCountersAdvance(t *testing.T, now, old *content) {
 	t.Helper()
 	if now.zxid <= old.zxid || now.at < old.at {
@@ -79,7 +83,9 @@ func checkCountersAdvance(t *testing.T, now, old *content) {
 			return true
 		}
 		was, is := w.stat(), z.stat()
-		if is.Version < was.Version || is.Aversion < was.Aversion || is.Cversion < was.Cversion || is.Czxid < was.Czxid || is.Mzxid < was.Mzxid || is.Pzxid < was.Pzxid || z.creates < w.creates {
+		if is.Version < was.Version || is.Aversion < was.Aversion || is.Cversion < was.Cversion ||
+			is.Czxid < was.Czxid || is.Mzxid < was.Mzxid || is.Pzxid < was.Pzxid ||
+			z.creates < w.creates {
 			t.Errorf("Stat of %s = %+v, want no counter below %+v", path, is, was)
 		}
 		if !bytes.Equal(z.data, w.data) && (is.Version == was.Version || is.Mzxid != now.zxid) {
@@ -124,7 +130,8 @@ func TestStageAdvancesCountersBeyondBackupAndCurrentState(t *testing.T) {
 			t.Errorf("OnSessionEnd was called for %d sessions, want %d",
 				len(ended), old.sessions.live.size)
 		}
-		if i, n := tr.Last(1); i != inc || n != last || len(tr.members) != 3 || string(tr.Key()) != "secret" || string(tr.znode(ConfigPath).data) != config {
+		if i, n := tr.Last(1); i != inc || n != last || len(tr.members) != 3 ||
+			string(tr.Key()) != "secret" || string(tr.znode(ConfigPath).data) != config {
 			t.Error("the restore changed the write positions, members, key or config znode, want them kept")
 		}
 		saved.znodes.each(func(path string, _ packed) bool {
@@ -159,7 +166,8 @@ func TestStageOfForeignBackupIgnoresItsSessions(t *testing.T) {
 	mine := New()
 	mine.SetKey([]byte("mine"))
 	restoreByStages(t, mine, 1, raw)
-	if mine.sessions.ended.has(9) || mine.znode("/q/n-0000000000") == nil || string(mine.Key()) != "mine" {
+	if mine.sessions.ended.has(9) || mine.znode("/q/n-0000000000") == nil ||
+		string(mine.Key()) != "mine" {
 		t.Error("a foreign backup must restore znodes, but neither sessions nor the cluster key")
 	}
 	if q := mine.znode("/q"); q.creates < minSequenceGap {
@@ -253,7 +261,8 @@ func TestRebirthResetsMembersAndAdvancesCounters(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkCountersAdvance(t, &tr.content, &old.content)
-		if string(tr.Key()) != "new" || len(tr.znode(ConfigPath).data) != 0 || tr.members[1].Rank != RankOwn || tr.members[2].Rank != RankRemoved {
+		if string(tr.Key()) != "new" || len(tr.znode(ConfigPath).data) != 0 ||
+			tr.members[1].Rank != RankOwn || tr.members[2].Rank != RankRemoved {
 			t.Errorf("key = %s and members = %v, want the new key, only member 1 kept, and an empty config znode",
 				tr.Key(), tr.members)
 		}

@@ -239,12 +239,13 @@ func (l *loader) record(r *reader) (done bool, err error) {
 		}
 		return false, l.add(&found)
 	case recordEnd:
-		said := tally{
+		declared := tally{
 			members: r.uint(), origins: r.uint(), sessions: r.uint(),
 			ended: r.uint(), znodes: r.uint(),
 		}
-		if said != l.tally && r.err == nil {
-			return false, fmt.Errorf("the snapshot's record counts are %+v, expected %+v", l.tally, said)
+		if declared != l.tally && r.err == nil {
+			return false, fmt.Errorf("the snapshot's record counts are %+v, expected %+v",
+				l.tally, declared)
 		}
 		return true, nil
 	}

@@ -45,7 +45,8 @@ func TestRestoreFiresWatchesForMissedChanges(t *testing.T) {
 	for _, e := range append(w.events, deep.events...) {
 		got[e.Path] = e.Type
 	}
-	want := map[string]tiers.EventType{"/set": tiers.NodeDataChanged, "/gone": tiers.NodeDeleted, "/new": tiers.NodeCreated,
+	want := map[string]tiers.EventType{"/set": tiers.NodeDataChanged, "/gone": tiers.NodeDeleted,
+		"/new":    tiers.NodeCreated,
 		"/parent": tiers.NodeChildrenChanged, "/tree/y": tiers.NodeCreated}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("events = %v, want %v", got, want)
@@ -72,7 +73,8 @@ func TestRestoreDoesNotAffectOpenSnapshot(t *testing.T) {
 		t.Errorf("WriteTo after Restore = %v, want nil and the state from before", err)
 	}
 	s.Release()
-	if v, err := d.Read(tiers.Query{Path: "/", Want: tiers.WantChildren}); err != nil || !slices.Equal(v.Children, []string{"new", "newer", "newest", "zookeeper"}) {
+	if v, err := d.Read(tiers.Query{Path: "/", Want: tiers.WantChildren}); err != nil ||
+		!slices.Equal(v.Children, []string{"new", "newer", "newest", "zookeeper"}) {
 		t.Errorf("children = %v, %v; want new, newer, newest and zookeeper", v.Children, err)
 	}
 	if got := snapshotOf(t, d.Tree); bytes.Equal(got, next) {
@@ -111,12 +113,18 @@ func TestRestoreRejectsInvalidSnapshots(t *testing.T) {
 	roots := [][]byte{z("/"), z("/zookeeper"), z("/zookeeper/config"), z("/zookeeper/quota")}
 	session := recordOf(recordSession, 7, 1000, 1, 1, 3)
 	snapshot := func(end []byte, records ...[]byte) []byte {
-		return slices.Concat([]byte(snapshotMagic), chunkOf(append([][]byte{head}, records...)...), chunkOf(end))
+		return slices.Concat([]byte(snapshotMagic), chunkOf(append([][]byte{head}, records...)...),
+			chunkOf(end))
 	}
 	end := func(members, origins, sessions, ended, znodes uint64) []byte {
 		return recordOf(recordEnd, members, origins, sessions, ended, znodes)
 	}
-	owned := func(id tiers.SessionID) func(*state) { return func(s *state) { s.kind, s.owner = ephemeral, id } }
+	owned := func(id tiers.SessionID) func(*state) {
+		return func(s *state) {
+			s.kind,
+				s.owner = ephemeral, id
+		}
+	}
 	good := snapshot(end(0, 0, 1, 0, 5), append(slices.Clone(roots), session, z("/e", owned(7)))...)
 	tr := New()
 	if err := tr.Restore(bytes.NewReader(good)); err != nil {
@@ -125,35 +133,52 @@ func TestRestoreRejectsInvalidSnapshots(t *testing.T) {
 	before := snapshotOf(t, tr)
 	with := func(records ...[]byte) [][]byte { return append(slices.Clone(roots), records...) }
 	for name, raw := range map[string][]byte{
-		"empty input":                   nil,
-		"another file":                  []byte("something else entirely"),
-		"no head":                       slices.Concat([]byte(snapshotMagic), chunkOf(roots...), chunkOf(end(0, 0, 0, 0, 4))),
-		"two heads":                     snapshot(end(0, 0, 0, 0, 4), with(head)...),
-		"no root":                       snapshot(end(0, 0, 0, 0, 0)),
-		"a child of a leaf":             snapshot(end(0, 0, 0, 0, 6), with(z("/a"), z("/a/b"))...),
-		"an orphan":                     snapshot(end(0, 0, 0, 0, 5), with(z("/a/b"))...),
-		"a child of an ephemeral":       snapshot(end(0, 0, 1, 0, 6), with(session, z("/e", owned(7)), z("/e/x"))...),
-		"an unknown ephemeral owner":    snapshot(end(0, 0, 0, 0, 5), with(z("/e", owned(7)))...),
-		"an ephemeral without an owner": snapshot(end(0, 0, 1, 0, 5), with(session, z("/e", func(s *state) { s.kind = ephemeral }))...),
-		"a znode twice":                 snapshot(end(0, 0, 0, 0, 5), with(z("/"))...),
-		"a bad path":                    snapshot(end(0, 0, 0, 0, 5), with(z("/a/"))...),
-		"a bad kind":                    snapshot(end(0, 0, 0, 0, 5), with(z("/a", func(s *state) { s.kind = 9 }))...),
-		"a TTL too long":                snapshot(end(0, 0, 0, 0, 5), with(z("/a", func(s *state) { s.kind, s.ttl = expiring, tiers.MaxTTL+time.Second }))...),
-		"a negative counter":            snapshot(end(0, 0, 0, 0, 5), with(z("/a", func(s *state) { s.creates = -1 }))...),
-		"a session twice":               snapshot(end(0, 0, 2, 0, 4), with(session, session)...),
-		"a session without a timeout":   snapshot(end(0, 0, 1, 0, 4), with(recordOf(recordSession, 7, 0, 1, 1, 3))...),
-		"a session that has ended":      snapshot(end(0, 0, 1, 1, 4), with(session, recordOf(recordEnded, 7, 1))...),
-		"a run too long":                snapshot(end(0, 0, 0, maxRun+1, 4), with(recordOf(recordEnded, 7, maxRun+1))...),
-		"an origin twice":               snapshot(end(0, 2, 0, 0, 4), with(recordOf(recordOrigin, 1, 1, 1), recordOf(recordOrigin, 1, 1, 2))...),
-		"a short identity":              snapshot(end(1, 0, 0, 0, 4), with(appendBytes(appendString(recordOf(recordMember, 1), "m"), []byte{1}))...),
-		"a count that is wrong":         snapshot(end(0, 0, 0, 0, 5), roots...),
-		"an unknown record":             snapshot(end(0, 0, 0, 0, 4), with(appendUint(appendArray(nil, 1), 99))...),
-		"a record with another length":  snapshot(end(0, 0, 0, 0, 4), with(appendUint(appendArray(nil, 1), recordOrigin))...),
-		"a trailing byte":               append(bytes.Clone(good), 0),
-		"records after the end":         snapshot(end(0, 0, 0, 0, 4), with(end(0, 0, 0, 0, 4), z("/a"))...),
-		"bytes after a chunk's records": slices.Concat([]byte(snapshotMagic), chunkOf(append(bytes.Clone(head), 1))),
-		"an oversized chunk length":     append([]byte(snapshotMagic), 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0),
-		"a truncated chunk":             append([]byte(snapshotMagic), 0x03, 0xff, 0xff, 0xff, 0, 0, 0, 0, 1),
+		"empty input":  nil,
+		"another file": []byte("something else entirely"),
+		"no head": slices.Concat([]byte(snapshotMagic), chunkOf(roots...),
+			chunkOf(end(0, 0, 0, 0, 4))),
+		"two heads":         snapshot(end(0, 0, 0, 0, 4), with(head)...),
+		"no root":           snapshot(end(0, 0, 0, 0, 0)),
+		"a child of a leaf": snapshot(end(0, 0, 0, 0, 6), with(z("/a"), z("/a/b"))...),
+		"an orphan":         snapshot(end(0, 0, 0, 0, 5), with(z("/a/b"))...),
+		"a child of an ephemeral": snapshot(end(0, 0, 1, 0, 6),
+			with(session, z("/e", owned(7)), z("/e/x"))...),
+		"an unknown ephemeral owner": snapshot(end(0, 0, 0, 0, 5), with(z("/e", owned(7)))...),
+		"an ephemeral without an owner": snapshot(end(0, 0, 1, 0, 5),
+			with(session, z("/e", func(s *state) { s.kind = ephemeral }))...),
+		"a znode twice": snapshot(end(0, 0, 0, 0, 5), with(z("/"))...),
+		"a bad path":    snapshot(end(0, 0, 0, 0, 5), with(z("/a/"))...),
+		"a bad kind": snapshot(end(0, 0, 0, 0, 5),
+			with(z("/a", func(s *state) { s.kind = 9 }))...),
+		"a TTL too long": snapshot(end(0, 0, 0, 0, 5),
+			with(z("/a", func(s *state) { s.kind, s.ttl = expiring, tiers.MaxTTL+time.Second }))...),
+		"a negative counter": snapshot(end(0, 0, 0, 0, 5),
+			with(z("/a", func(s *state) { s.creates = -1 }))...),
+		"a session twice": snapshot(end(0, 0, 2, 0, 4), with(session, session)...),
+		"a session without a timeout": snapshot(end(0, 0, 1, 0, 4),
+			with(recordOf(recordSession, 7, 0, 1, 1, 3))...),
+		"a session that has ended": snapshot(end(0, 0, 1, 1, 4),
+			with(session, recordOf(recordEnded, 7, 1))...),
+		"a run too long": snapshot(end(0, 0, 0, maxRun+1, 4),
+			with(recordOf(recordEnded, 7, maxRun+1))...),
+		"an origin twice": snapshot(end(0, 2, 0, 0, 4),
+			with(recordOf(recordOrigin, 1, 1, 1), recordOf(recordOrigin, 1, 1, 2))...),
+		"a short identity": snapshot(end(1, 0, 0, 0, 4),
+			with(appendBytes(appendString(recordOf(recordMember, 1), "m"), []byte{1}))...),
+		"a count that is wrong": snapshot(end(0, 0, 0, 0, 5), roots...),
+		"an unknown record": snapshot(end(0, 0, 0, 0, 4),
+			with(appendUint(appendArray(nil, 1), 99))...),
+		"a record with another length": snapshot(end(0, 0, 0, 0, 4),
+			with(appendUint(appendArray(nil, 1), recordOrigin))...),
+		"a trailing byte": append(bytes.Clone(good), 0),
+		"records after the end": snapshot(end(0, 0, 0, 0, 4),
+			with(end(0, 0, 0, 0, 4), z("/a"))...),
+		"bytes after a chunk's records": slices.Concat([]byte(snapshotMagic),
+			chunkOf(append(bytes.Clone(head), 1))),
+		"an oversized chunk length": append([]byte(snapshotMagic), 0xff, 0xff, 0xff, 0xff, 0, 0,
+			0, 0),
+		"a truncated chunk": append([]byte(snapshotMagic), 0x03, 0xff, 0xff, 0xff, 0, 0,
+			0, 0, 1),
 	} {
 		if err := tr.Restore(bytes.NewReader(raw)); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("Restore(%s) = %v, want ErrCorrupt", name, err)
@@ -165,7 +190,8 @@ func TestRestoreRejectsInvalidSnapshots(t *testing.T) {
 		}
 		bad := bytes.Clone(good)
 		bad[cut] ^= 4
-		if err := tr.Restore(bytes.NewReader(bad)); !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrVersion) {
+		if err := tr.Restore(bytes.NewReader(bad)); !errors.Is(err, ErrCorrupt) &&
+			!errors.Is(err, ErrVersion) {
 			t.Errorf("Restore with a flipped bit in byte %d = %v, want ErrCorrupt or ErrVersion",
 				cut, err)
 		}
@@ -175,7 +201,8 @@ func TestRestoreRejectsInvalidSnapshots(t *testing.T) {
 	if err := tr.Restore(bytes.NewReader(newer)); !errors.Is(err, ErrVersion) {
 		t.Errorf("Restore of a newer format = %v, want ErrVersion", err)
 	}
-	if err := tr.Restore(io.MultiReader(bytes.NewReader(good[:50]), iotest.ErrReader(errDisk))); !errors.Is(err, errDisk) {
+	if err := tr.Restore(io.MultiReader(bytes.NewReader(good[:50]),
+		iotest.ErrReader(errDisk))); !errors.Is(err, errDisk) {
 		t.Errorf("Restore from a failing reader = %v, want errDisk", err)
 	}
 	if !bytes.Equal(before, snapshotOf(t, tr)) {
@@ -216,7 +243,8 @@ func TestRestoreReportsEndedAndMovedSessions(t *testing.T) {
 // The events must also arrive in an order that real transactions could have produced.
 func TestRestoreReportsEachDifferenceOnce(t *testing.T) {
 	d := newDriver(t)
-	d.must(0, createWithPath("/t", 0), createWithPath("/t/again", 0), createWithPath("/t/gone", 0), createWithPath("/t/gone/kid", 0), createWithPath("/t/set", 0), createWithPath("/t/same", 0))
+	d.must(0, createWithPath("/t", 0), createWithPath("/t/again", 0), createWithPath("/t/gone", 0),
+		createWithPath("/t/gone/kid", 0), createWithPath("/t/set", 0), createWithPath("/t/same", 0))
 	behind := New()
 	if err := behind.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
 		t.Fatal(err)
@@ -229,18 +257,23 @@ func TestRestoreReportsEachDifferenceOnce(t *testing.T) {
 	behind.Hub().Add("/t/again", tiers.ScopeData, once)
 	behind.Hub().Add("/t/set", tiers.ScopeChildren, once)
 	v := tiers.AnyVersion
-	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/t/gone/kid", Version: v}, tiers.Op{Kind: tiers.OpDelete, Path: "/t/gone", Version: v},
-		tiers.Op{Kind: tiers.OpDelete, Path: "/t/again", Version: v}, createWithPath("/t/again", 0), createWithPath("/t/again/kid", 0), createWithPath("/t/new", 0),
-		tiers.Op{Kind: tiers.OpSetData, Path: "/t/set", Version: v}, tiers.Op{Kind: tiers.OpSetData, Path: "/t/set", Version: v})
+	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/t/gone/kid", Version: v},
+		tiers.Op{Kind: tiers.OpDelete, Path: "/t/gone", Version: v},
+		tiers.Op{Kind: tiers.OpDelete, Path: "/t/again", Version: v}, createWithPath("/t/again",
+			0), createWithPath("/t/again/kid", 0), createWithPath("/t/new", 0),
+		tiers.Op{Kind: tiers.OpSetData, Path: "/t/set", Version: v}, tiers.Op{Kind: tiers.OpSetData,
+			Path: "/t/set", Version: v})
 	if err := behind.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"NodeDeleted /t/gone/kid 0x2", "NodeDeleted /t/gone 0x2", "NodeDeleted /t/again 0x2",
+	want := []string{"NodeDeleted /t/gone/kid 0x2", "NodeDeleted /t/gone 0x2",
+		"NodeDeleted /t/again 0x2",
 		"NodeCreated /t/again 0x2", "NodeChildrenChanged /t/again 0x2", "NodeCreated /t/again/kid 0x2", "NodeCreated /t/new 0x2", "NodeDataChanged /t/set 0x2"}
 	if !slices.Equal(w.events, want) {
 		t.Errorf("events =\n%v, want\n%v", w.events, want)
 	}
-	if !slices.Equal(once.events, []string{"NodeDeleted /t/again 0x2"}) || !behind.Hub().Has("/t/set", tiers.ScopeChildren, once) {
+	if !slices.Equal(once.events, []string{"NodeDeleted /t/again 0x2"}) ||
+		!behind.Hub().Has("/t/set", tiers.ScopeChildren, once) {
 		t.Errorf("one-shot events = %v, want only the deletion of /t/again, with the child watch still set",
 			once.events)
 	}

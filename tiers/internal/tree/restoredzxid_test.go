@@ -88,7 +88,8 @@ func TestRestoredZxidIsHigherAndDistinct(t *testing.T) {
 	}
 	for range 1000 {
 		saved, present := tiers.Zxid(r.Int64N(maxZxid)), tiers.Zxid(r.Int64N(maxZxid))
-		if z := restoredZxid(saved, present, r.Int64(), r.Int64(), []byte("x")); z <= saved || z <= present {
+		if z := restoredZxid(saved, present, r.Int64(), r.Int64(), []byte("x")); z <= saved ||
+			z <= present {
 			t.Fatalf("restoredZxid = %v, want it above %v and %v", z, saved, present)
 		}
 	}

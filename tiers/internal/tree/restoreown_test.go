@@ -12,8 +12,10 @@ func TestRestoreAdjustsControlZnodes(t *testing.T) {
 	for level, want := range map[Level]bool{1: false, NewestLevel: true} {
 		d := newDriver(t)
 		d.Raise(1)
-		d.must(0, createWithPath(tiers.OwnPath, 0), createWithPath(tiers.PiecesPath, 0), createWithPath(store, 0),
-			createWithPath(store+"/"+chunkFence, 0), createWithPath(stagedValuesRoot, 0), createWithPath(staged, 0),
+		d.must(0, createWithPath(tiers.OwnPath, 0), createWithPath(tiers.PiecesPath, 0),
+			createWithPath(store, 0),
+			createWithPath(store+"/"+chunkFence, 0), createWithPath(stagedValuesRoot,
+				0), createWithPath(staged, 0),
 			put(staged+"/value", "new"))
 		backup := snapshotOf(t, d.Tree)
 		d.must(0, put(store+"/chunk", "later"))

@@ -26,7 +26,8 @@ func TestRulesRejectWritesValidatedBeforeThem(t *testing.T) {
 	rule := tiers.RulePath("/a")
 	top := []tiers.Op{put("/a", ""), put("/ab", ""), put("/zookeeper/strata", ""),
 		put(tiers.RulesPath, ""), put(rule, "1")}
-	known := []tiers.Op{put(rule+"/known", ""), {Kind: tiers.OpDelete, Path: rule + "/known", Version: -1}}
+	known := []tiers.Op{put(rule+"/known", ""),
+		{Kind: tiers.OpDelete, Path: rule + "/known", Version: -1}}
 	for _, level := range []Level{FirstLevel, NewestLevel} {
 		d.Raise(level)
 		if level == FirstLevel {
@@ -39,7 +40,8 @@ func TestRulesRejectWritesValidatedBeforeThem(t *testing.T) {
 			if len(all) > 0 {
 				t.Errorf("Rules at level 0 = %v, want none", all)
 			}
-		} else if len(all) != 1 || all[0].Prefix != "/a" || string(all[0].Text) != "2" || all[0].Zxid != at {
+		} else if len(all) != 1 || all[0].Prefix != "/a" || string(all[0].Text) != "2" ||
+			all[0].Zxid != at {
 			t.Errorf("Rules = %+v at zxid %v, want one rule for /a with text 2 and that zxid",
 				all, at)
 		}
@@ -51,7 +53,8 @@ func TestRulesRejectWritesValidatedBeforeThem(t *testing.T) {
 		for by, refused := range map[tiers.Zxid]bool{0: true, before: true, at: false, at + 9: false} {
 			refused = refused && level > FirstLevel
 			for _, op := range []tiers.Op{overwrite("/a", "1"), put("/a/b", "1")} {
-				if err := write([]tiers.Op{put("/c", ""), op}, by); errors.Is(err, tiers.ErrUnavailable) != refused {
+				if err := write([]tiers.Op{put("/c", ""), op}, by); errors.Is(err,
+					tiers.ErrUnavailable) != refused {
 					t.Errorf("level %d: write to %s validated at zxid %v = %v, want rejected = %v",
 						level, op.Path, by, err, refused)
 				}
@@ -81,9 +84,11 @@ func TestRulesRejectWritesValidatedBeforeThem(t *testing.T) {
 		t.Errorf("Rules after Restore = %v, want one rule", all)
 	}
 
-	ann, bob := tiers.Identity{Scheme: "digest", ID: "ann:x"}, tiers.Identity{Scheme: "digest", ID: "bob:x"}
+	ann, bob := tiers.Identity{Scheme: "digest", ID: "ann:x"}, tiers.Identity{Scheme: "digest",
+		ID: "bob:x"}
 	own := put("/own", "")
-	own.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: ann}, {Perms: tiers.PermAll &^ tiers.PermAdmin, Who: bob}}
+	own.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: ann},
+		{Perms: tiers.PermAll &^ tiers.PermAdmin, Who: bob}}
 	d.must(0, own)
 	of := []tiers.Op{put(tiers.RulePath("/own/x/y"), "1")}
 	if err := write(of, 0, bob); !errors.Is(err, tiers.ErrNoAuth) {
@@ -92,7 +97,8 @@ func TestRulesRejectWritesValidatedBeforeThem(t *testing.T) {
 	if err := write(of, 0, ann); err != nil {
 		t.Errorf("creating a rule with ADMIN = %v, want success", err)
 	}
-	if err := write([]tiers.Op{{Kind: tiers.OpDelete, Path: of[0].Path, Version: -1}}, 0, bob); !errors.Is(err, tiers.ErrNoAuth) {
+	if err := write([]tiers.Op{{Kind: tiers.OpDelete, Path: of[0].Path, Version: -1}}, 0,
+		bob); !errors.Is(err, tiers.ErrNoAuth) {
 		t.Errorf("deleting a rule without ADMIN = %v, want ErrNoAuth", err)
 	}
 }

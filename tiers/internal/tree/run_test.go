@@ -29,7 +29,8 @@ func TestRunEndsBeforeNotification(t *testing.T) {
 		{"session", []tiers.Op{{Kind: tiers.OpCloseSession}}, 1},
 	} {
 		d := newDriver(t)
-		d.must(0, createWithPath("/quiet", 0), createWithPath("/watched", 0), createWithPath("/parent", 0))
+		d.must(0, createWithPath("/quiet", 0), createWithPath("/watched", 0),
+			createWithPath("/parent", 0))
 		d.Hub().Add("/watched", tiers.ScopeData, ignoreEvents{})
 		d.Hub().Add("/parent", tiers.ScopeChildren, ignoreEvents{})
 		d.Hub().Add("/recursive", tiers.ScopeRecursive, ignoreEvents{})

@@ -14,7 +14,8 @@ var openSessionOp = tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}
 
 func TestSessionOpensMovesAndExpires(t *testing.T) {
 	d := newDriver(t)
-	if _, err := d.do(7, createWithPath("/e", tiers.Ephemeral)); !errors.Is(err, tiers.ErrSessionExpired) {
+	if _, err := d.do(7, createWithPath("/e", tiers.Ephemeral)); !errors.Is(err,
+		tiers.ErrSessionExpired) {
 		t.Errorf("ephemeral create without a session = %v, want ErrSessionExpired", err)
 	}
 	var ended []tiers.SessionID
@@ -29,7 +30,8 @@ func TestSessionOpensMovesAndExpires(t *testing.T) {
 
 	// After the session moves to another member, the first one can no longer write for it.
 	other := Origin{2, 1}
-	if _, err := d.Apply(1, other, 1, &tiers.Txn{Session: 7, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Timeout: time.Second}}}); err != nil {
+	if _, err := d.Apply(1, other, 1, &tiers.Txn{Session: 7,
+		Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Timeout: time.Second}}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := d.do(7, createWithPath("/g", 0)); !errors.Is(err, tiers.ErrSessionMoved) {
@@ -49,7 +51,8 @@ func TestSessionOpensMovesAndExpires(t *testing.T) {
 	if st := d.Stats(); st.Ephemerals != 0 || st.Sessions != 0 {
 		t.Errorf("Stats() = %+v, want no sessions or ephemeral znodes", st)
 	}
-	if _, err := d.do(7, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}); !errors.Is(err, tiers.ErrSessionExpired) {
+	if _, err := d.do(7, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}); !errors.Is(err,
+		tiers.ErrSessionExpired) {
 		t.Errorf("reopening an expired session = %v, want ErrSessionExpired", err)
 	}
 	if _, err := d.do(7, createWithPath("/g", 0)); !errors.Is(err, tiers.ErrSessionExpired) {
@@ -91,18 +94,22 @@ func TestSessionOpsAreRolledBackWithTheirTxn(t *testing.T) {
 	d.OnSessionMove(func(s SessionInfo) { moved = append(moved, s.ID) })
 	d.OnSessionEnd(func(id tiers.SessionID) { ended = append(ended, id) })
 
-	d.must(1, openSessionOp, createWithPath("/e1", tiers.Ephemeral), createWithPath("/e2", tiers.Ephemeral))
-	if s, status := d.Session(1); status != SessionLive || s.Ephemerals != 2 || s.Since != 1 || s.Timeout != time.Second {
+	d.must(1, openSessionOp, createWithPath("/e1", tiers.Ephemeral),
+		createWithPath("/e2", tiers.Ephemeral))
+	if s, status := d.Session(1); status != SessionLive || s.Ephemerals != 2 || s.Since != 1 ||
+		s.Timeout != time.Second {
 		t.Errorf("Session(1) = %+v, %v; want it live since zxid 1 with 2 ephemerals and a 1s timeout",
 			s, status)
 	}
 	fails := createWithPath("/none/x", 0)
 	before, outcomes := snapshotOf(t, d.Tree), d.writes.outcomes.clone()
 	for _, ops := range [][]tiers.Op{
-		{{Kind: tiers.OpOpenSession, Timeout: time.Hour}, createWithPath("/e3", tiers.Ephemeral), fails},
+		{{Kind: tiers.OpOpenSession, Timeout: time.Hour}, createWithPath("/e3", tiers.Ephemeral),
+			fails},
 		{createWithPath("/e3", tiers.Ephemeral), {Kind: tiers.OpCloseSession}, openSessionOp},
 		{{Kind: tiers.OpCloseSession}, createWithPath("/f", 0)},
-		{{Kind: tiers.OpDelete, Path: "/e1", Version: -1}, createWithPath("/e1", tiers.Ephemeral), {Kind: tiers.OpDelete, Path: "/e2", Version: -1}, fails},
+		{{Kind: tiers.OpDelete, Path: "/e1", Version: -1}, createWithPath("/e1", tiers.Ephemeral),
+			{Kind: tiers.OpDelete, Path: "/e2", Version: -1}, fails},
 	} {
 		if _, err := d.do(1, ops...); err == nil {
 			t.Errorf("Apply(%+v) succeeded, want an error", ops)
@@ -126,7 +133,8 @@ func TestSessionOpsAreRolledBackWithTheirTxn(t *testing.T) {
 		t.Errorf("callbacks: moved = %v, ended = %v; want [1] and none", moved, ended)
 	}
 	d.must(1, tiers.Op{Kind: tiers.OpCloseSession})
-	if st := d.Stats(); st.Ephemerals != 0 || st.Sessions != 0 || !slices.Equal(ended, []tiers.SessionID{1}) {
+	if st := d.Stats(); st.Ephemerals != 0 || st.Sessions != 0 ||
+		!slices.Equal(ended, []tiers.SessionID{1}) {
 		t.Errorf("after the close: Stats() = %+v and ended = %v, want no sessions or ephemerals, and [1]",
 			st, ended)
 	}
@@ -135,18 +143,21 @@ func TestSessionOpsAreRolledBackWithTheirTxn(t *testing.T) {
 func TestCloseIsOneCommit(t *testing.T) {
 	d := newDriver(t)
 	d.must(0, createWithPath("/p", 0))
-	d.must(1, openSessionOp, createWithPath("/p/b", tiers.Ephemeral), createWithPath("/a", tiers.Ephemeral), createWithPath("/p/a", tiers.Ephemeral))
+	d.must(1, openSessionOp, createWithPath("/p/b", tiers.Ephemeral),
+		createWithPath("/a", tiers.Ephemeral), createWithPath("/p/a", tiers.Ephemeral))
 	w := &eventLog{}
 	d.Hub().Add("/", tiers.ScopeRecursive, w)
 	d.Hub().Add("/", tiers.ScopeChildren, w)
 	d.Hub().Add("/p", tiers.ScopePersistent, w)
 	r := d.must(1, tiers.Op{Kind: tiers.OpCloseSession})
-	want := []string{"NodeDeleted /a 0x3", "NodeChildrenChanged / 0x3", "NodeDeleted /p/a 0x3", "NodeChildrenChanged /p 0x3",
+	want := []string{"NodeDeleted /a 0x3", "NodeChildrenChanged / 0x3", "NodeDeleted /p/a 0x3",
+		"NodeChildrenChanged /p 0x3",
 		"NodeDeleted /p/b 0x3", "NodeChildrenChanged /p 0x3"}
 	if !slices.Equal(w.events, want) || r.Zxid != 3 {
 		t.Errorf("close at zxid %v fired %v, want zxid 3 and %v", r.Zxid, w.events, want)
 	}
-	if v, _ := d.Read(tiers.Query{Path: "/p"}); v.Stat.Pzxid != 3 || v.Stat.Cversion != 4 || v.Stat.NumChildren != 0 {
+	if v, _ := d.Read(tiers.Query{Path: "/p"}); v.Stat.Pzxid != 3 || v.Stat.Cversion != 4 ||
+		v.Stat.NumChildren != 0 {
 		t.Errorf("Stat of /p = %+v, want pzxid 3, cversion 4 and no children", v.Stat)
 	}
 }
@@ -176,7 +187,8 @@ func TestRestartedMemberIsDifferentSessionHost(t *testing.T) {
 	if err := apply(Origin{1, 2}, 2); !errors.Is(err, tiers.ErrSessionMoved) {
 		t.Errorf("empty transaction from a new incarnation = %v, want ErrSessionMoved", err)
 	}
-	if err := apply(Origin{1, 2}, 3, createWithPath("/a", 0), openSessionOp); !errors.Is(err, tiers.ErrSessionMoved) {
+	if err := apply(Origin{1, 2}, 3, createWithPath("/a", 0), openSessionOp); !errors.Is(err,
+		tiers.ErrSessionMoved) {
 		t.Errorf("write before the open in one transaction = %v, want ErrSessionMoved", err)
 	}
 	if err := apply(Origin{1, 2}, 4, openSessionOp, createWithPath("/a", tiers.Ephemeral)); err != nil {

@@ -361,8 +361,8 @@ func (c *chunker) add(b []byte) {
 }
 
 // flush writes the current chunk if it is not empty and has reached the given minimum size.
-func (c *chunker) flush(least int) {
-	if c.records == 0 || len(c.buf) < least {
+func (c *chunker) flush(minSize int) {
+	if c.records == 0 || len(c.buf) < minSize {
 		return
 	}
 	var room [16]byte

@@ -50,9 +50,11 @@ func TestSnapshotIsPointInTime(t *testing.T) {
 	for i := range 2000 {
 		switch i % 3 {
 		case 0:
-			d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: fmt.Sprintf("/n%d", i), Version: tiers.AnyVersion})
+			d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: fmt.Sprintf("/n%d", i),
+				Version: tiers.AnyVersion})
 		case 1:
-			d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: fmt.Sprintf("/n%d", i), Data: []byte("later"), Version: tiers.AnyVersion})
+			d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: fmt.Sprintf("/n%d", i),
+				Data: []byte("later"), Version: tiers.AnyVersion})
 		default:
 			d.must(0, createWithPath(fmt.Sprintf("/m%d", i), 0))
 		}
@@ -72,7 +74,8 @@ func TestSnapshotIsPointInTime(t *testing.T) {
 	if again := snapshotOf(t, back); !bytes.Equal(again, want) {
 		t.Error("the snapshot of the restored tree differs from the original")
 	}
-	if back.Register("a", [16]byte{1}) != 1 || string(back.Key()) != "secret" || back.Stats().Ephemerals != 1000 {
+	if back.Register("a", [16]byte{1}) != 1 || string(back.Key()) != "secret" ||
+		back.Stats().Ephemerals != 1000 {
 		t.Error("Restore lost the members, the key or the ephemeral znodes")
 	}
 	for _, cut := range []int{0, 5, len(want) / 2, len(want) - 1} {
@@ -105,7 +108,8 @@ func TestSameLogProducesIdenticalSnapshots(t *testing.T) {
 		numbers[m] += uint64(len(b.Txns))
 		e := &Entry{At: int64(w.IntN(1000)), Batches: []Batch{b}}
 		for range w.IntN(3) {
-			e.Expire = append(e.Expire, Expiry{tiers.SessionID(1 + w.IntN(12)), tiers.Zxid(w.IntN(i + 1))})
+			e.Expire = append(e.Expire, Expiry{tiers.SessionID(1 + w.IntN(12)),
+				tiers.Zxid(w.IntN(i + 1))})
 		}
 		if i%50 == 0 {
 			e.Register, e.Key = &Registration{Name: fmt.Sprint("m", i%3)}, []byte{byte(i)}
@@ -233,7 +237,8 @@ func TestLargeSnapshotRestoresFromShortReads(t *testing.T) {
 	d := newDriver(t)
 	big := bytes.Repeat([]byte("x"), 300<<10)
 	for i := range 20 {
-		d.must(0, tiers.Op{Kind: tiers.OpCreate, Path: fmt.Sprint("/", i), Data: big, ACL: tiers.OpenACL})
+		d.must(0, tiers.Op{Kind: tiers.OpCreate, Path: fmt.Sprint("/", i), Data: big,
+			ACL: tiers.OpenACL})
 	}
 	raw := snapshotOf(t, d.Tree)
 	back := New()
@@ -306,7 +311,8 @@ func TestSnapshotIsolatesEveryRecordKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Release()
-	d.must(1, tiers.Op{Kind: tiers.OpSetData, Path: "/set", Version: -1}, createWithPath("/new", 0), tiers.Op{Kind: tiers.OpCloseSession})
+	d.must(1, tiers.Op{Kind: tiers.OpSetData, Path: "/set", Version: -1}, createWithPath("/new", 0),
+		tiers.Op{Kind: tiers.OpCloseSession})
 	d.must(2, openSessionOp)
 	d.must(4, openSessionOp)
 	d.Register("b", [16]byte{2})

@@ -43,7 +43,8 @@ func TestRestoreFiresWatchSetByConcurrentRead(t *testing.T) {
 	d := newDriver(t)
 	d.must(0, createWithPath("/a", 0))
 	before := snapshotOf(t, d.Tree)
-	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/a", Data: []byte("new"), Version: tiers.AnyVersion})
+	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/a", Data: []byte("new"),
+		Version: tiers.AnyVersion})
 	for _, scope := range []tiers.Scope{tiers.ScopeData, tiers.ScopeRecursive} {
 		var w eventRecorder
 		d.mu.RLock() // a read
@@ -62,6 +63,7 @@ func TestRestoreFiresWatchSetByConcurrentRead(t *testing.T) {
 			t.Errorf("scope %d: events = %v, want one", scope, w.events)
 		}
 		d.n = 1
-		d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/a", Data: []byte("new"), Version: tiers.AnyVersion})
+		d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/a", Data: []byte("new"),
+			Version: tiers.AnyVersion})
 	}
 }

@@ -14,7 +14,8 @@ func TestRefusalRejectsStaticallyInvalidOps(t *testing.T) {
 	d := newDriver(t)
 	d.must(5, openSessionOp)
 	d.must(6, openSessionOp, tiers.Op{Kind: tiers.OpCloseSession})
-	if _, err := d.Apply(0, Origin{2, 1}, 1, &tiers.Txn{Session: 7, Ops: []tiers.Op{openSessionOp}}); err != nil {
+	if _, err := d.Apply(0, Origin{2, 1}, 1,
+		&tiers.Txn{Session: 7, Ops: []tiers.Op{openSessionOp}}); err != nil {
 		t.Fatal(err)
 	}
 	noACL := func(path string) tiers.Op { return tiers.Op{Kind: tiers.OpCreate, Path: path} }
@@ -97,7 +98,8 @@ func (d *driver) checkRefusal(row int, txn *tiers.Txn, want error) {
 
 func sameRefusal(t *testing.T, txn *tiers.Txn, r, applied tiers.Receipt, err, applyErr error) {
 	t.Helper()
-	if applyErr == nil || err.Error() != applyErr.Error() || r.Zxid != applied.Zxid || len(r.Results) != 1 || r.Results[0].Err.Error() != applied.Results[0].Err.Error() {
+	if applyErr == nil || err.Error() != applyErr.Error() || r.Zxid != applied.Zxid ||
+		len(r.Results) != 1 || r.Results[0].Err.Error() != applied.Results[0].Err.Error() {
 		t.Errorf("Refusal(%+v) = %+v, %v; want the result of Apply: %+v, %v",
 			txn, r, err, applied, applyErr)
 	}
@@ -110,14 +112,18 @@ func TestRefusalIgnoresStateDependentErrors(t *testing.T) {
 	d.must(0, createWithPath("/open", 0), createWithPath("/open/kid", 0),
 		tiers.Op{Kind: tiers.OpCreate, Path: "/closed", ACL: grantTo(tiers.PermAll, alice)})
 	for i, op := range []tiers.Op{
-		createWithPath("/open", 0), createWithPath("/open", tiers.Ephemeral), createWithPath("/none/x", 0), createWithPath("/none/x-", tiers.PersistentSequential),
+		createWithPath("/open", 0), createWithPath("/open",
+			tiers.Ephemeral), createWithPath("/none/x", 0), createWithPath("/none/x-", tiers.PersistentSequential),
 		createWithPath("/closed/x", 0), createWithPath("/e/x", 0),
-		{Kind: tiers.OpDelete, Path: "/none", Version: -1}, {Kind: tiers.OpDelete, Path: "/open", Version: -1},
+		{Kind: tiers.OpDelete, Path: "/none", Version: -1}, {Kind: tiers.OpDelete, Path: "/open",
+			Version: -1},
 		{Kind: tiers.OpDelete, Path: "/open/kid", Version: 7},
-		{Kind: tiers.OpSetData, Path: "/none", Version: 7}, {Kind: tiers.OpSetData, Path: "/closed", Version: -1},
+		{Kind: tiers.OpSetData, Path: "/none", Version: 7}, {Kind: tiers.OpSetData, Path: "/closed",
+			Version: -1},
 		{Kind: tiers.OpSetData, Path: "/open", Version: 7},
 		{Kind: tiers.OpSetACL, Path: "/none", Version: -1, ACL: tiers.OpenACL},
-		{Kind: tiers.OpCheck, Path: "/none", Version: -1}, {Kind: tiers.OpCheck, Path: "/open", Version: 7},
+		{Kind: tiers.OpCheck, Path: "/none", Version: -1}, {Kind: tiers.OpCheck, Path: "/open",
+			Version: 7},
 	} {
 		d.checkRefusal(i, &tiers.Txn{Session: 5, Ops: []tiers.Op{op}}, nil)
 	}

@@ -34,7 +34,8 @@ func (d *driver) must(s tiers.SessionID, ops ...tiers.Op) tiers.Receipt {
 }
 
 func createWithPath(path string, mode tiers.CreateMode) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(path), Mode: mode, ACL: tiers.OpenACL}
+	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(path), Mode: mode,
+		ACL: tiers.OpenACL}
 }
 
 func TestNewTreeHasZooKeeperSystemZnodes(t *testing.T) {
@@ -65,7 +66,8 @@ func TestFailedMultiLeavesNoTrace(t *testing.T) {
 	if !errors.Is(err, tiers.ErrBadVersion) {
 		t.Fatal(err)
 	}
-	for i, want := range []error{tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrBadVersion, tiers.ErrNotTried} {
+	for i, want := range []error{tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrRolledBack,
+		tiers.ErrBadVersion, tiers.ErrNotTried} {
 		if !errors.Is(r.Results[i].Err, want) {
 			t.Errorf("result %d: %v, want %v", i, r.Results[i].Err, want)
 		}
@@ -83,7 +85,8 @@ func TestFailedMultiLeavesNoTrace(t *testing.T) {
 func TestApplyRejectsRepeatsGapsAndOldIncarnations(t *testing.T) {
 	tr := New()
 	apply := func(o Origin, n uint64) error {
-		_, err := tr.Apply(1, o, n, &tiers.Txn{Ops: []tiers.Op{createWithPath("/s-", tiers.PersistentSequential)}})
+		_, err := tr.Apply(1, o, n, &tiers.Txn{Ops: []tiers.Op{createWithPath("/s-",
+			tiers.PersistentSequential)}})
 		return err
 	}
 	for _, step := range []struct {
@@ -91,8 +94,10 @@ func TestApplyRejectsRepeatsGapsAndOldIncarnations(t *testing.T) {
 		n    uint64
 		want error
 	}{
-		{Origin{1, 1}, 1, nil}, {Origin{1, 1}, 1, ErrRepeat}, {Origin{1, 1}, 3, ErrGap}, {Origin{1, 1}, 2, nil},
-		{Origin{2, 1}, 1, nil}, {Origin{1, 2}, 2, ErrGap}, {Origin{1, 2}, 1, nil}, {Origin{1, 1}, 3, ErrOldIncarnation},
+		{Origin{1, 1}, 1, nil}, {Origin{1, 1}, 1, ErrRepeat}, {Origin{1, 1}, 3,
+			ErrGap}, {Origin{1, 1}, 2, nil},
+		{Origin{2, 1}, 1, nil}, {Origin{1, 2}, 2, ErrGap}, {Origin{1, 2}, 1, nil}, {Origin{1, 1}, 3,
+			ErrOldIncarnation},
 	} {
 		if err := apply(step.o, step.n); !errors.Is(err, step.want) {
 			t.Errorf("Apply(%v, %d) = %v, want %v", step.o, step.n, err, step.want)

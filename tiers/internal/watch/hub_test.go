@@ -98,7 +98,8 @@ func TestOverlappingWatchesDeliverOneEvent(t *testing.T) {
 			t.Errorf("events = %v, want one creation of /a/b/c", events)
 		}
 	}
-	if h.Has("/a/b", tiers.ScopeData, e) || h.Has("/a/b", tiers.ScopeChildren, e) || !h.Has("/a/b", tiers.ScopePersistent, e) {
+	if h.Has("/a/b", tiers.ScopeData, e) || h.Has("/a/b", tiers.ScopeChildren, e) ||
+		!h.Has("/a/b", tiers.ScopePersistent, e) {
 		t.Error("the one-shot watches should be consumed, and only they")
 	}
 	if n := h.Of(e); n != 4 {
@@ -115,10 +116,12 @@ func TestRemoveDeletesMatchingWatches(t *testing.T) {
 	if h.Remove("/a", tiers.ScopeChildren, e) || h.Remove("/c", tiers.ScopeAny, e) {
 		t.Error("Remove of a missing watch = true, want false")
 	}
-	if !h.Remove("/a", tiers.ScopeData, e) || h.Has("/a", tiers.ScopeData, e) || !h.Has("/a", tiers.ScopeAny, e) {
+	if !h.Remove("/a", tiers.ScopeData, e) || h.Has("/a", tiers.ScopeData, e) ||
+		!h.Has("/a", tiers.ScopeAny, e) {
 		t.Error("Remove of one scope must succeed and keep the other scope")
 	}
-	if !h.Remove("", tiers.ScopeAny, e) || h.Remove("", tiers.ScopeAny, e) || h.Has("/b", tiers.ScopeAny, e) {
+	if !h.Remove("", tiers.ScopeAny, e) || h.Remove("", tiers.ScopeAny, e) ||
+		h.Has("/b", tiers.ScopeAny, e) {
 		t.Error("Remove with an empty path must remove all of the watcher's watches")
 	}
 	if a := h.Survey(); !slices.Equal(a.Paths, []string{"/a"}) || len(a.Below) != 0 {
@@ -168,7 +171,8 @@ func TestSurveyedReportsWatchesAddedDuringSurvey(t *testing.T) {
 }
 
 func TestFireDoesNotAllocate(t *testing.T) {
-	for path, scope := range map[string]tiers.Scope{"/a/b": tiers.ScopePersistent, "/a": tiers.ScopeRecursive, "/": tiers.ScopeRecursive} {
+	for path, scope := range map[string]tiers.Scope{"/a/b": tiers.ScopePersistent,
+		"/a": tiers.ScopeRecursive, "/": tiers.ScopeRecursive} {
 		h, ws := New(), make([]counter, 1000)
 		for i := range ws {
 			h.Add(path, scope, &ws[i])

@@ -58,7 +58,8 @@ func TestHubMatchesModel(t *testing.T) {
 	for i := range 2 * mapThreshold {
 		paths = append(paths, "/a/"+string(rune('p'+i)))
 	}
-	kinds := []tiers.Scope{tiers.ScopeData, tiers.ScopeData, tiers.ScopeChildren, tiers.ScopePersistent, tiers.ScopeRecursive}
+	kinds := []tiers.Scope{tiers.ScopeData, tiers.ScopeData, tiers.ScopeChildren,
+		tiers.ScopePersistent, tiers.ScopeRecursive}
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		h, m, ws := New(), make(model), make([]*counter, 6)
@@ -110,7 +111,8 @@ func TestHubMatchesModel(t *testing.T) {
 			}
 			a, b, c := h.Stats()
 			if x, y, z := m.counts(); a != x || b != y || c != z {
-				t.Fatalf("seed %d step %d: %d watchers, %d paths, %d watches; want %d, %d, %d", seed, step, a, b, c, x, y, z)
+				t.Fatalf("seed %d step %d: %d watchers, %d paths, %d watches; want %d, %d, %d",
+					seed, step, a, b, c, x, y, z)
 			}
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// What recent shows is what a log holds that was written, cut and overwritten in the same way.
-func TestRecentShowsWhatIsStored(t *testing.T) {
-	much := make([]byte, recentBytes)
+// The cache must agree with a model log under appends, overwrites and gaps.
+func TestEntryCacheMatchesStoredLog(t *testing.T) {
+	buffer := make([]byte, recentBytes)
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		var r entryCache
@@ -19,7 +19,7 @@ func TestRecentShowsWhatIsStored(t *testing.T) {
 			switch k := rng.IntN(20); {
 			case k == 0:
 				r.reset()
-			case k == 1: // a snapshot was installed: a gap
+			case k == 1: // a snapshot installation leaves a gap
 				r.reset()
 				clear(stored)
 				last += uint64(rng.IntN(1000))
@@ -34,7 +34,7 @@ func TestRecentShowsWhatIsStored(t *testing.T) {
 					if k == 3 {
 						size = rng.IntN(recentBytes)
 					}
-					x := raft.Log{Index: begin + i, Term: uint64(step), Data: much[:size]}
+					x := raft.Log{Index: begin + i, Term: uint64(step), Data: buffer[:size]}
 					xs = append(xs, &x)
 					stored[x.Index] = x
 				}
@@ -45,7 +45,7 @@ func TestRecentShowsWhatIsStored(t *testing.T) {
 				r.add(xs)
 				var x raft.Log
 				if !r.get(last, &x) {
-					t.Fatalf("seed %d, step %d: the last entry is not there", seed, step)
+					t.Fatalf("seed %d, step %d: the last entry is not cached", seed, step)
 				}
 			}
 			sum := 0
@@ -60,16 +60,13 @@ func TestRecentShowsWhatIsStored(t *testing.T) {
 				) != fmt.Sprint(
 					want.Index, want.Term, len(want.Data),
 				) {
-					t.Fatalf(
-						"seed %d, step %d: entry %d is of term %d, want %d", seed, step, i, x.Term,
-						want.Term,
-					)
+					t.Fatalf("seed %d, step %d: entry %d has term %d, want %d and the stored size",
+						seed, step, i, x.Term, want.Term)
 				}
 			}
 			if sum != r.bytes || sum > recentBytes && r.first != r.last {
-				t.Fatalf(
-					"seed %d, step %d: %d bytes are there, %d counted", seed, step, sum, r.bytes,
-				)
+				t.Fatalf("seed %d, step %d: %d bytes are cached and %d counted, want them equal and within the limit",
+					seed, step, sum, r.bytes)
 			}
 		}
 	}

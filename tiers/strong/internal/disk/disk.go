@@ -44,11 +44,11 @@ type Disk struct {
 
 // Flight is a disk write in progress.
 type Flight struct {
-	what  string
-	size  int64 // in bytes
-	begun time.Time
-	after int64       // value of Disk.done when the write started
-	state flightState // guarded by Disk.mu
+	operation string
+	size      int64 // in bytes
+	begun     time.Time
+	after     int64       // value of Disk.done when the write started
+	state     flightState // guarded by Disk.mu
 }
 
 type flightState uint8
@@ -93,14 +93,14 @@ func New(deadline time.Duration, log *slog.Logger, leads func() bool) *Disk {
 //
 // The write function can call Given before it starts, to skip work that was already abandoned, and
 // Land when it finishes, to learn whether its result will be used.
-func (d *Disk) Do(what string, bounded bool, write func(f *Flight) error) error {
-	return d.DoSized(what, 0, bounded, write)
+func (d *Disk) Do(operation string, bounded bool, write func(f *Flight) error) error {
+	return d.DoSized(operation, 0, bounded, write)
 }
 
 // DoSized is like Do for a write of size bytes. A large write extends its own deadline and those of
 // concurrent writes, because the operating system flushes them one after another.
-func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight) error) error {
-	f := &Flight{what: what, size: int64(size), begun: time.Now()}
+func (d *Disk) DoSized(operation string, size int, bounded bool, write func(f *Flight) error) error {
+	f := &Flight{operation: operation, size: int64(size), begun: time.Now()}
 	d.mu.Lock()
 	f.after = d.done
 	d.begun += f.size
@@ -139,7 +139,7 @@ func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight
 		if !d.abandon(f) {
 			return <-done
 		}
-		return &Error{What: what, Hangs: time.Since(f.begun)}
+		return &Error{What: operation, Hangs: time.Since(f.begun)}
 	}
 }
 
@@ -194,7 +194,7 @@ func (d *Disk) finish(f *Flight, err error) {
 	}
 	d.failed = nil
 	if err != nil && !errors.Is(err, errSkipped) {
-		d.failed, d.at = &Error{What: f.what, Err: err}, time.Now()
+		d.failed, d.at = &Error{What: f.operation, Err: err}, time.Now()
 	}
 }
 
@@ -210,7 +210,7 @@ const (
 // affectsHealth reports whether a failure or stall of f makes the disk unhealthy. Snapshot writes
 // do not, because no acknowledgement depends on them and Raft retries them. Free space queries do
 // not either.
-func (f *Flight) affectsHealth() bool { return f.what != OfSnapshot && f.what != OfRoom }
+func (f *Flight) affectsHealth() bool { return f.operation != OfSnapshot && f.operation != OfRoom }
 
 // errSkipped is the result of a write that was abandoned before it started.
 var errSkipped = errors.New("the disk write timed out while waiting for earlier writes")
@@ -232,11 +232,11 @@ func (d *Disk) violated(format string, args ...any) error {
 // Spoil permanently halts this member because it cannot continue safely. The member applies no
 // entry and stores no entry, term or vote afterwards. The remedy text is appended to the error as
 // advice for the operator.
-func (d *Disk) Spoil(why error, remedy string) {
+func (d *Disk) Spoil(cause error, remedy string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.damage == nil {
-		d.damage = fmt.Errorf("%w: this member has halted: %s", why, remedy)
+		d.damage = fmt.Errorf("%w: this member has halted: %s", cause, remedy)
 		close(d.spoiled)
 	}
 }
@@ -266,7 +266,7 @@ func (d *Disk) Trouble() error {
 	}
 	switch {
 	case oldest != nil:
-		return &Error{What: oldest.what, Hangs: now.Sub(oldest.begun)}
+		return &Error{What: oldest.operation, Hangs: now.Sub(oldest.begun)}
 	case d.failed != nil:
 		return d.failed
 	}

@@ -16,8 +16,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// brokenLog is a log that is unusable after a failed write, as raft-wal's is, until it is opened
-// again.
+// brokenLog, like raft-wal, is unusable after a failed write until it is reopened.
 type brokenLog struct {
 	raft.LogStore
 	fail   bool
@@ -27,7 +26,7 @@ type brokenLog struct {
 func (l *brokenLog) StoreLogs(xs []*raft.Log) error {
 	if l.fail {
 		l.fail, l.broken = false, true
-		_ = l.LogStore.StoreLogs(xs) // it reached the disk all the same, or half of it
+		_ = l.LogStore.StoreLogs(xs) // the data may reach the disk despite the error
 		return syscall.EIO
 	}
 	if l.broken {
@@ -36,7 +35,7 @@ func (l *brokenLog) StoreLogs(xs []*raft.Log) error {
 	return l.LogStore.StoreLogs(xs)
 }
 
-func TestLogAfterAFailedWrite(t *testing.T) {
+func TestLogReopensAfterFailedWrite(t *testing.T) {
 	d := New(time.Second, slog.New(slog.DiscardHandler), func() bool { return false })
 	defer d.Close()
 	mem := raft.NewInmemStore()
@@ -56,7 +55,7 @@ func TestLogAfterAFailedWrite(t *testing.T) {
 		t.Helper()
 		var x raft.Log
 		if err := l.GetLog(i, &x); err != nil {
-			t.Fatalf("entry %d: %v", i, err)
+			t.Fatalf("GetLog(%d) = %v, want success", i, err)
 		}
 		return x.Term
 	}
@@ -67,56 +66,57 @@ func TestLogAfterAFailedWrite(t *testing.T) {
 	}
 	broken.fail = true
 	if err := l.StoreLogs(entry(4, 1)); err == nil {
-		t.Fatal("the write did not fail")
+		t.Fatal("the write succeeded, want an error")
 	}
 	if d.Trouble() == nil {
-		t.Error("the disk is not in trouble")
+		t.Error("Trouble() = nil after a failed write, want an error")
 	}
 	if err := l.StoreLogs(entry(4, 2)); err != nil {
-		t.Fatalf("the next write: %v", err)
+		t.Fatalf("next write = %v, want success", err)
 	}
 	if last, _ := l.LastIndex(); last != 4 || termOf(4) != 2 {
-		t.Errorf("the log ends at %d, of term %d; want 4, of term 2", last, termOf(4))
+		t.Errorf("last entry = %d with term %d, want 4 with term 2", last, termOf(4))
 	}
 	if err := d.Trouble(); err != nil {
-		t.Errorf("the disk is still in trouble: %v", err)
+		t.Errorf("Trouble() after a successful write = %v, want nil", err)
 	}
 
-	// A follower cuts off 3 and 4, and then can't write: raft still counts them, and asks for them.
+	// A follower truncates entries 3 and 4, and its next write fails. Raft still regards them as
+	// part of the log, and reads them.
 	if err := l.DeleteRange(3, 4); err != nil {
 		t.Fatal(err)
 	}
 	broken.fail = true
 	if err := l.StoreLogs(entry(3, 3)); err == nil {
-		t.Fatal("the write did not fail")
+		t.Fatal("the write succeeded, want an error")
 	}
-	if err := l.DeleteRange(3, 4); err != nil { // of the half that reached the disk
+	if err := l.DeleteRange(3, 4); err != nil { // removes the failed write from the store
 		t.Fatal(err)
 	}
 	if got := termOf(4); got != 0 {
-		t.Errorf("entry 4 is of term %d; want a placeholder, of term 0", got)
+		t.Errorf("entry 4 has term %d, want a placeholder with term 0", got)
 	}
-	var gone raft.Log
-	if err := l.GetLog(4, &gone); err != nil || !IsPlaceholder(&gone) {
-		t.Errorf("a placeholder would be sent: %v", err)
+	var placeholder raft.Log
+	if err := l.GetLog(4, &placeholder); err != nil || !IsPlaceholder(&placeholder) {
+		t.Errorf("GetLog(4) = %+v, %v; want a placeholder", placeholder, err)
 	}
 	if err := l.StoreLogs(entry(3, 3)); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.GetLog(4, &gone); err == nil {
-		t.Error("entry 4 is still counted")
+	if err := l.GetLog(4, &placeholder); err == nil {
+		t.Error("GetLog(4) succeeded after entry 3 was replaced, want an error")
 	}
-	// A store that lost what was acknowledged is not written on.
+	// The log refuses to append to a store that has lost acknowledged entries.
 	if err := mem.DeleteRange(2, 3); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.StoreLogs(entry(4, 3)); err == nil ||
 		!strings.Contains(err.Error(), storage.ErrCorrupt.Error()) {
-		t.Errorf("after a loss: %v; want storage.ErrCorrupt", err)
+		t.Errorf("StoreLogs after data loss = %v, want storage.ErrCorrupt", err)
 	}
 }
 
-// failingStable fails that many writes.
+// failingStable fails the given number of writes.
 type failingStable struct {
 	raft.StableStore
 	fails int
@@ -129,8 +129,8 @@ func (s *failingStable) SetUint64(key []byte, v uint64) error {
 	return s.StableStore.SetUint64(key, v)
 }
 
-// Raft panics when it can't note its term.
-func TestTermThatCannotBeNoted(t *testing.T) {
+// Raft panics if it cannot store its term, so that write must never return an error.
+func TestFailedTermWriteIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(time.Second, slog.New(slog.DiscardHandler), func() bool { return false })
 		inner := &failingStable{raft.NewInmemStore(), 20}
@@ -141,11 +141,12 @@ func TestTermThatCannotBeNoted(t *testing.T) {
 		}
 		if n, err := s.GetUint64([]byte(storage.TermKey)); err != nil || n != 7 ||
 			time.Since(begun) < time.Second {
-			t.Errorf("after %v the term is %d, %v", time.Since(begun), n, err)
+			t.Errorf("after %v, the stored term = %d, %v; want 7 after at least 1s of retries",
+				time.Since(begun), n, err)
 		}
 		inner.fails = 1
 		if err := s.Set([]byte(storage.VoteCandidateKey), []byte("m1")); err == nil {
-			t.Error("a vote that is not noted would be given")
+			t.Error("Set of a vote succeeded on a failing store, want an error")
 		}
 		inner.fails = 1 << 30
 		done := make(chan error, 1)
@@ -153,7 +154,7 @@ func TestTermThatCannotBeNoted(t *testing.T) {
 		<-time.After(time.Minute)
 		d.Close()
 		if err := <-done; err != nil {
-			t.Errorf("at the end: %v", err)
+			t.Errorf("term write during Close = %v, want nil", err)
 		}
 		if !errors.Is(d.Damage(), syscall.ENOSPC) {
 			t.Errorf("Damage() = %v after the term was not stored, want the member halted", d.Damage())
@@ -161,9 +162,9 @@ func TestTermThatCannotBeNoted(t *testing.T) {
 	})
 }
 
-// The installation of a snapshot should remove the log before it. If that fails, or the member
-// stops just then, entries of an old leader are left, and what follows the snapshot would not fit.
-func TestLogBehindAnInstalledSnapshot(t *testing.T) {
+// Installing a snapshot should delete the preceding log. If that fails or is interrupted, stale
+// entries remain, and must not block the entries that follow the snapshot.
+func TestLogContinuesAfterInstalledSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(time.Second, slog.New(slog.DiscardHandler), func() bool { return false })
 		store, _, snapshots := simdisk.New(1, time.Millisecond).Open()
@@ -179,7 +180,7 @@ func TestLogBehindAnInstalledSnapshot(t *testing.T) {
 			}
 		}
 		if err := l.StoreLog(&raft.Log{Index: 51, Term: 2}); !errors.Is(err, storage.ErrCorrupt) {
-			t.Errorf("a gap without a snapshot: %v", err)
+			t.Errorf("StoreLog after a gap without a snapshot = %v, want ErrCorrupt", err)
 		}
 		sink, err := snapshots.Create(1, 50, 2, raft.Configuration{}, 1, nil)
 		if err != nil {
@@ -194,21 +195,21 @@ func TestLogBehindAnInstalledSnapshot(t *testing.T) {
 			}
 		}
 		if first, _ := l.FirstIndex(); first != 51 {
-			t.Errorf("the log begins at %d", first)
+			t.Errorf("FirstIndex() = %d, want 51", first)
 		}
-		// A new leader that has other entries behind the snapshot begins there.
+		// A new leader with different entries after the snapshot needs the snapshot's last term.
 		var x raft.Log
 		if err := l.GetLog(50, &x); err != nil || x.Term != 2 {
-			t.Errorf("the end of the snapshot is of term %d, %v", x.Term, err)
+			t.Errorf("GetLog(50) = term %d, %v; want term 2", x.Term, err)
 		}
 		if err := l.GetLog(49, &x); !errors.Is(err, raft.ErrLogNotFound) {
-			t.Errorf("an entry before it: %v", err)
+			t.Errorf("GetLog(49) = %v, want ErrLogNotFound", err)
 		}
 	})
 }
 
-// TestCompactEmpty: raft compacts from entry 0 on if the log was empty when it looked.
-func TestCompactEmpty(t *testing.T) {
+// Raft compacts from index 0 if the log was empty when it read the first index.
+func TestCompactingEmptyLogSucceeds(t *testing.T) {
 	l, err := NewLog(LogConfig{
 		Disk:  New(time.Minute, slog.New(slog.DiscardHandler), func() bool { return false }),
 		Store: raft.NewInmemStore(), Snapshots: raft.NewInmemSnapshotStore(),
@@ -221,7 +222,7 @@ func TestCompactEmpty(t *testing.T) {
 		t.Fatal(err)
 	}
 	if last, err := l.LastIndex(); last != 0 || err != nil {
-		t.Errorf("the last entry is %d, %v", last, err)
+		t.Errorf("LastIndex() = %d, %v; want 0", last, err)
 	}
 }
 
@@ -244,7 +245,8 @@ func TestEntriesOfFailedWriteAreNotPartOfLog(t *testing.T) {
 	if err := l.StoreLog(&raft.Log{Index: 101, Term: 1}); err == nil {
 		t.Error("an entry was stored after that of the failed write")
 	}
-	if err := errors.Join(l.StoreLog(&raft.Log{Index: 100, Term: 2}), l.GetLog(100, &x)); err != nil || x.Term != 2 {
+	if err := errors.Join(l.StoreLog(&raft.Log{Index: 100, Term: 2}),
+		l.GetLog(100, &x)); err != nil || x.Term != 2 {
 		t.Errorf("entry 100 after the retry = term %d, %v, want term 2", x.Term, err)
 	}
 }

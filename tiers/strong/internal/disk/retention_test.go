@@ -37,7 +37,8 @@ func TestLogHaltsInsteadOfLosingCommittedEntries(t *testing.T) {
 		halts bool
 	}{
 		{"compaction", func(l *Log) error { return l.DeleteRange(1, 40) }, false},
-		{"truncation of uncommitted entries", func(l *Log) error { return l.DeleteRange(61, 100) }, false},
+		{"truncation of uncommitted entries", func(l *Log) error { return l.DeleteRange(61, 100) },
+			false},
 		{"compaction beyond the snapshot", func(l *Log) error { return l.DeleteRange(1, 41) }, true},
 		{"truncation of a committed entry", func(l *Log) error { return l.DeleteRange(60, 100) }, true},
 		{"overwrite", func(l *Log) error { return l.StoreLog(&raft.Log{Index: 60, Term: 2}) }, true},
@@ -97,6 +98,6 @@ func TestUninstalledSnapshotDoesNotReplaceEntries(t *testing.T) {
 	}
 	applied = 150
 	if err := errors.Join(l.GetLog(150, new(raft.Log)), l.StoreLog(next)); err != nil {
-		t.Errorf("after the installation: %v", err)
+		t.Errorf("GetLog and StoreLog after the installation = %v, want success", err)
 	}
 }

@@ -154,17 +154,17 @@ func (s *Snapshots) Check(id string) error {
 
 // Spoiled marks a snapshot as corrupt. It is never sent to another member, and is deleted once a
 // newer snapshot exists.
-func (s *Snapshots) Spoiled(id string, why error) {
+func (s *Snapshots) Spoiled(id string, cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.damaged == nil {
 		s.damaged = make(map[string]error)
 	}
 	if s.damaged[id] == nil {
-		s.damaged[id] = why
+		s.damaged[id] = cause
 		s.c.Logger.Error(
 			"snapshot is corrupt; it will not be sent to other members and will be replaced",
-			"snapshot", id, "why", why)
+			"snapshot", id, "why", cause)
 	}
 }
 

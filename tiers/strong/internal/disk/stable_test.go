@@ -75,10 +75,11 @@ func (v voter) grants(candidate string, term, logTerm uint64) bool {
 func TestRaftContractStoresTermBeforeVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var keys []string
-		v := startVoter(t, raft.NewInmemStore(), hookedStable{raft.NewInmemStore(), func(key string) error {
-			keys = append(keys, key)
-			return nil
-		}})
+		v := startVoter(t, raft.NewInmemStore(),
+			hookedStable{raft.NewInmemStore(), func(key string) error {
+				keys = append(keys, key)
+				return nil
+			}})
 		keys = nil
 		want := []string{storage.TermKey, storage.VoteTermKey, storage.VoteCandidateKey}
 		if granted := v.grants("a", 2, 1); !granted || !slices.Equal(keys, want) {
@@ -154,7 +155,8 @@ func TestInterruptedVoteIsNotGrantedToPreviousCandidate(t *testing.T) {
 				}
 				// Earlier releases read the vote from Raft's own keys.
 				term, _ := store.GetUint64([]byte("LastVoteTerm"))
-				if candidate, _ := store.Get([]byte("LastVoteCand")); term != 4 || string(candidate) != "current" {
+				if candidate, _ := store.Get([]byte("LastVoteCand")); term != 4 ||
+					string(candidate) != "current" {
 					t.Errorf("stored vote = %q in term %d, want current in term 4", candidate, term)
 				}
 			})
@@ -178,7 +180,8 @@ func TestStableHaltsOnInvariantViolation(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := Stable{raft.NewInmemStore(), newDisk(false)}
-			if err := errors.Join(setTerm(s, 5), vote(s, 5, "a"), vote(s, 5, "a"), setTerm(s, 5)); err != nil {
+			if err := errors.Join(setTerm(s, 5), vote(s, 5, "a"), vote(s, 5, "a"),
+				setTerm(s, 5)); err != nil {
 				t.Fatal(err)
 			}
 			_ = write(s)
@@ -189,7 +192,8 @@ func TestStableHaltsOnInvariantViolation(t *testing.T) {
 				t.Error("a halted member stored a vote")
 			}
 			term, _ := s.GetUint64([]byte(storage.TermKey))
-			if candidate, _ := s.Get([]byte(storage.VoteCandidateKey)); term != 5 || string(candidate) != "a" {
+			if candidate, _ := s.Get([]byte(storage.VoteCandidateKey)); term != 5 ||
+				string(candidate) != "a" {
 				t.Errorf("stored term and vote = %d, %q, want 5, a", term, candidate)
 			}
 		})
@@ -209,7 +213,7 @@ func TestRepairTermRaisesLoweredTerm(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, _ := store.GetUint64([]byte(storage.TermKey)); got != tc.want {
-			t.Errorf("%+v: term = %d", tc, got)
+			t.Errorf("%+v: term = %d, want %d", tc, got, tc.want)
 		}
 	}
 }

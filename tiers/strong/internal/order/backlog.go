@@ -150,11 +150,11 @@ func (b *Backlog) Submit(
 		b.count.Writes++
 	}
 	if txn.Session == 0 {
-		most := tiers.MaxThrottleDelay
+		limit := tiers.MaxThrottleDelay
 		if txn.Waits {
-			most = maxRetryableWait
+			limit = maxRetryableWait
 		}
-		h.timeout = time.AfterFunc(most, func() { h.Withdraw(nil) })
+		h.timeout = time.AfterFunc(limit, func() { h.Withdraw(nil) })
 	}
 	if l == nil {
 		l = &sessionQueue{session: txn.Session}

@@ -11,13 +11,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// entrance gives txns to an outbox through a backlog that lets one go at a time.
-type entrance struct{ *Backlog }
+// backlogFixture submits transactions to an outbox through a backlog that admits one at a time.
+type backlogFixture struct{ *Backlog }
 
-// enter runs a test with one, in a bubble.
-func enter(t *testing.T, test func(t *testing.T, e *entrance)) {
+// withBacklog runs test with a backlogFixture, on fake time.
+func withBacklog(t *testing.T, test func(t *testing.T, e *backlogFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		e := &entrance{NewBacklog(NewOutbox(), time.Minute, func() time.Duration { return 0 })}
+		e := &backlogFixture{NewBacklog(NewOutbox(), time.Minute, func() time.Duration { return 0 })}
 		e.Narrow()
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
@@ -33,7 +33,7 @@ func enter(t *testing.T, test func(t *testing.T, e *entrance)) {
 	})
 }
 
-func (e *entrance) submit(
+func (e *backlogFixture) submit(
 	ctx context.Context, s tiers.SessionID, path string, urgent bool,
 ) *tiers.Pending {
 	txn := tiers.Txn{Session: s, Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: path}}}
@@ -46,8 +46,8 @@ func (e *entrance) submit(
 		e.Count(size)
 		return add()
 	}
-	p := e.Submit(&txn, size, urgent, count, func(why error) *tiers.Pending {
-		return tiers.Completed(tiers.Receipt{}, why)
+	p := e.Submit(&txn, size, urgent, count, func(cause error) *tiers.Pending {
+		return tiers.Completed(tiers.Receipt{}, cause)
 	})
 	if p == nil {
 		return count()
@@ -56,8 +56,8 @@ func (e *entrance) submit(
 	return p
 }
 
-// sent returns the paths of what the outbox has, and answers it all.
-func (e *entrance) sent() (paths []string) {
+// drain completes all transactions in the outbox and returns their paths.
+func (e *backlogFixture) drain() (paths []string) {
 	synctest.Wait()
 	for {
 		b, _ := e.outbox.Next(origin, time.Now())
@@ -75,14 +75,14 @@ func (e *entrance) sent() (paths []string) {
 	return paths
 }
 
-// Urgent txns go past others, but not past those of their session. Each txn that waits goes with
-// the answer to the one before it, without a moment in between.
-func TestBacklogGoesInTurn(t *testing.T) {
-	enter(t, func(t *testing.T, e *entrance) {
+// Urgent transactions overtake those of other sessions, but not those of their own. Each waiting
+// transaction is released as soon as its predecessor completes.
+func TestBacklogPrioritizesUrgentButKeepsSessionOrder(t *testing.T) {
+	withBacklog(t, func(t *testing.T, e *backlogFixture) {
 		ctx, begun := t.Context(), time.Now()
 		e.submit(ctx, 1, "/1a", false)
 		e.submit(ctx, 1, "/1b", false)
-		synctest.Wait() // the first that waits goes in any case
+		synctest.Wait() // the first waiting transaction is always released
 		var last *tiers.Pending
 		for _, path := range []string{"/2a", "/2b"} {
 			last = e.submit(ctx, 2, path, false)
@@ -91,29 +91,31 @@ func TestBacklogGoesInTurn(t *testing.T) {
 		e.submit(ctx, 3, "/3urgent", true)
 		e.submit(ctx, 3, "/3a", false)
 		if !e.Holds(2) || e.Passed(e.Given()) || last.Write() != (tiers.WriteID{}) {
-			t.Errorf("%+v wait; the last one is %v", e.Waiting(), last.Write())
+			t.Errorf("Waiting() = %+v and the last write has ID %v, want session 2 held and no ID",
+				e.Waiting(), last.Write())
 		}
 		var got [][]string
-		for some := e.sent(); some != nil; some = e.sent() {
-			got = append(got, some)
+		for batch := e.drain(); batch != nil; batch = e.drain() {
+			got = append(got, batch)
 		}
 		if all := slices.Concat(got...); !slices.Equal(all, []string{
 			"/1a", "/1b", "/3urgent", "/2a", "/3a", "/2b", "/2urgent"}) {
-			t.Errorf("the order is %v", got)
+			t.Errorf("send order = %v, want /1a /1b /3urgent /2a /3a /2b /2urgent", got)
 		}
 		if id := last.Write(); id.Number != 6 || tiers.Relay(last).Write() != id {
-			t.Errorf("a txn that has waited is named %v", id)
+			t.Errorf("write ID after waiting = %v, want number 6", id)
 		}
 		if e.Busy() || !e.Passed(e.Given()) || !time.Now().Equal(begun) {
-			t.Errorf("after %v, %+v wait", time.Since(begun), e.Waiting())
+			t.Errorf("after %v, Waiting() = %+v; want no elapsed time and an empty backlog",
+				time.Since(begun), e.Waiting())
 		}
 	})
 }
 
-// What is refused after it has waited was never sent, and its caller is told so; what follows it
-// goes on.
-func TestBacklogRefuses(t *testing.T) {
-	enter(t, func(t *testing.T, e *entrance) {
+// A transaction that is rejected while it waits is never sent, and its error reports that. Later
+// requests continue.
+func TestBacklogRejectsCanceledAndOverdueWrites(t *testing.T) {
+	withBacklog(t, func(t *testing.T, e *backlogFixture) {
 		e.submit(t.Context(), 1, "/1", false)
 		e.submit(t.Context(), 1, "/1b", false)
 		synctest.Wait()
@@ -124,7 +126,7 @@ func TestBacklogRefuses(t *testing.T) {
 		read := e.Follow(t.Context(), tiers.Query{Session: 2}, given,
 			func(_ context.Context, _ tiers.Query, after *tiers.Pending) *tiers.Pending {
 				if n, _ := e.outbox.PlaceOf(after, 2); n != 0 {
-					t.Errorf("a read behind what was never sent waits for %d", n)
+					t.Errorf("a read after an unsent write waits for write %d, want 0", n)
 				}
 				return tiers.Completed(tiers.Receipt{Zxid: 7}, nil)
 			})
@@ -134,31 +136,32 @@ func TestBacklogRefuses(t *testing.T) {
 		var limited *tiers.LimitedError
 		if _, err, _ := relayed.Result(); !errors.As(err, &limited) ||
 			!errors.Is(err, context.Canceled) || errors.Is(err, tiers.ErrUnknownOutcome) {
-			t.Errorf("who waits no more is told: %v", err)
+			t.Errorf("canceled write = %v, want a LimitedError with context.Canceled and a known outcome",
+				err)
 		}
 		time.Sleep(tiers.MaxThrottleDelay)
 		synctest.Wait()
 		if _, err, _ := late.Result(); !errors.As(err, &limited) || limited.After <= 0 {
-			t.Errorf("who has waited for too long is told: %v", err)
+			t.Errorf("overdue write = %v, want a LimitedError with a retry delay", err)
 		}
-		for some := e.sent(); some != nil; some = e.sent() {
-			if slices.Contains(some, "/given-up") || slices.Contains(some, "/late") {
-				t.Errorf("%v are sent", some)
+		for batch := e.drain(); batch != nil; batch = e.drain() {
+			if slices.Contains(batch, "/given-up") || slices.Contains(batch, "/late") {
+				t.Errorf("sent %v, want no rejected write", batch)
 			}
 		}
 		if r, err, done := read.Result(); !done || err != nil || r.Zxid != 7 {
-			t.Errorf("the read behind it: %v, %v, %v", r.Zxid, err, done)
+			t.Errorf("read after the canceled write = zxid %v, %v, done = %v; want zxid 7",
+				r.Zxid, err, done)
 		}
 		if w := e.Waiting(); w != (Waiting{Refused: 2}) {
-			t.Errorf("%+v", w)
+			t.Errorf("Waiting() = %+v, want only Refused = 2", w)
 		}
 	})
 }
 
-// All that waits when the member is closed is answered, and what comes later, too.
-func TestClosedBacklog(t *testing.T) {
+func TestClosedBacklogFailsPendingAndNewWrites(t *testing.T) {
 	var ps []*tiers.Pending
-	enter(t, func(t *testing.T, e *entrance) {
+	withBacklog(t, func(t *testing.T, e *backlogFixture) {
 		for s := range tiers.SessionID(5) {
 			for range 3 {
 				ps = append(ps, e.submit(t.Context(), s, "/x", false))
@@ -175,27 +178,29 @@ func TestClosedBacklog(t *testing.T) {
 	})
 	for i, p := range ps {
 		if _, err, done := p.Result(); !done || !errors.Is(err, tiers.ErrClosed) {
-			t.Errorf("txn %d is answered: %v, %v", i, done, err)
+			t.Errorf("transaction %d: done = %v, error = %v; want ErrClosed", i, done, err)
 		}
 	}
 }
 
-// While nothing is answered for long, nothing waits here any more: the outbox tells why.
-func TestBacklogWithoutAnswers(t *testing.T) {
-	enter(t, func(t *testing.T, e *entrance) {
+// If no write completes for a long time, the backlog passes everything to the outbox, which reports
+// the cause.
+func TestStalledBacklogFlushesToOutbox(t *testing.T) {
+	withBacklog(t, func(t *testing.T, e *backlogFixture) {
 		for range 10 {
 			e.submit(t.Context(), 1, "/x", false)
 		}
 		time.Sleep(e.stallTimeout + time.Second)
 		if e.Busy() || e.outbox.Given() != 10 {
-			t.Errorf("%+v wait, %d are in the outbox", e.Waiting(), e.outbox.Given())
+			t.Errorf("Waiting() = %+v with %d writes in the outbox, want none and 10",
+				e.Waiting(), e.outbox.Given())
 		}
 	})
 }
 
-// However many urgent txns there are, one in so many is another.
-func TestBacklogIsNeverStarved(t *testing.T) {
-	enter(t, func(t *testing.T, e *entrance) {
+// Ordinary transactions get a minimum share, however many urgent ones arrive.
+func TestUrgentWritesDoNotStarveOthers(t *testing.T) {
+	withBacklog(t, func(t *testing.T, e *backlogFixture) {
 		const urgent = 100
 		e.submit(t.Context(), 2, "/first", true)
 		for range urgent {
@@ -208,8 +213,9 @@ func TestBacklogIsNeverStarved(t *testing.T) {
 			synctest.Wait()
 		}
 		others := urgent - e.Waiting().Writes
-		if most := urgent / minShare; others < most/2 || others > most+1 {
-			t.Errorf("%d others went beside %d urgent ones", others, urgent)
+		if share := urgent / minShare; others < share/2 || others > share+1 {
+			t.Errorf("%d ordinary writes were released during %d urgent ones, want about %d",
+				others, urgent, share)
 		}
 	})
 }

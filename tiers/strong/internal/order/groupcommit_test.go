@@ -7,10 +7,10 @@ import (
 
 const flightTime = 800 * time.Microsecond
 
-// entriesOf plays entries that are 0.8 ms in flight. After each one lands, txns come after the
-// given times, in order; those that come while an entry is in flight go with the next one. It tells
-// how many txns each entry carried.
-func entriesOf(g *groupCommit, now time.Time, entries int, after ...time.Duration) (carried []int) {
+// simulateEntries simulates log entries that take flightTime to commit. After each commit,
+// transactions arrive at the given offsets; those that arrive while an entry is in flight join the
+// next one. It returns the number of transactions in each entry.
+func simulateEntries(g *groupCommit, now time.Time, entries int, after ...time.Duration) (carried []int) {
 	queued := 0
 	var since time.Time
 	for range entries {
@@ -39,7 +39,7 @@ func entriesOf(g *groupCommit, now time.Time, entries int, after ...time.Duratio
 		g.proposed(queued, now)
 		carried = append(carried, queued)
 		queued = 0
-		for ; next < len(after); next++ { // they come while it is in flight
+		for ; next < len(after); next++ { // arrivals while the entry is in flight
 			if queued == 0 {
 				since = landed.Add(after[next])
 			}
@@ -52,7 +52,7 @@ func entriesOf(g *groupCommit, now time.Time, entries int, after ...time.Duratio
 	return carried
 }
 
-func TestGroupCommit(t *testing.T) {
+func TestGroupCommitBatchesConcurrentWriters(t *testing.T) {
 	const us = time.Microsecond
 	last := func(xs []int, n int) (sum int) {
 		for _, x := range xs[len(xs)-n:] {
@@ -65,37 +65,37 @@ func TestGroupCommit(t *testing.T) {
 		now := time.Unix(1, 0)
 		for range 10 {
 			if w := g.wait(1, now, now); w != 0 {
-				t.Fatalf("waits %v", w)
+				t.Fatalf("wait = %v, want 0", w)
 			}
 			g.proposed(1, now)
 			now = now.Add(flightTime)
 			g.committed(now)
 		}
 	})
-	t.Run("two that write together share an entry", func(t *testing.T) {
+	t.Run("two concurrent writers share an entry", func(t *testing.T) {
 		var g groupCommit
-		if got := last(entriesOf(&g, time.Unix(1, 0), 12, 200*us, 600*us), 5); got != 10 {
+		if got := last(simulateEntries(&g, time.Unix(1, 0), 12, 200*us, 600*us), 5); got != 10 {
 			t.Errorf("5 entries carried %d txns, want 10", got)
 		}
 	})
-	t.Run("sixteen too", func(t *testing.T) {
+	t.Run("sixteen concurrent writers share an entry", func(t *testing.T) {
 		var g groupCommit
 		var after []time.Duration
 		for i := range 16 {
 			after = append(after, time.Duration(100+20*i)*us)
 		}
-		if got := last(entriesOf(&g, time.Unix(1, 0), 12, after...), 5); got != 5*16 {
+		if got := last(simulateEntries(&g, time.Unix(1, 0), 12, after...), 5); got != 5*16 {
 			t.Errorf("5 entries carried %d txns, want 80", got)
 		}
 	})
-	t.Run("one that is left alone soon goes at once", func(t *testing.T) {
+	t.Run("the last remaining writer soon stops waiting", func(t *testing.T) {
 		var g groupCommit
 		now := time.Unix(1, 0)
-		entriesOf(&g, now, 12, 200*us, 600*us)
+		simulateEntries(&g, now, 12, 200*us, 600*us)
 		waits := 0
 		for range 20 {
 			if w := g.wait(1, now, now); w > min(flightTime, gatherTime) {
-				t.Fatalf("waits %v", w)
+				t.Fatalf("wait = %v, want at most %v", w, min(flightTime, gatherTime))
 			} else if w > 0 {
 				waits++
 			}
@@ -113,7 +113,7 @@ func TestGroupCommit(t *testing.T) {
 		g.proposed(1000, now.Add(-flightTime))
 		g.committed(now)
 		if w := g.wait(1000, now, now); w != 0 {
-			t.Errorf("all expected txns wait %v for more", w)
+			t.Errorf("wait with all expected transactions = %v, want 0", w)
 		}
 		if w := g.wait(999, now, now); w != flightTime {
 			t.Errorf("999 of 1000 txns wait %v, want %v", w, flightTime)
@@ -139,7 +139,7 @@ func TestHeavyLoadWaitsForPreviousClients(t *testing.T) {
 			t.Errorf("both groups of %d wait %v, want 0", test.group, got)
 		}
 		if got := g.wait(test.group, proposed, commit.Add(flightTime)); got != 0 {
-			t.Errorf("a group of %d still waits %v after the limit", test.group, got)
+			t.Errorf("a group of %d waits %v after the limit, want 0", test.group, got)
 		}
 	}
 }

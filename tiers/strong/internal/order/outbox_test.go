@@ -12,25 +12,25 @@ import (
 
 var origin = tree.Origin{Member: 2, Incarnation: 7}
 
-// write adds a txn of the session at now.
+// write adds a transaction of session s to o.
 func write(o *Outbox, s tiers.SessionID, now time.Time) *tiers.Pending {
 	txn := tiers.Txn{Session: s, Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/x"}}}
 	return o.Add(txn, Size(&txn), now, origin)
 }
 
-// Txns are sent in the order of their numbers, and again from the oldest unanswered one after a
-// Rewind.
-func TestOutboxSendsAgain(t *testing.T) {
+// Transactions are sent in order. After Rewind, sending resumes at the oldest unanswered one.
+func TestOutboxResendsUnansweredWritesAfterRewind(t *testing.T) {
 	o, now := NewOutbox(), time.Unix(1, 0)
 	next := func(first uint64, txns int) {
 		t.Helper()
 		b, _ := o.Next(origin, now)
 		switch {
 		case txns == 0 && b != nil:
-			t.Errorf("%d txns from %d on are sent, want none", len(b.Txns), b.First)
+			t.Errorf("Next returned %d transactions from number %d, want none",
+				len(b.Txns), b.First)
 		case txns > 0 &&
 			(b == nil || b.First != first || len(b.Txns) != txns || b.Origin != origin):
-			t.Errorf("sent is %+v, want %d txns from %d on", b, txns, first)
+			t.Errorf("Next = %+v, want %d transactions from number %d", b, txns, first)
 		}
 	}
 	next(0, 0)
@@ -38,30 +38,31 @@ func TestOutboxSendsAgain(t *testing.T) {
 	for i := range uint64(5) {
 		p := write(o, 1, now)
 		if id := p.Write(); id != (tiers.WriteID{Member: 2, Incarnation: 7, Number: i + 1}) {
-			t.Errorf("txn %d is named %v", i+1, id)
+			t.Errorf("transaction %d has ID %v, want that number from member 2, incarnation 7",
+				i+1, id)
 		}
 		ps = append(ps, p)
 	}
 	next(1, 5)
 	next(0, 0)
 	if p, _ := answerOne(o, 2); p != ps[1] {
-		t.Error("the answer to txn 2 is given to another")
+		t.Error("Answer(2) returned the wrong transaction, want the second")
 	}
 	o.Rewind()
 	next(3, 3)
 	if p, _ := answerOne(o, 2); p != nil {
-		t.Error("txn 2 is answered twice")
+		t.Error("second Answer(2) returned a transaction, want nil")
 	}
 	if !o.Unanswered(1) || o.Passed(5) {
-		t.Error("nothing waits any more")
+		t.Error("the outbox reports no pending writes, want 3 to 5 pending")
 	}
 	answerOne(o, 5)
 	if o.Unanswered(1) || !o.Passed(5) || o.Given() != 5 {
-		t.Error("something waits behind the last answer")
+		t.Error("the outbox reports pending writes after Answer(5), want none")
 	}
 }
 
-// A batch has a bound in txns and in bytes, and always one txn at least.
+// A batch is limited in transactions and in bytes, but always has at least one transaction.
 func TestBatchesAreBounded(t *testing.T) {
 	o, now := NewOutbox(), time.Unix(1, 0)
 	o.Add(tiers.Txn{}, 3*MaxBatchBytes, now, origin)
@@ -77,90 +78,89 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-// A read behind a txn is released with its answer; a linearizable one before a later txn at the
-// latest.
-func TestReadsKeepTheirPlace(t *testing.T) {
+// A read that follows a transaction is released when that transaction completes. A linearizable
+// read is released no later than just before the next transaction.
+func TestOutboxReleasesReadsInSessionOrder(t *testing.T) {
 	o, now := NewOutbox(), time.Unix(1, 0)
 	first := write(o, 1, now)
 	local := &Read{QueuedAt: now}
 	if local.After, _ = o.PlaceOf(first, 0); local.After != 1 {
-		t.Errorf("a read behind txn 1 waits for %d", local.After)
+		t.Errorf("PlaceOf(write 1) = %d, want 1", local.After)
 	}
 	if waits, err := o.FollowLocal(local); !waits || err != nil {
-		t.Fatalf("a read behind txn 1: %v, %v", waits, err)
+		t.Fatalf("FollowLocal = %v, %v; want true, nil", waits, err)
 	}
 	if n, read := o.PlaceOf(&local.Pending, 0); n != 1 || read {
-		t.Errorf("a read behind that one waits for %d, behind a read: %v", n, read)
+		t.Errorf("PlaceOf(local read) = %d, %v; want 1, false", n, read)
 	}
 	if n, _ := o.PlaceOf(nil, 1); n != 1 {
-		t.Errorf("a read of the session waits for %d", n)
+		t.Errorf("PlaceOf(session 1) = %d, want 1", n)
 	}
 	linear := &Read{QueuedAt: now}
 	if err := o.FollowLinear(linear); err != nil {
 		t.Fatal(err)
 	}
 	if _, read := o.PlaceOf(&linear.Pending, 0); !read {
-		t.Error("a read behind a linearizable one may overtake it")
+		t.Error("PlaceOf(linearizable read) reported no preceding read, want one")
 	}
 	write(o, 1, now)
 	if due := o.PlacedBefore(1); len(due) != 0 {
-		t.Error("a read that came behind txn 1 is run before it")
+		t.Errorf("PlacedBefore(1) returned %d reads, want 0", len(due))
 	}
 	if _, reads := answerOne(o, 1); len(reads) != 1 || reads[0] != local {
-		t.Errorf("%d reads are run with the answer to txn 1", len(reads))
+		t.Errorf("Answer(1) released %d reads, want only the local one", len(reads))
 	}
 	if due := o.PlacedBefore(2); len(due) != 1 || due[0] != linear {
-		t.Errorf("%d reads are run before txn 2", len(due))
+		t.Errorf("PlacedBefore(2) returned %d reads, want only the linearizable one", len(due))
 	}
 	if o.Take(linear) {
-		t.Error("a read is run twice")
+		t.Error("Take of a released read = true, want false")
 	}
 }
 
-// What waits for too long is refused if it was never sent, and unknown else.
-func TestOverdue(t *testing.T) {
+func TestOverdueWriteIsRefusedIfUnsentAndUnknownIfSent(t *testing.T) {
 	o, now := NewOutbox(), time.Unix(1, 0)
 	sent := write(o, 1, now)
 	o.Next(origin, now)
 	write(o, 1, now)
 	if refused, unknown, _, _ := o.Overdue(now.Add(-time.Second)); len(refused)+len(unknown) != 0 {
-		t.Error("what came later is overdue")
+		t.Error("Overdue returned writes newer than the cutoff, want none")
 	}
 	refused, unknown, _, _ := o.Overdue(now)
 	if len(refused) != 1 || len(unknown) != 1 || unknown[0] != sent {
-		t.Errorf("%d refused, %d unknown", len(refused), len(unknown))
+		t.Errorf("Overdue = %d refused, %d unknown; want 1 each", len(refused), len(unknown))
 	}
 	if b, _ := o.Next(origin, now); b == nil || b.First != 2 ||
 		b.Txns[0].Request != tree.Withdrawn {
-		t.Errorf("in the place of the refused txn %+v is sent", b)
+		t.Errorf("Next = %+v, want a withdrawn placeholder for the refused write", b)
 	}
 	if refused, _, _, _ := o.Overdue(now); len(refused) != 0 {
-		t.Error("a txn is refused twice")
+		t.Errorf("second Overdue refused %d writes, want 0", len(refused))
 	}
 }
 
-func TestClosedOutbox(t *testing.T) {
-	o, now, why := NewOutbox(), time.Unix(1, 0), errors.New("closed")
+func TestClosedOutboxRejectsRequests(t *testing.T) {
+	o, now, cause := NewOutbox(), time.Unix(1, 0), errors.New("closed")
 	write(o, 1, now)
 	linear := new(Read)
 	if err := o.FollowLinear(linear); err != nil {
 		t.Fatal(err)
 	}
-	if txns, reads := o.Close(why); len(txns) != 1 || len(reads) != 1 || reads[0] != linear {
-		t.Errorf("%d txns and %d reads wait", len(txns), len(reads))
+	if txns, reads := o.Close(cause); len(txns) != 1 || len(reads) != 1 || reads[0] != linear {
+		t.Errorf("Close returned %d transactions and %d reads, want 1 each", len(txns), len(reads))
 	}
-	if _, err, done := write(o, 1, now).Result(); !done || !errors.Is(err, why) {
-		t.Errorf("a write is answered: %v, %v", done, err)
+	if _, err, done := write(o, 1, now).Result(); !done || !errors.Is(err, cause) {
+		t.Errorf("write after Close: done = %v, error = %v; want the close error", done, err)
 	}
-	if _, err := o.FollowLocal(new(Read)); !errors.Is(err, why) {
-		t.Errorf("a local read: %v", err)
+	if _, err := o.FollowLocal(new(Read)); !errors.Is(err, cause) {
+		t.Errorf("FollowLocal after Close = %v, want the close error", err)
 	}
-	if err := o.FollowLinear(new(Read)); !errors.Is(err, why) {
-		t.Errorf("a linearizable read: %v", err)
+	if err := o.FollowLinear(new(Read)); !errors.Is(err, cause) {
+		t.Errorf("FollowLinear after Close = %v, want the close error", err)
 	}
 }
 
-// A leader's queue has a bound, and its entries too.
+// Both the leader's queue and the entries that it produces are limited in size.
 func TestQueueIsBounded(t *testing.T) {
 	q := NewQueue()
 	batch := &tree.Batch{Origin: origin, First: 1, Txns: make([]tiers.Txn, MaxBatchTxns)}
@@ -168,15 +168,15 @@ func TestQueueIsBounded(t *testing.T) {
 	for ; q.Add(batch) == nil; taken++ {
 	}
 	if want := maxQueued/MaxBatchTxns + 1; taken != want {
-		t.Errorf("%d batches are taken, want %d", taken, want)
+		t.Errorf("the queue accepted %d batches, want %d", taken, want)
 	}
 	for range taken {
 		if e, _ := q.Next(); e == nil || len(e.Batches) != 1 {
-			t.Fatalf("an entry is %+v", e)
+			t.Fatalf("Next = %+v, want an entry with one batch", e)
 		}
 	}
 	if e, _ := q.Next(); e != nil {
-		t.Errorf("an entry of nothing: %+v", e)
+		t.Errorf("Next on an empty queue = %+v, want nil", e)
 	}
 }
 
@@ -260,8 +260,8 @@ func TestWithdrawnWriteStopsItsPipeline(t *testing.T) {
 	}
 }
 
-// A request to another tree, or a rejected one, can come between two reads of a session, so that the
-// second does not name the first as its predecessor.
+// A request to another tree, or a rejected one, can come between two reads of a session, so that
+// the second does not name the first as its predecessor.
 func TestLocalReadWaitsForLinearizableReadOfItsSession(t *testing.T) {
 	const session, collides = 1, 1 + tiers.SessionID(len(readCounts{}))
 	o := NewOutbox()

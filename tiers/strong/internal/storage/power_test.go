@@ -18,25 +18,25 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-// machine has a log on a disk of which it knows what would be left if the power went now: the
-// content of each segment at its last flush, under the names that the directory had at its own.
-type machine struct {
-	t       *testing.T
-	dir     string
-	flushed map[string][]byte // by name
-	named   map[string]bool
-	marks   [][]byte // that were written; an old one may be left
-	dies    bool     // the next flush of a segment does not come to its end
-	flaw    string   // a planted bug
+// crashModel runs a log and tracks what would survive a power failure: the content of each segment
+// at its last fsync, under the names that the directory had at its last fsync.
+type crashModel struct {
+	t           *testing.T
+	dir         string
+	flushed     map[string][]byte // by name
+	named       map[string]bool
+	marks       [][]byte // all versions of the mark file; any of them may survive
+	crashOnSync bool     // the process dies during the next fsync of a segment
+	flaw        string   // a planted bug
 
 	file *walFile
 	log  raft.LogStore
 }
 
-// files are raft-wal's, looked on by the machine.
+// files wraps raft-wal's file system so that machine observes each fsync.
 type files struct {
 	types.VFS
-	m *machine
+	m *crashModel
 }
 
 func (f files) Create(dir, name string, size uint64) (types.WritableFile, error) {
@@ -54,15 +54,15 @@ func (f files) OpenWriter(dir, name string) (types.WritableFile, error) {
 
 type file struct {
 	types.WritableFile
-	m    *machine
+	m    *crashModel
 	name string
-	made bool // and its directory is flushed with it
+	made bool // newly created, so Sync also syncs the directory
 }
 
 var errDead = errors.New("the process has ended")
 
 func (f *file) Sync() error {
-	if f.m.dies {
+	if f.m.crashOnSync {
 		return errDead
 	}
 	f.m.flushed[f.name] = f.m.read(f.name)
@@ -70,7 +70,7 @@ func (f *file) Sync() error {
 	return nil
 }
 
-func (m *machine) read(name string) []byte {
+func (m *crashModel) read(name string) []byte {
 	b, err := os.ReadFile(filepath.Join(m.dir, name))
 	if err != nil {
 		m.t.Fatal(err)
@@ -78,8 +78,8 @@ func (m *machine) read(name string) []byte {
 	return b
 }
 
-// flush is of files that are opened by their path.
-func (m *machine) flush(f *os.File) error {
+// flush records the fsync of a file or directory that was opened by path.
+func (m *crashModel) flush(f *os.File) error {
 	if f.Name() == m.dir {
 		if m.flaw != "directory" {
 			for _, name := range m.segments() {
@@ -94,7 +94,7 @@ func (m *machine) flush(f *os.File) error {
 	return nil
 }
 
-func (m *machine) segments() (names []string) {
+func (m *crashModel) segments() (names []string) {
 	m.t.Helper()
 	paths, err := filepath.Glob(filepath.Join(m.dir, "*.wal"))
 	if err != nil {
@@ -106,8 +106,8 @@ func (m *machine) segments() (names []string) {
 	return names
 }
 
-func (m *machine) start() error {
-	m.dies = false
+func (m *crashModel) start() error {
+	m.crashOnSync = false
 	m.file = newWALFile(m.dir, hclog.NewNullLogger())
 	m.file.size, m.file.files, m.file.flush = 16<<10, files{rwfs.New(), m}, m.flush
 	state, err := m.file.meta.Load(m.dir)
@@ -124,8 +124,8 @@ func (m *machine) start() error {
 	return nil
 }
 
-// end ends the process; what it has written stays in memory.
-func (m *machine) end() {
+// end simulates a process exit. Unsynced writes remain in the page cache.
+func (m *crashModel) end() {
 	m.t.Helper()
 	if err := errors.Join(m.file.Close(), m.file.meta.Close()); err != nil {
 		m.t.Fatal(err)
@@ -133,8 +133,8 @@ func (m *machine) end() {
 	m.marks = append(m.marks, m.read(markFile))
 }
 
-// lose takes away what was not flushed. The metadata is, with each change.
-func (m *machine) lose(r *rand.Rand) {
+// losePower simulates a power failure, which discards unsynced data. The metadata is always synced.
+func (m *crashModel) losePower(r *rand.Rand) {
 	m.t.Helper()
 	for _, name := range m.segments() {
 		path := filepath.Join(m.dir, name)
@@ -155,10 +155,10 @@ func (m *machine) lose(r *rand.Rand) {
 	}
 }
 
-// run returns what was lost of what the log had once said to have.
-func (m *machine) run(seed uint64) error {
+// run crashes the log repeatedly, and fails if it loses an entry that it acknowledged or returned.
+func (m *crashModel) run(seed uint64) error {
 	r := rand.New(rand.NewPCG(seed, 0x10c))
-	told := make(map[uint64][]byte)
+	acknowledged := make(map[uint64][]byte)
 	var last uint64
 	write := func(n int) error {
 		var xs []*raft.Log
@@ -170,7 +170,7 @@ func (m *machine) run(seed uint64) error {
 			return err
 		}
 		for _, x := range xs {
-			told[x.Index], last = x.Data, x.Index
+			acknowledged[x.Index], last = x.Data, x.Index
 		}
 		return nil
 	}
@@ -185,50 +185,50 @@ func (m *machine) run(seed uint64) error {
 				errors.Join(err, m.file.Close(), m.file.meta.Close()),
 			)
 		}
-		for i := uint64(1); i <= end; i++ { // raft tells others that it has what it finds
+		for i := uint64(1); i <= end; i++ { // Raft acknowledges every entry that it finds at startup
 			var x raft.Log
-			if err := m.log.GetLog(i, &x); err != nil || told[i] != nil &&
-				!bytes.Equal(told[i], x.Data) {
+			if err := m.log.GetLog(i, &x); err != nil || acknowledged[i] != nil &&
+				!bytes.Equal(acknowledged[i], x.Data) {
 				return fmt.Errorf(
-					"entry %d is another one: %w", i,
+					"entry %d has changed: %w", i,
 					errors.Join(err, m.file.Close(), m.file.meta.Close()),
 				)
 			}
-			told[i], last = bytes.Clone(x.Data), i
+			acknowledged[i], last = bytes.Clone(x.Data), i
 		}
 		for range r.IntN(30) {
 			if err := write(1 + r.IntN(3)); err != nil {
 				return err
 			}
 		}
-		if last > 3 && r.IntN(4) == 0 { // a leader has others there
+		if last > 3 && r.IntN(4) == 0 { // a new leader overwrites the tail
 			from := last - uint64(r.IntN(3))
 			if err := m.log.DeleteRange(from, last); err != nil {
 				return err
 			}
-			maps.DeleteFunc(told, func(i uint64, _ []byte) bool { return i >= from })
+			maps.DeleteFunc(acknowledged, func(i uint64, _ []byte) bool { return i >= from })
 			last = from - 1
 		}
 		if r.IntN(3) > 0 {
-			m.dies = true
-			_ = write(1 + r.IntN(3)) // nobody is told
+			m.crashOnSync = true
+			_ = write(1 + r.IntN(3)) // never acknowledged
 		}
 		m.end()
 		if r.IntN(2) == 0 {
-			m.lose(r)
+			m.losePower(r)
 		}
 	}
 	return nil
 }
 
-// What a log has once had is there after each end of the process or the machine. A start that does
-// not flush what it finds, or only not its name, is found out.
-func TestPowerLoss(t *testing.T) {
+// Acknowledged entries survive process crashes and power failures. The test must also detect
+// injected bugs in which startup does not sync the log's tail or its directory.
+func TestLogSurvivesPowerLoss(t *testing.T) {
 	longtest.Require(t)
 	for _, flaw := range []string{"", "tail", "directory"} {
 		found := ""
 		for seed := range uint64(60) {
-			m := &machine{
+			m := &crashModel{
 				t: t, dir: t.TempDir(), flushed: make(map[string][]byte),
 				named: make(map[string]bool), flaw: flaw,
 			}
@@ -238,7 +238,7 @@ func TestPowerLoss(t *testing.T) {
 			}
 		}
 		if flaw == "" && found != "" || flaw != "" && found == "" {
-			t.Errorf("with the flaw %q: %q", flaw, found)
+			t.Errorf("injected bug %q: failure = %q, want a failure only with a bug", flaw, found)
 		}
 	}
 }

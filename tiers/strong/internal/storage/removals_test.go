@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// A file is made shorter before it goes, unless it is being read: then all of it can be.
-func TestRemovals(t *testing.T) {
+// A file is truncated gradually before its removal, unless a reader has it open.
+func TestRemoverTruncatesOnlyUnreadFiles(t *testing.T) {
 	for _, read := range []bool{false, true} {
 		path := filepath.Join(t.TempDir(), "old")
 		const size = 5*truncateStep + 7
@@ -31,34 +31,33 @@ func TestRemovals(t *testing.T) {
 			t.Fatal(err)
 		}
 		shrunk := int64(-1)
-		gone := make(chan struct{})
+		removed := make(chan struct{})
 		r.remove(path, func() error {
-			defer close(gone)
+			defer close(removed)
 			info, err := os.Stat(path)
 			if err == nil {
 				shrunk = info.Size()
 			}
 			return errors.Join(err, os.Remove(path))
 		})
-		<-gone
+		<-removed
 		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("it is still there: %v", err)
+			t.Errorf("Stat after the removal = %v, want ErrNotExist", err)
 		}
 		want := int64(0)
 		if read {
 			want = size
 		}
 		if n, err := io.Copy(io.Discard, reader); n != want || shrunk != want || err != nil {
-			t.Errorf(
-				"read %v: %d bytes of %d were there, %d could be read: %v", read, shrunk, want, n,
-				err,
-			)
+			t.Errorf("reading = %v: size at removal = %d, read %d bytes, %v; want %d",
+				read, shrunk, n, err, want)
 		}
 		if err := reader.Close(); err != nil {
 			t.Error(err)
 		}
 		if err := reader.Close(); err == nil || r.reading.Load() != 0 {
-			t.Errorf("closed twice: %v, %d readers", err, r.reading.Load())
+			t.Errorf("second Close = %v with %d readers, want an error and 0",
+				err, r.reading.Load())
 		}
 		r.wait()
 	}

@@ -16,18 +16,18 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// diskLog is a log on the real disk that is opened again and again.
+// diskLog is a log on a real disk that a test can reopen.
 type diskLog struct {
 	t    *testing.T
 	dir  string
 	file *walFile
 	log  raft.LogStore
-	// flushed are the files that were flushed when the log was opened last, with what they held.
+	// flushed holds the contents of the files that were synced at the last open, by path.
 	flushed map[string][]byte
 }
 
-// moment is what the log noted at some time.
-type moment struct {
+// logState is the log's metadata and mark file at some point in time.
+type logState struct {
 	types.PersistentState
 	mark []byte
 }
@@ -46,7 +46,7 @@ func (d *diskLog) open() error {
 	d.file.size = 64 << 10
 	d.flushed = make(map[string][]byte)
 	d.file.flush = func(f *os.File) error {
-		b, _ := os.ReadFile(f.Name()) // of a directory there is nothing to read
+		b, _ := os.ReadFile(f.Name()) // fails for a directory
 		d.flushed[f.Name()] = b
 		return f.Sync()
 	}
@@ -83,7 +83,7 @@ func (d *diskLog) reopen() {
 	}
 }
 
-func (d *diskLog) state() moment {
+func (d *diskLog) state() logState {
 	d.t.Helper()
 	s, err := d.file.meta.Load(d.dir)
 	if err != nil {
@@ -93,11 +93,11 @@ func (d *diskLog) state() moment {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	return moment{s, mark}
+	return logState{s, mark}
 }
 
-// rewind closes the log with what it noted then.
-func (d *diskLog) rewind(to moment) {
+// rewind closes the log and restores its earlier metadata.
+func (d *diskLog) rewind(to logState) {
 	d.t.Helper()
 	if _, err := d.file.meta.Load(d.dir); err != nil {
 		d.t.Fatal(err)
@@ -111,7 +111,7 @@ func (d *diskLog) rewind(to moment) {
 	}
 }
 
-// data is what entry i holds.
+// data returns the data of entry i.
 func data(i uint64) []byte { return bytes.Repeat([]byte{byte(i), byte(i >> 8), 0, 3}, 250) }
 
 func (d *diskLog) store(from, to uint64) error {
@@ -123,32 +123,32 @@ func (d *diskLog) store(from, to uint64) error {
 	return nil
 }
 
-// holds checks that the log has exactly the entries 1 to last, and takes more.
-func (d *diskLog) holds(last uint64) {
+// checkEntries checks that the log has exactly the entries 1 to last, and accepts more.
+func (d *diskLog) checkEntries(last uint64) {
 	d.t.Helper()
 	if got, err := d.log.LastIndex(); err != nil || got != last {
-		d.t.Fatalf("the log ends at %d, %v; want %d", got, err, last)
+		d.t.Fatalf("LastIndex() = %d, %v; want %d", got, err, last)
 	}
 	for i := uint64(1); i <= last; i++ {
 		var x raft.Log
 		if err := d.log.GetLog(i, &x); err != nil || !bytes.Equal(x.Data, data(i)) {
-			d.t.Fatalf("entry %d: %v, %d bytes", i, err, len(x.Data))
+			d.t.Fatalf("GetLog(%d) = %v with %d bytes, want the written data", i, err, len(x.Data))
 		}
 	}
 	if err := d.store(last+1, last+3); err != nil {
-		d.t.Fatalf("an entry more: %v", err)
+		d.t.Fatalf("append = %v, want success", err)
 	}
 	if err := d.log.DeleteRange(last+1, last+3); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-// tail is the last segment: its path, what it holds, and where its entries end.
+// tail returns the last segment's path and contents, and the offset at which its entries end.
 func (d *diskLog) tail() (path string, b []byte, end int) {
 	d.t.Helper()
 	names, err := filepath.Glob(filepath.Join(d.dir, "*.wal"))
 	if err != nil || len(names) == 0 {
-		d.t.Fatal("no segments", err)
+		d.t.Fatalf("found no segment files (error: %v)", err)
 	}
 	path = names[len(names)-1]
 	if b, err = os.ReadFile(path); err != nil {
@@ -156,18 +156,18 @@ func (d *diskLog) tail() (path string, b []byte, end int) {
 	}
 	s, err := scanSegment(b)
 	if err != nil || s.torn {
-		d.t.Fatalf("%+v, %v", s, err)
+		d.t.Fatalf("scanSegment = %+v, %v; want an intact segment", s, err)
 	}
 	return path, b, s.end
 }
 
-func TestUnfinishedLastWrite(t *testing.T) {
+func TestTornLastWriteIsDiscarded(t *testing.T) {
 	d := newDiskLog(t)
 	if err := d.store(1, 9); err != nil {
 		t.Fatal(err)
 	}
 	path, whole, before := d.tail()
-	state := d.state() // nobody was told of the last write
+	state := d.state() // the last write is never acknowledged
 	if err := d.store(10, 10); err != nil {
 		t.Fatal(err)
 	}
@@ -184,29 +184,29 @@ func TestUnfinishedLastWrite(t *testing.T) {
 	}
 	for cut := before; cut < end; cut += 97 {
 		torn := bytes.Clone(whole)
-		copy(torn[before:], full[before:cut]) // the first bytes of the last write reached the disk
+		copy(torn[before:], full[before:cut]) // only the start of the write reached the disk
 		write(torn)
-		d.holds(9)
+		d.checkEntries(9)
 
-		write(full[:cut]) // and the file ends there
-		d.holds(9)
+		write(full[:cut]) // the file ends within the write
+		d.checkEntries(9)
 
 		torn = bytes.Clone(full)
-		clear(torn[cut : cut+1+(end-cut)/2]) // a part of them did not
+		clear(torn[cut : cut+1+(end-cut)/2]) // the middle of the write was lost
 		if bytes.Equal(torn, full) {
 			continue
 		}
 		write(torn)
-		d.holds(9)
+		d.checkEntries(9)
 		d.reopen()
 	}
 	write(full)
-	d.holds(10)
+	d.checkEntries(10)
 }
 
-// What a killed process had written, and perhaps not flushed, is flushed before it counts, and so
-// is that its file is there: raft tells others that it has what it finds in the log.
-func TestWhatIsFoundIsFlushed(t *testing.T) {
+// A killed process may leave unsynced entries. Raft acknowledges all entries that it finds, so Open
+// must first sync the segment and its directory.
+func TestOpenSyncsRecoveredEntries(t *testing.T) {
 	d := newDiskLog(t)
 	if err := d.store(1, 9); err != nil {
 		t.Fatal(err)
@@ -216,22 +216,20 @@ func TestWhatIsFoundIsFlushed(t *testing.T) {
 		t.Fatal(err)
 	}
 	path, whole, _ := d.tail()
-	for _, mark := range [][]byte{before.mark, nil} { // and without one, as 0.1.0 left it
-		d.rewind(moment{before.PersistentState, mark})
+	for _, mark := range [][]byte{before.mark, nil} { // release 0.1.0 wrote no mark file
+		d.rewind(logState{before.PersistentState, mark})
 		if err := d.open(); err != nil {
 			t.Fatal(err)
 		}
 		if _, ok := d.flushed[d.dir]; !ok || !bytes.Equal(d.flushed[path], whole) {
-			t.Errorf(
-				"flushed: %d files, %d bytes of the last segment's %d", len(d.flushed),
-				len(d.flushed[path]), len(whole),
-			)
+			t.Errorf("synced %d files and %d bytes of the last segment, want the directory and all %d bytes",
+				len(d.flushed), len(d.flushed[path]), len(whole))
 		}
 		if m, ok := readMark(d.dir); !ok || m.end != uint64(endOf(t, whole)) {
-			t.Errorf("noted as flushed: %+v, %v", m, ok)
+			t.Errorf("readMark = %+v, %v; want the end of the last segment", m, ok)
 		}
 	}
-	d.holds(10)
+	d.checkEntries(10)
 }
 
 func endOf(t *testing.T, b []byte) int {
@@ -243,15 +241,15 @@ func endOf(t *testing.T, b []byte) int {
 	return s.end
 }
 
-func TestDamagedLogIsRefused(t *testing.T) {
+func TestOpenRejectsCorruptSegment(t *testing.T) {
 	d := newDiskLog(t)
-	if err := d.store(1, 100); err != nil { // two segments and a bit
+	if err := d.store(1, 100); err != nil { // more than one segment
 		t.Fatal(err)
 	}
 	d.close()
 	names, err := filepath.Glob(filepath.Join(d.dir, "*.wal"))
 	if err != nil || len(names) < 2 {
-		t.Fatalf("%d segments, %v", len(names), err)
+		t.Fatalf("found %d segments (error: %v), want at least 2", len(names), err)
 	}
 	for _, path := range names {
 		b, err := os.ReadFile(path)
@@ -270,13 +268,12 @@ func TestDamagedLogIsRefused(t *testing.T) {
 			}
 			err := d.open()
 			if !errors.Is(err, ErrCorrupt) {
-				t.Fatalf(
-					"%s with another byte at %d: %v; want ErrCorrupt", filepath.Base(path), at, err,
-				)
+				t.Fatalf("open with a flipped bit in %s at offset %d = %v, want ErrCorrupt",
+					filepath.Base(path), at, err)
 			}
 			d.close()
 			if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, bad) {
-				t.Fatalf("the damaged segment was changed: %v", err)
+				t.Fatalf("the failed open changed the corrupt segment (read error: %v)", err)
 			}
 		}
 		if err := os.WriteFile(path, b, 0o600); err != nil {
@@ -286,12 +283,12 @@ func TestDamagedLogIsRefused(t *testing.T) {
 	if err := d.open(); err != nil {
 		t.Fatal(err)
 	}
-	d.holds(100)
+	d.checkEntries(100)
 }
 
-// A follower cuts off the end of its log when a leader has another one. raft-wal can't read what is
-// left of the segment at the next start.
-func TestLogWhoseEndWasCutOff(t *testing.T) {
+// A follower truncates its log after a conflict with the leader. Without help, raft-wal cannot read
+// the rest of that segment at the next start.
+func TestTruncatedLogCanBeReopened(t *testing.T) {
 	d := newDiskLog(t)
 	for round := range uint64(4) {
 		begin := 1 + round*40
@@ -302,14 +299,14 @@ func TestLogWhoseEndWasCutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		d.reopen()
-		d.holds(begin + 39)
+		d.checkEntries(begin + 39)
 		d.reopen()
 	}
 }
 
-// A crash, or a full disk, between the last write to a segment and the note that there is a next
-// one.
-func TestFullSegmentWithoutTheNext(t *testing.T) {
+// A crash or a full disk can occur after a segment is sealed, but before the metadata records the
+// next segment.
+func TestOpenRecoversInterruptedSegmentRotation(t *testing.T) {
 	d := newDiskLog(t)
 	before := d.state()
 	var last uint64
@@ -318,15 +315,15 @@ func TestFullSegmentWithoutTheNext(t *testing.T) {
 		if err := d.store(last, last); err != nil {
 			t.Fatal(err)
 		}
-		// The next segment is made in the background; a write out of order is refused once that is
-		// done.
+		// The next segment is created in the background. An out-of-order write waits for that, and
+		// then fails.
 		if err := d.log.StoreLog(&raft.Log{Index: last + 2}); err == nil {
-			t.Fatal("a gap was taken")
+			t.Fatal("StoreLog after a gap succeeded, want an error")
 		}
 	}
 	next, _, _ := d.tail()
 	_, _, _, last = d.tailOf(before)
-	for _, file := range []bool{true, false} { // the file of the next segment is there, and isn't
+	for _, file := range []bool{true, false} { // whether the next segment's file exists
 		d.rewind(before)
 		if !file {
 			if err := os.Remove(next); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -336,9 +333,9 @@ func TestFullSegmentWithoutTheNext(t *testing.T) {
 		if err := d.open(); err != nil {
 			t.Fatal(err)
 		}
-		d.holds(last)
+		d.checkEntries(last)
 	}
-	// The write that fills the segment is torn itself.
+	// Now tear the write that seals the segment.
 	d.rewind(before)
 	path, b, end, _ := d.tailOf(before)
 	for at := end - 8; at > end-600; at -= 64 {
@@ -350,13 +347,13 @@ func TestFullSegmentWithoutTheNext(t *testing.T) {
 		if err := d.open(); err != nil {
 			t.Fatal(err)
 		}
-		d.holds(last - 1)
+		d.checkEntries(last - 1)
 		d.rewind(before)
 	}
 }
 
-// tailOf is the last segment of a state.
-func (d *diskLog) tailOf(s moment) (path string, b []byte, end int, last uint64) {
+// tailOf returns the last segment of s, which must be sealed.
+func (d *diskLog) tailOf(s logState) (path string, b []byte, end int, last uint64) {
 	d.t.Helper()
 	info := s.Segments[len(s.Segments)-1]
 	path = filepath.Join(d.dir, fmt.Sprintf("%020d-%016x.wal", info.BaseIndex, info.ID))
@@ -366,12 +363,12 @@ func (d *diskLog) tailOf(s moment) (path string, b []byte, end int, last uint64)
 	}
 	scan, err := scanSegment(b)
 	if err != nil || scan.index == 0 {
-		d.t.Fatalf("%+v, %v", scan, err)
+		d.t.Fatalf("scanSegment = %+v, %v; want a sealed segment", scan, err)
 	}
 	return path, b, scan.end, info.BaseIndex + scan.entries - 1
 }
 
-// FuzzScanSegment: whatever a segment holds, reading it ends, and it claims nothing beyond its end.
+// FuzzScanSegment checks that scanSegment terminates and reports no offset beyond its input.
 func FuzzScanSegment(f *testing.F) {
 	f.Add([]byte{})
 	f.Add(make([]byte, 100))
@@ -385,14 +382,14 @@ func FuzzScanSegment(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := scanSegment(b)
 		if s.end > len(b) || s.entries > uint64(len(b)) || s.index > uint64(s.end) {
-			t.Errorf("%+v of %d bytes, %v", s, len(b), err)
+			t.Errorf("scanSegment = %+v for %d bytes, %v; want offsets within the input",
+				s, len(b), err)
 		}
 	})
 }
 
-// A segment's first flush is a whole one, and what every flush has made durable is there when it is
-// opened again.
-func TestSegmentFlushes(t *testing.T) {
+// A segment records its first sync, which must be a full fsync. Synced data survives reopening.
+func TestSegmentSyncPersistsWrites(t *testing.T) {
 	dir := t.TempDir()
 	vfs := dataFS{fs.New(), new(remover), new(markWriter)}
 	f, err := vfs.Create(dir, "segment", 1<<16)
@@ -401,24 +398,24 @@ func TestSegmentFlushes(t *testing.T) {
 	}
 	s, ok := f.(*segmentFile)
 	if !ok || s.flush == nil && runtime.GOOS == "linux" {
-		t.Fatalf("it is a %T", f)
+		t.Fatalf("Create returned a %T, want a *segmentFile with a data-only sync", f)
 	}
 	if s.flushed.Load() {
-		t.Error("flushed before anything was written")
+		t.Error("flushed = true for a new segment, want false")
 	}
 	for i := range 3 {
 		if _, err := f.WriteAt([]byte{byte(i + 1)}, int64(i)); err != nil {
 			t.Fatal(err)
 		}
 		if err := f.Sync(); err != nil || !s.flushed.Load() {
-			t.Fatalf("flush %d: %v", i, err)
+			t.Fatalf("Sync %d = %v, want nil and flushed = true", i, err)
 		}
 	}
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Sync(); err == nil {
-		t.Error("a closed segment is flushed")
+		t.Error("Sync after Close succeeded, want an error")
 	}
 	again, err := vfs.OpenWriter(dir, "segment")
 	if err != nil {
@@ -427,13 +424,13 @@ func TestSegmentFlushes(t *testing.T) {
 	defer again.Close()
 	b := make([]byte, 3)
 	if _, err := again.ReadAt(b, 0); err != nil || string(b) != "\x01\x02\x03" {
-		t.Errorf("%v, %v", b, err)
+		t.Errorf("ReadAt = %v, %v; want [1 2 3]", b, err)
 	}
 }
 
-// What is cleared ahead of the writer is never something that was written, nor behind the segment's
-// end; also when a segment is opened again.
-func TestSegmentIsClearedAhead(t *testing.T) {
+// Zero-filling ahead of the writer never overwrites data or extends the segment, even after it is
+// reopened.
+func TestZeroFillPreservesDataAndSize(t *testing.T) {
 	const size = 5*zeroFillSize/2 + 77
 	dir := t.TempDir()
 	vfs := dataFS{fs.New(), new(remover), new(markWriter)}
@@ -449,7 +446,7 @@ func TestSegmentIsClearedAhead(t *testing.T) {
 			b[i] = byte(1 + random.IntN(255))
 		}
 		if n, err := f.WriteAt(b, int64(at)); n != len(b) || err != nil {
-			t.Fatal(n, err)
+			t.Fatalf("WriteAt = %d, %v; want %d", n, err, len(b))
 		}
 		at += len(b)
 		if random.IntN(4) == 0 {
@@ -462,7 +459,8 @@ func TestSegmentIsClearedAhead(t *testing.T) {
 		}
 		if got, err := os.ReadFile(filepath.Join(dir, "segment")); err != nil ||
 			!bytes.Equal(got, want) {
-			t.Fatalf("after %d bytes the segment differs: %v", at, err)
+			t.Fatalf("after %d bytes, the segment differs from the written data (read error: %v)",
+				at, err)
 		}
 	}
 	if err := f.Close(); err != nil {

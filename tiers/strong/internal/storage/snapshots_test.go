@@ -10,13 +10,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fullSink can't be flushed.
+// fullSink is a snapshot sink on a full disk, where even Cancel fails.
 type fullSink struct{ raft.SnapshotSink }
 
 func (fullSink) ID() string    { return "1-2-3" }
 func (fullSink) Cancel() error { return syscall.ENOSPC }
 
-func TestAFailedSnapshotLeavesNothing(t *testing.T) {
+func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	half := filepath.Join(dir, "1-2-3.tmp")
 	other := filepath.Join(dir, "4-5-6.tmp")
@@ -29,13 +29,13 @@ func TestAFailedSnapshotLeavesNothing(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the half snapshot is still there: %v", err)
+		t.Errorf("Stat of the canceled snapshot = %v, want ErrNotExist", err)
 	}
 	if err := removeUnfinished(dir); err != nil {
 		t.Fatal(err)
 	}
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) != 1 || left[0].Name() != "1-1-1" {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("remaining snapshots = %v, %v; want only 1-1-1", left, err)
 	}
 }

@@ -25,8 +25,9 @@ func openOnce(t *testing.T, o Options, use func(*Stores) error) error {
 	return s.Close()
 }
 
-// A first start that was cut short at any point is begun again; what has held something is not.
-func TestFirstStartThatWasCutShort(t *testing.T) {
+// Open repeats a first start that was interrupted at any point, but rejects an incomplete directory
+// that has held state.
+func TestOpenResumesInterruptedInitialization(t *testing.T) {
 	for _, left := range [][]string{
 		{},
 		{"log"},
@@ -47,7 +48,7 @@ func TestFirstStartThatWasCutShort(t *testing.T) {
 			switch {
 			case err == nil && info.IsDir():
 				err = os.Mkdir(filepath.Join(dir, name), 0o700)
-			default: // what is half made holds anything
+			default: // temporary files are left empty
 				b, _ := os.ReadFile(filepath.Join(whole, name))
 				err = os.WriteFile(filepath.Join(dir, name), b, 0o600)
 			}
@@ -58,25 +59,25 @@ func TestFirstStartThatWasCutShort(t *testing.T) {
 		if err := openOnce(
 			t, Options{Dir: dir, Established: true}, nil,
 		); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("%v is left of a member that had state: %v", left, err)
+			t.Errorf("Open of an established member with only %v = %v, want ErrCorrupt", left, err)
 		}
 		if err := openOnce(
 			t, Options{Dir: dir},
 			func(s *Stores) error { return s.Log.StoreLog(&raft.Log{Index: 1, Term: 1}) },
 		); err != nil {
-			t.Errorf("%v is left: %v", left, err)
+			t.Errorf("Open of a new member with only %v = %v, want success", left, err)
 		}
 		if err := os.Remove(filepath.Join(dir, stableFile)); err != nil {
 			t.Fatal(err)
 		}
 		if err := openOnce(t, Options{Dir: dir}, nil); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("it has an entry, and no votes: %v", err)
+			t.Errorf("Open with a log entry but no stable store = %v, want ErrCorrupt", err)
 		}
 	}
 }
 
-// New state takes the place of the old at once: a crash between the two last steps is made good.
-func TestReplace(t *testing.T) {
+// Replace swaps the state atomically. Settle completes a swap that a crash interrupted.
+func TestReplaceIsAtomic(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
 	store := func(last uint64) func(*Stores) error {
 		return func(s *Stores) error {
@@ -105,19 +106,20 @@ func TestReplace(t *testing.T) {
 	if _, err := Replace(
 		dir, o, func(*Stores) error { return errNo },
 	); !errors.Is(err, errNo) || last() != 1 {
-		t.Errorf("a new state that was not finished: %v, last entry %d", err, last())
+		t.Errorf("failing Replace = %v with last index %d, want the callback's error and 1",
+			err, last())
 	}
 	old, err := Replace(dir, o, store(7))
 	if err != nil || last() != 7 {
-		t.Fatalf("%v, last entry %d", err, last())
+		t.Fatalf("Replace = %v with last index %d, want nil and 7", err, last())
 	}
 	if err := os.Rename(dir, dir+readySuffix); err != nil {
 		t.Fatal(err)
 	}
 	if err := Settle(dir); err != nil || last() != 7 {
-		t.Errorf("after a crash: %v, last entry %d", err, last())
+		t.Errorf("Settle after a crash = %v with last index %d, want nil and 7", err, last())
 	}
 	if err := errors.Join(os.RemoveAll(dir), os.Rename(old, dir)); err != nil || last() != 1 {
-		t.Errorf("the old state: %v, last entry %d", err, last())
+		t.Errorf("restoring the old state = %v with last index %d, want nil and 1", err, last())
 	}
 }

@@ -31,7 +31,8 @@ func openPair(t *testing.T, n uint64, size int) (leader, follower *Transport) {
 	leader.c.Gone = func(*raft.Log) bool { return false }
 	leader.c.Follows = func(raft.ServerID, uint64) bool { return true }
 	for i := range n {
-		if err := leader.c.Log.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: make([]byte, size)}); err != nil {
+		if err := leader.c.Log.StoreLog(&raft.Log{Index: i + 1, Term: 1,
+			Data: make([]byte, size)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -83,14 +84,16 @@ func TestAppendEntriesReadsAheadWithoutModifyingRequests(t *testing.T) {
 			go serveLog(follower, &last, &requests)
 			for prev := uint64(0); prev < tc.entries; prev += 8 {
 				req, resp := request(leader, prev), new(raft.AppendEntriesResponse)
-				if err := leader.AppendEntries("b", followerAddr, req, resp); err != nil || !resp.Success {
+				if err := leader.AppendEntries("b", followerAddr, req, resp); err != nil ||
+					!resp.Success {
 					t.Fatalf("AppendEntries after %d = %+v, %v, want success", prev, resp, err)
 				}
 				if !reflect.DeepEqual(req, request(leader, prev)) {
 					t.Fatalf("the request after %d was modified", prev)
 				}
 				if last.Load() < lastIndex(req) {
-					t.Fatalf("entry %d was acknowledged, but the follower's log ends at %d", lastIndex(req), last.Load())
+					t.Fatalf("entry %d was acknowledged, but the follower's log ends at %d",
+						lastIndex(req), last.Load())
 				}
 			}
 			if got := requests.Load(); got != tc.wantRequests {
@@ -101,8 +104,10 @@ func TestAppendEntriesReadsAheadWithoutModifyingRequests(t *testing.T) {
 			last.Store(0)
 			for _, prev := range []uint64{tc.entries, 8} {
 				resp := new(raft.AppendEntriesResponse)
-				if err := leader.AppendEntries("b", followerAddr, request(leader, prev), resp); err != nil || resp.Success {
-					t.Errorf("AppendEntries after %d to an empty log = %+v, %v, want a rejection", prev, resp, err)
+				if err := leader.AppendEntries("b", followerAddr, request(leader, prev),
+					resp); err != nil || resp.Success {
+					t.Errorf("AppendEntries after %d to an empty log = %+v, %v, want a rejection",
+						prev, resp, err)
 				}
 			}
 		})
@@ -122,9 +127,11 @@ func TestDeposedLeaderSendsNoEntries(t *testing.T) {
 		leader.c.Term = func() uint64 { return 2 }
 		_, pipelineErr := p.AppendEntries(request(leader, 0), new(raft.AppendEntriesResponse))
 		for name, err := range map[string]error{
-			"pipeline":      pipelineErr,
-			"AppendEntries": leader.AppendEntries("b", followerAddr, request(leader, 0), new(raft.AppendEntriesResponse)),
-			"InstallSnapshot": leader.InstallSnapshot("b", followerAddr, &raft.InstallSnapshotRequest{Term: 1},
+			"pipeline": pipelineErr,
+			"AppendEntries": leader.AppendEntries("b", followerAddr, request(leader, 0),
+				new(raft.AppendEntriesResponse)),
+			"InstallSnapshot": leader.InstallSnapshot("b", followerAddr,
+				&raft.InstallSnapshotRequest{Term: 1},
 				new(raft.InstallSnapshotResponse), strings.NewReader("")),
 		} {
 			if !errors.Is(err, errDeposed) {
@@ -135,7 +142,8 @@ func TestDeposedLeaderSendsNoEntries(t *testing.T) {
 		// Earlier releases send such requests.
 		req := request(leader, 0)
 		req.Entries[7].Term = 2
-		err = leader.NetworkTransport.AppendEntries("b", Qualify("b", followerAddr), req, new(raft.AppendEntriesResponse))
+		err = leader.NetworkTransport.AppendEntries("b", Qualify("b", followerAddr), req,
+			new(raft.AppendEntriesResponse))
 		if err == nil || requests.Load() != 0 {
 			t.Errorf("entry from a later term: error = %v and Raft received %d requests, want an error and none", err, requests.Load())
 		}
@@ -149,7 +157,8 @@ func TestHeartbeatIsAcknowledgedAndQueuedWhileRaftIsBusy(t *testing.T) {
 		for range 100 {
 			heartbeat, resp := request(leader, 0), new(raft.AppendEntriesResponse)
 			heartbeat.PrevLogTerm = 0
-			if err := leader.AppendEntries("b", followerAddr, heartbeat, resp); err != nil || !resp.Success {
+			if err := leader.AppendEntries("b", followerAddr, heartbeat, resp); err != nil ||
+				!resp.Success {
 				t.Fatalf("heartbeat = %+v, %v, want success", resp, err)
 			}
 		}
@@ -202,7 +211,7 @@ func TestLogIsNeededUntilFollowerStopsResponding(t *testing.T) {
 func TestEntriesAreNotSentAheadWithCommitIndexOfLaterTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, _ := openPair(t, 0, 0)
-		inner := new(script)
+		inner := new(scriptedPipeline)
 		p := newPipeline(inner, func() uint64 { return 20 }, leader.checkPipelined)
 		first := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 10, PrevLogTerm: 1}
 		if _, err := p.AppendEntries(first, new(raft.AppendEntriesResponse)); err != nil {

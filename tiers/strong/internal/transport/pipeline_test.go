@@ -8,13 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tight is a pipeline that takes no entry before the answer to the one before is taken, as raft's
-// own with two in flight.
-type tight struct {
+// blockingPipeline is a pipeline that accepts a request only after the previous response was
+// consumed, like Raft's own with two requests in flight.
+type blockingPipeline struct {
 	raft.AppendPipeline
-	sent    chan *future
-	answers chan raft.AppendFuture
-	end     chan struct{}
+	sent      chan *future
+	responses chan raft.AppendFuture
+	end       chan struct{}
 }
 
 type future struct {
@@ -25,7 +25,7 @@ type future struct {
 
 func (f *future) Request() *raft.AppendEntriesRequest { return f.req }
 
-func (p *tight) AppendEntries(
+func (p *blockingPipeline) AppendEntries(
 	q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
 	f := &future{req: q}
@@ -38,19 +38,19 @@ func (p *tight) AppendEntries(
 	}
 }
 
-func (p *tight) Consumer() <-chan raft.AppendFuture { return p.answers }
+func (p *blockingPipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
-func (p *tight) Close() error {
+func (p *blockingPipeline) Close() error {
 	close(p.end)
 	return nil
 }
 
-func (p *tight) answer() {
+func (p *blockingPipeline) respond() {
 	for {
 		select {
 		case f := <-p.sent:
 			select {
-			case p.answers <- f:
+			case p.responses <- f:
 			case <-p.end:
 				return
 			}
@@ -60,18 +60,19 @@ func (p *tight) answer() {
 	}
 }
 
-// A sender does not wait for a decoder that has ended; one that has not gets all answers in order.
-func TestPipelineWithoutADecoder(t *testing.T) {
+// A sender must not block if Raft stops consuming responses. A later consumer receives them in
+// order.
+func TestPipelineDoesNotBlockWithoutConsumer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		inner := &tight{
-			sent: make(chan *future), answers: make(chan raft.AppendFuture),
+		inner := &blockingPipeline{
+			sent: make(chan *future), responses: make(chan raft.AppendFuture),
 			end: make(chan struct{}),
 		}
-		go inner.answer()
+		go inner.respond()
 		p := newPipeline(inner, nil, nil)
 		go p.forwardResponses()
 		const n = 5
-		for i := range uint64(n) { // in a bubble, waiting for ever fails
+		for i := range uint64(n) { // synctest fails the test if this blocks
 			req := &raft.AppendEntriesRequest{PrevLogEntry: i}
 			if _, err := p.AppendEntries(req, new(raft.AppendEntriesResponse)); err != nil {
 				t.Fatal(err)
@@ -79,24 +80,25 @@ func TestPipelineWithoutADecoder(t *testing.T) {
 		}
 		for i := range uint64(n) {
 			if f := <-p.Consumer(); f.Request().PrevLogEntry != i {
-				t.Errorf("answer %d is to %d", i, f.Request().PrevLogEntry)
+				t.Errorf("response %d belongs to request %d, want the same order",
+					i, f.Request().PrevLogEntry)
 			}
 		}
 		if err := p.Close(); err != nil {
 			t.Error(err)
 		}
-		synctest.Wait() // nothing is left running, or the bubble says so
+		synctest.Wait() // synctest fails the test if a goroutine leaks
 	})
 }
 
-// script is a pipeline whose answers come when the test says so.
-type script struct {
+// scriptedPipeline is a pipeline whose responses the test delivers.
+type scriptedPipeline struct {
 	raft.AppendPipeline
-	sent    []*future
-	answers chan raft.AppendFuture
+	sent      []*future
+	responses chan raft.AppendFuture
 }
 
-func (p *script) AppendEntries(
+func (p *scriptedPipeline) AppendEntries(
 	q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
 	f := &future{req: q, resp: r}
@@ -104,14 +106,14 @@ func (p *script) AppendEntries(
 	return f, nil
 }
 
-func (p *script) Consumer() <-chan raft.AppendFuture { return p.answers }
-func (p *script) Close() error                       { return nil }
+func (p *scriptedPipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
+func (p *scriptedPipeline) Close() error                       { return nil }
 
-// What the leader is writing is sent once, ahead; raft's own message gets that answer. After an
-// answer that is no success none counts.
-func TestSentAhead(t *testing.T) {
+// Entries are sent once, while the leader is still writing them, and Raft's own request receives
+// that response. After a rejection, later successes are ignored.
+func TestPipelineSendsEntriesAheadOfRaft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		inner := &script{answers: make(chan raft.AppendFuture)}
+		inner := &scriptedPipeline{responses: make(chan raft.AppendFuture)}
 		p := newPipeline(inner, func() uint64 { return 4 }, nil)
 		var work sync.WaitGroup
 		work.Go(p.forwardResponses)
@@ -136,12 +138,13 @@ func TestSentAhead(t *testing.T) {
 			if k := len(q.Entries); q.Term != 3 || q.PrevLogEntry != prev || q.PrevLogTerm != 3 ||
 				k != int(last+1-first) ||
 				k > 0 && (q.Entries[0].Index != first || q.Entries[k-1].Index != last) {
-				t.Errorf("message %d is %+v", n, q)
+				t.Errorf("request %d = %+v, want entries %d to %d after %d in term 3",
+					n, q, first, last, prev)
 			}
 		}
-		answer := func(i int, success bool) {
+		respond := func(i int, success bool) {
 			inner.sent[i].resp.Success = success
-			inner.answers <- inner.sent[i]
+			inner.responses <- inner.sent[i]
 			synctest.Wait()
 		}
 		got := func(last uint64, success bool) {
@@ -152,30 +155,28 @@ func TestSentAhead(t *testing.T) {
 				q := f.Request()
 				if upTo := q.PrevLogEntry + uint64(len(q.Entries)); upTo != last ||
 					f.Response().Success != success {
-					t.Errorf(
-						"raft has an answer up to %d, success is %v; want %d, %v", upTo,
-						f.Response().Success, last, success,
-					)
+					t.Errorf("Raft received a response up to index %d with success = %v, want %d, %v",
+						upTo, f.Response().Success, last, success)
 				}
 			default:
-				t.Errorf("raft has no answer up to %d", last)
+				t.Errorf("Raft received no response, want one up to index %d", last)
 			}
 		}
 		nothing := func() {
 			t.Helper()
 			select {
 			case f := <-p.Consumer():
-				t.Errorf("raft has an answer to %+v already", f.Request())
+				t.Errorf("Raft received a response to %+v, want none yet", f.Request())
 			default:
 			}
 		}
 
-		// Before raft has sent anything, it is not known what the follower has.
+		// The follower's position is unknown until Raft sends a request.
 		p.ahead <- []*raft.Log{entry(6)}
 		synctest.Wait()
 		raftSends(5)
 		sent(1, 5, 6, 5)
-		answer(0, true)
+		respond(0, true)
 		got(5, true)
 
 		p.ahead <- []*raft.Log{entry(6)}
@@ -183,29 +184,29 @@ func TestSentAhead(t *testing.T) {
 		p.ahead <- []*raft.Log{entry(7)}
 		sent(3, 6, 7, 7)
 		if c := inner.sent[2].req.LeaderCommitIndex; c != 4 {
-			t.Errorf("the commit index is %d", c)
+			t.Errorf("LeaderCommitIndex = %d, want 4", c)
 		}
 		raftSends(5, entry(6)) // the leader has written it
 		sent(3, 6, 7, 7)
 		nothing()
-		answer(1, true)
+		respond(1, true)
 		got(6, true)
 		nothing()
 		raftSends(6, entry(7), entry(8)) // 8 was not sent ahead
 		sent(4, 7, 8, 8)
-		answer(2, true)
+		respond(2, true)
 		nothing()
-		answer(3, true)
+		respond(3, true)
 		got(8, true)
 
-		p.ahead <- []*raft.Log{{Index: 9, Term: 2}} // of an earlier leadership
+		p.ahead <- []*raft.Log{{Index: 9, Term: 2}} // from an earlier term
 		synctest.Wait()
 		p.ahead <- []*raft.Log{entry(9)}
 		sent(5, 8, 9, 9)
-		answer(4, false)
+		respond(4, false)
 		p.ahead <- []*raft.Log{entry(10)}
 		sent(6, 9, 10, 10)
-		answer(5, true) // late, and perhaps to another message
+		respond(5, true) // ignored after the rejection
 		raftSends(8, entry(9), entry(10))
 		got(10, false)
 		if err := p.Close(); err != nil {
@@ -215,13 +216,13 @@ func TestSentAhead(t *testing.T) {
 	})
 }
 
-// What is small is sent by the goroutine that writes it, unless something is on its way.
-func TestSentAtOnce(t *testing.T) {
+// The writing goroutine sends small entries itself, unless a request is in flight.
+func TestSendNowRequiresSmallEntryAndIdlePipeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		inner := &script{answers: make(chan raft.AppendFuture)}
+		inner := &scriptedPipeline{responses: make(chan raft.AppendFuture)}
 		p := newPipeline(inner, func() uint64 { return 4 }, nil)
 		var work sync.WaitGroup
-		work.Go(p.forwardResponses) // and nobody runs p.sendAhead
+		work.Go(p.forwardResponses) // p.sendAhead is deliberately not running
 		data := []byte("x")
 		entry := func(i uint64) []*raft.Log { return []*raft.Log{{Index: i, Term: 3, Data: data}} }
 		now := func(i uint64, want bool) {
@@ -231,27 +232,27 @@ func TestSentAtOnce(t *testing.T) {
 				t.Errorf("sendNow(%d) = %v, want %v", i, got, want)
 			}
 			if n := len(inner.sent) - before; (n == 1) != want {
-				t.Errorf("%d messages were sent", n)
+				t.Errorf("sendNow sent %d requests, want one only if it returns true", n)
 			}
 		}
-		answered := func() {
+		respondToLast := func() {
 			last := inner.sent[len(inner.sent)-1]
 			last.resp.Success = true
-			inner.answers <- last
+			inner.responses <- last
 			synctest.Wait()
 		}
 
-		now(6, false) // raft has sent nothing yet
+		now(6, false) // Raft has sent nothing yet
 		req := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 5, PrevLogTerm: 3}
 		if _, err := p.AppendEntries(req, new(raft.AppendEntriesResponse)); err != nil {
 			t.Fatal(err)
 		}
-		now(6, false) // that is on its way
-		answered()
+		now(6, false) // a request is in flight
+		respondToLast()
 		now(7, false) // 6 is missing
 		now(6, true)
 		now(7, false)
-		answered()
+		respondToLast()
 		data = make([]byte, smallMessage+1)
 		now(7, false)
 		data = nil

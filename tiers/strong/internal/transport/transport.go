@@ -163,14 +163,14 @@ func (t *Transport) TimeoutNow(
 // retryOnStaleConn repeats an idempotent RPC while it fails on closed connections. Pooled
 // connections may lead to a member that has since restarted, and Raft would retry only after an
 // election timeout.
-func retryOnStaleConn(ask func() error) error {
-	err := ask()
+func retryOnStaleConn(call func() error) error {
+	err := call()
 	for range maxPooledConns {
 		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) &&
 			!errors.Is(err, syscall.EPIPE) {
 			break
 		}
-		err = ask()
+		err = call()
 	}
 	return err
 }

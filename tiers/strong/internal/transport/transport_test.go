@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
-// open opens the transport of a member at that address.
+// open starts a transport at the given IP address.
 func open(t *testing.T, n *simnet.Net, ip string) (trans *Transport, stop func()) {
 	t.Helper()
 	addr := ip + ":7400"
@@ -37,9 +37,10 @@ func open(t *testing.T, n *simnet.Net, ip string) (trans *Transport, stop func()
 	}
 }
 
-// Raft commits up to the end of its own log, which may be another leader's beyond what a message
-// has shown to be the same: what a message says of the commit index counts up to its last entry.
-func TestCommitIndexIsThatOfTheMessage(t *testing.T) {
+// Raft commits up to the end of its own log, which may hold another leader's entries beyond those
+// that the request matched. The transport therefore caps the commit index at the request's last
+// entry.
+func TestCommitIndexIsCappedAtLastEntryOfRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		trans, stop := open(t, simnet.New(1), "10.0.0.1")
 		defer stop()
@@ -54,41 +55,38 @@ func TestCommitIndexIsThatOfTheMessage(t *testing.T) {
 			trans.injected <- raft.RPC{Command: a}
 			got := (<-trans.Consumer()).Command.(*raft.AppendEntriesRequest)
 			if got.LeaderCommitIndex != x.want || len(got.Entries) != len(a.Entries) {
-				t.Errorf(
-					"%d entries after %d, committed up to %d: raft is told %d, want %d", x.entries,
-					x.prev, x.commit, got.LeaderCommitIndex, x.want,
-				)
+				t.Errorf("%d entries after %d with commit index %d: Raft received commit index %d, want %d",
+					x.entries, x.prev, x.commit, got.LeaderCommitIndex, x.want)
 			}
 		}
 	})
 }
 
-// What an election asks reaches a member that was started anew since the one before, when the
-// connections kept from then are all dead.
-func TestVotesOverOldConnections(t *testing.T) {
+// Election RPCs reach a restarted member, although all pooled connections to it are stale.
+func TestElectionRPCsRetryOnStaleConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
-		asks, stop := open(t, n, "10.0.0.1")
+		candidate, stop := open(t, n, "10.0.0.1")
 		defer stop()
 		const other = "10.0.0.2:7400"
-		questions := map[string]func() error{
-			"a vote": func() error {
-				return asks.RequestVote(
+		rpcs := map[string]func() error{
+			"RequestVote": func() error {
+				return candidate.RequestVote(
 					"b", other, new(raft.RequestVoteRequest), new(raft.RequestVoteResponse),
 				)
 			},
-			"a pre-vote": func() error {
-				return asks.RequestPreVote(
+			"RequestPreVote": func() error {
+				return candidate.RequestPreVote(
 					"b", other, new(raft.RequestPreVoteRequest), new(raft.RequestPreVoteResponse),
 				)
 			},
-			"to take over at once": func() error {
-				return asks.TimeoutNow(
+			"TimeoutNow": func() error {
+				return candidate.TimeoutNow(
 					"b", other, new(raft.TimeoutNowRequest), new(raft.TimeoutNowResponse),
 				)
 			},
 		}
-		answer := func(rpc raft.RPC) {
+		respond := func(rpc raft.RPC) {
 			switch rpc.Command.(type) {
 			case *raft.RequestVoteRequest:
 				rpc.Respond(new(raft.RequestVoteResponse), nil)
@@ -98,32 +96,33 @@ func TestVotesOverOldConnections(t *testing.T) {
 				rpc.Respond(new(raft.TimeoutNowResponse), nil)
 			}
 		}
-		for what, ask := range questions {
-			// The first life leaves as many connections as are kept.
-			for life, times := range []int{maxPooledConns, 1} {
+		for name, call := range rpcs {
+			// The first incarnation fills the connection pool.
+			for incarnation, times := range []int{maxPooledConns, 1} {
 				b, stop := open(t, n, "10.0.0.2")
-				answers := make(chan error)
+				responses := make(chan error)
 				for range times {
-					go func() { answers <- ask() }()
+					go func() { responses <- call() }()
 				}
-				var asked []raft.RPC
+				var received []raft.RPC
 				for range times {
 					select {
 					case rpc := <-b.Consumer():
 						if _, barrier := rpc.Command.(*raft.AppendEntriesRequest); barrier {
 							rpc = <-b.Consumer()
 						}
-						asked = append(asked, rpc)
-					case err := <-answers:
-						t.Fatalf("asked %s in life %d of the other: %v", what, life+1, err)
+						received = append(received, rpc)
+					case err := <-responses:
+						t.Fatalf("%s to incarnation %d returned %v before it was delivered",
+							name, incarnation+1, err)
 					}
 				}
-				for _, rpc := range asked {
-					answer(rpc)
+				for _, rpc := range received {
+					respond(rpc)
 				}
 				for range times {
-					if err := <-answers; err != nil {
-						t.Errorf("asked %s in life %d of the other: %v", what, life+1, err)
+					if err := <-responses; err != nil {
+						t.Errorf("%s to incarnation %d = %v, want success", name, incarnation+1, err)
 					}
 				}
 				stop()
@@ -132,29 +131,29 @@ func TestVotesOverOldConnections(t *testing.T) {
 	})
 }
 
-// An entry that is gone from the log is never sent, whichever way raft takes.
-func TestGoneEntriesAreNotSent(t *testing.T) {
+// A placeholder for a deleted entry is never sent, either directly or through a pipeline.
+func TestPlaceholderEntriesAreNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
-		leads, stop := open(t, n, "10.0.0.1")
+		leader, stop := open(t, n, "10.0.0.1")
 		defer stop()
 		_, stopOther := open(t, n, "10.0.0.2")
 		defer stopOther()
-		leads.c.Gone = func(x *raft.Log) bool { return x.Index == 4 }
+		leader.c.Gone = func(x *raft.Log) bool { return x.Index == 4 }
 		req := &raft.AppendEntriesRequest{
 			Term: 1, PrevLogEntry: 2, Entries: []*raft.Log{{Index: 3}, {Index: 4}},
 		}
 		const other = "10.0.0.2:7400"
-		err := leads.AppendEntries("b", other, req, new(raft.AppendEntriesResponse))
+		err := leader.AppendEntries("b", other, req, new(raft.AppendEntriesResponse))
 		if err == nil {
-			t.Error("it was sent by itself")
+			t.Error("AppendEntries with a placeholder succeeded, want an error")
 		}
-		p, err := leads.AppendEntriesPipeline("b", other)
+		p, err := leader.AppendEntriesPipeline("b", other)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := p.AppendEntries(req, new(raft.AppendEntriesResponse)); err == nil {
-			t.Error("it was sent by a pipeline")
+			t.Error("pipelined AppendEntries with a placeholder succeeded, want an error")
 		}
 		if err := p.Close(); err != nil {
 			t.Error(err)
