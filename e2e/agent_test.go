@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bufio"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -14,10 +13,11 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
-// secured returns the flags of members, and of an agent, that know each other by certificates.
-func secured(t *testing.T) (members, agent []string) {
+// tlsFlags creates certificates, and returns the TLS flags for members and for an agent.
+func tlsFlags(t *testing.T) (members, agent []string) {
 	t.Helper()
 	dir := t.TempDir()
 	if out, err := exec.Command(binary, "ca", "--dir", dir, "--member", "all", "--agent", "web").
@@ -29,13 +29,13 @@ func secured(t *testing.T) (members, agent []string) {
 		[]string{"--member-tls-cert", file("web/cert.pem")}
 }
 
-// startAgent runs strata agent for the clients of a host.
+// startAgent starts an agent that connects to the members.
 func startAgent(t *testing.T, members cluster, args ...string) *member {
 	t.Helper()
 	return startAgentAt(t, members.binds(), args...)
 }
 
-// startAgentAt is startAgent for one that knows these addresses alone.
+// startAgentAt starts an agent that connects to a comma-separated list of addresses.
 func startAgentAt(t *testing.T, members string, args ...string) *member {
 	t.Helper()
 	a := &member{
@@ -48,7 +48,7 @@ func startAgentAt(t *testing.T, members string, args ...string) *member {
 	return a
 }
 
-// binds are the addresses that agents connect to, as --members takes them.
+// binds returns the members' addresses in the format of --members.
 func (c cluster) binds() string {
 	var all []string
 	for _, m := range c {
@@ -57,8 +57,8 @@ func (c cluster) binds() string {
 	return strings.Join(all, ",")
 }
 
-// of is the member that serves an agent.
-func (c cluster) of(t *testing.T, agent *member) *member {
+// serving returns the member to which agent is connected.
+func (c cluster) serving(t *testing.T, agent *member) *member {
 	t.Helper()
 	s, err := agent.status()
 	if err != nil {
@@ -66,34 +66,34 @@ func (c cluster) of(t *testing.T, agent *member) *member {
 	}
 	i := slices.IndexFunc(c, func(m *member) bool { return m.name == s.Member })
 	if i < 0 {
-		t.Fatalf("the agent is at %q", s.Member)
+		t.Fatalf("agent's member = %q, want one of the cluster", s.Member)
 	}
 	return c[i]
 }
 
-// Clients of an agent do not notice that its member is killed: they keep their connections,
-// sessions, ephemerals and watches, and each write is applied once.
-func TestAgentOutlivesItsMember(t *testing.T) {
+// When an agent's member is killed, the agent's clients keep their connections, sessions,
+// ephemerals and watches, and each write is applied once.
+func TestAgentClientsSurviveMemberCrash(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
-	outliveMember(t, c, startAgent(t, c))
+	testAgentFailover(t, c, startAgent(t, c))
 }
 
-func TestSecuredAgentOutlivesItsMember(t *testing.T) {
+func TestTLSAgentClientsSurviveMemberCrash(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
-	members, agent := secured(t)
+	members, agent := tlsFlags(t)
 	c := startCluster(t, members...)
-	outliveMember(t, c, startAgent(t, c, agent...))
+	testAgentFailover(t, c, startAgent(t, c, agent...))
 }
 
-func outliveMember(t *testing.T, c cluster, agent *member) {
+func testAgentFailover(t *testing.T, c cluster, agent *member) {
 	client := connect(t, 20*time.Second, append(cluster{agent}, c...)...)
 	client.makePath(t, "/app/counter")
 	client.makePath(t, "/services/api")
 	for _, path := range []string{"/app/owner", "/services/api/one:1"} {
-		if _, err := client.Create(path, nil, zk.FlagEphemeral, everyone); err != nil {
+		if _, err := client.Create(path, nil, zk.FlagEphemeral, openACL); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -102,71 +102,72 @@ func outliveMember(t *testing.T, c cluster, agent *member) {
 		t.Fatal(err)
 	}
 
-	killed := c.of(t, agent)
+	killed := c.serving(t, agent)
 	rest := c.without(killed)
 	other := connect(t, 10*time.Second, rest...)
-	gone := connect(t, 4*time.Second, rest...)
-	if _, err := gone.Create("/app/gone", nil, zk.FlagEphemeral, everyone); err != nil {
+	crashed := connect(t, 4*time.Second, rest...)
+	if _, err := crashed.Create("/app/gone", nil, zk.FlagEphemeral, openACL); err != nil {
 		t.Fatal(err)
 	}
 	killed.signal(t, syscall.SIGKILL)
-	gone.kill()
-	until(t, "another client changes what is watched", func() error {
+	crashed.kill()
+	until(t, "another client changes the watched znode", func() error {
 		_, err := other.Set("/app/counter", []byte("changed"), stat.Version)
 		return err
 	})
 	select {
 	case e := <-changed:
 		if e.Type != zk.EventNodeDataChanged {
-			t.Errorf("the watch fires with %v", e)
+			t.Errorf("event = %v, want a data change", e)
 		}
-	case <-time.After(patience):
-		t.Error("the watch does not fire")
+	case <-time.After(waitTimeout):
+		t.Error("the watch did not fire")
 	}
-	stat.Version++ // the other client's
+	stat.Version++ // for the other client's write
 	for i := range 20 {
-		// One that is applied twice has a version that the next one does not expect.
+		// A write that was applied twice would make the next version check fail.
 		if stat, err = client.Set("/app/counter", []byte(fmt.Sprint(i)), stat.Version); err != nil {
-			t.Fatalf("write %d: %v", i, err)
+			t.Fatalf("Set %d: %v", i, err)
 		}
 	}
 	if client.disconnects() != 0 || client.sessionsLost() != 0 {
-		t.Errorf("it cost %d connections and %d sessions", client.disconnects(), client.sessionsLost())
+		t.Errorf("client lost %d connections and %d sessions in the failover, want 0 and 0",
+			client.disconnects(), client.sessionsLost())
 	}
-	until(t, "a session that fell silent with the member ends", other.sees("/app/gone", false))
+	until(t, "the session of the crashed client expires", other.checkExists("/app/gone", false))
 	for _, path := range []string{"/app/owner", "/services/api/one:1"} {
-		if err := other.sees(path, true)(); err != nil {
+		if err := other.checkExists(path, true)(); err != nil {
 			t.Error(err)
 		}
 	}
 
-	// The agent ends in order, and its client goes on at a member with its session.
+	// After a graceful stop of the agent, its client resumes the session at a member.
 	if code := agent.signal(t, syscall.SIGTERM); code != 0 {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code = %d, want 0", code)
 	}
-	until(t, "the client is at a member", client.sees("/app/owner", true))
+	until(t, "the client reconnects to a member", client.checkExists("/app/owner", true))
 	if client.disconnects() != 1 || client.sessionsLost() != 0 {
-		t.Errorf("the agent's end cost %d connections and %d sessions", client.disconnects(),
+		t.Errorf("client lost %d connections and %d sessions with the agent, want 1 and 0",
+			client.disconnects(),
 			client.sessionsLost())
 	}
 }
 
-func TestLocksThroughAnAgentWhoseMemberIsKilled(t *testing.T) {
+func TestLockThroughAgentSurvivesMemberCrash(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	agent := startAgent(t, c)
-	contend(t, 6, 10, func() { c.of(t, agent).signal(t, syscall.SIGKILL) }, agent)
+	testLockContention(t, 6, 10, func() { c.serving(t, agent).signal(t, syscall.SIGKILL) }, agent)
 }
 
-// A watch of the command line goes on while one member after the other is killed, and tells each
-// change once.
-func TestWatchCommandOutlivesItsMembers(t *testing.T) {
+// "strata watch" prints each change once while the members are killed in turn.
+func TestWatchCommandSurvivesMemberCrashes(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
-	says, end := startWatch(t, "/a", "--members", c.binds())
-	says("complete /a")
+	expectLines, stopWatch := startWatch(t, "/a", "--members", c.binds())
+	expectLines("complete /a")
 	for i, m := range c {
 		m.signal(t, syscall.SIGKILL)
 		set := exec.Command(binary, "set", "/a/b", "without "+m.name, "--members", c.binds())
@@ -174,62 +175,53 @@ func TestWatchCommandOutlivesItsMembers(t *testing.T) {
 			t.Fatalf("%v: %s", err, text)
 		}
 		if i == 0 {
-			says("present /a")
+			expectLines("present /a")
 		}
-		says("present /a/b without " + m.name)
+		expectLines("present /a/b without " + m.name)
 		m.start(t)
 		m.waitReady(t)
 	}
-	end()
+	stopWatch()
 }
 
-// startWatch runs strata watch -r. says waits for the next lines, and end has it end in order.
-func startWatch(t *testing.T, path string, args ...string) (says func(want ...string), end func()) {
+// startWatch runs "strata watch -r". expect checks its next lines. stop terminates it, and checks
+// that it prints nothing more and exits cleanly.
+func startWatch(t *testing.T, path string, args ...string) (expect func(...string), stop func()) {
 	t.Helper()
-	watch := exec.Command(binary, append([]string{"watch", "-r", path}, args...)...)
-	pipe, err := watch.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := watch.Start(); err != nil {
-		t.Fatal(err)
-	}
-	lines := make(chan string)
-	go func() {
-		defer close(lines)
-		for s := bufio.NewScanner(pipe); s.Scan(); {
-			lines <- s.Text()
-		}
-	}()
-	t.Cleanup(func() {
-		_ = watch.Process.Kill() // an error says that it has ended already
-		for range lines {
-		}
-		_ = watch.Wait()
+	lines := make(chan string, 100)
+	cmd := exec.Command(binary, append([]string{"watch", "-r", path}, args...)...)
+	watch := process.StartForTest(t, cmd, process.Options{
+		Name: "strata watch",
+		OnLine: func(line string) {
+			select {
+			case lines <- line:
+			case <-t.Context().Done():
+			}
+		},
 	})
-	says = func(want ...string) {
+	expect = func(want ...string) {
 		t.Helper()
 		for _, want := range want {
 			select {
 			case line := <-lines:
 				if line != want {
-					t.Fatalf("the watch says %q, want %q", line, want)
+					t.Fatalf("strata watch printed %q, want %q", line, want)
 				}
-			case <-time.After(patience):
-				t.Fatalf("the watch does not say %q", want)
+			case <-time.After(waitTimeout):
+				t.Fatalf("strata watch printed nothing, want %q", want)
 			}
 		}
 	}
-	return says, func() {
+	return expect, func() {
 		t.Helper()
-		if err := watch.Process.Signal(syscall.SIGTERM); err != nil {
+		if err := watch.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
-		for line := range lines {
-			t.Errorf("it also says %q", line)
+		if code, err := watch.Wait(waitTimeout); err != nil || code != 0 {
+			t.Errorf("exit code of strata watch = %d, %v; want 0", code, err)
 		}
-		if err := watch.Wait(); err != nil {
-			t.Error(err)
+		for len(lines) > 0 {
+			t.Errorf("strata watch printed %q, want no more output", <-lines)
 		}
 	}
 }

@@ -12,20 +12,19 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-var everyone = zk.WorldACL(zk.PermAll)
+var openACL = zk.WorldACL(zk.PermAll)
 
-// client is a go-zookeeper client that tries its servers in the order given, and that can be killed
-// as a process is.
+// client is a go-zookeeper client that tries its servers in order and can simulate a crash.
 type client struct {
 	*zk.Conn
 	mu     sync.Mutex
-	conns  []net.Conn // ever dialled; guarded by mu
+	conns  []net.Conn // all connections ever opened; guarded by mu
 	killed bool       // guarded by mu
 	lost   int        // sessions that the server declared expired; guarded by mu
 	drops  int        // connections lost; guarded by mu
 }
 
-// connect opens a session at the first of the members, and goes on at the others.
+// connect opens a session at the first member. The client fails over to the others.
 func connect(t *testing.T, timeout time.Duration, members ...*member) *client {
 	t.Helper()
 	servers := make([]string, len(members))
@@ -36,7 +35,8 @@ func connect(t *testing.T, timeout time.Duration, members ...*member) *client {
 	connected := make(chan struct{})
 	var once sync.Once
 	conn, _, err := zk.Connect(servers, timeout,
-		zk.WithLogger(quiet{}), zk.WithHostProvider(&inOrder{servers: slices.Clone(servers)}), zk.WithDialer(c.dial),
+		zk.WithLogger(discardLogger{}),
+		zk.WithHostProvider(&orderedHosts{servers: slices.Clone(servers)}), zk.WithDialer(c.dial),
 		zk.WithEventCallback(func(e zk.Event) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -57,8 +57,8 @@ func connect(t *testing.T, timeout time.Duration, members ...*member) *client {
 	t.Cleanup(conn.Close)
 	select {
 	case <-connected:
-	case <-time.After(patience):
-		t.Fatalf("no session at %v after %v", servers, patience)
+	case <-time.After(waitTimeout):
+		t.Fatalf("no session at %v after %v", servers, waitTimeout)
 	}
 	return c
 }
@@ -84,7 +84,7 @@ func (c *client) dial(network, address string, timeout time.Duration) (net.Conn,
 	return conn, nil
 }
 
-// kill cuts the client off without a word, as SIGKILL would.
+// kill simulates a crash: it closes the connections without closing the session.
 func (c *client) kill() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -94,7 +94,7 @@ func (c *client) kill() {
 	}
 }
 
-// sessionsLost tells how often the server said that the session has expired.
+// sessionsLost returns how often a server reported that the session had expired.
 func (c *client) sessionsLost() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,69 +107,70 @@ func (c *client) disconnects() int {
 	return c.drops
 }
 
-// makePath creates path and what is missing above it, as kazoo's makepath does.
+// makePath creates path and any missing ancestors.
 func (c *client) makePath(t *testing.T, path string) {
 	t.Helper()
 	for i := 1; i <= len(path); i++ {
 		if i == len(path) || path[i] == '/' {
-			if _, err := c.Create(path[:i], nil, 0, everyone); err != nil && !errors.Is(err, zk.ErrNodeExists) {
+			if _, err := c.Create(path[:i], nil, 0, openACL); err != nil &&
+				!errors.Is(err, zk.ErrNodeExists) {
 				t.Fatalf("create %s: %v", path[:i], err)
 			}
 		}
 	}
 }
 
-// sees is the condition that path exists for this client, or not.
-func (c *client) sees(path string, want bool) func() error {
+// checkExists returns a condition that holds if the existence of path equals want.
+func (c *client) checkExists(path string, want bool) func() error {
 	return func() error {
 		got, _, err := c.Exists(path)
 		if err == nil && got != want {
-			err = fmt.Errorf("exists(%s) = %v", path, got)
+			err = fmt.Errorf("Exists(%s) = %v, want %v", path, got, want)
 		}
 		return err
 	}
 }
 
-// inOrder is a zk.HostProvider that keeps to the order it was made with: what Init is given, the
-// library has shuffled.
-type inOrder struct {
+// orderedHosts is a zk.HostProvider that preserves the order of its servers. It ignores the
+// argument of Init, which the library has shuffled.
+type orderedHosts struct {
 	servers []string // never changes
 	mu      sync.Mutex
 	next    int // guarded by mu
-	good    int // index that last worked; guarded by mu
-	tried   int // servers since the last connection; guarded by mu
+	good    int // index of the last successful server; guarded by mu
+	tried   int // attempts since the last connection; guarded by mu
 }
 
-func (p *inOrder) Init([]string) error {
+func (p *orderedHosts) Init([]string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.good = len(p.servers) - 1
 	return nil
 }
 
-func (p *inOrder) Len() int {
+func (p *orderedHosts) Len() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.servers)
 }
 
-func (p *inOrder) Next() (server string, retryStart bool) {
+func (p *orderedHosts) Next() (server string, retryStart bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := p.next % len(p.servers)
-	retryStart = i == p.good && p.tried > 0 // the library waits a second then
+	retryStart = i == p.good && p.tried > 0 // makes the library wait one second
 	p.next++
 	p.tried++
 	return p.servers[i], retryStart
 }
 
-func (p *inOrder) Connected() {
+func (p *orderedHosts) Connected() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.good = (p.next - 1) % len(p.servers)
 	p.tried = 0
 }
 
-type quiet struct{}
+type discardLogger struct{}
 
-func (quiet) Printf(string, ...any) {}
+func (discardLogger) Printf(string, ...any) {}

@@ -70,25 +70,28 @@ func TestDiscoverySurfacesAgree(t *testing.T) {
 		}
 		for _, b := range backends {
 			if b.session == nil {
-				until(t, "its registration disappears", observer.sees("/services/api/"+b.addr, false))
+				until(t, "its registration disappears",
+					observer.checkExists("/services/api/"+b.addr, false))
 			}
 		}
-		until(t, fmt.Sprintf("callers agree after step %d, %s of %v", step, event, chosen), func() error {
-			want, err := surfaces["Go"]()
-			for name, read := range surfaces {
-				if got, readErr := read(); readErr != nil || !sameAddrs(got, want) {
-					return fmt.Errorf("%s has %v (%v), and Go has %v (%v)", name, got, readErr, want, err)
+		until(t, fmt.Sprintf("callers agree after step %d, %s of %v", step, event, chosen),
+			func() error {
+				want, err := surfaces["Go"]()
+				for name, read := range surfaces {
+					if got, readErr := read(); readErr != nil || !sameAddrs(got, want) {
+						return fmt.Errorf("%s has %v (%v), and Go has %v (%v)", name, got, readErr,
+							want, err)
+					}
 				}
-			}
-			for _, b := range backends {
-				healthy := b.session != nil && !b.failing && !b.drained
-				undecided := b.crashed && !b.drained && step != 1
-				if !undecided && slices.Contains(want, b.addr) != (healthy || step == 1) {
-					return fmt.Errorf("callers use %v, but the backend is %+v", want, b)
+				for _, b := range backends {
+					healthy := b.session != nil && !b.failing && !b.drained
+					undecided := b.crashed && !b.drained && step != 1
+					if !undecided && slices.Contains(want, b.addr) != (healthy || step == 1) {
+						return fmt.Errorf("callers use %v, but the backend is %+v", want, b)
+					}
 				}
-			}
-			return nil
-		})
+				return nil
+			})
 	}
 }
 

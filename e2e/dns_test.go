@@ -15,7 +15,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
+
+// inNamespacesEnv is set in the environment of a test that rerunInNamespaces has started.
+const inNamespacesEnv = "E2E_IN_NAMESPACES"
 
 // The addresses of the DNS servers, other than Strata, in the test's network namespace.
 const dnsmasqAddr, unboundAddr, siteDNSAddr = "127.0.0.1", "127.0.0.2", "127.0.0.3"
@@ -23,7 +28,7 @@ const dnsmasqAddr, unboundAddr, siteDNSAddr = "127.0.0.1", "127.0.0.2", "127.0.0
 // TestDNSManual runs the configurations in docs/discovery-dns.md, unmodified, against the real
 // programs. It requires root, haproxy, nginx, dnsmasq and unbound.
 func TestDNSManual(t *testing.T) {
-	if os.Getenv(inheritedBinary) == "" || os.Getpid() != 1 {
+	if os.Getenv(inNamespacesEnv) == "" || os.Getpid() != 1 {
 		rerunInNamespaces(t)
 		return
 	}
@@ -41,7 +46,7 @@ func rerunInNamespaces(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "--pid", "--mount-proc",
 		"--kill-child", os.Args[0], "-test.v", "-test.timeout=5m", "-test.run=^"+t.Name()+"$")
 	cmd.Env = []string{
-		inheritedBinary + "=" + binary,
+		inNamespacesEnv + "=1", process.BinaryEnv + "=" + binary,
 		"PATH=" + os.Getenv("PATH") + ":/usr/sbin", "TMPDIR=" + os.TempDir(),
 	}
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
@@ -106,21 +111,10 @@ func dnsManualFile(t *testing.T, path string) string {
 	return file
 }
 
-// startDaemon runs a third-party program until the test ends, and returns its output.
-func startDaemon(t *testing.T, program string, args ...string) *output {
+// startDaemon runs a third-party program until the test finishes.
+func startDaemon(t *testing.T, program string, args ...string) *process.Process {
 	t.Helper()
-	cmd, log := exec.CommandContext(t.Context(), program, args...), new(output)
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		cmd.Wait()
-		if t.Failed() {
-			t.Logf("%s:\n%s", program, tail(log.String(), 20))
-		}
-	})
-	return log
+	return process.StartForTest(t, exec.Command(program, args...), process.Options{})
 }
 
 // request sends a request for an instance to the agent's HTTP API.
@@ -284,9 +278,9 @@ func (s *dnsSite) testHAProxy(t *testing.T) {
 	const proxy = "127.0.0.1:8000"
 	addrs := backendAddrs(400)
 	s.setAPI(t, slices.Concat(addrs, []string{"web.site.internal:9090", "[::1]:9090"})...)
-	log := startDaemon(t, "haproxy", "-db", "-f", dnsManualFile(t, "/etc/haproxy/haproxy.cfg"))
+	haproxy := startDaemon(t, "haproxy", "-db", "-f", dnsManualFile(t, "/etc/haproxy/haproxy.cfg"))
 	awaitBackends(t, proxy, slices.Concat(addrs, []string{"127.2.0.1:9090", "[::1]:9090"})...)
-	s.expectSteadyHAProxy(t, log)
+	s.expectSteadyHAProxy(t, haproxy)
 
 	heavy, normal, canary := addrs[0], addrs[1], addrs[2]
 	s.setAPI(t, heavy, normal, canary)
@@ -328,15 +322,15 @@ func (s *dnsSite) testHAProxyOverUDP(t *testing.T) {
 		}
 		return nil
 	})
-	log := startDaemon(t, "haproxy", "-db", "-f", file)
+	haproxy := startDaemon(t, "haproxy", "-db", "-f", file)
 	awaitBackends(t, "127.0.0.1:8000", addrs...)
-	s.expectSteadyHAProxy(t, log)
+	s.expectSteadyHAProxy(t, haproxy)
 }
 
 // expectSteadyHAProxy waits for several DNS queries and checks that they take no server down.
-func (s *dnsSite) expectSteadyHAProxy(t *testing.T, log *output) {
+func (s *dnsSite) expectSteadyHAProxy(t *testing.T, haproxy *process.Process) {
 	t.Helper()
-	start, seen := len(log.String()), make(map[string]bool)
+	start, seen := len(haproxy.Log()), make(map[string]bool)
 	until(t, "HAProxy repeats its query", func() error {
 		metrics, err := s.agent.get("/metrics", http.StatusOK)
 		_, count, ok := strings.Cut(metrics, `strata_dns_answers_total{code="NOERROR"`)
@@ -349,7 +343,7 @@ func (s *dnsSite) expectSteadyHAProxy(t *testing.T, log *output) {
 		}
 		return nil
 	})
-	if text := log.String()[start:]; strings.Contains(text, "DOWN") {
-		t.Errorf("HAProxy took servers down:\n%s", tail(text, 5))
+	if text := haproxy.Log()[start:]; strings.Contains(text, "DOWN") {
+		t.Errorf("HAProxy took servers down:\n%s", process.Tail(text, 5))
 	}
 }

@@ -1,7 +1,6 @@
-// Package e2e runs the real binary, in real processes, with real clients. The Go tests use
-// go-zookeeper and belong to `go test ./...`. The Python programs beside them drive the clients
-// that people use elsewhere: kazoo (Debian's python3-kazoo, and a newer one that pip fetches), the
-// C client, node's, those of the JVM, and whole applications. They need foreign software, some of
-// them root, to cut a network in two; .ci/run installs what they need and starts them. e2e/faults
-// has real members under faults.
+// Package e2e tests the strata binary with real processes and real clients. The default Go tests
+// use go-zookeeper and are part of `go test ./...`. Tests with the build tag foreign, and the
+// Python programs in this directory, use kazoo, the C, Node.js and JVM clients, and whole
+// applications. They require third-party software, and some require root to partition the network;
+// .ci/run installs the software and runs them. The fault injection tests are in e2e/faults.
 package e2e

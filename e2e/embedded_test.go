@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // TestEmbeddedServer runs examples/server, and uses it with the CLI, HTTP, DNS and kazoo.
@@ -24,17 +26,13 @@ func TestEmbeddedServer(t *testing.T) {
 		t.Fatalf("build the example: %v\n%s", err, out)
 	}
 	bind, zk, admin, dns := freePort(t), freePort(t), freePort(t), freePort(t)
-	example := exec.CommandContext(t.Context(), program,
-		"-bind", bind, "-zk", zk, "-admin", admin, "-dns", dns)
-	example.Dir, example.Stderr = dir, t.Output()
-	if err := example.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { example.Wait() })
+	cmd := exec.Command(program, "-bind", bind, "-zk", zk, "-admin", admin, "-dns", dns)
+	cmd.Dir = dir
+	example := process.StartForTest(t, cmd, process.Options{})
 
-	expect := func(what string, get func() (string, error), want ...string) {
+	expect := func(description string, get func() (string, error), want ...string) {
 		t.Helper()
-		until(t, what, func() error {
+		until(t, description, func() error {
 			got, err := get()
 			for _, w := range want {
 				if err == nil && !strings.Contains(got, w) {
@@ -86,7 +84,7 @@ k.stop()`, zk); err != nil {
 			return "", err
 		}
 		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(patience))
+		conn.SetDeadline(time.Now().Add(waitTimeout))
 		io.WriteString(conn, "srvr")
 		b, err := io.ReadAll(conn)
 		if strings.Contains(string(b), "Node count: 0\n") {
@@ -109,8 +107,7 @@ k.stop()`, zk); err != nil {
 		return fmt.Sprint(addrs), err
 	}, "127.0.0.9")
 
-	example.Process.Signal(syscall.SIGTERM)
-	if err := example.Wait(); err != nil {
-		t.Errorf("exit after SIGTERM: %v", err)
+	if code, err := example.Stop(syscall.SIGTERM, waitTimeout); err != nil || code != 0 {
+		t.Errorf("exit code after SIGTERM = %d, %v; want 0", code, err)
 	}
 }

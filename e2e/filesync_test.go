@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // nginxConfig confines nginx to a directory and a loopback address.
@@ -76,7 +78,7 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 		t.Cleanup(s.Close)
 		setSyncedValue(t, m, "/services/api/1", fmt.Sprintf(`{"id":"1","addr":%q}`, s.Listener.Addr()))
 	}
-	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	expectResponse := func(want string) {
 		t.Helper()
 		until(t, "nginx serves "+want, func() error {
@@ -86,7 +88,7 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 			}
 			defer resp.Body.Close()
 			if got, err := io.ReadAll(resp.Body); string(got) != want {
-				return fmt.Errorf("got %q, %v", got, err)
+				return fmt.Errorf("response = %q, %v; want %q", got, err, want)
 			}
 			return nil
 		})
@@ -101,14 +103,10 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 	upstreams := root + "/etc/nginx/upstreams.conf"
 	exists := func() error { _, err := os.Stat(upstreams); return err }
 	until(t, "the files are installed", exists)
-	nginx := exec.CommandContext(t.Context(), "nginx", "-e", "stderr", "-g", "daemon off;",
+	nginx := exec.Command("nginx", "-e", "stderr", "-g", "daemon off;",
 		"-c", root+"/etc/nginx/nginx.conf")
-	nginx.Stderr = t.Output()
-	nginx.Cancel = func() error { return nginx.Process.Signal(syscall.SIGTERM) }
-	if err := nginx.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { nginx.Wait() })
+	nginx.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that its workers are killed too
+	process.StartForTest(t, nginx, process.Options{})
 	expectResponse("blue/v1")
 	setBackend("green")
 	expectResponse("green/v1")
@@ -122,7 +120,7 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 		return nil
 	})
 	if text, err := os.ReadFile(upstreams); !strings.Contains(string(text), "addr 10;") {
-		t.Fatalf("after a failed check: %q, %v", text, err)
+		t.Fatalf("file after a failed check = %q, %v; want the previous limit", text, err)
 	}
 	if err := os.Remove(upstreams); err != nil {
 		t.Fatal(err)
@@ -134,14 +132,10 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 	agent.signal(t, syscall.SIGTERM)
 
 	setMain("v3")
-	command := exec.CommandContext(t.Context(), "sh", "-c",
+	command := exec.Command("sh", "-c",
 		`exec "$0" `+fileSyncExample(t, root, "$ strata ", "\n\n"), binary)
 	command.Env = append(os.Environ(), "STRATA_MEMBERS="+m.bind)
-	command.Stderr = t.Output()
-	if err := command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { command.Wait() })
+	process.StartForTest(t, command, process.Options{Name: "strata config sync"})
 	expectResponse("green/v3")
 }
 
@@ -160,7 +154,7 @@ func TestFileSyncRejectsMountPoint(t *testing.T) {
 	command.Dir = dir
 	out, err := command.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "bind-mount its directory") {
-		t.Errorf("got %v: %s", err, out)
+		t.Errorf("config sync = %v: %s; want an error that suggests mounting the directory", err, out)
 	}
 	files, _ := filepath.Glob(dir + "/*")
 	if len(files) != 2 {

@@ -15,23 +15,23 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// libraryLock contends with the library's own lock, many turns over each connection.
-func libraryLock(t *testing.T, p pair, meanwhile func()) {
-	var holders, turns atomic.Int32
+// testLibraryLock has four contenders on two connections acquire the library's lock repeatedly.
+func testLibraryLock(t *testing.T, p clientPair, duringContention func()) {
+	var holders, grants atomic.Int32
 	var wg sync.WaitGroup
 	first := make(chan struct{})
 	for i, c := range []*client{p.a, p.b, p.a, p.b} {
 		wg.Go(func() {
 			for range 15 {
-				l := zk.NewLock(c.Conn, p.root+"/locks/one", everyone)
+				l := zk.NewLock(c.Conn, p.root+"/locks/one", openACL)
 				if err := l.Lock(); err != nil {
 					t.Errorf("contender %d: %v", i, err)
 					return
 				}
 				if n := holders.Add(1); n != 1 {
-					t.Errorf("%d holders", n)
+					t.Errorf("lock has %d holders, want 1", n)
 				}
-				if turns.Add(1) == 1 {
+				if grants.Add(1) == 1 {
 					close(first)
 				}
 				holders.Add(-1)
@@ -44,98 +44,105 @@ func libraryLock(t *testing.T, p pair, meanwhile func()) {
 	}
 	select {
 	case <-first:
-		meanwhile()
-	case <-time.After(patience):
-		t.Error("nobody got the lock")
+		duringContention()
+	case <-time.After(waitTimeout):
+		t.Error("no contender acquired the lock")
 	}
 	wg.Wait()
-	if turns.Load() != 60 {
-		t.Errorf("%d turns of 60", turns.Load())
+	if grants.Load() != 60 {
+		t.Errorf("lock was acquired %d times, want 60", grants.Load())
 	}
 }
 
-func modes(t *testing.T, p pair) {
+func testCreateModes(t *testing.T, p clientPair) {
 	dir := p.root + "/modes"
 	p.a.makePath(t, dir)
-	for i, flags := range []int32{zk.FlagSequence, zk.FlagEphemeralSequential, zk.FlagPersistentSequentialWithTTL} {
+	for i, flags := range []int32{zk.FlagSequence, zk.FlagEphemeralSequential,
+		zk.FlagPersistentSequentialWithTTL} {
 		var path string
 		var err error
 		if flags == zk.FlagPersistentSequentialWithTTL {
-			path, err = p.a.CreateTTL(dir+"/s-", nil, flags, everyone, time.Hour)
+			path, err = p.a.CreateTTL(dir+"/s-", nil, flags, openACL, time.Hour)
 		} else {
-			path, err = p.a.Create(dir+"/s-", nil, flags, everyone)
+			path, err = p.a.Create(dir+"/s-", nil, flags, openACL)
 		}
 		if want := fmt.Sprintf("%s/s-%010d", dir, i); err != nil || path != want {
-			t.Errorf("create with flags %d: %q %v, want %q", flags, path, err, want)
+			t.Errorf("Create with flags %d = %q, %v; want %q", flags, path, err, want)
 		}
 	}
-	mine, err := p.a.CreateProtectedEphemeralSequential(dir+"/lock-", []byte("x"), everyone)
-	if err != nil || !regexp.MustCompile(`^/gozk/modes/_c_[0-9a-f]{32}-lock-0000000003$`).MatchString(mine) {
-		t.Fatalf("protected: %q %v", mine, err)
+	protected, err := p.a.CreateProtectedEphemeralSequential(dir+"/lock-", []byte("x"), openACL)
+	if err != nil || !regexp.MustCompile(`^/gozk/modes/_c_[0-9a-f]{32}-lock-0000000003$`).MatchString(protected) {
+		t.Fatalf("CreateProtectedEphemeralSequential() = %q, %v; want a protected name with sequence number 3",
+			protected, err)
 	}
-	data, stat, err := p.b.Get(mine)
-	if err != nil || string(data) != "x" || stat.EphemeralOwner != p.a.SessionID() || stat.Czxid != stat.Mzxid || stat.DataLength != 1 {
-		t.Errorf("at the other client: %q %+v %v", data, stat, err)
+	data, stat, err := p.b.Get(protected)
+	if err != nil || string(data) != "x" || stat.EphemeralOwner != p.a.SessionID() ||
+		stat.Czxid != stat.Mzxid || stat.DataLength != 1 {
+		t.Errorf("Get from the other client = %q, %+v, %v; want an unmodified ephemeral with data x",
+			data, stat, err)
 	}
-	if _, err := p.a.Create(mine+"/x", nil, 0, everyone); !errors.Is(err, zk.ErrNoChildrenForEphemerals) {
-		t.Errorf("a child of an ephemeral: %v", err)
+	if _, err := p.a.Create(protected+"/x", nil, 0, openACL); !errors.Is(err,
+		zk.ErrNoChildrenForEphemerals) {
+		t.Errorf("Create below an ephemeral = %v, want ErrNoChildrenForEphemerals", err)
 	}
-	if _, err := p.a.Create(dir, nil, 0, everyone); !errors.Is(err, zk.ErrNodeExists) {
-		t.Errorf("create again: %v", err)
+	if _, err := p.a.Create(dir, nil, 0, openACL); !errors.Is(err, zk.ErrNodeExists) {
+		t.Errorf("second Create = %v, want ErrNodeExists", err)
 	}
 	if err := p.a.Delete(dir, -1); !errors.Is(err, zk.ErrNotEmpty) {
-		t.Errorf("delete of a parent: %v", err)
+		t.Errorf("Delete of a parent = %v, want ErrNotEmpty", err)
 	}
 	big := bytes.Repeat([]byte("x"), 1_000_000)
-	if _, err := p.a.Set(mine, big, 1); !errors.Is(err, zk.ErrBadVersion) {
-		t.Errorf("set with another version: %v", err)
+	if _, err := p.a.Set(protected, big, 1); !errors.Is(err, zk.ErrBadVersion) {
+		t.Errorf("Set with a wrong version = %v, want ErrBadVersion", err)
 	}
-	if _, err := p.a.Set(mine, big, 0); err != nil {
+	if _, err := p.a.Set(protected, big, 0); err != nil {
 		t.Error(err)
 	}
-	if data, _, err := p.b.Get(mine); err != nil || !bytes.Equal(data, big) {
-		t.Errorf("%d bytes came back: %v", len(data), err)
+	if data, _, err := p.b.Get(protected); err != nil || !bytes.Equal(data, big) {
+		t.Errorf("Get returned %d bytes, %v; want the %d bytes written", len(data), err, len(big))
 	}
 	if path, err := p.b.Sync(dir); err != nil || path != dir {
-		t.Errorf("sync: %q %v", path, err)
+		t.Errorf("Sync() = %q, %v; want %q", path, err, dir)
 	}
 }
 
-func multi(t *testing.T, p pair) {
+func testMulti(t *testing.T, p clientPair) {
 	path := p.root + "/multi"
 	got, err := p.a.Multi(
-		&zk.CreateRequest{Path: path, Data: []byte("1"), Acl: everyone},
-		&zk.CreateRequest{Path: path + "/s-", Acl: everyone, Flags: zk.FlagSequence},
+		&zk.CreateRequest{Path: path, Data: []byte("1"), Acl: openACL},
+		&zk.CreateRequest{Path: path + "/s-", Acl: openACL, Flags: zk.FlagSequence},
 		&zk.CheckVersionRequest{Path: path, Version: 0},
 		&zk.SetDataRequest{Path: path, Data: []byte("2"), Version: 0},
 		&zk.DeleteRequest{Path: path + "/s-0000000000", Version: 0})
-	if err != nil || len(got) != 5 || got[0].String != path || got[1].String != path+"/s-0000000000" || got[3].Stat.Version != 1 {
-		t.Fatalf("%+v %v", got, err)
+	if err != nil || len(got) != 5 || got[0].String != path ||
+		got[1].String != path+"/s-0000000000" || got[3].Stat.Version != 1 {
+		t.Fatalf("Multi() = %+v, %v; want five successful results", got, err)
 	}
 	got, err = p.a.Multi(
-		&zk.CreateRequest{Path: path + "/never", Acl: everyone},
+		&zk.CreateRequest{Path: path + "/never", Acl: openACL},
 		&zk.CheckVersionRequest{Path: path, Version: 7},
 		&zk.DeleteRequest{Path: path, Version: -1})
-	if !errors.Is(err, zk.ErrBadVersion) || len(got) != 3 || got[0].Error != nil || !errors.Is(got[1].Error, zk.ErrBadVersion) ||
+	if !errors.Is(err, zk.ErrBadVersion) || len(got) != 3 || got[0].Error != nil ||
+		!errors.Is(got[1].Error, zk.ErrBadVersion) ||
 		got[2].Error == nil || !strings.HasSuffix(got[2].Error.Error(), "-2") {
-		t.Errorf("%+v %v", got, err)
+		t.Errorf("failing Multi() = %+v, %v; want the results ok, ErrBadVersion and code -2", got, err)
 	}
-	if err := p.b.sees(path+"/never", false)(); err != nil {
+	if err := p.b.checkExists(path+"/never", false)(); err != nil {
 		t.Error(err)
 	}
 }
 
-func watches(t *testing.T, p pair) {
+func testWatches(t *testing.T, p clientPair) {
 	path := p.root + "/watched"
-	hears := func(what string, events <-chan zk.Event, typ zk.EventType, path string) {
+	expectEvent := func(operation string, events <-chan zk.Event, typ zk.EventType, path string) {
 		t.Helper()
 		select {
 		case e := <-events:
 			if e.Type != typ || e.Path != path || e.Err != nil {
-				t.Errorf("%s: %+v", what, e)
+				t.Errorf("%s watch: event = %+v, want %v of %s", operation, e, typ, path)
 			}
-		case <-time.After(patience):
-			t.Fatalf("%s: no event", what)
+		case <-time.After(waitTimeout):
+			t.Fatalf("%s watch did not fire", operation)
 		}
 	}
 	_, _, created, err := p.b.ExistsW(path)
@@ -143,7 +150,7 @@ func watches(t *testing.T, p pair) {
 		t.Fatal(err)
 	}
 	p.a.makePath(t, path)
-	hears("exists", created, zk.EventNodeCreated, path)
+	expectEvent("exists", created, zk.EventNodeCreated, path)
 	_, _, changed, err := p.b.GetW(path)
 	if err != nil {
 		t.Fatal(err)
@@ -155,12 +162,12 @@ func watches(t *testing.T, p pair) {
 	if _, err := p.a.Set(path, []byte("1"), -1); err != nil {
 		t.Fatal(err)
 	}
-	hears("get", changed, zk.EventNodeDataChanged, path)
+	expectEvent("get", changed, zk.EventNodeDataChanged, path)
 	if data, _, err := p.b.Get(path); err != nil || string(data) != "1" {
-		t.Errorf("after the event: %q %v", data, err)
+		t.Errorf("Get after the event = %q, %v; want 1", data, err)
 	}
 	p.a.makePath(t, path+"/kid")
-	hears("children", children, zk.EventNodeChildrenChanged, path)
+	expectEvent("children", children, zk.EventNodeChildrenChanged, path)
 	_, _, deleted, err := p.b.ExistsW(path + "/kid")
 	if err != nil {
 		t.Fatal(err)
@@ -168,45 +175,48 @@ func watches(t *testing.T, p pair) {
 	if err := p.a.Delete(path+"/kid", 0); err != nil {
 		t.Fatal(err)
 	}
-	hears("exists of what goes", deleted, zk.EventNodeDeleted, path+"/kid")
+	expectEvent("exists (deletion)", deleted, zk.EventNodeDeleted, path+"/kid")
 }
 
-func acls(t *testing.T, p pair) {
+func testACLs(t *testing.T, p clientPair) {
 	path := p.root + "/acl"
 	owner := connect(t, 10*time.Second, &member{zk: p.a.Server()})
-	become(t, owner, "bob:secret")
+	authenticate(t, owner, "bob:secret")
 	if _, err := owner.Create(path, []byte("x"), 0, zk.AuthACL(zk.PermAll)); err != nil {
 		t.Fatal(err)
 	}
 	_, _, getErr := p.b.Get(path)
 	_, setErr := p.b.Set(path, nil, -1)
-	_, aclErr := p.b.SetACL(path, everyone, -1)
+	_, aclErr := p.b.SetACL(path, openACL, -1)
 	_, _, readErr := p.b.GetACL(path)
-	for what, err := range map[string]error{"get": getErr, "set": setErr, "setACL": aclErr, "getACL": readErr} {
+	for operation, err := range map[string]error{"get": getErr, "set": setErr, "setACL": aclErr,
+		"getACL": readErr} {
 		if !errors.Is(err, zk.ErrNoAuth) {
-			t.Errorf("%s by a stranger: %v", what, err)
+			t.Errorf("unauthenticated %s = %v, want ErrNoAuth", operation, err)
 		}
 	}
 	list, stat, err := owner.GetACL(path)
-	if want := zk.DigestACL(zk.PermAll, "bob", "secret"); err != nil || !slices.Equal(list, want) || stat.Aversion != 0 {
-		t.Errorf("getACL: %v %+v %v, want %v", list, stat, err, want)
+	if want := zk.DigestACL(zk.PermAll, "bob", "secret"); err != nil || !slices.Equal(list, want) ||
+		stat.Aversion != 0 {
+		t.Errorf("GetACL() = %v, %+v, %v; want %v", list, stat, err, want)
 	}
 	if stat, err := owner.SetACL(path, zk.WorldACL(zk.PermRead), 0); err != nil || stat.Aversion != 1 {
-		t.Errorf("setACL: %+v %v", stat, err)
+		t.Errorf("SetACL() = %+v, %v; want ACL version 1", stat, err)
 	}
 	if data, _, err := p.b.Get(path); err != nil || string(data) != "x" {
-		t.Errorf("get by a stranger who may: %q %v", data, err)
+		t.Errorf("Get of a world-readable znode = %q, %v; want x", data, err)
 	}
 	if _, err := owner.Set(path, nil, -1); !errors.Is(err, zk.ErrNoAuth) {
-		t.Errorf("set by who may only read: %v", err)
+		t.Errorf("Set of a read-only znode = %v, want ErrNoAuth", err)
 	}
-	if _, err := p.a.Create(path+"s", nil, 0, []zk.ACL{{Perms: zk.PermAll, Scheme: "nosuch", ID: "x"}}); !errors.Is(err, zk.ErrInvalidACL) {
-		t.Errorf("an ACL of an unknown scheme: %v", err)
+	if _, err := p.a.Create(path+"s", nil, 0,
+		[]zk.ACL{{Perms: zk.PermAll, Scheme: "nosuch", ID: "x"}}); !errors.Is(err, zk.ErrInvalidACL) {
+		t.Errorf("Create with an unknown ACL scheme = %v, want ErrInvalidACL", err)
 	}
 }
 
-// pipeline has many requests under way at once over one connection.
-func pipeline(t *testing.T, p pair) {
+// testPipelining keeps many requests in flight on one connection.
+func testPipelining(t *testing.T, p clientPair) {
 	path := p.root + "/pipeline"
 	p.a.makePath(t, path)
 	var versions sync.Map
@@ -220,30 +230,32 @@ func pipeline(t *testing.T, p pair) {
 					return
 				}
 				if _, twice := versions.LoadOrStore(stat.Version, true); twice {
-					t.Errorf("version %d was given twice", stat.Version)
+					t.Errorf("two writes returned version %d", stat.Version)
 				}
 			}
 		})
 	}
 	wg.Wait()
 	if _, stat, err := p.b.Exists(path); err != nil || stat.Version != 2000 {
-		t.Errorf("%+v %v, want version 2000", stat, err)
+		t.Errorf("Exists() = %+v, %v; want version 2000", stat, err)
 	}
 }
 
-// reaping: a container goes after its last child, a TTL znode after its time.
-func reaping(t *testing.T, p pair) {
+// testReaping checks that empty containers and expired TTL znodes are deleted.
+func testReaping(t *testing.T, p clientPair) {
 	container, ttl := p.root+"/container", p.root+"/ttl"
-	if path, err := p.a.CreateContainer(container, nil, zk.FlagContainer, everyone); err != nil || path != container {
-		t.Fatalf("createContainer: %q %v", path, err)
+	if path, err := p.a.CreateContainer(container, nil, zk.FlagContainer, openACL); err != nil ||
+		path != container {
+		t.Fatalf("CreateContainer() = %q, %v; want %q", path, err, container)
 	}
-	if path, err := p.a.CreateTTL(ttl, []byte("x"), zk.FlagTTL, everyone, 50*time.Millisecond); err != nil || path != ttl {
-		t.Fatalf("createTTL: %q %v", path, err)
+	if path, err := p.a.CreateTTL(ttl, []byte("x"), zk.FlagTTL, openACL,
+		50*time.Millisecond); err != nil || path != ttl {
+		t.Fatalf("CreateTTL() = %q, %v; want %q", path, err, ttl)
 	}
 	p.a.makePath(t, container+"/kid")
 	if err := p.b.Delete(container+"/kid", -1); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the container is gone", p.b.sees(container, false))
-	until(t, "the TTL znode is gone", p.b.sees(ttl, false))
+	until(t, "the container is deleted", p.b.checkExists(container, false))
+	until(t, "the TTL znode is deleted", p.b.checkExists(ttl, false))
 }

@@ -17,44 +17,45 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-// What go-zookeeper offers, on one member, on three, and on three whose leader is killed in the
-// middle of it.
+// These tests exercise the go-zookeeper API on one member, on three members, and during a leader
+// failure.
 
-// operated are the flags of members whose tests reconfigure them and wait for reaping. The super
-// user's password is "test".
-var operated = []string{"--reconfig-enabled", "--super-digest", "super:D/InIHSb7yEEbrWz8b9l71RjZJU=", "--container-check-interval", "200ms"}
+// reconfigFlags enables reconfig and fast container cleanup. The superuser's password is "test".
+var reconfigFlags = []string{"--reconfig-enabled", "--super-digest",
+	"super:D/InIHSb7yEEbrWz8b9l71RjZJU=", "--container-check-interval", "200ms"}
 
-// pair is two clients that work below root and are attached to members that stay alive.
-type pair struct {
+// clientPair is two clients that work below root, and whose members are not killed.
+type clientPair struct {
 	a, b *client
 	root string
 }
 
 func TestGoClientOnOneMember(t *testing.T) {
 	t.Parallel()
-	m := startOne(t, operated...)
-	goClient(t, func() {}, m)
+	m := startOne(t, reconfigFlags...)
+	testGoClient(t, func() {}, m)
 	c := connect(t, 10*time.Second, m)
-	become(t, c, "super:test")
-	if _, err := c.IncrementalReconfig(nil, []string{"2"}, -1); err == nil || !strings.Contains(err.Error(), "-6") {
-		t.Errorf("reconfig of a standalone member: %v, want code -6", err)
+	authenticate(t, c, "super:test")
+	if _, err := c.IncrementalReconfig(nil, []string{"2"}, -1); err == nil ||
+		!strings.Contains(err.Error(), "-6") {
+		t.Errorf("reconfig of a standalone member = %v, want code -6", err)
 	}
 }
 
 func TestGoClientOnThreeMembers(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, operated...)
-	goClient(t, func() {}, c...)
+	c := startCluster(t, reconfigFlags...)
+	testGoClient(t, func() {}, c...)
 	removeMember(t, c, c[2])
 }
 
-// TestGoClientWhileTheLeaderIsKilled also has a counter at each member, behind an ACL: those of the
-// survivors lose no connection, that of the leader loses one, and none a count. In the end the dead
-// member is removed from the cluster.
-func TestGoClientWhileTheLeaderIsKilled(t *testing.T) {
+// In addition to the API cases, a client at each member increments an ACL-protected counter. Only
+// the leader's client loses its connection, and no increment is lost. Finally, the dead member is
+// removed from the cluster.
+func TestGoClientSurvivesLeaderCrash(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
-	c := startCluster(t, operated...)
+	c := startCluster(t, reconfigFlags...)
 	leader := c.leader(t)
 	rest := c.without(leader)
 	connect(t, 10*time.Second, rest[0]).makePath(t, "/tally")
@@ -62,142 +63,155 @@ func TestGoClientWhileTheLeaderIsKilled(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, m := range c {
 		k := connect(t, 20*time.Second, slices.Concat(c[i:], c[:i])...)
-		become(t, k, m.name+":secret")
+		authenticate(t, k, m.name+":secret")
 		path := "/tally/" + m.name
 		if _, err := k.Create(path, nil, zk.FlagEphemeral, zk.AuthACL(zk.PermAll)); err != nil {
 			t.Fatal(err)
 		}
 		wg.Go(func() {
-			n, err := tally(k, path, stop)
+			n, err := incrementUntilStopped(k, path, stop)
 			_, stat, err2 := k.Exists(path)
 			if err := errors.Join(err, err2); err != nil {
-				t.Errorf("the counter at %s: %v", m.name, err)
+				t.Errorf("counter at %s: %v", m.name, err)
 			} else if n == 0 || stat.Version != n || stat.EphemeralOwner != k.SessionID() {
-				t.Errorf("the counter at %s: %d acknowledged, %+v", m.name, n, stat)
+				t.Errorf("counter at %s: %d writes acknowledged, stat = %+v; want that nonzero version and the same owner",
+					m.name, n, stat)
 			}
 			want := 0
 			if m == leader {
 				want = 1
 			}
 			if k.disconnects() != want || k.sessionsLost() != 0 {
-				t.Errorf("the client at %s lost %d connections and %d sessions", m.name, k.disconnects(), k.sessionsLost())
+				t.Errorf("client at %s lost %d connections and %d sessions, want %d and 0", m.name,
+					k.disconnects(), k.sessionsLost(), want)
 			}
 		})
 	}
-	goClient(t, func() { leader.signal(t, syscall.SIGKILL) }, rest...)
+	testGoClient(t, func() { leader.signal(t, syscall.SIGKILL) }, rest...)
 	close(stop)
 	wg.Wait()
 	removeMember(t, rest, leader)
 }
 
-// goClient runs all cases over two clients, which lose no connection; meanwhile is called while
-// they contend for a lock.
-func goClient(t *testing.T, meanwhile func(), members ...*member) {
+// testGoClient runs all API cases with two clients, which must stay connected. It calls meanwhile
+// while they contend for a lock.
+func testGoClient(t *testing.T, duringContention func(), members ...*member) {
 	t.Helper()
-	p := pair{a: connect(t, 10*time.Second, members[0]), b: connect(t, 10*time.Second, members[len(members)-1]), root: "/gozk"}
+	p := clientPair{a: connect(t, 10*time.Second, members[0]),
+		b: connect(t, 10*time.Second, members[len(members)-1]), root: "/gozk"}
 	p.a.makePath(t, p.root)
 	for _, c := range []struct {
 		name string
-		run  func(*testing.T, pair)
+		run  func(*testing.T, clientPair)
 	}{
-		{"lock", func(t *testing.T, p pair) { libraryLock(t, p, meanwhile) }},
-		{"modes", modes}, {"multi", multi}, {"watches", watches}, {"acls", acls}, {"pipeline", pipeline}, {"reaping", reaping},
+		{"lock", func(t *testing.T, p clientPair) { testLibraryLock(t, p, duringContention) }},
+		{"modes", testCreateModes}, {"multi", testMulti}, {"watches", testWatches},
+		{"acls", testACLs}, {"pipeline", testPipelining}, {"reaping", testReaping},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(t, p) })
 	}
-	t.Run("words", func(t *testing.T) { words(t, members, p) })
+	t.Run("four-letter words", func(t *testing.T) { testFourLetterWords(t, members, p) })
 	for _, c := range []*client{p.a, p.b} {
 		if c.disconnects() != 0 || c.sessionsLost() != 0 {
-			t.Errorf("a client lost %d connections and %d sessions", c.disconnects(), c.sessionsLost())
+			t.Errorf("client lost %d connections and %d sessions, want 0 and 0", c.disconnects(),
+				c.sessionsLost())
 		}
 	}
 }
 
-// words are what the library reads off the four-letter words.
-func words(t *testing.T, members []*member, p pair) {
+// testFourLetterWords checks that the library can parse the responses to four-letter words.
+func testFourLetterWords(t *testing.T, members []*member, p clientPair) {
 	addrs := make([]string, len(members))
 	for i, m := range members {
 		addrs[i] = m.zk
 	}
-	if ok := zk.FLWRuok(addrs, patience); slices.Contains(ok, false) {
-		t.Errorf("ruok: %v", ok)
+	if ok := zk.FLWRuok(addrs, waitTimeout); slices.Contains(ok, false) {
+		t.Errorf("FLWRuok() = %v, want all true", ok)
 	}
-	until(t, "srvr tells who leads", func() error {
-		stats, ok := zk.FLWSrvr(addrs, patience)
+	until(t, "srvr reports the leader", func() error {
+		stats, ok := zk.FLWSrvr(addrs, waitTimeout)
 		if !ok {
-			return fmt.Errorf("%+v", *stats[0])
+			return fmt.Errorf("FLWSrvr() failed: %+v", *stats[0])
 		}
 		modes := map[zk.Mode]int{}
 		for i, s := range stats {
 			modes[s.Mode]++
-			busy := i == 0 // pair.a is there
-			if !strings.HasPrefix(s.Version, "3.") || s.NodeCount < 5 || s.Counter < 1 || busy && (s.Connections < 2 || s.Sent < 1000 || s.Received < 1000) {
-				return fmt.Errorf("%+v", *s)
+			busy := i == 0 // p.a is connected to the first member
+			if !strings.HasPrefix(s.Version, "3.") || s.NodeCount < 5 || s.Counter < 1 ||
+				busy && (s.Connections < 2 || s.Sent < 1000 || s.Received < 1000) {
+				return fmt.Errorf("srvr = %+v, want version 3.x and counters that include the test's traffic",
+					*s)
 			}
 		}
-		if len(members) == 1 && modes[zk.ModeStandalone] != 1 || len(members) > 1 && (modes[zk.ModeLeader] != 1 || modes[zk.ModeFollower] != len(members)-1) {
-			return fmt.Errorf("modes are %v", modes)
+		if len(members) == 1 && modes[zk.ModeStandalone] != 1 ||
+			len(members) > 1 &&
+				(modes[zk.ModeLeader] != 1 || modes[zk.ModeFollower] != len(members)-1) {
+			return fmt.Errorf("modes = %v, want one standalone member, or one leader and its followers",
+				modes)
 		}
 		return nil
 	})
-	// The library's verdict is left aside: it stumbles over the line of the asking connection,
-	// which has no session, here as in ZooKeeper.
-	conns, _ := zk.FLWCons(addrs[:1], patience)
+	// Ignore the library's success flag. It cannot parse the line of the querying connection, which
+	// has no session, from ZooKeeper either.
+	conns, _ := zk.FLWCons(addrs[:1], waitTimeout)
 	if !slices.ContainsFunc(conns[0].Clients, func(c *zk.ServerClient) bool {
-		return c.SessionID == p.a.SessionID() && c.Timeout == 10000 && c.Received > 100 && c.Sent >= c.Received
+		return c.SessionID == p.a.SessionID() && c.Timeout == 10000 && c.Received > 100 &&
+			c.Sent >= c.Received
 	}) {
 		for _, c := range conns[0].Clients {
 			t.Logf("%+v", *c)
 		}
-		t.Errorf("cons does not have session %#x, or not as it is: %v", p.a.SessionID(), conns[0].Error)
+		t.Errorf("cons lacks session %#x with the expected timeout and counters: %v",
+			p.a.SessionID(), conns[0].Error)
 	}
 }
 
-// removeMember takes gone out of the cluster, as its operator would, over a client of one of the
-// others.
-func removeMember(t *testing.T, c cluster, gone *member) {
+// removeMember removes a member with reconfig, through a client of another member.
+func removeMember(t *testing.T, c cluster, excluded *member) {
 	t.Helper()
-	k := connect(t, 10*time.Second, c.without(gone)...)
+	k := connect(t, 10*time.Second, c.without(excluded)...)
 	const config = "/zookeeper/config"
 	data, stat, err := k.Get(config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	line := regexp.MustCompile(`(?m)^server\.(\d+)=.*;` + regexp.QuoteMeta(gone.zk) + `$`).FindSubmatch(data)
+	line := regexp.MustCompile(`(?m)^server\.(\d+)=.*;` + regexp.QuoteMeta(excluded.zk) + `$`).FindSubmatch(data)
 	if line == nil {
-		t.Fatalf("%s is not in %q", gone.zk, data)
+		t.Fatalf("%s is missing from the configuration %q", excluded.zk, data)
 	}
 	leaving := []string{string(line[1])}
 	if _, err := k.IncrementalReconfig(nil, leaving, -1); !errors.Is(err, zk.ErrNoAuth) {
-		t.Errorf("reconfig by anybody: %v", err)
+		t.Errorf("unauthenticated reconfig = %v, want ErrNoAuth", err)
 	}
-	become(t, k, "super:test")
+	authenticate(t, k, "super:test")
 	if _, err := k.IncrementalReconfig(nil, leaving, stat.Mzxid-1); !errors.Is(err, zk.ErrBadVersion) {
-		t.Errorf("reconfig of another version: %v", err)
+		t.Errorf("reconfig with a stale version = %v, want ErrBadVersion", err)
 	}
 	done, err := k.IncrementalReconfig(nil, leaving, -1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	data, stat, err = k.Get(config)
-	if err != nil || bytes.Contains(data, []byte(gone.zk)) || stat.Mzxid != done.Mzxid || !bytes.HasSuffix(data, fmt.Appendf(nil, "version=%x", done.Mzxid)) {
-		t.Errorf("%q %+v %v after %+v", data, stat, err, done)
+	if err != nil || bytes.Contains(data, []byte(excluded.zk)) || stat.Mzxid != done.Mzxid ||
+		!bytes.HasSuffix(data, fmt.Appendf(nil, "version=%x", done.Mzxid)) {
+		t.Errorf("configuration = %q, %+v, %v; want the member removed at the zxid of %+v", data,
+			stat, err, done)
 	}
 }
 
-// become authenticates with the scheme digest.
-func become(t *testing.T, c *client, who string) {
+// authenticate authenticates with the digest scheme.
+func authenticate(t *testing.T, c *client, credentials string) {
 	t.Helper()
-	if err := c.AddAuth("digest", []byte(who)); err != nil {
+	if err := c.AddAuth("digest", []byte(credentials)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// tally adds to path's version until stop, and returns how often it did. Whether a write whose
-// answer was lost has applied is read off the version.
-func tally(c *client, path string, stop <-chan struct{}) (int32, error) {
+// incrementUntilStopped increments the version of path until stop is closed, and returns the number
+// of writes. After a lost response, it reads the version to learn whether the write was applied.
+func incrementUntilStopped(c *client, path string, stop <-chan struct{}) (int32, error) {
 	var n int32
-	for deadline := time.Now().Add(4 * patience); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(4 * waitTimeout); time.Now().Before(deadline); {
 		select {
 		case <-stop:
 			return n, nil
@@ -206,13 +220,15 @@ func tally(c *client, path string, stop <-chan struct{}) (int32, error) {
 		stat, err := c.Set(path, nil, n)
 		if err == nil {
 			if n++; stat.Version != n {
-				return n, fmt.Errorf("version %d after write %d", stat.Version, n)
+				return n, fmt.Errorf("version = %d, want %d", stat.Version, n)
 			}
 			continue
 		}
-		for lost(err) && time.Now().Before(deadline) {
-			if _, stat, err = c.Exists(path); err == nil && (stat == nil || stat.Version != n && stat.Version != n+1) {
-				return n, fmt.Errorf("%+v after %d writes", stat, n)
+		for isConnectionLoss(err) && time.Now().Before(deadline) {
+			if _, stat, err = c.Exists(path); err == nil &&
+				(stat == nil || stat.Version != n && stat.Version != n+1) {
+				return n, fmt.Errorf("stat = %+v after %d writes, want that version or the next",
+					stat, n)
 			}
 		}
 		if err != nil {
@@ -220,5 +236,5 @@ func tally(c *client, path string, stop <-chan struct{}) (int32, error) {
 		}
 		n = stat.Version
 	}
-	return n, errors.New("nobody has stopped it")
+	return n, errors.New("timed out waiting for the stop signal")
 }

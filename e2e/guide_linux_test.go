@@ -55,7 +55,8 @@ func testSecuredCluster(t *testing.T, g *guide.Page) {
 	c.web.shell(kazooScript("", `k.create("/x509", acl=[make_acl("x509", "CN=web", all=True)])`))
 
 	c.web.shell("strata set /services/db policy")
-	for _, key := range []string{"> admin.login", "acl set -r / auth::cdrwa world", "acl set -r /locks", "# denied"} {
+	for _, key := range []string{"> admin.login", "acl set -r / auth::cdrwa world",
+		"acl set -r /locks", "# denied"} {
 		c.web.run(g.Block(t, key))
 	}
 	c.web.await("strata get /services/db", "policy")

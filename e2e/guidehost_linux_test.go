@@ -11,12 +11,12 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/e2e/internal/guide"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // guideProfile precedes every command. Its scp copies to the home directory of another guideHost.
@@ -66,15 +66,13 @@ func (n *guideNetwork) isolate(name, addr string) *guideHost {
 	holder.SysProcAttr = &syscall.SysProcAttr{
 		Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL,
 	}
-	if err := holder.Start(); err != nil {
+	proc, err := process.Start(holder, process.Options{})
+	if err != nil {
 		t.Fatalf("create namespaces, which requires root: %v", err)
 	}
-	t.Cleanup(func() {
-		holder.Process.Kill()
-		holder.Wait()
-	})
+	t.Cleanup(proc.Kill)
 	h := &guideHost{t: t, name: name, addr: addr, home: filepath.Join(n.homes, addr),
-		pid: holder.Process.Pid, profile: guideProfile}
+		pid: proc.Pid(), profile: guideProfile}
 	if err := os.Mkdir(h.home, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +102,7 @@ func (h *guideHost) command(ctx context.Context, script string) *exec.Cmd {
 
 // try runs script and returns its output, which an error includes too.
 func (h *guideHost) try(script string) (string, error) {
-	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), waitTimeout)
 	defer cancel()
 	out, err := h.command(ctx, script).CombinedOutput()
 	if err != nil {
@@ -164,31 +162,19 @@ func (h *guideHost) run(block string) (server *guideProcess) {
 type guideProcess struct {
 	host   *guideHost
 	script string
-	cmd    *exec.Cmd
-	out    output
-	wait   func() error
+	*process.Process
 }
 
 func (h *guideHost) start(script string) *guideProcess {
 	h.t.Helper()
-	p := &guideProcess{host: h, script: script, cmd: h.command(h.t.Context(), script)}
-	p.cmd.Stdout, p.cmd.Stderr, p.wait = &p.out, &p.out, sync.OnceValue(p.cmd.Wait)
-	if err := p.cmd.Start(); err != nil {
-		h.t.Fatal(err)
-	}
-	h.t.Cleanup(func() {
-		p.wait() // the test's context has killed it
-		if h.t.Failed() {
-			h.t.Logf("%s: %s\n%s", h.name, script, tail(p.out.String(), 20))
-		}
-	})
-	return p
+	return &guideProcess{host: h, script: script, Process: process.StartForTest(h.t,
+		h.command(h.t.Context(), script), process.Options{Name: h.name + ": " + script})}
 }
 
 func (p *guideProcess) awaitOutput(want string) *guideProcess {
 	p.host.t.Helper()
 	until(p.host.t, fmt.Sprintf("%s: %s prints %q", p.host.name, p.script, want), func() error {
-		if !strings.Contains("\n"+p.out.String(), want) {
+		if !strings.Contains("\n"+p.Log(), want) {
 			return os.ErrNotExist
 		}
 		return nil
@@ -203,9 +189,8 @@ func (p *guideProcess) awaitReady() *guideProcess {
 
 func (p *guideProcess) stop() {
 	p.host.t.Helper()
-	p.cmd.Process.Signal(syscall.SIGTERM)
-	if err := p.wait(); err != nil {
-		p.host.t.Fatalf("%s: stop %s: %v", p.host.name, p.script, err)
+	if code, err := p.Stop(syscall.SIGTERM, 4*waitTimeout); err != nil || code != 0 {
+		p.host.t.Fatalf("exit code of %s = %d, %v; want 0", p, code, err)
 	}
 }
 

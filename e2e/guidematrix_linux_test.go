@@ -14,7 +14,8 @@ import (
 // startMembers starts the three members as the security guide does.
 func (c *guideCluster) startMembers(t *testing.T, g *guide.Page) (servers []*guideProcess) {
 	for _, h := range c.members {
-		servers = append(servers, h.run(guide.ForHost(g.Block(t, "strata serve --name one"), h.name, h.addr)))
+		servers = append(servers,
+			h.run(guide.ForHost(g.Block(t, "strata serve --name one"), h.name, h.addr)))
 	}
 	for _, s := range servers {
 		s.awaitReady()

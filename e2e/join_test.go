@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// roles are the members by name as /v1/status tells them.
+// roles returns each member's role by name.
 func (s status) roles() map[string]string {
 	r := map[string]string{}
 	for _, m := range s.Members {
@@ -31,19 +31,20 @@ func TestReplicaServesWithoutAVote(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.Role != "replica" || s.RaftState != "follower" || s.Leader != "one" || s.roles()["replica"] != "replica" || s.roles()["one"] != "voter" {
-		t.Errorf("%+v", s)
+	if s.Role != "replica" || s.RaftState != "follower" || s.Leader != "one" ||
+		s.roles()["replica"] != "replica" || s.roles()["one"] != "voter" {
+		t.Errorf("status = %+v, want a replica that follows voter one", s)
 	}
 	c := connect(t, 20*time.Second, replica)
 	if _, err := c.Set("/config/color", []byte("blue"), 0); err != nil {
-		t.Fatalf("a write at the replica: %v", err)
+		t.Fatalf("Set at the replica: %v", err)
 	}
 	if data, _, err := writer.Get("/config/color"); err != nil || string(data) != "blue" {
-		t.Errorf("at the voter: %q %v", data, err)
+		t.Errorf("Get at the voter = %q, %v; want blue", data, err)
 	}
 	voter.signal(t, syscall.SIGKILL)
 	if data, _, err := c.Get("/config/color"); err != nil || string(data) != "blue" {
-		t.Errorf("a readonly read at the replica, its voter gone: %q %v", data, err)
+		t.Errorf("Get at the replica without its voter = %q, %v; want blue", data, err)
 	}
 }
 
@@ -58,30 +59,31 @@ func TestClusterGrowsWhileItServes(t *testing.T) {
 		m.start(t)
 		m.waitReady(t)
 		grown = append(grown, m)
-		if err := connect(t, 4*time.Second, m).sees("/a/b/c", true)(); err != nil {
+		if err := connect(t, 4*time.Second, m).checkExists("/a/b/c", true)(); err != nil {
 			t.Errorf("at %s: %v", name, err)
 		}
 	}
-	until(t, "everyone has a vote", func() error {
+	until(t, "all members are voters", func() error {
 		s, err := first.status()
 		if err != nil {
 			return err
 		}
 		for _, m := range grown {
 			if s.roles()[m.name] != "voter" {
-				return fmt.Errorf("%v", s.roles())
+				return fmt.Errorf("roles = %v, want only voters", s.roles())
 			}
 		}
 		return nil
 	})
 	leader := grown.leader(t)
 	leader.signal(t, syscall.SIGKILL)
-	if err := connect(t, 4*time.Second, grown.without(leader)[0]).sees("/a/b/c", true)(); err != nil {
-		t.Errorf("with three voters and one of them killed: %v", err)
+	if err := connect(t, 4*time.Second, grown.without(leader)[0]).checkExists("/a/b/c",
+		true)(); err != nil {
+		t.Errorf("read after killing one of three voters: %v", err)
 	}
 }
 
-func TestConfigurationFile(t *testing.T) {
+func TestFlagsOverrideConfigurationFile(t *testing.T) {
 	t.Parallel()
 	m := newMember(t, "one")
 	file := filepath.Join(t.TempDir(), "strata.yaml")
@@ -93,10 +95,11 @@ func TestConfigurationFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.Member != "one" || len(s.Routes) != 2 || s.Routes[1].Prefix != "/anything" || s.Routes[1].Tier != "eventual" {
-		t.Errorf("%+v", s)
+	if s.Member != "one" || len(s.Routes) != 2 || s.Routes[1].Prefix != "/anything" ||
+		s.Routes[1].Tier != "eventual" {
+		t.Errorf("status = %+v, want the name from the flag and the route from the file", s)
 	}
 	if !strings.Contains(m.stdout.String(), "/anything") {
-		t.Errorf("the table of routes:\n%s", m.stdout.String())
+		t.Errorf("stdout lacks the route /anything:\n%s", m.stdout.String())
 	}
 }

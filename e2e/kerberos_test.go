@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // kdc is an MIT Kerberos KDC for the realm STRATA.TEST that runs on loopback from a private
@@ -32,7 +34,7 @@ func (k kdc) command(ctx context.Context, name string, args ...string) *exec.Cmd
 // run runs a command and returns its standard output.
 func (k kdc) run(t *testing.T, name string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout)
 	defer cancel()
 	var stderr strings.Builder
 	cmd := k.command(ctx, name, args...)
@@ -42,7 +44,7 @@ func (k kdc) run(t *testing.T, name string, args ...string) string {
 		t.Fatalf("%v: %v\n%s%s", cmd, err, out, &stderr)
 	}
 	if stderr.Len() > 0 {
-		t.Logf("%s: %s", name, tail(stderr.String(), 10))
+		t.Logf("%s: %s", name, process.Tail(stderr.String(), 10))
 	}
 	return string(out)
 }
@@ -80,11 +82,7 @@ default = FILE:%[2]s/log
 	for _, name := range principals {
 		k.run(t, "/usr/sbin/kadmin.local", "addprinc", "-randkey", name)
 	}
-	server := k.command(t.Context(), "/usr/sbin/krb5kdc", "-n")
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = server.Wait() }) // the test's context kills the process
+	process.StartForTest(t, k.command(t.Context(), "/usr/sbin/krb5kdc", "-n"), process.Options{})
 	return k
 }
 
@@ -141,7 +139,7 @@ func TestKerberos(t *testing.T) {
 	short := []string{"--kerberos-remove-host", "--kerberos-remove-realm"}
 	agent, stale := agentWith(m, "zk.keytab", short...), agentWith(m, "stale.keytab")
 	// Members do not accept the Kerberos identities of an agent that has credentials.
-	memberFlags, agentFlags := secured(t)
+	memberFlags, agentFlags := tlsFlags(t)
 	restricted := agentWith(start("secured", agentFlags, memberFlags...), "zk.keytab",
 		slices.Concat(short, agentFlags)...)
 
@@ -169,7 +167,7 @@ func TestKerberos(t *testing.T) {
 		"x509:CN=web denied denied")
 	expect(kazoo(`{"mechanism": "DIGEST-MD5", "username": "hbase", "password": "secret"}`,
 		m.zk, agent.zk), "sasl:hbase hbase denied", "rejected")
-	if log := stale.stderr.String(); !strings.Contains(log, "no key in the keytab decrypts") {
+	if log := stale.proc.Log(); !strings.Contains(log, "no key in the keytab decrypts") {
 		t.Errorf("the agent with the stale keytab logged:\n%s", log)
 	}
 

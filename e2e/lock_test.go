@@ -14,10 +14,10 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// contend lets n clients, spread over the members, each take a lock `times` times, and calls
-// meanwhile after the first grant. There is never a second holder, grants come in the order of the
-// queue, and no session is lost.
-func contend(t *testing.T, n, times int, meanwhile func(), members ...*member) {
+// testLockContention has n clients, spread over the members, each acquire a lock the given number
+// of times. It calls meanwhile after the first grant. It checks mutual exclusion, FIFO order, and
+// that no session is lost.
+func testLockContention(t *testing.T, n, times int, duringContention func(), members ...*member) {
 	t.Helper()
 	const path = "/locks/db/users/shards/00"
 	connect(t, 4*time.Second, members[0]).makePath(t, path)
@@ -25,7 +25,7 @@ func contend(t *testing.T, n, times int, meanwhile func(), members ...*member) {
 		holders, overlaps atomic.Int32
 		wg                sync.WaitGroup
 		mu                sync.Mutex
-		grants            []int // sequence numbers in the order of the grants; guarded by mu
+		grants            []int // sequence numbers in grant order; guarded by mu
 		first             = make(chan struct{})
 		once              sync.Once
 	)
@@ -37,7 +37,8 @@ func contend(t *testing.T, n, times int, meanwhile func(), members ...*member) {
 	for i, c := range clients {
 		wg.Go(func() {
 			for turn := range times {
-				l := &zkLock{conn: c.Conn, dir: path, prefix: fmt.Sprintf("c%02d-t%02d-", i, turn), deadline: time.Now().Add(2 * patience)}
+				l := &zkLock{conn: c.Conn, dir: path, prefix: fmt.Sprintf("c%02d-t%02d-", i, turn),
+					deadline: time.Now().Add(2 * waitTimeout)}
 				seq, err := l.acquire()
 				if err != nil {
 					t.Errorf("contender %d: %v", i, err)
@@ -60,83 +61,93 @@ func contend(t *testing.T, n, times int, meanwhile func(), members ...*member) {
 	}
 	select {
 	case <-first:
-		meanwhile()
-	case <-time.After(patience):
-		t.Error("nobody got the lock")
+		duringContention()
+	case <-time.After(waitTimeout):
+		t.Error("no contender acquired the lock")
 	}
 	wg.Wait()
 	if len(grants) != n*times || overlaps.Load() != 0 {
-		t.Errorf("%d grants of %d, %d times two holders", len(grants), n*times, overlaps.Load())
+		t.Errorf("got %d grants, want %d; got %d overlapping holders, want 0", len(grants), n*times,
+			overlaps.Load())
 	}
 	if !slices.IsSorted(grants) {
-		t.Errorf("the queue's order was not kept: %v", grants)
+		t.Errorf("grant order = %v, want ascending", grants)
 	}
 	for i, c := range clients {
 		if lost := c.sessionsLost(); lost != 0 {
-			t.Errorf("contender %d lost its session %d times", i, lost)
+			t.Errorf("contender %d lost its session %d times, want 0", i, lost)
 		}
 	}
 }
 
-// zkLock is the queue lock of ZooKeeper's recipes. go-zookeeper has one too, which leaves its place
-// in the queue behind, and then waits for itself, when its connection breaks between taking a place
-// and watching the one before it.
+// zkLock implements ZooKeeper's lock recipe. The lock in go-zookeeper cannot be used: if its
+// connection breaks between creating its znode and watching the predecessor, it abandons the znode
+// and then waits for it.
 type zkLock struct {
 	conn     *zk.Conn
 	dir      string
-	prefix   string // of the place's name, unique to this lock
+	prefix   string // unique prefix of the znode's name
 	deadline time.Time
-	place    string // name of our place in the queue
+	znode    string // name of this contender's znode
 }
 
 func (l *zkLock) acquire() (seq int, err error) {
 	if err := l.retry(l.queue); err != nil {
-		return 0, fmt.Errorf("take a place: %w", err)
+		return 0, fmt.Errorf("create lock znode: %w", err)
 	}
-	if seq, err = sequence(l.place); err != nil {
+	if seq, err = sequence(l.znode); err != nil {
 		return 0, err
 	}
 	for {
 		var before string
-		if err := l.retry(func() (err error) { before, err = l.before(seq); return err }); err != nil {
-			return 0, fmt.Errorf("look at the queue: %w", err)
+		if err := l.retry(func() (err error) {
+			before,
+				err = l.predecessor(seq)
+			return err
+		}); err != nil {
+			return 0, fmt.Errorf("list contenders: %w", err)
 		}
 		if before == "" {
 			return seq, nil
 		}
-		var there bool
+		var exists bool
 		var event <-chan zk.Event
-		err := l.retry(func() (err error) { there, _, event, err = l.conn.ExistsW(l.dir + "/" + before); return err })
+		err := l.retry(func() (err error) {
+			exists, _, event,
+				err = l.conn.ExistsW(l.dir + "/" + before)
+			return err
+		})
 		if err != nil {
 			return 0, fmt.Errorf("watch %s: %w", before, err)
 		}
-		if there {
+		if exists {
 			select {
-			case <-event: // whatever it says, the queue is looked at again
+			case <-event: // any event triggers another check of the queue
 			case <-time.After(time.Until(l.deadline)):
-				return 0, fmt.Errorf("%s did not give way to %s", before, l.place)
+				return 0, fmt.Errorf("timed out waiting for %s, which precedes %s", before, l.znode)
 			}
 		}
 	}
 }
 
-// queue takes a place, or finds the one that an earlier try took without hearing so.
+// queue creates the contender's znode, or finds the one from an attempt whose response was lost.
 func (l *zkLock) queue() error {
 	names, _, err := l.conn.Children(l.dir)
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(names, func(n string) bool { return strings.HasPrefix(n, l.prefix) }); i >= 0 {
-		l.place = names[i]
+	if i := slices.IndexFunc(names,
+		func(n string) bool { return strings.HasPrefix(n, l.prefix) }); i >= 0 {
+		l.znode = names[i]
 		return nil
 	}
-	path, err := l.conn.Create(l.dir+"/"+l.prefix, nil, zk.FlagEphemeral|zk.FlagSequence, everyone)
-	l.place = strings.TrimPrefix(path, l.dir+"/")
+	path, err := l.conn.Create(l.dir+"/"+l.prefix, nil, zk.FlagEphemeral|zk.FlagSequence, openACL)
+	l.znode = strings.TrimPrefix(path, l.dir+"/")
 	return err
 }
 
-// before is the name of the place just before seq; empty when there is none.
-func (l *zkLock) before(seq int) (string, error) {
+// predecessor returns the name of the znode just before seq, or "" if there is none.
+func (l *zkLock) predecessor(seq int) (string, error) {
 	names, _, err := l.conn.Children(l.dir)
 	if err != nil {
 		return "", err
@@ -156,28 +167,27 @@ func (l *zkLock) before(seq int) (string, error) {
 
 func (l *zkLock) release() error {
 	return l.retry(func() error {
-		if err := l.conn.Delete(l.dir+"/"+l.place, -1); err != nil && !errors.Is(err, zk.ErrNoNode) {
+		if err := l.conn.Delete(l.dir+"/"+l.znode, -1); err != nil && !errors.Is(err, zk.ErrNoNode) {
 			return err
 		}
 		return nil
 	})
 }
 
-// retry asks again when the connection was lost under a request.
+// retry repeats f while it fails with a connection loss, until the deadline.
 func (l *zkLock) retry(f func() error) error {
 	for {
 		err := f()
-		if !lost(err) || time.Now().After(l.deadline) {
+		if !isConnectionLoss(err) || time.Now().After(l.deadline) {
 			return err
 		}
 	}
 }
 
-// lost is whether err says that the connection was lost under the request.
-func lost(err error) bool {
+func isConnectionLoss(err error) bool {
 	return errors.Is(err, zk.ErrConnectionClosed) || errors.Is(err, zk.ErrNoServer)
 }
 
-func sequence(place string) (int, error) {
-	return strconv.Atoi(place[max(0, len(place)-10):])
+func sequence(znode string) (int, error) {
+	return strconv.Atoi(znode[max(0, len(znode)-10):])
 }

@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -11,139 +9,88 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
-// patience bounds every wait. It is far above what is normal: the machine may be busy.
-const patience = 30 * time.Second
+// waitTimeout limits every wait. It is generous because the machine may be busy.
+const waitTimeout = 30 * time.Second
 
-// quick settings keep the tests short: session timeouts of one second and up.
-var quick = []string{"--tick", "500ms"}
+// shortTick allows session timeouts as low as one second, which keeps the tests short.
+var shortTick = []string{"--tick", "500ms"}
 
-// member is one strata process. Its fields are set before it is shared, except those of start,
-// which one goroutine calls.
+// member is a strata process that can be restarted: a member, or an agent if command is "agent".
+// Only one goroutine may start it.
 type member struct {
-	name string
-	dir  string
-	args []string // all flags: a restart uses the same
-	// program is what the next start runs; empty: the binary under test.
-	program string
-	wrap    []string // a command that starts the member's; empty: none
-	command string   // of the program; empty: serve
+	name    string
+	dir     string
+	args    []string // flags, reused by each restart
+	program string   // binary of the next start; defaults to the binary under test
+	wrap    []string // optional command that runs the binary
+	command string   // subcommand; defaults to "serve"
 
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when the process has ended and its output is read
-	ready  chan string   // gets the ready line
-	stdout output
-	stderr output
+	proc   *process.Process // the latest execution; its log is stderr
+	ready  chan string      // receives the ready line
+	stdout *process.Buffer
 
-	zk, bind, admin, agents string // addresses, from the ready line
+	zk, bind, admin, agents string // addresses from the ready line
 }
 
-// output collects what a process prints.
-type output struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.String()
-}
-
-// newMember prepares a member with free ports for clients and admin. Nothing runs yet.
+// newMember configures a member with free client and admin ports, without starting it.
 func newMember(t *testing.T, name string, args ...string) *member {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), name)
-	flags := append([]string{"--name", name, "--data-dir", dir, "--zk-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}, quick...)
+	flags := append([]string{"--name", name, "--data-dir", dir, "--zk-listen", "127.0.0.1:0",
+		"--admin-listen", "127.0.0.1:0"}, shortTick...)
 	return &member{name: name, dir: dir, args: append(flags, args...)}
 }
 
-// pause stops the process, and returns when it stands still: SIGSTOP is obeyed when the thread that
-// gets it is run.
+// pause sends SIGSTOP and waits until the process has stopped.
 func (m *member) pause(t *testing.T) {
 	t.Helper()
-	if err := m.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := m.proc.Pause(waitTimeout); err != nil {
 		t.Fatal(err)
 	}
-	if runtime.GOOS != "linux" {
-		return
-	}
-	until(t, m.name+" stands still", func() error {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", m.cmd.Process.Pid))
-		if err != nil || len(threads) == 0 {
-			return fmt.Errorf("no threads, %v", err)
-		}
-		for _, path := range threads {
-			b, err := os.ReadFile(path)
-			// The state is behind the name, which is in parentheses.
-			if end := bytes.LastIndexByte(b, ')'); err != nil || end < 0 || len(b) < end+3 || b[end+2] != 'T' {
-				return fmt.Errorf("%s: %q, %v", path, b, err)
-			}
-		}
-		return nil
-	})
 }
 
-// start runs the process. What it prints is shown if the test fails; the process is gone when the
-// test ends.
+func (m *member) resume(t *testing.T) {
+	t.Helper()
+	if err := m.proc.Signal(syscall.SIGCONT); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// start starts the process, which is killed when the test finishes.
 func (m *member) start(t *testing.T) {
 	t.Helper()
-	line := slices.Concat(m.wrap, []string{cmp.Or(m.program, binary), cmp.Or(m.command, "serve")},
+	argv := slices.Concat(m.wrap, []string{cmp.Or(m.program, binary), cmp.Or(m.command, "serve")},
 		m.args)
-	m.cmd = exec.Command(line[0], line[1:]...)
-	m.exited, m.ready = make(chan struct{}), make(chan string, 1)
-	m.stdout, m.stderr = output{}, output{}
-	m.cmd.Stderr = &m.stderr
-	pipe, err := m.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := m.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	cmd, exited, ready := m.cmd, m.exited, m.ready
-	go func() {
-		defer close(exited)
-		lines := bufio.NewScanner(io.TeeReader(pipe, &m.stdout))
-		for lines.Scan() {
-			if strings.HasPrefix(lines.Text(), "ready") {
-				ready <- lines.Text()
+	ready, stdout := make(chan string, 1), new(process.Buffer)
+	m.ready, m.stdout = ready, stdout
+	m.proc = process.StartForTest(t, exec.Command(argv[0], argv[1:]...), process.Options{
+		Name: m.name,
+		OnLine: func(line string) {
+			fmt.Fprintln(stdout, line)
+			if strings.HasPrefix(line, "ready") {
+				ready <- line
 			}
-		}
-		_ = cmd.Wait() // the exit code is read from ProcessState
-	}()
+		},
+	})
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // an error says that it has ended already
-		<-exited
 		if t.Failed() {
-			t.Logf("%s stdout:\n%s%s stderr:\n%s", m.name, m.stdout.String(), m.name, tail(m.stderr.String(), 60))
+			t.Logf("stdout of %s:\n%s", m.name, stdout)
 		}
 	})
 }
 
-func tail(s string, lines int) string {
-	all := strings.Split(strings.TrimRight(s, "\n"), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n") + "\n"
-}
-
-// waitReady waits for the ready line and reads the addresses off it.
+// waitReady waits for the ready line and parses the addresses in it.
 func (m *member) waitReady(t *testing.T) {
 	t.Helper()
 	select {
@@ -162,37 +109,34 @@ func (m *member) waitReady(t *testing.T) {
 			}
 		}
 		if m.bind == "" {
-			t.Fatalf("the ready line %q does not name the addresses", line)
+			t.Fatalf("ready line = %q, want a members= address", line)
 		}
-	case <-m.exited:
-		t.Fatalf("%s ended with %v before it was ready", m.name, m.cmd.ProcessState)
-	case <-time.After(patience):
-		t.Fatalf("%s is not ready after %v", m.name, patience)
+	case <-m.proc.Exited():
+		t.Fatalf("%s exited before it was ready: %v", m.name, m.proc.State())
+	case <-time.After(waitTimeout):
+		t.Fatalf("%s is not ready after %v", m.name, waitTimeout)
 	}
 }
 
-// signal sends sig and waits for the end; it returns the exit code, -1 if a signal ended the
-// process.
+// signal sends sig to a running process and returns its exit code, or -1 if the signal killed it.
 func (m *member) signal(t *testing.T, sig syscall.Signal) int {
 	t.Helper()
-	if err := m.cmd.Process.Signal(sig); err != nil {
-		t.Fatalf("%s: signal %v: %v", m.name, sig, err)
+	if err := m.proc.Signal(sig); err != nil {
+		t.Fatal(err)
 	}
 	return m.wait(t)
 }
 
 func (m *member) wait(t *testing.T) int {
 	t.Helper()
-	select {
-	case <-m.exited:
-		return m.cmd.ProcessState.ExitCode()
-	case <-time.After(patience):
-		t.Fatalf("%s has not ended after %v", m.name, patience)
-		return 0
+	code, err := m.proc.Wait(waitTimeout)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return code
 }
 
-// status is what the tests read of /v1/status.
+// status is the part of /v1/status that the tests use.
 type status struct {
 	Member      string   `json:"member"`
 	Role        string   `json:"role"`
@@ -224,7 +168,7 @@ func (m *member) status() (status, error) {
 	return s, json.Unmarshal([]byte(body), &s)
 }
 
-// get asks the admin listener, and is an error if the answer does not have that code.
+// get sends a GET request to the admin listener. It fails unless the response has the status code.
 func (m *member) get(path string, code int) (string, error) {
 	r, err := http.Get("http://" + m.admin + path)
 	if err != nil {
@@ -236,18 +180,19 @@ func (m *member) get(path string, code int) (string, error) {
 		return "", err
 	}
 	if r.StatusCode != code {
-		return string(body), fmt.Errorf("%s of %s: %s: %s", path, m.name, r.Status, body)
+		return string(body), fmt.Errorf("GET %s at %s = %s, want %d: %s", path, m.name, r.Status,
+			code, body)
 	}
 	return string(body), nil
 }
 
-// until polls a condition of another process; what it last returned explains a failure.
-func until(t *testing.T, what string, cond func() error) {
+// until polls cond until it returns nil, and fails the test after waitTimeout.
+func until(t *testing.T, description string, cond func() error) {
 	t.Helper()
-	polltest.UntilNoError(t, what, 10*time.Millisecond, patience, cond)
+	polltest.UntilNoError(t, description, 10*time.Millisecond, waitTimeout, cond)
 }
 
-// freePort is an address of loopback for a member that is started later.
+// freePort returns a free loopback address for a server that starts later.
 func freePort(t *testing.T) string {
 	t.Helper()
 	addr, err := ports.Free()
@@ -257,15 +202,17 @@ func freePort(t *testing.T) string {
 	return addr
 }
 
-// cluster is three members that know each other.
+// cluster is a list of member processes.
 type cluster []*member
 
+// startCluster starts three members and waits until they are ready.
 func startCluster(t *testing.T, args ...string) cluster {
 	t.Helper()
 	binds := []string{freePort(t), freePort(t), freePort(t)}
 	var c cluster
 	for i, name := range []string{"one", "two", "three"} {
-		flags := []string{"--bind", binds[i], "--join", strings.Join(binds, ","), "--bootstrap-expect", "3"}
+		flags := []string{"--bind", binds[i], "--join", strings.Join(binds, ","),
+			"--bootstrap-expect", "3"}
 		m := newMember(t, name, append(flags, args...)...)
 		m.start(t)
 		c = append(c, m)
@@ -276,11 +223,11 @@ func startCluster(t *testing.T, args ...string) cluster {
 	return c
 }
 
-// leader waits until all running members name the same leader and returns it.
+// leader waits until all members in c report the same leader, and returns it.
 func (c cluster) leader(t *testing.T) *member {
 	t.Helper()
 	var leader *member
-	until(t, "the members name one leader", func() error {
+	until(t, "the members agree on a leader", func() error {
 		leader = nil
 		names := map[string]int{}
 		for _, m := range c {
@@ -294,25 +241,25 @@ func (c cluster) leader(t *testing.T) *member {
 			}
 		}
 		if leader == nil || len(names) != 1 {
-			return fmt.Errorf("leaders named: %v", names)
+			return fmt.Errorf("reported leaders = %v, want one", names)
 		}
 		return nil
 	})
 	return leader
 }
 
-// without is the cluster less one member.
-func (c cluster) without(gone *member) cluster {
+// without returns all members except one.
+func (c cluster) without(excluded *member) cluster {
 	var rest cluster
 	for _, m := range c {
-		if m != gone {
+		if m != excluded {
 			rest = append(rest, m)
 		}
 	}
 	return rest
 }
 
-// writeFile is os.WriteFile for tests.
+// writeFile writes a file, creating its parent directories.
 func writeFile(t *testing.T, path, content string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {

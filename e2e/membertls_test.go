@@ -9,10 +9,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
-// A cluster of release 0.1.0 with a key gets this program and certificates by one round of
-// restarts, and takes nothing but TLS after the next. Clients keep their sessions and locks.
+// A 0.1.0 cluster with a shared key gets this build and certificates in one rolling restart, and
+// requires TLS after a second. Clients keep their sessions and locks.
 func TestMoveToTLS(t *testing.T) {
 	old := buildRelease(t, release010)
 	dir := filepath.Join(t.TempDir(), "tls")
@@ -29,7 +31,8 @@ func TestMoveToTLS(t *testing.T) {
 	binds := []string{freePort(t), freePort(t), freePort(t)}
 	var c cluster
 	for i, name := range []string{"one", "two", "three"} {
-		m := newMember(t, name, "--bind", binds[i], "--join", strings.Join(binds, ","), "--bootstrap-expect", "3",
+		m := newMember(t, name, "--bind", binds[i], "--join", strings.Join(binds, ","),
+			"--bootstrap-expect", "3",
 			"--zk-listen", freePort(t), "--admin-listen", freePort(t), "--key-file", keyFile)
 		m.program = old
 		m.start(t)
@@ -38,11 +41,11 @@ func TestMoveToTLS(t *testing.T) {
 	for _, m := range c {
 		m.waitReady(t)
 	}
-	w := startWork(t, c, false)
+	w := startWorkload(t, c, false)
 	w.check(t, "before", c)
 	status := func(t *testing.T, m *member, want string) {
 		t.Helper()
-		until(t, "status says "+want, func() error {
+		until(t, "the TLS status is "+want, func() error {
 			out, err := run(binary, "status", "--admin", m.admin)
 			if err != nil || !strings.Contains(out, "\ntls       "+want) {
 				return errors.New(out)
@@ -50,27 +53,28 @@ func TestMoveToTLS(t *testing.T) {
 			return nil
 		})
 	}
-	left := []string{"not enabled on three, two: no certificate yet", "not enabled on three: no certificate yet",
+	left := []string{"not enabled on three, two: no certificate yet",
+		"not enabled on three: no certificate yet",
 		"between all members; now restart one, three, two without --member-tls-optional"}
 	for i, m := range c {
 		m.args = append(m.args, "--member-tls-cert", filepath.Join(dir, m.name, "cert.pem"),
 			"--member-tls-optional")
-		exchange(t, m, binary)
+		restartWith(t, m, binary)
 		w.check(t, m.name+" has a certificate", c)
 		status(t, m, left[i])
 	}
 	for _, m := range c {
 		m.args = slices.DeleteFunc(m.args, func(a string) bool { return a == "--member-tls-optional" })
-		exchange(t, m, binary)
-		w.check(t, m.name+" wants TLS", c)
+		restartWith(t, m, binary)
+		w.check(t, m.name+" requires TLS", c)
 	}
 	status(t, c[0], "between all members\n")
 	late := newMember(t, "late", "--bind", freePort(t), "--join", binds[0], "--key-file", keyFile)
 	late.program = old
 	late.start(t)
-	until(t, "a member says why it does not take 0.1.0 in", func() error {
-		if log := c[0].stderr.String(); !strings.Contains(log, "the member presented no certificate") {
-			return errors.New(tail(log, 5))
+	until(t, "a member logs its reason for rejecting 0.1.0", func() error {
+		if log := c[0].proc.Log(); !strings.Contains(log, "the member presented no certificate") {
+			return errors.New(process.Tail(log, 5))
 		}
 		return nil
 	})

@@ -70,7 +70,7 @@ func TestMoveRoutesWithKazoo(t *testing.T) {
 		return exec.Command(binary, "routes", "set", "/apps=strong", "--yes", "--admin",
 			"http://"+c[1].admin).Run()
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "/usr/bin/python3", "-c", kazooMove, binary,
 		"http://"+c[1].admin, c[0].zk, agent.zk).CombinedOutput()

@@ -14,48 +14,46 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-// A client's write has no answer, as its member dies while there is no majority. Any member tells
-// what became of it, by session and xid.
-func TestWhatBecameOfAWrite(t *testing.T) {
+// A write gets no response because its member dies without quorum. Any other member must report the
+// write's outcome by session and xid.
+func TestOutcomeReportsWriteAfterMemberCrash(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
-	home := c.without(c.leader(t))[0]
-	rest := c.without(home)
-	client := connect(t, 20*time.Second, home)
+	victim := c.without(c.leader(t))[0]
+	rest := c.without(victim)
+	client := connect(t, 20*time.Second, victim)
 	session := client.SessionID()
-	// go-zookeeper counts its requests from 1.
-	if _, err := client.Create("/one", []byte("1"), 0, everyone); err != nil {
+	// go-zookeeper numbers its requests from 1.
+	if _, err := client.Create("/one", []byte("1"), 0, openACL); err != nil {
 		t.Fatal(err)
 	}
 	// An op that fails after an earlier change is decided by the log, so its failure is recorded.
 	if _, err := client.Multi(&zk.SetDataRequest{Path: "/one", Version: -1},
-		&zk.CreateRequest{Path: "/none/two", Acl: everyone}); !errors.Is(err, zk.ErrNoNode) {
+		&zk.CreateRequest{Path: "/none/two", Acl: openACL}); !errors.Is(err, zk.ErrNoNode) {
 		t.Fatal(err)
 	}
 	for _, m := range rest {
 		m.pause(t)
 	}
-	lost := make(chan error, 1)
+	createErr := make(chan error, 1)
 	go func() {
-		_, err := client.Create("/three", nil, 0, everyone)
-		lost <- err
+		_, err := client.Create("/three", nil, 0, openACL)
+		createErr <- err
 	}()
-	until(t, "the write is on its way", func() error {
-		if s, err := home.status(); err != nil || s.RaftState == "leader" {
-			return fmt.Errorf("%v, %v", s, err)
+	until(t, "the write is in flight", func() error {
+		if s, err := victim.status(); err != nil || s.RaftState == "leader" {
+			return fmt.Errorf("status = %v, %v; want a member that is not the leader", s, err)
 		}
 		return nil
 	})
-	home.signal(t, syscall.SIGKILL)
+	victim.signal(t, syscall.SIGKILL)
 	client.kill()
 	for _, m := range rest {
-		if err := m.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-			t.Fatal(err)
-		}
+		m.resume(t)
 	}
-	if err := <-lost; err == nil {
-		t.Error("the write was acknowledged without a majority")
+	if err := <-createErr; err == nil {
+		t.Error("Create without quorum succeeded, want an error")
 	}
 	outcome := func(args ...string) (string, int) {
 		t.Helper()
@@ -67,36 +65,41 @@ func TestWhatBecameOfAWrite(t *testing.T) {
 		}
 		return string(out), cmd.ProcessState.ExitCode()
 	}
-	of := func(xid int) (out string, code int) {
+	outcomeOf := func(xid int) (out string, code int) {
 		t.Helper()
-		until(t, "a majority answers", func() error {
-			if out, code = outcome("--session", fmt.Sprintf("0x%x", session), "--xid", fmt.Sprint(xid), "--within", "1h"); code == 1 {
+		until(t, "the outcome query reaches a quorum", func() error {
+			if out, code = outcome("--session", fmt.Sprintf("0x%x", session), "--xid",
+				fmt.Sprint(xid), "--within", "1h"); code == 1 {
 				return errors.New(out)
 			}
 			return nil
 		})
 		return out, code
 	}
-	if out, code := of(1); code != 0 || !strings.Contains(out, "applied as zxid") || !strings.Contains(out, "created /one") {
-		t.Errorf("the first: %d %s", code, out)
+	if out, code := outcomeOf(1); code != 0 || !strings.Contains(out, "applied as zxid") ||
+		!strings.Contains(out, "created /one") {
+		t.Errorf("outcome of xid 1 = exit code %d, %s; want 0 and the applied create", code, out)
 	}
-	if out, code := of(2); code != 3 || !strings.Contains(out, "failed") || !strings.Contains(out, "/none/two: znode does not exist") {
-		t.Errorf("the second: %d %s", code, out)
+	if out, code := outcomeOf(2); code != 3 || !strings.Contains(out, "failed") ||
+		!strings.Contains(out, "/none/two: znode does not exist") {
+		t.Errorf("outcome of xid 2 = exit code %d, %s; want 3 and the failure", code, out)
 	}
-	out, code := of(3)
-	there, _, err := connect(t, 20*time.Second, rest...).Exists("/three")
-	if err != nil || !there && code != 4 || there && code != 0 {
-		t.Errorf("the third: %d %s; it exists: %v, %v", code, out, there, err)
+	out, code := outcomeOf(3)
+	exists, _, err := connect(t, 20*time.Second, rest...).Exists("/three")
+	if err != nil || !exists && code != 4 || exists && code != 0 {
+		t.Errorf("outcome of xid 3 = exit code %d, %s; Exists() = %v, %v; want 0 if the znode exists, or else 4",
+			code, out, exists, err)
 	}
-	home.start(t)
-	home.waitReady(t)
-	if again, same := of(3); same != code {
-		t.Errorf("the third: first %s, then %s", out, again)
+	victim.start(t)
+	victim.waitReady(t)
+	if again, codeAgain := outcomeOf(3); codeAgain != code {
+		t.Errorf("outcome of xid 3 changed from %s to %s after the restart", out, again)
 	}
 	if out, code := outcome("1-4294967295-1"); code != 1 || !strings.Contains(out, "was never issued") {
-		t.Errorf("an invented id: %d %s", code, out)
+		t.Errorf("outcome of an unissued ID = exit code %d, %s; want 1 and an explanation", code, out)
 	}
-	if out, code := outcome("nonsense"); code != 1 || !strings.Contains(out, "MEMBER-INCARNATION-NUMBER") {
-		t.Errorf("no id: %d %s", code, out)
+	if out, code := outcome("nonsense"); code != 1 ||
+		!strings.Contains(out, "MEMBER-INCARNATION-NUMBER") {
+		t.Errorf("outcome of a malformed ID = exit code %d, %s; want 1 and the ID format", code, out)
 	}
 }

@@ -12,10 +12,9 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-// One relay after the other is killed, with the agents behind them at work: a client of strata
-// agent keeps its connection, its session and what that owns, and a watch of the command line goes
-// on.
-func TestRelaysAreKilled(t *testing.T) {
+// Relays are killed one after the other. An agent's client must keep its connection, session and
+// ephemerals, and "strata watch" must continue.
+func TestAgentClientsSurviveRelayCrashes(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	dir := t.TempDir()
@@ -31,11 +30,11 @@ func TestRelaysAreKilled(t *testing.T) {
 		relays[i] = startAgent(t, c, "--listen", "127.0.0.1:0", "--member-tls-cert",
 			file("relay/cert.pem"))
 	}
-	at, web := relays[0].agents+","+relays[1].agents,
+	relayAddrs, web := relays[0].agents+","+relays[1].agents,
 		[]string{"--member-tls-cert", file("web/cert.pem")}
 	run := func(args ...string) string {
 		t.Helper()
-		out, err := exec.Command(binary, append(append(args, "--members", at),
+		out, err := exec.Command(binary, append(append(args, "--members", relayAddrs),
 			web...)...).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%v: %v: %s", args, err, out)
@@ -43,40 +42,41 @@ func TestRelaysAreKilled(t *testing.T) {
 		return string(out)
 	}
 
-	agent := startAgentAt(t, at, web...)
+	agent := startAgentAt(t, relayAddrs, web...)
 	client := connect(t, 20*time.Second, agent)
 	client.makePath(t, "/services/api")
 	client.makePath(t, "/locks/a")
 	for _, path := range []string{"/locks/a/owner", "/services/api/one:1"} {
-		if _, err := client.Create(path, nil, zk.FlagEphemeral, everyone); err != nil {
+		if _, err := client.Create(path, nil, zk.FlagEphemeral, openACL); err != nil {
 			t.Fatal(err)
 		}
 	}
 	run("set", "/config/a", "0")
-	says, end := startWatch(t, "/config/a", append([]string{"--members", at}, web...)...)
-	says("present /config/a 0", "complete /config/a")
+	expectLines, stopWatch := startWatch(t, "/config/a",
+		append([]string{"--members", relayAddrs}, web...)...)
+	expectLines("present /config/a 0", "complete /config/a")
 
 	relays[0].signal(t, syscall.SIGKILL)
 	run("set", "/config/a", "1")
-	says("present /config/a 1")
+	expectLines("present /config/a 1")
 	if got := run("get", "/config/a"); got != "1" {
-		t.Errorf("it is %q", got)
+		t.Errorf("strata get = %q, want 1", got)
 	}
-	// From now on there are only members.
+	// With the last relay down, agents connect directly to the members.
 	relays[1].signal(t, syscall.SIGKILL)
 	if _, err := client.Set("/config/a", []byte("2"), 1); err != nil {
 		t.Fatal(err)
 	}
-	says("present /config/a 2")
-	end()
+	expectLines("present /config/a 2")
+	stopWatch()
 
 	if client.disconnects() != 0 || client.sessionsLost() != 0 {
-		t.Errorf("it cost %d connections and %d sessions", client.disconnects(),
+		t.Errorf("client lost %d connections and %d sessions, want 0 and 0", client.disconnects(),
 			client.sessionsLost())
 	}
 	other := connect(t, 10*time.Second, c...)
 	for _, path := range []string{"/locks/a/owner", "/services/api/one:1"} {
-		if err := other.sees(path, true)(); err != nil {
+		if err := other.checkExists(path, true)(); err != nil {
 			t.Error(err)
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// adminSurface is a line for each path, metric and field that programs read from the admin
-// listener of a member with a client.
+// adminSurface returns one line for each path, metric and JSON field of the admin listener.
 func adminSurface(t *testing.T, m *member) (lines []string) {
 	t.Helper()
-	for _, path := range []string{"/", "/healthz", "/readyz", "/v1/status", "/v1/members", "/commands", "/commands/mntr", "/v1/backup", "/metrics"} {
+	for _, path := range []string{"/", "/healthz", "/readyz", "/v1/status", "/v1/members",
+		"/commands", "/commands/mntr", "/v1/backup", "/metrics"} {
 		body, err := m.get(path, http.StatusOK)
 		if err != nil {
 			t.Error(err)
@@ -28,7 +28,8 @@ func adminSurface(t *testing.T, m *member) (lines []string) {
 					lines = append(lines, "metric "+strings.TrimSpace(metric))
 				}
 			}
-		case strings.HasPrefix(path, "/v1/") && path != "/v1/backup", strings.HasPrefix(path, "/commands/"):
+		case strings.HasPrefix(path, "/v1/") &&
+			path != "/v1/backup", strings.HasPrefix(path, "/commands/"):
 			var v any
 			if err := json.Unmarshal([]byte(body), &v); err != nil {
 				t.Errorf("%s: %v", path, err)
@@ -53,8 +54,8 @@ func fieldsOf(prefix string, v any) (lines []string) {
 	return lines
 }
 
-// Every path, metric and field that a release told is told. The list of a release: the lines of
-// adminSurface, sorted.
+// Every path, metric and field of a release must still exist. The files in testdata/released are
+// the sorted output of adminSurface for each release.
 func TestReleasedAdminListener(t *testing.T) {
 	t.Parallel()
 	m := startOne(t)
@@ -65,7 +66,7 @@ func TestReleasedAdminListener(t *testing.T) {
 	}
 	lists, err := filepath.Glob("testdata/released/*.txt")
 	if err != nil || len(lists) == 0 {
-		t.Fatalf("no list of a release is there: %v", err)
+		t.Fatalf("found no files in testdata/released: %v", err)
 	}
 	for _, list := range lists {
 		b, err := os.ReadFile(list)
@@ -74,7 +75,7 @@ func TestReleasedAdminListener(t *testing.T) {
 		}
 		for line := range strings.Lines(string(b)) {
 			if line = strings.TrimSpace(line); !now[line] {
-				t.Errorf("%s is gone: programs read it", line)
+				t.Errorf("the admin listener lacks the released %s", line)
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/internal/guide"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // These tests run each tutorial as one Bash script, on free loopback ports. A code block that
@@ -51,7 +52,10 @@ func testTutorial(t *testing.T, page string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
+	dir, bin := t.TempDir(), t.TempDir()
+	if err := os.Symlink(binary, filepath.Join(bin, "strata")); err != nil {
+		t.Fatal(err)
+	}
 	script := tutorialScript(t, readText(t, "../docs/tutorials/"+page))
 
 	// The timeout allows for compiling the service with an empty build cache.
@@ -60,7 +64,7 @@ func testTutorial(t *testing.T, page string) {
 	cmd := exec.CommandContext(ctx, "bash", "-c", script)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "STRATA_SOURCE="+checkout,
-		"PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"))
+		"PATH="+bin+":"+os.Getenv("PATH"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
@@ -70,10 +74,10 @@ func testTutorial(t *testing.T, page string) {
 	if cmd.Process != nil {
 		syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the script's background processes
 	}
-	t.Errorf("%v\n%s", err, tail(string(out), 60))
+	t.Errorf("%v\n%s", err, process.Tail(string(out), 60))
 	logs, _ := filepath.Glob(filepath.Join(dir, "*.log"))
 	for _, name := range logs {
-		t.Logf("%s:\n%s", filepath.Base(name), tail(readText(t, name), 20))
+		t.Logf("%s:\n%s", filepath.Base(name), process.Tail(readText(t, name), 20))
 	}
 }
 

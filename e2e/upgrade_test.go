@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // The commits of earlier releases.
@@ -27,14 +29,14 @@ const (
 	release030 = "fa557438"
 )
 
-// buildRelease builds an earlier release out of the repository's history.
+// buildRelease builds an earlier release from the repository's history.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	return build(t, `git -C .. archive "$0" | tar -x -C "$1"`, commit)
 }
 
-// buildNext builds what a next release may be: each record that members tell each other has a field
-// more, and there is another level.
+// buildNext builds a simulated next release, which adds a feature level and a field to every
+// message between members.
 func buildNext(t *testing.T) string {
 	t.Helper()
 	return build(t, `
@@ -46,59 +48,61 @@ func buildNext(t *testing.T) string {
 	`, "next")
 }
 
-// build makes a program of the sources that a script, called with name, puts into a folder, its
-// first argument.
+// build runs a shell script that writes a source tree to the directory $1, with name as $0. It then
+// compiles that tree and returns the binary.
 func build(t *testing.T, script, name string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if b, err := exec.Command("sh", "-ec", script, name, dir).CombinedOutput(); err != nil {
-		t.Fatalf("the sources of release %s, which needs the repository with its history: %v\n%s", name, err, b)
+		t.Fatalf("prepare the sources of release %s, which requires the Git history: %v\n%s", name,
+			err, b)
 	}
-	program := filepath.Join(dir, "strata-"+name)
-	c := exec.Command("go", "build", "-o", program, "./cmd/strata")
-	c.Dir = dir
-	if b, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("build release %s: %v\n%s", name, err, b)
+	program, err := process.Build(dir, filepath.Join(dir, "strata-"+name))
+	if err != nil {
+		t.Fatalf("release %s: %v", name, err)
 	}
 	return program
 }
 
-// work is what clients do while the members are exchanged. None of it may ever fail for good.
-type work struct {
-	holder  *client // of the lock, and of an instance in /services, all the time
+// workload is the client load during rolling restarts. No operation may fail permanently.
+type workload struct {
+	holder  *client // holds the lock and a service registration throughout
 	lock    string
 	czxid   int64
-	held    []*client // sessions with an ephemeral, of 4 s, and some that own nothing
+	held    []*client // 4 s sessions that own an ephemeral, and optionally idle sessions
 	written atomic.Int64
-	pause   sync.RWMutex // held, shared, for each write
+	pause   sync.RWMutex // read-locked during each write
 	stop    func()
 	stopped <-chan struct{}
 	done    sync.WaitGroup
 }
 
-// startWork starts it; idle: with sessions that own nothing, of which members of 0.1.0 forget some
-// when all restart one by one.
-func startWork(t *testing.T, c cluster, idle bool) *work {
+// startWorkload starts the load. If idle is set, it adds sessions that own no znode, which 0.1.0
+// can lose in a rolling restart.
+func startWorkload(t *testing.T, c cluster, idle bool) *workload {
 	t.Helper()
 	stop := make(chan struct{})
-	w := &work{holder: connect(t, 4*time.Second, c...), stop: sync.OnceFunc(func() { close(stop) }), stopped: stop}
+	w := &workload{holder: connect(t, 4*time.Second, c...),
+		stop: sync.OnceFunc(func() { close(stop) }), stopped: stop}
 	t.Cleanup(func() {
 		w.stop()
 		w.done.Wait()
 	})
 	w.holder.makePath(t, "/locks/db")
 	w.holder.makePath(t, "/services/api")
-	l := &zkLock{conn: w.holder.Conn, dir: "/locks/db", prefix: "holder-", deadline: time.Now().Add(patience)}
+	l := &zkLock{conn: w.holder.Conn, dir: "/locks/db", prefix: "holder-",
+		deadline: time.Now().Add(waitTimeout)}
 	if _, err := l.acquire(); err != nil {
 		t.Fatal(err)
 	}
-	w.lock = l.dir + "/" + l.place
+	w.lock = l.dir + "/" + l.znode
 	_, stat, err := w.holder.Exists(w.lock)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.czxid = stat.Czxid
-	if _, err := w.holder.Create("/services/api/one", []byte("http"), zk.FlagEphemeral, everyone); err != nil {
+	if _, err := w.holder.Create("/services/api/one", []byte("http"), zk.FlagEphemeral,
+		openACL); err != nil {
 		t.Fatal(err)
 	}
 	for i := range c {
@@ -106,7 +110,7 @@ func startWork(t *testing.T, c cluster, idle bool) *work {
 			w.held = append(w.held, connect(t, 10*time.Second, append(c[i:len(c):len(c)], c[:i]...)...))
 		}
 		x := connect(t, 4*time.Second, append(c[i:len(c):len(c)], c[:i]...)...)
-		if _, err := x.Create(fmt.Sprintf("/held-%d", i), nil, zk.FlagEphemeral, everyone); err != nil {
+		if _, err := x.Create(fmt.Sprintf("/held-%d", i), nil, zk.FlagEphemeral, openACL); err != nil {
 			t.Fatal(err)
 		}
 		w.held = append(w.held, x)
@@ -118,35 +122,36 @@ func startWork(t *testing.T, c cluster, idle bool) *work {
 }
 
 // startWriter adds a client of the given servers that creates znodes below dir until w is stopped.
-func (w *work) startWriter(t *testing.T, dir string, servers ...*member) {
+func (w *workload) startWriter(t *testing.T, dir string, servers ...*member) {
 	t.Helper()
 	writer := connect(t, 10*time.Second, servers...)
 	writer.makePath(t, dir)
 	w.done.Go(func() { w.write(t, writer, dir) })
 }
 
-// write creates one znode after the other until stop, and looks for all of them then.
-func (w *work) write(t *testing.T, c *client, dir string) {
+// write creates znodes until w is stopped, and then checks that all of them exist.
+func (w *workload) write(t *testing.T, c *client, dir string) {
 	n := 0
 	for ; ; n++ {
 		select {
 		case <-w.stopped:
 			names, _, err := c.Children(dir)
 			if err != nil || len(names) != n {
-				t.Errorf("%d znodes of %d were acknowledged and are there, %v", len(names), n, err)
+				t.Errorf("Children() returned %d znodes, want the %d acknowledged: %v", len(names),
+					n, err)
 			}
 			return
 		default:
 		}
 		w.pause.RLock()
-		begun := time.Now()
+		start := time.Now()
 		for {
-			_, err := c.Create(fmt.Sprintf("%s/%06d", dir, n), nil, 0, everyone)
+			_, err := c.Create(fmt.Sprintf("%s/%06d", dir, n), nil, 0, openACL)
 			if err == nil || errors.Is(err, zk.ErrNodeExists) {
-				break // or an earlier try was applied, whose answer was lost
+				break // ErrNodeExists follows an attempt whose response was lost
 			}
-			if !lost(err) || time.Since(begun) > patience {
-				t.Errorf("%s/%06d, after %v: %v", dir, n, time.Since(begun), err)
+			if !isConnectionLoss(err) || time.Since(start) > waitTimeout {
+				t.Errorf("create %s/%06d failed after %v: %v", dir, n, time.Since(start), err)
 				w.pause.RUnlock()
 				return
 			}
@@ -156,66 +161,68 @@ func (w *work) write(t *testing.T, c *client, dir string) {
 	}
 }
 
-// check looks whether everything is held, at each member.
-func (w *work) check(t *testing.T, what string, c cluster) {
+// check verifies that writes continue, that every member has the lock and the registration, that
+// the replicas are equal, and that no session was lost.
+func (w *workload) check(t *testing.T, step string, c cluster) {
 	t.Helper()
 	before := w.written.Load()
-	until(t, what+": writes go on", func() error {
+	until(t, step+": writes continue", func() error {
 		if n := w.written.Load() - before; n < 20 {
-			return fmt.Errorf("%d", n)
+			return fmt.Errorf("%d new writes, want at least 20", n)
 		}
 		return nil
 	})
 	for _, m := range c {
 		x := connect(t, 4*time.Second, m)
-		until(t, what+": "+m.name+" shows lock and service", func() error {
+		until(t, step+": "+m.name+" has the lock and the registration", func() error {
 			ok, stat, err := x.Exists(w.lock)
 			if err != nil || !ok || stat.Czxid != w.czxid {
-				return fmt.Errorf("the lock: %v, %+v, %v", ok, stat, err)
+				return fmt.Errorf("Exists(lock) = %v, %+v, %v; want the original znode", ok, stat, err)
 			}
-			return x.sees("/services/api/one", true)()
+			return x.checkExists("/services/api/one", true)()
 		})
 		x.Close()
 	}
-	w.compare(t, what, c)
+	w.compare(t, step, c)
 	for i, x := range append([]*client{w.holder}, w.held...) {
 		if n := x.sessionsLost(); n != 0 {
-			t.Fatalf("%s: session %d was lost", what, i)
+			t.Fatalf("%s: session %d was lost", step, i)
 		}
 	}
 }
 
-// exchange stops a member in the planned way and starts it with another program.
-func exchange(t *testing.T, m *member, program string) {
+// restartWith stops a process gracefully and restarts it with another binary.
+func restartWith(t *testing.T, m *member, program string) {
 	t.Helper()
 	if code := m.signal(t, syscall.SIGTERM); code != 0 {
-		t.Errorf("%s: exit code %d", m.name, code)
+		t.Errorf("exit code of %s = %d, want 0", m.name, code)
 	}
 	m.program = program
 	m.start(t)
 	m.waitReady(t)
 }
 
-// compare waits until the replicated trees of all members are the same, byte for byte: each has
-// applied the same entries, and programs of two releases must do the same with them.
-func (w *work) compare(t *testing.T, what string, c cluster) {
+// compare waits until all members have byte-identical trees. Different releases must apply the same
+// log entries in the same way.
+func (w *workload) compare(t *testing.T, step string, c cluster) {
 	t.Helper()
 	w.pause.Lock()
 	defer w.pause.Unlock()
-	until(t, what+": the members' trees are the same", func() error {
+	until(t, step+": the members' trees are identical", func() error {
 		var first string
 		for i, m := range c {
 			backup, err := m.get("/v1/backup?stale=true", http.StatusOK)
 			if err != nil {
 				return err
 			}
-			// Before the tree, which begins with its magic, is what is said of the backup; behind
-			// it a checksum of all.
+			// Skip the backup's metadata, which precedes the tree's magic number, and the trailing
+			// checksum.
 			tree := backup[strings.Index(backup, "strata\x00") : len(backup)-sha256.Size]
 			if i == 0 {
 				first = tree
 			} else if tree != first {
-				return fmt.Errorf("%d bytes at %s, %d at %s", len(first), c[0].name, len(tree), m.name)
+				return fmt.Errorf("trees differ: %d bytes at %s, %d at %s", len(first), c[0].name,
+					len(tree), m.name)
 			}
 		}
 		return nil
@@ -227,19 +234,20 @@ func run(program string, args ...string) (string, error) {
 	return string(b), err
 }
 
-// Members of release 0.1.0 are exchanged for this program and back, one at a time, under load, with
-// a lock and sessions held all the time. Then the level is raised, and 0.1.0 stays outside.
+// Members of 0.1.0 are upgraded to this build and downgraded again, one at a time, under load and
+// with a lock and sessions held. After the feature level is raised, 0.1.0 must be rejected.
 func TestRollingUpgrade(t *testing.T) {
 	old := buildRelease(t, release010)
-	roll(t, old, binary, "version 0.1.0", func(t *testing.T, c cluster) {
-		startsNot(t, c[2], old, "was it written by a newer one?")
+	testRollingUpgrade(t, old, binary, "version 0.1.0", func(t *testing.T, c cluster) {
+		expectOldBinaryRejected(t, c[2], old, "was it written by a newer one?")
 		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].bind)
 		fresh.program = old
 		fresh.start(t)
 		leader := c.leader(t)
-		until(t, "the leader says why it does not take 0.1.0 in", func() error {
-			if log := leader.stderr.String(); !strings.Contains(log, "0.1.0, which supports feature levels up to 0") {
-				return errors.New(tail(log, 5))
+		until(t, "the leader logs its reason for rejecting 0.1.0", func() error {
+			if log := leader.proc.Log(); !strings.Contains(log,
+				"0.1.0, which supports feature levels up to 0") {
+				return errors.New(process.Tail(log, 5))
 			}
 			return nil
 		})
@@ -247,14 +255,16 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 }
 
-// The same with this program and what the next one may be.
+// This is TestRollingUpgrade from this build to a simulated next release.
 func TestRollingUpgradeToTheNextRelease(t *testing.T) {
-	roll(t, binary, buildNext(t), "runs version", func(t *testing.T, c cluster) {
-		startsNot(t, c[2], binary, "too old for the cluster")
+	testRollingUpgrade(t, binary, buildNext(t), "runs version", func(t *testing.T, c cluster) {
+		expectOldBinaryRejected(t, c[2], binary, "too old for the cluster")
 		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].bind)
 		fresh.start(t)
-		if code := fresh.wait(t); code != 1 || !strings.Contains(fresh.stderr.String(), "too old for the cluster") {
-			t.Errorf("a new member: %d, %s", code, fresh.stderr.String())
+		if code := fresh.wait(t); code != 1 ||
+			!strings.Contains(fresh.proc.Log(), "too old for the cluster") {
+			t.Errorf("exit code of an outdated new member = %d, want 1 and a version error:\n%s",
+				code, fresh.proc.Log())
 		}
 	})
 }
@@ -265,7 +275,8 @@ func startRelease(t *testing.T, program string, args ...string) cluster {
 	binds := []string{freePort(t), freePort(t), freePort(t)}
 	var c cluster
 	for i, name := range []string{"one", "two", "three"} {
-		m := newMember(t, name, "--bind", binds[i], "--join", strings.Join(binds, ","), "--bootstrap-expect", "3",
+		m := newMember(t, name, "--bind", binds[i], "--join", strings.Join(binds, ","),
+			"--bootstrap-expect", "3",
 			"--zk-listen", freePort(t), "--admin-listen", freePort(t))
 		m.program, m.args = program, append(m.args, args...)
 		m.start(t)
@@ -277,23 +288,27 @@ func startRelease(t *testing.T, program string, args ...string) cluster {
 	return c
 }
 
-// roll exchanges the members of a cluster of one program for another, back, and again, and raises
-// the level. waits is in what keeps it from that before; outside is called when it is done.
-func roll(t *testing.T, from, to, waits string, outside func(*testing.T, cluster)) {
+// testRollingUpgrade upgrades a cluster from one binary to another, downgrades it, upgrades it
+// again and raises the feature level. While one old member remains, raising the level must fail
+// with an error that contains refusal. roll calls afterRaise once the level is raised.
+func testRollingUpgrade(t *testing.T, from, to, refusal string, afterRaise func(*testing.T, cluster)) {
 	t.Helper()
 	c := startRelease(t, from)
-	w := startWork(t, c, from == binary)
+	w := startWorkload(t, c, from == binary)
 	w.check(t, "before", c)
-	for _, step := range []struct{ what, program string }{{"up", to}, {"back", from}, {"up again", to}} {
+	steps := []struct{ name, program string }{
+		{"upgrade", to}, {"downgrade", from}, {"second upgrade", to},
+	}
+	for _, step := range steps {
 		for i, m := range c {
-			if step.what == "up again" && i == len(c)-1 {
-				refuseUpgrade(t, to, c[0], waits)
+			if step.name == "second upgrade" && i == len(c)-1 {
+				expectUpgradeRefused(t, to, c[0], refusal)
 			}
-			exchange(t, m, step.program)
-			w.check(t, step.what+", "+m.name, c)
+			restartWith(t, m, step.program)
+			w.check(t, step.name+", "+m.name, c)
 		}
 	}
-	until(t, "all members can follow", func() error {
+	until(t, "the feature level is raised", func() error {
 		out, err := run(to, "upgrade", "--yes", "--admin", c[1].admin)
 		if err != nil {
 			return errors.New(out)
@@ -301,30 +316,32 @@ func roll(t *testing.T, from, to, waits string, outside func(*testing.T, cluster
 		return nil
 	})
 	w.check(t, "raised", c)
-	if out, err := run(to, "status", "--admin", c[0].admin); err != nil || !strings.Contains(out, ", the highest that the members support") {
-		t.Errorf("%v, %s", err, out)
+	if out, err := run(to, "status", "--admin", c[0].admin); err != nil ||
+		!strings.Contains(out, ", the highest that the members support") {
+		t.Errorf("strata status = %v, %s; want the highest feature level", err, out)
 	}
-	outside(t, c)
+	afterRaise(t, c)
 	w.check(t, "at the end", c)
 	w.stop()
 	w.done.Wait()
 }
 
-// refuseUpgrade asks for an upgrade while a member can't follow.
-func refuseUpgrade(t *testing.T, program string, m *member, why string) {
+// expectUpgradeRefused checks that raising the feature level fails for the given reason.
+func expectUpgradeRefused(t *testing.T, program string, m *member, reason string) {
 	t.Helper()
-	if out, err := run(program, "upgrade", "--yes", "--admin", m.admin); err == nil || !strings.Contains(out, "cannot raise the feature level") || !strings.Contains(out, why) {
-		t.Errorf("an upgrade with a member that can't follow: %v, %s", err, out)
+	if out, err := run(program, "upgrade", "--yes", "--admin", m.admin); err == nil ||
+		!strings.Contains(out, "cannot raise the feature level") || !strings.Contains(out, reason) {
+		t.Errorf("strata upgrade with an old member = %v, %s; want a refusal with %q", err, out, reason)
 	}
 }
 
-// startsNot starts a member with a program that is too old for its directory, which stays as it is,
-// and then with the right one.
-func startsNot(t *testing.T, m *member, old, why string) {
+// expectOldBinaryRejected checks that a binary that is too old for m's data directory fails to
+// start and leaves strata.json unchanged. It then restarts m with its current binary.
+func expectOldBinaryRejected(t *testing.T, m *member, old, reason string) {
 	t.Helper()
-	right := m.program
+	current := m.program
 	if code := m.signal(t, syscall.SIGTERM); code != 0 {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code = %d, want 0", code)
 	}
 	before, err := os.ReadFile(filepath.Join(m.dir, "strata.json"))
 	if err != nil {
@@ -332,13 +349,14 @@ func startsNot(t *testing.T, m *member, old, why string) {
 	}
 	m.program = old
 	m.start(t)
-	if code := m.wait(t); code != 1 || !strings.Contains(m.stderr.String(), why) {
-		t.Errorf("an older program on a raised directory: %d, %s", code, m.stderr.String())
+	if code := m.wait(t); code != 1 || !strings.Contains(m.proc.Log(), reason) {
+		t.Errorf("exit code of the old binary = %d, want 1 and %q in:\n%s", code, reason, m.proc.Log())
 	}
-	if after, err := os.ReadFile(filepath.Join(m.dir, "strata.json")); err != nil || string(after) != string(before) {
-		t.Errorf("%s, %v; was %s", after, err, before)
+	if after, err := os.ReadFile(filepath.Join(m.dir, "strata.json")); err != nil ||
+		string(after) != string(before) {
+		t.Errorf("strata.json = %s, %v; want %s", after, err, before)
 	}
-	m.program = right
+	m.program = current
 	m.start(t)
 	m.waitReady(t)
 }

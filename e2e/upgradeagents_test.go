@@ -55,7 +55,7 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 	backup := []string{"backup", filepath.Join(dir, "nightly"), "--admin", members[0].admin}
 	mustRun(old, backup...)
 
-	load := startWork(t, members, true)
+	load := startWorkload(t, members, true)
 	var probes []*agentProbe
 	for _, a := range agents {
 		probes = append(probes, newAgentProbe(t, a))
@@ -68,7 +68,7 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 			for _, p := range probes {
 				p.watch(t)
 			}
-			exchange(t, m, program)
+			restartWith(t, m, program)
 			step := fmt.Sprintf("%s runs %s", m.name, filepath.Base(program))
 			load.check(t, step, members)
 			for _, p := range probes {
@@ -101,7 +101,7 @@ func newAgentProbe(t *testing.T, agent *member) *agentProbe {
 	p.makePath(t, p.value)
 	p.makePath(t, "/services/api")
 	for _, path := range p.ephemerals {
-		if _, err := p.Create(path, nil, zk.FlagEphemeral, everyone); err != nil {
+		if _, err := p.Create(path, nil, zk.FlagEphemeral, openACL); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -129,12 +129,12 @@ func (p *agentProbe) check(t *testing.T, step string, checkWatch bool) {
 			if e.Type != zk.EventNodeDataChanged {
 				t.Fatalf("%s: the watch on %s fired with %v", step, p.value, e)
 			}
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatalf("%s: the watch on %s did not fire", step, p.value)
 		}
 	}
 	for _, path := range p.ephemerals {
-		until(t, step+": "+path+" exists", p.sees(path, true))
+		until(t, step+": "+path+" exists", p.checkExists(path, true))
 	}
 	if p.sessionsLost() != 0 {
 		t.Fatalf("%s: the client of %s lost its session", step, p.agent.name)

@@ -13,24 +13,24 @@ import (
 	"testing"
 )
 
-// counter numbers the znodes of stories, so that both servers have the same.
-var counter int
+// storyCounter numbers the stories' root znodes, so that all servers use the same paths.
+var storyCounter int
 
-// heard counts what ZooKeeper has said: replies by their code, and other frames.
-var heard = map[string]int{}
+// frameCounts counts the frames from ZooKeeper: responses by error code, and others by kind.
+var frameCounts = map[string]int{}
 
-// stage plays s to ZooKeeper and to all targets concurrently, and returns each target's differences
-// from ZooKeeper.
-func stage(s *Story) ([][]Difference, error) {
-	counter++
-	root := fmt.Sprintf("/story%06d", counter)
-	own, errs := make([]*Transcript, len(targets)), make([]error, len(targets))
-	var playing sync.WaitGroup
+// runStory runs s against ZooKeeper and all targets concurrently, and returns each target's
+// differences from ZooKeeper.
+func runStory(s *Story) ([][]Difference, error) {
+	storyCounter++
+	root := fmt.Sprintf("/story%06d", storyCounter)
+	transcripts, errs := make([]*Transcript, len(targets)), make([]error, len(targets))
+	var running sync.WaitGroup
 	for i, t := range targets {
-		playing.Go(func() { own[i], errs[i] = t.Play(s, root) })
+		running.Go(func() { transcripts[i], errs[i] = t.Play(s, root) })
 	}
-	theirs, err := real.Play(s, root)
-	playing.Wait()
+	zkTranscript, err := zooKeeper.Play(s, root)
+	running.Wait()
 	if err != nil {
 		return nil, fmt.Errorf("ZooKeeper: %w", err)
 	}
@@ -39,14 +39,14 @@ func stage(s *Story) ([][]Difference, error) {
 		if errs[i] != nil {
 			return nil, fmt.Errorf("%s: %w", t.name, errs[i])
 		}
-		differences[i] = Compare(s, theirs, own[i])
+		differences[i] = Compare(s, zkTranscript, transcripts[i])
 	}
-	for _, h := range theirs.Heard {
+	for _, h := range zkTranscript.Heard {
 		for _, f := range h.Frames {
 			if f.Kind == "reply" {
-				heard["err "+f.Fields[1].Text]++
+				frameCounts["err "+f.Fields[1].Text]++
 			} else {
-				heard[f.Kind]++
+				frameCounts[f.Kind]++
 			}
 		}
 	}
@@ -54,18 +54,18 @@ func stage(s *Story) ([][]Difference, error) {
 }
 
 var (
-	firstSeed = flag.Uint64("compare.seed", 1, "first seed of TestRandom")
-	howMany   = flag.Int("compare.stories", 60, "stories of TestRandom")
-	howLong   = flag.Int("compare.lines", 50, "lines of each of them")
+	firstSeed   = flag.Uint64("compare.seed", 1, "first seed of TestRandom")
+	storyCount  = flag.Int("compare.stories", 60, "number of stories in TestRandom")
+	storyLength = flag.Int("compare.lines", 50, "number of lines in each random story")
 )
 
-// TestRandom plays random stories, and shortens those in which the servers differ.
+// TestRandom runs random stories, and minimizes those in which the servers differ.
 func TestRandom(t *testing.T) {
-	clear(heard)
-	defer func() { t.Log(heard) }()
-	for seed := *firstSeed; seed < *firstSeed+uint64(*howMany); seed++ {
+	clear(frameCounts)
+	defer func() { t.Log(frameCounts) }()
+	for seed := *firstSeed; seed < *firstSeed+uint64(*storyCount); seed++ {
 		unexpected := func(s *Story) [][]Difference {
-			ds, err := stage(s)
+			ds, err := runStory(s)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
@@ -74,7 +74,7 @@ func TestRandom(t *testing.T) {
 			}
 			return ds
 		}
-		s := Random(seed, *howLong)
+		s := Random(seed, *storyLength)
 		ds := unexpected(s)
 		i := slices.IndexFunc(ds, func(ds []Difference) bool { return len(ds) > 0 })
 		if i < 0 {
@@ -90,7 +90,7 @@ func TestRandom(t *testing.T) {
 	}
 }
 
-// TestStories plays all stories.
+// TestStories runs the stories in stories/*.txt.
 func TestStories(t *testing.T) {
 	var ledgers []*Ledger
 	for _, target := range targets {
@@ -98,7 +98,7 @@ func TestStories(t *testing.T) {
 	}
 	files, err := filepath.Glob("stories/*.txt")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no stories: %v", err)
+		t.Fatalf("found no story files: %v", err)
 	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -112,7 +112,7 @@ func TestStories(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			for i := range stories {
 				t.Run(stories[i].Name, func(t *testing.T) {
-					ds, err := stage(&stories[i])
+					ds, err := runStory(&stories[i])
 					if err != nil {
 						t.Fatal(err)
 					}

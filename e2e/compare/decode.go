@@ -10,18 +10,18 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Kind says how a field's value is compared.
+// Kind specifies how a field's value is compared.
 type Kind uint8
 
 const (
 	Exact   Kind = iota
-	Zxid         // of a change: by its rank among those of the story
-	Seen         // what a server had applied: by the last change that it covers
-	Time         // of the change Of
+	Zxid         // zxid of a change: by its rank within the story
+	Seen         // zxid that a server had applied: by the last change that it includes
+	Time         // time of the change in Field.Of
 	Session      // by the connection that opened it
-	Secret       // likewise
-	Ping         // what a server had applied at about that time: not compared
-	Path         // below the story's znode
+	Secret       // session password: by the connection that opened the session
+	Ping         // zxid of a ping response: not compared
+	Path         // relative to the story's root znode
 )
 
 // Field is one value of a frame.
@@ -33,17 +33,17 @@ type Field struct {
 	Of   int64  // Time: the zxid of the change
 }
 
-// Frame is one thing that a connection heard.
+// Frame is one message or connection event that a client received.
 type Frame struct {
 	Kind   string // reply, event, connect, closed, silent, unanswered, text
 	Fields []Field
-	wrote  bool // a reply that tells of a change
+	wrote  bool // the response reports a change
 	ping   bool
 }
 
 func exact(name string, v any) Field { return Field{Name: name, Text: fmt.Sprint(v)} }
 
-// decoder makes fields of records.
+// decoder converts protocol records to fields.
 type decoder struct {
 	*jute.Decoder
 	fields []Field
@@ -78,22 +78,22 @@ func (d *decoder) buffer(name string) {
 	}
 }
 
-// token is what SASL answers, but for the server's chance.
+// token decodes a SASL response and masks its random nonce.
 func (d *decoder) token() {
 	b := d.Buffer()
 	if b == nil {
 		d.add(exact("token", "null"))
 		return
 	}
-	d.add(exact("token", choice.ReplaceAllString(nonce.ReplaceAllString(string(b), "nonce=N"), "")))
+	d.add(exact("token", defaultQOP.ReplaceAllString(nonce.ReplaceAllString(string(b), "nonce=N"), "")))
 }
 
 var (
-	nonce  = regexp.MustCompile(`nonce="[^"]*"`)
-	choice = regexp.MustCompile(`qop="auth",`) // the only one: some JDKs say it, some don't
+	nonce      = regexp.MustCompile(`nonce="[^"]*"`)
+	defaultQOP = regexp.MustCompile(`qop="auth",`) // the only option, which some JDKs omit
 )
 
-// set is a list whose order means nothing.
+// set decodes an unordered list.
 func (d *decoder) set(name string) {
 	list := d.Strings()
 	slices.Sort(list)
@@ -108,10 +108,12 @@ func (d *decoder) stat(prefix string) {
 	}
 	for _, f := range []Field{
 		{Name: "czxid", Kind: Zxid, Num: s.Czxid}, {Name: "mzxid", Kind: Zxid, Num: s.Mzxid},
-		{Name: "ctime", Kind: Time, Num: s.Ctime, Of: s.Czxid}, {Name: "mtime", Kind: Time, Num: s.Mtime, Of: s.Mzxid},
+		{Name: "ctime", Kind: Time, Num: s.Ctime, Of: s.Czxid},
+		{Name: "mtime", Kind: Time, Num: s.Mtime, Of: s.Mzxid},
 		exact("version", s.Version), exact("cversion", s.Cversion), exact("aversion", s.Aversion),
 		{Name: "ephemeralOwner", Kind: Session, Num: s.EphemeralOwner},
-		exact("dataLength", s.DataLength), exact("numChildren", s.NumChildren), {Name: "pzxid", Kind: Zxid, Num: s.Pzxid},
+		exact("dataLength", s.DataLength), exact("numChildren", s.NumChildren),
+		{Name: "pzxid", Kind: Zxid, Num: s.Pzxid},
 	} {
 		f.Name = prefix + f.Name
 		d.add(f)
@@ -127,7 +129,7 @@ func (d *decoder) acl() {
 	d.add(exact("acl", strings.Join(out, ",")))
 }
 
-// writes tells whether a successful reply to op has the zxid of a change.
+// writes reports whether a successful response to op has the zxid of a change.
 func writes(op jute.Opcode) bool {
 	switch op {
 	case jute.OpCreate, jute.OpCreate2, jute.OpCreateContainer, jute.OpCreateTTL, jute.OpDelete, jute.OpSetData, jute.OpSetACL, jute.OpMulti:
@@ -136,11 +138,11 @@ func writes(op jute.Opcode) bool {
 	return false
 }
 
-// decodeReply reads the frame that answers op. zxid is that of its header.
+// decodeReply decodes the response to op, and also returns the zxid in its header.
 func decodeReply(body []byte, op jute.Opcode) (f Frame, zxid int64) {
 	d := decoder{Decoder: jute.NewDecoder(body)}
 	var h jute.ReplyHeader
-	_ = h.Decode(d.Decoder) // d remembers
+	_ = h.Decode(d.Decoder) // finish reports the error
 	d.add(exact("xid", h.Xid))
 	d.add(exact("err", int32(h.Code)))
 	f = Frame{Kind: "reply", ping: op == jute.OpPing, wrote: writes(op) && h.Code == 0}
@@ -159,7 +161,7 @@ func decodeReply(body []byte, op jute.Opcode) (f Frame, zxid int64) {
 	return f, h.Zxid
 }
 
-// finish tells what is wrong with the frame, and what is left of it.
+// finish returns the fields, plus one for a decoding error or for trailing bytes.
 func (d *decoder) finish() []Field {
 	if err := d.Err(); err != nil {
 		d.add(exact("garbled", err))
@@ -169,8 +171,7 @@ func (d *decoder) finish() []Field {
 	return d.fields
 }
 
-// record reads what follows the header of a successful reply. It tells false of a multi that
-// failed.
+// record decodes the body of a successful response. It returns false for a failed multi.
 func (d *decoder) record(op jute.Opcode) bool {
 	switch op {
 	case jute.OpCreate, jute.OpSync:
@@ -200,15 +201,15 @@ func (d *decoder) record(op jute.Opcode) bool {
 	case jute.OpAddWatch:
 		d.int("result")
 	case jute.OpWhoAmI:
-		var who []string
+		var identities []string
 		for range d.Int() {
-			who = append(who, d.NullString().S+":"+d.NullString().S)
+			identities = append(identities, d.NullString().S+":"+d.NullString().S)
 			if d.Err() != nil {
 				break
 			}
 		}
-		slices.Sort(who)
-		d.add(exact("who", strings.Join(who, " ")))
+		slices.Sort(identities)
+		d.add(exact("who", strings.Join(identities, " ")))
 	case jute.OpMulti, jute.OpMultiRead:
 		return d.multi()
 	}
@@ -264,7 +265,7 @@ func decodeEvent(body []byte) Frame {
 func decodeConnect(body []byte) (Frame, jute.ConnectResponse) {
 	d := decoder{Decoder: jute.NewDecoder(body)}
 	var r jute.ConnectResponse
-	_ = r.Decode(d.Decoder) // d remembers
+	_ = r.Decode(d.Decoder) // finish reports the error
 	d.add(exact("length", len(body)))
 	d.add(exact("version", r.ProtocolVersion))
 	d.add(exact("timeout", r.Timeout))

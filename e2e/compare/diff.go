@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Difference is one field that the two servers answer differently.
+// Difference is one field in which the responses of the two servers differ.
 type Difference struct {
 	Story string
-	Line  string // as it is written
+	Line  string // the story's source line
 	At    string // step, connection, frame and field: "3 A reply.err"
 	Real  string
 	Ours  string
@@ -19,17 +19,18 @@ func (d Difference) String() string {
 	return fmt.Sprintf("%s: %s: ZooKeeper %s, Strata %s    # %s", d.Story, d.At, d.Real, d.Ours, d.Line)
 }
 
-// Like tells whether d is o in another story: the same field of an answer to the same request.
+// Like reports whether d and o concern the same field of the same kind of request, possibly in
+// different stories.
 func (d *Difference) Like(o *Difference) bool {
-	what := func(d *Difference) string {
-		l, _ := ParseLine(d.Line) // a line that was played
+	signature := func(d *Difference) string {
+		l, _ := ParseLine(d.Line) // cannot fail, because the line has run
 		_, at, _ := strings.Cut(d.At, " ")
-		if decides(d.At) {
+		if determinesLayout(d.At) {
 			at += d.Real + d.Ours
 		}
 		return l.Verb + l.Keys["type"] + " " + at
 	}
-	return what(d) == what(o)
+	return signature(d) == signature(o)
 }
 
 // Compare lists the differences of two transcripts of s.
@@ -41,22 +42,23 @@ func Compare(s *Story, theirs, ours *Transcript) []Difference {
 		if step > 0 {
 			text = s.Lines[step-1].text
 		}
-		x, y := at(theirs, step), at(ours, step)
+		x, y := atStep(theirs, step), atStep(ours, step)
 		var conns []string
 		for _, h := range slices.Concat(x, y) {
 			if !slices.Contains(conns, h.Conn) {
 				conns = append(conns, h.Conn)
 			}
 		}
-		anyOrder := step > 0 && s.Lines[step-1].Verb == "close" // ephemerals go in no order
+		// ephemerals are deleted in any order
+		anyOrder := step > 0 && s.Lines[step-1].Verb == "close"
 		for _, c := range conns {
 			where := fmt.Sprintf("%d %s", step, c)
-			xs, ys := of(x, c), of(y, c)
+			xs, ys := framesOf(x, c), framesOf(y, c)
 			if anyOrder {
 				a.sortEvents(xs)
 				b.sortEvents(ys)
 			}
-			for _, d := range frames(a, b, xs, ys) {
+			for _, d := range compareFrames(a, b, xs, ys) {
 				d.Story, d.Line, d.At = s.Name, text, where+" "+d.At
 				all = append(all, d)
 			}
@@ -65,12 +67,13 @@ func Compare(s *Story, theirs, ours *Transcript) []Difference {
 	return all
 }
 
-// decides tells of fields that say what follows them.
-func decides(at string) bool {
-	return strings.HasSuffix(at, ".err") || strings.HasSuffix(at, ".type") || strings.HasSuffix(at, ".code")
+// determinesLayout reports whether a field determines the layout of the fields after it.
+func determinesLayout(at string) bool {
+	return strings.HasSuffix(at, ".err") || strings.HasSuffix(at, ".type") ||
+		strings.HasSuffix(at, ".code")
 }
 
-func at(t *Transcript, step int) (hs []Heard) {
+func atStep(t *Transcript, step int) (hs []Heard) {
 	for _, h := range t.Heard {
 		if h.Step == step {
 			hs = append(hs, h)
@@ -79,8 +82,9 @@ func at(t *Transcript, step int) (hs []Heard) {
 	return hs
 }
 
-// of is what one connection heard; pings last, as they may overtake.
-func of(hs []Heard, conn string) (fs []Frame) {
+// framesOf returns the frames of one connection. Ping responses come last, because they can
+// overtake others.
+func framesOf(hs []Heard, conn string) (fs []Frame) {
 	for _, h := range hs {
 		if h.Conn == conn {
 			fs = append(fs, h.Frames...)
@@ -98,8 +102,8 @@ func of(hs []Heard, conn string) (fs []Frame) {
 	return fs
 }
 
-// frames compares what one connection heard at one line.
-func frames(a, b *normal, x, y []Frame) (ds []Difference) {
+// compareFrames compares the frames that one connection received at one step.
+func compareFrames(a, b *normalizer, x, y []Frame) (ds []Difference) {
 	kinds := func(fs []Frame) (s string) {
 		for _, f := range fs {
 			s += f.Kind + " "
@@ -115,15 +119,17 @@ func frames(a, b *normal, x, y []Frame) (ds []Difference) {
 			var d Difference
 			switch {
 			case j >= len(p.Fields) || j >= len(q.Fields) || p.Fields[j].Name != q.Fields[j].Name:
-				d = Difference{At: p.Kind + ".fields", Real: a.render(x[i : i+1]), Ours: b.render(y[i : i+1])}
+				d = Difference{At: p.Kind + ".fields", Real: a.render(x[i : i+1]),
+					Ours: b.render(y[i : i+1])}
 			default:
-				d = Difference{At: p.Kind + "." + p.Fields[j].Name, Real: a.value(&p.Fields[j]), Ours: b.value(&q.Fields[j])}
+				d = Difference{At: p.Kind + "." + p.Fields[j].Name, Real: a.value(&p.Fields[j]),
+					Ours: b.value(&q.Fields[j])}
 			}
 			if d.Real != d.Ours {
 				ds = append(ds, d)
 			}
-			if strings.HasSuffix(d.At, ".fields") || d.Real != d.Ours && decides(d.At) {
-				break // what follows is of another shape
+			if strings.HasSuffix(d.At, ".fields") || d.Real != d.Ours && determinesLayout(d.At) {
+				break // the remaining fields are not comparable
 			}
 		}
 	}

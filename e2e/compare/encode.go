@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// verbs are the requests of the language.
+// verbs maps the request names of the story syntax to opcodes.
 var verbs = map[string]jute.Opcode{
 	"create": jute.OpCreate, "create2": jute.OpCreate2, "createContainer": jute.OpCreateContainer, "createTTL": jute.OpCreateTTL,
 	"delete": jute.OpDelete, "exists": jute.OpExists, "get": jute.OpGetData, "set": jute.OpSetData, "getACL": jute.OpGetACL,
@@ -20,23 +20,23 @@ var verbs = map[string]jute.Opcode{
 	"ephemerals": jute.OpGetEphemerals, "count": jute.OpGetAllChildrenNumber, "deleteContainer": jute.OpDeleteContainer,
 }
 
-// scene is what a line's words may refer to.
-type scene struct {
-	root  string           // of $
-	marks map[string]int64 // zxids of replies
+// variables holds the values to which a line can refer.
+type variables struct {
+	root  string           // the value of $
+	marks map[string]int64 // saved zxids, by @NAME
 }
 
-// request is one that was encoded.
+// request is an encoded request.
 type request struct {
 	xid  int32
 	op   jute.Opcode
 	body []byte
 }
 
-// encode makes the request of l. xid is its ordinary one.
-func (sc *scene) encode(l *Line, xid int32) (request, error) {
+// encode encodes the request of l. It uses xid unless the line overrides it.
+func (sc *variables) encode(l *Line, xid int32) (request, error) {
 	q := request{xid: xid}
-	e := encoder{scene: sc, line: l}
+	e := encoder{variables: sc, line: l}
 	if l.Verb == "op" {
 		q.op = jute.Opcode(e.integer(e.arg(0), 0))
 		if len(l.Args) > 1 {
@@ -45,7 +45,7 @@ func (sc *scene) encode(l *Line, xid int32) (request, error) {
 	} else {
 		var ok bool
 		if q.op, ok = verbs[l.Verb]; !ok {
-			return q, fmt.Errorf("%q is no verb", l.Verb)
+			return q, fmt.Errorf("unknown verb %q", l.Verb)
 		}
 		e.record(q.op)
 	}
@@ -60,9 +60,9 @@ func (sc *scene) encode(l *Line, xid int32) (request, error) {
 	return q, e.err
 }
 
-// encoder appends records. The first error sticks.
+// encoder appends records and keeps the first error.
 type encoder struct {
-	*scene
+	*variables
 	line *Line
 	b    []byte
 	err  error
@@ -78,30 +78,30 @@ func (e *encoder) arg(n int) string {
 	if n < len(e.line.Args) {
 		return e.line.Args[n]
 	}
-	e.fail(fmt.Errorf("%s wants %d arguments", e.line.Verb, n+1))
+	e.fail(fmt.Errorf("%s requires %d arguments", e.line.Verb, n+1))
 	return ""
 }
 
-func (e *encoder) integer(s string, otherwise int64) int64 {
+func (e *encoder) integer(s string, fallback int64) int64 {
 	if s == "" {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.ParseInt(s, 0, 64)
 	e.fail(err)
 	return n
 }
 
-// number is a key's value: a number, or the zxid kept under @name.
-func (e *encoder) number(key string, otherwise int64) int64 {
+// number returns the value of a key: a number, or the zxid saved as @NAME.
+func (e *encoder) number(key string, fallback int64) int64 {
 	v := e.line.Keys[key]
 	if strings.HasPrefix(v, "@") {
 		return e.marks[v]
 	}
-	return e.integer(v, otherwise)
+	return e.integer(v, fallback)
 }
 
-func (e *encoder) int(key string, otherwise int64) {
-	e.b = jute.AppendInt(e.b, int32(e.number(key, otherwise)))
+func (e *encoder) int(key string, fallback int64) {
+	e.b = jute.AppendInt(e.b, int32(e.number(key, fallback)))
 }
 
 func (e *encoder) hex(s string) {
@@ -110,13 +110,13 @@ func (e *encoder) hex(s string) {
 	e.b = append(e.b, b...)
 }
 
-// string appends s; ~ is null, and $ at its beginning the story's znode.
+// string appends s. ~ is null, and a leading $ is the story's root znode.
 func (e *encoder) string(s string) {
 	e.b = jute.AppendNullString(e.b, jute.NullString{S: e.path(s), Valid: s != "~"})
 }
 
-// path is s with the story's znode in the place of $.
-func (sc *scene) path(s string) string {
+// path replaces $ in s with the story's root znode.
+func (sc *variables) path(s string) string {
 	if strings.HasPrefix(s, "$") {
 		return sc.root + s[1:]
 	}
@@ -128,7 +128,7 @@ func (e *encoder) buffer(key string) {
 	switch {
 	case v == "~":
 		e.b = jute.AppendBuffer(e.b, nil)
-	case strings.HasPrefix(v, "*"): // so many bytes
+	case strings.HasPrefix(v, "*"): // *N is N zero bytes
 		e.b = jute.AppendBuffer(e.b, make([]byte, e.integer(v[1:], 0)))
 	case ok:
 		e.b = jute.AppendBuffer(e.b, []byte(v))
@@ -139,7 +139,7 @@ func (e *encoder) buffer(key string) {
 
 func (e *encoder) watch() { e.b = jute.AppendBool(e.b, e.line.Keys["w"] != "") }
 
-// acl appends the list of the key acl; everybody may do everything if there is none.
+// acl appends the value of the key acl, or the open ACL by default.
 func (e *encoder) acl() {
 	v, ok := e.line.Keys["acl"]
 	switch {
@@ -183,7 +183,7 @@ func (e *encoder) strings(key string) {
 	}
 }
 
-// optional appends a string that is null if the key is not there.
+// optional appends the value of a key, or null if the key is absent.
 func (e *encoder) optional(key string) {
 	v, ok := e.line.Keys[key]
 	if !ok {
@@ -259,7 +259,7 @@ func (e *encoder) multi() {
 		if !ok && e.line.Verb == "op" {
 			op = jute.Opcode(e.integer(e.arg(0), 0))
 		} else if !ok {
-			e.fail(fmt.Errorf("%q is no verb", e.line.Verb))
+			e.fail(fmt.Errorf("unknown verb %q", e.line.Verb))
 			return
 		}
 		h := jute.MultiHeader{Op: op, Code: -1}

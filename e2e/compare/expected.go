@@ -5,26 +5,26 @@ import (
 	"strings"
 )
 
-// Expectation is a difference that is meant to be, or that waits for work that is under way.
+// Expectation describes a difference that is intended, or that is known and not yet fixed.
 type Expectation struct {
-	// Story, At, Real and Ours are those of the Difference; * stands for any text.
+	// Story, At, Real and Ours are patterns for the fields of a Difference; * matches any text.
 	Story, At, Real, Ours string
-	// Ends: the servers' states differ from there on, so the rest of the story is not compared.
+	// Ends is set if the servers' states diverge here, so the rest of the story is not compared.
 	Ends bool
-	// Cluster: it occurs when Strata has several members; they are compared with one ZooKeeper, not
-	// with several.
+	// Cluster is set if the difference occurs only with several members, which are compared with a
+	// standalone ZooKeeper.
 	Cluster bool
 	// Agent is set if the difference occurs only through an agent.
 	Agent bool
-	// Maybe: it depends on the moment.
+	// Maybe is set if the difference depends on timing.
 	Maybe bool
 	// Why summarizes the cause. Docs quotes the text of docs/zk-compat.md that describes it, and is
 	// empty for pending differences, those that a ZooKeeper ensemble shares, and those of agents.
 	Why, Docs string
 }
 
-// like tells whether s is what the pattern says.
-func like(pattern, s string) bool {
+// matchPattern reports whether s matches pattern, in which * matches any text.
+func matchPattern(pattern, s string) bool {
 	parts := strings.Split(pattern, "*")
 	if len(parts) == 1 {
 		return pattern == s
@@ -45,10 +45,11 @@ func like(pattern, s string) bool {
 }
 
 func (e *Expectation) covers(d *Difference) bool {
-	return like(e.Story, d.Story) && like(e.At, d.At) && like(e.Real, d.Real) && like(e.Ours, d.Ours)
+	return matchPattern(e.Story, d.Story) && matchPattern(e.At, d.At) &&
+		matchPattern(e.Real, d.Real) && matchPattern(e.Ours, d.Ours)
 }
 
-// Ledger sorts differences into expected ones and others, and knows which expectations were met.
+// Ledger separates expected from unexpected differences, and tracks which expectations were met.
 type Ledger struct {
 	Cluster  bool // Strata has several members
 	Agent    bool // clients connect to agents
@@ -77,7 +78,7 @@ func (l *Ledger) Unexpected(ds []Difference) (bad []Difference) {
 	return bad
 }
 
-// Unmet are the expectations that no difference has met so far.
+// Unmet returns the mandatory expectations that no difference has matched so far.
 func (l *Ledger) Unmet() (es []Expectation) {
 	for i, e := range l.Expected {
 		if !e.Maybe && !e.Cluster && (l.Agent || !e.Agent) && (i >= len(l.met) || !l.met[i]) {

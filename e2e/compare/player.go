@@ -15,53 +15,55 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Player plays stories to one server. It plays one at a time.
+// Player runs stories against one server or cluster, one at a time.
 type Player struct {
 	Addr string
-	// Others are more members of the same cluster: connection B goes to the first of them, C to the
-	// second, and so on around.
+	// Others lists further members of the cluster. Connection B uses the first, C the second, and
+	// so on, wrapping around to Addr.
 	Others []string
-	// Patience is how long a connection may say nothing before that is taken for its answer.
-	// Default: 8 s.
+	// Patience is the time after which a connection is recorded as silent. The default is 8 s.
 	Patience time.Duration
 }
 
-// Heard is what one connection heard at one line of a story.
+// Heard holds the frames that one connection received at one line of a story.
 type Heard struct {
-	Step   int // the line, from 1 on; 0 before the first
+	Step   int // line number, from 1; 0 is the setup
 	Conn   string
 	Frames []Frame
 }
 
-// Transcript is what a story's connections heard, in the order of listening.
+// Transcript holds the frames that a story's connections received, in the order of reading.
 type Transcript struct {
 	Root     string
-	From, To int64 // wall clock before and after, ms
+	From, To int64 // start and end, in milliseconds since the Unix epoch
 	Heard    []Heard
-	// sessions and secrets name the connection that opened each.
+	// sessions and secrets map session IDs and passwords to the connection that opened them.
 	sessions map[int64]string
 	secrets  map[string]string
 }
 
-// play is one performance.
-type play struct {
+// storyRun is one run of a story.
+type storyRun struct {
 	*Player
-	scene
+	variables
 	Transcript
-	conns map[string]*caller
-	// opened is the last session of each connection, the lost ones too.
+	conns map[string]*clientConn
+	// opened holds the last session of each connection, even of a dropped one.
 	opened map[string]jute.ConnectResponse
-	probe  int32 // xid of the last question that only marks the end of what there is to hear
+	probe  int32 // xid of the last probe request, whose response marks the end of a step
 }
 
 const firstProbe = 0x40000000
 
-// Play plays s below the znode root, which it makes. An error says that the story could not be
-// played at all.
+// Play creates the znode root and runs s below it. It returns an error only if the story cannot be
+// run.
 func (p *Player) Play(s *Story, root string) (*Transcript, error) {
-	pl := &play{Player: p, scene: scene{root: root, marks: map[string]int64{}}, conns: map[string]*caller{}, opened: map[string]jute.ConnectResponse{}, probe: firstProbe}
-	pl.Transcript = Transcript{Root: root, From: time.Now().UnixMilli(), sessions: map[int64]string{0: "none"}, secrets: map[string]string{string(make([]byte, jute.PasswordLen)): "zeros"}}
-	defer pl.leave()
+	pl := &storyRun{Player: p, variables: variables{root: root, marks: map[string]int64{}},
+		conns: map[string]*clientConn{}, opened: map[string]jute.ConnectResponse{}, probe: firstProbe}
+	pl.Transcript = Transcript{Root: root, From: time.Now().UnixMilli(),
+		sessions: map[int64]string{0: "none"},
+		secrets:  map[string]string{string(make([]byte, jute.PasswordLen)): "zeros"}}
+	defer pl.closeAll()
 	first, err := ParseLine("setup create2 $ data=root")
 	if err != nil {
 		return nil, err
@@ -69,7 +71,7 @@ func (p *Player) Play(s *Story, root string) (*Transcript, error) {
 	if err := pl.line(0, &first); err != nil {
 		return nil, err
 	}
-	pl.hangUp("setup")
+	pl.closeSession("setup")
 	for i := range s.Lines {
 		if err := pl.line(i+1, &s.Lines[i]); err != nil {
 			return nil, fmt.Errorf("line %d: %q: %w", i+1, s.Lines[i].String(), err)
@@ -79,21 +81,21 @@ func (p *Player) Play(s *Story, root string) (*Transcript, error) {
 	return &pl.Transcript, nil
 }
 
-// leave closes the sessions, so that nothing of a story lives on into the next.
-func (pl *play) leave() {
+// closeAll closes all sessions, so that they cannot affect the next story.
+func (pl *storyRun) closeAll() {
 	for _, name := range slices.Sorted(maps.Keys(pl.conns)) {
-		pl.hangUp(name)
+		pl.closeSession(name)
 	}
 }
 
-func (pl *play) hangUp(name string) {
+func (pl *storyRun) closeSession(name string) {
 	c := pl.conns[name]
 	delete(pl.conns, name)
-	if !c.over && !c.deaf {
+	if !c.finished && !c.unframed {
 		h := jute.RequestHeader{Xid: 1, Op: jute.OpCloseSession}
 		c.queue(h.Append(nil))
-		_ = c.flush() // the session may be over already
-		timeout := time.After(farewell)
+		_ = c.flush() // the session may already be closed
+		timeout := time.After(disconnectTimeout)
 		for open := true; open; {
 			select {
 			case _, open = <-c.frames:
@@ -103,25 +105,25 @@ func (pl *play) hangUp(name string) {
 		}
 	}
 	c.nc.Close()
-	for range c.frames { // until the reader has ended
+	for range c.frames { // wait for the reader to exit
 	}
 }
 
-func (pl *play) patience() time.Duration {
+func (pl *storyRun) responseTimeout() time.Duration {
 	if pl.Patience == 0 {
 		return 8 * time.Second
 	}
 	return pl.Patience
 }
 
-// line does what l says, then listens on all connections, on that of l first.
-func (pl *play) line(step int, l *Line) error {
+// line executes l, and then reads from all connections, starting with that of l.
+func (pl *storyRun) line(step int, l *Line) error {
 	switch l.Verb {
 	case "word":
 		return pl.word(step, l)
 	case "connect":
 		if old := pl.conns[l.Conn]; old != nil {
-			pl.lose(l.Conn)
+			pl.drop(l.Conn)
 		}
 		if err := pl.connect(step, l); err != nil {
 			return err
@@ -134,23 +136,23 @@ func (pl *play) line(step int, l *Line) error {
 		}
 	}
 	c := pl.conns[l.Conn]
-	alone := false
+	unsolicited := false
 	switch l.Verb {
 	case "connect":
 	case "drop":
-		pl.lose(l.Conn)
+		pl.drop(l.Conn)
 	case "send":
 		b, err := hex.DecodeString(strings.Join(l.Args, ""))
 		if err != nil {
 			return err
 		}
 		c.unsent = append(c.unsent, b...)
-		c.deaf = true
+		c.unframed = true
 	case "listen":
-		alone = true
+		unsolicited = true
 	default:
-		if c.over {
-			pl.hear(step, l.Conn, Frame{Kind: "over"})
+		if c.finished {
+			pl.record(step, l.Conn, Frame{Kind: "over"})
 			return nil
 		}
 		c.xid++
@@ -158,7 +160,7 @@ func (pl *play) line(step int, l *Line) error {
 		if err != nil {
 			return err
 		}
-		c.waiting = append(c.waiting, q)
+		c.pending = append(c.pending, q)
 		c.queue(q.body)
 		if l.Mark != "" {
 			defer func() { pl.marks[l.Mark] = c.last }()
@@ -169,29 +171,29 @@ func (pl *play) line(step int, l *Line) error {
 	}
 	switch c := pl.conns[l.Conn]; {
 	case c == nil:
-	case c.deaf && !alone:
-		_ = c.flush() // the reader learns it too
+	case c.unframed && !unsolicited:
+		_ = c.flush() // the reader sees the failure too
 	default:
-		pl.listen(step, l.Conn, alone)
+		pl.listen(step, l.Conn, unsolicited)
 	}
 	for _, name := range slices.Sorted(maps.Keys(pl.conns)) {
-		if name != l.Conn && !pl.conns[name].deaf {
+		if name != l.Conn && !pl.conns[name].unframed {
 			pl.listen(step, name, false)
 		}
 	}
 	return nil
 }
 
-// lose hangs up without a word.
-func (pl *play) lose(name string) {
+// drop closes a connection without closing its session.
+func (pl *storyRun) drop(name string) {
 	c := pl.conns[name]
 	delete(pl.conns, name)
 	c.nc.Close()
-	for range c.frames { // until the reader has ended
+	for range c.frames { // wait for the reader to exit
 	}
 }
 
-func (pl *play) hear(step int, conn string, f Frame) {
+func (pl *storyRun) record(step int, conn string, f Frame) {
 	if n := len(pl.Heard); n == 0 || pl.Heard[n-1].Step != step || pl.Heard[n-1].Conn != conn {
 		pl.Heard = append(pl.Heard, Heard{Step: step, Conn: conn})
 	}
@@ -199,7 +201,7 @@ func (pl *play) hear(step int, conn string, f Frame) {
 	h.Frames = append(h.Frames, f)
 }
 
-// addr is where a connection goes.
+// addr returns the server address for a connection.
 func (p *Player) addr(conn string) string {
 	if n := (int(conn[0]) - 'A') % (len(p.Others) + 1); n > 0 {
 		return p.Others[n-1]
@@ -207,26 +209,28 @@ func (p *Player) addr(conn string) string {
 	return p.Addr
 }
 
-// connect opens a connection with its session.
-func (pl *play) connect(step int, l *Line) error {
+// connect opens a connection and performs the handshake.
+func (pl *storyRun) connect(step int, l *Line) error {
 	nc, err := net.Dial("tcp", pl.addr(l.Conn))
 	if err != nil {
 		return err
 	}
-	c := &caller{nc: nc, frames: make(chan []byte, 64)}
+	c := &clientConn{nc: nc, frames: make(chan []byte, 64)}
 	go c.read()
 	pl.conns[l.Conn] = c
 	if l.Keys["silent"] != "" { // no handshake
-		c.deaf = true
+		c.unframed = true
 		return nil
 	}
-	e := encoder{scene: &pl.scene, line: l}
+	e := encoder{variables: &pl.variables, line: l}
 	q := jute.ConnectRequest{
-		ProtocolVersion: int32(e.number("version", 0)), LastZxidSeen: e.number("zxid", 0), Timeout: int32(e.number("timeout", 10000)),
-		SessionID: e.number("session", 0), Password: make([]byte, jute.PasswordLen), HasReadOnly: e.number("len", 45) > 44, ReadOnly: l.Keys["ro"] != "",
+		ProtocolVersion: int32(e.number("version", 0)), LastZxidSeen: e.number("zxid", 0),
+		Timeout:   int32(e.number("timeout", 10000)),
+		SessionID: e.number("session", 0), Password: make([]byte, jute.PasswordLen),
+		HasReadOnly: e.number("len", 45) > 44, ReadOnly: l.Keys["ro"] != "",
 	}
 	if as := l.Keys["as"]; as != "" {
-		id := pl.opened[as] // none: a new one
+		id := pl.opened[as] // the zero value requests a new session
 		q.SessionID, q.Password = id.SessionID, slices.Clone(id.Password[:])
 	}
 	switch l.Keys["pass"] {
@@ -248,13 +252,13 @@ func (pl *play) connect(step int, l *Line) error {
 		return e.err
 	}
 	c.queue(body)
-	_ = c.flush() // the reader learns it too
-	switch body, ok := c.next(pl.patience()); {
-	case !ok && c.over:
-		pl.hear(step, l.Conn, Frame{Kind: "closed"})
+	_ = c.flush() // the reader sees the failure too
+	switch body, ok := c.next(pl.responseTimeout()); {
+	case !ok && c.finished:
+		pl.record(step, l.Conn, Frame{Kind: "closed"})
 	case !ok:
-		pl.hear(step, l.Conn, Frame{Kind: "silent"})
-		c.deaf = true
+		pl.record(step, l.Conn, Frame{Kind: "silent"})
+		c.unframed = true
 	default:
 		f, r := decodeConnect(body)
 		if _, known := pl.sessions[r.SessionID]; !known {
@@ -267,55 +271,56 @@ func (pl *play) connect(step int, l *Line) error {
 			pl.opened[l.Conn] = r
 		}
 		defer func() {
-			if len(pl.Others) > 0 && r.SessionID != 0 { // this member may not show yet what another one has answered
+			// this member may lag behind the member of an earlier response
+			if len(pl.Others) > 0 && r.SessionID != 0 {
 				pl.listen(step, l.Conn, false)
 			}
 		}()
-		pl.hear(step, l.Conn, f)
+		pl.record(step, l.Conn, f)
 	}
 	return nil
 }
 
-// listen hears what there is for a connection, up to the answer to a question of its own. alone: up
-// to the first frame that comes by itself, before that.
-func (pl *play) listen(step int, name string, alone bool) {
+// listen sends a probe request and records all frames up to its response. If unsolicited is set, it
+// first waits for one frame.
+func (pl *storyRun) listen(step int, name string, unsolicited bool) {
 	c := pl.conns[name]
-	if c.over {
+	if c.finished {
 		return
 	}
-	if alone {
-		body, ok := c.next(pl.patience() * 3)
+	if unsolicited {
+		body, ok := c.next(pl.responseTimeout() * 3)
 		if !ok {
-			pl.end(step, name)
+			pl.recordEnd(step, name)
 			return
 		}
-		pl.take(step, name, body)
+		pl.recordFrame(step, name, body)
 	}
-	if n := len(c.waiting); n > 0 && mayEnd(c.waiting[n-1].op) && !pl.ends(step, name) {
+	if n := len(c.pending); n > 0 && mayDisconnect(c.pending[n-1].op) && !pl.drainPending(step, name) {
 		return
 	}
-	if !c.deaf {
+	if !c.unframed {
 		pl.probe++
 		h := jute.RequestHeader{Xid: pl.probe, Op: jute.OpExists}
 		c.queue(jute.AppendBool(jute.AppendString(h.Append(nil), "/zookeeper"), false))
 	}
-	_ = c.flush() // the reader learns it too
+	_ = c.flush() // the reader sees the failure too
 	for {
-		body, ok := c.next(pl.patience())
+		body, ok := c.next(pl.responseTimeout())
 		if !ok {
-			pl.end(step, name)
+			pl.recordEnd(step, name)
 			return
 		}
 		if xid := jute.NewDecoder(body).Int(); xid == pl.probe {
-			pl.skipped(step, name, len(c.waiting))
+			pl.recordUnanswered(step, name, len(c.pending))
 			return
 		}
-		pl.take(step, name, body)
+		pl.recordFrame(step, name, body)
 	}
 }
 
-// mayEnd tells of requests whose answer may be the end of the connection.
-func mayEnd(op jute.Opcode) bool {
+// mayDisconnect reports whether a server may close the connection in response to op.
+func mayDisconnect(op jute.Opcode) bool {
 	switch op {
 	case jute.OpCloseSession, jute.OpAuth, jute.OpSASL:
 		return true
@@ -323,32 +328,34 @@ func mayEnd(op jute.Opcode) bool {
 	return !slices.Contains(slices.Collect(maps.Values(verbs)), op)
 }
 
-// farewell is how long a server may take to hang up after an answer that says so.
-const farewell = time.Second
+// disconnectTimeout is the time that a server may take to close a connection after its final
+// response.
+const disconnectTimeout = time.Second
 
-// ends hears the answers to all that was asked and, after one that ends the connection, that end: a
-// question would be one too many. It returns whether the connection goes on.
-func (pl *play) ends(step int, name string) bool {
+// drainPending records the responses to all pending requests, and any disconnect that follows them.
+// It sends no probe, which could race with the disconnect. It reports whether the connection is
+// still open.
+func (pl *storyRun) drainPending(step int, name string) bool {
 	c := pl.conns[name]
-	_ = c.flush() // the reader learns it too
-	for len(c.waiting) > 0 {
-		body, ok := c.next(pl.patience())
+	_ = c.flush() // the reader sees the failure too
+	for len(c.pending) > 0 {
+		body, ok := c.next(pl.responseTimeout())
 		if !ok {
-			pl.end(step, name)
+			pl.recordEnd(step, name)
 			return false
 		}
-		pl.take(step, name, body)
+		pl.recordFrame(step, name, body)
 	}
-	if !c.ending {
+	if !c.closing {
 		return true
 	}
 	for {
-		body, ok := c.next(farewell)
+		body, ok := c.next(disconnectTimeout)
 		switch {
 		case ok:
-			pl.take(step, name, body)
-		case c.over:
-			pl.end(step, name)
+			pl.recordFrame(step, name, body)
+		case c.finished:
+			pl.recordEnd(step, name)
 			return false
 		default:
 			return true
@@ -356,36 +363,36 @@ func (pl *play) ends(step int, name string) bool {
 	}
 }
 
-// end notes that a connection says nothing any more.
-func (pl *play) end(step int, name string) {
+// recordEnd records that a connection has closed or timed out.
+func (pl *storyRun) recordEnd(step int, name string) {
 	c := pl.conns[name]
 	f := Frame{Kind: "closed"}
-	if !c.over {
+	if !c.finished {
 		f.Kind = "silent"
-		c.over = true
+		c.finished = true
 	}
 	var ops []string
-	for _, q := range c.waiting {
+	for _, q := range c.pending {
 		ops = append(ops, q.op.String())
 	}
 	f.Fields = []Field{exact("unanswered", strings.Join(ops, " "))}
-	pl.hear(step, name, f)
+	pl.record(step, name, f)
 }
 
-// skipped notes that the first n of the waiting requests were not answered.
-func (pl *play) skipped(step int, name string, n int) {
+// recordUnanswered records that the first n pending requests got no response.
+func (pl *storyRun) recordUnanswered(step int, name string, n int) {
 	c := pl.conns[name]
-	for _, q := range c.waiting[:n] {
-		pl.hear(step, name, Frame{Kind: "unanswered", Fields: []Field{exact("op", q.op)}})
+	for _, q := range c.pending[:n] {
+		pl.record(step, name, Frame{Kind: "unanswered", Fields: []Field{exact("op", q.op)}})
 	}
-	c.waiting = c.waiting[n:]
+	c.pending = c.pending[n:]
 }
 
-// take decodes one frame.
-func (pl *play) take(step int, name string, body []byte) {
+// recordFrame decodes and records one frame.
+func (pl *storyRun) recordFrame(step int, name string, body []byte) {
 	c := pl.conns[name]
 	xid := jute.NewDecoder(body).Int()
-	n := slices.IndexFunc(c.waiting, func(q request) bool {
+	n := slices.IndexFunc(c.pending, func(q request) bool {
 		if q.op == jute.OpPing {
 			return xid == jute.XidPing
 		}
@@ -393,44 +400,45 @@ func (pl *play) take(step int, name string, body []byte) {
 	})
 	switch {
 	case n < 0 && xid == jute.XidEvent:
-		pl.hear(step, name, decodeEvent(body))
+		pl.record(step, name, decodeEvent(body))
 		return
 	case n < 0:
-		pl.hear(step, name, Frame{Kind: "stray", Fields: []Field{exact("xid", xid), exact("length", len(body))}})
+		pl.record(step, name, Frame{Kind: "stray",
+			Fields: []Field{exact("xid", xid), exact("length", len(body))}})
 		return
 	}
-	q := c.waiting[n]
-	if q.op == jute.OpPing { // may overtake
-		c.waiting = slices.Delete(c.waiting, n, n+1)
+	q := c.pending[n]
+	if q.op == jute.OpPing { // a ping can overtake other requests
+		c.pending = slices.Delete(c.pending, n, n+1)
 	} else {
-		pl.skipped(step, name, n)
-		c.waiting = c.waiting[1:]
+		pl.recordUnanswered(step, name, n)
+		c.pending = c.pending[1:]
 	}
 	f, zxid := decodeReply(body, q.op)
-	c.ending = q.op == jute.OpCloseSession || mayEnd(q.op) && f.Fields[1].Text != "0"
+	c.closing = q.op == jute.OpCloseSession || mayDisconnect(q.op) && f.Fields[1].Text != "0"
 	c.last = max(c.last, zxid)
-	pl.hear(step, name, f)
+	pl.record(step, name, f)
 }
 
-// word asks a four-letter word.
-func (pl *play) word(step int, l *Line) error {
+// word sends a four-letter word and records the response.
+func (pl *storyRun) word(step int, l *Line) error {
 	nc, err := net.Dial("tcp", pl.Addr)
 	if err != nil {
 		return err
 	}
 	defer nc.Close()
-	if err := nc.SetDeadline(time.Now().Add(pl.patience())); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(pl.responseTimeout())); err != nil {
 		return err
 	}
 	w := l.Args[0]
 	if l.Keys["newline"] != "" {
 		w += "\n"
 	}
-	pieces := []string{w}
+	chunks := []string{w}
 	if l.Keys["split"] != "" {
-		pieces = []string{w[:2], w[2:]}
+		chunks = []string{w[:2], w[2:]}
 	}
-	for _, s := range pieces {
+	for _, s := range chunks {
 		if _, err := io.WriteString(nc, s); err != nil {
 			return err
 		}
@@ -443,17 +451,17 @@ func (pl *play) word(step int, l *Line) error {
 	text, err := io.ReadAll(nc)
 	f := Frame{Kind: "text"}
 	if err != nil && len(text) == 0 {
-		f.Fields = append(f.Fields, exact("end", endOf(err)))
+		f.Fields = append(f.Fields, exact("end", failureKind(err)))
 	}
 	for i, s := range wordShape(l.Args[0][:4], string(text)) {
 		f.Fields = append(f.Fields, exact(strconv.Itoa(i), s))
 	}
-	pl.hear(step, l.Conn, f)
+	pl.record(step, l.Conn, f)
 	return nil
 }
 
-// endOf tells a silent server from one that hangs up.
-func endOf(err error) string {
+// failureKind distinguishes a timeout from a disconnect.
+func failureKind(err error) string {
 	var ne net.Error
 	if errors.As(err, &ne) && ne.Timeout() {
 		return "silent"

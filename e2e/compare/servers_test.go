@@ -3,7 +3,6 @@
 package compare
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -14,25 +13,26 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/e2e/ports"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 const (
-	zookeeperJar  = "/usr/share/java/zookeeper.jar" // its manifest names the others
+	zookeeperJar  = "/usr/share/java/zookeeper.jar" // its manifest lists the other jars
 	zookeeperMain = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-	// superDigest is of super:secret, on both servers.
+	// superDigest is the digest of super:secret, which both systems accept.
 	superDigest = "super:lK75jTNcA+U9vtVEw5vB51mj/w4="
 	tickMillis  = 500
 )
 
 var (
-	members = flag.Int("compare.members", 1, "members of Strata's cluster; connections A, B, C go to different ones")
-	route   = flag.String("compare.route", "strong", "tier of Strata's znodes")
-	agents  = flag.Bool("compare.agents", false, "play through agents even with several members")
+	members = flag.Int("compare.members", 1,
+		"number of Strata members; connections A, B and C use different members")
+	route  = flag.String("compare.route", "strong", "tier of Strata's znodes")
+	agents = flag.Bool("compare.agents", false, "connect through agents even with several members")
 )
 
 // A target is a Strata deployment that is compared with ZooKeeper. Each has its own cluster.
@@ -46,10 +46,10 @@ func (t *target) newLedger() *Ledger {
 	return &Ledger{Expected: Expected, Cluster: *members > 1, Agent: t.agent}
 }
 
-// real plays to ZooKeeper. TestMain initializes real and targets.
+// zooKeeper runs stories against ZooKeeper. TestMain initializes zooKeeper and targets.
 var (
-	real    Player
-	targets = []*target{{name: "member"}}
+	zooKeeper Player
+	targets   = []*target{{name: "member"}}
 )
 
 func TestMain(m *testing.M) {
@@ -74,9 +74,9 @@ func withServers(m *testing.M) (int, error) {
 	if err != nil {
 		return 1, err
 	}
-	defer zk.stop()
-	real.Addr = zk.addr
-	bin, err := buildStrata(dir)
+	defer zk.Kill()
+	zooKeeper.Addr = zk.addr
+	bin, err := process.Binary(dir)
 	if err != nil {
 		return 1, err
 	}
@@ -84,7 +84,7 @@ func withServers(m *testing.M) (int, error) {
 	for _, t := range targets {
 		started, err := t.start(bin, filepath.Join(dir, t.name))
 		for _, s := range started {
-			defer s.stop()
+			defer s.Kill()
 		}
 		if err != nil {
 			return 1, err
@@ -93,93 +93,66 @@ func withServers(m *testing.M) (int, error) {
 	}
 	all := append([]*server{zk}, strata...)
 	for _, s := range all {
-		if err := s.serves(); err != nil {
+		if err := s.waitReady(); err != nil {
 			return 1, err
 		}
 	}
 	code := m.Run()
 	for _, s := range all {
-		select {
-		case <-s.ended:
-			return 1, fmt.Errorf("%s ended before the tests did: %v\n%s", s.name, s.cmd.ProcessState, s.said())
-		default:
+		if !s.Running() {
+			return 1, fmt.Errorf("%s exited during the tests: %v\n%s", s, s.State(), s.logTail())
 		}
 	}
 	if code != 0 && testing.Verbose() {
 		for _, s := range strata {
-			fmt.Fprintf(os.Stderr, "%s said:\n%s\n", s.name, s.said())
+			fmt.Fprintf(os.Stderr, "log of %s:\n%s\n", s, s.logTail())
 		}
 	}
 	return code, nil
 }
 
-// server is one process.
+// server is a process that serves the ZooKeeper protocol at addr.
 type server struct {
-	name, addr string
-	cmd        *exec.Cmd
-	ended      chan struct{}
-
-	mu  sync.Mutex
-	out bytes.Buffer // guarded by mu
+	*process.Process
+	addr string
 }
 
-func (s *server) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.out.Write(p)
-}
-
-// said is the end of what the process has printed.
-func (s *server) said() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b := s.out.Bytes()
-	return string(b[max(0, len(b)-6000):])
-}
-
-func (s *server) start() error {
-	s.cmd.Stdout, s.cmd.Stderr = s, s
-	s.ended = make(chan struct{})
-	if err := s.cmd.Start(); err != nil {
-		return fmt.Errorf("start %s: %w", s.name, err)
+func startServer(name, addr string, cmd *exec.Cmd) (*server, error) {
+	proc, err := process.Start(cmd, process.Options{Name: name})
+	if err != nil {
+		return nil, err
 	}
-	go func() {
-		defer close(s.ended)
-		_ = s.cmd.Wait() // ProcessState tells
-	}()
-	return nil
+	return &server{proc, addr}, nil
 }
 
-func (s *server) stop() {
-	_ = s.cmd.Process.Kill() // an error says that it has ended already
-	<-s.ended
-}
+func (s *server) logTail() string { return process.Tail(s.Log(), 40) }
 
-// serves waits until the server answers.
-func (s *server) serves() error {
+// waitReady waits until the server responds to a request.
+func (s *server) waitReady() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	again := time.NewTicker(50 * time.Millisecond)
-	defer again.Stop()
+	poll := time.NewTicker(50 * time.Millisecond)
+	defer poll.Stop()
 	for {
 		p := Player{Addr: s.addr, Patience: time.Second}
-		t, err := p.Play(&Story{}, "/ready") // which may be there since a try before
-		if err == nil && len(t.Heard) > 0 && len(t.Heard[0].Frames) == 2 && t.Heard[0].Frames[1].Kind == "reply" {
+		t, err := p.Play(&Story{}, "/ready") // an earlier attempt may have created the znode
+		if err == nil && len(t.Heard) > 0 && len(t.Heard[0].Frames) == 2 &&
+			t.Heard[0].Frames[1].Kind == "reply" {
 			return nil
 		}
 		select {
-		case <-again.C:
-		case <-s.ended:
-			return fmt.Errorf("%s ended at its start: %v\n%s", s.name, s.cmd.ProcessState, s.said())
+		case <-poll.C:
+		case <-s.Exited():
+			return fmt.Errorf("%s exited during startup: %v\n%s", s, s.State(), s.logTail())
 		case <-ctx.Done():
-			return fmt.Errorf("%s does not serve: %w\n%s", s.name, errors.Join(err, ctx.Err()), s.said())
+			return fmt.Errorf("%s is not serving: %w\n%s", s, errors.Join(err, ctx.Err()), s.logTail())
 		}
 	}
 }
 
 func startZooKeeper(dir string) (*server, error) {
 	if _, err := os.Stat(zookeeperJar); err != nil {
-		return nil, fmt.Errorf("no ZooKeeper to compare with, install Debian's package zookeeper: %w", err)
+		return nil, fmt.Errorf("ZooKeeper is missing; install the Debian package zookeeper: %w", err)
 	}
 	addr, err := ports.Free()
 	if err != nil {
@@ -212,25 +185,12 @@ DigestAuthenticationProvider.superDigest=%s
 	if err := os.WriteFile(jaas, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
-	s := &server{name: "ZooKeeper", addr: addr}
-	s.cmd = exec.Command("java", "-Xmx512m", "-Dzookeeper.extendedTypesEnabled=true", "-Dznode.container.checkIntervalMs=500",
+	cmd := exec.Command("java", "-Xmx512m", "-Dzookeeper.extendedTypesEnabled=true",
+		"-Dznode.container.checkIntervalMs=500",
 		"-Dzookeeper.jmx.log4j.disable=true",
 		"-Djava.security.auth.login.config="+jaas, "-Dzookeeper.authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", "-cp", zookeeperJar, zookeeperMain, conf)
-	s.cmd.Dir = dir
-	return s, s.start()
-}
-
-// buildStrata returns the binary that STRATA_BIN names, or else builds one in dir.
-func buildStrata(dir string) (string, error) {
-	if bin := os.Getenv("STRATA_BIN"); bin != "" {
-		return bin, nil
-	}
-	bin := filepath.Join(dir, "strata")
-	build := exec.Command("go", "build", "-o", bin, "github.com/strata-coord/strata/cmd/strata")
-	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build strata: %w\n%s", err, out)
-	}
-	return bin, nil
+	cmd.Dir = dir
+	return startServer("ZooKeeper", addr, cmd)
 }
 
 // start starts the target's members, and one agent per member if it uses agents. The caller must
@@ -251,10 +211,10 @@ func (t *target) start(bin, dir string) (started []*server, err error) {
 		if err != nil {
 			return err
 		}
-		s := &server{name: fmt.Sprintf("%s of target %q", name, t.name), addr: addr}
-		s.cmd = exec.Command(bin, append(args, "--zk-listen", addr, "--admin-listen", "",
+		cmd := exec.Command(bin, append(args, "--zk-listen", addr, "--admin-listen", "",
 			"--super-digest", superDigest, "--sasl-users", users, "--four-letter-words", "*")...)
-		if err := s.start(); err != nil {
+		s, err := startServer(fmt.Sprintf("%s of target %q", name, t.name), addr, cmd)
+		if err != nil {
 			return err
 		}
 		started = append(started, s)

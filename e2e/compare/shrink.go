@@ -2,8 +2,8 @@ package compare
 
 import "slices"
 
-// Shrink returns the shortest story that it finds for which fails is still true, leaving out lines,
-// parts of multis and words.
+// Shrink removes lines, multi operations and arguments from s for as long as fails returns true,
+// and returns the result.
 func Shrink(s *Story, fails func(*Story) bool) *Story {
 	try := func(lines []Line) bool {
 		n := &Story{Name: s.Name, Lines: lines}
@@ -43,7 +43,7 @@ func Shrink(s *Story, fails func(*Story) bool) *Story {
 	return s
 }
 
-// simpler are the lines that l becomes without one of its words.
+// simpler returns the variants of l that lack one argument or operation.
 func simpler(l *Line) (out []Line) {
 	ws, err := words(l.text)
 	if err != nil {
@@ -65,7 +65,8 @@ func simpler(l *Line) (out []Line) {
 		}
 	}
 	for i := 2; i < len(ws); i++ {
-		if n := slices.IndexFunc(ws[i:], func(w word) bool { return w.s == ";" }); n > 0 && l.Parts != nil && (ws[i-1].s == ";" || i == 2) {
+		if n := slices.IndexFunc(ws[i:], func(w word) bool { return w.s == ";" }); n > 0 &&
+			l.Parts != nil && (ws[i-1].s == ";" || i == 2) {
 			cut(i, i+n+1)
 		}
 		if ws[i].s == ";" {

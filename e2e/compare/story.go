@@ -7,28 +7,28 @@ import (
 	"strings"
 )
 
-// Story is what some connections do, one line after the other.
+// Story is a script of actions by one or more connections.
 type Story struct {
 	Name  string
 	Lines []Line
 }
 
-// Line is one thing that one connection does.
+// Line is one action of one connection.
 type Line struct {
 	Conn string
-	More bool // the next line follows in the same write
+	More bool // the next line is sent in the same write
 	Verb string
-	Args []string          // without a key
-	Keys map[string]string // key=value; a key alone has the value of itself
-	Mark string            // where the zxid of the reply is kept
-	// Parts are those of a multi.
+	Args []string          // positional arguments
+	Keys map[string]string // key=value arguments; a bare key is its own value
+	Mark string            // name under which the response's zxid is saved
+	// Parts are the operations of a multi.
 	Parts []Line
 	text  string
 }
 
 func (l Line) String() string { return l.text }
 
-// Text is the story as it is written.
+// Text returns the story's source text.
 func (s *Story) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "== %s\n", s.Name)
@@ -38,7 +38,7 @@ func (s *Story) Text() string {
 	return b.String()
 }
 
-// ParseStories reads a file of stories.
+// ParseStories parses a file of stories.
 func ParseStories(text string) ([]Story, error) {
 	var all []Story
 	var head string
@@ -61,7 +61,7 @@ func ParseStories(text string) ([]Story, error) {
 			}
 			head, body = l[3:], nil
 		case head == "":
-			return nil, fmt.Errorf("line %d: %q stands before the first story", n+1, l)
+			return nil, fmt.Errorf("line %d: %q precedes the first story", n+1, l)
 		default:
 			body = append(body, l)
 		}
@@ -69,12 +69,13 @@ func ParseStories(text string) ([]Story, error) {
 	return all, end()
 }
 
-// expand makes one story for each combination of the lists in its head.
+// expand returns one story for each combination of the lists in its heading.
 func expand(head string, body []string) ([]Story, error) {
 	parts := strings.Split(head, " | ")
 	for _, list := range parts[1:] {
-		if name, _, ok := strings.Cut(strings.TrimSpace(list), "="); !ok || !strings.Contains(strings.Join(body, "\n"), "{"+name+"}") {
-			return nil, fmt.Errorf("story %q: %q is no list, or not used", parts[0], list)
+		if name, _, ok := strings.Cut(strings.TrimSpace(list), "="); !ok ||
+			!strings.Contains(strings.Join(body, "\n"), "{"+name+"}") {
+			return nil, fmt.Errorf("story %q: list %q is malformed or unused", parts[0], list)
 		}
 	}
 	texts := []string{strings.TrimSpace(parts[0]) + "\n" + strings.Join(body, "\n")}
@@ -110,7 +111,7 @@ func expand(head string, body []string) ([]Story, error) {
 	return out, nil
 }
 
-// ParseLine reads one line.
+// ParseLine parses one line of a story.
 func ParseLine(text string) (Line, error) {
 	ws, err := words(text)
 	if err != nil {
@@ -131,8 +132,9 @@ func ParseLine(text string) (Line, error) {
 			}
 			switch {
 			case len(part) == 0:
-				return l, fmt.Errorf("an empty part")
-			case part[0].key != "" || strings.HasPrefix(part[0].s, "@"): // after the last ;: of the multi itself
+				return l, fmt.Errorf("multi has an empty operation")
+			// arguments of the multi itself
+			case part[0].key != "" || strings.HasPrefix(part[0].s, "@"):
 				l.arguments(part)
 			default:
 				p := Line{Verb: part[0].s}
@@ -157,7 +159,8 @@ func (l *Line) arguments(ws []word) {
 			l.Keys[w.key] = w.s
 		case !w.quoted && strings.HasPrefix(w.s, "@"):
 			l.Mark = w.s
-		case !w.quoted && (w.s == "w" || w.s == "ro" || w.s == "split" || w.s == "half" || w.s == "newline"):
+		case !w.quoted && (w.s == "w" || w.s == "ro" || w.s == "split" || w.s == "half" ||
+			w.s == "newline"):
 			l.Keys[w.s] = w.s
 		default:
 			l.Args = append(l.Args, w.s)
@@ -169,7 +172,7 @@ func (l *Line) arguments(ws []word) {
 type word struct {
 	key, s string
 	quoted bool
-	at     int // in the line
+	at     int // byte offset in the line
 }
 
 func words(text string) ([]word, error) {

@@ -14,8 +14,8 @@ var (
 	day     = regexp.MustCompile(`(Mon|Tue|Wed|Thu|Fri|Sat|Sun) (Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) \d\d \S+ \S+`)
 )
 
-// exported are the keys of mntr that exporters ask for, of a server that stands alone (zk-protocol
-// 1.7). The several hundred others of ZooKeeper are its inner life.
+// exported lists the mntr keys of a standalone server that metrics exporters read. ZooKeeper's
+// several hundred other keys describe its internals.
 var exported = strings.Fields(`zk_version zk_server_state zk_avg_latency zk_max_latency zk_min_latency zk_packets_received
 	zk_packets_sent zk_num_alive_connections zk_outstanding_requests zk_znode_count zk_watch_count zk_ephemerals_count
 	zk_approximate_data_size zk_open_file_descriptor_count zk_max_file_descriptor_count
@@ -23,8 +23,8 @@ var exported = strings.Fields(`zk_version zk_server_state zk_avg_latency zk_max_
 	zk_max_client_response_size zk_uptime zk_outstanding_tls_handshake zk_auth_failed_count zk_non_mtls_remote_conn_count
 	zk_non_mtls_local_conn_count`)
 
-// wordShape is the answer to a four-letter word as far as it can be the same on two servers: its
-// lines without numbers, and of lists of keys only the keys.
+// wordShape reduces the response to a four-letter word to its comparable part. It masks numbers,
+// and keeps only the keys of key-value lists.
 func wordShape(word, text string) []string {
 	if text == "" {
 		return nil
@@ -56,8 +56,9 @@ func wordShape(word, text string) []string {
 		slices.Sort(lines)
 	}
 	if word == "mntr" {
-		lines = slices.DeleteFunc(lines, func(key string) bool { return !slices.Contains(exported, key) })
+		lines = slices.DeleteFunc(lines,
+			func(key string) bool { return !slices.Contains(exported, key) })
 		slices.Sort(lines)
 	}
-	return slices.Compact(lines) // there is no telling how many connections there are
+	return slices.Compact(lines) // the number of connections varies
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mount makes a file system in memory of that size, in MiB.
+// mount mounts a tmpfs of the given size in MiB.
 func mount(t *testing.T, mib int) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -27,15 +27,15 @@ func mount(t *testing.T, mib int) string {
 	return dir
 }
 
-// ballast is a file that takes the room of its file system.
+// ballast is a file that fills its file system.
 type ballast struct {
 	dir  string
-	left int // bytes that it leaves
+	left int // bytes to leave free
 }
 
 func (b *ballast) path() string { return filepath.Join(b.dir, "ballast") }
 
-// fill takes what there is.
+// fill grows the file until only b.left bytes are free.
 func (b *ballast) fill() error {
 	f, err := os.OpenFile(b.path(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -61,10 +61,10 @@ func (b *ballast) fill() error {
 	return nil
 }
 
-// drop gives it back.
+// drop deletes the file to free the space.
 func (b *ballast) drop() error { return os.Remove(b.path()) }
 
-// newDisks mounts one for each of size members.
+// newDisks mounts one file system for each of size members.
 func newDisks(t *testing.T, size, mib int) (disks []*ballast) {
 	t.Helper()
 	for range size {

@@ -1,7 +1,7 @@
-// Package faults holds tests of real members, in network namespaces of their own, under SIGKILL,
-// SIGSTOP, cut networks and full disks. They need Linux, root and iproute2, and so the build tag
-// foreign: .ci/run starts them. What their clients see goes into a history
-// (tiers/tiertest/history), which judges it. By hand, and for longer:
+// Package faults tests real members, each in its own network namespace, under SIGKILL, SIGSTOP,
+// network partitions and full disks. The tests have the build tag foreign, and require Linux, root
+// and iproute2. Package tiers/tiertest/history records and checks the clients' operations. For
+// longer runs than in CI:
 //
 //	go test -tags foreign -count=1 -v ./e2e/faults -run TestMixedFaults -faults.time 10m -faults.seed 7 -timeout 30m
 //	go test -tags foreign -count=1 -v ./e2e/faults -run TestElections -elections.trials 20 -elections.load 1m -elections.strict

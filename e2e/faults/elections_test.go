@@ -15,58 +15,75 @@ import (
 	"testing"
 	"time"
 
-	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/internal/testkit/process"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 var (
-	electionTrials = flag.Int("elections.trials", 3, "how often TestElections ends each leader in each way")
-	electionLoad   = flag.Duration("elections.load", 5*time.Second, "how long TestElections loads the cluster")
-	electionStrict = flag.Bool("elections.strict", false, "fail if what TestElections measures is more than the project promises: for a machine that does nothing else")
+	electionTrials = flag.Int("elections.trials", 3, "number of trials per signal in TestElections")
+	electionLoad   = flag.Duration("elections.load", 5*time.Second,
+		"duration of the load phase of TestElections")
+	electionStrict = flag.Bool("elections.strict", false,
+		"fail if TestElections exceeds the documented failover times; requires an idle machine")
 )
 
-// TestElections measures, with the settings of `strata serve` alone, for how long no write is
-// acknowledged when the leader ends or hangs, and whether a full load makes the members elect
-// without need.
+// TestElections measures how long writes stall when the leader exits or hangs, with the default
+// settings of "strata serve". It also counts unnecessary elections under full load.
 func TestElections(t *testing.T) {
 	c := newCluster(t, 3, nil, "--tick", "2s")
-	if r := c.members[0].try(t, jute.NodeOp{Op: jute.OpCreate, Path: "/gap", ACL: open}); !r.OK() {
+	if r := c.members[0].sendOnce(t, jute.NodeOp{Op: jute.OpCreate, Path: "/gap", ACL: open}); !r.OK() {
 		t.Fatalf("create /gap: %v", &r)
 	}
 	for _, x := range []struct {
 		name          string
-		end           func(*member) error
-		again         func(*member) error
-		median, worst time.Duration // promised
+		inject        func(*member) error
+		revert        func(*member) error
+		median, worst time.Duration // documented limits
 	}{
-		{"SIGKILL", func(m *member) error { return m.stop(syscall.SIGKILL) }, (*member).start, 200 * time.Millisecond, 350 * time.Millisecond},
-		{"SIGTERM", func(m *member) error { return m.stop(syscall.SIGTERM) }, (*member).start, 100 * time.Millisecond, 100 * time.Millisecond},
-		{"SIGSTOP", func(m *member) error { m.signal(syscall.SIGSTOP); return nil }, func(m *member) error { m.signal(syscall.SIGCONT); return nil },
-			600 * time.Millisecond, time.Second},
+		{"SIGKILL", killMember, (*member).start, 200 * time.Millisecond, 350 * time.Millisecond},
+		{"SIGTERM", terminateMember, (*member).start, 100 * time.Millisecond, 100 * time.Millisecond},
+		{"SIGSTOP", pauseMember, resumeMember, 600 * time.Millisecond, time.Second},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			var gaps []time.Duration
 			for range *electionTrials {
-				gap := c.gap(t, x.end, x.again)
+				gap := c.measureWriteStall(t, x.inject, x.revert)
 				gaps = append(gaps, gap)
 				if gap > x.worst {
 					for _, m := range c.members {
-						t.Logf("%v without a write; the end of the log of %s:\n%s", gap, m.name, tail(m.log, 15))
+						t.Logf("writes stalled for %v; log of %s:\n%s", gap, m.name,
+							process.Tail(m.proc.Log(), 15))
 					}
 				}
 			}
 			slices.Sort(gaps)
 			median, worst := gaps[len(gaps)/2], gaps[len(gaps)-1]
-			t.Logf("%s of the leader: longest time without an acknowledged write at the others: median %v, worst %v, of %v; %s", x.name, median, worst, gaps, loadAverage())
+			t.Logf("%s of the leader: write stall at the followers: median %v, worst %v, all %v; %s",
+				x.name, median, worst, gaps, loadAverage())
 			if *electionStrict && (median > x.median || worst > x.worst) {
-				t.Errorf("promised are %v and %v", x.median, x.worst)
+				t.Errorf("median stall = %v, worst = %v; want at most %v and %v", median, worst,
+					x.median, x.worst)
 			}
 		})
 	}
 	t.Run("load", func(t *testing.T) { fullLoad(t, c) })
 }
 
-// loadAverage is what else the machine did.
+func killMember(m *member) error      { return m.stop(syscall.SIGKILL) }
+func terminateMember(m *member) error { return m.stop(syscall.SIGTERM) }
+
+func pauseMember(m *member) error {
+	m.signal(syscall.SIGSTOP)
+	return nil
+}
+
+func resumeMember(m *member) error {
+	m.signal(syscall.SIGCONT)
+	return nil
+}
+
+// loadAverage describes the machine's load, to put measurements in context.
 func loadAverage() string {
 	b, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -75,12 +92,12 @@ func loadAverage() string {
 	return "load average " + strings.Join(strings.Fields(string(b))[:3], " ")
 }
 
-// try sends one request over a connection of its own.
-func (m *member) try(t *testing.T, op jute.NodeOp) (r wire.Reply) {
+// sendOnce sends one request on a new connection.
+func (m *member) sendOnce(t *testing.T, op jute.NodeOp) (r zkclient.Reply) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	conn, err := m.connect(ctx, wire.Session{Timeout: sessionTimeout})
+	conn, err := m.connect(ctx, zkclient.Session{Timeout: sessionTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,9 +105,10 @@ func (m *member) try(t *testing.T, op jute.NodeOp) (r wire.Reply) {
 	return conn.Do(ctx, op)
 }
 
-// gap ends the leader under a writer at each other member, and returns the longest time that one of
-// those waited from one acknowledged write to the next. The cluster is whole again when it returns.
-func (c *cluster) gap(t *testing.T, end, again func(*member) error) time.Duration {
+// measureWriteStall applies a fault to the leader while a client writes at each follower. It
+// returns the longest interval between two acknowledged writes of one client, after reverting the
+// fault.
+func (c *cluster) measureWriteStall(t *testing.T, inject, revert func(*member) error) time.Duration {
 	t.Helper()
 	c.ready()
 	leader := c.leader()
@@ -103,7 +121,7 @@ func (c *cluster) gap(t *testing.T, end, again func(*member) error) time.Duratio
 	defer work.Wait()
 	defer stop()
 	for _, m := range c.without(leader) {
-		conn, err := m.connect(ctx, wire.Session{Timeout: 20 * time.Second})
+		conn, err := m.connect(ctx, zkclient.Session{Timeout: 20 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,10 +129,12 @@ func (c *cluster) gap(t *testing.T, end, again func(*member) error) time.Duratio
 			defer conn.Close()
 			last := time.Now()
 			for n := 0; ctx.Err() == nil; n++ {
-				// The last write is waited for too.
-				r := conn.Do(context.WithoutCancel(ctx), jute.NodeOp{Op: jute.OpSetData, Path: "/gap", Data: fmt.Appendf(nil, "%s.%d", m.name, n), Version: -1})
+				// Wait for the last write even after cancellation.
+				r := conn.Do(context.WithoutCancel(ctx),
+					jute.NodeOp{Op: jute.OpSetData, Path: "/gap",
+						Data: fmt.Appendf(nil, "%s.%d", m.name, n), Version: -1})
 				if conn.Lost() != nil {
-					t.Errorf("the connection to %s, which lives, is lost: %v", m.name, &r)
+					t.Errorf("lost the connection to %s, which is still running: %v", m.name, &r)
 					return
 				}
 				if r.OK() {
@@ -125,33 +145,33 @@ func (c *cluster) gap(t *testing.T, end, again func(*member) error) time.Duratio
 			}
 		})
 	}
-	more := func(n int64) {
+	awaitWrites := func(n int64) {
 		for _, m := range c.without(leader) {
 			want := acks[m.i].Load() + n
 			until(t, "writes at "+m.name, func() error {
 				if have := acks[m.i].Load(); have < want {
-					return fmt.Errorf("%d are still to come", want-have)
+					return fmt.Errorf("%d more writes are needed", want-have)
 				}
 				return nil
 			})
 		}
 	}
-	more(50)
-	if err := end(leader); err != nil {
+	awaitWrites(50)
+	if err := inject(leader); err != nil {
 		t.Fatal(err)
 	}
-	more(50)
+	awaitWrites(50)
 	stop()
 	work.Wait()
-	if err := again(leader); err != nil {
+	if err := revert(leader); err != nil {
 		t.Fatal(err)
 	}
 	return slices.Max(longest).Round(100 * time.Microsecond)
 }
 
-// fullLoad keeps the cluster as busy as it can be, and counts elections.
+// fullLoad saturates the cluster with writes and counts elections.
 func fullLoad(t *testing.T, c *cluster) {
-	const conns, window = 4, 64 // at each member
+	const conns, window = 4, 64 // connections per member, and writes in flight on each
 	c.ready()
 	leader := c.leader()
 	before, err := leader.status()
@@ -166,17 +186,18 @@ func fullLoad(t *testing.T, c *cluster) {
 	)
 	for _, m := range c.members {
 		for range conns {
-			conn, err := m.connect(ctx, wire.Session{Timeout: 20 * time.Second})
+			conn, err := m.connect(ctx, zkclient.Session{Timeout: 20 * time.Second})
 			if err != nil {
 				t.Fatal(err)
 			}
 			work.Go(func() {
 				defer conn.Close()
-				op := jute.NodeOp{Op: jute.OpSetData, Path: "/gap", Data: make([]byte, 100), Version: -1}
+				op := jute.NodeOp{Op: jute.OpSetData, Path: "/gap", Data: make([]byte, 100),
+					Version: -1}
 				free := make(chan struct{}, window)
 				for ctx.Err() == nil {
 					free <- struct{}{}
-					conn.Send(op.Op, op.Append(nil), func(r wire.Reply) {
+					conn.Send(op.Op, op.Append(nil), func(r zkclient.Reply) {
 						if r.OK() {
 							done.Add(1)
 						} else {
@@ -185,7 +206,7 @@ func fullLoad(t *testing.T, c *cluster) {
 						<-free
 					})
 				}
-				for range window { // the last ones
+				for range window { // wait for the writes in flight
 					free <- struct{}{}
 				}
 			})
@@ -197,9 +218,11 @@ func fullLoad(t *testing.T, c *cluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("full load for %v: %d writes acknowledged (%.0f a second), %d not; %d elections; %s",
-		*electionLoad, done.Load(), float64(done.Load())/electionLoad.Seconds(), lost.Load(), after.Term-before.Term, loadAverage())
+	t.Logf("full load for %v: %d writes acknowledged (%.0f/s), %d failed; %d elections; %s",
+		*electionLoad, done.Load(), float64(done.Load())/electionLoad.Seconds(), lost.Load(),
+		after.Term-before.Term, loadAverage())
 	if *electionStrict && after.Term != before.Term {
-		t.Errorf("led by %s in term %d, and then by %s in term %d", before.Leader, before.Term, after.Leader, after.Term)
+		t.Errorf("leader changed from %s in term %d to %s in term %d, want no election",
+			before.Leader, before.Term, after.Leader, after.Term)
 	}
 }

@@ -12,44 +12,46 @@ import (
 	"sync/atomic"
 	"time"
 
-	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const (
-	registers      = 3                     // of each kind and round
-	sessionTimeout = 6 * time.Second       // of the load's clients
-	callTimeout    = 7 * time.Second       // Strata itself answers within five seconds
-	lockTrust      = 2 * time.Second       // how long after it was shown to own its place a client takes itself for the holder: far below sessionTimeout
-	think          = 20 * time.Millisecond // between two calls, on average
+	registers      = 3               // per kind and round
+	sessionTimeout = 6 * time.Second // of the load's clients
+	callTimeout    = 7 * time.Second // Strata responds within five seconds
+	// lockTrust is how long a client considers itself the holder after verifying that it is first in
+	// the queue. It is far below sessionTimeout.
+	lockTrust = 2 * time.Second
+	thinkTime = 20 * time.Millisecond // average pause between calls
 )
 
-// load is the clients of one cluster. All that they see goes into one history.
+// load is the state that the clients of one cluster share, including their history.
 type load struct {
 	c        *cluster
 	rec      *history.Recorder
-	round    int          // names the paths: each round has its own. Written between rounds, when no client runs
-	payloads atomic.Int64 // the last payload
+	round    int          // part of the paths; changes only while no client runs
+	payloads atomic.Int64 // number of the last payload
 	ops      atomic.Int64
-	answered atomic.Int64 // of the ops, those whose outcome the client has learnt
+	answered atomic.Int64 // operations with a known outcome
 }
 
-// client is one session at one member at a time. One goroutine uses it.
+// client is a session that is connected to one member at a time. It is not safe for concurrent use.
 type client struct {
 	l       *load
 	name    string
 	rand    *rand.Rand
-	session wire.Session
-	conn    *wire.Conn // nil: nowhere
+	session zkclient.Session
+	conn    *zkclient.Conn // nil while disconnected
 	tier    *history.Client
 }
 
-// run works until ctx ends; the last op is completed.
+// run performs operations until ctx is canceled, and completes the last one.
 func (c *client) run(ctx context.Context) {
 	for {
-		wait := time.NewTimer(time.Duration(c.rand.Int64N(int64(2 * think))))
+		wait := time.NewTimer(time.Duration(c.rand.Int64N(int64(2 * thinkTime))))
 		select {
 		case <-wait.C:
 		case <-ctx.Done():
@@ -64,26 +66,27 @@ func (c *client) run(ctx context.Context) {
 	}
 }
 
-// attach sees to it that there is a connection; false: not now. Now and then it moves to another
-// member.
+// attach connects if necessary, and reports whether the client is connected. Occasionally it moves
+// to a random member.
 func (c *client) attach(ctx context.Context) bool {
 	if c.conn != nil && c.conn.Lost() == nil && c.rand.IntN(200) > 0 {
 		return true
 	}
 	c.leave()
 	m := c.l.c.members[c.rand.IntN(len(c.l.c.members))]
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // a member that is stopped takes the connection and says nothing
+	// a paused member accepts connections but never responds
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	conn, err := m.connect(ctx, c.session)
 	switch {
-	case errors.Is(err, wire.ErrExpired):
-		c.session = wire.Session{Timeout: sessionTimeout}
+	case errors.Is(err, zkclient.ErrExpired):
+		c.session = zkclient.Session{Timeout: sessionTimeout}
 		return false
 	case err != nil:
 		return false
 	}
 	c.conn, c.session = conn, conn.Session()
-	c.tier = c.l.rec.Client(c.name, m.name, &wired{conn: conn})
+	c.tier = c.l.rec.Client(c.name, m.name, &connTier{conn: conn})
 	return true
 }
 
@@ -96,21 +99,21 @@ func (c *client) leave() {
 	c.conn = nil
 }
 
-// forget closes the session: what it owns goes.
-func (c *client) forget(ctx context.Context) {
+// closeSession closes the session, which deletes its ephemerals.
+func (c *client) closeSession(ctx context.Context) {
 	if c.conn != nil {
 		done := make(chan struct{})
-		c.conn.Send(jute.OpCloseSession, nil, func(wire.Reply) { close(done) })
+		c.conn.Send(jute.OpCloseSession, nil, func(zkclient.Reply) { close(done) })
 		select {
 		case <-done:
 		case <-ctx.Done():
 		}
 	}
 	c.leave()
-	c.session = wire.Session{Timeout: sessionTimeout}
+	c.session = zkclient.Session{Timeout: sessionTimeout}
 }
 
-// wait is the answer of a call, whose connection is closed when ctx ends first.
+// wait returns the result of a call. If ctx is canceled first, it closes the connection.
 func (c *client) wait(ctx context.Context, p *tiers.Pending) (tiers.Receipt, error) {
 	select {
 	case <-p.Done():
@@ -127,35 +130,38 @@ func (c *client) wait(ctx context.Context, p *tiers.Pending) (tiers.Receipt, err
 }
 
 func (c *client) submit(op tiers.Op) *tiers.Pending {
-	return c.tier.Submit(context.Background(), tiers.Txn{Session: tiers.SessionID(c.session.ID), Ops: []tiers.Op{op}})
+	return c.tier.Submit(context.Background(),
+		tiers.Txn{Session: tiers.SessionID(c.session.ID), Ops: []tiers.Op{op}})
 }
 
 func (c *client) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	return c.wait(ctx, c.submit(op))
 }
 
-func (c *client) ask(path string, want tiers.Want) *tiers.Pending {
-	return c.tier.Follow(context.Background(), tiers.Query{Path: path, Want: want, Session: tiers.SessionID(c.session.ID)}, nil)
+func (c *client) read(path string, want tiers.Want) *tiers.Pending {
+	return c.tier.Follow(context.Background(),
+		tiers.Query{Path: path, Want: want, Session: tiers.SessionID(c.session.ID)}, nil)
 }
 
-// payload is data that nobody else writes.
+// payload returns a unique value.
 func (c *client) payload() []byte { return fmt.Appendf(nil, "%s.%d", c.name, c.l.payloads.Add(1)) }
 
 func (c *client) set(path string, version int32) tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: path, Data: c.payload(), Version: version}
 }
 
-// op does something; the history judges what comes of it.
+// op performs a random operation. The history checks its result.
 func (c *client) op(ctx context.Context) {
 	i := c.rand.IntN(registers)
-	reg, node, config := fmt.Sprintf("/r%d.%d", c.l.round, i), fmt.Sprintf("/n%d.%d", c.l.round, i), fmt.Sprintf("/config/r%d.%d", c.l.round, i)
+	reg, node, config := fmt.Sprintf("/r%d.%d", c.l.round, i), fmt.Sprintf("/n%d.%d", c.l.round,
+		i), fmt.Sprintf("/config/r%d.%d", c.l.round, i)
 	switch k := c.rand.IntN(100); {
 	case k < 15:
 		_, _ = c.do(ctx, c.set(reg, tiers.AnyVersion))
 	case k < 40:
-		_, _ = c.wait(ctx, c.ask(reg, tiers.WantData))
+		_, _ = c.wait(ctx, c.read(reg, tiers.WantData))
 	case k < 50: // compare and set
-		if r, err := c.wait(ctx, c.ask(reg, tiers.WantData)); err == nil {
+		if r, err := c.wait(ctx, c.read(reg, tiers.WantData)); err == nil {
 			_, _ = c.do(ctx, c.set(reg, r.View.Stat.Version))
 		}
 	case k < 57:
@@ -163,13 +169,15 @@ func (c *client) op(ctx context.Context) {
 	case k < 62:
 		_, _ = c.do(ctx, tiers.Op{Kind: tiers.OpDelete, Path: node, Version: tiers.AnyVersion})
 	case k < 68:
-		_, _ = c.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: fmt.Sprintf("/q%d/x", c.l.round), Data: c.payload(), Mode: tiers.PersistentSequential})
+		_, _ = c.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: fmt.Sprintf("/q%d/x", c.l.round),
+			Data: c.payload(), Mode: tiers.PersistentSequential})
 	case k < 72:
 		_, _ = c.do(ctx, c.set(config, tiers.AnyVersion))
 	case k < 82:
-		_, _ = c.wait(ctx, c.ask(config, tiers.WantData))
-	case k < 92: // without waiting: two writes, and a read behind them
-		for _, p := range []*tiers.Pending{c.submit(c.set(reg, tiers.AnyVersion)), c.submit(c.set(reg, tiers.AnyVersion)), c.ask(reg, tiers.WantData)} {
+		_, _ = c.wait(ctx, c.read(config, tiers.WantData))
+	case k < 92: // pipeline two writes and a read
+		for _, p := range []*tiers.Pending{c.submit(c.set(reg, tiers.AnyVersion)),
+			c.submit(c.set(reg, tiers.AnyVersion)), c.read(reg, tiers.WantData)} {
 			_, _ = c.wait(ctx, p)
 		}
 	default:
@@ -177,46 +185,48 @@ func (c *client) op(ctx context.Context) {
 	}
 }
 
-// lock takes a lock as recipes do, with an ephemeral sequential znode; its czxid is the fencing
-// token.
+// lock acquires a lock with an ephemeral sequential znode, whose czxid is the fencing token.
 func (c *client) lock(ctx context.Context) {
-	r, err := c.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: "/lock/x", Mode: tiers.EphemeralSequential})
+	r, err := c.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: "/lock/x",
+		Mode: tiers.EphemeralSequential})
 	if err != nil {
-		if errors.Is(err, tiers.ErrUnknownOutcome) { // the znode may be there and hold everyone up: it shall go with the session
-			c.forget(ctx)
+		// the znode may exist and block the queue, so close the session
+		if errors.Is(err, tiers.ErrUnknownOutcome) {
+			c.closeSession(ctx)
 		}
 		return
 	}
 	own := r.Results[0]
 	for range 10 {
-		asked := time.Now()
-		v, err := c.wait(ctx, c.ask("/lock", tiers.WantChildren))
+		checkedAt := time.Now()
+		v, err := c.wait(ctx, c.read("/lock", tiers.WantChildren))
 		if err != nil {
 			break
 		}
 		if slices.Min(append(v.View.Children, "~")) == strings.TrimPrefix(own.Path, "/lock/") {
-			c.hold(ctx, asked, int64(own.Stat.Czxid))
+			c.hold(ctx, checkedAt, int64(own.Stat.Czxid))
 			break
 		}
 		if !pause(ctx, 50*time.Millisecond) {
 			break
 		}
 	}
-	if _, err := c.do(ctx, tiers.Op{Kind: tiers.OpDelete, Path: own.Path, Version: tiers.AnyVersion}); errors.Is(err, tiers.ErrUnknownOutcome) {
-		c.forget(ctx)
+	if _, err := c.do(ctx, tiers.Op{Kind: tiers.OpDelete, Path: own.Path,
+		Version: tiers.AnyVersion}); errors.Is(err, tiers.ErrUnknownOutcome) {
+		c.closeSession(ctx)
 	}
 }
 
-// hold holds the lock for a while, but only as long as the session lives for sure.
-func (c *client) hold(ctx context.Context, asked time.Time, token int64) {
-	if time.Since(asked) > lockTrust/2 {
+// hold holds the lock for a random time, during which the session cannot have expired.
+func (c *client) hold(ctx context.Context, checkedAt time.Time, token int64) {
+	if time.Since(checkedAt) > lockTrust/2 {
 		return
 	}
 	defer c.l.rec.Grant("/lock", c.name, token)()
 	pause(ctx, time.Duration(c.rand.Int64N(int64(lockTrust/4))))
 }
 
-// pause is false when ctx ends first.
+// pause sleeps for d. It returns false if ctx is canceled first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -228,29 +238,33 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// furnish makes the znodes of the next round, and waits until each member has them.
-func (l *load) furnish(ctx context.Context) error {
+// prepareRound creates the znodes of the next round, and waits until every member has them.
+func (l *load) prepareRound(ctx context.Context) error {
 	l.round++
 	paths := []string{fmt.Sprintf("/q%d", l.round)}
 	for i := range registers {
-		paths = append(paths, fmt.Sprintf("/r%d.%d", l.round, i), fmt.Sprintf("/config/r%d.%d", l.round, i))
+		paths = append(paths, fmt.Sprintf("/r%d.%d", l.round, i),
+			fmt.Sprintf("/config/r%d.%d", l.round, i))
 	}
 	if l.round == 1 {
 		paths = append([]string{"/lock", "/config"}, paths...)
 	}
 	for i, m := range l.c.members {
-		conn, err := m.connect(ctx, wire.Session{Timeout: sessionTimeout})
+		conn, err := m.connect(ctx, zkclient.Session{Timeout: sessionTimeout})
 		if err != nil {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
 		defer conn.Close()
-		tier := l.rec.Client("setup", m.name, &wired{conn: conn})
+		tier := l.rec.Client("setup", m.name, &connTier{conn: conn})
 		for _, path := range paths {
 			if i == 0 {
-				if _, err := tier.Submit(ctx, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: path}}}).Wait(ctx); err != nil {
+				if _, err := tier.Submit(ctx,
+					tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpCreate,
+						Path: path}}}).Wait(ctx); err != nil {
 					return fmt.Errorf("create %s: %w", path, err)
 				}
-			} else if _, err := tier.Follow(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true}, nil).Wait(ctx); strings.HasPrefix(path, "/r") && err != nil {
+			} else if _, err := tier.Follow(ctx, tiers.Query{Path: path, Want: tiers.WantData,
+				Fresh: true}, nil).Wait(ctx); strings.HasPrefix(path, "/r") && err != nil {
 				return fmt.Errorf("read %s at %s: %w", path, m.name, err)
 			}
 		}
@@ -258,16 +272,17 @@ func (l *load) furnish(ctx context.Context) error {
 	return nil
 }
 
-// check holds the round's history to the tree as it is now, while no client runs, and begins the
-// next history.
+// check verifies the round's history against the current tree, and starts a new history. No client
+// may be running.
 func (l *load) check(ctx context.Context) error {
 	m := l.c.members[l.round%len(l.c.members)]
-	conn, err := m.connect(ctx, wire.Session{Timeout: sessionTimeout})
+	conn, err := m.connect(ctx, zkclient.Session{Timeout: sessionTimeout})
 	if err != nil {
 		return fmt.Errorf("%s: %w", m.name, err)
 	}
 	defer conn.Close()
-	w := walker{tier: &wired{conn: conn}, round: fmt.Sprint(l.round), found: make(map[string]history.Znode)}
+	w := walker{tier: &connTier{conn: conn}, round: fmt.Sprint(l.round),
+		found: make(map[string]history.Znode)}
 	if err := w.walk(ctx, "/"); err != nil {
 		return fmt.Errorf("read the tree at %s: %w", m.name, err)
 	}
@@ -276,18 +291,19 @@ func (l *load) check(ctx context.Context) error {
 	return err
 }
 
-// walker reads a tree, but for ephemerals.
+// walker reads a tree, excluding ephemerals.
 type walker struct {
-	tier  *wired
-	round string // only its znodes are read
+	tier  *connTier
+	round string // znodes of other rounds are skipped
 	found map[string]history.Znode
 	zxid  tiers.Zxid // of the last read
 }
 
-// old tells whether the znode belongs to an earlier round.
-func (w *walker) old(path string) bool {
+// isFromEarlierRound reports whether the znode belongs to an earlier round.
+func (w *walker) isFromEarlierRound(path string) bool {
 	name, _, _ := strings.Cut(path[strings.LastIndex(path, "/")+1:], ".")
-	if len(name) < 2 || !strings.Contains("rnq", name[:1]) || strings.Trim(name[1:], "0123456789") != "" {
+	if len(name) < 2 || !strings.Contains("rnq", name[:1]) ||
+		strings.Trim(name[1:], "0123456789") != "" {
 		return false
 	}
 	return name[1:] != w.round
@@ -309,13 +325,14 @@ func (w *walker) walk(ctx context.Context, path string) error {
 	if data.View.Stat.NumChildren == 0 {
 		return nil
 	}
-	children, err := w.tier.Follow(ctx, tiers.Query{Path: path, Want: tiers.WantChildren}, nil).Wait(ctx)
+	children, err := w.tier.Follow(ctx, tiers.Query{Path: path, Want: tiers.WantChildren},
+		nil).Wait(ctx)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	for _, name := range children.View.Children {
 		child := strings.TrimSuffix(path, "/") + "/" + name
-		if child == "/zookeeper" || child == "/services" || w.old(child) {
+		if child == "/zookeeper" || child == "/services" || w.isFromEarlierRound(child) {
 			continue
 		}
 		if err := w.walk(ctx, child); err != nil {

@@ -3,7 +3,6 @@
 package faults
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -18,58 +17,44 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/polltest"
-	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/internal/testkit/process"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// patience bounds every wait for what must come. The machine may be slow and busy.
-const patience = 90 * time.Second
+// waitTimeout limits every wait. It is generous because the machine may be busy.
+const waitTimeout = 90 * time.Second
 
 const (
 	zkPort     = "2181"
 	memberPort = "7400"
 
-	adminAddress = "127.0.0.1:8080" // in the network of each member
+	adminAddress = "127.0.0.1:8080" // in each member's own namespace
 )
 
-// binary is the strata under test. Set by TestMain; read-only afterwards.
+// binary is the path of the strata binary under test. TestMain sets it.
 var binary string
 
-func TestMain(m *testing.M) { os.Exit(withBinary(m)) }
-
-func withBinary(m *testing.M) int {
-	if binary = os.Getenv("STRATA_BIN"); binary != "" {
+func TestMain(m *testing.M) {
+	os.Exit(process.WithBinary(func(path string) int {
+		binary = path
 		return m.Run()
-	}
-	dir, err := os.MkdirTemp("", "strata-faults")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	binary = filepath.Join(dir, "strata")
-	build := exec.Command("go", "build", "-o", binary, "../../cmd/strata")
-	build.Stdout, build.Stderr = os.Stderr, os.Stderr
-	if err := build.Run(); err != nil {
-		fmt.Fprintln(os.Stderr, "build the binary:", err)
-		return 1
-	}
-	return m.Run()
+	}))
 }
 
-// member is one strata process in its namespace. One goroutine at a time starts and ends it.
+// member is a strata process in its own network namespace. Only one goroutine at a time may start
+// or stop it.
 type member struct {
 	t      *testing.T
 	i      int
 	name   string
 	net    *network
-	args   []string
-	log    string // a file: the stderr of all its lives
-	dial   wire.Dialer
+	argv   []string
+	log    string // file that collects the output of all runs
+	dial   zkclient.Dialer
 	client *http.Client
 
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when the process has ended
+	proc *process.Process // the latest execution
 }
 
 // cluster is the members of one test.
@@ -79,8 +64,8 @@ type cluster struct {
 	members []*member
 }
 
-// newCluster starts members, which all know each other. dir says where one keeps its data; nil:
-// anywhere.
+// newCluster starts a cluster of the given size. dir returns the parent of member i's data
+// directory. If it is nil, temporary directories are used.
 func newCluster(t *testing.T, size int, dir func(i int) string, flags ...string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: newNetwork(t, size)}
@@ -89,7 +74,7 @@ func newCluster(t *testing.T, size int, dir func(i int) string, flags ...string)
 		join = append(join, c.net.address(i)+":"+memberPort)
 	}
 	logs := t.TempDir()
-	key := filepath.Join(logs, "key") // the others' machines can reach them
+	key := filepath.Join(logs, "key") // required because members listen on routable addresses
 	text, err := exec.Command(binary, "key").Output()
 	if err == nil {
 		err = os.WriteFile(key, text, 0o600)
@@ -105,12 +90,19 @@ func newCluster(t *testing.T, size int, dir func(i int) string, flags ...string)
 			data = filepath.Join(dir(i), m.name)
 		}
 		host := c.net.address(i)
-		m.args = append([]string{"netns", "exec", c.net.namespace(i), binary, "serve", "--name", m.name, "--data-dir", data,
-			"--bind", host + ":" + memberPort, "--zk-listen", host + ":" + zkPort, "--admin-listen", adminAddress,
-			"--join", strings.Join(join, ","), "--bootstrap-expect", fmt.Sprint(size), "--tick", "500ms", "--key-file", key}, flags...)
-		m.client = &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return m.dial(ctx, addr) }, DisableKeepAlives: true}, Timeout: 5 * time.Second}
+		m.argv = process.InNamespace(c.net.namespace(i), binary, "serve", "--name", m.name,
+			"--data-dir", data, "--bind", host+":"+memberPort, "--zk-listen", host+":"+zkPort,
+			"--admin-listen", adminAddress, "--join", strings.Join(join, ","),
+			"--bootstrap-expect", fmt.Sprint(size), "--tick", "500ms", "--key-file", key)
+		m.argv = append(m.argv, flags...)
+		m.client = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
+			DisableKeepAlives: true,
+			DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+				return m.dial(ctx, addr)
+			},
+		}}
 		c.members = append(c.members, m)
-		t.Cleanup(m.end)
+		t.Cleanup(m.cleanup)
 	}
 	for _, m := range c.members {
 		if err := m.start(); err != nil {
@@ -122,78 +114,47 @@ func newCluster(t *testing.T, size int, dir func(i int) string, flags ...string)
 }
 
 func (m *member) start() error {
-	log, err := os.OpenFile(m.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
+	proc, err := process.Start(exec.Command(m.argv[0], m.argv[1:]...),
+		process.Options{Name: m.name, LogFile: m.log})
+	if err == nil {
+		m.proc = proc
 	}
-	defer log.Close()
-	cmd := exec.Command("ip", m.args...) // which becomes strata: the pid stays
-	cmd.Stderr = log
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	exited := make(chan struct{})
-	m.cmd, m.exited = cmd, exited
-	go func() {
-		defer close(exited)
-		_ = cmd.Wait() // the exit code is read from ProcessState
-	}()
-	return nil
+	return err
 }
 
-// end kills the process, and shows what it said if the test failed.
-func (m *member) end() {
-	if m.cmd != nil {
-		m.signal(syscall.SIGKILL)
-		<-m.exited
+// cleanup kills the process, and shows the end of its log if the test has failed.
+func (m *member) cleanup() {
+	if m.proc == nil {
+		return
 	}
+	m.proc.Kill()
 	if m.t.Failed() {
-		m.t.Logf("the end of the log of %s:\n%s", m.name, tail(m.log, 40))
+		m.t.Logf("log of %s:\n%s", m.name, process.Tail(m.proc.Log(), 40))
 	}
 }
 
-func tail(file string, n int) string {
-	f, err := os.Open(file)
-	if err != nil {
-		return err.Error()
-	}
-	defer f.Close()
-	var lines []string
-	for s := bufio.NewScanner(f); s.Scan(); {
-		if lines = append(lines, s.Text()); len(lines) > n {
-			lines = lines[1:]
-		}
-	}
-	return strings.Join(lines, "\n")
-}
+// signal sends sig, unless the process has exited.
+func (m *member) signal(sig syscall.Signal) { _ = m.proc.Signal(sig) }
 
-// signal sends sig; a process that has ended gets none.
-func (m *member) signal(sig syscall.Signal) { _ = m.cmd.Process.Signal(sig) }
-
-// stop sends sig and waits for the end.
+// stop sends sig and waits for the process to exit.
 func (m *member) stop(sig syscall.Signal) error {
-	m.signal(sig)
-	select {
-	case <-m.exited:
-		return nil
-	case <-time.After(patience):
-		return fmt.Errorf("%s has not ended %v after %v", m.name, patience, sig)
-	}
+	_, err := m.proc.Stop(sig, waitTimeout)
+	return err
 }
 
 func (m *member) host() string { return m.net.address(m.i) }
 
 // connect opens a connection to the member.
-func (m *member) connect(ctx context.Context, s wire.Session) (*wire.Conn, error) {
-	return wire.Dial(ctx, m.dial, m.host()+":"+zkPort, s)
+func (m *member) connect(ctx context.Context, s zkclient.Session) (*zkclient.Conn, error) {
+	return zkclient.Dial(ctx, m.dial, m.host()+":"+zkPort, s)
 }
 
-// status is what these tests read of /v1/status.
+// status is the part of /v1/status that the tests use.
 type status struct {
 	Member    string `json:"member"`
 	Ready     bool   `json:"ready"`
 	Reason    string `json:"reason"`
-	Disk      string `json:"disk"` // what is wrong with it
+	Disk      string `json:"disk"` // describes a disk problem, if any
 	RaftState string `json:"raft_state"`
 	Leader    string `json:"leader"`
 	Term      uint64 `json:"term"`
@@ -210,19 +171,20 @@ func (m *member) status() (s status, err error) {
 	return s, json.NewDecoder(r.Body).Decode(&s)
 }
 
-// until polls a condition; what it last returned explains a failure.
-func until(t *testing.T, what string, cond func() error) {
+// until polls cond until it returns nil, and fails the test after waitTimeout.
+func until(t *testing.T, description string, cond func() error) {
 	t.Helper()
-	polltest.UntilNoError(t, what, 20*time.Millisecond, patience, cond)
+	polltest.UntilNoError(t, description, 20*time.Millisecond, waitTimeout, cond)
 }
 
-// leader waits until one of the members leads and all name it.
+// leader waits until the given members (by default, all) agree on a leader among them, and returns
+// it.
 func (c *cluster) leader(among ...*member) (leader *member) {
 	c.t.Helper()
 	if among == nil {
 		among = c.members
 	}
-	until(c.t, "one leader", func() error {
+	until(c.t, "the members agree on a leader", func() error {
 		leader = nil
 		named := make(map[string]bool)
 		for _, m := range among {
@@ -236,37 +198,37 @@ func (c *cluster) leader(among ...*member) (leader *member) {
 			}
 		}
 		if leader == nil || len(named) != 1 || !named[leader.name] {
-			return fmt.Errorf("named are %v", named)
+			return fmt.Errorf("reported leaders = %v, want one", named)
 		}
 		return nil
 	})
 	return leader
 }
 
-// without is all members but one.
-func (c *cluster) without(gone *member) (rest []*member) {
+// without returns all members except one.
+func (c *cluster) without(excluded *member) (rest []*member) {
 	for _, m := range c.members {
-		if m != gone {
+		if m != excluded {
 			rest = append(rest, m)
 		}
 	}
 	return rest
 }
 
-// ready waits until each member answers a strong read.
+// ready waits until every member serves a strong read.
 func (c *cluster) ready() {
 	c.t.Helper()
 	for _, m := range c.members {
 		until(c.t, m.name+" serves strong reads", func() error {
 			ctx, cancel := context.WithTimeout(c.t.Context(), 8*time.Second)
 			defer cancel()
-			conn, err := m.connect(ctx, wire.Session{Timeout: 4 * time.Second})
+			conn, err := m.connect(ctx, zkclient.Session{Timeout: 4 * time.Second})
 			if err != nil {
 				return err
 			}
 			defer conn.Close()
 			if r := conn.Do(ctx, jute.NodeOp{Op: jute.OpExists, Path: "/"}); !r.OK() {
-				return fmt.Errorf("%v", &r)
+				return fmt.Errorf("exists(/) = %v, want success", &r)
 			}
 			return nil
 		})

@@ -13,13 +13,15 @@ import (
 	"testing"
 	"time"
 
-	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
 var (
-	faultTime = flag.Duration("faults.time", 25*time.Second, "how long TestMixedFaults disturbs each of its clusters")
-	faultSeed = flag.Uint64("faults.seed", 1, "the seed of its first cluster; 0: a new one")
+	faultTime = flag.Duration("faults.time", 25*time.Second,
+		"duration of TestMixedFaults for each cluster size")
+	faultSeed = flag.Uint64("faults.seed", 1,
+		"seed of the first cluster of TestMixedFaults; 0 picks a random seed")
 )
 
 func TestMixedFaults(t *testing.T) {
@@ -28,27 +30,32 @@ func TestMixedFaults(t *testing.T) {
 		seed = rand.Uint64N(1_000_000) + 1
 	}
 	for i, size := range []int{3, 5} {
-		t.Run(fmt.Sprint(size, " members"), func(t *testing.T) { mixed(t, size, seed+uint64(i)) })
+		t.Run(fmt.Sprint(size, " members"),
+			func(t *testing.T) { testMixedFaults(t, size, seed+uint64(i)) })
 	}
 }
 
-// mixed runs rounds of faults, with a load on all members. After each round the cluster has to
-// recover by itself, and the history of the round is checked.
-func mixed(t *testing.T, size int, seed uint64) {
+// testMixedFaults runs rounds of faults with load on all members. After each round, the cluster
+// must recover on its own and the history must be valid.
+func testMixedFaults(t *testing.T, size int, seed uint64) {
 	t.Logf("seed %d", seed)
 	disks := newDisks(t, size, 96)
-	c := newCluster(t, size, func(i int) string { return disks[i].dir }, "--disk-reserve", fmt.Sprint(mixedReserve))
-	x := &nemesis{c: c, disks: disks, rand: rand.New(rand.NewPCG(seed, 0)), counts: make(map[string]int)}
+	c := newCluster(t, size, func(i int) string { return disks[i].dir }, "--disk-reserve",
+		fmt.Sprint(mixedReserve))
+	x := &nemesis{c: c, disks: disks, rand: rand.New(rand.NewPCG(seed, 0)),
+		counts: make(map[string]int)}
 	x.l = &load{c: x.c, rec: history.New()}
 	var clients []*client
 	for i := range 2 * size {
-		k := &client{l: x.l, name: fmt.Sprint("c", i), rand: rand.New(rand.NewPCG(seed, uint64(i+1))), session: wire.Session{Timeout: sessionTimeout}}
+		k := &client{l: x.l, name: fmt.Sprint("c", i),
+			rand:    rand.New(rand.NewPCG(seed, uint64(i+1))),
+			session: zkclient.Session{Timeout: sessionTimeout}}
 		clients = append(clients, k)
 		defer k.leave()
 	}
 	var worst time.Duration
 	for begin := time.Now(); time.Since(begin) < *faultTime; {
-		if err := bounded(t, x.l.furnish); err != nil {
+		if err := withTimeout(t, x.l.prepareRound); err != nil {
 			t.Fatalf("seed %d: round %d: prepare: %v", seed, x.l.round, err)
 		}
 		ctx, stop := context.WithCancel(t.Context())
@@ -56,40 +63,41 @@ func mixed(t *testing.T, size int, seed uint64) {
 		for _, k := range clients {
 			work.Go(func() { k.run(ctx) })
 		}
-		x.disturb(ctx)
+		x.injectRound(ctx)
 		healed := time.Now()
 		x.c.ready()
 		worst = max(worst, time.Since(healed))
 		pause(ctx, 500*time.Millisecond)
 		stop()
 		work.Wait()
-		if err := bounded(t, x.l.check); err != nil {
+		if err := withTimeout(t, x.l.check); err != nil {
 			t.Fatalf("seed %d: round %d: %v", seed, x.l.round, err)
 		}
 	}
-	t.Logf("seed %d, %d members: %d rounds, %d calls, %d of them answered, all members served strong reads %v after a round at the latest; faults: %v",
-		seed, size, x.l.round, x.l.ops.Load(), x.l.answered.Load(), worst.Round(time.Millisecond), x.counts)
+	t.Logf("seed %d, %d members: %d rounds, %d calls, %d with a known outcome; slowest recovery %v; faults: %v",
+		seed, size, x.l.round, x.l.ops.Load(), x.l.answered.Load(), worst.Round(time.Millisecond),
+		x.counts)
 	if x.l.answered.Load() == 0 {
-		t.Error("no call was answered")
+		t.Error("no call had a known outcome, want at least one")
 	}
 }
 
-func bounded(t *testing.T, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func withTimeout(t *testing.T, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	return f(ctx)
 }
 
-// nemesis disturbs a cluster.
+// nemesis injects faults into a cluster.
 type nemesis struct {
 	c      *cluster
-	disks  []*ballast // of its members
+	disks  []*ballast // by member index
 	l      *load
 	rand   *rand.Rand
 	counts map[string]int
 }
 
-// fault is something that is done to a member, and undone.
+// fault is a reversible fault of one member.
 type fault struct {
 	name string
 	do   func(x *nemesis, m *member) error
@@ -97,21 +105,33 @@ type fault struct {
 }
 
 var faultKinds = []fault{
-	{"kill", func(_ *nemesis, m *member) error { return m.stop(syscall.SIGKILL) }, restart},
-	{"terminate", func(_ *nemesis, m *member) error { return m.stop(syscall.SIGTERM) }, restart},
-	{"pause", func(_ *nemesis, m *member) error { m.signal(syscall.SIGSTOP); return nil }, func(_ *nemesis, m *member) error { m.signal(syscall.SIGCONT); return nil }},
-	{"cut off", func(_ *nemesis, m *member) error { return m.net.cut(m.i, true) }, func(_ *nemesis, m *member) error { return m.net.cut(m.i, false) }},
-	{"mute to one", func(x *nemesis, m *member) error { return m.net.mute(m.i, x.next(m), true) }, func(x *nemesis, m *member) error { return m.net.mute(m.i, x.next(m), false) }},
-	{"mute to all", muteAll(true), muteAll(false)},
-	{"cut from one", cutFromOne(true), cutFromOne(false)},
-	{"full disk", fill(0), empty},
-	{"nearly full disk", fill(mixedReserve / 2), empty},
-	{"no more files", fewFiles, manyFiles},
+	{"kill", onMember(killMember), restart},
+	{"terminate", onMember(terminateMember), restart},
+	{"pause", onMember(pauseMember), onMember(resumeMember)},
+	{"isolate", isolate(true), isolate(false)},
+	{"drop packets to one", dropToOne(true), dropToOne(false)},
+	{"drop packets to all", dropToAll(true), dropToAll(false)},
+	{"partition from one", partitionFromOne(true), partitionFromOne(false)},
+	{"full disk", fill(0), freeDisk},
+	{"nearly full disk", fill(mixedReserve / 2), freeDisk},
+	{"descriptor limit", limitDescriptors, restoreDescriptors},
 }
 
 const mixedReserve = 8 << 20 // --disk-reserve
 
-// fill leaves that many bytes.
+func onMember(f func(*member) error) func(*nemesis, *member) error {
+	return func(_ *nemesis, m *member) error { return f(m) }
+}
+
+func isolate(on bool) func(*nemesis, *member) error {
+	return func(_ *nemesis, m *member) error { return m.net.cut(m.i, on) }
+}
+
+func dropToOne(on bool) func(*nemesis, *member) error {
+	return func(x *nemesis, m *member) error { return m.net.blackhole(m.i, x.next(m), on) }
+}
+
+// fill returns a fault that fills the disk until left bytes are free.
 func fill(left int) func(*nemesis, *member) error {
 	return func(x *nemesis, m *member) error {
 		x.disks[m.i].left = left
@@ -119,41 +139,41 @@ func fill(left int) func(*nemesis, *member) error {
 	}
 }
 
-func empty(x *nemesis, m *member) error { return x.disks[m.i].drop() }
+func freeDisk(x *nemesis, m *member) error { return x.disks[m.i].drop() }
 
 func restart(_ *nemesis, m *member) error { return m.start() }
 
 func (x *nemesis) next(m *member) int { return (m.i + 1) % len(x.c.members) }
 
-func muteAll(on bool) func(*nemesis, *member) error {
+func dropToAll(on bool) func(*nemesis, *member) error {
 	return func(x *nemesis, m *member) (err error) {
 		for _, o := range x.c.without(m) {
-			err = errors.Join(err, m.net.mute(m.i, o.i, on))
+			err = errors.Join(err, m.net.blackhole(m.i, o.i, on))
 		}
 		return err
 	}
 }
 
-func cutFromOne(on bool) func(*nemesis, *member) error {
+func partitionFromOne(on bool) func(*nemesis, *member) error {
 	return func(x *nemesis, m *member) error {
 		other := (m.i + len(x.c.members) - 1) % len(x.c.members)
-		return errors.Join(m.net.mute(m.i, other, on), m.net.mute(other, m.i, on))
+		return errors.Join(m.net.blackhole(m.i, other, on), m.net.blackhole(other, m.i, on))
 	}
 }
 
-// disturb is one round of faults: one to three, on different members, that overlap or not. Once in
-// a while it is all members that are killed.
-func (x *nemesis) disturb(ctx context.Context) {
+// injectRound runs one round of one to three faults on different members, which may overlap.
+// Occasionally it kills all members instead.
+func (x *nemesis) injectRound(ctx context.Context) {
 	pause(ctx, time.Duration(x.rand.Int64N(int64(500*time.Millisecond))))
 	if x.rand.IntN(8) == 0 {
-		x.counts["kill everyone"]++
-		x.l.rec.Note("everyone is killed")
+		x.counts["kill all"]++
+		x.l.rec.Note("all members are killed")
 		for _, m := range x.c.members {
 			m.signal(syscall.SIGKILL)
 		}
 		for _, m := range x.c.members {
-			<-m.exited
-			x.report(m, "starts again", m.start())
+			<-m.proc.Exited()
+			x.report(m, "restart", m.start())
 		}
 		pause(ctx, time.Second)
 		return
@@ -185,9 +205,9 @@ func (x *nemesis) disturb(ctx context.Context) {
 	done.Wait()
 }
 
-func (x *nemesis) report(m *member, what string, err error) {
-	x.l.rec.Note("%s: %s", m.name, what)
+func (x *nemesis) report(m *member, event string, err error) {
+	x.l.rec.Note("%s: %s", m.name, event)
 	if err != nil {
-		x.c.t.Errorf("%s: %s: %v", m.name, what, err)
+		x.c.t.Errorf("%s: %s: %v", m.name, event, err)
 	}
 }

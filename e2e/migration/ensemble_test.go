@@ -3,7 +3,6 @@
 package migration
 
 import (
-	"bufio"
 	"fmt"
 	"io"
 	"log/slog"
@@ -13,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -22,9 +20,10 @@ import (
 
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
-const patience = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 var jvm = []string{
 	"-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
@@ -38,9 +37,9 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func until(t *testing.T, what string, done func() bool) {
+func until(t *testing.T, description string, done func() bool) {
 	t.Helper()
-	polltest.Until(t, what, 20*time.Millisecond, patience, done)
+	polltest.Until(t, description, 20*time.Millisecond, waitTimeout, done)
 }
 
 func run(t *testing.T, name string, args ...string) string {
@@ -60,57 +59,37 @@ func freeAddr(t *testing.T) string {
 
 func portOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
 
-// process is a child process whose output is collected by line.
-type process struct {
-	cmd   *exec.Cmd
+// child is a process whose stdin stays open until the test closes it.
+type child struct {
+	*process.Process
 	stdin io.Closer
-	done  chan struct{}
-
-	mu    sync.Mutex
-	lines []string
 }
 
-func start(t *testing.T, name string, args ...string) *process {
+func start(t *testing.T, name string, args ...string) *child {
 	t.Helper()
-	p := &process{cmd: exec.Command(name, args...), done: make(chan struct{})}
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	out, err := p.cmd.StdoutPipe()
+	cmd := exec.Command(name, args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	stdin, err := cmd.StdinPipe()
 	check(t, err)
-	p.cmd.Stderr = p.cmd.Stdout
-	p.stdin, err = p.cmd.StdinPipe()
+	proc, err := process.Start(cmd, process.Options{})
 	check(t, err)
-	check(t, p.cmd.Start())
-	go func() {
-		defer close(p.done)
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			p.mu.Lock()
-			p.lines = append(p.lines, lines.Text())
-			p.mu.Unlock()
-		}
-		p.cmd.Wait()
-	}()
 	t.Cleanup(func() {
-		if p.kill(); t.Failed() {
-			lines := slices.DeleteFunc(p.lines, func(l string) bool {
+		if proc.Kill(); t.Failed() {
+			// Omit progress lines and stack frames, which would displace the errors.
+			lines := slices.DeleteFunc(strings.Split(proc.Log(), "\n"), func(l string) bool {
 				return l == "locked" || strings.HasPrefix(l, "acked ") || strings.HasPrefix(l, "\tat ")
 			})
-			t.Logf("%s:\n%s", name, strings.Join(lines[max(0, len(lines)-25):], "\n"))
+			t.Logf("%s:\n%s", name, process.Tail(strings.Join(lines, "\n"), 25))
 		}
 	})
-	return p
+	return &child{proc, stdin}
 }
 
-func (p *process) kill() {
-	p.cmd.Process.Kill()
-	<-p.done
-}
-
-// printed returns the rest of each line that starts with prefix.
-func (p *process) printed(prefix string) (rests []string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, line := range p.lines {
-		if rest, ok := strings.CutPrefix(line, prefix); ok {
+// printed returns the rest of each complete line that starts with prefix.
+func (p *child) printed(prefix string) (rests []string) {
+	for line := range strings.Lines(p.Log()) {
+		line, complete := strings.CutSuffix(line, "\n")
+		if rest, ok := strings.CutPrefix(line, prefix); ok && complete {
 			rests = append(rests, rest)
 		}
 	}
@@ -121,7 +100,7 @@ func (p *process) printed(prefix string) (rests []string) {
 type server struct {
 	dir, client, admin string
 	quorum             string // empty for a standalone server
-	agent              *process
+	agent              *child
 }
 
 func (s *server) file(name string) string { return filepath.Join(s.dir, name) }
@@ -280,7 +259,8 @@ func dialServing(network, addr string, timeout time.Duration) (net.Conn, error) 
 func connect(t *testing.T, hosts string) *zk.Conn {
 	t.Helper()
 	conn, _, err := zk.Connect(strings.Split(hosts, ","), 30*time.Second,
-		zk.WithHostProvider(new(eagerHosts)), zk.WithDialer(dialServing), zk.WithMaxConnBufferSize(4<<20),
+		zk.WithHostProvider(new(eagerHosts)), zk.WithDialer(dialServing),
+		zk.WithMaxConnBufferSize(4<<20),
 		zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)))
 	check(t, err)
 	t.Cleanup(conn.Close)

@@ -13,22 +13,22 @@ import (
 	"testing"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 var (
 	version = flag.String("migration.zookeeper", "3.9.5", "ZooKeeper version, from Maven Central")
 	trips   = flag.Int("migration.trips", 1, "number of round trips")
-	crashes = flag.String("migration.crash", "none", "steps after which the command and one server's agent are killed, one per round trip in turn: none, preflight, prepare, accept, commit")
-	znodes  = flag.Int("migration.znodes", 0, "additional znodes of 100 bytes")
-	kafka   = flag.Bool("migration.kafka", false, "also produce to a Kafka broker")
+	crashes = flag.String("migration.crash", "none",
+		"steps after which the command and one server's agent are killed, one per round trip in turn: none, preflight, prepare, accept, commit")
+	znodes = flag.Int("migration.znodes", 0, "additional znodes of 100 bytes")
+	kafka  = flag.Bool("migration.kafka", false, "also produce to a Kafka broker")
 )
 
 func strataBinary(t *testing.T) string {
-	binary := os.Getenv("STRATA_BIN")
-	if binary == "" {
-		binary = filepath.Join(t.TempDir(), "strata")
-		run(t, "go", "build", "-o", binary, "../../cmd/strata")
-	}
+	binary, err := process.Binary(t.TempDir())
+	check(t, err)
 	return binary
 }
 
@@ -51,7 +51,7 @@ func serverJars(t *testing.T) string {
 	return fetchJars(t, "pom.xml", "-Dzookeeper="+*version, "-Dcurator=5.9.0")
 }
 
-func java(t *testing.T, jars string, args ...string) *process {
+func java(t *testing.T, jars string, args ...string) *child {
 	return start(t, "java", slices.Concat(jvm, []string{"-cp", jars + ":" + jars + "/*"}, args)...)
 }
 
@@ -70,11 +70,11 @@ func TestRoundTrips(t *testing.T) {
 	}
 	e := newEnsemble(t, strataBinary(t), jars, layout{voters: 3})
 	fill(t, e, *znodes)
-	loads := map[string]*process{
+	loads := map[string]*child{
 		"/kazoo":   start(t, "/usr/bin/python3", "load.py", e.hosts),
 		"/curator": java(t, clientJars, "Load", e.hosts, parents),
 	}
-	var broker, producer *process
+	var broker, producer *child
 	if *kafka {
 		broker, producer = startKafka(t, e)
 	}
@@ -113,14 +113,14 @@ func TestRoundTrips(t *testing.T) {
 	checkExport(t, e, jars)
 }
 
-func awaitMore(t *testing.T, p *process, prefix string) {
+func awaitMore(t *testing.T, p *child, prefix string) {
 	t.Helper()
 	n := len(p.printed(prefix))
-	until(t, fmt.Sprintf("%s prints %q again", p.cmd.Path, prefix),
+	until(t, fmt.Sprintf("%s prints %q again", p, prefix),
 		func() bool { return len(p.printed(prefix)) > n+3 })
 }
 
-func checkLoad(t *testing.T, e *ensemble, parent string, load *process) {
+func checkLoad(t *testing.T, e *ensemble, parent string, load *child) {
 	t.Helper()
 	if len(load.printed("violation")) > 0 || len(load.printed("lost")) > 0 {
 		t.Fatalf("%s: %d lock violations and %d lost sessions", parent,
@@ -150,8 +150,8 @@ func crash(t *testing.T, e *ensemble, victim *server, command, step string) {
 		return slices.ContainsFunc(p.printed(command+": "),
 			func(line string) bool { return strings.HasSuffix(line, step+" done") })
 	})
-	p.kill()
-	victim.agent.kill()
+	p.Kill()
+	victim.agent.Kill()
 	e.startAgent(t, victim)
 }
 
@@ -202,13 +202,14 @@ func fill(t *testing.T, e *ensemble, n int) {
 	}
 }
 
-func startKafka(t *testing.T, e *ensemble) (broker, producer *process) {
+func startKafka(t *testing.T, e *ensemble) (broker, producer *child) {
 	jars, dir, addr := fetch(t, "../kafka/pom.xml", "../kafka/Records.java"), t.TempDir(), freeAddr(t)
 	config := filepath.Join(dir, "server.properties")
 	check(t, os.WriteFile(config, fmt.Appendf(nil, "broker.id=1\nlisteners=PLAINTEXT://%s\n"+
 		"log.dirs=%s/logs\nzookeeper.connect=%s\nzookeeper.session.timeout.ms=30000\n"+
 		"log.cleaner.enable=false\n", addr, dir, e.hosts), 0o600))
-	broker = java(t, jars, "-Dlog4j.configuration=file:../kafka/log4j.properties", "kafka.Kafka", config)
+	broker = java(t, jars, "-Dlog4j.configuration=file:../kafka/log4j.properties", "kafka.Kafka",
+		config)
 	conn := connect(t, e.hosts)
 	defer conn.Close()
 	until(t, "Kafka has a controller", func() bool {
@@ -220,7 +221,7 @@ func startKafka(t *testing.T, e *ensemble) (broker, producer *process) {
 
 var sessionExpired = regexp.MustCompile(`(?i)session.*\bexpired\b`)
 
-func checkKafka(t *testing.T, broker, producer *process) {
+func checkKafka(t *testing.T, broker, producer *child) {
 	t.Helper()
 	if lost := producer.printed("lost "); len(lost) > 0 {
 		t.Fatalf("Kafka lost records: %v", lost)

@@ -44,8 +44,10 @@ var (
 )
 
 var variations = []variation{
-	{name: "observer, no admin API", layout: layout{voters: 2, observers: 1, flags: withFlags("--admin-listen=")}},
-	{name: "AdminServer on the admin port", layout: layout{voters: 1, lines: "admin.serverPort=ADMIN_PORT\n"}},
+	{name: "observer, no admin API",
+		layout: layout{voters: 2, observers: 1, flags: withFlags("--admin-listen=")}},
+	{name: "AdminServer on the admin port",
+		layout: layout{voters: 1, lines: "admin.serverPort=ADMIN_PORT\n"}},
 	{
 		name: "admin port taken", layout: standalone, refusal: "--admin-listen",
 		prepare: func(t *testing.T, e *ensemble) {
@@ -81,16 +83,20 @@ var variations = []variation{
 		layout: layout{voters: 1, jvm: bigBuffer, flags: withFlags("--max-frame", "3145728")},
 	},
 	{name: "dynamic configuration", layout: layout{voters: 2, lines: "reconfigEnabled=true\n"}},
-	{name: "Java properties syntax", layout: layout{voters: 1, lines: "snapCount: 1000\n4lw.commands.whitelist srvr, ruok,\n"}},
-	{name: "unknown key", layout: layout{voters: 1, lines: "mystery=1\n"}, refusal: `--accept "mystery"`},
-	{name: "accepted key", layout: layout{voters: 1, lines: "mystery=1\n", flags: withFlags("--accept", "mystery")}},
+	{name: "Java properties syntax",
+		layout: layout{voters: 1, lines: "snapCount: 1000\n4lw.commands.whitelist srvr, ruok,\n"}},
+	{name: "unknown key", layout: layout{voters: 1, lines: "mystery=1\n"},
+		refusal: `--accept "mystery"`},
+	{name: "accepted key", layout: layout{voters: 1, lines: "mystery=1\n",
+		flags: withFlags("--accept", "mystery")}},
 	{
 		name: "digestAlg differs from the ACLs", refusal: "--digest-algorithm",
 		layout: layout{voters: 1, flags: withFlags("--digest-algorithm", "SHA-256")},
 	},
 	{name: "digest mismatch", layout: standalone, prepare: alterLog("value-bbb"), refusal: "digest"},
 	{
-		name: "diverged data", layout: layout{voters: 3, jvm: noDigests}, prepare: alterLog("value-bbb"),
+		name: "diverged data", layout: layout{voters: 3, jvm: noDigests},
+		prepare: alterLog("value-bbb"),
 		refusal: `"/app/open" has other data, ACLs or versions); server.1 disagrees with the majority`,
 	},
 	{
@@ -106,7 +112,8 @@ var variations = []variation{
 		layout: layout{voters: 3, flags: func(t *testing.T, s *server) []string {
 			users := s.file("users")
 			check(t, os.WriteFile(users, []byte("user: password\n"), 0o600))
-			return []string{"--sasl-users", users, "--stop-command", "rm " + users + "; sh " + s.file("stop")}
+			return []string{"--sasl-users", users, "--stop-command",
+				"rm " + users + "; sh " + s.file("stop")}
 		}},
 	},
 	{
@@ -116,7 +123,8 @@ var variations = []variation{
 }
 
 func createLarge(t *testing.T, e *ensemble) {
-	_, err := connect(t, e.hosts).Create("/app/large", make([]byte, 2_000_000), 0, zk.WorldACL(zk.PermAll))
+	_, err := connect(t, e.hosts).Create("/app/large", make([]byte, 2_000_000), 0,
+		zk.WorldACL(zk.PermAll))
 	check(t, err)
 }
 
@@ -168,7 +176,8 @@ func TestVariations(t *testing.T) {
 // migrate runs a migrate command, and expects an error that contains cause, or none if it is empty.
 func (e *ensemble) migrate(t *testing.T, cause, command string, flags ...string) string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), e.binary, e.args(e.servers[0], command, flags...)...).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), e.binary,
+		e.args(e.servers[0], command, flags...)...).CombinedOutput()
 	if (err != nil) != (cause != "") || !strings.Contains(string(out), cause) {
 		t.Fatalf("migrate %s = %v, want the error %q:\n%s", command, err, cause, out)
 	}
@@ -182,7 +191,8 @@ func (e *ensemble) footprint(t *testing.T) (text string) {
 		check(t, err)
 		entries, _ := filepath.Glob(s.file("*"))
 		logs, _ := filepath.Glob(s.file("log/*"))
-		entries = slices.DeleteFunc(entries, func(e string) bool { return e == s.file("strata-migrate.json") })
+		entries = slices.DeleteFunc(entries,
+			func(e string) bool { return e == s.file("strata-migrate.json") })
 		text += fmt.Sprintln(s.system(), string(pid), entries, logs)
 	}
 	return text
@@ -225,7 +235,8 @@ func checkRoundTrip(t *testing.T, e *ensemble, c *clients, v *variation) {
 }
 
 func TestFinalizeWithoutAdminAPI(t *testing.T) {
-	e := newEnsemble(t, strataBinary(t), serverJars(t), layout{voters: 1, flags: withFlags("--admin-listen=")})
+	e := newEnsemble(t, strataBinary(t), serverJars(t),
+		layout{voters: 1, flags: withFlags("--admin-listen=")})
 	e.migrate(t, "has not switched to Strata", "finalize", "--yes")
 	run(t, "sh", e.servers[0].file("stop"))
 	until(t, "ZooKeeper stops", func() bool { return tcpRefused(e.servers[0].client) })
@@ -235,7 +246,8 @@ func TestFinalizeWithoutAdminAPI(t *testing.T) {
 	e.migrate(t, "", "cutover")
 	before := e.migrate(t, "", "status")
 	e.migrate(t, "", "finalize", "--yes")
-	if after := e.migrate(t, "", "status"); !strings.Contains(before, "reversible") || !strings.Contains(after, "finalized") {
+	if after := e.migrate(t, "", "status"); !strings.Contains(before, "reversible") ||
+		!strings.Contains(after, "finalized") {
 		t.Errorf("status before and after the finalization:\n%s%s", before, after)
 	}
 	e.migrate(t, "has been finalized", "rollback")
@@ -283,7 +295,8 @@ func (c *clients) view(t *testing.T) map[string]string {
 			p := path.Join("/app", child)
 			data, stat, err := conn.Get(p)
 			acl, _, aclErr := conn.GetACL(p)
-			view[name+" "+p] = fmt.Sprintf("%x %+v %v %v %v", sha256.Sum256(data), stat, err, acl, aclErr)
+			view[name+" "+p] = fmt.Sprintf("%x %+v %v %v %v", sha256.Sum256(data), stat, err, acl,
+				aclErr)
 		}
 	}
 	return view

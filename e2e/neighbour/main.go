@@ -1,11 +1,11 @@
-// Neighbour is an instance of a service whose others are programs of Spring Cloud: it registers as
-// they do, and says which instances it finds.
+// Neighbour is a Go instance of a service whose other instances use Spring Cloud. It registers in
+// their format and prints the instances that it discovers.
 //
 //	go run ./e2e/neighbour MEMBER DIR ADDR
 //
-// MEMBER is a member's --bind address, DIR the service's znode, and ADDR the instance's address. It
-// says "finds" and the addresses of all that are passing, at the beginning and after each change.
-// At the end of stdin it unregisters.
+// MEMBER is a member's --bind address, DIR is the service's znode, and ADDR is the instance's
+// address. It prints "finds" and the addresses of all passing instances, initially and after each
+// change. It deregisters at the end of stdin.
 package main
 
 import (

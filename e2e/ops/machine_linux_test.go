@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // timeout limits each command and each wait. It allows for a heavily loaded host.
@@ -49,16 +50,16 @@ func boot(t *testing.T, name string) *machine {
 	cmd.SysProcAttr = m.processAttributes()
 	cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET |
 		syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC | syscall.CLONE_NEWCGROUP
-	check(t, cmd.Start())
-	m.pid = cmd.Process.Pid
+	proc, err := process.Start(cmd, process.Options{Name: name})
+	check(t, err)
+	m.pid = proc.Pid()
 	booted := false
 	t.Cleanup(func() {
 		if booted && t.Failed() {
 			log, _ := m.try("journalctl --no-pager -n 30")
 			t.Logf("journal of %s:\n%s", name, log)
 		}
-		cmd.Process.Kill() // the kernel then kills all other processes of the machine
-		cmd.Wait()
+		proc.Kill() // the kernel then kills all other processes of the machine
 	})
 	// Until systemd runs, the machine may still have the host's file system, so run no command.
 	polltest.Until(t, name+" starts systemd", 20*time.Millisecond, timeout, func() bool {

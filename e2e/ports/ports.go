@@ -10,15 +10,13 @@ import (
 	"sync/atomic"
 )
 
-// From first on, there are so many blocks of so many ports, below those that Linux gives to
-// outgoing connections and to listeners at port 0 (32768 and up, unless configured otherwise). A
-// free one of those may be somebody's before its server starts: a neighbour in the same cluster,
-// most often. Every process has a block of its own, so that other tests don't take what a server
-// has left that starts again. e2e/harness.py has the same blocks.
+// The ports are divided into blocks below Linux's ephemeral range (32768 and up by default), in
+// which an outgoing connection could take a port before its server starts. Each process claims one
+// block, so that other tests cannot take the port of a server that is restarting. e2e/harness.py
+// uses the same blocks.
 const first, blocks, size = 20000, 8, 1596
 
-// own listens at the first port of this process's block until the process ends, so that others
-// know.
+// own claims a block for this process by listening on its first port until the process exits.
 var own = sync.OnceValues(func() (claim net.Listener, err error) {
 	for _, block := range rand.Perm(blocks) {
 		if claim, err = net.Listen("tcp", address(first+block*size)); err == nil {
@@ -28,12 +26,12 @@ var own = sync.OnceValues(func() (claim net.Listener, err error) {
 	return nil, err
 })
 
-var next atomic.Uint32 // where the search goes on
+var next atomic.Uint32 // offset of the next port to try
 
 func address(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// Free is an address of loopback that was free for TCP and UDP a moment ago. This process is told
-// it again after all others of its block.
+// Free returns a loopback address that was just free for TCP and UDP. It repeats an address only
+// after cycling through the process's whole block.
 func Free() (string, error) {
 	claim, err := own()
 	if err != nil {

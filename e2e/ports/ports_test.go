@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// Nobody else finds the block of this process free.
-func TestBlockIsTaken(t *testing.T) {
+// Other processes must not be able to claim this process's block.
+func TestFreeClaimsPortBlock(t *testing.T) {
 	addr, err := Free()
 	if err != nil {
 		t.Fatal(err)
@@ -18,10 +18,10 @@ func TestBlockIsTaken(t *testing.T) {
 	block := claim.Addr().(*net.TCPAddr).Port
 	tcp, err := net.ResolveTCPAddr("tcp", addr)
 	if err != nil || tcp.Port <= block || tcp.Port >= block+size {
-		t.Errorf("%s, %v: want a port of the block from %d on", addr, err, block)
+		t.Errorf("Free() = %s, %v; want a port in the block that starts at %d", addr, err, block)
 	}
 	if other, err := net.Listen("tcp", address(block)); err == nil {
 		other.Close()
-		t.Errorf("port %d is free", block)
+		t.Errorf("Listen on port %d succeeded, want it to be claimed", block)
 	}
 }

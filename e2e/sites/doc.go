@@ -1,6 +1,6 @@
-// Package main is one site of three that are far apart: a member that takes 20 ms, by default, for
-// each way to the others, and what a site does with locks. sites_test.go runs three of them as
-// processes, and measures. By hand, and for longer:
+// Package main simulates one of three distant sites: a member whose traffic to the others is
+// delayed by 20 ms each way, with a workload of locks and writes. sites_test.go runs three such
+// processes and reports latencies. For a longer run:
 //
 //	go test -count=1 -v ./e2e/sites -sites.time 5m
 package main

@@ -20,13 +20,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// line is what a site tells, one JSON object per line of stdout.
-type line struct {
-	What   string  `json:"what"` // ready, held, lost, turn, written, status
+// event is an event that a site prints on stdout, as one JSON object.
+type event struct {
+	Kind   string  `json:"kind"` // ready, held, lost, turn, written, status
 	Site   string  `json:"site"`
 	At     int64   `json:"at"`               // ms since the Unix epoch
-	Ms     float64 `json:"ms,omitempty"`     // turn, written: how long it took
-	Why    string  `json:"why,omitempty"`    // lost
+	Ms     float64 `json:"ms,omitempty"`     // duration of a turn or write
+	Cause  string  `json:"cause,omitempty"`  // cause of a lost lock
 	Leader string  `json:"leader,omitempty"` // status
 	Term   uint64  `json:"term,omitempty"`
 }
@@ -43,14 +43,14 @@ type site struct {
 	session *coord.Session // guarded by opening
 }
 
-func (s *site) say(l line) {
+func (s *site) emit(l event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l.Site, l.At = s.name, time.Now().UnixMilli()
-	_ = s.out.Encode(l) // whoever reads it is gone, and ends this process, too
+	_ = s.out.Encode(l) // the reader has exited and will kill this process
 }
 
-// Session is lock.Node's: sessions with the timeout in question.
+// Session implements lock.Node, using the configured session timeout.
 func (s *site) Session(ctx context.Context) (*coord.Session, error) {
 	s.opening.Lock()
 	defer s.opening.Unlock()
@@ -70,16 +70,19 @@ func main() {
 }
 
 func run() error {
-	name, dir, bind := flag.String("name", "", ""), flag.String("dir", "", ""), flag.String("bind", "", "")
+	name, dir, bind := flag.String("name", "", ""), flag.String("dir", "", ""), flag.String("bind",
+		"", "")
 	join := flag.String("join", "", "")
-	way := flag.Duration("way", 20*time.Millisecond, "one way to another site")
-	timeout := flag.Duration("timeout", 900*time.Millisecond, "of sessions")
+	delay := flag.Duration("way", 20*time.Millisecond, "one-way delay to the other sites")
+	timeout := flag.Duration("timeout", 900*time.Millisecond, "session timeout")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	node, err := coord.Open(ctx, coord.Config{
-		Name: *name, Dir: *dir, Bind: *bind, Join: strings.Split(*join, ","), BootstrapExpect: 3, Network: far{peernet.System(), *way},
-		Tick: 100 * time.Millisecond, MinSessionTimeout: 200 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Name: *name, Dir: *dir, Bind: *bind, Join: strings.Split(*join, ","), BootstrapExpect: 3,
+		Network: delayedNetwork{peernet.System(), *delay},
+		Tick:    100 * time.Millisecond, MinSessionTimeout: 200 * time.Millisecond,
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {
 		return err
@@ -89,9 +92,9 @@ func run() error {
 		return err
 	}
 	s := &site{name: *name, node: node, timeout: *timeout, out: json.NewEncoder(os.Stdout)}
-	s.say(line{What: "ready"})
+	s.emit(event{Kind: "ready"})
 	var work sync.WaitGroup
-	for _, f := range []func(context.Context) error{s.hold, s.takeTurns, s.write, s.watch} {
+	for _, f := range []func(context.Context) error{s.hold, s.measureLocks, s.write, s.watch} {
 		work.Go(func() {
 			if err := f(ctx); err != nil && ctx.Err() == nil {
 				fmt.Fprintln(os.Stderr, err)
@@ -103,35 +106,34 @@ func run() error {
 	return nil
 }
 
-// hold keeps a lock of the site's own, as the owner of a shard does, and tells of each loss.
+// hold holds the site's own lock, like a shard owner, and reports each loss.
 func (s *site) hold(ctx context.Context) error {
 	for ctx.Err() == nil {
 		held, err := lock.New(s, "/locks/sites/"+s.name).Acquire(ctx)
 		if err != nil {
 			return err
 		}
-		s.say(line{What: "held"})
+		s.emit(event{Kind: "held"})
 		select {
 		case <-held.Context().Done():
-			s.say(line{What: "lost", Why: context.Cause(held.Context()).Error()})
-			_ = held.Release(ctx) // it is lost already
+			s.emit(event{Kind: "lost", Cause: context.Cause(held.Context()).Error()})
+			_ = held.Release(ctx) // the lock is already lost
 		case <-ctx.Done():
 		}
 	}
 	return nil
 }
 
-// takeTurns takes a lock that nobody else wants, again and again, and tells what each takes: from
-// Acquire to Release.
-func (s *site) takeTurns(ctx context.Context) error {
+// measureLocks repeatedly acquires an uncontended lock and reports the latency.
+func (s *site) measureLocks(ctx context.Context) error {
 	for ctx.Err() == nil {
 		begin := time.Now()
 		held, err := lock.New(s, "/locks/turns/"+s.name).Acquire(ctx)
 		if err != nil {
 			return err
 		}
-		s.say(line{What: "turn", Ms: time.Since(begin).Seconds() * 1000})
-		_ = held.Release(ctx) // a lost one was released
+		s.emit(event{Kind: "turn", Ms: time.Since(begin).Seconds() * 1000})
+		_ = held.Release(ctx) // fails only if the lock was already lost
 		select {
 		case <-time.After(200 * time.Millisecond):
 		case <-ctx.Done():
@@ -140,7 +142,7 @@ func (s *site) takeTurns(ctx context.Context) error {
 	return nil
 }
 
-// write writes one after the other.
+// write writes sequentially and reports the latency.
 func (s *site) write(ctx context.Context) error {
 	path := "/written-" + s.name
 	op := tiers.Op{Kind: tiers.OpCreate, Path: path, ACL: tiers.OpenACL}
@@ -148,7 +150,7 @@ func (s *site) write(ctx context.Context) error {
 		begin := time.Now()
 		_, err := tiers.Do(ctx, s.node.Tier(), tiers.Txn{Ops: []tiers.Op{op}})
 		if err == nil {
-			s.say(line{What: "written", Ms: time.Since(begin).Seconds() * 1000})
+			s.emit(event{Kind: "written", Ms: time.Since(begin).Seconds() * 1000})
 			op = tiers.Op{Kind: tiers.OpSetData, Path: path, Version: tiers.AnyVersion}
 		} else if errors.Is(err, tiers.ErrNodeExists) {
 			op = tiers.Op{Kind: tiers.OpSetData, Path: path, Version: tiers.AnyVersion}
@@ -161,11 +163,11 @@ func (s *site) write(ctx context.Context) error {
 	return nil
 }
 
-// watch tells who leads.
+// watch periodically reports the leader and the term.
 func (s *site) watch(ctx context.Context) error {
 	for ctx.Err() == nil {
 		st := s.node.Status()
-		s.say(line{What: "status", Leader: st.Leader, Term: st.Term})
+		s.emit(event{Kind: "status", Leader: st.Leader, Term: st.Term})
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():

@@ -10,38 +10,37 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// far is the operating system's network with a way to go: what is written arrives that much later,
-// in order.
-type far struct {
+// delayedNetwork wraps a network and delays all writes, preserving their order.
+type delayedNetwork struct {
 	peernet.Network
-	way time.Duration
+	delay time.Duration
 }
 
-func (f far) Listen(addr string) (net.Listener, error) {
+func (f delayedNetwork) Listen(addr string) (net.Listener, error) {
 	l, err := f.Network.Listen(addr)
 	if err != nil {
 		return nil, err
 	}
-	return farListener{l, f.way}, nil
+	return delayedListener{l, f.delay}, nil
 }
 
-type farListener struct {
+type delayedListener struct {
 	net.Listener
-	way time.Duration
+	delay time.Duration
 }
 
-func (l farListener) Accept() (net.Conn, error) {
+func (l delayedListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return newFarConn(c, l.way), nil
+	return newDelayedConn(c, l.delay), nil
 }
 
-// Dial takes a round trip.
-func (f far) Dial(ctx context.Context, addr string) (net.Conn, error) {
+// Dial takes one round trip.
+func (f delayedNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	select {
-	case <-time.After(2 * f.way):
+	case <-time.After(2 * f.delay):
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -49,56 +48,56 @@ func (f far) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newFarConn(c, f.way), nil
+	return newDelayedConn(c, f.delay), nil
 }
 
-func (f far) ListenPacket(addr string) (net.PacketConn, error) {
+func (f delayedNetwork) ListenPacket(addr string) (net.PacketConn, error) {
 	c, err := f.Network.ListenPacket(addr)
 	if err != nil {
 		return nil, err
 	}
-	return farPackets{c, f.way}, nil
+	return delayedPacketConn{c, f.delay}, nil
 }
 
-type farPackets struct {
+type delayedPacketConn struct {
 	net.PacketConn
-	way time.Duration
+	delay time.Duration
 }
 
-func (p farPackets) WriteTo(b []byte, to net.Addr) (int, error) {
+func (p delayedPacketConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	late := append([]byte(nil), b...)
-	time.AfterFunc(p.way, func() { _, _ = p.PacketConn.WriteTo(late, to) }) // a packet may be lost
+	time.AfterFunc(p.delay, func() { _, _ = p.PacketConn.WriteTo(late, to) }) // a packet may be lost
 	return len(b), nil
 }
 
-// farConn delays what is written.
-type farConn struct {
+// delayedConn delays the writes to a connection.
+type delayedConn struct {
 	net.Conn
-	way  time.Duration
-	wake chan struct{} // capacity 1
-	done chan struct{} // closed by Close
+	delay time.Duration
+	wake  chan struct{} // capacity 1
+	done  chan struct{} // closed by Close
 
 	mu     sync.Mutex
-	queue  []piece // guarded by mu
-	err    error   // guarded by mu; of an earlier write
+	queue  []chunk // guarded by mu
+	err    error   // error of an earlier write; guarded by mu
 	closed sync.Once
 }
 
-type piece struct {
+type chunk struct {
 	b   []byte
 	due time.Time
 }
 
-func newFarConn(c net.Conn, way time.Duration) *farConn {
-	f := &farConn{Conn: c, way: way, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	go f.carry() // ends with Close, which every owner of a connection calls
+func newDelayedConn(c net.Conn, delay time.Duration) *delayedConn {
+	f := &delayedConn{Conn: c, delay: delay, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	go f.deliver() // exits on Close
 	return f
 }
 
-func (f *farConn) Write(b []byte) (int, error) {
+func (f *delayedConn) Write(b []byte) (int, error) {
 	f.mu.Lock()
 	err := f.err
-	f.queue = append(f.queue, piece{append([]byte(nil), b...), time.Now().Add(f.way)})
+	f.queue = append(f.queue, chunk{append([]byte(nil), b...), time.Now().Add(f.delay)})
 	f.mu.Unlock()
 	if err != nil {
 		return 0, err
@@ -112,10 +111,10 @@ func (f *farConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (f *farConn) carry() {
+func (f *delayedConn) deliver() {
 	for {
 		f.mu.Lock()
-		var next *piece
+		var next *chunk
 		if len(f.queue) > 0 {
 			next = &f.queue[0]
 		}
@@ -141,17 +140,17 @@ func (f *farConn) carry() {
 	}
 }
 
-// SetWriteDeadline counts for the way only: writes never wait here.
-func (f *farConn) SetWriteDeadline(time.Time) error { return nil }
+// SetWriteDeadline does nothing, because writes never block.
+func (f *delayedConn) SetWriteDeadline(time.Time) error { return nil }
 
-func (f *farConn) SetDeadline(t time.Time) error {
+func (f *delayedConn) SetDeadline(t time.Time) error {
 	if err := f.Conn.SetReadDeadline(t); err != nil && !os.IsTimeout(err) {
 		return err
 	}
 	return nil
 }
 
-func (f *farConn) Close() error {
+func (f *delayedConn) Close() error {
 	f.closed.Do(func() { close(f.done) })
 	return f.Conn.Close()
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -11,27 +10,28 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/process"
 	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 )
 
 var (
 	sitesTime = flag.Duration("sites.time", 2*time.Second,
-		"how long the sites work before the leader's is killed, for each session timeout")
-	sitesWay = flag.Duration("sites.way", 20*time.Millisecond, "one way between two sites")
+		"duration of the measurement before the leader is killed, for each session timeout")
+	sitesDelay = flag.Duration("sites.way", 20*time.Millisecond, "one-way delay between sites")
 )
 
-// asSite is in the environment of a process that is a site.
-const asSite = "STRATA_SITE"
+// siteEnv is the environment variable that makes the test binary run as a site.
+const siteEnv = "STRATA_SITE"
 
-// TestMain makes this program a site when it is started as one.
 func TestMain(m *testing.M) {
-	if os.Getenv(asSite) != "" {
+	if os.Getenv(siteEnv) != "" {
 		main()
 		return
 	}
@@ -39,43 +39,41 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// patience bounds each wait.
-const patience = 60 * time.Second
+// waitTimeout limits every wait.
+const waitTimeout = 60 * time.Second
 
-// process is one running site.
-type process struct {
+// siteProcess is a running site and the events that it has printed.
+type siteProcess struct {
+	*process.Process
 	name string
-	cmd  *exec.Cmd
 
 	mu    sync.Mutex
-	lines []line // guarded by mu
+	lines []event // guarded by mu
 }
 
-func (p *process) read(out *bufio.Scanner) {
-	for out.Scan() {
-		var l line
-		if json.Unmarshal(out.Bytes(), &l) != nil {
-			continue
-		}
-		p.mu.Lock()
-		p.lines = append(p.lines, l)
-		p.mu.Unlock()
+func (p *siteProcess) record(text string) {
+	var l event
+	if json.Unmarshal([]byte(text), &l) != nil {
+		return
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lines = append(p.lines, l)
 }
 
-// of are the lines of a kind between two times, in ms since the Unix epoch.
-func (p *process) of(what string, from, to int64) (ls []line) {
+// events returns the events of one kind in [from, to), in milliseconds since the Unix epoch.
+func (p *siteProcess) events(kind string, from, to int64) (ls []event) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range p.lines {
-		if l.What == what && l.At >= from && l.At < to {
+		if l.Kind == kind && l.At >= from && l.At < to {
 			ls = append(ls, l)
 		}
 	}
 	return ls
 }
 
-func startSites(t *testing.T, timeout time.Duration) (sites []*process) {
+func startSites(t *testing.T, timeout time.Duration) (sites []*siteProcess) {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -90,36 +88,12 @@ func startSites(t *testing.T, timeout time.Duration) (sites []*process) {
 		binds = append(binds, bind)
 	}
 	for i, name := range []string{"amsterdam", "boston", "chicago"} {
-		p := &process{name: name}
-		p.cmd = exec.Command(self, "-name", name, "-dir", filepath.Join(t.TempDir(), "d"),
+		p := &siteProcess{name: name}
+		cmd := exec.Command(self, "-name", name, "-dir", filepath.Join(t.TempDir(), "d"),
 			"-bind", binds[i], "-join", strings.Join(binds, ","),
-			"-way", sitesWay.String(), "-timeout", timeout.String())
-		p.cmd.Env = append(os.Environ(), asSite+"=yes")
-		log, err := os.Create(filepath.Join(t.TempDir(), "stderr"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		p.cmd.Stderr = log
-		out, err := p.cmd.StdoutPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := p.cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		var reading sync.WaitGroup
-		reading.Go(func() { p.read(bufio.NewScanner(out)) })
-		t.Cleanup(func() {
-			_ = p.cmd.Process.Kill() // it may have been killed by the test
-			reading.Wait()
-			_ = p.cmd.Wait()
-			log.Close()
-			if t.Failed() {
-				if b, err := os.ReadFile(log.Name()); err == nil {
-					t.Logf("%s:\n%s", name, b[max(0, len(b)-3000):])
-				}
-			}
-		})
+			"-way", sitesDelay.String(), "-timeout", timeout.String())
+		cmd.Env = append(os.Environ(), siteEnv+"=yes")
+		p.Process = process.StartForTest(t, cmd, process.Options{Name: name, OnLine: p.record})
 		sites = append(sites, p)
 	}
 	return sites
@@ -127,12 +101,12 @@ func startSites(t *testing.T, timeout time.Duration) (sites []*process) {
 
 func now() int64 { return time.Now().UnixMilli() }
 
-func await(t *testing.T, what string, cond func() bool) {
+func await(t *testing.T, description string, cond func() bool) {
 	t.Helper()
-	polltest.Until(t, what, 20*time.Millisecond, patience, cond)
+	polltest.Until(t, description, 20*time.Millisecond, waitTimeout, cond)
 }
 
-func percentile(ls []line, p float64) float64 {
+func percentile(ls []event, p float64) float64 {
 	if len(ls) == 0 {
 		return 0
 	}
@@ -144,84 +118,87 @@ func percentile(ls []line, p float64) float64 {
 	return ms[int(p*float64(len(ms)-1))]
 }
 
-// Sites 40 ms apart hold locks whose sessions time out within less than a second, and lose none;
-// not when the leader's site is killed either. The figures are for people; what must hold on any
-// machine is that the locks are held again, that writes go on, and that no two hold a lock.
-func TestLocksBetweenSites(t *testing.T) {
+// Three sites with a 40 ms round trip hold locks with sub-second session timeouts, and then the
+// leader is killed. Latencies and lost locks depend on the machine and are only logged. The test
+// requires that writes continue and that the survivors hold their locks afterwards.
+func TestDistantSitesKeepLocksAfterLeaderCrash(t *testing.T) {
 	longtest.Require(t)
 	for _, timeout := range []time.Duration{900 * time.Millisecond, 600 * time.Millisecond} {
 		t.Run(timeout.String(), func(t *testing.T) {
 			t.Parallel()
 			sites := startSites(t, timeout)
 			for _, p := range sites {
-				await(t, p.name+" holds its lock", func() bool { return len(p.of("held", 0, now())) > 0 })
+				await(t, p.name+" holds its lock",
+					func() bool { return len(p.events("held", 0, now())) > 0 })
 			}
 			from := now()
 			<-time.After(*sitesTime)
-			await(t, "they take turns and write", func() bool {
-				return !slices.ContainsFunc(sites, func(p *process) bool {
-					return len(p.of("turn", from, now())) == 0 ||
-						len(p.of("written", from, now())) == 0
+			await(t, "every site has acquired a lock and written", func() bool {
+				return !slices.ContainsFunc(sites, func(p *siteProcess) bool {
+					return len(p.events("turn", from, now())) == 0 ||
+						len(p.events("written", from, now())) == 0
 				})
 			})
 			to := now()
-			var turns, writes []line
+			var turns, writes []event
 			lost, terms := 0, map[uint64]bool{}
 			for _, p := range sites {
-				turns = append(turns, p.of("turn", from, to)...)
-				writes = append(writes, p.of("written", from, to)...)
-				for _, l := range p.of("lost", from, to) {
+				turns = append(turns, p.events("turn", from, to)...)
+				writes = append(writes, p.events("written", from, to)...)
+				for _, l := range p.events("lost", from, to) {
 					lost++
-					t.Logf("%s lost its lock: %s", l.Site, l.Why)
+					t.Logf("%s lost its lock: %s", l.Site, l.Cause)
 				}
-				for _, l := range p.of("status", from, to) {
+				for _, l := range p.events("status", from, to) {
 					terms[l.Term] = true
 				}
 			}
-			t.Logf("%v apart, sessions of %v, %v: %d locks lost, %d elections; a turn at a lock p50 %.0f ms, p99 %.0f; a write p50 %.0f, p99 %.0f",
-				2**sitesWay, timeout, *sitesTime, lost, len(terms)-1, percentile(turns, 0.5), percentile(turns, 0.99), percentile(writes, 0.5), percentile(writes, 0.99))
+			t.Logf("round trip %v, session timeout %v, duration %v: %d locks lost, %d elections; acquire p50 %.0f ms, p99 %.0f ms; write p50 %.0f ms, p99 %.0f ms",
+				2**sitesDelay, timeout, *sitesTime, lost, len(terms)-1, percentile(turns, 0.5),
+				percentile(turns, 0.99), percentile(writes, 0.5), percentile(writes, 0.99))
 
 			i := -1
-			await(t, "somebody knows the leader", func() bool { // an election may be under way
+			await(t, "a site knows the leader", func() bool { // an election may be in progress
 				for _, p := range sites {
-					ls := p.of("status", from, now())
+					ls := p.events("status", from, now())
 					if len(ls) > 0 && i < 0 {
 						leader := ls[len(ls)-1].Leader
 						i = slices.IndexFunc(sites,
-							func(p *process) bool { return p.name == leader })
+							func(p *siteProcess) bool { return p.name == leader })
 					}
 				}
 				return i >= 0
 			})
 			rest := slices.Delete(slices.Clone(sites), i, i+1)
 			killed := now()
-			if err := sites[i].cmd.Process.Kill(); err != nil {
+			if err := sites[i].Signal(syscall.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			story := ""
+			summary := ""
 			for _, p := range rest {
 				await(t, p.name+" writes again", func() bool {
-					for _, l := range p.of("written", killed, now()) {
+					for _, l := range p.events("written", killed, now()) {
 						if float64(l.At)-l.Ms > float64(killed) || l.Ms > 1 {
 							return true
 						}
 					}
 					return false
 				})
-				first := p.of("written", killed+1, now()+1)
+				first := p.events("written", killed+1, now()+1)
 				longest := 0.0
 				for _, l := range first {
 					longest = max(longest, l.Ms)
 				}
-				story += fmt.Sprintf("; %s: longest write %.0f ms, %d locks lost", p.name, longest, len(p.of("lost", killed, now())))
+				summary += fmt.Sprintf("; %s: longest write %.0f ms, %d locks lost", p.name,
+					longest, len(p.events("lost", killed, now())))
 			}
 			<-time.After(2 * timeout)
 			for _, p := range rest {
-				await(t, p.name+" holds its lock, still or again", func() bool {
-					return len(p.of("held", 0, now())) == len(p.of("lost", 0, now()))+1
+				await(t, p.name+" holds its lock", func() bool {
+					return len(p.events("held", 0, now())) == len(p.events("lost", 0, now()))+1
 				})
 			}
-			t.Logf("the leader's site was killed%s", story)
+			t.Logf("after killing the leader%s", summary)
 		})
 	}
 }

@@ -1,19 +1,19 @@
-// Turns is a member in this program, which serves clients of ZooKeeper, and takes turns at locks
-// with them. It is driven by lines on stdin; the other drivers of e2e/turns.py speak the same
-// language.
+// Turns embeds a member that serves ZooKeeper clients, and contends for locks with them. It reads
+// commands from stdin, in the protocol of the other drivers of e2e/turns.py.
 //
 //	go run ./e2e/turns [curator] [ADDRESS,ADDRESS...]
 //
-// It is a cluster of its own, or joins one whose members have those addresses.
+// It joins the members at the given addresses, or else forms its own cluster.
 //
-// It says "clients HOST:PORT". Then "take NAME KIND" is answered by "held NAME" when it is granted,
-// "free NAME" by "freed NAME", and "work KIND TURNS GUARD" by "worked OVERLAPS" after so many
-// turns, in each of which the file GUARD is locked, by readers together. It says "lost NAME: WHY"
-// when what it holds is lost. KIND is mutex, rlock, wlock, semaphore:WEIGHT, or election:DATA.
+// It first prints "clients HOST:PORT". "take NAME KIND" prints "held NAME" once the lock is
+// granted, and "free NAME" prints "freed NAME". "work KIND TURNS GUARD" acquires the lock TURNS
+// times, detects overlapping holders by locking the file GUARD, and prints "worked OVERLAPS". A
+// lost lock prints "lost NAME: CAUSE". KIND is mutex, rlock, wlock, semaphore:WEIGHT, election:DATA
+// or latch:DATA.
 //
-// What is no lock: "leader" is answered by "leader DATA", "barrier up", "barrier down" and "barrier
-// wait" by the same when it is done, "enter NAME COUNT" by "entered NAME", "leave NAME" by "left
-// NAME", "add COUNTER TIMES" by "added TIMES", "get COUNTER" by "value N".
+// For the other recipes, "leader" prints "leader DATA"; "barrier up", "barrier down" and "barrier
+// wait" are echoed on completion; "enter NAME COUNT" prints "entered NAME"; "leave NAME" prints
+// "left NAME"; "add COUNTER TIMES" prints "added TIMES"; and "get COUNTER" prints "value N".
 package main
 
 import (
@@ -70,7 +70,8 @@ func run(in io.Reader, out io.Writer, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	clients, err := zkcompat.Listen(zkcompat.Config{Listen: listener, Tier: node.Tier(), Sessions: node.Sessions(), Ready: node.ReadyErr})
+	clients, err := zkcompat.Listen(zkcompat.Config{Listen: listener, Tier: node.Tier(),
+		Sessions: node.Sessions(), Ready: node.ReadyErr})
 	if err != nil {
 		return err
 	}
@@ -79,15 +80,15 @@ func run(in io.Reader, out io.Writer, args []string) (err error) {
 	d := &driver{node: node, out: out, opts: opts, held: make(map[string]*lock.Held)}
 	defer d.work.Wait()
 	defer d.freeAll()
-	defer stop() // first: those who wait give up
-	d.say("clients %v", clients.Addr())
+	defer stop() // runs first, to cancel the waiting commands
+	d.respond("clients %v", clients.Addr())
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		d.do(ctx, strings.Fields(lines.Text()))
 	}
 	return nil
 }
 
-// driver does what the lines say, each in a goroutine of its own.
+// driver executes each command in its own goroutine.
 type driver struct {
 	node *coord.Node
 	opts []lock.Option
@@ -97,10 +98,10 @@ type driver struct {
 	out  io.Writer             // guarded by mu
 	held map[string]*lock.Held // guarded by mu
 
-	inside inside
+	participants participants
 }
 
-func (d *driver) say(format string, args ...any) {
+func (d *driver) respond(format string, args ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	fmt.Fprintf(d.out, format+"\n", args...)
@@ -120,7 +121,7 @@ func (d *driver) do(ctx context.Context, words []string) {
 			err = d.recipe(ctx, words)
 		}
 		if err != nil {
-			d.say("failed %q: %v", words, err)
+			d.respond("failed %q: %v", words, err)
 		}
 	})
 }
@@ -129,13 +130,15 @@ func (d *driver) acquire(ctx context.Context, kind string) (*lock.Held, error) {
 	kind, weight, _ := strings.Cut(kind, ":")
 	switch kind {
 	case "election":
-		leading, err := lock.NewElection(d.node, "/turns/election", d.opts...).Campaign(ctx, []byte(weight))
+		leading, err := lock.NewElection(d.node, "/turns/election", d.opts...).Campaign(ctx,
+			[]byte(weight))
 		if err != nil {
 			return nil, err
 		}
 		return leading.Held, nil
 	case "latch":
-		leading, err := lock.NewElection(d.node, "/turns/latch", lock.LatchNames()).Campaign(ctx, []byte(weight))
+		leading, err := lock.NewElection(d.node, "/turns/latch", lock.LatchNames()).Campaign(ctx,
+			[]byte(weight))
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +156,7 @@ func (d *driver) acquire(ctx context.Context, kind string) (*lock.Held, error) {
 		}
 		return lock.NewSemaphore(d.node, "/turns/semaphore", 3, d.opts...).Acquire(ctx, n)
 	}
-	return nil, fmt.Errorf("no such kind: %s", kind)
+	return nil, fmt.Errorf("unknown lock kind %q", kind)
 }
 
 func (d *driver) take(ctx context.Context, name, kind string) error {
@@ -164,10 +167,10 @@ func (d *driver) take(ctx context.Context, name, kind string) error {
 	d.mu.Lock()
 	d.held[name] = held
 	d.mu.Unlock()
-	d.say("held %s", name)
+	d.respond("held %s", name)
 	<-held.Context().Done()
 	if lost := held.State().Lost; lost != nil {
-		d.say("lost %s: %v", name, lost.Reason)
+		d.respond("lost %s: %v", name, lost.Reason)
 	}
 	return nil
 }
@@ -183,11 +186,11 @@ func (d *driver) free(ctx context.Context, name string) error {
 	if err := held.Release(ctx); err != nil {
 		return err
 	}
-	d.say("freed %s", name)
+	d.respond("freed %s", name)
 	return nil
 }
 
-// freeAll gives up what is held at the end.
+// freeAll releases all held locks.
 func (d *driver) freeAll() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -209,23 +212,23 @@ func (d *driver) turns(ctx context.Context, kind, turns, guard string) error {
 		if err != nil {
 			return err
 		}
-		alone, err := guarded(guard, kind == "rlock")
+		exclusive, err := probeGuardFile(guard, kind == "rlock")
 		if err != nil {
 			return err
 		}
-		if !alone {
+		if !exclusive {
 			overlaps++
 		}
 		if err := held.Release(ctx); err != nil {
 			return err
 		}
 	}
-	d.say("worked %d", overlaps)
+	d.respond("worked %d", overlaps)
 	return nil
 }
 
-// guarded tells whether nobody else has the file locked, who may not have it together with us.
-func guarded(path string, shared bool) (alone bool, err error) {
+// probeGuardFile briefly locks the file, and reports whether there was no conflicting holder.
+func probeGuardFile(path string, shared bool) (exclusive bool, err error) {
 	f, err := os.Create(path)
 	if err != nil {
 		return false, err

@@ -10,13 +10,13 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 )
 
-// inside are the double barriers' participants, by name.
-type inside struct {
+// participants holds the participants of double barriers by name.
+type participants struct {
 	mu  sync.Mutex
 	all map[string]*lock.Inside // guarded by mu
 }
 
-func (i *inside) put(name string, in *lock.Inside) {
+func (i *participants) put(name string, in *lock.Inside) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.all == nil {
@@ -25,16 +25,16 @@ func (i *inside) put(name string, in *lock.Inside) {
 	i.all[name] = in
 }
 
-func (i *inside) get(name string) (*lock.Inside, error) {
+func (i *participants) get(name string) (*lock.Inside, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if in := i.all[name]; in != nil {
 		return in, nil
 	}
-	return nil, errors.New("not inside")
+	return nil, errors.New("participant has not entered the barrier")
 }
 
-// recipe does what is no lock.
+// recipe executes the commands that are not lock operations.
 func (d *driver) recipe(ctx context.Context, words []string) error {
 	switch {
 	case len(words) == 1 && words[0] == "leader":
@@ -42,7 +42,7 @@ func (d *driver) recipe(ctx context.Context, words []string) error {
 		if err != nil {
 			return err
 		}
-		d.say("leader %s", leader.Data)
+		d.respond("leader %s", leader.Data)
 		return nil
 	case len(words) == 2 && words[0] == "barrier":
 		return d.barrier(ctx, words[1])
@@ -57,15 +57,15 @@ func (d *driver) recipe(ctx context.Context, words []string) error {
 		if err != nil {
 			return err
 		}
-		d.say("value %d", n)
+		d.respond("value %d", n)
 		return nil
 	}
-	return errors.New("not understood")
+	return errors.New("unknown command")
 }
 
-func (d *driver) barrier(ctx context.Context, what string) (err error) {
+func (d *driver) barrier(ctx context.Context, action string) (err error) {
 	b := lock.NewBarrier(d.node, "/turns/barrier")
-	switch what {
+	switch action {
 	case "up":
 		err = b.Create(ctx)
 	case "down":
@@ -73,10 +73,10 @@ func (d *driver) barrier(ctx context.Context, what string) (err error) {
 	case "wait":
 		err = b.Wait(ctx)
 	default:
-		err = errors.New("not understood")
+		err = errors.New("unknown barrier action")
 	}
 	if err == nil {
-		d.say("barrier %s", what)
+		d.respond("barrier %s", action)
 	}
 	return err
 }
@@ -90,34 +90,35 @@ func (d *driver) enter(ctx context.Context, name, count string) error {
 	if err != nil {
 		return err
 	}
-	d.inside.put(name, in)
-	d.say("entered %s", name)
+	d.participants.put(name, in)
+	d.respond("entered %s", name)
 	return nil
 }
 
 func (d *driver) leave(ctx context.Context, name string) error {
-	in, err := d.inside.get(name)
+	in, err := d.participants.get(name)
 	if err != nil {
 		return err
 	}
 	if err := in.Leave(ctx); err != nil {
 		return err
 	}
-	d.say("left %s", name)
+	d.respond("left %s", name)
 	return nil
 }
 
-// add adds one, so many times.
+// add increments a counter the given number of times.
 func (d *driver) add(ctx context.Context, name, times string) error {
 	n, err := strconv.Atoi(times)
 	if err != nil {
 		return err
 	}
 	for range n {
-		if _, err := lock.NewCounter(d.node, "/turns/counter/"+name, d.opts...).Add(ctx, 1); err != nil {
+		if _, err := lock.NewCounter(d.node, "/turns/counter/"+name, d.opts...).Add(ctx,
+			1); err != nil {
 			return fmt.Errorf("add: %w", err)
 		}
 	}
-	d.say("added %d", n)
+	d.respond("added %d", n)
 	return nil
 }

@@ -29,7 +29,7 @@ type node struct {
 	standalone atomic.Bool // run without --join
 
 	mu      sync.Mutex
-	process *process
+	process *execution
 	stops   int
 	pauses  int
 }
@@ -37,7 +37,7 @@ type node struct {
 func (n *node) String() string  { return n.name }
 func (n *node) logFile() string { return n.dir + ".log" }
 
-func (n *node) current() *process {
+func (n *node) current() *execution {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.process
@@ -65,12 +65,12 @@ func (n *node) ensureRunning() (err error) {
 	if n.stops == 0 && n.pauses == 0 && !n.process.running() {
 		cmd := n.host.Command(context.Background(), n.argv(n)...)
 		cmd.Env = append(cmd.Env, "GOMAXPROCS=1") // Dozens of processes share the machine.
-		n.process, err = startProcess(cmd, n.logFile())
+		n.process, err = startExecution(cmd, n.logFile())
 	}
 	return err
 }
 
-func (n *node) addStops(delta int) *process {
+func (n *node) addStops(delta int) *execution {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.stops += delta
@@ -96,7 +96,7 @@ func (n *node) shutdown(ctx context.Context) error {
 	defer cancel()
 	p.signal(syscall.SIGTERM)
 	select {
-	case <-p.exited:
+	case <-p.Exited():
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

@@ -3,12 +3,10 @@
 package blackbox
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -17,15 +15,15 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/faults/internal/check"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 const requestTimeout = 10 * time.Second
 
-// process is one execution of a server or driver.
-type process struct {
-	cmd     *exec.Cmd
+// execution is one run of a server or driver. A nil execution is not running.
+type execution struct {
+	*process.Process
 	stdin   io.Writer
-	exited  chan struct{}
 	lastID  atomic.Int64
 	pending sync.Map // request ID to chan response
 }
@@ -48,48 +46,30 @@ func (r response) err() error {
 	return errors.New(strings.Join(r.fields, " "))
 }
 
-func startProcess(cmd *exec.Cmd, logFile string) (*process, error) {
-	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+func startExecution(cmd *exec.Cmd, logFile string) (*execution, error) {
+	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close()
-	fmt.Fprintln(log, time.Now().Format(time.StampMilli), "starting", cmd)
-	cmd.Stderr = log
-	p := &process{cmd: cmd, exited: make(chan struct{})}
-	if p.stdin, err = cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	stdout, err := cmd.StdoutPipe()
+	p := &execution{stdin: stdin}
+	p.Process, err = process.Start(cmd, process.Options{LogFile: logFile, OnLine: p.deliverResponse})
 	if err != nil {
 		return nil, err
 	}
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	go func() {
-		defer close(p.exited)
-		p.readResponses(stdout)
-		cmd.Wait()
-	}()
 	return p, nil
 }
 
-func (p *process) readResponses(stdout io.Reader) {
-	lines := bufio.NewScanner(stdout)
-	lines.Buffer(nil, 16<<20)
-	for lines.Scan() {
-		if fields := strings.Fields(lines.Text()); len(fields) >= 2 {
-			if waiter, ok := p.pending.LoadAndDelete(fields[0]); ok {
-				waiter.(chan response) <- response{check.Status(fields[1]), fields[2:]}
-			}
+func (p *execution) deliverResponse(line string) {
+	if fields := strings.Fields(line); len(fields) >= 2 {
+		if waiter, ok := p.pending.LoadAndDelete(fields[0]); ok {
+			waiter.(chan response) <- response{check.Status(fields[1]), fields[2:]}
 		}
 	}
 }
 
 // call sends a request to a driver and waits for the response. It sends the request even if ctx is
 // already canceled.
-func (p *process) call(ctx context.Context, timeout time.Duration, request ...string) response {
+func (p *execution) call(ctx context.Context, timeout time.Duration, request ...string) response {
 	if !p.running() {
 		return noResponse(check.Failed, "process is not running")
 	}
@@ -102,7 +82,7 @@ func (p *process) call(ctx context.Context, timeout time.Duration, request ...st
 	select {
 	case r := <-waiter:
 		return r
-	case <-p.exited:
+	case <-p.Exited():
 		return noResponse(check.Unknown, "process exited")
 	case <-time.After(timeout):
 		return noResponse(check.Unknown, "request timed out")
@@ -111,27 +91,16 @@ func (p *process) call(ctx context.Context, timeout time.Duration, request ...st
 	}
 }
 
-func (p *process) running() bool {
-	if p == nil {
-		return false
-	}
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
+func (p *execution) running() bool { return p != nil && p.Running() }
+
+func (p *execution) signal(sig syscall.Signal) {
+	if p.running() {
+		p.Signal(sig)
 	}
 }
 
-func (p *process) signal(sig syscall.Signal) {
+func (p *execution) kill() {
 	if p.running() {
-		p.cmd.Process.Signal(sig)
-	}
-}
-
-func (p *process) kill() {
-	if p.running() {
-		p.signal(syscall.SIGKILL)
-		<-p.exited
+		p.Kill()
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/faults/internal/check"
-	wire "github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -26,8 +26,8 @@ type watchProbe struct {
 	from    *node // the client whose host and targets it shares
 	rng     *rand.Rand
 	name    string // unique to the session
-	session wire.Session
-	conn    *wire.Conn
+	session zkclient.Session
+	conn    *zkclient.Conn
 	armed   sync.Map // set of paths; updated by the connection's reader
 }
 
@@ -60,9 +60,9 @@ func (p *watchProbe) connect(ctx context.Context) error {
 	defer cancel()
 	p.session.Timeout = 30 * time.Second
 	target := pick(p.rng, p.from.targets...)
-	conn, err := wire.Dial(dialCtx, p.from.host.Dial, target.host.Addr()+clientPort, p.session)
-	if errors.Is(err, wire.ErrExpired) {
-		p.session = wire.Session{}
+	conn, err := zkclient.Dial(dialCtx, p.from.host.Dial, target.host.Addr()+clientPort, p.session)
+	if errors.Is(err, zkclient.ErrExpired) {
+		p.session = zkclient.Session{}
 	}
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (p *watchProbe) connect(ctx context.Context) error {
 	return nil
 }
 
-func (p *watchProbe) restoreState(ctx context.Context, conn *wire.Conn) error {
+func (p *watchProbe) restoreState(ctx context.Context, conn *zkclient.Conn) error {
 	if digest := p.round.digest(); digest != "" {
 		auth := jute.AuthRequest{Scheme: "digest", Auth: []byte(digest)}
 		if err := roundTrip(ctx, conn, jute.OpAuth, auth.Append(nil), nil); err != nil {
@@ -102,13 +102,13 @@ func (p *watchProbe) restoreState(ctx context.Context, conn *wire.Conn) error {
 
 // roundTrip sends a request. If it succeeds, handle runs before any later event is delivered.
 func roundTrip(
-	ctx context.Context, conn *wire.Conn, op jute.Opcode, body []byte, handle func([]byte) error,
+	ctx context.Context, conn *zkclient.Conn, op jute.Opcode, body []byte, handle func([]byte) error,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, conn.Close)()
 	done := make(chan error, 1)
-	conn.Send(op, body, func(reply wire.Reply) {
+	conn.Send(op, body, func(reply zkclient.Reply) {
 		switch {
 		case !reply.OK():
 			done <- fmt.Errorf("%v: %v", op, &reply)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/e2e/faults/internal/netns"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 const (
@@ -34,10 +35,12 @@ var (
 // TestProcesses runs the scenarios against real servers, each in its own network namespace. It
 // tests the binary in STRATA_BIN, or else builds this checkout.
 func TestProcesses(t *testing.T) {
-	binary := os.Getenv("STRATA_BIN")
-	if binary == "" && *zookeeper == 0 {
-		binary = filepath.Join(t.TempDir(), "strata")
-		mustRun(t, "go", "build", "-o", binary, "../../../cmd/strata")
+	var binary string
+	if *zookeeper == 0 {
+		var err error
+		if binary, err = process.Binary(t.TempDir()); err != nil {
+			t.Fatal(err)
+		}
 	}
 	search.Each(t, func(t *testing.T, s sessionorder.Scenario) {
 		if *zookeeper > 0 {
@@ -76,7 +79,7 @@ type node struct {
 	*netns.Host
 	name, dir string
 	argv      []string
-	cmd       *exec.Cmd // nil while the node is stopped
+	proc      *process.Process // nil while the node is stopped
 }
 
 func newProcesses(t *testing.T, s sessionorder.Scenario) *processes {
@@ -182,36 +185,30 @@ func (d *processes) Block(pairs [][2]int) (heal func()) {
 }
 
 func (d *processes) Pause(i int) (resume func()) {
-	process := d.nodes[i].cmd.Process
-	d.require(process.Signal(syscall.SIGSTOP))
-	return func() { d.require(process.Signal(syscall.SIGCONT)) }
+	proc := d.nodes[i].proc
+	d.require(proc.Signal(syscall.SIGSTOP))
+	return func() { d.require(proc.Signal(syscall.SIGCONT)) }
 }
 
 func (d *processes) Start(i int) {
 	n := d.nodes[i]
-	log, err := os.OpenFile(n.dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	proc, err := process.Start(n.Command(context.Background(), n.argv...),
+		process.Options{Name: n.name, LogFile: n.dir + ".log"})
 	d.require(err)
-	defer log.Close()
-	cmd := n.Command(context.Background(), n.argv...)
-	cmd.Stdout, cmd.Stderr = log, log
-	d.require(cmd.Start())
-	n.cmd = cmd
+	n.proc = proc
 }
 
 func (d *processes) Stop(i int, graceful bool) {
 	n := d.nodes[i]
-	if n.cmd == nil {
+	if n.proc == nil {
 		return
 	}
-	process, grace := n.cmd.Process, time.Duration(0)
 	if graceful {
-		process.Signal(syscall.SIGTERM)
-		grace = time.Minute
+		n.proc.Stop(syscall.SIGTERM, time.Minute) // Kill handles a timeout.
 	}
-	defer time.AfterFunc(grace, func() { process.Kill() }).Stop()
-	n.cmd.Wait()
-	if !graceful && n.cmd.ProcessState.Exited() {
-		d.t.Errorf("%s stopped by itself: %v", n.name, n.cmd.ProcessState)
+	n.proc.Kill()
+	if state := n.proc.State(); !graceful && state.Exited() {
+		d.t.Errorf("%s stopped by itself: %v", n.name, state)
 	}
-	n.cmd = nil
+	n.proc = nil
 }

@@ -19,6 +19,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // Network is a set of hosts on one bridge. Add all hosts before using it concurrently.
@@ -173,8 +175,8 @@ func (h *Host) SetResolver(server *Host) error {
 // Command returns a command that runs on the host. It inherits only PATH, so the caller's proxy and
 // Strata settings do not apply, and it is killed if the calling process dies.
 func (h *Host) Command(ctx context.Context, argv ...string) *exec.Cmd {
-	args := append([]string{"netns", "exec", h.namespace}, argv...)
-	cmd := exec.CommandContext(ctx, "ip", args...)
+	argv = process.InNamespace(h.namespace, argv...)
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	// Linux can schedule a session as one group, in which a busy host would starve the others.
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}

@@ -11,9 +11,10 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-// A member with data of its own is told to join another cluster. It says that it does not, both go
-// on with what they have, and neither counts the other. Package coord tries many schedules of this.
-func TestMemberOfAnotherCluster(t *testing.T) {
+// A member that already has its own cluster is restarted with --join for another. It must report
+// the refusal, and both clusters must keep their data and membership. Package coord tests many more
+// schedules of this case.
+func TestMemberRefusesToJoinAnotherCluster(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for round := range 2 {
@@ -26,30 +27,30 @@ func TestMemberOfAnotherCluster(t *testing.T) {
 			c.makePath(t, "/of-"+m.name)
 			c.kill()
 		}
-		end := syscall.SIGTERM
+		sig := syscall.SIGTERM
 		if round%2 == 0 {
-			end = syscall.SIGKILL
+			sig = syscall.SIGKILL
 		}
-		second.signal(t, end)
+		second.signal(t, sig)
 		second.args = append(second.args, "--join", " , "+first.bind+" ")
 		second.start(t)
 		second.waitReady(t)
-		until(t, "it is refused", func() error {
+		until(t, "the join is refused", func() error {
 			s, err := second.status()
-			if err == nil && !strings.Contains(second.stderr.String(), "another cluster") {
-				err = errors.New("the log does not say so")
+			if err == nil && !strings.Contains(second.proc.Log(), "another cluster") {
+				err = errors.New("the log does not mention another cluster")
 			}
 			if err == nil && !strings.Contains(strings.Join(s.Notices, ""), first.bind) {
-				err = fmt.Errorf("the status does not say so: %+v", s)
+				err = fmt.Errorf("status = %+v, want a notice about the other cluster", s)
 			}
 			return err
 		})
 		for _, m := range []*member{first, second} {
-			if err := connect(t, 4*time.Second, m).sees("/of-"+m.name, true)(); err != nil {
+			if err := connect(t, 4*time.Second, m).checkExists("/of-"+m.name, true)(); err != nil {
 				t.Errorf("at %s: %v", m.name, err)
 			}
 			if s, err := m.status(); err != nil || len(s.Members) != 1 {
-				t.Errorf("%s counts %+v, %v", m.name, s.Members, err)
+				t.Errorf("members of %s = %+v, %v; want only itself", m.name, s.Members, err)
 			}
 			m.signal(t, syscall.SIGKILL)
 		}

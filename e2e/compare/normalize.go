@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// normal turns what differs from server to server into what must be the same: zxids into their
-// ranks among the changes of the story, times into the zxid of their change, sessions into the
-// connections that opened them.
-type normal struct {
+// normalizer replaces server-specific values with comparable ones: zxids with their rank among the
+// story's changes, times with their relation to other changes, and sessions with the connections
+// that opened them.
+type normalizer struct {
 	*Transcript
 	changes []int64         // zxids of changes, in order
-	times   map[int64]int64 // of changes
+	times   map[int64]int64 // by zxid
 }
 
-func normalize(t *Transcript) *normal {
-	n := &normal{Transcript: t, times: map[int64]int64{}}
+func normalize(t *Transcript) *normalizer {
+	n := &normalizer{Transcript: t, times: map[int64]int64{}}
 	for _, h := range t.Heard {
 		for _, f := range h.Frames {
 			for _, v := range f.Fields {
@@ -38,17 +38,18 @@ func normalize(t *Transcript) *normal {
 	return n
 }
 
-// value is f in words that both servers must use.
-func (n *normal) value(f *Field) string {
+// value returns the normalized value of f.
+func (n *normalizer) value(f *Field) string {
 	switch f.Kind {
-	case Ping: // which may overtake what would show in it
+	case Ping: // a ping can overtake earlier writes
 		return "any"
 	case Zxid, Seen:
 		if f.Num <= 0 {
 			return strconv.FormatInt(f.Num, 10)
 		}
-		// How many changes are not after it.
-		return fmt.Sprintf("z%d", sort.Search(len(n.changes), func(i int) bool { return n.changes[i] > f.Num }))
+		// The rank is the number of changes up to this zxid.
+		return fmt.Sprintf("z%d",
+			sort.Search(len(n.changes), func(i int) bool { return n.changes[i] > f.Num }))
 	case Time:
 		return n.time(f)
 	case Session:
@@ -67,12 +68,12 @@ func (n *normal) value(f *Field) string {
 	return f.Text
 }
 
-// slack is how far a server's clock may be from ours, in milliseconds.
+// slack is the tolerated clock difference to a server, in milliseconds.
 const slack = 2000
 
-// time holds a change's time against the other times of the story: one change has one time, a later
-// change no earlier time, and all are of now.
-func (n *normal) time(f *Field) string {
+// time classifies a timestamp. A change must have one time, which is neither before that of an
+// earlier change nor in the future.
+func (n *normalizer) time(f *Field) string {
 	if f.Of <= 0 {
 		return strconv.FormatInt(f.Num, 10)
 	}
@@ -92,7 +93,7 @@ func (n *normal) time(f *Field) string {
 }
 
 // sortEvents orders the events among frames.
-func (n *normal) sortEvents(fs []Frame) {
+func (n *normalizer) sortEvents(fs []Frame) {
 	slices.SortStableFunc(fs, func(x, y Frame) int {
 		if x.Kind != "event" || y.Kind != "event" {
 			return 0
@@ -101,15 +102,17 @@ func (n *normal) sortEvents(fs []Frame) {
 	})
 }
 
-// render shows frames in one line.
-func (n *normal) render(frames []Frame) string {
+// render formats frames as one line.
+func (n *normalizer) render(frames []Frame) string {
 	var out []string
 	for _, f := range frames {
 		var vs []string
 		for i := range f.Fields {
 			v := &f.Fields[i]
 			switch strings.TrimLeft(v.Name, "0123456789.") {
-			case "xid", "ctime", "mtime", "czxid", "mzxid", "pzxid", "state", "aversion", "version", "cversion", "dataLength":
+			case "xid",
+				"ctime", "mtime", "czxid", "mzxid", "pzxid", "state", "aversion", "version",
+				"cversion", "dataLength":
 				continue
 			}
 			vs = append(vs, v.Name+"="+n.value(v))

@@ -13,20 +13,20 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-// A client whose member dies hears of every change that it watches for, whatever the tier: of those
-// that happen while it is on its way, too.
-func TestNoWatchIsLostWhenAClientMoves(t *testing.T) {
+// When a client's member dies, its watches on every tier must fire, even for changes made while it
+// reconnects.
+func TestWatchesSurviveClientFailover(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
-	for _, first := range []string{"the leader", "a follower"} {
+	for _, victimRole := range []string{"the leader", "a follower"} {
 		c := startCluster(t)
-		home := c.leader(t)
-		if first == "a follower" {
-			home = c.without(home)[0]
+		victim := c.leader(t)
+		if victimRole == "a follower" {
+			victim = c.without(victim)[0]
 		}
-		rest := c.without(home)
+		rest := c.without(victim)
 		writer := connect(t, 20*time.Second, rest...)
-		client := connect(t, 20*time.Second, append([]*member{home}, rest...)...)
+		client := connect(t, 20*time.Second, append([]*member{victim}, rest...)...)
 		watched := make(map[string]<-chan zk.Event)
 		for _, dir := range []string{"/strong", "/config/readonly", "/services/eventual"} {
 			writer.makePath(t, dir)
@@ -34,7 +34,8 @@ func TestNoWatchIsLostWhenAClientMoves(t *testing.T) {
 			writer.makePath(t, dir+"/gone")
 			writer.makePath(t, dir+"/kids")
 			for _, name := range []string{"data", "gone", "kids"} {
-				until(t, "the client's member has "+dir+"/"+name, client.sees(dir+"/"+name, true))
+				until(t, "the client's member has "+dir+"/"+name,
+					client.checkExists(dir+"/"+name, true))
 			}
 			arm := func(path string, events <-chan zk.Event, err error) {
 				t.Helper()
@@ -53,7 +54,7 @@ func TestNoWatchIsLostWhenAClientMoves(t *testing.T) {
 			arm(dir+"/new", events, err)
 		}
 		session := client.SessionID()
-		home.signal(t, syscall.SIGKILL)
+		victim.signal(t, syscall.SIGKILL)
 		for _, dir := range []string{"/services/eventual", "/strong", "/config/readonly"} {
 			if _, err := writer.Set(dir+"/data", []byte("new"), -1); err != nil {
 				t.Fatal(err)
@@ -64,32 +65,35 @@ func TestNoWatchIsLostWhenAClientMoves(t *testing.T) {
 			writer.makePath(t, dir+"/kids/one")
 			writer.makePath(t, dir+"/new")
 		}
-		deadline := time.After(patience)
+		deadline := time.After(waitTimeout)
 		for path, events := range watched {
 			select {
 			case e := <-events:
 				if e.Path != path || e.Err != nil || e.Type == zk.EventNotWatching {
-					t.Errorf("%s, home was %s: %+v", path, first, e)
+					t.Errorf("watch on %s after killing %s: event = %+v, want a change of that path",
+						path, victimRole, e)
 				}
 			case <-deadline:
-				t.Fatalf("%s, home was %s: no event", path, first)
+				t.Fatalf("watch on %s did not fire after killing %s", path, victimRole)
 			}
 		}
-		until(t, "the client has lost one connection", func() error { // it hears of that by another way
+		// reported separately from the events
+		until(t, "the client has lost one connection", func() error {
 			if n := client.disconnects(); n != 1 {
-				return fmt.Errorf("it has lost %d", n)
+				return fmt.Errorf("client lost %d connections, want 1", n)
 			}
 			return nil
 		})
 		if client.SessionID() != session || client.sessionsLost() != 0 {
-			t.Errorf("home was %s: session %#x, before %#x", first, client.SessionID(), session)
+			t.Errorf("after killing %s: session = %#x, want %#x without an expiry", victimRole,
+				client.SessionID(), session)
 		}
 	}
 }
 
-// On eventual paths each member gives its own numbers: no two are the same, and those of one member
-// increase.
-func TestSequentialNamesOnAnEventualPath(t *testing.T) {
+// On an eventual route, each member assigns its own sequence numbers. They must be unique across
+// members and increase at each member.
+func TestEventualSequentialNamesAreUnique(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	seen := make(map[string]string)
@@ -99,16 +103,17 @@ func TestSequentialNamesOnAnEventualPath(t *testing.T) {
 	}
 	clients[0].makePath(t, "/services/queue")
 	for i, x := range clients {
-		until(t, "the members have the parent", x.sees("/services/queue", true))
+		until(t, "the members have the parent", x.checkExists("/services/queue", true))
 		var last string
 		for range 50 {
-			name, err := x.Create("/services/queue/n-", nil, zk.FlagSequence, everyone)
+			name, err := x.Create("/services/queue/n-", nil, zk.FlagSequence, openACL)
 			if err != nil {
 				t.Fatal(err)
 			}
 			number := strings.TrimPrefix(name, "/services/queue/n-")
 			if len(number) != 10 || number <= last || seen[name] != "" {
-				t.Fatalf("member %s gave %s after %s; it was given before by %q", c[i].name, name, last, seen[name])
+				t.Fatalf("member %s created %s after %s (earlier creator: %q), want a unique, increasing 10-digit number",
+					c[i].name, name, last, seen[name])
 			}
 			last, seen[name] = number, c[i].name
 		}
@@ -116,8 +121,11 @@ func TestSequentialNamesOnAnEventualPath(t *testing.T) {
 	for i, x := range clients {
 		until(t, "the members agree", func() error {
 			names, _, err := x.Children("/services/queue")
-			if err == nil && (len(names) != len(seen) || slices.ContainsFunc(names, func(n string) bool { return seen["/services/queue/"+n] == "" })) {
-				err = fmt.Errorf("member %s has %d of %d", c[i].name, len(names), len(seen))
+			if err == nil && (len(names) != len(seen) ||
+				slices.ContainsFunc(names,
+					func(n string) bool { return seen["/services/queue/"+n] == "" })) {
+				err = fmt.Errorf("member %s has %d children, want the %d created", c[i].name,
+					len(names), len(seen))
 			}
 			return err
 		})
