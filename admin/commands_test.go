@@ -15,7 +15,7 @@ type raw string
 
 func (r raw) MarshalJSON() ([]byte, error) { return []byte(r), nil }
 
-func TestCommands(t *testing.T) {
+func TestCommandsUseZooKeeperJSONFormat(t *testing.T) {
 	cfg := Config{
 		Status: func() Status { return Status{} },
 		Command: func(name string, arg func(string) string) (json.Marshaler, error) {
@@ -51,10 +51,10 @@ func TestCommands(t *testing.T) {
 		}
 		if w.Code != http.StatusOK || w.Header().Get("Content-Type") != "application/json" ||
 			string(body) != c.want {
-			t.Errorf("%s: %d %s\n%s\nwant\n%s", c.path, w.Code, w.Header(), body, c.want)
+			t.Errorf("GET %s = %d %s\n%s\nwant\n%s", c.path, w.Code, w.Header(), body, c.want)
 		}
 		if !json.Valid(body) {
-			t.Errorf("%s: not JSON", c.path)
+			t.Errorf("GET %s returned invalid JSON", c.path)
 		}
 	}
 	w := httptest.NewRecorder()
@@ -67,7 +67,7 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-func TestCommandsWithoutClients(t *testing.T) {
+func TestCommandsFailWithoutZooKeeperListener(t *testing.T) {
 	h, err := Handler(Config{Status: func() Status { return Status{} }})
 	if err != nil {
 		t.Fatal(err)
@@ -75,12 +75,12 @@ func TestCommandsWithoutClients(t *testing.T) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/commands/mntr", nil))
 	if !strings.Contains(w.Body.String(), `"error" : "this server does not serve ZooKeeper clients"`) {
-		t.Error(w.Body.String())
+		t.Errorf("GET /commands/mntr = %s, want an error about ZooKeeper clients", w.Body.String())
 	}
 }
 
-// TestSnapshotAndRestore: as ZooKeeper's guide calls them with curl.
-func TestSnapshotAndRestore(t *testing.T) {
+// TestSnapshotAndRestoreCommands sends the requests from ZooKeeper's admin guide.
+func TestSnapshotAndRestoreCommands(t *testing.T) {
 	var restored string
 	h, err := Handler(Config{
 		Status: func() Status { return Status{} },
@@ -122,10 +122,11 @@ func TestSnapshotAndRestore(t *testing.T) {
 		r.Header.Set("Content-Type", c.kind)
 		h.ServeHTTP(w, r)
 		if w.Code != c.code || !strings.Contains(w.Body.String(), c.want) {
-			t.Errorf("%s %s: %d %s", c.method, c.path, w.Code, w.Body)
+			t.Errorf("%s %s = %d %s, want %d with %q",
+				c.method, c.path, w.Code, w.Body, c.code, c.want)
 		}
 	}
 	if restored != "torn" {
-		t.Errorf("restored: %q", restored)
+		t.Errorf(`last restored body = %q, want "torn"`, restored)
 	}
 }

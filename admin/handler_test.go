@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 )
 
-func leader() admin.Status {
+func leaderStatus() admin.Status {
 	stale := int64(250)
 	return admin.Status{
 		Member: "one", Version: "test", Role: "voter", Address: "127.0.0.1:7400", Ready: true,
@@ -56,28 +56,31 @@ func get(t *testing.T, s *httptest.Server, path string) (int, string) {
 
 func TestHealthAndReadiness(t *testing.T) {
 	var reason error
-	s := serve(t, admin.Config{Status: leader, Ready: func() error { return reason }})
+	s := serve(t, admin.Config{Status: leaderStatus, Ready: func() error { return reason }})
 	if code, body := get(t, s, "/readyz"); code != http.StatusOK || body != "ready\n" {
-		t.Errorf("a ready member answers /readyz with %d %q", code, body)
+		t.Errorf("/readyz of a ready member = %d %q, want 200", code, body)
 	}
 	reason = errors.New("no leader: a majority of the 3 voters must reach each other")
 	code, body := get(t, s, "/readyz")
 	if code != http.StatusServiceUnavailable || !strings.Contains(body, reason.Error()) {
-		t.Errorf("a member that is not ready answers /readyz with %d %q; want 503 and the reason",
+		t.Errorf("/readyz of a member that is not ready = %d %q, want 503 and the reason",
 			code, body)
 	}
 	if code, body := get(t, s, "/healthz"); code != http.StatusOK || body != "ok\n" {
-		t.Errorf("/healthz of a running member is %d %q, ready or not", code, body)
+		t.Errorf("/healthz of a member that is not ready = %d %q, want 200", code, body)
 	}
 	if code, _ := get(t, s, "/nowhere"); code != http.StatusNotFound {
-		t.Errorf("an unknown path is answered with %d", code)
+		t.Errorf("GET of an unknown path = %d, want 404", code)
 	}
 }
 
-// A probe of discovery alone asks for that; the plain one keeps its meaning.
-func TestReadinessOfDiscovery(t *testing.T) {
+func TestDiscoveryReadinessIsIndependentOfOverallReadiness(t *testing.T) {
 	reason, discovery := errors.New("no leader"), errors.New("starting")
-	s := serve(t, admin.Config{Status: leader, Ready: func() error { return reason }, Discovery: func() error { return discovery }})
+	s := serve(t, admin.Config{
+		Status:    leaderStatus,
+		Ready:     func() error { return reason },
+		Discovery: func() error { return discovery },
+	})
 	for _, want := range []struct{ plain, discovery int }{{503, 503}, {503, 200}, {200, 200}} {
 		if want.discovery == 200 {
 			discovery = nil
@@ -94,29 +97,29 @@ func TestReadinessOfDiscovery(t *testing.T) {
 		}
 	}
 	if code, _ := get(t, s, "/readyz?for=nothing"); code != http.StatusBadRequest {
-		t.Errorf("an unknown question is answered with %d", code)
+		t.Errorf("/readyz with an unknown condition = %d, want 400", code)
 	}
 }
 
 func TestReadinessComesFromStatusByDefault(t *testing.T) {
-	st := leader()
+	st := leaderStatus()
 	s := serve(t, admin.Config{Status: func() admin.Status { return st }})
 	if code, _ := get(t, s, "/readyz"); code != http.StatusOK {
-		t.Errorf("/readyz = %d", code)
+		t.Errorf("/readyz = %d, want 200", code)
 	}
 	st.Ready, st.Reason = false, "joining"
 	if code, body := get(t, s, "/readyz"); code != http.StatusServiceUnavailable ||
 		body != "not ready: joining\n" {
-		t.Errorf("/readyz = %d %q", code, body)
+		t.Errorf("/readyz = %d %q, want 503 with the reason", code, body)
 	}
 }
 
 func TestStatusKeepsItsFieldNames(t *testing.T) {
-	s := serve(t, admin.Config{Status: leader})
+	s := serve(t, admin.Config{Status: leaderStatus})
 	_, body := get(t, s, "/v1/status")
 	var got map[string]any
 	if err := json.Unmarshal([]byte(body), &got); err != nil {
-		t.Fatalf("%v in %s", err, body)
+		t.Fatalf("decode the status: %v: %s", err, body)
 	}
 	want := map[string]any{
 		"member": "one", "role": "voter", "ready": true, "read_only": false, "raft_state": "leader",
@@ -132,30 +135,30 @@ func TestStatusKeepsItsFieldNames(t *testing.T) {
 	members, _ := got["members"].([]any)
 	routes, _ := got["routes"].([]any)
 	if len(members) != 3 || len(routes) != 2 {
-		t.Fatalf("members %v, routes %v", members, routes)
+		t.Fatalf("members = %v, routes = %v, want 3 and 2", members, routes)
 	}
 	if r := routes[1].(map[string]any); r["prefix"] != "/config" || r["tier"] != "readonly" ||
 		r["max_staleness"] != "30s" {
-		t.Errorf("routes[1] = %v", r)
+		t.Errorf("routes[1] = %v, want /config, readonly, 30s", r)
 	}
 }
 
-func TestStatusOfALonelyMemberHasEmptyLists(t *testing.T) {
+func TestEmptyStatusHasEmptyListsInsteadOfNull(t *testing.T) {
 	s := serve(t, admin.Config{Status: func() admin.Status { return admin.Status{} }})
 	_, body := get(t, s, "/v1/status")
 	for _, want := range []string{`"members": []`, `"routes": []`, `"staleness_ms": null`} {
 		if !strings.Contains(body, want) {
-			t.Errorf("no %s in %s", want, body)
+			t.Errorf("the status lacks %s: %s", want, body)
 		}
 	}
 }
 
-func TestMetrics(t *testing.T) {
-	s := serve(t, admin.Config{Status: leader,
+func TestMetricsReflectStatus(t *testing.T) {
+	s := serve(t, admin.Config{Status: leaderStatus,
 		Traffic: func() admin.Traffic { return admin.Traffic{Received: 11, Sent: 12} }})
 	code, body := get(t, s, "/metrics")
 	if code != http.StatusOK {
-		t.Fatalf("%d %s", code, body)
+		t.Fatalf("GET /metrics = %d %s, want 200", code, body)
 	}
 	for _, want := range []string{
 		"strata_ready 1", "strata_read_only 0", "strata_connections 5", "strata_agents 3",
@@ -177,7 +180,7 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	if strings.Contains(body, "strata_ready 0") {
-		t.Error("two values of strata_ready")
+		t.Error("the scrape has both values of strata_ready, want only 1")
 	}
 }
 
@@ -185,40 +188,41 @@ func TestStalenessIsAbsentWhileUnknown(t *testing.T) {
 	s := serve(t, admin.Config{Status: func() admin.Status { return admin.Status{Member: "one"} }})
 	if _, body := get(t, s, "/metrics"); strings.Contains(body, "\nstrata_staleness_seconds") ||
 		!strings.Contains(body, "strata_ready 0") {
-		t.Errorf("the scrape of a member that knows nothing yet:\n%s", body)
+		t.Errorf("want strata_ready 0 and no staleness, got:\n%s", body)
 	}
 }
 
-// What an agent does not have must not look like a member's trouble.
-func TestAgentsTellOnlyWhatTheyHave(t *testing.T) {
+// TestAgentOmitsMemberMetricsAndEndpoints matters because zero values would trigger alerts that are
+// meant for members.
+func TestAgentOmitsMemberMetricsAndEndpoints(t *testing.T) {
 	s := serve(t, admin.Config{Status: func() admin.Status {
 		return admin.Status{Member: "one", Role: admin.RoleAgent, Ready: true, Connections: 5}
 	}})
 	_, body := get(t, s, "/metrics")
-	for want, told := range map[string]bool{
+	for want, exported := range map[string]bool{
 		"strata_ready 1": true, "strata_connections 5": true, "strata_requests_total": true,
 		`role="agent"`: true, "strata_raft": false, "strata_members": false, "strata_znodes": false,
 		"strata_read_only": false,
 	} {
-		if strings.Contains(body, want) != told {
-			t.Errorf("%q in the scrape: %v", want, !told)
+		if strings.Contains(body, want) != exported {
+			t.Errorf("scrape contains %q = %v, want %v", want, !exported, exported)
 		}
 	}
 	for _, path := range []string{"/v1/members", "/v1/routes", "/v1/backup", "/v1/outcome"} {
 		if code, body := get(t, s, path); code != http.StatusNotImplemented ||
 			!strings.Contains(body, "send the request to a member") {
-			t.Errorf("%s: %d %s", path, code, body)
+			t.Errorf("GET %s = %d %s, want 501 with advice to use a member", path, code, body)
 		}
 	}
 }
 
 func TestTwoMembersInOneProcess(t *testing.T) {
 	for range 2 {
-		if _, err := admin.Handler(admin.Config{Status: leader}); err != nil {
+		if _, err := admin.Handler(admin.Config{Status: leaderStatus}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if _, err := admin.Handler(admin.Config{}); err == nil {
-		t.Error("a Config without Status is accepted")
+		t.Error("Handler() without Status = nil, want an error")
 	}
 }

@@ -15,18 +15,17 @@ import (
 	"github.com/strata-coord/strata/admin"
 )
 
-// ask asks a handler as somebody on its own machine.
-func ask(h http.Handler, path string) (code int, body string, took time.Duration) {
+// timedGet sends a GET request to h and measures how long it takes.
+func timedGet(h http.Handler, path string) (code int, body string, took time.Duration) {
 	begun, w := time.Now(), httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 	return w.Code, w.Body.String(), time.Since(begun)
 }
 
-// While the member's data does not answer, the door does.
-func TestDoorOfAMemberThatHangs(t *testing.T) {
+func TestDiagnosticsRespondWhileMemberIsStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hangs atomic.Pointer[chan struct{}]
-		vault := func() {
+		blockIfStalled := func() {
 			if until := hangs.Load(); until != nil {
 				<-*until
 			}
@@ -34,39 +33,40 @@ func TestDoorOfAMemberThatHangs(t *testing.T) {
 		var log admin.Log
 		logger := log.Over(slog.New(slog.NewTextHandler(io.Discard, nil)))
 		h, err := admin.Handler(admin.Config{
-			Status:  func() admin.Status { vault(); return leader() },
-			Ready:   func() error { vault(); return nil },
-			Traffic: func() admin.Traffic { vault(); return admin.Traffic{Received: 5} },
+			Status:  func() admin.Status { blockIfStalled(); return leaderStatus() },
+			Ready:   func() error { blockIfStalled(); return nil },
+			Traffic: func() admin.Traffic { blockIfStalled(); return admin.Traffic{Received: 5} },
 			Hangs: func() []admin.Hang {
 				if hangs.Load() == nil {
 					return nil
 				}
-				return []admin.Hang{{What: "the vault is shut", For: 3 * time.Second,
-					In: "admin_test.TestDoorOfAMemberThatHangs.func1.1"}}
+				return []admin.Hang{{What: "the tree is locked", For: 3 * time.Second,
+					In: "admin_test.TestDiagnosticsRespondWhileMemberIsStalled.func1.1"}}
 			},
-			Disk:     func() *admin.Disk { vault(); return &admin.Disk{Dir: "/data"} },
-			Services: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { vault() }),
+			Disk:     func() *admin.Disk { blockIfStalled(); return &admin.Disk{Dir: "/data"} },
+			Services: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { blockIfStalled() }),
 			Log:      &log, Connections: 16, Logger: logger,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if code, body, _ := ask(h, "/v1/status"); code != 200 || strings.Contains(body, "hangs") {
-			t.Fatalf("a member that is well: %d %s", code, body)
+		if code, body, _ := timedGet(h, "/v1/status"); code != 200 || strings.Contains(body, "hangs") {
+			t.Fatalf("status of a healthy member = %d %s, want 200 without hangs", code, body)
 		}
-		logger.Warn("it goes wrong", "at", "the vault")
+		logger.Warn("test warning")
 
 		until := make(chan struct{})
 		hangs.Store(&until)
-		for range 14 { // all that may hang do
-			go ask(h, "/v1/services")
+		for range 14 { // use every connection that is allowed to block
+			go timedGet(h, "/v1/services")
 		}
 		synctest.Wait()
-		if code, body, took := ask(h, "/v1/services"); code != 503 || took != 0 {
-			t.Errorf("one more: %d %s after %v", code, body, took)
+		if code, body, took := timedGet(h, "/v1/services"); code != 503 || took != 0 {
+			t.Errorf("request above the limit = %d %s after %v, want an immediate 503",
+				code, body, took)
 		}
 		var s admin.Status
-		_, body, took := ask(h, "/v1/status")
+		_, body, took := timedGet(h, "/v1/status")
 		if err := json.Unmarshal([]byte(body), &s); err != nil {
 			t.Fatal(err, body)
 		}
@@ -74,30 +74,33 @@ func TestDoorOfAMemberThatHangs(t *testing.T) {
 			len(s.Hangs) != 2 ||
 			!strings.HasPrefix(s.Hangs[0],
 				"reading the member's status has been blocked for 500ms: see goroutine ") ||
-			!strings.HasPrefix(s.Hangs[1], "the vault is shut, for 3s: see goroutine ") {
-			t.Errorf("after %v: %+v", took, s)
+			!strings.HasPrefix(s.Hangs[1], "the tree is locked, for 3s: see goroutine ") {
+			t.Errorf("status after %v = %+v, want the last known status with two hangs within 1s",
+				took, s)
 		}
 		for path, want := range map[string]string{
 			"/healthz": "ok", "/readyz": "this member is stalled", "/metrics": "\nstrata_hangs 2\n",
-			"/v1/debug": "it goes wrong", "/debug/pprof/": "goroutine",
+			"/v1/debug": "test warning", "/debug/pprof/": "goroutine",
 			"/debug/pprof/goroutine?debug=1": "admin_test",
 		} {
-			if _, body, took := ask(h, path); !strings.Contains(body, want) ||
+			if _, body, took := timedGet(h, path); !strings.Contains(body, want) ||
 				took > 2*time.Second {
-				t.Errorf("%s after %v: %s", path, took, body)
+				t.Errorf("GET %s took %v and returned %s, want %q within 2s",
+					path, took, body, want)
 			}
 		}
 		hangs.Store(nil)
 		close(until)
 		synctest.Wait()
-		if code, body, took := ask(h, "/readyz"); code != 200 || took != 0 {
-			t.Errorf("then: %d %s after %v", code, body, took)
+		if code, body, took := timedGet(h, "/readyz"); code != 200 || took != 0 {
+			t.Errorf("/readyz after recovery = %d %s after %v, want an immediate 200",
+				code, body, took)
 		}
 	})
 }
 
-func TestProfilesNeedARight(t *testing.T) {
-	s := serve(t, admin.Config{Status: leader, Access: &admin.Access{Users: func() []admin.User {
+func TestProfilesRequireBackupRole(t *testing.T) {
+	s := serve(t, admin.Config{Status: leaderStatus, Access: &admin.Access{Users: func() []admin.User {
 		return []admin.User{{Name: "eve", Role: admin.Reads, Token: "a-token-of-eve"},
 			{Name: "bob", Role: admin.BacksUp, Token: "a-token-of-bob"}}
 	}}})

@@ -25,11 +25,11 @@ func TestReadinessConditions(t *testing.T) {
 		"agent with cache": {admin.Config{Ready: fail, Reads: pass}, [4]int{503, 503, 200, 503}},
 		"empty agent":      {admin.Config{Ready: fail, Reads: fail}, [4]int{503, 503, 503, 503}},
 	} {
-		c.cfg.Status = leader
+		c.cfg.Status = leaderStatus
 		s := serve(t, c.cfg)
-		for i, what := range []string{"", "discovery", "reads", "quorum"} {
-			if code, body := get(t, s, "/readyz?for="+what); code != c.want[i] {
-				t.Errorf("%s: for=%s: %d %q, want %d", name, what, code, body, c.want[i])
+		for i, condition := range []string{"", "discovery", "reads", "quorum"} {
+			if code, body := get(t, s, "/readyz?for="+condition); code != c.want[i] {
+				t.Errorf("%s: for=%s: %d %q, want %d", name, condition, code, body, c.want[i])
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func TestCertificateAndAgentWarnings(t *testing.T) {
 }
 
 func TestHealthMetrics(t *testing.T) {
-	status := leader()
+	status := leaderStatus()
 	status.Quorum = admin.NewQuorum(5, []admin.UnavailableVoter{{Name: "two", Wiped: true}})
 	status.Certificates = []admin.Certificate{{Use: "member", Expires: time.Unix(1000, 0)}}
 	_, known := get(t, serve(t, admin.Config{
@@ -105,7 +105,7 @@ func TestHealthMetrics(t *testing.T) {
 		},
 	}), "/metrics")
 	_, unknown := get(t, serve(t, admin.Config{
-		Status: leader, Disk: func() *admin.Disk { return new(admin.Disk) },
+		Status: leaderStatus, Disk: func() *admin.Disk { return new(admin.Disk) },
 	}), "/metrics")
 	for series, value := range map[string]int{
 		"voters": 5, "voters_available": 4, "voters_wiped": 1, "failure_tolerance": 1,
@@ -123,7 +123,7 @@ func TestHealthMetrics(t *testing.T) {
 }
 
 func TestLaggingMemberIsReported(t *testing.T) {
-	status := leader()
+	status := leaderStatus()
 	status.ReadOnly, status.Lagging = true, true
 	s := serve(t, admin.Config{Status: func() admin.Status { return status }})
 	for path, want := range map[string]string{

@@ -9,14 +9,13 @@ import (
 	"testing"
 )
 
-// TestLeave: only who confirms it with the name of the member that is asked makes that one leave.
-func TestLeave(t *testing.T) {
-	var asked []bool
-	refuses := error(nil)
+func TestLeaveRequiresConfirmationWithMemberName(t *testing.T) {
+	var calls []bool
+	leaveErr := error(nil)
 	h, err := Handler(Config{Status: func() Status { return Status{Member: "one"} },
 		Leave: func(_ context.Context, force bool) error {
-			asked = append(asked, force)
-			return refuses
+			calls = append(calls, force)
+			return leaveErr
 		}})
 	if err != nil {
 		t.Fatal(err)
@@ -31,21 +30,22 @@ func TestLeave(t *testing.T) {
 	for _, confirm := range []string{"", "leave", "leave two", "members"} {
 		if code, text := post("", confirm); code != http.StatusBadRequest || !strings.Contains(text,
 			"Strata-Confirm: leave one") {
-			t.Errorf("confirmed with %q: %d %s", confirm, code, text)
+			t.Errorf("POST with confirmation %q = %d %s, want 400 that names the header",
+				confirm, code, text)
 		}
 	}
-	if len(asked) != 0 {
-		t.Error("it leaves without being asked")
+	if len(calls) != 0 {
+		t.Error("Leave was called without confirmation")
 	}
 	if code, text := post("", "leave one"); code != http.StatusOK || text != "left\n" {
-		t.Errorf("%d %s", code, text)
+		t.Errorf("confirmed POST = %d %s, want 200", code, text)
 	}
-	refuses = errors.New("it is needed")
+	leaveErr = errors.New("it is needed")
 	if code, text := post("?force=true", "leave one"); code != http.StatusConflict ||
 		text != "it is needed\n" {
-		t.Errorf("%d %s", code, text)
+		t.Errorf("POST when Leave fails = %d %s, want 409 with the error", code, text)
 	}
-	if len(asked) != 2 || asked[0] || !asked[1] {
-		t.Errorf("asked with force %v", asked)
+	if len(calls) != 2 || calls[0] || !calls[1] {
+		t.Errorf("force arguments = %v, want [false true]", calls)
 	}
 }

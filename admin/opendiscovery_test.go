@@ -27,15 +27,16 @@ func TestOpenDiscoveryGrantsNothingElse(t *testing.T) {
 			h, _ := guardedHandler(t, access)
 			for request, need := range required {
 				method, path, _ := strings.Cut(request, " ")
-				r := asked{method: method, path: path, from: other, to: "10.0.0.1", host: "strata"}
+				r := testRequest{method: method, path: path, from: remoteIP, to: "10.0.0.1", host: "strata"}
 				code, text := r.status(t, h)
 				allowed := role.includes(need)
 				if allowed && code/100 != 2 || !allowed && code != http.StatusForbidden {
-					t.Errorf("role %v, %d users: %s: %d %s", role, len(users), request, code, text)
+					t.Errorf("role %v, %d users: %s = %d %s, want allowed: %v",
+						role, len(users), request, code, text, allowed)
 				}
 				r.header = map[string]string{"Authorization": "Bearer wrong"}
 				if code, _ := r.status(t, h); code != http.StatusForbidden {
-					t.Errorf("role %v: %s with a wrong token: %d", role, request, code)
+					t.Errorf("role %v: %s with a wrong token = %d, want 403", role, request, code)
 				}
 			}
 		}

@@ -11,9 +11,8 @@ import (
 	"github.com/strata-coord/strata/admin"
 )
 
-// TestPage: browsers get the page, scripts the list of paths, and foreign pages nothing.
-func TestPage(t *testing.T) {
-	s := serve(t, admin.Config{Status: leader, Access: &admin.Access{}})
+func TestConsoleIsServedToBrowsersWithStrictCSP(t *testing.T) {
+	s := serve(t, admin.Config{Status: leaderStatus, Access: &admin.Access{}})
 	for _, x := range []struct {
 		path, accept, host string
 		code               int
@@ -44,27 +43,28 @@ func TestPage(t *testing.T) {
 			t.Fatal(err)
 		}
 		if a.StatusCode != x.code || !strings.Contains(string(body), x.has) {
-			t.Errorf("%s for %s of %s: %d %.80s", x.path, x.accept, x.host, a.StatusCode, body)
+			t.Errorf("GET %s, Accept %s, Host %s = %d %.80s, want %d with %q",
+				x.path, x.accept, x.host, a.StatusCode, body, x.code, x.has)
 		}
 		policy := a.Header.Get("Content-Security-Policy")
 		if a.StatusCode == http.StatusOK && x.has != "/v1/status" &&
 			(!strings.HasPrefix(policy, "default-src 'none'") ||
 				!strings.Contains(policy, "frame-ancestors 'none'")) {
-			t.Errorf("%s may load anything, or be in any frame: %v", x.path, a.Header)
+			t.Errorf("%s: headers = %v, want a CSP that denies loading and framing by default",
+				x.path, a.Header)
 		}
 	}
 }
 
-// TestChangesOfThePage: who may do what of what the page offers, and what is kept of it.
-func TestChangesOfThePage(t *testing.T) {
+func TestConsoleActionsAreAuthorizedAndAudited(t *testing.T) {
 	var log bytes.Buffer
-	done := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	echoUser := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, err := io.WriteString(w, "by "+admin.UserOf(r)); err != nil {
 			t.Error(err)
 		}
 	})
 	token := func(name string) string { return name + strings.Repeat("x", 16) }
-	s := serve(t, admin.Config{Status: leader, Tree: done, Services: done, Locks: done,
+	s := serve(t, admin.Config{Status: leaderStatus, Tree: echoUser, Services: echoUser, Locks: echoUser,
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Access: &admin.Access{Users: func() []admin.User {
 			return []admin.User{{Name: "ann", Role: admin.Changes, Token: token("ann")},
@@ -108,11 +108,12 @@ func TestChangesOfThePage(t *testing.T) {
 			t.Fatal(err)
 		}
 		if a.StatusCode != x.code || !strings.Contains(string(body), x.has) {
-			t.Errorf("%s %s for %s: %d %s", x.method, x.path, x.user, a.StatusCode, body)
+			t.Errorf("%s %s as %s = %d %s, want %d with %q",
+				x.method, x.path, x.user, a.StatusCode, body, x.code, x.has)
 		}
 	}
 	if text := log.String(); !strings.Contains(text, "who=ann from=127.0.0.1:") ||
 		!strings.Contains(text, `what="DELETE /v1/tree?path=/x" status=200`) {
-		t.Errorf("the audit has only %s", text)
+		t.Errorf("audit log = %s, want ann's deletion", text)
 	}
 }

@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-func TestRoutes(t *testing.T) {
-	var asked []RouteChange
-	refuses := error(nil)
+func TestRouteChangesRequireConfirmationUnlessDry(t *testing.T) {
+	var changes []RouteChange
+	changeErr := error(nil)
 	h, err := Handler(Config{
 		Status: func() Status { return Status{Routes: []Route{{Prefix: "/", Tier: "strong"}}} },
 		ChangeRoutes: func(_ context.Context, c RouteChange) (RoutesAnswer, error) {
-			asked = append(asked, c)
-			return RoutesAnswer{Effects: []RouteEffect{{Prefix: "/x", Hidden: 3}}}, refuses
+			changes = append(changes, c)
+			return RoutesAnswer{Effects: []RouteEffect{{Prefix: "/x", Hidden: 3}}}, changeErr
 		},
 	})
 	if err != nil {
@@ -37,23 +37,24 @@ func TestRoutes(t *testing.T) {
 	}
 	if code, a := do(http.MethodGet, "", ""); code != http.StatusOK || len(a.Routes) != 1 ||
 		a.Since != nil {
-		t.Errorf("%d %+v", code, a)
+		t.Errorf("GET = %d %+v, want 200 with one route", code, a)
 	}
 	for _, bad := range [][2]string{{"?set=/x=eventual", ""}, {"?set=/x=eventual", "members"},
 		{"", "routes"}} {
 		if code, _ := do(http.MethodPost, bad[0], bad[1]); code != http.StatusBadRequest ||
-			len(asked) > 0 {
-			t.Errorf("%q: %d, asked %v", bad, code, asked)
+			len(changes) > 0 {
+			t.Errorf("POST %q = %d with changes %v, want 400 and none", bad, code, changes)
 		}
 	}
 	if code, a := do(http.MethodPost, "?set=/x=eventual&dry=true", ""); code != http.StatusOK ||
-		a.Effects[0].Hidden != 3 || !asked[0].Dry {
-		t.Errorf("a dry run: %d %+v, asked %+v", code, a, asked)
+		a.Effects[0].Hidden != 3 || !changes[0].Dry {
+		t.Errorf("dry run = %d %+v with changes %+v, want 200 with the effects", code, a, changes)
 	}
-	refuses = errors.New("no")
+	changeErr = errors.New("no")
 	if code, _ := do(http.MethodPost, "?remove=/x&hide=true",
-		"routes"); code != http.StatusConflict || !asked[1].Hide || asked[1].Dry ||
-		asked[1].Remove[0] != "/x" {
-		t.Errorf("%d, asked %+v", code, asked)
+		"routes"); code != http.StatusConflict || !changes[1].Hide || changes[1].Dry ||
+		changes[1].Remove[0] != "/x" {
+		t.Errorf("failing POST = %d with changes %+v, want 409 after removing /x with hide",
+			code, changes)
 	}
 }

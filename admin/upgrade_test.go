@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-func TestUpgrade(t *testing.T) {
-	asked, refuses := 0, error(nil)
+func TestUpgradeRequiresConfirmation(t *testing.T) {
+	calls, upgradeErr := 0, error(nil)
 	h, err := Handler(Config{Status: func() Status { return Status{Member: "one"} },
 		Upgrade: func(context.Context) error {
-			asked++
-			return refuses
+			calls++
+			return upgradeErr
 		}})
 	if err != nil {
 		t.Fatal(err)
@@ -24,15 +24,15 @@ func TestUpgrade(t *testing.T) {
 		r.Header.Set("Strata-Confirm", confirm)
 		w := httptest.NewRecorder()
 		if h.ServeHTTP(w, r); w.Code != code {
-			t.Errorf("confirmed with %q: %d %s", confirm, w.Code, w.Body)
+			t.Errorf("POST with confirmation %q = %d %s, want %d", confirm, w.Code, w.Body, code)
 		}
 	}
 	post("", http.StatusBadRequest)
 	post("members", http.StatusBadRequest)
 	post("upgrade", http.StatusOK)
-	refuses = errors.New("two can't follow yet")
+	upgradeErr = errors.New("two can't follow yet")
 	post("upgrade", http.StatusConflict)
-	if asked != 2 {
-		t.Errorf("asked %d times", asked)
+	if calls != 2 {
+		t.Errorf("Upgrade was called %d times, want 2", calls)
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestVerifyValidatesLimit(t *testing.T) {
-	s := serve(t, admin.Config{Status: leader,
+	s := serve(t, admin.Config{Status: leaderStatus,
 		Verify: func(_ context.Context, maxPaths int) (*admin.Comparison, error) {
 			return &admin.Comparison{TotalPaths: maxPaths}, nil
 		}})
@@ -26,7 +26,7 @@ func TestVerifyValidatesLimit(t *testing.T) {
 }
 
 func TestChecksumConflictAppearsInStatusAndMetrics(t *testing.T) {
-	status := leader()
+	status := leaderStatus()
 	status.Checksum = &admin.ChecksumStatus{State: "conflict", Index: 40, Differing: []string{"two"}}
 	s := serve(t, admin.Config{Status: func() admin.Status { return status }})
 	for _, c := range [][2]string{

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestParseAdminUsers(t *testing.T) {
+func TestInvalidAdminUsersAreRejectedWithoutLeakingTokens(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "no users", "alice": "want lines", "alice: {": "line 1",
 		"alice: secret-secret-secret":                      "alice",
@@ -24,7 +24,8 @@ func TestParseAdminUsers(t *testing.T) {
 	} {
 		if _, err := parseAdminUsers([]byte(text)); err == nil ||
 			!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("parseAdminUsers(%q) = %v, want an error with %q and no token",
+				text, err, want)
 		}
 	}
 	path := filepath.Join(t.TempDir(), "users.yaml")
@@ -33,7 +34,7 @@ func TestParseAdminUsers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := readAdminUsers(path); err == nil || !strings.Contains(err.Error(), "chmod 600") {
-		t.Errorf("a file that everybody may read: %v", err)
+		t.Errorf("readAdminUsers(world-readable file) = %v, want advice to run chmod 600", err)
 	}
 }
 
@@ -45,7 +46,8 @@ func FuzzAdminUsers(f *testing.F) {
 		users, err := parseAdminUsers([]byte(text))
 		for _, u := range users {
 			if err != nil || u.Role == 0 || u.Token == "" && u.Subject == "" {
-				t.Errorf("%+v, %v", u, err)
+				t.Errorf("parseAdminUsers() = %+v, %v, want a user with a role and a credential, and no error",
+					u, err)
 			}
 		}
 	})

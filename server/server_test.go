@@ -22,7 +22,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 func write(t *testing.T, path, text string) {
@@ -68,24 +68,19 @@ func start(t *testing.T, node Node, cfg Config) *Server {
 // await repeats a GET request until the response, formatted as "STATUS BODY", matches pattern.
 func await(t *testing.T, url, pattern string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
 	want := regexp.MustCompile("(?s)" + pattern)
-	for {
+	polltest.UntilNoError(t, "GET "+url, 20*time.Millisecond, time.Minute, func() error {
 		resp, err := http.Get(url)
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer resp.Body.Close()
 		body, _ := io.ReadAll(resp.Body)
-		resp.Body.Close()
-		got := fmt.Sprintf("%d %s", resp.StatusCode, body)
-		if want.MatchString(got) {
-			return
+		if got := fmt.Sprintf("%d %s", resp.StatusCode, body); !want.MatchString(got) {
+			return fmt.Errorf("got %s, want %s", got, pattern)
 		}
-		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
-			t.Fatalf("GET %s: got %s, want %s", url, got, pattern)
-		}
-	}
+		return nil
+	})
 }
 
 func TestStartServesEveryRole(t *testing.T) {
@@ -124,7 +119,7 @@ func TestStartServesEveryRole(t *testing.T) {
 			if c.name == "auto" {
 				err := c.node.(*coord.Node).Leave(t.Context(), false)
 				if err == nil || !strings.Contains(err.Error(), "Role Auto") {
-					t.Errorf("Leave returned %v", err)
+					t.Errorf("Leave() = %v, want an error that names Role Auto", err)
 				}
 			}
 			client, _, err := zk.Connect([]string{srv.Addrs().ZK.String()}, 30*time.Second,
@@ -164,7 +159,7 @@ func TestMountedHandlerAndApplicationRegistry(t *testing.T) {
 		await(t, app.URL+"/strata/page/ask.js", "^200.*import.meta.url")
 		await(t, app.URL+"/metrics", "^200.*strata_znodes")
 		if err := srv.Close(); err != nil || !errors.Is(srv.Err(), net.ErrClosed) {
-			t.Errorf("Close() = %v, Err() = %v", err, srv.Err())
+			t.Errorf("Close() = %v, Err() = %v, want nil and net.ErrClosed", err, srv.Err())
 		}
 		await(t, app.URL+"/strata/v1/status", "^503")
 		if err := node.ReadyErr(); err != nil {
@@ -197,7 +192,7 @@ func TestAdminRespondsWhileOpeningAndCloseInterrupts(t *testing.T) {
 		t.Error("OpenAgent succeeded without a member")
 	}
 	if _, err := srv.OpenNode(t.Context(), memberConfig(t)); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("OpenNode after Close: %v", err)
+		t.Errorf("OpenNode() after Close = %v, want net.ErrClosed", err)
 	}
 }
 

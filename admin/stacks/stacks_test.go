@@ -6,65 +6,65 @@ import (
 	"testing"
 )
 
-// vault has a lock that somebody keeps.
-type vault struct {
-	mu   sync.RWMutex
-	gold int
+// counter has a lock that the test holds.
+type counter struct {
+	mu sync.RWMutex
+	n  int
 }
 
-func (v *vault) keep(entered chan<- struct{}, until <-chan struct{}) {
+func (v *counter) hold(entered chan<- struct{}, release <-chan struct{}) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	close(entered)
-	<-until
-	v.gold++
+	<-release
+	v.n++
 }
 
-func (v *vault) look() int {
+func (v *counter) value() int {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	return v.gold
+	return v.n
 }
 
-func TestWhoHoldsALock(t *testing.T) {
-	v, other := new(vault), new(vault)
-	entered, beside, until := make(chan struct{}), make(chan struct{}), make(chan struct{})
+func TestLookFindsLockHolderAndWaiters(t *testing.T) {
+	v, other := new(counter), new(counter)
+	entered, otherEntered, release := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	var work sync.WaitGroup
-	work.Go(func() { v.keep(entered, until) })
-	work.Go(func() { other.keep(beside, until) })
+	work.Go(func() { v.hold(entered, release) })
+	work.Go(func() { other.hold(otherEntered, release) })
 	<-entered
-	<-beside
+	<-otherEntered
 	for range 3 {
-		work.Go(func() { v.look() })
+		work.Go(func() { v.value() })
 	}
 	var lock Lock
-	why := ""
-	for lock.Waiting < 3 { // until they have come to it
+	awaited := ""
+	for lock.Waiting < 3 { // wait until all readers block
 		lock = Lock{}
 		p := Look()
-		why = p.Awaited("stacks.(*vault).look")
+		awaited = p.Awaited("stacks.(*counter).value")
 		for _, l := range p.Locks {
-			if l.Of == "stacks.vault" {
+			if l.Of == "stacks.counter" {
 				lock = l
 			}
 		}
 	}
-	close(until)
+	close(release)
 	work.Wait()
-	if len(lock.Holders) != 1 || lock.Holders[0].In != "stacks.(*vault).keep" ||
+	if len(lock.Holders) != 1 || lock.Holders[0].In != "stacks.(*counter).hold" ||
 		lock.Holders[0].State != "chan receive" {
-		t.Errorf("held by %+v", lock.Holders)
+		t.Errorf("holders = %+v, want one in hold, blocked on a channel", lock.Holders)
 	}
 	text := lock.String()
-	if why != text {
-		t.Errorf("a goroutine that waits: %s", why)
+	if awaited != text {
+		t.Errorf("Awaited() = %s, want %s", awaited, text)
 	}
-	if !strings.HasPrefix(text, "3 goroutines wait for a lock of stacks.vault, in stacks.(*vault).look; it may be held by goroutine ") {
-		t.Error(text)
+	if !strings.HasPrefix(text, "3 goroutines wait for a lock of stacks.counter, in stacks.(*counter).value; it may be held by goroutine ") {
+		t.Errorf("String() = %s, want 3 waiters and the holder", text)
 	}
 }
 
-func TestParse(t *testing.T) {
+func TestReadParsesGoroutineDump(t *testing.T) {
 	p := read(`goroutine 7 gp=0xc0001 m=nil [sync.Mutex.Lock, 12 minutes, locked to thread]:
 sync.runtime_SemacquireMutex(0xc0004?, 0x0?, 0x1?)
 	/go/src/runtime/sema.go:95 +0x25
@@ -83,23 +83,23 @@ net.(*conn).Read(0xc0007, {0xc1, 0x2, 0x3})
 example.com/x/store.(*Store[...]).load.func2()
 	/x/store.go:19 +0x1d
 
-what a later release says
+a line in an unknown format
 `)
 	if len(p.all) != 2 || len(p.Locks) != 1 {
-		t.Fatalf("%+v", p)
+		t.Fatalf("read() = %+v, want 2 goroutines and 1 lock", p)
 	}
 	const want = "one goroutine waits for a lock of store.Store[...], in store.(*Store[...]).Get; it may be held by goroutine 8, which is in net.(*conn).Read [IO wait]"
 	if l := p.Locks[0]; l.String() != want || l.Minutes != 12 {
-		t.Errorf("%s, for %d minutes", l.String(), l.Minutes)
+		t.Errorf("lock = %s for %d minutes, want %s for 12", l.String(), l.Minutes, want)
 	}
 	if w, ok := p.Inside("store.(*Store[...]).load.func2"); !ok || w.ID != 8 {
-		t.Errorf("%+v, %v", w, ok)
+		t.Errorf("Inside() = %+v, %v, want goroutine 8", w, ok)
 	}
-	if why := p.Awaited("store.(*Store[...]).load"); why != "see goroutine 8, which is in net.(*conn).Read [IO wait]" {
-		t.Error(why)
+	if awaited := p.Awaited("store.(*Store[...]).load"); awaited != "see goroutine 8, which is in net.(*conn).Read [IO wait]" {
+		t.Errorf("Awaited() = %s, want goroutine 8", awaited)
 	}
 	if _, ok := p.Inside("store.(*Store[...]).save"); ok || p.Awaited("store.save") != "" {
-		t.Error("a function in which nobody is")
+		t.Error("Inside or Awaited found a goroutine in a function that is not running")
 	}
 }
 

@@ -1,36 +1,11 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
-
-	"github.com/strata-coord/strata/cmd/strata/internal/datacmd"
-	"github.com/strata-coord/strata/internal/api"
 )
-
-func TestParseACL(t *testing.T) {
-	const bob = "digest:bob:fyVmFCwVbTJYrznoSu1koqYEYF0=:rw"
-	for text, want := range map[string]string{
-		"world:anyone:r auth::arwdc":     "[world:anyone:r auth::cdrwa]",
-		"x509:CN=web,O=Example:r," + bob: "[x509:CN=web,O=Example:r " + bob + "]",
-		"ip:2001:db8::/32:w,sasl:bob:":   "[ip:2001:db8::/32:w sasl:bob:]",
-	} {
-		acl, err := datacmd.ParseACL(strings.Fields(text))
-		if got := fmt.Sprint(api.FormatACL(acl)); err != nil || got != want {
-			t.Errorf("parseACL(%q) = %s, %v, want %s", text, got, err, want)
-		}
-	}
-	for _, text := range []string{"", "world:anyone", "world:anyone:x", "digest:bob:hunter2:r",
-		"digest:bob:x:r", "auth:bob:hunter2:r", "super::r"} {
-		_, err := datacmd.ParseACL([]string{text})
-		if err == nil || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("parseACL(%q): error %v", text, err)
-		}
-	}
-}
 
 func TestACLCommands(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
@@ -88,7 +63,7 @@ func TestLockdownGuide(t *testing.T) {
 		expectCommand(t, args+" --member-tls-cert other/cert.pem", 1, "permission denied")
 	}
 	// Large values need system znodes, which a client without rights on /zookeeper must get too.
-	if code, _, errs := command(strings.Repeat("x", 5<<20), "set", "/locks/large", "-"); code != 0 {
+	if code, _, errs := runWithStdin(strings.Repeat("x", 5<<20), "set", "/locks/large", "-"); code != 0 {
 		t.Errorf("set a large value: %s", errs)
 	}
 	write(t, "release.yaml", "name: one\nvalues: {/config/plain: 2}\n")

@@ -89,11 +89,11 @@ db: {role: backup, certificate: "CN=db"}`)
 	check("alice", "DELETE", "/v1/tree?path=/config/db&version=1", "", 200)
 
 	a.Close()
-	_, before, _ := strata(strings.Fields("stat /services/web/a" + as("web"))...)
+	_, before, _ := runStrata(strings.Fields("stat /services/web/a" + as("web"))...)
 	m.stop()
 	m = startMember(t, "one", dir, flags...)
 	polltest.Until(t, "the registration is restored", 10*time.Millisecond, 20*time.Second, func() bool {
-		code, after, _ := strata(strings.Fields("stat /services/web/a" + as("web"))...)
+		code, after, _ := runStrata(strings.Fields("stat /services/web/a" + as("web"))...)
 		return code == 0 && after != before // the new process has another session
 	})
 }

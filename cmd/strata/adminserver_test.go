@@ -10,7 +10,6 @@ import (
 	"math/big"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,7 +19,7 @@ import (
 	"github.com/strata-coord/strata/server"
 )
 
-// authority signs certificates, and writes them to files.
+// authority is a test CA that writes certificates to files.
 type authority struct {
 	dir  string
 	cert *x509.Certificate
@@ -34,7 +33,7 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-// sign writes NAME.pem and NAME.key; without a certificate of its own yet, it is the authority's.
+// sign writes NAME.pem and NAME.key. The first certificate is the CA's own.
 func (a *authority) sign(t *testing.T, name string) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -72,15 +71,8 @@ func (a *authority) sign(t *testing.T, name string) (*x509.Certificate, *ecdsa.P
 
 func (a *authority) path(name string) string { return filepath.Join(a.dir, name) }
 
-func write(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// adminOf starts only the admin listener, of a member that never finishes starting.
-func adminOf(t *testing.T, args ...string) (address string) {
+// startAdminListener starts the admin listener of a member that never finishes starting.
+func startAdminListener(t *testing.T, args ...string) (address string) {
 	t.Helper()
 	s, _, err := parse(t, "", append(args, "--zk-listen", "", "--admin-listen", "127.0.0.1:0")...)
 	if err != nil {
@@ -101,14 +93,7 @@ func adminOf(t *testing.T, args ...string) (address string) {
 	return srv.Addrs().Admin.String()
 }
 
-// ask runs a command, and returns what it said and its exit code.
-func ask(args ...string) (string, int) {
-	var out strings.Builder
-	code := run(args, &out, &out)
-	return out.String(), code
-}
-
-func TestAdminOverTLS(t *testing.T) {
+func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 	ca := newAuthority(t)
 	ca.sign(t, "server")
 	ca.sign(t, "bob")
@@ -116,7 +101,7 @@ func TestAdminOverTLS(t *testing.T) {
 	users := ca.path("users.yaml")
 	write(t, users, "alice: {role: read, token: a-token-of-alice}\nbob:\n  role: change\n"+
 		"  certificate: CN=bob,O=Example\n")
-	address := adminOf(t, "--admin-users", users, "--admin-tls-cert", ca.path("server.pem"),
+	address := startAdminListener(t, "--admin-users", users, "--admin-tls-cert", ca.path("server.pem"),
 		"--admin-tls-key", ca.path("server.key"), "--admin-tls-ca", ca.path("ca.pem"))
 	for path, want := range map[string]int{"/healthz": 200, "/readyz": 503, "/metrics": 200,
 		"/v1/status": 401} {
@@ -126,47 +111,50 @@ func TestAdminOverTLS(t *testing.T) {
 		}
 		a.Body.Close()
 		if a.StatusCode != want {
-			t.Errorf("plain %s: %s", path, a.Status)
+			t.Errorf("unencrypted GET %s = %s, want %d", path, a.Status, want)
 		}
 	}
 	token := ca.path("token")
 	write(t, token, "a-token-of-alice\n")
 	secure := []string{"--admin", "https://" + address, "--admin-ca", ca.path("ca.pem")}
-	look := []string{"outcome", "1-2-3", "--look"}
-	seal := look[:2]
+	peek := []string{"outcome", "1-2-3", "--look"}
+	settle := peek[:2]
 	for _, c := range []struct {
 		name string
 		args [][]string
 		want string
 	}{
-		{"nobody", [][]string{look, secure}, "--admin-token-file"},
-		{"an unknown authority", [][]string{look, secure[:2]}, "--admin-ca"},
-		{"a token", [][]string{look, secure, {"--admin-token-file", token}}, "starting"},
-		{"a reader changes", [][]string{seal, secure, {"--admin-token-file", token}},
+		{"no credentials", [][]string{peek, secure}, "--admin-token-file"},
+		{"an unknown authority", [][]string{peek, secure[:2]}, "--admin-ca"},
+		{"a token", [][]string{peek, secure, {"--admin-token-file", token}}, "starting"},
+		{"insufficient role", [][]string{settle, secure, {"--admin-token-file", token}},
 			`alice has role "read"`},
-		{"a certificate", [][]string{seal, secure, {"--admin-cert", ca.path("bob.pem"),
+		{"a certificate", [][]string{settle, secure, {"--admin-cert", ca.path("bob.pem"),
 			"--admin-key", ca.path("bob.key")}}, "starting"},
-		{"a stranger's certificate", [][]string{seal, secure, {"--admin-cert", ca.path("eve.pem"),
+		{"a certificate of an unknown user", [][]string{settle, secure, {"--admin-cert", ca.path("eve.pem"),
 			"--admin-key", ca.path("eve.key")}}, `"CN=eve,O=Example"`},
-		{"half a certificate", [][]string{seal, secure, {"--admin-cert", ca.path("bob.pem")}},
+		{"a certificate without a key", [][]string{settle, secure, {"--admin-cert", ca.path("bob.pem")}},
 			"--admin-key"},
 	} {
 		var args []string
 		for _, a := range c.args {
 			args = append(args, a...)
 		}
-		if text, code := ask(args...); code != 1 || !strings.Contains(text, c.want) {
-			t.Errorf("%s: exit %d, %s", c.name, code, text)
+		if text, code := runCombined(args...); code != 1 || !strings.Contains(text, c.want) {
+			t.Errorf("%s: exit %d, output %s, want 1 with %q", c.name, code, text, c.want)
 		}
 	}
 	t.Setenv("STRATA_ADMIN", "https://"+address)
 	t.Setenv("STRATA_ADMIN_CA", ca.path("ca.pem"))
 	t.Setenv("STRATA_ADMIN_TOKEN", "a-token-of-alice")
-	if text, _ := ask(look...); !strings.Contains(text, "starting") {
-		t.Errorf("by the environment: %s", text)
+	if text, _ := runCombined(peek...); !strings.Contains(text, "starting") {
+		t.Errorf("output with credentials from the environment = %s, want the member's state",
+			text)
 	}
-	if text, _ := ask(append(look, "--admin",
-		"http://strata.invalid:8080")...); !strings.Contains(text, "unencrypted") {
-		t.Errorf("a token in the clear: %s", text)
+	// The wildcard address is not loopback, but would reach only this test's listener.
+	wildcard := strings.Replace(address, "127.0.0.1", "0.0.0.0", 1)
+	if text, _ := runCombined(append(peek, "--admin",
+		"http://"+wildcard)...); !strings.Contains(text, "unencrypted") {
+		t.Errorf("output for a token over HTTP = %s, want a refusal to send it unencrypted", text)
 	}
 }

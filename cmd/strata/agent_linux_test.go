@@ -9,30 +9,30 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// TestLimitOfAHost: members know the clients of an agent by the address of its host. A limit for
-// that holds these back, although they come from elsewhere.
-func TestLimitOfAHost(t *testing.T) {
+// TestHostLimitAppliesToClientsOfItsAgent relies on members seeing an agent's clients under the
+// agent's address, even if they connect to the agent from another one.
+func TestHostLimitAppliesToClientsOfItsAgent(t *testing.T) {
 	m := startMember(t, "one", t.TempDir())
 	addrs, stop := startAgent(t, "--members", m.addrs["members"])
 	defer stop()
-	elsewhere := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	client, _, err := zk.Connect([]string{addrs["clients"]}, 4*time.Second, zk.WithLogInfo(false),
 		zk.WithDialer(func(network, address string, timeout time.Duration) (net.Conn, error) {
-			elsewhere.Timeout = timeout
-			return elsewhere.Dial(network, address)
+			dialer.Timeout = timeout
+			return dialer.Dial(network, address)
 		}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	if out, code := ask("limit", "--client", "127.0.0.1", "--rate", "5", "--admin",
+	if out, code := runCombined("limit", "--client", "127.0.0.1", "--rate", "5", "--admin",
 		m.addrs["admin"]); code != 0 {
-		t.Fatal(out)
+		t.Fatalf("limit: exit %d, want 0: %s", code, out)
 	}
-	for held := ""; !strings.Contains(held, "at 127.0.0.9"); { // when the agent knows the limit
+	for held := ""; !strings.Contains(held, "at 127.0.0.9"); { // until the agent has received the limit
 		if _, _, err := client.Exists("/"); err != nil {
 			t.Fatal(err)
 		}
-		held, _ = ask("limit", "list", "--admin", addrs["admin"])
+		held, _ = runCombined("limit", "list", "--admin", addrs["admin"])
 	}
 }

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bufio"
-	"context"
 	"io"
 	"net/http"
 	"path/filepath"
@@ -16,36 +14,7 @@ import (
 	"github.com/strata-coord/strata/e2e/ports"
 )
 
-// startAgent runs strata agent until stop is called. addrs are those of its ready line.
-func startAgent(t *testing.T, args ...string) (addrs map[string]string, stop func()) {
-	t.Helper()
-	r, w := io.Pipe()
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan int, 1)
-	args = append([]string{"agent", "--zk-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0",
-		"--log-level", "error"}, args...)
-	go func() {
-		ended <- execute(ctx, newRoot(), args, w, t.Output())
-		w.Close()
-	}()
-	lines := bufio.NewScanner(r)
-	if !lines.Scan() || !strings.HasPrefix(lines.Text(), "ready agent") {
-		t.Fatalf("it says %q, and ends with %d", lines.Text(), <-ended)
-	}
-	addrs = make(map[string]string)
-	for _, word := range strings.Fields(lines.Text()) {
-		name, value, _ := strings.Cut(word, "=")
-		addrs[name] = value
-	}
-	return addrs, func() {
-		cancel()
-		if code := <-ended; code != 0 {
-			t.Errorf("exit %d", code)
-		}
-	}
-}
-
-func TestAgent(t *testing.T) {
+func TestAgentServesClientsAndDrainsInstancesOnStop(t *testing.T) {
 	m := startMember(t, "one", t.TempDir())
 	config := filepath.Join(t.TempDir(), "agent.yaml")
 	write(t, config, "members: ["+m.addrs["members"]+"]\n")
@@ -59,80 +28,80 @@ func TestAgent(t *testing.T) {
 		zk.WorldACL(zk.PermAll)); err != nil {
 		t.Fatal(err)
 	}
-	if code, out, errs := command("", "get", "/lock", "--members", m.addrs["members"]); out != "1" {
-		t.Errorf("exit %d, %q, %s", code, out, errs)
+	if code, out, errs := runWithStdin("", "get", "/lock", "--members", m.addrs["members"]); out != "1" {
+		t.Errorf(`get = exit %d, %q, %s, want "1"`, code, out, errs)
 	}
-	out, code := ask("status", "--admin", addrs["admin"])
-	for code != 0 && t.Context().Err() == nil { // a new cluster sends its agents away once
+	out, code := runCombined("status", "--admin", addrs["admin"])
+	for code != 0 && t.Context().Err() == nil { // a new cluster disconnects its agents once
 		<-time.After(20 * time.Millisecond)
-		out, code = ask("status", "--admin", addrs["admin"])
+		out, code = runCombined("status", "--admin", addrs["admin"])
 	}
 	if code != 0 || !strings.Contains(out, "agent     of member one\n") ||
 		!strings.Contains(out, "clients are served") {
-		t.Errorf("status: exit %d\n%s", code, out)
+		t.Errorf("status: exit %d, want 0 and a ready agent of member one:\n%s", code, out)
 	}
 
-	if code, _, errs := command("", "upgrade", "--admin", addrs["admin"]); code != 1 ||
+	if code, _, errs := runWithStdin("", "upgrade", "--admin", addrs["admin"]); code != 1 ||
 		!strings.Contains(errs, "requires a member") {
-		t.Errorf("upgrade: exit %d, %s", code, errs)
+		t.Errorf("upgrade at an agent: exit %d, %s, want 1 because it requires a member",
+			code, errs)
 	}
 
-	// Of two instances, one can't be reached from this host.
-	gone, err := ports.Free()
+	// Register two instances, one of them unreachable from this host.
+	unreachable, err := ports.Free()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, addr := range []string{addrs["admin"], gone} {
-		askServices(t, http.MethodPut, addrs["admin"], "/api/"+addr)
+	for _, addr := range []string{addrs["admin"], unreachable} {
+		requestServices(t, http.MethodPut, addrs["admin"], "/api/"+addr)
 	}
-	for said := ""; !strings.Contains(said, `"state":"unreachable"`); {
-		said = askServices(t, http.MethodGet, addrs["admin"], "/api?index=1")
+	for output := ""; !strings.Contains(output, `"state":"unreachable"`); {
+		output = requestServices(t, http.MethodGet, addrs["admin"], "/api?index=1")
 	}
-	// Callers learn that the programs of this host go.
+	// Stopping the agent drains the instances that were registered through it.
 	stop()
-	code, out, errs := command("", "services", "api", "--members", m.addrs["members"])
+	code, out, errs := runWithStdin("", "services", "api", "--members", m.addrs["members"])
 	if strings.Count(out, "the agent on its host is stopping") != 2 {
-		t.Errorf("after the agent's end: exit %d, %s%s", code, out, errs)
+		t.Errorf("services after stopping the agent: exit %d, %s%s, want two draining instances",
+			code, out, errs)
 	}
 }
 
-// askServices asks a process for its services over HTTP.
-func askServices(t *testing.T, method, admin, path string) string {
+// requestServices sends a request below /v1/services to an admin listener, and returns the body.
+func requestServices(t *testing.T, method, admin, path string) string {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method,
 		"http://"+admin+"/v1/services"+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := http.DefaultClient.Do(request)
+	resp, err := http.DefaultClient.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
-	if err != nil || answer.StatusCode/100 != 2 {
-		t.Fatalf("%s %s: %s, %s, %v", method, path, answer.Status, text, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode/100 != 2 {
+		t.Fatalf("%s %s = %s, %s, %v, want 2xx", method, path, resp.Status, text, err)
 	}
 	return string(text)
 }
 
-// The port for clients or operators is easily taken for that of the members.
-func TestAnotherPortOfAMember(t *testing.T) {
+func TestAdminPortGivenAsMemberAddressIsExplained(t *testing.T) {
 	t.Parallel()
 	m := startMember(t, "one", t.TempDir())
-	strataFails(t, []string{"no Strata member responded", "--bind"}, "get", "/a", "--members",
+	expectFailure(t, []string{"no Strata member responded", "--bind"}, "get", "/a", "--members",
 		m.addrs["admin"])
 }
 
-// Agents show certificates or tokens, and are told at once what is wrong with them.
-func TestAgentCredentials(t *testing.T) {
+func TestAgentCredentialsAreCheckedAndErrorsExplained(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for _, args := range [][]string{
 		{"ca", "--dir", file("ca"), "--member", "one", "--agent", "web"},
 		{"ca", "--dir", file("other"), "--agent", "web"},
 	} {
-		if code, _, stderr := strata(args...); code != 0 {
+		if code, _, stderr := runStrata(args...); code != 0 {
 			t.Fatal(stderr)
 		}
 	}
@@ -158,8 +127,8 @@ func TestAgentCredentials(t *testing.T) {
 		get(m, "--member-tls-cert", "ca/web/cert.pem"),
 		get(m, "--member-token-file", "ca/right", "--member-tls-ca", ca), get(plain),
 	} {
-		if code, _, stderr := command("", args...); code != 0 {
-			t.Errorf("%v: exit %d, %s", args, code, stderr)
+		if code, _, stderr := runWithStdin("", args...); code != 0 {
+			t.Errorf("%v: exit %d, %s, want 0", args, code, stderr)
 		}
 	}
 	for _, c := range []struct{ args, words []string }{
@@ -177,7 +146,7 @@ func TestAgentCredentials(t *testing.T) {
 		{get(m, "--member-tls-cert", "ca/web/cert.pem", "--member-token-file", "ca/right"),
 			[]string{"mutually exclusive"}},
 	} {
-		strataFails(t, c.words, c.args...)
+		expectFailure(t, c.words, c.args...)
 	}
 	if _, err := settings.ReadAgentTokens(file("tokens.yaml")); err != nil {
 		t.Error(err)
@@ -190,20 +159,21 @@ func TestAgentCredentials(t *testing.T) {
 		if _, err := settings.ReadAgentTokens(file("bad")); err == nil ||
 			!strings.Contains(err.Error(), want) ||
 			strings.Contains(err.Error(), "token-of") {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("ReadAgentTokens(%q) = %v, want an error with %q and no token",
+				text, err, want)
 		}
 	}
-	if code, _, stderr := checked(t, "", "--agent-tokens", file("tokens.yaml")); code != 1 ||
+	if code, _, stderr := runCheck(t, "", "--agent-tokens", file("tokens.yaml")); code != 1 ||
 		!strings.Contains(stderr, "needs --member-tls-cert") {
-		t.Errorf("exit %d, %s", code, stderr)
+		t.Errorf("--agent-tokens without a certificate: exit %d, %s, want 1", code, stderr)
 	}
 }
 
-func TestNobodyListens(t *testing.T) {
+func TestRefusedConnectionNamesAddressAndFlag(t *testing.T) {
 	addr, err := ports.Free()
 	if err != nil {
 		t.Fatal(err)
 	}
-	strataFails(t, []string{"no member listens at " + addr, "--members"},
+	expectFailure(t, []string{"no member listens at " + addr, "--members"},
 		"get", "/a", "--members", addr)
 }

@@ -10,7 +10,8 @@ import (
 )
 
 func TestAgentUsesDigestAlgorithm(t *testing.T) {
-	m := startMember(t, "one", t.TempDir(), "--zk-listen", "127.0.0.1:0", "--digest-algorithm", "SHA3-256")
+	m := startMember(t, "one", t.TempDir(), "--zk-listen", "127.0.0.1:0",
+		"--digest-algorithm", "SHA3-256")
 	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--digest-algorithm", "SHA3-256")
 	t.Cleanup(stop)
 	sum := sha3.Sum256([]byte("shop:secret"))

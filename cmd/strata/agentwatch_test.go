@@ -11,17 +11,9 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
-)
 
-func connectZK(t *testing.T, addr string) *zk.Conn {
-	t.Helper()
-	c, _, err := zk.Connect([]string{addr}, 30*time.Second, zk.WithLogInfo(false))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
-	return c
-}
+	"github.com/strata-coord/strata/internal/testkit/polltest"
+)
 
 func fourLetterWord(t *testing.T, addr, word string) string {
 	t.Helper()
@@ -37,7 +29,7 @@ func fourLetterWord(t *testing.T, addr, word string) string {
 
 func TestAgentWatchesProtectedZnodes(t *testing.T) {
 	dir := t.TempDir()
-	if code, _, stderr := strata("ca", "--dir", dir, "--member", "one", "--agent",
+	if code, _, stderr := runStrata("ca", "--dir", dir, "--member", "one", "--agent",
 		"web"); code != 0 {
 		t.Fatal(stderr)
 	}
@@ -108,7 +100,7 @@ func TestAgentFourLetterWords(t *testing.T) {
 	}
 	id := fmt.Sprintf("0x%x", client.SessionID())
 	count := regexp.MustCompile(`Node count: \d+\n`)
-	mismatch := func() string {
+	polltest.UntilNoError(t, "four-letter words", 50*time.Millisecond, 20*time.Second, func() error {
 		for word, want := range map[string]string{
 			"wchc": id + "\n\t/lock\n",
 			"wchp": "/lock\n\t" + id + "\n",
@@ -117,16 +109,9 @@ func TestAgentFourLetterWords(t *testing.T) {
 			"srvr": count.FindString(fourLetterWord(t, m.addrs["clients"], "srvr")),
 		} {
 			if got := fourLetterWord(t, addrs["clients"], word); !strings.Contains(got, want) {
-				return fmt.Sprintf("%s does not contain %q:\n%s", word, want, got)
+				return fmt.Errorf("%s does not contain %q:\n%s", word, want, got)
 			}
 		}
-		return ""
-	}
-	for deadline := time.Now().Add(20 * time.Second); ; <-time.After(50 * time.Millisecond) {
-		if diff := mismatch(); diff == "" {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(diff)
-		}
-	}
+		return nil
+	})
 }

@@ -16,7 +16,7 @@ func TestBackupKeepsNewestOfItsCluster(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups")
 	backUp := func(m *member) string {
 		t.Helper()
-		code, stdout, stderr := strata("backup", dir, "--keep", "2", "-o", "json",
+		code, stdout, stderr := runStrata("backup", dir, "--keep", "2", "-o", "json",
 			"--admin", m.addrs["admin"])
 		var result struct{ File string }
 		if err := json.Unmarshal([]byte(stdout), &result); code != 0 || err != nil {
@@ -58,10 +58,10 @@ func TestBackupKeepsNewestOfItsCluster(t *testing.T) {
 	check(otherCluster, manual, inFlight, future, previous, latest)
 
 	m.stop()
-	strataFails(t, nil, "backup", dir, "--keep", "1", "--admin", m.addrs["admin"])
+	expectFailure(t, nil, "backup", dir, "--keep", "1", "--admin", m.addrs["admin"])
 	check(otherCluster, manual, inFlight, future, previous, latest)
-	strataFails(t, []string{"at least 1"}, "backup", dir, "--keep", "0", "--admin", m.addrs["admin"])
-	strataFails(t, []string{"directory"}, "backup", "-", "--keep", "1", "--admin", m.addrs["admin"])
+	expectFailure(t, []string{"at least 1"}, "backup", dir, "--keep", "0", "--admin", m.addrs["admin"])
+	expectFailure(t, []string{"directory"}, "backup", "-", "--keep", "1", "--admin", m.addrs["admin"])
 }
 
 func TestBackupMetricCountsOnlyStoredBackups(t *testing.T) {
@@ -80,11 +80,11 @@ func TestBackupMetricCountsOnlyStoredBackups(t *testing.T) {
 		}
 		return !strings.HasPrefix(value, "0\n")
 	}
-	strataFails(t, nil, "backup", filepath.Join(t.TempDir(), "missing", "b"), "--admin", addr)
+	expectFailure(t, nil, "backup", filepath.Join(t.TempDir(), "missing", "b"), "--admin", addr)
 	if hasBackup() {
 		t.Error("a backup that was not stored set the metric")
 	}
-	code, _, stderr := strata("backup", filepath.Join(t.TempDir(), "b"), "--admin", addr)
+	code, _, stderr := runStrata("backup", filepath.Join(t.TempDir(), "b"), "--admin", addr)
 	if code != 0 || !hasBackup() {
 		t.Errorf("a stored backup did not set the metric: exit code %d: %s", code, stderr)
 	}

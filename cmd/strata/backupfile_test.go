@@ -14,7 +14,7 @@ import (
 func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
 	mustRun := func(args ...string) string {
 		t.Helper()
-		code, stdout, stderr := strata(args...)
+		code, stdout, stderr := runStrata(args...)
 		if code != 0 {
 			t.Fatalf("%v: %s", args, stderr)
 		}
@@ -84,7 +84,7 @@ func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
 	nightly := []string{"backup", filepath.Join(t.TempDir(), "b"), "--admin", m.addrs["admin"]}
 	mustRun(nightly...)
 	mustRun(nightly...)
-	strataFails(t, []string{"--no-clobber"}, append(nightly, "--no-clobber")...)
+	expectFailure(t, []string{"--no-clobber"}, append(nightly, "--no-clobber")...)
 
 	link := filepath.Join(t.TempDir(), "latest")
 	if err := os.Symlink(nightly[1], link); err != nil {

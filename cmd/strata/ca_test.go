@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-// TestCACommand: what it makes is what the members' flags take, and what is wrong with files is
-// said before anything is opened.
-func TestCACommand(t *testing.T) {
+// TestCACommandIssuesCertificatesThatServeAccepts also checks that serve reports invalid
+// certificate files before it starts.
+func TestCACommandIssuesCertificatesThatServeAccepts(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tls")
 	ca := func(want string, args ...string) {
 		t.Helper()
@@ -19,7 +19,7 @@ func TestCACommand(t *testing.T) {
 		code := run(append([]string{"ca", "--dir", dir}, args...), &out, &errs)
 		if all := out.String() + errs.String(); !strings.Contains(all, want) ||
 			(code == 0) != (errs.Len() == 0) {
-			t.Errorf("%v: exit %d, %s", args, code, all)
+			t.Errorf("ca %v: exit %d, %s, want %q", args, code, all, want)
 		}
 	}
 	ca("no CA in "+dir, "--renew")
@@ -47,21 +47,22 @@ func TestCACommand(t *testing.T) {
 		{"web/cert.pem", "web/key.pem", "web/ca.pem", file("web/cert.pem") + " is an agent certificate"},
 		{"one/cert.pem", "one/key.pem", "none", file("none")},
 	} {
-		code, _, stderr := checked(t, "", "--member-tls-cert", file(c.cert), "--member-tls-key",
+		code, _, stderr := runCheck(t, "", "--member-tls-cert", file(c.cert), "--member-tls-key",
 			file(c.key), "--member-tls-ca", file(c.ca))
 		if (code == 0) != (c.want == "") || !strings.Contains(stderr, c.want) ||
 			code != 0 && !strings.Contains(stderr, "--member-tls-cert") {
-			t.Errorf("%+v: exit %d, %s", c, code, stderr)
+			t.Errorf("serve --check with %+v: exit %d, %s", c, code, stderr)
 		}
 	}
-	// The key and the CA are looked for beside the certificate.
-	code, stdout, stderr := checked(t, "", "--member-tls-cert", file("one/cert.pem"), "--bind",
+	// The key and the CA default to files in the certificate's directory.
+	code, stdout, stderr := runCheck(t, "", "--member-tls-cert", file("one/cert.pem"), "--bind",
 		"10.0.0.1:7400", "--key-file", file("one/strata.key"))
 	if code != 0 || !strings.Contains(stdout, file("one/ca.pem")) {
-		t.Errorf("exit %d, %s, %s", code, stdout, stderr)
+		t.Errorf("serve --check: exit %d, %s, %s, want 0 with the default CA path",
+			code, stdout, stderr)
 	}
-	code, _, stderr = checked(t, "", "--member-tls-optional")
+	code, _, stderr = runCheck(t, "", "--member-tls-optional")
 	if code != 1 || !strings.Contains(stderr, "need --member-tls-cert") {
-		t.Errorf("exit %d, %s", code, stderr)
+		t.Errorf("--member-tls-optional without a certificate: exit %d, %s, want 1", code, stderr)
 	}
 }

@@ -14,78 +14,78 @@ import (
 	"github.com/strata-coord/strata/internal/confparse"
 )
 
-// checked runs strata serve --check on the text of a file, in an empty directory that must stay so.
-func checked(t *testing.T, text string, args ...string) (code int, stdout, stderr string) {
+// runCheck runs "strata serve --check" on a configuration file with the given text, and checks that
+// it creates no files.
+func runCheck(t *testing.T, text string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "strata.conf")
 	write(t, file, text)
 	t.Chdir(t.TempDir())
-	code, stdout, stderr = strata(append([]string{"serve", "--check", "--config", file},
+	code, stdout, stderr = runStrata(append([]string{"serve", "--check", "--config", file},
 		args...)...)
 	if left, err := os.ReadDir("."); err != nil || len(left) != 0 {
-		t.Errorf("--check has made %v, %v", left, err)
+		t.Errorf("files after --check = %v, %v, want none", left, err)
 	}
 	return code, stdout, stderr
 }
 
-const aMember = "# größer\nname: one\nenforce-quota: true\ndisk-reserve: 1073741824\n" +
+const memberYAML = "# größer\nname: one\nenforce-quota: true\ndisk-reserve: 1073741824\n" +
 	"route: [\"/services=eventual\", \"/config=readonly,max-staleness=30s\"]\ntick: 500ms\n" +
 	"admin-hosts: [\"yes\", \"1\"]\n"
 
-// What --check prints is a configuration file for the same settings.
-func TestCheckPrintsAFile(t *testing.T) {
-	code, whole, stderr := checked(t, aMember)
+func TestCheckOutputRoundTripsInEveryEncoding(t *testing.T) {
+	code, printed, stderr := runCheck(t, memberYAML)
 	if code != 0 || stderr != "" {
-		t.Fatal(code, stderr)
+		t.Fatalf("--check: exit %d, stderr %q, want 0 and no errors", code, stderr)
 	}
 	for _, want := range []string{"name: one\n", "tick: 500ms\n", "max-session-timeout: 10s\n",
 		"disk-deadline: 0s # 500ms, two and a half heartbeats\n",
 		"disk-reserve: 1073741824\n", "zk-listen: 127.0.0.1:2181\n", "  - /services=eventual\n"} {
-		if !strings.Contains(whole, want) {
-			t.Errorf("no %q in %s", want, whole)
+		if !strings.Contains(printed, want) {
+			t.Errorf("the output lacks %q: %s", want, printed)
 		}
 	}
-	if code, again, stderr := checked(t, whole); code != 0 || again != whole {
-		t.Errorf("exit %d, %s%s\nwant\n%s", code, stderr, again, whole)
+	if code, again, stderr := runCheck(t, printed); code != 0 || again != printed {
+		t.Errorf("--check of its own output: exit %d, %s%s\nwant\n%s", code, stderr, again, printed)
 	}
 	for name, text := range map[string]string{
-		"other words": strings.NewReplacer("true", "yes", "1073741824", "1GiB").Replace(aMember),
-		"CRLF":        strings.ReplaceAll(aMember, "\n", "\r\n"), "CR": strings.ReplaceAll(aMember,
+		"alternative spellings": strings.NewReplacer("true", "yes", "1073741824", "1GiB").Replace(memberYAML),
+		"CRLF":                  strings.ReplaceAll(memberYAML, "\n", "\r\n"), "CR": strings.ReplaceAll(memberYAML,
 			"\n", "\r"),
-		"a byte-order mark": "\ufeff" + aMember, "UTF-16, little": utf16(t, unicode.LittleEndian),
+		"a byte-order mark": "\ufeff" + memberYAML, "UTF-16, little": utf16(t, unicode.LittleEndian),
 		"UTF-16, big": utf16(t, unicode.BigEndian),
 	} {
-		if code, got, stderr := checked(t, text); code != 0 || got != whole {
-			t.Errorf("%s: exit %d, %s%s", name, code, stderr, got)
+		if code, got, stderr := runCheck(t, text); code != 0 || got != printed {
+			t.Errorf("%s: exit %d, %s%s, want the same settings", name, code, stderr, got)
 		}
 	}
 }
 
 func utf16(t *testing.T, e unicode.Endianness) string {
 	t.Helper()
-	text, err := unicode.UTF16(e, unicode.UseBOM).NewEncoder().String(aMember)
+	text, err := unicode.UTF16(e, unicode.UseBOM).NewEncoder().String(memberYAML)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return text
 }
 
-func TestCheckOfAZooCfg(t *testing.T) {
+func TestCheckAcceptsLatin1ZooCfgAndEmptyFile(t *testing.T) {
 	const text = "\ufeff# Zoo\ntickTime=2000\ninitLimit=10\ndataDir=/tmp/gr\xf6\xdfer\n" +
 		"clientPort=2181\n"
-	code, stdout, stderr := checked(t, strings.TrimPrefix(text, "\ufeff"))
+	code, stdout, stderr := runCheck(t, strings.TrimPrefix(text, "\ufeff"))
 	if code != 0 || !strings.Contains(stdout, "data-dir: /tmp/größer/strata\n") ||
 		!strings.Contains(stderr, "initLimit") || strings.Count(stderr, "\n") != 1 {
-		t.Errorf("exit %d, %s%s", code, stderr, stdout)
+		t.Errorf("zoo.cfg: exit %d, %s%s, want 0 with one warning about initLimit",
+			code, stderr, stdout)
 	}
-	if code, stdout, stderr := checked(t, ""); code != 0 ||
+	if code, stdout, stderr := runCheck(t, ""); code != 0 ||
 		!strings.Contains(stderr, "contains no settings") || stdout == "" {
-		t.Errorf("an empty file: exit %d, %s", code, stderr)
+		t.Errorf("empty file: exit %d, %s, want 0 with a warning", code, stderr)
 	}
 }
 
-// Every mistake has its line, with the cause.
-func TestCheckNamesEveryMistake(t *testing.T) {
+func TestCheckReportsEveryErrorOnItsOwnLine(t *testing.T) {
 	for text, want := range map[string][]string{
 		"name = one\nbind = 127.0.0.1:1\n": {":1: name: this is a Strata setting, not a zoo.cfg key: write \"name: one\"", ":2: bind"},
 		"Name: one\nzk_listen: x\ndataDir: y\n": {
@@ -111,20 +111,20 @@ func TestCheckNamesEveryMistake(t *testing.T) {
 		"bind: 10.0.0.1:7400\nsasl-users: /no/such/users\n": {"--sasl-users",
 			"--bind 10.0.0.1:7400: other machines"},
 	} {
-		code, stdout, stderr := checked(t, text)
+		code, stdout, stderr := runCheck(t, text)
 		if lines := strings.Count(stderr, "\n"); code != 1 || stdout != "" || lines != len(want) {
 			t.Errorf("%q: exit %d, %d lines, want %d: %s%s", text, code, lines, len(want),
 				stderr, stdout)
 		}
 		for _, w := range want {
 			if !strings.Contains(stderr, w) {
-				t.Errorf("%q: no %q in %s", text, w, stderr)
+				t.Errorf("%q: stderr lacks %q: %s", text, w, stderr)
 			}
 		}
 	}
 }
 
-func TestWordsThatAreNoCommands(t *testing.T) {
+func TestUnknownCommandsAndArgumentsGetSuggestions(t *testing.T) {
 	for want, args := range map[string][]string{
 		"zkCli.sh": {"listquota", "/x"}, "strata acl get": {"getAcl", "/x"},
 		"strata rm -r PATH": {"deleteall", "/x"},
@@ -135,28 +135,28 @@ func TestWordsThatAreNoCommands(t *testing.T) {
 		"--config":                      {"serve", "zoo.cfg"},
 		"demote, list, promote, remove": {"members", "delete", "x"},
 	} {
-		strataFails(t, []string{want}, args...)
+		expectFailure(t, []string{want}, args...)
 	}
-	if code, stdout, _ := strata("--version"); code != 0 || stdout != versionLine()+"\n" {
-		t.Errorf("--version: exit %d, %q", code, stdout)
+	if code, stdout, _ := runStrata("--version"); code != 0 || stdout != versionLine()+"\n" {
+		t.Errorf("--version: exit %d, %q, want 0 and %q", code, stdout, versionLine())
 	}
 }
 
 func FuzzConfigFile(f *testing.F) {
-	f.Add([]byte(aMember))
+	f.Add([]byte(memberYAML))
 	f.Add([]byte("\xff\xfen\x00a\x00m\x00e\x00:\x00"))
 	f.Add([]byte("tickTime=2000\ndataDir=/gr\xf6\xdfer # x\n"))
 	f.Add([]byte("a: &a [*a]\n<<: *a\n"))
 	f.Fuzz(func(t *testing.T, src []byte) {
 		src, err := confparse.NormalizeText(src)
-		if err != nil || settings.IsZooCfg(src) { // FuzzZooCfg has those
+		if err != nil || settings.IsZooCfg(src) { // FuzzZooCfg covers that format
 			return
 		}
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 		new(settings.Member).Register(flags)
 		if err := settings.ReadYAML("strata.yaml", src, flags); err != nil &&
 			slices.Contains([]string{"", "strata.yaml: "}, err.Error()) {
-			t.Errorf("an error without words for %q", src)
+			t.Errorf("ReadYAML(%q) returned an error without a message", src)
 		}
 	})
 }

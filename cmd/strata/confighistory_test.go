@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/confighttp"
 )
 
-func TestConfigHistory(t *testing.T) {
+func TestConfigHistoryCommands(t *testing.T) {
 	member := startMember(t, "one", t.TempDir())
 	t.Setenv("STRATA_MEMBERS", member.addrs["members"])
 	file := filepath.Join(t.TempDir(), "limits.yaml")
@@ -20,10 +20,10 @@ func TestConfigHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		args string // separated by |, after strata config
+		args string // the arguments after "strata config", separated by |
 		code int
-		out  string // a part of stdout
-		errs string // a part of stderr; empty: it has nothing
+		out  string // a substring of stdout
+		errs string // a substring of stderr; if empty, stderr must be empty
 	}{
 		{"set|/config/limits|max: 1", 0, "", ""},
 		{"set|/config/limits|@" + file + "|-m|more for the sale", 0, "", ""},
@@ -47,23 +47,25 @@ func TestConfigHistory(t *testing.T) {
 		{"set|/services/x|1", 0, "", ""},
 		{"log|/services/x", 1, "", "reading version history is not supported by this tier (eventual)"},
 	} {
-		code, out, errs := command("", append([]string{"config"}, strings.Split(c.args, "|")...)...)
+		code, out, errs := runWithStdin("", append([]string{"config"}, strings.Split(c.args, "|")...)...)
 		if code != c.code || !strings.Contains(out, c.out) || c.out == "" && out != "" ||
 			!strings.Contains(errs, c.errs) || c.errs == "" && errs != "" {
-			t.Errorf("%s: exit %d\n%s%s", c.args, code, out, errs)
+			t.Errorf("%s: exit %d\n%s%s\nwant %d, %q, %q",
+				c.args, code, out, errs, c.code, c.out, c.errs)
 		}
 	}
-	// The same over HTTP.
-	answer, err := http.Get("http://" + member.addrs["admin"] + "/v1/config/log?path=/config/limits")
+	// The HTTP API returns the same history.
+	resp, err := http.Get("http://" + member.addrs["admin"] + "/v1/config/log?path=/config/limits")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
 	var log confighttp.Log
 	if err != nil || json.Unmarshal(body, &log) != nil || len(log.Versions) != 4 ||
 		log.Versions[1].Message != "the sale is over" ||
 		!strings.HasPrefix(log.Versions[0].Who[0], "tag:") || log.Versions[0].Member != "one" {
-		t.Errorf("%s, %v", body, err)
+		t.Errorf("GET /v1/config/log = %s, %v, want 4 versions with messages and authors",
+			body, err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 func TestReleaseCommands(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
-	// The histories of a new cluster begin a moment after it.
+	// A new cluster starts to record history shortly after it becomes ready.
 	a, err := agent.Open(t.Context(), agent.Config{Members: []string{os.Getenv("STRATA_MEMBERS")}})
 	if err != nil {
 		t.Fatal(err)
@@ -42,8 +42,8 @@ func TestReleaseCommands(t *testing.T) {
 	for _, c := range []struct {
 		args string // separated by |
 		code int
-		out  string // a part of stdout
-		errs string // a part of stderr; empty: it has nothing
+		out  string // a substring of stdout
+		errs string // a substring of stderr; if empty, stderr must be empty
 	}{
 		{"config|release|log", 0, "", ""},
 		{"config|release|status", 3, "", "no such release"},
@@ -71,27 +71,29 @@ func TestReleaseCommands(t *testing.T) {
 		{"config|release|apply|" + write("bad.yaml", "name: b\nvalue: {}"), 1, "",
 			"line 2: value: unknown field"},
 	} {
-		code, out, errs := command("", strings.Split(c.args, "|")...)
+		code, out, errs := runWithStdin("", strings.Split(c.args, "|")...)
 		if code != c.code || !strings.Contains(out, c.out) || c.out == "" && out != "" ||
 			!strings.Contains(errs, c.errs) || c.errs == "" && errs != "" {
-			t.Errorf("%s: exit %d\n%s%s", c.args, code, out, errs)
+			t.Errorf("%s: exit %d\n%s%s\nwant %d, %q, %q",
+				c.args, code, out, errs, c.code, c.out, c.errs)
 		}
 	}
-	// A draft is refused when somebody was faster.
-	_, text, _ := command("", "config", "release", "draft", "/config/limits", "/config/next",
+	// A draft is rejected if its values have changed since it was created.
+	_, text, _ := runWithStdin("", "config", "release", "draft", "/config/limits", "/config/next",
 		"--name", "two")
 	draft := write("draft.yaml", strings.Replace(text, "500", "600", 1))
-	if _, out, errs := command("", "config", "release", "apply", draft, "-o", "json"); !strings.Contains(out, `"applied":true`) {
-		t.Errorf("%s\n%s%s", text, out, errs)
+	if _, out, errs := runWithStdin("", "config", "release", "apply", draft, "-o", "json"); !strings.Contains(out, `"applied":true`) {
+		t.Errorf("apply the draft\n%s\n= %s%s, want it applied", text, out, errs)
 	}
-	if code, _, errs := command("", "config", "release", "apply", draft, "--name",
+	if code, _, errs := runWithStdin("", "config", "release", "apply", draft, "--name",
 		"three"); code != 4 ||
 		!strings.Contains(errs, "(release two)") {
-		t.Errorf("exit %d, %s", code, errs)
+		t.Errorf("apply an outdated draft: exit %d, %s, want 4 and the conflicting release",
+			code, errs)
 	}
-	if code, out, errs := command("", "config", "release", "rollback", "two"); code != 0 ||
+	if code, out, errs := runWithStdin("", "config", "release", "rollback", "two"); code != 0 ||
 		!strings.Contains(out, "applied two-undone") {
-		t.Errorf("exit %d, %s%s", code, out, errs)
+		t.Errorf("rollback: exit %d, %s%s, want 0 and release two-undone", code, out, errs)
 	}
 }
 
@@ -108,8 +110,8 @@ func TestStagedReleaseCommands(t *testing.T) {
 	for _, c := range []struct {
 		args string // separated by |
 		code int
-		out  string // a part of stdout
-		errs string // a part of stderr; empty: it has nothing
+		out  string // a substring of stdout
+		errs string // a substring of stderr; if empty, stderr must be empty
 	}{
 		{"apply|" + file + "|--stage|0%", 1, "", "above 0%"},
 		{"apply|" + file + "|--watch-service|/services/a", 1, "", "--stage"},
@@ -138,7 +140,7 @@ func TestStagedReleaseCommands(t *testing.T) {
 		{"status|sale", 0, "  withdrawn by ", ""},
 	} {
 		args := append([]string{"config", "release"}, strings.Split(c.args, "|")...)
-		code, out, errs := command("", args...)
+		code, out, errs := runWithStdin("", args...)
 		if code != c.code || !strings.Contains(out, c.out) || !strings.Contains(errs, c.errs) ||
 			c.errs == "" && errs != "" {
 			t.Errorf("%s: exit %d\n%s\n%s\nwant %d, %q, %q", c.args, code, out, errs, c.code, c.out,
@@ -146,17 +148,17 @@ func TestStagedReleaseCommands(t *testing.T) {
 		}
 	}
 
-	// Who waits for the end is told why it went back.
+	// A command that waits for a staged release reports why it was rolled back.
 	done := make(chan string)
 	go func() {
-		code, out, errs := command("", "config", "release", "apply", file, "--name", "two",
+		code, out, errs := runWithStdin("", "config", "release", "apply", file, "--name", "two",
 			"--stage", "10%")
 		done <- fmt.Sprint(code, out, errs)
 	}()
 	for code := 3; code == 3; {
-		code, _, _ = command("", "config", "release", "rollback", "two")
+		code, _, _ = runWithStdin("", "config", "release", "rollback", "two")
 	}
 	if got := <-done; !strings.HasPrefix(got, "4") || !strings.Contains(got, "  withdrawn by ") {
-		t.Error(got)
+		t.Errorf("apply = %s, want exit 4 and the reason for the rollback", got)
 	}
 }

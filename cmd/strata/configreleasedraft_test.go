@@ -13,16 +13,16 @@ func TestUneditedDraftChangesNothing(t *testing.T) {
 		"/config/binary": "\x00\xff\xfe",
 		"/config/text":   "\n\tindented\r\n\n",
 	} {
-		if code, _, errs := command(value, "set", path, "-"); code != 0 {
+		if code, _, errs := runWithStdin(value, "set", path, "-"); code != 0 {
 			t.Fatalf("set %s: %s", path, errs)
 		}
 		args = append(args, path)
 	}
-	code, draft, errs := command("", args...)
+	code, draft, errs := runWithStdin("", args...)
 	if code != 0 {
 		t.Fatalf("draft: %s", errs)
 	}
-	code, out, errs := command(draft, "config", "release", "apply", "-")
+	code, out, errs := runWithStdin(draft, "config", "release", "apply", "-")
 	if code != 0 || out != "no changes\n" {
 		t.Errorf("apply: exit %d\n%s%s", code, out, errs)
 	}

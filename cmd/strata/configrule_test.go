@@ -17,8 +17,8 @@ func TestRuleCommands(t *testing.T) {
 	for _, c := range []struct {
 		args string // separated by |
 		code int
-		out  string // a part of stdout
-		errs string // a part of stderr; empty: it has nothing
+		out  string // a substring of stdout
+		errs string // a substring of stderr; if empty, stderr must be empty
 	}{
 		{"config|rule|ls", 0, "", ""},
 		{"set|/config/limits/a|max: 200", 0, "", ""},
@@ -45,10 +45,11 @@ func TestRuleCommands(t *testing.T) {
 		{"config|rule|set|/config|--message|x", 1, "", "more --message flags than"},
 		{"config|rule|set|/config", 1, "", "the rule is empty"},
 	} {
-		code, out, errs := command("", strings.Split(c.args, "|")...)
+		code, out, errs := runWithStdin("", strings.Split(c.args, "|")...)
 		if code != c.code || !strings.Contains(out, c.out) || c.out == "" && out != "" ||
 			!strings.Contains(errs, c.errs) || c.errs == "" && errs != "" {
-			t.Errorf("%s: exit %d\n%s%s", c.args, code, out, errs)
+			t.Errorf("%s: exit %d\n%s%s\nwant %d, %q, %q",
+				c.args, code, out, errs, c.code, c.out, c.errs)
 		}
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-func TestConfigSync(t *testing.T) {
+func TestConfigSyncCommandWritesFiles(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	file := filepath.Join(t.TempDir(), "app.conf")
-	if code, _, errs := command("", "set", "/config/app", "limit: 5\n"); code != 0 {
+	if code, _, errs := runWithStdin("", "set", "/config/app", "limit: 5\n"); code != 0 {
 		t.Fatal(errs)
 	}
 	login := filepath.Join(t.TempDir(), "login")
@@ -22,9 +22,9 @@ func TestConfigSync(t *testing.T) {
 	secret := file + ".secret"
 	from := "sync /config/app=" + file
 	for _, c := range []struct {
-		args string // after strata config
+		args string // the arguments after "strata config"
 		code int
-		want string // a part of what it says
+		want string // a substring of the output
 	}{
 		{from + " --dry-run", 0, "+limit: 5\n"},
 		{from + " --once --mode 0640", 0, "changed " + file + "\n"},
@@ -44,18 +44,19 @@ func TestConfigSync(t *testing.T) {
 		{"sync", 1, "missing argument"},
 		{"snyc", 1, "snyc"},
 	} {
-		code, out, errs := command("", append([]string{"config"}, strings.Fields(c.args)...)...)
+		code, out, errs := runWithStdin("", append([]string{"config"}, strings.Fields(c.args)...)...)
 		if code != c.code || !strings.Contains(out+errs, c.want) || c.want == "" && out+errs != "" {
 			t.Errorf("%s: exit %d\n%s%s\nwant %d, %q", c.args, code, out, errs, c.code, c.want)
 		}
 	}
-	if code, _, errs := command("", "get", "/config/secret"); code != 1 ||
+	if code, _, errs := runWithStdin("", "get", "/config/secret"); code != 1 ||
 		!strings.Contains(errs, "--login") {
-		t.Errorf("%d %s", code, errs)
+		t.Errorf("get without --login: exit %d, %s, want 1 and advice to use --login", code, errs)
 	}
 	info, err := os.Stat(file)
 	text, err2 := os.ReadFile(file)
 	if err != nil || err2 != nil || string(text) != "limit: 5\n" || info.Mode() != 0o640 {
-		t.Errorf("%q, %v, %v %v", text, info, err, err2)
+		t.Errorf("synced file = %q, %v (errors %v, %v), want the value with mode 0640",
+			text, info, err, err2)
 	}
 }

@@ -36,7 +36,7 @@ func TestCommandTreeIsConsistent(t *testing.T) {
 			slices.Contains(commandsWithoutData, name) {
 			t.Errorf("%q: has -o is %v, which contradicts commandsWithoutData", name, hasOutput)
 		}
-		code, help, _ := strata(append(words, "--help")...)
+		code, help, _ := runStrata(append(words, "--help")...)
 		for line := range strings.SplitSeq(help, "\n") {
 			if code != 0 || len(line) > 100 {
 				t.Errorf("%q: exit code %d, help line of %d columns: %s", name, code, len(line),
@@ -52,7 +52,7 @@ func TestCommandTreeIsConsistent(t *testing.T) {
 		}
 		for wrong, right := range map[string]string{"admin": "members", "members": "admin"} {
 			if cmd.Flag(wrong) == nil && cmd.Flag(right) != nil && name != "agent" {
-				strataFails(t, []string{"with --" + right}, append(words, "--"+wrong, "x")...)
+				expectFailure(t, []string{"with --" + right}, append(words, "--"+wrong, "x")...)
 			}
 		}
 		for _, sub := range cmd.Commands() {
@@ -70,11 +70,11 @@ func TestCommandsPrintOneJSONDocument(t *testing.T) {
 	write(t, "r.yaml", "name: r\nvalues: {/config/a: 1}\n")
 	expectCommand(t, "config release apply r.yaml", 0, "")
 	expectCommand(t, "backup b", 0, "")
-	for out := ""; !strings.Contains(out, "since "); { // the first leader decides the routes
+	for out := ""; !strings.Contains(out, "since "); { // the first leader stores the routes
 		if err := retry.Sleep(t.Context(), 10*time.Millisecond); err != nil {
 			t.Fatal(err)
 		}
-		_, out, _ = strata("routes")
+		_, out, _ = runStrata("routes")
 	}
 	for line, key := range map[string]string{
 		"version": "version", "key": "key", "backup verify b": "zxid", "upgrade": "level",
@@ -82,13 +82,13 @@ func TestCommandsPrintOneJSONDocument(t *testing.T) {
 		"locks": "locks", "services policy api": "policy", "routes set /jobs=eventual": "routes",
 		"config release diff r": "diff", "config release draft /config/a": "values",
 	} {
-		_, stdout, stderr := strata(strings.Fields(line + " -o json")...)
+		_, stdout, stderr := runStrata(strings.Fields(line + " -o json")...)
 		var document map[string]any
 		if err := json.Unmarshal([]byte(stdout), &document); err != nil || document[key] == nil {
 			t.Errorf("%s: no %q in %q: %v, %s", line, key, stdout, err, stderr)
 		}
 	}
-	strataFails(t, []string{"--admin-listen"}, "members", "--admin", m.addrs["members"])
+	expectFailure(t, []string{"--admin-listen"}, "members", "--admin", m.addrs["members"])
 }
 
 func TestLocksCommand(t *testing.T) {
@@ -103,26 +103,28 @@ func TestLocksCommand(t *testing.T) {
 	}
 	t.Setenv("STRATA_ADMIN", m.addrs["admin"])
 	for filter, want := range map[string]bool{"bill": true, "other": false} {
-		code, stdout, stderr := strata("locks", filter)
+		code, stdout, stderr := runStrata("locks", filter)
 		if code != 0 || strings.Contains(stdout, "/locks/billing  holds") != want {
-			t.Errorf("locks %s: exit code %d, %q, %q", filter, code, stdout, stderr)
+			t.Errorf("locks %s: exit code %d, %q, %q, want the lock listed: %v",
+				filter, code, stdout, stderr, want)
 		}
 	}
 }
 
 func TestAgentCheck(t *testing.T) {
-	code, printed, stderr := strata("agent", "--check", "--members", "127.0.0.1:7401")
+	code, printed, stderr := runStrata("agent", "--check", "--members", "127.0.0.1:7401")
 	if code != 0 || !strings.Contains(printed, "127.0.0.1:7401") {
-		t.Fatalf("exit code %d, %q, %q", code, printed, stderr)
+		t.Fatalf("agent --check: exit code %d, %q, %q, want 0 and the settings",
+			code, printed, stderr)
 	}
 	file := filepath.Join(t.TempDir(), "agent.yaml")
 	write(t, file, printed)
-	if _, again, stderr := strata("agent", "--check", "--config", file); again != printed {
+	if _, again, stderr := runStrata("agent", "--check", "--config", file); again != printed {
 		t.Errorf("the printed settings do not round-trip: %q, %s", again, stderr)
 	}
-	code, _, stderr = strata("agent", "--check", "--mirror", "x", "--zk-listen", "2181")
+	code, _, stderr = runStrata("agent", "--check", "--mirror", "x", "--zk-listen", "2181")
 	if code != 1 || strings.Count(stderr, "\n") != 2 || !strings.Contains(stderr, "--zk-listen") {
 		t.Errorf("exit code %d, %q, want two errors", code, stderr)
 	}
-	strataFails(t, []string{"--member-tls-ca"}, "agent", "--check", "--member-token-file", file)
+	expectFailure(t, []string{"--member-tls-ca"}, "agent", "--check", "--member-token-file", file)
 }

@@ -41,7 +41,8 @@ func TestDefaultsAdoptExistingData(t *testing.T) {
 
 	startMember(t, "8b71de02", "strata-data").stop()
 	if _, _, err := parse(t, ""); err == nil || !strings.Contains(err.Error(), "--data-dir") {
-		t.Errorf("two data directories: error %v", err)
+		t.Errorf("parse() with two data directories = %v, want an error that names --data-dir",
+			err)
 	}
 	expect("strata-data", "8b71de02", "--data-dir", "strata-data")
 }
@@ -50,10 +51,11 @@ func TestCAReportsNewClusterKey(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expectCommand(t, "ca --dir old --member one --years 20", 0, "a new cluster key")
 	expectCommand(t, "ca --dir old --member two --years 40", 0, "extended")
-	code, out, errs := strata("ca", "--dir", "new", "--key-file", "old/ca/strata.key",
+	code, out, errs := runStrata("ca", "--dir", "new", "--key-file", "old/ca/strata.key",
 		"--member", "one")
 	if code != 0 || strings.Contains(out, "new cluster key") {
-		t.Errorf("exit code %d: %s%s", code, out, errs)
+		t.Errorf("ca --key-file: exit code %d: %s%s, want 0 without a new cluster key",
+			code, out, errs)
 	}
 }
 
@@ -78,6 +80,7 @@ func TestClientsCanGrantAccessToAgentCertificates(t *testing.T) {
 }
 
 func TestCommandReportsFormingCluster(t *testing.T) {
+	t.Parallel()
 	var addrs [2]string
 	for i := range addrs {
 		var err error
@@ -91,7 +94,7 @@ func TestCommandReportsFormingCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	strataFails(t, []string{"a member is running", "forming", "waiting"},
+	expectFailure(t, []string{"a member is running", "forming", "waiting"},
 		"get", "/a", "--members", addrs[0])
 }
 

@@ -15,7 +15,7 @@ func TestCreatePermissionIsEnoughForLocksAndValues(t *testing.T) {
 
 	expectCommand(t, "lock /apps/locks/nightly --no-wait -- true", 0, "")
 	expectCommand(t, "lock /apps/locks/nightly --no-wait"+batch+" -- true", 0, "")
-	code, _, _ := command("", "lock", "/apps/locks/nightly", "--no-wait",
+	code, _, _ := runWithStdin("", "lock", "/apps/locks/nightly", "--no-wait",
 		"--member-tls-cert", "guest/cert.pem", "--", "true")
 	if code == 0 {
 		t.Error("a client with only read permission acquired the lock")

@@ -12,18 +12,18 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// keeper is a watcher that keeps the goroutine that applies the log, and the lock of the tree.
-type keeper struct {
-	entered, until chan struct{}
+// blockingWatcher blocks the goroutine that applies the log, which holds the tree's lock.
+type blockingWatcher struct {
+	entered, release chan struct{}
 }
 
-func (k *keeper) Notify(tiers.Event) {
+func (k *blockingWatcher) Notify(tiers.Event) {
 	close(k.entered)
-	<-k.until
+	<-k.release
 }
 
-// While the tree is locked, or the state machine hangs, strata status says so and who does it.
-func TestStatusOfAMemberThatHangs(t *testing.T) {
+// TestStatusNamesGoroutineThatStallsMember covers a locked tree and a stuck state machine.
+func TestStatusNamesGoroutineThatStallsMember(t *testing.T) {
 	srv, err := server.Listen(server.Config{AdminListen: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
@@ -39,21 +39,21 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	status := func() (string, int) {
-		return ask("status", "--admin", srv.Addrs().Admin.String())
+		return runCombined("status", "--admin", srv.Addrs().Admin.String())
 	}
-	well := func() {
+	awaitHealthy := func() {
 		t.Helper()
 		text, code := status()
 		for ; code != 0 && t.Context().Err() == nil; text, code = status() {
 			<-time.After(20 * time.Millisecond)
 		}
 		if strings.Contains(text, "hangs") {
-			t.Errorf("a member that is well: %s", text)
+			t.Errorf("status of a healthy member = %s, want no hangs", text)
 		}
 	}
-	well()
+	awaitHealthy()
 
-	k := &keeper{make(chan struct{}), make(chan struct{})}
+	k := &blockingWatcher{make(chan struct{}), make(chan struct{})}
 	if err := node.Tier().AddWatch("/a", tiers.ScopeData, k); err != nil {
 		t.Fatal(err)
 	}
@@ -65,26 +65,27 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 	text, code := status()
 	for _, want := range []string{"service   not ready: this member is stalled\n",
 		"for a lock of tree.Tree",
-		"it may be held by goroutine ", ".(*keeper).Notify [chan receive]", "\nas of "} {
+		"it may be held by goroutine ", ".(*blockingWatcher).Notify [chan receive]", "\nas of "} {
 		if code != int(cli.ExitUnhealthy) || !strings.Contains(text, want) {
-			t.Errorf("the tree is locked: exit %d, without %q: %s", code, want, text)
+			t.Errorf("status with a locked tree: exit %d, want unhealthy with %q: %s",
+				code, want, text)
 		}
 	}
-	close(k.until)
+	close(k.release)
 	if _, err := p.Wait(t.Context()); err != nil {
 		t.Error(err)
 	}
-	well()
+	awaitHealthy()
 
-	until, hangs := make(chan struct{}), false
+	release, hangs := make(chan struct{}), false
 	for !hangs {
 		var registered atomic.Bool
 		late := make(chan bool, 1)
 		submit(tiers.Op{Kind: tiers.OpSetData, Path: "/a",
 			Version: tiers.AnyVersion}).Then(func(tiers.Receipt, error) {
-			x := registered.Load() // else it may be this goroutine that would wait
+			x := registered.Load() // if false, this may be the test's own goroutine
 			if late <- x; x {
-				<-until
+				<-release
 			}
 		})
 		registered.Store(true)
@@ -96,8 +97,8 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 	}
 	if !strings.Contains(text, ": see goroutine ") ||
 		!strings.Contains(text, "client requests may be delayed") {
-		t.Errorf("the state machine hangs: %s", text)
+		t.Errorf("status with a stuck state machine = %s, want the goroutine and a warning", text)
 	}
-	close(until)
-	well()
+	close(release)
+	awaitHealthy()
 }

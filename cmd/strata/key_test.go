@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// TestKeyCommand: what it prints is what --key-file takes; and what is wrong with a key file, or
-// with its absence, is said before anything is written.
-func TestKeyCommand(t *testing.T) {
+// TestKeyCommandAndKeyFileErrors checks that serve reports a missing or invalid cluster key before
+// it writes any data.
+func TestKeyCommandAndKeyFileErrors(t *testing.T) {
 	var out, errs bytes.Buffer
 	if code := run([]string{"key"}, &out, &errs); code != 0 || errs.Len() != 0 ||
 		strings.Count(out.String(), "\n") != 1 {
-		t.Fatalf("exit %d, %q, %q", code, out.String(), errs.String())
+		t.Fatalf("key: exit %d, %q, %q, want 0 and one line", code, out.String(), errs.String())
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "key")
@@ -49,7 +49,7 @@ func TestKeyCommand(t *testing.T) {
 			"", "--bind", "127.0.0.1:0"}, c.args...)
 		code := run(args, &stdout, &stderr)
 		if code != 1 || strings.Count(stderr.String(), "\n") != 1 {
-			t.Errorf("%s: exit %d, %q", name, code, stderr.String())
+			t.Errorf("%s: exit %d, %q, want 1 and one line", name, code, stderr.String())
 		}
 		for _, w := range c.want {
 			if !strings.Contains(stderr.String(), w) {

@@ -16,7 +16,7 @@ func TestLimitCommandSetsListsAndRemovesLimits(t *testing.T) {
 	m := startMember(t, "a", t.TempDir(), "--zk-listen", "127.0.0.1:0")
 	limit := func(code int, want string, args ...string) {
 		t.Helper()
-		out, got := ask(append([]string{"limit", "--admin", m.addrs["admin"]}, args...)...)
+		out, got := runCombined(append([]string{"limit", "--admin", m.addrs["admin"]}, args...)...)
 		if got != code || !strings.Contains(out, want) {
 			t.Errorf("limit %q: exit code %d, want %d with %q:\n%s", args, got, code, want, out)
 		}
@@ -25,7 +25,7 @@ func TestLimitCommandSetsListsAndRemovesLimits(t *testing.T) {
 		t.Helper()
 		args = append([]string{"limit", "--admin", m.addrs["admin"]}, args...)
 		polltest.UntilNoError(t, fmt.Sprint(args), 5*time.Millisecond, time.Minute, func() error {
-			if out, _ := ask(args...); !strings.Contains(out, want) {
+			if out, _ := runCombined(args...); !strings.Contains(out, want) {
 				return fmt.Errorf("output = %q, want it to contain %q", out, want)
 			}
 			return nil

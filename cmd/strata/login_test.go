@@ -1,35 +1,10 @@
 package main
 
 import (
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 )
-
-// loginArgs writes a login file for user and returns the flag, with a leading space.
-func loginArgs(t *testing.T, user string) string {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), user)
-	write(t, file, user+":secret\n")
-	return " --login " + file
-}
-
-// expectCommand runs a command line, checks its exit code and a substring of its output, and
-// returns the output.
-func expectCommand(t *testing.T, line string, wantCode int, want string) string {
-	t.Helper()
-	args := strings.Fields(line)
-	for i := range args {
-		args[i] = strings.Trim(args[i], "'") // for empty arguments
-	}
-	code, out, errs := command("", args...)
-	if code != wantCode || !strings.Contains(out+errs, want) {
-		t.Fatalf("strata %s: exit %d\n%s%s\nwant %d, %q", line, code, out, errs, wantCode, want)
-	}
-	return out + errs
-}
 
 func TestEveryDataCommandAcceptsLogin(t *testing.T) {
 	var visit func(*cobra.Command)

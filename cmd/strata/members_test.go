@@ -11,15 +11,15 @@ func TestMembersAndStatus(t *testing.T) {
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
 	two := startMember(t, "two", filepath.Join(t.TempDir(), "d"), "--join", m.addrs["members"],
 		"--role", "replica")
-	at := []string{"--admin", two.addrs["admin"]}
-	code, stdout, stderr := strata(append([]string{"status"}, at...)...)
+	adminFlag := []string{"--admin", two.addrs["admin"]}
+	code, stdout, stderr := runStrata(append([]string{"status"}, adminFlag...)...)
 	for _, want := range []string{"member    two, replica", "clients are served", "leader    one,",
 		"one   voter (leader)  alive  0 "} {
 		if code != 0 || !strings.Contains(stdout, want) {
-			t.Errorf("%q is missing: %d %s%s", want, code, stdout, stderr)
+			t.Errorf("status lacks %q: exit %d, %s%s", want, code, stdout, stderr)
 		}
 	}
-	code, stdout, _ = strata(append([]string{"status", "-o", "json"}, at...)...)
+	code, stdout, _ = runStrata(append([]string{"status", "-o", "json"}, adminFlag...)...)
 	var s struct {
 		Members []struct {
 			Name   string
@@ -28,29 +28,29 @@ func TestMembersAndStatus(t *testing.T) {
 	}
 	if err := json.Unmarshal([]byte(stdout), &s); code != 0 || err != nil || len(s.Members) != 2 ||
 		s.Members[1].Behind == nil {
-		t.Errorf("%v %s", err, stdout)
+		t.Errorf("status -o json = %s (%v), want two members with their lag", stdout, err)
 	}
-	strataFails(t, []string{"two", "alive", "stop it"},
-		append([]string{"members", "remove", "two"}, at...)...)
-	strataFails(t, []string{"three", "one, two"}, append([]string{"members", "demote", "three"},
-		at...)...)
-	strataFails(t, []string{"last voter"}, append([]string{"members", "demote", "one"}, at...)...)
-	strataFails(t, []string{"xml", "json"}, append([]string{"members", "-o", "xml"}, at...)...)
-	if code, stdout, stderr = strata(append([]string{"members", "promote", "two"},
-		at...)...); code != 0 || stdout != "two: promoted to voter\n" {
-		t.Fatal(code, stdout, stderr)
+	expectFailure(t, []string{"two", "alive", "stop it"},
+		append([]string{"members", "remove", "two"}, adminFlag...)...)
+	expectFailure(t, []string{"three", "one, two"}, append([]string{"members", "demote", "three"},
+		adminFlag...)...)
+	expectFailure(t, []string{"last voter"}, append([]string{"members", "demote", "one"}, adminFlag...)...)
+	expectFailure(t, []string{"xml", "json"}, append([]string{"members", "-o", "xml"}, adminFlag...)...)
+	if code, stdout, stderr = runStrata(append([]string{"members", "promote", "two"},
+		adminFlag...)...); code != 0 || stdout != "two: promoted to voter\n" {
+		t.Fatalf("members promote: exit %d, %s%s, want 0", code, stdout, stderr)
 	}
-	if _, stdout, _ = strata("members", "list", "--admin", m.addrs["admin"]); !strings.Contains(
+	if _, stdout, _ = runStrata("members", "list", "--admin", m.addrs["admin"]); !strings.Contains(
 		stdout, "two   voter ") {
-		t.Error(stdout)
+		t.Errorf("members list = %s, want two as a voter", stdout)
 	}
-	if code, stdout, stderr = strata("members", "demote", "two", "--admin",
+	if code, stdout, stderr = runStrata("members", "demote", "two", "--admin",
 		m.addrs["admin"], "--force"); code != 0 {
-		t.Fatal(stdout, stderr)
+		t.Fatalf("members demote: exit %d, %s%s, want 0", code, stdout, stderr)
 	}
 	two.stop()
-	if code, stdout, stderr = strata("members", "remove", "two", "--admin",
+	if code, stdout, stderr = runStrata("members", "remove", "two", "--admin",
 		m.addrs["admin"]); code != 0 || stdout != "two: removed\n" {
-		t.Fatal(code, stdout, stderr)
+		t.Fatalf("members remove: exit %d, %s%s, want 0", code, stdout, stderr)
 	}
 }

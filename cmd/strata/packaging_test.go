@@ -18,9 +18,9 @@ import (
 
 const packaging = "../../packaging"
 
-// accept fails unless strata takes these arguments. It opens none of the files that they name, but
+// expectValidArgs checks the arguments of "strata serve" or "strata agent". It opens no file except
 // the configuration.
-func accept(t *testing.T, args ...string) {
+func expectValidArgs(t *testing.T, args ...string) {
 	t.Helper()
 	flags := pflag.NewFlagSet(args[0], pflag.ContinueOnError)
 	var read func() error
@@ -41,22 +41,22 @@ func accept(t *testing.T, args ...string) {
 	}
 }
 
-// TestPackagedConfiguration: the configuration files of the packages are right, also with the
-// settings that are comments there.
+// TestPackagedConfiguration checks that the packages' configuration files are valid, even with
+// their commented settings enabled.
 func TestPackagedConfiguration(t *testing.T) {
 	setting := regexp.MustCompile(`(?m)^#([a-z-]+: )`)
 	for command, name := range map[string]string{"serve": "strata.yaml", "agent": "agent.yaml"} {
 		file := filepath.Join(packaging, "etc", name)
-		accept(t, command, "--config", file)
+		expectValidArgs(t, command, "--config", file)
 		src, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		whole := filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(whole, setting.ReplaceAll(src, []byte("$1")), 0o600); err != nil {
+		uncommented := filepath.Join(t.TempDir(), name)
+		if err := os.WriteFile(uncommented, setting.ReplaceAll(src, []byte("$1")), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		accept(t, command, "--config", whole)
+		expectValidArgs(t, command, "--config", uncommented)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestKubernetesArguments(t *testing.T) {
 			for _, a := range container.Args {
 				args = append(args, expand(a))
 			}
-			accept(t, args...)
+			expectValidArgs(t, args...)
 		}
 	}
 }
@@ -140,8 +140,8 @@ func TestKubernetesProbesAndAgentAccess(t *testing.T) {
 	}
 }
 
-// TestDashboard: a panel with a number shows the present one, not the last of some hours, and says
-// itself which numbers are bad: by default Grafana paints all above 80 red.
+// TestDashboard checks that each stat panel shows the current value and defines its own thresholds,
+// because Grafana colors values above 80 red by default.
 func TestDashboard(t *testing.T) {
 	src, err := os.ReadFile(filepath.Join(packaging, "monitoring", "dashboard.json"))
 	if err != nil {
@@ -161,12 +161,12 @@ func TestDashboard(t *testing.T) {
 	if err := json.Unmarshal(src, &dashboard); err != nil {
 		t.Fatal(err)
 	}
-	numbers := 0
+	stats := 0
 	for _, p := range dashboard.Panels {
 		if p.Type != "stat" {
 			continue
 		}
-		numbers++
+		stats++
 		for _, target := range p.Targets {
 			if !target.Instant {
 				t.Errorf("%s: the query is not instant", p.Title)
@@ -176,7 +176,7 @@ func TestDashboard(t *testing.T) {
 			t.Errorf("%s: no thresholds", p.Title)
 		}
 	}
-	if numbers == 0 {
-		t.Error("no panel has a number")
+	if stats == 0 {
+		t.Error("the dashboard has no stat panel")
 	}
 }

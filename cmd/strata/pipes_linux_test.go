@@ -74,7 +74,7 @@ func TestLoginFromStandardInput(t *testing.T) {
 		}
 		defer stdin.Close()
 		os.Stdin = stdin
-		if code, out, errs := strata(c.args...); code != c.code || code == 0 && out != "7" {
+		if code, out, errs := runStrata(c.args...); code != c.code || code == 0 && out != "7" {
 			t.Errorf("%q: exit code %d, output %q %q, want %d", c.args, code, out, errs, c.code)
 		}
 	}
@@ -91,7 +91,7 @@ func TestTimeoutInterruptsCredentialPipe(t *testing.T) {
 			t.Fatal(err)
 		}
 		watchdog := time.AfterFunc(5*time.Second, func() { w.Close() })
-		code, _, errs := strata(strings.Fields(
+		code, _, errs := runStrata(strings.Fields(
 			fmt.Sprintf("%s /proc/self/fd/%d --timeout 300ms", line, r.Fd()))...)
 		if !watchdog.Stop() || code != 1 || !strings.Contains(errs, "timed out after 300ms") {
 			t.Errorf("%s: exit code %d, %q, want a timeout while the pipe is open", line, code, errs)

@@ -10,11 +10,11 @@ import (
 	"github.com/strata-coord/strata/admin"
 )
 
-// An agent serves another one, and commands, with all TLS that members want.
-func TestRelay(t *testing.T) {
+func TestRelayServesAgentsAndCommandsOverTLS(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
-	if code, _, stderr := strata("ca", "--dir", dir, "--member", "one", "--agent",
+	if code, _, stderr := runStrata("ca", "--dir", dir, "--member", "one", "--agent",
 		"relay=127.0.0.1",
 		"--agent", "web"); code != 0 {
 		t.Fatal(stderr)
@@ -27,19 +27,19 @@ func TestRelay(t *testing.T) {
 	web := []string{"--members", relay["agents"], "--member-tls-cert", file("web/cert.pem")}
 	_, stop = startAgent(t, web...)
 	defer stop()
-	if out, code := ask("status", "--admin", relay["admin"]); !strings.Contains(out,
+	if out, code := runCombined("status", "--admin", relay["admin"]); !strings.Contains(out,
 		", 1 agents\n") {
-		t.Errorf("status: exit %d\n%s", code, out)
+		t.Errorf("status of the relay: exit %d, want one agent:\n%s", code, out)
 	}
-	if code, _, stderr := command("", append([]string{"set", "/config/a", "1"},
+	if code, _, stderr := runWithStdin("", append([]string{"set", "/config/a", "1"},
 		web...)...); code != 0 {
 		t.Fatal(stderr)
 	}
-	if code, out, stderr := command("", append([]string{"get", "/config/a"},
+	if code, out, stderr := runWithStdin("", append([]string{"get", "/config/a"},
 		web...)...); out != "1" {
-		t.Errorf("exit %d, %q, %s", code, out, stderr)
+		t.Errorf(`get through the relay: exit %d, %q, %s, want "1"`, code, out, stderr)
 	}
-	strataFails(t, []string{"this relay accepts agents only over TLS", "--member-tls-cert"},
+	expectFailure(t, []string{"this relay accepts agents only over TLS", "--member-tls-cert"},
 		"get", "/config/a", "--members", relay["agents"])
 
 	for _, c := range []struct{ args, words []string }{
@@ -55,15 +55,15 @@ func TestRelay(t *testing.T) {
 			[]string{"CN=web", "--agent NAME=HOST"},
 		},
 	} {
-		strataFails(t, c.words, append([]string{
+		expectFailure(t, c.words, append([]string{
 			"agent", "--members", m.addrs["members"], "--zk-listen", "", "--admin-listen", "",
 		}, c.args...)...)
 	}
 
-	// Without a member, the relay answers from its memory, once that has what was written.
+	// Wait until the relay's cache has the write. It then serves the value without a member.
 	for begun := time.Now(); ; <-time.After(100 * time.Millisecond) {
 		var s struct{ Status admin.Status }
-		out, _ := ask("status", "--admin", relay["admin"], "-o", "json")
+		out, _ := runCombined("status", "--admin", relay["admin"], "-o", "json")
 		if err := json.Unmarshal([]byte(out), &s); err != nil {
 			t.Fatal(err, out)
 		}
@@ -73,10 +73,10 @@ func TestRelay(t *testing.T) {
 		}
 	}
 	m.stop()
-	if code, out, stderr := command("", append([]string{"get", "/config/a"},
+	if code, out, stderr := runWithStdin("", append([]string{"get", "/config/a"},
 		web...)...); out != "1" {
-		t.Errorf("exit %d, %q, %s", code, out, stderr)
+		t.Errorf(`get without a member: exit %d, %q, %s, want "1"`, code, out, stderr)
 	}
-	strataFails(t, []string{"the relay reaches no member now"},
+	expectFailure(t, []string{"the relay reaches no member now"},
 		append([]string{"set", "/config/a", "2"}, web...)...)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// usage is a line for each command and each of its flags: "strata status --output VALUE".
+// usage returns a line for each command and flag, such as "strata status --output VALUE".
 func usage(c *cobra.Command) (lines []string) {
 	lines = append(lines, c.CommandPath())
 	flag := func(f *pflag.Flag) {
@@ -31,12 +31,13 @@ func usage(c *cobra.Command) (lines []string) {
 	return lines
 }
 
-// Every command and flag that a release had is there. The flags are the keys of the configuration
-// file, too. The list of a release: the lines of usage(newRoot()).
+// TestReleasedCommands checks that every released command and flag still exists. The flags are also
+// the keys of the configuration file. Each list in testdata is the result of usage(newRoot()) in
+// that release.
 func TestReleasedCommands(t *testing.T) {
 	lists, err := filepath.Glob("testdata/released/*.txt")
 	if err != nil || len(lists) == 0 {
-		t.Fatalf("no list of a release is there: %v", err)
+		t.Fatalf("found no list of released commands (error: %v)", err)
 	}
 	now := make(map[string]bool)
 	for _, line := range usage(newRoot()) {
@@ -49,7 +50,7 @@ func TestReleasedCommands(t *testing.T) {
 		}
 		for line := range strings.Lines(string(b)) {
 			if line = strings.TrimSpace(line); !now[line] {
-				t.Errorf("%s is gone: keep it, and mark it as deprecated", line)
+				t.Errorf("%s was removed: keep it, and mark it as deprecated", line)
 			}
 		}
 	}

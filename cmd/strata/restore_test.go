@@ -14,13 +14,13 @@ func TestRestoreCommand(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	m := startMember(t, "one", dir)
 	file := filepath.Join(t.TempDir(), "b")
-	if code, _, stderr := strata("backup", file, "--admin", m.addrs["admin"]); code != 0 {
+	if code, _, stderr := runStrata("backup", file, "--admin", m.addrs["admin"]); code != 0 {
 		t.Fatal(stderr)
 	}
-	strataFailsAtEnd(t, "--yes", "restore", file, "--admin", m.addrs["admin"])
-	code, stdout, stderr := strata("restore", file, "--admin", m.addrs["admin"], "--yes")
+	expectFailureOnLastLine(t, "--yes", "restore", file, "--admin", m.addrs["admin"])
+	code, stdout, stderr := runStrata("restore", file, "--admin", m.addrs["admin"], "--yes")
 	if code != 0 || !strings.Contains(stdout, "restored 4 znodes") {
-		t.Fatal(code, stdout, stderr)
+		t.Fatalf("restore --yes: exit %d, %s%s, want 0 with 4 znodes", code, stdout, stderr)
 	}
 	raw, err := os.ReadFile(file)
 	if err != nil {
@@ -31,89 +31,79 @@ func TestRestoreCommand(t *testing.T) {
 	if err := os.WriteFile(broken, raw, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	strataFails(t, []string{"checksum", "take another"}, "restore", broken, "--admin",
+	expectFailure(t, []string{"checksum", "take another"}, "restore", broken, "--admin",
 		m.addrs["admin"], "--yes")
-	strataFails(t, []string{"in use"}, "restore", file, "--data-dir", dir, "--name", "one")
+	expectFailure(t, []string{"in use"}, "restore", file, "--data-dir", dir, "--name", "one")
 	m.stop()
-	strataFails(t, []string{"not empty", "restore into"}, "restore", file, "--data-dir", dir,
+	expectFailure(t, []string{"not empty", "restore into"}, "restore", file, "--data-dir", dir,
 		"--name", "one")
 
 	fresh := filepath.Join(t.TempDir(), "new")
-	strataFails(t, []string{"checksum"}, "restore", broken, "--data-dir", fresh, "--name", "two")
-	code, stdout, stderr = strata("restore", file, "--data-dir", fresh, "--name", "two",
+	expectFailure(t, []string{"checksum"}, "restore", broken, "--data-dir", fresh, "--name", "two")
+	code, stdout, stderr = runStrata("restore", file, "--data-dir", fresh, "--name", "two",
 		"--bind", "127.0.0.1:0")
 	if code != 0 || !strings.Contains(stdout, "strata serve --name two --data-dir "+fresh) {
-		t.Fatal(code, stdout, stderr)
+		t.Fatalf("restore --data-dir: exit %d, %s%s, want 0 and the command to start the member",
+			code, stdout, stderr)
 	}
 	startMember(t, "two", fresh)
 }
 
-// garbage is a long text, and counts what was taken of it.
-type garbage struct{ taken atomic.Int64 }
+// garbageReader produces a long text, and counts the bytes that were read.
+type garbageReader struct{ bytesRead atomic.Int64 }
 
-const longGarbage = 256 << 20
+const garbageSize = 256 << 20
 
-func (g *garbage) Read(b []byte) (int, error) {
-	if g.taken.Load() >= longGarbage {
+func (g *garbageReader) Read(b []byte) (int, error) {
+	if g.bytesRead.Load() >= garbageSize {
 		return 0, io.EOF
 	}
 	for i := range b {
 		b[i] = byte('a' + i%26)
 	}
-	g.taken.Add(int64(len(b)))
+	g.bytesRead.Add(int64(len(b)))
 	return len(b), nil
 }
 
-// What is no backup is refused at its first bytes, however long it is.
-func TestGarbageIsNotStored(t *testing.T) {
+func TestRestoreRejectsInvalidBackupAtItsFirstBytes(t *testing.T) {
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
-	var sent garbage
+	var sent garbageReader
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
 		"http://"+m.addrs["admin"]+"/v1/restore", &sent)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Header.Set("Strata-Confirm", "restore")
-	// else the connection was cut while it was sent
+	// The request may also fail, if the server closes the connection during the upload.
 	if a, err := http.DefaultClient.Do(r); err == nil {
 		a.Body.Close()
 		if a.StatusCode != http.StatusBadRequest {
-			t.Error(a.Status)
+			t.Errorf("POST /v1/restore = %s, want 400", a.Status)
 		}
 	}
-	if n := sent.taken.Load(); n >= longGarbage {
-		t.Errorf("all of it was taken, %d bytes", n)
-	}
-}
-
-// strataFailsAtEnd wants an error with this word; lines of another kind may be before it.
-func strataFailsAtEnd(t *testing.T, word string, args ...string) {
-	t.Helper()
-	code, _, stderr := strata(args...)
-	lines := strings.Split(strings.TrimSpace(stderr), "\n")
-	if last := lines[len(lines)-1]; code != 1 || !strings.HasPrefix(last, "strata: ") ||
-		!strings.Contains(last, word) {
-		t.Errorf("%v: exit code %d: %q", args, code, stderr)
+	if n := sent.bytesRead.Load(); n >= garbageSize {
+		t.Errorf("the server read all %d bytes, want it to stop early", n)
 	}
 }
 
 func TestRecoverCommand(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	m := startMember(t, "one", dir)
-	strataFails(t, []string{"in use", "stop it"}, "recover", "--data-dir", dir, "--dry-run")
+	expectFailure(t, []string{"in use", "stop it"}, "recover", "--data-dir", dir, "--dry-run")
 	m.stop()
-	strataFails(t, []string{"--data-dir"}, "recover")
-	strataFails(t, []string{"never belonged"}, "recover", "--data-dir",
+	expectFailure(t, []string{"--data-dir"}, "recover")
+	expectFailure(t, []string{"never belonged"}, "recover", "--data-dir",
 		filepath.Join(dir, "nosuch"), "--yes")
-	code, dry, stderr := strata("recover", "--data-dir", dir, "--dry-run")
+	code, dry, stderr := runStrata("recover", "--data-dir", dir, "--dry-run")
 	if code != 0 || !strings.Contains(dry, "member     one") ||
 		!strings.Contains(dry, "removes no members") {
-		t.Fatal(code, dry, stderr)
+		t.Fatalf("recover --dry-run: exit %d, %s%s, want 0 and a plan", code, dry, stderr)
 	}
-	strataFailsAtEnd(t, "--yes", "recover", "--data-dir", dir)
-	code, stdout, stderr := strata("recover", "--data-dir", dir, "--yes")
+	expectFailureOnLastLine(t, "--yes", "recover", "--data-dir", dir)
+	code, stdout, stderr := runStrata("recover", "--data-dir", dir, "--yes")
 	if code != 0 || !strings.HasPrefix(stdout, dry) || !strings.Contains(stdout, "recovered: one") {
-		t.Fatal(code, stdout, stderr)
+		t.Fatalf("recover --yes: exit %d, %s%s, want 0, the plan and a confirmation",
+			code, stdout, stderr)
 	}
 	startMember(t, "one", dir)
 }

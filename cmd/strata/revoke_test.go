@@ -92,11 +92,11 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	write(t, file("tokens"), "# none\n")
 
 	deadline := time.Now().Add(30 * time.Second)
-	await := func(what string, closed func() bool) {
+	await := func(name string, closed func() bool) {
 		t.Helper()
 		for ; !closed(); time.Sleep(20 * time.Millisecond) {
 			if time.Now().After(deadline) {
-				t.Fatalf("%s is still connected", what)
+				t.Fatalf("%s is still connected", name)
 			}
 		}
 	}
@@ -110,7 +110,7 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	}
 	tokenWatch("rejected this agent")
 	certWatch("may be revoked")
-	_, _, stderr := command("", strings.Fields("ls /"+direct+" --member-tls-cert "+web.Cert)...)
+	_, _, stderr := runWithStdin("", strings.Fields("ls /"+direct+" --member-tls-cert "+web.Cert)...)
 	if strings.Count(stderr, "may be revoked") != 1 {
 		t.Errorf("stderr = %q, want revocation named once", stderr)
 	}

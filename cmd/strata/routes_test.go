@@ -5,52 +5,52 @@ import (
 	"testing"
 )
 
-// TestRoutesCommand changes the routes of a cluster of one.
-func TestRoutesCommand(t *testing.T) {
+func TestRoutesCommandPreviewsAndAppliesChanges(t *testing.T) {
 	dir := t.TempDir()
 	m := startMember(t, "one", dir)
-	strata := func(args ...string) (code int, out, errs string) {
+	routes := func(args ...string) (code int, out, errs string) {
 		var o, e strings.Builder
 		code = run(append(append([]string{"routes"}, args...), "--admin", m.addrs["admin"]), &o, &e)
 		return code, o.String(), e.String()
 	}
-	// the first leader decides them in a moment
+	// Wait until the first leader has stored the routes.
 	for code, out := 1, ""; code != 0 || !strings.Contains(out, "since "); {
-		if code, out, _ = strata(); t.Context().Err() != nil {
+		if code, out, _ = routes(); t.Context().Err() != nil {
 			t.Fatal(out)
 		}
 	}
-	if code, out, errs := strata("set", "/jobs=eventual"); code != 1 ||
+	if code, out, errs := routes("set", "/jobs=eventual"); code != 1 ||
 		!strings.Contains(out, "/jobs: from the strong to the eventual tier") ||
 		!strings.Contains(errs, "--yes") {
-		t.Errorf("without --yes: %d %s %s", code, out, errs)
+		t.Errorf("set without --yes: exit %d, %s %s, want 1 and a preview", code, out, errs)
 	}
-	if code, _, errs := command("", "set", "/tasks/a", "1", "--members",
+	if code, _, errs := runWithStdin("", "set", "/tasks/a", "1", "--members",
 		m.addrs["members"]); code != 0 {
 		t.Fatal(errs)
 	}
-	if code, _, errs := strata("set", "/tasks=eventual"); code != 1 ||
+	if code, _, errs := routes("set", "/tasks=eventual"); code != 1 ||
 		!strings.Contains(errs, "--yes --hide") {
-		t.Errorf("with a znode in the way: %d %s", code, errs)
+		t.Errorf("set over existing znodes: exit %d, %s, want 1 and advice to use --hide",
+			code, errs)
 	}
-	if code, out, errs := strata("set", "/tasks=eventual", "--dry-run"); code != 0 ||
+	if code, out, errs := routes("set", "/tasks=eventual", "--dry-run"); code != 0 ||
 		!strings.Contains(out, "moves 2 znodes") || !strings.Contains(out, "cannot see") {
-		t.Errorf("a dry run: %d %s %s", code, out, errs)
+		t.Errorf("set --dry-run: exit %d, %s %s, want 0 and the effects", code, out, errs)
 	}
-	if code, out, errs := strata("set", "/tasks=eventual", "--move", "--yes"); code != 0 ||
+	if code, out, errs := routes("set", "/tasks=eventual", "--move", "--yes"); code != 0 ||
 		!strings.Contains(out, "/tasks      eventual") {
-		t.Errorf("a move: %d %s %s", code, out, errs)
+		t.Errorf("set --move: exit %d, %s %s, want /tasks on the eventual tier", code, out, errs)
 	}
-	if code, out, errs := strata("set", "/jobs=eventual", "/config=strong", "--yes"); code != 0 ||
+	if code, out, errs := routes("set", "/jobs=eventual", "/config=strong", "--yes"); code != 0 ||
 		!strings.Contains(out, "/jobs       eventual") {
-		t.Errorf("%d %s %s", code, out, errs)
+		t.Errorf("set --yes: exit %d, %s %s, want /jobs on the eventual tier", code, out, errs)
 	}
-	if code, _, errs := strata("set", "/jobs"); code != 1 || !strings.Contains(errs,
+	if code, _, errs := routes("set", "/jobs"); code != 1 || !strings.Contains(errs,
 		"want PREFIX=TIER") {
-		t.Errorf("a bad route: %d %s", code, errs)
+		t.Errorf("set with an invalid route: exit %d, %s, want 1 and the syntax", code, errs)
 	}
-	if code, out, errs := strata("remove", "/jobs", "--yes"); code != 0 ||
+	if code, out, errs := routes("remove", "/jobs", "--yes"); code != 0 ||
 		strings.Contains(out[strings.Index(out, "PREFIX"):], "/jobs") {
-		t.Errorf("%d %s %s", code, out, errs)
+		t.Errorf("remove: exit %d, %s %s, want no route for /jobs", code, out, errs)
 	}
 }

@@ -11,112 +11,110 @@ import (
 	"testing"
 )
 
-// begun is a command that runs until stop, which returns its exit code.
-type begun struct {
+// backgroundCommand is a running command. Its stop function returns the exit code.
+type backgroundCommand struct {
 	t     *testing.T
 	lines *bufio.Scanner
 	stop  func() int
 }
 
-func begin(t *testing.T, args ...string) *begun {
+func startCommand(t *testing.T, args ...string) *backgroundCommand {
 	t.Helper()
 	r, w := io.Pipe()
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan int, 1)
+	exited := make(chan int, 1)
 	go func() {
-		ended <- execute(ctx, newRoot(), args, w, w)
+		exited <- execute(ctx, newRoot(), args, w, w)
 		w.Close()
 	}()
 	lines := bufio.NewScanner(r)
-	return &begun{t, lines, func() int {
+	return &backgroundCommand{t, lines, func() int {
 		cancel()
-		for lines.Scan() { // it may still say something
+		for lines.Scan() { // discard the remaining output
 		}
-		return <-ended
+		return <-exited
 	}}
 }
 
-// says waits for a line that begins so.
-func (b *begun) says(want string) {
+// expectLine checks that the next line of output starts with want.
+func (b *backgroundCommand) expectLine(want string) {
 	b.t.Helper()
 	if !b.lines.Scan() || !strings.HasPrefix(b.lines.Text(), want) {
-		b.t.Errorf("%q, want %q", b.lines.Text(), want)
+		b.t.Errorf("next line = %q, want prefix %q", b.lines.Text(), want)
 	}
 }
 
-// An operator's day: a program without a library is registered by its health, shown, taken out of
-// use and given back.
-func TestServicesCommands(t *testing.T) {
+func TestServicesCommandsRegisterListAndDrain(t *testing.T) {
 	m := startMember(t, "one", t.TempDir())
 	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
 	t.Setenv("USER", "ops")
-	var ill atomic.Bool
-	program := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if ill.Load() {
+	var unhealthy atomic.Bool
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if unhealthy.Load() {
 			http.Error(w, "the disk is full", http.StatusInternalServerError)
 		}
 	}))
-	defer program.Close()
-	addr := program.Listener.Addr().String()
-	is := func(code int, want string, args ...string) {
+	defer backend.Close()
+	addr := backend.Listener.Addr().String()
+	expect := func(code int, want string, args ...string) {
 		t.Helper()
-		got, out, errs := command("", append([]string{"services"}, args...)...)
-		if said := out + errs; got != code || !strings.Contains(said, want) {
-			t.Errorf("%q: exit %d\n%s\nwant %d with %q", args, got, said, code, want)
+		got, out, errs := runWithStdin("", append([]string{"services"}, args...)...)
+		if output := out + errs; got != code || !strings.Contains(output, want) {
+			t.Errorf("%q: exit %d\n%s\nwant %d with %q", args, got, output, code, want)
 		}
 	}
-	is(0, "no services are registered")
-	is(0, `{"services":[]}`, "-o", "json")
-	is(3, "api has no instances", "api")
-	is(3, `did you mean "strata services"?`, "list")
-	watch := begin(t, "services", "api", "-w")
-	register := begin(t, "services", "register", "api", addr, "--id", "a", "--zone", "b",
+	expect(0, "no services are registered")
+	expect(0, `{"services":[]}`, "-o", "json")
+	expect(3, "api has no instances", "api")
+	expect(3, `did you mean "strata services"?`, "list")
+	watch := startCommand(t, "services", "api", "-w")
+	register := startCommand(t, "services", "register", "api", addr, "--id", "a", "--zone", "b",
 		"--check-http", "/healthz", "--check-every", "100ms", "--check-timeout", "1m")
-	register.says("registered a at /services/api")
-	watch.says("passing a address=" + addr + " zone=b")
-	is(0, "SERVICE  INSTANCES  READY\napi      1          1\n")
-	is(0, "ID  ADDRESS ", "api")
-	is(0, `"instances":[{"id":"a","address":"`+addr+`","state":"passing","ready":true,`, "api", "-o", "json")
-	is(0, "a is draining", "drain", "api", "a", "--why", "a new disk")
-	watch.says(`draining a address=` + addr + ` zone=b why="ops: a new disk"`)
-	is(0, "ops: a new disk", "api")
-	is(0, "a is no longer drained", "drain", "api", "a", "--undo")
-	watch.says("passing a ")
-	is(3, "api has no instance b", "drain", "api", "b")
+	register.expectLine("registered a at /services/api")
+	watch.expectLine("passing a address=" + addr + " zone=b")
+	expect(0, "SERVICE  INSTANCES  READY\napi      1          1\n")
+	expect(0, "ID  ADDRESS ", "api")
+	expect(0, `"instances":[{"id":"a","address":"`+addr+`","state":"passing","ready":true,`, "api", "-o", "json")
+	expect(0, "a is draining", "drain", "api", "a", "--why", "a new disk")
+	watch.expectLine(`draining a address=` + addr + ` zone=b why="ops: a new disk"`)
+	expect(0, "ops: a new disk", "api")
+	expect(0, "a is no longer drained", "drain", "api", "a", "--undo")
+	watch.expectLine("passing a ")
+	expect(3, "api has no instance b", "drain", "api", "b")
 	for id, data := range map[string]string{"c": `{"address":"c","port":1}`, "d": "http/json"} {
-		if code, _, errs := command("", "set", "/services/web/"+id, data); code != 0 {
+		if code, _, errs := runWithStdin("", "set", "/services/web/"+id, data); code != 0 {
 			t.Fatal(errs)
 		}
 	}
-	is(0, "c is draining", "drain", "web", "c")
-	is(0, "c   c:1      draining", "web")
-	is(0, "d is draining", "drain", "web", "d")
-	is(0, "e is draining", "drain", "web", "e", "--force", "--why", "not yet")
-	is(0, "ops  not yet", "drains", "web")
-	is(0, `"policy":"fail-open","drains":[{"id":"c",`, "drains", "web", "-o", "json")
-	is(0, "fail-closed", "policy", "web", "fail-closed")
-	is(0, "fail-closed", "policy", "web")
-	is(1, "still has registered instances", "remove", "web")
-	is(1, "is still registered", "rm", "web", "c")
-	is(1, "the ID is empty", "rm", "web", "")
-	is(0, "fail-closed", "policy", "planned", "fail-closed")
-	is(0, "removed service planned", "remove", "planned")
-	is(0, "fail-open", "policy", "planned")
-	is(3, "service planned does not exist", "remove", "planned")
-	ill.Store(true)
-	register.says("strata: not registered a at /services/api: check http://" + addr +
+	expect(0, "c is draining", "drain", "web", "c")
+	expect(0, "c   c:1      draining", "web")
+	expect(0, "d is draining", "drain", "web", "d")
+	expect(0, "e is draining", "drain", "web", "e", "--force", "--why", "not yet")
+	expect(0, "ops  not yet", "drains", "web")
+	expect(0, `"policy":"fail-open","drains":[{"id":"c",`, "drains", "web", "-o", "json")
+	expect(0, "fail-closed", "policy", "web", "fail-closed")
+	expect(0, "fail-closed", "policy", "web")
+	expect(1, "still has registered instances", "remove", "web")
+	expect(1, "is still registered", "rm", "web", "c")
+	expect(1, "the ID is empty", "rm", "web", "")
+	expect(0, "fail-closed", "policy", "planned", "fail-closed")
+	expect(0, "removed service planned", "remove", "planned")
+	expect(0, "fail-open", "policy", "planned")
+	expect(3, "service planned does not exist", "remove", "planned")
+	unhealthy.Store(true)
+	register.expectLine("strata: not registered a at /services/api: check http://" + addr +
 		"/healthz: status 500")
-	watch.says("gone a")
-	ill.Store(false)
-	register.says("registered a at /services/api")
-	watch.says("passing a ")
+	watch.expectLine("gone a")
+	unhealthy.Store(false)
+	register.expectLine("registered a at /services/api")
+	watch.expectLine("passing a ")
 	if code := register.stop(); code != 0 {
-		t.Errorf("register: exit %d", code)
+		t.Errorf("register: exit %d, want 0", code)
 	}
-	watch.says("draining a ")
-	watch.says("gone a")
+	watch.expectLine("draining a ")
+	watch.expectLine("gone a")
 	if code := watch.stop(); code != 0 {
-		t.Errorf("watch: exit %d", code)
+		t.Errorf("watch: exit %d, want 0", code)
 	}
 	a, err := http.Get("http://" + m.addrs["admin"] + "/v1/services/api")
 	if err != nil {
@@ -124,11 +122,11 @@ func TestServicesCommands(t *testing.T) {
 	}
 	defer a.Body.Close()
 	if body, err := io.ReadAll(a.Body); err != nil || !strings.Contains(string(body), `"rule":"live"`) {
-		t.Errorf("over HTTP: %s, %v", body, err)
+		t.Errorf("GET /v1/services/api = %s, %v, want a live service", body, err)
 	}
 }
 
-func TestServicesMistakes(t *testing.T) {
+func TestServicesCommandsRejectInvalidArguments(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
 		"services a b":                  "want one of drain, drains",
@@ -150,7 +148,7 @@ func TestServicesMistakes(t *testing.T) {
 		"services drain api":                                            "missing argument",
 		"register api a:1":                                              "strata services register",
 	} {
-		code, _, errs := command("", strings.Fields(args)...)
+		code, _, errs := runWithStdin("", strings.Fields(args)...)
 		if code != 1 || !strings.Contains(errs, want) || strings.Count(errs, "\n") != 1 {
 			t.Errorf("%s: exit %d, %s; want %q", args, code, errs, want)
 		}

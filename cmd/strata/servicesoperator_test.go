@@ -32,7 +32,7 @@ func TestServiceOperatorsOverHTTP(t *testing.T) {
 				{"acl", "set", "/services/api/a", "world:anyone:r"},
 				{"acl", "set", "/services/api", "world:anyone:r"},
 			} {
-				code, _, errs := command("", append(args, "--members", m.addrs["members"])...)
+				code, _, errs := runWithStdin("", append(args, "--members", m.addrs["members"])...)
 				if code != 0 {
 					t.Fatalf("%q: %s", args, errs)
 				}

@@ -33,10 +33,10 @@ func parse(t *testing.T, file string, args ...string) (*settings.Member, []coord
 	return s, routes, err
 }
 
-func TestHelpNamesEveryFlagAndTeaches(t *testing.T) {
+func TestServeHelpHasMainFlagsAndExamples(t *testing.T) {
 	var out, errs bytes.Buffer
 	if code := run([]string{"serve", "--help"}, &out, &errs); code != 0 || errs.Len() != 0 {
-		t.Fatalf("exit %d, stderr %q", code, errs.String())
+		t.Fatalf("serve --help: exit %d, stderr %q, want 0 and no errors", code, errs.String())
 	}
 	for _, w := range []string{
 		"--name", "--data-dir", "--bind", "--join", "--bootstrap-expect", "--role", "--key-file",
@@ -45,19 +45,20 @@ func TestHelpNamesEveryFlagAndTeaches(t *testing.T) {
 		"/readyz", "--bootstrap-expect 3", "eventual",
 	} {
 		if !strings.Contains(out.String(), w) {
-			t.Errorf("no %q in the help", w)
+			t.Errorf("the help lacks %q", w)
 		}
 	}
 }
 
-func TestWrongUseIsOneLineAndExitOne(t *testing.T) {
+func TestUsageErrorsPrintOneLineAndExitWithOne(t *testing.T) {
 	for _, args := range [][]string{{"serve", "--bnid", "x"}, {"serve", "now"}, {"sreve"},
 		{"serve", "--role", "agent"}} {
 		var out, errs bytes.Buffer
 		code := run(args, &out, &errs)
 		if code != 1 || strings.Count(errs.String(), "\n") != 1 ||
 			!strings.HasPrefix(errs.String(), "strata: ") || out.Len() != 0 {
-			t.Errorf("%v: exit %d, stdout %q, stderr %q", args, code, out.String(), errs.String())
+			t.Errorf("%v: exit %d, stdout %q, stderr %q, want 1 and one line on stderr",
+				args, code, out.String(), errs.String())
 		}
 	}
 }
@@ -66,6 +67,7 @@ func TestVersion(t *testing.T) {
 	var out, errs bytes.Buffer
 	if code := run([]string{"version"}, &out, &errs); code != 0 ||
 		!strings.HasPrefix(out.String(), "strata ") {
-		t.Errorf("exit %d, %q, %q", code, out.String(), errs.String())
+		t.Errorf("version: exit %d, %q, %q, want 0 and the version",
+			code, out.String(), errs.String())
 	}
 }

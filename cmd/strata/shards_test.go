@@ -16,18 +16,22 @@ import (
 )
 
 func TestShardsCommand(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", t.TempDir())
 	a, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	t.Setenv("STRATA_ADMIN", m.addrs["admin"])
+	adminFlag := "--admin=" + m.addrs["admin"]
 	prints := func(pattern string, args ...string) {
 		t.Helper()
+		if len(args) == 0 || args[0] != "drain" { // drain connects to --members
+			args = append(args, adminFlag)
+		}
 		want := regexp.MustCompile(pattern)
 		polltest.Until(t, "output "+pattern, 50*time.Millisecond, time.Minute, func() bool {
-			code, stdout, _ := strata(append([]string{"shards"}, args...)...)
+			code, stdout, _ := runStrata(append([]string{"shards"}, args...)...)
 			return code == 0 && want.MatchString(stdout)
 		})
 	}
@@ -68,14 +72,14 @@ func TestShardsCommand(t *testing.T) {
 	prints(`slow is draining`, "drain", "/locks/users", "slow", members)
 	prints(`slow +drained`, "/locks/users")
 	prints(`slow is no longer drained`, "drain", "/locks/users", "slow", "--undo", members)
-	strataFails(t, []string{"no operator has drained"}, "shards", "drain", "/locks/users", "old", "--undo", members)
+	expectFailure(t, []string{"no operator has drained"}, "shards", "drain", "/locks/users", "old", "--undo", members)
 	prints(`slow +active`, "/locks/users")
-	strataFails(t, []string{"no instance of that name"}, "shards", "drain", "/locks/users", "x", members)
+	expectFailure(t, []string{"no instance of that name"}, "shards", "drain", "/locks/users", "x", members)
 	prints(`^/locks/users\n$`)
-	strataFails(t, []string{"not a shard group"}, "shards", "/locks/other")
-	strataFails(t, []string{"want a path like /locks/users"}, "shards", "users")
+	expectFailure(t, []string{"not a shard group"}, "shards", "/locks/other", adminFlag)
+	expectFailure(t, []string{"want a path like /locks/users"}, "shards", "users", adminFlag)
 
-	if code, _, stderr := strata("acl", "set", "/locks/users", "world:anyone:a", members); code != 0 {
+	if code, _, stderr := runStrata("acl", "set", "/locks/users", "world:anyone:a", members); code != 0 {
 		t.Fatalf("protecting the group failed: %s", stderr)
 	}
 	if metrics := exports(`strata_shard_shards{group=""} 2`); strings.Contains(metrics, `group="/`) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,12 +14,17 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 )
 
-// tellSlack in the environment makes this program one that tells its slack.
-const tellSlack = "STRATA_TEST_SLACK"
+// printSlackEnv is the environment variable that makes the test binary print its timer slack.
+const printSlackEnv = "STRATA_TEST_SLACK"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(tellSlack) == "" {
+	if os.Getenv(printSlackEnv) == "" {
 		ramdisk.Use()
+		// The parallel tests mostly wait for timeouts, so run more of them than there are CPUs.
+		// An explicit -parallel flag is parsed later, and overrides this.
+		if err := flag.Set("test.parallel", "10"); err != nil {
+			panic(err)
+		}
 		os.Exit(m.Run())
 	}
 	raiseTimerSlack()
@@ -26,26 +32,26 @@ func TestMain(m *testing.M) {
 	fmt.Print(time.Duration(now), err)
 }
 
-func TestSlackenTimers(t *testing.T) {
-	for _, c := range []struct{ begins, want time.Duration }{
+func TestRaiseTimerSlackChangesOnlyTheDefault(t *testing.T) {
+	for _, c := range []struct{ initial, want time.Duration }{
 		{defaultTimerSlack, timerSlack},
-		{3 * time.Millisecond, 3 * time.Millisecond}, // somebody's choice
+		{3 * time.Millisecond, 3 * time.Millisecond}, // set by the operator
 	} {
-		t.Run(c.begins.String(), func(t *testing.T) {
+		t.Run(c.initial.String(), func(t *testing.T) {
 			cmd := exec.Command(os.Args[0])
-			cmd.Env = append(os.Environ(), tellSlack+"=1")
+			cmd.Env = append(os.Environ(), printSlackEnv+"=1")
 			slack := func(d time.Duration) {
 				if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(d), 0, 0, 0); err != nil {
 					t.Fatal(err)
 				}
 			}
-			runtime.LockOSThread() // a child has the slack of the thread that starts it
+			runtime.LockOSThread() // a child inherits the slack of the thread that starts it
 			defer runtime.UnlockOSThread()
-			slack(c.begins)
+			slack(c.initial)
 			b, err := cmd.CombinedOutput()
 			slack(defaultTimerSlack)
 			if want := fmt.Sprint(c.want, error(nil)); err != nil || string(b) != want {
-				t.Errorf("%q, %v; want %q", b, err, want)
+				t.Errorf("child's timer slack = %q, %v; want %q", b, err, want)
 			}
 		})
 	}

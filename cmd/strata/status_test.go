@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 )
 
-func TestStatusWithoutAMajority(t *testing.T) {
+func TestStatusWithoutQuorumListsUnavailableRoutes(t *testing.T) {
 	status := admin.Status{Member: "one", Role: "voter", Ready: true, ReadOnly: true,
 		Routes: []admin.Route{{Prefix: "/", Tier: "strong"},
 			{Prefix: "/services", Tier: "eventual"}},
@@ -21,22 +21,23 @@ func TestStatusWithoutAMajority(t *testing.T) {
 		Writes: admin.Writes{Waiting: 62},
 	}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var answer any = status
+		var response any = status
 		if r.URL.Path == "/v1/members" {
-			answer = []admin.MemberStatus{}
+			response = []admin.MemberStatus{}
 		}
-		if err := json.NewEncoder(w).Encode(answer); err != nil {
+		if err := json.NewEncoder(w).Encode(response); err != nil {
 			t.Error(err)
 		}
 	}))
 	defer s.Close()
-	code, stdout, stderr := strata("status", "--admin", s.URL)
+	code, stdout, stderr := runStrata("status", "--admin", s.URL)
 	for _, want := range []string{"no majority: / unavailable; /services available\n",
 		"kept      12 ephemeral znodes of two, unreachable since 2",
 		"kept      3 ephemeral znodes of three",
 		"waiting   62 writes"} {
 		if code != int(cli.ExitUnhealthy) || !strings.Contains(stdout, want) {
-			t.Errorf("%q is missing: %d %s%s", want, code, stdout, stderr)
+			t.Errorf("status lacks %q or is not unhealthy: exit %d, %s%s",
+				want, code, stdout, stderr)
 		}
 	}
 }

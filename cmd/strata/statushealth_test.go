@@ -12,7 +12,7 @@ import (
 
 func TestStatusReportsCertificatesAndDisk(t *testing.T) {
 	dir := t.TempDir()
-	code, _, stderr := strata("ca", "--dir", dir, "--member", "one", "--agent", "web")
+	code, _, stderr := runStrata("ca", "--dir", dir, "--member", "one", "--agent", "web")
 	if code != 0 {
 		t.Fatal(stderr)
 	}
@@ -31,7 +31,7 @@ func TestStatusReportsCertificatesAndDisk(t *testing.T) {
 	defer stop()
 
 	for role, addr := range map[string]string{"member": m.addrs["admin"], "agent": agent["admin"]} {
-		_, stdout, stderr := strata("status", "--admin", addr, "-o", "json")
+		_, stdout, stderr := runStrata("status", "--admin", addr, "-o", "json")
 		var response struct{ Status admin.Status }
 		if err := json.Unmarshal([]byte(stdout), &response); err != nil {
 			t.Fatal(err, stderr)
@@ -45,7 +45,7 @@ func TestStatusReportsCertificatesAndDisk(t *testing.T) {
 			t.Errorf("%s: certificates %q with warnings %q, want %q with 3 warnings", role, uses,
 				response.Status.Warnings, want)
 		}
-		_, text, _ := strata("status", "--admin", addr)
+		_, text, _ := runStrata("status", "--admin", addr)
 		for line, want := range map[string]bool{
 			"warning   the client CA certificate expires at ": true, role + " certificate\n": true,
 			"quorum    1 of 1 voters available, tolerates 0 more": role == "member",

@@ -11,25 +11,26 @@ import (
 	"time"
 )
 
-func TestSyncKey(t *testing.T) {
-	const whole = `sync:
+func TestSyncSettingIsParsedAndValidated(t *testing.T) {
+	const config = `sync:
   - /config/a=/tmp/a
   - files: [/config/b=/tmp/b, "@/tmp/c.tmpl=/tmp/c"]
     mode: 0640
     check: test -s "$STRATA_FILE"
 `
-	s, _, err := parse(t, whole)
+	s, _, err := parse(t, config)
 	if err != nil || len(s.Sync) != 2 || len(s.Sync[1].Targets) != 2 || s.Sync[1].Mode != 0o640 ||
 		s.Sync[1].Targets[1].Template != "/tmp/c.tmpl" || s.Sync[1].Check == "" {
-		t.Errorf("%+v, %v", s.Sync, err)
+		t.Errorf("Sync = %+v, %v, want both entries with their options", s.Sync, err)
 	}
-	code, printed, errs := checked(t, whole)
+	code, printed, errs := runCheck(t, config)
 	if again, _, err := parse(t, printed); code != 0 || err != nil || len(again.Sync) != 2 ||
 		!again.Sync[1].Equal(&s.Sync[1]) {
-		t.Errorf("--check: exit %d, %s, %+v, %v\n%s", code, errs, again.Sync, err, printed)
+		t.Errorf("--check: exit %d, %s, Sync = %+v, %v, want the entries to round-trip:\n%s",
+			code, errs, again.Sync, err, printed)
 	}
-	if s, _, err = parse(t, whole, "--sync", "/config/d=/tmp/d"); err != nil || len(s.Sync) != 1 {
-		t.Errorf("the flag does not win: %+v, %v", s.Sync, err)
+	if s, _, err = parse(t, config, "--sync", "/config/d=/tmp/d"); err != nil || len(s.Sync) != 1 {
+		t.Errorf("Sync with --sync = %+v, %v, want only the flag's entry", s.Sync, err)
 	}
 	for text, want := range map[string]string{
 		"sync: /config/a":                          "want PATH=FILE",
@@ -41,21 +42,21 @@ func TestSyncKey(t *testing.T) {
 		"sync: [{files: /a=/tmp/a, template: 17}]": "template",
 	} {
 		if _, _, err := parse(t, text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", text, err, want)
+			t.Errorf("parse(%s) = %v, want %q", text, err, want)
 		}
 	}
 }
 
-// An agent keeps files up to date that its configuration names, takes changes of that over, and
-// tells of files that may be stale.
-func TestAgentKeepsFiles(t *testing.T) {
+// TestAgentSyncsFilesAndReloadsItsConfiguration also checks that the status reports a stale file.
+func TestAgentSyncsFilesAndReloadsItsConfiguration(t *testing.T) {
+	t.Parallel()
 	members := startMember(t, "one", t.TempDir()).addrs["members"]
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
-	if out, err := exec.Command("mkfifo", in("told")).CombinedOutput(); err != nil {
+	if out, err := exec.Command("mkfifo", in("output")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	pipe, err := os.OpenFile(in("told"), os.O_RDWR, 0)
+	pipe, err := os.OpenFile(in("output"), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,15 +65,15 @@ func TestAgentKeepsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := bufio.NewReader(pipe)
-	hears := func(want string) {
+	expectLine := func(want string) {
 		t.Helper()
 		if line, err := lines.ReadString('\n'); line != want+"\n" {
-			t.Fatalf("%q, want %q; %v", line, want, err)
+			t.Fatalf("hook output = %q, want %q (error: %v)", line, want, err)
 		}
 	}
 	set := func(value string) {
 		t.Helper()
-		if code, _, errs := command(value+"\n", "set", "/config/app", "-", "--members",
+		if code, _, errs := runWithStdin(value+"\n", "set", "/config/app", "-", "--members",
 			members); code != 0 {
 			t.Fatal(errs)
 		}
@@ -84,7 +85,7 @@ sync:
   - files: /config/app=%s
     check: if grep bad "$STRATA_FILE" > %[3]s; then echo it is bad; exit 1; fi
     exec: cat "$STRATA_FILES" > %[3]s
-`, members, in(file), in("told")))
+`, members, in(file), in("output")))
 		if err := os.Rename(in("next"), in("agent.yaml")); err != nil {
 			t.Fatal(err)
 		}
@@ -92,24 +93,24 @@ sync:
 	set("1")
 	configure("first")
 	addrs, stop := startAgent(t, "--config", in("agent.yaml"))
-	hears("1")
+	expectLine("1")
 	set("2")
-	hears("2")
+	expectLine("2")
 	configure("second")
-	hears("2")
+	expectLine("2")
 	if text, err := os.ReadFile(in("second")); string(text) != "2\n" {
-		t.Errorf("%q, %v", text, err)
+		t.Errorf("second file = %q, %v, want \"2\n\"", text, err)
 	}
 	set("bad")
-	hears("bad")
-	for said := ""; !strings.Contains(said, "second may be stale since"); {
-		said, _ = ask("status", "--admin", addrs["admin"])
-		if strings.Contains(said, "may be stale") && !strings.Contains(said, "it is bad") {
-			t.Errorf("status says no reason:\n%s", said)
+	expectLine("bad")
+	for output := ""; !strings.Contains(output, "second may be stale since"); {
+		output, _ = runCombined("status", "--admin", addrs["admin"])
+		if strings.Contains(output, "may be stale") && !strings.Contains(output, "it is bad") {
+			t.Errorf("status lacks the failed check's output:\n%s", output)
 		}
 	}
 	stop()
 	if text, err := os.ReadFile(in("first")); string(text) != "2\n" {
-		t.Errorf("%q, %v", text, err)
+		t.Errorf("first file = %q, %v, want \"2\n\"", text, err)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/admin"
 )
 
-func TestUpgradeCommand(t *testing.T) {
-	var status admin.Status // owned by whoever runs: the handler's calls are waited for
+func TestUpgradeCommandChecksMembersAndNeedsConfirmation(t *testing.T) {
+	var status admin.Status // changed only between requests
 	raised := 0
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -33,21 +33,23 @@ func TestUpgradeCommand(t *testing.T) {
 	}
 
 	status = admin.Status{Member: "one", Version: "0.1.0"}
-	strataFails(t, []string{"one", "0.1.0", "predates feature levels"}, upgrade("--yes")...)
+	expectFailure(t, []string{"one", "0.1.0", "predates feature levels"}, upgrade("--yes")...)
 	status.Upgrade = &admin.Upgrade{Newest: 1, Waits: []string{"two runs version 0.1.0"}}
-	strataFails(t, []string{"two runs version 0.1.0", "cannot raise"}, upgrade("--yes")...)
+	expectFailure(t, []string{"two runs version 0.1.0", "cannot raise"}, upgrade("--yes")...)
 	status.Upgrade.Waits = nil
-	strataFails(t, []string{"prevents downgrades", "--yes"}, upgrade()...)
+	expectFailure(t, []string{"prevents downgrades", "--yes"}, upgrade()...)
 	if raised != 0 {
-		t.Fatal("it was raised without being asked")
+		t.Fatal("the feature level was raised without --yes")
 	}
-	if code, stdout, stderr := strata(upgrade("--yes")...); code != 0 || raised != 1 ||
+	if code, stdout, stderr := runStrata(upgrade("--yes")...); code != 0 || raised != 1 ||
 		!strings.Contains(stdout, "raised to level 1\n") {
-		t.Errorf("%d, %d times: %s%s", code, raised, stdout, stderr)
+		t.Errorf("upgrade --yes: exit %d after %d requests, want 0 after 1: %s%s",
+			code, raised, stdout, stderr)
 	}
 	status.Upgrade.Level = 1
-	if code, stdout, stderr := strata(upgrade("--yes")...); code != 0 || raised != 1 ||
+	if code, stdout, stderr := runStrata(upgrade("--yes")...); code != 0 || raised != 1 ||
 		!strings.Contains(stdout, "level 1, the highest") {
-		t.Errorf("%d, %d times: %s%s", code, raised, stdout, stderr)
+		t.Errorf("upgrade at the highest level: exit %d after %d requests, want 0 after 1: %s%s",
+			code, raised, stdout, stderr)
 	}
 }

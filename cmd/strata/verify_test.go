@@ -34,7 +34,7 @@ func unusedAddress(t *testing.T) string {
 // expectOutput runs a command, and checks its exit code and that it prints each of the texts.
 func expectOutput(t *testing.T, line string, wantCode int, texts ...string) (stdout string) {
 	t.Helper()
-	code, stdout, stderr := strata(strings.Fields(line)...)
+	code, stdout, stderr := runStrata(strings.Fields(line)...)
 	for _, text := range texts {
 		if !strings.Contains(strings.Join(strings.Fields(stdout+stderr), " "), text) {
 			t.Errorf("strata %s printed:\n%s%swant %q", line, stdout, stderr, text)
@@ -61,6 +61,7 @@ func httpBody(url string) string {
 // the divergence by running two copies of a cluster, whose logs then have different entries with
 // the same index and term, and by combining the voter of one copy with the non-voter of the other.
 func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
+	t.Parallel()
 	root := t.TempDir()
 	oneAddr, twoAddr, twoAdmin, twoZK := unusedAddress(t), unusedAddress(t), unusedAddress(t), unusedAddress(t)
 	twoFlags := []string{"--bind", twoAddr, "--role", "replica", "--join", oneAddr,

@@ -8,22 +8,13 @@ import (
 	"testing"
 )
 
-// command runs a command with that stdin, and returns its exit code and what it said.
-func command(stdin string, args ...string) (code int, stdout, stderr string) {
-	var out, errs strings.Builder
-	root := newRoot()
-	root.SetIn(strings.NewReader(stdin))
-	code = execute(context.Background(), root, args, &out, &errs)
-	return code, out.String(), errs.String()
-}
-
 func TestZnodeCommands(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	for _, c := range []struct {
 		stdin string
 		args  string // separated by spaces
 		code  int
-		want  string // stdout, or a part of stderr; with * at the end, the beginning of stdout
+		want  string // stdout, or a substring of stderr; a final * makes it a prefix of stdout
 	}{
 		{"", "set /a/b 1", 0, ""},
 		{"", "get /a/b", 0, "1"},
@@ -60,7 +51,7 @@ func TestZnodeCommands(t *testing.T) {
 		{"", "get /a -o xml", 1, "want text or json"},
 		{"", "get /a --members one", 1, "want HOST:PORT"},
 	} {
-		code, out, errs := command(c.stdin, strings.Fields(c.args)...)
+		code, out, errs := runWithStdin(c.stdin, strings.Fields(c.args)...)
 		start, partly := strings.CutSuffix(c.want, "*")
 		switch {
 		case code != c.code, c.code == 0 && errs != "", c.code != 0 && out != "",
@@ -72,53 +63,52 @@ func TestZnodeCommands(t *testing.T) {
 	}
 }
 
-// TestCommandsLeaveNoSession: a member need not keep anything of a command that has ended.
 func TestCommandsLeaveNoSession(t *testing.T) {
 	m := startMember(t, "one", t.TempDir())
 	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
 	for _, args := range []string{"set /a 1", "get /a", "ls /"} {
-		if code, _, errs := command("", strings.Fields(args)...); code != 0 {
+		if code, _, errs := runWithStdin("", strings.Fields(args)...); code != 0 {
 			t.Fatalf("%s: %s", args, errs)
 		}
 	}
-	code, out, errs := command("", "status", "--admin", m.addrs["admin"])
+	code, out, errs := runWithStdin("", "status", "--admin", m.addrs["admin"])
 	if code != 0 || !strings.Contains(out, " 0 sessions") {
-		t.Errorf("%s%s", out, errs)
+		t.Errorf("status = %s%s, want 0 sessions", out, errs)
 	}
 }
 
 func TestWatchCommand(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
-	strata := func(args ...string) {
+	mustRun := func(args ...string) {
 		t.Helper()
-		if code, _, errs := command("", args...); code != 0 {
-			t.Fatalf("%q: exit %d, %s", args, code, errs)
+		if code, _, errs := runWithStdin("", args...); code != 0 {
+			t.Fatalf("%q: exit %d, %s, want 0", args, code, errs)
 		}
 	}
-	strata("set", "/a/b", "1")
+	mustRun("set", "/a/b", "1")
 	r, w := io.Pipe()
 	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan int)
-	go func() { ended <- execute(ctx, newRoot(), []string{"watch", "-r", "/a"}, w, t.Output()) }()
+	exited := make(chan int)
+	go func() { exited <- execute(ctx, newRoot(), []string{"watch", "-r", "/a"}, w, t.Output()) }()
 	lines := bufio.NewScanner(r)
-	wants := func(want ...string) {
+	expectLines := func(want ...string) {
 		t.Helper()
 		for _, line := range want {
 			if !lines.Scan() || lines.Text() != line {
-				t.Errorf("%q, want %q", lines.Text(), line)
+				t.Errorf("next line = %q, want %q", lines.Text(), line)
 			}
 		}
 	}
-	wants("present /a", "present /a/b 1", "complete /a")
+	expectLines("present /a", "present /a/b 1", "complete /a")
 	for value, shown := range map[string]string{"two words": "two words",
 		"two\nlines": `"two\nlines"`, `"quoted"`: `"\"quoted\""`, "\xff": `"\xff"`} {
-		strata("set", "/a/b", value)
-		wants("present /a/b " + shown)
+		mustRun("set", "/a/b", value)
+		expectLines("present /a/b " + shown)
 	}
-	strata("rm", "/a/b")
-	wants("deleted /a/b")
+	mustRun("rm", "/a/b")
+	expectLines("deleted /a/b")
 	stop()
-	if code := <-ended; code != 0 {
-		t.Errorf("exit %d", code)
+	if code := <-exited; code != 0 {
+		t.Errorf("watch: exit %d, want 0", code)
 	}
 }

@@ -18,21 +18,21 @@ type loopbackAgent struct{ *member }
 func (loopbackAgent) From() netip.Addr { return netip.MustParseAddr("127.0.0.1") }
 
 func TestUnusableAddressIsListedButNeverPicked(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.create(0, "x", `{"addr":"0.0.0.0:80"}`, tiers.Persistent)
 		w := c.watch(t)
 		defer w.Close()
 		if i := w.Set().Get("x"); i == nil || i.Ready() || !strings.Contains(i.Why, "wildcard") {
-			t.Errorf("listed as %+v", i)
+			t.Errorf("instance = %+v, want it listed as not ready because of the wildcard", i)
 		}
 		if i, err := w.Pick(); !errors.Is(err, discovery.ErrNoInstance) {
-			t.Errorf("Pick = %+v, %v", i, err)
+			t.Errorf("Pick() = %+v, %v, want ErrNoInstance", i, err)
 		}
 	})
 }
 
 func TestRegisterResolvesOrRejectsAddress(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := loopbackAgent{c.member()}
 		defer m.Leave()
 		w := c.watch(t)
@@ -61,11 +61,11 @@ func TestRegisterResolvesOrRejectsAddress(t *testing.T) {
 		for _, addr := range []string{"a:0", "[::]:0", "224.0.0.1:80", "a", "a b:80"} {
 			_, err := discovery.Register(t.Context(), m, service, discovery.Instance{Addr: addr})
 			if !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("Register(%q) = %v", addr, err)
+				t.Errorf("Register(%q) = %v, want ErrBadArguments", addr, err)
 			}
 			err = r.Update(t.Context(), func(i *discovery.Instance) { i.Addr = addr })
 			if !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("Update(%q) = %v", addr, err)
+				t.Errorf("Update(%q) = %v, want ErrBadArguments", addr, err)
 			}
 		}
 		registered(":81")

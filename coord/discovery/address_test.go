@@ -77,7 +77,8 @@ func TestDecodeFlagsUnusableAddresses(t *testing.T) {
 		t.Helper()
 		i, ok := decode(name, []byte(data))
 		if !ok || i.State != Critical || !strings.Contains(i.Why, "unusable") {
-			t.Errorf("%s with data %s is decoded as %+v", name, data, i)
+			t.Errorf("decode(%s, %s) = %+v, want a critical instance with an unusable address",
+				name, data, i)
 		}
 	}
 	for _, e := range []endpoint{
@@ -100,7 +101,7 @@ func TestDecodeFlagsUnusableAddresses(t *testing.T) {
 		"y": `{"addr":"db.example"}`, "10.0.0.5": "",
 	} {
 		if i, _ := decode(name, []byte(data)); i.State != Passing {
-			t.Errorf("%s with data %s is decoded as %+v", name, data, i)
+			t.Errorf("decode(%s, %s) = %+v, want a passing instance", name, data, i)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-const many = 10_000
+const benchInstances = 10_000
 
 type reader struct{ tier tiers.Tier }
 
@@ -26,13 +26,13 @@ func instance(n, version int) []byte {
 		n>>8, n&255, version, 'a'+n%3, n*7919%100)
 }
 
-// large makes a service of many instances, and a watcher of it.
-func large(b *testing.B, opts ...discovery.Option) (*memtier.Tier, *discovery.Watcher) {
+// watchLargeService creates a service of benchInstances instances, and a watcher of it.
+func watchLargeService(b *testing.B, opts ...discovery.Option) (*memtier.Tier, *discovery.Watcher) {
 	b.Helper()
 	tier := memtier.New(memtier.Options{Mounts: []string{service}})
 	b.Cleanup(tier.Close)
-	for n := range many {
-		set(b, tier, tiers.Op{Kind: tiers.OpCreate, Path: fmt.Sprintf("%s/%d", service, n),
+	for n := range benchInstances {
+		mustWrite(b, tier, tiers.Op{Kind: tiers.OpCreate, Path: fmt.Sprintf("%s/%d", service, n),
 			Data: instance(n, 0), ACL: tiers.OpenACL})
 	}
 	w, err := discovery.Follow(b.Context(), reader{tier}, service, opts...)
@@ -43,7 +43,7 @@ func large(b *testing.B, opts ...discovery.Option) (*memtier.Tier, *discovery.Wa
 	return tier, w
 }
 
-func set(b *testing.B, tier tiers.Tier, op tiers.Op) {
+func mustWrite(b *testing.B, tier tiers.Tier, op tiers.Op) {
 	if _, err := tiers.Do(context.Background(), tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 		b.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func set(b *testing.B, tier tiers.Tier, op tiers.Op) {
 func BenchmarkPick(b *testing.B) {
 	for _, x := range []struct {
 		name   string
-		weight int // a third of the instances has this one, and the others 1
+		weight int // the weight of every third instance; the others have weight 1
 		opts   []discovery.Option
 	}{
 		{"equal", 1, nil}, {"weighted", 3, nil},
@@ -61,9 +61,9 @@ func BenchmarkPick(b *testing.B) {
 		{"load", 1, []discovery.Option{discovery.PickBy(discovery.LeastLoaded)}},
 	} {
 		b.Run(x.name, func(b *testing.B) {
-			tier, w := large(b, x.opts...)
-			for n := 0; x.weight > 1 && n < many; n += 3 {
-				set(b, tier, tiers.Op{Kind: tiers.OpSetData, Version: tiers.AnyVersion,
+			tier, w := watchLargeService(b, x.opts...)
+			for n := 0; x.weight > 1 && n < benchInstances; n += 3 {
+				mustWrite(b, tier, tiers.Op{Kind: tiers.OpSetData, Version: tiers.AnyVersion,
 					Path: fmt.Sprintf("%s/%d", service, n),
 					Data: fmt.Appendf(nil, `{"addr":"a:1","meta":{"weight":"%d"}}`, x.weight)})
 			}
@@ -82,17 +82,17 @@ func BenchmarkPick(b *testing.B) {
 
 // BenchmarkInstances lists 10,000 instances, when nothing has changed.
 func BenchmarkInstances(b *testing.B) {
-	_, w := large(b)
+	_, w := watchLargeService(b)
 	b.ReportAllocs()
 	for b.Loop() {
-		if len(w.Instances()) != many {
-			b.Fatal("some are missing")
+		if len(w.Instances()) != benchInstances {
+			b.Fatalf("Instances() has %d instances, want %d", len(w.Instances()), benchInstances)
 		}
 	}
 }
 
-// cpu is the time that this process has had of all processors.
-func cpu(b *testing.B) time.Duration {
+// processCPUTime returns the user and system CPU time that this process has used.
+func processCPUTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		b.Fatal(err)
@@ -100,12 +100,12 @@ func cpu(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkChange changes one of 10,000 instances until all watchers have told of it. The CPU time
-// is that of each watcher, with its part of the write and of the garbage collection.
+// BenchmarkChange changes one of 10,000 instances and waits until every watcher has reported it.
+// The CPU time is per watcher, and includes a share of the write and of garbage collection.
 func BenchmarkChange(b *testing.B) {
 	for _, watchers := range []int{1, 11} {
 		b.Run(fmt.Sprintf("watchers=%d", watchers), func(b *testing.B) {
-			tier, w := large(b)
+			tier, w := watchLargeService(b)
 			ws := []*discovery.Watcher{w}
 			for len(ws) < watchers {
 				w, err := discovery.Watch(b.Context(), reader{tier}, service)
@@ -116,16 +116,16 @@ func BenchmarkChange(b *testing.B) {
 				ws = append(ws, w)
 			}
 			b.ReportAllocs()
-			n, before := 0, cpu(b)
+			n, before := 0, processCPUTime(b)
 			for b.Loop() {
 				n++
-				set(b, tier, tiers.Op{Kind: tiers.OpSetData, Version: tiers.AnyVersion,
-					Path: fmt.Sprintf("%s/%d", service, n%many), Data: instance(n%many, n)})
+				mustWrite(b, tier, tiers.Op{Kind: tiers.OpSetData, Version: tiers.AnyVersion,
+					Path: fmt.Sprintf("%s/%d", service, n%benchInstances), Data: instance(n%benchInstances, n)})
 				for _, w := range ws {
 					<-w.Changed()
 				}
 			}
-			took := float64((cpu(b) - before).Microseconds())
+			took := float64((processCPUTime(b) - before).Microseconds())
 			b.ReportMetric(took/float64(n*watchers), "cpu-µs/watcher")
 		})
 	}

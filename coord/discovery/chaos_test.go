@@ -14,22 +14,22 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// lossy refuses, and loses answers, at random.
-type lossy struct {
+// lossyTier randomly rejects requests and drops responses.
+type lossyTier struct {
 	tiers.Tier
-	mu   sync.Mutex
-	dice *rand.Rand // guarded by mu
+	mu  sync.Mutex
+	rng *rand.Rand // guarded by mu
 }
 
-func (l *lossy) throw() int {
+func (l *lossyTier) roll() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.dice.IntN(100)
+	return l.rng.IntN(100)
 }
 
-func (l *lossy) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	lost := tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("the answer was lost")})
-	switch n := l.throw(); {
+func (l *lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	lost := tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("the response was lost")})
+	switch n := l.roll(); {
 	case n < 10:
 		return tiers.Completed(tiers.Receipt{}, tiers.ErrUnavailable)
 	case n < 20:
@@ -41,24 +41,25 @@ func (l *lossy) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return l.Tier.Submit(ctx, txn)
 }
 
-func (l *lossy) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	if l.throw() < 15 {
+func (l *lossyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if l.roll() < 15 {
 		return tiers.View{}, tiers.ErrUnavailable
 	}
 	return l.Tier.Read(ctx, q)
 }
 
-// TestChaos registers over a tier that loses answers, from members that lose their sessions. What
-// is registered is seen by a watcher over such a tier, and in the end nothing is left.
-func TestChaos(t *testing.T) {
+// TestRegistrationsConvergeOnLossyTier registers instances through a lossy tier, from members that
+// lose their sessions. A watcher on such a tier must see all of them, and none after they are
+// unregistered.
+func TestRegistrationsConvergeOnLossyTier(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
-				through := func(n uint64) *member {
-					return c.memberWith(&lossy{Tier: c.Sessions.Tier(),
-						dice: rand.New(rand.NewPCG(seed, n))})
+			withCluster(t, func(t *testing.T, c *cluster) {
+				lossyMember := func(n uint64) *member {
+					return c.memberWith(&lossyTier{Tier: c.Sessions.Tier(),
+						rng: rand.New(rand.NewPCG(seed, n))})
 				}
-				w, err := discovery.Watch(t.Context(), through(0), service)
+				w, err := discovery.Watch(t.Context(), lossyMember(0), service)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -66,7 +67,7 @@ func TestChaos(t *testing.T) {
 				var all []string
 				var registrations []*discovery.Registration
 				for i := range uint64(10) {
-					m := through(i + 1)
+					m := lossyMember(i + 1)
 					defer m.Leave()
 					addr := fmt.Sprintf("instance-%d:80", i)
 					all = append(all, addr)
@@ -76,13 +77,13 @@ func TestChaos(t *testing.T) {
 						m.Leave()
 					}
 				}
-				pass(time.Minute)
-				want(t, w, strings.Join(all, " "))
+				advance(time.Minute)
+				wantInstances(t, w, strings.Join(all, " "))
 				for _, r := range registrations {
 					unregister(t, r)
 				}
-				pass(time.Minute)
-				want(t, w, "")
+				advance(time.Minute)
+				wantInstances(t, w, "")
 			})
 		})
 	}

@@ -16,8 +16,8 @@ import (
 
 const service = "/services/api"
 
-// small is a contract without txns of several ops and without conditions, as the eventual tier's.
-var small = tiers.Contract{Tier: "eventual", Ephemeral: true, MinorityWritable: true}
+// eventualContract, like the eventual tier's, has no multi-operation or conditional transactions.
+var eventualContract = tiers.Contract{Tier: "eventual", Ephemeral: true, MinorityWritable: true}
 
 // cluster adds helpers for discovery tests to the shared fixture.
 type cluster struct {
@@ -27,13 +27,13 @@ type cluster struct {
 	foreignSessions atomic.Int64 // see put
 }
 
-// inBubble runs f in parallel on fake time, once with the full contract and once with the small
-// one, and checks for leaked goroutines and watches.
-func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
+// withCluster runs f in parallel on fake time, once with the full contract and once with
+// eventualContract, and checks for leaked goroutines and watches.
+func withCluster(t *testing.T, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
 	for _, o := range []memtier.Options{{Contract: memtier.Full},
-		{Contract: small, Mounts: []string{"/services"}}} {
+		{Contract: eventualContract, Mounts: []string{"/services"}}} {
 		t.Run(o.Contract.Tier, func(t *testing.T) {
 			t.Parallel()
 			clustertest.Run(t, o, func(t *testing.T, c *clustertest.Cluster) {
@@ -55,7 +55,7 @@ func (c *cluster) memberWith(tier tiers.Tier) *member {
 	return m
 }
 
-func pass(d time.Duration) { clustertest.Advance(d) }
+func advance(d time.Duration) { clustertest.Advance(d) }
 
 func (c *cluster) watch(t *testing.T) *discovery.Watcher {
 	t.Helper()
@@ -82,8 +82,8 @@ func unregister(t *testing.T, r *discovery.Registration) {
 	}
 }
 
-// ids are what w knows, after everything that is due.
-func ids(w *discovery.Watcher) string {
+// instanceIDs waits for pending events, and returns the IDs of w's instances, separated by spaces.
+func instanceIDs(w *discovery.Watcher) string {
 	synctest.Wait()
 	var all []string
 	for _, i := range w.Instances() {
@@ -92,11 +92,11 @@ func ids(w *discovery.Watcher) string {
 	return strings.Join(all, " ")
 }
 
-// want checks what w knows.
-func want(t *testing.T, w *discovery.Watcher, all string) {
+// wantInstances checks the IDs of w's instances.
+func wantInstances(t *testing.T, w *discovery.Watcher, all string) {
 	t.Helper()
-	if got := ids(w); got != all {
-		t.Errorf("instances %q, want %q", got, all)
+	if got := instanceIDs(w); got != all {
+		t.Errorf("instances = %q, want %q", got, all)
 	}
 }
 
@@ -108,7 +108,7 @@ func (c *cluster) do(session tiers.SessionID, op tiers.Op) {
 	}
 }
 
-// create makes a znode as a client of ZooKeeper does, and the service before it.
+// create creates an instance's znode as a ZooKeeper client would, and its parents if necessary.
 func (c *cluster) create(session tiers.SessionID, name, data string, mode tiers.CreateMode) {
 	c.t.Helper()
 	for _, p := range []string{"/services", service} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
@@ -32,14 +33,13 @@ func scriptCheck(t *testing.T, script string) (discovery.Check, func() int) {
 	file := filepath.Join(t.TempDir(), "pid")
 	return discovery.Command(time.Millisecond, "sh", "-c", script, "sh", file), func() int {
 		t.Helper()
-		for start := time.Now(); time.Since(start) < time.Minute; time.Sleep(time.Millisecond) {
+		var pid int
+		polltest.UntilNoError(t, "read the PID", time.Millisecond, time.Minute, func() (err error) {
 			text, _ := os.ReadFile(file)
-			if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
-				return pid
-			}
-		}
-		t.Fatal("the script wrote no PID")
-		return 0
+			pid, err = strconv.Atoi(strings.TrimSpace(string(text)))
+			return err
+		})
+		return pid
 	}
 }
 
@@ -57,7 +57,8 @@ func TestCommandIgnoresAndKillsBackgroundChild(t *testing.T) {
 		check, child := scriptCheck(t, `sleep 600 & echo $! >"$1"; exit `+strconv.Itoa(status))
 		err := check.Probe(t.Context())
 		if (err == nil) != (status == 0) || errors.Is(err, discovery.ErrWarning) != (status == 1) {
-			t.Errorf("exit status %d: got %v", status, err)
+			t.Errorf("Probe() with exit status %d = %v, want nil for 0, a warning for 1, and an error for 2",
+				status, err)
 		}
 		wantReaped(t, child())
 	}

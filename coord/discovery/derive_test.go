@@ -9,35 +9,35 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestDerive(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestDeriveCachesAndThrottlesRecomputation(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		w := c.watch(t)
 		defer w.Close()
-		made := 0
+		builds := 0
 		size := func() int {
 			synctest.Wait()
 			return discovery.Derive(w, "size", func(s *discovery.Set) int {
-				made++
+				builds++
 				<-time.After(time.Second)
 				return s.Len()
 			})
 		}
-		want := func(n, times int) {
+		wantSize := func(n, times int) {
 			t.Helper()
-			if got := size(); got != n || made != times {
-				t.Errorf("%d instances, made %d times; want %d, %d", got, made, n, times)
+			if got := size(); got != n || builds != times {
+				t.Errorf("Derive() = %d after %d builds, want %d after %d", got, builds, n, times)
 			}
 		}
 		c.create(0, "a:1", "", tiers.Persistent)
-		want(1, 1)
-		want(1, 1)
+		wantSize(1, 1)
+		wantSize(1, 1)
 		c.create(0, "b:1", "", tiers.Persistent)
-		want(1, 1) // it rests
-		pass(20 * time.Second)
-		want(2, 2)
+		wantSize(1, 1) // recomputation is throttled
+		advance(20 * time.Second)
+		wantSize(2, 2)
 		other := discovery.Derive(w, "size", func(s *discovery.Set) string { return "mine" })
 		if other != "mine" {
-			t.Errorf("by the key of another one: %q", other)
+			t.Errorf(`Derive() with the same key and another type = %q, want "mine"`, other)
 		}
 	})
 }

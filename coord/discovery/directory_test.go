@@ -3,7 +3,6 @@ package discovery_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -13,19 +12,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestDirectory(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestDirectorySharesAndExpiresWatchers(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		d := discovery.NewDirectory(m, "/services", 2)
 		defer d.Close()
 		if names, err := d.Names(t.Context()); len(names) > 0 || err != nil {
-			t.Errorf("%q, %v before there are any", names, err)
+			t.Errorf("Names() of an empty directory = %q, %v, want none", names, err)
 		}
 		r := m.register(t, discovery.Instance{ID: "a", Addr: "a:1"})
 		defer r.Close()
 		if names, err := d.Names(t.Context()); !slices.Equal(names, []string{"api"}) || err != nil {
-			t.Errorf("%q, %v", names, err)
+			t.Errorf("Names() = %q, %v, want [api]", names, err)
 		}
 		use := func(name string) (*discovery.Watcher, func()) {
 			t.Helper()
@@ -40,55 +39,55 @@ func TestDirectory(t *testing.T) {
 			_, _, n := c.WatchStats()
 			return n
 		}
-		alone := watches()
+		baseline := watches()
 		api, release := use("api")
-		want(t, api, "a")
+		wantInstances(t, api, "a")
 		if again, release := use("api"); again != api {
-			t.Error("a second user gets another watcher")
+			t.Error("second Use(api) returned a new watcher, want the shared one")
 		} else {
 			release()
 		}
-		pass(time.Hour)
-		want(t, api, "a") // it is in use
+		advance(time.Hour)
+		wantInstances(t, api, "a") // a watcher in use does not expire
 		_, releaseNested := use("team/api")
 		if _, _, err := d.Use(t.Context(), "third"); !errors.Is(err, discovery.ErrTooMany) {
-			t.Errorf("a third one: %v", err)
+			t.Errorf("Use(third) = %v, want ErrTooMany", err)
 		}
 		releaseNested()
 		releaseNested()
 		_, releaseThird := use("third")
-		if watches() != alone+4 { // each service has one for its settings
-			t.Errorf("%d watches, and %d without any service", watches(), alone)
+		if watches() != baseline+4 { // each service has a second watch for its settings
+			t.Errorf("watches = %d, want %d", watches(), baseline+4)
 		}
 		releaseThird()
 		release()
-		pass(5 * time.Minute)
-		if watches() != alone+2 { // api has instances
-			t.Errorf("%d watches after five minutes, and %d without any service", watches(), alone)
+		advance(5 * time.Minute)
+		if watches() != baseline+2 { // api is retained because it has instances
+			t.Errorf("watches after 5 minutes = %d, want %d", watches(), baseline+2)
 		}
-		pass(15 * time.Minute)
-		if watches() != alone {
-			t.Errorf("%d watches after twenty minutes, and %d without any service", watches(),
-				alone)
+		advance(15 * time.Minute)
+		if watches() != baseline {
+			t.Errorf("watches after 20 minutes = %d, want %d", watches(), baseline)
 		}
 		for _, bad := range []string{"", "a//b", "../locks", "a/"} {
 			if _, _, err := d.Use(t.Context(), bad); !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("%q: %v", bad, err)
+				t.Errorf("Use(%q) = %v, want ErrBadArguments", bad, err)
 			}
 		}
 	})
 }
 
-// Who asks while the cluster is out of reach waits as long as he likes, and is not kept by others.
-func TestDirectoryOutOfReach(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+// TestDirectoryCallersWaitIndependentlyWhileUnavailable checks that each caller of Use waits until
+// its own deadline, and that Close releases a waiting caller.
+func TestDirectoryCallersWaitIndependentlyWhileUnavailable(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		broken := &failing{Tier: m.Backend}
+		broken := &failingTier{Tier: m.Backend}
 		m.Backend = broken
 		broken.fail.Store(true)
 		d := discovery.NewDirectory(m, "/services", 10)
 		defer d.Close()
-		answers := make(chan error)
+		results := make(chan error)
 		for n := range 3 {
 			go func() {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(n+1)*time.Second)
@@ -97,29 +96,30 @@ func TestDirectoryOutOfReach(t *testing.T) {
 				if err == nil {
 					release()
 				}
-				answers <- err
+				results <- err
 			}()
 		}
 		for n := range 3 {
 			if n == 2 {
 				broken.fail.Store(false)
 			}
-			if err := <-answers; errors.Is(err, tiers.ErrUnavailable) != (n < 2) {
-				t.Errorf("after %d s: %v", n+1, err)
+			if err := <-results; errors.Is(err, tiers.ErrUnavailable) != (n < 2) {
+				t.Errorf("Use() with a timeout of %ds = %v, want ErrUnavailable only for 1s and 2s",
+					n+1, err)
 			}
 		}
 		go func() {
 			broken.fail.Store(true)
 			_, _, err := d.Use(t.Context(), "web")
-			answers <- err
+			results <- err
 		}()
-		pass(time.Second)
+		advance(time.Second)
 		d.Close()
-		if err := <-answers; err == nil {
-			t.Error("it is answered after Close")
+		if err := <-results; err == nil {
+			t.Error("pending Use() after Close = nil, want an error")
 		}
 		if _, _, err := d.Use(t.Context(), "api"); !errors.Is(err, tiers.ErrClosed) {
-			t.Error(fmt.Errorf("after Close: %w", err))
+			t.Errorf("Use() after Close = %v, want ErrClosed", err)
 		}
 	})
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// When a large service ends as a whole, each instance says that it goes on purpose. That is heard,
-// although there are more events than instances.
-func TestLastWordsOfAWholeService(t *testing.T) {
+// TestEventsKeepFinalStateWhenAllInstancesDrain drains and deletes every instance of a large
+// service. The final data of each must be kept, although there are more events than instances.
+func TestEventsKeepFinalStateWhenAllInstancesDrain(t *testing.T) {
 	t.Parallel()
 	e := newEvents("/services/api")
 	e.take(0)
@@ -24,11 +24,13 @@ func TestLastWordsOfAWholeService(t *testing.T) {
 	}
 	all, names := e.take(0)
 	if all || len(names) != minTrackedEvents {
-		t.Fatalf("everything is read anew: %v, %d instances", all, len(names))
+		t.Fatalf("take() = reload %v, %d instances, want no reload and %d",
+			all, len(names), minTrackedEvents)
 	}
 	for name, n := range names {
 		if !n.gone || string(n.data) != "draining" {
-			t.Fatalf("%s has gone: %v, with the word %q", name, n.gone, n.data)
+			t.Fatalf(`%s: deleted = %v, data = %q, want deleted with data "draining"`,
+				name, n.gone, n.data)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func ExampleRegister() {
 		Check: discovery.HTTP("/healthz", time.Second),
 	})
 	if err != nil {
-		slog.Error("failed", "err", err)
+		slog.Error("register", "err", err)
 		return
 	}
 	defer registration.Close()
@@ -43,7 +43,7 @@ func ExampleWatch() {
 
 	api, err := discovery.Watch(ctx, node, "/services/api")
 	if err != nil {
-		slog.Error("failed", "err", err)
+		slog.Error("watch", "err", err)
 		return
 	}
 	defer api.Close()

@@ -13,10 +13,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// born is when the instances of these tests were registered.
-var born = time.Date(2026, 12, 18, 10, 0, 0, 250e6, time.UTC)
+// registeredAt is the registration time of the instances in these tests.
+var registeredAt = time.Date(2026, 12, 18, 10, 0, 0, 250e6, time.UTC)
 
-// compact drops the white space of JSON.
+// compact removes insignificant white space from JSON.
 func compact(text string) string {
 	var b bytes.Buffer
 	if json.Compact(&b, []byte(text)) != nil {
@@ -25,17 +25,16 @@ func compact(text string) string {
 	return b.String()
 }
 
-// springURIText is the JSON of Spring's default.
+// springURIText is the JSON of Spring's default URI specification.
 const springURIText = `{"parts":[
 	{"value":"scheme","variable":true},{"value":"://","variable":false},
 	{"value":"address","variable":true},{"value":":","variable":false},
 	{"value":"port","variable":true}]}`
 
-// What other programs write is read as they mean it.
-func TestForms(t *testing.T) {
+func TestDecodeReadsEveryRegistrationFormat(t *testing.T) {
 	for _, x := range []struct {
 		name, data string
-		want       Instance // without ID and Data; a Weight of 0 stands for 1
+		want       Instance // without ID and Data; a Weight of 0 means 1
 	}{
 		{"10.0.0.5:80", `{"addr":"10.0.0.5:80"}`, Instance{Addr: "10.0.0.5:80"}},
 		{"api-3", `{"addr":"10.0.0.5:80","id":"api-3","meta":{"zone":"b","weight":"0.5"}}`,
@@ -44,7 +43,7 @@ func TestForms(t *testing.T) {
 		{"api-4", `{"addr":"[::1]:80","ports":{"admin":81,"none":0},"load":0.5,"state":"draining",
 			"since":"2026-12-18T10:00:00.25Z","by":"ops","why":"a new disk","later":[1]}`,
 			Instance{Addr: "[::1]:80", Ports: map[string]int{"admin": 81}, Load: 0.5,
-				State: Draining, Since: born, By: "ops", Why: "a new disk"}},
+				State: Draining, Since: registeredAt, By: "ops", Why: "a new disk"}},
 		{"api-5", `{"addr":"a:1","state":"of a later release","meta":{"x":1,"y":"z"}}`,
 			Instance{Addr: "a:1", State: Warning, Meta: map[string]string{"x": "", "y": "z"}}},
 		{"member_0000000001", `{"serviceEndpoint":{"host":"10.0.0.5","port":80},
@@ -59,7 +58,7 @@ func TestForms(t *testing.T) {
 		{"c803e2ff", `{"name":"api","id":"c803e2ff","address":"10.0.0.5","port":80,"sslPort":443,
 			"payload":{"@class":"com.example.Payload","zone":"b","cores":8,"deep":{"a":1}},
 			"registrationTimeUTC":1797588000250,"serviceType":"DYNAMIC","uriSpec":null}`,
-			Instance{Addr: "10.0.0.5:80", Form: FormCurator, Since: born, Zone: "b",
+			Instance{Addr: "10.0.0.5:80", Form: FormCurator, Since: registeredAt, Zone: "b",
 				Ports: map[string]int{"ssl": 443},
 				Meta:  map[string]string{"zone": "b", "cores": "8"}}},
 		{"c803e2f0", `{"name":"api","id":"c803e2f0","address":"10.0.0.5","port":null,
@@ -73,10 +72,10 @@ func TestForms(t *testing.T) {
 				"metadata":{"instance_status":"OUT_OF_SERVICE","version":"2"}},
 			"registrationTimeUTC":1797588000250,"serviceType":"DYNAMIC",
 			"uriSpec":` + springURIText + `}`,
-			Instance{Addr: "host:8004", Form: FormSpring, Since: born, State: Draining,
+			Instance{Addr: "host:8004", Form: FormSpring, Since: registeredAt, State: Draining,
 				Version: "2",
 				Meta:    map[string]string{"instance_status": "OUT_OF_SERVICE", "version": "2"}}},
-		// What is no instance of any form is taken by its name.
+		// If the data has no known format, the znode's name is the address.
 		{"web:9090", `http/json`, Instance{Addr: "web:9090", Form: FormOther}},
 		{"web:9091", ``, Instance{Addr: "web:9091", Form: FormOther}},
 		{"web:9092", `{"port":80}`, Instance{Addr: "web:9092", Form: FormOther}},
@@ -91,17 +90,16 @@ func TestForms(t *testing.T) {
 		}
 		got, ok := decode(x.name, []byte(x.data))
 		if !ok || !reflect.DeepEqual(got, x.want) {
-			t.Errorf("%s\nis read as %+v\nwant       %+v", x.data, got, x.want)
+			t.Errorf("decode(%s)\n = %+v\nwant %+v", x.data, got, x.want)
 		}
 	}
 	weights := `{"vector":[{"select":"member=member_1","weight":0.5}]}`
 	if _, ok := decode("vector_0000000001", []byte(weights)); ok {
-		t.Error("Finagle's weights are read as an instance")
+		t.Error("decode(Finagle weight vector) returned an instance, want none")
 	}
 }
 
-// Each form is written as its own programs write it.
-func TestWrittenForms(t *testing.T) {
+func TestEncodeMatchesEachNativeFormat(t *testing.T) {
 	full := Instance{
 		Addr: "10.0.0.5:80", Zone: "b", Weight: 0.5, Version: "2", State: Draining,
 		Ports: map[string]int{"ssl": 443}, Meta: map[string]string{"shard": "3"},
@@ -127,27 +125,27 @@ func TestWrittenForms(t *testing.T) {
 	} {
 		i := full.clone()
 		i.Form = form
-		err := i.complete(&Instance{}, "api", born)
+		err := i.complete(&Instance{}, "api", registeredAt)
 		if want = compact(want); err != nil || string(i.Data) != want {
-			t.Errorf("%v, %v: written as\n%s\nwant\n%s", form, err, i.Data, want)
+			t.Errorf("%v: complete() = %v, data:\n%s\nwant:\n%s", form, err, i.Data, want)
 		}
 		back, _ := decode(i.ID, i.Data)
 		delete(back.Meta, metaStatus)
 		if back.Addr != full.Addr || back.Zone != "b" || back.Weight != 0.5 ||
 			back.Version != "2" || back.State != Draining || back.Form != form ||
 			back.AddrOf("ssl") != "10.0.0.5:443" || !maps.Equal(back.Meta, i.Meta) {
-			t.Errorf("%v: read back as %+v", form, back)
+			t.Errorf("%v: decoded instance = %+v, want %+v", form, back, full)
 		}
 	}
 	member := Instance{Addr: "10.0.0.5:80", Form: FormServerSet}
-	err := member.complete(&Instance{}, "api", born)
+	err := member.complete(&Instance{}, "api", registeredAt)
 	number, ok := strings.CutPrefix(member.ID, "member_")
 	if err != nil || !ok || strings.Trim(number, "0123456789") != "" {
-		t.Errorf("a member is called %q, %v", member.ID, err)
+		t.Errorf("server set member ID = %q, %v, want member_NUMBER", member.ID, err)
 	}
 }
 
-func TestBadInstances(t *testing.T) {
+func TestInvalidInstancesAreRejected(t *testing.T) {
 	for _, bad := range []Instance{
 		{Addr: "a:1", Weight: -1}, {Addr: "a:1", Weight: 1001},
 		{Addr: "a:1", Ports: map[string]int{"x": 0}},
@@ -155,13 +153,13 @@ func TestBadInstances(t *testing.T) {
 		{Addr: "a:http", Form: FormCurator}, {Addr: ":80", Form: FormSpring},
 		{Addr: "a:1", Form: FormOther},
 	} {
-		if err := bad.complete(&Instance{}, "api", born); !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("%+v: %v", bad, err)
+		if err := bad.complete(&Instance{}, "api", registeredAt); !errors.Is(err, tiers.ErrBadArguments) {
+			t.Errorf("complete(%+v) = %v, want ErrBadArguments", bad, err)
 		}
 	}
 }
 
-// FuzzDecode: any data is an instance, or none, and what is written of it says the same.
+// FuzzDecode checks that any decoded instance is within the limits, and survives a round trip.
 func FuzzDecode(f *testing.F) {
 	for _, seed := range []string{
 		`{"addr":"a:1","state":"warning","since":"2026-12-18T10:00:00Z","ports":{"x":1},"load":9}`,
@@ -178,26 +176,27 @@ func FuzzDecode(f *testing.F) {
 		}
 		if i.Addr == "" || !(i.Weight >= minWeight && i.Weight <= maxWeight) ||
 			len(i.Why) > maxWhy {
-			t.Fatalf("read as %+v", i)
+			t.Fatalf("decode() = %+v, want an address, and a weight and reason within the limits",
+				i)
 		}
 		if i.Form == FormOther {
 			return
 		}
 		again := i.clone()
-		if err := again.complete(&Instance{}, "s", born); err != nil {
+		if err := again.complete(&Instance{}, "s", registeredAt); err != nil {
 			if i.Form == FormStrata {
-				t.Fatalf("%s can't be written: %v", data, err)
+				t.Fatalf("encode the instance decoded from %s: %v", data, err)
 			}
-			return // an address that Curator and server sets can't have
+			return // Curator and server sets cannot represent this address
 		}
 		if !json.Valid(again.Data) {
-			t.Fatalf("written as %s", again.Data)
+			t.Fatalf("encoded data = %s, want valid JSON", again.Data)
 		}
 		back, ok := decode("name", again.Data)
 		if !ok || back.Addr != i.Addr || back.Form != i.Form || back.Zone != i.Zone ||
 			back.Weight != i.Weight || !maps.Equal(back.Ports, i.Ports) ||
 			i.Form == FormStrata && (back.State != i.State || back.Why != i.Why) {
-			t.Fatalf("%s\nis %+v,\nand read back as %+v", data, i, back)
+			t.Fatalf("decode(%s) = %+v,\nbut %+v after a round trip", data, i, back)
 		}
 	})
 }

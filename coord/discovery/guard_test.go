@@ -18,8 +18,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// show is what callers see: those that get calls, with a ! after those that are marked.
-func show(s *discovery.Set) string {
+// formatSet lists the instances that receive requests. Unreachable ones have the suffix "!".
+func formatSet(s *discovery.Set) string {
 	var all []string
 	for i := range s.All() {
 		switch {
@@ -32,20 +32,20 @@ func show(s *discovery.Set) string {
 	return strings.Join(all, " ")
 }
 
-// seen checks what callers see, and the rule that holds.
-func seen(t *testing.T, w *discovery.Watcher, rule discovery.Rule, all string) {
+// wantSet checks the watcher's instances, in the notation of formatSet, and the rule in effect.
+func wantSet(t *testing.T, w *discovery.Watcher, rule discovery.Rule, all string) {
 	t.Helper()
 	synctest.Wait()
 	s := w.Set()
 	live := rule == discovery.Live
-	if got := show(s); got != all || s.Rule() != rule || (s.Err() == nil) != live ||
+	if got := formatSet(s); got != all || s.Rule() != rule || (s.Err() == nil) != live ||
 		s.Since().IsZero() != live {
-		t.Errorf("callers see %q, %v since %v, %v; want %q, %v", got, s.Rule(), s.Since(), s.Err(),
-			all, rule)
+		t.Errorf("set = %q, rule %v since %v, error %v; want %q, rule %v",
+			got, s.Rule(), s.Since(), s.Err(), all, rule)
 	}
 }
 
-// put registers instances as other clients do, each in a session of its own.
+// put registers instances as ZooKeeper clients do, each in its own session.
 func (c *cluster) put(names ...string) {
 	for _, name := range names {
 		id := tiers.SessionID(1<<40 + c.foreignSessions.Add(1))
@@ -85,7 +85,7 @@ func (l lossUnawareTier) Read(ctx context.Context, q tiers.Query) (tiers.View, e
 }
 
 func TestRemovalsAreUnexplainedOnLegacyMembers(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a")
 		node := tierReader{lossUnawareTier{c}}
 		w, err := discovery.Follow(t.Context(), node, service)
@@ -94,33 +94,33 @@ func TestRemovalsAreUnexplainedOnLegacyMembers(t *testing.T) {
 		}
 		defer w.Close()
 		c.remove("a")
-		pass(time.Minute)
-		seen(t, w, discovery.KeptLost, "a!")
+		advance(time.Minute)
+		wantSet(t, w, discovery.KeptLost, "a!")
 		if err := discovery.Remove(t.Context(), node, service, "a"); err != nil {
 			t.Error(err)
 		}
-		seen(t, w, discovery.Live, "")
+		wantSet(t, w, discovery.Live, "")
 	})
 }
 
 func TestRegistrationSupersedesLossAtSameAddress(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a:1")
 		w := c.watch(t)
 		defer w.Close()
 		c.expire("a:1")
-		seen(t, w, discovery.KeptLost, "a:1!")
+		wantSet(t, w, discovery.KeptLost, "a:1!")
 		c.create(0, "restarted", `{"addr":"a:1","state":"starting"}`, tiers.Persistent)
-		seen(t, w, discovery.Live, "")
+		wantSet(t, w, discovery.Live, "")
 	})
 }
 
-func TestFailClosed(t *testing.T) {
+func TestFailClosedServiceRetainsNoInstances(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		f.put("a")
 		var partitioned atomic.Bool
 		file := filepath.Join(t.TempDir(), "api.json")
-		w, err := discovery.Follow(t.Context(), alone{f.member(), &partitioned}, service,
+		w, err := discovery.Follow(t.Context(), quorumReportingMember{f.member(), &partitioned}, service,
 			discovery.RememberIn(file))
 		if err != nil {
 			t.Fatal(err)
@@ -129,58 +129,58 @@ func TestFailClosed(t *testing.T) {
 		if err := discovery.SetFailClosed(t.Context(), f.operator, service, true); err != nil {
 			t.Fatal(err)
 		}
-		seen(t, w, discovery.Live, "a")
+		wantSet(t, w, discovery.Live, "a")
 		if saved, err := os.ReadFile(file); err != nil || strings.Contains(string(saved), `"a"`) {
-			t.Errorf("saved instances: %s, %v", saved, err)
+			t.Errorf("saved instances = %s, %v, want a file without instance a", saved, err)
 		}
 		partitioned.Store(true)
-		pass(2 * time.Second)
-		seen(t, w, discovery.KeptCut, "")
-		want(t, w, "")
+		advance(2 * time.Second)
+		wantSet(t, w, discovery.KeptCut, "")
+		wantInstances(t, w, "")
 		partitioned.Store(false)
-		pass(2 * time.Second)
-		seen(t, w, discovery.Live, "a")
+		advance(2 * time.Second)
+		wantSet(t, w, discovery.Live, "a")
 		f.expire("a")
-		seen(t, w, discovery.Live, "")
+		wantSet(t, w, discovery.Live, "")
 	})
 }
 
-func TestMostVanishAtOnce(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestMassLossRetainsInstances(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a", "b", "c", "d", "e")
 		w := c.watch(t)
 		defer w.Close()
 		c.expire("a")
-		seen(t, w, discovery.Live, "b c d e")
-		pass(time.Minute)
+		wantSet(t, w, discovery.Live, "b c d e")
+		advance(time.Minute)
 		c.expire("b")
 		c.expire("c")
-		seen(t, w, discovery.Live, "d e") // half of them
+		wantSet(t, w, discovery.Live, "d e") // losing half is not a mass loss
 		c.expire("d")
-		seen(t, w, discovery.KeptLost, "b! c! d! e")
-		want(t, w, "e") // what is registered is told as it is
-		if got := calls(t, w.Set()); !slices.Equal(got, []string{"b", "c", "d", "e"}) {
-			t.Errorf("calls go to %v", got)
+		wantSet(t, w, discovery.KeptLost, "b! c! d! e")
+		wantInstances(t, w, "e") // Instances omits retained instances
+		if got := pickedIDs(t, w.Set()); !slices.Equal(got, []string{"b", "c", "d", "e"}) {
+			t.Errorf("picked instances = %v, want [b c d e]", got)
 		}
 		c.put("b")
-		seen(t, w, discovery.Live, "b e")
-		pass(time.Hour)
-		seen(t, w, discovery.Live, "b e")
+		wantSet(t, w, discovery.Live, "b e")
+		advance(time.Hour)
+		wantSet(t, w, discovery.Live, "b e")
 
-		// With nobody left, the last ones stay for as long as it takes.
+		// If no instance remains, the last ones are retained indefinitely.
 		c.expire("b")
-		pass(time.Minute)
+		advance(time.Minute)
 		c.expire("e")
-		seen(t, w, discovery.KeptLost, "e!")
-		pass(24 * time.Hour)
-		seen(t, w, discovery.KeptLost, "e!")
+		wantSet(t, w, discovery.KeptLost, "e!")
+		advance(24 * time.Hour)
+		wantSet(t, w, discovery.KeptLost, "e!")
 		c.put("f")
-		seen(t, w, discovery.Live, "f")
+		wantSet(t, w, discovery.Live, "f")
 	})
 }
 
-// calls tells who gets calls.
-func calls(t *testing.T, s *discovery.Set) (ids []string) {
+// pickedIDs returns the sorted, distinct IDs from 100 calls of Pick.
+func pickedIDs(t *testing.T, s *discovery.Set) (ids []string) {
 	for range 100 {
 		i, err := s.Pick()
 		if err != nil {
@@ -192,29 +192,28 @@ func calls(t *testing.T, s *discovery.Set) (ids []string) {
 	return slices.Compact(ids)
 }
 
-// What really is gone does not stay beside what is there for ever.
-func TestKeptForAWhile(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestRetainedInstancesExpireWhileOthersAreLive(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a", "b", "c", "d")
 		w := c.watch(t)
 		defer w.Close()
 		for _, name := range []string{"a", "b", "c"} {
 			c.expire(name)
 		}
-		seen(t, w, discovery.KeptLost, "a! b! c! d")
-		pass(9 * time.Minute)
-		seen(t, w, discovery.KeptLost, "a! b! c! d")
-		pass(2 * time.Minute)
-		seen(t, w, discovery.Live, "d")
+		wantSet(t, w, discovery.KeptLost, "a! b! c! d")
+		advance(9 * time.Minute)
+		wantSet(t, w, discovery.KeptLost, "a! b! c! d")
+		advance(2 * time.Minute)
+		wantSet(t, w, discovery.Live, "d")
 	})
 }
 
-func TestKeepLostOfAnotherPart(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestKeepLostSetsMassLossThreshold(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a", "b", "c", "d", "e")
 		var ws []*discovery.Watcher
-		for _, part := range []float64{0.2, 1} {
-			w, err := discovery.Follow(t.Context(), c.member(), service, discovery.KeepLost(part))
+		for _, fraction := range []float64{0.2, 1} {
+			w, err := discovery.Follow(t.Context(), c.member(), service, discovery.KeepLost(fraction))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -223,14 +222,13 @@ func TestKeepLostOfAnotherPart(t *testing.T) {
 		}
 		c.expire("a")
 		c.expire("b")
-		seen(t, ws[0], discovery.KeptLost, "a! b! c d e")
-		seen(t, ws[1], discovery.Live, "c d e")
+		wantSet(t, ws[0], discovery.KeptLost, "a! b! c d e")
+		wantSet(t, ws[1], discovery.Live, "c d e")
 	})
 }
 
-// Who says that it goes is let go, however many do.
-func TestGoingOnPurpose(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestUnregisteredInstancesAreNeverRetained(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
@@ -239,75 +237,77 @@ func TestGoingOnPurpose(t *testing.T) {
 		for n := range 6 {
 			all = append(all, m.register(t, discovery.Instance{ID: fmt.Sprint(n)}))
 		}
-		seen(t, w, discovery.Live, "0 1 2 3 4 5")
+		wantSet(t, w, discovery.Live, "0 1 2 3 4 5")
 		for _, r := range all {
 			unregister(t, r)
 		}
-		seen(t, w, discovery.Live, "")
+		wantSet(t, w, discovery.Live, "")
 		if i, err := w.Pick(); !errors.Is(err, discovery.ErrNoInstance) {
-			t.Errorf("Pick = %v, %v", i, err)
+			t.Errorf("Pick() = %v, %v, want ErrNoInstance", i, err)
 		}
 	})
 }
 
-// alone is a member that says whether it has a majority.
-type alone struct {
+// quorumReportingMember is a member whose loss of quorum the test controls.
+type quorumReportingMember struct {
 	*member
-	is *atomic.Bool
+	quorumLost *atomic.Bool
 }
 
-func (a alone) Alone() bool { return a.is.Load() }
+func (a quorumReportingMember) Alone() bool { return a.quorumLost.Load() }
 
-func TestCutOff(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestPartitionedWatcherKeepsInstances(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a", "b", "c", "d", "e", "f")
-		var cut atomic.Bool
-		w, err := discovery.Follow(t.Context(), alone{c.member(), &cut}, service)
+		var quorumLost atomic.Bool
+		w, err := discovery.Follow(t.Context(), quorumReportingMember{c.member(), &quorumLost}, service)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer w.Close()
 		c.SetUnavailable(fmt.Errorf("%w: no majority", tiers.ErrUnavailable))
-		pass(10 * time.Second)
-		seen(t, w, discovery.KeptCut, "a b c d e f")
+		advance(10 * time.Second)
+		wantSet(t, w, discovery.KeptCut, "a b c d e f")
 		if !errors.Is(w.Set().Err(), tiers.ErrUnavailable) || w.Err() == nil {
-			t.Errorf("why: %v, %v", w.Set().Err(), w.Err())
+			t.Errorf("Set().Err() = %v, Err() = %v, want ErrUnavailable and an error",
+				w.Set().Err(), w.Err())
 		}
 		c.SetUnavailable(nil)
-		pass(10 * time.Second)
-		seen(t, w, discovery.Live, "a b c d e f")
+		advance(10 * time.Second)
+		wantSet(t, w, discovery.Live, "a b c d e f")
 
-		// A tier that works without a majority keeps what is far by itself.
-		cut.Store(true)
-		pass(10 * time.Second)
+		// On a tier that works without a quorum, removals still apply, and so does mass-loss
+		// protection.
+		quorumLost.Store(true)
+		advance(10 * time.Second)
 		c.expire("a")
-		seen(t, w, discovery.KeptCut, "b c d e f")
+		wantSet(t, w, discovery.KeptCut, "b c d e f")
 		for _, name := range []string{"b", "c", "d", "e"} {
 			c.expire(name)
 		}
-		seen(t, w, discovery.KeptCut, "a! b! c! d! e! f")
-		cut.Store(false)
-		pass(10 * time.Second)
-		seen(t, w, discovery.KeptLost, "a! b! c! d! e! f")
+		wantSet(t, w, discovery.KeptCut, "a! b! c! d! e! f")
+		quorumLost.Store(false)
+		advance(10 * time.Second)
+		wantSet(t, w, discovery.KeptLost, "a! b! c! d! e! f")
 	})
 }
 
-func TestChanges(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestChangesReportsAdditionsUpdatesAndRemovals(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a", "b")
 		w := c.watch(t)
 		defer w.Close()
-		var told []string
-		over := make(chan struct{})
+		var changes []string
+		done := make(chan struct{})
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
-			defer close(over)
+			defer close(done)
 			for change := range w.Changes(ctx) {
-				for what, list := range map[string][]*discovery.Instance{
+				for kind, list := range map[string][]*discovery.Instance{
 					"+": change.Added, "~": change.Updated, "-": change.Removed,
 				} {
 					for _, i := range list {
-						told = append(told, what+i.ID+fmt.Sprint(change.Set.Len()))
+						changes = append(changes, kind+i.ID+fmt.Sprint(change.Set.Len()))
 					}
 				}
 			}
@@ -315,11 +315,11 @@ func TestChanges(t *testing.T) {
 		step := func(want string) {
 			t.Helper()
 			synctest.Wait()
-			slices.Sort(told)
-			if got := strings.Join(told, " "); got != want {
-				t.Errorf("told %q, want %q", got, want)
+			slices.Sort(changes)
+			if got := strings.Join(changes, " "); got != want {
+				t.Errorf("changes = %q, want %q", got, want)
 			}
-			told = nil
+			changes = nil
 		}
 		step("+a2 +b2")
 		c.put("c")
@@ -330,9 +330,9 @@ func TestChanges(t *testing.T) {
 		c.remove("a")
 		step("-a2")
 		cancel()
-		<-over
+		<-done
 		for range w.Changes(t.Context()) {
-			w.Close() // ends the loop
+			w.Close() // terminates the loop
 		}
 	})
 }

@@ -20,40 +20,40 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// patient is an instance whose health the test decides.
-type patient struct {
+// fakeProbe is a health probe whose result the test sets.
+type fakeProbe struct {
 	err    atomic.Pointer[error]
 	probes atomic.Int32
 }
 
-func (p *patient) is(err error) { p.err.Store(&err) }
+func (p *fakeProbe) setResult(err error) { p.err.Store(&err) }
 
-func (p *patient) Probe(context.Context) error {
+func (p *fakeProbe) Probe(context.Context) error {
 	p.probes.Add(1)
 	return *p.err.Load()
 }
 
-var errSick = errors.New("sick")
+var errUnhealthy = errors.New("unhealthy")
 
-// state is what callers know of an instance.
-func state(w *discovery.Watcher, id string) string {
+// describeState returns an instance's state, author and reason as the watcher reports them.
+func describeState(w *discovery.Watcher, id string) string {
 	synctest.Wait()
 	i := w.Set().Get(id)
 	if i == nil {
-		return "gone"
+		return "missing"
 	}
 	return fmt.Sprintf("%v by %q: %s", i.State, i.By, i.Why)
 }
 
-func TestMarked(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCheckWithMarkPublishesState(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		c.put("other:1")
 		w := c.watch(t)
 		defer w.Close()
-		var p patient
-		p.is(errSick)
+		var p fakeProbe
+		p.setResult(errUnhealthy)
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Check{
 			Probe: p.Probe, Every: time.Second, Failures: 2, Mark: true,
 		}})
@@ -61,113 +61,110 @@ func TestMarked(t *testing.T) {
 			err  error
 			want string
 		}{
-			{errSick, `starting by "its check": sick`},
+			{errUnhealthy, `starting by "its check": unhealthy`},
 			{nil, `passing by "its check": `},
 			{fmt.Errorf("%w: disk at 90%%", discovery.ErrWarning),
 				`warning by "its check": warning: disk at 90%`},
-			{errSick, `critical by "its check": sick`},
+			{errUnhealthy, `critical by "its check": unhealthy`},
 			{nil, `passing by "its check": `},
 		} {
-			p.is(x.err)
+			p.setResult(x.err)
 			began := time.Now()
-			pass(2 * time.Second)
-			if got := state(w, "a:1"); got != x.want {
-				t.Errorf("%v: %s, want %s", x.err, got, x.want)
+			advance(2 * time.Second)
+			if got := describeState(w, "a:1"); got != x.want {
+				t.Errorf("state after probe result %v = %s, want %s", x.err, got, x.want)
 			}
 			since := w.Set().Get("a:1").Since
-			if x.err != errSick && (since.Before(began) || since.After(time.Now())) {
-				t.Errorf("%v: since %v, want after %v", x.err, since, began)
+			if x.err != errUnhealthy && (since.Before(began) || since.After(time.Now())) {
+				t.Errorf("Since after probe result %v = %v, want after %v", x.err, since, began)
 			}
 		}
 		if !r.Registered() || r.Err() != nil {
-			t.Errorf("registered %v, %v", r.Registered(), r.Err())
+			t.Errorf("Registered() = %v, Err() = %v, want true, nil", r.Registered(), r.Err())
 		}
 		unregister(t, r)
 	})
 }
 
-// An instance that is well and ill by turns is soon left out until it stays well.
-func TestFlapping(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestFlappingInstanceStaysCriticalUntilStable(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		var n, changes atomic.Int32
-		var calm atomic.Bool
+		var stable atomic.Bool
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Check{
 			Every: time.Second, Mark: true, Probe: func(context.Context) error {
-				if n.Add(1)%4 == 0 && !calm.Load() { // a check that lies every fourth time
-					return errSick
+				if n.Add(1)%4 == 0 && !stable.Load() { // every fourth probe fails
+					return errUnhealthy
 				}
 				return nil
 			}}})
 		ctx, cancel := context.WithCancel(t.Context())
-		var counting sync.WaitGroup
-		counting.Go(func() {
+		var counter sync.WaitGroup
+		counter.Go(func() {
 			for range w.Changes(ctx) {
 				changes.Add(1)
 			}
 		})
-		pass(10 * time.Minute)
+		advance(10 * time.Minute)
 		if n := changes.Load(); n > 20 {
-			t.Errorf("callers were told of %d changes in ten minutes", n)
+			t.Errorf("changes in 10 minutes = %d, want at most 20", n)
 		}
-		if got := state(w, "a:1"); !strings.HasPrefix(got, "critical") {
-			t.Errorf("after ten minutes: %s", got)
+		if got := describeState(w, "a:1"); !strings.HasPrefix(got, "critical") {
+			t.Errorf("state while flapping = %s, want critical", got)
 		}
-		calm.Store(true)
-		pass(20 * time.Second)
-		if got := state(w, "a:1"); !strings.HasPrefix(got, "passing") {
-			t.Errorf("when it stays well: %s", got)
+		stable.Store(true)
+		advance(20 * time.Second)
+		if got := describeState(w, "a:1"); !strings.HasPrefix(got, "passing") {
+			t.Errorf("state after stabilizing = %s, want passing", got)
 		}
 		cancel()
-		counting.Wait()
+		counter.Wait()
 		unregister(t, r)
 	})
 }
 
-// A probe that hangs is a failure, and keeps others from piling up.
-func TestHangingProbe(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestHangingProbeFailsAndIsNotRunConcurrently(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
-		var under, most atomic.Int32
+		var running, maxRunning atomic.Int32
 		release := make(chan struct{})
 		var hangs atomic.Bool
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Check{
 			Every: time.Second, Probe: func(context.Context) error {
-				most.Store(max(most.Load(), under.Add(1)))
-				defer under.Add(-1)
+				maxRunning.Store(max(maxRunning.Load(), running.Add(1)))
+				defer running.Add(-1)
 				if hangs.Load() {
-					<-release // whatever its context says
+					<-release // ignores its context
 				}
 				return nil
 			}}})
-		want(t, w, "a:1")
+		wantInstances(t, w, "a:1")
 		hangs.Store(true)
-		pass(2200 * time.Millisecond)
-		want(t, w, "")
+		advance(2200 * time.Millisecond)
+		wantInstances(t, w, "")
 		if err := r.Err(); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Err = %v", err)
+			t.Errorf("Err() = %v, want DeadlineExceeded", err)
 		}
-		pass(time.Hour)
-		if most.Load() != 1 {
-			t.Errorf("%d probes at once", most.Load())
+		advance(time.Hour)
+		if maxRunning.Load() != 1 {
+			t.Errorf("concurrent probes = %d, want 1", maxRunning.Load())
 		}
 		hangs.Store(false)
 		close(release)
-		pass(2 * time.Second)
-		want(t, w, "a:1")
+		advance(2 * time.Second)
+		wantInstances(t, w, "a:1")
 		unregister(t, r)
 	})
 }
 
-// The probes of many instances don't come together, also if all were registered at once.
-func TestProbesSpread(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestProbesOfSimultaneousRegistrationsAreSpreadOut(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		var mu sync.Mutex
@@ -182,47 +179,47 @@ func TestProbesSpread(t *testing.T) {
 				}}})
 			defer unregister(t, r)
 		}
-		pass(time.Minute)
+		advance(time.Minute)
 		mu.Lock()
 		defer mu.Unlock()
 		for when, n := range at {
 			if n > 10 && time.Since(when) < 30*time.Second {
-				t.Errorf("%d probes in the same millisecond", n)
+				t.Errorf("probes in one millisecond = %d, want at most 10", n)
 			}
 		}
 	})
 }
 
-func TestHeartbeat(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestHeartbeatControlsRegistration(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Heartbeat(time.Second)})
 		for range 10 {
-			want(t, w, "a:1")
-			pass(900 * time.Millisecond)
+			wantInstances(t, w, "a:1")
+			advance(900 * time.Millisecond)
 			r.Heartbeat(nil)
 		}
-		pass(1100 * time.Millisecond)
-		want(t, w, "")
+		advance(1100 * time.Millisecond)
+		wantInstances(t, w, "")
 		if err := r.Err(); err == nil || !strings.Contains(err.Error(), "no heartbeat for 1s") {
-			t.Errorf("Err = %v", err)
+			t.Errorf("Err() = %v, want a missed heartbeat", err)
 		}
 		r.Heartbeat(nil)
-		want(t, w, "a:1")
-		r.Heartbeat(errSick)
-		want(t, w, "")
-		if !errors.Is(r.Err(), errSick) {
-			t.Errorf("Err = %v", r.Err())
+		wantInstances(t, w, "a:1")
+		r.Heartbeat(errUnhealthy)
+		wantInstances(t, w, "")
+		if !errors.Is(r.Err(), errUnhealthy) {
+			t.Errorf("Err() = %v, want %v", r.Err(), errUnhealthy)
 		}
 		unregister(t, r)
 	})
 }
 
-func TestReport(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestLoadReportsAreThrottled(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
@@ -232,7 +229,7 @@ func TestReport(t *testing.T) {
 		changes := 0
 		for n := range 1000 { // ten seconds
 			r.Report(float64(n%7) / 7)
-			pass(10 * time.Millisecond)
+			advance(10 * time.Millisecond)
 			select {
 			case <-w.Changed():
 				changes++
@@ -240,30 +237,29 @@ func TestReport(t *testing.T) {
 			}
 		}
 		if changes < 5 || changes > 11 {
-			t.Errorf("%d changes in ten seconds", changes)
+			t.Errorf("changes in 10 seconds = %d, want 5 to 11", changes)
 		}
 		r.Report(0.42)
-		pass(time.Second)
+		advance(time.Second)
 		r.Report(0.43)
-		pass(time.Second)
+		advance(time.Second)
 		if got := w.Set().Get("a:1").Load; got != 0.42 {
-			t.Errorf("a load of %v", got)
+			t.Errorf("Load = %v, want 0.42 because the next change is too small to publish", got)
 		}
 		unregister(t, r)
 		r.Report(1)
 	})
 }
 
-// Callers see an instance drain before it goes, and are told when to do what.
-func TestDrain(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestDrainMarksThenUnregistersThenFinishes(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		c.put("other:1")
 		w := c.watch(t)
 		defer w.Close()
-		var p patient
-		p.is(nil)
+		var p fakeProbe
+		p.setResult(nil)
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Check{
 			Probe: p.Probe, Every: 300 * time.Millisecond, Mark: true}})
 		began, finished := time.Now(), time.Duration(0)
@@ -271,32 +267,31 @@ func TestDrain(t *testing.T) {
 		go func() {
 			done <- r.Drain(t.Context(), func(context.Context) error {
 				finished = time.Since(began)
-				return errSick
+				return errUnhealthy
 			})
 		}()
-		pass(900 * time.Millisecond)
-		p.is(errSick) // its server does not answer checks any more
-		if got := state(w, "a:1"); got != `draining by "": shutting down` {
-			t.Errorf("while it drains: %s", got)
+		advance(900 * time.Millisecond)
+		p.setResult(errUnhealthy) // a failing check must not replace the draining state
+		if got := describeState(w, "a:1"); got != `draining by "": shutting down` {
+			t.Errorf("state during Drain = %s, want draining", got)
 		}
-		want(t, w, "a:1 other:1")
-		if got := calls(t, w.Set()); len(got) != 1 {
-			t.Errorf("calls go to %v", got)
+		wantInstances(t, w, "a:1 other:1")
+		if got := pickedIDs(t, w.Set()); len(got) != 1 {
+			t.Errorf("picked instances = %v, want only other:1", got)
 		}
-		pass(200 * time.Millisecond)
-		want(t, w, "other:1")
-		if err := <-done; !errors.Is(err, errSick) {
-			t.Errorf("Drain = %v", err)
+		advance(200 * time.Millisecond)
+		wantInstances(t, w, "other:1")
+		if err := <-done; !errors.Is(err, errUnhealthy) {
+			t.Errorf("Drain() = %v, want the callback's error", err)
 		}
 		if finished != 2*time.Second {
-			t.Errorf("it ended its calls after %v", finished)
+			t.Errorf("the callback ran after %v, want 2s", finished)
 		}
 	})
 }
 
-// While the cluster is out of reach nobody can be told, and the calls under way get the time.
-func TestDrainOutOfReach(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestDrainLeavesTimeForCallbackWhileUnavailable(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
@@ -304,22 +299,22 @@ func TestDrainOutOfReach(t *testing.T) {
 		defer c.SetUnavailable(nil)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		left := time.Duration(0)
+		remaining := time.Duration(0)
 		err := r.Drain(ctx, func(ctx context.Context) error {
 			end, _ := ctx.Deadline()
-			left = time.Until(end)
+			remaining = time.Until(end)
 			return nil
 		})
-		if !errors.Is(err, tiers.ErrUnavailable) || left < 7*time.Second {
-			t.Errorf("%v left for the calls: %v", left, err)
+		if !errors.Is(err, tiers.ErrUnavailable) || remaining < 7*time.Second {
+			t.Errorf("time left for the callback = %v, Drain() = %v, want at least 7s and ErrUnavailable",
+				remaining, err)
 		}
 	})
 }
 
-// A crashed instance gets no calls after one interval of the callers' check, however many there
-// are.
-func TestCrash(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+// TestConfirmDetectsCrashWithinOneInterval has enough instances to expose sequential checks.
+func TestConfirmDetectsCrashWithinOneInterval(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		var crashed atomic.Value
 		crashed.Store("")
 		for n := range 50 {
@@ -328,7 +323,7 @@ func TestCrash(t *testing.T) {
 		w, err := discovery.Follow(t.Context(), c.member(), service, discovery.Confirm(discovery.Check{
 			Every: time.Second, Ask: func(_ context.Context, addr string) error {
 				if addr == crashed.Load() {
-					return errSick
+					return errUnhealthy
 				}
 				return nil
 			}}))
@@ -337,22 +332,23 @@ func TestCrash(t *testing.T) {
 		}
 		defer w.Close()
 		for n := range 20 {
-			pass(time.Duration(n) * 170 * time.Millisecond)
+			advance(time.Duration(n) * 170 * time.Millisecond)
 			id := fmt.Sprintf("h%d:1", 2*n)
 			began := time.Now()
 			crashed.Store(id)
 			for w.Set().Get(id).State != discovery.Unreachable {
-				pass(10 * time.Millisecond)
+				advance(10 * time.Millisecond)
 			}
 			if took := time.Since(began); took > 1200*time.Millisecond {
-				t.Errorf("%s gets calls for %v after its crash", id, took)
+				t.Errorf("%s became unreachable %v after its crash, want at most 1.2s", id, took)
 			}
 		}
 	})
 }
 
-// This one runs on the real clock: signals come from outside a bubble.
-func TestDrainAtSignal(t *testing.T) {
+// TestDrainAtSignalDrainsOnInterrupt uses real time, because signals come from outside a synctest
+// bubble.
+func TestDrainAtSignalDrainsOnInterrupt(t *testing.T) {
 	t.Parallel()
 	c := &cluster{Cluster: clustertest.New(memtier.Options{}), t: t}
 	defer c.Stop()
@@ -361,7 +357,8 @@ func TestDrainAtSignal(t *testing.T) {
 	w := c.watch(t)
 	defer w.Close()
 	r := m.register(t, discovery.Instance{Addr: "a:1"})
-	// So that it never ends the tests: for good, as the last one may come when this test has ended.
+	// Keep the signal from terminating the test binary. The handler is never removed, because the
+	// last signal may arrive after this test has returned.
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	self, err := os.FindProcess(os.Getpid())
 	if err != nil {
@@ -386,23 +383,23 @@ func TestDrainAtSignal(t *testing.T) {
 		break
 	}
 	if err != nil || !finished || r.Registered() {
-		t.Errorf("drained: %v, %v, registered %v", err, finished, r.Registered())
+		t.Errorf("DrainAtSignal() = %v, callback ran: %v, registered: %v, want nil, true, false",
+			err, finished, r.Registered())
 	}
 }
 
-// Each instance is asked once in an interval, whoever else comes and goes.
-func TestConfirmKeepsItsInterval(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestConfirmKeepsIntervalWhileInstancesChange(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		const every = time.Second
-		stay := []string{"b:1", "c:1", "d:1", "e:1", "f:1", "g:1", "h:1", "i:1", "j:1", "k:1"}
-		c.put(stay...)
+		permanent := []string{"b:1", "c:1", "d:1", "e:1", "f:1", "g:1", "h:1", "i:1", "j:1", "k:1"}
+		c.put(permanent...)
 		var mu sync.Mutex
 		last := make(map[string]time.Time)
 		longest := time.Duration(0)
 		check := discovery.Check{Every: every, Ask: func(_ context.Context, addr string) error {
 			mu.Lock()
 			defer mu.Unlock()
-			if before, ok := last[addr]; ok && slices.Contains(stay, addr) {
+			if before, ok := last[addr]; ok && slices.Contains(permanent, addr) {
 				longest = max(longest, time.Since(before))
 			}
 			last[addr] = time.Now()
@@ -415,29 +412,29 @@ func TestConfirmKeepsItsInterval(t *testing.T) {
 		defer w.Close()
 		for range 30 {
 			c.put("a:1", "z:1")
-			pass(1300 * time.Millisecond)
+			advance(1300 * time.Millisecond)
 			c.remove("a:1")
 			c.remove("z:1")
-			pass(1300 * time.Millisecond)
+			advance(1300 * time.Millisecond)
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		// Two who come take two places in the round.
-		if longest > every*13/10 || len(last) != len(stay)+2 {
-			t.Errorf("of %d instances, one was asked again only after %v", len(last), longest)
+		// The two additional instances delay a round by two slots.
+		if longest > every*13/10 || len(last) != len(permanent)+2 {
+			t.Errorf("checked %d instances with a longest interval of %v, want 12 and at most 1.3s",
+				len(last), longest)
 		}
 	})
 }
 
-// An instance that is well where it runs, and out of this caller's reach, gets none of its calls.
-func TestConfirm(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestConfirmExcludesInstancesThatCallerCannotReach(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a:1", "b:1", "c:1", "d:1")
-		var cut sync.Map
+		var unreachable sync.Map
 		check := discovery.Check{Every: time.Second, Failures: 2,
 			Ask: func(_ context.Context, addr string) error {
-				if _, no := cut.Load(addr); no {
-					return errSick
+				if _, no := unreachable.Load(addr); no {
+					return errUnhealthy
 				}
 				return nil
 			}}
@@ -446,38 +443,38 @@ func TestConfirm(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer w.Close()
-		cut.Store("a:1", true)
-		pass(4 * time.Second)
-		if got := state(w, "a:1"); got != `unreachable by "this caller": sick` {
-			t.Errorf("cut off: %s", got)
+		unreachable.Store("a:1", true)
+		advance(4 * time.Second)
+		if got := describeState(w, "a:1"); got != `unreachable by "this caller": unhealthy` {
+			t.Errorf("state = %s, want unreachable by this caller", got)
 		}
-		if got := calls(t, w.Set()); len(got) != 3 {
-			t.Errorf("calls go to %v", got)
+		if got := pickedIDs(t, w.Set()); len(got) != 3 {
+			t.Errorf("picked instances = %v, want 3", got)
 		}
 		c.remove("a:1")
-		c.put("a:1") // another one, which is no better
-		pass(4 * time.Second)
-		if got := state(w, "a:1"); !strings.HasPrefix(got, "unreachable") {
-			t.Errorf("registered again: %s", got)
+		c.put("a:1") // a new registration at the same unreachable address
+		advance(4 * time.Second)
+		if got := describeState(w, "a:1"); !strings.HasPrefix(got, "unreachable") {
+			t.Errorf("state after registering again = %s, want unreachable", got)
 		}
-		cut.Delete("a:1")
-		pass(4 * time.Second)
-		if got := calls(t, w.Set()); len(got) != 4 {
-			t.Errorf("back, calls go to %v", got)
+		unreachable.Delete("a:1")
+		advance(4 * time.Second)
+		if got := pickedIDs(t, w.Set()); len(got) != 4 {
+			t.Errorf("picked instances after recovery = %v, want 4", got)
 		}
-		for _, addr := range []string{"a:1", "b:1", "c:1", "d:1"} { // the caller is cut off
-			cut.Store(addr, true)
+		for _, addr := range []string{"a:1", "b:1", "c:1", "d:1"} { // the caller is partitioned
+			unreachable.Store(addr, true)
 		}
-		pass(4 * time.Second)
-		seen(t, w, discovery.KeptLost, "a:1! b:1! c:1! d:1!")
-		if got := calls(t, w.Set()); len(got) != 4 {
-			t.Errorf("nobody is reached, and calls go to %v", got)
+		advance(4 * time.Second)
+		wantSet(t, w, discovery.KeptLost, "a:1! b:1! c:1! d:1!")
+		if got := pickedIDs(t, w.Set()); len(got) != 4 {
+			t.Errorf("picked instances while all are unreachable = %v, want all 4", got)
 		}
 	})
 }
 
 func TestConfirmSkipsInstancesWithoutPort(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("10.0.0.1", "a:1", "b:1", "c:1", "down:1")
 		tcp := discovery.TCP("", time.Second)
 		check := tcp
@@ -486,7 +483,7 @@ func TestConfirmSkipsInstancesWithoutPort(t *testing.T) {
 			case "10.0.0.1":
 				return tcp.Ask(ctx, addr) // fails before it uses the network
 			case "down:1":
-				return errSick
+				return errUnhealthy
 			}
 			return nil
 		}
@@ -495,9 +492,9 @@ func TestConfirmSkipsInstancesWithoutPort(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer w.Close()
-		pass(4 * time.Second)
+		advance(4 * time.Second)
 		for id, want := range map[string]bool{"10.0.0.1": false, "down:1": true} {
-			if got := state(w, id); strings.HasPrefix(got, "unreachable") != want {
+			if got := describeState(w, id); strings.HasPrefix(got, "unreachable") != want {
 				t.Errorf("%s is %s; want unreachable: %t", id, got, want)
 			}
 		}

@@ -11,10 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// An operator's mark holds whatever the instance's program writes, also after a lost session, until
-// it is taken back.
-func TestMark(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestOperatorMarkSurvivesUpdatesAndSessionLoss(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m, ops := c.member(), c.member()
 		defer m.Leave()
 		w := c.watch(t)
@@ -30,10 +28,11 @@ func TestMark(t *testing.T) {
 		}
 		check := func(when, want string) {
 			t.Helper()
-			pass(2 * time.Second)
+			advance(2 * time.Second)
 			i := w.Set().Get("a")
-			if got := state(w, "a"); got != want || i.Meta["team"] != "x" || i.TTL != time.Minute {
-				t.Errorf("%s: %q, want %q: %+v", when, got, want, i)
+			if got := describeState(w, "a"); got != want || i.Meta["team"] != "x" || i.TTL != time.Minute {
+				t.Errorf("%s: state = %q, want %q with unchanged metadata and TTL: %+v",
+					when, got, want, i)
 			}
 		}
 		mark(discovery.Draining, "a new disk")
@@ -43,49 +42,49 @@ func TestMark(t *testing.T) {
 		m.Leave()
 		check("after a lost session", `draining by "ops": a new disk`)
 		mark(discovery.Passing, "")
-		check("taken back", `passing by "ops": `)
+		check("after clearing the mark", `passing by "ops": `)
 		r.Report(0.8)
 		check("after another load", `passing by "ops": `)
 	})
 }
 
-// Who takes a mark back does not say that the instance is well: its check does.
-func TestMarksAndChecks(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestClearingMarkRestoresCheckResult(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
-		var p patient
-		p.is(nil)
+		var p fakeProbe
+		p.setResult(nil)
 		r := m.register(t, discovery.Instance{ID: "a", Addr: "a:1",
 			Check: discovery.Check{Probe: p.Probe, Every: time.Second, Mark: true}})
 		defer r.Close()
 		for _, step := range []struct {
-			mark discovery.State
-			ill  error
-			want string
+			mark     discovery.State
+			probeErr error
+			want     string
 		}{
 			{discovery.Draining, nil, `draining by "an operator": `},
-			{discovery.Draining, errSick, `draining by "an operator": `},
-			{discovery.Passing, errSick, `critical by "its check": `},
+			{discovery.Draining, errUnhealthy, `draining by "an operator": `},
+			{discovery.Passing, errUnhealthy, `critical by "its check": `},
 			{discovery.Passing, nil, `passing by "an operator": `},
 		} {
-			p.is(step.ill)
-			pass(3 * time.Second)
+			p.setResult(step.probeErr)
+			advance(3 * time.Second)
 			if err := discovery.Mark(t.Context(), m, service, "a", step.mark, "", ""); err != nil {
 				t.Fatal(err)
 			}
-			pass(3 * time.Second)
-			if got := state(w, "a"); got != step.want {
-				t.Errorf("marked as %v with a check that says %v: %q", step.mark, step.ill, got)
+			advance(3 * time.Second)
+			if got := describeState(w, "a"); got != step.want {
+				t.Errorf("state with mark %v and probe result %v = %q, want %q",
+					step.mark, step.probeErr, got, step.want)
 			}
 		}
 	})
 }
 
-func TestMarksThatCannotBe(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestMarkRejectsInvalidTargets(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.create(0, "foreign", `http/json`, tiers.Persistent)
 		wants := map[string]error{"none": tiers.ErrNoNode, "a//b": tiers.ErrBadArguments}
 		if !c.Contract(service).Conditional { // the drain cannot be recorded
@@ -94,15 +93,14 @@ func TestMarksThatCannotBe(t *testing.T) {
 		for id, want := range wants {
 			err := discovery.Mark(t.Context(), c.member(), service, id, discovery.Draining, "", "")
 			if !errors.Is(err, want) {
-				t.Errorf("%s: %v, want %v", id, err, want)
+				t.Errorf("Mark(%s) = %v, want %v", id, err, want)
 			}
 		}
 	})
 }
 
-// Instances of other systems are marked as these do it, and all else that they say stays.
-func TestMarksInOtherForms(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestMarkUsesNativeFormatAndPreservesOtherFields(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		data := map[string][2]string{
 			"member_0000000001": {`{"additionalEndpoints":{},"serviceEndpoint":{"host":"a","port":1},` +
 				`"shard":3,"status":"ALIVE"}`, `"shard":3,"status":"STOPPING"}`},
@@ -122,19 +120,18 @@ func TestMarksInOtherForms(t *testing.T) {
 				err := discovery.Mark(t.Context(), c.member(), service, id, s, "ops", "a new disk")
 				synctest.Wait()
 				if i := w.Set().Get(id); err != nil || i.State != s {
-					t.Errorf("%s: %v, want %v: %v", id, i.State, s, err)
+					t.Errorf("%s: state = %v, want %v; Mark() = %v", id, i.State, s, err)
 				}
 				if got, _ := c.data(t, id); s == discovery.Draining && !strings.Contains(got, d[1]) {
-					t.Errorf("%s, want %s", got, d[1])
+					t.Errorf("data = %s, want it to contain %s", got, d[1])
 				}
 			}
 		}
 	})
 }
 
-// A program that registers in such a form by this library keeps the mark, as with its own form.
-func TestMarksInOtherFormsStay(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestMarkInForeignFormatSurvivesSessionLoss(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
@@ -146,11 +143,12 @@ func TestMarksInOtherFormsStay(t *testing.T) {
 				if err := discovery.Mark(t.Context(), c.member(), service, "a", s, "", ""); err != nil {
 					t.Fatal(err)
 				}
-				pass(time.Second)
+				advance(time.Second)
 				m.Leave()
-				pass(time.Minute)
+				advance(time.Minute)
 				if i := w.Set().Get("a"); i == nil || i.State != s {
-					t.Errorf("%v, marked as %v, after a lost session: %+v", form, s, i)
+					t.Errorf("%v, marked %v: instance after session loss = %+v, want the marked state",
+						form, s, i)
 				}
 			}
 			unregister(t, r)
@@ -158,47 +156,46 @@ func TestMarksInOtherFormsStay(t *testing.T) {
 	})
 }
 
-// The clocks of operators and of programs differ: the last one who speaks is heard all the same.
-func TestMarksAndClocks(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestLatestStateChangeWinsDespiteClockSkew(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
-		for _, ahead := range []time.Duration{-24 * time.Hour, 24 * time.Hour} { // of the program's
+		for _, skew := range []time.Duration{-24 * time.Hour, 24 * time.Hour} { // of the instance's clock
 			r := m.register(t, discovery.Instance{ID: "a", Addr: "a:1", State: discovery.Warning,
-				Since: time.Now().Add(ahead), Why: "hot"})
+				Since: time.Now().Add(skew), Why: "hot"})
 			for _, s := range []discovery.State{discovery.Draining, discovery.Passing} {
 				if err := discovery.Mark(t.Context(), c.member(), service, "a", s, "", ""); err != nil {
 					t.Fatal(err)
 				}
-				pass(time.Second)
+				advance(time.Second)
 				m.Leave()
-				pass(time.Minute)
+				advance(time.Minute)
 				want := `draining by "an operator": `
 				if s == discovery.Passing {
 					want = `warning by "an operator": hot` // the instance's own state
 				}
-				if got := state(w, "a"); got != want {
-					t.Errorf("%v ahead: %s, want %s", ahead, got, want)
+				if got := describeState(w, "a"); got != want {
+					t.Errorf("skew %v: state = %s, want %s", skew, got, want)
 				}
 			}
 			if err := r.Update(t.Context(), func(i *discovery.Instance) {
-				i.State, i.Since, i.By, i.Why = discovery.Warning, time.Now().Add(ahead), "", ""
+				i.State, i.Since, i.By, i.Why = discovery.Warning, time.Now().Add(skew), "", ""
 			}); err != nil {
 				t.Fatal(err)
 			}
-			if got := state(w, "a"); got != `warning by "": ` {
-				t.Errorf("%v ahead, after the program's own word: %s", ahead, got)
+			if got := describeState(w, "a"); got != `warning by "": ` {
+				t.Errorf("skew %v: state after the instance's update = %s, want warning without an author",
+					skew, got)
 			}
 			unregister(t, r)
 		}
 	})
 }
 
-// What is abandoned stays for as long as its session, or until somebody else has it.
-func TestAbandon(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestAbandonedInstanceRemainsUntilSessionEnds(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m, other := c.member(), c.member()
 		defer other.Leave()
 		w := c.watch(t)
@@ -210,12 +207,12 @@ func TestAbandon(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		pass(time.Minute)
-		want(t, w, "a b")
+		advance(time.Minute)
+		wantInstances(t, w, "a b")
 		r := other.register(t, discovery.Instance{ID: "b", Addr: "b:1"})
 		m.Leave()
-		pass(time.Minute)
-		want(t, w, "b")
+		advance(time.Minute)
+		wantInstances(t, w, "b")
 		unregister(t, r)
 	})
 }

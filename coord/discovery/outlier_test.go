@@ -51,11 +51,11 @@ func TestTransportEjectsSilentHostUntilItRecovers(t *testing.T) {
 				}
 				for _, ejection := range []time.Duration{10, 20, 30, 30} {
 					before := n.count("a:1")
-					pass(ejection*time.Second - time.Second)
+					advance(ejection*time.Second - time.Second)
 					if failed := countFailures(h, 10); failed > 0 {
 						t.Errorf("%d requests failed during the ejection", failed)
 					}
-					pass(time.Second)
+					advance(time.Second)
 					var requests sync.WaitGroup
 					for range 10 {
 						requests.Go(func() { countFailures(h, 1) })
@@ -66,7 +66,7 @@ func TestTransportEjectsSilentHostUntilItRecovers(t *testing.T) {
 					}
 				}
 				n.set("a:1", "")
-				pass(30 * time.Second)
+				advance(30 * time.Second)
 				wantInRotation(t, n, h, "a:1")
 			})
 		})
@@ -99,7 +99,7 @@ func TestTransportKeepsHostThatServesOtherRequests(t *testing.T) {
 		n.set("a:1", "hangs")
 		var slow sync.WaitGroup
 		slow.Go(func() { countFailures(h, 2) })
-		pass(time.Second)
+		advance(time.Second)
 		n.set("a:1", "")
 		countFailures(h, 2)
 		slow.Wait()
@@ -121,7 +121,7 @@ func TestTransportUsesEjectedHostsAsLastResort(t *testing.T) {
 }
 
 func TestTransportLeavesEjectedZone(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		for _, zone := range []string{"a", "b"} {
 			c.create(0, zone+":1", fmt.Sprintf(`{"addr":"%s:1","meta":{"zone":%[1]q}}`, zone),
 				tiers.Persistent)
@@ -131,7 +131,7 @@ func TestTransportLeavesEjectedZone(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer w.Close()
-		n := &fakeNet{does: map[string]string{"a:1": "hangs"}, got: make(map[string]int)}
+		n := &fakeNet{faults: map[string]string{"a:1": "hangs"}, got: make(map[string]int)}
 		h := &http.Client{Transport: &discovery.Transport{Service: w, Base: n}, Timeout: time.Second}
 		if failed := countFailures(h, 20); failed != 1 {
 			t.Errorf("%d of 20 requests failed, want 1", failed)
@@ -145,10 +145,10 @@ func TestTransportLiftsEjectionOfNewRegistration(t *testing.T) {
 		n.set("a:1", "hangs")
 		countFailures(h, 2)
 		c.remove("a:1")
-		pass(time.Second)
+		advance(time.Second)
 		n.set("a:1", "")
 		c.put("a:1")
-		pass(time.Second)
+		advance(time.Second)
 		wantInRotation(t, n, h, "a:1")
 	})
 }
@@ -157,12 +157,13 @@ func TestTransportSkipsInstancesWithoutPort(t *testing.T) {
 	withClient(t, func(t *testing.T, c *cluster, n *fakeNet, h *http.Client) {
 		h.Transport.(*discovery.Transport).Port = "web"
 		if _, err := call(h, "GET", "http://api/x", ""); !errors.Is(err, discovery.ErrNoInstance) {
-			t.Errorf("no instance has the port: got %v", err)
+			t.Errorf("request while no instance has the port = %v, want ErrNoInstance", err)
 		}
 		c.create(0, "c:1", `{"addr":"c:1","ports":{"web":80}}`, tiers.Persistent)
-		pass(time.Second)
+		advance(time.Second)
 		if failed := countFailures(h, 6); failed > 0 || n.count("c:80") != 6 {
-			t.Errorf("%d requests failed; requests went to %v", failed, n.got)
+			t.Errorf("%d requests failed, requests by address = %v, want no failures and 6 at c:80",
+				failed, n.got)
 		}
 	})
 }

@@ -17,20 +17,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// failing refuses reads while fail is set.
-type failing struct {
+// failingTier rejects reads while fail is set.
+type failingTier struct {
 	tiers.Tier
 	fail atomic.Bool
 }
 
-func (f *failing) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (f *failingTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if f.fail.Load() {
 		return tiers.View{}, &tiers.StaleError{Path: q.Path}
 	}
 	return f.Tier.Read(ctx, q)
 }
 
-// data is what an instance's znode holds, and to whom it belongs.
+// data returns the data and the owning session of an instance's znode.
 func (c *cluster) data(t *testing.T, name string) (string, tiers.SessionID) {
 	t.Helper()
 	view, err := c.Read(t.Context(), tiers.Query{Path: service + "/" + name, Want: tiers.WantData})
@@ -41,7 +41,7 @@ func (c *cluster) data(t *testing.T, name string) (string, tiers.SessionID) {
 }
 
 func TestRegisterAndUnregister(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
@@ -50,37 +50,37 @@ func TestRegisterAndUnregister(t *testing.T) {
 		b := m.register(t, discovery.Instance{ID: "api-2", Addr: "10.0.0.6:80",
 			Meta: map[string]string{"zone": "b"}})
 		raw := m.register(t, discovery.Instance{ID: "raw", Data: []byte("http/json")})
-		want(t, w, "10.0.0.5:80 api-2 raw")
+		wantInstances(t, w, "10.0.0.5:80 api-2 raw")
 		for name, data := range map[string]string{
 			"10.0.0.5:80": `{"addr":"10.0.0.5:80"}`,
 			"api-2":       `{"addr":"10.0.0.6:80","id":"api-2","meta":{"zone":"b"}}`,
 			"raw":         "http/json",
 		} {
 			if got, owner := c.data(t, name); got != data || owner != m.LastSession().ID() {
-				t.Errorf("%s holds %s and belongs to %v, want %s of %v", name, got, owner, data,
-					m.LastSession().ID())
+				t.Errorf("%s: data = %s, owner = %v, want %s, %v",
+					name, got, owner, data, m.LastSession().ID())
 			}
 		}
 		if got := w.Instances()[1]; got.Addr != "10.0.0.6:80" || got.Meta["zone"] != "b" {
-			t.Errorf("read back as %+v", got)
+			t.Errorf("instance = %+v, want address 10.0.0.6:80 in zone b", got)
 		}
 		if !a.Registered() || a.Err() != nil {
-			t.Errorf("registered %v, %v", a.Registered(), a.Err())
+			t.Errorf("Registered() = %v, Err() = %v, want true, nil", a.Registered(), a.Err())
 		}
 		unregister(t, a)
 		unregister(t, a)
 		if a.Registered() {
-			t.Error("still registered after Close")
+			t.Error("Registered() after Close = true, want false")
 		}
-		want(t, w, "api-2 raw")
+		wantInstances(t, w, "api-2 raw")
 		unregister(t, b)
 		unregister(t, raw)
-		want(t, w, "")
+		wantInstances(t, w, "")
 	})
 }
 
-func TestRegistersAgainAfterALostSession(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestRegistersAgainAfterSessionLoss(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
@@ -88,156 +88,159 @@ func TestRegistersAgainAfterALostSession(t *testing.T) {
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
 		old := m.LastSession().ID()
 		m.Leave()
-		pass(time.Minute)
-		want(t, w, "a:1")
+		advance(time.Minute)
+		wantInstances(t, w, "a:1")
 		if _, owner := c.data(t, "a:1"); owner == old || owner != m.LastSession().ID() {
-			t.Errorf("belongs to %v, the lost session was %v, the new one is %v", owner, old,
-				m.LastSession().ID())
+			t.Errorf("owner = %v (lost session: %v), want the new session %v",
+				owner, old, m.LastSession().ID())
 		}
 		unregister(t, r)
-		want(t, w, "")
+		wantInstances(t, w, "")
 	})
 }
 
-func TestRegistersAgainAfterADeletion(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestRegistersAgainAfterZnodeDeletion(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
 		c.remove("a:1")
-		pass(time.Second)
-		want(t, w, "a:1")
+		advance(time.Second)
+		wantInstances(t, w, "a:1")
 		unregister(t, r)
 	})
 }
 
-func TestTheLastOneWins(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestLatestRegistrationReplacesEarlierOne(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		first, second := c.member(), c.member()
 		defer first.Leave()
 		defer second.Leave()
 		a := first.register(t, discovery.Instance{Addr: "a:1", Meta: map[string]string{"run": "1"}})
 		b := second.register(t, discovery.Instance{Addr: "a:1",
 			Meta: map[string]string{"run": "2"}})
-		pass(time.Minute)
+		advance(time.Minute)
 		data, owner := c.data(t, "a:1")
 		if data != `{"addr":"a:1","meta":{"run":"2"}}` || owner != second.LastSession().ID() {
-			t.Errorf("%s of %v, want the second one's", data, owner)
+			t.Errorf("data = %s, owner = %v, want those of the second registration", data, owner)
 		}
 		if !errors.Is(a.Err(), discovery.ErrReplaced) || a.Registered() {
-			t.Errorf("the first one: registered %v, %v", a.Registered(), a.Err())
+			t.Errorf("first registration: Registered() = %v, Err() = %v, want false, ErrReplaced",
+				a.Registered(), a.Err())
 		}
 		if b.Err() != nil || !b.Registered() {
-			t.Errorf("the second one: registered %v, %v", b.Registered(), b.Err())
+			t.Errorf("second registration: Registered() = %v, Err() = %v, want true, nil",
+				b.Registered(), b.Err())
 		}
 		unregister(t, a)
 		if _, owner := c.data(t, "a:1"); owner != second.LastSession().ID() {
-			t.Error("the replaced one took the other's znode away")
+			t.Errorf("owner after closing the replaced registration = %v, want the second session",
+				owner)
 		}
 		unregister(t, b)
 	})
 }
 
-func TestAPersistentZnodeIsNotTakenOver(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestRegisterDoesNotReplacePersistentZnode(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		c.create(0, "a:1", "by hand", tiers.Persistent)
 		if _, err := discovery.Register(t.Context(), m, service,
 			discovery.Instance{Addr: "a:1"}); !errors.Is(err, tiers.ErrNodeExists) {
-			t.Errorf("Register = %v", err)
+			t.Errorf("Register() = %v, want ErrNodeExists", err)
 		}
 		if data, _ := c.data(t, "a:1"); data != "by hand" {
-			t.Errorf("the znode holds %q", data)
+			t.Errorf("data = %q, want it unchanged", data)
 		}
 	})
 }
 
-func TestCheckDecides(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestHealthCheckControlsRegistration(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
-		sick := errors.New("sick")
+		unhealthy := errors.New("unhealthy")
 		var health atomic.Pointer[error]
-		health.Store(&sick)
-		var well error
+		health.Store(&unhealthy)
+		var healthy error
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Check{
 			Every: time.Second, Failures: 3, Probe: func(context.Context) error { return *health.Load() },
 		}})
-		want(t, w, "")
-		if !errors.Is(r.Err(), sick) || r.Registered() {
-			t.Errorf("registered %v, %v", r.Registered(), r.Err())
+		wantInstances(t, w, "")
+		if !errors.Is(r.Err(), unhealthy) || r.Registered() {
+			t.Errorf("Registered() = %v, Err() = %v, want false and the probe's error",
+				r.Registered(), r.Err())
 		}
-		health.Store(&well)
-		pass(1500 * time.Millisecond)
-		want(t, w, "a:1")
-		health.Store(&sick)
-		pass(2 * time.Second)
-		want(t, w, "a:1") // two failures are forgiven
-		pass(time.Second)
-		want(t, w, "")
-		m.Leave() // an ill instance does not mind the loss of its session
-		pass(time.Hour)
-		health.Store(&well)
-		pass(time.Second)
-		want(t, w, "a:1")
+		health.Store(&healthy)
+		advance(1500 * time.Millisecond)
+		wantInstances(t, w, "a:1")
+		health.Store(&unhealthy)
+		advance(2 * time.Second)
+		wantInstances(t, w, "a:1") // two failures are below the threshold
+		advance(time.Second)
+		wantInstances(t, w, "")
+		m.Leave() // an unhealthy instance recovers from a session loss too
+		advance(time.Hour)
+		health.Store(&healthy)
+		advance(time.Second)
+		wantInstances(t, w, "a:1")
 		unregister(t, r)
-		want(t, w, "")
+		wantInstances(t, w, "")
 	})
 }
 
-// Programs are registered while they start: the check does not wait for its full pause then.
-func TestSoonAfterTheStart(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCheckRetriesQuicklyUntilFirstSuccess(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
-		var p patient
-		p.is(errSick)
+		var p fakeProbe
+		p.setResult(errUnhealthy)
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Check{Probe: p.Probe,
 			Every: time.Minute}})
-		pass(time.Second)
-		p.is(nil)
-		pass(time.Second)
-		want(t, w, "a:1")
+		advance(time.Second)
+		p.setResult(nil)
+		advance(time.Second)
+		wantInstances(t, w, "a:1")
 		probes := p.probes.Load()
-		pass(time.Hour)
+		advance(time.Hour)
 		if n := p.probes.Load() - probes; n > 67 {
-			t.Errorf("%d probes in an hour", n)
+			t.Errorf("probes in an hour = %d, want at most 67", n)
 		}
 		unregister(t, r)
 	})
 }
 
-func TestProbesAreBounded(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestProbeTimesOut(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Check{
 			Every: time.Second, Probe: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 		}})
 		if !errors.Is(r.Err(), context.DeadlineExceeded) {
-			t.Errorf("Err = %v", r.Err())
+			t.Errorf("Err() = %v, want DeadlineExceeded", r.Err())
 		}
 		unregister(t, r)
 	})
 }
 
-// unsure answers the first create of an instance with an unknown outcome.
-type unsure struct {
+// unknownOutcomeTier fails the first creation of an instance with an unknown outcome.
+type unknownOutcomeTier struct {
 	tiers.Tier
-	applies bool // the create applies all the same
-	asked   atomic.Bool
+	applies  bool // the creation is applied anyway
+	injected atomic.Bool
 }
 
-func (u *unsure) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+func (u *unknownOutcomeTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if txn.Ops[0].Kind != tiers.OpCreate || txn.Ops[0].Mode != tiers.Ephemeral ||
-		u.asked.Swap(true) {
+		u.injected.Swap(true) {
 		return u.Tier.Submit(ctx, txn)
 	}
 	if u.applies {
@@ -246,16 +249,16 @@ func (u *unsure) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("the member was restarted")})
 }
 
-func TestUncertainRegistration(t *testing.T) {
+func TestRegisterRecoversFromUnknownOutcome(t *testing.T) {
 	for _, applies := range []bool{true, false} {
 		t.Run(fmt.Sprintf("applies=%v", applies), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				c.create(0, "other", "", tiers.Persistent)
-				m := c.memberWith(&unsure{Tier: c.Sessions.Tier(), applies: applies})
+				m := c.memberWith(&unknownOutcomeTier{Tier: c.Sessions.Tier(), applies: applies})
 				defer m.Leave()
 				r := m.register(t, discovery.Instance{Addr: "a:1"})
 				if _, owner := c.data(t, "a:1"); owner != m.LastSession().ID() {
-					t.Errorf("belongs to %v, want %v", owner, m.LastSession().ID())
+					t.Errorf("owner = %v, want %v", owner, m.LastSession().ID())
 				}
 				unregister(t, r)
 			})
@@ -263,8 +266,8 @@ func TestUncertainRegistration(t *testing.T) {
 	}
 }
 
-func TestUnavailableTier(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestRegisterWaitsForUnavailableTier(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		down := fmt.Errorf("%w: no majority", tiers.ErrUnavailable)
@@ -273,60 +276,62 @@ func TestUnavailableTier(t *testing.T) {
 		defer cancel()
 		if _, err := discovery.Register(ctx, m, service,
 			discovery.Instance{Addr: "a:1"}); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("Register = %v", err)
+			t.Errorf("Register() = %v, want ErrUnavailable", err)
 		}
 		timer := time.AfterFunc(time.Minute, func() { c.SetUnavailable(nil) })
 		defer timer.Stop()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
 		c.SetUnavailable(down)
 		if err := r.Close(); !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("Close without the tier = %v", err)
+			t.Errorf("Close() = %v, want ErrUnavailable", err)
 		}
 		c.SetUnavailable(nil)
 	})
 }
 
-func TestRegisterRefusals(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestRegisterRejectsInvalidArguments(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		for _, bad := range []discovery.Instance{{}, {ID: "a/b"}, {Addr: "http://a"}, {ID: ".."}} {
 			if _, err := discovery.Register(t.Context(), m, service, bad); !errors.Is(err,
 				tiers.ErrBadArguments) {
-				t.Errorf("Register(%+v) = %v", bad, err)
+				t.Errorf("Register(%+v) = %v, want ErrBadArguments", bad, err)
 			}
 		}
 		if _, err := discovery.Register(t.Context(), m, "services",
 			discovery.Instance{Addr: "a:1"}); !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("a relative path: %v", err)
+			t.Errorf("Register() with a relative path = %v, want ErrBadArguments", err)
 		}
 	})
 }
 
-func TestHTTP(t *testing.T) {
+func TestHTTPCheckPassesOnlyOn2xx(t *testing.T) {
 	t.Parallel()
 	var status atomic.Int32
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(int(status.Load()))
+	}))
 	check := discovery.HTTP(server.URL, time.Minute)
 	if check.Every != time.Minute {
-		t.Errorf("every %v", check.Every)
+		t.Errorf("Every = %v, want 1m", check.Every)
 	}
-	for code, well := range map[int32]bool{200: true, 204: true, 302: false, 404: false,
+	for code, healthy := range map[int32]bool{200: true, 204: true, 302: false, 404: false,
 		503: false} {
 		status.Store(code)
-		if err := check.Probe(t.Context()); (err == nil) != well {
-			t.Errorf("answered %d: %v", code, err)
+		if err := check.Probe(t.Context()); (err == nil) != healthy {
+			t.Errorf("Probe() with status %d = %v, want success: %v", code, err, healthy)
 		}
 	}
 	server.Close()
 	if err := check.Probe(t.Context()); err == nil {
-		t.Error("nobody answers, and the check is content")
+		t.Error("Probe() of a closed server = nil, want an error")
 	}
 	if err := discovery.HTTP("::", time.Minute).Probe(t.Context()); err == nil {
-		t.Error("a bad URL passed")
+		t.Error("Probe() of an invalid URL = nil, want an error")
 	}
 }
 
-func TestTCP(t *testing.T) {
+func TestTCPCheckNeedsListener(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -340,35 +345,36 @@ func TestTCP(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := check.Probe(t.Context()); err == nil {
-		t.Error("nobody listens, and the check is content")
+		t.Error("Probe() of a closed port = nil, want an error")
 	}
 }
 
-func TestSessionLossWhileTheTierIsAway(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f := &failing{Tier: c.Sessions.Tier()}
+func TestRegistersAgainAfterSessionLossDuringOutage(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f := &failingTier{Tier: c.Sessions.Tier()}
 		m := c.memberWith(f)
 		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
 		f.fail.Store(true)
 		m.Leave()
-		pass(time.Hour)
+		advance(time.Hour)
 		if !errors.Is(r.Err(), tiers.ErrStale) || r.Registered() {
-			t.Errorf("registered %v, %v", r.Registered(), r.Err())
+			t.Errorf("during the outage: Registered() = %v, Err() = %v, want false, ErrStale",
+				r.Registered(), r.Err())
 		}
 		f.fail.Store(false)
-		pass(time.Minute)
+		advance(time.Minute)
 		synctest.Wait()
 		if r.Err() != nil || !r.Registered() {
-			t.Errorf("registered %v, %v", r.Registered(), r.Err())
+			t.Errorf("after the outage: Registered() = %v, Err() = %v, want true, nil",
+				r.Registered(), r.Err())
 		}
 		unregister(t, r)
 	})
 }
 
-// An update changes the znode in place: callers never see the instance gone.
-func TestUpdate(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestUpdateChangesZnodeInPlace(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1", Zone: "b", Meta: map[string]string{
@@ -399,7 +405,7 @@ func TestUpdate(t *testing.T) {
 				`{"addr":"a:2","id":"a:1","meta":{"weight":"2"},"state":"warning","why":"hot"}`},
 		} {
 			if got := update(x.change); got != x.want {
-				t.Errorf("updated to %s, want %s", got, x.want)
+				t.Errorf("data after Update = %s, want %s", got, x.want)
 			}
 		}
 		for _, bad := range []func(i *discovery.Instance){
@@ -407,12 +413,12 @@ func TestUpdate(t *testing.T) {
 			func(i *discovery.Instance) { i.Weight = -1 },
 		} {
 			if err := r.Update(t.Context(), bad); !errors.Is(err, tiers.ErrBadArguments) {
-				t.Errorf("a bad update: %v", err)
+				t.Errorf("invalid Update() = %v, want ErrBadArguments", err)
 			}
 		}
 		now, err := c.Read(t.Context(), tiers.Query{Path: service + "/a:1"})
 		if err != nil || now.Stat.Czxid != created.Stat.Czxid || now.Stat.Version != 4 {
-			t.Errorf("it was not changed in place: %+v, %v", now.Stat, err)
+			t.Errorf("stat = %+v, %v, want the original znode at version 4", now.Stat, err)
 		}
 
 		down := fmt.Errorf("%w: no majority", tiers.ErrUnavailable)
@@ -422,30 +428,31 @@ func TestUpdate(t *testing.T) {
 		third := func(i *discovery.Instance) { i.Meta = map[string]string{"run": "3"} }
 		if err := r.Update(ctx, third); !errors.Is(err, context.DeadlineExceeded) ||
 			!errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("an update without the tier: %v", err)
+			t.Errorf("Update() during an outage = %v, want DeadlineExceeded and ErrUnavailable",
+				err)
 		}
 		c.SetUnavailable(nil)
-		pass(2 * time.Second)
+		advance(2 * time.Second)
 		if data, _ := c.data(t, "a:1"); !strings.Contains(data, `"run":"3"`) {
-			t.Errorf("the update was forgotten: %s", data)
+			t.Errorf("data after the outage = %s, want the pending update", data)
 		}
-		m.Leave() // the next session registers what is up to date
-		pass(time.Second)
+		m.Leave() // the next session registers the updated instance
+		advance(time.Second)
 		if data, _ := c.data(t, "a:1"); !strings.Contains(data, `"run":"3"`) {
-			t.Errorf("registered again as %s", data)
+			t.Errorf("data in the new session = %s, want the updated instance", data)
 		}
 		unregister(t, r)
 		if err := r.Update(t.Context(), func(*discovery.Instance) {}); !errors.Is(err,
 			tiers.ErrClosed) {
-			t.Errorf("an update after Close: %v", err)
+			t.Errorf("Update() after Close = %v, want ErrClosed", err)
 		}
 	})
 }
 
-// slow is a tree where a deletion is known to others before it is answered.
-type slow struct{ tiers.Tier }
+// slowDeleteTier delays the response to a deletion, so that other clients observe it first.
+type slowDeleteTier struct{ tiers.Tier }
 
-func (s slow) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+func (s slowDeleteTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	p := s.Tier.Submit(ctx, txn)
 	if txn.Ops[0].Kind == tiers.OpDelete {
 		<-time.After(100 * time.Millisecond)
@@ -453,25 +460,27 @@ func (s slow) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return p
 }
 
-// Where a take-over has two steps, the one who loses the instance does not fight for it in between.
-func TestNobodyFights(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+// TestReplacedRegistrationDoesNotRaceTakeover covers tiers on which a takeover is a deletion
+// followed by a creation. The previous owner must not register again between the two.
+func TestReplacedRegistrationDoesNotRaceTakeover(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		first, second := c.member(), c.member()
 		defer first.Leave()
 		defer second.Leave()
-		second.Backend = slow{second.Backend}
+		second.Backend = slowDeleteTier{second.Backend}
 		a := first.register(t, discovery.Instance{Addr: "a:1"})
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		b, err := discovery.Register(ctx, second, service, discovery.Instance{Addr: "a:1"})
 		if took := time.Since(began); err != nil || took > 200*time.Millisecond {
-			t.Fatalf("after %v: %v", took, err)
+			t.Fatalf("Register() took %v and returned %v, want success within 200ms", took, err)
 		}
-		pass(2 * time.Second)
+		advance(2 * time.Second)
 		if _, owner := c.data(t, "a:1"); owner != second.LastSession().ID() ||
 			!errors.Is(a.Err(), discovery.ErrReplaced) {
-			t.Errorf("it belongs to %v, and the first one knows of %v", owner, a.Err())
+			t.Errorf("owner = %v, first Err() = %v, want the second session and ErrReplaced",
+				owner, a.Err())
 		}
 		unregister(t, a)
 		unregister(t, b)

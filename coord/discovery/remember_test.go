@@ -14,9 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A program that starts without the cluster calls whom it called before.
-func TestRememberIn(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestRememberInServesSavedInstancesWhileUnavailable(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "api.json")
 		follow := func(ctx context.Context) (*discovery.Watcher, error) {
@@ -28,7 +27,7 @@ func TestRememberIn(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.put("c:1")
-		pass(time.Minute)
+		advance(time.Minute)
 		w.Close()
 
 		down := fmt.Errorf("%w: no member", tiers.ErrUnavailable)
@@ -40,19 +39,19 @@ func TestRememberIn(t *testing.T) {
 		}
 		defer w.Close()
 		if took := time.Since(begun); took > 3*time.Second {
-			t.Errorf("it began after %v", took)
+			t.Errorf("Follow() took %v, want at most 3s", took)
 		}
-		seen(t, w, discovery.KeptCut, "a:1 b:1 c:1")
+		wantSet(t, w, discovery.KeptCut, "a:1 b:1 c:1")
 		if !errors.Is(w.Set().Err(), tiers.ErrUnavailable) {
-			t.Errorf("why: %v", w.Set().Err())
+			t.Errorf("Set().Err() = %v, want ErrUnavailable", w.Set().Err())
 		}
-		pass(time.Hour)
-		seen(t, w, discovery.KeptCut, "a:1 b:1 c:1")
+		advance(time.Hour)
+		wantSet(t, w, discovery.KeptCut, "a:1 b:1 c:1")
 		c.SetUnavailable(nil)
 		c.remove("a:1")
 		c.put("d:1")
-		pass(time.Minute)
-		seen(t, w, discovery.Live, "b:1 c:1 d:1")
+		advance(time.Minute)
+		wantSet(t, w, discovery.Live, "b:1 c:1 d:1")
 
 		write := func(content string) {
 			if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
@@ -61,15 +60,16 @@ func TestRememberIn(t *testing.T) {
 		}
 		write(`{"service":"/services/web"}`)
 		if _, err := follow(t.Context()); !errors.Is(err, tiers.ErrBadArguments) {
-			t.Errorf("the file of another service: %v", err)
+			t.Errorf("Follow() with another service's file = %v, want ErrBadArguments", err)
 		}
-		write("{") // a damaged one is told of when it is needed, and replaced
+		write("{") // a corrupt file is reported only if it is needed, and is replaced
 		c.SetUnavailable(down)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := follow(ctx); !errors.Is(err, tiers.ErrUnavailable) ||
 			!strings.Contains(err.Error(), "api.json") {
-			t.Errorf("a damaged file, and no cluster: %v", err)
+			t.Errorf("Follow() with a corrupt file and no cluster = %v, want ErrUnavailable with the file name",
+				err)
 		}
 		c.SetUnavailable(nil)
 		again, err := follow(t.Context())
@@ -78,15 +78,15 @@ func TestRememberIn(t *testing.T) {
 		}
 		again.Close()
 		if b, err := os.ReadFile(file); err != nil || !strings.Contains(string(b), "d:1") {
-			t.Errorf("it was not replaced: %s, %v", b, err)
+			t.Errorf("file = %s, %v, want the current instances", b, err)
 		}
 		file = filepath.Join(dir, "missing", "api.json")
 		if _, err := follow(t.Context()); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("a folder that is not there: %v", err)
+			t.Errorf("Follow() with a missing directory = %v, want ErrNotExist", err)
 		}
 		files, err := os.ReadDir(dir)
 		if err != nil || len(files) != 1 {
-			t.Errorf("left behind: %v, %v", files, err)
+			t.Errorf("directory entries = %v, %v, want only api.json", files, err)
 		}
 	})
 }

@@ -67,7 +67,7 @@ func (f *settingsFixture) setState(id string, s discovery.State) (notDurable err
 
 func (f *settingsFixture) wantState(when, id string, want discovery.State) {
 	f.t.Helper()
-	pass(2 * time.Second)
+	advance(2 * time.Second)
 	if i := f.watcher.Set().Get(id); i == nil || i.State != want {
 		f.t.Errorf("%s: instance %s is %+v, want state %v", when, id, i, want)
 	}
@@ -112,7 +112,7 @@ func TestDrainSurvivesUpdatesAndRestarts(t *testing.T) {
 		f.setState("a", discovery.Passing)
 		f.wantState("lifted", "a", discovery.Passing)
 		if data, err := f.settingsData(); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("empty settings remain: %q, %v", data, err)
+			t.Errorf("settings znode = %q, %v, want ErrNoNode", data, err)
 		}
 	})
 }
@@ -165,20 +165,21 @@ func TestLiftWhileUnregistered(t *testing.T) {
 		m := f.member()
 		defer m.Leave()
 		for _, form := range []discovery.Form{discovery.FormStrata, discovery.FormCurator} {
-			var p patient
-			p.is(nil)
+			var p fakeProbe
+			p.setResult(nil)
 			r := m.register(t, discovery.Instance{ID: "a", Addr: "a:1", Form: form,
 				Check: discovery.Check{Probe: p.Probe, Every: time.Second}})
 			f.setState("a", discovery.Draining)
-			p.is(errSick)
-			pass(10 * time.Second)
+			p.setResult(errUnhealthy)
+			advance(10 * time.Second)
 			if drains := f.settings().Drains; r.Registered() || len(drains) != 1 ||
 				drains[0].ID != "a" {
-				t.Fatalf("registered: %v, drains: %v", r.Registered(), drains)
+				t.Fatalf("registered: %v, drains: %v, want false and a drain of a",
+					r.Registered(), drains)
 			}
 			f.setState("a", discovery.Passing)
-			p.is(nil)
-			pass(10 * time.Second)
+			p.setResult(nil)
+			advance(10 * time.Second)
 			f.wantState("recovered", "a", discovery.Passing)
 			unregister(t, r)
 		}
@@ -196,10 +197,10 @@ func TestDrainRetainedInstance(t *testing.T) {
 		if err := s.Abandon(t.Context(), tiers.ErrClosed); err != nil {
 			t.Fatal(err)
 		}
-		pass(20 * time.Second)
+		advance(20 * time.Second)
 		f.wantState("expired", "a:1", discovery.Unreachable)
 		f.setState("a:1", discovery.Draining)
-		pass(time.Second)
+		advance(time.Second)
 		if i, err := f.watcher.Pick(); err == nil {
 			t.Errorf("picked the drained instance %+v", i)
 		}
@@ -222,7 +223,8 @@ func TestDrainWithoutQuorum(t *testing.T) {
 			err := f.setState(step.id, step.state)
 			if took := time.Since(start); !errors.Is(err, tiers.ErrUnavailable) ||
 				took > 3*time.Second {
-				t.Errorf("%v: took %v, not durable because of %v", step, took, err)
+				t.Errorf("%v took %v, NotDurable = %v, want at most 3s and ErrUnavailable",
+					step, took, err)
 			}
 			f.wantState("without a quorum", step.id, step.state)
 		}
@@ -233,7 +235,7 @@ func TestDrainWithoutQuorum(t *testing.T) {
 		}
 		if drains := f.settings().Drains; len(drains) != 2 || drains[0].Why != "" ||
 			!strings.Contains(drains[1].Why, "NOT IN EFFECT") {
-			t.Errorf("drains of the replica: %v", drains)
+			t.Errorf("drains = %v, want two, the second not in effect", drains)
 		}
 	})
 }
@@ -251,7 +253,7 @@ func TestConcurrentSettingsChangesAreMerged(t *testing.T) {
 		errs[8] = discovery.SetFailClosed(t.Context(), f.operator, service, true)
 		work.Wait()
 		if s := f.settings(); errors.Join(errs...) != nil || !s.FailClosed || len(s.Drains) != 8 {
-			t.Errorf("settings: %+v, errors: %v", s, errs)
+			t.Errorf("settings = %+v, errors = %v, want fail-closed with 8 drains", s, errs)
 		}
 	})
 }
@@ -265,14 +267,14 @@ func TestSettingsHideIDsOfProtectedService(t *testing.T) {
 		f.operator.Backend = tiers.As(f.operator.Backend, owner)
 		f.setState("secret-host:1", discovery.Draining)
 		if data, err := f.settingsData(); err != nil || strings.Contains(data, "secret") {
-			t.Errorf("public settings: %s, %v", data, err)
+			t.Errorf("settings data = %s, %v, want no instance ID", data, err)
 		}
 		if _, err := discovery.GetSettings(t.Context(), f.member(), service); !errors.Is(err,
 			tiers.ErrNoAuth) {
 			t.Errorf("anonymous GetSettings: got %v, want ErrNoAuth", err)
 		}
 		if id := f.settings().Drains[0].ID; id != "secret-host:1" {
-			t.Errorf("the registered instance is listed as %s", id)
+			t.Errorf("drained ID = %s, want secret-host:1", id)
 		}
 		if _, err := tiers.Do(t.Context(), f.operator.Backend, tiers.Txn{Ops: []tiers.Op{{
 			Kind: tiers.OpDelete, Path: service + "/secret-host:1", Version: tiers.AnyVersion,
@@ -281,7 +283,7 @@ func TestSettingsHideIDsOfProtectedService(t *testing.T) {
 		}
 		f.setState(f.settings().Drains[0].ID, discovery.Passing)
 		if drains := f.settings().Drains; len(drains) > 0 {
-			t.Errorf("drains after lifting by hash: %v", drains)
+			t.Errorf("drains after lifting by hash = %v, want none", drains)
 		}
 	})
 }
@@ -299,7 +301,7 @@ func TestMalformedSettingsFailClosed(t *testing.T) {
 			}
 		}
 		err := discovery.SetFailClosed(t.Context(), f.operator, service, false)
-		if pass(time.Second); err != nil || f.watcher.Set().FailClosed() {
+		if advance(time.Second); err != nil || f.watcher.Set().FailClosed() {
 			t.Errorf("setting the policy did not repair the settings: %v", err)
 		}
 	})

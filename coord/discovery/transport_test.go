@@ -15,17 +15,17 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// fakeNet is a network of servers: what each does with a request.
+// fakeNet is an http.RoundTripper that simulates servers and counts their requests.
 type fakeNet struct {
-	mu   sync.Mutex
-	does map[string]string // "" answers
-	got  map[string]int
+	mu     sync.Mutex
+	faults map[string]string // by address; a server without a fault responds normally
+	got    map[string]int
 }
 
-func (f *fakeNet) set(addr, what string) {
+func (f *fakeNet) set(addr, fault string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.does[addr] = what
+	f.faults[addr] = fault
 }
 
 func (f *fakeNet) count(addr string) int {
@@ -39,7 +39,7 @@ var errReset = errors.New("connection reset by peer")
 func (f *fakeNet) RoundTrip(r *http.Request) (*http.Response, error) {
 	f.mu.Lock()
 	f.got[r.URL.Host]++
-	does := f.does[r.URL.Host]
+	fault := f.faults[r.URL.Host]
 	f.mu.Unlock()
 	body := ""
 	if r.Body != nil {
@@ -50,7 +50,7 @@ func (f *fakeNet) RoundTrip(r *http.Request) (*http.Response, error) {
 		body = string(b)
 		r.Body.Close()
 	}
-	switch does {
+	switch fault {
 	case "refuses":
 		return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 	case "breaks":
@@ -75,20 +75,20 @@ func (f *fakeNet) RoundTrip(r *http.Request) (*http.Response, error) {
 		Body: io.NopCloser(strings.NewReader(r.URL.Host + " " + r.Host + " " + body))}, nil
 }
 
-// withClient runs f with a service of two instances, and a client of it.
+// withClient runs f with a service of two instances, and an HTTP client for that service.
 func withClient(t *testing.T, f func(t *testing.T, c *cluster, n *fakeNet, h *http.Client)) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a:1", "b:1")
 		w := c.watch(t)
 		defer w.Close()
-		n := &fakeNet{does: make(map[string]string), got: make(map[string]int)}
+		n := &fakeNet{faults: make(map[string]string), got: make(map[string]int)}
 		f(t, c, n, &http.Client{Transport: &discovery.Transport{Service: w, Base: n}})
 	})
 }
 
-// call returns what a request is answered.
-func call(h *http.Client, method, url, body string) (string, error) {
-	request, err := http.NewRequest(method, url, strings.NewReader(body))
+// call sends a request and returns the response body.
+func call(h *http.Client, method, url, payload string) (string, error) {
+	request, err := http.NewRequest(method, url, strings.NewReader(payload))
 	if err != nil {
 		return "", err
 	}
@@ -101,108 +101,106 @@ func call(h *http.Client, method, url, body string) (string, error) {
 	return string(b), err
 }
 
-func TestTransport(t *testing.T) {
+func TestTransportBalancesOnlyServiceHost(t *testing.T) {
 	withClient(t, func(t *testing.T, _ *cluster, n *fakeNet, h *http.Client) {
 		for range 10 {
-			if said, err := call(h, "GET", "http://api/x", ""); err != nil ||
-				said != "a:1 api " && said != "b:1 api " {
-				t.Errorf("%q, %v", said, err)
+			if body, err := call(h, "GET", "http://api/x", ""); err != nil ||
+				body != "a:1 api " && body != "b:1 api " {
+				t.Errorf("GET = %q, %v, want a response from a:1 or b:1", body, err)
 			}
 		}
 		if n.count("a:1") != 5 || n.count("b:1") != 5 {
-			t.Errorf("calls went to %v", n.got)
+			t.Errorf("requests by address = %v, want 5 each", n.got)
 		}
-		if said, err := call(h, "GET", "http://other:80/x", ""); said != "other:80 other:80 " {
-			t.Errorf("another host: %q, %v", said, err)
+		if body, err := call(h, "GET", "http://other:80/x", ""); body != "other:80 other:80 " {
+			t.Errorf("GET of another host = %q, %v, want a response from other:80", body, err)
 		}
 	})
 }
 
-// What can be done about an instance that fails is done without an error for the caller.
-func TestTransportGoesOn(t *testing.T) {
+func TestTransportRetriesOnlySafeRequests(t *testing.T) {
 	withClient(t, func(t *testing.T, c *cluster, n *fakeNet, h *http.Client) {
 		n.set("a:1", "refuses")
-		for range 10 { // it has seen nothing of the request
-			if said, err := call(h, "POST", "http://api/x", "text"); said != "b:1 api text" {
-				t.Errorf("%q, %v", said, err)
+		for range 10 { // a refused connection has not delivered the request
+			if body, err := call(h, "POST", "http://api/x", "text"); body != "b:1 api text" {
+				t.Errorf("POST = %q, %v, want a response from b:1", body, err)
 			}
 		}
 		if n.count("a:1") != 1 {
-			t.Errorf("it was called %d times", n.count("a:1"))
+			t.Errorf("requests to a:1 = %d, want 1", n.count("a:1"))
 		}
-		pass(6 * time.Second)
+		advance(6 * time.Second)
 		n.set("a:1", "breaks")
 		failed := 0
 		for range 10 {
-			if said, err := call(h, "GET", "http://api/x", ""); said != "b:1 api " {
-				t.Errorf("%q, %v", said, err)
+			if body, err := call(h, "GET", "http://api/x", ""); body != "b:1 api " {
+				t.Errorf("GET = %q, %v, want a response from b:1", body, err)
 			}
 			if _, err := call(h, "POST", "http://api/x", "text"); errors.Is(err, errReset) {
-				failed++ // nobody knows whether it was carried out
+				failed++ // the server may have executed it
 			} else if err != nil {
 				t.Error(err)
 			}
 		}
 		if failed == 0 {
-			t.Error("requests were made twice that must not be")
+			t.Error("no POST failed after a connection reset, want POST not to be retried")
 		}
 		n.set("b:1", "breaks")
 		if _, err := call(h, "GET", "http://api/x", ""); !errors.Is(err, errReset) {
-			t.Errorf("both break: %v", err)
+			t.Errorf("GET while both instances reset connections = %v, want %v", err, errReset)
 		}
 	})
 }
 
-// Requests to an instance that hangs go on elsewhere when its check fails; those to one that drains
-// are left to end.
-func TestTransportLeavesWhatHangs(t *testing.T) {
+// TestTransportFailsOverOnRemovalButNotOnDrain covers requests that are in flight.
+func TestTransportFailsOverOnRemovalButNotOnDrain(t *testing.T) {
 	withClient(t, func(t *testing.T, c *cluster, n *fakeNet, h *http.Client) {
-		both := func() (answers chan string) {
-			answers = make(chan string, 2)
+		both := func() (responses chan string) {
+			responses = make(chan string, 2)
 			for range 2 {
 				go func() {
-					said, err := call(h, "GET", "http://api/x", "")
+					body, err := call(h, "GET", "http://api/x", "")
 					if err != nil {
-						said = err.Error()
+						body = err.Error()
 					}
-					answers <- said
+					responses <- body
 				}()
 			}
-			pass(time.Second)
-			return answers
+			advance(time.Second)
+			return responses
 		}
 		n.set("a:1", "hangs")
-		answers := both()
+		responses := both()
 		c.remove("a:1")
 		for range 2 {
-			if said := <-answers; said != "b:1 api " {
-				t.Errorf("answered %q", said)
+			if body := <-responses; body != "b:1 api " {
+				t.Errorf("response = %q, want one from b:1", body)
 			}
 		}
 
 		m := c.member()
 		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
-		pass(time.Second)
+		advance(time.Second)
 		n.set("a:1", "slow")
-		answers = both()
+		responses = both()
 		if err := r.Drain(context.Background(), nil); err != nil {
 			t.Error(err)
 		}
-		if x, y := <-answers, <-answers; x+y != "b:1 api a:1 api " {
-			t.Errorf("answered %q and %q", x, y)
+		if x, y := <-responses, <-responses; x+y != "b:1 api a:1 api " {
+			t.Errorf("responses = %q and %q, want one from b:1 and then one from a:1", x, y)
 		}
 	})
 }
 
-func TestTransportWithoutInstances(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestTransportFailsWithoutInstances(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		w := c.watch(t)
 		defer w.Close()
 		h := &http.Client{Transport: &discovery.Transport{Service: w}}
 		if _, err := call(h, "POST", "http://api/x", "text"); !errors.Is(err,
 			discovery.ErrNoInstance) {
-			t.Errorf("%v", err)
+			t.Errorf("POST = %v, want ErrNoInstance", err)
 		}
 	})
 }

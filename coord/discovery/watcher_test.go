@@ -12,78 +12,78 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestWatchFollows(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestWatcherTracksInstances(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		w := c.watch(t)
 		defer w.Close()
-		want(t, w, "") // the service does not exist yet
+		wantInstances(t, w, "") // the service does not exist yet
 		c.create(0, "b:1", "", tiers.Persistent)
-		want(t, w, "b:1")
+		wantInstances(t, w, "b:1")
 		c.create(0, "a:1", "", tiers.Persistent)
-		want(t, w, "a:1 b:1")
+		wantInstances(t, w, "a:1 b:1")
 		<-w.Changed()
 		select {
 		case <-w.Changed():
-			t.Error("two changes without a receive between them gave two values")
+			t.Error("Changed delivered two values, want the changes to be coalesced")
 		default:
 		}
 		c.remove("b:1")
-		want(t, w, "a:1")
+		wantInstances(t, w, "a:1")
 		<-w.Changed()
 
 		late := c.watch(t)
 		defer late.Close()
-		want(t, late, "a:1")
+		wantInstances(t, late, "a:1")
 
-		// The service's own znode goes and comes back.
+		// The service's znode is deleted and recreated.
 		c.remove("a:1")
 		c.do(0, tiers.Op{Kind: tiers.OpDelete, Path: service, Version: tiers.AnyVersion})
-		want(t, w, "")
+		wantInstances(t, w, "")
 		c.create(0, "c:1", "", tiers.Persistent)
-		want(t, w, "c:1")
+		wantInstances(t, w, "c:1")
 	})
 }
 
-func TestInstancesOfOtherClients(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestWatcherReadsInstancesOfZooKeeperClients(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		w := c.watch(t)
 		defer w.Close()
 		c.create(0, "web:9090", "http/json", tiers.Persistent)
 		c.create(0, "api-3", `{"addr":"10.0.0.5:80","meta":{"zone":"b"},"more":1}`,
 			tiers.Persistent)
 		c.create(0, "api-4", `{"port":80}`, tiers.Persistent)
-		want(t, w, "api-3 api-4 web:9090")
+		wantInstances(t, w, "api-3 api-4 web:9090")
 		all := w.Instances()
 		if all[0].Addr != "10.0.0.5:80" || all[0].Meta["zone"] != "b" {
-			t.Errorf("%+v", all[0])
+			t.Errorf("api-3 = %+v, want address 10.0.0.5:80 in zone b", all[0])
 		}
 		if all[1].Addr != "api-4" || string(all[1].Data) != `{"port":80}` {
-			t.Errorf("%+v", all[1])
+			t.Errorf("api-4 = %+v, want its name as the address, and its raw data", all[1])
 		}
 		if all[2].Addr != "web:9090" || string(all[2].Data) != "http/json" || all[2].Meta != nil {
-			t.Errorf("%+v", all[2])
+			t.Errorf("web:9090 = %+v, want its name as the address, and its raw data", all[2])
 		}
 		c.do(0, tiers.Op{Kind: tiers.OpSetData, Path: service + "/web:9090",
 			Data: []byte(`{"addr":"10.0.0.6:80"}`), Version: tiers.AnyVersion})
 		synctest.Wait()
 		if got := w.Instances()[2].Addr; got != "10.0.0.6:80" {
-			t.Errorf("after a change of the data the address is %s", got)
+			t.Errorf("address after SetData = %s, want 10.0.0.6:80", got)
 		}
-		// What is below an instance is not an instance.
+		// A child of an instance is not an instance.
 		<-w.Changed()
 		c.do(0, tiers.Op{Kind: tiers.OpCreate, Path: service + "/web:9090/lock",
 			ACL: tiers.OpenACL})
-		want(t, w, "api-3 api-4 web:9090")
+		wantInstances(t, w, "api-3 api-4 web:9090")
 		select {
 		case <-w.Changed():
-			t.Error("a znode below an instance was announced as a change")
+			t.Error("Changed fired for a child of an instance, want no change")
 		default:
 		}
 	})
 }
 
-func TestWatchKeepsTheLastKnownSet(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestWatcherKeepsLastKnownSet(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
@@ -91,26 +91,26 @@ func TestWatchKeepsTheLastKnownSet(t *testing.T) {
 		w := c.watch(t)
 		defer w.Close()
 		c.SetUnavailable(fmt.Errorf("%w: no majority", tiers.ErrUnavailable))
-		pass(time.Hour)
-		want(t, w, "a:1")
-		if _, err := discovery.Watch(cancelled(t), m, service); !errors.Is(err,
+		advance(time.Hour)
+		wantInstances(t, w, "a:1")
+		if _, err := discovery.Watch(canceledContext(t), m, service); !errors.Is(err,
 			tiers.ErrUnavailable) {
-			t.Errorf("Watch without the tier = %v", err)
+			t.Errorf("Watch() during an outage = %v, want ErrUnavailable", err)
 		}
 		c.SetUnavailable(nil)
 	})
 }
 
-func cancelled(t *testing.T) context.Context {
+func canceledContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	return ctx
 }
 
-func TestWatchTriesAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestWatcherRetriesFailedRead(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.create(0, "a:1", "", tiers.Persistent)
-		f := &failing{Tier: c}
+		f := &failingTier{Tier: c}
 		m := c.memberWith(f)
 		w, err := discovery.Watch(t.Context(), m, service)
 		if err != nil {
@@ -118,27 +118,27 @@ func TestWatchTriesAgain(t *testing.T) {
 		}
 		defer w.Close()
 		f.fail.Store(true)
-		// An event at the service says that any of it may have changed.
+		// An event on the service's znode makes the watcher read all instances again.
 		c.do(0, tiers.Op{Kind: tiers.OpSetData, Path: service, Version: tiers.AnyVersion})
 		synctest.Wait()
 		c.create(0, "b:1", "", tiers.Persistent)
 		c.remove("a:1")
-		pass(time.Minute)
-		want(t, w, "a:1")
+		advance(time.Minute)
+		wantInstances(t, w, "a:1")
 		if !errors.Is(w.Err(), tiers.ErrStale) {
-			t.Errorf("Err = %v", w.Err())
+			t.Errorf("Err() = %v, want ErrStale", w.Err())
 		}
 		f.fail.Store(false)
 		<-w.Changed()
-		want(t, w, "b:1")
+		wantInstances(t, w, "b:1")
 		if w.Err() != nil {
-			t.Errorf("Err = %v after it was read", w.Err())
+			t.Errorf("Err() after recovery = %v, want nil", w.Err())
 		}
 	})
 }
 
-func TestManyChanges(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestWatcherAppliesBurstOfChanges(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		w := c.watch(t)
 		defer w.Close()
 		c.create(0, "seed:1", "", tiers.Persistent)
@@ -155,26 +155,26 @@ func TestManyChanges(t *testing.T) {
 	})
 }
 
-func TestWatcherClose(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestClosedWatcherKeepsItsInstances(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		c.create(0, "a:1", "", tiers.Persistent)
 		w := c.watch(t)
 		w.Close()
 		w.Close()
 		if _, open := <-w.Changed(); open {
-			t.Error("Changed is still open")
+			t.Error("Changed is open after Close, want it closed")
 		}
 		c.remove("a:1")
-		want(t, w, "a:1")
+		wantInstances(t, w, "a:1")
 	})
 }
 
-func TestWatchRefusesBadPaths(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestWatchRejectsInvalidPaths(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		for _, bad := range []string{"", "/", "services", "/services/"} {
 			if _, err := discovery.Watch(t.Context(), c.member(), bad); !errors.Is(err,
 				tiers.ErrBadArguments) {
-				t.Errorf("Watch(%q) = %v", bad, err)
+				t.Errorf("Watch(%q) = %v, want ErrBadArguments", bad, err)
 			}
 		}
 	})

@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-func TestRun(t *testing.T) {
+func TestRunShowsUpdatesValidationAndRollback(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	if err := run(t.Context(), &out); err != nil {
-		t.Fatalf("%v\n%s", err, out.String())
+		t.Fatalf("run() = %v, output:\n%s", err, out.String())
 	}
 	for _, want := range []string{
 		"two clients: {NewCheckout:true Limit:520}",
@@ -19,7 +19,7 @@ func TestRun(t *testing.T) {
 		"all requests are rejected", "all 100 shops are healthy",
 	} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("%q is missing in\n%s", want, out.String())
+			t.Errorf("the output lacks %q:\n%s", want, out.String())
 		}
 	}
 }

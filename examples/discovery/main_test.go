@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestMain lets the test's binary be an instance, too.
+// TestMain lets the test binary act as a service instance.
 func TestMain(m *testing.M) {
 	if os.Getenv(nameVariable) != "" {
 		main()
@@ -16,11 +16,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestTell(t *testing.T) {
+func TestRunLosesNoCallsWhileInstancesFail(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	if err := run(t.Context(), &out); err != nil {
-		t.Fatalf("%v\n%s", err, out.String())
+		t.Fatalf("run() = %v, output:\n%s", err, out.String())
 	}
 	for _, want := range []string{
 		`bob hangs.*\n.*retried on other instances:\n\n( +(HTTP|gRPC|DNS) .* bob   0 .*\n){3}`,
@@ -29,7 +29,7 @@ func TestTell(t *testing.T) {
 		`\d+ calls succeeded, and none failed`,
 	} {
 		if !regexp.MustCompile(want).MatchString(out.String()) {
-			t.Errorf("it does not say %q:\n%s", want, out.String())
+			t.Errorf("the output does not match %q:\n%s", want, out.String())
 		}
 	}
 }

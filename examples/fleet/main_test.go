@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestMain lets the test's binary be a host, too.
+// TestMain lets the test binary act as a host.
 func TestMain(m *testing.M) {
 	if os.Getenv(hostVariable) != "" {
 		main()
@@ -16,11 +16,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestTell(t *testing.T) {
+func TestRunReplacesKilledVoter(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	if err := run(t.Context(), plan{hosts: 4, each: 2, kills: 1}, &out); err != nil {
-		t.Fatalf("%v\n%s", err, out.String())
+		t.Fatalf("run() = %v, output:\n%s", err, out.String())
 	}
 	for _, want := range []string{
 		`All instances are ready\. Three on different hosts are voters`,
@@ -28,7 +28,7 @@ func TestTell(t *testing.T) {
 		`All 8 instances are ready`, `\d+ writes were acknowledged`,
 	} {
 		if !regexp.MustCompile(want).MatchString(out.String()) {
-			t.Errorf("it does not say %q:\n%s", want, out.String())
+			t.Errorf("the output does not match %q:\n%s", want, out.String())
 		}
 	}
 }

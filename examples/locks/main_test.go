@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-func TestRun(t *testing.T) {
+func TestRunRejectsStaleFencingToken(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	if err := run(t.Context(), &out); err != nil {
-		t.Fatalf("%v\n%s", err, out.String())
+		t.Fatalf("run() = %v, output:\n%s", err, out.String())
 	}
 	if !strings.Contains(out.String(), "a write with token 1: users/00: stale fencing token 1") {
-		t.Errorf("it says\n%s", out.String())
+		t.Errorf("output = %s, want a rejected write with a stale token", out.String())
 	}
 }

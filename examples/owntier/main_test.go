@@ -24,32 +24,33 @@ func TestConformance(t *testing.T) {
 	}})
 }
 
-// serve runs the program until stop is called.
+// serve runs the example until stop is called.
 func serve(t *testing.T, dir string) (address string, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	out, in := io.Pipe()
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
 		err := run(ctx, in, dir, "127.0.0.1:0")
 		in.CloseWithError(io.EOF)
-		ended <- err
+		done <- err
 	}()
 	line := make([]byte, 100)
 	n, err := out.Read(line)
 	address, ok := strings.CutPrefix(strings.TrimSpace(string(line[:n])), "serving clients at ")
 	if err != nil || !ok {
-		t.Fatalf("it says %q, %v; %v", line[:n], err, <-ended)
+		t.Fatalf("first output = %q, %v; run() = %v, want the client address",
+			line[:n], err, <-done)
 	}
 	return address, func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-func TestFilesOutliveTheProgram(t *testing.T) {
+func TestFilesSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, want := range []string{"from Go", "from a client"} {
@@ -59,7 +60,7 @@ func TestFilesOutliveTheProgram(t *testing.T) {
 			t.Fatal(err)
 		}
 		if data, _, err := conn.Get("/files/hello"); err != nil || string(data) != want {
-			t.Errorf("%q, %v; want %q", data, err, want)
+			t.Errorf("Get(/files/hello) = %q, %v; want %q", data, err, want)
 		}
 		if _, err := conn.Set("/files/hello", []byte("from a client"), -1); err != nil {
 			t.Error(err)

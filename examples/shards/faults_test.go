@@ -35,9 +35,11 @@ const (
 //
 //	go test ./examples/shards -store.seeds 200
 func TestStoreLosesNoAcknowledgedWrite(t *testing.T) {
+	t.Parallel()
 	for i := range *seeds {
 		seed := *firstSeed + i
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) })
 		})
 	}
@@ -65,11 +67,11 @@ func runSchedule(t *testing.T, seed uint64) {
 }
 
 // await polls a condition on fake time.
-func await(t *testing.T, what string, condition func() bool) {
+func await(t *testing.T, description string, condition func() bool) {
 	t.Helper()
 	for start := time.Now(); !condition(); time.Sleep(500 * time.Millisecond) {
 		if time.Since(start) > recoveryTimeout {
-			t.Fatalf("timed out waiting for %s", what)
+			t.Fatalf("timed out waiting for %s", description)
 		}
 	}
 }

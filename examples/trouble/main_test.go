@@ -45,8 +45,7 @@ func serve(t *testing.T) (address string) {
 	return clients.Addr().String()
 }
 
-// All five make trouble, and nothing of it is left.
-func TestRun(t *testing.T) {
+func TestRunStartsAllFiveClientsAndCleansUp(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	ctx, stop := context.WithCancel(t.Context())
@@ -55,8 +54,8 @@ func TestRun(t *testing.T) {
 	var text strings.Builder
 	var reading sync.WaitGroup
 	reading.Go(func() {
-		// It goes on until each of them was heard of with an answer.
-		lines, asked := make([]byte, 64<<10), make(map[string]bool)
+		// Stop once each client has reported a completed request.
+		lines, succeeded := make([]byte, 64<<10), make(map[string]bool)
 		for {
 			n, err := in.Read(lines)
 			if err != nil {
@@ -65,11 +64,11 @@ func TestRun(t *testing.T) {
 			text.Write(lines[:n])
 			for line := range strings.Lines(string(lines[:n])) {
 				if f := strings.Fields(line); len(f) > 2 && f[2] != "0" {
-					asked[f[1]] = true
+					succeeded[f[1]] = true
 				}
 			}
-			if asked["price-list"] && asked["dashboard"] && asked["health-probe"] &&
-				asked["sync-job"] && asked["exporter"] {
+			if succeeded["price-list"] && succeeded["dashboard"] && succeeded["health-probe"] &&
+				succeeded["sync-job"] && succeeded["exporter"] {
 				stop()
 			}
 		}
@@ -82,7 +81,7 @@ func TestRun(t *testing.T) {
 	out.Close()
 	reading.Wait()
 	if err != nil {
-		t.Fatalf("%v\n%s", err, &text)
+		t.Fatalf("run() = %v, output:\n%s", err, &text)
 	}
 	conn, err := connect(t.Context(), p.servers, "test")
 	if err != nil {
@@ -90,6 +89,6 @@ func TestRun(t *testing.T) {
 	}
 	defer conn.Close()
 	if _, _, err := conn.Get(root); err != zk.ErrNoNode {
-		t.Errorf("%s is left: %v\n%s", root, err, &text)
+		t.Errorf("Get(%s) after run = %v, want ErrNoNode:\n%s", root, err, &text)
 	}
 }

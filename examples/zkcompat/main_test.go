@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-func TestRun(t *testing.T) {
+func TestRunServesZooKeeperClient(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	if err := run(t.Context(), &out); err != nil {
-		t.Fatalf("%v\n%s", err, out.String())
+		t.Fatalf("run() = %v, output:\n%s", err, out.String())
 	}
 	if !strings.Contains(out.String(), `holds "from go-zookeeper"`) {
-		t.Errorf("it says\n%s", out.String())
+		t.Errorf("output = %s, want the value that the client wrote", out.String())
 	}
 }

@@ -52,7 +52,7 @@ func TestServiceMustSurviveBakeTime(t *testing.T) {
 			stop := start()
 			defer stop()
 			onHosts(t, 1, c, func(h *hosts) {
-				h.have()
+				h.expectUpdated()
 				h.stageValue("r", "/config/a", "2")
 				time.Sleep(18 * time.Second)
 				want := rollout.Released
@@ -62,7 +62,7 @@ func TestServiceMustSurviveBakeTime(t *testing.T) {
 				if event != "none" {
 					stop()
 					want = rollout.Back
-					h.have()
+					h.expectUpdated()
 				}
 				time.Sleep(time.Minute)
 				h.expectState("r", want)
@@ -76,7 +76,7 @@ func TestBadReleaseSparesConcurrentRelease(t *testing.T) {
 		for _, gap := range []time.Duration{0, 10 * time.Second} {
 			t.Run(fmt.Sprint(names, gap), func(t *testing.T) {
 				onHosts(t, 1, filesync.Config{Check: `! grep -q bad "$STRATA_FILE"`}, func(h *hosts) {
-					h.have()
+					h.expectUpdated()
 					h.stageValue("first", "/config/a", names[0])
 					time.Sleep(gap)
 					h.stageValue("second", "/config/b", names[1])
@@ -92,9 +92,9 @@ func TestBadReleaseSparesConcurrentRelease(t *testing.T) {
 
 func TestUnrelatedReleasesKeepBackoff(t *testing.T) {
 	onHosts(t, 1, filesync.Config{}, func(h *hosts) {
-		h.put("/config/empty", "") // fails every pass
+		h.put("/config/empty", "") // expectError every pass
 		s, err := filesync.New(filesync.Config{Tree: config.On(h, config.Host{Name: "other"}),
-			Targets: one("/config/empty", h.dirs[0]+"/empty")})
+			Targets: oneTarget("/config/empty", h.dirs[0]+"/empty")})
 		if err != nil {
 			h.Fatal(err)
 		}

@@ -19,26 +19,26 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-func (l *lab) must(err error) {
+func (l *fixture) must(err error) {
 	l.t.Helper()
 	if err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-func (l *lab) remove(name string) {
+func (l *fixture) remove(name string) {
 	l.t.Helper()
 	l.must(os.RemoveAll(l.file(name)))
 }
 
-func (l *lab) expectFile(name, want string) {
+func (l *fixture) expectFile(name, want string) {
 	l.t.Helper()
 	if got, err := os.ReadFile(l.file(name)); err != nil || string(got) != want {
 		l.t.Fatalf("%s = %.80q, %v; want %.80q", name, got, err, want)
 	}
 }
 
-func (l *lab) expectMode(name string, want fs.FileMode) {
+func (l *fixture) expectMode(name string, want fs.FileMode) {
 	l.t.Helper()
 	info, err := os.Stat(l.file(name))
 	l.must(err)
@@ -47,10 +47,10 @@ func (l *lab) expectMode(name string, want fs.FileMode) {
 	}
 }
 
-func (l *lab) inDir(command string) string { return "cd '" + l.dir + "'; " + command }
+func (l *fixture) inDir(command string) string { return "cd '" + l.dir + "'; " + command }
 
 // newSyncer returns a function that runs one pass of a long-lived Syncer.
-func (l *lab) newSyncer(c filesync.Config) func() error {
+func (l *fixture) newSyncer(c filesync.Config) func() error {
 	l.t.Helper()
 	if c.Tree == nil {
 		c.Tree = tree{l.Tier}
@@ -67,7 +67,7 @@ func (l *lab) newSyncer(c filesync.Config) func() error {
 func TestConvergesForDays(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := &lab{memtier.New(memtier.Options{}), t, t.TempDir()}
+		l := &fixture{memtier.New(memtier.Options{}), t, t.TempDir()}
 		defer l.Close()
 		const text = `{{ exists "/config/optional" }} {{ (value "/config/a" | fromJson).n }}`
 		l.write("template", text)
@@ -141,57 +141,57 @@ func TestConvergesForDays(t *testing.T) {
 }
 
 func TestRollbackRestartsService(t *testing.T) {
-	l := newLab(t)
-	c := filesync.Config{Targets: one("/config/a", "a"),
+	l := newFixture(t)
+	c := filesync.Config{Targets: oneTarget("/config/a", "a"),
 		Exec: l.inDir("rm -f running; test ! -e broken && grep -q good a && cp a running")}
 	l.put("/config/a", "good")
 	l.must(l.sync(c))
 	l.put("/config/a", "typo")
-	l.fails(l.sync(c), "previous files restored")
-	l.has("a=good", "running=good")
+	l.expectError(l.sync(c), "previous files restored")
+	l.expectFiles("a=good", "running=good")
 
 	// A pending reload survives a restart, whether or not the next value can be rendered.
 	for _, next := range []string{"good", ""} {
 		l.put("/config/a", "typo")
 		l.write("broken", "")
-		l.fails(l.sync(c), "they also failed")
+		l.expectError(l.sync(c), "they also failed")
 		l.remove("broken")
 		l.put("/config/a", next)
 		if err := l.sync(c); (err != nil) != (next == "") {
-			t.Errorf("value %q: %v", next, err)
+			t.Errorf("sync with value %q = %v, want an error only for the empty value", next, err)
 		}
-		l.has("a=good", "running=good")
+		l.expectFiles("a=good", "running=good")
 	}
 }
 
 func TestInterruptedUpdateReloadsRestoredFile(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	l.put("/config/a", "good")
 	l.write("a", "typo")
 	l.write(".a.strata-old", "good")
-	l.must(l.sync(filesync.Config{Targets: one("/config/a", "a"), Exec: l.inDir("cp a running")}))
-	l.has("a=good", "running=good")
+	l.must(l.sync(filesync.Config{Targets: oneTarget("/config/a", "a"), Exec: l.inDir("cp a running")}))
+	l.expectFiles("a=good", "running=good")
 }
 
 func TestStoppedServiceGetsItsFiles(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	l.put("/config/a", "1")
-	pass := l.newSyncer(filesync.Config{Targets: one("/config/a", l.file("a")),
+	pass := l.newSyncer(filesync.Config{Targets: oneTarget("/config/a", l.file("a")),
 		Exec: l.inDir("test -e running && cp a running")})
 	for range 2 { // on a new host, and after a deletion
 		l.remove("a")
 		l.remove("running")
-		l.fails(pass(), "reload failed")
+		l.expectError(pass(), "reload failed")
 		l.expectFile("a", "1")
 		l.write("running", "")
 		l.must(pass())
-		l.has("a=1", "running=1")
+		l.expectFiles("a=1", "running=1")
 	}
 }
 
 func TestSignalWaitsForProcess(t *testing.T) {
-	l := newLab(t)
-	pass := l.newSyncer(filesync.Config{Targets: one("/config/a", l.file("a")),
+	l := newFixture(t)
+	pass := l.newSyncer(filesync.Config{Targets: oneTarget("/config/a", l.file("a")),
 		Signal: "TERM", PIDFile: l.file("pid")})
 	for _, value := range []string{"missing PID file", "empty PID file"} {
 		l.put("/config/a", value)
@@ -203,19 +203,19 @@ func TestSignalWaitsForProcess(t *testing.T) {
 	l.must(service.Start())
 	l.write("pid", fmt.Sprintln(service.Process.Pid))
 	l.must(pass())
-	l.fails(service.Wait(), "terminated")
+	l.expectError(service.Wait(), "terminated")
 
 	l.put("/config/a", "stale PID file")
-	l.must(l.sync(filesync.Config{Targets: one("/config/a", "a"),
+	l.must(l.sync(filesync.Config{Targets: oneTarget("/config/a", "a"),
 		Signal: "URG", PIDFile: l.file("pid")})) // ignored by default, should the PID be reused
 	l.expectFile("a", "stale PID file")
 }
 
 func TestRepairsLargeFile(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	value := strings.Repeat("a", 2<<20)
 	l.putLarge([]byte(value))
-	pass := l.newSyncer(filesync.Config{Targets: one("/config/a", l.file("a"))})
+	pass := l.newSyncer(filesync.Config{Targets: oneTarget("/config/a", l.file("a"))})
 	l.must(pass())
 	l.must(pass())
 	l.write("a", "b"+value[1:])
@@ -225,11 +225,11 @@ func TestRepairsLargeFile(t *testing.T) {
 }
 
 func TestCheckCoversIncludedFiles(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	l.put("/config/main", "main")
 	l.write("unmanaged", "x")
 	c := filesync.Config{
-		Targets: append(one("/config/main", "etc/main"), one("/config/part", "etc/d/part")...),
+		Targets: append(oneTarget("/config/main", "etc/main"), oneTarget("/config/part", "etc/d/part")...),
 		Check: `cd "${STRATA_FILE%/*}" && grep -q ^main "$STRATA_FILE" && test -s ../unmanaged ` +
 			`&& grep -q ^part d/*`}
 	for _, value := range []string{"part 1", "part 2"} {
@@ -238,10 +238,10 @@ func TestCheckCoversIncludedFiles(t *testing.T) {
 		l.expectFile("etc/d/part", value)
 	}
 	l.put("/config/part", "typo")
-	l.fails(l.sync(c), "check failed")
+	l.expectError(l.sync(c), "check failed")
 	// An absolute include reads the installed file, which proves nothing about the candidate.
 	c.Check = l.inDir(`grep -q ^main "$STRATA_FILE" && grep -q ^part etc/d/part`)
-	l.fails(l.sync(c), "relative path")
+	l.expectError(l.sync(c), "relative path")
 	l.expectFile("etc/d/part", "part 2")
 	l.expectFile("unmanaged", "x")
 }

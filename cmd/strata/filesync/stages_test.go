@@ -21,7 +21,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// hosts have files that follow a tree in memory, whose leader steers staged releases.
+// hosts simulates several hosts that sync files from one in-memory tree, and a controller that
+// advances staged releases.
 type hosts struct {
 	*testing.T
 	tree
@@ -29,7 +30,7 @@ type hosts struct {
 }
 
 // onHosts runs test on fake time, with two files on each host: the value of /config/a, and a
-// template over all that is below /config.
+// template of all values below /config.
 func onHosts(t *testing.T, n int, hooks filesync.Config, test func(h *hosts)) {
 	t.Helper()
 	t.Parallel()
@@ -96,8 +97,9 @@ func (h *hosts) put(path, value string) {
 	}
 }
 
-// begin gives some hosts first a release that changes, makes and deletes a value.
-func (h *hosts) begin(name, value string, first ...string) {
+// beginRelease starts a staged release that changes, creates and deletes a value. The hosts in
+// first form its first stage.
+func (h *hosts) beginRelease(name, value string, first ...string) {
 	h.Helper()
 	_, err := rollout.Begin(h.Context(), h, release.Release{Name: name, Changes: []release.Change{
 		{Path: "/config/a", Value: []byte(value)}, {Path: "/config/b", Delete: true},
@@ -113,15 +115,15 @@ const (
 	after  = "2|a=2 new=2 "
 )
 
-// have checks which hosts have the new files a few seconds later. The others have the former ones.
-func (h *hosts) have(new ...int) {
+// expectUpdated waits a few seconds, and checks that exactly the given hosts have the new files.
+func (h *hosts) expectUpdated(updated ...int) {
 	h.Helper()
 	<-time.After(6 * time.Second)
 	for i, dir := range h.dirs {
 		a, err1 := os.ReadFile(filepath.Join(dir, "a"))
 		all, err2 := os.ReadFile(filepath.Join(dir, "all"))
 		want := before
-		if slices.Contains(new, i) {
+		if slices.Contains(updated, i) {
 			want = after
 		}
 		if got := string(a) + "|" + string(all); got != want {
@@ -130,41 +132,41 @@ func (h *hosts) have(new ...int) {
 	}
 }
 
-// Files follow the stages of a release, as one, and go back with it.
-func TestFilesFollowStages(t *testing.T) {
+func TestFilesFollowStagesAndRollbacksAtomically(t *testing.T) {
 	onHosts(t, 3, filesync.Config{}, func(h *hosts) {
-		h.have()
-		h.begin("sale", "2", "web-1")
-		h.have(1)
+		h.expectUpdated()
+		h.beginRelease("sale", "2", "web-1")
+		h.expectUpdated(1)
 		if _, err := rollout.Withdraw(h.Context(), h, "sale", "ann", ""); err != nil {
 			h.Fatal(err)
 		}
-		h.have()
-		told, err := rollout.Hosts(h.Context(), h, "sale")
-		if err != nil || len(told) != 3 || !told[1].Back || told[0].Back || told[2].New {
-			h.Errorf("%+v, %v", told, err)
+		h.expectUpdated()
+		reports, err := rollout.Hosts(h.Context(), h, "sale")
+		if err != nil || len(reports) != 3 || !reports[1].Back || reports[0].Back || reports[2].New {
+			h.Errorf("Hosts() = %+v, %v, want 3 hosts, of which only web-1 rolled back", reports, err)
 		}
-		h.begin("again", "2", "web-0", "web-2")
-		h.have(0, 2)
+		h.beginRelease("again", "2", "web-0", "web-2")
+		h.expectUpdated(0, 2)
 		<-time.After(10 * time.Second)
-		h.have(0, 1, 2)
+		h.expectUpdated(0, 1, 2)
 		if v, _, err := data.Get(h.Context(), h, "/config/a"); string(v) != "2" {
-			h.Errorf("%q, %v", v, err)
+			h.Errorf(`stable value = %q, %v, want "2"`, v, err)
 		}
 	})
 }
 
-// A release whose file a check refuses goes back. The host has the former file all the time.
-func TestRefusedFileSendsReleaseBack(t *testing.T) {
+// TestFailedCheckRollsBackRelease also checks that the host keeps its previous file throughout.
+func TestFailedCheckRollsBackRelease(t *testing.T) {
 	onHosts(t, 2, filesync.Config{Check: `! grep -q 3 "$STRATA_FILE"`}, func(h *hosts) {
-		h.have()
-		h.begin("bad", "3", "web-1")
-		h.have()
-		h.have() // the stage starts only after the controller has observed heartbeats
+		h.expectUpdated()
+		h.beginRelease("bad", "3", "web-1")
+		h.expectUpdated()
+		h.expectUpdated() // the stage starts only after the controller has observed heartbeats
 		r, err := rollout.Get(h.Context(), h, "bad")
 		if err != nil || r.State != rollout.Back || !strings.Contains(r.Why, "web-1: sync "+
 			filepath.Join(h.dirs[1], "a")+": check failed") {
-			h.Errorf("%s: %s, %v", r.State, r.Why, err)
+			h.Errorf("release = %s (%s), %v, want it rolled back by web-1's check",
+				r.State, r.Why, err)
 		}
 	})
 }
@@ -172,8 +174,8 @@ func TestRefusedFileSendsReleaseBack(t *testing.T) {
 func TestStoppedServiceDoesNotPromoteRelease(t *testing.T) {
 	c := filesync.Config{Signal: "HUP", PIDFile: filepath.Join(t.TempDir(), "missing")}
 	onHosts(t, 2, c, func(h *hosts) {
-		h.have()
-		h.begin("sale", "2", "web-1")
+		h.expectUpdated()
+		h.beginRelease("sale", "2", "web-1")
 		time.Sleep(2 * time.Minute)
 		if v, _, err := data.Get(h.Context(), h, "/config/a"); string(v) != "1" {
 			h.Errorf("stable value = %q, %v; want 1", v, err)
@@ -181,15 +183,15 @@ func TestStoppedServiceDoesNotPromoteRelease(t *testing.T) {
 	})
 }
 
-// changing is a tree in which two values change together between any two reads, for a while.
-type changing struct {
+// changingTier changes two values in one transaction after each of the first reads.
+type changingTier struct {
 	tiers.Tier
 
-	h     *lab
+	h     *fixture
 	times int
 }
 
-func (c *changing) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (c *changingTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	v, err := c.Tier.Read(ctx, q)
 	if c.times--; c.times >= 0 && strings.HasPrefix(q.Path, "/config/") {
 		text := []byte(fmt.Sprint(c.times))
@@ -203,14 +205,13 @@ func (c *changing) Read(ctx context.Context, q tiers.Query) (tiers.View, error) 
 	return v, err
 }
 
-// A file never has a part of one release beside a part of another.
-func TestFileIsOfOneState(t *testing.T) {
-	l := newLab(t)
+func TestTemplateRendersConsistentSnapshot(t *testing.T) {
+	l := newFixture(t)
 	l.put("/config/a", "x")
 	l.put("/config/b", "x")
 	l.write("t", `{{ value "/config/a" }}{{ exists "/config/c" }}{{ value "/config/b" }}`)
 	for _, times := range []int{1, 2, 3, 8} {
-		s, err := filesync.New(filesync.Config{Tree: tree{&changing{l.Tier, l, times}},
+		s, err := filesync.New(filesync.Config{Tree: tree{&changingTier{l.Tier, l, times}},
 			Targets: []filesync.Target{{Template: l.file("t"), File: l.file("f")}}})
 		if err != nil {
 			t.Fatal(err)
@@ -219,7 +220,7 @@ func TestFileIsOfOneState(t *testing.T) {
 			t.Error(err)
 		}
 		if text, err := os.ReadFile(l.file("f")); string(text) != "0false0" {
-			t.Errorf("%d changes: %q, %v", times, text, err)
+			t.Errorf(`file after %d concurrent changes = %q, %v, want "0false0"`, times, text, err)
 		}
 	}
 }

@@ -24,8 +24,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// lab is a tree in memory, and a folder.
-type lab struct {
+// fixture is an in-memory tree and a directory to sync it to.
+type fixture struct {
 	*memtier.Tier
 	t   *testing.T
 	dir string
@@ -35,31 +35,31 @@ type tree struct{ tier tiers.Tier }
 
 func (t tree) Tier() tiers.Tier { return t.tier }
 
-func newLab(t *testing.T) *lab {
+func newFixture(t *testing.T) *fixture {
 	t.Parallel()
-	l := &lab{memtier.New(memtier.Options{}), t, t.TempDir()}
+	l := &fixture{memtier.New(memtier.Options{}), t, t.TempDir()}
 	t.Cleanup(l.Close)
 	return l
 }
 
-func (l *lab) file(name string) string { return filepath.Join(l.dir, name) }
+func (l *fixture) file(name string) string { return filepath.Join(l.dir, name) }
 
-func (l *lab) put(path, value string) {
+func (l *fixture) put(path, value string) {
 	l.t.Helper()
 	if _, err := data.Put(l.t.Context(), tree{l.Tier}, path, []byte(value)); err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-func (l *lab) write(name, text string) {
+func (l *fixture) write(name, text string) {
 	l.t.Helper()
 	if err := os.WriteFile(l.file(name), []byte(text), 0o600); err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-// has checks that the folder has these files, and nothing else. A file is NAME=CONTENT.
-func (l *lab) has(want ...string) {
+// expectFiles checks that the directory has exactly the given files, each written as NAME=CONTENT.
+func (l *fixture) expectFiles(want ...string) {
 	l.t.Helper()
 	var got []string
 	entries, err := os.ReadDir(l.dir)
@@ -74,12 +74,12 @@ func (l *lab) has(want ...string) {
 		got = append(got, e.Name()+"="+string(text))
 	}
 	if fmt.Sprintf("%q", got) != fmt.Sprintf("%q", want) {
-		l.t.Errorf("there is %q, want %q", got, want)
+		l.t.Errorf("files = %q, want %q", got, want)
 	}
 }
 
-// sync runs a new Syncer once, as a new process does.
-func (l *lab) sync(c filesync.Config) error {
+// sync runs one pass of a new Syncer, as a new process would.
+func (l *fixture) sync(c filesync.Config) error {
 	l.t.Helper()
 	c.Tree, c.Output = tree{l.Tier}, l.t.Output()
 	for i := range c.Targets {
@@ -95,45 +95,45 @@ func (l *lab) sync(c filesync.Config) error {
 	return err
 }
 
-func (l *lab) fails(err error, want string) {
+func (l *fixture) expectError(err error, want string) {
 	l.t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
-		l.t.Errorf("%v, want %q", err, want)
+		l.t.Errorf("error = %v, want one with %q", err, want)
 	}
 }
 
-func one(path, file string) []filesync.Target {
+func oneTarget(path, file string) []filesync.Target {
 	return []filesync.Target{{Path: path, File: file}}
 }
 
 func TestFileIsReplacedAndKeepsItsMode(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	l.put("/config/a", "1\n")
 	l.write("a", "0")
 	if err := os.Symlink("a", l.file("link")); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.sync(filesync.Config{Targets: one("/config/a", "link")}); err != nil {
+	if err := l.sync(filesync.Config{Targets: oneTarget("/config/a", "link")}); err != nil {
 		t.Fatal(err)
 	}
 	info, err := os.Lstat(l.file("a"))
 	if err != nil || info.Mode() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("mode = %v, %v, want the existing 0600", info.Mode(), err)
 	}
-	if err := l.sync(filesync.Config{Targets: one("/config/a", "a"), Mode: 0o640}); err != nil {
+	if err := l.sync(filesync.Config{Targets: oneTarget("/config/a", "a"), Mode: 0o640}); err != nil {
 		t.Fatal(err)
 	}
 	if info, err = os.Lstat(l.file("a")); err != nil || info.Mode() != 0o640 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("mode = %v, %v, want the configured 0640", info.Mode(), err)
 	}
 	if info, err = os.Lstat(l.file("link")); err != nil || info.Mode()&fs.ModeSymlink == 0 {
-		t.Errorf("the link is gone: %v, %v", info, err)
+		t.Errorf("Lstat(link) = %v, %v, want a symbolic link", info, err)
 	}
-	l.has("a=1\n", "link=1\n")
+	l.expectFiles("a=1\n", "link=1\n")
 }
 
-func TestWhatFailsLeavesTheOldFiles(t *testing.T) {
-	l := newLab(t)
+func TestFailedSyncLeavesPreviousFiles(t *testing.T) {
+	l := newFixture(t)
 	l.put("/config/a", "new a")
 	l.put("/config/b", "new b")
 	l.put("/config/empty", "")
@@ -155,35 +155,36 @@ func TestWhatFailsLeavesTheOldFiles(t *testing.T) {
 		if want == "unexpected" {
 			l.put("/config/b", "{{ if }")
 		}
-		l.fails(l.sync(c), want)
+		l.expectError(l.sync(c), want)
 		if c.Exec != "" || want == "invalid PID" { // the reload fails with the old files too
-			l.has(".a.strata-reload=", ".b.strata-reload=", "a=old a")
+			l.expectFiles(".a.strata-reload=", ".b.strata-reload=", "a=old a")
 			l.remove(".a.strata-reload")
 			l.remove(".b.strata-reload")
 		}
-		l.has("a=old a")
+		l.expectFiles("a=old a")
 	}
 }
 
-// A process that ends between a change and its command leaves the work to the next one.
-func TestNextProcessBeginsAgain(t *testing.T) {
-	l := newLab(t)
+// TestInterruptedUpdateIsCompletedByNextProcess covers a crash between replacing the files and
+// running the reload command.
+func TestInterruptedUpdateIsCompletedByNextProcess(t *testing.T) {
+	l := newFixture(t)
 	l.put("/config/a", "new")
 	l.put("/config/b", "new")
 	l.write("a", "new")
 	l.write(".a.strata-old", "old")
 	l.write("b", "new")
 	l.write(".b.strata-none", "")
-	c := filesync.Config{Targets: append(one("/config/a", "a"), one("/config/b", "b")...),
-		Exec: `printf "$STRATA_FILES" > "` + l.file("told") + `"`}
+	c := filesync.Config{Targets: append(oneTarget("/config/a", "a"), oneTarget("/config/b", "b")...),
+		Exec: `printf "$STRATA_FILES" > "` + l.file("reloaded") + `"`}
 	if err := l.sync(c); err != nil {
 		t.Fatal(err)
 	}
-	l.has("a=new", "b=new", "told="+l.file("a")+"\n"+l.file("b"))
+	l.expectFiles("a=new", "b=new", "reloaded="+l.file("a")+"\n"+l.file("b"))
 }
 
-func TestTemplates(t *testing.T) {
-	l := newLab(t)
+func TestTemplatesReadServicesAndValues(t *testing.T) {
+	l := newFixture(t)
 	l.put("/config/limits", "max: 5\n")
 	l.put("/services/api/1", `{"id":"1","addr":"10.0.0.1:80","meta":{"zone":"b"}}`)
 	l.put("/services/api/2", `{"id":"2","addr":"10.0.0.2:80"}`)
@@ -199,31 +200,30 @@ max {{ (value "/config/limits" | fromYaml).max }} {{ children "/config" | join "
 	if err := l.sync(c); err != nil {
 		t.Fatal(err)
 	}
-	l.has("x=server 10.0.0.1:80;server 10.0.0.2:80;\nmax 5 limits false\n")
+	l.expectFiles("x=server 10.0.0.1:80;server 10.0.0.2:80;\nmax 5 limits false\n")
 	if err := os.WriteFile(source, []byte(`{{ fail "no instances" }}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.fails(l.sync(c), "no instances")
-	l.has("x=server 10.0.0.1:80;server 10.0.0.2:80;\nmax 5 limits false\n")
+	l.expectError(l.sync(c), "no instances")
+	l.expectFiles("x=server 10.0.0.1:80;server 10.0.0.2:80;\nmax 5 limits false\n")
 }
 
 func TestDiffChangesNothing(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	l.put("/config/a", "1\n2\n")
 	l.write("a", "1\n")
-	s, err := filesync.New(filesync.Config{Tree: tree{l.Tier}, Targets: one("/config/a", l.file("a"))})
+	s, err := filesync.New(filesync.Config{Tree: tree{l.Tier}, Targets: oneTarget("/config/a", l.file("a"))})
 	if err != nil {
 		t.Fatal(err)
 	}
 	diff, err := s.Diff(t.Context())
 	if err != nil || !strings.Contains(diff, "\n+2\n") || !strings.Contains(diff, l.file("a")) {
-		t.Errorf("%s\n%v", diff, err)
+		t.Errorf("Diff() = %s, %v, want the added line and the file name", diff, err)
 	}
-	l.has("a=1\n")
+	l.expectFiles("a=1\n")
 }
 
-// The files follow while members die, and stay without a majority.
-func TestFollowOutlivesMembers(t *testing.T) {
+func TestFollowSurvivesMemberCrashesAndQuorumLoss(t *testing.T) {
 	t.Parallel()
 	disks, dir := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -247,7 +247,7 @@ func TestFollowOutlivesMembers(t *testing.T) {
 		defer func() { <-time.After(time.Minute) }() // memberlist does not wait for its last probe
 		defer a.Close()
 		file := filepath.Join(dir, "a")
-		s, err := filesync.New(filesync.Config{Tree: a, Targets: one("/config/a", file)})
+		s, err := filesync.New(filesync.Config{Tree: a, Targets: oneTarget("/config/a", file)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -261,7 +261,7 @@ func TestFollowOutlivesMembers(t *testing.T) {
 				case err != nil:
 					failed <- err
 					return
-				case len(files) == 0: // all is well again
+				case len(files) == 0: // recovery from an error
 					return
 				}
 				text, err := os.ReadFile(file)
@@ -272,7 +272,7 @@ func TestFollowOutlivesMembers(t *testing.T) {
 			})
 		}()
 		if err := <-failed; !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("before there is a value: %v", err)
+			t.Errorf("error before the value exists = %v, want ErrNoNode", err)
 		}
 		kill := func() {
 			name := a.Member()
@@ -290,7 +290,7 @@ func TestFollowOutlivesMembers(t *testing.T) {
 				break
 			}
 			if got := <-changed; got != value {
-				t.Errorf("the file says %q, want %q", got, value)
+				t.Errorf("file = %q, want %q", got, value)
 			}
 			kill()
 		}
@@ -299,69 +299,69 @@ func TestFollowOutlivesMembers(t *testing.T) {
 		}
 		<-time.After(2 * time.Minute)
 		if text, err := os.ReadFile(file); err != nil || string(text) != "second" {
-			t.Errorf("without a majority: %q, %v", text, err)
+			t.Errorf(`file without a quorum = %q, %v, want "second"`, text, err)
 		}
 		stop()
 		<-done
 	})
 }
 
-// grown is a cluster's tree from level 1 on: it takes large values.
-type grown struct{ tiers.Tier }
+// largeValueTier has the contract of a cluster at feature level 1, which supports large values.
+type largeValueTier struct{ tiers.Tier }
 
-func (g grown) Contract(path string) tiers.Contract {
+func (g largeValueTier) Contract(path string) tiers.Contract {
 	c := g.Tier.Contract(path)
 	c.Linearizable = c.Linearizable && !tiers.AtOrBelow(path, tiers.OwnPath)
 	return c
 }
 
-func (l *lab) putLarge(value []byte) {
+func (l *fixture) putLarge(value []byte) {
 	l.t.Helper()
-	if _, err := large.Put(l.t.Context(), grown{l.Tier}, large.Write{
+	if _, err := large.Put(l.t.Context(), largeValueTier{l.Tier}, large.Write{
 		Path: "/config/a", Value: value, Version: tiers.AnyVersion,
 	}); err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-func TestLargeValues(t *testing.T) {
-	l := newLab(t)
+func TestLargeValuesAreSyncedAndRolledBack(t *testing.T) {
+	l := newFixture(t)
 	value := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
 	l.putLarge(value)
-	same := func(file string) {
+	expectValue := func(file string) {
 		t.Helper()
 		if got, err := os.ReadFile(l.file(file)); err != nil || !bytes.Equal(got, value) {
 			t.Errorf("%s has %d bytes, want %d; %v", file, len(got), len(value), err)
 		}
 	}
-	sync := filesync.Config{Targets: one("/config/a", "a"), Exec: "echo run >> " + l.file("log")}
-	for range 2 { // the second time there is nothing to do
+	sync := filesync.Config{Targets: oneTarget("/config/a", "a"), Exec: "echo run >> " + l.file("log")}
+	for range 2 { // the second pass changes nothing
 		if err := l.sync(sync); err != nil {
 			t.Fatal(err)
 		}
-		same("a")
+		expectValue("a")
 	}
 	value[len(value)/2]++
 	l.putLarge(value)
 	sync.Exec = "false"
-	l.fails(l.sync(sync), "previous files restored")
+	l.expectError(l.sync(sync), "previous files restored")
 	value[len(value)/2]--
-	same("a")
+	expectValue("a")
 	value[len(value)/2]++
 	sync.Exec = "echo run >> " + l.file("log")
 	if err := l.sync(sync); err != nil {
 		t.Fatal(err)
 	}
-	same("a")
+	expectValue("a")
 	if log, err := os.ReadFile(l.file("log")); string(log) != "run\nrun\n" {
-		t.Errorf("%q, %v", log, err)
+		t.Errorf("reload log = %q, %v, want two runs", log, err)
 	}
 	l.write("t", `{{ len (value "/config/a") }}`)
 	if err := l.sync(filesync.Config{Targets: []filesync.Target{{Template: l.file("t"), File: "b"}}}); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := os.ReadFile(l.file("b")); string(n) != "1048576" {
-		t.Errorf("a template has %s bytes, %v", n, err)
+		t.Errorf("length in the template = %s, %v, want 1048576", n, err)
 	}
 }

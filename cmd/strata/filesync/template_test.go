@@ -12,14 +12,14 @@ import (
 )
 
 // render syncs a local template to the file "out". node may be nil.
-func (l *lab) render(node config.Node, text string) error {
+func (l *fixture) render(node config.Node, text string) error {
 	l.write("template", text)
 	return l.newSyncer(filesync.Config{Tree: node,
 		Targets: []filesync.Target{{Template: l.file("template"), File: l.file("out")}}})()
 }
 
 // protect restricts a znode to one user and returns the tree as that user.
-func (l *lab) protect(path string) tree {
+func (l *fixture) protect(path string) tree {
 	user := config.Digest("shop", "password")
 	_, err := tiers.Do(l.t.Context(), l.Tier, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetACL,
 		Path: path, Version: tiers.AnyVersion, ACL: []tiers.ACL{{Perms: tiers.PermAll, Who: user}}}}})
@@ -28,7 +28,7 @@ func (l *lab) protect(path string) tree {
 }
 
 func TestTemplateParsesDocuments(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	for _, c := range []struct{ value, expression, want string }{
 		{`{"n": 2592000}`, `(fromJson $v).n`, "2592000"},
 		{`{"n": 9007199254740993}`, `(mustFromJson $v).n`, "9007199254740993"},
@@ -62,40 +62,40 @@ func TestTemplateParsesDocuments(t *testing.T) {
 	}
 	l.put("/config/a", `["a", "b`)
 	for _, parser := range []string{"fromJson", "fromYaml", "fromToml", "fromDotenv"} {
-		l.fails(l.render(nil, `{{ value "/config/a" | `+parser+` }}`), "error calling "+parser)
+		l.expectError(l.render(nil, `{{ value "/config/a" | `+parser+` }}`), "error calling "+parser)
 	}
 }
 
 func TestTemplateRejectsNullOutput(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	for _, text := range []string{
 		`{{ $v.a }}`,
 		`{{ index $v "missing" }}`,
 		`{{ range $v }}{{ if . }}{{ else }}{{ . }}{{ end }}{{ end }}`,
 		`{{ define "t" }}{{ with . }}{{ .a }}{{ end }}{{ end }}{{ template "t" $v }}`,
 	} {
-		l.fails(l.render(nil, `{{ $v := fromYaml "a:" }}`+text), "null or missing")
+		l.expectError(l.render(nil, `{{ $v := fromYaml "a:" }}`+text), "null or missing")
 	}
 }
 
 func TestTemplateReadsHost(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	host := config.Host{Name: "web-1", Labels: map[string]string{"zone": "b"}}
 	l.must(l.render(config.On(tree{l.Tier}, host),
 		`{{ hostname }} {{ label "zone" }}{{ label "unset" }} {{ keys labels }} {{ env "PATH" }}`))
 	l.expectFile("out", "web-1 b [zone] "+os.Getenv("PATH"))
 	l.put("/config/a", `{{ env "PATH" }}`)
-	l.fails(l.sync(filesync.Config{Targets: one("/config/a", "a"), Render: true}), "local templates")
+	l.expectError(l.sync(filesync.Config{Targets: oneTarget("/config/a", "a"), Render: true}), "local templates")
 }
 
 func TestModeOfProtectedValues(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	l.put("/config/key", "secret")
 	l.put("/config/a", "public")
 	user := l.protect("/config/key")
 	var log strings.Builder
 	c := filesync.Config{Tree: user, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-		Targets: append(one("/config/key", l.file("key")), one("/config/a", l.file("a"))...)}
+		Targets: append(oneTarget("/config/key", l.file("key")), oneTarget("/config/a", l.file("a"))...)}
 	pass := l.newSyncer(c)
 	l.must(pass())
 	l.expectMode("key", 0o600)
@@ -117,7 +117,7 @@ func TestModeOfProtectedValues(t *testing.T) {
 }
 
 func TestTemplateErrorsOmitProtectedValues(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	l.put("/config/key", "key: [hunter2")
 	user := l.protect("/config/key")
 	for expression, want := range map[string]string{
@@ -128,7 +128,7 @@ func TestTemplateErrorsOmitProtectedValues(t *testing.T) {
 		`fail "no instances"`:  "no instances",
 	} {
 		err := l.render(user, `{{ $v := value "/config/key" }}{{ `+expression+` }}`)
-		l.fails(err, want)
+		l.expectError(err, want)
 		if err != nil && strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s leaks the value: %v", expression, err)
 		}

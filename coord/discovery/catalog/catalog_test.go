@@ -43,14 +43,14 @@ func remove(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 }
 
-// secret has a znode be for one client alone.
-func secret(op tiers.Op) tiers.Op {
+// restricted gives op an ACL that allows only one user.
+func restricted(op tiers.Op) tiers.Op {
 	op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "a:b"}}}
 	return op
 }
 
-// inBubble runs f on fake time. At its end no goroutine and no watch may be left.
-func inBubble(t *testing.T, cfg catalog.Config, f func(*testing.T, tree, *catalog.Catalog)) {
+// withCatalog runs f on fake time, and checks for leaked goroutines and watches.
+func withCatalog(t *testing.T, cfg catalog.Config, f func(*testing.T, tree, *catalog.Catalog)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		x := tree{memtier.New(memtier.Options{Mounts: []string{"/services"}}), t}
@@ -63,10 +63,10 @@ func inBubble(t *testing.T, cfg catalog.Config, f func(*testing.T, tree, *catalo
 		f(t, x, c)
 		c.Close()
 		if _, _, watches := x.tier.WatchStats(); watches != 0 {
-			t.Errorf("%d watches are left", watches)
+			t.Errorf("watches after Close = %d, want 0", watches)
 		}
 		if _, err := c.Service(t.Context(), "a"); !errors.Is(err, tiers.ErrClosed) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("Service() after Close = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -85,7 +85,7 @@ func followed(c *catalog.Catalog) string {
 	return strings.Join(slices.Sorted(maps.Keys(c.Followed())), " ")
 }
 
-func ask(t *testing.T, c *catalog.Catalog, name string) *discovery.Set {
+func instancesOf(t *testing.T, c *catalog.Catalog, name string) *discovery.Set {
 	t.Helper()
 	s, err := c.Service(t.Context(), name)
 	if err != nil {
@@ -94,82 +94,82 @@ func ask(t *testing.T, c *catalog.Catalog, name string) *discovery.Set {
 	return s.Set()
 }
 
-func TestListIsNeverBehind(t *testing.T) {
-	inBubble(t, catalog.Config{}, func(t *testing.T, x tree, c *catalog.Catalog) {
+func TestListReflectsCompletedWrites(t *testing.T) {
+	withCatalog(t, catalog.Config{}, func(t *testing.T, x tree, c *catalog.Catalog) {
 		for n, want := range []string{"a0", "a0 a1", "a0 a1 a2"} {
 			x.do(create(fmt.Sprintf("/services/a%d", n), ""))
 			if got := list(t, c); got != want {
-				t.Errorf("after the write there are %q, want %q", got, want)
+				t.Errorf("List() after a creation = %q, want %q", got, want)
 			}
 		}
 		x.tier.SetUnavailable(tiers.ErrUnavailable)
 		if got := list(t, c); got != "a0 a1 a2" {
-			t.Errorf("without the cluster there are %q", got)
+			t.Errorf("List() during an outage = %q, want the last known services", got)
 		}
 		x.tier.SetUnavailable(nil)
 		x.do(remove("/services/a1"))
 		if got := list(t, c); got != "a0 a2" {
-			t.Errorf("after a deletion there are %q", got)
+			t.Errorf(`List() after a deletion = %q, want "a0 a2"`, got)
 		}
 	})
 }
 
-func TestOnlyWhatIsAskedForIsFollowed(t *testing.T) {
-	inBubble(t, catalog.Config{Most: 2}, func(t *testing.T, x tree, c *catalog.Catalog) {
+func TestOnlyRecentlyRequestedServicesAreWatched(t *testing.T) {
+	withCatalog(t, catalog.Config{Most: 2}, func(t *testing.T, x tree, c *catalog.Catalog) {
 		for _, name := range []string{"a", "b", "c"} {
 			x.do(create("/services/"+name, ""), create("/services/"+name+"/1:1", ""))
 			if got := followed(c); got != "" {
-				t.Errorf("followed before anybody asks: %q", got)
+				t.Errorf("Followed() before any request = %q, want none", got)
 			}
 		}
 		for _, name := range []string{"a", "b", "c"} {
-			if n := ask(t, c, name).Len(); n != 1 {
-				t.Errorf("%d instances", n)
+			if n := instancesOf(t, c, name).Len(); n != 1 {
+				t.Errorf("instances = %d, want 1", n)
 			}
 			<-time.After(time.Second)
 		}
 		if got := followed(c); got != "b c" {
-			t.Errorf("followed: %q", got)
+			t.Errorf(`Followed() = %q, want "b c"`, got)
 		}
 		<-time.After(time.Hour)
 		if got := followed(c); got != "" {
-			t.Errorf("followed when nobody asks any more: %q", got)
+			t.Errorf("Followed() after an idle hour = %q, want none", got)
 		}
 		if _, err := c.Service(t.Context(), "none"); !errors.Is(err, catalog.ErrNoService) {
-			t.Errorf("a service that does not exist: %v", err)
+			t.Errorf("Service(none) = %v, want ErrNoService", err)
 		}
 		x.do(create("/services/none", ""))
-		ask(t, c, "none")
+		instancesOf(t, c, "none")
 	})
 }
 
-func TestWhatNotEverybodyMayRead(t *testing.T) {
-	inBubble(t, catalog.Config{}, func(t *testing.T, x tree, c *catalog.Catalog) {
+func TestRestrictedServicesAndInstancesAreHidden(t *testing.T) {
+	withCatalog(t, catalog.Config{}, func(t *testing.T, x tree, c *catalog.Catalog) {
 		x.do(create("/services/a", ""), create("/services/a/1:1", ""),
-			secret(create("/services/a/2:2", "")),
-			secret(create("/services/b", "")), create("/services/b/1:1", ""))
+			restricted(create("/services/a/2:2", "")),
+			restricted(create("/services/b", "")), create("/services/b/1:1", ""))
 		all := func() (ids string) {
-			for i := range ask(t, c, "a").All() {
+			for i := range instancesOf(t, c, "a").All() {
 				ids += i.ID + " "
 			}
 			return ids
 		}
 		if got := all(); got != "1:1 " {
-			t.Errorf("everybody sees %q", got)
+			t.Errorf("instances = %q, want only 1:1", got)
 		}
-		x.do(secret(create("/services/a/3:3", "")), create("/services/a/4:4", ""))
+		x.do(restricted(create("/services/a/3:3", "")), create("/services/a/4:4", ""))
 		synctest.Wait()
 		if got := all(); got != "1:1 4:4 " {
-			t.Errorf("after changes, everybody sees %q", got)
+			t.Errorf("instances after changes = %q, want 1:1 and 4:4", got)
 		}
 		if _, err := c.Service(t.Context(), "b"); !errors.Is(err, catalog.ErrNoService) {
-			t.Errorf("a service that is not for everybody: %v", err)
+			t.Errorf("Service() of a restricted service = %v, want ErrNoService", err)
 		}
-		x.do(secret(tiers.Op{Kind: tiers.OpSetACL, Path: "/services/a", Version: tiers.AnyVersion}))
+		x.do(restricted(tiers.Op{Kind: tiers.OpSetACL, Path: "/services/a", Version: tiers.AnyVersion}))
 		<-time.After(61 * time.Second)
 		synctest.Wait()
 		if _, err := c.Service(t.Context(), "a"); !errors.Is(err, catalog.ErrNoService) {
-			t.Errorf("a service that is not for everybody any more: %v", err)
+			t.Errorf("Service() after restricting the ACL = %v, want ErrNoService", err)
 		}
 	})
 }
@@ -190,27 +190,27 @@ func (r reader) Tier() tiers.Tier { return r.tier }
 
 // A service without a znode stays listed only while its instances are retained.
 func TestKeptServicesAreListed(t *testing.T) {
-	inBubble(t, catalog.Config{}, func(t *testing.T, x tree, current *catalog.Catalog) {
+	withCatalog(t, catalog.Config{}, func(t *testing.T, x tree, current *catalog.Catalog) {
 		c, err := catalog.Open(catalog.Config{Node: reader{lossUnaware{x.tier}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		x.do(create("/services/a", ""), create("/services/a/1:1", ""))
-		ask(t, c, "a")
-		ask(t, current, "a")
+		instancesOf(t, c, "a")
+		instancesOf(t, current, "a")
 		x.do(remove("/services/a/1:1"))
 		synctest.Wait()
 		x.do(remove("/services/a"))
 		synctest.Wait()
 		if got := list(t, current); got != "" {
-			t.Errorf("a deleted service is listed: %q", got)
+			t.Errorf("List() = %q, want no deleted service", got)
 		}
 		if got := list(t, c); got != "a" {
-			t.Errorf("there are %q", got)
+			t.Errorf(`List() with retained instances = %q, want "a"`, got)
 		}
-		if s := ask(t, c, "a"); s.Len() != 1 {
-			t.Errorf("%d instances", s.Len())
+		if s := instancesOf(t, c, "a"); s.Len() != 1 {
+			t.Errorf("retained instances = %d, want 1", s.Len())
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// BenchmarkAnswer answers questions without a network.
+// BenchmarkAnswer measures queries without a network.
 func BenchmarkAnswer(b *testing.B) {
 	for _, c := range []struct {
 		name      string
@@ -44,7 +44,7 @@ func serve(b *testing.B, instances int) interface {
 	ServeDNS(dns.ResponseWriter, *dns.Msg)
 	Addr() net.Addr
 } {
-	x, services := open(b)
+	x, services := openCatalog(b)
 	x.put("api", "")
 	for n := range instances {
 		x.put(fmt.Sprintf("api/10.0.%d.%d:80", n>>8, n&255), "")
@@ -52,9 +52,9 @@ func serve(b *testing.B, instances int) interface {
 	return listen(b, services)
 }
 
-// BenchmarkServer has clients in this process ask over loopback, each one question after the other,
-// while one of 10,000 instances changes ten times a second. The CPU time has that of the clients.
-// "echo" sends questions back as they are: it shows what the machine can do at the time.
+// BenchmarkServer runs clients that send sequential queries over loopback, while one of 10,000
+// instances changes ten times per second. The CPU time includes the clients. The "echo" case
+// returns each packet unchanged, as a baseline for the machine.
 func BenchmarkServer(b *testing.B) {
 	b.Run("echo", func(b *testing.B) {
 		conn, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -70,13 +70,13 @@ func BenchmarkServer(b *testing.B) {
 				if err != nil {
 					return
 				}
-				_, _ = conn.WriteTo(packet[:n], from) // the client would say so
+				_, _ = conn.WriteTo(packet[:n], from) // the client reports a failure
 			}
 		})
 		load(b, conn.LocalAddr())
 	})
 	b.Run("A", func(b *testing.B) {
-		x, services := open(b)
+		x, services := openCatalog(b)
 		x.put("api", "")
 		for n := range 10_000 {
 			x.put(fmt.Sprintf("api/10.0.%d.%d:80", n>>8, n&255), "")
@@ -102,7 +102,7 @@ func BenchmarkServer(b *testing.B) {
 	})
 }
 
-// load asks b.N questions.
+// load sends b.N queries, and reports the throughput and latency.
 func load(b *testing.B, server net.Addr) {
 	const clients = 4
 	packet, err := question("api.services.strata.", dns.TypeA).Pack()
@@ -112,7 +112,7 @@ func load(b *testing.B, server net.Addr) {
 	times := make([][]time.Duration, clients)
 	var work sync.WaitGroup
 	b.ResetTimer()
-	began, before := time.Now(), cpu(b)
+	began, before := time.Now(), processCPUTime(b)
 	for k := range clients {
 		conn, err := net.Dial("udp", server.String())
 		if err != nil {
@@ -136,7 +136,7 @@ func load(b *testing.B, server net.Addr) {
 		})
 	}
 	work.Wait()
-	took, used := time.Since(began), cpu(b)-before
+	took, used := time.Since(began), processCPUTime(b)-before
 	b.StopTimer()
 	all := slices.Concat(times...)
 	slices.Sort(all)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// cpu is the time that this process has had of all processors.
-func cpu(b *testing.B) time.Duration {
+// processCPUTime returns the user and system CPU time that this process has used.
+func processCPUTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		b.Fatal(err)

@@ -13,13 +13,13 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
 )
 
-func TestNames(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+func TestResponsesForEachKindOfName(t *testing.T) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("api", "",
 			"api/1", `{"addr":"10.0.0.1:80","ports":{"Admin":81}}`,
 			"api/2", `{"addr":"10.0.0.2:80"}`,
 			"api/3", `{"addr":"[2001:db8::]:80","meta":{"weight":"3"}}`,
-			"near", "", // each zone has its share of the weight, so that all calls stay there
+			"near", "", // the zones have equal weight, so no traffic spills over
 			"near/1", `{"addr":"10.0.1.1:80","meta":{"zone":"a","weight":"0.5"}}`,
 			"near/2", `{"addr":"[2001:db8::1]:80","meta":{"zone":"a","weight":"0.5"}}`,
 			"near/3", `{"addr":"10.0.1.3:80","meta":{"zone":"B"}}`,
@@ -64,8 +64,8 @@ func TestNames(t *testing.T) {
 			{"_empty._tcp.b.zone.services.strata.", dns.TypeSRV, noData},
 			{"_admin._tcp.empty.services.strata.", dns.TypeSRV, noData},
 
-			// Resolvers ask for names on the way, and believe that nothing is below one that is
-			// not.
+			// Resolvers query intermediate names, and take NXDOMAIN to mean that no name exists
+			// below (RFC 8020).
 			{"_tcp.services.strata.", dns.TypeA, noData},
 			{"_tcp.api.services.strata.", dns.TypeA, noData},
 			{"_tcp.none.services.strata.", dns.TypeA, noName},
@@ -77,12 +77,12 @@ func TestNames(t *testing.T) {
 			{"10-0-0-1.api.services.strata.", dns.TypeA, "A 10.0.0.1"},
 			{"10-0-0-1.api.services.strata.", dns.TypeAAAA, noData},
 			{"2001-db8--0.api.services.strata.", dns.TypeAAAA, "AAAA 2001:db8::"},
-			{"10-0-0-3.api.services.strata.", dns.TypeA, noName}, // no instance's
+			{"10-0-0-3.api.services.strata.", dns.TypeA, noName}, // no instance has this address
 			{"10-0-0-1.none.services.strata.", dns.TypeA, noName},
 
 			{"near.a.zone.services.strata.", dns.TypeA, "A 10.0.1.1"},
 			{"near.b.zone.services.strata.", dns.TypeA, "A 10.0.1.3"},
-			{"near.b.zone.services.strata.", dns.TypeAAAA, "AAAA 2001:db8::1"}, // none in b
+			{"near.b.zone.services.strata.", dns.TypeAAAA, "AAAA 2001:db8::1"}, // zone b has no IPv6 instance
 			{"api.c.zone.services.strata.", dns.TypeA, "A 10.0.0.1; A 10.0.0.2"},
 			{"none.b.zone.services.strata.", dns.TypeA, noName},
 			{"_near._tcp.b.zone.services.strata.", dns.TypeSRV,
@@ -113,103 +113,101 @@ func TestNames(t *testing.T) {
 			{`api\.services.strata.`, dns.TypeA, refused},
 			{"services.strata.", dns.TypeAXFR, refused},
 		} {
-			m := ask(t, s, question(c.name, c.qtype))
-			if got := told(m); got != c.want {
-				t.Errorf("%s %s: %q, want %q", c.name, dns.TypeToString[c.qtype], got, c.want)
+			m := query(t, s, question(c.name, c.qtype))
+			if got := formatResponse(m); got != c.want {
+				t.Errorf("%s %s = %q, want %q", c.name, dns.TypeToString[c.qtype], got, c.want)
 			}
-			if wrong := negative(m); wrong != "" {
-				t.Errorf("%s %s %s", c.name, dns.TypeToString[c.qtype], wrong)
+			if problem := checkAuthority(m); problem != "" {
+				t.Errorf("%s %s %s", c.name, dns.TypeToString[c.qtype], problem)
 			}
 		}
 	})
 }
 
-// negative says what is wrong with an answer without records; empty: nothing.
-func negative(m *dns.Msg) string {
+// checkAuthority describes an error in the AA flag or the authority section of m, or returns "".
+func checkAuthority(m *dns.Msg) string {
 	if m.Rcode == dns.RcodeRefused {
 		if m.Authoritative || len(m.Ns) > 0 {
-			return "is refused, and has authority"
+			return "is refused but authoritative"
 		}
 		return ""
 	}
 	soa := len(m.Ns) == 1 && m.Ns[0].Header().Rrtype == dns.TypeSOA &&
 		m.Ns[0].Header().Name == "services.strata."
 	if !m.Authoritative || soa != (len(m.Answer) == 0) {
-		return fmt.Sprintf("is not told like an authority does:\n%v", m)
+		return fmt.Sprintf("is not authoritative, or lacks an SOA record for an empty answer:\n%v", m)
 	}
 	return ""
 }
 
-func TestSOA(t *testing.T) {
+func TestCustomDomainAndTTL(t *testing.T) {
 	cfg := discoverydns.Config{Domain: "Svc.Example.com", TTL: 7 * time.Second}
-	inBubble(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
-		m := ask(t, s, question("svc.example.com.", dns.TypeSOA))
+	withServer(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
+		m := query(t, s, question("svc.example.com.", dns.TypeSOA))
 		soa, ok := m.Answer[0].(*dns.SOA)
 		if !ok || soa.Minttl != 7 || soa.Hdr.Ttl != 7 {
-			t.Errorf("%v", m)
+			t.Errorf("SOA response = %v, want a TTL and minimum TTL of 7", m)
 		}
 		x.put("a", "", "a/10.0.0.1:1", "")
-		if got := told(ask(t, s, question("a.svc.example.com.", dns.TypeA))); got != "A 10.0.0.1" {
-			t.Errorf("in a domain of one's own: %q", got)
+		if got := formatResponse(query(t, s, question("a.svc.example.com.", dns.TypeA))); got != "A 10.0.0.1" {
+			t.Errorf("A in the custom domain = %q, want 10.0.0.1", got)
 		}
 	})
 	for _, bad := range []string{".", "a b", "a..b", strings.Repeat("a", 64)} {
 		if _, err := discoverydns.New(discoverydns.Config{Domain: bad}); err == nil {
-			t.Errorf("the domain %q is taken", bad)
+			t.Errorf("New(Domain: %q) = nil, want an error", bad)
 		}
 	}
 }
 
-// A domain that the parent leaves to several servers, with their names there.
-func TestDelegated(t *testing.T) {
+func TestConfiguredNameServersAppearInNSAndSOA(t *testing.T) {
 	cfg := discoverydns.Config{NameServers: []string{"ns1.Example.com", "ns2.example.com."}}
-	inBubble(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
 		const want = "NS ns1.example.com.; NS ns2.example.com."
-		if got := told(ask(t, s, question("services.strata.", dns.TypeNS))); got != want {
-			t.Errorf("%q", got)
+		if got := formatResponse(query(t, s, question("services.strata.", dns.TypeNS))); got != want {
+			t.Errorf("NS = %q, want %q", got, want)
 		}
-		if got := told(ask(t, s, question("ns.services.strata.", dns.TypeA))); got != "NXDOMAIN" {
-			t.Errorf("nobody has that name: %q", got)
+		if got := formatResponse(query(t, s, question("ns.services.strata.", dns.TypeA))); got != "NXDOMAIN" {
+			t.Errorf("A of the default name server = %q, want NXDOMAIN", got)
 		}
 		x.put("api", "")
-		m := ask(t, s, question("api.services.strata.", dns.TypeA))
+		m := query(t, s, question("api.services.strata.", dns.TypeA))
 		if soa, ok := m.Ns[0].(*dns.SOA); !ok || soa.Ns != "ns1.example.com." {
-			t.Errorf("%v", m)
+			t.Errorf("response = %v, want an SOA record for ns1.example.com.", m)
 		}
 	})
 	if _, err := discoverydns.New(discoverydns.Config{NameServers: []string{"a b"}}); err == nil {
-		t.Error("a name with a space is taken")
+		t.Error("New() with a space in a name server = nil, want an error")
 	}
 }
 
-// A service that is called like the server keeps its name.
-func TestServiceWithTheServersName(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+func TestServiceNamedNSTakesPrecedenceOverNameServer(t *testing.T) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("ns", "", "ns/10.0.0.9:53", "")
-		if got := told(ask(t, s, question("ns.services.strata.", dns.TypeA))); got != "A 10.0.0.9" {
-			t.Errorf("%q", got)
+		if got := formatResponse(query(t, s, question("ns.services.strata.", dns.TypeA))); got != "A 10.0.0.9" {
+			t.Errorf("A = %q, want the instance's address", got)
 		}
-		m := ask(t, s, question("services.strata.", dns.TypeNS))
-		if got := told(m); got != "NS ns.services.strata." {
-			t.Errorf("%q", got)
+		m := query(t, s, question("services.strata.", dns.TypeNS))
+		if got := formatResponse(m); got != "NS ns.services.strata." {
+			t.Errorf("NS = %q, want the name server without an address", got)
 		}
 	})
 }
 
-// One address gets so many answers a second, and is then told to come by TCP. Others don't notice.
-func TestRate(t *testing.T) {
-	inBubble(t, discoverydns.Config{Rate: 10}, func(t *testing.T, x tree, s *discoverydns.Server) {
+func TestRateLimitTruncatesUDPResponsesPerClient(t *testing.T) {
+	withServer(t, discoverydns.Config{Rate: 10}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("api", "", "api/10.0.0.1:1", "")
-		answers := func(from string) (whole int) {
+		answers := func(from string) (complete int) {
 			for range 20 {
 				c, m := &client{from: from}, new(dns.Msg)
 				s.ServeDNS(c, question("api.services.strata.", dns.TypeA))
 				if err := m.Unpack(c.answer); err != nil || m.Truncated != (len(m.Answer) == 0) {
-					t.Errorf("%v: %v", err, m)
+					t.Errorf("Unpack() = %v, want a response that is either complete or empty and truncated: %v",
+						err, m)
 				}
-				whole += len(m.Answer)
+				complete += len(m.Answer)
 			}
-			return whole
+			return complete
 		}
 		for _, x := range []struct {
 			from string
@@ -219,52 +217,54 @@ func TestRate(t *testing.T) {
 			{"127.0.0.1", 20}, {"::1", 20},
 		} {
 			if got := answers(x.from); got != x.want {
-				t.Errorf("%s gets %d answers, want %d", x.from, got, x.want)
+				t.Errorf("complete responses to %s = %d, want %d", x.from, got, x.want)
 			}
 		}
 		<-time.After(time.Second)
 		if got := answers("10.0.0.5"); got != 10 || s.Limited() != 70 {
-			t.Errorf("a second later, it gets %d; limited: %d", got, s.Limited())
+			t.Errorf("a second later: complete responses = %d, Limited() = %d, want 10, 70",
+				got, s.Limited())
 		}
 		c := &client{from: "10.0.0.5", network: "tcp"}
 		if s.ServeDNS(c, question("api.services.strata.", dns.TypeA)); len(c.answer) < 40 {
-			t.Errorf("over TCP: %d bytes", len(c.answer))
+			t.Errorf("TCP response = %d bytes, want a complete one", len(c.answer))
 		}
 	})
 }
 
-func TestExtensions(t *testing.T) {
-	ready := fmt.Errorf("it starts")
+func TestResponseCodesAreReturnedAndCounted(t *testing.T) {
+	ready := fmt.Errorf("starting")
 	cfg := discoverydns.Config{Ready: func() error { return ready }}
-	inBubble(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("api", "", "api/10.0.0.1:1", "")
 		q := question("api.services.strata.", dns.TypeA)
-		if m := ask(t, s, q); m.Rcode != dns.RcodeServerFailure || m.Authoritative {
-			t.Errorf("before it is ready: %v", m)
+		if m := query(t, s, q); m.Rcode != dns.RcodeServerFailure || m.Authoritative {
+			t.Errorf("response before readiness = %v, want a non-authoritative SERVFAIL", m)
 		}
 		ready = nil
 		q.SetEdns0(4096, true)
-		if m := ask(t, s, q); told(m) != "A 10.0.0.1" || m.IsEdns0().UDPSize() != 1232 {
-			t.Errorf("%v", m)
+		if m := query(t, s, q); formatResponse(m) != "A 10.0.0.1" || m.IsEdns0().UDPSize() != 1232 {
+			t.Errorf("EDNS response = %v, want the address and a UDP size of 1232", m)
 		}
 		q.IsEdns0().SetVersion(1)
-		if m := ask(t, s, q); m.Rcode != dns.RcodeBadVers {
-			t.Errorf("%v", m)
+		if m := query(t, s, q); m.Rcode != dns.RcodeBadVers {
+			t.Errorf("response to EDNS version 1 = %v, want BADVERS", m)
 		}
 		q = question("api.services.strata.", dns.TypeA)
 		q.Question[0].Qclass = dns.ClassCHAOS
-		if m := ask(t, s, q); m.Rcode != dns.RcodeRefused {
-			t.Errorf("%v", m)
+		if m := query(t, s, q); m.Rcode != dns.RcodeRefused {
+			t.Errorf("response to class CHAOS = %v, want REFUSED", m)
 		}
 		got := s.Answers()
 		if got["NOERROR"] != 1 || got["BADVERS"] != 1 || got["REFUSED"] != 1 ||
 			got["SERVFAIL"] != 1 || got["NXDOMAIN"] != 0 {
-			t.Errorf("counted: %v", got)
+			t.Errorf("Answers() = %v, want one each of NOERROR, BADVERS, REFUSED and SERVFAIL",
+				got)
 		}
 	})
 }
 
-// listen has a server on loopback.
+// listen starts a server on loopback.
 func listen(t testing.TB, services *catalog.Catalog) *discoverydns.Server {
 	t.Helper()
 	s, err := discoverydns.Listen("127.0.0.1:0", discoverydns.Config{Services: services,
@@ -276,8 +276,8 @@ func listen(t testing.TB, services *catalog.Catalog) *discoverydns.Server {
 	return s
 }
 
-// TestConnectionsOfOneClient: they are bounded, and others take the place of those that have ended.
-func TestConnectionsOfOneClient(t *testing.T) {
+// TestTCPConnectionsPerClientAreLimited also checks that closing a connection frees its slot.
+func TestTCPConnectionsPerClientAreLimited(t *testing.T) {
 	t.Parallel()
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -315,7 +315,7 @@ func TestConnectionsOfOneClient(t *testing.T) {
 	refused := dial()
 	defer refused.Close()
 	if _, err := refused.Read(make([]byte, 1)); err == nil {
-		t.Error("something is said to one too many")
+		t.Error("Read() on connection 65 succeeded, want it closed")
 	}
 	served[0].Close()
 	last := dial()
@@ -327,7 +327,7 @@ func TestConnectionsOfOneClient(t *testing.T) {
 }
 
 func FuzzQuestions(f *testing.F) {
-	x, services := open(f)
+	x, services := openCatalog(f)
 	x.put("api", "", "api/1", `{"addr":"10.0.0.1:1","ports":{"admin":2}}`, "a.b", "",
 		"a.b/host:1", "")
 	s, err := discoverydns.New(discoverydns.Config{Services: services})
@@ -352,7 +352,8 @@ func FuzzQuestions(f *testing.F) {
 		c, m := new(client), new(dns.Msg)
 		s.ServeDNS(c, q)
 		if err := m.Unpack(c.answer); err != nil || len(c.answer) > 1232 {
-			t.Errorf("%v: %v, %d bytes", q, err, len(c.answer))
+			t.Errorf("response to %v: Unpack() = %v, %d bytes, want a valid one of at most 1232",
+				q, err, len(c.answer))
 		}
 	})
 }

@@ -10,5 +10,5 @@ func (s *Server) SetResolver(f func(context.Context, string, string) ([]netip.Ad
 	s.hosts.resolve = f
 }
 
-// NewLimited is for the tests of this package.
+// NewLimited exposes the connection-limiting listener to tests.
 var NewLimited = newLimited

@@ -50,7 +50,7 @@ func useResolver(s *discoverydns.Server, pairs ...string) *fakeResolver {
 }
 
 func TestHostNameWithoutPort(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		useResolver(s, "one.example", "10.0.1.1")
 		x.put("db", "", "db/one.example", `{"addr":"one.example"}`,
 			"jobs", "", "jobs/one.example", `{"addr":"","id":"one.example"}`)
@@ -61,7 +61,7 @@ func TestHostNameWithoutPort(t *testing.T) {
 }
 
 func TestHostNamesAreResolved(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		useResolver(s, "one.example", "::ffff:10.0.1.1 fd00::1", "two", "10.0.1.2 10.0.0.1 0.0.0.0")
 		x.put("mixed", "", "mixed/10.0.0.1:1", "", "mixed/One.Example:1", "",
 			"mixed/one.example:2", "", "mixed/two:1", "", "mixed/missing.example:1", "",
@@ -80,7 +80,7 @@ func TestHostNamesAreResolved(t *testing.T) {
 }
 
 func TestManyHostNames(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		r := useResolver(s)
 		x.put("api", "")
 		for i := range 400 {
@@ -94,7 +94,7 @@ func TestManyHostNames(t *testing.T) {
 }
 
 func TestHostNamesInOwnDomain(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		useResolver(s, "one.example", "10.0.1.1")
 		x.put("a", "", "a/1", `{"addr":"10.0.0.1:1"}`, "a/b.services.strata:1", "",
 			"b", "", "b/one.example:1", "", "b/A.services.strata.:1", "",
@@ -114,7 +114,7 @@ func TestHostNamesInOwnDomain(t *testing.T) {
 }
 
 func TestHostNameRefresh(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		r := useResolver(s, "one.example", "10.0.1.1", "slow.example", unresponsive)
 		x.put("api", "", "api/one.example:1", "", "api/slow.example:1", "", "api/10.0.0.1:1", "")
 		start := time.Now()
@@ -127,7 +127,7 @@ func TestHostNameRefresh(t *testing.T) {
 			for range 12 {
 				<-time.After(time.Second)
 				start := time.Now()
-				ask(t, s, question("api.services.strata.", dns.TypeA))
+				query(t, s, question("api.services.strata.", dns.TypeA))
 				if waited := time.Since(start); waited > 0 {
 					t.Errorf("a query waited %v for a refresh", waited)
 				}

@@ -21,7 +21,7 @@ import (
 // expect checks the response for a name in the default domain.
 func expect(t *testing.T, s *discoverydns.Server, name string, qtype uint16, want string) {
 	t.Helper()
-	if got := told(ask(t, s, question(name+".services.strata.", qtype))); got != want {
+	if got := formatResponse(query(t, s, question(name+".services.strata.", qtype))); got != want {
 		t.Errorf("%s %s: got %q, want %q", name, dns.TypeToString[qtype], got, want)
 	}
 }
@@ -40,7 +40,7 @@ func srvWeights(t *testing.T, s *discoverydns.Server, name string) map[int]float
 func TestResponsesMatchPick(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		x, services := open(t)
+		x, services := openCatalog(t)
 		s, err := discoverydns.New(discoverydns.Config{Services: services})
 		if err != nil {
 			t.Fatal(err)
@@ -74,7 +74,7 @@ func TestResponsesMatchPick(t *testing.T) {
 			for _, name := range []string{"api", "_admin._tcp.api", "_api._udp.b.zone"} {
 				m, _ := transport{"udp", "", 1232, 1232}.exchange(t, s, name, dns.TypeSRV)
 				if m.Rcode != dns.RcodeSuccess || len(m.Answer) != len(picked) ||
-					negative(m) != "" {
+					checkAuthority(m) != "" {
 					t.Errorf("step %d: Pick returns %v, but the response is\n%v", step, picked, m)
 				}
 				stale := strings.Contains(m.IsEdns0().String(), "Stale Answer")
@@ -87,7 +87,7 @@ func TestResponsesMatchPick(t *testing.T) {
 }
 
 func TestSRVWeightsKeepRatios(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		for n, weights := range [][]float64{
 			{1, 1}, {1, 0.1}, {1, 0.01}, {1, 1, 0.01}, {2, 1, 0.01}, {3, 1}, {100, 1}, {255, 1},
 			{1000, 500, 10}, {0.002, 0.001}, {5, 3, 2, 0.7}, {1, 0.001}, {1000, 0.001},
@@ -117,12 +117,12 @@ func TestSRVWeightsKeepRatios(t *testing.T) {
 }
 
 func TestFirstAddressFollowsWeights(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("api", "", "api/10.0.0.1:1", "", "api/10.0.0.2:1", "",
 			"api/3", `{"addr":"10.0.0.3:1","meta":{"weight":"0.1"}}`)
 		first := make(map[string]float64)
 		for range 2100 {
-			m := ask(t, s, question("api.services.strata.", dns.TypeA))
+			m := query(t, s, question("api.services.strata.", dns.TypeA))
 			if len(m.Answer) != 3 {
 				t.Fatalf("incomplete response:\n%v", m)
 			}
@@ -135,7 +135,7 @@ func TestFirstAddressFollowsWeights(t *testing.T) {
 }
 
 func TestZoneSpilloverIsExpressedInWeights(t *testing.T) {
-	inBubble(t, discoverydns.Config{Zone: "a"}, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, discoverydns.Config{Zone: "a"}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("api", "", "api/1", `{"addr":"10.0.0.1:1","meta":{"zone":"a"}}`)
 		for n := 2; n <= 6; n++ {
 			x.put(fmt.Sprintf("api/%d", n),
@@ -144,11 +144,12 @@ func TestZoneSpilloverIsExpressedInWeights(t *testing.T) {
 		// Pick keeps half of the calls in zone a, and sends a tenth to each of the other instances.
 		for range 20 {
 			if w := srvWeights(t, s, "api"); len(w) != 6 || w[1] != 5*w[2] {
-				t.Fatalf("weights by port in zone a: %v", w)
+				t.Fatalf("weights by port in zone a = %v, want 6, the local one five times the others",
+					w)
 			}
 		}
 		if w := srvWeights(t, s, "api.b.zone"); len(w) != 5 || w[1] != 0 {
-			t.Errorf("weights by port in zone b: %v", w)
+			t.Errorf("weights by port in zone b = %v, want the 5 local instances", w)
 		}
 	})
 }
@@ -156,7 +157,7 @@ func TestZoneSpilloverIsExpressedInWeights(t *testing.T) {
 func TestNamesThatDifferInCase(t *testing.T) {
 	var log bytes.Buffer
 	cfg := discoverydns.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}
-	inBubble(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
+	withServer(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
 		expectAll := func(want string) {
 			t.Helper()
 			synctest.Wait()
@@ -169,7 +170,7 @@ func TestNamesThatDifferInCase(t *testing.T) {
 		x.put("API", "", "API/10.0.0.2:1", "")
 		expectAll("SERVFAIL")
 		if n := strings.Count(log.String(), "[API Api]"); n != 1 {
-			t.Errorf("the conflict was logged %d times:\n%s", n, &log)
+			t.Errorf("the conflict was logged %d times, want once:\n%s", n, &log)
 		}
 		x.put("api", "", "api/10.0.0.3:1", "")
 		expectAll("A 10.0.0.3")

@@ -94,7 +94,7 @@ func TestResponseIsCompleteOrTruncated(t *testing.T) {
 	}
 	for _, n := range []int{3, 40, 400, 4500} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+			withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 				registerDualStack(x, n)
 				for qtype, want := range map[uint16]int{
 					dns.TypeA: n, dns.TypeAAAA: n, dns.TypeSRV: 2 * n,
@@ -128,8 +128,8 @@ func TestResponseIsCompleteOrTruncated(t *testing.T) {
 }
 
 func TestSubsetIsStable(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
-		otherTree, services := open(t)
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+		otherTree, services := openCatalog(t)
 		other, err := discoverydns.New(discoverydns.Config{Services: services})
 		if err != nil {
 			t.Fatal(err)
@@ -172,7 +172,7 @@ func TestSubsetIsStable(t *testing.T) {
 // HAProxy pipelines a query for every SRV target that lacks an additional record.
 func TestLargeResponsesOnSockets(t *testing.T) {
 	t.Parallel()
-	x, services := open(t)
+	x, services := openCatalog(t)
 	registerDualStack(x, 20)
 	addr := listen(t, services).Addr().String()
 	for network, queries := range map[string]int{"udp": 1, "tcp": 200} {

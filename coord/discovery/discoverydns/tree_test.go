@@ -32,7 +32,7 @@ func (x tree) do(op tiers.Op) {
 	}
 }
 
-// put registers instances: SERVICE/ID, and then the data.
+// put creates znodes below /services. Its arguments alternate between a path and its data.
 func (x tree) put(pairs ...string) {
 	x.t.Helper()
 	for k := 0; k < len(pairs); k += 2 {
@@ -52,7 +52,7 @@ func (x tree) remove(path string) {
 	x.do(tiers.Op{Kind: tiers.OpDelete, Path: "/services/" + path, Version: tiers.AnyVersion})
 }
 
-func open(t testing.TB) (tree, *catalog.Catalog) {
+func openCatalog(t testing.TB) (tree, *catalog.Catalog) {
 	x := tree{memtier.New(memtier.Options{Mounts: []string{"/services"}}), t}
 	t.Cleanup(x.tier.Close)
 	services, err := catalog.Open(catalog.Config{Node: x})
@@ -63,13 +63,13 @@ func open(t testing.TB) (tree, *catalog.Catalog) {
 	return x, services
 }
 
-// inBubble runs f on fake time, with a server that has no port.
-func inBubble(
+// withServer runs f on fake time, with a server that has no listener.
+func withServer(
 	t *testing.T, cfg discoverydns.Config, f func(*testing.T, tree, *discoverydns.Server),
 ) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		x, services := open(t)
+		x, services := openCatalog(t)
 		cfg.Services = services
 		s, err := discoverydns.New(cfg)
 		if err != nil {
@@ -81,11 +81,11 @@ func inBubble(
 	})
 }
 
-// client takes one answer.
+// client is a dns.ResponseWriter that records one response.
 type client struct {
 	dns.ResponseWriter
 	network string
-	from    string // an address; empty: unknown
+	from    string // the client's IP address; may be empty
 	answer  []byte
 }
 
@@ -107,26 +107,27 @@ func (c *client) Write(b []byte) (int, error) {
 
 func question(name string, qtype uint16) *dns.Msg { return new(dns.Msg).SetQuestion(name, qtype) }
 
-// ask sends one question.
-func ask(t testing.TB, s *discoverydns.Server, q *dns.Msg) *dns.Msg {
+// query sends q to the server, and checks that the response matches it.
+func query(t testing.TB, s *discoverydns.Server, q *dns.Msg) *dns.Msg {
 	t.Helper()
 	c, m := new(client), new(dns.Msg)
 	s.ServeDNS(c, q)
 	if err := m.Unpack(c.answer); err != nil {
-		t.Fatalf("%v: %v", q.Question, err)
+		t.Fatalf("unpack the response to %v: %v", q.Question, err)
 	}
 	if _, err := q.Pack(); err != nil || m.Id != q.Id || m.RecursionAvailable ||
-		len(m.Question) != 1 || labels(m) != labels(q) {
-		t.Fatalf("%v is answered with\n%v", q.Question, m)
+		len(m.Question) != 1 || normalizedName(m) != normalizedName(q) {
+		t.Fatalf("the response does not match the query %v:\n%v", q.Question, m)
 	}
 	return m
 }
 
-// labels has the question's name without the ways to write it.
-func labels(m *dns.Msg) string { return strings.ReplaceAll(m.Question[0].Name, `\032`, `\ `) }
+// normalizedName returns the queried name with a uniform escape for spaces.
+func normalizedName(m *dns.Msg) string { return strings.ReplaceAll(m.Question[0].Name, `\032`, `\ `) }
 
-// told is an answer on one line: the code, if there is one, and sorted records without their names.
-func told(m *dns.Msg) string {
+// formatResponse returns m on one line: the error code, if any, and the sorted records without
+// their names.
+func formatResponse(m *dns.Msg) string {
 	var all []string
 	for _, section := range [][]dns.RR{m.Answer, m.Extra} {
 		for _, rr := range section {

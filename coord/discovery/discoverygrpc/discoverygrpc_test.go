@@ -35,7 +35,7 @@ func newTree(t *testing.T) tree {
 	return tree{tier}
 }
 
-// put registers an instance, or changes it.
+// put registers or updates an instance.
 func (x tree) put(t *testing.T, s *server, more string) {
 	t.Helper()
 	op := tiers.Op{Kind: tiers.OpSetData, Path: dir + "/" + s.addr, Version: tiers.AnyVersion,
@@ -82,7 +82,7 @@ func serve(t *testing.T) *server {
 	return s
 }
 
-// client is a connection to the service.
+// client returns a health client that balances over the service.
 func client(
 	t *testing.T, x tree, opts ...discovery.Option,
 ) grpc_health_v1.HealthClient {
@@ -114,71 +114,72 @@ func call(t *testing.T, c grpc_health_v1.HealthClient, n int) {
 	}
 }
 
-// until calls until it is so.
-func until(t *testing.T, c grpc_health_v1.HealthClient, so func() bool) {
+// callUntil sends calls until cond returns true.
+func callUntil(t *testing.T, c grpc_health_v1.HealthClient, cond func() bool) {
 	t.Helper()
-	for begin := time.Now(); !so(); call(t, c, 1) {
+	for begin := time.Now(); !cond(); call(t, c, 1) {
 		if time.Since(begin) > time.Minute {
-			t.Fatal("that does not come about")
+			t.Fatal("condition is still false after a minute of calls")
 		}
 	}
 }
 
-func TestCallsFollowTheService(t *testing.T) {
+func TestCallsFollowWeightsDrainsAndNewInstances(t *testing.T) {
 	t.Parallel()
 	x, a, b := newTree(t), serve(t), serve(t)
 	x.put(t, a, "")
 	x.put(t, b, `,"meta":{"weight":"3"}`)
 	c := client(t, x)
-	until(t, c, func() bool { return a.calls.Load() > 0 && b.calls.Load() > 0 })
+	callUntil(t, c, func() bool { return a.calls.Load() > 0 && b.calls.Load() > 0 })
 	a.calls.Store(0)
 	b.calls.Store(0)
 	call(t, c, 400)
 	if n := a.calls.Load(); n < 95 || n > 105 {
-		t.Errorf("the one with a quarter of the weight got %d of 400 calls", n)
+		t.Errorf("calls to the instance with a quarter of the weight = %d of 400, want about 100",
+			n)
 	}
 
 	x.put(t, b, `,"state":"draining"`)
-	quiet := func(s *server) func() bool { // no call goes there any more
+	quiet := func(s *server) func() bool { // s receives no more calls
 		return func() bool {
 			s.calls.Store(0)
 			call(t, c, 20)
 			return s.calls.Load() == 0
 		}
 	}
-	until(t, c, quiet(b))
+	callUntil(t, c, quiet(b))
 	b.grpc.GracefulStop()
 	call(t, c, 20)
 
 	late := serve(t)
 	x.put(t, late, "")
-	until(t, c, func() bool { return late.calls.Load() > 0 })
+	callUntil(t, c, func() bool { return late.calls.Load() > 0 })
 }
 
-func TestCallsStayInTheZone(t *testing.T) {
+func TestCallsStayInLocalZone(t *testing.T) {
 	t.Parallel()
 	x, a, b := newTree(t), serve(t), serve(t)
 	x.put(t, a, `,"meta":{"zone":"a"}`)
 	x.put(t, b, `,"meta":{"zone":"b"}`)
 	c := client(t, x, discovery.InZone("b"))
-	until(t, c, func() bool { return b.calls.Load() > 0 })
+	callUntil(t, c, func() bool { return b.calls.Load() > 0 })
 	a.calls.Store(0)
 	call(t, c, 100)
 	if n := a.calls.Load(); n > 0 {
-		t.Errorf("%d calls went to the other zone", n)
+		t.Errorf("calls to the other zone = %d, want 0", n)
 	}
 }
 
-func TestNobodyToCall(t *testing.T) {
+func TestCallFailsWithoutInstances(t *testing.T) {
 	t.Parallel()
 	c := client(t, newTree(t))
 	_, err := c.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), dir) {
-		t.Errorf("%v", err)
+		t.Errorf("Check() = %v, want Unavailable with the service's path", err)
 	}
 }
 
-func TestBadTargets(t *testing.T) {
+func TestInvalidTargetsAreRejected(t *testing.T) {
 	t.Parallel()
 	for target, builder := range map[string]*discoverygrpc.Builder{
 		"strata:///":               {Node: newTree(t)},
@@ -193,26 +194,26 @@ func TestBadTargets(t *testing.T) {
 			conn.Close()
 		}
 		if err == nil || !strings.Contains(err.Error(), "resolve strata") {
-			t.Errorf("%s: %v", target, err)
+			t.Errorf("call to %s = %v, want a resolver error", target, err)
 		}
 	}
 }
 
-func TestHealth(t *testing.T) {
+func TestHealthCheckPassesOnlyWhenServing(t *testing.T) {
 	t.Parallel()
 	s := serve(t)
 	s.health.SetServingStatus("api", grpc_health_v1.HealthCheckResponse_SERVING)
-	s.health.SetServingStatus("sick", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
-	for service, well := range map[string]bool{"": true, "api": true, "sick": false, "x": false} {
+	s.health.SetServingStatus("down", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
+	for service, healthy := range map[string]bool{"": true, "api": true, "down": false, "x": false} {
 		check := discoverygrpc.Health(service, time.Minute)
-		if err := check.Ask(t.Context(), s.addr); (err == nil) != well {
-			t.Errorf("%q: %v", service, err)
+		if err := check.Ask(t.Context(), s.addr); (err == nil) != healthy {
+			t.Errorf("check of %q = %v, want success: %v", service, err, healthy)
 		}
 	}
 	s.grpc.Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	if err := discoverygrpc.Health("", time.Minute).Ask(ctx, s.addr); err == nil {
-		t.Error("nobody answers, and the check is content")
+		t.Error("check of a stopped server = nil, want an error")
 	}
 }

@@ -175,7 +175,7 @@ func TestReturningInstanceGetsCallsPromptly(t *testing.T) {
 				advance(5 * time.Minute)
 				x.wantUnavailable("")
 				if n := x.dials.Load(); n > 2*5*60 {
-					t.Errorf("%d dials in five minutes", n)
+					t.Errorf("dials in five minutes = %d, want at most 600", n)
 				}
 				x.start()
 				x.silent.Store(false)

@@ -2,7 +2,7 @@ package discoveryhttp
 
 import "time"
 
-// Routes is the number of operations that are answered.
+// Routes returns the number of operations that the handler serves.
 func Routes() int { return len(new(Handler).routes()) }
 
 // WithClock returns s on a machine with the given boot ID, whose wall clock is off by skew. Both of

@@ -15,21 +15,20 @@ import (
 
 const api = "/v1/services/api"
 
-// The first steps of a program in another language.
-func TestRegisterOverHTTP(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
+func TestRegisterUpdateAndDeleteInstance(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
-		f.wants(200, `{"services":[]}`, "GET", "/v1/services", "")
-		f.wants(200, `"instances":[`, "GET", api, "")
-		f.wants(201, "10.0.0.5:80 is registered for 30s", "PUT", api+"/10.0.0.5:80", "")
-		f.wants(204, "", "PUT", api+"/10.0.0.5:80", "")
-		f.wants(201, "", "PUT", api+"/b", `{"address": "b:1", "zone": "b", "version": "1.2",
+		f.wantResponse(200, `{"services":[]}`, "GET", "/v1/services", "")
+		f.wantResponse(200, `"instances":[`, "GET", api, "")
+		f.wantResponse(201, "10.0.0.5:80 is registered for 30s", "PUT", api+"/10.0.0.5:80", "")
+		f.wantResponse(204, "", "PUT", api+"/10.0.0.5:80", "")
+		f.wantResponse(201, "", "PUT", api+"/b", `{"address": "b:1", "zone": "b", "version": "1.2",
 			"weight": 0.5, "ports": {"admin": 9091}, "metadata": {"team": "x"}, "ttl": "1m", "load": 0.2}`)
-		f.wants(200, `{"services":["api"]}`, "GET", "/v1/services", "")
+		f.wantResponse(200, `{"services":["api"]}`, "GET", "/v1/services", "")
 		s := f.get(api)
-		if told(&s) != "10.0.0.5:80 b" || s.Rule != "live" {
-			t.Errorf("%+v", s)
+		if formatService(&s) != "10.0.0.5:80 b" || s.Rule != "live" {
+			t.Errorf("service = %+v, want two live instances", s)
 		}
 		b := s.Instances[1]
 		if b.Address != "b:1" || b.Zone != "b" || b.Version != "1.2" || b.Weight != 0.5 ||
@@ -37,233 +36,225 @@ func TestRegisterOverHTTP(t *testing.T) {
 			b.Ports["admin"] != 9091 || len(b.Metadata) != 1 || b.Metadata["team"] != "x" ||
 			b.TTL != "1m0s" ||
 			!b.Ready {
-			t.Errorf("%+v", b)
+			t.Errorf("instance b = %+v, want the registered fields", b)
 		}
 		again, err := json.Marshal(b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.wants(200, "", "PUT", api+"/b", string(again)) // now it says its state
-		f.wants(204, "", "PUT", api+"/b", string(again))
-		f.wants(200, "", "PUT", api+"/b", `{"address": "b:1", "state": "draining", "why": "a new disk"}`)
-		f.wants(200, `"state":"draining","ready":false,`, "GET", api+"/b", "")
+		f.wantResponse(200, "", "PUT", api+"/b", string(again)) // the body now has an explicit state
+		f.wantResponse(204, "", "PUT", api+"/b", string(again))
+		f.wantResponse(200, "", "PUT", api+"/b", `{"address": "b:1", "state": "draining", "why": "a new disk"}`)
+		f.wantResponse(200, `"state":"draining","ready":false,`, "GET", api+"/b", "")
 		if i := f.get(api).Instances[1]; i.Why != "a new disk" || i.Zone != "" ||
 			i.Metadata != nil || i.Weight != 1 {
-			t.Errorf("what is not said any more is still there: %+v", i)
+			t.Errorf("instance = %+v, want omitted fields to be reset", i)
 		}
-		f.wants(204, "", "DELETE", api+"/b", "")
-		f.wants(404, "api has no instance b", "GET", api+"/b", "")
-		f.wants(404, "api has no instance b", "DELETE", api+"/b", "")
-		f.wants(201, "", "PUT", "/v1/services/team%2Fweb/w:1", "")
-		if s := f.get("/v1/services/team%2Fweb"); told(&s) != "w:1" {
-			t.Errorf("%+v", s)
+		f.wantResponse(204, "", "DELETE", api+"/b", "")
+		f.wantResponse(404, "api has no instance b", "GET", api+"/b", "")
+		f.wantResponse(404, "api has no instance b", "DELETE", api+"/b", "")
+		f.wantResponse(201, "", "PUT", "/v1/services/team%2Fweb/w:1", "")
+		if s := f.get("/v1/services/team%2Fweb"); formatService(&s) != "w:1" {
+			t.Errorf("nested service = %+v, want instance w:1", s)
 		}
 	})
 }
 
-// An operator takes an instance out of use, and gives it back.
-func TestDrainOverHTTP(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{
+func TestOperatorDrainsAndRestoresInstance(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{
 			Caller: func(*http.Request) string { return "ann" }})
 		defer stop()
-		f.wants(201, "", "PUT", api+"/a:1", "")
-		f.wants(201, "", "PUT", api+"/b:1", "")
-		f.wants(201, "", "PUT", "/v1/services/web/drain", `{"address": "c:1"}`)
-		f.wants(200, "callers send it no new requests", "PUT", api+"/a:1/drain?why=a+new+disk", "")
-		pass(time.Second)
-		f.wants(200, `"ready":false,`, "GET", api+"/a:1", "")
-		f.wants(200, `"by":"ann","why":"a new disk"`, "GET", api+"/a:1", "")
-		f.wants(200, `{"service":"api","instances":2,"ready":1,"rule":"live"`, "GET",
+		f.wantResponse(201, "", "PUT", api+"/a:1", "")
+		f.wantResponse(201, "", "PUT", api+"/b:1", "")
+		f.wantResponse(201, "", "PUT", "/v1/services/web/drain", `{"address": "c:1"}`)
+		f.wantResponse(200, "callers send it no new requests", "PUT", api+"/a:1/drain?why=a+new+disk", "")
+		advance(time.Second)
+		f.wantResponse(200, `"ready":false,`, "GET", api+"/a:1", "")
+		f.wantResponse(200, `"by":"ann","why":"a new disk"`, "GET", api+"/a:1", "")
+		f.wantResponse(200, `{"service":"api","instances":2,"ready":1,"rule":"live"`, "GET",
 			"/v1/services?counts=true&like=AP", "")
-		f.wants(200, `{"services":["web"]}`, "GET", "/v1/services?like=web", "")
-		f.wants(200, "is no longer drained", "DELETE", api+"/a:1/drain", "")
-		pass(time.Second)
-		f.wants(200, `"state":"passing","ready":true,`, "GET", api+"/a:1", "")
-		f.wants(404, "api has no instance none", "PUT", api+"/none/drain", "")
+		f.wantResponse(200, `{"services":["web"]}`, "GET", "/v1/services?like=web", "")
+		f.wantResponse(200, "is no longer drained", "DELETE", api+"/a:1/drain", "")
+		advance(time.Second)
+		f.wantResponse(200, `"state":"passing","ready":true,`, "GET", api+"/a:1", "")
+		f.wantResponse(404, "api has no instance none", "PUT", api+"/none/drain", "")
 	})
 }
 
-// An instance lives for as long as its program renews it.
-func TestRenewals(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
+func TestInstanceExpiresWithoutRenewals(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
 		for _, id := range []string{"a:1", "b:1", "c:1"} {
-			f.wants(201, "", "PUT", api+"/"+id, "")
+			f.wantResponse(201, "", "PUT", api+"/"+id, "")
 		}
 		for range 10 {
-			pass(20 * time.Second)
-			f.wants(204, "", "PUT", api+"/a:1", "")
-			f.wants(204, "", "PUT", api+"/b:1", "")
+			advance(20 * time.Second)
+			f.wantResponse(204, "", "PUT", api+"/a:1", "")
+			f.wantResponse(204, "", "PUT", api+"/b:1", "")
 			f.get(api)
 		}
 		s := f.get(api)
-		if told(&s) != "a:1 b:1" {
-			t.Errorf("%+v", s)
+		if formatService(&s) != "a:1 b:1" {
+			t.Errorf("service = %+v, want only the renewed a:1 and b:1", s)
 		}
 		// A missed renewal is a failed check, and is not subject to mass-loss protection.
-		pass(35 * time.Second)
-		if s = f.get(api); told(&s) != "" || s.Rule != "live" {
-			t.Errorf("%+v", s)
+		advance(35 * time.Second)
+		if s = f.get(api); formatService(&s) != "" || s.Rule != "live" {
+			t.Errorf("service = %+v, want it live and empty", s)
 		}
-		f.wants(201, "", "PUT", api+"/a:1", "")
-		if s = f.get(api); told(&s) != "a:1" || s.Rule != "live" {
-			t.Errorf("%+v", s)
+		f.wantResponse(201, "", "PUT", api+"/a:1", "")
+		if s = f.get(api); formatService(&s) != "a:1" || s.Rule != "live" {
+			t.Errorf("service = %+v, want it live with a:1", s)
 		}
 	})
 }
 
-// The process that a program talks to is gone: it goes on with another one, and no caller sees the
-// instance gone.
-func TestAnotherFront(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		caller, stop := c.front(t, discoveryhttp.Config{})
+func TestRenewalAtAnotherFrontendLeavesNoGap(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		caller, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
 		w, err := discovery.Follow(t.Context(), caller, "/services/api")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer w.Close()
-		gone := 0
+		missing := 0
 		work := make(chan struct{})
 		go func() {
 			defer close(work)
 			for change := range w.Changes(t.Context()) {
 				if change.Set.Get("a") == nil {
-					gone++
+					missing++
 				}
 			}
 		}()
 		const body = `{"address": "a:1"}`
-		first, stopFirst := c.front(t, discoveryhttp.Config{})
-		first.wants(201, "", "PUT", api+"/a", body)
-		pass(time.Second)
-		gone = 0
+		first, stopFirst := c.frontend(t, discoveryhttp.Config{})
+		first.wantResponse(201, "", "PUT", api+"/a", body)
+		advance(time.Second)
+		missing = 0
 		stopFirst()
-		first.wants(503, "retry at another member", "PUT", api+"/a", body)
-		pass(10 * time.Second)
-		second, stopSecond := c.front(t, discoveryhttp.Config{})
+		first.wantResponse(503, "retry at another member", "PUT", api+"/a", body)
+		advance(10 * time.Second)
+		second, stopSecond := c.frontend(t, discoveryhttp.Config{})
 		defer stopSecond()
-		second.wants(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a", `{"address": "b:1"}`)
-		second.wants(201, "", "PUT", api+"/a", body)
-		pass(15 * time.Second)
-		// A program may also go back and forth, through a proxy for example.
+		second.wantResponse(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a", `{"address": "b:1"}`)
+		second.wantResponse(201, "", "PUT", api+"/a", body)
+		advance(15 * time.Second)
+		// A client may also alternate between frontends, for example behind a proxy.
 		for range 3 {
-			caller.wants(201, "", "PUT", api+"/a", body)
-			pass(5 * time.Second)
-			second.wants(201, "", "PUT", api+"/a", body)
-			pass(5 * time.Second)
+			caller.wantResponse(201, "", "PUT", api+"/a", body)
+			advance(5 * time.Second)
+			second.wantResponse(201, "", "PUT", api+"/a", body)
+			advance(5 * time.Second)
 		}
-		if gone > 0 {
-			t.Errorf("callers did not see it %d times", gone)
+		if missing > 0 {
+			t.Errorf("the watcher saw the instance missing %d times, want 0", missing)
 		}
-		caller.wants(204, "", "DELETE", api+"/a", "")
-		pass(time.Minute)
-		if s := caller.get(api); told(&s) != "" {
-			t.Errorf("after its end: %+v", s)
+		caller.wantResponse(204, "", "DELETE", api+"/a", "")
+		advance(time.Minute)
+		if s := caller.get(api); formatService(&s) != "" {
+			t.Errorf("service after DELETE = %+v, want no instances", s)
 		}
 		w.Close()
 		<-work
 	})
 }
 
-// An agent ends with its host: callers go elsewhere before the programs there are gone. One that
-// goes on, and renews its instance at another process, gets calls again.
-func TestDrain(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		other, stopOther := c.front(t, discoveryhttp.Config{})
+// TestShutdownDrainsInstancesUntilRenewedElsewhere covers an agent whose host shuts down.
+func TestShutdownDrainsInstancesUntilRenewedElsewhere(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		other, stopOther := c.frontend(t, discoveryhttp.Config{})
 		defer stopOther()
-		f, stop := c.front(t, discoveryhttp.Config{})
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		for _, id := range []string{"a:1", "b:1"} {
-			f.wants(201, "", "PUT", api+"/"+id, "")
+			f.wantResponse(201, "", "PUT", api+"/"+id, "")
 		}
-		other.wants(201, "", "PUT", api+"/c:1", "")
+		other.wantResponse(201, "", "PUT", api+"/c:1", "")
 		f.Drain(t.Context())
-		f.wants(503, "retry at another member", "PUT", api+"/a:1", "")
+		f.wantResponse(503, "retry at another member", "PUT", api+"/a:1", "")
 		synctest.Wait()
-		if s := other.get(api); told(&s) != "a:1=draining b:1=draining c:1" ||
+		if s := other.get(api); formatService(&s) != "a:1=draining b:1=draining c:1" ||
 			s.Instances[0].Ready || s.Rule != "live" {
-			t.Errorf("%+v", s)
+			t.Errorf("service = %+v, want a:1 and b:1 draining, and c:1 passing", s)
 		}
 		stop()
-		other.wants(201, "", "PUT", api+"/a:1", "")
-		if s := other.get(api); told(&s) != "a:1 b:1=draining c:1" {
-			t.Errorf("one is renewed: %+v", s)
+		other.wantResponse(201, "", "PUT", api+"/a:1", "")
+		if s := other.get(api); formatService(&s) != "a:1 b:1=draining c:1" {
+			t.Errorf("service after renewing a:1 = %+v, want only b:1 draining", s)
 		}
-		pass(29 * time.Second)
-		other.wants(204, "", "PUT", api+"/a:1", "")
-		other.wants(204, "", "PUT", api+"/c:1", "")
-		pass(10 * time.Second)
-		if s := other.get(api); told(&s) != "a:1 c:1" || s.Rule != "live" {
-			t.Errorf("in the end: %+v", s)
+		advance(29 * time.Second)
+		other.wantResponse(204, "", "PUT", api+"/a:1", "")
+		other.wantResponse(204, "", "PUT", api+"/c:1", "")
+		advance(10 * time.Second)
+		if s := other.get(api); formatService(&s) != "a:1 c:1" || s.Rule != "live" {
+			t.Errorf("service after the TTL = %+v, want a:1 and c:1", s)
 		}
 	})
 }
 
-// What an operator says of an instance holds wherever its program renews it.
-func TestMarksStay(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
-		f.wants(201, "", "PUT", api+"/a:1", "")
+func TestOperatorMarkSurvivesRenewalAtAnotherFrontend(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
+		f.wantResponse(201, "", "PUT", api+"/a:1", "")
 		if err := discovery.Mark(t.Context(), f, "/services/api", "a:1", discovery.Draining, "ops",
 			"a new disk"); err != nil {
 			t.Fatal(err)
 		}
-		pass(time.Second)
-		f.wants(204, "", "PUT", api+"/a:1", "")
+		advance(time.Second)
+		f.wantResponse(204, "", "PUT", api+"/a:1", "")
 		f.Drain(t.Context())
 		stop()
-		other, stop := c.front(t, discoveryhttp.Config{})
+		other, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
-		other.wants(201, "", "PUT", api+"/a:1", "")
-		if s := other.get(api); told(&s) != "a:1=draining" || s.Instances[0].Why != "a new disk" {
-			t.Errorf("%+v", s)
+		other.wantResponse(201, "", "PUT", api+"/a:1", "")
+		if s := other.get(api); formatService(&s) != "a:1=draining" || s.Instances[0].Why != "a new disk" {
+			t.Errorf("service = %+v, want a:1 draining with the operator's reason", s)
 		}
 	})
 }
 
-// What a program with a session has registered is its own.
-func TestTaken(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
+func TestHTTPCannotChangeInstanceOwnedBySession(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
 		r, err := discovery.Register(t.Context(), f, "/services/api",
 			discovery.Instance{Addr: "a:1"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.wants(409, "at a:1, owned by a client session", "PUT", api+"/a:1", "")
-		f.wants(409, "strata services drain api a:1", "DELETE", api+"/a:1", "")
+		f.wantResponse(409, "at a:1, owned by a client session", "PUT", api+"/a:1", "")
+		f.wantResponse(409, "strata services drain api a:1", "DELETE", api+"/a:1", "")
 		if err := r.Close(); err != nil {
 			t.Error(err)
 		}
-		f.wants(201, "", "PUT", api+"/a:1", "")
-		f.wants(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a:1", `{"address": "a:2"}`)
-		// A program with a session takes it over, as always: the last one wins.
+		f.wantResponse(201, "", "PUT", api+"/a:1", "")
+		f.wantResponse(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a:1", `{"address": "a:2"}`)
+		// A client with a session can take over an HTTP registration.
 		if r, err = discovery.Register(t.Context(), f, "/services/api",
 			discovery.Instance{Addr: "a:1"}); err != nil {
 			t.Fatal(err)
 		}
 		defer r.Close()
-		pass(time.Second)
-		f.wants(409, "at a:1, owned by a client session", "PUT", api+"/a:1", "")
-		pass(time.Minute)
-		if s := f.get(api); told(&s) != "a:1" {
-			t.Errorf("%+v", s)
+		advance(time.Second)
+		f.wantResponse(409, "at a:1, owned by a client session", "PUT", api+"/a:1", "")
+		advance(time.Minute)
+		if s := f.get(api); formatService(&s) != "a:1" {
+			t.Errorf("service = %+v, want a:1", s)
 		}
 	})
 }
 
-// Bad input is refused at once, in words that say what to do.
-func TestRefusals(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
+func TestInvalidRequestsAreRejectedWithExplanation(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
 		long := strings.Repeat("x", 256)
 		for _, x := range []struct {
-			code                      int
-			words, method, path, body string
+			code                          int
+			substring, method, path, body string
 		}{
 			{400, "want HOST:PORT", "PUT", api + "/a", ""},
 			{400, "want HOST:PORT", "PUT", api + "/a", `{"address": "10.0.0.5"}`},
@@ -303,55 +294,55 @@ func TestRefusals(t *testing.T) {
 			{405, `does not support POST: use GET, PUT, DELETE`, "POST", api + "/a", ""},
 			{405, `does not support PUT: use GET, DELETE`, "PUT", api, ""},
 		} {
-			f.wants(x.code, x.words, x.method, x.path, x.body)
+			f.wantResponse(x.code, x.substring, x.method, x.path, x.body)
 		}
-		f.wants(200, `{"services":[]}`, "GET", "/v1/services", "") // nothing was registered
+		f.wantResponse(200, `{"services":[]}`, "GET", "/v1/services", "") // nothing was registered
 	})
 }
 
-// While the cluster can't be reached, answers come from memory, and others are quick and say why.
-func TestOutOfReach(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
+func TestOutageServesCachedReadsAndFailsOtherRequestsQuickly(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
-		f.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
-		f.wants(201, "", "PUT", api+"/b:1", "")
+		f.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		f.wantResponse(201, "", "PUT", api+"/b:1", "")
 		f.get(api)
 		c.SetUnavailable(tiers.ErrUnavailable)
-		pass(20 * time.Second)
+		advance(20 * time.Second)
 		s := f.get(api)
-		if told(&s) != "a:1 b:1" || s.Rule != "kept-cut" || s.RuleWhy == "" ||
+		if formatService(&s) != "a:1 b:1" || s.Rule != "kept-cut" || s.RuleWhy == "" ||
 			s.RuleSince.IsZero() {
-			t.Errorf("%+v", s)
+			t.Errorf("service = %+v, want both instances under rule kept-cut, with a reason and time",
+				s)
 		}
 		began := time.Now()
-		f.wants(503, "temporarily unavailable", "GET", "/v1/services/web", "")
-		f.wants(503, "temporarily unavailable", "GET", "/v1/services", "")
-		f.wants(503, "temporarily unavailable", "GET", "/v1/http_sd", "")
-		f.wants(503, "temporarily unavailable", "PUT", "/v1/services/web/a:1", "")
-		f.wants(503, "as soon as the cluster is reachable", "DELETE", api+"/a:1", "")
+		f.wantResponse(503, "temporarily unavailable", "GET", "/v1/services/web", "")
+		f.wantResponse(503, "temporarily unavailable", "GET", "/v1/services", "")
+		f.wantResponse(503, "temporarily unavailable", "GET", "/v1/http_sd", "")
+		f.wantResponse(503, "temporarily unavailable", "PUT", "/v1/services/web/a:1", "")
+		f.wantResponse(503, "as soon as the cluster is reachable", "DELETE", api+"/a:1", "")
 		if took := time.Since(began); took > 30*time.Second {
-			t.Errorf("five refusals took %v", took)
+			t.Errorf("five failing requests took %v, want at most 30s", took)
 		}
-		pass(time.Minute)
+		advance(time.Minute)
 		c.SetUnavailable(nil)
-		pass(10 * time.Second)
+		advance(10 * time.Second)
 		if names, err := f.Tier().Read(t.Context(), tiers.Query{Path: "/services/api",
 			Want: tiers.WantChildren}); err != nil || len(names.Children) > 0 {
-			t.Errorf("%v is left, %v: one was deleted, and one not renewed", names.Children, err)
+			t.Errorf("instances = %v, %v, want none: one was deleted and one expired",
+				names.Children, err)
 		}
 	})
 }
 
-// Prometheus' http_sd: the exact form, with labels for relabelling.
-func TestTargets(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
+func TestPrometheusTargetsAndLabels(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
-		f.wants(200, "[]", "GET", "/v1/http_sd", "")
-		f.wants(201, "", "PUT", api+"/a", `{"address": "a:1", "zone": "b", "version": "2", "state": "draining",
+		f.wantResponse(200, "[]", "GET", "/v1/http_sd", "")
+		f.wantResponse(201, "", "PUT", api+"/a", `{"address": "a:1", "zone": "b", "version": "2", "state": "draining",
 			"ports": {"metrics": 9100}, "metadata": {"team.name": "x"}}`)
-		f.wants(201, "", "PUT", "/v1/services/web/w:1", "")
+		f.wantResponse(201, "", "PUT", "/v1/services/web/w:1", "")
 		const web = `{"targets":["w:1"],"labels":{"__meta_strata_address":"w:1","__meta_strata_id":"w:1",` +
 			`"__meta_strata_service":"web","__meta_strata_state":"passing"}}`
 		const labels = `"labels":{"__meta_strata_address":"a:1","__meta_strata_id":"a",` +
@@ -367,44 +358,43 @@ func TestTargets(t *testing.T) {
 			"?port=metrics&service=web":          `[]`,
 			"?service=" + strings.Repeat("x", 9): `[]`,
 		} {
-			if text := f.wants(200, "", "GET", "/v1/http_sd"+query, ""); text != want+"\n" {
-				t.Errorf("%q: %s, want %s", query, text, want)
+			if text := f.wantResponse(200, "", "GET", "/v1/http_sd"+query, ""); text != want+"\n" {
+				t.Errorf("GET /v1/http_sd with %q = %s, want %s", query, text, want)
 			}
 		}
-		f.wants(400, "invalid service name", "GET", "/v1/http_sd?service=a//b", "")
+		f.wantResponse(400, "invalid service name", "GET", "/v1/http_sd?service=a//b", "")
 	})
 }
 
-// All that is answered is described, and what is described is answered.
-func TestDescription(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
+func TestOpenAPIDescriptionMatchesRoutes(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
-		doc, _ := description(t)
+		doc, _ := loadOpenAPI(t)
 		n := 0
 		for path, item := range doc.Paths.Map() {
 			for method := range item.Operations() {
 				n++
 				path := strings.NewReplacer("{service}", "api", "{id}", "a:1").Replace(path)
-				if code, text := f.ask(method, path, ""); code == 405 ||
+				if code, text := f.request(method, path, ""); code == 405 ||
 					strings.Contains(text, "no endpoint at") {
-					t.Errorf("%s %s: %d %s", method, path, code, text)
+					t.Errorf("%s %s = %d %s, want the endpoint to exist", method, path, code, text)
 				}
 			}
 		}
 		if want := discoveryhttp.Routes(); n != want {
-			t.Errorf("%d operations are described, and %d answered", n, want)
+			t.Errorf("described operations = %d, want %d", n, want)
 		}
 	})
 }
 
-func TestBadConfig(t *testing.T) {
+func TestNewRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
-	for _, cfg := range []discoveryhttp.Config{{}, {Node: new(front), Dir: "/"},
-		{Node: new(front), Dir: "services"},
-		{Node: new(front), MaxWaiting: -1}} {
+	for _, cfg := range []discoveryhttp.Config{{}, {Node: new(frontend), Dir: "/"},
+		{Node: new(frontend), Dir: "services"},
+		{Node: new(frontend), MaxWaiting: -1}} {
 		if _, err := discoveryhttp.New(cfg); err == nil {
-			t.Errorf("%+v is taken", cfg)
+			t.Errorf("New(%+v) = nil, want an error", cfg)
 		}
 	}
 }

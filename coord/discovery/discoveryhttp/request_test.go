@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// Whatever a body says, it is refused with 4xx, or makes an instance within the bounds.
+// FuzzRequest checks that a body is either rejected with a 4xx status or yields a valid instance.
 func FuzzRequest(f *testing.F) {
 	for _, body := range []string{"", "{}", "null", `{"address": "a:1"}`, `{"address": "[::1]:80", "weight": 0.5}`,
 		`{"ports": {"a": 1}, "metadata": {"zone": "x", "weight": "-1"}, "zone": "b", "ttl": "1m"}`,
@@ -29,7 +29,7 @@ func FuzzRequest(f *testing.F) {
 		}
 		if err != nil {
 			if fail(w, err); w.Code/100 != 4 {
-				t.Errorf("%q is answered with %d: %v", body, w.Code, err)
+				t.Errorf("status for body %q = %d (%v), want 4xx", body, w.Code, err)
 			}
 			return
 		}
@@ -38,46 +38,46 @@ func FuzzRequest(f *testing.F) {
 		q.applyStateTo(&i)
 		if discovery.CheckAddr(i.Addr) != nil || i.TTL < minTTL || i.TTL > maxTTL || i.Load < 0 ||
 			len(i.Why) > maxBody {
-			t.Errorf("%q makes %+v", body, i)
+			t.Errorf("instance for body %q = %+v, want all fields within their limits", body, i)
 		}
 	})
 }
 
-// single is a listener with one connection.
-type single struct {
+// oneConnListener accepts the connections that are sent to conns. A nil value closes it.
+type oneConnListener struct {
 	net.Listener
 	conns chan net.Conn
 }
 
-func (l single) Accept() (net.Conn, error) {
+func (l oneConnListener) Accept() (net.Conn, error) {
 	if c := <-l.conns; c != nil {
 		return c, nil
 	}
 	return nil, net.ErrClosed
 }
 
-func (l single) Close() error   { return nil }
-func (l single) Addr() net.Addr { return new(net.TCPAddr) }
+func (l oneConnListener) Close() error   { return nil }
+func (l oneConnListener) Addr() net.Addr { return new(net.TCPAddr) }
 
-// A client that stops in the middle of a body does not keep its connection.
-func TestBodyThatDoesNotCome(t *testing.T) {
+func TestStalledRequestBodyTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
-		l := single{conns: make(chan net.Conn, 1)}
+		l := oneConnListener{conns: make(chan net.Conn, 1)}
 		l.conns <- theirs
 		server := &http.Server{Handler: http.HandlerFunc(new(Handler).put)}
 		served := make(chan error)
 		go func() { served <- server.Serve(l) }()
 		go io.WriteString(ours, "PUT /v1/services/api/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{")
 		began := time.Now()
-		answer, err := http.ReadResponse(bufio.NewReader(ours), nil)
-		if took := time.Since(began); err != nil || answer.StatusCode != http.StatusBadRequest ||
+		resp, err := http.ReadResponse(bufio.NewReader(ours), nil)
+		if took := time.Since(began); err != nil || resp.StatusCode != http.StatusBadRequest ||
 			took > maxPause {
-			t.Errorf("%+v, %v after %v", answer, err, took)
-		} else if text, err := io.ReadAll(answer.Body); err != nil ||
+			t.Errorf("response = %+v, %v after %v, want 400 within %v",
+				resp, err, took, maxPause)
+		} else if text, err := io.ReadAll(resp.Body); err != nil ||
 			!strings.Contains(string(text), "read the request body") {
-			t.Errorf("%s, %v", text, err)
+			t.Errorf("body = %s, %v, want a read error", text, err)
 		}
 		l.conns <- nil
 		<-served

@@ -42,8 +42,8 @@ func recordFiles(t *testing.T, dir string) []string {
 	return files
 }
 
-// wantRegistered checks the znodes of the service api, in the notation of told.
-func (f *front) wantRegistered(want string) {
+// wantRegistered checks the znodes of the service api, in the notation of formatService.
+func (f *frontend) wantRegistered(want string) {
 	f.t.Helper()
 	w, err := discovery.Follow(f.t.Context(), f, "/services/api")
 	if err != nil {
@@ -51,7 +51,7 @@ func (f *front) wantRegistered(want string) {
 	}
 	defer w.Close()
 	znodes := discovery.NewSet(w.Instances()) // without retained instances
-	if got := told(discoveryhttp.Tell("api", znodes)); got != want {
+	if got := formatService(discoveryhttp.Tell("api", znodes)); got != want {
 		f.t.Errorf("registered: %q, want %q", got, want)
 	}
 }
@@ -60,21 +60,21 @@ func TestRestartKeepsRemainingTTL(t *testing.T) {
 	for _, downtime := range []time.Duration{time.Second, 2 * time.Minute} {
 		for _, signal := range []string{"SIGTERM", "SIGKILL"} {
 			t.Run(fmt.Sprint(signal, downtime), func(t *testing.T) {
-				inBubble(t, func(t *testing.T, c *cluster) {
-					other, stopOther := c.front(t, discoveryhttp.Config{})
+				withCluster(t, func(t *testing.T, c *cluster) {
+					other, stopOther := c.frontend(t, discoveryhttp.Config{})
 					defer stopOther()
-					other.wants(201, "", "PUT", api+"/z:1", `{"ttl": "1h"}`)
+					other.wantResponse(201, "", "PUT", api+"/z:1", `{"ttl": "1h"}`)
 					dir := t.TempDir()
-					f, stop := c.front(t, storedIn(dir))
-					f.wants(201, "", "PUT", api+"/a:1", `{"ttl": "5m", "zone": "b"}`)
-					f.wants(201, "", "PUT", api+"/b:1", tenMinutes)
-					f.wants(201, "", "PUT", api+"/deleted:1", tenMinutes)
-					f.wants(201, "", "PUT", api+"/expired:1", `{"ttl": "1m"}`)
-					pass(4 * time.Minute)
-					f.wants(200, "", "PUT", api+"/a:1", `{"ttl": "5m", "zone": "b", "load": 0.5}`)
-					f.wants(200, "", "PUT", api+"/b:1", `{"ttl": "10m", "state": "starting"}`)
-					f.wants(201, "", "PUT", api+"/short:1", `{"ttl": "1s"}`)
-					f.wants(204, "", "DELETE", api+"/deleted:1", "")
+					f, stop := c.frontend(t, storedIn(dir))
+					f.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "5m", "zone": "b"}`)
+					f.wantResponse(201, "", "PUT", api+"/b:1", tenMinutes)
+					f.wantResponse(201, "", "PUT", api+"/deleted:1", tenMinutes)
+					f.wantResponse(201, "", "PUT", api+"/expired:1", `{"ttl": "1m"}`)
+					advance(4 * time.Minute)
+					f.wantResponse(200, "", "PUT", api+"/a:1", `{"ttl": "5m", "zone": "b", "load": 0.5}`)
+					f.wantResponse(200, "", "PUT", api+"/b:1", `{"ttl": "10m", "state": "starting"}`)
+					f.wantResponse(201, "", "PUT", api+"/short:1", `{"ttl": "1s"}`)
+					f.wantResponse(204, "", "DELETE", api+"/deleted:1", "")
 					if signal == "SIGKILL" {
 						dir = crashImage(t, dir)
 					} else {
@@ -82,15 +82,15 @@ func TestRestartKeepsRemainingTTL(t *testing.T) {
 						f.wantRegistered("a:1=draining b:1=starting short:1=draining z:1")
 					}
 					stop()
-					pass(downtime)
-					f, stop = c.front(t, storedIn(dir))
+					advance(downtime)
+					f, stop = c.frontend(t, storedIn(dir))
 					defer stop()
-					pass(2 * time.Second)
+					advance(2 * time.Second)
 					f.wantRegistered("a:1 b:1=starting z:1")
-					f.wants(200, `"zone":"b","load":0.5`, "GET", api+"/a:1", "")
-					pass(5*time.Minute - downtime - 3*time.Second)
+					f.wantResponse(200, `"zone":"b","load":0.5`, "GET", api+"/a:1", "")
+					advance(5*time.Minute - downtime - 3*time.Second)
 					f.wantRegistered("a:1 b:1=starting z:1")
-					pass(2 * time.Second)
+					advance(2 * time.Second)
 					f.wantRegistered("b:1=starting z:1")
 					if files := recordFiles(t, dir); len(files) != 1 {
 						t.Errorf("record files: %v, want one", files)
@@ -102,18 +102,18 @@ func TestRestartKeepsRemainingTTL(t *testing.T) {
 }
 
 func TestRenewalDoesNotReplaceRecord(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
-		f, stop := c.front(t, storedIn(dir))
+		f, stop := c.frontend(t, storedIn(dir))
 		defer stop()
-		f.wants(201, "", "PUT", api+"/a:1", "")
+		f.wantResponse(201, "", "PUT", api+"/a:1", "")
 		file := recordFiles(t, dir)[0]
 		link := filepath.Join(t.TempDir(), "link")
 		if err := os.Link(file, link); err != nil {
 			t.Fatal(err)
 		}
-		f.wants(204, "", "PUT", api+"/a:1", "")
-		f.wants(200, "", "PUT", api+"/a:1", `{"load": 0.123456789}`)
+		f.wantResponse(204, "", "PUT", api+"/a:1", "")
+		f.wantResponse(200, "", "PUT", api+"/a:1", `{"load": 0.123456789}`)
 		before, _ := os.Stat(link)
 		if after, err := os.Stat(file); err != nil || !os.SameFile(before, after) {
 			t.Errorf("a renewal replaced the file (%v)", err)
@@ -122,13 +122,13 @@ func TestRenewalDoesNotReplaceRecord(t *testing.T) {
 }
 
 func TestDrainKeepsLastReadyInstances(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, storedIn(t.TempDir()))
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, storedIn(t.TempDir()))
 		defer stop()
-		f.wants(201, "", "PUT", api+"/a:1", "")
-		other, stopOther := c.front(t, storedIn(t.TempDir()))
+		f.wantResponse(201, "", "PUT", api+"/a:1", "")
+		other, stopOther := c.frontend(t, storedIn(t.TempDir()))
 		defer stopOther()
-		other.wants(201, "", "PUT", api+"/b:1", "")
+		other.wantResponse(201, "", "PUT", api+"/b:1", "")
 		f.Drain(t.Context())
 		other.Drain(t.Context())
 		f.wantRegistered("a:1=draining b:1")
@@ -136,13 +136,13 @@ func TestDrainKeepsLastReadyInstances(t *testing.T) {
 }
 
 func TestDrainIsUndoneIfOtherInstancesStopToo(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, storedIn(t.TempDir()))
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, storedIn(t.TempDir()))
 		defer stop()
-		f.wants(201, "", "PUT", api+"/a:1", "")
-		other, stopOther := c.front(t, discoveryhttp.Config{})
+		f.wantResponse(201, "", "PUT", api+"/a:1", "")
+		other, stopOther := c.frontend(t, discoveryhttp.Config{})
 		defer stopOther()
-		other.wants(201, "", "PUT", api+"/b:1", "")
+		other.wantResponse(201, "", "PUT", api+"/b:1", "")
 		time.AfterFunc(time.Millisecond, func() { other.Drain(t.Context()) })
 		f.Drain(t.Context())
 		f.wantRegistered("a:1 b:1=draining")
@@ -150,23 +150,23 @@ func TestDrainIsUndoneIfOtherInstancesStopToo(t *testing.T) {
 }
 
 func TestRestoreSkipsMovedInstances(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		other, stopOther := c.front(t, discoveryhttp.Config{})
+	withCluster(t, func(t *testing.T, c *cluster) {
+		other, stopOther := c.frontend(t, discoveryhttp.Config{})
 		defer stopOther()
 		dir := t.TempDir()
-		f, stop := c.front(t, storedIn(dir))
-		f.wants(201, "", "PUT", api+"/moved:1", tenMinutes)
-		f.wants(201, "", "PUT", api+"/deleted:1", tenMinutes)
-		other.wants(204, "", "DELETE", api+"/deleted:1", "")
+		f, stop := c.frontend(t, storedIn(dir))
+		f.wantResponse(201, "", "PUT", api+"/moved:1", tenMinutes)
+		f.wantResponse(201, "", "PUT", api+"/deleted:1", tenMinutes)
+		other.wantResponse(204, "", "DELETE", api+"/deleted:1", "")
 		dir = crashImage(t, dir)
 		stop()
 		const moved = `{"ttl": "1h", "state": "warning"}`
-		other.wants(201, "", "PUT", api+"/moved:1", moved)
-		_, stop = c.front(t, storedIn(dir))
+		other.wantResponse(201, "", "PUT", api+"/moved:1", moved)
+		_, stop = c.frontend(t, storedIn(dir))
 		defer stop()
-		pass(5 * time.Second)
+		advance(5 * time.Second)
 		other.wantRegistered("moved:1=warning")
-		other.wants(204, "", "PUT", api+"/moved:1", moved) // 201 would be a takeover
+		other.wantResponse(204, "", "PUT", api+"/moved:1", moved) // 201 would be a takeover
 		if files := recordFiles(t, dir); len(files) > 0 {
 			t.Errorf("record files: %v, want none", files)
 		}
@@ -174,27 +174,27 @@ func TestRestoreSkipsMovedInstances(t *testing.T) {
 }
 
 func TestRestartWithoutCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
-		f, stop := c.front(t, storedIn(dir))
+		f, stop := c.frontend(t, storedIn(dir))
 		const minute = `{"ttl": "1m"}`
-		f.wants(201, "", "PUT", api+"/kept:1", tenMinutes)
-		f.wants(201, "", "PUT", api+"/deleted:1", tenMinutes)
-		f.wants(201, "", "PUT", api+"/expired:1", minute)
-		f.wants(201, "", "PUT", api+"/renewed:1", minute)
+		f.wantResponse(201, "", "PUT", api+"/kept:1", tenMinutes)
+		f.wantResponse(201, "", "PUT", api+"/deleted:1", tenMinutes)
+		f.wantResponse(201, "", "PUT", api+"/expired:1", minute)
+		f.wantResponse(201, "", "PUT", api+"/renewed:1", minute)
 		stop()
 		c.SetUnavailable(tiers.ErrUnavailable)
-		f, stop = c.front(t, storedIn(dir))
-		pass(40 * time.Second)
-		f.wants(503, "", "PUT", api+"/renewed:1", tenMinutes)
-		f.wants(409, "", "PUT", api+"/kept:1", `{"address": "b:1"}`)
-		f.wants(503, "as soon as", "DELETE", api+"/deleted:1", "")
+		f, stop = c.frontend(t, storedIn(dir))
+		advance(40 * time.Second)
+		f.wantResponse(503, "", "PUT", api+"/renewed:1", tenMinutes)
+		f.wantResponse(409, "", "PUT", api+"/kept:1", `{"address": "b:1"}`)
+		f.wantResponse(503, "as soon as", "DELETE", api+"/deleted:1", "")
 		stop()
-		f, stop = c.front(t, storedIn(dir))
+		f, stop = c.frontend(t, storedIn(dir))
 		defer stop()
-		pass(25 * time.Second)
+		advance(25 * time.Second)
 		c.SetUnavailable(nil)
-		pass(40 * time.Second) // the first session expires
+		advance(40 * time.Second) // the first session expires
 		f.wantRegistered("kept:1 renewed:1")
 	})
 }
@@ -209,18 +209,18 @@ func TestRestoreAfterClockChange(t *testing.T) {
 		{"second", 0, "a:1"}, {"second", time.Hour, ""}, {"second", -time.Hour, ""},
 	} {
 		t.Run(fmt.Sprint(x.boot, x.skew), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *cluster) {
+			withCluster(t, func(t *testing.T, c *cluster) {
 				cfg := storedIn(t.TempDir())
-				f, stop := c.front(t, cfg)
-				f.wants(201, "", "PUT", api+"/a:1", `{"ttl": "2m"}`)
+				f, stop := c.frontend(t, cfg)
+				f.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "2m"}`)
 				stop()
-				pass(time.Minute)
+				advance(time.Minute)
 				cfg.Storage = cfg.Storage.WithClock(x.boot, x.skew)
-				f, stop = c.front(t, cfg)
+				f, stop = c.frontend(t, cfg)
 				defer stop()
-				pass(59 * time.Second)
+				advance(59 * time.Second)
 				f.wantRegistered(x.want)
-				pass(2 * time.Second)
+				advance(2 * time.Second)
 				f.wantRegistered("")
 			})
 		})
@@ -228,9 +228,9 @@ func TestRestoreAfterClockChange(t *testing.T) {
 }
 
 func TestRestoreDiscardsCorruptFiles(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
-		f, stop := c.front(t, storedIn(dir))
+		f, stop := c.frontend(t, storedIn(dir))
 		for _, id := range []string{"flipped:1", "intact:1", "truncated:1"} {
 			r := httptest.NewRequestWithContext(t.Context(), "PUT", api+"/"+id,
 				strings.NewReader(tenMinutes))
@@ -252,12 +252,12 @@ func TestRestoreDiscardsCorruptFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		pass(time.Minute)
+		advance(time.Minute)
 		var log bytes.Buffer
 		cfg := storedIn(dir)
 		cfg.Storage.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		f, stop = c.front(t, cfg)
-		pass(2 * time.Second)
+		f, stop = c.frontend(t, cfg)
+		advance(2 * time.Second)
 		f.wantRegistered("intact:1")
 		stop()
 		if strings.Count(log.String(), "checksum mismatch") != 2 || len(recordFiles(t, dir)) != 1 {
@@ -267,7 +267,7 @@ func TestRestoreDiscardsCorruptFiles(t *testing.T) {
 }
 
 func TestUnwritableStorageIsRetried(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := filepath.Join(t.TempDir(), "registrations")
 		if err := os.WriteFile(dir, nil, 0o600); err != nil { // unlike a mode, this also stops root
 			t.Fatal(err)
@@ -275,43 +275,43 @@ func TestUnwritableStorageIsRetried(t *testing.T) {
 		var log bytes.Buffer
 		cfg := storedIn(dir)
 		cfg.Storage.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		f, stop := c.front(t, cfg)
-		f.wants(201, "", "PUT", api+"/a:1", tenMinutes)
-		pass(10 * time.Second)
+		f, stop := c.frontend(t, cfg)
+		f.wantResponse(201, "", "PUT", api+"/a:1", tenMinutes)
+		advance(10 * time.Second)
 		if err := os.Remove(dir); err != nil {
 			t.Fatal(err)
 		}
-		pass(2 * time.Second)
+		advance(2 * time.Second)
 		image := crashImage(t, dir)
 		stop()
 		if strings.Count(log.String(), "cannot store") != 1 {
 			t.Errorf("log: %s, want one warning", &log)
 		}
-		f, stop = c.front(t, storedIn(image))
+		f, stop = c.frontend(t, storedIn(image))
 		defer stop()
-		pass(time.Minute)
+		advance(time.Minute)
 		f.wantRegistered("a:1")
 	})
 }
 
 func TestOverlappingProcessesShareStorage(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
-		old, stopOld := c.front(t, storedIn(dir))
-		old.wants(201, "", "PUT", api+"/a:1", tenMinutes)
-		old.wants(201, "", "PUT", api+"/deleted:1", tenMinutes)
-		f, stop := c.front(t, storedIn(dir))
-		f.wants(201, "", "PUT", api+"/b:1", tenMinutes)
-		pass(5 * time.Second)
-		old.wants(204, "", "PUT", api+"/a:1", tenMinutes)
-		f.wants(204, "", "DELETE", api+"/deleted:1", "")
+		old, stopOld := c.frontend(t, storedIn(dir))
+		old.wantResponse(201, "", "PUT", api+"/a:1", tenMinutes)
+		old.wantResponse(201, "", "PUT", api+"/deleted:1", tenMinutes)
+		f, stop := c.frontend(t, storedIn(dir))
+		f.wantResponse(201, "", "PUT", api+"/b:1", tenMinutes)
+		advance(5 * time.Second)
+		old.wantResponse(204, "", "PUT", api+"/a:1", tenMinutes)
+		f.wantResponse(204, "", "DELETE", api+"/deleted:1", "")
 		stopOld()
-		pass(time.Minute)
+		advance(time.Minute)
 		f.wantRegistered("a:1 b:1")
 		stop()
-		f, stop = c.front(t, storedIn(dir))
+		f, stop = c.frontend(t, storedIn(dir))
 		defer stop()
-		pass(time.Minute)
+		advance(time.Minute)
 		f.wantRegistered("a:1 b:1")
 	})
 }

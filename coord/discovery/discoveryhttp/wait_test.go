@@ -14,51 +14,52 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 )
 
-// A long poll is answered when there is something new, or at the end of its wait.
-func TestPoll(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{MaxWaiting: 2})
+func TestLongPollReturnsOnChangeTimeoutOrShutdown(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{MaxWaiting: 2})
 		defer stop()
-		f.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		f.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
 		s := f.get(api)
-		answers := make(chan discoveryhttp.Service)
+		responses := make(chan discoveryhttp.Service)
 		poll := func(wait string) {
 			go func() {
-				answers <- f.get(api + "?wait=" + wait + "&index=" +
+				responses <- f.get(api + "?wait=" + wait + "&index=" +
 					strconv.FormatUint(s.Index, 10))
 			}()
 		}
 		began := time.Now()
 		poll("1m")
-		if same := <-answers; same.Index != s.Index || told(&same) != "a:1" ||
+		if same := <-responses; same.Index != s.Index || formatService(&same) != "a:1" ||
 			time.Since(began) != time.Minute {
-			t.Errorf("after %v: %+v", time.Since(began), same)
+			t.Errorf("poll returned after %v with %+v, want the unchanged service after 1m",
+				time.Since(began), same)
 		}
 		poll("10m")
 		poll("10m")
-		pass(time.Second)
-		f.wants(503, "limit of 2 long polls", "GET", api+"?index="+strconv.FormatUint(s.Index, 10), "")
-		f.wants(200, "", "GET", api, "")
+		advance(time.Second)
+		f.wantResponse(503, "limit of 2 long polls", "GET", api+"?index="+strconv.FormatUint(s.Index, 10), "")
+		f.wantResponse(200, "", "GET", api, "")
 		began = time.Now()
-		f.wants(201, "", "PUT", api+"/b:1", "")
+		f.wantResponse(201, "", "PUT", api+"/b:1", "")
 		for range 2 {
-			if other := <-answers; other.Index == s.Index || told(&other) != "a:1 b:1" ||
+			if other := <-responses; other.Index == s.Index || formatService(&other) != "a:1 b:1" ||
 				time.Since(began) > 0 {
-				t.Errorf("after %v: %+v", time.Since(began), other)
+				t.Errorf("poll returned after %v with %+v, want the new instance immediately",
+					time.Since(began), other)
 			}
 		}
 		s = f.get(api + "?index=1&wait=10m") // an unknown index
 		poll("10m")
-		pass(time.Second)
+		advance(time.Second)
 		f.Close()
-		if last := <-answers; last.Index != s.Index {
-			t.Errorf("at the end of the process: %+v", last)
+		if last := <-responses; last.Index != s.Index {
+			t.Errorf("poll at shutdown = %+v, want the unchanged index", last)
 		}
 	})
 }
 
 // longPoll runs the documented loop for d, alternating between fronts, and returns the responses.
-func longPoll(d time.Duration, fronts ...*front) (responses []discoveryhttp.Service) {
+func longPoll(d time.Duration, fronts ...*frontend) (responses []discoveryhttp.Service) {
 	var index uint64
 	// The limit on the count stops a loop that spins without advancing fake time.
 	for start := time.Now(); time.Since(start) < d && len(responses) < 1000; {
@@ -70,15 +71,15 @@ func longPoll(d time.Duration, fronts ...*front) (responses []discoveryhttp.Serv
 }
 
 func TestPollAlternatesBetweenMembers(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		one, stopOne := c.front(t, discoveryhttp.Config{})
+	withCluster(t, func(t *testing.T, c *cluster) {
+		one, stopOne := c.frontend(t, discoveryhttp.Config{})
 		defer stopOne()
-		two, stopTwo := c.front(t, discoveryhttp.Config{})
+		two, stopTwo := c.frontend(t, discoveryhttp.Config{})
 		defer stopTwo()
 		one.get(api) // this member learns of the instance from an event, the other from a read
-		pass(time.Second)
-		one.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
-		pass(time.Second)
+		advance(time.Second)
+		one.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		advance(time.Second)
 		if n := len(longPoll(time.Minute, one, two)); n != 3 {
 			t.Errorf("%d responses in a minute without changes, want 3", n)
 		}
@@ -87,8 +88,8 @@ func TestPollAlternatesBetweenMembers(t *testing.T) {
 		for _, body := range []string{`"weight": 2`, `"load": 0.5`, `"metadata": {"a": "b"}`,
 			`"ports": {"admin": 2}`, `"state": "warning"`} {
 			old := one.get(api).Index
-			one.wants(200, "", "PUT", api+"/a:1", `{"ttl": "1h", `+body+`}`)
-			pass(5 * time.Second)
+			one.wantResponse(200, "", "PUT", api+"/a:1", `{"ttl": "1h", `+body+`}`)
+			advance(5 * time.Second)
 			start, path := time.Now(), api+"?index="+strconv.FormatUint(old, 10)
 			a, b := one.get(path).Index, two.get(path).Index
 			if a == old || a != b || a >= 1<<53 || time.Since(start) > 0 {
@@ -100,14 +101,14 @@ func TestPollAlternatesBetweenMembers(t *testing.T) {
 }
 
 func TestPollIsThrottledWhileMembersDisagree(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		// Separate directories stand in for the two sides of a partition.
-		ahead, stopAhead := c.front(t, discoveryhttp.Config{})
+		ahead, stopAhead := c.frontend(t, discoveryhttp.Config{})
 		defer stopAhead()
-		behind, stopBehind := c.front(t, discoveryhttp.Config{Dir: "/services/other"})
+		behind, stopBehind := c.frontend(t, discoveryhttp.Config{Dir: "/services/other"})
 		defer stopBehind()
-		ahead.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
-		pass(time.Second)
+		ahead.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		advance(time.Second)
 		if n := len(longPoll(10*time.Second, ahead, behind)); n > 21 {
 			t.Errorf("%d responses in 10s, want at most two per second", n)
 		}
@@ -117,10 +118,10 @@ func TestPollIsThrottledWhileMembersDisagree(t *testing.T) {
 		response := make(chan discoveryhttp.Service)
 		start := time.Now()
 		go func() { response <- behind.get(path) }()
-		pass(100 * time.Millisecond)
-		behind.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
-		if s := <-response; told(&s) != "a:1" || time.Since(start) != 10*time.Second {
-			t.Errorf("after %v: %+v", time.Since(start), s)
+		advance(100 * time.Millisecond)
+		behind.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		if s := <-response; formatService(&s) != "a:1" || time.Since(start) != 10*time.Second {
+			t.Errorf("poll returned after %v with %+v, want a:1 after 10s", time.Since(start), s)
 		}
 	})
 }
@@ -133,12 +134,11 @@ type pipe struct {
 
 func (p *pipe) Write(b []byte) (int, error) { return p.w.Write(b) }
 
-// A stream tells the service, and then each change.
-func TestStream(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
-		f, stop := c.front(t, discoveryhttp.Config{})
+func TestStreamSendsServiceAndThenChanges(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
-		f.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		f.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		r, w := io.Pipe()
@@ -153,8 +153,8 @@ func TestStream(t *testing.T) {
 			t.Helper()
 			for lines.Scan() {
 				if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-					if err := json.Unmarshal([]byte(data), &s); err != nil || told(&s) != want {
-						t.Errorf("%s, %v; want %s", data, err, want)
+					if err := json.Unmarshal([]byte(data), &s); err != nil || formatService(&s) != want {
+						t.Errorf("event = %s, %v; want %s", data, err, want)
 					}
 					if polled := f.get(api).Index; s.Index != polled {
 						t.Errorf("the event has index %d, a poll %d", s.Index, polled)
@@ -162,22 +162,23 @@ func TestStream(t *testing.T) {
 					return s
 				}
 			}
-			t.Errorf("it ends, and %s is to come", want)
+			t.Errorf("the stream closed, want event %s", want)
 			return s
 		}
 		if s := next("a:1"); s.Instances == nil {
-			t.Errorf("it does not begin with the whole service: %+v", s)
+			t.Errorf("first event = %+v, want the complete service", s)
 		}
-		f.wants(201, "", "PUT", api+"/b:1", `{"ttl": "2m"}`)
+		f.wantResponse(201, "", "PUT", api+"/b:1", `{"ttl": "2m"}`)
 		if s := next("b:1"); s.Instances != nil {
-			t.Errorf("a change has the whole service: %+v", s)
+			t.Errorf("second event = %+v, want only the change", s)
 		}
-		f.wants(200, "", "PUT", api+"/b:1", `{"ttl": "2m", "state": "draining"}`)
+		f.wantResponse(200, "", "PUT", api+"/b:1", `{"ttl": "2m", "state": "draining"}`)
 		next("b:1=draining")
 		next("-b:1") // not renewed
 		if began := time.Now(); lines.Scan() && lines.Text() != "" || !lines.Scan() ||
 			lines.Text() != ":" || time.Since(began) > 15*time.Second {
-			t.Errorf("%q after %v without a change", lines.Text(), time.Since(began))
+			t.Errorf("idle stream sent %q after %v, want a keepalive comment within 15s",
+				lines.Text(), time.Since(began))
 		}
 		f.Close()
 		for lines.Scan() {

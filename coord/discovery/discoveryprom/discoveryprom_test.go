@@ -22,12 +22,12 @@ type node struct{ tier tiers.Tier }
 
 func (n node) Tier() tiers.Tier { return n.tier }
 
-type answers map[string]uint64
+type fakeDNS map[string]uint64
 
-func (a answers) Answers() map[string]uint64 { return a }
-func (a answers) Limited() uint64            { return 2 }
+func (a fakeDNS) Answers() map[string]uint64 { return a }
+func (a fakeDNS) Limited() uint64            { return 2 }
 
-func TestMetrics(t *testing.T) {
+func TestMetricsReportServicesChecksAndDNS(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		tier := memtier.New(memtier.Options{Mounts: []string{"/services"}})
@@ -52,8 +52,8 @@ func TestMetrics(t *testing.T) {
 		if err := registry.Register(m); err != nil {
 			t.Fatal(err)
 		}
-		// told has all series that are not 0, and the number of the others.
-		told := func() (text string, zero int) {
+		// gather returns the nonzero series as text, and the number of other series.
+		gather := func() (text string, zero int) {
 			synctest.Wait()
 			families, err := registry.Gather()
 			if err != nil {
@@ -76,23 +76,23 @@ func TestMetrics(t *testing.T) {
 			}
 			return text, zero
 		}
-		if text, zero := told(); text != "" || zero != 0 {
-			t.Errorf("before there is anything: %s", text)
+		if text, zero := gather(); text != "" || zero != 0 {
+			t.Errorf("metrics before SetServices = %s, want none", text)
 		}
 		m.SetServices(services, false)
-		if text, zero := told(); text != "discovery_services 2\n" || zero != 0 {
-			t.Errorf("before anybody asks: %s", text)
+		if text, zero := gather(); text != "discovery_services 2\n" || zero != 0 {
+			t.Errorf("metrics without watched services = %s, want only discovery_services", text)
 		}
 		m.SetServices(services, true)
-		m.SetDNS(answers{"NOERROR": 3})
+		m.SetDNS(fakeDNS{"NOERROR": 3})
 		check := m.Check(discovery.Check{Probe: func(context.Context) error {
 			<-time.After(time.Second)
-			return errors.New("ill")
+			return errors.New("unhealthy")
 		}})
 		if check.Probe(t.Context()) == nil {
-			t.Error("the check's answer is lost")
+			t.Error("wrapped Probe() = nil, want the probe's error")
 		}
-		text, zero := told()
+		text, zero := gather()
 		const want = `discovery_changes_total api 1
 discovery_check_duration_seconds critical 1
 discovery_instances api draining 1
@@ -102,13 +102,14 @@ dns_answers_total NOERROR 3
 dns_limited_total 2
 `
 		if text != want || zero != 15 {
-			t.Errorf("got, besides %d that are 0:\n%swant\n%s", zero, text, want)
+			t.Errorf("got %d zero series (want 15) and:\n%swant:\n%s", zero, text, want)
 		}
 		tier.SetUnavailable(tiers.ErrUnavailable)
 		<-time.After(time.Minute)
-		if text, _ := told(); !strings.Contains(text, "discovery_kept api 1\n") ||
+		if text, _ := gather(); !strings.Contains(text, "discovery_kept api 1\n") ||
 			!strings.Contains(text, "discovery_age_seconds api 6") {
-			t.Errorf("without the cluster:\n%s", text)
+			t.Errorf("metrics during an outage:\n%swant discovery_kept and discovery_age_seconds",
+				text)
 		}
 	})
 }

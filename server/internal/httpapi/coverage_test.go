@@ -21,47 +21,45 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// What is decided of a door by which requests come. Whoever makes a new one decides of it, too.
+// Every endpoint has one of these rate-limiting policies.
 const (
-	limited   = "limits for clients hold it back"
-	operates  = "operators and their tools get through when there is too much to do"
-	heartbeat = "it keeps services right, as heartbeats do sessions"
+	limited            = "rate limits apply"
+	exemptAdmin        = "exempt: operators need access during an overload"
+	exemptRegistration = "exempt: it keeps service registrations accurate"
 )
 
-// doors are the paths of the admin listener.
-var doors = map[string]string{
+// endpointPolicies has the policy of each endpoint of the admin listener.
+var endpointPolicies = map[string]string{
 	"GET /v1/tree": limited, "GET /v1/tree/find": limited, "GET /v1/tree/value": limited,
 	"DELETE /v1/tree": limited, "GET /v1/locks": limited, "GET /v1/shards": limited,
 	"/v1/config/":  limited,
 	"/v1/services": limited, "/v1/services/": limited, "/v1/http_sd": limited,
 	"/v1/openapi.yaml": limited,
 
-	"PUT /v1/services/{service}/{id}/drain":    heartbeat,
-	"DELETE /v1/services/{service}/{id}/drain": heartbeat,
-	"PUT /v1/services/{service}/-/policy":      heartbeat,
-	"DELETE /v1/services/{service}":            heartbeat,
+	"PUT /v1/services/{service}/{id}/drain":    exemptRegistration,
+	"DELETE /v1/services/{service}/{id}/drain": exemptRegistration,
+	"PUT /v1/services/{service}/-/policy":      exemptRegistration,
+	"DELETE /v1/services/{service}":            exemptRegistration,
 
-	"GET /{$}": operates, "GET /page/{file}": operates, "GET /healthz": operates,
-	"GET /readyz": operates, "GET /metrics": operates, "GET /v1/access": operates,
-	"GET /v1/disk": operates, "GET /v1/status": operates, "GET /v1/debug": operates,
-	"GET /debug/pprof/{$}": operates, "GET /debug/pprof/{name}": operates,
-	"GET /v1/security": operates, "POST /v1/backup/stored": operates,
-	"GET /v1/backup": operates, "GET /v1/outcome": operates, "POST /v1/outcome": operates,
-	"GET /v1/verify":   operates,
-	"POST /v1/restore": operates, "GET /v1/routes": operates, "POST /v1/routes": operates,
-	"GET /v1/members": operates, "POST /v1/members/{name}": operates, "POST /v1/leave": operates,
-	"POST /v1/finalize": operates,
-	"POST /v1/upgrade":  operates, "GET /v1/traffic": operates, "GET /v1/traffic/": operates,
-	"/v1/limits": operates, "/v1/limits/": operates, "GET /commands": operates,
-	"GET /commands/{$}": operates, "/commands/{name}": operates,
+	"GET /{$}": exemptAdmin, "GET /page/{file}": exemptAdmin, "GET /healthz": exemptAdmin,
+	"GET /readyz": exemptAdmin, "GET /metrics": exemptAdmin, "GET /v1/access": exemptAdmin,
+	"GET /v1/disk": exemptAdmin, "GET /v1/status": exemptAdmin, "GET /v1/debug": exemptAdmin,
+	"GET /debug/pprof/{$}": exemptAdmin, "GET /debug/pprof/{name}": exemptAdmin,
+	"GET /v1/security": exemptAdmin, "POST /v1/backup/stored": exemptAdmin,
+	"GET /v1/backup": exemptAdmin, "GET /v1/outcome": exemptAdmin, "POST /v1/outcome": exemptAdmin,
+	"GET /v1/verify":   exemptAdmin,
+	"POST /v1/restore": exemptAdmin, "GET /v1/routes": exemptAdmin, "POST /v1/routes": exemptAdmin,
+	"GET /v1/members": exemptAdmin, "POST /v1/members/{name}": exemptAdmin, "POST /v1/leave": exemptAdmin,
+	"POST /v1/finalize": exemptAdmin,
+	"POST /v1/upgrade":  exemptAdmin, "GET /v1/traffic": exemptAdmin, "GET /v1/traffic/": exemptAdmin,
+	"/v1/limits": exemptAdmin, "/v1/limits/": exemptAdmin, "GET /commands": exemptAdmin,
+	"GET /commands/{$}": exemptAdmin, "/commands/{name}": exemptAdmin,
 }
 
-// TestDoorsOverHTTP: somebody has decided of each path whether limits hold requests back there, and
-// so they do.
-func TestDoorsOverHTTP(t *testing.T) {
+func TestEveryEndpointFollowsItsRateLimitPolicy(t *testing.T) {
 	var c Limits
 	c.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
-	c.held = nil // nobody waits: what is held back is refused at once
+	c.held = nil // reject throttled requests instead of delaying them
 	h, err := admin.Handler(admin.Config{Public: c.Throttle,
 		Status: func() admin.Status { return admin.Status{} }})
 	if err != nil {
@@ -70,47 +68,48 @@ func TestDoorsOverHTTP(t *testing.T) {
 	if err := c.Gate.Set([]gate.Limit{{Client: "10.0.0.7", Rate: 0.001}}); err != nil {
 		t.Fatal(err)
 	}
-	ask := func(method, path string) int {
+	call := func(method, path string) int {
 		r, w := httptest.NewRequest(method, path, nil), httptest.NewRecorder()
 		r.RemoteAddr = "10.0.0.7:4000"
 		h.ServeHTTP(w, r)
 		return w.Code
 	}
-	ask("GET", "/v1/tree") // there is room for one
-	left, places := maps.Clone(doors), regexp.MustCompile(`\{\w+\}`)
+	call("GET", "/v1/tree") // uses up the burst
+	unseen, wildcards := maps.Clone(endpointPolicies), regexp.MustCompile(`\{\w+\}`)
 	for _, p := range admin.Paths() {
 		method, path, found := strings.Cut(p.Pattern, " ")
 		if !found {
 			method, path = http.MethodGet, p.Pattern
 		}
-		path = places.ReplaceAllString(strings.TrimSuffix(path, "{$}"), "x")
-		code := ask(method, path)
-		if held := code == http.StatusTooManyRequests; held != (doors[p.Pattern] == limited) {
-			t.Errorf("%s: %d, and of it is decided: %q", p.Pattern, code, doors[p.Pattern])
+		path = wildcards.ReplaceAllString(strings.TrimSuffix(path, "{$}"), "x")
+		code := call(method, path)
+		if held := code == http.StatusTooManyRequests; held != (endpointPolicies[p.Pattern] == limited) {
+			t.Errorf("%s: status = %d, which contradicts the policy %q",
+				p.Pattern, code, endpointPolicies[p.Pattern])
 		}
-		if doors[p.Pattern] == "" {
-			t.Errorf("%s: say in doors whether limits are for it", p.Pattern)
+		if endpointPolicies[p.Pattern] == "" {
+			t.Errorf("%s has no policy: add it to endpointPolicies", p.Pattern)
 		}
-		delete(left, p.Pattern)
+		delete(unseen, p.Pattern)
 	}
-	if len(left) > 0 {
-		t.Errorf("they are gone: %v", left)
+	if len(unseen) > 0 {
+		t.Errorf("endpointPolicies lists endpoints that do not exist: %v", unseen)
 	}
 }
 
-// The reasons why requests of Go programs don't wait.
+// These are the reasons why a method of the Go API is exempt from rate limits.
 const (
-	alive   = "a program that comes, shows that it lives, or goes must get through"
-	arming  = "whoever has just got a lock arms one, while others wait for the lock"
-	servers = "servers for ZooKeeper clients use it, which hold these back themselves"
-	local   = "it looks into the program's memory"
+	exemptSession = "clients must be able to reconnect, renew and close sessions"
+	exemptWatch   = "a new lock holder adds a watch while other clients wait for the lock"
+	exemptZK      = "only ZooKeeper listeners call it, and they apply the limits themselves"
+	exemptLocal   = "it uses only local memory"
 )
 
-// doorsForPrograms are the methods by which Go programs ask a member, with a call for each that is
+// methodPolicies has the policy of each method of the Go API, and a sample call for those that are
 // limited.
-var doorsForPrograms = map[string]struct {
-	decided string
-	ask     func(context.Context, tiers.Tier) error
+var methodPolicies = map[string]struct {
+	policy string
+	call   func(context.Context, tiers.Tier) error
 }{
 	"Read": {limited, func(ctx context.Context, t tiers.Tier) error {
 		_, err := t.Read(ctx, tiers.Query{Path: "/", Waits: true, Want: tiers.WantNothing,
@@ -122,19 +121,18 @@ var doorsForPrograms = map[string]struct {
 			Path: "/", Version: tiers.AnyVersion}}}).Wait(ctx)
 		return err
 	}},
-	"Follow": {decided: servers}, "AddWatch": {decided: arming}, "Unwatch": {decided: local},
-	"HasWatch": {decided: local}, "Contract": {decided: local}, "Touch": {decided: alive},
-	// Of sessions:
+	"Follow": {policy: exemptZK}, "AddWatch": {policy: exemptWatch}, "Unwatch": {policy: exemptLocal},
+	"HasWatch": {policy: exemptLocal}, "Contract": {policy: exemptLocal}, "Touch": {policy: exemptSession},
+	// Session methods:
 	"Open": {limited, func(_ context.Context, t tiers.Tier) error {
 		_, err := t.(remote.Holder).Enter()
 		return err
 	}},
-	"Attach": {decided: alive}, "Detach": {decided: alive},
-	"Close": {decided: alive}, "SafeUntil": {decided: local},
+	"Attach": {policy: exemptSession}, "Detach": {policy: exemptSession},
+	"Close": {policy: exemptSession}, "SafeUntil": {policy: exemptLocal},
 }
 
-// TestDoorsForPrograms is TestDoorsOverHTTP for Go programs.
-func TestDoorsForPrograms(t *testing.T) {
+func TestEveryGoMethodFollowsItsRateLimitPolicy(t *testing.T) {
 	tree := memtier.New(memtier.Options{})
 	defer tree.Close()
 	g := new(limits.Gate)
@@ -142,25 +140,25 @@ func TestDoorsForPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	held := limits.Over(tree, g, netip.MustParseAddr("10.0.0.7"), "")
-	for _, name := range []string{"Read", "Open"} { // there is room for one
-		if err := doorsForPrograms[name].ask(t.Context(), held); err != nil {
-			t.Errorf("%s: %v", name, err)
+	for _, name := range []string{"Read", "Open"} { // uses up the burst
+		if err := methodPolicies[name].call(t.Context(), held); err != nil {
+			t.Errorf("first %s = %v, want success", name, err)
 		}
 	}
 	for _, methods := range []reflect.Type{reflect.TypeFor[tiers.Tier](),
 		reflect.TypeFor[tiers.SafeSessions]()} {
 		for i := range methods.NumMethod() {
 			name := methods.Method(i).Name
-			door, known := doorsForPrograms[name]
+			method, known := methodPolicies[name]
 			if !known {
-				t.Errorf("%v.%s: say in doorsForPrograms whether limits are for it", methods, name)
+				t.Errorf("%v.%s has no policy: add it to methodPolicies", methods, name)
 			}
-			if door.decided != limited {
+			if method.policy != limited {
 				continue
 			}
-			var no *tiers.LimitedError
-			if err := door.ask(t.Context(), held); !errors.As(err, &no) {
-				t.Errorf("%s is not held back: %v", name, err)
+			var limitErr *tiers.LimitedError
+			if err := method.call(t.Context(), held); !errors.As(err, &limitErr) {
+				t.Errorf("%s = %v, want a LimitedError", name, err)
 			}
 		}
 	}

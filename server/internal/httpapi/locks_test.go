@@ -14,20 +14,19 @@ import (
 	"github.com/strata-coord/strata/zkcompat"
 )
 
-// TestLocksAtAnAgent: it tells of the locks that it can read, and where the others are.
-func TestLocksAtAnAgent(t *testing.T) {
+func TestAgentListsLocksUnderSearchedPrefix(t *testing.T) {
 	t.Parallel()
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()
 	l := Locks{Clients: new(atomic.Pointer[zkcompat.Server])}
-	ask := func(query string) (code int, body string, list api.LockList) {
+	get := func(query string) (code int, body string, list api.LockList) {
 		w := httptest.NewRecorder()
 		l.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/locks"+query, nil))
-		_ = json.Unmarshal(w.Body.Bytes(), &list) // or it is an error
+		_ = json.Unmarshal(w.Body.Bytes(), &list) // error responses are not JSON
 		return w.Code, w.Body.String(), list
 	}
-	if code, body, _ := ask(""); code != 503 || !strings.Contains(body, "see /readyz") {
-		t.Errorf("before there is a cluster: %d %s", code, body)
+	if code, body, _ := get(""); code != 503 || !strings.Contains(body, "see /readyz") {
+		t.Errorf("GET before Start = %d %s, want 503", code, body)
 	}
 	create := func(session tiers.SessionID, path, data string, acl []tiers.ACL) {
 		t.Helper()
@@ -50,26 +49,27 @@ func TestLocksAtAnAgent(t *testing.T) {
 	for _, dir := range []string{"/locks", "/locks/a", "/elsewhere"} {
 		create(0, dir, "", tiers.OpenACL)
 	}
-	const turn = "x__lock__000000000"
-	create(0, "/locks/a/"+turn+"0", "it lasts, and is no lock", tiers.OpenACL)
-	create(2, "/locks/a/"+turn+"2", "import", tiers.OpenACL)
-	create(1, "/locks/a/"+turn+"1", "nightly", tiers.OpenACL)
-	create(1, "/elsewhere/"+turn+"1", "", tiers.OpenACL)
+	const prefix = "x__lock__000000000"
+	create(0, "/locks/a/"+prefix+"0", "persistent, so not a contender", tiers.OpenACL)
+	create(2, "/locks/a/"+prefix+"2", "import", tiers.OpenACL)
+	create(1, "/locks/a/"+prefix+"1", "nightly", tiers.OpenACL)
+	create(1, "/elsewhere/"+prefix+"1", "", tiers.OpenACL)
 	l.Start(AgentContenders(tier))
-	code, body, list := ask("?like=a")
+	code, body, list := get("?like=a")
 	if code != 200 || list.Count != 1 || list.Locks[0].Path != "/locks/a" ||
 		list.Locks[0].Holders[0].Name != "nightly" || list.Locks[0].Waiting[0].Name != "import" ||
 		!strings.HasPrefix(list.Note, "This agent lists only the locks under /locks. ") {
-		t.Errorf("%d %s", code, body)
+		t.Errorf("GET ?like=a = %d %s, want /locks/a with one holder, one waiter and a note",
+			code, body)
 	}
 	for like, want := range map[string]string{
 		"/elsewhere/": "/elsewhere", "/elsewhere/x": "", "/else": "", "/locks/": "/locks/a",
 		"/lo": "/locks/a", "/": "/locks/a", "//": "", "no/": "",
 	} {
-		code, body, list := ask("?like=" + like)
+		code, body, list := get("?like=" + like)
 		if code != 200 || list.Count != min(len(want), 1) ||
 			want != "" && list.Locks[0].Path != want {
-			t.Errorf("like %s: %d %s", like, code, body)
+			t.Errorf("GET ?like=%s = %d %s, want lock %q", like, code, body, want)
 		}
 	}
 }

@@ -18,9 +18,8 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// TestLimitsOverHTTP: who asks too much waits, and is refused where that would take long. Others,
-// and instances that are renewed, are not held back.
-func TestLimitsOverHTTP(t *testing.T) {
+// TestThrottleDelaysAndRejectsOnlyMatchingRequests also checks that renewals are exempt.
+func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c Limits
 		c.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
@@ -40,64 +39,65 @@ func TestLimitsOverHTTP(t *testing.T) {
 			h.ServeHTTP(w, r)
 			return w
 		}
-		// many returns how many of the requests in ten seconds were answered, and refused.
-		many := func(method, target, tag string) (answered, refused int) {
+		// sendFor10s sends requests for ten seconds, and counts the responses.
+		sendFor10s := func(method, target, tag string) (served, rejected int) {
 			for end := time.Now().Add(10 * time.Second); time.Now().Before(end); {
 				switch w := send(method, target, tag); {
 				case w.Code == http.StatusOK && w.Body.String() == "answered":
-					answered++
+					served++
 				case w.Code == http.StatusTooManyRequests && w.Header().Get("Retry-After") != "" &&
 					strings.Contains(w.Body.String(), "rate limit for"):
-					refused++
+					rejected++
 				default:
-					t.Fatalf("%s %s: %d %v %s", method, target, w.Code, w.Header(), w.Body)
+					t.Fatalf("%s %s = %d %v %s, want 200, or 429 with Retry-After",
+						method, target, w.Code, w.Header(), w.Body)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			return answered, refused
+			return served, rejected
 		}
 
 		set(gate.Limit{Tag: "noisy", Path: "/config", Rate: 5})
 		const value = "/v1/config/value?path=/config/app"
-		if n, no := many("GET", value, "noisy"); n < 48 || n > 52 || no > 0 {
-			t.Errorf("five a second: %d were answered and %d refused", n, no)
+		if n, rejected := sendFor10s("GET", value, "noisy"); n < 48 || n > 52 || rejected > 0 {
+			t.Errorf("at 5 requests/s: %d served, %d rejected, want about 50 and 0", n, rejected)
 		}
-		if n, no := many("GET", value, "quiet"); n != 1000 || no > 0 {
-			t.Errorf("another caller: %d were answered and %d refused", n, no)
+		if n, rejected := sendFor10s("GET", value, "quiet"); n != 1000 || rejected > 0 {
+			t.Errorf("another tag: %d served, %d rejected, want 1000 and 0", n, rejected)
 		}
-		if n, _ := many("GET", "/v1/tree?path=/other", "noisy"); n != 1000 {
-			t.Errorf("another path: %d were answered", n)
+		if n, _ := sendFor10s("GET", "/v1/tree?path=/other", "noisy"); n != 1000 {
+			t.Errorf("another path: %d served, want 1000", n)
 		}
 
 		set(gate.Limit{Client: "10.0.0.7", Rate: 0.01})
 		for _, target := range []string{value, "/v1/services/api", "/v1/http_sd",
 			"/v1/tree/find?below=/"} {
-			if n, no := many("GET", target, ""); n > 1 || no < 9 || no > 10 {
-				t.Errorf("%s, one in 100 seconds: %d were answered and %d refused", target, n, no)
+			if n, rejected := sendFor10s("GET", target, ""); n > 1 || rejected < 9 || rejected > 10 {
+				t.Errorf("%s at 0.01 requests/s: %d served, %d rejected, want at most 1, and 9 or 10",
+					target, n, rejected)
 			}
 		}
 		if after := send("GET", value, "").Header().Get("Retry-After"); len(after) != 2 {
-			t.Errorf("come again after %q seconds", after)
+			t.Errorf("Retry-After = %q, want two digits", after)
 		}
-		if n, no := many("PUT", "/v1/services/api/1", ""); n != 1000 || no > 0 {
-			t.Errorf("renewals: %d were answered and %d refused", n, no)
+		if n, rejected := sendFor10s("PUT", "/v1/services/api/1", ""); n != 1000 || rejected > 0 {
+			t.Errorf("renewals: %d served, %d rejected, want 1000 and 0", n, rejected)
 		}
 		set(gate.Limit{Path: "/services/api", Rate: 0.01})
-		if n, _ := many("GET", "/v1/services/api", ""); n != 1 {
-			t.Errorf("the service: %d were answered", n)
+		if n, _ := sendFor10s("GET", "/v1/services/api", ""); n != 1 {
+			t.Errorf("limit on the service's path: %d served, want 1", n)
 		}
 		set()
 		if w := send("GET", value, ""); w.Code != http.StatusOK {
-			t.Errorf("without a limit: %d %s", w.Code, w.Body)
+			t.Errorf("GET without a limit = %d %s, want 200", w.Code, w.Body)
 		}
 		if len(c.held) > 0 {
-			t.Errorf("%d requests still wait", len(c.held))
+			t.Errorf("waiting requests = %d, want 0", len(c.held))
 		}
 	})
 }
 
-// TestLimitedUsers: users of the listener are held back by the names that tables of traffic show.
-func TestLimitedUsers(t *testing.T) {
+func TestAdminUsersAreLimitedByIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c Limits
 		c.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
@@ -119,7 +119,7 @@ func TestLimitedUsers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ask := func(user string) {
+		get := func(user string) {
 			r, w := httptest.NewRequest(http.MethodGet, "/v1/locks", nil), httptest.NewRecorder()
 			r.RemoteAddr, r.TLS = "10.0.0.7:4000", new(tls.ConnectionState)
 			if user == "ann" {
@@ -128,7 +128,7 @@ func TestLimitedUsers(t *testing.T) {
 				r.TLS.VerifiedChains = [][]*x509.Certificate{{{RawSubject: name}}}
 			}
 			if h.ServeHTTP(w, r); w.Code != http.StatusOK {
-				t.Errorf("%s: %d %s", user, w.Code, w.Body)
+				t.Errorf("GET as %s = %d %s, want 200", user, w.Code, w.Body)
 			}
 		}
 		for _, x := range []struct{ identity, held string }{{"user:ann", "ann"},
@@ -139,17 +139,19 @@ func TestLimitedUsers(t *testing.T) {
 			for _, user := range []string{"ann", "bob"} {
 				begun := time.Now()
 				for range 11 {
-					ask(user)
+					get(user)
 				}
 				if took := time.Since(begun).Round(time.Second); took > 0 != (user == x.held) {
-					t.Errorf("a limit for %s: %s has waited for %v", x.identity, user, took)
+					t.Errorf("limit for %s: %s waited %v, want only %s to wait",
+						x.identity, user, took, x.held)
 				}
 			}
 		}
 		for _, row := range c.Requests.Recorder.Report(time.Minute, 10).Identities {
 			if row.Name != "user:ann" && row.Name != "user:bob" || row.Requests != 33 ||
 				row.Held < 10 {
-				t.Errorf("%+v", row)
+				t.Errorf("traffic row = %+v, want ann or bob with 33 requests, at least 10 throttled",
+					row)
 			}
 		}
 	})

@@ -14,7 +14,7 @@ type treeNode struct{ tier tiers.Tier }
 
 func (n treeNode) Tier() tiers.Tier { return n.tier }
 
-func TestTreeOverHTTP(t *testing.T) {
+func TestTreeEndpointsReadSearchAndDelete(t *testing.T) {
 	t.Parallel()
 	tier := memtier.New(memtier.Options{Histories: 10})
 	defer tier.Close()
@@ -30,20 +30,20 @@ func TestTreeOverHTTP(t *testing.T) {
 		}
 	}
 	var z Tree
-	ask := func(method, at string) string {
+	request := func(method, target string) string {
 		w := httptest.NewRecorder()
-		r := httptest.NewRequestWithContext(t.Context(), method, at, nil)
-		if method == "DELETE" && !strings.Contains(at, "unsure") {
+		r := httptest.NewRequestWithContext(t.Context(), method, target, nil)
+		if method == "DELETE" && !strings.Contains(target, "unsure") {
 			r.Header.Set("Strata-Confirm", "delete")
 		}
 		z.ServeHTTP(w, r)
 		return fmt.Sprint(w.Code, " ", w.Body)
 	}
-	if got := ask("GET", "/v1/tree?path=/"); !strings.HasPrefix(got, "503 ") {
-		t.Errorf("before there is a cluster: %s", got)
+	if got := request("GET", "/v1/tree?path=/"); !strings.HasPrefix(got, "503 ") {
+		t.Errorf("GET before Start = %s, want 503", got)
 	}
 	z.Start(treeNode{tier})
-	for _, x := range []struct{ method, at, has string }{
+	for _, x := range []struct{ method, target, has string }{
 		{"GET", "?path=/a", `"children":["Limits","x"],"child_count":2}`},
 		{"GET", "?path=/a&limit=1", `"children":["Limits"],"child_count":`},
 		{"GET", "?path=/a&limit=1&after=Limits", `,"child_offset":1}`},
@@ -72,12 +72,13 @@ func TestTreeOverHTTP(t *testing.T) {
 		{"DELETE", "?path=/a/x&version=0&below=true", `{"deleted":"/a/x"}`},
 		{"GET", "?path=/a/x", "404 "},
 	} {
-		if got := ask(x.method, "/v1/tree"+x.at); !strings.Contains(got, x.has) {
-			t.Errorf("%s %s: %s, want %s", x.method, x.at, got, x.has)
+		if got := request(x.method, "/v1/tree"+x.target); !strings.Contains(got, x.has) {
+			t.Errorf("%s %s = %s, want it to contain %s", x.method, x.target, got, x.has)
 		}
 	}
 	v, err := tier.Read(t.Context(), tiers.Query{Path: "/a/x", Want: tiers.WantHistory})
 	if err != nil || len(v.History[0].Who) == 0 || v.History[0].Who[0] != tiers.Tag("@192.0.2.1") {
-		t.Errorf("who has deleted it is %+v, %v", v.History, err)
+		t.Errorf("history = %+v, %v, want the deletion attributed to the caller's address",
+			v.History, err)
 	}
 }

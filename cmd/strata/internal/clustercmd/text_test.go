@@ -8,8 +8,7 @@ import (
 	"github.com/strata-coord/strata/internal/api/divergence"
 )
 
-// TestTLSLine: a cluster on its way to TLS says who is missing, and one without says nothing.
-func TestTLSLine(t *testing.T) {
+func TestTLSLineDescribesProgressOfEnablingTLS(t *testing.T) {
 	for want, uses := range map[string][]string{
 		"": {"", ""}, "tls       not enabled on b: no certificate yet\n": {"optional", ""},
 		"tls       between all members; now restart a without --member-tls-optional\n": {"optional",
@@ -19,16 +18,16 @@ func TestTLSLine(t *testing.T) {
 	} {
 		if got := tlsLine([]admin.Member{{Name: "a", TLS: uses[0]}, {Name: "b",
 			TLS: uses[1]}}); got != want {
-			t.Errorf("%q: %q, want %q", uses, got, want)
+			t.Errorf("tlsLine(%q) = %q, want %q", uses, got, want)
 		}
 	}
 }
 
-func TestProspect(t *testing.T) {
+func TestPreviewLeaveCountsRemainingVoters(t *testing.T) {
 	n := uint64(0)
-	member := func(name, role string, leader, answers bool) admin.MemberStatus {
+	member := func(name, role string, leader, responds bool) admin.MemberStatus {
 		m := admin.MemberStatus{Member: admin.Member{Name: name, Role: role}, Leader: leader}
-		if answers {
+		if responds {
 			m.Behind = &n
 		}
 		return m
@@ -41,11 +40,11 @@ func TestProspect(t *testing.T) {
 		"d": "d (replica) would leave; remaining members: a, b, c; voters: 3, quorum: 2, responding: 2",
 	} {
 		if got := previewLeave(name, list); got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("previewLeave(%s) = %q, want %q", name, got, want)
 		}
 	}
 	if got := previewLeave("a", list[:1]); got != "a (voter, the leader); no members would remain" {
-		t.Errorf("%q", got)
+		t.Errorf("previewLeave(last member) = %q, want a notice that no members remain", got)
 	}
 }
 
@@ -56,12 +55,14 @@ func TestStatusWithoutLeaderIsConsistent(t *testing.T) {
 	}
 	if got := levelLine(s) + healthLines(s); strings.Contains(got, "strata upgrade") ||
 		strings.Contains(got, "tolerates") {
-		t.Errorf("status of a forming cluster: %s", got)
+		t.Errorf("status of a forming cluster = %s, want no upgrade advice or failure tolerance",
+			got)
 	}
 	s.Ready, s.Leader = true, "one"
 	if got := levelLine(s) + healthLines(s); !strings.Contains(got, "strata upgrade") ||
 		!strings.Contains(got, "tolerates 1 more failure") {
-		t.Errorf("status of a ready cluster: %s", got)
+		t.Errorf("status of a ready cluster = %s, want upgrade advice and the failure tolerance",
+			got)
 	}
 }
 
@@ -69,7 +70,7 @@ func TestCleanShutdownIsShownAsStopped(t *testing.T) {
 	var b strings.Builder
 	err := printMembers(&b, []admin.MemberStatus{{Member: admin.Member{State: "left"}}})
 	if err != nil || !strings.Contains(b.String(), "stopped") {
-		t.Errorf("printMembers = %q, %v", b.String(), err)
+		t.Errorf(`printMembers = %q, %v, want the state "stopped"`, b.String(), err)
 	}
 }
 

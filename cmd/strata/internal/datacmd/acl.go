@@ -127,7 +127,7 @@ func (c *aclCommand) printACLs(
 func (c *aclCommand) replaceACLs(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 ) error {
-	acl, err := ParseACL(args[1:])
+	acl, err := parseACL(args[1:])
 	if err != nil {
 		return err
 	}

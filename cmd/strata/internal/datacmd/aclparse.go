@@ -23,14 +23,14 @@ var idForms = map[string]string{
 	"sasl":  "a user or a Kerberos principal, as in sasl:bob:r",
 }
 
-// explainInvalidACL adds the remedy if members have rejected an ACL that ParseACL accepted.
+// explainInvalidACL adds the remedy if members have rejected an ACL that parseACL accepted.
 func explainInvalidACL(err error) error {
 	return fmt.Errorf("%w: the auth scheme requires --login, a certificate or a token", err)
 }
 
-// ParseACL parses arguments that each have one or more comma-separated entries. Errors identify an
+// parseACL parses arguments that each have one or more comma-separated entries. Errors identify an
 // entry by position, because a malformed one may contain a password.
-func ParseACL(args []string) (acl []tiers.ACL, err error) {
+func parseACL(args []string) (acl []tiers.ACL, err error) {
 	lines := aclSeparator.ReplaceAllString(strings.Join(args, "\n"), "\n$1")
 	for text := range strings.SplitSeq(lines, "\n") {
 		entry, err := parseACLEntry(text)

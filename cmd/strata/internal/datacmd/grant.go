@@ -34,7 +34,7 @@ const maxGrantPaths = 1000
 func (c *aclCommand) grant(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 ) error {
-	entries, err := ParseACL(args[:1])
+	entries, err := parseACL(args[:1])
 	if err != nil {
 		return err
 	}

@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-func TestPercentFor(t *testing.T) {
+func TestPercentDependsOnHeapAndDataSize(t *testing.T) {
 	for _, row := range []struct {
-		live         uint64
-		data         int64
-		starts, runs int
+		live              uint64
+		data              int64
+		starting, running int
 	}{
 		{4 << 20, 0, 4800, 1000}, {24 << 20, 1 << 20, 800, 400}, {96 << 20, 0, 200, 100},
 		{192 << 20, 0, 100, 50}, {4 << 30, 1 << 40, 100, 40},
@@ -19,20 +19,19 @@ func TestPercentFor(t *testing.T) {
 		t.Run("", func(t *testing.T) {
 			t.Setenv("GOGC", "100")
 			c := Start(row.data)
-			starts := c.percentFor(row.live)
+			starting := c.percentFor(row.live)
 			c.Started()
-			if runs := c.percentFor(row.live); starts != row.starts || runs != row.runs {
-				t.Errorf("%d MiB live, %d on the disk: GOGC %d and %d, want %d and %d",
-					row.live>>20, row.data>>20, starts, runs, row.starts, row.runs)
+			if running := c.percentFor(row.live); starting != row.starting || running != row.running {
+				t.Errorf("%d MiB live, %d MiB on disk: GOGC = %d while starting and %d afterwards, want %d and %d",
+					row.live>>20, row.data>>20, starting, running, row.starting, row.running)
 			}
 		})
 	}
 }
 
-var held []byte // keeps TestPace's memory alive
+var held []byte // keeps the test's allocation reachable
 
-// The pace follows what lives, and what was set before comes back.
-func TestPace(t *testing.T) {
+func TestPacerAdaptsToLiveHeapAndRestoresGOGC(t *testing.T) {
 	t.Setenv("GOGC", "")
 	before := debug.SetGCPercent(100)
 	defer debug.SetGCPercent(before)
@@ -45,18 +44,18 @@ func TestPace(t *testing.T) {
 		return p
 	}
 	for range 10000 {
-		runtime.GC() // cleanups run beside it
+		runtime.GC() // the pacer's cleanup runs on another goroutine
 		runtime.Gosched()
 		if now() == 40 {
 			break
 		}
 	}
 	if p := now(); p != 40 {
-		t.Errorf("GOGC is %d with 300 MiB alive", p)
+		t.Errorf("GOGC with 300 MiB live = %d, want 40", p)
 	}
 	held = nil
 	c.Stop()
 	if p := now(); p != 100 {
-		t.Errorf("GOGC is %d in the end", p)
+		t.Errorf("GOGC after Stop = %d, want 100", p)
 	}
 }

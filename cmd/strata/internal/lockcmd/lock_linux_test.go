@@ -159,7 +159,7 @@ func (j *job) expect(want string) {
 func (j *job) expectExit(code cli.ExitCode) {
 	j.Helper()
 	if err := j.cmd.Wait(); j.cmd.ProcessState.ExitCode() != int(code) {
-		j.Errorf("%v, want %v", err, code)
+		j.Errorf("Wait() = %v, want exit code %v", err, code)
 	}
 }
 
@@ -199,7 +199,7 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-func TestLogin(t *testing.T) {
+func TestLoginGrantsAccessToProtectedLock(t *testing.T) {
 	f := newFixture(t)
 	acl := []tiers.ACL{{Perms: tiers.PermAll, Who: config.Digest("ann", "pw")}}
 	_, err := tiers.Do(f.ctx, f.node.Tier(), tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpCreate,
@@ -294,7 +294,7 @@ func TestTerminal(t *testing.T) {
 	f.must(cmd.Wait())
 }
 
-func TestNotices(t *testing.T) {
+func TestTimeoutAdjustmentAndConnectionLossAreReported(t *testing.T) {
 	f := newFixture(t)
 	f.run(0, "--session-timeout 1s is outside the cluster's limits; using 4s", lockPath,
 		"--session-timeout", "1s", "--", "true")
@@ -314,6 +314,6 @@ func TestNotices(t *testing.T) {
 	f.must(f.node.Close())
 	line, err := bufio.NewReader(stderr).ReadString('\n')
 	if !strings.Contains(line, "lost the connection") {
-		t.Errorf("the waiter printed %q, %v", line, err)
+		t.Errorf("the waiter printed %q, %v, want a notice of the lost connection", line, err)
 	}
 }

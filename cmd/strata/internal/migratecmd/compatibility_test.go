@@ -55,10 +55,11 @@ func TestUnsupportedSettingsBlockUnlessAccepted(t *testing.T) {
 			return strings.Join(r.Problems, "\n")
 		}
 		if got := problems("other"); !strings.Contains(got, c.name) || (got == "") != (c.name == "") {
-			t.Errorf("%+v: problems = %q", c, got)
+			t.Errorf("%+v: problems = %q, want %q", c, got, c.name)
 		}
 		if got := problems(c.name); (got != "") != c.fatal {
-			t.Errorf("%+v: problems after accepting it = %q", c, got)
+			t.Errorf("%+v: problems after accepting it = %q, want some only if it is fatal",
+				c, got)
 		}
 	}
 }

@@ -47,25 +47,26 @@ func TestImportExportImport(t *testing.T) {
 		data, to := filepath.Join(t.TempDir(), "data"), t.TempDir()
 		check(t, execute(t, NewImport(), "--from", from, "--data-dir", data))
 		if execute(t, NewImport(), "--from", from, "--data-dir", data) == nil {
-			t.Error("an import overwrites a data directory")
+			t.Error("a second import into the same directory succeeded, want an error")
 		}
 		err := execute(t, NewExport(), "--data-dir", data, "--to", to, "--max-buffer", "1")
 		if entries, _ := os.ReadDir(to); err == nil || len(entries) > 0 {
-			t.Errorf("an export with losses: %v, %v", err, entries)
+			t.Errorf("export with losses = %v, wrote %v, want an error and no files", err, entries)
 		}
 		check(t, execute(t, NewExport(), "--data-dir", data, "--to", to))
 		for _, dir := range []string{from, to} {
 			s, err := zkdata.Load(zkdata.Dirs{Snapshots: filesIn(dir), Logs: filesIn(dir)})
 			check(t, err)
 			if digests = append(digests, s.Digest()); s.Digest() != digests[0] || len(s.Sessions) == 0 {
-				t.Errorf("%s: digests %x, %d sessions", dir, digests, len(s.Sessions))
+				t.Errorf("%s: digests = %x, %d sessions, want equal digests and some sessions",
+					dir, digests, len(s.Sessions))
 			}
 		}
 		from = to
 	}
 	check(t, os.Remove(filepath.Join(from, exportMarker)))
 	if err := execute(t, NewImport(), "--from", from, "--dry-run"); !errors.Is(err, zkdata.ErrIncomplete) {
-		t.Errorf("a snapshot without logs: %v", err)
+		t.Errorf("import of a snapshot without logs = %v, want ErrIncomplete", err)
 	}
 }
 
@@ -84,9 +85,9 @@ func TestReversibleUntilFinalized(t *testing.T) {
 	check(t, err)
 	defer node.Close()
 	check(t, node.Ready(ctx))
-	cut := make(chan error, 8)
+	disconnected := make(chan error, 8)
 	attach := func(id tiers.SessionID, password [16]byte) (tiers.Lease, error) {
-		return node.Sessions().Attach(ctx, id, password[:], timeout, func(err error) { cut <- err })
+		return node.Sessions().Attach(ctx, id, password[:], timeout, func(err error) { disconnected <- err })
 	}
 	create := func(path string, mode tiers.CreateMode) (tiers.Receipt, error) {
 		return tiers.Do(ctx, node.Tier(), tiers.Txn{Ops: []tiers.Op{
@@ -96,35 +97,36 @@ func TestReversibleUntilFinalized(t *testing.T) {
 	eventual := coord.RouteChange{Set: []coord.Route{{Prefix: "/services", Tier: coord.TierEventual}}}
 
 	if r, err := create("/n", tiers.PersistentSequential); err != nil || r.Results[0].Path != "/n-000000005" {
-		t.Errorf("sequential create: %+v, %v", r, err)
+		t.Errorf("sequential create = %+v, %v, want /n-000000005", r, err)
 	}
 	l, err := attach(imported, migration.Password(imported))
 	if err != nil || l.Password != migration.Password(imported) {
-		t.Fatalf("imported session: %+v, %v", l, err)
+		t.Fatalf("Attach(imported session) = %+v, %v, want ZooKeeper's password", l, err)
 	}
 	if _, err := attach(1<<48, migration.Password(1<<48)); !errors.Is(err, tiers.ErrSessionExpired) {
-		t.Errorf("unknown session: %v", err)
+		t.Errorf("Attach(unknown session) = %v, want ErrSessionExpired", err)
 	}
 	_, containerErr := create("/c", tiers.Container)
 	_, chunkErr := create(tiers.PiecesPath, tiers.Persistent)
 	_, routeErr := node.ChangeRoutes(ctx, eventual)
 	for _, err := range []error{containerErr, chunkErr, routeErr} {
 		if err == nil || !strings.Contains(err.Error(), "migrate finalize") {
-			t.Errorf("an irreversible change: %v", err)
+			t.Errorf("irreversible change = %v, want advice to finalize", err)
 		}
 	}
 
 	check(t, node.FinalizeMigration(ctx))
-	<-cut
+	<-disconnected
 	if l, err = attach(imported, l.Password); err != nil || l.Password == migration.Password(imported) {
-		t.Fatalf("while finalizing: %+v, %v", l, err)
+		t.Fatalf("Attach() while finalizing = %+v, %v, want a new password", l, err)
 	}
 	polltest.Until(t, "the migration is finalized", 20*time.Millisecond, time.Minute, func() bool {
 		node.Sessions().Touch(imported)
 		return node.Status().Migration == ""
 	})
 	if _, err := attach(imported, migration.Password(imported)); !errors.Is(err, tiers.ErrBadPassword) {
-		t.Errorf("ZooKeeper's password after finalization: %v", err)
+		t.Errorf("Attach() with ZooKeeper's password after finalization = %v, want ErrBadPassword",
+			err)
 	}
 	_, sessionErr := attach(imported, l.Password)
 	_, containerErr = create("/c", tiers.Container)

@@ -21,7 +21,7 @@ func TestWatchKillsAtLatestDeadline(t *testing.T) {
 			<-time.After(time.Second)
 		}
 		if group := <-killed; group != 42 || time.Since(start) != 7*time.Second {
-			t.Errorf("killed group %d after %v", group, time.Since(start))
+			t.Errorf("killed group %d after %v, want 42 after 7s", group, time.Since(start))
 		}
 	})
 }
@@ -29,7 +29,7 @@ func TestWatchKillsAtLatestDeadline(t *testing.T) {
 func TestWatchRejectsInvalidGroups(t *testing.T) {
 	for _, line := range []string{"0 0", "1 0", "-1 0", "x", "42"} {
 		if watch(strings.NewReader(line), func(int) { t.Errorf("%q: killed", line) }) == nil {
-			t.Errorf("%q: no error", line)
+			t.Errorf("watch(%q) = nil, want an error", line)
 		}
 	}
 }

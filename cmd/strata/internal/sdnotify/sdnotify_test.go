@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestSystemdNotifier(t *testing.T) {
+func TestNotifierSendsSingleLineStatusAndHidesSocket(t *testing.T) {
 	t.Chdir(t.TempDir()) // socket paths are limited to about 100 bytes
 	conn, err := net.ListenPacket("unixgram", "notify")
 	if err != nil {
@@ -26,6 +26,6 @@ func TestSystemdNotifier(t *testing.T) {
 	conn.SetReadDeadline(time.Now().Add(time.Minute))
 	size, _, err := conn.ReadFrom(buf)
 	if got := string(buf[:size]); got != "READY=1\nSTATUS=Not ready: no quorum MAINPID=1\n" {
-		t.Errorf("received %q, error %v", got, err)
+		t.Errorf("received %q, %v, want READY and a status on one line", got, err)
 	}
 }

@@ -41,7 +41,8 @@ func TestCheckFlagsSetServerNameAndHeaders(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS.ServerName != "example.com" || r.Host != "example.com" ||
 			r.Header.Get("Accept") != "a, b" || r.Header.Get("Authorization") != "Basic x:y" {
-			t.Errorf("server name %q, host %q, header %v", r.TLS.ServerName, r.Host, r.Header)
+			t.Errorf("server name %q, host %q, header %v, want those of the flags",
+				r.TLS.ServerName, r.Host, r.Header)
 		}
 	}))
 	defer server.Close()
@@ -103,8 +104,7 @@ func TestCheckExampleFailsWhilePostgresRejectsConnections(t *testing.T) {
 	}
 }
 
-// A check by gRPC's health protocol, also over TLS.
-func TestGRPCCheck(t *testing.T) {
+func TestGRPCCheckWithAndWithoutTLS(t *testing.T) {
 	t.Parallel()
 	identity := httptest.NewUnstartedServer(nil)
 	identity.StartTLS()
@@ -121,13 +121,13 @@ func TestGRPCCheck(t *testing.T) {
 		server, state := grpc.NewServer(opts...), health.NewServer()
 		defer server.Stop()
 		grpc_health_v1.RegisterHealthServer(server, state)
-		state.SetServingStatus("ill", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
+		state.SetServingStatus("down", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		go server.Serve(l)
-		for service, want := range map[string]string{"": "", "ill": "NOT_SERVING",
+		for service, want := range map[string]string{"": "", "down": "NOT_SERVING",
 			"none": "unknown"} {
 			r := &registration{cluster: new(cli.ClusterClient)}
 			flags := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -142,7 +142,7 @@ func TestGRPCCheck(t *testing.T) {
 			}
 			err = r.instance.Check.Ask(t.Context(), l.Addr().String())
 			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-				t.Errorf("TLS %v, %q: %v", secure, service, err)
+				t.Errorf("TLS %v: check of %q = %v, want %q", secure, service, err, want)
 			}
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 )
 
-func TestInstancesAsText(t *testing.T) {
+func TestPrintInstancesFormatsAndEscapesTable(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	s := &discoveryhttp.Service{Rule: "kept-cut", RuleWhy: "no member",

@@ -48,20 +48,22 @@ func TestKerberosFromZooKeeperFiles(t *testing.T) {
 	}
 	if zk := s.ServerConfig().ZK; s.kerberos.config != want || zk.Kerberos == nil ||
 		zk.SASLSuperUser != "admin" {
-		t.Errorf("settings %+v and %+v", s.kerberos.config, zk)
+		t.Errorf("settings = %+v and %+v, want %+v and the super user admin",
+			s.kerberos.config, zk, want)
 	}
 	if len(s.Notes) != 1 ||
 		!strings.HasSuffix(s.Notes[0], " zookeeper.kerberos.removeRealmFromPrincipal") {
-		t.Errorf("notes %q", s.Notes)
+		t.Errorf("notes = %q, want one about removeRealmFromPrincipal", s.Notes)
 	}
 
 	s, _, err = parse(t, kerberosZooCfg)
 	if err != nil || !strings.Contains(strings.Join(s.Notes, "\n"), "as --jaas-config") {
-		t.Errorf("without a keytab: notes %q, error %v", s.Notes, err)
+		t.Errorf("without a keytab: notes = %q, %v, want advice to use --jaas-config",
+			s.Notes, err)
 	}
 }
 
-func TestKerberosRemedies(t *testing.T) {
+func TestKerberosErrorsNameRemedy(t *testing.T) {
 	t.Setenv("KRB5_CONFIG", tempFile(t, ""))
 	for _, c := range []struct{ zooCfg, jaas, want string }{
 		{"sasl.serverconfig=Other", kerberosJAAS, `--jaas-section to one of ["Client" "Server"]`},
@@ -77,11 +79,12 @@ func TestKerberosRemedies(t *testing.T) {
 		_, _, err := parse(t, "clientPort=2181\n"+c.zooCfg, "--jaas-config", tempFile(t, c.jaas))
 		if err == nil || !strings.Contains(err.Error(), c.want) ||
 			strings.Contains(err.Error(), "secret") {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("%+v: error = %v, want the remedy and no password", c, err)
 		}
 	}
 	_, _, err := parse(t, "kerberos-remove-host: true\n")
 	if err == nil || !strings.Contains(err.Error(), "need --kerberos-keytab") {
-		t.Errorf("a setting without a keytab: %v", err)
+		t.Errorf("a setting without a keytab = %v, want an error that names --kerberos-keytab",
+			err)
 	}
 }

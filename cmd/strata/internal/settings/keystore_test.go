@@ -34,7 +34,8 @@ func TestJavaStoresAreRead(t *testing.T) {
 		s, _, _ = parse(t, zooCfg+"ssl.trustStore.password=hunter2")
 		if err := s.CheckFiles(); err == nil || strings.Contains(err.Error(), "hunter2") ||
 			!strings.Contains(err.Error(), "--tls-ca-password-file") {
-			t.Errorf("%s with a wrong password: %v", trust, err)
+			t.Errorf("%s with a wrong password = %v, want the password flag and no password",
+				trust, err)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-func TestAdminFlags(t *testing.T) {
+func TestInconsistentAdminTLSFlagsAreRejected(t *testing.T) {
 	for want, args := range map[string][]string{
 		"set together":      {"--admin-tls-cert", "c"},
 		"needs --admin-tls": {"--admin-tls-ca", "c", "--admin-users", "u"},
@@ -21,18 +21,18 @@ func TestAdminFlags(t *testing.T) {
 		"--admin-listen": {"--admin-users", "u", "--admin-listen", ""},
 	} {
 		if _, _, err := parse(t, "", args...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", args, err)
+			t.Errorf("parse(%q) = %v, want %q", args, err, want)
 		}
 	}
 }
 
-func TestGuardFlags(t *testing.T) {
+func TestClientTLSAndAuthFlagsAreValidated(t *testing.T) {
 	const super = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
 	tls := []string{"--zk-tls-listen", "127.0.0.1:0", "--tls-cert", "c", "--tls-key", "k"}
 	for _, c := range []struct {
 		args []string
-		auth string // what clients are asked for
-		want string // a part of the error; empty: accepted
+		auth string // the expected client certificate mode
+		want string // a substring of the error; empty if the flags are valid
 	}{
 		{nil, "none", ""},
 		{tls, "none", ""},
@@ -63,9 +63,10 @@ func TestGuardFlags(t *testing.T) {
 		s, _, err := parse(t, "", c.args...)
 		switch {
 		case c.want == "" && (err != nil || s.listeners.ZK.ClientAuth != c.auth):
-			t.Errorf("%q: %v, clients are asked %q", c.args, err, s.listeners.ZK.ClientAuth)
+			t.Errorf("parse(%q) = %v, ClientAuth = %q, want nil and %q",
+				c.args, err, s.listeners.ZK.ClientAuth, c.auth)
 		case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
-			t.Errorf("%q: %v, want %q", c.args, err, c.want)
+			t.Errorf("parse(%q) = %v, want %q", c.args, err, c.want)
 		}
 	}
 }
@@ -84,7 +85,7 @@ func TestDefaults(t *testing.T) {
 		s.listeners.AdminListen != "127.0.0.1:8080" || s.bootstrapExpect != 1 ||
 		s.role != string(coord.Voter) ||
 		len(s.join) != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("settings = %+v, want a single voter on the default loopback ports", s)
 	}
 	if s.tick != 2*time.Second || s.minSession != 4*time.Second || s.maxSession != 40*time.Second {
 		t.Errorf("tick %v, session timeouts %v..%v; want 2s, 4s..40s", s.tick,
@@ -100,7 +101,7 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-const wholeFile = `# a member
+const memberFile = `# a member
 name: two
 data-dir: "/var/lib/strata"
 bind: 10.0.0.2:7400
@@ -118,23 +119,23 @@ max-session-timeout: 1m
 log-level: debug
 `
 
-func TestFileHasTheFlagsKeysAndFlagsWin(t *testing.T) {
-	s, routes, err := parse(t, wholeFile, "--name", "three", "--route", "/x=strong", "--tick=1s")
+func TestFlagsOverrideConfigurationFile(t *testing.T) {
+	s, routes, err := parse(t, memberFile, "--name", "three", "--route", "/x=strong", "--tick=1s")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if s.Name != "three" || s.tick != time.Second ||
 		!slices.Equal(routes, []coord.Route{{Prefix: "/", Tier: coord.TierStrong},
 			{Prefix: "/x", Tier: coord.TierStrong}}) {
-		t.Errorf("flags don't win: %+v %v", s, routes)
+		t.Errorf("settings = %+v, routes = %v, want the flags' name, tick and routes", s, routes)
 	}
 	if s.DataDir != "/var/lib/strata" || s.Bind != "10.0.0.2:7400" || s.bootstrapExpect != 2 ||
 		s.listeners.ZKListen != "" || s.listeners.AdminListen != "" ||
 		s.minSession != 2*time.Second || s.maxSession != time.Minute ||
 		!slices.Equal(s.join, []string{"10.0.0.1:7400", "10.0.0.2:7400"}) {
-		t.Errorf("the file's values are not there: %+v", s)
+		t.Errorf("settings = %+v, want the file's other values", s)
 	}
-	s, routes, err = parse(t, strings.Replace(wholeFile, "[10.0.0.1:7400, 10.0.0.2:7400]",
+	s, routes, err = parse(t, strings.Replace(memberFile, "[10.0.0.1:7400, 10.0.0.2:7400]",
 		"10.0.0.1:7400,10.0.0.2:7400", 1))
 	if err != nil {
 		t.Fatal(err)
@@ -142,14 +143,15 @@ func TestFileHasTheFlagsKeysAndFlagsWin(t *testing.T) {
 	if s.Name != "two" || len(s.join) != 2 || !slices.Contains(routes,
 		coord.Route{Prefix: "/config", Tier: coord.TierReadonly,
 			MaxStaleness: 30 * time.Second}) || len(routes) != 3 {
-		t.Errorf("%+v %v", s, routes)
+		t.Errorf("settings = %+v, routes = %v, want the file's name, two join addresses and three routes",
+			s, routes)
 	}
 	if _, _, err = parse(t, "# nothing but a comment\n"); err != nil {
 		t.Errorf("an empty file: %v", err)
 	}
 }
 
-func TestMistakesAreNamed(t *testing.T) {
+func TestInvalidSettingsAreNamedInErrors(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		file string
@@ -158,7 +160,7 @@ func TestMistakesAreNamed(t *testing.T) {
 	}{
 		{"unknown key", "name: one\nbnid: 10.0.0.1:7400\n", nil, []string{"strata.yaml:2:",
 			`"bnid"`, `"bind"`}},
-		{"key of nothing", "name: one\n\nsomething-else-entirely: 1\n", nil,
+		{"unknown key without a similar one", "name: one\n\nsomething-else-entirely: 1\n", nil,
 			[]string{"strata.yaml:3:", `"something-else-entirely"`, "zk-listen"}},
 		{"config in the file", "config: other.yaml\n", nil, []string{"strata.yaml:1:", `"config"`}},
 		{"bad value", "tick: soon\n", nil, []string{"strata.yaml:1:", "tick", `"soon"`}},
@@ -172,7 +174,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		{"unknown flag", "", []string{"--data", "x"}, []string{"unknown flag", "--data"}},
 		{"role", "", []string{"--role", "agent"}, []string{"--role", "voter or replica"}},
 		{"lonely replica", "", []string{"--role", "replica"}, []string{"--join"}},
-		{"lonely replica that joins itself", "", []string{"--role", "replica", "--join",
+		{"replica without join that joins itself", "", []string{"--role", "replica", "--join",
 			"127.0.0.1:7400"}, []string{"--join"}},
 		{"expect without join", "", []string{"--bootstrap-expect", "3"}, []string{"--join"}},
 		{"expect nobody", "", []string{"--bootstrap-expect", "0"}, []string{"--bootstrap-expect"}},
@@ -213,7 +215,7 @@ func TestMistakesAreNamed(t *testing.T) {
 	} {
 		_, _, err := parse(t, c.file, c.args...)
 		if err == nil {
-			t.Errorf("%s: accepted", c.name)
+			t.Errorf("%s: parse() = nil, want an error", c.name)
 			continue
 		}
 		for _, w := range c.want {
@@ -224,7 +226,7 @@ func TestMistakesAreNamed(t *testing.T) {
 	}
 }
 
-func TestTableOfRoutes(t *testing.T) {
+func TestPrintRoutesShowsMaxStaleness(t *testing.T) {
 	_, routes, err := parse(t, "", "--route", "/config=readonly,max-staleness=30s")
 	if err != nil {
 		t.Fatal(err)
@@ -236,6 +238,6 @@ func TestTableOfRoutes(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(b.String()), "\n")
 	if len(lines) != 3 || !strings.HasPrefix(lines[1], "/ ") ||
 		!strings.HasPrefix(lines[2], "/config ") || !strings.HasSuffix(lines[2], "staleness 30s") {
-		t.Errorf("%s", b.String())
+		t.Errorf("PrintRoutes() = %s, want / and /config with its staleness", b.String())
 	}
 }

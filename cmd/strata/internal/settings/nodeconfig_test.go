@@ -16,7 +16,7 @@ func TestMemberSettingsReachNodeConfig(t *testing.T) {
 	}
 	if c := s.NodeConfig(routes); c.Advertise != "one:17400" || c.MaxTxn != 8<<20 ||
 		c.MaxAgents != 5 || c.SessionTimeout != 30*time.Second {
-		t.Errorf("NodeConfig() = %+v", c)
+		t.Errorf("NodeConfig() = %+v, want the file's values", c)
 	}
 }
 
@@ -49,6 +49,6 @@ func TestAgentSettingsReachAgentConfig(t *testing.T) {
 	}
 	if c, err := s.AgentConfig(); err != nil || c.MirrorBytes >= 0 ||
 		c.SessionTimeout != 30*time.Second || c.Patience != 2*time.Second {
-		t.Errorf("AgentConfig() = %+v, %v", c, err)
+		t.Errorf("AgentConfig() = %+v, %v, want the flags' values", c, err)
 	}
 }

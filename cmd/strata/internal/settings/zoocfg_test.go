@@ -33,7 +33,7 @@ server.3=zk3.example.com:2888:3888
 server.4=10.0.0.4:2888:3888:observer;0.0.0.0:2181
 `
 
-// zooDir is a data directory of a ZooKeeper server.
+// zooDir returns a ZooKeeper data directory with the given myid.
 func zooDir(t *testing.T, myid string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -45,7 +45,7 @@ func zooDir(t *testing.T, myid string) string {
 	return dir
 }
 
-func TestZooCfg(t *testing.T) {
+func TestZooCfgOfEnsembleIsTranslated(t *testing.T) {
 	dir := zooDir(t, "2")
 	s, routes, err := parse(t, strings.Replace(zooCfg, "DIR", dir, 1), "--log-level", "warn")
 	if err != nil {
@@ -54,21 +54,21 @@ func TestZooCfg(t *testing.T) {
 	if s.Name != "server.2" || s.DataDir != filepath.Join(dir, "strata") ||
 		s.Bind != "[fd00::2]:2888" || s.bootstrapExpect != 3 || s.role != string(coord.Voter) ||
 		!slices.Equal(s.join, []string{"10.0.0.1:2888", "[fd00::2]:2888", "zk3.example.com:2888"}) {
-		t.Errorf("the member: %+v", s)
+		t.Errorf("settings = %+v, want server.2 as one of three voters", s)
 	}
 	if s.listeners.ZKListen != ":2191" || s.listeners.AdminListen != "127.0.0.1:8090" ||
 		s.tick != 500*time.Millisecond || s.minSession != time.Second ||
 		s.maxSession != time.Minute ||
 		s.listeners.ZK.MaxFrame != 0x3fffff || s.listeners.ZK.MaxPerAddress != 60 ||
 		s.containerCheck != 250*time.Millisecond || !s.enforceQuota || !s.listeners.ZK.Reconfig {
-		t.Errorf("the rest: %+v", s)
+		t.Errorf("settings = %+v, want the file's listeners, timeouts and limits", s)
 	}
 	if !slices.Equal(routes, []coord.Route{{Prefix: "/", Tier: coord.TierStrong}}) {
-		t.Errorf("routes %v", routes)
+		t.Errorf("routes = %v, want only / on the strong tier", routes)
 	}
 	if len(s.Notes) != 1 || !strings.HasSuffix(s.Notes[0],
 		": initLimit syncLimit autopurge.purgeInterval") {
-		t.Errorf("notes %q", s.Notes)
+		t.Errorf("notes = %q, want one that lists the ignored keys", s.Notes)
 	}
 
 	s, routes, err = parse(t, strings.Replace(zooCfg, "DIR", zooDir(t, "4"), 1), "--name", "four",
@@ -78,11 +78,12 @@ func TestZooCfg(t *testing.T) {
 	}
 	if s.Name != "four" || s.role != string(coord.Replica) || s.tick != time.Second ||
 		len(routes) != 2 {
-		t.Errorf("an observer with flags: %+v, %v", s, routes)
+		t.Errorf("observer with flags: settings = %+v, routes = %v, want a replica with the flags' values",
+			s, routes)
 	}
 }
 
-func TestZooCfgOfOne(t *testing.T) {
+func TestStandaloneZooCfgIsTranslated(t *testing.T) {
 	s, _, err := parse(t, "clientPort=2181\nclientPortAddress=127.0.0.1\n"+
 		"admin.enableServer=false\ndataDir=/var/lib/zookeeper\n")
 	if err != nil {
@@ -91,7 +92,7 @@ func TestZooCfgOfOne(t *testing.T) {
 	if s.bootstrapExpect != 1 || len(s.join) != 0 || s.listeners.ZKListen != "127.0.0.1:2181" ||
 		s.listeners.AdminListen != "" || s.DataDir != "/var/lib/zookeeper/strata" ||
 		len(s.Notes) != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("settings = %+v, want a single member without an admin listener", s)
 	}
 }
 
@@ -108,11 +109,11 @@ func TestZooCfgWithADynamicFile(t *testing.T) {
 	}
 	if s.Name != "server.1" || s.listeners.ZKListen != "0.0.0.0:2182" || s.bootstrapExpect != 1 ||
 		len(s.Notes) != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("settings = %+v, want server.1 with the dynamic file's client address", s)
 	}
 }
 
-func TestMistakesInAZooCfgAreNamed(t *testing.T) {
+func TestZooCfgErrorsNameTheKey(t *testing.T) {
 	for _, c := range []struct {
 		name, file string
 		want       []string
@@ -125,7 +126,7 @@ func TestMistakesInAZooCfgAreNamed(t *testing.T) {
 		{"role", "dataDir=DIR\nserver.1=10.0.0.1:1:2:leader\n", []string{`"leader"`}},
 		{"client's port", "dataDir=DIR\nserver.1=10.0.0.1:1:2;clients\n",
 			[]string{`"clients"`, "port"}},
-		{"not one of them", "dataDir=DIR\nserver.1=10.0.0.1:1:2\n",
+		{"myid without a server line", "dataDir=DIR\nserver.1=10.0.0.1:1:2\n",
 			[]string{"myid", "7", "server.7"}},
 		{"no myid", "dataDir=/does/not/exist\nserver.1=10.0.0.1:1:2\n", []string{"myid"}},
 		{"no dynamic file", "dynamicConfigFile=/does/not/exist\n", []string{"dynamicConfigFile",
@@ -133,12 +134,12 @@ func TestMistakesInAZooCfgAreNamed(t *testing.T) {
 	} {
 		_, _, err := parse(t, strings.Replace(c.file, "DIR", zooDir(t, "7"), 1))
 		if err == nil {
-			t.Errorf("%s: accepted", c.name)
+			t.Errorf("%s: parse() = nil, want an error", c.name)
 			continue
 		}
 		for _, w := range c.want {
 			if !strings.Contains(err.Error(), w) {
-				t.Errorf("%s: %q does not say %q", c.name, err, w)
+				t.Errorf("%s: error %q lacks %q", c.name, err, w)
 			}
 		}
 	}
@@ -164,7 +165,7 @@ func TestZooKeysHaveFlags(t *testing.T) {
 	}
 }
 
-func TestWhatIsAZooCfg(t *testing.T) {
+func TestIsZooCfgDetectsFormat(t *testing.T) {
 	for text, want := range map[string]bool{
 		"": false, "# a=b\n": false, "name: one\n": false, "route: [\"/a=strong\"]\n": false,
 		"tickTime=2000\n":                true,
@@ -173,7 +174,7 @@ func TestWhatIsAZooCfg(t *testing.T) {
 		"dataDir: /x\n": false, "tickTime: 2000\ndataDir: /x\nname: one\n": false,
 	} {
 		if IsZooCfg([]byte(text)) != want {
-			t.Errorf("%q: want %t", text, want)
+			t.Errorf("IsZooCfg(%q) = %t, want %t", text, !want, want)
 		}
 	}
 }
@@ -195,7 +196,7 @@ func FuzzZooCfg(f *testing.F) {
 	})
 }
 
-func TestZooCfgKeepsOutWhomItKeptOut(t *testing.T) {
+func TestZooCfgKeepsRequiredAuthentication(t *testing.T) {
 	for text, want := range map[string][]string{
 		"": nil, "enforce.auth.schemes=sasl\n": nil, "sessionRequireClientSASLAuth=false\n": nil,
 		"sessionRequireClientSASLAuth=true\n":                             {"sasl"},
@@ -204,7 +205,8 @@ func TestZooCfgKeepsOutWhomItKeptOut(t *testing.T) {
 	} {
 		s, _, err := parse(t, "tickTime=2000\n"+text, "--sasl-users", "users.yaml")
 		if err != nil || !slices.Equal(s.listeners.ZK.EnforceAuthSchemes, want) {
-			t.Errorf("%q: %q, %v", text, s.listeners.ZK.EnforceAuthSchemes, err)
+			t.Errorf("%q: EnforceAuthSchemes = %q, %v, want %q",
+				text, s.listeners.ZK.EnforceAuthSchemes, err, want)
 		}
 	}
 	for text, want := range map[string]string{
@@ -218,7 +220,7 @@ func TestZooCfgKeepsOutWhomItKeptOut(t *testing.T) {
 	}
 }
 
-func TestZooCfgOfTheAdminServer(t *testing.T) {
+func TestZooCfgAdminServerKeysAreTranslated(t *testing.T) {
 	for text, want := range map[string]string{
 		"admin.serverPort=8090\n":                              "127.0.0.1:8090",
 		"admin.serverAddress=10.0.0.1\n":                       "10.0.0.1:8080",
@@ -228,11 +230,12 @@ func TestZooCfgOfTheAdminServer(t *testing.T) {
 		if s, _, err := parse(t, text); err != nil || s.listeners.AdminListen != want ||
 			!s.backup ||
 			!s.restore {
-			t.Errorf("%q: %q, %v", text, s.listeners.AdminListen, err)
+			t.Errorf("%q: AdminListen = %q, %v, want %q with backup and restore enabled",
+				text, s.listeners.AdminListen, err, want)
 		}
 	}
 	s, _, err := parse(t, "admin.restore.enabled=false\nadmin.snapshot.enabled=false\n")
 	if err != nil || s.backup || s.restore || len(s.Notes) != 0 {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("settings = %+v, %v, want backup and restore disabled", s, err)
 	}
 }

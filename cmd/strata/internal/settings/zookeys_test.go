@@ -47,7 +47,8 @@ func TestZooKeysAreClassified(t *testing.T) {
 		notes := strings.Join(s.Notes, "\n")
 		if err != nil || strings.Join(blocking, " ") != c.blocking ||
 			!strings.Contains(notes, c.blocking) || strings.Contains(notes, "secret") {
-			t.Errorf("%+v: blocking keys %q, notes %q, error %v", c, blocking, notes, err)
+			t.Errorf("%+v: blocking keys = %q, notes = %q, error %v, want the case's key and no secret",
+				c, blocking, notes, err)
 		}
 	}
 }
@@ -60,7 +61,8 @@ func TestZooCfgIsParsedAsJavaProperties(t *testing.T) {
 	if zk := s.listeners.ZK; err != nil || s.listeners.ZKListen != ":2182" ||
 		!slices.Equal(zk.FourLetterWords, []string{"ruok", "mntr"}) ||
 		!slices.Equal(zk.EnforceAuthSchemes, []string{"digest"}) || zk.DigestAlgorithm != "SHA3-256" {
-		t.Errorf("listeners = %+v, error %v", s.listeners, err)
+		t.Errorf("listeners = %+v, %v, want the file's port, words, schemes and algorithm",
+			s.listeners, err)
 	}
 }
 

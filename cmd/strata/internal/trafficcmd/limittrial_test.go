@@ -8,9 +8,7 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// TestPrintTrial: the sessions of a program are one client, and what is not shown is said to be
-// there.
-func TestPrintTrial(t *testing.T) {
+func TestPrintTrialGroupsSessionsAndCountsOmittedClients(t *testing.T) {
 	a := trialRecord{Limit: gate.Limit{Rate: 10}, Seconds: 10}
 	for i := range 600 {
 		a.Clients = append(a.Clients, gate.Victim{Requests: 2, Held: 1, Asker: gate.Asker{
@@ -28,7 +26,7 @@ func TestPrintTrial(t *testing.T) {
 		`600        1200      10.0.0.7   600 sessions  "health-probe\x1b"` + "\n", "10.0.1.0   0xabc",
 		"... and 5 more"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("it lacks %q:\n%s", want, out.String())
+			t.Errorf("the output lacks %q:\n%s", want, out.String())
 		}
 	}
 }

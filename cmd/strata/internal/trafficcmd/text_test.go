@@ -28,8 +28,7 @@ func TestPrintRequestShowsLatencyErrorAndTag(t *testing.T) {
 	}
 }
 
-// TestReportText: a session has its client, and a habit the time when it was seen last.
-func TestReportText(t *testing.T) {
+func TestReportShowsSessionClientAndWhenAdviceWasLastSeen(t *testing.T) {
 	now := time.Now()
 	text := trafficText(&book.Report{Sessions: []book.Row{
 		{Name: "0x17", Client: "10.0.0.7", Tag: "shop\x1b"}}}, latencyNote) +
@@ -37,7 +36,7 @@ func TestReportText(t *testing.T) {
 	for _, want := range []string{"0 watch events\n" + latencyNote, `0x17  10.0.0.7  ("shop\x1b")`,
 		"* it polls. Last seen 3m0s ago.\n"} {
 		if !strings.Contains(text, want) {
-			t.Errorf("it lacks %q:\n%s", want, text)
+			t.Errorf("the report lacks %q:\n%s", want, text)
 		}
 	}
 }

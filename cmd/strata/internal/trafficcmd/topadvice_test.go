@@ -8,9 +8,7 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// TestCure: strata top prints the command that ends a habit, as a shell takes it, and tells when
-// that is done.
-func TestCure(t *testing.T) {
+func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {
 	cmd := NewTop()
 	c := &topCommand{}
 	c.admin.Flags = cmd.Flags()
@@ -38,20 +36,20 @@ func TestCure(t *testing.T) {
 		f := advice.Finding{Habit: x.habit, Path: x.path, Who: []advice.Who{x.who}}
 		got := c.suggestLimits(nil)(&f)
 		if !strings.Contains(got, x.want) || (got == "") != (x.want == "") {
-			t.Errorf("%+v: %q, want %q", x.who, got, x.want)
+			t.Errorf("suggestion for %+v = %q, want %q", x.who, got, x.want)
 		}
 		if strings.Contains(got, "$ strata") != strings.Contains(got, "expires after 1h") {
-			t.Errorf("it is not explained: %q", got)
+			t.Errorf("suggestion = %q, want a command together with its expiry", got)
 		}
 		if x.set == "" {
 			continue
 		}
 		l, _ := limitFor(&f, &x.who)
 		l.Rate, l.Bytes = 2, 0
-		done := []limitRecord{{Limit: gate.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
-		if got := c.suggestLimits(done)(&f); !strings.Contains(got, "Active rate limit") ||
+		active := []limitRecord{{Limit: gate.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
+		if got := c.suggestLimits(active)(&f); !strings.Contains(got, "Active rate limit") ||
 			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests/s") {
-			t.Errorf("%+v is held back: %q", x.who, got)
+			t.Errorf("suggestion for %+v under a limit = %q, want the active limit", x.who, got)
 		}
 	}
 }
@@ -71,7 +69,8 @@ func TestBroaderLimitReplacesTheSuggestion(t *testing.T) {
 	} {
 		got := c.suggestLimits([]limitRecord{{Limit: l}})(&f)
 		if strings.Contains(got, "$ strata") == active {
-			t.Errorf("with the limit %s: %q", l.Name(), got)
+			t.Errorf("suggestion with the limit %s = %q, want a command: %v",
+				l.Name(), got, !active)
 		}
 	}
 }

@@ -34,9 +34,9 @@ var (
 	peers   = []Peer{{"a", true}, {"b", true}, {"c", true}}
 )
 
-// world simulates three servers. A log is represented by its length. After every event, a
+// fakeEnsemble simulates three servers. A log is represented by its length. After every event, a
 // supervisor restarts each unfenced ZooKeeper, and a client writes to any system that has a quorum.
-type world struct {
+type fakeEnsemble struct {
 	t   *testing.T
 	dir string
 
@@ -55,7 +55,7 @@ type world struct {
 }
 
 type fakeHost struct {
-	w       *world
+	w       *fakeEnsemble
 	name    string
 	agent   *Agent
 	down    bool
@@ -80,20 +80,20 @@ func (h *fakeHost) fault(method string, s System) error {
 }
 
 // inject makes a method fail for system s on the named hosts.
-func (w *world) inject(method string, s System, names ...string) {
+func (w *fakeEnsemble) inject(method string, s System, names ...string) {
 	for _, name := range names {
 		w.hosts[name].faults[method+" "+string(s)] = true
 	}
 }
 
-func (w *world) repair() {
+func (w *fakeEnsemble) repair() {
 	for _, h := range w.hosts {
 		clear(h.faults)
 	}
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{t: t, dir: t.TempDir(), hosts: make(map[string]*fakeHost)}
+func newFakeEnsemble(t *testing.T) *fakeEnsemble {
+	w := &fakeEnsemble{t: t, dir: t.TempDir(), hosts: make(map[string]*fakeHost)}
 	for _, p := range peers {
 		h := &fakeHost{
 			w: w, name: p.Name, logs: map[string]uint64{"original": 0}, active: original(), running: true,
@@ -117,7 +117,7 @@ func (h *fakeHost) restart() {
 }
 
 // write acknowledges a write on the smallest quorum, so that the other server falls behind.
-func (w *world) write() (serving System) {
+func (w *fakeEnsemble) write() (serving System) {
 	quorums := make(map[string][]*fakeHost)
 	for _, name := range []string{"c", "b", "a"} {
 		h := w.hosts[name]
@@ -261,7 +261,7 @@ func (h *fakeHost) Observe(_ context.Context, s System) Observation {
 	return o
 }
 
-func (w *world) Call(ctx context.Context, to string, q *Request) (*Response, error) {
+func (w *fakeEnsemble) Call(ctx context.Context, to string, q *Request) (*Response, error) {
 	h := w.hosts[to]
 	var lost bool
 	if err := h.do(func() { lost = w.commandDown }); err != nil || lost {
@@ -274,14 +274,14 @@ func (w *world) Call(ctx context.Context, to string, q *Request) (*Response, err
 	return r, errors.Join(err, h.do(func() {}))
 }
 
-func (w *world) Fetch(_ context.Context, from string, q *Request) (io.ReadCloser, error) {
+func (w *fakeEnsemble) Fetch(_ context.Context, from string, q *Request) (io.ReadCloser, error) {
 	var b bytes.Buffer
 	err := w.hosts[from].Send(&b, &q.Plan, q.After)
 	return io.NopCloser(&b), err
 }
 
 // settle runs each live agent's background loop once.
-func (w *world) settle() {
+func (w *fakeEnsemble) settle() {
 	for _, h := range w.hosts {
 		ctx, cancel := context.WithCancel(w.t.Context())
 		cancel()
@@ -293,7 +293,7 @@ func (w *world) settle() {
 // resumes or aborts.
 func TestCrashAtEveryStep(t *testing.T) {
 	for _, to := range []System{Strata, ZooKeeper} {
-		for _, crash := range []string{"command", "agent", "both", "both for good"} {
+		for _, crash := range []string{"command", "agent", "both", "both permanently"} {
 			for _, victim := range []string{"a", "b"} { // a lags; b is usually the source
 				for at, reached := 1, true; reached && !t.Failed(); at++ {
 					synctest.Test(t, func(t *testing.T) {
@@ -309,7 +309,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 }
 
 func crashAndRecover(t *testing.T, to System, crash, victim string, at int) (reached bool) {
-	w := newWorld(t)
+	w := newFakeEnsemble(t)
 	c := Coordinator{Peers: peers, Transport: w}
 	if to == ZooKeeper {
 		if _, err := c.Switch(t.Context(), Strata, false); err != nil {
@@ -320,7 +320,7 @@ func crashAndRecover(t *testing.T, to System, crash, victim string, at int) (rea
 	w.agentCrashes, w.commandCrashes = crash != "command", crash != "agent"
 	c.Switch(t.Context(), to, false)
 	reached, w.victim, w.commandDown = w.events >= at, "", false
-	if h := w.hosts[victim]; h.down && crash != "both for good" {
+	if h := w.hosts[victim]; h.down && crash != "both permanently" {
 		h.restart()
 	}
 	if at%2 == 0 {
@@ -338,7 +338,8 @@ func crashAndRecover(t *testing.T, to System, crash, victim string, at int) (rea
 	w.settle()
 	for _, h := range w.hosts {
 		if !h.running || h.active.System != to || h.active.ID != w.hosts["c"].active.ID {
-			t.Errorf("%s: running=%v, plan %+v", h.name, h.running, h.active)
+			t.Errorf("%s: running=%v, plan %+v, want the same %s plan running everywhere",
+				h.name, h.running, h.active, to)
 		}
 	}
 	return reached
@@ -347,7 +348,7 @@ func crashAndRecover(t *testing.T, to System, crash, victim string, at int) (rea
 func TestConcurrentCommands(t *testing.T) {
 	for range 30 {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t)
+			w := newFakeEnsemble(t)
 			c := Coordinator{Peers: peers, Transport: w}
 			var commands sync.WaitGroup
 			commands.Go(func() { c.Switch(t.Context(), Strata, false) })
@@ -363,7 +364,7 @@ func TestConcurrentCommands(t *testing.T) {
 
 func TestPauseIncludesInterruption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeEnsemble(t)
 		c := Coordinator{Peers: peers, Transport: w}
 		for ballot := range uint64(2) {
 			c.step(t.Context(), Request{Step: StepPrepare, Ballot: ballot + 1}, hasPosition)
@@ -373,7 +374,7 @@ func TestPauseIncludesInterruption(t *testing.T) {
 			h.restart()
 		}
 		if done, err := c.Abort(t.Context()); err != nil || done.Pause != 2*time.Minute {
-			t.Errorf("pause %v, error %v", done.Pause, err)
+			t.Errorf("Abort(): pause = %v, error %v, want 2m", done.Pause, err)
 		}
 	})
 }
@@ -400,7 +401,7 @@ func TestFenceAndUnfence(t *testing.T) {
 	for _, plan := range []string{"new", "old"} {
 		err = errors.Join(err, d.Unfence(plan), d.Unfence(plan))
 		if got, _ := os.ReadFile(file); err != nil || string(got) != plan {
-			t.Fatalf("plan %s: %q, %v", plan, got, err)
+			t.Fatalf("log after Unfence(%s) = %q, %v, want that plan's content", plan, got, err)
 		}
 		err = d.Fence(plan)
 	}
@@ -453,7 +454,7 @@ func TestNetworkRequiresClusterKey(t *testing.T) {
 		return n
 	}
 	key, other := peernet.NewKey(), peernet.NewKey()
-	n, agent := open(key), newWorld(t).hosts["a"].agent
+	n, agent := open(key), newFakeEnsemble(t).hosts["a"].agent
 	var server sync.WaitGroup
 	server.Go(func() { n.Serve(t.Context(), l, agent) })
 	t.Cleanup(server.Wait)

@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// inWorld runs test in fake time, on an ensemble on which the system other than to serves.
-func inWorld(t *testing.T, to System, test func(*testing.T, *world, *Coordinator)) {
+// withEnsemble runs test in fake time, on an ensemble on which the system other than to serves.
+func withEnsemble(t *testing.T, to System, test func(*testing.T, *fakeEnsemble, *Coordinator)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeEnsemble(t)
 		c := &Coordinator{Peers: peers, Transport: w}
 		if to == ZooKeeper {
 			if _, err := c.Switch(t.Context(), Strata, false); err != nil {
@@ -36,14 +36,14 @@ func wantError(t *testing.T, op string, err, target error, text string) {
 	}
 }
 
-func (w *world) wantServing(t *testing.T, want System) {
+func (w *fakeEnsemble) wantServing(t *testing.T, want System) {
 	t.Helper()
 	if got := w.write(); got != want {
 		t.Errorf("%q accepts writes, want %q", got, want)
 	}
 }
 
-func (w *world) wantUntouched(t *testing.T) {
+func (w *fakeEnsemble) wantUntouched(t *testing.T) {
 	t.Helper()
 	for _, h := range w.hosts {
 		if h.stops > 0 {
@@ -53,7 +53,7 @@ func (w *world) wantUntouched(t *testing.T) {
 }
 
 // TestFailureAtEachStep fails each Host method on one, two and all servers, in both directions. The
-// command must end with one system serving, and world.write verifies that no write is lost.
+// command must end with one system serving, and fakeEnsemble.write verifies that no write is lost.
 func TestFailureAtEachStep(t *testing.T) {
 	for _, to := range []System{Strata, ZooKeeper} {
 		for _, tc := range []struct {
@@ -70,7 +70,7 @@ func TestFailureAtEachStep(t *testing.T) {
 			}
 			for _, victims := range [][]string{{"a"}, {"c"}, {"a", "b"}, {"b", "c"}, {"a", "b", "c"}} {
 				t.Run(fmt.Sprint(to, "/", tc.method, victims), func(t *testing.T) {
-					inWorld(t, to, func(t *testing.T, w *world, c *Coordinator) {
+					withEnsemble(t, to, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 						w.inject(tc.method, tc.system, victims...)
 						_, checked := c.Preflight(t.Context())
 						_, err := c.Switch(t.Context(), to, false)
@@ -103,7 +103,7 @@ func TestFailureAtEachStep(t *testing.T) {
 func TestFallbackResumesOnlyIfNothingWasAcknowledged(t *testing.T) {
 	for _, to := range []System{Strata, ZooKeeper} {
 		for _, acks := range []bool{false, true} {
-			inWorld(t, to, func(t *testing.T, w *world, c *Coordinator) {
+			withEnsemble(t, to, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 				before := w.hosts["a"].active.ID
 				w.inject("Observe", to, "a", "b", "c")
 				for _, h := range w.hosts {
@@ -112,7 +112,8 @@ func TestFallbackResumesOnlyIfNothingWasAcknowledged(t *testing.T) {
 				done, err := c.Switch(t.Context(), to, false)
 				wantError(t, "switch", err, ErrAborted, "no quorum")
 				if resumed := done.Plan.ID == before; resumed == acks || done.Pause > 31*time.Second {
-					t.Errorf("to %s with acks=%v: resumed=%v after %v", to, acks, resumed, done.Pause)
+					t.Errorf("to %s with acks=%v: resumed=%v after %v, want to resume only without acks, within 31s",
+						to, acks, resumed, done.Pause)
 				}
 				w.wantServing(t, to.other())
 			})
@@ -121,7 +122,7 @@ func TestFallbackResumesOnlyIfNothingWasAcknowledged(t *testing.T) {
 }
 
 func TestFallbackDoesNotWaitForServerThatHasExited(t *testing.T) {
-	inWorld(t, ZooKeeper, func(t *testing.T, w *world, c *Coordinator) {
+	withEnsemble(t, ZooKeeper, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Run", ZooKeeper, "a", "b", "c")
 		done, err := c.Switch(t.Context(), ZooKeeper, false)
 		wantError(t, "rollback", err, ErrAborted, string(NotRunning))
@@ -138,7 +139,7 @@ func TestAbortRecoversFromFailedFallback(t *testing.T) {
 			method string
 			system System
 		}{{"Fence", to}, {"Position", to}, {"Observe", to.other()}} {
-			inWorld(t, to, func(t *testing.T, w *world, c *Coordinator) {
+			withEnsemble(t, to, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 				w.inject("Observe", to, "a", "b", "c")
 				c.Progress = func(s Step) {
 					if s == StepCommit {
@@ -159,7 +160,7 @@ func TestAbortRecoversFromFailedFallback(t *testing.T) {
 }
 
 func TestAbortKeepsSystemThatHasServed(t *testing.T) {
-	inWorld(t, ZooKeeper, func(t *testing.T, w *world, c *Coordinator) {
+	withEnsemble(t, ZooKeeper, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Observe", Strata, "a", "b", "c")
 		_, err := c.Abort(t.Context())
 		wantError(t, "abort", err, ErrNotServing, "no quorum")
@@ -172,7 +173,7 @@ func TestAbortKeepsSystemThatHasServed(t *testing.T) {
 }
 
 func TestCutoverRefusesEnsembleThatIsNotServing(t *testing.T) {
-	inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Observe", ZooKeeper, "a", "b")
 		_, err := c.Switch(t.Context(), Strata, false)
 		wantError(t, "cutover", err, ErrNotServing, "no quorum")
@@ -187,7 +188,7 @@ func TestRehearsalNamesDivergedServer(t *testing.T) {
 		{1, 2, 3}: "no majority agrees",
 		{1, 0, 0}: "too few servers",
 	} {
-		inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+		withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 			for i, p := range peers {
 				w.hosts[p.Name].content = contents[i]
 			}
@@ -200,7 +201,7 @@ func TestRehearsalNamesDivergedServer(t *testing.T) {
 
 func TestDivergenceAfterRehearsalNeverOverridesMajority(t *testing.T) {
 	for _, odd := range peers {
-		inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+		withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 			c.Progress = func(s Step) {
 				if s == StepPreflight {
 					w.hosts[odd.Name].content = 2
@@ -218,7 +219,7 @@ func TestDivergenceAfterRehearsalNeverOverridesMajority(t *testing.T) {
 }
 
 func TestStatusReportsObservations(t *testing.T) {
-	inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Fence", ZooKeeper, "a")
 		w.inject("Start", Strata, "b")
 		c.Switch(t.Context(), Strata, false)
@@ -231,7 +232,7 @@ func TestStatusReportsObservations(t *testing.T) {
 }
 
 func TestFinalizeRequiresEveryServerOnStrata(t *testing.T) {
-	inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Fence", ZooKeeper, "a")
 		for _, want := range []string{"has not switched", "a: a switch is in progress", "<nil>"} {
 			if err := c.Finalize(t.Context()); !strings.Contains(fmt.Sprint(err), want) {
@@ -249,7 +250,7 @@ func TestFinalizeRequiresEveryServerOnStrata(t *testing.T) {
 }
 
 func TestSwitchWithAgentOfRelease030(t *testing.T) {
-	inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		var unknown atomic.Bool
 		w.afterCall = func(h *fakeHost, q *Request, r *Response) {
 			if h.name != "c" && r != nil {
@@ -272,7 +273,7 @@ func TestRecordOfRelease030Resumes(t *testing.T) {
 "Source": "", "Position": {"Epoch": 0, "Index": 0, "Zxid": 0, "NextZxid": 0, "Digest": 0, "Obstacle": ""},
 "Key": null, "Time": "0001-01-01T00:00:00Z"}, "Started": true, "Promised": 1, "AcceptedBallot": 0,
 "Accepted": null, "Stopped": "1999-12-31T23:59:00Z"}`
-	inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		for _, h := range w.hosts {
 			if err := os.WriteFile(filepath.Join(w.dir, h.name), []byte(record), 0o600); err != nil {
 				t.Fatal(err)

@@ -10,7 +10,7 @@ func TestRecordBelongsToOwnerOfDirectory(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("requires root")
 	}
-	w := newWorld(t)
+	w := newFakeEnsemble(t)
 	if err := os.Chown(w.dir, 61001, 61001); err != nil {
 		t.Fatal(err)
 	}

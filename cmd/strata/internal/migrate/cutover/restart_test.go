@@ -6,7 +6,7 @@ import (
 )
 
 // exitAll makes every ZooKeeper server exit. No supervisor restarts them.
-func (w *world) exitAll() {
+func (w *fakeEnsemble) exitAll() {
 	w.unsupervised = true
 	for _, h := range w.hosts {
 		h.running = false
@@ -15,7 +15,7 @@ func (w *world) exitAll() {
 
 func TestServerThatExitsAfterAbortIsRestarted(t *testing.T) {
 	for _, restartAgents := range []bool{false, true} {
-		inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+		withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 			w.inject("Fence", ZooKeeper, "a", "b", "c")
 			_, err := c.Switch(t.Context(), Strata, false)
 			wantError(t, "cutover", err, ErrAborted, "Fence")
@@ -37,7 +37,7 @@ func TestServerThatExitsAfterAbortIsRestarted(t *testing.T) {
 }
 
 func TestStartWithoutEffectIsRepeatedAfterDelay(t *testing.T) {
-	inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Fence", ZooKeeper, "a", "b", "c")
 		c.Switch(t.Context(), Strata, false)
 		w.exitAll()
@@ -55,7 +55,7 @@ func TestStartWithoutEffectIsRepeatedAfterDelay(t *testing.T) {
 
 func TestServerThatOperatorStopsIsNotRestarted(t *testing.T) {
 	for _, history := range []string{"none", "abort", "rollback"} {
-		inWorld(t, Strata, func(t *testing.T, w *world, c *Coordinator) {
+		withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 			w.unsupervised = true
 			if history == "abort" {
 				w.inject("Stage", Strata, "a", "b", "c")

@@ -16,7 +16,7 @@ import (
 const boundaries = "testdata/3.8.0-boundaries"
 
 func TestReplayMatchesZooKeeperAtBoundaries(t *testing.T) {
-	s := must(Load(in(boundaries)))
+	s := must(Load(dirsAt(boundaries)))
 	for line := range strings.Lines(string(must(os.ReadFile(boundaries + "/stats")))) {
 		var path string
 		var version, aversion, cversion, children int32
@@ -30,7 +30,7 @@ func TestReplayMatchesZooKeeperAtBoundaries(t *testing.T) {
 		}
 	}
 	// The last transaction overflows a counter. The digest of the one before it is correct again.
-	d := in(boundaries)
+	d := dirsAt(boundaries)
 	d.Until = s.Zxid - 1
 	if !must(Load(d)).Verified() {
 		t.Errorf("the digest at transaction %v was not verified", d.Until)

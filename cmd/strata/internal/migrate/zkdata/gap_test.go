@@ -34,7 +34,7 @@ func TestLogsMissingBetweenEpochs(t *testing.T) {
 		snapshot bool // whether there is an empty snapshot.0
 		epoch    string
 		logs     [][]byte // one transaction each
-		want     string   // in the error; empty if the files are accepted
+		want     string   // dirsAt the error; empty if the files are accepted
 	}{
 		{"standalone", false, "", [][]byte{createTxn(1, "/a", 1)}, ""},
 		{"first epoch", false, "1", [][]byte{a}, ""},
@@ -64,7 +64,7 @@ func TestLogsMissingBetweenEpochs(t *testing.T) {
 			header := []byte(logMagic + strings.Repeat("\x00", 8))
 			write(fmt.Sprintf("log.%x", int64(zxidOf(txn))), appendRecord(header, txn))
 		}
-		_, err := Load(in(dir))
+		_, err := Load(dirsAt(dir))
 		refused := errors.Is(err, ErrIncomplete) && strings.Contains(err.Error(), c.want)
 		if c.want == "" && err != nil || c.want != "" && !refused {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)

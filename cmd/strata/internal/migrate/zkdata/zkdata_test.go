@@ -24,7 +24,7 @@ const (
 	snappyFuzzy     = "testdata/3.9.5-snappy"  // the snapshot's ACL table is incomplete
 )
 
-func in(dir string) Dirs { return Dirs{Snapshots: dir, Logs: dir} }
+func dirsAt(dir string) Dirs { return Dirs{Snapshots: dir, Logs: dir} }
 
 func must[T any](v T, err error) T {
 	if err != nil {
@@ -49,7 +49,7 @@ func snapshotOf(t *Tree) []byte {
 
 func TestLoadMatchesZooKeepersDigest(t *testing.T) {
 	for _, dir := range []string{gzipTorn, snappyFuzzy} {
-		s := must(Load(in(dir)))
+		s := must(Load(dirsAt(dir)))
 		if !s.Verified() {
 			t.Errorf("%s: the digest was not verified", dir)
 		}
@@ -62,11 +62,11 @@ func TestLoadMatchesZooKeepersDigest(t *testing.T) {
 
 func TestTruncatedSnapshotIsSkipped(t *testing.T) {
 	dir, want := copyOf(t, snappyFuzzy), collector{}
-	must(Load(in(snappyFuzzy))).Convert(want, 1)
+	must(Load(dirsAt(snappyFuzzy))).Convert(want, 1)
 	for _, size := range []int64{5000, 10, 0} {
 		must(0, os.Truncate(filepath.Join(dir, "snapshot.a44.snappy"), size))
 		got := collector{}
-		if must(Load(in(dir))).Convert(got, 1); !reflect.DeepEqual(got, want) {
+		if must(Load(dirsAt(dir))).Convert(got, 1); !reflect.DeepEqual(got, want) {
 			t.Errorf("size %d: the previous snapshot yields a different tree", size)
 		}
 	}
@@ -82,8 +82,8 @@ func TestMissingFilesAreRefused(t *testing.T) {
 		for _, name := range names {
 			must(0, os.Remove(filepath.Join(dir, name)))
 		}
-		if _, err := Load(in(dir)); !errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), dir) {
-			t.Errorf("without %v: %v", names, err)
+		if _, err := Load(dirsAt(dir)); !errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), dir) {
+			t.Errorf("Load() without %v = %v, want ErrIncomplete with the directory", names, err)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestMissingFilesAreRefused(t *testing.T) {
 // TestFlippedBitsAreRefused checks that no single-bit error silently changes the result.
 func TestFlippedBitsAreRefused(t *testing.T) {
 	log := must(os.ReadFile(withoutSnapshot + "/log.1"))
-	tree := must(Load(in(withoutSnapshot))).Tree
+	tree := must(Load(dirsAt(withoutSnapshot))).Tree
 	want := snapshotOf(tree)
 	random := rand.New(rand.NewPCG(1, 2))
 	flip := func(b []byte) []byte {
@@ -116,7 +116,7 @@ func (c collector) Put(path string, z *migration.Znode) { c[path] = *z }
 func (c collector) Remove(path string)                  { delete(c, path) }
 
 func TestPreloadAndTailEqualFullLoad(t *testing.T) {
-	full, want := must(Load(in(snappyFuzzy))), collector{}
+	full, want := must(Load(dirsAt(snappyFuzzy))), collector{}
 	full.Convert(want, full.NextZxid())
 	for _, fromPeer := range []bool{false, true} {
 		dir := copyOf(t, snappyFuzzy)
@@ -129,11 +129,11 @@ func TestPreloadAndTailEqualFullLoad(t *testing.T) {
 		}
 		if fromPeer {
 			var tail bytes.Buffer
-			must(0, WriteTail(&tail, in(snappyFuzzy), s.Zxid))
+			must(0, WriteTail(&tail, dirsAt(snappyFuzzy), s.Zxid))
 			must(0, s.ApplyTail(&tail))
 		} else {
-			must(0, s.CatchUp(in(snappyFuzzy)))
-			if err := s.CatchUp(in(dir)); !errors.Is(err, ErrIncomplete) {
+			must(0, s.CatchUp(dirsAt(snappyFuzzy)))
+			if err := s.CatchUp(dirsAt(dir)); !errors.Is(err, ErrIncomplete) {
 				t.Errorf("a truncated log is not detected: %v", err)
 			}
 		}
@@ -141,12 +141,12 @@ func TestPreloadAndTailEqualFullLoad(t *testing.T) {
 			t.Errorf("fromPeer=%v: the trees differ", fromPeer)
 		}
 	}
-	if err := WriteTail(new(bytes.Buffer), in(snappyFuzzy), 1<<32); !errors.Is(err, ErrIncomplete) {
-		t.Errorf("the tail after a foreign transaction: %v", err)
+	if err := WriteTail(new(bytes.Buffer), dirsAt(snappyFuzzy), 1<<32); !errors.Is(err, ErrIncomplete) {
+		t.Errorf("WriteTail() after an unknown transaction = %v, want ErrIncomplete", err)
 	}
 }
 
-func TestOwners(t *testing.T) {
+func TestConvertDecodesSpecialEphemeralOwners(t *testing.T) {
 	tree, got := initialTree(), collector{}
 	tree.Sessions[ttlOwner|7] = time.Second
 	for path, owner := range map[string]tiers.SessionID{
@@ -159,7 +159,8 @@ func TestOwners(t *testing.T) {
 	if _, kept := got["/orphan"]; kept || got["/"].Pzxid != 9 || !got["/container"].Container ||
 		got["/ttl"].TTL != 5*time.Millisecond || got["/old-ttl"].TTL != 5*time.Millisecond ||
 		got["/server-255"].Owner != ttlOwner|7 {
-		t.Errorf("converted to %+v", got)
+		t.Errorf("znodes = %+v, want a container, two TTL znodes, one ephemeral and no orphan",
+			got)
 	}
 }
 
@@ -175,7 +176,7 @@ func TestLengthsDoNotCauseAllocations(t *testing.T) {
 	}
 	must(0, initialTree().ApplyTail(strings.NewReader(logMagic+zeros+zeros+huge)))
 	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 4<<20 {
-		t.Errorf("allocated %d bytes", after.TotalAlloc-before.TotalAlloc)
+		t.Errorf("allocated %d bytes, want at most 4 MiB", after.TotalAlloc-before.TotalAlloc)
 	}
 }
 
@@ -188,7 +189,7 @@ func exercise(t *testing.T, tree *Tree) {
 }
 
 func FuzzSnapshot(f *testing.F) {
-	f.Add(snapshotOf(must(Load(in(gzipTorn))).Tree), false)
+	f.Add(snapshotOf(must(Load(dirsAt(gzipTorn))).Tree), false)
 	f.Add(must(os.ReadFile(snappyFuzzy+"/snapshot.a44.snappy")), true)
 	f.Fuzz(func(t *testing.T, b []byte, compressed bool) {
 		tree, _, err := readSnapshot(bytes.NewReader(b), 1<<62)
@@ -224,7 +225,7 @@ func FuzzTxn(f *testing.F) {
 }
 
 func TestMutatedTransactions(t *testing.T) {
-	random, tree := rand.New(rand.NewPCG(3, 4)), must(Load(in(gzipTorn))).Tree
+	random, tree := rand.New(rand.NewPCG(3, 4)), must(Load(dirsAt(gzipTorn))).Tree
 	must(0, eachTxn(bytes.NewReader(must(os.ReadFile(gzipTorn+"/log.e1"))), func(txn []byte) error {
 		for range 20 {
 			b := bytes.Clone(txn)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCertificatesThatAreNotThere(t *testing.T) {
+func TestServeReportsMissingCertificateFile(t *testing.T) {
 	var out, errs strings.Builder
 	code := run([]string{
 		"serve", "--data-dir", t.TempDir() + "/d", "--zk-listen", "127.0.0.1:0", "--zk-tls-listen",
@@ -14,6 +14,7 @@ func TestCertificatesThatAreNotThere(t *testing.T) {
 	}, &out, &errs)
 	if code != 1 || !strings.Contains(errs.String(), "--tls-cert") ||
 		!strings.Contains(errs.String(), "no.pem") || strings.Count(errs.String(), "\n") != 1 {
-		t.Errorf("exit %d, %s", code, errs.String())
+		t.Errorf("serve: exit %d, %s, want 1 and one line with the flag and the file",
+			code, errs.String())
 	}
 }

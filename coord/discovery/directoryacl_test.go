@@ -39,7 +39,7 @@ func TestDirectoryFollowsACLChanges(t *testing.T) {
 			}
 			time.Sleep(7 * time.Second)
 			if _, _, err := d.Use(t.Context(), "api"); !errors.Is(err, step.want) {
-				t.Errorf("after %+v: Use returned %v", step, err)
+				t.Errorf("after %+v: Use() = %v, want %v", step, err, step.want)
 			}
 		}
 	})

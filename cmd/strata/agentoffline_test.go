@@ -11,9 +11,9 @@ import (
 	"github.com/strata-coord/strata/e2e/ports"
 )
 
-// ZooKeeper clients read what an agent knew last when it starts without members, and go on when
-// these are back.
-func TestAgentWithoutMembers(t *testing.T) {
+// TestAgentServesDiskCacheUntilMembersReturn restarts an agent while its only member is down.
+func TestAgentServesDiskCacheUntilMembersReturn(t *testing.T) {
+	t.Parallel()
 	bind, err := ports.Free()
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func TestAgentWithoutMembers(t *testing.T) {
 	}
 	addrs, stop := startAgent(t, "--members", bind, "--dir", dir)
 	c := client(addrs["clients"])
-	if code, _, stderr := command("", "set", "/config/a", "1", "--members", bind); code != 0 {
+	if code, _, stderr := runWithStdin("", "set", "/config/a", "1", "--members", bind); code != 0 {
 		t.Fatal(stderr)
 	}
 	for _, path := range []string{"/config", "/config/a"} {
@@ -38,8 +38,8 @@ func TestAgentWithoutMembers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for out := ""; !strings.Contains(out, "cache     up to "); { // until it has a copy
-		out, _ = ask("status", "--admin", addrs["admin"])
+	for out := ""; !strings.Contains(out, "cache     up to "); { // wait until the agent has cached the route
+		out, _ = runCombined("status", "--admin", addrs["admin"])
 	}
 	c.Close()
 	stop()
@@ -52,11 +52,11 @@ func TestAgentWithoutMembers(t *testing.T) {
 	defer c.Close()
 	value, _, changed, err := c.GetW("/config/a")
 	if err != nil || string(value) != "1" {
-		t.Fatalf("without members: %q, %v", value, err)
+		t.Fatalf(`GetW() without members = %q, %v, want "1"`, value, err)
 	}
 	t.Logf("read after %v", time.Since(begun))
 	if names, _, err := c.Children("/config"); err != nil || len(names) != 1 {
-		t.Errorf("the children of the route: %q, %v", names, err)
+		t.Errorf("Children() without members = %q, %v, want one child", names, err)
 	}
 	// go-zookeeper does not know the code for a lost connection.
 	lost := func(err error) bool {
@@ -64,30 +64,31 @@ func TestAgentWithoutMembers(t *testing.T) {
 			errors.Is(err, zk.ErrConnectionClosed))
 	}
 	if _, err := c.Create("/locks", nil, 0, zk.WorldACL(zk.PermAll)); !lost(err) {
-		t.Errorf("a write: %v", err)
+		t.Errorf("Create() without members = %v, want a connection loss", err)
 	}
-	if out, code := ask("status", "--admin", addrs["admin"]); code != 3 ||
+	if out, code := runCombined("status", "--admin", addrs["admin"]); code != 3 ||
 		!strings.Contains(out, "agent     of member none\n") ||
 		!strings.Contains(out, "cache     up to ") {
-		t.Errorf("status: exit %d\n%s", code, out)
+		t.Errorf("status: exit %d, want 3, no member and a cache:\n%s", code, out)
 	}
 	before := c.SessionID()
 
 	startMember(t, "one", data, "--bind", bind)
-	if code, _, stderr := command("", "set", "/config/a", "2", "--members", bind); code != 0 {
+	if code, _, stderr := runWithStdin("", "set", "/config/a", "2", "--members", bind); code != 0 {
 		t.Fatal(stderr)
 	}
 	if e := <-changed; e.Err != nil || e.Type != zk.EventNodeDataChanged {
-		t.Errorf("its watch tells %+v", e)
+		t.Errorf("watch event = %+v, want NodeDataChanged", e)
 	}
 	_, err = c.Set("/config/a", []byte("3"), -1)
-	// Its connection is about to end. What is asked before the next one fails with ErrNoServer.
+	// The agent is about to close the connection. Requests fail with ErrNoServer until the client
+	// has reconnected.
 	for lost(err) || errors.Is(err, zk.ErrNoServer) {
 		_, err = c.Set("/config/a", []byte("3"), -1)
 	}
 	if value, _, err2 := c.Get("/config/a"); err != nil || err2 != nil || string(value) != "3" ||
 		c.SessionID() == before {
-		t.Errorf("with a member: %v, %q, %v, session %x after %x", err, value, err2, c.SessionID(),
-			before)
+		t.Errorf(`Set() = %v, Get() = %q, %v, session %x (was %x), want "3" in a new session`,
+			err, value, err2, c.SessionID(), before)
 	}
 }

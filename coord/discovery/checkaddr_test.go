@@ -16,8 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// Checks of a path, a port or a certificate go to the address that the instance has registered.
-func TestChecksAskTheInstance(t *testing.T) {
+func TestChecksUseRegisteredAddress(t *testing.T) {
 	t.Parallel()
 	var status atomic.Int32
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -35,9 +34,9 @@ func TestChecksAskTheInstance(t *testing.T) {
 	defer secure.Close()
 	trust := secure.Client().Transport.(*http.Transport).TLSClientConfig
 	addr := func(s *httptest.Server) string { return s.Listener.Addr().String() }
-	for code, want := range map[int32]error{200: nil, 429: discovery.ErrWarning, 503: errSick} {
+	for code, want := range map[int32]error{200: nil, 429: discovery.ErrWarning, 503: errUnhealthy} {
 		status.Store(code)
-		for what, ask := range map[string]func() error{
+		for scheme, check := range map[string]func() error{
 			"http": func() error {
 				return discovery.HTTP("/healthz", time.Minute).Ask(t.Context(), addr(plain))
 			},
@@ -46,11 +45,12 @@ func TestChecksAskTheInstance(t *testing.T) {
 					addr(secure))
 			},
 		} {
-			err := ask()
+			err := check()
 			if (err == nil) != (want == nil) ||
 				errors.Is(err, discovery.ErrWarning) != (want == discovery.ErrWarning) ||
 				err != nil && !strings.Contains(err.Error(), "the database is slow") {
-				t.Errorf("%s answers %d: %v", what, code, err)
+				t.Errorf("%s check with status %d = %v, want %v with the response body",
+					scheme, code, err, want)
 			}
 		}
 	}
@@ -58,11 +58,11 @@ func TestChecksAskTheInstance(t *testing.T) {
 		t.Error(err)
 	}
 	if err := discovery.TLS(nil, time.Minute).Ask(t.Context(), addr(secure)); err == nil {
-		t.Error("a certificate that nobody trusts passes")
+		t.Error("TLS check of an untrusted certificate = nil, want an error")
 	}
 	if err := discovery.HTTPS("healthz", trust, time.Minute).Ask(t.Context(),
 		addr(secure)); err == nil {
-		t.Error("a path without a slash passes")
+		t.Error("HTTPS check of a path without a leading slash = nil, want an error")
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -73,34 +73,34 @@ func TestChecksAskTheInstance(t *testing.T) {
 	}
 	l.Close()
 	if err := discovery.TCP("", time.Minute).Ask(t.Context(), l.Addr().String()); err == nil {
-		t.Error("nobody listens, and the check is content")
+		t.Error("TCP check of a closed port = nil, want an error")
 	}
 }
 
-func TestCheckOfAPort(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+func TestCheckUsesNamedPort(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
-		var asked atomic.Value
+		var checked atomic.Value
 		check := discovery.Check{Port: "admin", Ask: func(_ context.Context, addr string) error {
-			asked.Store(addr)
+			checked.Store(addr)
 			return nil
 		}}
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: check,
 			Ports: map[string]int{"admin": 2}})
-		if asked.Load() != "a:2" {
-			t.Errorf("asked %v", asked.Load())
+		if checked.Load() != "a:2" {
+			t.Errorf("checked address = %v, want a:2", checked.Load())
 		}
 		unregister(t, r)
 		r = m.register(t, discovery.Instance{Addr: "a:1", Check: check})
 		if err := r.Err(); err == nil || !strings.Contains(err.Error(), `no port "admin"`) {
-			t.Errorf("without the port: %v", err)
+			t.Errorf("Err() = %v, want an error about the missing port", err)
 		}
 		unregister(t, r)
 	})
 }
 
-func TestCommand(t *testing.T) {
+func TestCommandCheckMapsExitStatusToState(t *testing.T) {
 	t.Parallel()
 	run := func(wait time.Duration, script string, args ...string) error {
 		ctx, cancel := context.WithTimeout(t.Context(), wait)
@@ -109,19 +109,20 @@ func TestCommand(t *testing.T) {
 		return discovery.Command(time.Minute, "sh", args...).Probe(ctx)
 	}
 	if err := run(time.Minute, `test "$1" = '$(exit 3); *'`, `$(exit 3); *`); err != nil {
-		t.Errorf("the arguments were read by a shell: %v", err)
+		t.Errorf("Probe() = %v, want arguments to be passed without shell expansion", err)
 	}
 	err := run(time.Minute, "echo 91% full; exit 1")
 	if !errors.Is(err, discovery.ErrWarning) || !strings.Contains(err.Error(), "91% full") {
-		t.Errorf("exit code 1: %v", err)
+		t.Errorf("Probe() with exit status 1 = %v, want ErrWarning with the output", err)
 	}
 	err = run(time.Minute, "yes | head -c 1000000; exit 2")
 	if err == nil || errors.Is(err, discovery.ErrWarning) || len(err.Error()) > 300 {
-		t.Errorf("exit code 2: %v", err)
+		t.Errorf("Probe() with exit status 2 = %v, want a short error other than ErrWarning", err)
 	}
 	began := time.Now()
 	err = run(100*time.Millisecond, "sleep 60 & wait")
 	if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 30*time.Second {
-		t.Errorf("a program that hangs: %v after %v", err, time.Since(began))
+		t.Errorf("Probe() of a hanging command = %v after %v, want a prompt DeadlineExceeded",
+			err, time.Since(began))
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// program is a minimal discovery.Node, consisting of a tier and a session on it.
-type program struct {
+// application is a minimal discovery.Node, consisting of a tier and a session on it.
+type application struct {
 	tier  tiers.Tier
 	table tiers.SafeSessions
 
@@ -21,10 +21,10 @@ type program struct {
 	session *session.Session // guarded by mu
 }
 
-func (p *program) Tier() tiers.Tier { return p.tier }
+func (p *application) Tier() tiers.Tier { return p.tier }
 
 // Session opens a session on first use, and a new one whenever the previous one is lost.
-func (p *program) Session(ctx context.Context) (*session.Session, error) {
+func (p *application) Session(ctx context.Context) (*session.Session, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.session != nil && p.session.Context().Err() == nil {
@@ -47,7 +47,7 @@ func ExampleRegister_withoutMember() {
 	table := memtier.NewSessions(memory, time.Second, time.Minute)
 	defer table.Stop()
 
-	p := &program{tier: table.Tier(), table: table}
+	p := &application{tier: table.Tier(), table: table}
 	registration, err := discovery.Register(ctx, p, "/services/api",
 		discovery.Instance{Addr: "10.0.0.5:9090"})
 	if err != nil {

@@ -1,0 +1,187 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+)
+
+// member is a "strata serve" command that runs in the test process.
+type member struct {
+	addrs  map[string]string // the addresses in its ready line
+	stop   func()
+	exited func() error // waits for the command to return
+}
+
+// startMember runs "strata serve" until the member is stopped or the test ends.
+func startMember(t *testing.T, name, dir string, args ...string) *member {
+	t.Helper()
+	args = append([]string{"serve", "--name", name, "--data-dir", dir, "--bind", "127.0.0.1:0",
+		"--zk-listen", "", "--admin-listen", "127.0.0.1:0", "--log-level", "error"}, args...)
+	ctx, cancel := context.WithCancel(context.Background())
+	r, w := io.Pipe()
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		if code := execute(ctx, newRoot(), args, w, t.Output()); code != 0 {
+			err = fmt.Errorf("exit code %d", code)
+		}
+		w.CloseWithError(fmt.Errorf("the member exited: %v", err))
+		done <- err
+	}()
+	m := &member{addrs: make(map[string]string),
+		exited: sync.OnceValue(func() error { return <-done })}
+	stopped := false
+	m.stop = func() {
+		if !stopped {
+			stopped = true
+			cancel()
+			if err := m.exited(); err != nil {
+				t.Errorf("member %s: %v", name, err)
+			}
+		}
+	}
+	t.Cleanup(m.stop)
+	lines := bufio.NewScanner(r)
+	for lines.Scan() {
+		if line, ok := strings.CutPrefix(lines.Text(), "ready "); ok {
+			for field := range strings.FieldsSeq(line) {
+				k, v, _ := strings.Cut(field, "=")
+				m.addrs[k] = v
+			}
+			return m
+		}
+	}
+	t.Fatal(lines.Err())
+	return nil
+}
+
+// startAgent runs "strata agent" until stop is called, and returns the addresses in its ready line.
+func startAgent(t *testing.T, args ...string) (addrs map[string]string, stop func()) {
+	t.Helper()
+	r, w := io.Pipe()
+	ctx, cancel := context.WithCancel(t.Context())
+	exited := make(chan int, 1)
+	args = append([]string{"agent", "--zk-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0",
+		"--log-level", "error"}, args...)
+	go func() {
+		exited <- execute(ctx, newRoot(), args, w, t.Output())
+		w.Close()
+	}()
+	lines := bufio.NewScanner(r)
+	if !lines.Scan() || !strings.HasPrefix(lines.Text(), "ready agent") {
+		t.Fatalf("agent printed %q and exited with %d, want a ready line", lines.Text(), <-exited)
+	}
+	addrs = make(map[string]string)
+	for _, word := range strings.Fields(lines.Text()) {
+		name, value, _ := strings.Cut(word, "=")
+		addrs[name] = value
+	}
+	return addrs, func() {
+		cancel()
+		if code := <-exited; code != 0 {
+			t.Errorf("agent exited with %d, want 0", code)
+		}
+	}
+}
+
+func connectZK(t *testing.T, addr string) *zk.Conn {
+	t.Helper()
+	c, _, err := zk.Connect([]string{addr}, 30*time.Second, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+// runStrata runs a command in this process.
+func runStrata(args ...string) (code int, stdout, stderr string) {
+	var out, errs bytes.Buffer
+	code = run(args, &out, &errs)
+	return code, out.String(), errs.String()
+}
+
+// runWithStdin runs a command with the given standard input.
+func runWithStdin(stdin string, args ...string) (code int, stdout, stderr string) {
+	var out, errs strings.Builder
+	root := newRoot()
+	root.SetIn(strings.NewReader(stdin))
+	code = execute(context.Background(), root, args, &out, &errs)
+	return code, out.String(), errs.String()
+}
+
+// runCombined runs a command, and returns its stdout and stderr together, and its exit code.
+func runCombined(args ...string) (string, int) {
+	var out strings.Builder
+	code := run(args, &out, &out)
+	return out.String(), code
+}
+
+// expectCommand runs a command line, checks its exit code and a substring of its output, and
+// returns the output.
+func expectCommand(t *testing.T, line string, wantCode int, want string) string {
+	t.Helper()
+	args := strings.Fields(line)
+	for i := range args {
+		args[i] = strings.Trim(args[i], "'") // for empty arguments
+	}
+	code, out, errs := runWithStdin("", args...)
+	if code != wantCode || !strings.Contains(out+errs, want) {
+		t.Fatalf("strata %s: exit %d\n%s%s\nwant %d, %q", line, code, out, errs, wantCode, want)
+	}
+	return out + errs
+}
+
+// loginArgs writes a login file for user and returns the flag, with a leading space.
+func loginArgs(t *testing.T, user string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), user)
+	write(t, file, user+":secret\n")
+	return " --login " + file
+}
+
+// expectFailure checks that a command exits with 1 and prints one line on stderr, which contains
+// each of words.
+func expectFailure(t *testing.T, words []string, args ...string) {
+	t.Helper()
+	code, _, stderr := runStrata(args...)
+	if code != 1 || strings.Count(stderr, "\n") != 1 {
+		t.Errorf("%v: exit %d, stderr %q, want 1 and one line", args, code, stderr)
+	}
+	for _, w := range words {
+		if !strings.Contains(stderr, w) {
+			t.Errorf("%v: stderr = %q, want it to contain %q", args, stderr, w)
+		}
+	}
+}
+
+// expectFailureOnLastLine checks that a command exits with 1, and that the last line of stderr is
+// an error that contains word.
+func expectFailureOnLastLine(t *testing.T, word string, args ...string) {
+	t.Helper()
+	code, _, stderr := runStrata(args...)
+	lines := strings.Split(strings.TrimSpace(stderr), "\n")
+	if last := lines[len(lines)-1]; code != 1 || !strings.HasPrefix(last, "strata: ") ||
+		!strings.Contains(last, word) {
+		t.Errorf("%v: exit code %d, stderr %q, want 1 with %q on the last line",
+			args, code, stderr, word)
+	}
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
