@@ -89,14 +89,16 @@ func TestWithoutUsersOnlyLoopbackIsServed(t *testing.T) {
 	}
 	for _, path := range []string{"/", "/v1/status", "/v1/backup", "/v1/members", "/commands",
 		"/commands/dump", "/v1/outcome?session=1&xid=1"} {
-		if code, text := (testRequest{method: "GET", path: path, from: remoteIP, to: "10.0.0.1"}).status(t,
+		if code, text := (testRequest{method: "GET", path: path, from: remoteIP,
+			to: "10.0.0.1"}).status(t,
 			h); code != 403 || !strings.Contains(text, "--admin-users") {
 			t.Errorf("remote GET %s = %d %s, want 403 that names --admin-users", path, code, text)
 		}
 	}
 	for _, path := range []string{settlePath, "/v1/restore", "/v1/leave", "/v1/members/two?change=remove",
 		"/commands/restore"} {
-		if code, _ := (testRequest{method: "POST", path: path, from: remoteIP, to: "10.0.0.1"}).status(t,
+		if code, _ := (testRequest{method: "POST", path: path, from: remoteIP,
+			to: "10.0.0.1"}).status(t,
 			h); code != 403 {
 			t.Errorf("remote POST %s = %d, want 403", path, code)
 		}
@@ -133,7 +135,8 @@ func TestAnonymousReadRoleAllowsOnlyReads(t *testing.T) {
 	for _, c := range []struct {
 		method, path string
 		want         int
-	}{{"GET", "/v1/status", 200}, {"GET", settlePath, 200}, {"GET", "/v1/backup", 403}, {"POST", settlePath,
+	}{{"GET", "/v1/status", 200}, {"GET", settlePath, 200}, {"GET", "/v1/backup", 403}, {"POST",
+		settlePath,
 		403}, {"GET", "/commands/srst", 403}} {
 		if code, text := (testRequest{method: c.method, path: c.path, from: remoteIP,
 			to: "10.0.0.1"}).status(t, h); code != c.want {
@@ -151,7 +154,8 @@ func TestCrossOriginChangesAreRejected(t *testing.T) {
 			for _, x := range []struct{ method, path string }{{"POST", settlePath}, {"POST", "/v1/leave"},
 				{"GET", "/v1/backup"}, {"GET", "/commands/stat_reset"},
 				{"GET", "/commands/stmk?traceMask=1"}} {
-				if code, _ := (testRequest{method: x.method, path: x.path, from: loopbackIP, to: loopbackIP,
+				if code, _ := (testRequest{method: x.method, path: x.path, from: loopbackIP,
+					to:   loopbackIP,
 					host: "localhost:8080", header: header}).status(t, h); code != 403 {
 					t.Errorf("%s: %s %s with %v = %d, want 403",
 						name, x.method, x.path, header, code)
@@ -160,7 +164,8 @@ func TestCrossOriginChangesAreRejected(t *testing.T) {
 		}
 		for _, header := range []map[string]string{{"Origin": "http://localhost:8080"},
 			{"Sec-Fetch-Site": "same-origin"}, {"Sec-Fetch-Site": "none"}} {
-			if code, text := (testRequest{method: "POST", path: settlePath, from: loopbackIP, to: loopbackIP,
+			if code, text := (testRequest{method: "POST", path: settlePath, from: loopbackIP,
+				to:   loopbackIP,
 				host: "localhost:8080", header: header}).status(t, h); code != 200 {
 				t.Errorf("%s: same-origin POST with %v = %d %s, want 200",
 					name, header, code, text)
@@ -203,8 +208,9 @@ func TestRolesAuthorizeEndpoints(t *testing.T) {
 		{"read role: backup",
 			testRequest{method: "GET", path: "/v1/backup", secure: true,
 				header: bearer("token-of-watcher")}, 403},
-		{"the read role cannot compare members", testRequest{method: "GET", path: "/v1/verify", secure: true,
-			header: bearer("token-of-watcher")}, 403},
+		{"the read role cannot compare members",
+			testRequest{method: "GET", path: "/v1/verify", secure: true,
+				header: bearer("token-of-watcher")}, 403},
 		{"read role: snapshot command",
 			testRequest{method: "GET", path: "/commands/snap", secure: true,
 				header: bearer("token-of-watcher")}, 403},
@@ -251,7 +257,8 @@ func TestRolesAuthorizeEndpoints(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d", c.name, code, text, c.want)
 		}
 	}
-	if code, _ := (testRequest{method: "GET", path: "/v1/status", from: loopbackIP, to: loopbackIP}).status(t,
+	if code, _ := (testRequest{method: "GET", path: "/v1/status", from: loopbackIP,
+		to: loopbackIP}).status(t,
 		h); code != 401 {
 		t.Errorf("loopback GET without credentials = %d, want 401", code)
 	}

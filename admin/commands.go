@@ -77,8 +77,8 @@ func roleFor(r *http.Request) Role {
 // serveCommand runs an AdminServer command. As in ZooKeeper, a command that fails still has status
 // 200, and reports the failure in the "error" field.
 func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
-	asked := r.PathValue("name")
-	name, known := aliases[asked]
+	requested := r.PathValue("name")
+	name, known := aliases[requested]
 	switch {
 	case name == "snapshot" && h.cfg.Backup != nil && r.URL.Query().Get("streaming") != "false":
 		h.backup(w, r)
@@ -95,7 +95,7 @@ func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
 			errors.New("this AdminServer command is disabled on this server"))
 		return
 	case !known:
-		name, err = asked, fmt.Errorf("Unknown command: %s", asked)
+		name, err = requested, fmt.Errorf("Unknown command: %s", requested)
 	case h.cfg.Command == nil:
 		err = fmt.Errorf("this server does not serve ZooKeeper clients")
 	case name == "dump":

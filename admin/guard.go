@@ -59,9 +59,9 @@ func crossSite(r *http.Request, role Role) bool {
 	if role == Reads && r.Header.Get("Origin") == "" {
 		return false
 	}
-	asked := *r
-	asked.Method = http.MethodPost // some ZooKeeper commands modify state on GET
-	return new(http.CrossOriginProtection).Check(&asked) != nil
+	asPost := *r
+	asPost.Method = http.MethodPost // some ZooKeeper commands modify state on GET
+	return new(http.CrossOriginProtection).Check(&asPost) != nil
 }
 
 // statusRecorder captures the status code of a response for the audit log.

@@ -208,11 +208,11 @@ func worksDuringStall(path string) bool {
 }
 
 // notImplemented responds with 501 to a request for a feature that this process does not provide.
-func (h handler) notImplemented(w http.ResponseWriter, what string) {
+func (h handler) notImplemented(w http.ResponseWriter, reason string) {
 	if h.monitor.currentStatus().Role == RoleAgent {
-		what = "this is an agent: send the request to a member"
+		reason = "this is an agent: send the request to a member"
 	}
-	httpjson.Text(w, http.StatusNotImplemented, what)
+	httpjson.Text(w, http.StatusNotImplemented, reason)
 }
 
 // optional returns next, or a handler that responds with 501 and the given message if next is nil.

@@ -89,7 +89,8 @@ func TestDiscoveryReadinessIsIndependentOfOverallReadiness(t *testing.T) {
 			reason = nil
 		}
 		code, body := get(t, s, "/readyz")
-		if code != want.plain || strings.Contains(body, "discovery is served") != (want.plain != want.discovery) {
+		if code != want.plain || strings.Contains(body,
+			"discovery is served") != (want.plain != want.discovery) {
 			t.Errorf("/readyz is %d %q, want %d", code, body, want.plain)
 		}
 		if code, body := get(t, s, "/readyz?for=discovery"); code != want.discovery {

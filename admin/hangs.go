@@ -88,8 +88,8 @@ func (d *monitor) report() Status {
 
 // checkReadiness returns the result of a readiness callback, or an error if the callback is
 // blocked.
-func (d *monitor) checkReadiness(ask *timedCall[error]) error {
-	err, missing := ask.get()
+func (d *monitor) checkReadiness(call *timedCall[error]) error {
+	err, missing := call.get()
 	if missing > 0 {
 		return fmt.Errorf("this member is stalled: readiness check blocked for %v%s",
 			rounded(missing), d.describeBlocker())

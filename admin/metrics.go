@@ -165,12 +165,12 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	s := sample{Status: c.monitor.report()}
 	s.Ready = s.AsOf == nil && c.monitor.checkReadiness(&c.monitor.ready) == nil
 	s.Traffic, _ = c.monitor.traffic.get()
-	tell := func(metrics []metric) {
+	emit := func(metrics []metric) {
 		for _, m := range metrics {
 			ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.read(&s))
 		}
 	}
-	tell(c.common)
+	emit(c.common)
 	c.health.collect(ch, &s.Status)
 	ch <- prometheus.MustNewConstMetric(c.info, prometheus.GaugeValue, 1, s.Member,
 		s.Role, s.Version)
@@ -181,7 +181,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if s.Role == RoleAgent {
 		return // zero values would make an agent look like a member without a leader or data
 	}
-	tell(c.memberOnly)
+	emit(c.memberOnly)
 	for _, state := range raftStates {
 		ch <- prometheus.MustNewConstMetric(c.state, prometheus.GaugeValue,
 			boolToFloat(s.RaftState == state), state)

@@ -27,7 +27,8 @@ func TestOpenDiscoveryGrantsNothingElse(t *testing.T) {
 			h, _ := guardedHandler(t, access)
 			for request, need := range required {
 				method, path, _ := strings.Cut(request, " ")
-				r := testRequest{method: method, path: path, from: remoteIP, to: "10.0.0.1", host: "strata"}
+				r := testRequest{method: method, path: path, from: remoteIP, to: "10.0.0.1",
+					host: "strata"}
 				code, text := r.status(t, h)
 				allowed := role.includes(need)
 				if allowed && code/100 != 2 || !allowed && code != http.StatusForbidden {

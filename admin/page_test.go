@@ -64,7 +64,8 @@ func TestConsoleActionsAreAuthorizedAndAudited(t *testing.T) {
 		}
 	})
 	token := func(name string) string { return name + strings.Repeat("x", 16) }
-	s := serve(t, admin.Config{Status: leaderStatus, Tree: echoUser, Services: echoUser, Locks: echoUser,
+	s := serve(t, admin.Config{Status: leaderStatus, Tree: echoUser, Services: echoUser,
+		Locks:  echoUser,
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Access: &admin.Access{Users: func() []admin.User {
 			return []admin.User{{Name: "ann", Role: admin.Changes, Token: token("ann")},

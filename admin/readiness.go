@@ -11,12 +11,12 @@ import (
 // readyz serves the readiness probe, which responds with 200 if the process serves clients. The
 // query for=discovery or for=reads selects a weaker condition, and for=quorum a stronger one.
 func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
-	what := r.URL.Query().Get("for")
-	switch what {
+	condition := r.URL.Query().Get("for")
+	switch condition {
 	case "", "discovery", "reads", "quorum":
 	default:
 		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("invalid for=%q: want discovery, reads or quorum, or omit it", what))
+			fmt.Sprintf("invalid for=%q: want discovery, reads or quorum, or omit it", condition))
 		return
 	}
 	d := h.monitor
@@ -25,16 +25,16 @@ func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case h.cfg.Discovery != nil && d.checkReadiness(&d.discovery) == nil:
 			body += "\ndiscovery is served"
-			if what == "discovery" || what == "reads" {
+			if condition == "discovery" || condition == "reads" {
 				code = http.StatusOK
 			}
-		case what == "reads" && h.cfg.Reads != nil && d.checkReadiness(&d.reads) == nil:
+		case condition == "reads" && h.cfg.Reads != nil && d.checkReadiness(&d.reads) == nil:
 			code, body = http.StatusOK, body+"\ncached reads are served"
 		}
 		httpjson.Text(w, code, body)
 		return
 	}
-	if what == "quorum" {
+	if condition == "quorum" {
 		if err := d.checkReadiness(&d.quorum); err != nil {
 			httpjson.Text(w, http.StatusServiceUnavailable, "not ready: "+err.Error())
 			return

@@ -25,7 +25,7 @@ type timedCall[T any] struct {
 // get calls the callback and returns its result. If the call times out, get returns the previous
 // result and the duration of the stall. It starts no new calls until the blocked ones return, which
 // bounds the number of stuck goroutines.
-func (t *timedCall[T]) get() (answer T, hangs time.Duration) {
+func (t *timedCall[T]) get() (value T, hangs time.Duration) {
 	t.mu.Lock()
 	if t.late > 0 {
 		defer t.mu.Unlock()
@@ -35,10 +35,10 @@ func (t *timedCall[T]) get() (answer T, hangs time.Duration) {
 	q := &pendingCall{started: time.Now(), done: make(chan struct{})}
 	// This goroutine is not joined, because the callback may never return.
 	go func() {
-		answer := t.callback()
+		value := t.callback()
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.last, t.at = answer, time.Now()
+		t.last, t.at = value, time.Now()
 		if q.late {
 			t.late--
 		}

@@ -38,11 +38,11 @@ type adminListener struct {
 }
 
 func newAdminListener(
-	l net.Listener, config *tls.Config, most int, log *slog.Logger,
+	l net.Listener, config *tls.Config, maxConns int, log *slog.Logger,
 ) *adminListener {
 	a := &adminListener{
 		Listener: l, config: config, accepted: make(chan net.Conn),
-		slots: make(chan struct{}, most),
+		slots: make(chan struct{}, maxConns),
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.work.Go(a.run)

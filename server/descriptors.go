@@ -28,14 +28,14 @@ func (s *Server) maxConnections() int {
 	if !known {
 		return s.cfg.ZK.MaxConnections
 	}
-	most := maxClientsFor(files)
+	limit := maxClientsFor(files)
 	switch wanted := s.cfg.ZK.MaxConnections; {
-	case wanted > most:
+	case wanted > limit:
 		s.log.Warn("--max-connections exceeds what the open file limit allows: raise the limit (ulimit -n, or LimitNOFILE in systemd)",
-			"max_connections", wanted, "open_files", files, "clients_taken", most)
-		return most
+			"max_connections", wanted, "open_files", files, "clients_taken", limit)
+		return limit
 	case wanted > 0:
 		return wanted
 	}
-	return most
+	return limit
 }

@@ -63,7 +63,8 @@ func TestLockdownGuide(t *testing.T) {
 		expectCommand(t, args+" --member-tls-cert other/cert.pem", 1, "permission denied")
 	}
 	// Large values need system znodes, which a client without rights on /zookeeper must get too.
-	if code, _, errs := runWithStdin(strings.Repeat("x", 5<<20), "set", "/locks/large", "-"); code != 0 {
+	if code, _, errs := runWithStdin(strings.Repeat("x", 5<<20), "set", "/locks/large",
+		"-"); code != 0 {
 		t.Errorf("set a large value: %s", errs)
 	}
 	write(t, "release.yaml", "name: one\nvalues: {/config/plain: 2}\n")

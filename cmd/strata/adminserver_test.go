@@ -131,9 +131,11 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 			`alice has role "read"`},
 		{"a certificate", [][]string{settle, secure, {"--admin-cert", ca.path("bob.pem"),
 			"--admin-key", ca.path("bob.key")}}, "starting"},
-		{"a certificate of an unknown user", [][]string{settle, secure, {"--admin-cert", ca.path("eve.pem"),
-			"--admin-key", ca.path("eve.key")}}, `"CN=eve,O=Example"`},
-		{"a certificate without a key", [][]string{settle, secure, {"--admin-cert", ca.path("bob.pem")}},
+		{"a certificate of an unknown user",
+			[][]string{settle, secure, {"--admin-cert", ca.path("eve.pem"),
+				"--admin-key", ca.path("eve.key")}}, `"CN=eve,O=Example"`},
+		{"a certificate without a key",
+			[][]string{settle, secure, {"--admin-cert", ca.path("bob.pem")}},
 			"--admin-key"},
 	} {
 		var args []string

@@ -28,7 +28,8 @@ func TestAgentServesClientsAndDrainsInstancesOnStop(t *testing.T) {
 		zk.WorldACL(zk.PermAll)); err != nil {
 		t.Fatal(err)
 	}
-	if code, out, errs := runWithStdin("", "get", "/lock", "--members", m.addrs["members"]); out != "1" {
+	if code, out, errs := runWithStdin("", "get", "/lock", "--members",
+		m.addrs["members"]); out != "1" {
 		t.Errorf(`get = exit %d, %q, %s, want "1"`, code, out, errs)
 	}
 	out, code := runCombined("status", "--admin", addrs["admin"])

@@ -32,7 +32,8 @@ func TestBackupWritesVerifiesAndProtectsFiles(t *testing.T) {
 	if err := os.WriteFile(file, []byte(stdout[:len(stdout)-1]), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	expectFailure(t, []string{file, "not a valid Strata backup", "take another"}, "backup", "verify", file)
+	expectFailure(t, []string{file, "not a valid Strata backup", "take another"}, "backup",
+		"verify", file)
 	expectFailure(t, []string{"nosuch"}, "backup", "verify", filepath.Join(dir, "nosuch"))
 	expectFailure(t, []string{"--admin", "URL"}, "backup", filepath.Join(dir, "c"),
 		"--admin", "http://")

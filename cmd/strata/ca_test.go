@@ -44,7 +44,8 @@ func TestCACommandIssuesCertificatesThatServeAccepts(t *testing.T) {
 	for _, c := range []struct{ cert, key, ca, want string }{
 		{"one/cert.pem", "one/key.pem", "one/ca.pem", ""},
 		{"one/cert.pem", "two/key.pem", "one/ca.pem", file("two/key.pem")},
-		{"web/cert.pem", "web/key.pem", "web/ca.pem", file("web/cert.pem") + " is an agent certificate"},
+		{"web/cert.pem", "web/key.pem", "web/ca.pem",
+			file("web/cert.pem") + " is an agent certificate"},
 		{"one/cert.pem", "one/key.pem", "none", file("none")},
 	} {
 		code, _, stderr := runCheck(t, "", "--member-tls-cert", file(c.cert), "--member-tls-key",

@@ -49,8 +49,10 @@ func TestCheckOutputRoundTripsInEveryEncoding(t *testing.T) {
 		t.Errorf("--check of its own output: exit %d, %s%s\nwant\n%s", code, stderr, again, printed)
 	}
 	for name, text := range map[string]string{
-		"alternative spellings": strings.NewReplacer("true", "yes", "1073741824", "1GiB").Replace(memberYAML),
-		"CRLF":                  strings.ReplaceAll(memberYAML, "\n", "\r\n"), "CR": strings.ReplaceAll(memberYAML,
+		"alternative spellings": strings.NewReplacer("true", "yes", "1073741824",
+			"1GiB").Replace(memberYAML),
+		"CRLF": strings.ReplaceAll(memberYAML, "\n",
+			"\r\n"), "CR": strings.ReplaceAll(memberYAML,
 			"\n", "\r"),
 		"a byte-order mark": "\ufeff" + memberYAML, "UTF-16, little": utf16(t, unicode.LittleEndian),
 		"UTF-16, big": utf16(t, unicode.BigEndian),

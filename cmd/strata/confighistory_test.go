@@ -47,7 +47,8 @@ func TestConfigHistoryCommands(t *testing.T) {
 		{"set|/services/x|1", 0, "", ""},
 		{"log|/services/x", 1, "", "reading version history is not supported by this tier (eventual)"},
 	} {
-		code, out, errs := runWithStdin("", append([]string{"config"}, strings.Split(c.args, "|")...)...)
+		code, out, errs := runWithStdin("",
+			append([]string{"config"}, strings.Split(c.args, "|")...)...)
 		if code != c.code || !strings.Contains(out, c.out) || c.out == "" && out != "" ||
 			!strings.Contains(errs, c.errs) || c.errs == "" && errs != "" {
 			t.Errorf("%s: exit %d\n%s%s\nwant %d, %q, %q",

@@ -66,7 +66,8 @@ func TestReleaseCommands(t *testing.T) {
 		{"config|release|rollback|sale", 4, "", "/config/limits is at version 2, not 1"},
 		{"config|release|apply|" + sale, 1, "+500", "choose another name with --name"},
 		{"set|/config/limits|500", 0, "", ""},
-		{"config|release|apply|" + sale + "|-m|x|-o|json", 0, `{"name":"sale","message":"x","applied":false,"changes":[]}`, ""},
+		{"config|release|apply|" + sale + "|-m|x|-o|json", 0,
+			`{"name":"sale","message":"x","applied":false,"changes":[]}`, ""},
 		{"config|release|rollback|none", 3, "", "no such release"},
 		{"config|release|apply|" + write("bad.yaml", "name: b\nvalue: {}"), 1, "",
 			"line 2: value: unknown field"},
@@ -82,7 +83,8 @@ func TestReleaseCommands(t *testing.T) {
 	_, text, _ := runWithStdin("", "config", "release", "draft", "/config/limits", "/config/next",
 		"--name", "two")
 	draft := write("draft.yaml", strings.Replace(text, "500", "600", 1))
-	if _, out, errs := runWithStdin("", "config", "release", "apply", draft, "-o", "json"); !strings.Contains(out, `"applied":true`) {
+	if _, out, errs := runWithStdin("", "config", "release", "apply", draft, "-o",
+		"json"); !strings.Contains(out, `"applied":true`) {
 		t.Errorf("apply the draft\n%s\n= %s%s, want it applied", text, out, errs)
 	}
 	if code, _, errs := runWithStdin("", "config", "release", "apply", draft, "--name",

@@ -34,7 +34,8 @@ func TestMembersAndStatus(t *testing.T) {
 		append([]string{"members", "remove", "two"}, adminFlag...)...)
 	expectFailure(t, []string{"three", "one, two"}, append([]string{"members", "demote", "three"},
 		adminFlag...)...)
-	expectFailure(t, []string{"last voter"}, append([]string{"members", "demote", "one"}, adminFlag...)...)
+	expectFailure(t, []string{"last voter"},
+		append([]string{"members", "demote", "one"}, adminFlag...)...)
 	expectFailure(t, []string{"xml", "json"}, append([]string{"members", "-o", "xml"}, adminFlag...)...)
 	if code, stdout, stderr = runStrata(append([]string{"members", "promote", "two"},
 		adminFlag...)...); code != 0 || stdout != "two: promoted to voter\n" {

@@ -74,7 +74,8 @@ func TestServicesCommandsRegisterListAndDrain(t *testing.T) {
 	watch.expectLine("passing a address=" + addr + " zone=b")
 	expect(0, "SERVICE  INSTANCES  READY\napi      1          1\n")
 	expect(0, "ID  ADDRESS ", "api")
-	expect(0, `"instances":[{"id":"a","address":"`+addr+`","state":"passing","ready":true,`, "api", "-o", "json")
+	expect(0, `"instances":[{"id":"a","address":"`+addr+`","state":"passing","ready":true,`, "api",
+		"-o", "json")
 	expect(0, "a is draining", "drain", "api", "a", "--why", "a new disk")
 	watch.expectLine(`draining a address=` + addr + ` zone=b why="ops: a new disk"`)
 	expect(0, "ops: a new disk", "api")

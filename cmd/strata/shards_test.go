@@ -72,14 +72,17 @@ func TestShardsCommand(t *testing.T) {
 	prints(`slow is draining`, "drain", "/locks/users", "slow", members)
 	prints(`slow +drained`, "/locks/users")
 	prints(`slow is no longer drained`, "drain", "/locks/users", "slow", "--undo", members)
-	expectFailure(t, []string{"no operator has drained"}, "shards", "drain", "/locks/users", "old", "--undo", members)
+	expectFailure(t, []string{"no operator has drained"}, "shards", "drain", "/locks/users", "old",
+		"--undo", members)
 	prints(`slow +active`, "/locks/users")
-	expectFailure(t, []string{"no instance of that name"}, "shards", "drain", "/locks/users", "x", members)
+	expectFailure(t, []string{"no instance of that name"}, "shards", "drain", "/locks/users", "x",
+		members)
 	prints(`^/locks/users\n$`)
 	expectFailure(t, []string{"not a shard group"}, "shards", "/locks/other", adminFlag)
 	expectFailure(t, []string{"want a path like /locks/users"}, "shards", "users", adminFlag)
 
-	if code, _, stderr := runStrata("acl", "set", "/locks/users", "world:anyone:a", members); code != 0 {
+	if code, _, stderr := runStrata("acl", "set", "/locks/users", "world:anyone:a",
+		members); code != 0 {
 		t.Fatalf("protecting the group failed: %s", stderr)
 	}
 	if metrics := exports(`strata_shard_shards{group=""} 2`); strings.Contains(metrics, `group="/`) {

@@ -67,7 +67,8 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 	twoFlags := []string{"--bind", twoAddr, "--role", "replica", "--join", oneAddr,
 		"--admin-listen", twoAdmin, "--zk-listen", twoZK}
 	startOne := func(fork string) *member {
-		return startMember(t, "one", filepath.Join(root, fork, "one"), "--bind", oneAddr, "--zk-listen", "127.0.0.1:0")
+		return startMember(t, "one", filepath.Join(root, fork, "one"), "--bind", oneAddr,
+			"--zk-listen", "127.0.0.1:0")
 	}
 	runCopy := func(fork string, commands ...string) {
 		one := startOne(fork)
@@ -75,9 +76,11 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 		for _, line := range commands {
 			expectOutput(t, line+" --members "+twoAddr, 0)
 		}
-		expectOutput(t, "verify --admin "+twoAdmin, 0, "compared 2 of 2 members", "no differences found")
+		expectOutput(t, "verify --admin "+twoAdmin, 0, "compared 2 of 2 members",
+			"no differences found")
 		two.stop()
-		expectOutput(t, "verify --admin "+one.addrs["admin"], 1, "not compared: the member is unreachable", "incomplete")
+		expectOutput(t, "verify --admin "+one.addrs["admin"], 1,
+			"not compared: the member is unreachable", "incomplete")
 		one.stop()
 	}
 	runCopy("a", "set /value old")
@@ -98,26 +101,31 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 	defer two.Wait()
 	defer cancel()
 	two.Go(func() {
-		execute(ctx, newRoot(), append([]string{"serve", "--name", "two", "--data-dir", twoDir}, twoFlags...),
+		execute(ctx, newRoot(), append([]string{"serve", "--name", "two", "--data-dir", twoDir},
+			twoFlags...),
 			io.Discard, t.Output())
 	})
 	polltest.Until(t, "the quarantine", 50*time.Millisecond, 20*time.Second, func() bool {
 		return strings.Contains(httpBody(twoAdmin+"/metrics"), "strata_diverged 1") &&
 			strings.Contains(httpBody(one.addrs["admin"]+"/v1/status"), "member two is quarantined")
 	})
-	if got := httpBody(twoAdmin + "/readyz"); !strings.HasPrefix(got, "503") || !strings.Contains(got, "quarantined") {
+	if got := httpBody(twoAdmin + "/readyz"); !strings.HasPrefix(got, "503") ||
+		!strings.Contains(got, "quarantined") {
 		t.Errorf("/readyz = %q, want 503 with the quarantine", got)
 	}
 	if got := httpBody(twoAdmin + "/readyz?for=discovery"); !strings.HasPrefix(got, "200") {
 		t.Errorf("/readyz?for=discovery = %q, want 200", got)
 	}
 	expectOutput(t, "status --admin "+twoAdmin, 3, "checksum diverged from the majority")
-	expectOutput(t, "status --admin "+one.addrs["admin"], 0, "checksum matches the majority", "warning member two")
-	expectOutput(t, "backup --stale "+filepath.Join(root, "backup")+" --admin "+twoAdmin, 1, "quarantined")
+	expectOutput(t, "status --admin "+one.addrs["admin"], 0, "checksum matches the majority",
+		"warning member two")
+	expectOutput(t, "backup --stale "+filepath.Join(root, "backup")+" --admin "+twoAdmin, 1,
+		"quarantined")
 	expectOutput(t, "locks --admin "+twoAdmin, 1, "quarantined")
 	for _, path := range []string{"/v1/locks", "/v1/shards", "/v1/shards?path=/value", "/v1/tree?path=/",
 		"/v1/tree/find?below=/&like=value", "/v1/tree/value?path=/value"} {
-		if got := httpBody(twoAdmin + path); !strings.HasPrefix(got, "503") || !strings.Contains(got, "quarantined") {
+		if got := httpBody(twoAdmin + path); !strings.HasPrefix(got, "503") ||
+			!strings.Contains(got, "quarantined") {
 			t.Errorf("GET %s = %q, want 503 with the quarantine", path, got)
 		}
 	}
@@ -125,22 +133,25 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 		t.Errorf("GET /commands/dump = %q, want the quarantine's error", got)
 	}
 	for _, addr := range []string{twoAdmin, one.addrs["admin"]} {
-		expectOutput(t, "members --admin "+addr, 0, "two replica alive (quarantined)", "(leader) alive 0")
+		expectOutput(t, "members --admin "+addr, 0, "two replica alive (quarantined)",
+			"(leader) alive 0")
 	}
 	expectOutput(t, "get /value --members "+twoAddr+","+oneAddr, 0, "majority")
 	expectOutput(t, "set /services/a up --members "+twoAddr, 0)
-	client, _, err := zk.Connect([]string{twoZK, one.addrs["clients"]}, 10*time.Second, zk.WithLogInfo(false))
+	client, _, err := zk.Connect([]string{twoZK, one.addrs["clients"]}, 10*time.Second,
+		zk.WithLogInfo(false))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	polltest.Until(t, "a ZooKeeper client's failover", 50*time.Millisecond, 20*time.Second, func() bool {
-		data, _, err := client.Get("/value")
-		if err == nil && string(data) != "majority" {
-			t.Fatalf("/value = %q, want majority", data)
-		}
-		return err == nil
-	})
+	polltest.Until(t, "a ZooKeeper client's failover", 50*time.Millisecond, 20*time.Second,
+		func() bool {
+			data, _, err := client.Get("/value")
+			if err == nil && string(data) != "majority" {
+				t.Fatalf("/value = %q, want majority", data)
+			}
+			return err == nil
+		})
 
 	expectOutput(t, "verify --admin "+twoAdmin, 3, "quarantined; not confirmed by a majority",
 		`missing one does not exist "/lost\u202e"`, "data two version", "8 B /value",
@@ -149,7 +160,8 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 	expectOutput(t, "verify --limit 0 --admin "+twoAdmin, 1, "--limit 0")
 	var report admin.Comparison
 	out := expectOutput(t, "verify -o json --admin "+one.addrs["admin"], 3)
-	if err := json.Unmarshal([]byte(out), &report); err != nil || report.Paths[0].Path != "/lost\u202e" {
+	if err := json.Unmarshal([]byte(out), &report); err != nil ||
+		report.Paths[0].Path != "/lost\u202e" {
 		t.Errorf("JSON report = %s (%v), want the lost znode first", out, err)
 	}
 

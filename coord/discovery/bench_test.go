@@ -120,7 +120,8 @@ func BenchmarkChange(b *testing.B) {
 			for b.Loop() {
 				n++
 				mustWrite(b, tier, tiers.Op{Kind: tiers.OpSetData, Version: tiers.AnyVersion,
-					Path: fmt.Sprintf("%s/%d", service, n%benchInstances), Data: instance(n%benchInstances, n)})
+					Path: fmt.Sprintf("%s/%d", service,
+						n%benchInstances), Data: instance(n%benchInstances, n)})
 				for _, w := range ws {
 					<-w.Changed()
 				}

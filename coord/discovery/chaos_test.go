@@ -28,7 +28,8 @@ func (l *lossyTier) roll() int {
 }
 
 func (l *lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	lost := tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("the response was lost")})
+	lost := tiers.Completed(tiers.Receipt{},
+		&tiers.UnknownOutcomeError{Cause: errors.New("the response was lost")})
 	switch n := l.roll(); {
 	case n < 10:
 		return tiers.Completed(tiers.Receipt{}, tiers.ErrUnavailable)

@@ -184,16 +184,16 @@ func get(ctx context.Context, url string, config *tls.Config, header http.Header
 		return fmt.Errorf("check %s: %w", url, err)
 	}
 	defer response.Body.Close()
-	said, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	switch {
 	case err != nil:
 		return fmt.Errorf("check %s: %w", url, err)
 	case response.StatusCode == http.StatusTooManyRequests:
 		return fmt.Errorf("check %s: %w: status %s: %s", url, ErrWarning, response.Status,
-			short(string(said), maxExcerptBytes))
+			short(string(body), maxExcerptBytes))
 	case response.StatusCode/100 != 2:
 		return fmt.Errorf("check %s: status %s: %s", url, response.Status,
-			short(string(said), maxExcerptBytes))
+			short(string(body), maxExcerptBytes))
 	}
 	return nil
 }

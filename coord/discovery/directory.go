@@ -59,8 +59,8 @@ type followed struct {
 
 // NewDirectory returns a Directory of the services below dir. The integer argument is the maximum
 // number of services that it watches at a time. The options are passed to [Follow].
-func NewDirectory(node Reader, dir string, most int, opts ...Option) *Directory {
-	d := &Directory{node: node, dir: dir, limit: most, opts: opts, all: make(map[string]*followed)}
+func NewDirectory(node Reader, dir string, limit int, opts ...Option) *Directory {
+	d := &Directory{node: node, dir: dir, limit: limit, opts: opts, all: make(map[string]*followed)}
 	d.running, d.stop = context.WithCancel(context.Background())
 	d.work.Go(d.evictIdle)
 	return d

@@ -38,17 +38,17 @@ func (r *Registration) Drain(ctx context.Context, finish func(context.Context) e
 		}
 		return nil
 	}
-	telling, cancel := context.WithTimeout(ctx, drainWriteTimeout)
+	markCtx, cancel := context.WithTimeout(ctx, drainWriteTimeout)
 	defer cancel()
-	told := r.Update(telling, func(i *Instance) {
+	markErr := r.Update(markCtx, func(i *Instance) {
 		if i.State != Draining {
 			i.State, i.Since, i.By, i.Why = Draining, time.Now(), "", "shutting down"
 		}
 	})
 	// ErrReplaced is not a failure: another session has taken over the instance ID, so this
 	// registration no longer receives requests.
-	if told != nil && !errors.Is(told, ErrReplaced) {
-		return errors.Join(told, end(), r.Close())
+	if markErr != nil && !errors.Is(markErr, ErrReplaced) {
+		return errors.Join(markErr, end(), r.Close())
 	}
 	called := r.Registered()
 	if called {

@@ -17,9 +17,9 @@ const minTrackedEvents = 4096
 
 // znodeUpdate summarizes the pending events for one instance's znode.
 type znodeUpdate struct {
-	data []byte // the latest data, unless read is set
-	gone bool   // the znode was deleted; data is its last content, if an event carried it
-	read bool   // the events are insufficient, so the znode must be read
+	data    []byte // the latest data, unless read is set
+	deleted bool   // the znode was deleted; data is its last content, if an event carried it
+	read    bool   // the events are insufficient, so the znode must be read
 }
 
 // events collects the pending changes to a service. It implements tiers.Watcher, so its methods
@@ -77,7 +77,7 @@ func (e *events) Notify(ev tiers.Event) {
 func mergeEvent(name string, n znodeUpdate, ev *tiers.Event) znodeUpdate {
 	switch ev.Type {
 	case tiers.NodeDeleted:
-		n.gone, n.read = true, false
+		n.deleted, n.read = true, false
 	case tiers.NodeCreated, tiers.NodeDataChanged:
 		// Read the znode if the event's data is ambiguous: an event cannot distinguish empty data
 		// from null data, or an instance from the znode of a nested service.

@@ -28,9 +28,9 @@ func TestEventsKeepFinalStateWhenAllInstancesDrain(t *testing.T) {
 			all, len(names), minTrackedEvents)
 	}
 	for name, n := range names {
-		if !n.gone || string(n.data) != "draining" {
+		if !n.deleted || string(n.data) != "draining" {
 			t.Fatalf(`%s: deleted = %v, data = %q, want deleted with data "draining"`,
-				name, n.gone, n.data)
+				name, n.deleted, n.data)
 		}
 	}
 }

@@ -153,7 +153,8 @@ func TestInvalidInstancesAreRejected(t *testing.T) {
 		{Addr: "a:http", Form: FormCurator}, {Addr: ":80", Form: FormSpring},
 		{Addr: "a:1", Form: FormOther},
 	} {
-		if err := bad.complete(&Instance{}, "api", registeredAt); !errors.Is(err, tiers.ErrBadArguments) {
+		if err := bad.complete(&Instance{}, "api", registeredAt); !errors.Is(err,
+			tiers.ErrBadArguments) {
 			t.Errorf("complete(%+v) = %v, want ErrBadArguments", bad, err)
 		}
 	}

@@ -120,7 +120,8 @@ func TestFailClosedServiceRetainsNoInstances(t *testing.T) {
 		f.put("a")
 		var partitioned atomic.Bool
 		file := filepath.Join(t.TempDir(), "api.json")
-		w, err := discovery.Follow(t.Context(), quorumReportingMember{f.member(), &partitioned}, service,
+		w, err := discovery.Follow(t.Context(), quorumReportingMember{f.member(), &partitioned},
+			service,
 			discovery.RememberIn(file))
 		if err != nil {
 			t.Fatal(err)

@@ -30,7 +30,8 @@ func TestOperatorMarkSurvivesUpdatesAndSessionLoss(t *testing.T) {
 			t.Helper()
 			advance(2 * time.Second)
 			i := w.Set().Get("a")
-			if got := describeState(w, "a"); got != want || i.Meta["team"] != "x" || i.TTL != time.Minute {
+			if got := describeState(w, "a"); got != want || i.Meta["team"] != "x" ||
+				i.TTL != time.Minute {
 				t.Errorf("%s: state = %q, want %q with unchanged metadata and TTL: %+v",
 					when, got, want, i)
 			}

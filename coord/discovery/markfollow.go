@@ -125,16 +125,16 @@ func (r *Registration) applyMark(found []byte) {
 	r.mu.Lock()
 	was, checked := r.is, r.found
 	r.mu.Unlock()
-	said, ok := decode(was.ID, found)
-	if !ok || said.Form != was.Form || !isMark(&was, &said) {
+	stored, ok := decode(was.ID, found)
+	if !ok || stored.Form != was.Form || !isMark(&was, &stored) {
 		return
 	}
 	next := was.clone()
-	next.State, next.Since, next.By, next.Why = said.State, said.Since, said.By, said.Why
+	next.State, next.Since, next.By, next.Why = stored.State, stored.Since, stored.By, stored.Why
 	switch {
-	case said.State == Draining:
+	case stored.State == Draining:
 		r.drain.begin(&was)
-	case said.State.TakesCalls():
+	case stored.State.TakesCalls():
 		r.drain.end(&next, checked)
 	default:
 		r.drain = drainMark{}

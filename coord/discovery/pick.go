@@ -148,11 +148,11 @@ func localShare(near, all uint64, zones int) uint32 {
 		return 0
 	}
 	part := float64(near) / float64(all)
-	stays := maxZoneOverload * part * float64(zones)
-	if stays >= 1 {
+	local := maxZoneOverload * part * float64(zones)
+	if local >= 1 {
 		return allLocal
 	}
-	return uint32((stays - part) / (1 - part) * (1 << 32))
+	return uint32((local - part) / (1 - part) * (1 << 32))
 }
 
 // ZoneShare returns the fraction of requests, from 0 to 1, that [InZone] reserves for instances in

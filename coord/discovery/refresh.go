@@ -56,9 +56,9 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 	for name, n := range names {
 		is, last := found[name], (*Instance)(nil)
 		switch {
-		case n.gone && n.data != nil:
+		case n.deleted && n.data != nil:
 			last = instanceOf(name, n.data, now)
-		case !n.gone && !n.read:
+		case !n.deleted && !n.read:
 			is = instanceOf(name, n.data, now)
 		}
 		if w.builder.learn(name, is, last, now) {
@@ -87,7 +87,7 @@ func (w *Watcher) list(ctx context.Context) (map[string]znodeUpdate, time.Durati
 	}
 	names := make(map[string]znodeUpdate, len(view.Children))
 	for name := range w.builder.known {
-		names[name] = znodeUpdate{gone: true}
+		names[name] = znodeUpdate{deleted: true}
 	}
 	for _, name := range view.Children {
 		names[name] = znodeUpdate{read: true}

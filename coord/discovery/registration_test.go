@@ -246,7 +246,8 @@ func (u *unknownOutcomeTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.P
 	if u.applies {
 		_, _ = u.Tier.Submit(ctx, txn).Wait(ctx)
 	}
-	return tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errors.New("the member was restarted")})
+	return tiers.Completed(tiers.Receipt{},
+		&tiers.UnknownOutcomeError{Cause: errors.New("the member was restarted")})
 }
 
 func TestRegisterRecoversFromUnknownOutcome(t *testing.T) {

@@ -98,9 +98,9 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 
 // guard calls cancel if the instance leaves the service before stop is called.
 func (t *Transport) guard(i *Instance, cancel context.CancelCauseFunc) (stop func()) {
-	stayed := context.AfterFunc(t.Service.stay(i), func() { cancel(errLeft) })
+	stopFailover := context.AfterFunc(t.Service.instanceContext(i), func() { cancel(errLeft) })
 	return func() {
-		if !stayed() {
+		if !stopFailover() {
 			cancel(errLeft) // the function above may not have run yet
 		}
 	}

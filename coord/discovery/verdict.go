@@ -76,24 +76,24 @@ func (p *prober) run(ctx context.Context, probe func(context.Context) error,
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
-	answer := make(chan error, 1)
+	result := make(chan error, 1)
 	p.began = time.Now()
 	go func() {
 		defer cancel()
-		answer <- probe(ctx)
+		result <- probe(ctx)
 	}()
 	select {
-	case err := <-answer:
+	case err := <-result:
 		return err
 	case <-ctx.Done():
 	}
 	late := time.NewTimer(returnTime)
 	defer late.Stop()
 	select {
-	case err := <-answer:
+	case err := <-result:
 		return err
 	case <-late.C:
-		p.hangs = answer
+		p.hangs = result
 		return p.hanging()
 	}
 }

@@ -32,7 +32,7 @@ type Watcher struct {
 
 	events    *events    // the watch on the service and its settings
 	confirmer *confirmer // nil without Confirm
-	stays     stays
+	contexts  instanceContexts
 
 	// The following fields need no lock: only Follow uses them at first, and then only the run
 	// goroutine.
@@ -192,7 +192,7 @@ func (w *Watcher) commit(edited bool) (changed bool) {
 	w.set.Store(is)
 	w.sets.Add(1)
 	close(was.over)
-	w.stays.cancelDeparted(was, is, w.builder.edit.drained)
+	w.contexts.cancelDeparted(was, is, w.builder.edit.drained)
 	return edited || closed != w.builder.closed
 }
 

@@ -141,7 +141,7 @@ func startCallers(ctx context.Context, node *coord.Node, api *discovery.Watcher)
 	c := new(callers)
 	c.resetCounts()
 	ctx, c.stop = context.WithCancel(ctx)
-	ask, conn, err := byGRPC(node)
+	grpcCall, conn, err := byGRPC(node)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func startCallers(ctx context.Context, node *coord.Node, api *discovery.Watcher)
 		return nil, errors.Join(err, c.shutdown())
 	}
 	c.close = append(c.close, server.Close)
-	for n, f := range []call{byHTTP(api), ask, byDNS(server.Addr().String())} {
+	for n, f := range []call{byHTTP(api), grpcCall, byDNS(server.Addr().String())} {
 		for range 2 {
 			c.work.Go(func() { c.run(ctx, protocols[n], f) })
 		}

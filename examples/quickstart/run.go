@@ -291,7 +291,7 @@ func (d *demo) minority(ctx context.Context) error {
 	// An operation that needs a quorum waits briefly for a leader, and then fails with
 	// ErrUnavailable.
 	refusal := make(chan error, 1)
-	asked := time.Now()
+	lockStart := time.Now()
 	go func() {
 		_, err := lock.New(d.last.node, lockPath).TryAcquire(ctx)
 		refusal <- err
@@ -323,7 +323,7 @@ func (d *demo) minority(ctx context.Context) error {
 	if !errors.Is(err, tiers.ErrUnavailable) {
 		return fmt.Errorf("acquiring a lock without a quorum should fail as unavailable: %w", err)
 	}
-	d.logf("acquiring a lock fails after %s: %v", formatDuration(time.Since(asked)), err)
+	d.logf("acquiring a lock fails after %s: %v", formatDuration(time.Since(lockStart)), err)
 	begin = time.Now()
 	view, err := d.last.node.Tier().Read(ctx, tiers.Query{Path: featuresPath, Want: tiers.WantData})
 	if err != nil {

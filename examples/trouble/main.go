@@ -24,12 +24,12 @@ import (
 
 func main() {
 	servers := flag.String("servers", "127.0.0.1:2181", "comma-separated server addresses")
-	tell := flag.Bool("tell", false, "reveal each noisy client's request rate and access pattern")
+	reveal := flag.Bool("tell", false, "reveal each noisy client's request rate and access pattern")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	p := plan{
-		servers: strings.Split(*servers, ","), reveal: *tell,
+		servers: strings.Split(*servers, ","), reveal: *reveal,
 		quiet: 50, every: 500 * time.Millisecond, report: 5 * time.Second,
 	}
 	if err := run(ctx, &p, os.Stdout); err != nil {

@@ -229,7 +229,8 @@ func TestCheckCoversIncludedFiles(t *testing.T) {
 	l.put("/config/main", "main")
 	l.write("unmanaged", "x")
 	c := filesync.Config{
-		Targets: append(oneTarget("/config/main", "etc/main"), oneTarget("/config/part", "etc/d/part")...),
+		Targets: append(oneTarget("/config/main", "etc/main"),
+			oneTarget("/config/part", "etc/d/part")...),
 		Check: `cd "${STRATA_FILE%/*}" && grep -q ^main "$STRATA_FILE" && test -s ../unmanaged ` +
 			`&& grep -q ^part d/*`}
 	for _, value := range []string{"part 1", "part 2"} {

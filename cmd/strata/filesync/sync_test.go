@@ -212,7 +212,8 @@ func TestDiffChangesNothing(t *testing.T) {
 	l := newFixture(t)
 	l.put("/config/a", "1\n2\n")
 	l.write("a", "1\n")
-	s, err := filesync.New(filesync.Config{Tree: tree{l.Tier}, Targets: oneTarget("/config/a", l.file("a"))})
+	s, err := filesync.New(filesync.Config{Tree: tree{l.Tier},
+		Targets: oneTarget("/config/a", l.file("a"))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,7 +241,8 @@ func TestFollowSurvivesMemberCrashesAndQuorumLoss(t *testing.T) {
 			defer n.Close()
 			nodes[name] = n
 		}
-		a, err := agent.Open(t.Context(), agent.Config{Members: addrs, Network: network.Host("10.0.1.1")})
+		a, err := agent.Open(t.Context(),
+			agent.Config{Members: addrs, Network: network.Host("10.0.1.1")})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -358,7 +360,8 @@ func TestLargeValuesAreSyncedAndRolledBack(t *testing.T) {
 		t.Errorf("reload log = %q, %v, want two runs", log, err)
 	}
 	l.write("t", `{{ len (value "/config/a") }}`)
-	if err := l.sync(filesync.Config{Targets: []filesync.Target{{Template: l.file("t"), File: "b"}}}); err != nil {
+	if err := l.sync(filesync.Config{Targets: []filesync.Target{{Template: l.file("t"),
+		File: "b"}}}); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := os.ReadFile(l.file("b")); string(n) != "1048576" {

@@ -85,7 +85,8 @@ func TestTemplateReadsHost(t *testing.T) {
 		`{{ hostname }} {{ label "zone" }}{{ label "unset" }} {{ keys labels }} {{ env "PATH" }}`))
 	l.expectFile("out", "web-1 b [zone] "+os.Getenv("PATH"))
 	l.put("/config/a", `{{ env "PATH" }}`)
-	l.expectError(l.sync(filesync.Config{Targets: oneTarget("/config/a", "a"), Render: true}), "local templates")
+	l.expectError(l.sync(filesync.Config{Targets: oneTarget("/config/a", "a"), Render: true}),
+		"local templates")
 }
 
 func TestModeOfProtectedValues(t *testing.T) {
@@ -95,7 +96,8 @@ func TestModeOfProtectedValues(t *testing.T) {
 	user := l.protect("/config/key")
 	var log strings.Builder
 	c := filesync.Config{Tree: user, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-		Targets: append(oneTarget("/config/key", l.file("key")), oneTarget("/config/a", l.file("a"))...)}
+		Targets: append(oneTarget("/config/key", l.file("key")),
+			oneTarget("/config/a", l.file("a"))...)}
 	pass := l.newSyncer(c)
 	l.must(pass())
 	l.expectMode("key", 0o600)

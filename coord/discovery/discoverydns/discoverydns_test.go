@@ -43,7 +43,8 @@ func TestResponsesForEachKindOfName(t *testing.T) {
 			{"empty.services.strata.", dns.TypeA, noData},
 			{"none.services.strata.", dns.TypeA, noName},
 			{"a.none.services.strata.", dns.TypeA, noName},
-			{"_api._tcp.services.strata.", dns.TypeSRV, "A 10.0.0.1; A 10.0.0.2; AAAA 2001:db8::; SRV 0 21760 80 10-0-0-1.api.services.strata.; SRV 0 21760 80 10-0-0-2.api.services.strata.; SRV 0 65280 80 2001-db8--0.api.services.strata."},
+			{"_api._tcp.services.strata.", dns.TypeSRV,
+				"A 10.0.0.1; A 10.0.0.2; AAAA 2001:db8::; SRV 0 21760 80 10-0-0-1.api.services.strata.; SRV 0 21760 80 10-0-0-2.api.services.strata.; SRV 0 65280 80 2001-db8--0.api.services.strata."},
 			{"_api._tcp.services.strata.", dns.TypeA, noData},
 			{"_admin._tcp.api.services.strata.", dns.TypeSRV,
 				"A 10.0.0.1; SRV 0 65280 81 10-0-0-1.api.services.strata."},
@@ -149,7 +150,8 @@ func TestCustomDomainAndTTL(t *testing.T) {
 			t.Errorf("SOA response = %v, want a TTL and minimum TTL of 7", m)
 		}
 		x.put("a", "", "a/10.0.0.1:1", "")
-		if got := formatResponse(query(t, s, question("a.svc.example.com.", dns.TypeA))); got != "A 10.0.0.1" {
+		if got := formatResponse(query(t, s,
+			question("a.svc.example.com.", dns.TypeA))); got != "A 10.0.0.1" {
 			t.Errorf("A in the custom domain = %q, want 10.0.0.1", got)
 		}
 	})
@@ -167,7 +169,8 @@ func TestConfiguredNameServersAppearInNSAndSOA(t *testing.T) {
 		if got := formatResponse(query(t, s, question("services.strata.", dns.TypeNS))); got != want {
 			t.Errorf("NS = %q, want %q", got, want)
 		}
-		if got := formatResponse(query(t, s, question("ns.services.strata.", dns.TypeA))); got != "NXDOMAIN" {
+		if got := formatResponse(query(t, s,
+			question("ns.services.strata.", dns.TypeA))); got != "NXDOMAIN" {
 			t.Errorf("A of the default name server = %q, want NXDOMAIN", got)
 		}
 		x.put("api", "")
@@ -184,7 +187,8 @@ func TestConfiguredNameServersAppearInNSAndSOA(t *testing.T) {
 func TestServiceNamedNSTakesPrecedenceOverNameServer(t *testing.T) {
 	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("ns", "", "ns/10.0.0.9:53", "")
-		if got := formatResponse(query(t, s, question("ns.services.strata.", dns.TypeA))); got != "A 10.0.0.9" {
+		if got := formatResponse(query(t, s,
+			question("ns.services.strata.", dns.TypeA))); got != "A 10.0.0.9" {
 			t.Errorf("A = %q, want the instance's address", got)
 		}
 		m := query(t, s, question("services.strata.", dns.TypeNS))

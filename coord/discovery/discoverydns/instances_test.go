@@ -112,7 +112,8 @@ func TestSRVWeightsKeepRatios(t *testing.T) {
 		}
 		x.put("same", "", "same/1", `{"addr":"10.0.0.1:1"}`, "same/2", `{"addr":"10.0.0.1:1"}`,
 			"same/3", `{"addr":"10.0.0.1:2"}`)
-		expect(t, s, "same", dns.TypeSRV, "A 10.0.0.1; SRV 0 32512 2 10-0-0-1.same.services.strata.; SRV 0 65024 1 10-0-0-1.same.services.strata.")
+		expect(t, s, "same", dns.TypeSRV,
+			"A 10.0.0.1; SRV 0 32512 2 10-0-0-1.same.services.strata.; SRV 0 65024 1 10-0-0-1.same.services.strata.")
 	})
 }
 

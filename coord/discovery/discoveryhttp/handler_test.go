@@ -44,7 +44,8 @@ func TestRegisterUpdateAndDeleteInstance(t *testing.T) {
 		}
 		f.wantResponse(200, "", "PUT", api+"/b", string(again)) // the body now has an explicit state
 		f.wantResponse(204, "", "PUT", api+"/b", string(again))
-		f.wantResponse(200, "", "PUT", api+"/b", `{"address": "b:1", "state": "draining", "why": "a new disk"}`)
+		f.wantResponse(200, "", "PUT", api+"/b",
+			`{"address": "b:1", "state": "draining", "why": "a new disk"}`)
 		f.wantResponse(200, `"state":"draining","ready":false,`, "GET", api+"/b", "")
 		if i := f.get(api).Instances[1]; i.Why != "a new disk" || i.Zone != "" ||
 			i.Metadata != nil || i.Weight != 1 {
@@ -68,7 +69,8 @@ func TestOperatorDrainsAndRestoresInstance(t *testing.T) {
 		f.wantResponse(201, "", "PUT", api+"/a:1", "")
 		f.wantResponse(201, "", "PUT", api+"/b:1", "")
 		f.wantResponse(201, "", "PUT", "/v1/services/web/drain", `{"address": "c:1"}`)
-		f.wantResponse(200, "callers send it no new requests", "PUT", api+"/a:1/drain?why=a+new+disk", "")
+		f.wantResponse(200, "callers send it no new requests", "PUT",
+			api+"/a:1/drain?why=a+new+disk", "")
 		advance(time.Second)
 		f.wantResponse(200, `"ready":false,`, "GET", api+"/a:1", "")
 		f.wantResponse(200, `"by":"ann","why":"a new disk"`, "GET", api+"/a:1", "")
@@ -140,7 +142,8 @@ func TestRenewalAtAnotherFrontendLeavesNoGap(t *testing.T) {
 		advance(10 * time.Second)
 		second, stopSecond := c.frontend(t, discoveryhttp.Config{})
 		defer stopSecond()
-		second.wantResponse(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a", `{"address": "b:1"}`)
+		second.wantResponse(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a",
+			`{"address": "b:1"}`)
 		second.wantResponse(201, "", "PUT", api+"/a", body)
 		advance(15 * time.Second)
 		// A client may also alternate between frontends, for example behind a proxy.
@@ -210,7 +213,8 @@ func TestOperatorMarkSurvivesRenewalAtAnotherFrontend(t *testing.T) {
 		other, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
 		other.wantResponse(201, "", "PUT", api+"/a:1", "")
-		if s := other.get(api); formatService(&s) != "a:1=draining" || s.Instances[0].Why != "a new disk" {
+		if s := other.get(api); formatService(&s) != "a:1=draining" ||
+			s.Instances[0].Why != "a new disk" {
 			t.Errorf("service = %+v, want a:1 draining with the operator's reason", s)
 		}
 	})
@@ -231,7 +235,8 @@ func TestHTTPCannotChangeInstanceOwnedBySession(t *testing.T) {
 			t.Error(err)
 		}
 		f.wantResponse(201, "", "PUT", api+"/a:1", "")
-		f.wantResponse(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a:1", `{"address": "a:2"}`)
+		f.wantResponse(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a:1",
+			`{"address": "a:2"}`)
 		// A client with a session can take over an HTTP registration.
 		if r, err = discovery.Register(t.Context(), f, "/services/api",
 			discovery.Instance{Addr: "a:1"}); err != nil {

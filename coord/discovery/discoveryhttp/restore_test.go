@@ -71,7 +71,8 @@ func TestRestartKeepsRemainingTTL(t *testing.T) {
 					f.wantResponse(201, "", "PUT", api+"/deleted:1", tenMinutes)
 					f.wantResponse(201, "", "PUT", api+"/expired:1", `{"ttl": "1m"}`)
 					advance(4 * time.Minute)
-					f.wantResponse(200, "", "PUT", api+"/a:1", `{"ttl": "5m", "zone": "b", "load": 0.5}`)
+					f.wantResponse(200, "", "PUT", api+"/a:1",
+						`{"ttl": "5m", "zone": "b", "load": 0.5}`)
 					f.wantResponse(200, "", "PUT", api+"/b:1", `{"ttl": "10m", "state": "starting"}`)
 					f.wantResponse(201, "", "PUT", api+"/short:1", `{"ttl": "1s"}`)
 					f.wantResponse(204, "", "DELETE", api+"/deleted:1", "")

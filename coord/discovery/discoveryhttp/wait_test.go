@@ -37,7 +37,8 @@ func TestLongPollReturnsOnChangeTimeoutOrShutdown(t *testing.T) {
 		poll("10m")
 		poll("10m")
 		advance(time.Second)
-		f.wantResponse(503, "limit of 2 long polls", "GET", api+"?index="+strconv.FormatUint(s.Index, 10), "")
+		f.wantResponse(503, "limit of 2 long polls", "GET",
+			api+"?index="+strconv.FormatUint(s.Index, 10), "")
 		f.wantResponse(200, "", "GET", api, "")
 		began = time.Now()
 		f.wantResponse(201, "", "PUT", api+"/b:1", "")
@@ -153,7 +154,8 @@ func TestStreamSendsServiceAndThenChanges(t *testing.T) {
 			t.Helper()
 			for lines.Scan() {
 				if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-					if err := json.Unmarshal([]byte(data), &s); err != nil || formatService(&s) != want {
+					if err := json.Unmarshal([]byte(data), &s); err != nil ||
+						formatService(&s) != want {
 						t.Errorf("event = %s, %v; want %s", data, err, want)
 					}
 					if polled := f.get(api).Index; s.Index != polled {

@@ -71,13 +71,13 @@ func permissionKey(ids []tiers.Identity) string {
 // many cluster requests it causes.
 type exchange struct {
 	http.ResponseWriter
-	asked gate.Request
-	from  traffic.Caller
-	begun time.Time     // when the rate limits admitted the request
-	held  time.Duration // time spent throttled
-	waits bool          // the request is a long poll or a stream
-	code  int
-	bytes int // size of the response
+	request gate.Request
+	from    traffic.Caller
+	begun   time.Time     // when the rate limits admitted the request
+	held    time.Duration // time spent throttled
+	waits   bool          // the request is a long poll or a stream
+	code    int
+	bytes   int // size of the response
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -110,8 +110,9 @@ func (x *exchange) record(to traffic.Sink) {
 		return
 	}
 	r := traffic.Request{
-		For: stands, Whole: whole, At: x.begun, Held: x.held, Op: x.asked.Op.String(),
-		Path: x.asked.Path, Client: x.from.Client, Tag: x.from.Tag, In: x.asked.Bytes, Out: x.bytes,
+		For: stands, Whole: whole, At: x.begun, Held: x.held, Op: x.request.Op.String(),
+		Path: x.request.Path, Client: x.from.Client, Tag: x.from.Tag, In: x.request.Bytes,
+		Out: x.bytes,
 		Watch: x.waits,
 	}
 	if !x.waits {

@@ -85,15 +85,15 @@ type limitRecord struct {
 // removes the limit with the same selector. GET /v1/limits/trial reports the clients that a limit
 // would throttle.
 func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var answer any
+	var response any
 	var err error
 	switch of := r.Method + " " + r.URL.Path; of {
 	case "GET /v1/limits", "HEAD /v1/limits":
-		answer = c.list()
+		response = c.list()
 	case "GET /v1/limits/trial":
-		answer, err = c.try(r)
+		response, err = c.try(r)
 	case "PUT /v1/limits", "DELETE /v1/limits":
-		answer, err = c.change(r)
+		response, err = c.change(r)
 	default:
 		http.Error(w, of+": unknown endpoint: want GET, PUT or DELETE /v1/limits, or GET /v1/limits/trial",
 			http.StatusNotFound)
@@ -106,7 +106,7 @@ func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			httpjson.Mapping{Err: limits.ErrTooMany, Status: http.StatusConflict})
 		return
 	}
-	httpjson.Write(w, answer)
+	httpjson.Write(w, response)
 }
 
 func (c *Limits) list() []limitRecord {
@@ -186,7 +186,7 @@ func (c *Limits) try(r *http.Request) (a trialRecord, err error) {
 	}
 	f := c.Requests.Recorder.Follow(func(*traffic.Request) bool { return true })
 	defer f.Close()
-	begun, end := time.Now(), time.NewTimer(length)
+	start, end := time.Now(), time.NewTimer(length)
 	defer end.Stop()
 	for over := false; !over; {
 		select {
@@ -198,7 +198,7 @@ func (c *Limits) try(r *http.Request) (a trialRecord, err error) {
 			return a, r.Context().Err()
 		}
 	}
-	a.Seconds, a.Clients, a.Dropped = time.Since(begun).Seconds(), trial.Victims(), f.Dropped()
+	a.Seconds, a.Clients, a.Dropped = time.Since(start).Seconds(), trial.Victims(), f.Dropped()
 	return a, nil
 }
 

@@ -129,8 +129,8 @@ func (l *Locks) cachedSurvey(r *http.Request, like string) (api.LockList, error)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	begun := time.Now()
-	maps.DeleteFunc(l.known, func(_ scanKey, s cachedScan) bool { return !begun.Before(s.until) })
+	start := time.Now()
+	maps.DeleteFunc(l.known, func(_ scanKey, s cachedScan) bool { return !start.Before(s.until) })
 	if s, ok := l.known[key]; ok {
 		return s.LockList, s.err
 	}
@@ -141,11 +141,11 @@ func (l *Locks) cachedSurvey(r *http.Request, like string) (api.LockList, error)
 	defer cancel()
 	var s cachedScan
 	s.LockList, s.err = l.survey(ctx, find, key.within, ids)
-	now, stays := time.Now(), minSurveyTTL
+	now, ttl := time.Now(), minSurveyTTL
 	if s.err == nil {
-		stays = max(stays, surveyShare*now.Sub(begun))
+		ttl = max(ttl, surveyShare*now.Sub(start))
 	}
-	s.until = now.Add(stays)
+	s.until = now.Add(ttl)
 	if l.known == nil {
 		l.known = make(map[scanKey]cachedScan)
 	}
@@ -159,12 +159,12 @@ var errSurveys = errors.New(
 func (l *Locks) survey(
 	ctx context.Context, find *ContenderFinder, within string, caller []tiers.Identity,
 ) (api.LockList, error) {
-	there, err := find.at(ctx, within)
+	candidates, err := find.at(ctx, within)
 	if err != nil {
 		return api.LockList{}, err
 	}
-	tier := tiers.As(there.tier, caller...)
-	found, err := lock.Survey(ctx, tier, slices.Values(there.paths))
+	tier := tiers.As(candidates.tier, caller...)
+	found, err := lock.Survey(ctx, tier, slices.Values(candidates.paths))
 	if err != nil {
 		return api.LockList{}, err
 	}
@@ -180,7 +180,7 @@ func (l *Locks) survey(
 		some := []api.Claimant{}
 		for _, c := range list[:min(len(list), maxClaimants)] {
 			x := api.Claimant{Since: c.Since, Session: c.Session.String(), Znode: c.Znode, Name: c.Name,
-				Member: there.at[c.Session], Reads: c.Reads}
+				Member: candidates.at[c.Session], Reads: c.Reads}
 			if who, here := clients[c.Session]; here {
 				x.Client, x.Identity, x.Tag = who.Address.String(), who.Identity, who.Tag
 			}
@@ -204,6 +204,6 @@ func (l *Locks) survey(
 		return a.Waiting[0].Since.Compare(b.Waiting[0].Since)
 	})
 	return api.LockList{
-		Locks: all, Count: len(all), Note: there.note, Hidden: max(hidden, there.hidden),
+		Locks: all, Count: len(all), Note: candidates.note, Hidden: max(hidden, candidates.hidden),
 	}, nil
 }

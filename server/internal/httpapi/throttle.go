@@ -24,9 +24,9 @@ func (c *Limits) Throttle(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		looks := r.Method == http.MethodGet && r.Header.Get(lookHeader) == "true"
 		r = withCaller(r)
-		x := &exchange{ResponseWriter: w, asked: gateRequestOf(r),
+		x := &exchange{ResponseWriter: w, request: gateRequestOf(r),
 			from: traffic.CallerOf(r.Context()), waits: waitsForChange(r), code: http.StatusOK}
-		ticket, no := c.admit(r, x)
+		ticket, limited := c.admit(r, x)
 		x.begun = time.Now()
 		if ticket != nil && x.waits {
 			ticket.Done(x.begun, 0) // an idle long poll does not count as concurrent
@@ -37,21 +37,21 @@ func (c *Limits) Throttle(next http.Handler) http.Handler {
 		}
 		switch {
 		case looks:
-		case x.waits && no == nil:
+		case x.waits && limited == nil:
 			x.record(c.Requests.Sink)
 		default:
 			defer x.record(c.Requests.Sink)
 		}
-		if no == nil {
+		if limited == nil {
 			next.ServeHTTP(x, r)
 			return
 		}
-		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(no.After.Seconds()))))
+		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(limited.After.Seconds()))))
 		w.Header().Set("Cache-Control", "no-store")
 		http.Error(x, fmt.Sprintf(
 			"rate limit for %s exceeded: retry after %v (see \"strata limit list\")",
-			printableName(no.Limit),
-			no.After.Round(time.Millisecond)),
+			printableName(limited.Limit),
+			limited.After.Round(time.Millisecond)),
 			http.StatusTooManyRequests)
 	})
 }
@@ -71,24 +71,24 @@ func (c *Limits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.Refusa
 	}
 	pass := gate.NewPass(gate.Client{Address: x.from.Client.Addr().Unmap().WithZone(""),
 		Identities: x.from.Identities, Tag: x.from.Tag})
-	came := time.Now()
-	late := came.Add(maxThrottleDelay)
-	ticket, no := pass.Admit(c.Gate, &x.asked, came)
-	if no == nil {
+	arrived := time.Now()
+	late := arrived.Add(maxThrottleDelay)
+	ticket, limited := pass.Admit(c.Gate, &x.request, arrived)
+	if limited == nil {
 		return ticket, nil
 	}
-	defer func() { x.held = max(1, time.Since(came)) }()
+	defer func() { x.held = max(1, time.Since(arrived)) }()
 	select {
 	case c.held <- struct{}{}:
 		defer func() { <-c.held }()
 	default:
-		return nil, no
+		return nil, limited
 	}
-	for no != nil && time.Now().Before(late) && r.Context().Err() == nil {
-		_ = retry.Sleep(r.Context(), min(no.After, time.Until(late))) // the loop checks the context
-		ticket, no = pass.Admit(c.Gate, &x.asked, time.Now())
+	for limited != nil && time.Now().Before(late) && r.Context().Err() == nil {
+		_ = retry.Sleep(r.Context(), min(limited.After, time.Until(late))) // the loop checks the context
+		ticket, limited = pass.Admit(c.Gate, &x.request, time.Now())
 	}
-	return ticket, no
+	return ticket, limited
 }
 
 // gateRequestOf maps r to the equivalent ZooKeeper request, for matching against limits.

@@ -125,7 +125,7 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 	control := http.NewResponseController(w)
 	out, tick := json.NewEncoder(w), time.NewTicker(flushEvery)
 	defer tick.Stop()
-	err, fresh, told := control.Flush(), false, int64(0)
+	err, fresh, reported := control.Flush(), false, int64(0)
 	for err == nil {
 		select {
 		case <-r.Context().Done():
@@ -133,8 +133,8 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 		case x := <-f.C:
 			err, fresh = out.Encode(api.RecordOfRequest(&x)), true
 		case <-tick.C:
-			if n := f.Dropped(); n > told {
-				err, fresh, told = out.Encode(api.RequestRecord{Dropped: n - told}), true, n
+			if n := f.Dropped(); n > reported {
+				err, fresh, reported = out.Encode(api.RequestRecord{Dropped: n - reported}), true, n
 			}
 			if fresh && err == nil {
 				err, fresh = control.Flush(), false

@@ -75,14 +75,14 @@ func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	answer := showZnode
+	handle := showZnode
 	switch {
 	case r.Method == http.MethodDelete:
-		answer = z.remove
+		handle = z.remove
 	case r.URL.Path == "/v1/tree/find":
-		answer = z.find
+		handle = z.find
 	}
-	found, err := answer(r, t)
+	found, err := handle(r, t)
 	if err != nil {
 		httpjson.Error(w, err)
 		return

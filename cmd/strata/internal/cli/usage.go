@@ -12,24 +12,24 @@ import (
 
 // Args returns a validator for the number of positional arguments, with the given inclusive minimum
 // and maximum.
-func Args(least, most int) cobra.PositionalArgs {
+func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		usage, _, _ := strings.Cut(cmd.UseLine(), " [flags]")
 		switch {
-		case len(args) < least:
+		case len(args) < minArgs:
 			return fmt.Errorf("missing argument: usage: %s: see %q", usage,
 				cmd.CommandPath()+" --help")
-		case len(args) <= most:
+		case len(args) <= maxArgs:
 			return nil
 		case flagWithoutValue(cmd) != "":
 			return fmt.Errorf(
 				"--%s has no value: check for an empty shell variable", flagWithoutValue(cmd))
 		case cmd.Name() == "serve":
-			return fmt.Errorf("unexpected argument %q: use --config for a configuration file, and flags for other settings: see %q", args[most], cmd.CommandPath()+" --help")
-		case cmd.HasSubCommands() && (most == 0 || SuggestSubcommand(cmd, args[0]) != ""):
+			return fmt.Errorf("unexpected argument %q: use --config for a configuration file, and flags for other settings: see %q", args[maxArgs], cmd.CommandPath()+" --help")
+		case cmd.HasSubCommands() && (maxArgs == 0 || SuggestSubcommand(cmd, args[0]) != ""):
 			return UnknownSubcommand(cmd, args[0])
 		}
-		return fmt.Errorf("unexpected argument %q: usage: %s: see %q", args[most], usage,
+		return fmt.Errorf("unexpected argument %q: usage: %s: see %q", args[maxArgs], usage,
 			cmd.CommandPath()+" --help")
 	}
 }

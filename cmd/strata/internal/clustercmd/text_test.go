@@ -85,8 +85,9 @@ func TestQuorumLineExplainsLagAndQuarantine(t *testing.T) {
 			Leader: "a", Quorum: quorum(down, quarantined)},
 		"1 of 3 voters available, but this member is still waiting for a leader with a majority": {
 			Quorum: quorum(down, quarantined)},
-		"2 of 3 voters available, tolerates 0 more failures": {Leader: "a", Quorum: quorum(quarantined)},
-		"1 of 3 voters available, 2 required":                {Quorum: quorum(down, down)},
+		"2 of 3 voters available, tolerates 0 more failures": {Leader: "a",
+			Quorum: quorum(quarantined)},
+		"1 of 3 voters available, 2 required": {Quorum: quorum(down, down)},
 	} {
 		if got := healthLines(s); got != "quorum    "+want+"\n" {
 			t.Errorf("healthLines = %q, want %q", got, want)

@@ -140,7 +140,7 @@ func releaseLine(r *releaseRecord) string {
 
 func newReleaseLog() *cobra.Command {
 	c := &configCommand{}
-	most := 20
+	limit := 20
 	cmd := c.Register(&cobra.Command{
 		Use:        "log",
 		Short:      "List releases, newest first",
@@ -170,8 +170,8 @@ running, is paused or was rolled back.`,
 			slices.SortStableFunc(records, func(a, b releaseRecord) int {
 				return b.Time.Compare(*a.Time)
 			})
-			if most > 0 {
-				records = records[:min(most, len(records))]
+			if limit > 0 {
+				records = records[:min(limit, len(records))]
 			}
 			text := ""
 			for i := range records {
@@ -183,7 +183,7 @@ running, is paused or was rolled back.`,
 			return cli.PrintText(cmd.OutOrStdout(), text)
 		}),
 	})
-	cmd.Flags().IntVarP(&most, "number", "n", most, "show at most `N` releases; 0 shows all")
+	cmd.Flags().IntVarP(&limit, "number", "n", limit, "show at most `N` releases; 0 shows all")
 	return cmd
 }
 

@@ -203,19 +203,19 @@ func hostsText(r *rollout.Record, hosts []rollout.Host) string {
 	var text strings.Builder
 	t := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(t, "\nHOST\tVERSION")
-	var former []string
+	var outdated []string
 	for i := range hosts {
 		if version := versionAt(&hosts[i], r.State); version != previousVersion {
 			fmt.Fprintf(t, "%s\t%s\n", oneLine(hosts[i].Name), version)
 		} else {
-			former = append(former, hosts[i].Name)
+			outdated = append(outdated, hosts[i].Name)
 		}
 	}
-	for _, name := range former[:min(maxHosts, len(former))] {
+	for _, name := range outdated[:min(maxHosts, len(outdated))] {
 		fmt.Fprintf(t, "%s\t%s\n", oneLine(name), previousVersion)
 	}
 	_ = t.Flush() // writing to a strings.Builder cannot fail
-	if n := max(r.Fleet-len(hosts), 0) + max(len(former)-maxHosts, 0); n > 0 {
+	if n := max(r.Fleet-len(hosts), 0) + max(len(outdated)-maxHosts, 0); n > 0 {
 		fmt.Fprintf(&text, "and %d more hosts\n", n)
 	}
 	return text.String()

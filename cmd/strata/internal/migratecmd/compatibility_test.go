@@ -36,7 +36,8 @@ func TestUnsupportedSettingsBlockUnlessAccepted(t *testing.T) {
 		{lines: tls + "ssl.clientAuth=none", scheme: zkdata.Scheme{Name: "x509"}, name: "scheme:x509"},
 		{lines: tls + "ssl.trustStore.location=t.jks", scheme: zkdata.Scheme{Name: "x509"}},
 	} {
-		h := &host{site: &site{config: filepath.Join(t.TempDir(), "zoo.cfg")}, member: new(settings.Member)}
+		h := &host{site: &site{config: filepath.Join(t.TempDir(), "zoo.cfg")},
+			member: new(settings.Member)}
 		check(t, os.WriteFile(h.config, []byte("dataDir=/data\n"+c.lines), 0o600))
 		flags := pflag.NewFlagSet("run", pflag.ContinueOnError)
 		h.member.Register(flags)

@@ -138,7 +138,8 @@ func TestHangingStartCommandRunsUntilZooKeeperIsStopped(t *testing.T) {
 	cancel()
 	check(t, err)
 	o := h.Observe(t.Context(), cutover.ZooKeeper)
-	if o.State != cutover.NotServing || !strings.Contains(o.Detail, "--start-command has not returned") {
+	if o.State != cutover.NotServing ||
+		!strings.Contains(o.Detail, "--start-command has not returned") {
 		t.Errorf("observed %+v, want a starting server and the hanging command", o)
 	}
 	stop := serveSrvr(t, h)

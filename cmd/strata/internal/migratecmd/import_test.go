@@ -65,7 +65,8 @@ func TestImportExportImport(t *testing.T) {
 		from = to
 	}
 	check(t, os.Remove(filepath.Join(from, exportMarker)))
-	if err := execute(t, NewImport(), "--from", from, "--dry-run"); !errors.Is(err, zkdata.ErrIncomplete) {
+	if err := execute(t, NewImport(), "--from", from, "--dry-run"); !errors.Is(err,
+		zkdata.ErrIncomplete) {
 		t.Errorf("import of a snapshot without logs = %v, want ErrIncomplete", err)
 	}
 }
@@ -96,7 +97,8 @@ func TestReversibleUntilFinalized(t *testing.T) {
 	}
 	eventual := coord.RouteChange{Set: []coord.Route{{Prefix: "/services", Tier: coord.TierEventual}}}
 
-	if r, err := create("/n", tiers.PersistentSequential); err != nil || r.Results[0].Path != "/n-000000005" {
+	if r, err := create("/n", tiers.PersistentSequential); err != nil ||
+		r.Results[0].Path != "/n-000000005" {
 		t.Errorf("sequential create = %+v, %v, want /n-000000005", r, err)
 	}
 	l, err := attach(imported, migration.Password(imported))

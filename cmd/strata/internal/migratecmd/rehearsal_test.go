@@ -98,8 +98,10 @@ func TestStageComparesWithSource(t *testing.T) {
 					paths = append(paths, path)
 				}
 			}
-			if want := []string{"/", "/a", "/b"}; !slices.Equal(paths, want) || downloaded != tc.download {
-				t.Errorf("staged %v with download=%v, want %v with download=%v", paths, downloaded, want, tc.download)
+			if want := []string{"/", "/a", "/b"}; !slices.Equal(paths, want) ||
+				downloaded != tc.download {
+				t.Errorf("staged %v with download=%v, want %v with download=%v", paths, downloaded,
+					want, tc.download)
 			}
 		})
 	}

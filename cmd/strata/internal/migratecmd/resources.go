@@ -46,9 +46,9 @@ func (h *host) checkSpace(to cutover.System, size uint64) error {
 	if total == zooTotal { // presumably the same file system
 		need += export
 	}
-	if room := disk.Now(); room.Less(need).Short() {
+	if space := disk.Now(); space.Less(need).Short() {
 		return fmt.Errorf("%s has %d MiB free, but Strata needs %d MiB, and rejects writes unless %d MiB more remain: free some space, or set --data-dir to a larger disk",
-			dir, free>>20, need>>20, room.Reserve>>20)
+			dir, free>>20, need>>20, space.Reserve>>20)
 	}
 	return nil
 }

@@ -40,7 +40,8 @@ func TestImportRefusesRunningServer(t *testing.T) {
 	if runtime.GOOS == "linux" {
 		f, err := os.OpenFile(log, os.O_WRONLY, 0)
 		check(t, err)
-		wantError(t, execute(t, NewImport(), "--from", from, "--dry-run"), "log.1 open: stop the server")
+		wantError(t, execute(t, NewImport(), "--from", from, "--dry-run"),
+			"log.1 open: stop the server")
 		check(t, f.Close())
 	}
 	check(t, execute(t, NewImport(), "--from", from, "--dry-run"))

@@ -93,7 +93,8 @@ func TestOwnServerLine(t *testing.T) {
 		{line: "localhost:2888:3888\nquorumListenOnAllIPs=true", flags: "--advertise=zk7:2888",
 			bind: "0.0.0.0:2888", advertise: "zk7:2888", spec: "localhost:2888:3888"},
 	} {
-		s, _, err := parse(t, "dataDir="+zooDir(t, "7")+"\nserver.0=127.0.0.1:2889:3889\nserver.7="+c.line,
+		s, _, err := parse(t, "dataDir="+zooDir(t,
+			"7")+"\nserver.0=127.0.0.1:2889:3889\nserver.7="+c.line,
 			strings.Fields(c.flags)...)
 		if got := s.NodeConfig(nil); err != nil || got.Bind != c.bind || got.Advertise != c.advertise ||
 			got.ServerSpec != c.spec || got.ClientAddress != c.client || len(s.peerAddresses()) != 1 {
@@ -105,7 +106,8 @@ func TestOwnServerLine(t *testing.T) {
 func TestPublishedConfiguration(t *testing.T) {
 	dir := zooDir(t, "1")
 	dynamic := filepath.Join(dir, "zoo.cfg.dynamic.10000000a")
-	if err := os.WriteFile(dynamic, []byte("server.5=b:1:2:observer\nserver.1=a:1:2;3"), 0o600); err != nil {
+	if err := os.WriteFile(dynamic, []byte("server.5=b:1:2:observer\nserver.1=a:1:2;3"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	for lines, want := range map[string]string{

@@ -208,7 +208,8 @@ func (h *fakeHost) Fence(_ context.Context, p *Plan) error {
 
 func (h *fakeHost) Position(p *Plan) (at Position, err error) {
 	err = h.do(func() {
-		at = Position{Index: h.logs[p.ID], Unused: !h.used[p.ID], Fingerprint: Fingerprint{Content: h.content}}
+		at = Position{Index: h.logs[p.ID], Unused: !h.used[p.ID],
+			Fingerprint: Fingerprint{Content: h.content}}
 	})
 	return at, errors.Join(err, h.fault("Position", p.System))
 }
@@ -417,9 +418,10 @@ func TestStageRestoresOwnerAndMode(t *testing.T) {
 	if os.Geteuid() == 0 {
 		err = errors.Join(err, os.Chown(string(d), 61001, 61000))
 	}
-	err = errors.Join(err, os.Chmod(string(d), mode), d.Fence("original"), d.Stage("new", func(dir string) error {
-		return os.WriteFile(filepath.Join(dir, "snapshot.1"), nil, 0o600)
-	}), d.Unfence("new"))
+	err = errors.Join(err, os.Chmod(string(d), mode), d.Fence("original"),
+		d.Stage("new", func(dir string) error {
+			return os.WriteFile(filepath.Join(dir, "snapshot.1"), nil, 0o600)
+		}), d.Unfence("new"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -61,7 +61,8 @@ func TestFailureAtEachStep(t *testing.T) {
 			system    System
 			rehearsed bool
 		}{
-			{"Preflight", to, true}, {"Listen", Strata, true}, {"Probe", Strata, true}, {"Rehearse", to, true},
+			{"Preflight", to, true}, {"Listen", Strata, true}, {"Probe", Strata, true}, {"Rehearse",
+				to, true},
 			{"Fence", to.other(), false}, {"Position", to.other(), false},
 			{"Stage", to, false}, {"Start", to, false}, {"Observe", to, false},
 		} {
@@ -226,7 +227,8 @@ func TestStatusReportsObservations(t *testing.T) {
 		w.inject("Observe", w.hosts["c"].active.System, "c")
 		s := c.Status(t.Context())
 		if s[0].StopError == "" || s[2].Observed.State != NotServing {
-			t.Errorf("status = %+v, %+v; want a stop error, and a server that is not serving", s[0].Response, s[2].Observed)
+			t.Errorf("status = %+v, %+v; want a stop error, and a server that is not serving",
+				s[0].Response, s[2].Observed)
 		}
 	})
 }

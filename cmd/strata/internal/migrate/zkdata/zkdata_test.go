@@ -82,7 +82,8 @@ func TestMissingFilesAreRefused(t *testing.T) {
 		for _, name := range names {
 			must(0, os.Remove(filepath.Join(dir, name)))
 		}
-		if _, err := Load(dirsAt(dir)); !errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), dir) {
+		if _, err := Load(dirsAt(dir)); !errors.Is(err, ErrIncomplete) ||
+			!strings.Contains(err.Error(), dir) {
 			t.Errorf("Load() without %v = %v, want ErrIncomplete with the directory", names, err)
 		}
 	}
@@ -183,7 +184,8 @@ func TestLengthsDoNotCauseAllocations(t *testing.T) {
 // exercise converts a tree that the parsers have accepted, and checks its snapshot.
 func exercise(t *testing.T, tree *Tree) {
 	tree.Convert(collector{}, 1)
-	if _, _, err := readSnapshot(bytes.NewReader(snapshotOf(tree)), 1<<62); errors.Is(err, errTruncated) {
+	if _, _, err := readSnapshot(bytes.NewReader(snapshotOf(tree)), 1<<62); errors.Is(err,
+		errTruncated) {
 		t.Error("the snapshot of an accepted tree is truncated")
 	}
 }

@@ -5,33 +5,33 @@ import (
 	"sync"
 )
 
-// stays provides contexts that are canceled when an instance leaves the service without draining,
-// so that in-flight requests to it can fail over.
-type stays struct {
+// instanceContexts provides contexts that are canceled when an instance leaves the service without
+// draining, so that in-flight requests to it can fail over.
+type instanceContexts struct {
 	mu  sync.Mutex
-	all map[string]*stay // by instance ID, created on demand; guarded by mu
+	all map[string]*instanceContext // by instance ID, created on demand; guarded by mu
 }
 
-// stay is a context that is canceled when its instance leaves the service.
-type stay struct {
+// instanceContext is a context that is canceled when its instance leaves the service.
+type instanceContext struct {
 	context.Context
 	end context.CancelFunc
 }
 
-// stay returns a context that is canceled when i stops being ready for any reason other than a
-// drain.
-func (w *Watcher) stay(i *Instance) context.Context {
-	w.stays.mu.Lock()
-	x := w.stays.all[i.ID]
+// instanceContext returns a context that is canceled when i stops being ready for any reason other
+// than a drain.
+func (w *Watcher) instanceContext(i *Instance) context.Context {
+	w.contexts.mu.Lock()
+	x := w.contexts.all[i.ID]
 	if x == nil {
-		x = new(stay)
+		x = new(instanceContext)
 		x.Context, x.end = context.WithCancel(context.Background())
-		if w.stays.all == nil {
-			w.stays.all = make(map[string]*stay)
+		if w.contexts.all == nil {
+			w.contexts.all = make(map[string]*instanceContext)
 		}
-		w.stays.all[i.ID] = x
+		w.contexts.all[i.ID] = x
 	}
-	w.stays.mu.Unlock()
+	w.contexts.mu.Unlock()
 	// The instance may have left the service before its context was added above, in which case
 	// nothing would cancel that context. Checking the current Set detects this, because the watcher
 	// publishes each Set before it cancels the contexts of departed instances.
@@ -48,22 +48,22 @@ func (w *Watcher) stay(i *Instance) context.Context {
 // cancelDeparted cancels the requests to instances that have stopped being ready, so that they can
 // fail over. It spares instances that are Draining or Starting, or were removed in one of those
 // states.
-func (s *stays) cancelDeparted(was, is *Set, drained []string) {
+func (s *instanceContexts) cancelDeparted(old, cur *Set, drained []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.all) == 0 || was.ready == is.ready {
+	if len(s.all) == 0 || old.ready == cur.ready {
 		return
 	}
 	for _, id := range drained {
 		delete(s.all, id)
 	}
-	compare(was.ready, is.ready, func(before, after *Instance) {
+	compare(old.ready, cur.ready, func(before, after *Instance) {
 		if after != nil || s.all[before.ID] == nil {
 			return
 		}
 		x := s.all[before.ID]
 		delete(s.all, before.ID)
-		if now := is.Get(before.ID); now == nil || now.State != Draining && now.State != Starting {
+		if now := cur.Get(before.ID); now == nil || now.State != Draining && now.State != Starting {
 			x.end()
 		}
 	})
