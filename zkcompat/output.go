@@ -116,6 +116,13 @@ func (o *output) followsRequestInFlight(s *slot) bool {
 	return false
 }
 
+// isLatest reports whether s is the connection's most recent request.
+func (o *output) isLatest(s *slot) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return s.seq == o.lastSeq()
+}
+
 // open appends s to the reply queue, blocking while the queue is full. It returns false if the
 // connection is closed or closing.
 func (o *output) open(s *slot) bool {

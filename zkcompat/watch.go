@@ -69,7 +69,10 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	c.follow(s, at, func(r tiers.Receipt, err error) {
 		r.Zxid = max(r.Zxid, r.View.Zxid, s.floor)
 		if err == nil || !c.out.followsRequestInFlight(s) { // otherwise the read failed ahead of its turn
-			err = c.srv.cfg.Tier.AddWatch(path, scope, c)
+			// Without the read, the watch is in order only if no later request has started.
+			if added := c.srv.cfg.Tier.AddWatch(path, scope, c); err == nil || c.out.isLatest(s) {
+				err = added
+			}
 		}
 		c.complete(s, r, err)
 	})

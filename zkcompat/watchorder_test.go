@@ -148,3 +148,32 @@ func TestAddWatchIsNotSetAheadOfWriteThatPrecedesFailedRead(t *testing.T) {
 	c.expectReply(read, jute.CodeConnectionLoss)
 	c.expectReply(add, jute.CodeConnectionLoss)
 }
+
+// heldRead never completes its ordered read, so that the test can.
+type heldRead struct {
+	tiers.Tier
+	result *tiers.Pending
+}
+
+func (h heldRead) Follow(context.Context, tiers.Query, *tiers.Pending) *tiers.Pending {
+	return h.result
+}
+
+// After a failover, an agent fails the reads that a later write has overtaken.
+func TestAddWatchIsNotSetAfterLaterWrite(t *testing.T) {
+	t.Parallel()
+	read := new(tiers.Pending)
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = heldRead{c.Tier, read} })
+	c := ts.connect()
+	release := ts.tier.Hold()
+	first := c.sendOp(create("/a", ""))
+	add := c.send(jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, "/a"), jute.AddPersistent))
+	second := c.sendOp(set("/a", "1"))
+	c.sendWithXid(jute.XidPing, jute.OpPing, nil)
+	c.expectReply(jute.XidPing, jute.CodeOK)
+	release()
+	c.expectReply(first, jute.CodeOK)
+	read.Complete(tiers.Receipt{}, tiers.ErrUnavailable)
+	c.expectReply(add, jute.CodeConnectionLoss)
+	c.expectReply(second, jute.CodeOK)
+}
