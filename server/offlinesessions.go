@@ -199,7 +199,7 @@ func (v *offlineSessions) Detach(l tiers.Lease) {
 // state is removed, and any session in the cluster expires by its timeout.
 func (v *offlineSessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	if v.leave(l) {
-		return tiers.Completed(tiers.Receipt{Zxid: -1}, nil) // no quorum has confirmed the close
+		return tiers.Completed(lease.UnconfirmedClose(), nil)
 	}
 	return v.SafeSessions.Close(ctx, l)
 }

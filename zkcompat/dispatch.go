@@ -3,6 +3,7 @@ package zkcompat
 import (
 	"context"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -102,7 +103,7 @@ func (c *conn) finishCloseSession(s *slot, p *tiers.Pending) error {
 		defer cancel()
 		r, err = p.Wait(ctx)
 	}
-	if c.ended = err == nil; c.ended && r.Zxid < 0 {
+	if c.ended = err == nil; c.ended && lease.IsUnconfirmedClose(&r) {
 		// Success would promise that the session cannot be resumed. Clients close either way.
 		r, err = tiers.Receipt{}, tiers.ErrUnavailable
 	}

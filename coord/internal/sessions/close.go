@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -35,7 +36,7 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 		err = tiers.ErrSessionMoved
 	case s != nil && s.closePending:
 		m.mu.Unlock()
-		return tiers.Completed(unconfirmedClose(), nil)
+		return tiers.Completed(lease.UnconfirmedClose(), nil)
 	case s == nil || s.closing:
 		m.mu.Unlock()
 		return tiers.Completed(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -42,9 +43,6 @@ func (c *closedSet) has(id tiers.SessionID) bool {
 	return (c.current[word]|c.previous[word])&bit != 0
 }
 
-// unconfirmedClose is the result of a close that no quorum has recorded; see tiers.Sessions.Close.
-func unconfirmedClose() tiers.Receipt { return tiers.Receipt{Zxid: -1} }
-
 // announceClose records that the session is closed, reports that to the other members, and then
 // completes p. The report cannot confirm the close of a session that may own locks.
 func (m *Manager) announceClose(id tiers.SessionID, owns bool, p *tiers.Pending) {
@@ -52,7 +50,7 @@ func (m *Manager) announceClose(id tiers.SessionID, owns bool, p *tiers.Pending)
 	m.closedIDs.add(id)
 	m.mu.Unlock()
 	done := func(majority bool) {
-		r := unconfirmedClose()
+		r := lease.UnconfirmedClose()
 		if majority && !owns {
 			r.Zxid = m.cfg.Replicated.Zxid()
 		}

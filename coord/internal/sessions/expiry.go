@@ -148,8 +148,7 @@ func (m *Manager) expire(now time.Time) {
 			state == Live {
 			continue
 		}
-		if (s.touched.Before(m.isolatedUntil) || m.mayHaveReturned(s)) &&
-			(s.needsRegistration || !s.opened.has(replicated)) {
+		if m.mayHaveOtherHost(s) {
 			m.log.Info("suspending a timed-out session: its client may have moved to another member", "session", id)
 			m.suspend(s)
 			continue
@@ -180,6 +179,24 @@ func (m *Manager) expire(now time.Time) {
 			delete(m.ended, id)
 		}
 	}
+}
+
+// mayHaveOtherHost reports whether the client of a timed-out session may be attached to another
+// member. That can go unnoticed only if the log does not name the session's host, and two members
+// could not reach each other when the client moved. Callers hold mu.
+func (m *Manager) mayHaveOtherHost(s *session) bool {
+	switch {
+	case s.opened.has(replicated) && !s.needsRegistration:
+		return false
+	case s.touched.Before(m.isolatedUntil): // this member may have missed a move
+		return true
+	case s.silentHost == "" || s.touched.Sub(s.movedAt) > s.timeout:
+		return false
+	}
+	// The previous host missed the move here. Unless it has been absent ever since, it may have
+	// resumed its copy of the session, which it keeps for one timeout.
+	absent, known := m.cfg.Peers.Absence(s.silentHost)
+	return known && absent < time.Since(s.movedAt)
 }
 
 // compensateForPause detects that the process was paused, and extends every session's deadline by

@@ -133,17 +133,6 @@ func (m *Manager) take(ctx context.Context, c *attachRequest) (map[string]Answer
 	return answers, nil
 }
 
-// mayHaveReturned reports whether the client of a timed-out session may have returned to its
-// previous host unnoticed. A host that missed the move keeps the session for one timeout, and
-// resumes it without asking this member. Callers hold mu.
-func (m *Manager) mayHaveReturned(s *session) bool {
-	if s.silentHost == "" || s.touched.Sub(s.movedAt) > s.timeout {
-		return false
-	}
-	absent, known := m.cfg.Peers.Absence(s.silentHost)
-	return known && absent < time.Since(s.movedAt)
-}
-
 // lateHandler returns the callback for a handover that arrives after the client's attach has
 // stopped waiting.
 func (c *attachRequest) lateHandler(m *Manager) func(Answer) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/wire"
@@ -332,7 +333,7 @@ func (t *sessionTable) Close(ctx context.Context, l tiers.Lease) *tiers.Pending 
 		r, err := a.Decode()
 		if errors.Is(err, tiers.ErrSessionExpired) {
 			// The session has expired, or an earlier attempt closed it, possibly without a quorum.
-			r, err = tiers.Receipt{Zxid: -1}, nil
+			r, err = lease.UnconfirmedClose(), nil
 		}
 		p.Complete(r, err)
 	}})
