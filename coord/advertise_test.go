@@ -21,7 +21,8 @@ func TestDefaultAdvertiseAddress(t *testing.T) {
 	host, port, err := net.SplitHostPort(a)
 	if ip := net.ParseIP(host); err != nil || port != "7400" || ip == nil || ip.IsUnspecified() ||
 		ip.IsLoopback() {
-		t.Errorf("defaultAdvertiseAddress([::]:7400) = %q, %v, want a routable address with port 7400", a, err)
+		t.Errorf("defaultAdvertiseAddress([::]:7400) = %q, %v, want a routable address with port 7400",
+			a, err)
 	}
 }
 
@@ -60,6 +61,7 @@ func TestClientAddress(t *testing.T) {
 	got := clientAddress("0.0.0.0:2181", "127.0.0.1:7400")
 	if host, port, err := net.SplitHostPort(got); err != nil || port != "2181" ||
 		isUnspecified(host) {
-		t.Errorf("clientAddress(0.0.0.0:2181, loopback) = %q, %v, want a specific host with port 2181", got, err)
+		t.Errorf("clientAddress(0.0.0.0:2181, loopback) = %q, %v, want a specific host with port 2181",
+			got, err)
 	}
 }

@@ -48,6 +48,7 @@ func startStrayCluster(t *testing.T, network *simnet.Net, host string) *Node {
 
 func TestAgentIgnoresStrayCluster(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
@@ -92,6 +93,7 @@ func TestAgentIgnoresStrayCluster(t *testing.T) {
 }
 
 func TestAgentAdoptsRebuiltCluster(t *testing.T) {
+	t.Parallel()
 	for _, topology := range []string{"direct", "relay"} {
 		t.Run(topology, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { testAdoption(t, topology == "relay") })
@@ -157,6 +159,7 @@ func testAdoption(t *testing.T, relayed bool) {
 }
 
 func TestAutoInstanceIgnoresStrayCluster(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		s.each(upTo(5), s.start)
 		s.awaitVoters(3)

@@ -13,6 +13,7 @@ import (
 // An agent fails over across a partition, to a member that does not have its session or znodes. The
 // session stays detached and expires, but the agent can open a new one.
 func TestAgentSessionExpiresAfterFailoverToMemberThatLacksIt(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
@@ -84,7 +85,8 @@ func TestAgentSessionExpiresAfterFailoverToMemberThatLacksIt(t *testing.T) {
 		again, _ := register()
 		if v, err := c.members[0].current().Tier().Read(t.Context(),
 			tiers.Query{Path: "/services/web/1"}); err != nil || v.Stat.EphemeralOwner != again {
-			t.Errorf("owner of the registration = %v, %v, want %v", v.Stat.EphemeralOwner, err, again)
+			t.Errorf("owner of the registration = %v, %v, want %v",
+				v.Stat.EphemeralOwner, err, again)
 		}
 		both(c.net.Mend, host)
 		both(c.net.Mend, isolated)

@@ -203,7 +203,8 @@ func (u *agentApp) checkRead(
 	}
 	u.noteSeen(id, newest(&v.Stat))
 	if a := u.w.acks.before(path, time.Now().Add(-v.Staleness)); a.zxid > v.Stat.Mzxid {
-		u.w.violation("staleness understated: %s read %s at mzxid %v with staleness %v, but %v was acknowledged %v ago", u.name, path, v.Stat.Mzxid, v.Staleness, a.zxid, time.Since(a.at))
+		u.w.violation("staleness understated: %s read %s at mzxid %v with staleness %v, but %v was acknowledged %v ago",
+			u.name, path, v.Stat.Mzxid, v.Staleness, a.zxid, time.Since(a.at))
 	}
 	return v, nil
 }

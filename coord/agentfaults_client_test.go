@@ -79,7 +79,8 @@ func (x *agentClient) attached() agentAPI {
 		case errors.Is(cause, tiers.ErrSessionMoved) && x.staleAttachments > 0:
 			x.staleAttachments--
 		case errors.Is(cause, tiers.ErrSessionMoved):
-			x.w.violation("session stolen: %v of %s moved although no other client has it", x.lease.ID, x.name)
+			x.w.violation("session stolen: %v of %s moved although no other client has it",
+				x.lease.ID, x.name)
 		}
 		return nil
 	default:

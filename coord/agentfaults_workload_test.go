@@ -300,7 +300,8 @@ func (x *leaseChecker) note(holder string, id tiers.SessionID, until time.Time) 
 	ended, release := x.ended[id]
 	x.mu.Unlock()
 	if release && ended.Before(until) {
-		x.violations("session expired early: session %v of %s ended %v before its SafeUntil", id, holder, until.Sub(ended))
+		x.violations("session expired early: session %v of %s ended %v before its SafeUntil",
+			id, holder, until.Sub(ended))
 	}
 }
 
@@ -326,6 +327,7 @@ func (x *leaseChecker) end(id tiers.SessionID) {
 	early, holder := time.Until(x.until[id]), x.of[id]
 	x.mu.Unlock()
 	if !known && early > 0 {
-		x.violations("session expired early: session %v of %s ended %v before its SafeUntil", id, holder, early)
+		x.violations("session expired early: session %v of %s ended %v before its SafeUntil",
+			id, holder, early)
 	}
 }

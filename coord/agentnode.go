@@ -91,7 +91,7 @@ func (a *agentNode) zxid() tiers.Zxid { return a.conn.Client.Zxid() }
 
 func (a *agentNode) member() *member { return nil }
 
-func (a *agentNode) alone() bool { return a.conn.Client.Alone() }
+func (a *agentNode) quorumLost() bool { return a.conn.Client.Alone() }
 
 func (a *agentNode) ready(ctx context.Context) error {
 	if err := a.conn.Client.Ready(ctx); err != nil {

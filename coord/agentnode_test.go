@@ -22,6 +22,7 @@ import (
 // A Node with Role Agent offers the same API as a member. Operations that need a replica return
 // ErrNotMember.
 func TestAgentNodeSurvivesMemberRestartsAndRejectsMemberOperations(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
@@ -48,7 +49,8 @@ func TestAgentNodeSurvivesMemberRestartsAndRejectsMemberOperations(t *testing.T)
 			ready(t, m.current())
 		}
 		if err := held.Context().Err(); err != nil {
-			t.Errorf("lock lost with cause %v, want it held across member restarts", context.Cause(held.Context()))
+			t.Errorf("lock lost with cause %v, want it held across member restarts",
+				context.Cause(held.Context()))
 		}
 
 		relay, err := agent.Open(t.Context(), agent.Config{
@@ -64,7 +66,8 @@ func TestAgentNodeSurvivesMemberRestartsAndRejectsMemberOperations(t *testing.T)
 		ready(t, behind)
 		if v, _, err := behind.Get(t.Context(), "/config/a"); string(v) != "1" ||
 			relay.Agents() != 1 {
-			t.Errorf("Get(/config/a) through a relay with %d agents = %q, %v, want 1 agent and value 1", relay.Agents(), v, err)
+			t.Errorf("Get(/config/a) through a relay with %d agents = %q, %v, want 1 agent and value 1",
+				relay.Agents(), v, err)
 		}
 
 		m := c.members[0].current()

@@ -14,6 +14,7 @@ import (
 // An agent that restarts while all members are down serves cached values from its directory. The
 // directory can later be used by a member.
 func TestAgentNodeServesDiskCacheWithoutMembers(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 1, nil)
@@ -42,7 +43,8 @@ func TestAgentNodeServesDiskCacheWithoutMembers(t *testing.T) {
 		for path, want := range map[string]string{"/config/a": "1", "/services/api/one": "2"} {
 			v, err := n.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
 			if err != nil || string(v.Data) != want || v.Staleness < time.Hour {
-				t.Errorf("Read(%s) = %q, staleness %v, %v, want %q, at least 1h stale", path, v.Data, v.Staleness, err, want)
+				t.Errorf("Read(%s) = %q, staleness %v, %v, want %q, at least 1h stale",
+					path, v.Data, v.Staleness, err, want)
 			}
 		}
 		if _, _, err := n.Get(t.Context(), "/locks"); !errors.Is(err, tiers.ErrUnavailable) {
@@ -61,7 +63,8 @@ func TestAgentNodeServesDiskCacheWithoutMembers(t *testing.T) {
 		}
 		v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/config/a", Want: tiers.WantData})
 		if err != nil || string(v.Data) != "3" || v.Staleness > time.Minute {
-			t.Errorf("Read after reconnecting = %q, staleness %v, %v, want a fresh 3", v.Data, v.Staleness, err)
+			t.Errorf("Read after reconnecting = %q, staleness %v, %v, want a fresh 3",
+				v.Data, v.Staleness, err)
 		}
 		if err := n.Close(); err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 // A session that is ahead of an offline agent's disk cache keeps discovery, and never sees older
 // configuration.
 func TestResumedSessionReadsDiskCache(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 1, nil)
 		defer c.close()

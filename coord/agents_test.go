@@ -118,6 +118,7 @@ func (x *credentials) token(name string) agent.TLS {
 // Members derive an agent's identity from its certificate or token, and ignore identities that it
 // claims. A renewed certificate takes effect without a restart.
 func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		x := &credentials{t, newCA(t)}
 		c := newTestCluster(t, 1, 3, x.members())
@@ -136,7 +137,8 @@ func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
 			for _, a := range []*agent.Agent{web, db} {
 				_, err := a.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData, Caller: super})
 				if a == allowed && err != nil || a != allowed && !errors.Is(err, tiers.ErrNoAuth) {
-					t.Errorf("Read(%s) by non-owner=%v: %v, want ErrNoAuth only for a non-owner", path, a != allowed, err)
+					t.Errorf("Read(%s) by non-owner=%v: %v, want ErrNoAuth only for a non-owner",
+						path, a != allowed, err)
 				}
 				feed, err := a.Tier().(tiers.Feeder).Feed(tiers.FeedQuery{Path: path, Caller: super})
 				if err != nil {
@@ -151,7 +153,8 @@ func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
 					received, complete = received+len(b.Changes), b.Complete
 				}
 				if feed.Close(); received > 0 != (a == allowed) {
-					t.Errorf("feed of %s for non-owner=%v has %d znodes, want none only for a non-owner", path, a != allowed, received)
+					t.Errorf("feed of %s for non-owner=%v has %d znodes, want none only for a non-owner",
+						path, a != allowed, received)
 				}
 			}
 		}
@@ -168,7 +171,8 @@ func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
 		c.starts.Wait()
 		_, err := web.Tier().Read(t.Context(), tiers.Query{Path: "/private", Want: tiers.WantData})
 		if err != nil || web.Member() == before {
-			t.Errorf("Read at %s after %s crashed = %v, want success at another member", web.Member(), before, err)
+			t.Errorf("Read at %s after %s crashed = %v, want success at another member",
+				web.Member(), before, err)
 		}
 	})
 }
@@ -252,14 +256,16 @@ func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
 					holders++
 					grants++
 					if holders > 1 || held.Token() <= last {
-						t.Errorf("%d holders, token %d after %d, want one holder and increasing tokens", holders, held.Token(), last)
+						t.Errorf("%d holders, token %d after %d, want one holder and increasing tokens",
+							holders, held.Token(), last)
 					}
 					last = held.Token()
 					mu.Unlock()
 					select {
 					case <-time.After(50 * time.Millisecond):
 					case <-held.Context().Done():
-						t.Errorf("lock lost with cause %v, want it held", context.Cause(held.Context()))
+						t.Errorf("lock lost with cause %v, want it held",
+							context.Cause(held.Context()))
 					}
 					mu.Lock()
 					holders--

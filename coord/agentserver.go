@@ -27,7 +27,7 @@ func serveAgents(m *member) *remote.Server {
 			return s.Prefixes()
 		},
 		Changed: m.rerouted, Ready: m.discoveryErr, Who: m.identifyAgent,
-		Members: m.roster.LiveAddresses, Alone: m.alone, AloneChanged: m.readOnlyChanged,
+		Members: m.roster.LiveAddresses, Alone: m.quorumLost, AloneChanged: m.readOnlyChanged,
 		Leads: m.strong.Leads, Quarantined: m.quarantinedMembers,
 		Most: cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
 		TierFor: m.tierForAgent, Logger: m.log.With("for", "agents"),

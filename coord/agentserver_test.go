@@ -8,6 +8,7 @@ import (
 )
 
 func TestProbedQuarantineIsReportedUntilItExpires(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var p probedQuarantines
 		p.note("a")

@@ -18,6 +18,7 @@ func appendTxn(session tiers.SessionID, xid tiers.RequestID) tiers.Txn {
 
 // A client reconnects and repeats its xid. The agent's member fails at each stage of the write.
 func TestAgentWritesOnceAfterReconnect(t *testing.T) {
+	t.Parallel()
 	for _, from := range []string{"same agent", "other agent", "member"} {
 		for _, xid := range []tiers.RequestID{0, 1} {
 			for _, delay := range []time.Duration{5, 25, 45} {
@@ -67,6 +68,7 @@ func testWriteAfterReconnect(t *testing.T, from string, xid tiers.RequestID, del
 }
 
 func TestAgentWriteOutcomeByXid(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()

@@ -12,6 +12,7 @@ import (
 // A voter or non-voter that restarts while all other instances are down serves the values that it
 // last read. It resumes normal operation when they return.
 func TestAutoInstanceServesDiskCacheWithoutPeers(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 9, 3, func(t *testing.T, s *testFleet) {
 		s.each(upTo(4), s.start)
 		s.awaitVoters(3)
@@ -35,7 +36,8 @@ func TestAutoInstanceServesDiskCacheWithoutPeers(t *testing.T) {
 			v, err := s.node(i).Tier().Read(t.Context(),
 				tiers.Query{Path: "/config/a", Want: tiers.WantData})
 			if err != nil || string(v.Data) != "1" || v.Staleness < time.Hour {
-				t.Errorf("Read at isolated instance %d = %q, staleness %v, %v, want 1, at least 1h stale", i, v.Data, v.Staleness, err)
+				t.Errorf("Read at isolated instance %d = %q, staleness %v, %v, want 1, at least 1h stale",
+					i, v.Data, v.Staleness, err)
 			}
 			_, err = s.node(i).Put(t.Context(), "/config/a", []byte("2"))
 			if !errors.Is(err, tiers.ErrUnavailable) {

@@ -58,7 +58,8 @@ func testRestoreReleasesLocksAndKeepsTokensIncreasing(t *testing.T, w *testNetwo
 	before := n.Zxid()
 	if _, err := n.Restore(t.Context(), bytes.NewReader(corrupt)); !errors.Is(err, ErrBackup) ||
 		s.Context().Err() != nil || n.Zxid() != before {
-		t.Errorf("Restore of a corrupt backup = %v with session error %v, want ErrBackup and no effect", err, s.Context().Err())
+		t.Errorf("Restore of a corrupt backup = %v with session error %v, want ErrBackup and no effect",
+			err, s.Context().Err())
 	}
 	done, err := n.Restore(t.Context(), bytes.NewReader(raw))
 	if err != nil || done.Ended != 1 {
@@ -81,7 +82,8 @@ func testRestoreReleasesLocksAndKeepsTokensIncreasing(t *testing.T, w *testNetwo
 		t.Errorf("new session ID = %v, want more than %v", next.ID(), s.ID())
 	}
 	if got := grant(t, n, next.ID()); got.Path <= last.Path || got.Stat.Czxid <= last.Stat.Czxid {
-		t.Errorf("new grant = %s with token %v, want both above %s with token %v", got.Path, got.Stat.Czxid, last.Path,
+		t.Errorf("new grant = %s with token %v, want both above %s with token %v",
+			got.Path, got.Stat.Czxid, last.Path,
 			last.Stat.Czxid)
 	}
 	spools := filepath.Join(n.member().cfg.Dir, datadir.SpoolPattern)
@@ -135,12 +137,14 @@ func testRestoreDirCreatesNewCluster(t *testing.T, w *testNetwork) {
 		t.Error("the restored cluster has the original cluster's ID, want a new one")
 	}
 	if number, _ := n.member().number(); number < 10 {
-		t.Errorf("member number = %d, want at least 10, so that no previous number is reused", number)
+		t.Errorf("member number = %d, want at least 10, so that no previous number is reused",
+			number)
 	}
 	next := newSession(t, n)
 	if got := grant(t, n, next.ID()); got.Path <= last.Path || got.Stat.Czxid <= last.Stat.Czxid ||
 		next.ID() <= s.ID() {
-		t.Errorf("new grant = session %v, %s, token %v, want all above session %v, %s, token %v", next.ID(), got.Path,
+		t.Errorf("new grant = session %v, %s, token %v, want all above session %v, %s, token %v",
+			next.ID(), got.Path,
 			got.Stat.Czxid, s.ID(), last.Path, last.Stat.Czxid)
 	}
 	v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/locks/l", Want: tiers.WantChildren})
@@ -184,11 +188,13 @@ func testRecoverRebuildsClusterFromOneMember(t *testing.T, w *testNetwork) {
 	r, _, err := Recover(survivor.member().cfg.Dir, true, nil)
 	if err != nil || r.Member != survivor.Name() || len(r.Members) != 3 ||
 		r.Zxid < last.Stat.Czxid || r.Tree.Ephemerals != 1 || r.Changed.IsZero() || r.Index == 0 {
-		t.Fatalf("dry run of Recover = %+v, %v, want the survivor's state with 3 members and 1 ephemeral", r, err)
+		t.Fatalf("dry run of Recover = %+v, %v, want the survivor's state with 3 members and 1 ephemeral",
+			r, err)
 	}
 	again, zxid, err := Recover(survivor.member().cfg.Dir, false, nil)
 	if err != nil || again.Index != r.Index || again.Zxid != r.Zxid || zxid <= r.Zxid {
-		t.Fatalf("Recover = %+v, zxid %v, %v, want the state of the dry run %+v and a higher zxid", again, zxid, err, r)
+		t.Fatalf("Recover = %+v, zxid %v, %v, want the state of the dry run %+v and a higher zxid",
+			again, zxid, err, r)
 	}
 	cfg := survivor.member().cfg
 	cfg.Advertise, cfg.BootstrapExpect = "", 0
@@ -203,7 +209,8 @@ func testRecoverRebuildsClusterFromOneMember(t *testing.T, w *testNetwork) {
 	}
 	next := newSession(t, n)
 	if got := grant(t, n, next.ID()); got.Path <= last.Path || got.Stat.Czxid <= zxid {
-		t.Errorf("new grant = %s with token %v, want both above %s with token %v", got.Path, got.Stat.Czxid, last.Path,
+		t.Errorf("new grant = %s with token %v, want both above %s with token %v",
+			got.Path, got.Stat.Czxid, last.Path,
 			last.Stat.Czxid)
 	}
 	if v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/kept",

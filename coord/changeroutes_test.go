@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -34,113 +32,6 @@ func changeRoutes(t *testing.T, n *Node, c RouteChange) RoutePlan {
 		t.Fatal(err)
 	}
 	return plan
-}
-
-func TestChangeRoutesHidesAndRevealsZnodes(t *testing.T) {
-	t.Parallel()
-	withNetwork(t, 1, testChangeRoutesHidesAndRevealsZnodes)
-}
-
-func testChangeRoutesHidesAndRevealsZnodes(t *testing.T, w *testNetwork) {
-	ns := w.startVoters(3)
-	leader, others := leaderOf(t, ns)
-	awaitSettings(t, leader)
-	n := others[0]
-	do(t, n.Tier(), 0, create("/x", tiers.Persistent))
-	do(t, n.Tier(), 0, create("/x/a", tiers.Persistent))
-	do(t, n.Tier(), 0, create("/x/own", tiers.Persistent))
-
-	// The strong and readonly tiers share a tree, so this change hides nothing.
-	if plan := changeRoutes(t, n, RouteChange{Set: []Route{{Prefix: "/x", Tier: TierReadonly},
-		{Prefix: "/x/own", Tier: TierStrong}}}); len(plan.Effects) > 0 {
-		t.Errorf("effects = %+v, want none", plan.Effects)
-	}
-	if c := n.Tier().Contract("/x/a"); c.Linearizable {
-		t.Errorf("Contract(/x/a) = %+v, want it not linearizable", c)
-	}
-
-	toEventual := RouteChange{Set: []Route{{Prefix: "/x", Tier: TierEventual}}}
-	if _, err := n.ChangeRoutes(t.Context(), toEventual); !errors.Is(err, tiers.ErrBadArguments) ||
-		!strings.Contains(err.Error(), "/x has 2 znodes") {
-		t.Errorf("ChangeRoutes that would hide znodes = %v, want ErrBadArguments that counts them", err)
-	}
-	s, err := n.Session(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	do(t, n.Tier(), s.ID(), create("/x/lock", tiers.Ephemeral))
-	toEventual.Hide = true
-	if _, err := n.ChangeRoutes(t.Context(), toEventual); !errors.Is(err, tiers.ErrBadArguments) ||
-		!strings.Contains(err.Error(), s.ID().String()) {
-		t.Errorf("ChangeRoutes that would hide a lock = %v, want ErrBadArguments that names its session", err)
-	}
-	do(t, n.Tier(), 0, tiers.Op{Kind: tiers.OpDelete, Path: "/x/lock", Version: tiers.AnyVersion})
-
-	e := &eventCounter{path: "/x/a"}
-	if err := n.Tier().AddWatch("/x/a", tiers.ScopePersistent, e); err != nil {
-		t.Fatal(err)
-	}
-	again := n.Rerouted()
-	toEventual.Dry = true
-	plan := changeRoutes(t, n, toEventual)
-	if len(plan.Effects) != 1 || plan.Effects[0].Hidden != 2 || plan.Effects[0].Prefix != "/x" ||
-		n.Tier().Contract("/x").Tier != TierReadonly {
-		t.Errorf("dry run = %+v, want 2 hidden znodes under /x and no route change", plan)
-	}
-	toEventual.Dry = false
-	changeRoutes(t, n, toEventual)
-	<-again
-	for _, n := range ns {
-		until(t, "the member has the new route", func() bool { return n.Tier().Contract("/x").Tier == TierEventual })
-		if c := n.Tier().Contract("/x/own"); c.Tier != TierStrong {
-			t.Errorf("tier of /x/own = %s, want strong", c.Tier)
-		}
-		if _, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/x/a",
-			Want: tiers.WantStat}); !errors.Is(err, tiers.ErrNoNode) {
-			t.Errorf("Read of the hidden /x/a = %v, want ErrNoNode", err)
-		}
-	}
-	if e.count.Load() != 1 {
-		t.Errorf("watcher received %d events after the change, want 1", e.count.Load())
-	}
-	do(t, n.Tier(), 0, create("/x/a", tiers.Persistent))
-	if e.count.Load() != 2 {
-		t.Errorf("watcher received %d events after a create in the new tier, want 2", e.count.Load())
-	}
-
-	// Removing the routes reveals the hidden znodes.
-	plan = changeRoutes(t, leader, RouteChange{Remove: []string{"/x", "/x/own"}, Hide: true})
-	if len(plan.Effects) != 1 || plan.Effects[0].Appear != 2 || plan.Effects[0].Hidden != 1 {
-		t.Errorf("effects = %+v, want 2 revealed znodes and 1 hidden", plan.Effects)
-	}
-	if v, err := leader.Tier().Read(t.Context(), tiers.Query{Path: "/x",
-		Want: tiers.WantChildren}); err != nil || fmt.Sprint(v.Children) != "[a own]" {
-		t.Errorf("children of /x = %v, %v, want [a own]", v.Children, err)
-	}
-}
-
-// Every member must take part in a switch to another tree. An absent member would keep serving the
-// previous one.
-func TestChangeRoutesFailsWhileMemberIsDown(t *testing.T) {
-	t.Parallel()
-	withNetwork(t, 1, testChangeRoutesFailsWhileMemberIsDown)
-}
-
-func testChangeRoutesFailsWhileMemberIsDown(t *testing.T, w *testNetwork) {
-	ns := w.startVoters(3)
-	leader, others := leaderOf(t, ns)
-	awaitSettings(t, leader)
-	if err := others[0].Abort(); err != nil {
-		t.Fatal(err)
-	}
-	_, err := leader.ChangeRoutes(t.Context(),
-		RouteChange{Set: []Route{{Prefix: "/x", Tier: TierEventual}}})
-	if !errors.Is(err, tiers.ErrUnavailable) || !strings.Contains(err.Error(), others[0].Name()) {
-		t.Errorf("ChangeRoutes = %v, want ErrUnavailable that names the crashed member", err)
-	}
-	if s := leader.Settings(); s.Closed != nil || leader.Tier().Contract("/x").Tier != TierStrong {
-		t.Errorf("Settings() = %+v, want no closed paths and /x still strong", s)
-	}
 }
 
 // A leader that fails during a route change leaves paths closed. The next leader reopens them with
@@ -210,12 +101,14 @@ func TestLockStaysExclusiveDuringRouteChanges(t *testing.T) {
 						if !strong {
 							others.Add(1)
 							if held.Load() > 0 {
-								t.Errorf("%s acquired the lock in the eventual tier while it is held in the strong tier", n.Name())
+								t.Errorf("%s acquired the lock in the eventual tier while it is held in the strong tier",
+									n.Name())
 							}
 						} else {
 							grants.Add(1)
 							if held.Add(1) > 1 {
-								t.Errorf("%s acquired the lock while another client holds it", n.Name())
+								t.Errorf("%s acquired the lock while another client holds it",
+									n.Name())
 							}
 							time.Sleep(15 * time.Millisecond)
 							held.Add(-1)
@@ -252,49 +145,10 @@ func TestLockStaysExclusiveDuringRouteChanges(t *testing.T) {
 			cancel()
 			work.Wait()
 			if changed < 6 || grants.Load() == 0 || others.Load() == 0 {
-				t.Errorf("seed %d: %d changes, %d strong grants, %d eventual grants, want 6 changes and grants in both tiers", seed,
+				t.Errorf("seed %d: %d changes, %d strong grants, %d eventual grants, want 6 changes and grants in both tiers",
+					seed,
 					changed, grants.Load(), others.Load())
 			}
-		})
-	}
-}
-
-// A recursive watch covers every route below its path after that path has switched tiers.
-func TestRecursiveWatchCoversNestedRoutesAfterHide(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		name, path    string
-		before, after []Route
-	}{
-		{"nested strong", "/x", []Route{{Prefix: "/x/in", Tier: TierStrong}}, moveX.Set},
-		{"nested readonly", "/x", []Route{{Prefix: "/x/in", Tier: TierReadonly}}, moveX.Set},
-		{"nested route added by the change", "/x", nil,
-			[]Route{{Prefix: "/x", Tier: TierEventual}, {Prefix: "/x/in", Tier: TierStrong}}},
-		{"nested eventual", "/x",
-			[]Route{{Prefix: "/x", Tier: TierEventual}, {Prefix: "/x/in", Tier: TierEventual}},
-			[]Route{{Prefix: "/x", Tier: TierStrong}}},
-		{"watch on an ancestor", "/", []Route{{Prefix: "/x/in", Tier: TierStrong}}, moveX.Set},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
-				n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
-				ready(t, n)
-				awaitSettings(t, n)
-				do(t, n.Tier(), 0, create("/x", tiers.Persistent))
-				do(t, n.Tier(), 0, create("/x/in", tiers.Persistent))
-				if c.before != nil {
-					changeRoutes(t, n, RouteChange{Set: c.before, Hide: true})
-				}
-				events := watchMove(t, n.Tier(), c.path, tiers.ScopeRecursive)
-				changeRoutes(t, n, RouteChange{Set: c.after, Hide: true})
-				for _, path := range []string{"/x/a", "/x/in/a"} {
-					do(t, n.Tier(), 0, create(path, tiers.Persistent))
-					synctest.Wait()
-					if got := events.matching("NodeCreated " + path); len(got) != 1 {
-						t.Errorf("got %v, want one event for %s", got, path)
-					}
-				}
-			})
 		})
 	}
 }

@@ -112,7 +112,8 @@ func TestSecondClusterOfWipedFounderIsReportedOnBothSides(t *testing.T) {
 		}
 		for _, name := range []string{"m0", leader} {
 			if !reports(name) {
-				t.Errorf("notices of %s = %q, want one about the lost disk", name, c.node(name).Status().Notices)
+				t.Errorf("notices of %s = %q, want one about the lost disk",
+					name, c.node(name).Status().Notices)
 			}
 		}
 		w.expectClusterData(c.node("m0"), "b")

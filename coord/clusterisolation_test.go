@@ -62,7 +62,8 @@ func TestClustersNeverMerge(t *testing.T) {
 				w.expectRoster(second, "second")
 				if notices := second.member().greeter.Notices.List(true); len(notices) != 1 ||
 					!strings.Contains(notices[0], "another cluster") {
-					t.Errorf("notices of the second member = %q, want one about another cluster", notices)
+					t.Errorf("notices of the second member = %q, want one about another cluster",
+						notices)
 				}
 			})
 		})
@@ -180,7 +181,8 @@ func TestClustersWithSameMemberNamesStaySeparate(t *testing.T) {
 					for _, m := range n.member().roster.Members() {
 						if slices.Index(all, strings.TrimSuffix(m.Address, ":7400"))/3 != i/3 ||
 							m.State != membership.StateAlive {
-							t.Errorf("%s at %s lists %+v, want only live members of its own cluster", n.Name(), all[i], m.Member)
+							t.Errorf("%s at %s lists %+v, want only live members of its own cluster",
+								n.Name(), all[i], m.Member)
 						}
 					}
 				}

@@ -32,6 +32,7 @@ func (w *commitRecorder) Notify(ev tiers.Event) {
 // While leaders crash and responses are lost, each configuration release is applied atomically and
 // at most once. Undoing the last release restores the values of the previous one.
 func TestConfigReleasesAreAtomicAcrossLeaderCrashes(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 9, 3, nil)
 		defer c.close()
@@ -89,7 +90,8 @@ func TestConfigReleasesAreAtomicAcrossLeaderCrashes(t *testing.T) {
 		}
 		n.Tier().Unwatch(w, "", tiers.ScopeAny)
 		if len(all) != len(w.made) || len(all) < 20 {
-			t.Errorf("%d releases in %d commits, want one commit each and at least 20", len(all), len(w.made))
+			t.Errorf("%d releases in %d commits, want one commit each and at least 20",
+				len(all), len(w.made))
 		}
 		recorded := make(map[string]bool)
 		for _, r := range all {

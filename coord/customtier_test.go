@@ -45,7 +45,8 @@ func TestCustomTierServesItsRoute(t *testing.T) {
 	before := n.Zxid() // the cluster may commit concurrently
 	r := do(t, n.Tier(), s.ID(), create("/own/e", tiers.Ephemeral))
 	if after := n.Zxid(); r.Zxid < before || r.Zxid > after {
-		t.Errorf("zxid of the write = %v, want between the cluster's %v and %v", r.Zxid, before, after)
+		t.Errorf("zxid of the write = %v, want between the cluster's %v and %v",
+			r.Zxid, before, after)
 	}
 	v, err := own.Read(t.Context(), tiers.Query{Path: "/own/e"})
 	if err != nil || v.Stat.EphemeralOwner != s.ID() {
@@ -98,6 +99,7 @@ func TestInvalidCustomTiersAreRejected(t *testing.T) {
 
 // A path can be routed to a custom tier only if every member has it. Watches follow the path.
 func TestRouteToCustomTierRequiresItOnAllMembers(t *testing.T) {
+	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		ips := []string{"10.0.0.1", "10.0.0.2"}
 		var ns []*Node

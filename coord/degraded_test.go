@@ -28,7 +28,8 @@ func TestStaleBackupRequiresReplayedLog(t *testing.T) {
 		c.starts.Wait()
 		info, err := c.members[0].current().Backup(t.Context(), io.Discard, true)
 		if !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("stale backup after a restart without a quorum = %+v, %v, want ErrUnavailable", info, err)
+			t.Errorf("stale backup after a restart without a quorum = %+v, %v, want ErrUnavailable",
+				info, err)
 		}
 	})
 }
@@ -49,7 +50,8 @@ func TestVoterWithExpiredCertificateIsUnavailable(t *testing.T) {
 		expired := c.members[2].current()
 		if voters := expired.Voters(t.Context()); len(voters) != 3 || expired.QuorumErr() == nil ||
 			voters[2].Problem != "expired certificate" {
-			t.Errorf("Voters = %+v, QuorumErr = %v, want an expired certificate at m3 and an error", voters, expired.QuorumErr())
+			t.Errorf("Voters = %+v, QuorumErr = %v, want an expired certificate at m3 and an error",
+				voters, expired.QuorumErr())
 		}
 		if voters := c.members[0].current().Voters(t.Context()); len(voters) != 3 || voters[2].Problem == "" {
 			t.Errorf("Voters at another member = %+v, want a problem at m3", voters)

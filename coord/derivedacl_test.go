@@ -138,6 +138,7 @@ func TestExplicitOpenACLIsNotDerived(t *testing.T) {
 }
 
 func TestACLsAreNotDerivedBelowLevel3(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.must(steps.MakeAll(t.Context(), tiers.As(c.node.Tier(), aclSuper), "/a/b"))
 		expectACL(t, c.node, "/a/b", tiers.OpenACL)

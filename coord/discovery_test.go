@@ -13,6 +13,7 @@ import (
 // All members crash and one restarts. It is not ready, but serves discovery from its disk to
 // existing and new sessions. The registrations that it accepts survive the return of the quorum.
 func TestDiscoveryIsServedWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 7, 3, nil)
 		defer c.close()
@@ -40,7 +41,8 @@ func TestDiscoveryIsServedWithoutQuorum(t *testing.T) {
 		n, began := c.members[0].current(), time.Now()
 		until(t, "discovery is served", func() bool { return n.DiscoveryErr() == nil })
 		if took := time.Since(began); took > 3*time.Second || n.ReadyErr() == nil {
-			t.Errorf("discovery was served after %v with ReadyErr %v, want at most 3s and an error", took, n.ReadyErr())
+			t.Errorf("discovery was served after %v with ReadyErr %v, want at most 3s and an error",
+				took, n.ReadyErr())
 		}
 		fresh := register(n, serviceDir+"/fresh")
 		leases := []tiers.Lease{old, elsewhere, fresh}
@@ -58,7 +60,8 @@ func TestDiscoveryIsServedWithoutQuorum(t *testing.T) {
 				}
 				v, err := n.Tier().Read(t.Context(), tiers.Query{Path: serviceDir, Want: tiers.WantChildren})
 				if err != nil || !slices.Equal(v.Children, want) {
-					t.Errorf("%s: instances at %s = %v, %v, want %v", when, m.name, v.Children, err, want)
+					t.Errorf("%s: instances at %s = %v, %v, want %v",
+						when, m.name, v.Children, err, want)
 				}
 			}
 		}

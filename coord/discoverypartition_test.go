@@ -20,6 +20,7 @@ type namedWatcher struct {
 // instances to pick, reports the rule that selected them, and sees all instances after healing.
 // This holds on eventual and strong routes, and behind a relay.
 func TestWatchersKeepInstancesDuringPartition(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 5, 3, nil)
 		defer c.close()
@@ -94,19 +95,22 @@ func TestWatchersKeepInstancesDuringPartition(t *testing.T) {
 				<-time.After(time.Second)
 				for _, w := range callers {
 					if _, err := w.Pick(); err != nil || w.Set().Len() < 6 {
-						t.Fatalf("%s after %d s: %d instances at %s, Pick error %v, want at least 6", dir, n, w.Set().Len(),
+						t.Fatalf("%s after %d s: %d instances at %s, Pick error %v, want at least 6",
+							dir, n, w.Set().Len(),
 							w.where, err)
 					}
 				}
 			}
 			for _, w := range []namedWatcher{callers[0], callers[4], callers[5]} {
 				if s := w.Set(); s.Rule() != discovery.KeptCut || s.Len() != 8 {
-					t.Errorf("%s at the partitioned %s: %d instances, rule %v, error %v, want 8 and KeptCut", dir, w.where,
+					t.Errorf("%s at the partitioned %s: %d instances, rule %v, error %v, want 8 and KeptCut",
+						dir, w.where,
 						s.Len(), s.Rule(), s.Err())
 				}
 			}
 			if s := callers[1].Set(); s.Rule() != discovery.Live || s.Len() != 6 {
-				t.Errorf("%s in the majority: %d instances, rule %v, want 6 and Live", dir, s.Len(), s.Rule())
+				t.Errorf("%s in the majority: %d instances, rule %v, want 6 and Live",
+					dir, s.Len(), s.Rule())
 			}
 			c.net.Heal()
 			blockAgentFromM1()

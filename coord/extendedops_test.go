@@ -10,6 +10,7 @@ import (
 )
 
 func TestZxidConditionsRequireLevel3(t *testing.T) {
+	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		ctx, dir, join := t.Context(), t.TempDir(), []string{"10.0.0.1:7400"}
 		old := &membership.Release{Version: "0.3.0", Newest: 2, Identifies: true}

@@ -118,6 +118,7 @@ func TestFleetSpreadsVotersAcrossZonesAfterOutage(t *testing.T) {
 // bootstrap a second cluster.
 func TestFleetWipedSeedsRejoinExistingCluster(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	withFleet(t, 8, 3, func(t *testing.T, s *testFleet) {
 		s.each(upTo(8), s.start)
 		s.awaitVoters(3)
@@ -169,7 +170,8 @@ func TestFleetReplacesPartitionedVoters(t *testing.T) {
 			s.net.Heal()
 			s.awaitVoters(3)
 			if slices.Contains(s.voters(), isolated[0]) {
-				t.Errorf("partitioned instance %d is still among the voters %v, want it replaced", isolated[0], s.voters())
+				t.Errorf("partitioned instance %d is still among the voters %v, want it replaced",
+					isolated[0], s.voters())
 			}
 		}
 		l.check(t)

@@ -33,6 +33,7 @@ func (s *testFleet) requireNoBootstrap(instances ...int) {
 }
 
 func TestFleetWipedSeedsRejoinDespiteDNSFailure(t *testing.T) {
+	t.Parallel()
 	for _, hang := range []bool{false, true} {
 		withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 			env := s.withEnv(nil)
@@ -50,6 +51,7 @@ func TestFleetWipedSeedsRejoinDespiteDNSFailure(t *testing.T) {
 }
 
 func TestFleetBootstrapWaitsForAllSeedNames(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 2, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
 		s.nameSeeds(env)
@@ -66,6 +68,7 @@ func TestFleetBootstrapWaitsForAllSeedNames(t *testing.T) {
 
 func TestFleetScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	for name, c := range map[string]struct{ down, listInstances, added []int }{
 		"old instances listed": {upTo(3), upTo(5), []int{3, 4}},
 		"partial DNS response": {upTo(3), []int{3, 4}, []int{3, 4}},
@@ -89,6 +92,7 @@ func TestFleetScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 }
 
 func TestFleetDemotedFoundersDoNotBootstrapAgain(t *testing.T) {
+	t.Parallel()
 	for _, legacy := range []bool{false, true} {
 		withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 			s.boot(3)
@@ -112,6 +116,7 @@ func TestFleetDemotedFoundersDoNotBootstrapAgain(t *testing.T) {
 }
 
 func TestFleetWithWipedMemberDirectoriesDoesNotBootstrap(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		s.each(s.boot(3), s.kill)
 		for i := range 2 {
@@ -122,6 +127,7 @@ func TestFleetWithWipedMemberDirectoriesDoesNotBootstrap(t *testing.T) {
 }
 
 func TestFleetWipedInstanceWithoutJoinRejoins(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 6, 1, func(t *testing.T, s *testFleet) {
 		s.tune = func(i int, c *Config) {
 			if i == 0 {
@@ -143,6 +149,7 @@ func TestFleetWipedInstanceWithoutJoinRejoins(t *testing.T) {
 }
 
 func TestFleetDoesNotBootstrapIfSeedIsMember(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 7, 3, func(t *testing.T, s *testFleet) {
 		s.tune = func(i int, c *Config) {
 			if i == 0 {

@@ -106,7 +106,8 @@ func (l *fleetLoad) lock(
 		case <-time.After(300 * time.Millisecond):
 		case <-held.Context().Done():
 			if l.steady {
-				l.s.t.Errorf("%s lost its lock with cause %v, want it held", name, context.Cause(held.Context()))
+				l.s.t.Errorf("%s lost its lock with cause %v, want it held",
+					name, context.Cause(held.Context()))
 			}
 		}
 		over()

@@ -21,6 +21,7 @@ var (
 // after each round all instances must read the last acknowledged write.
 func TestFleetRandomScaling(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	for seed := *scalingSeed; seed < *scalingSeed+*scalingSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withFleet(t, seed, 3, func(t *testing.T, s *testFleet) {

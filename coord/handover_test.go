@@ -17,6 +17,7 @@ import (
 
 func TestHandoverScaleDownToOne(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	for _, c := range []struct{ size, voters, gapMillis int }{
 		{7, 3, 0}, {7, 3, 40}, {7, 3, 150}, {7, 3, 600}, {3, 3, 0}, {4, 1, 100}, {9, 5, 100},
 		{70, 3, 30},
@@ -34,6 +35,7 @@ func TestHandoverScaleDownToOne(t *testing.T) {
 
 func TestHandoverAfterCrash(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	// Indexes are into the result of boot: 0 is the leader.
 	for name, c := range map[string]struct {
 		size        int
@@ -64,6 +66,7 @@ func TestHandoverAfterCrash(t *testing.T) {
 
 func TestHandoverWholeFleetRestarts(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	for _, c := range []struct{ size, voters, gapMillis int }{
 		{1, 3, 0}, {3, 3, 0}, {5, 5, 0}, {6, 3, 0}, {6, 3, 100}, {6, 3, 700},
 	} {
@@ -96,6 +99,7 @@ func (s *testFleet) slowDown(env *fleetEnv) {
 
 func TestHandoverSlowTransfer(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	for name, c := range map[string]struct {
 		stop func(*testFleet) error
 		want error
@@ -126,6 +130,7 @@ func TestHandoverSlowTransfer(t *testing.T) {
 
 func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	withFleet(t, 4, 1, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(func(c *Config) {
 			c.Voters = 1
@@ -150,6 +155,7 @@ func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
 // Without the status fields that release 0.2.0 lacks, the leader assumes that release's deadline,
 // and the stopping voters rely on Status.Out and the removal notice.
 func TestHandoverWithLegacyStatusFields(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
 		env.legacyStatus = true
@@ -165,6 +171,7 @@ func TestHandoverWithLegacyStatusFields(t *testing.T) {
 }
 
 func TestHandoverShrinksIfSuccessorIsTooSlow(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
 		order := s.boot(4)
@@ -176,6 +183,7 @@ func TestHandoverShrinksIfSuccessorIsTooSlow(t *testing.T) {
 
 func TestHandoverSuccessorExits(t *testing.T) {
 	longtest.Require(t)
+	t.Parallel()
 	for _, crash := range []bool{false, true} {
 		for _, delay := range []time.Duration{0, 30 * time.Millisecond, 3 * time.Second} {
 			t.Run(fmt.Sprint("crash=", crash, " ", delay), func(t *testing.T) {
@@ -205,6 +213,7 @@ func TestHandoverSuccessorExits(t *testing.T) {
 }
 
 func TestHandoverFailsIfSurvivorIsUnreachable(t *testing.T) {
+	t.Parallel()
 	for _, timeout := range []time.Duration{5 * time.Second, time.Hour} {
 		withFleet(t, 7, 1, func(t *testing.T, s *testFleet) {
 			s.withEnv(func(c *Config) { c.Voters = 1 })
@@ -223,6 +232,7 @@ func TestHandoverFailsIfSurvivorIsUnreachable(t *testing.T) {
 }
 
 func TestHandoverWithoutQuorumIsBounded(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 8, 3, func(t *testing.T, s *testFleet) {
 		s.each(s.boot(3)[:2], s.kill)
 		began := time.Now()

@@ -12,6 +12,7 @@ import (
 )
 
 func TestHangsReportsStuckStateMachineAndDisk(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, 1, 1, nil)
 		disk := simdisk.New(1, time.Millisecond)
@@ -30,7 +31,8 @@ func TestHangsReportsStuckStateMachineAndDisk(t *testing.T) {
 			t.Helper()
 			<-time.After(time.Second)
 			if list := n.Hangs(); len(list) > 0 || n.ReadyErr() != nil || n.Disk().Trouble != "" {
-				t.Errorf("Hangs() = %+v, ReadyErr() = %v, Disk() = %+v, want a healthy member", list, n.ReadyErr(), n.Disk())
+				t.Errorf("Hangs() = %+v, ReadyErr() = %v, Disk() = %+v, want a healthy member",
+					list, n.ReadyErr(), n.Disk())
 			}
 		}
 

@@ -51,7 +51,8 @@ func TestClusterIdentityIsLoadedAtStartup(t *testing.T) {
 		do(t, n.Tier(), 0, create("/kept", tiers.Persistent))
 	})
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("Stat of the identity file = %v, %v, want mode 0600 because it holds the cluster secret", info, err)
+		t.Errorf("Stat of the identity file = %v, %v, want mode 0600 because it holds the cluster secret",
+			info, err)
 	}
 	corrupt := "{"
 	whole, err := os.ReadFile(path)
@@ -119,7 +120,8 @@ func TestOpenRejectsDirectoryWithLostLog(t *testing.T) {
 			}
 			n, err := Open(t.Context(), cfg)
 			if !errors.Is(err, ErrLostState) || !strings.Contains(err.Error(), "--join") {
-				t.Errorf("Open with %s lost (corrupt identity file: %v) = %v, want ErrLostState that suggests --join", desc, corrupt, err)
+				t.Errorf("Open with %s lost (corrupt identity file: %v) = %v, want ErrLostState that suggests --join",
+					desc, corrupt, err)
 			}
 			if err == nil {
 				n.Close()
@@ -152,7 +154,8 @@ func TestRecoverAssignsNewClusterID(t *testing.T) {
 	openOnce(t, cfg, func(n *Node) {
 		if now := n.member().affiliation.ClusterID(); now == before || now == "" ||
 			now != datadir.ClusterID(n.member().strong.Key()) {
-			t.Errorf("cluster ID changed from %q to %q, want a new ID derived from the cluster secret", before, now)
+			t.Errorf("cluster ID changed from %q to %q, want a new ID derived from the cluster secret",
+				before, now)
 		}
 	})
 }

@@ -88,7 +88,8 @@ func testOnlyMembersWithCommonKeyCanJoin(t *testing.T, w *testNetwork) {
 		if slices.ContainsFunc(one.member().roster.Members(),
 			func(m membership.Peer) bool { return m.Name == n.Name() }) ||
 			len(n.member().roster.Members()) != 1 {
-			t.Errorf("%s exchanged gossip with the cluster: rosters are %+v and %+v, want them disjoint", n.Name(),
+			t.Errorf("%s exchanged gossip with the cluster: rosters are %+v and %+v, want them disjoint",
+				n.Name(),
 				one.member().roster.Members(), n.member().roster.Members())
 		}
 	}

@@ -10,6 +10,7 @@ import (
 )
 
 func TestLaggingMemberIsNotReady(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, 1, 3, nil)
 		c.startAll()
@@ -28,7 +29,8 @@ func TestLaggingMemberIsNotReady(t *testing.T) {
 			t.Error("ReadyErr() = nil, want an error")
 		}
 		if a, b := slow.Status().Lagging, other.Status().Lagging; !a || b {
-			t.Errorf("Status().Lagging = %v at the slow member and %v at another, want true and false", a, b)
+			t.Errorf("Status().Lagging = %v at the slow member and %v at another, want true and false",
+				a, b)
 		}
 		if !slow.QuorumLost() {
 			t.Error("QuorumLost() = false, want true, so that agents fail over")

@@ -99,4 +99,4 @@ func (t localClient) Tier() tiers.Tier { return t.m.tier }
 
 // Alone reports whether the member has no quorum, in which case package discovery treats its view
 // of other members' instances as possibly outdated.
-func (t localClient) Alone() bool { return t.m.alone() }
+func (t localClient) Alone() bool { return t.m.quorumLost() }

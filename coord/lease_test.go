@@ -12,6 +12,7 @@ import (
 )
 
 func TestAgentKeepsDeadlineAfterFailoverToPartitionedMember(t *testing.T) {
+	t.Parallel()
 	for _, memberSawLock := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTestCluster(t, 1, 3, nil)
@@ -61,6 +62,7 @@ func TestAgentKeepsDeadlineAfterFailoverToPartitionedMember(t *testing.T) {
 
 // The response to an idle ZooKeeper owner's ping waits for this confirmation.
 func TestIdleOwnerIsRenewedBeforeNextBatch(t *testing.T) {
+	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		n := w.startVoters(3)[0]
 		l, err := n.sessions.Open(t.Context(), 10*time.Second, func(error) {})

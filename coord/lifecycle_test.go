@@ -138,7 +138,8 @@ func testPartitionedHolderIsCanceledBeforeEphemeralIsDeleted(t *testing.T, w *te
 		select {
 		case at := <-canceled:
 			if kept := at.Sub(cut); kept < time.Second {
-				t.Errorf("the session at member %d was canceled after %v, want at least 1s", holder, kept)
+				t.Errorf("the session at member %d was canceled after %v, want at least 1s",
+					holder, kept)
 			}
 			t.Logf("the session was canceled after %v, and its znode deleted after %v", at.Sub(cut),
 				gone.Sub(cut))

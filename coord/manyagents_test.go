@@ -140,7 +140,8 @@ func TestChangesReachManyAgents(t *testing.T) {
 					minSent = sent // the minimum contains the fewest heartbeats
 				}
 			}
-			t.Logf("%d agents behind %d relays: last event after %v, leader sent %d bytes", n, len(x.relays), slowest, minSent)
+			t.Logf("%d agents behind %d relays: last event after %v, leader sent %d bytes",
+				n, len(x.relays), slowest, minSent)
 			if slowest > time.Second {
 				t.Errorf("the last of %d agents was notified after %v, want at most 1s", n, slowest)
 			}
@@ -148,7 +149,8 @@ func TestChangesReachManyAgents(t *testing.T) {
 				baseline = minSent
 			}
 			if minSent > baseline+baseline/10+2000 {
-				t.Errorf("the leader sent %d bytes for %d agents, want about the %d that it sent for a tenth of them", minSent,
+				t.Errorf("the leader sent %d bytes for %d agents, want about the %d that it sent for a tenth of them",
+					minSent,
 					n, baseline)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/strongops"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/traffic/book"
@@ -116,13 +117,15 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 
 		plan := changeRoutes(t, n, moveX).Move
 		if plan.Znodes != 5 || plan.Ephemerals != 1 || plan.Sessions != 1 || plan.Discarded != 1 {
-			t.Errorf("plan = %+v, want 5 znodes, 1 ephemeral, 1 session and 1 discarded znode", plan)
+			t.Errorf("plan = %+v, want 5 znodes, 1 ephemeral, 1 session and 1 discarded znode",
+				plan)
 		}
 		for _, m := range ns {
 			v, err := readMoved(t, m.Tier(), "/x/secret", tiers.WantACL)
 			if err != nil || !slices.Equal(v.ACL, acl) || v.Stat.Version != 1 ||
 				v.Stat.Ctime != before.Stat.Ctime || v.Stat.DataLength != 1 {
-				t.Errorf("%s: Read(/x/secret) = %+v, %v, want the ACL, version, ctime and data from before the move", m.Name(), v, err)
+				t.Errorf("%s: Read(/x/secret) = %+v, %v, want the ACL, version, ctime and data from before the move",
+					m.Name(), v, err)
 			}
 			_, err = m.Tier().Read(t.Context(),
 				tiers.Query{Path: "/x/secret", Want: tiers.WantData})
@@ -131,7 +134,8 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 			}
 			if v, err := readMoved(t, m.Tier(), "/x/box/e", tiers.WantStat); err != nil ||
 				v.Stat.EphemeralOwner != s.ID() {
-				t.Errorf("%s: Stat of /x/box/e = %+v, %v, want the original owner", m.Name(), v.Stat, err)
+				t.Errorf("%s: Stat of /x/box/e = %+v, %v, want the original owner",
+					m.Name(), v.Stat, err)
 			}
 		}
 		for _, w := range []*moveWatcher{root, spanning, instance, missing} {
@@ -291,9 +295,13 @@ func copiesOfX(m *member) int {
 func TestMoveSurvivesFaults(t *testing.T) {
 	t.Parallel()
 	seed := uint64(0)
-	for _, step := range moveSteps {
-		for _, fault := range []string{"leader crash", "follower crash", "partition", "outage"} {
+	for i, step := range moveSteps {
+		for j, fault := range []string{"leader crash", "follower crash", "partition", "outage"} {
 			seed++
+			// The default run covers each step and each fault once. The long run covers all pairs.
+			if i != j && longtest.Pick(true, false) {
+				continue
+			}
 			t.Run(fmt.Sprint(step.name, " ", fault, " ", seed), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { testMoveFault(t, seed, step.reached, fault) })
 			})
@@ -319,7 +327,8 @@ func moveLoad(t *testing.T, through ...tiers.Tier) (stop func() []string) {
 				v, err := readMoved(t, tier, "/x/api", tiers.WantChildren)
 				if errors.Is(err, tiers.ErrNoNode) ||
 					err == nil && !slices.Contains(v.Children, "keeper") {
-					t.Errorf("reader %d: children = %v, %v, want keeper among them", i, v.Children, err)
+					t.Errorf("reader %d: children = %v, %v, want keeper among them",
+						i, v.Children, err)
 				}
 			}
 		})
@@ -481,6 +490,7 @@ func testMoveFault(t *testing.T, seed uint64, reached func(*member) bool, fault 
 
 // A non-voter forwards the move to a voter, and keeps its own registration through it.
 func TestMoveFromAutoInstanceWithoutVote(t *testing.T) {
+	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		s.boot(4)
 		s.awaitVoters(3)
@@ -498,7 +508,8 @@ func TestMoveFromAutoInstanceWithoutVote(t *testing.T) {
 			tier := s.node(i).Tier()
 			v, err := readMoved(t, tier, "/x/e", tiers.WantStat)
 			if err != nil || v.Stat.EphemeralOwner != owner.ID() || tier.Contract("/x").Linearizable {
-				t.Errorf("instance %d: Stat = %+v, %v with contract %+v, want the original owner on the eventual tier", i, v.Stat, err, tier.Contract("/x"))
+				t.Errorf("instance %d: Stat = %+v, %v with contract %+v, want the original owner on the eventual tier",
+					i, v.Stat, err, tier.Contract("/x"))
 			}
 		}
 		if e := events.matching("NodeDeleted"); len(e) > 0 {
@@ -535,7 +546,8 @@ func TestMoveKeepsRegistrationAndWatchesBehindRelay(t *testing.T) {
 		v, err := readMoved(t, observer.Tier(), "/x/api/keeper", tiers.WantStat)
 		if tier := observer.Tier().Contract("/x").Tier; err != nil || tier != TierEventual ||
 			v.Stat.EphemeralOwner != owner.ID() {
-			t.Errorf("Stat = %+v, %v on the %s tier, want the original owner on the eventual tier", v.Stat, err, tier)
+			t.Errorf("Stat = %+v, %v on the %s tier, want the original owner on the eventual tier",
+				v.Stat, err, tier)
 		}
 		if e := events.matching("NodeDeleted"); len(e) > 0 {
 			t.Errorf("events = %v, want no deletions", e)

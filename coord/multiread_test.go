@@ -56,6 +56,7 @@ func checkPartsShowOneState(t *testing.T, writer, reader tiers.Tier, first, last
 }
 
 func TestMultiReadReturnsConsistentSnapshot(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.Tag = "test" // adds the meter to the chain

@@ -47,7 +47,7 @@ type backend interface {
 	access() (tiers.Tier, tiers.SafeSessions)
 	ready(ctx context.Context) error
 	readyErr() error
-	alone() bool
+	quorumLost() bool
 	addr() net.Addr // the peer listener's address, or nil if there is none
 	zxid() tiers.Zxid
 	settings() ClusterSettings

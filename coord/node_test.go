@@ -31,12 +31,14 @@ func TestSingleMemberServesAllTiersAcrossRestart(t *testing.T) {
 			v, err := n.Tier().Read(t.Context(), tiers.Query{Path: parent,
 				Want: tiers.WantChildren})
 			if err != nil || len(v.Children) != start+2 {
-				t.Errorf("start %d: children of %s = %v, %v, want %d", start, parent, v.Children, err, start+2)
+				t.Errorf("start %d: children of %s = %v, %v, want %d",
+					start, parent, v.Children, err, start+2)
 			}
 		}
 		v, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantChildren})
 		if err != nil || strings.Join(v.Children, " ") != "config locks services zookeeper" {
-			t.Errorf("children of / = %v, %v, want config, locks, services and zookeeper", v.Children, err)
+			t.Errorf("children of / = %v, %v, want config, locks, services and zookeeper",
+				v.Children, err)
 		}
 		st := n.Status()
 		if !st.Ready || st.RaftState != "leader" || st.Leader != "one" || len(st.Members) != 1 ||

@@ -34,7 +34,8 @@ func TestNodeReportsSessionsWatchesAndMetrics(t *testing.T) {
 		switch x.ID {
 		case local.ID:
 			if !x.Local || len(x.Ephemerals) != 0 || x.Timeout != local.Timeout {
-				t.Errorf("local session = %+v, want Local, no ephemerals and its negotiated timeout", x)
+				t.Errorf("local session = %+v, want Local, no ephemerals and its negotiated timeout",
+					x)
 			}
 		default:
 			if x.Local || !slices.Equal(x.Ephemerals, []string{"/owned", "/services/owned"}) {

@@ -251,6 +251,7 @@ func permissionRows(name, path string) []permissionRow {
 // TestPermissionMatrix checks the table in docs/security.md with raw transactions, so that
 // client-side checks play no part. All control-plane znodes have open ACLs, as in release 0.2.0.
 func TestPermissionMatrix(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.seed(createOp(tiers.OwnPath, ""))
 		for dir := range strings.FieldsSeq(
@@ -308,6 +309,7 @@ func (c *aclFixture) beginRollout(name string) {
 }
 
 func TestPermissionMatrixOverHTTP(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		for user := range asOperator + 1 {
 			applied, staged := fmt.Sprint("applied-", user), fmt.Sprint("staged-", user)
@@ -338,6 +340,7 @@ func TestPermissionMatrixOverHTTP(t *testing.T) {
 }
 
 func TestHealthReportsAreBoundToSender(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.beginRollout("sale")
 		direct, relayed := c.connect()
@@ -365,6 +368,7 @@ func TestHealthReportsAreBoundToSender(t *testing.T) {
 }
 
 func TestProtectedRolloutThroughAgents(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		direct, relayed := c.connect()
 		r := c.newRelease("sale")
@@ -384,6 +388,7 @@ func TestProtectedRolloutThroughAgents(t *testing.T) {
 }
 
 func TestMembersValidateStagedData(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		_, err := rules.Set(t.Context(), c.node, "/config",
 			rules.Rule{Checks: []rules.Check{{CEL: "value.max < 10"}}})
@@ -403,6 +408,7 @@ func TestMembersValidateStagedData(t *testing.T) {
 
 // Release 0.2.0 let any client store such records.
 func TestListingsTolerateMalformedRecords(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		ctx, unchecked := t.Context(), tiers.As(c.node.member().strong, super...)
 		c.beginRollout("sale")

@@ -57,14 +57,16 @@ func testPartitionedMemberServesReadOnlyClients(t *testing.T, w *testNetwork) {
 	w.net.Partition(ips[:1], ips[1:])
 	awaitMode(t, isolated, true)
 	if other.ReadOnly() || !isolated.Status().ReadOnly {
-		t.Errorf("ReadOnly = %v in the majority and %v at the isolated member, want false and true", other.ReadOnly(),
+		t.Errorf("ReadOnly = %v in the majority and %v at the isolated member, want false and true",
+			other.ReadOnly(),
 			isolated.Status().ReadOnly)
 	}
 	for _, path := range []string{"/", "/locks", "/config", "/services"} {
 		v, err := isolated.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantChildren,
 			Local: true})
 		if err != nil || path == "/locks" && !slices.Equal(v.Children, []string{"closed", "kept"}) {
-			t.Errorf("local children of %s = %v, %v, want the state from before the partition", path, v.Children, err)
+			t.Errorf("local children of %s = %v, %v, want the state from before the partition",
+				path, v.Children, err)
 		}
 	}
 	do(t, isolated.Tier(), leases[0].ID, create("/services/kept", tiers.Ephemeral))

@@ -40,7 +40,7 @@ func (n *Node) DiscoveryErr() error {
 // state of the member to which the agent is, or was last, connected. Unlike [Node.ReadOnly], it is
 // also true for a member that has not reached a quorum since it started. Such a member serves no
 // data on strong routes.
-func (n *Node) QuorumLost() bool { return n.backend.alone() }
+func (n *Node) QuorumLost() bool { return n.backend.quorumLost() }
 
 // Alone implements [tiers.QuorumReporter].
 //
@@ -157,6 +157,6 @@ func (m *member) notJoinedError(awaited string) error {
 		"; "))
 }
 
-func (m *member) alone() bool                      { return m.replicated().ReadOnly() }
+func (m *member) quorumLost() bool                 { return m.replicated().ReadOnly() }
 func (m *member) readOnly() bool                   { return m.strong.ReadOnly() }
 func (m *member) readOnlyChanged() <-chan struct{} { return m.strong.ReadOnlyChanged() }

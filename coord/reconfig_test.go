@@ -119,14 +119,16 @@ func testReconfigChecksErrorsInZooKeeperOrder(t *testing.T, w *testNetwork) {
 		release()
 	}
 	if got := int64(readConfigZnode(t, leader).Stat.Mzxid); got != now {
-		t.Errorf("rejected requests changed the configuration version from %x to %x, want no change", now, got)
+		t.Errorf("rejected requests changed the configuration version from %x to %x, want no change",
+			now, got)
 	}
 
 	// An empty change and the removal of an unknown server each create a new version.
 	for _, r := range []tiers.Reconfig{{}, {Leaving: "77"}} {
 		if v := reconfigure(t, others[0], r); int64(v.Stat.Mzxid) <= now ||
 			string(v.Data) != formatConfig(v, ns...) {
-			t.Errorf("Reconfig = %q with Stat %+v, want the same members at a newer version", v.Data, v.Stat)
+			t.Errorf("Reconfig = %q with Stat %+v, want the same members at a newer version",
+				v.Data, v.Stat)
 		}
 	}
 
@@ -164,11 +166,13 @@ func testRemovedMemberRejoinsThroughReconfig(t *testing.T, w *testNetwork) {
 	until(t, "the removed member reports ErrExpelled", func() bool { return errors.Is(removed.Expelled(), ErrExpelled) })
 	if err := removed.ReadyErr(); !errors.Is(err, ErrExpelled) ||
 		!strings.Contains(removed.Status().Reason, "removed") {
-		t.Errorf("ReadyErr() = %v with reason %q, want ErrExpelled and a reason that mentions the removal", err, removed.Status().Reason)
+		t.Errorf("ReadyErr() = %v with reason %q, want ErrExpelled and a reason that mentions the removal",
+			err, removed.Status().Reason)
 	}
 	if _, err := removed.Tier().Read(t.Context(), tiers.Query{Path: "/a"}); !errors.Is(err,
 		tiers.ErrUnavailable) || !strings.Contains(err.Error(), "removed from the cluster") {
-		t.Errorf("Read at the removed member = %v, want ErrUnavailable that mentions the removal", err)
+		t.Errorf("Read at the removed member = %v, want ErrUnavailable that mentions the removal",
+			err)
 	}
 	if _, err := tiers.Do(t.Context(), removed.Tier(),
 		tiers.Txn{Ops: []tiers.Op{create("/b", tiers.Persistent)}}); !errors.Is(err,
@@ -200,7 +204,8 @@ func testRemovedMemberRejoinsThroughReconfig(t *testing.T, w *testNetwork) {
 	reconfigure(t, target, tiers.Reconfig{Joining: spec(removed, id, "participant")})
 	ready(t, removed)
 	if removed.Expelled() != nil || number(removed) != id || len(votersOf(target)) != 4 {
-		t.Errorf("Expelled() = %v, number %s, voters %v, want nil, the previous number and 4 voters", removed.Expelled(), number(removed), votersOf(target))
+		t.Errorf("Expelled() = %v, number %s, voters %v, want nil, the previous number and 4 voters",
+			removed.Expelled(), number(removed), votersOf(target))
 	}
 	if _, err := removed.Tier().Read(t.Context(), tiers.Query{Path: "/a"}); err != nil {
 		t.Error(err)
@@ -260,7 +265,8 @@ func testReconfigRemovesLeader(t *testing.T, w *testNetwork) {
 		}
 		v := reconfigure(t, target, tiers.Reconfig{Leaving: number(leader)})
 		if string(v.Data) != formatConfig(v, others...) {
-			t.Errorf("Reconfig through %s = %q, want a configuration without the leader", at, v.Data)
+			t.Errorf("Reconfig through %s = %q, want a configuration without the leader",
+				at, v.Data)
 		}
 		until(t, "the removed leader reports ErrExpelled", func() bool { return leader.Expelled() != nil })
 		ns = others

@@ -89,7 +89,8 @@ func TestRelayEnforcesEachAgentsOwnPermissions(t *testing.T) {
 							tiers.Query{Path: path, Want: tiers.WantData})
 						if x.readable[path] && err != nil || !x.readable[path] &&
 							!errors.Is(err, tiers.ErrNoAuth) {
-							t.Errorf("%s: Read(%s) = %v, want allowed = %v", x.name, path, err, x.readable[path])
+							t.Errorf("%s: Read(%s) = %v, want allowed = %v",
+								x.name, path, err, x.readable[path])
 						}
 					}
 					<-time.After(time.Second)
@@ -111,7 +112,8 @@ func TestRelayEnforcesEachAgentsOwnPermissions(t *testing.T) {
 						notified = notified || ev.Path == path
 					}
 					if notified != x.readable[path] {
-						t.Errorf("%s: notified of %s = %v, want %v", x.name, path, notified, x.readable[path])
+						t.Errorf("%s: notified of %s = %v, want %v",
+							x.name, path, notified, x.readable[path])
 					}
 				}
 			}

@@ -19,16 +19,16 @@ type replicated struct {
 	// affiliation supplies the server ID and the cluster's key that this member saved before its
 	// restart, for use until a quorum has confirmed them. It may be nil if they are not needed.
 	affiliation *membership.Affiliation
-	opened      time.Time // when this member started; if zero, alone returns false
+	opened      time.Time // when this member started; if zero, neverReachedQuorum returns false
 }
 
-// aloneAfter is how long a starting member waits for a quorum before it operates without one.
-const aloneAfter = 2 * time.Second
+// startupQuorumWait is how long a starting member waits for a quorum before it operates without one.
+const startupQuorumWait = 2 * time.Second
 
-// alone reports whether the member has been running for at least aloneAfter without ever reaching a
+// neverReachedQuorum reports whether the member has been running for at least startupQuorumWait without ever reaching a
 // quorum, and knows of no leader.
-func (r replicated) alone() bool {
-	if _, known := r.Freshness(); known || r.opened.IsZero() || time.Since(r.opened) < aloneAfter {
+func (r replicated) neverReachedQuorum() bool {
+	if _, known := r.Freshness(); known || r.opened.IsZero() || time.Since(r.opened) < startupQuorumWait {
 		return false
 	}
 	leader, _ := r.Leader()
@@ -37,7 +37,7 @@ func (r replicated) alone() bool {
 
 // ReadOnly reports whether the member cannot commit log entries, because it has either lost its
 // quorum or never reached one.
-func (r replicated) ReadOnly() bool { return r.Tier.ReadOnly() || r.alone() }
+func (r replicated) ReadOnly() bool { return r.Tier.ReadOnly() || r.neverReachedQuorum() }
 
 var _ eventual.Register = (*sessionRegistry)(nil)
 

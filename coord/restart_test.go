@@ -37,7 +37,8 @@ func TestSessionsOutliveRestarts(t *testing.T) {
 			}
 			v, err := n.Tier().Read(t.Context(), tiers.Query{Path: path})
 			if err != nil || v.Stat.EphemeralOwner != l.ID {
-				t.Errorf("start %d: Stat of %s = %+v, %v, want the original owner", start, path, v.Stat, err)
+				t.Errorf("start %d: Stat of %s = %+v, %v, want the original owner",
+					start, path, v.Stat, err)
 			}
 		}
 		until(t, "the session without znodes is recorded", func() bool {

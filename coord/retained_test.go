@@ -13,6 +13,7 @@ import (
 // Two of three members crash. The survivor keeps their registrations, and Status reports how many
 // it keeps per member and since when. The registrations expire once a quorum returns.
 func TestStatusCountsRegistrationsRetainedWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 11, 3, nil)
 		defer c.close()
@@ -68,7 +69,8 @@ func TestStatusCountsRegistrationsRetainedWithoutQuorum(t *testing.T) {
 			}
 		}
 		if s := callers.Set(); s.Rule() != discovery.KeptCut || s.Len() != 5 {
-			t.Errorf("watcher has %d instances with rule %q, want 5 with KeptCut", s.Len(), s.Rule())
+			t.Errorf("watcher has %d instances with rule %q, want 5 with KeptCut",
+				s.Len(), s.Rule())
 		}
 
 		if err := c.Start("m1"); err != nil {
@@ -81,7 +83,8 @@ func TestStatusCountsRegistrationsRetainedWithoutQuorum(t *testing.T) {
 		})
 		beat(3 * clientTimeout)
 		if s := callers.Set(); s.Rule() == discovery.KeptCut || len(callers.Instances()) != 2 {
-			t.Errorf("watcher has %v with rule %q, want the 2 live instances", callers.Instances(), s.Rule())
+			t.Errorf("watcher has %v with rule %q, want the 2 live instances",
+				callers.Instances(), s.Rule())
 		}
 	})
 }

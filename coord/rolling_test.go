@@ -33,7 +33,8 @@ func TestLocalSessionsOutliveARollingRestart(t *testing.T) {
 			}
 			if _, err = ns[next].Sessions().Attach(t.Context(), l.ID, l.Password[:], timeout,
 				func(error) {}); err != nil {
-				t.Fatalf("restart %d: move the session from %s to %s: %v", i, names[at], names[next], err)
+				t.Fatalf("restart %d: move the session from %s to %s: %v",
+					i, names[at], names[next], err)
 			}
 			if _, err := ns[next].Tier().Read(t.Context(),
 				tiers.Query{Path: "/services/api"}); err != nil {

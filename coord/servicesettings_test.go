@@ -15,6 +15,7 @@ func (r tierReader) Tier() tiers.Tier { return r.tier }
 
 // The replicated tree cannot see the ACLs of an eventual route.
 func TestServiceSettingsFollowEventualACLs(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		if c.node.member().strong.Level() < 2 {
 			t.Skip("see TestServiceSettingsRequireLevel2")
@@ -43,7 +44,8 @@ func TestServiceSettingsFollowEventualACLs(t *testing.T) {
 				node := tierReader{tiers.As(tier, x.user.caller()...)}
 				err := discovery.SetFailClosed(t.Context(), node, x.dir, true)
 				if !errors.Is(err, x.want) {
-					t.Errorf("%v sets the policy of %s: got %v, want %v", x.user, x.dir, err, x.want)
+					t.Errorf("%v sets the policy of %s: got %v, want %v",
+						x.user, x.dir, err, x.want)
 				}
 			}
 			err := discovery.SetFailClosed(t.Context(), tierReader{tier}, "/services/db", false)
@@ -59,6 +61,7 @@ func TestServiceSettingsFollowEventualACLs(t *testing.T) {
 }
 
 func TestServiceSettingsRequireLevel2(t *testing.T) {
+	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		var want error
 		if c.node.member().strong.Level() < 2 {
@@ -74,7 +77,8 @@ func TestServiceSettingsRequireLevel2(t *testing.T) {
 		result, err := discovery.MarkWith(t.Context(), direct, "/services/api", "a",
 			discovery.Draining, discovery.MarkOptions{})
 		if err != nil || !errors.Is(result.NotDurable, want) {
-			t.Errorf("drain: got %v, not durable because of %v, want %v", err, result.NotDurable, want)
+			t.Errorf("drain: got %v, not durable because of %v, want %v",
+				err, result.NotDurable, want)
 		}
 		w, err := discovery.Watch(t.Context(), direct, "/services/api")
 		c.must(err)

@@ -91,7 +91,8 @@ func (x *sessionClient) attached() bool {
 func (x *sessionClient) end(how string) {
 	x.lost++
 	if nopWatcher := time.Since(x.lastHeartbeat); nopWatcher < clientTimeout-3*time.Second {
-		x.violations("session expired early: session %v of %s ended (%s) %v after its last heartbeat", x.lease.ID, x.name, how, nopWatcher)
+		x.violations("session expired early: session %v of %s ended (%s) %v after its last heartbeat",
+			x.lease.ID, x.name, how, nopWatcher)
 	}
 	x.lease, x.since = tiers.Lease{}, time.Time{}
 	clear(x.missing)

@@ -44,7 +44,8 @@ func (s *statChecker) note(k statKey, what string) {
 
 // data records the result of a data read.
 func (s *statChecker) data(path string, v *tiers.View) {
-	s.note(statKey{path: path, zxid: v.Stat.Mzxid}, fmt.Sprintf("%q of %v", v.Data, v.Stat.EphemeralOwner))
+	s.note(statKey{path: path, zxid: v.Stat.Mzxid}, fmt.Sprintf("%q of %v",
+		v.Data, v.Stat.EphemeralOwner))
 }
 
 // children records the result of a child list read.
@@ -94,7 +95,8 @@ func (s *statChecker) follow(ctx context.Context, m *testMember) {
 			before = before[max(0, len(before)-6):]
 			for path, now := range s.read(ctx, n, serviceDir) {
 				if was := last[path]; regressed(was, now) {
-					s.violations("Stat decreased: %s at %s has %+v after %+v", path, m.name, now, was)
+					s.violations("Stat decreased: %s at %s has %+v after %+v",
+						path, m.name, now, was)
 				}
 				last[path] = now
 			}
@@ -120,7 +122,8 @@ func (s *statChecker) checkAgreement(ctx context.Context, c *testCluster) {
 			other := s.read(ctx, m.current(), serviceDir)
 			for _, path := range slices.Sorted(maps.Keys(first)) {
 				if a, b := first[path], other[path]; regressed(a, b) || regressed(b, a) {
-					differ += fmt.Sprintf("%s has %+v at %s, and %+v at %s; ", path, a, c.members[0].name, b, m.name)
+					differ += fmt.Sprintf("%s has %+v at %s, and %+v at %s; ",
+						path, a, c.members[0].name, b, m.name)
 				}
 			}
 		}

@@ -66,7 +66,8 @@ func (x sessionTrial) run(t *testing.T) (violations []string, report nemesis.Rep
 		var clients []*sessionClient
 		var work sync.WaitGroup
 		for i := range 8 {
-			y := &sessionClient{c: c, name: fmt.Sprintf("c%d", i), rand: rand.New(rand.NewPCG(x.seed, uint64(i))),
+			y := &sessionClient{c: c, name: fmt.Sprintf("c%d",
+				i), rand: rand.New(rand.NewPCG(x.seed, uint64(i))),
 				violations: violation, missing: make(map[string]time.Time), lastHeartbeat: time.Now()}
 			y.owns = []string{serviceDir + "/" + y.name}
 			if i%2 == 0 {
@@ -183,7 +184,8 @@ func checkAgreement(t *testing.T, c *testCluster, clients []*sessionClient, viol
 		for _, y := range clients {
 			id, _ := y.state()
 			if got[y.name] != id {
-				violations("members differ: %s lists %s with owner %v, want %v", m.name, y.name, got[y.name], id)
+				violations("members differ: %s lists %s with owner %v, want %v",
+					m.name, y.name, got[y.name], id)
 			}
 			delete(got, y.name)
 		}

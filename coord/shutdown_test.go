@@ -33,7 +33,8 @@ func TestShutdownReturnsDespiteHungGoroutine(t *testing.T) {
 	if err := n.Shutdown(ctx); !errors.Is(err, ErrStillStopping) ||
 		!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(),
 		"waiting for the ") {
-		t.Errorf("Shutdown while a goroutine hangs = %v, want ErrStillStopping that names the step", err)
+		t.Errorf("Shutdown while a goroutine hangs = %v, want ErrStillStopping that names the step",
+			err)
 	}
 	if _, err := Open(t.Context(), c); !errors.Is(err, ErrDirInUse) {
 		t.Errorf("Open during the shutdown = %v, want ErrDirInUse", err)
@@ -53,6 +54,7 @@ func TestShutdownReturnsDespiteHungGoroutine(t *testing.T) {
 
 // The shutdown status names the step that hangs.
 func TestHungShutdownStepDoesNotBlockOthers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := new(Node)
 		release, wrong := make(chan struct{}), errors.New("wrong")
@@ -60,7 +62,8 @@ func TestHungShutdownStepDoesNotBlockOthers(t *testing.T) {
 		taken := false
 		n.stopping.steps.run("the port", func() error { taken = true; return nil })
 		if got := n.stopping.steps.String(); !taken || got != "waiting for the disk" {
-			t.Errorf("status = %q, next step ran = %v, want waiting for the disk and true", got, taken)
+			t.Errorf("status = %q, next step ran = %v, want waiting for the disk and true",
+				got, taken)
 		}
 		close(release)
 		if err := n.stopping.steps.wait(); !errors.Is(err, wrong) {

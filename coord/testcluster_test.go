@@ -66,7 +66,8 @@ func newStoppedCluster(
 		close(gone)
 		name := fmt.Sprintf("m%d", i+1)
 		c.members = append(c.members, &testMember{
-			name: name, host: fmt.Sprintf("10.0.0.%d", i+1), dir: filepath.Join(disks, name), stopped: gone,
+			name: name, host: fmt.Sprintf("10.0.0.%d",
+				i+1), dir: filepath.Join(disks, name), stopped: gone,
 			clock: nemesis.NewClock(),
 		})
 	}

@@ -139,7 +139,8 @@ func (w *testNetwork) expectClusterData(n *Node, cluster string) {
 		v, err := n.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren})
 		slices.Sort(v.Children)
 		if err != nil || !slices.Equal(v.Children, want) {
-			w.t.Errorf("children of %s at %s of cluster %s = %v, %v, want %v", path, n.Name(), cluster, v.Children, err, want)
+			w.t.Errorf("children of %s at %s of cluster %s = %v, %v, want %v",
+				path, n.Name(), cluster, v.Children, err, want)
 		}
 	}
 }

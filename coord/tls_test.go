@@ -177,7 +177,8 @@ func TestRollingRestartEnablesTLS(t *testing.T) {
 				ready(t, n)
 				r.set(i, n)
 				if got := secured(); optional && got != (i+1)*(i+1) || !optional && got != 9 {
-					t.Errorf("optional=%v, after restarting %s: %d connections use TLS, want one per pair of TLS members", optional, names[i], got)
+					t.Errorf("optional=%v, after restarting %s: %d connections use TLS, want one per pair of TLS members",
+						optional, names[i], got)
 				}
 				<-time.After(time.Second)
 				for _, m := range r.get(i + 1).Status().Members {
@@ -186,7 +187,8 @@ func TestRollingRestartEnablesTLS(t *testing.T) {
 						want = files.mode()
 					}
 					if m.TLS != want {
-						t.Errorf("after restarting %s: TLS mode of %s = %q, want %q", names[i], m.Name, m.TLS, want)
+						t.Errorf("after restarting %s: TLS mode of %s = %q, want %q",
+							names[i], m.Name, m.TLS, want)
 					}
 				}
 			}

@@ -40,6 +40,7 @@ func (x *tracer) Begin(
 // The trace of an agent's write covers its member, the commit and the disk write, whichever member
 // leads.
 func TestAgentWriteIsTracedToLeaderDisk(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		x := &tracer{steps: make(map[string]string)}
 		c := newTestCluster(t, 1, 3, func(cfg *Config) { cfg.Tracer = x })
@@ -73,7 +74,8 @@ func TestAgentWriteIsTracedToLeaderDisk(t *testing.T) {
 				create + create + "/strata commit/strata write to disk"}; !slices.Equal(all,
 				want) ||
 				x.ended != len(x.steps) {
-				t.Errorf("write through %s with leader %s: spans = %q, %d of %d ended, want %q, all ended", m.name, c.Leader(), all, x.ended, len(x.steps), want)
+				t.Errorf("write through %s with leader %s: spans = %q, %d of %d ended, want %q, all ended",
+					m.name, c.Leader(), all, x.ended, len(x.steps), want)
 			}
 			x.mu.Unlock()
 			if err := a.Close(); err != nil {

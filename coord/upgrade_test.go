@@ -19,6 +19,7 @@ import (
 // A cluster with a 0.1.0 member stays at feature level 0 until that member runs a newer version and
 // an operator calls Upgrade.
 func TestUpgradeWaitsForOldMember(t *testing.T) {
+	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		join := []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"}
 		dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
@@ -33,7 +34,8 @@ func TestUpgradeWaitsForOldMember(t *testing.T) {
 				if !errors.Is(err, ErrCantFollow) || u.Level != 0 ||
 					u.Newest != int(strong.NewestLevel) || len(u.Waits) != 1 ||
 					!strings.Contains(u.Waits[0], want) {
-					t.Errorf("Upgrade at %s = %+v, %v, want ErrCantFollow with %q", n.Name(), u, err, want)
+					t.Errorf("Upgrade at %s = %+v, %v, want ErrCantFollow with %q",
+						n.Name(), u, err, want)
 				}
 			}
 		}
@@ -96,6 +98,7 @@ func TestUpgradeWaitsForOldMember(t *testing.T) {
 
 // A member that has been unreachable since the others started may run any version.
 func TestUpgradeWaitsForUnreachableMember(t *testing.T) {
+	t.Parallel()
 	withNetwork(t, 2, func(t *testing.T, w *testNetwork) {
 		join := []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"}
 		dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
@@ -130,6 +133,7 @@ func TestUpgradeWaitsForUnreachableMember(t *testing.T) {
 // A new cluster starts at the highest feature level that all its members support. An older member
 // is rejected, and its directory stays usable.
 func TestMemberBelowClusterFeatureLevelIsRejected(t *testing.T) {
+	t.Parallel()
 	withNetwork(t, 3, func(t *testing.T, w *testNetwork) {
 		dir := t.TempDir()
 		// Start the old member first, so that Open cannot reject it.
@@ -158,12 +162,14 @@ func TestMemberBelowClusterFeatureLevelIsRejected(t *testing.T) {
 		_, err := w.startRelease(nil, "new", "10.0.0.4", dir, 1, "10.0.0.3:7400")
 		if _, made := os.Stat(dir); !errors.Is(err, ErrOldProgram) ||
 			!strings.Contains(err.Error(), "9.0.0") || !errors.Is(made, fs.ErrNotExist) {
-			t.Errorf("Open = %v, Stat of its directory = %v, want ErrOldProgram that names 9.0.0, and no directory", err, made)
+			t.Errorf("Open = %v, Stat of its directory = %v, want ErrOldProgram that names 9.0.0, and no directory",
+				err, made)
 		}
 	})
 }
 
 func TestAutoUpgrade(t *testing.T) {
+	t.Parallel()
 	withNetwork(t, 4, func(t *testing.T, w *testNetwork) {
 		dir := t.TempDir()
 		n := w.mustStartRelease(&membership.Release{}, "one", "10.0.0.1", dir, 1)

@@ -42,7 +42,8 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		_, err := at.Put(ctx, path, []byte(value))
 		var bad *tiers.ValueError
 		if !errors.As(err, &bad) || !errors.Is(err, tiers.ErrBadValue) || !strings.Contains(err.Error(), want) {
-			t.Errorf("Put(%s, %q) at %s = %v, want a ValueError with %q", path, value, at.Name(), err, want)
+			t.Errorf("Put(%s, %q) at %s = %v, want a ValueError with %q",
+				path, value, at.Name(), err, want)
 		}
 	}
 	put := func(at *Node, path, value string) {
@@ -56,7 +57,8 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 	put(n, "/config/limits/b", "max: 100")
 	bad, err := rules.Set(ctx, agentNode, "/config/limits", limits)
 	if !errors.Is(err, rules.ErrValues) || len(bad) != 1 || bad[0].Path != "/config/limits/a" {
-		t.Errorf("Set of a rule that a stored value violates = %v, %v, want /config/limits/a and ErrValues", bad, err)
+		t.Errorf("Set of a rule that a stored value violates = %v, %v, want /config/limits/a and ErrValues",
+			bad, err)
 	}
 	if all, err := rules.List(ctx, n); err != nil || len(all) > 0 {
 		t.Errorf("List = %v, %v, want no rules", all, err)
@@ -77,7 +79,8 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		{Kind: tiers.OpSetData, Path: "/config/limits/b", Data: []byte("max: 101"), Version: tiers.AnyVersion},
 	}})
 	if !errors.Is(err, tiers.ErrBadValue) || len(r.Results) != 2 || !errors.Is(r.Results[0].Err, tiers.ErrRolledBack) {
-		t.Errorf("transaction with an invalid value = %+v, %v, want ErrBadValue and a rollback", r, err)
+		t.Errorf("transaction with an invalid value = %+v, %v, want ErrBadValue and a rollback",
+			r, err)
 	}
 	if _, err := n.Put(ctx, tiers.RulePath("/config"), []byte("max: 1")); !errors.Is(err, tiers.ErrBadValue) {
 		t.Errorf("Put of a malformed rule = %v, want ErrBadValue", err)
@@ -129,13 +132,15 @@ func (w *ruleChecker) Notify(ev tiers.Event) {
 	case strings.HasPrefix(ev.Path, rulesUnder+"/") && len(ev.Data) > 0 && w.holds:
 		w.good++
 		if last := ev.Data[len(ev.Data)-1]; last%2 == 1 != w.odd {
-			w.t.Errorf("%q was committed at %v, which violates the rule (odd = %v)", ev.Data, ev.Zxid, w.odd)
+			w.t.Errorf("%q was committed at %v, which violates the rule (odd = %v)",
+				ev.Data, ev.Zxid, w.odd)
 		}
 	}
 }
 
 // No invalid value is committed while rules and values change concurrently and leaders crash.
 func TestRulesAreEnforcedAcrossLeaderCrashes(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 7, 3, nil)
 		defer c.close()
@@ -168,7 +173,8 @@ func TestRulesAreEnforcedAcrossLeaderCrashes(t *testing.T) {
 		work.Go(func() { // changes the rule
 			for i := 0; ctx.Err() == nil; i++ {
 				if n := c.members[i%3].current(); n != nil {
-					r := rules.Rule{Checks: []rules.Check{{CEL: fmt.Sprintf("value.n %% 2 == %d", i%2)}}}
+					r := rules.Rule{Checks: []rules.Check{{CEL: fmt.Sprintf("value.n %% 2 == %d",
+						i%2)}}}
 					one, cancel := context.WithTimeout(ctx, 5*time.Second)
 					_, _ = rules.Set(one, n, rulesUnder, r, rules.KeepValues()) // may fail if its member crashes
 					cancel()
@@ -194,7 +200,8 @@ func TestRulesAreEnforcedAcrossLeaderCrashes(t *testing.T) {
 		work.Wait()
 		witness.current().Tier().Unwatch(w, "", tiers.ScopeAny)
 		if w.rules < 3 || w.good < 20 || expectRejected.Load() < 20 {
-			t.Errorf("%d rules, %d accepted values, %d rejected, want at least 3, 20 and 20", w.rules, w.good, expectRejected.Load())
+			t.Errorf("%d rules, %d accepted values, %d rejected, want at least 3, 20 and 20",
+				w.rules, w.good, expectRejected.Load())
 		}
 		t.Logf("%d rules, %d accepted values, %d rejected", w.rules, w.good, expectRejected.Load())
 	})

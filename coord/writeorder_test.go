@@ -35,6 +35,7 @@ func withOrderFixture(
 	t *testing.T, name string, level strong.Level, f func(*testing.T, *orderFixture),
 ) {
 	t.Run(fmt.Sprintf("%s/level %d", name, level), func(t *testing.T) {
+		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			old := membership.CurrentRelease()
 			old.Newest = level
@@ -154,6 +155,7 @@ func (c *orderFixture) expectValue(m *testMember, want string) {
 }
 
 func TestAppliedWritesArePrefixAfterOutage(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"member", "agent", "relay"} {
 		for _, strict := range []bool{true, false} {
 			for i, outage := range []time.Duration{6500 * time.Millisecond, 7200 * time.Millisecond} {
@@ -196,6 +198,7 @@ func testPrefix(t *testing.T, c *orderFixture, h *holder, strict bool, outage ti
 }
 
 func TestEventualWritesContinueAfterDroppedWrite(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"member", "agent"} {
 		withOrderFixture(t, kind, 3, func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry(kind))
@@ -210,6 +213,7 @@ func TestEventualWritesContinueAfterDroppedWrite(t *testing.T) {
 }
 
 func TestRejectedWriteDoesNotStopPipeline(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"member", "agent"} {
 		withOrderFixture(t, kind, 3, func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry(kind))
@@ -223,6 +227,7 @@ func TestRejectedWriteDoesNotStopPipeline(t *testing.T) {
 }
 
 func TestDelayedWriteDoesNotFollowWriteOfNewConnection(t *testing.T) {
+	t.Parallel()
 	for _, level := range []strong.Level{2, 3} {
 		for _, resumed := range []bool{false, true} {
 			name := fmt.Sprint("resumed ", resumed)
@@ -243,6 +248,7 @@ func TestDelayedWriteDoesNotFollowWriteOfNewConnection(t *testing.T) {
 }
 
 func TestPreviousHolderCannotWriteAtSameEndpoint(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"member", "agent"} {
 		withOrderFixture(t, kind, 2, func(t *testing.T, c *orderFixture) {
 			old := c.open(c.entry(kind))
@@ -258,6 +264,7 @@ func TestPreviousHolderCannotWriteAtSameEndpoint(t *testing.T) {
 
 // The agent does not notice that its client has left, and reattaches the session when it returns.
 func TestReturningAgentDoesNotReplayWrite(t *testing.T) {
+	t.Parallel()
 	for _, next := range []string{"same member", "other member", "member that dies"} {
 		withOrderFixture(t, next, 3, func(t *testing.T, c *orderFixture) {
 			old := c.open(c.entry("agent"))
@@ -286,6 +293,7 @@ func TestReturningAgentDoesNotReplayWrite(t *testing.T) {
 }
 
 func TestReturningAgentDoesNotTakeSessionFromReader(t *testing.T) {
+	t.Parallel()
 	withOrderFixture(t, "agent", 2, func(t *testing.T, c *orderFixture) {
 		old := c.open(c.entry("agent"))
 		c.isolate(orderAgentHost)
@@ -300,6 +308,7 @@ func TestReturningAgentDoesNotTakeSessionFromReader(t *testing.T) {
 }
 
 func TestAgentDropsWritesOfDetachedClient(t *testing.T) {
+	t.Parallel()
 	withOrderFixture(t, "agent", 2, func(t *testing.T, c *orderFixture) {
 		old := c.open(c.entry("agent"))
 		c.isolate(orderAgentHost)
@@ -315,6 +324,7 @@ func TestAgentDropsWritesOfDetachedClient(t *testing.T) {
 }
 
 func TestConnectingReadingAndClosingNeedNoLogEntry(t *testing.T) {
+	t.Parallel()
 	withOrderFixture(t, "member", 3, func(t *testing.T, c *orderFixture) {
 		before := c.read(c.leader, tiers.WantStat).Zxid
 		c.open(c.follower.endpoint()).close()
@@ -331,6 +341,7 @@ func TestConnectingReadingAndClosingNeedNoLogEntry(t *testing.T) {
 }
 
 func TestClosedSessionCannotBeResumed(t *testing.T) {
+	t.Parallel()
 	scenarios := map[string]func(*orderFixture, *holder){
 		"closed after a handover": func(c *orderFixture, h *holder) {
 			h.resume(c.other.endpoint()).close()
@@ -388,6 +399,7 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 }
 
 func TestOnlyQuorumConfirmsClose(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"agent", "member"} {
 		for _, outage := range []time.Duration{0, time.Millisecond, 4 * time.Second} {
 			withOrderFixture(t, fmt.Sprint(kind, "/", outage), 3, func(t *testing.T, c *orderFixture) {
@@ -410,6 +422,7 @@ func TestOnlyQuorumConfirmsClose(t *testing.T) {
 }
 
 func TestEventualWritesArePrefixAfterAgentReconnects(t *testing.T) {
+	t.Parallel()
 	for _, strict := range []bool{true, false} {
 		withOrderFixture(t, fmt.Sprint("strict ", strict), 3, func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry("agent"))

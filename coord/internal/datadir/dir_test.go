@@ -125,7 +125,8 @@ func TestCorruptDataDirs(t *testing.T) {
 		if err == nil {
 			d.Close()
 		} else if files, err := os.ReadDir(path); err != nil || len(files) != 1 {
-			t.Errorf("metadata %q: directory contains %v, %v, want only the metadata file", text, files, err)
+			t.Errorf("metadata %q: directory contains %v, %v, want only the metadata file",
+				text, files, err)
 		}
 	}
 }

@@ -78,7 +78,7 @@ func (ap *autopilot) run(ctx context.Context) {
 		ap.recordStatus(&me, &Status{Cluster: me.Cluster})
 		o := ap.observe(ctx)
 		step := Next(&o.View)
-		if o.draining || o.Coming > 0 || o.stray != "" || step != (Step{}) {
+		if o.draining || o.Joining > 0 || o.stray != "" || step != (Step{}) {
 			pause = fastCheckInterval
 		}
 		if err := ap.apply(ctx, o, step); err != nil && ctx.Err() == nil {
@@ -94,8 +94,8 @@ func (ap *autopilot) apply(ctx context.Context, o *observation, step Step) error
 	switch {
 	case o.stray != "":
 		return ap.remove(ctx, o.stray)
-	case step.Ask != "":
-		ap.recruit(ctx, step.Ask)
+	case step.Recruit != "":
+		ap.recruit(ctx, step.Recruit)
 	case step.Remove == ap.instance.name:
 		return ap.transferLeadership(ctx, Successors(&o.View))
 	case step.Remove != "":

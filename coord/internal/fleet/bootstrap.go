@@ -134,12 +134,12 @@ func (e *exchange) chooseFounders(
 	for _, name := range slices.Sorted(maps.Keys(promised)) {
 		v.Candidates = append(v.Candidates, Candidate{Name: name, Zone: seeds[name].Zone})
 	}
-	for step := Next(v); step.Ask != ""; step = Next(v) {
-		x := seeds[step.Ask]
+	for step := Next(v); step.Recruit != ""; step = Next(v) {
+		x := seeds[step.Recruit]
 		founders = append(founders, Founder{Name: x.Name, Address: x.Address, Newest: x.Newest})
 		v.Voters = append(v.Voters, Voter{Name: x.Name, Zone: x.Zone})
 		v.Candidates = slices.DeleteFunc(v.Candidates,
-			func(c Candidate) bool { return c.Name == step.Ask })
+			func(c Candidate) bool { return c.Name == step.Recruit })
 	}
 	slices.SortFunc(founders, func(a, b Founder) int { return cmp.Compare(a.Name, b.Name) })
 	return founders

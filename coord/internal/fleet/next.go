@@ -43,7 +43,7 @@ type View struct {
 	Want       int // the configured number of voters
 	Voters     []Voter
 	Candidates []Candidate
-	Coming     int // the number of recruited candidates that are not voters yet
+	Joining    int // the number of recruited candidates that are not voters yet
 	// Survivors is set if some instance may keep running after the stopping voters exit, even if it
 	// cannot become a voter now.
 	Survivors bool
@@ -51,8 +51,8 @@ type View struct {
 
 // Step is one change to the set of voters. The zero value means no change.
 type Step struct {
-	Ask    string // the candidate to recruit as a voter
-	Remove string // the voter to remove
+	Recruit string // the candidate to recruit as a voter
+	Remove  string // the voter to remove
 }
 
 // Next returns the next step toward the configured number of voters, spread evenly across zones. If
@@ -75,9 +75,9 @@ func Next(v *View) Step {
 	for _, x := range serving {
 		zones[x.Zone]++
 	}
-	missing := v.Want - len(serving) - v.Coming
+	missing := v.Want - len(serving) - v.Joining
 	best, found := choose(v.Candidates, zones)
-	urgent := slices.DeleteFunc(slices.Clone(leaving), func(x Voter) bool { return !mustGo(v, x) })
+	urgent := slices.DeleteFunc(slices.Clone(leaving), func(x Voter) bool { return !mustRemove(v, x) })
 	// An unreachable voter may have just crashed, so removing another could cost the quorum. Until
 	// it returns or is replaced, remove a live voter only if that voter is about to exit.
 	healthy := all(serving, up) && all(leaving, up)
@@ -87,8 +87,8 @@ func Next(v *View) Step {
 	case len(urgent) > 0 && (healthy || canSpareOne(v)):
 		return Step{Remove: nextToRemove(urgent).Name}
 	case missing > 0 && found:
-		return Step{Ask: best.Name}
-	case v.Coming > 0:
+		return Step{Recruit: best.Name}
+	case v.Joining > 0:
 		return Step{}
 	case len(gone) > 0 && (missing <= 0 || len(leaving) > 0 && slices.ContainsFunc(serving, up)):
 		// A failed voter without a replacement is normally kept, because the quorum needs it when
@@ -102,17 +102,17 @@ func Next(v *View) Step {
 		return Step{Remove: surplus(serving, zones).Name}
 	case missing == 0 && found && best.Settled && best.Zone != "" && zones[""] == 0 &&
 		zones[best.Zone]+1 < maxPerZone(zones):
-		return Step{Ask: best.Name} // a later step removes a voter from the fullest zone
+		return Step{Recruit: best.Name} // a later step removes a voter from the fullest zone
 	}
 	return Step{}
 }
 
-// mustGo reports whether a stopping voter must be removed now, without a replacement. That is so if
+// mustRemove reports whether a stopping voter must be removed now, without a replacement. That is so if
 // it is about to exit and another voter can keep the cluster running: one that is not stopping, or
 // one that can wait longer for a successor that is catching up.
-func mustGo(v *View, x Voter) bool {
+func mustRemove(v *View, x Voter) bool {
 	return x.Late && x.Remaining < shrinkMargin && slices.ContainsFunc(v.Voters, func(o Voter) bool {
-		return up(o) && (!o.Leaves || v.Coming > 0 && o.Remaining > x.Remaining+shrinkMargin)
+		return up(o) && (!o.Leaves || v.Joining > 0 && o.Remaining > x.Remaining+shrinkMargin)
 	})
 }
 
@@ -152,7 +152,7 @@ func up(x Voter) bool { return !x.Down && !x.Gone }
 // configuration, because no instance remains to replace them. It returns false if the view has no
 // voters, which means that the leader has not probed them yet.
 func Stays(v *View) bool {
-	return len(v.Voters) > 0 && len(v.Candidates) == 0 && v.Coming == 0 && !v.Survivors &&
+	return len(v.Voters) > 0 && len(v.Candidates) == 0 && v.Joining == 0 && !v.Survivors &&
 		all(v.Voters, func(x Voter) bool {
 			return x.Gone || x.Displaced || x.Leaves && (x.Late || len(v.Voters) == 1)
 		})

@@ -12,8 +12,8 @@ import (
 // view parses voters and candidates such as "a1* b2! c3-". The letter is the zone, or x if it is
 // unknown. A voter's suffixes are * (Leads), ~ (Down), ! (Down and Gone), ? (Displaced), _
 // (Leaves), - (Leaves and Late) and ^ (close to its deadline). A candidate with + is Settled.
-func view(want int, voters, candidates string, coming int) *View {
-	v := &View{Want: want, Coming: coming}
+func view(want int, voters, candidates string, joining int) *View {
+	v := &View{Want: want, Joining: joining}
 	for _, s := range strings.Fields(voters) {
 		remaining := time.Minute
 		if strings.Contains(s, "^") {
@@ -39,17 +39,17 @@ func TestNextVoterChange(t *testing.T) {
 		desc               string
 		want               int
 		voters, candidates string
-		coming             int
+		joining            int
 		step               string
 	}{
 		{"steady state", 3, "a1* b2 c3", "a4+ b5+", 0, ""},
-		{"new cluster grows", 3, "a1*", "a2 b3", 0, "ask b3"},
+		{"new cluster grows", 3, "a1*", "a2 b3", 0, "recruit b3"},
 		{"one promotion at a time", 3, "a1* b2", "a4 c5", 1, ""},
-		{"failed voter is replaced first", 3, "a1* b2 c3!", "a4 c5", 0, "ask c5"},
+		{"failed voter is replaced first", 3, "a1* b2 c3!", "a4 c5", 0, "recruit c5"},
 		{"failed voter is removed after its replacement", 3, "a1* b2 c3! c5", "a4", 0, "remove c3"},
 		{"failed voter without a candidate stays", 3, "a1* b2 c3!", "", 0, ""},
 		{"displaced voter is removed", 3, "a1* b2 c3?", "", 0, "remove c3"},
-		{"leaving voter is replaced first", 3, "a1* b2 c3_", "b4", 0, "ask b4"},
+		{"leaving voter is replaced first", 3, "a1* b2 c3_", "b4", 0, "recruit b4"},
 		{"leaving voter is removed after its replacement", 3, "a1* b2 c3_ b4", "", 0, "remove c3"},
 		{"leaving voter without a candidate is removed late", 3, "a1* b2 c3-", "", 0, "remove c3"},
 		{"wait in case all voters stop", 3, "a1* b2 c3_", "", 0, ""},
@@ -67,16 +67,16 @@ func TestNextVoterChange(t *testing.T) {
 		{"no voter can wait", 3, "a1*-^ b2-^", "", 1, ""},
 		{"the surplus voter is the one that is down", 3, "a1* a2 b3~ c4", "", 0, "remove b3"},
 		{"surplus voter is removed", 3, "a1* a2 b3 c4", "", 0, "remove a2"},
-		{"zone without a voter gets one", 3, "a1* a2 b3", "c4+", 0, "ask c4"},
-		{"a zone has two more than another", 3, "a1* a2 a3", "b4+", 0, "ask b4"},
+		{"zone without a voter gets one", 3, "a1* a2 b3", "c4+", 0, "recruit c4"},
+		{"a zone has two more than another", 3, "a1* a2 a3", "b4+", 0, "recruit b4"},
 		{"unsettled candidate is not used for balancing", 3, "a1* a2 a3", "b4", 0, ""},
 		{"zones are not known yet", 3, "x1* x2 x3", "b4+", 0, ""},
 		{"voter count is reduced", 3, "a1* b2 c3 d4 e5", "", 0, "remove e5"},
 	} {
 		got := ""
-		switch s := Next(view(c.want, c.voters, c.candidates, c.coming)); {
-		case s.Ask != "":
-			got = "ask " + s.Ask
+		switch s := Next(view(c.want, c.voters, c.candidates, c.joining)); {
+		case s.Recruit != "":
+			got = "recruit " + s.Recruit
 		case s.Remove != "":
 			got = "remove " + s.Remove
 		}
@@ -121,9 +121,9 @@ func TestVoterChangesConverge(t *testing.T) {
 			if steps++; steps > 40 {
 				t.Fatalf("seed %d: no fixed point after 40 steps: %+v", seed, v)
 			}
-			if s.Ask != "" {
-				i := slices.IndexFunc(v.Candidates, func(c Candidate) bool { return c.Name == s.Ask })
-				v.Voters = append(v.Voters, Voter{Name: s.Ask, Zone: v.Candidates[i].Zone})
+			if s.Recruit != "" {
+				i := slices.IndexFunc(v.Candidates, func(c Candidate) bool { return c.Name == s.Recruit })
+				v.Voters = append(v.Voters, Voter{Name: s.Recruit, Zone: v.Candidates[i].Zone})
 				v.Candidates = slices.Delete(v.Candidates, i, i+1)
 				continue
 			}
@@ -141,11 +141,13 @@ func TestVoterChangesConverge(t *testing.T) {
 			}
 		}
 		if serving > v.Want || serving < v.Want && len(v.Candidates) > 0 {
-			t.Errorf("seed %d: %d healthy voters, want as close to Want as the candidates allow: %+v", seed, serving, v)
+			t.Errorf("seed %d: %d healthy voters, want as close to Want as the candidates allow: %+v",
+				seed, serving, v)
 		}
 		for _, c := range v.Candidates {
 			if zones[c.Zone]+1 < maxPerZone(zones) {
-				t.Errorf("seed %d: zone %s has a candidate and too few voters, want balanced zones: %+v", seed, c.Zone, v)
+				t.Errorf("seed %d: zone %s has a candidate and too few voters, want balanced zones: %+v",
+					seed, c.Zone, v)
 			}
 		}
 	}

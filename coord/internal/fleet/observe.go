@@ -198,11 +198,11 @@ func (ap *autopilot) observeNonMembers(
 				o.stray = name
 			}
 		case time.Since(r.recruited) < successorGrace:
-			o.Coming++
+			o.Joining++
 		case r.Votes:
 			if time.Since(r.recruited) < recruitTimeout &&
 				(!o.draining || time.Since(r.last) < successorGrace) {
-				o.Coming++
+				o.Joining++
 			}
 		case !taken[r.Address]:
 			o.Candidates = append(o.Candidates, Candidate{
@@ -231,12 +231,12 @@ func (ap *autopilot) observeMembers(o *observation, seats []membership.Seat) {
 			time.Since(r.last) > successorGrace:
 			stalled = m.Name
 		default:
-			o.Coming++
+			o.Joining++
 		}
 	}
 	// Members are promoted one at a time, so remove an unresponsive future voter that delays
 	// others. If it is the only one, keep it: it may only be busy receiving a snapshot.
-	if o.Coming > 0 {
+	if o.Joining > 0 {
 		o.stray = cmp.Or(o.stray, stalled)
 	}
 }

@@ -42,7 +42,8 @@ func TestPaxosDecidesOnce(t *testing.T) {
 				return false
 			}
 			if decided != nil && !slices.Equal(decided, choice) {
-				t.Fatalf("seed %d: both %v and %v were chosen, want one value", seed, decided, choice)
+				t.Fatalf("seed %d: both %v and %v were chosen, want one value",
+					seed, decided, choice)
 			}
 			decided = choice
 			return true
@@ -69,6 +70,7 @@ func TestPaxosNeedsDurableAcceptors(t *testing.T) {
 	seeds[1] = Acceptor{} // its disk is lost
 	got := lastAccepted([]Acceptor{seeds[1], seeds[2]})
 	if got != nil || !seeds[1].Accept(second, []Founder{{Name: "b"}}) {
-		t.Errorf("lastAccepted after losing an acceptor = %v, want nil and a second value accepted", got)
+		t.Errorf("lastAccepted after losing an acceptor = %v, want nil and a second value accepted",
+			got)
 	}
 }

@@ -69,10 +69,12 @@ func TestDecide(t *testing.T) {
 			fails: "/locks is eventual for this member and strong in its cluster, as member a says"},
 		"conflict with uncommitted routes": {me: offerOf("b", "configured", "/locks=eventual"),
 			others: []offer{offerOf("a", "joined")}, fails: "/locks is eventual for this member"},
-		"conflict with the data directory": {me: offerOf("b", "joined", "1", "/=strong", "configured",
+		"conflict with the data directory": {me: offerOf("b",
+			"joined", "1", "/=strong", "configured",
 			"/locks=eventual"), fails: "according to its data directory"},
 		"conflict between joined members": {me: offerOf("b", "joined", "/x=eventual"),
-			others: []offer{offerOf("a", "joined")}, fails: "/x is eventual for this member and strong in its cluster, as member a says"},
+			others: []offer{offerOf("a",
+				"joined")}, fails: "/x is eventual for this member and strong in its cluster, as member a says"},
 		"conflict between new members": {me: offerOf("c"),
 			others: []offer{offerOf("a", "configured", "/locks=eventual"),
 				offerOf("b", "configured", "/=strong")},
@@ -107,7 +109,8 @@ func TestAllMembersDecideSameSettings(t *testing.T) {
 	for i := range all {
 		s, err := decide(&all[i], append(append([]offer{}, all[:i]...), all[i+1:]...))
 		if err != nil || Lookup(s.Routes, "/x").Tier != TierReadonly || s.Tick != time.Second {
-			t.Errorf("decide at %s = %+v, %v, want /x readonly and a tick of 1s", all[i].Member, s, err)
+			t.Errorf("decide at %s = %+v, %v, want /x readonly and a tick of 1s",
+				all[i].Member, s, err)
 		}
 	}
 }

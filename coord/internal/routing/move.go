@@ -126,7 +126,7 @@ func (r *Rerouter) move(ctx context.Context, c *Change, was, now *Settings) (*Ch
 func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MovePlan) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	if err := r.clearEventual(ctx, paused, r.confirmPatiently); err != nil {
+	if err := r.clearEventual(ctx, paused, r.confirmWithRetry); err != nil {
 		return err
 	}
 	// All members have finished their writes to the moving paths. Wait until the local tree
@@ -149,7 +149,7 @@ func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MoveP
 		return err
 	}
 	known := r.table.importer.Known()
-	replies, err := r.confirmPatiently(ctx,
+	replies, err := r.confirmWithRetry(ctx,
 		&moveRequest{Revision: paused.Revision, Await: encodeVector(known), Adopt: true})
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MoveP
 	for _, x := range replies {
 		known = known.Join(decodeVector(x.Known))
 	}
-	_, err = r.confirmPatiently(ctx,
+	_, err = r.confirmWithRetry(ctx,
 		&moveRequest{Revision: paused.Revision, Await: encodeVector(known)})
 	return err
 }

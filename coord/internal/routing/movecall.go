@@ -84,8 +84,8 @@ func (r *Rerouter) confirm(ctx context.Context, call *moveRequest) ([]moveReply,
 	return callAll(ctx, r, peerrpc.MethodMove, call, r.confirmLocal)
 }
 
-// confirmPatiently repeats confirm until it succeeds, leadership is lost or ctx is done.
-func (r *Rerouter) confirmPatiently(ctx context.Context, call *moveRequest) ([]moveReply, error) {
+// confirmWithRetry repeats confirm until it succeeds, leadership is lost or ctx is done.
+func (r *Rerouter) confirmWithRetry(ctx context.Context, call *moveRequest) ([]moveReply, error) {
 	return repeat(ctx, r, func() ([]moveReply, error) { return r.confirm(ctx, call) })
 }
 

@@ -1,4 +1,4 @@
-package coord
+package limits_test
 
 import (
 	"context"
@@ -17,27 +17,14 @@ import (
 // An agent that exceeds its limit is delayed, but keeps its session and ephemeral znodes.
 func TestRateLimitThrottlesOnlyMatchingAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := new(limits.Gate)
-		c := newTestCluster(t, 1, 1, func(c *Config) { c.Limits = gate })
-		defer c.close()
-		open := func(host, tag string) *agent.Agent {
-			a, err := agent.Open(t.Context(),
-				agent.Config{Members: []string{c.members[0].host + ":7400"},
-					Network: c.net.Host(host), Tag: tag, Logger: testLogger(tag)})
-			if err != nil {
-				t.Fatal(err)
-			}
-			return a
-		}
-		noisy, quiet := open("10.0.1.1", "report"), open("10.0.1.2", "shop")
-		defer noisy.Close()
-		defer quiet.Close()
+		c := newGatedCluster(t, 1)
+		gate, noisy, quiet := c.gate, c.noisy, c.quiet
 		s, err := noisy.Session(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		do(t, quiet.Tier(), 0, create("/a", tiers.Persistent))
-		do(t, noisy.Tier(), s.ID(), create("/mine", tiers.Ephemeral))
+		commit(t, quiet.Tier(), 0, createOp("/a", tiers.Persistent))
+		commit(t, noisy.Tier(), s.ID(), createOp("/mine", tiers.Ephemeral))
 		set := func(all ...limits.Limit) {
 			t.Helper()
 			if err := gate.Set(all); err != nil {
@@ -83,7 +70,7 @@ func TestRateLimitThrottlesOnlyMatchingAgent(t *testing.T) {
 			t.Errorf("100 requests of the unlimited agent took %v, want at most 5s", took)
 		}
 		began = time.Now()
-		do(t, noisy.Tier(), s.ID(), tiers.Op{Kind: tiers.OpSetData, Path: "/mine", Version: -1})
+		commit(t, noisy.Tier(), s.ID(), tiers.Op{Kind: tiers.OpSetData, Path: "/mine", Version: -1})
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("a write outside the limited path took %v, want at most 1s", took)
 		}
@@ -96,12 +83,13 @@ func TestRateLimitThrottlesOnlyMatchingAgent(t *testing.T) {
 		}
 		v, err := quiet.Tier().Read(t.Context(), tiers.Query{Path: "/mine"})
 		if err != nil || v.Stat.EphemeralOwner != s.ID() {
-			t.Errorf("Stat of the ephemeral znode = %+v, %v, want it owned by the throttled session", v.Stat, err)
+			t.Errorf("Stat of the ephemeral znode = %+v, %v, want it owned by the throttled session",
+				v.Stat, err)
 		}
 
 		// A request whose context expires while it is throttled returns a LimitedError and has no
 		// effect.
-		set(limits.Limit{Client: "10.0.1.1", Rate: 0.01})
+		set(limits.Limit{Client: c.noisyHost, Rate: 0.01})
 		if err := read(t.Context(), noisy); err != nil { // uses up the burst
 			t.Error(err)
 		}
@@ -115,28 +103,30 @@ func TestRateLimitThrottlesOnlyMatchingAgent(t *testing.T) {
 			err := request(ctx, noisy)
 			cancel()
 			var l *tiers.LimitedError
-			if !errors.As(err, &l) || l.Limit != "client=10.0.1.1" || l.After < time.Minute ||
+			if !errors.As(err, &l) || l.Limit != "client="+c.noisyHost || l.After < time.Minute ||
 				!errors.Is(err, tiers.ErrUnavailable) ||
 				!errors.Is(err, context.DeadlineExceeded) ||
 				errors.Is(err, tiers.ErrUnknownOutcome) {
-				t.Errorf("throttled %s = %v, want a LimitedError that matches ErrUnavailable and DeadlineExceeded", name, err)
+				t.Errorf("throttled %s = %v, want a LimitedError that matches ErrUnavailable and DeadlineExceeded",
+					name, err)
 			}
 		}
 		after, err := quiet.Tier().Read(t.Context(), tiers.Query{Path: "/a"})
 		if err != nil || after.Stat != before.Stat {
-			t.Errorf("Stat changed from %+v to %+v (error %v), want no change", before.Stat, after.Stat, err)
+			t.Errorf("Stat changed from %+v to %+v (error %v), want no change",
+				before.Stat, after.Stat, err)
 		}
 		// The same applies to a watch beyond the limit.
 		watch := func(ctx context.Context, a *agent.Agent, path string) error {
 			_, err := a.Tier().Read(ctx, tiers.Query{Path: path, Watch: &tiers.WatchSpec{
-				Watcher: new(nopWatcher), Scope: tiers.ScopeData}})
+				Watcher: new(discardWatcher), Scope: tiers.ScopeData}})
 			return err
 		}
 		if err := watch(t.Context(), quiet, "/a"); err != nil {
 			t.Error(err)
 		}
-		set(limits.Limit{Client: "10.0.1.1", Watches: 1000})
-		set(limits.Limit{Client: "10.0.1.1", Watches: gate.Counts(time.Now())[0].HasWatches + 1})
+		set(limits.Limit{Client: c.noisyHost, Watches: 1000})
+		set(limits.Limit{Client: c.noisyHost, Watches: gate.Counts(time.Now())[0].HasWatches + 1})
 		if err := watch(t.Context(), noisy, "/a"); err != nil {
 			t.Error(err)
 		}
@@ -145,7 +135,8 @@ func TestRateLimitThrottlesOnlyMatchingAgent(t *testing.T) {
 		var l *tiers.LimitedError
 		if err := watch(late, noisy, "/mine"); !errors.As(err, &l) ||
 			!errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("watch beyond the limit = %v, want a LimitedError that matches DeadlineExceeded", err)
+			t.Errorf("watch beyond the limit = %v, want a LimitedError that matches DeadlineExceeded",
+				err)
 		}
 		if err := write(t.Context(), quiet); err != nil { // fires the watch on /a
 			t.Error(err)
@@ -153,24 +144,27 @@ func TestRateLimitThrottlesOnlyMatchingAgent(t *testing.T) {
 		began = time.Now()
 		if err := watch(t.Context(), noisy, "/mine"); err != nil ||
 			time.Since(began) > time.Second {
-			t.Errorf("watch within the limit took %v and returned %v, want success within 1s", time.Since(began), err)
+			t.Errorf("watch within the limit took %v and returned %v, want success within 1s",
+				time.Since(began), err)
 		}
 
-		set(limits.Limit{Client: "10.0.1.1", Rate: 0.01})
+		set(limits.Limit{Client: c.noisyHost, Rate: 0.01})
 		if err := read(t.Context(), noisy); err != nil {
 			t.Error(err)
 		}
 		// A request is delayed by at most five seconds. Changes to limits are never throttled.
 		began = time.Now()
 		if err := write(t.Context(), noisy); err != nil || time.Since(began) > 6*time.Second {
-			t.Errorf("throttled write took %v and returned %v, want success within 6s", time.Since(began), err)
+			t.Errorf("throttled write took %v and returned %v, want success within 6s",
+				time.Since(began), err)
 		}
 		began = time.Now()
 		own := limits.Limit{Tag: "x", Rate: 1}
 		err = errors.Join(limits.Set(t.Context(), noisy, own),
 			limits.Remove(t.Context(), noisy, own))
 		if took := time.Since(began); err != nil || took > time.Second {
-			t.Errorf("setting and removing a limit took %v and returned %v, want success within 1s", took, err)
+			t.Errorf("setting and removing a limit took %v and returned %v, want success within 1s",
+				took, err)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package coord
+package discoveryhttp_test
 
 import (
 	"encoding/json"
@@ -9,8 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // httpClient sends requests directly to a discovery HTTP handler.
@@ -52,16 +54,19 @@ func (h httpClient) get(query string) (ids string, index uint64) {
 // through an agent. The other uses the crashed member and switches to another.
 func TestDiscoveryOverHTTPSurvivesMemberCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, 3, nil)
-		defer c.close()
-		a := openAgent(t, c, 0, agent.TLS{})
-		defer a.Close()
+		c := coordtest.NewCluster(t, 3, coordtest.Seed(3),
+			coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Tick = time.Second }))
+		a := c.Agent(c.AddAgent())
 		host := newHTTPClient(t, a)
 		defer host.Close()
-		members := make(map[string]httpClient)
-		for _, m := range c.members {
-			members[m.name] = newHTTPClient(t, m.current())
-			defer members[m.name].Close()
+		var members []httpClient
+		var first int // the member that serves the agent
+		for i := range 3 {
+			members = append(members, newHTTPClient(t, c.Node(i)))
+			defer members[i].Close()
+			if c.Node(i).Name() == a.Member() {
+				first = i
+			}
 		}
 		put := func(at httpClient, id string, want int) {
 			t.Helper()
@@ -69,12 +74,10 @@ func TestDiscoveryOverHTTPSurvivesMemberCrash(t *testing.T) {
 				t.Errorf("PUT %s: %d %s, want %d", id, code, text, want)
 			}
 		}
-		first := a.Member()
 		put(host, "app:1", 201)
 		put(members[first], "direct:1", 201)
-		until(t, "the agent sees both", func() bool {
-			ids,
-				_ := host.get("")
+		polltest.Until(t, "the agent sees both", 5*time.Millisecond, 30*time.Second, func() bool {
+			ids, _ := host.get("")
 			return ids == "app:1 direct:1"
 		})
 		_, index := host.get("")
@@ -84,13 +87,8 @@ func TestDiscoveryOverHTTPSurvivesMemberCrash(t *testing.T) {
 			response <- ids
 		}()
 		<-time.After(time.Second)
-		c.Kill(first, 0)
-		second := ""
-		for _, m := range c.members {
-			if m.name != first {
-				second = m.name
-			}
-		}
+		c.Crash(first)
+		second := (first + 1) % 3
 		<-time.After(5 * time.Second)
 		put(members[second], "new:1", 201)
 		if ids := <-response; ids != "app:1 direct:1 new:1" {

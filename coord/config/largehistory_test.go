@@ -1,4 +1,4 @@
-package coord
+package config_test
 
 import (
 	"bytes"
@@ -10,8 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/rules"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
@@ -22,8 +24,8 @@ import (
 func TestChunksAreKeptWhileReferenced(t *testing.T) {
 	longtest.Require(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, 1, func(c *Config) {
-			c.Routes = []Route{{Prefix: "/config", Tier: TierReadonly, History: 2}}
+		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
+			c.Routes = []coord.Route{{Prefix: "/config", Tier: coord.TierReadonly, History: 2}}
 			c.CheckValues = map[string]func(string, []byte) error{
 				"/config": func(_ string, value []byte) error {
 					if bytes.HasSuffix(value, []byte("?")) {
@@ -32,9 +34,8 @@ func TestChunksAreKeptWhileReferenced(t *testing.T) {
 					return nil
 				},
 			}
-		})
-		defer c.close()
-		n := c.members[0].current()
+		}))
+		n := c.Node(0)
 		value := func(i int) []byte {
 			text := make([]byte, 3<<20)
 			_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(text)
@@ -49,7 +50,8 @@ func TestChunksAreKeptWhileReferenced(t *testing.T) {
 		znodes := func() int32 {
 			t.Helper()
 			v, err := n.Tier().Read(t.Context(), tiers.Query{
-				Path: tiers.PiecesPath, Want: tiers.WantDescendants, Caller: super,
+				Path: tiers.PiecesPath, Want: tiers.WantDescendants,
+				Caller: []tiers.Identity{{Scheme: "super"}},
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -72,7 +74,8 @@ func TestChunksAreKeptWhileReferenced(t *testing.T) {
 		for i, r := range versions {
 			got, _, err := config.At(t.Context(), n, "/config/a", r.Number)
 			if err != nil || !bytes.Equal(got, value(5-i)) || r.Size != len(got) {
-				t.Errorf("version %d has %d bytes (size in the log %d, error %v), want the value written", r.Number, len(got), r.Size, err)
+				t.Errorf("version %d has %d bytes (size in the log %d, error %v), want the value written",
+					r.Number, len(got), r.Size, err)
 			}
 		}
 		if _, err = config.Rollback(t.Context(), n, "/config/a", versions[2].Number, ""); err != nil {

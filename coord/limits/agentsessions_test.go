@@ -1,4 +1,4 @@
-package coord
+package limits_test
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/tiers"
@@ -17,54 +18,54 @@ import (
 // and locks, even when its member crashes.
 func TestSessionLimitRejectsOnlyNewSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := new(limits.Gate)
-		c := newTestCluster(t, 1, 3, func(c *Config) { c.Limits = gate })
-		defer c.close()
-		noisy, quiet := openAgent(t, c, 0, agent.TLS{}), openAgent(t, c, 1, agent.TLS{})
-		defer noisy.Close()
-		defer quiet.Close()
+		c := newGatedCluster(t, 3)
+		gate, noisy, quiet := c.gate, c.noisy, c.quiet
 		held, err := lock.New(noisy, "/lock").Acquire(t.Context()) // opens the first session
 		if err != nil {
 			t.Fatal(err)
 		}
 		// open also returns the elapsed time.
-		open := func(ctx context.Context, a *agent.Agent) (*Session, time.Duration, error) {
+		open := func(ctx context.Context, a *agent.Agent) (*coord.Session, time.Duration, error) {
 			began := time.Now()
 			s, err := a.NewSession(ctx, 10*time.Second)
 			return s, time.Since(began), err
 		}
 		set := func(limit int) {
 			t.Helper()
-			err := gate.Set([]limits.Limit{{Client: "10.0.1.1", Sessions: limit}})
+			err := gate.Set([]limits.Limit{{Client: c.noisyHost, Sessions: limit}})
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
 		limited := func(err error) bool {
 			var no *tiers.LimitedError
-			return errors.As(err, &no) && no.Limit == "client=10.0.1.1" && no.After > 0
+			return errors.As(err, &no) && no.Limit == "client="+c.noisyHost && no.After > 0
 		}
 		set(3)
-		var all []*Session
+		var all []*coord.Session
 		for range 2 {
 			s, took, err := open(t.Context(), noisy)
 			if err != nil || took > time.Second {
-				t.Fatalf("NewSession within the limit took %v and returned %v, want success within 1s", took, err)
+				t.Fatalf("NewSession within the limit took %v and returned %v, want success within 1s",
+					took, err)
 			}
 			all = append(all, s)
 		}
 		if _, took, err := open(t.Context(), noisy); !limited(err) ||
 			took.Round(time.Second) != tiers.MaxThrottleDelay {
-			t.Errorf("fourth NewSession took %v and returned %v, want a LimitedError after MaxThrottleDelay", took, err)
+			t.Errorf("fourth NewSession took %v and returned %v, want a LimitedError after MaxThrottleDelay",
+				took, err)
 		}
 		short, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		if _, took, err := open(short, noisy); !limited(err) || took != 2*time.Second ||
 			!errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("fourth NewSession with a 2s deadline took %v and returned %v, want a LimitedError after 2s", took, err)
+			t.Errorf("fourth NewSession with a 2s deadline took %v and returned %v, want a LimitedError after 2s",
+				took, err)
 		}
 		if _, took, err := open(t.Context(), quiet); err != nil || took > time.Second {
-			t.Errorf("NewSession of another agent took %v and returned %v, want success within 1s", took, err)
+			t.Errorf("NewSession of another agent took %v and returned %v, want success within 1s",
+				took, err)
 		}
 		client, err := noisy.Sessions().Open(tiers.ForClient(t.Context()), 10*time.Second,
 			func(error) {})
@@ -79,12 +80,13 @@ func TestSessionLimitRejectsOnlyNewSessions(t *testing.T) {
 		})
 		s, took, err := open(t.Context(), noisy)
 		if err != nil || took < 2*time.Second || took > 3*time.Second {
-			t.Fatalf("NewSession took %v and returned %v, want success when another session closes after 2s", took, err)
+			t.Fatalf("NewSession took %v and returned %v, want success when another session closes after 2s",
+				took, err)
 		}
 
 		// Existing sessions fail over even if they exceed a lowered limit.
 		set(1)
-		c.Kill(noisy.Member(), 0)
+		c.crashNoisyMember()
 		time.Sleep(20 * time.Second) // two session timeouts
 		for _, x := range []context.Context{held.Context(), all[1].Context(), s.Context()} {
 			if x.Err() != nil {

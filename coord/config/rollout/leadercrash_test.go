@@ -1,4 +1,4 @@
-package coord
+package rollout_test
 
 import (
 	"errors"
@@ -11,19 +11,19 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	releases "github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/testkit/simdisk"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // The leader that drives a staged rollout crashes. An unhealthy release reaches at most one host
 // and is rolled back everywhere. A healthy release reaches all hosts.
 func TestRolloutsFinishAcrossLeaderCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 5, 3, nil)
-		defer c.close()
-		awaitSettings(t, c.members[0].current())
+		c := coordtest.NewCluster(t, 3, coordtest.Seed(5))
+		polltest.Until(t, "the settings are committed", 5*time.Millisecond, 30*time.Second,
+			func() bool { return c.Node(0).Settings().Revision > 0 })
 		ctx := t.Context()
-		members := c.addresses()
 		bad := config.WithHealth(func(is string) error {
 			if is[0] == 'b' {
 				return errors.New("bad")
@@ -34,12 +34,8 @@ func TestRolloutsFinishAcrossLeaderCrashes(t *testing.T) {
 		var values [hosts][2]*config.Value[string]
 		var tree *agent.Agent
 		for i := range values {
-			a, err := agent.Open(ctx, agent.Config{Members: members,
-				Network: c.net.Host(fmt.Sprint("10.0.1.", i+1))})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer a.Close()
+			a := c.Agent(c.AddAgent())
+			var err error
 			tree = a
 			for k, path := range []string{"/config/a", "/config/b"} {
 				if i == 0 {
@@ -48,7 +44,7 @@ func TestRolloutsFinishAcrossLeaderCrashes(t *testing.T) {
 					}
 				}
 				on := config.On(a, config.Host{Name: fmt.Sprint("web-", i)})
-				if values[i][k], err = config.Bind(ctx, on, path, config.Codec(plain{}),
+				if values[i][k], err = config.Bind(ctx, on, path, config.Codec(stringCodec{}),
 					bad); err != nil {
 					t.Fatal(err)
 				}
@@ -79,9 +75,7 @@ func TestRolloutsFinishAcrossLeaderCrashes(t *testing.T) {
 			// Crash the leader before the first stage or during a stage.
 			<-time.After(time.Duration(round+2) * 1300 * time.Millisecond)
 			leader := c.Leader()
-			if leader != "" {
-				c.Kill(leader, simdisk.TailKept)
-			}
+			c.Crash(leader)
 			maxHosts := 0
 			var last rollout.Record
 			for r, err := range rollout.Follow(ctx, tree, next) {
@@ -101,26 +95,23 @@ func TestRolloutsFinishAcrossLeaderCrashes(t *testing.T) {
 				want, previous = rollout.Released, next
 			}
 			if last.State != want || have(previous) != hosts || want == rollout.Back && maxHosts > 1 {
-				t.Errorf("rollout %s is %s (%s), want %s; %d of %d hosts have %s; it reached %d hosts while staged", next, last.State, last.Why, want, have(previous), hosts, previous, maxHosts)
+				t.Errorf("rollout %s is %s (%s), want %s; %d of %d hosts have %s; it reached %d hosts while staged",
+					next, last.State, last.Why, want, have(previous), hosts, previous, maxHosts)
 			}
 			if v, _, err := data.Get(ctx, tree, "/config/b"); err != nil || string(v) != previous {
 				t.Errorf("Get(/config/b) = %q, %v, want %s", v, err, previous)
 			}
-			if leader != "" {
-				if err := c.Start(leader); err != nil {
-					t.Error(err)
-				}
-				c.starts.Wait()
-			}
+			c.Restart(leader)
 		}
 	})
 }
 
-// plain is a codec that stores strings unchanged.
-type plain struct{}
+// stringCodec is a codec that stores strings unchanged.
+type stringCodec struct{}
 
-func (plain) Encode(v any) ([]byte, error) { return []byte(v.(string)), nil }
-func (plain) Decode(data []byte, into any) error {
+func (stringCodec) Encode(v any) ([]byte, error) { return []byte(v.(string)), nil }
+
+func (stringCodec) Decode(data []byte, into any) error {
 	*into.(*string) = string(data)
 	return nil
 }

@@ -1,4 +1,4 @@
-package coord
+package config_test
 
 import (
 	"bytes"
@@ -151,7 +151,7 @@ const modelStageTime = 30 * time.Second
 
 func (m *configModel) bindCanary(path string) *config.Value[string] {
 	v, err := config.Bind(m.Context(), config.On(m.anonymous, config.Host{Name: "canary"}), path,
-		config.Codec(plain{}), config.WithIdentity[string](modelOwner))
+		config.Codec(stringCodec{}), config.WithIdentity[string](modelOwner))
 	m.must(err)
 	return v
 }
@@ -245,4 +245,14 @@ func (m *configModel) collect() {
 	m.Log("collect garbage")
 	<-time.After(12 * time.Minute)
 	m.checkHistory()
+}
+
+// stringCodec is a codec that stores strings unchanged.
+type stringCodec struct{}
+
+func (stringCodec) Encode(v any) ([]byte, error) { return []byte(v.(string)), nil }
+
+func (stringCodec) Decode(data []byte, into any) error {
+	*into.(*string) = string(data)
+	return nil
 }

@@ -1,4 +1,4 @@
-package coord
+package config_test
 
 import (
 	"errors"
@@ -8,13 +8,16 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
-	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	releases "github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -123,7 +126,7 @@ func (c modelClient) Tier() tiers.Tier { return c.tier }
 type configModel struct {
 	*testing.T
 	rand             *rand.Rand
-	node             *Node
+	node             *coord.Node
 	anonymous, owner modelClient
 	oversized        int // remaining values that exceed the transaction limit
 
@@ -134,18 +137,14 @@ type configModel struct {
 
 func runConfigModel(t *testing.T, seed uint64, run func(*configModel)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, seed, 1, nil)
-		defer c.close()
-		m := &configModel{T: t, rand: rand.New(rand.NewPCG(seed, 1)), node: c.members[0].current(),
+		c := coordtest.NewCluster(t, 1, coordtest.Seed(seed))
+		m := &configModel{T: t, rand: rand.New(rand.NewPCG(seed, 1)), node: c.Node(0),
 			history: make(map[string][]modelVersion)}
-		awaitSettings(t, m.node)
+		polltest.Until(t, "the settings are committed", 5*time.Millisecond, 30*time.Second,
+			func() bool { return m.node.Settings().Revision > 0 })
 		tier := m.node.Tier()
 		if seed%2 == 0 {
-			a, err := agent.Open(t.Context(),
-				agent.Config{Members: c.addresses(), Network: c.net.Host("10.0.1.1")})
-			m.must(err)
-			defer a.Close()
-			tier = a.Tier()
+			tier = c.Agent(c.AddAgent()).Tier()
 		}
 		m.anonymous, m.owner = modelClient{tier}, modelClient{tiers.As(tier, modelOwner)}
 		run(m)

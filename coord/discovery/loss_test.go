@@ -1,4 +1,4 @@
-package coord
+package discovery_test
 
 import (
 	"errors"
@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
@@ -25,10 +27,14 @@ const (
 	propagationTime = time.Second
 )
 
+// The node indexes of the relay and of the agent behind it.
+const lossRelay, lossAgent = 3, 4
+
 // lossFixture registers instances as ZooKeeper clients do, with one session each and no
 // announcement before they leave, and observes the service from a member, an agent and a relay.
 type lossFixture struct {
-	*testCluster
+	*coordtest.Cluster
+	t        *testing.T
 	dir      string
 	agent    *agent.Agent
 	readers  map[string]discovery.Reader
@@ -39,22 +45,25 @@ type lossFixture struct {
 func withLossFixture(t *testing.T, dir string, test func(*testing.T, *lossFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, 3, func(c *Config) { c.ContainerCheckInterval = cleanInterval })
-		defer c.close()
-		relay := c.openAgent("10.0.1.1", "", "10.0.0.2:7400")
-		defer relay.Close()
-		behind := c.openAgent("10.0.1.2", "", "10.0.1.1:7400")
-		defer behind.Close()
+		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+			cfg.ContainerCheckInterval, cfg.Tick = cleanInterval, time.Second
+		}))
+		relay := c.Agent(c.AddAgent(func(cfg *agent.Config) {
+			cfg.Members, cfg.Listen = []string{c.Host(1) + ":7400"}, c.Host(lossRelay)+":7400"
+		}))
+		behind := c.Agent(c.AddAgent(func(cfg *agent.Config) {
+			cfg.Members = []string{relay.Addr().String()}
+		}))
 		f := &lossFixture{
-			testCluster: c, dir: dir, agent: relay, sessions: make(map[string]*session.Session),
+			Cluster: c, t: t, dir: dir, agent: relay, sessions: make(map[string]*session.Session),
 			watchers: make(map[string]*discovery.Watcher),
 			readers: map[string]discovery.Reader{
-				"member": c.members[2].current(), "agent": relay, "agent behind a relay": behind,
+				"member": c.Node(2), "agent": relay, "agent behind a relay": behind,
 			},
 		}
 		for name, r := range f.readers {
 			w, err := discovery.Follow(t.Context(), r, dir)
-			failOnError(t, err)
+			requireNoError(t, err)
 			defer w.Close()
 			f.watchers[name] = w
 		}
@@ -77,9 +86,9 @@ func onBothTiers(t *testing.T, test func(*testing.T, *lossFixture)) {
 func (f *lossFixture) write(id string, op tiers.Op) {
 	f.t.Helper()
 	op.Path, op.Version = f.dir+"/"+id, tiers.AnyVersion
-	_, err := tiers.Do(f.t.Context(), f.members[0].current().Tier(),
+	_, err := tiers.Do(f.t.Context(), f.Node(0).Tier(),
 		tiers.Txn{Session: f.sessions[id].ID(), Ops: []tiers.Op{op}})
-	failOnError(f.t, err)
+	requireNoError(f.t, err)
 }
 
 func instanceData(id, state string) []byte {
@@ -94,10 +103,10 @@ func (f *lossFixture) each(action func(string), ids string) {
 }
 
 func (f *lossFixture) register(id string) {
-	n := f.members[0].current()
-	failOnError(f.t, servicedir.Create(f.t.Context(), n.Tier(), f.dir))
+	n := f.Node(0)
+	requireNoError(f.t, servicedir.Create(f.t.Context(), n.Tier(), f.dir))
 	s, err := n.NewSession(f.t.Context(), lossSessionTimeout)
-	failOnError(f.t, err)
+	requireNoError(f.t, err)
 	f.sessions[id] = s
 	f.write(id, tiers.Op{
 		Kind: tiers.OpCreate, Mode: tiers.Ephemeral, ACL: tiers.OpenACL, Data: instanceData(id, ""),
@@ -114,14 +123,14 @@ func (f *lossFixture) delete(id string) {
 }
 
 func (f *lossFixture) close(id string) {
-	failOnError(f.t, f.sessions[id].Close(f.t.Context()))
+	requireNoError(f.t, f.sessions[id].Close(f.t.Context()))
 	delete(f.sessions, id)
 }
 
 // crash lets the sessions of instances expire.
 func (f *lossFixture) crash(ids string) {
 	f.each(func(id string) {
-		failOnError(f.t, f.sessions[id].Abandon(f.t.Context(), tiers.ErrClosed))
+		requireNoError(f.t, f.sessions[id].Abandon(f.t.Context(), tiers.ErrClosed))
 		delete(f.sessions, id)
 	}, ids)
 	<-time.After(2 * lossSessionTimeout)
@@ -145,11 +154,12 @@ func (f *lossFixture) observe() string {
 	want := f.watchers["member"].Set()
 	for name, r := range f.readers {
 		fresh, err := discovery.Follow(f.t.Context(), r, f.dir)
-		failOnError(f.t, err)
+		requireNoError(f.t, err)
 		fresh.Close()
 		for age, s := range map[string]*discovery.Set{"old": f.watchers[name].Set(), "new": fresh.Set()} {
 			if describeReady(s) != describeReady(want) || s.Rule() != want.Rule() {
-				f.t.Fatalf("%s watcher on the %s has %q (%v), but the member's has %q (%v)", age, name,
+				f.t.Fatalf("%s watcher on the %s has %q (%v), but the member's has %q (%v)",
+					age, name,
 					describeReady(s), s.Rule(), describeReady(want), want.Rule())
 			}
 		}
@@ -184,10 +194,10 @@ func TestRemovalsDuringPartitionAreExplainedAfterHealing(t *testing.T) {
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b c d e")
 		f.expect("a b c d e")
-		f.net.Partition([]string{"10.0.1.1", "10.0.1.2"}, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"})
+		f.Partition([]int{lossRelay, lossAgent})
 		f.each(f.close, "a b c d")
 		<-time.After(time.Minute)
-		f.net.Heal()
+		f.Heal()
 		<-time.After(20 * time.Second)
 		f.expect("e")
 	})
@@ -203,7 +213,7 @@ func TestSessionExpiryTriggersProtection(t *testing.T) {
 		f.expect("a! b! c! d! f")
 		f.register("a")
 		f.expect("a b! c! d! f")
-		failOnError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
+		requireNoError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
 		<-time.After(10 * time.Second)
 		f.expect("a f") // two of four is not a majority
 		if err := discovery.Remove(t.Context(), f.agent, f.dir, "a"); !errors.Is(err, tiers.ErrNotEmpty) {
@@ -221,10 +231,10 @@ func TestRemoveDeadService(t *testing.T) {
 		f.crash("a b")
 		<-time.After(3 * cleanInterval) // the cleaner must leave it alone
 		f.expect("a! b!")
-		failOnError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
+		requireNoError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
 		<-time.After(10 * time.Second)
 		f.expect("a!")
-		failOnError(t, discovery.Remove(t.Context(), f.agent, f.dir, ""))
+		requireNoError(t, discovery.Remove(t.Context(), f.agent, f.dir, ""))
 		f.expect("")
 		if err := discovery.Remove(t.Context(), f.agent, f.dir, ""); !errors.Is(err, tiers.ErrNoNode) {
 			t.Errorf("second Remove = %v, want ErrNoNode", err)
@@ -238,16 +248,16 @@ func TestProtectionSurvivesMemberRestart(t *testing.T) {
 		f.register("a")
 		f.crash("a")
 		f.expect("a!")
-		for _, name := range f.Members() {
-			f.Stop(name)
-			failOnError(t, f.Start(name))
-			f.starts.Wait()
-			ready(t, f.member(name).current())
+		for i := range 3 {
+			requireNoError(t, f.Node(i).Close())
+			f.Crash(i)
+			f.Restart(i)
+			f.WaitReady()
 		}
 		<-time.After(30 * time.Second)
-		f.readers["member"] = f.members[2].current()
+		f.readers["member"] = f.Node(2)
 		w, err := discovery.Follow(t.Context(), f.readers["member"], f.dir)
-		failOnError(t, err)
+		requireNoError(t, err)
 		defer w.Close()
 		f.watchers["member"] = w
 		f.expect("a!")
@@ -293,15 +303,16 @@ func TestCallersAgreeUnderRandomEvents(t *testing.T) {
 func TestEmptyServicesAreDeleted(t *testing.T) {
 	t.Parallel()
 	withLossFixture(t, "/services/team/api", func(t *testing.T, f *lossFixture) {
-		ctx, n := t.Context(), f.members[0].current()
+		ctx, n := t.Context(), f.Node(0)
 		f.register("a")
-		putValue(t, n, "/services/foreign", "")
-		failOnError(t, servicedir.Create(ctx, n.Tier(), "/services/locked"))
-		_, err := tiers.Do(ctx, n.Tier(), tiers.Txn{Ops: []tiers.Op{{
+		_, err := n.Put(ctx, "/services/foreign", nil)
+		requireNoError(t, err)
+		requireNoError(t, servicedir.Create(ctx, n.Tier(), "/services/locked"))
+		_, err = tiers.Do(ctx, n.Tier(), tiers.Txn{Ops: []tiers.Op{{
 			Kind: tiers.OpSetACL, Path: "/services/locked", Version: tiers.AnyVersion,
 			ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}},
 		}}})
-		failOnError(t, err)
+		requireNoError(t, err)
 		directory := discovery.NewDirectory(f.agent, "/services", 10)
 		defer directory.Close()
 		expectNames := func(want ...string) {
@@ -313,11 +324,18 @@ func TestEmptyServicesAreDeleted(t *testing.T) {
 		}
 		expectNames("foreign", "locked", "team", "team/api")
 		team, release, err := directory.Use(ctx, "team")
-		failOnError(t, err)
+		requireNoError(t, err)
 		if release(); team.Set().Len() != 0 {
 			t.Errorf("the nested service appears as an instance: %v", team.Instances())
 		}
 		f.close("a")
 		expectNames("foreign", "locked")
 	})
+}
+
+func requireNoError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -1,4 +1,4 @@
-package coord
+package limits_test
 
 import (
 	"fmt"
@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/tiers"
@@ -18,21 +17,8 @@ import (
 // keeps its write order even when its member crashes, and its lock releases are not delayed.
 func TestThrottledSessionKeepsOrderAndReleasesLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := new(limits.Gate)
-		c := newTestCluster(t, 1, 3, func(c *Config) { c.Limits = gate })
-		defer c.close()
-		members := c.addresses()
-		open := func(host, tag string) *agent.Agent {
-			a, err := agent.Open(t.Context(), agent.Config{Members: members, Tag: tag,
-				Network: c.net.Host(host), Logger: testLogger(tag)})
-			if err != nil {
-				t.Fatal(err)
-			}
-			return a
-		}
-		noisy, quiet := open("10.0.1.1", "report"), open("10.0.1.2", "shop")
-		defer noisy.Close()
-		defer quiet.Close()
+		c := newGatedCluster(t, 3)
+		gate, noisy, quiet := c.gate, c.noisy, c.quiet
 		s, err := noisy.Session(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -47,7 +33,7 @@ func TestThrottledSessionKeepsOrderAndReleasesLocks(t *testing.T) {
 
 		made, began := 0, time.Now()
 		for ; time.Since(began) < 20*time.Second; made++ { // two session timeouts
-			do(t, noisy.Tier(), s.ID(), create(fmt.Sprint("/one-", made), tiers.Ephemeral))
+			commit(t, noisy.Tier(), s.ID(), createOp(fmt.Sprint("/one-", made), tiers.Ephemeral))
 		}
 		if made < 190 || made > 210 {
 			t.Errorf("%d creates in 20 seconds, want about 200", made)
@@ -56,9 +42,9 @@ func TestThrottledSessionKeepsOrderAndReleasesLocks(t *testing.T) {
 		// Concurrent lock acquisitions share the limit. Releases are not throttled.
 		var turns atomic.Int64
 		var work sync.WaitGroup
-		do(t, quiet.Tier(), 0, create("/turns", tiers.Persistent))
+		commit(t, quiet.Tier(), 0, createOp("/turns", tiers.Persistent))
 		for i := range 20 {
-			do(t, quiet.Tier(), 0, create(fmt.Sprint("/turns/", i), tiers.Persistent))
+			commit(t, quiet.Tier(), 0, createOp(fmt.Sprint("/turns/", i), tiers.Persistent))
 		}
 		began = time.Now()
 		for i := range 20 {
@@ -83,15 +69,16 @@ func TestThrottledSessionKeepsOrderAndReleasesLocks(t *testing.T) {
 		var sent []*tiers.Pending
 		for i := range 200 {
 			sent = append(sent, noisy.Tier().Submit(t.Context(), tiers.Txn{Session: s.ID(),
-				Ops: []tiers.Op{create(fmt.Sprint("/many-", i), tiers.Ephemeral)}}))
+				Ops: []tiers.Op{createOp(fmt.Sprint("/many-", i), tiers.Ephemeral)}}))
 		}
 		began = time.Now()
-		time.AfterFunc(5*time.Second, func() { c.Kill(noisy.Member(), 0) })
+		time.AfterFunc(5*time.Second, func() { c.crashNoisyMember() })
 		last := tiers.Zxid(0)
 		for i, x := range sent {
 			r, err := x.Wait(t.Context())
 			if err != nil || r.Zxid <= last {
-				t.Errorf("create %d = zxid %v after %v, error %v, want increasing zxids", i, r.Zxid, last, err)
+				t.Errorf("create %d = zxid %v after %v, error %v, want increasing zxids",
+					i, r.Zxid, last, err)
 			}
 			last = r.Zxid
 		}
@@ -102,7 +89,7 @@ func TestThrottledSessionKeepsOrderAndReleasesLocks(t *testing.T) {
 		began = time.Now()
 		for i := range 100 {
 			noisy.Tier().Submit(t.Context(), tiers.Txn{Session: s.ID(),
-				Ops: []tiers.Op{create(fmt.Sprint("/more-", i), tiers.Ephemeral)}})
+				Ops: []tiers.Op{createOp(fmt.Sprint("/more-", i), tiers.Ephemeral)}})
 		}
 		if err := held.Release(t.Context()); err != nil {
 			t.Error(err)

@@ -1,10 +1,12 @@
-package coord
+package routing_test
 
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -19,17 +21,16 @@ func TestParentOfMountPointIsNotDeleted(t *testing.T) {
 		tier   string // of the mount point
 		move   bool
 	}{
-		"container, moved child":  {"", container, TierEventual, true},
-		"TTL znode, moved child":  {"", expiring, TierEventual, true},
-		"container, added route":  {"", container, TierEventual, false},
-		"TTL znode, added route":  {"", expiring, TierEventual, false},
-		"container, eventual dir": {"/services", container, TierStrong, false},
-		"TTL znode, eventual dir": {"/services", expiring, TierStrong, false},
+		"container, moved child":  {"", container, coord.TierEventual, true},
+		"TTL znode, moved child":  {"", expiring, coord.TierEventual, true},
+		"container, added route":  {"", container, coord.TierEventual, false},
+		"TTL znode, added route":  {"", expiring, coord.TierEventual, false},
+		"container, eventual dir": {"/services", container, coord.TierStrong, false},
+		"TTL znode, eventual dir": {"/services", expiring, coord.TierStrong, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
-				n := w.startVoters(1)[0]
-				awaitSettings(t, n)
+			synctest.Test(t, func(t *testing.T) {
+				n := startCluster(t, 1)[0]
 				remove := func(path string) tiers.Op {
 					return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 				}
@@ -41,11 +42,11 @@ func TestParentOfMountPointIsNotDeleted(t *testing.T) {
 				if !c.move {
 					do(t, n.Tier(), 0, remove(mount))
 				}
-				changeRoutes(t, n, RouteChange{
-					Set: []Route{{Prefix: mount, Tier: c.tier}}, Move: c.move,
+				changeRoutes(t, n, coord.RouteChange{
+					Set: []coord.Route{{Prefix: mount, Tier: c.tier}}, Move: c.move,
 				})
 				<-time.After(150 * time.Second) // two scans
-				if isMissing(t, n.Tier(), parent) {
+				if isMissing(t, n, parent) {
 					t.Fatalf("%s was deleted, although it has the mount point %s", parent, mount)
 				}
 				_, err := tiers.Do(t.Context(), n.Tier(), tiers.Txn{Ops: []tiers.Op{remove(parent)}})
@@ -53,10 +54,11 @@ func TestParentOfMountPointIsNotDeleted(t *testing.T) {
 					t.Errorf("delete %s = %v, want %v", parent, err, tiers.ErrNotEmpty)
 				}
 
-				changeRoutes(t, n, RouteChange{Remove: []string{mount}, Hide: true})
+				changeRoutes(t, n, coord.RouteChange{Remove: []string{mount}, Hide: true})
 				<-time.After(150 * time.Second)
-				if !isMissing(t, n.Tier(), parent) {
-					t.Errorf("%s still exists after the route of its only child was removed", parent)
+				if !isMissing(t, n, parent) {
+					t.Errorf("%s still exists after the route of its only child was removed",
+						parent)
 				}
 			})
 		})
