@@ -180,7 +180,8 @@ func TestPlantedFleets(t *testing.T) {
 	}{
 		{
 			"resumed feed skips a change", agentFlaw{late: true},
-			repeatFault(time.Second, 0, (*agentWorkload).resetAgentConnection, nil), []string{"corrupt cache"},
+			repeatFault(time.Second, 0, (*agentWorkload).resetAgentConnection,
+				nil), []string{"corrupt cache"},
 		},
 		{
 			"staleness is measured from the response", agentFlaw{understateAge: true},
@@ -194,7 +195,8 @@ func TestPlantedFleets(t *testing.T) {
 		},
 		{
 			"applied write is resent", agentFlaw{resend: true},
-			repeatFault(1500*time.Millisecond, 300*time.Millisecond, (*agentWorkload).killServingMember, slow),
+			repeatFault(1500*time.Millisecond, 300*time.Millisecond,
+				(*agentWorkload).killServingMember, slow),
 			[]string{"out of nothing"},
 		},
 	}

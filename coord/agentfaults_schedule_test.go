@@ -41,11 +41,11 @@ func (w *agentWorkload) restart(r *rand.Rand) nemesis.Fault {
 }
 
 func (w *agentWorkload) anyFault(r *rand.Rand) nemesis.Fault {
-	who := []nemesis.Who{nemesis.Anyone, nemesis.Leader}[r.IntN(2)]
+	target := []nemesis.Who{nemesis.Anyone, nemesis.Leader}[r.IntN(2)]
 	switch r.IntN(25) {
 	case 22, 23, 24:
 		return nemesis.DiskSlow{
-			Who: who, By: time.Millisecond + time.Duration(r.Int64N(int64(300*time.Millisecond))),
+			Who: target, By: time.Millisecond + time.Duration(r.Int64N(int64(300*time.Millisecond))),
 		}
 	case 20, 21:
 		return w.slowLinks()
@@ -55,15 +55,15 @@ func (w *agentWorkload) anyFault(r *rand.Rand) nemesis.Fault {
 		return nemesis.Partition{Shape: nemesis.Isolate}
 	case 2:
 		shapes := []nemesis.Cut{nemesis.Symmetric, nemesis.OneWay, nemesis.Bridge, nemesis.Deaf}
-		return nemesis.Partition{Shape: shapes[r.IntN(len(shapes))], Who: who}
+		return nemesis.Partition{Shape: shapes[r.IntN(len(shapes))], Who: target}
 	case 3:
 		return nemesis.Delay{High: time.Duration(r.Int64N(int64(300 * time.Millisecond)))}
 	case 4:
 		return nemesis.Loss{Share: 0.2 * r.Float64()}
 	case 5:
-		return nemesis.Reset{Who: who}
+		return nemesis.Reset{Who: target}
 	case 6, 7:
-		return w.freezeMember(who)
+		return w.freezeMember(target)
 	case 8, 9:
 		return w.freezeAgent()
 	case 10, 11, 12:
@@ -177,10 +177,10 @@ func (w *agentWorkload) freezeAgent() nemesis.Fault {
 }
 
 // freezeMember suspends a member's network traffic, as if the process were paused.
-func (w *agentWorkload) freezeMember(who nemesis.Who) nemesis.Fault {
+func (w *agentWorkload) freezeMember(target nemesis.Who) nemesis.Fault {
 	return agentFault{"member frozen", func(_ *agentHost, r *rand.Rand) (func(), string) {
 		name := w.c.members[r.IntN(len(w.c.members))].name
-		if l := w.c.Leader(); who == nemesis.Leader && l != "" {
+		if l := w.c.Leader(); target == nemesis.Leader && l != "" {
 			name = l
 		}
 		host := w.c.Host(name)

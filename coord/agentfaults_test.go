@@ -219,14 +219,14 @@ func (w *agentWorkload) services(ctx context.Context, at string, t tiers.Tier) s
 }
 
 // await records a violation unless the check returns "" within five seconds.
-func (w *agentWorkload) await(what string, violations func() string) {
+func (w *agentWorkload) await(desc string, check func() string) {
 	for end := time.Now().Add(5 * time.Second); ; <-time.After(20 * time.Millisecond) {
-		cause := violations()
+		cause := check()
 		if cause == "" {
 			return
 		}
 		if time.Now().After(end) {
-			w.violation("%s: %s", what, cause)
+			w.violation("%s: %s", desc, cause)
 			return
 		}
 	}

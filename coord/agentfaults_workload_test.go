@@ -212,7 +212,8 @@ func (a *agentHost) live(ctx context.Context, life int) {
 	}
 	u := newAgentApp(a, p, life)
 	var work sync.WaitGroup
-	for i, run := range []func(context.Context, *rand.Rand){u.write, u.configure, u.lock, u.recordLeases} {
+	for i, run := range []func(context.Context, *rand.Rand){u.write, u.configure, u.lock,
+		u.recordLeases} {
 		r := rand.New(rand.NewPCG(a.w.seed, a.rand.Uint64()+uint64(i)))
 		work.Go(func() { run(ctx, r) })
 	}
@@ -271,7 +272,7 @@ func (x *ackLog) before(path string, at time.Time) (last ack) {
 
 // leaseChecker checks that no session expires before the SafeUntil time that its holder received.
 type leaseChecker struct {
-	violations func(format string, args ...any)
+	violation func(format string, args ...any)
 
 	mu    sync.Mutex
 	until map[tiers.SessionID]time.Time // guarded by mu; the latest SafeUntil
@@ -281,8 +282,8 @@ type leaseChecker struct {
 	closed map[string]bool
 }
 
-func (x *leaseChecker) init(violations func(string, ...any)) {
-	x.violations = violations
+func (x *leaseChecker) init(violation func(string, ...any)) {
+	x.violation = violation
 	x.until, x.ended = make(map[tiers.SessionID]time.Time), make(map[tiers.SessionID]time.Time)
 	x.of, x.closed = make(map[tiers.SessionID]string), make(map[string]bool)
 }
@@ -300,7 +301,7 @@ func (x *leaseChecker) note(holder string, id tiers.SessionID, until time.Time) 
 	ended, release := x.ended[id]
 	x.mu.Unlock()
 	if release && ended.Before(until) {
-		x.violations("session expired early: session %v of %s ended %v before its SafeUntil",
+		x.violation("session expired early: session %v of %s ended %v before its SafeUntil",
 			id, holder, until.Sub(ended))
 	}
 }
@@ -310,8 +311,8 @@ func (x *leaseChecker) close(holder string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.closed[holder] = true
-	for id, who := range x.of {
-		if who == holder {
+	for id, name := range x.of {
+		if name == holder {
 			delete(x.until, id)
 		}
 	}
@@ -327,7 +328,7 @@ func (x *leaseChecker) end(id tiers.SessionID) {
 	early, holder := time.Until(x.until[id]), x.of[id]
 	x.mu.Unlock()
 	if !known && early > 0 {
-		x.violations("session expired early: session %v of %s ended %v before its SafeUntil",
+		x.violation("session expired early: session %v of %s ended %v before its SafeUntil",
 			id, holder, early)
 	}
 }

@@ -155,7 +155,8 @@ func TestAgentNodeAuthenticatesWithKeyOrCertificate(t *testing.T) {
 		Role: Agent, Join: []string{two.Addr().String()}, KeyFile: key,
 		TLS: tlsFiles(t, ca, certs.Holder{Name: "web"}, year),
 	}))
-	for _, files := range []TLS{{}, tlsFiles(t, ca, certs.Holder{Name: "three", Member: true}, year)} {
+	for _, files := range []TLS{{}, tlsFiles(t, ca, certs.Holder{Name: "three", Member: true},
+		year)} {
 		ready(t, openNode(t, Config{
 			Role: Auto, Dir: t.TempDir(), Bind: "127.0.0.1:0", KeyFile: key, TLS: files,
 		}))

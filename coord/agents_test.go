@@ -65,7 +65,8 @@ func TestAgentsConformToTierContracts(t *testing.T) {
 					for i := range n {
 						a := openAgent(t, c, i, agent.TLS{})
 						agents = append(agents, a)
-						x.Members = append(x.Members, tiertest.Member{Tier: a.Tier(), Sessions: a.Sessions()})
+						x.Members = append(x.Members,
+							tiertest.Member{Tier: a.Tier(), Sessions: a.Sessions()})
 					}
 					t.Cleanup(func() {
 						for _, a := range agents {
@@ -132,10 +133,12 @@ func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
 		do(t, web.Tier(), 0, private)
 		private.Path = "/private-too"
 		do(t, db.Tier(), 0, private)
-		super := []tiers.Identity{{Scheme: "super"}, {Scheme: "x509", ID: "CN=web"}, {Scheme: "x509", ID: "CN=db"}}
+		super := []tiers.Identity{{Scheme: "super"}, {Scheme: "x509", ID: "CN=web"},
+			{Scheme: "x509", ID: "CN=db"}}
 		for path, allowed := range map[string]*agent.Agent{"/private": web, "/private-too": db} {
 			for _, a := range []*agent.Agent{web, db} {
-				_, err := a.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData, Caller: super})
+				_, err := a.Tier().Read(t.Context(),
+					tiers.Query{Path: path, Want: tiers.WantData, Caller: super})
 				if a == allowed && err != nil || a != allowed && !errors.Is(err, tiers.ErrNoAuth) {
 					t.Errorf("Read(%s) by non-owner=%v: %v, want ErrNoAuth only for a non-owner",
 						path, a != allowed, err)
@@ -196,7 +199,8 @@ func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
 		x := &credentials{t, newCA(t)}
 		if secured {
 			tune = x.members()
-			files = []agent.TLS{x.certificate("a", year), x.token("b"), x.certificate("c", year), x.token("d")}
+			files = []agent.TLS{x.certificate("a", year), x.token("b"), x.certificate("c", year),
+				x.token("d")}
 		}
 		c := newTestCluster(t, 1, 3, tune)
 		defer c.close()
@@ -216,7 +220,8 @@ func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
 			a := openAgentAt(t, c, i, files[i], at)
 			defer a.Close()
 			agents = append(agents, a)
-			r, err := discovery.Register(t.Context(), a, "/services/api", discovery.Instance{ID: fmt.Sprint("i", i)})
+			r, err := discovery.Register(t.Context(), a, "/services/api",
+				discovery.Instance{ID: fmt.Sprint("i", i)})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -53,7 +53,8 @@ func TestScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 				c.addPod()
 				prepare(c)
 				c.start("m0", "m3", "m4")
-				assertNoBootstrap(t, "m1:7400 is unreachable", c.node("m0"), c.node("m3"), c.node("m4"))
+				assertNoBootstrap(t, "m1:7400 is unreachable", c.node("m0"), c.node("m3"),
+					c.node("m4"))
 				c.Move("m1", c.Host("m1"))
 				c.Move("m2", c.Host("m2"))
 				c.awaitRecovery()

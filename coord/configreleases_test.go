@@ -56,9 +56,11 @@ func TestConfigReleasesAreAtomicAcrossLeaderCrashes(t *testing.T) {
 						continue
 					}
 					one, cancel := context.WithTimeout(ctx, 10*time.Second)
-					p, err := releases.Prepare(one, n, releases.Release{Name: name, Changes: []releases.Change{
-						{Path: "/config/a", Value: []byte(name)}, {Path: "/config/b", Value: []byte(name)},
-					}})
+					p, err := releases.Prepare(one, n,
+						releases.Release{Name: name, Changes: []releases.Change{
+							{Path: "/config/a", Value: []byte(name)}, {Path: "/config/b",
+								Value: []byte(name)},
+						}})
 					if err == nil {
 						_, err = p.Apply(one)
 					}

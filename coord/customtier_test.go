@@ -141,7 +141,9 @@ func TestRouteToCustomTierRequiresItOnAllMembers(t *testing.T) {
 			t.Errorf("effects = %+v, want one change from strong to mine", plan.Effects)
 		}
 		for _, n := range ns {
-			until(t, "the member has the new route", func() bool { return n.Tier().Contract("/x").Tier == "mine" })
+			until(t, "the member has the new route", func() bool {
+				return n.Tier().Contract("/x").Tier == "mine"
+			})
 		}
 		if count := e.count.Load(); count != 2 { // the creation and the route change
 			t.Errorf("watcher received %d events, want 2", count)

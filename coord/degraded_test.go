@@ -53,7 +53,8 @@ func TestVoterWithExpiredCertificateIsUnavailable(t *testing.T) {
 			t.Errorf("Voters = %+v, QuorumErr = %v, want an expired certificate at m3 and an error",
 				voters, expired.QuorumErr())
 		}
-		if voters := c.members[0].current().Voters(t.Context()); len(voters) != 3 || voters[2].Problem == "" {
+		if voters := c.members[0].current().Voters(t.Context()); len(voters) != 3 ||
+			voters[2].Problem == "" {
 			t.Errorf("Voters at another member = %+v, want a problem at m3", voters)
 		}
 	})

@@ -32,10 +32,10 @@ var (
 // nodeAs is a node whose requests carry an identity.
 type nodeAs struct {
 	*Node
-	who tiers.Identity
+	caller tiers.Identity
 }
 
-func (n nodeAs) Tier() tiers.Tier { return tiers.As(n.Node.Tier(), n.who) }
+func (n nodeAs) Tier() tiers.Tier { return tiers.As(n.Node.Tier(), n.caller) }
 
 func aclConfig(t *testing.T, name string) Config {
 	return Config{Name: name, Dir: filepath.Join(t.TempDir(), name), Routes: []Route{
@@ -65,13 +65,13 @@ func expectACL(t *testing.T, n *Node, path string, want []tiers.ACL) {
 // expectWriters checks that of web, batch and guest, only the given ones may overwrite path.
 func expectWriters(t *testing.T, n *Node, path string, writers ...tiers.Identity) {
 	t.Helper()
-	for _, who := range []tiers.Identity{aclWeb, aclBatch, aclGuest} {
-		_, err := tiers.Do(t.Context(), tiers.As(n.Tier(), who), tiers.Txn{Ops: []tiers.Op{
+	for _, caller := range []tiers.Identity{aclWeb, aclBatch, aclGuest} {
+		_, err := tiers.Do(t.Context(), tiers.As(n.Tier(), caller), tiers.Txn{Ops: []tiers.Op{
 			{Kind: tiers.OpSetData, Path: path, Data: []byte("1"), Version: tiers.AnyVersion},
 		}})
-		if may := slices.Contains(writers, who); may && err != nil ||
-			!may && !errors.Is(err, tiers.ErrNoAuth) {
-			t.Errorf("write %s as %s: %v, want allowed = %v", path, who.ID, err, may)
+		if allowed := slices.Contains(writers, caller); allowed && err != nil ||
+			!allowed && !errors.Is(err, tiers.ErrNoAuth) {
+			t.Errorf("write %s as %s: %v, want allowed = %v", path, caller.ID, err, allowed)
 		}
 	}
 }
@@ -83,16 +83,16 @@ func TestRegistrationsDeriveTheirACL(t *testing.T) {
 		ready(t, n)
 		for _, root := range []string{"/services", "/strong"} {
 			putACL(t, n, root, createOnly)
-			for i, who := range []tiers.Identity{aclWeb, aclBatch} {
+			for i, caller := range []tiers.Identity{aclWeb, aclBatch} {
 				id := fmt.Sprint("i", i)
-				r, err := discovery.Register(t.Context(), nodeAs{n, who}, root+"/team/api",
+				r, err := discovery.Register(t.Context(), nodeAs{n, caller}, root+"/team/api",
 					discovery.Instance{ID: id, Addr: "10.0.0.9:80"})
 				if err != nil {
 					t.Fatal(err)
 				}
 				expectWriters(t, n, root+"/team/api/"+id, aclWeb, aclBatch)
 				if err := r.Close(); err != nil {
-					t.Errorf("deregister as %s: %v", who.ID, err)
+					t.Errorf("deregister as %s: %v", caller.ID, err)
 				}
 			}
 		}

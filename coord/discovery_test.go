@@ -47,7 +47,8 @@ func TestDiscoveryIsServedWithoutQuorum(t *testing.T) {
 		fresh := register(n, serviceDir+"/fresh")
 		leases := []tiers.Lease{old, elsewhere, fresh}
 		for _, l := range leases {
-			if _, err := n.Sessions().Attach(t.Context(), l.ID, l.Password[:], clientTimeout, func(error) {}); err != nil {
+			if _, err := n.Sessions().Attach(t.Context(), l.ID, l.Password[:], clientTimeout,
+				func(error) {}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -58,7 +59,8 @@ func TestDiscoveryIsServedWithoutQuorum(t *testing.T) {
 				if n == nil {
 					continue
 				}
-				v, err := n.Tier().Read(t.Context(), tiers.Query{Path: serviceDir, Want: tiers.WantChildren})
+				v, err := n.Tier().Read(t.Context(),
+					tiers.Query{Path: serviceDir, Want: tiers.WantChildren})
 				if err != nil || !slices.Equal(v.Children, want) {
 					t.Errorf("%s: instances at %s = %v, %v, want %v",
 						when, m.name, v.Children, err, want)

@@ -63,7 +63,8 @@ func (l *fleetLoad) write(ctx context.Context, a *agent.Agent, name string, r *r
 	for ctx.Err() == nil {
 		path := fmt.Sprint("/r", r.IntN(3))
 		data := fmt.Sprintf("%s.%d", name, l.payloads.Add(1))
-		op := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(data), Version: tiers.AnyVersion}
+		op := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(data),
+			Version: tiers.AnyVersion}
 		began := time.Now()
 		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 		switch {

@@ -21,7 +21,8 @@ func TestLaggingMemberIsNotReady(t *testing.T) {
 		}
 		resume := make(chan struct{})
 		hangStateMachine(t, slow.Tier(), resume)
-		if _, err := tiers.Do(t.Context(), other.Tier(), tiers.Txn{Ops: []tiers.Op{create("/a", tiers.Persistent)}}); err != nil {
+		if _, err := tiers.Do(t.Context(), other.Tier(),
+			tiers.Txn{Ops: []tiers.Op{create("/a", tiers.Persistent)}}); err != nil {
 			t.Fatal(err)
 		}
 		polltest.Until(t, "read-only mode", 10*time.Millisecond, 6*time.Second, slow.ReadOnly)

@@ -33,12 +33,15 @@ func testChangeMemberDemotesPromotesAndRemoves(t *testing.T, w *testNetwork) {
 		t.Helper()
 		until(t, "ChangeMember succeeds", func() bool {
 			err := target.ChangeMember(t.Context(), n.Name(), to, force)
-			if err != nil && !errors.Is(err, tiers.ErrUnknownOutcome) && !errors.Is(err, tiers.ErrUnavailable) {
+			if err != nil && !errors.Is(err, tiers.ErrUnknownOutcome) &&
+				!errors.Is(err, tiers.ErrUnavailable) {
 				t.Fatalf("ChangeMember(%s %s): %v", to, n.Name(), err)
 			}
 			return err == nil
 		})
-		until(t, "the member has the new voter count", func() bool { return len(votersOf(target)) == voters })
+		until(t, "the member has the new voter count", func() bool {
+			return len(votersOf(target)) == voters
+		})
 	}
 	change(other, DemoteMember, false, 2)
 	change(other, DemoteMember, false, 2)

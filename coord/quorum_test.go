@@ -141,7 +141,9 @@ func TestQuorumInFleet(t *testing.T) {
 		}
 		s.each(voters[1:], s.kill)
 		for _, i := range s.running() {
-			until(t, "the instance has no quorum", func() bool { return s.node(i).QuorumErr() != nil })
+			until(t, "the instance has no quorum", func() bool {
+				return s.node(i).QuorumErr() != nil
+			})
 		}
 	})
 }

@@ -79,18 +79,21 @@ func testReconfigChecksErrorsInZooKeeperOrder(t *testing.T, w *testNetwork) {
 		r    tiers.Reconfig
 		want error
 	}{
-		{"version is checked before syntax", tiers.Reconfig{Joining: "?", Version: now + 1, Caller: super},
+		{"version is checked before syntax", tiers.Reconfig{Joining: "?", Version: now + 1,
+			Caller: super},
 			tiers.ErrBadVersion},
 		{"not a spec", tiers.Reconfig{Joining: "?", Version: now}, tiers.ErrBadArguments},
 		{"two ports", tiers.Reconfig{Joining: "server.4=h:1:1:participant", Version: -1},
 			tiers.ErrBadArguments},
 		{"not a number", tiers.Reconfig{Leaving: "1,x", Version: -1}, tiers.ErrBadArguments},
-		{"one voter remains", tiers.Reconfig{Leaving: number(ns[0]) + "," + number(ns[1]), Version: -1},
+		{"one voter remains", tiers.Reconfig{Leaving: number(ns[0]) + "," + number(ns[1]),
+			Version: -1},
 			tiers.ErrBadArguments},
 		{"no voter remains", tiers.Reconfig{Whole: true, Version: -1}, tiers.ErrBadArguments},
 		{"two numbers, one address", tiers.Reconfig{Joining: spec(ns[0],
 			number(ns[1]), "participant"), Version: -1}, tiers.ErrBadArguments},
-		{"unauthorized removal", tiers.Reconfig{Leaving: number(ns[0]), Version: now}, tiers.ErrNoAuth},
+		{"unauthorized removal", tiers.Reconfig{Leaving: number(ns[0]), Version: now},
+			tiers.ErrNoAuth},
 		{"unauthorized addition", tiers.Reconfig{Joining: unreachable, Version: now},
 			tiers.ErrNoAuth},
 		{"unreachable server", tiers.Reconfig{Joining: unreachable, Version: now, Caller: super},
@@ -163,7 +166,9 @@ func testRemovedMemberRejoinsThroughReconfig(t *testing.T, w *testNetwork) {
 	if string(v.Data) != formatConfig(v, rest...) {
 		t.Errorf("configuration = %q, want %q", v.Data, formatConfig(v, rest...))
 	}
-	until(t, "the removed member reports ErrExpelled", func() bool { return errors.Is(removed.Expelled(), ErrExpelled) })
+	until(t, "the removed member reports ErrExpelled", func() bool {
+		return errors.Is(removed.Expelled(), ErrExpelled)
+	})
 	if err := removed.ReadyErr(); !errors.Is(err, ErrExpelled) ||
 		!strings.Contains(removed.Status().Reason, "removed") {
 		t.Errorf("ReadyErr() = %v with reason %q, want ErrExpelled and a reason that mentions the removal",
@@ -198,7 +203,9 @@ func testRemovedMemberRejoinsThroughReconfig(t *testing.T, w *testNetwork) {
 	}
 	cfg.Join = []string{rest[0].Addr().String()}
 	removed = w.addNode(cfg)
-	until(t, "the restarted member reports ErrExpelled", func() bool { return errors.Is(removed.ReadyErr(), ErrExpelled) })
+	until(t, "the restarted member reports ErrExpelled", func() bool {
+		return errors.Is(removed.ReadyErr(), ErrExpelled)
+	})
 
 	// Adding it by its server ID restores the same member.
 	reconfigure(t, target, tiers.Reconfig{Joining: spec(removed, id, "participant")})
@@ -268,7 +275,9 @@ func testReconfigRemovesLeader(t *testing.T, w *testNetwork) {
 			t.Errorf("Reconfig through %s = %q, want a configuration without the leader",
 				at, v.Data)
 		}
-		until(t, "the removed leader reports ErrExpelled", func() bool { return leader.Expelled() != nil })
+		until(t, "the removed leader reports ErrExpelled", func() bool {
+			return leader.Expelled() != nil
+		})
 		ns = others
 		if len(ns) == 3 {
 			do(t, ns[1].Tier(), 0, create("/a", tiers.Persistent))

@@ -22,13 +22,15 @@ type replicated struct {
 	opened      time.Time // when this member started; if zero, neverReachedQuorum returns false
 }
 
-// startupQuorumWait is how long a starting member waits for a quorum before it operates without one.
+// startupQuorumWait is how long a starting member waits for a quorum before it operates without
+// one.
 const startupQuorumWait = 2 * time.Second
 
-// neverReachedQuorum reports whether the member has been running for at least startupQuorumWait without ever reaching a
-// quorum, and knows of no leader.
+// neverReachedQuorum reports whether the member has been running for at least startupQuorumWait
+// without ever reaching a quorum, and knows of no leader.
 func (r replicated) neverReachedQuorum() bool {
-	if _, known := r.Freshness(); known || r.opened.IsZero() || time.Since(r.opened) < startupQuorumWait {
+	if _, known := r.Freshness(); known || r.opened.IsZero() ||
+		time.Since(r.opened) < startupQuorumWait {
 		return false
 	}
 	leader, _ := r.Leader()

@@ -45,7 +45,8 @@ func testCreatesAcrossSwitch(t *testing.T, change RouteChange) {
 	})
 	defer c.close()
 	c.net.SetDelay(time.Millisecond, 3*time.Millisecond)
-	n, _ := leaderOf(t, []*Node{c.members[0].current(), c.members[1].current(), c.members[2].current()})
+	n, _ := leaderOf(t, []*Node{c.members[0].current(), c.members[1].current(),
+		c.members[2].current()})
 	awaitSettings(t, n)
 	do(t, n.Tier(), 0, create("/x", tiers.Persistent))
 

@@ -17,7 +17,8 @@ func TestSessionsOutliveRestarts(t *testing.T) {
 		ready(t, n)
 		for i, path := range paths {
 			if start == 0 {
-				l, err := n.Sessions().Open(t.Context(), n.member().cfg.MaxSessionTimeout, func(error) {})
+				l, err := n.Sessions().Open(t.Context(), n.member().cfg.MaxSessionTimeout,
+					func(error) {})
 				if err != nil {
 					t.Fatal(err)
 				}

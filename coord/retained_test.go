@@ -22,7 +22,9 @@ func TestStatusCountsRegistrationsRetainedWithoutQuorum(t *testing.T) {
 		var leases []tiers.Lease
 		for i := range 5 { // two at m1, one at m2, and two that end up at m3
 			n := c.members[[]int{0, 0, 1, 2, 0}[i]].current()
-			until(t, "the member has the service directory", func() bool { return listInstances(t, n) != nil })
+			until(t, "the member has the service directory", func() bool {
+				return listInstances(t, n) != nil
+			})
 			l, err := n.Sessions().Open(t.Context(), clientTimeout, func(error) {})
 			if err != nil {
 				t.Fatal(err)

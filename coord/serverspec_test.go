@@ -30,13 +30,15 @@ func TestServerSpecsArePublishedUnchanged(t *testing.T) {
 			"server.20=b:2888:3888:participant;0.0.0.0:2181\n",
 		}
 		until(t, "the specs are published", func() bool {
-			return strings.HasPrefix(string(readConfigZnode(t, nodes[0]).Data), strings.Join(lines, "")+"version=")
+			return strings.HasPrefix(string(readConfigZnode(t, nodes[0]).Data),
+				strings.Join(lines, "")+"version=")
 		})
 		if id := nodes[0].Number("server.20"); id != 20 {
 			t.Errorf("Number(server.20) = %d, want 20", id)
 		}
 		v := reconfigure(t, nodes[0], tiers.Reconfig{Leaving: "20"})
-		if want := strings.Join(lines[:3], "") + "version="; !strings.HasPrefix(string(v.Data), want) {
+		if want := strings.Join(lines[:3], "") + "version="; !strings.HasPrefix(string(v.Data),
+			want) {
 			t.Errorf("configuration after removing server 20 = %q, want %q", v.Data, want)
 		}
 	})

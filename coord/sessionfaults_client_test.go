@@ -18,11 +18,11 @@ const clientTimeout = 10 * time.Second
 // sessionClient simulates a ZooKeeper client that registers a service and can connect to any
 // member. It records violated guarantees.
 type sessionClient struct {
-	c          *testCluster
-	name       string
-	owns       []string // paths of its ephemeral znodes
-	rand       *rand.Rand
-	violations func(format string, args ...any)
+	c         *testCluster
+	name      string
+	owns      []string // paths of its ephemeral znodes
+	rand      *rand.Rand
+	violation func(format string, args ...any)
 	// missing holds the time at which each registered path was first found missing. Owned by run.
 	missing map[string]time.Time
 	moves   int        // number of attachments; owned by run
@@ -91,7 +91,7 @@ func (x *sessionClient) attached() bool {
 func (x *sessionClient) end(how string) {
 	x.lost++
 	if nopWatcher := time.Since(x.lastHeartbeat); nopWatcher < clientTimeout-3*time.Second {
-		x.violations("session expired early: session %v of %s ended (%s) %v after its last heartbeat",
+		x.violation("session expired early: session %v of %s ended (%s) %v after its last heartbeat",
 			x.lease.ID, x.name, how, nopWatcher)
 	}
 	x.lease, x.since = tiers.Lease{}, time.Time{}
@@ -191,7 +191,8 @@ func (x *sessionClient) work(ctx context.Context) {
 // checkEphemeral reports whether the session owns path, and creates path unless it was registered
 // before. If a registered znode disappears, the client must be notified of the expiry within a
 // second.
-func (x *sessionClient) checkEphemeral(ctx context.Context, n *Node, id tiers.SessionID, path string, registered bool) bool {
+func (x *sessionClient) checkEphemeral(ctx context.Context, n *Node, id tiers.SessionID,
+	path string, registered bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	v, err := n.Tier().Read(ctx, tiers.Query{Path: path})
@@ -203,7 +204,8 @@ func (x *sessionClient) checkEphemeral(ctx context.Context, n *Node, id tiers.Se
 	case err != nil && !errors.Is(err, tiers.ErrNoNode):
 		return registered // the read failed, so assume no change
 	case !registered:
-		_, err = tiers.Do(ctx, n.Tier(), tiers.Txn{Session: id, Ops: []tiers.Op{create(path, tiers.Ephemeral)}})
+		_, err = tiers.Do(ctx, n.Tier(), tiers.Txn{Session: id,
+			Ops: []tiers.Op{create(path, tiers.Ephemeral)}})
 		x.logf("creates %s: %v", path, err)
 		return err == nil
 	}
@@ -212,7 +214,7 @@ func (x *sessionClient) checkEphemeral(ctx context.Context, n *Node, id tiers.Se
 		x.logf("misses %s", path)
 		x.missing[path] = time.Now()
 	} else if time.Since(first) > 1500*time.Millisecond && x.attached() {
-		x.violations("live session lost a znode: %v of %s at %s has lost %s: %+v, %v",
+		x.violation("live session lost a znode: %v of %s at %s has lost %s: %+v, %v",
 			id, x.name, n.Name(), path, v.Stat, err)
 		x.missing[path] = time.Now().Add(time.Hour)
 	}

@@ -145,7 +145,8 @@ func TestPlantedLives(t *testing.T) {
 	bugs := []plantedSessionBug{
 		{
 			name: "heartbeats are not forwarded", tune: flawedLogs(flawedLog{dropHeartbeats: true}),
-			faults: restartSchedule, steady: true, found: []string{"session expired early", "session lost", "registration missing"},
+			faults: restartSchedule, steady: true, found: []string{"session expired early",
+				"session lost", "registration missing"},
 		},
 		{
 			name: "expiry leaves eventual znodes", tune: func(c *Config) {
@@ -164,7 +165,8 @@ func TestPlantedLives(t *testing.T) {
 		},
 		{
 			name: "expiry without a quorum is permanent", tune: flawedRegisters(flawedRegister{finalWithoutQuorum: true}),
-			faults: noQuorumSchedule, rounds: 2, found: []string{"live session lost a znode", "Stat decreased"},
+			faults: noQuorumSchedule, rounds: 2, found: []string{"live session lost a znode",
+				"Stat decreased"},
 		},
 		{
 			name: "registrations are not persisted", faults: restartSchedule, steady: true,
@@ -185,7 +187,8 @@ func TestPlantedLives(t *testing.T) {
 		{
 			name:   "owners of registrations are not logged",
 			tune:   flawedLogs(flawedLog{unlisted: true}),
-			faults: partitionSchedule, found: []string{"session expired early", "orphaned znodes", "members differ"},
+			faults: partitionSchedule, found: []string{"session expired early", "orphaned znodes",
+				"members differ"},
 		},
 	}
 	for _, x := range selectPlanted(bugs) {
@@ -194,7 +197,8 @@ func TestPlantedLives(t *testing.T) {
 			// Scheduling is nondeterministic, and a seed detects the rarest bug only 40% of the
 			// time.
 			for seed := uint64(2); seed <= 40; seed++ {
-				violations, _ := sessionTrial{seed: seed, rounds: max(x.rounds, 1), faults: x.faults, steady: x.steady, tune: x.tune}.run(t)
+				violations, _ := sessionTrial{seed: seed, rounds: max(x.rounds, 1),
+					faults: x.faults, steady: x.steady, tune: x.tune}.run(t)
 				for _, line := range violations {
 					for _, want := range x.found {
 						if strings.HasPrefix(line, want) {

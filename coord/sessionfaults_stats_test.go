@@ -16,8 +16,8 @@ import (
 // identifies two different values, on any member. A pzxid and cversion never identify two different
 // child lists on one member; the sides of a partition count child changes independently.
 type statChecker struct {
-	violations func(format string, args ...any)
-	steady     bool // no session expires
+	violation func(format string, args ...any)
+	steady    bool // no session expires
 
 	mu   sync.Mutex
 	seen map[statKey]string // guarded by mu; the content read with each key
@@ -32,13 +32,13 @@ type statKey struct {
 	cversion int32
 }
 
-func (s *statChecker) note(k statKey, what string) {
+func (s *statChecker) note(k statKey, content string) {
 	s.mu.Lock()
 	was, known := s.seen[k]
-	s.seen[k] = what
+	s.seen[k] = content
 	s.mu.Unlock()
-	if known && was != what {
-		s.violations("Stat reused: %+v identified %s, and now identifies %s", k, was, what)
+	if known && was != content {
+		s.violation("Stat reused: %+v identified %s, and now identifies %s", k, was, content)
 	}
 }
 
@@ -95,7 +95,7 @@ func (s *statChecker) follow(ctx context.Context, m *testMember) {
 			before = before[max(0, len(before)-6):]
 			for path, now := range s.read(ctx, n, serviceDir) {
 				if was := last[path]; regressed(was, now) {
-					s.violations("Stat decreased: %s at %s has %+v after %+v",
+					s.violation("Stat decreased: %s at %s has %+v after %+v",
 						path, m.name, now, was)
 				}
 				last[path] = now
@@ -109,7 +109,8 @@ func (s *statChecker) follow(ctx context.Context, m *testMember) {
 }
 
 func regressed(was, now tiers.Stat) bool {
-	return now.Czxid < was.Czxid || now.Mzxid < was.Mzxid || now.Pzxid < was.Pzxid || now.Cversion < was.Cversion
+	return now.Czxid < was.Czxid || now.Mzxid < was.Mzxid || now.Pzxid < was.Pzxid ||
+		now.Cversion < was.Cversion
 }
 
 // checkAgreement checks that all members converge on the same Stats within two seconds.
@@ -132,5 +133,5 @@ func (s *statChecker) checkAgreement(ctx context.Context, c *testCluster) {
 		}
 		<-time.After(100 * time.Millisecond)
 	}
-	s.violations("Stats differ: %s", differ)
+	s.violation("Stats differ: %s", differ)
 }

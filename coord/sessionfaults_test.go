@@ -58,7 +58,8 @@ func (x sessionTrial) run(t *testing.T) (violations []string, report nemesis.Rep
 		for _, path := range []string{"/locks", serviceDir} {
 			until(t, path+" exists", func() bool {
 				create := create(path, tiers.Persistent)
-				_, err := tiers.Do(t.Context(), c.members[0].current().Tier(), tiers.Txn{Ops: []tiers.Op{create}})
+				_, err := tiers.Do(t.Context(), c.members[0].current().Tier(),
+					tiers.Txn{Ops: []tiers.Op{create}})
 				return err == nil || errors.Is(err, tiers.ErrNodeExists)
 			})
 		}
@@ -68,7 +69,7 @@ func (x sessionTrial) run(t *testing.T) (violations []string, report nemesis.Rep
 		for i := range 8 {
 			y := &sessionClient{c: c, name: fmt.Sprintf("c%d",
 				i), rand: rand.New(rand.NewPCG(x.seed, uint64(i))),
-				violations: violation, missing: make(map[string]time.Time), lastHeartbeat: time.Now()}
+				violation: violation, missing: make(map[string]time.Time), lastHeartbeat: time.Now()}
 			y.owns = []string{serviceDir + "/" + y.name}
 			if i%2 == 0 {
 				y.owns = append(y.owns, "/locks/"+y.name)
@@ -79,7 +80,7 @@ func (x sessionTrial) run(t *testing.T) (violations []string, report nemesis.Rep
 		if x.steady {
 			work.Go(func() { checkRegistrationsVisible(ctx, c, clients, violation) })
 		}
-		stats := &statChecker{violations: violation, steady: x.steady, seen: make(map[statKey]string)}
+		stats := &statChecker{violation: violation, steady: x.steady, seen: make(map[statKey]string)}
 		for _, m := range c.members {
 			work.Go(func() { stats.follow(ctx, m) })
 		}
@@ -146,7 +147,8 @@ func listInstances(t *testing.T, n *Node) map[string]tiers.SessionID {
 	}
 	owners := make(map[string]tiers.SessionID)
 	for _, name := range v.Children {
-		if v, err := n.Tier().Read(t.Context(), tiers.Query{Path: serviceDir + "/" + name}); err == nil {
+		if v, err := n.Tier().Read(t.Context(),
+			tiers.Query{Path: serviceDir + "/" + name}); err == nil {
 			owners[name] = v.Stat.EphemeralOwner
 		}
 	}
@@ -154,7 +156,8 @@ func listInstances(t *testing.T, n *Node) map[string]tiers.SessionID {
 }
 
 // checkRegistrationsVisible polls all members and reports any that lacks a registration.
-func checkRegistrationsVisible(ctx context.Context, c *testCluster, clients []*sessionClient, violations func(string, ...any)) {
+func checkRegistrationsVisible(ctx context.Context, c *testCluster, clients []*sessionClient,
+	violation func(string, ...any)) {
 	for ctx.Err() == nil {
 		for _, m := range c.members {
 			n := m.current()
@@ -164,8 +167,9 @@ func checkRegistrationsVisible(ctx context.Context, c *testCluster, clients []*s
 			v, err := n.Tier().Read(ctx, tiers.Query{Path: serviceDir, Want: tiers.WantChildren})
 			for _, y := range clients {
 				_, since := y.state()
-				if err == nil && !since.IsZero() && time.Since(since) > 2*time.Second && !slices.Contains(v.Children, y.name) {
-					violations("registration missing: %s is missing at %s", y.name, m.name)
+				if err == nil && !since.IsZero() && time.Since(since) > 2*time.Second &&
+					!slices.Contains(v.Children, y.name) {
+					violation("registration missing: %s is missing at %s", y.name, m.name)
 				}
 			}
 		}
@@ -178,19 +182,20 @@ func checkRegistrationsVisible(ctx context.Context, c *testCluster, clients []*s
 
 // checkAgreement checks that every member lists exactly the znodes of the clients' current
 // sessions. Call it after all faults have healed.
-func checkAgreement(t *testing.T, c *testCluster, clients []*sessionClient, violations func(string, ...any)) {
+func checkAgreement(t *testing.T, c *testCluster, clients []*sessionClient,
+	violation func(string, ...any)) {
 	for _, m := range c.members {
 		got := listInstances(t, m.current())
 		for _, y := range clients {
 			id, _ := y.state()
 			if got[y.name] != id {
-				violations("members differ: %s lists %s with owner %v, want %v",
+				violation("members differ: %s lists %s with owner %v, want %v",
 					m.name, y.name, got[y.name], id)
 			}
 			delete(got, y.name)
 		}
 		if len(got) > 0 {
-			violations("orphaned znodes: %s lists %v", m.name, got)
+			violation("orphaned znodes: %s lists %v", m.name, got)
 		}
 	}
 }
@@ -212,28 +217,33 @@ func withClockJumps(r *rand.Rand, s nemesis.Schedule) nemesis.Schedule {
 // restartSchedule stops and kills single members or all of them, sometimes for longer than the
 // session timeout.
 func restartSchedule(r *rand.Rand) nemesis.Schedule {
-	return withClockJumps(r, nemesis.Generate(r, nemesis.Options{Length: time.Minute, Gap: 12 * time.Second, Longest: 25 * time.Second,
-		Make: func(r *rand.Rand) nemesis.Fault {
-			switch r.IntN(5) {
-			case 0:
-				return nemesis.Kill{All: true}
-			case 1:
-				return nemesis.Kill{Who: nemesis.Leader}
-			case 2, 3:
-				return nemesis.Stop{}
-			}
-			return nemesis.Kill{}
-		}}))
+	return withClockJumps(r, nemesis.Generate(r,
+		nemesis.Options{Length: time.Minute, Gap: 12 * time.Second, Longest: 25 * time.Second,
+			Make: func(r *rand.Rand) nemesis.Fault {
+				switch r.IntN(5) {
+				case 0:
+					return nemesis.Kill{All: true}
+				case 1:
+					return nemesis.Kill{Who: nemesis.Leader}
+				case 2, 3:
+					return nemesis.Stop{}
+				}
+				return nemesis.Kill{}
+			}}))
 }
 
 // partitionSchedule restarts members during a partition that outlasts the session timeout.
 func partitionSchedule(r *rand.Rand) nemesis.Schedule {
 	s := nemesis.Schedule{Length: time.Minute}
-	cut := nemesis.Partition{Shape: []nemesis.Cut{nemesis.Symmetric, nemesis.Isolate, nemesis.Bridge}[r.IntN(3)]}
-	s.Steps = append(s.Steps, nemesis.Step{At: time.Second, For: clientTimeout + time.Duration(r.Int64N(int64(2*clientTimeout))), Fault: cut})
+	cut := nemesis.Partition{Shape: []nemesis.Cut{nemesis.Symmetric, nemesis.Isolate,
+		nemesis.Bridge}[r.IntN(3)]}
+	s.Steps = append(s.Steps, nemesis.Step{At: time.Second,
+		For: clientTimeout + time.Duration(r.Int64N(int64(2*clientTimeout))), Fault: cut})
 	for at := time.Duration(0); at < 40*time.Second; at += time.Duration(r.Int64N(int64(20 * time.Second))) {
-		f := []nemesis.Fault{nemesis.Kill{}, nemesis.Kill{All: true}, nemesis.Stop{}, nemesis.Reset{}}[r.IntN(4)]
-		s.Steps = append(s.Steps, nemesis.Step{At: 2*time.Second + at, For: time.Duration(r.Int64N(int64(15 * time.Second))), Fault: f})
+		f := []nemesis.Fault{nemesis.Kill{}, nemesis.Kill{All: true}, nemesis.Stop{},
+			nemesis.Reset{}}[r.IntN(4)]
+		s.Steps = append(s.Steps, nemesis.Step{At: 2*time.Second + at,
+			For: time.Duration(r.Int64N(int64(15 * time.Second))), Fault: f})
 	}
 	return withClockJumps(r, s)
 }

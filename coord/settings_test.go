@@ -42,8 +42,9 @@ func testJoinWithConflictingRoutesIsRejected(t *testing.T, w *testNetwork) {
 	ready(t, first)
 	join := []string{first.Addr().String()}
 	dir := filepath.Join(t.TempDir(), "data")
-	conflicting := Config{Name: "two", Dir: dir, Bind: "10.0.0.2:7400", Network: w.net.Host("10.0.0.2"),
-		Join: join, Routes: eventualLockRoutes}
+	conflicting := Config{Name: "two", Dir: dir, Bind: "10.0.0.2:7400",
+		Network: w.net.Host("10.0.0.2"),
+		Join:    join, Routes: eventualLockRoutes}
 	expectRoutesError(t, conflicting, "/locks is eventual for this member and strong in its cluster, as member one says")
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
 		t.Errorf("Stat of the rejected member's directory = %v, want it missing", err)
@@ -132,7 +133,8 @@ func TestBootstrapWaitsForMatchingRoutes(t *testing.T) {
 }
 
 func testBootstrapWaitsForMatchingRoutes(t *testing.T, w *testNetwork) {
-	a := w.addNode(Config{Name: "a", Dir: t.TempDir(), BootstrapExpect: 3, Routes: eventualLockRoutes})
+	a := w.addNode(Config{Name: "a", Dir: t.TempDir(), BootstrapExpect: 3,
+		Routes: eventualLockRoutes})
 	join := []string{a.Addr().String()}
 	b := w.addNode(Config{Name: "b", Dir: t.TempDir(), BootstrapExpect: 3, Join: join})
 	if c := b.Tier().Contract("/locks"); c.Tier != TierEventual {
@@ -144,7 +146,8 @@ func testBootstrapWaitsForMatchingRoutes(t *testing.T, w *testNetwork) {
 	for _, n := range []*Node{a, c} {
 		until(t, "ReadyErr names the conflicting route", func() bool {
 			err := n.ReadyErr()
-			return err != nil && strings.Contains(err.Error(), "/locks is eventual for member a and strong for member c")
+			return err != nil && strings.Contains(err.Error(),
+				"/locks is eventual for member a and strong for member c")
 		})
 	}
 	if err := c.Close(); err != nil {
@@ -156,7 +159,9 @@ func testBootstrapWaitsForMatchingRoutes(t *testing.T, w *testNetwork) {
 	leader, _ := leaderOf(t, ns)
 	awaitSettings(t, leader)
 	for _, n := range ns {
-		until(t, "the member has the committed settings", func() bool { return n.Settings().Revision == 1 })
+		until(t, "the member has the committed settings", func() bool {
+			return n.Settings().Revision == 1
+		})
 		routes := n.member().agreement.Current().Routes
 		if r := routing.Lookup(routes, "/locks"); r.Tier != TierEventual {
 			t.Errorf("route of /locks at %s = %v, want eventual", n.Name(), r)

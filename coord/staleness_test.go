@@ -14,7 +14,8 @@ func TestMinimumStalenessBoundAllowsHealthyReads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, func(cfg *Config) {
-			cfg.Routes = []Route{{Prefix: "/config", Tier: TierReadonly, MaxStaleness: LeastStaleness}}
+			cfg.Routes = []Route{{Prefix: "/config", Tier: TierReadonly,
+				MaxStaleness: LeastStaleness}}
 		})
 		defer c.close()
 		for range 5000 {

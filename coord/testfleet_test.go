@@ -156,8 +156,8 @@ func (s *testFleet) awaitVoters(voters int) {
 			return false
 		}
 		// Raft's configuration may be uncommitted, but the published membership is committed.
-		told := s.node(vs[0]).Membership()
-		if voters > 1 && strings.Count(told, "server.") != voters {
+		published := s.node(vs[0]).Membership()
+		if voters > 1 && strings.Count(published, "server.") != voters {
 			return false
 		}
 		members := 0

@@ -107,7 +107,8 @@ func (r *rollingMembers) use(
 		for at++; r.get(at) == nil; at++ {
 		}
 		if _, err := r.get(at).Sessions().Attach(ctx, l.ID, l.Password[:], rollingTimeout,
-			func(error) {}); errors.Is(err, tiers.ErrSessionExpired) || time.Since(last) > rollingTimeout {
+			func(error) {}); errors.Is(err, tiers.ErrSessionExpired) ||
+			time.Since(last) > rollingTimeout {
 			t.Errorf("%s: no write for %v: %v", path, time.Since(last), err)
 			return written
 		}
@@ -127,7 +128,8 @@ func TestRollingRestartEnablesTLS(t *testing.T) {
 		var dirs [3]string
 		var files [3]TLS
 		for i, name := range names {
-			dirs[i], files[i] = t.TempDir(), tlsFiles(t, ca, certs.Holder{Name: name, Member: true}, year)
+			dirs[i], files[i] = t.TempDir(), tlsFiles(t, ca, certs.Holder{Name: name, Member: true},
+				year)
 		}
 		start := func(i int, files TLS) *Node {
 			return w.open(Config{Name: names[i], Dir: dirs[i], Join: join, BootstrapExpect: 3,

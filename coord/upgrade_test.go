@@ -60,7 +60,9 @@ func TestUpgradeWaitsForOldMember(t *testing.T) {
 		ready(t, three, agent)
 		before := agent.Stats().Reconnects
 		for _, n := range []*Node{three, one} { // the second Upgrade is a no-op
-			until(t, "all members support the new level", func() bool { return len(n.Outlook().Waits) == 0 })
+			until(t, "all members support the new level", func() bool {
+				return len(n.Outlook().Waits) == 0
+			})
 			if u, err := n.Upgrade(t.Context()); err != nil || u.Level != int(strong.NewestLevel) ||
 				len(u.Waits) > 0 {
 				t.Errorf("Upgrade at %s = %+v, %v, want the newest level", n.Name(), u, err)
@@ -104,7 +106,8 @@ func TestUpgradeWaitsForUnreachableMember(t *testing.T) {
 		dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 		var ns []*Node
 		for i, name := range []string{"one", "two", "three"} {
-			ns = append(ns, w.mustStartRelease(&membership.Release{}, name, join[i][:8], dirs[i], 3, join...))
+			ns = append(ns, w.mustStartRelease(&membership.Release{}, name, join[i][:8], dirs[i], 3,
+				join...))
 		}
 		ready(t, ns...)
 		for _, n := range ns {
@@ -115,7 +118,9 @@ func TestUpgradeWaitsForUnreachableMember(t *testing.T) {
 		one := w.mustStartRelease(nil, "one", "10.0.0.1", dirs[0], 3, join...)
 		two := w.mustStartRelease(nil, "two", "10.0.0.2", dirs[1], 3, join...)
 		ready(t, one, two)
-		until(t, "only the stopped member blocks the upgrade", func() bool { return len(one.Outlook().Waits) == 1 })
+		until(t, "only the stopped member blocks the upgrade", func() bool {
+			return len(one.Outlook().Waits) == 1
+		})
 		if u, err := one.Upgrade(t.Context()); !errors.Is(err, ErrCantFollow) ||
 			!strings.Contains(u.Waits[0], "three is unreachable and its version is unknown") {
 			t.Fatalf("Upgrade = %+v, %v, want ErrCantFollow that names member three", u, err)

@@ -41,7 +41,8 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		t.Helper()
 		_, err := at.Put(ctx, path, []byte(value))
 		var bad *tiers.ValueError
-		if !errors.As(err, &bad) || !errors.Is(err, tiers.ErrBadValue) || !strings.Contains(err.Error(), want) {
+		if !errors.As(err, &bad) || !errors.Is(err, tiers.ErrBadValue) ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("Put(%s, %q) at %s = %v, want a ValueError with %q",
 				path, value, at.Name(), err, want)
 		}
@@ -63,11 +64,13 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 	if all, err := rules.List(ctx, n); err != nil || len(all) > 0 {
 		t.Errorf("List = %v, %v, want no rules", all, err)
 	}
-	if bad, err = rules.Set(ctx, agentNode, "/config/limits", limits, rules.KeepValues()); err != nil || len(bad) != 1 {
+	if bad, err = rules.Set(ctx, agentNode, "/config/limits", limits,
+		rules.KeepValues()); err != nil || len(bad) != 1 {
 		t.Errorf("Set with KeepValues = %v, %v, want one violation and no error", bad, err)
 	}
 	for _, at := range []*Node{n, agentNode} {
-		expectRejected(at, "/config/limits/a", "# ours\nmax: 101", "line 2: max: maximum: got 101, want 100 (rule of /config/limits)")
+		expectRejected(at, "/config/limits/a", "# ours\nmax: 101",
+			"line 2: max: maximum: got 101, want 100 (rule of /config/limits)")
 		expectRejected(at, "/config/limits/a", "", "empty")
 		expectRejected(at, "/config/own/a", "bad", "not for /config/own/a")
 		put(at, "/config/limits/c/"+at.Name(), "max: 1")
@@ -76,13 +79,16 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 	}
 	r, err := tiers.Do(ctx, n.Tier(), tiers.Txn{Ops: []tiers.Op{
 		create("/locks", tiers.Persistent),
-		{Kind: tiers.OpSetData, Path: "/config/limits/b", Data: []byte("max: 101"), Version: tiers.AnyVersion},
+		{Kind: tiers.OpSetData, Path: "/config/limits/b", Data: []byte("max: 101"),
+			Version: tiers.AnyVersion},
 	}})
-	if !errors.Is(err, tiers.ErrBadValue) || len(r.Results) != 2 || !errors.Is(r.Results[0].Err, tiers.ErrRolledBack) {
+	if !errors.Is(err, tiers.ErrBadValue) || len(r.Results) != 2 ||
+		!errors.Is(r.Results[0].Err, tiers.ErrRolledBack) {
 		t.Errorf("transaction with an invalid value = %+v, %v, want ErrBadValue and a rollback",
 			r, err)
 	}
-	if _, err := n.Put(ctx, tiers.RulePath("/config"), []byte("max: 1")); !errors.Is(err, tiers.ErrBadValue) {
+	if _, err := n.Put(ctx, tiers.RulePath("/config"), []byte("max: 1")); !errors.Is(err,
+		tiers.ErrBadValue) {
 		t.Errorf("Put of a malformed rule = %v, want ErrBadValue", err)
 	}
 	if _, err := rules.Set(ctx, n, "/services", limits); !errors.Is(err, tiers.ErrContract) {
@@ -101,7 +107,8 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 	if err != nil || !s.Enforced || string(s.Schema) != `{"properties":{"max":{"maximum":100}}}` {
 		t.Errorf("Get = %+v, %v, want the enforced schema", s, err)
 	}
-	if err := rules.CheckValue(ctx, agentNode, "/config/limits/a", []byte("max: 101")); !errors.Is(err, tiers.ErrBadValue) {
+	if err := rules.CheckValue(ctx, agentNode, "/config/limits/a",
+		[]byte("max: 101")); !errors.Is(err, tiers.ErrBadValue) {
 		t.Errorf("CheckValue = %v, want ErrBadValue", err)
 	}
 	if err := rules.Remove(ctx, agentNode, "/config/limits"); err != nil {
@@ -160,7 +167,8 @@ func TestRulesAreEnforcedAcrossLeaderCrashes(t *testing.T) {
 				for ctx.Err() == nil {
 					if n := m.current(); n != nil {
 						one, cancel := context.WithTimeout(ctx, time.Second)
-						_, err := data.Put(one, n, rulesUnder+"/"+m.name, fmt.Appendf(nil, "n: %d", random.IntN(10)))
+						_, err := data.Put(one, n, rulesUnder+"/"+m.name,
+							fmt.Appendf(nil, "n: %d", random.IntN(10)))
 						if errors.Is(err, tiers.ErrBadValue) {
 							expectRejected.Add(1)
 						}

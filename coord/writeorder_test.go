@@ -382,18 +382,19 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 	}
 	for name, scenario := range scenarios {
 		for i, kind := range []string{"agent", "member"} {
-			withOrderFixture(t, name+"/"+kind, strong.Level(2+i), func(t *testing.T, c *orderFixture) {
-				h := c.open(c.entry(kind))
-				scenario(c, h)
-				for _, m := range []*testMember{c.other, c.leader, c.follower} {
-					if !c.Running(m.name) {
-						continue
+			withOrderFixture(t, name+"/"+kind, strong.Level(2+i),
+				func(t *testing.T, c *orderFixture) {
+					h := c.open(c.entry(kind))
+					scenario(c, h)
+					for _, m := range []*testMember{c.other, c.leader, c.follower} {
+						if !c.Running(m.name) {
+							continue
+						}
+						if _, err := h.tryResume(m.endpoint()); !errors.Is(err, tiers.ErrSessionExpired) {
+							t.Errorf("resuming at %s returned %v, want ErrSessionExpired", m.name, err)
+						}
 					}
-					if _, err := h.tryResume(m.endpoint()); !errors.Is(err, tiers.ErrSessionExpired) {
-						t.Errorf("resuming at %s returned %v, want ErrSessionExpired", m.name, err)
-					}
-				}
-			})
+				})
 		}
 	}
 }
@@ -402,21 +403,22 @@ func TestOnlyQuorumConfirmsClose(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"agent", "member"} {
 		for _, outage := range []time.Duration{0, time.Millisecond, 4 * time.Second} {
-			withOrderFixture(t, fmt.Sprint(kind, "/", outage), 3, func(t *testing.T, c *orderFixture) {
-				entry := c.entry(kind)
-				unregistered, registered := c.open(entry), c.open(entry)
-				registered = registered.resume(registered.at)
-				if outage > 0 {
-					c.Kill(c.leader.name, 0)
-					c.Kill(c.other.name, 0)
-					time.Sleep(outage)
-				}
-				for i, h := range []*holder{unregistered, registered} {
-					if got, want := h.close(), outage == 0; got != want {
-						t.Errorf("close of session %d: confirmed = %v, want %v", i, got, want)
+			withOrderFixture(t, fmt.Sprint(kind, "/", outage), 3,
+				func(t *testing.T, c *orderFixture) {
+					entry := c.entry(kind)
+					unregistered, registered := c.open(entry), c.open(entry)
+					registered = registered.resume(registered.at)
+					if outage > 0 {
+						c.Kill(c.leader.name, 0)
+						c.Kill(c.other.name, 0)
+						time.Sleep(outage)
 					}
-				}
-			})
+					for i, h := range []*holder{unregistered, registered} {
+						if got, want := h.close(), outage == 0; got != want {
+							t.Errorf("close of session %d: confirmed = %v, want %v", i, got, want)
+						}
+					}
+				})
 		}
 	}
 }

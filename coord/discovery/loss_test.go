@@ -156,7 +156,8 @@ func (f *lossFixture) observe() string {
 		fresh, err := discovery.Follow(f.t.Context(), r, f.dir)
 		requireNoError(f.t, err)
 		fresh.Close()
-		for age, s := range map[string]*discovery.Set{"old": f.watchers[name].Set(), "new": fresh.Set()} {
+		for age, s := range map[string]*discovery.Set{"old": f.watchers[name].Set(),
+			"new": fresh.Set()} {
 			if describeReady(s) != describeReady(want) || s.Rule() != want.Rule() {
 				f.t.Fatalf("%s watcher on the %s has %q (%v), but the member's has %q (%v)",
 					age, name,
@@ -216,7 +217,8 @@ func TestSessionExpiryTriggersProtection(t *testing.T) {
 		requireNoError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
 		<-time.After(10 * time.Second)
 		f.expect("a f") // two of four is not a majority
-		if err := discovery.Remove(t.Context(), f.agent, f.dir, "a"); !errors.Is(err, tiers.ErrNotEmpty) {
+		if err := discovery.Remove(t.Context(), f.agent, f.dir, "a"); !errors.Is(err,
+			tiers.ErrNotEmpty) {
 			t.Errorf("Remove of a live instance = %v, want ErrNotEmpty", err)
 		}
 		f.each(f.close, "a f")
@@ -236,7 +238,8 @@ func TestRemoveDeadService(t *testing.T) {
 		f.expect("a!")
 		requireNoError(t, discovery.Remove(t.Context(), f.agent, f.dir, ""))
 		f.expect("")
-		if err := discovery.Remove(t.Context(), f.agent, f.dir, ""); !errors.Is(err, tiers.ErrNoNode) {
+		if err := discovery.Remove(t.Context(), f.agent, f.dir, ""); !errors.Is(err,
+			tiers.ErrNoNode) {
 			t.Errorf("second Remove = %v, want ErrNoNode", err)
 		}
 	})
@@ -270,7 +273,8 @@ func TestCallersAgreeUnderRandomEvents(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
 		states := make(map[string]string)
 		for step := range 40 {
-			action := []string{"register", "register", "crash", "delete", "close", "fail"}[random.IntN(6)]
+			action := []string{"register", "register", "crash", "delete", "close",
+				"fail"}[random.IntN(6)]
 			var crashing []string
 			for _, n := range random.Perm(6)[:1+random.IntN(6)] {
 				id := string(rune('a' + n))

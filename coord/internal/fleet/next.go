@@ -107,9 +107,9 @@ func Next(v *View) Step {
 	return Step{}
 }
 
-// mustRemove reports whether a stopping voter must be removed now, without a replacement. That is so if
-// it is about to exit and another voter can keep the cluster running: one that is not stopping, or
-// one that can wait longer for a successor that is catching up.
+// mustRemove reports whether a stopping voter must be removed now, without a replacement. That is
+// so if it is about to exit and another voter can keep the cluster running: one that is not
+// stopping, or one that can wait longer for a successor that is catching up.
 func mustRemove(v *View, x Voter) bool {
 	return x.Late && x.Remaining < shrinkMargin && slices.ContainsFunc(v.Voters, func(o Voter) bool {
 		return up(o) && (!o.Leaves || v.Joining > 0 && o.Remaining > x.Remaining+shrinkMargin)

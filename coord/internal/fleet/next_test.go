@@ -28,7 +28,8 @@ func view(want int, voters, candidates string, joining int) *View {
 	}
 	for _, s := range strings.Fields(candidates) {
 		v.Candidates = append(v.Candidates, Candidate{
-			Name: strings.Trim(s, "+"), Zone: strings.Trim(s[:1], "x"), Settled: strings.Contains(s, "+"),
+			Name: strings.Trim(s, "+"), Zone: strings.Trim(s[:1], "x"), Settled: strings.Contains(s,
+				"+"),
 		})
 	}
 	return v
@@ -129,7 +130,8 @@ func TestVoterChangesConverge(t *testing.T) {
 			}
 			i := slices.IndexFunc(v.Voters, func(x Voter) bool { return x.Name == s.Remove })
 			if x := v.Voters[i]; !x.Gone && !x.Leaves {
-				v.Candidates = append(v.Candidates, Candidate{Name: x.Name, Zone: x.Zone, Settled: true})
+				v.Candidates = append(v.Candidates,
+					Candidate{Name: x.Name, Zone: x.Zone, Settled: true})
 			}
 			v.Voters = slices.Delete(v.Voters, i, i+1)
 		}

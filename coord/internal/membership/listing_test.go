@@ -31,7 +31,8 @@ func TestWildcardIsNotPublished(t *testing.T) {
 func TestLongestListingFitsMetadata(t *testing.T) {
 	half := strings.Repeat("x", MaxClientAddress/2)
 	meta := &gossipMeta{Role: Replica, Cluster: "0123456789abcdef", Client: half}
-	if b, err := encodeMeta(meta, Release{Version: half, TLS: "optional"}, half); err != nil || len(b) > maxMeta {
+	if b, err := encodeMeta(meta, Release{Version: half, TLS: "optional"}, half); err != nil ||
+		len(b) > maxMeta {
 		t.Errorf("metadata has %d bytes, error %v; want at most %d", len(b), err, maxMeta)
 	}
 }

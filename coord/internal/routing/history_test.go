@@ -16,15 +16,18 @@ func TestChangedRouteInheritsHistory(t *testing.T) {
 		want string // the route, or the error
 	}{
 		{Route{Prefix: "/config", Tier: TierStrong}, "/config=strong" + usual},
-		{Route{Prefix: "/config/app", Tier: TierReadonly, History: 5}, "/config/app=readonly,history=5"},
+		{Route{Prefix: "/config/app", Tier: TierReadonly, History: 5},
+			"/config/app=readonly,history=5"},
 		{Route{Prefix: "/config/app", Tier: TierReadonly, HistoryAge: day / 2},
 			"/config/app=readonly,history=100,history-age=12h0m0s"},
 		{Route{Prefix: "/config/app", Tier: TierEventual}, "/config/app=eventual"},
 		{Route{Prefix: "/config", Tier: TierReadonly, History: -1}, "/config=readonly"},
 		{Route{Prefix: "/x", Tier: TierStrong}, "/x=strong"},
 		{Route{Prefix: "/x", Tier: TierStrong, HistoryAge: day}, "want positive values"},
-		{Route{Prefix: "/x", Tier: TierEventual, History: 1}, "the eventual tier does not keep previous"},
-		{Route{Prefix: "/x", Tier: TierStrong, History: MaxHistory + 1}, "exceeds the limit of 10000"},
+		{Route{Prefix: "/x", Tier: TierEventual, History: 1},
+			"the eventual tier does not keep previous"},
+		{Route{Prefix: "/x", Tier: TierStrong, History: MaxHistory + 1},
+			"exceeds the limit of 10000"},
 	} {
 		change := Change{Set: []Route{c.set}}
 		routes, err := change.apply(was)

@@ -27,7 +27,8 @@ func testChangeRoutesHidesAndRevealsZnodes(t *testing.T) {
 	do(t, n.Tier(), 0, create("/x/own", tiers.Persistent))
 
 	// The strong and readonly tiers share a tree, so this change hides nothing.
-	if plan := changeRoutes(t, n, coord.RouteChange{Set: []coord.Route{{Prefix: "/x", Tier: coord.TierReadonly},
+	if plan := changeRoutes(t, n, coord.RouteChange{Set: []coord.Route{{Prefix: "/x",
+		Tier: coord.TierReadonly},
 		{Prefix: "/x/own", Tier: coord.TierStrong}}}); len(plan.Effects) > 0 {
 		t.Errorf("effects = %+v, want none", plan.Effects)
 	}
@@ -66,7 +67,10 @@ func testChangeRoutesHidesAndRevealsZnodes(t *testing.T) {
 	changeRoutes(t, n, toEventual)
 	<-again
 	for _, n := range ns {
-		polltest.Until(t, "the member has the new route", 5*time.Millisecond, 30*time.Second, func() bool { return n.Tier().Contract("/x").Tier == coord.TierEventual })
+		polltest.Until(t, "the member has the new route", 5*time.Millisecond, 30*time.Second,
+			func() bool {
+				return n.Tier().Contract("/x").Tier == coord.TierEventual
+			})
 		if c := n.Tier().Contract("/x/own"); c.Tier != coord.TierStrong {
 			t.Errorf("tier of /x/own = %s, want strong", c.Tier)
 		}
@@ -113,7 +117,8 @@ func testChangeRoutesFailsWhileMemberIsDown(t *testing.T) {
 	if !errors.Is(err, tiers.ErrUnavailable) || !strings.Contains(err.Error(), others[0].Name()) {
 		t.Errorf("ChangeRoutes = %v, want ErrUnavailable that names the crashed member", err)
 	}
-	if s := leader.Settings(); s.Closed != nil || leader.Tier().Contract("/x").Tier != coord.TierStrong {
+	if s := leader.Settings(); s.Closed != nil ||
+		leader.Tier().Contract("/x").Tier != coord.TierStrong {
 		t.Errorf("Settings() = %+v, want no closed paths and /x still strong", s)
 	}
 }
@@ -127,13 +132,17 @@ func TestRecursiveWatchCoversNestedRoutesAfterHide(t *testing.T) {
 		before, after []coord.Route
 	}{
 		{"nested strong", "/x", []coord.Route{{Prefix: "/x/in", Tier: coord.TierStrong}}, eventualX},
-		{"nested readonly", "/x", []coord.Route{{Prefix: "/x/in", Tier: coord.TierReadonly}}, eventualX},
+		{"nested readonly", "/x", []coord.Route{{Prefix: "/x/in", Tier: coord.TierReadonly}},
+			eventualX},
 		{"nested route added by the change", "/x", nil,
-			[]coord.Route{{Prefix: "/x", Tier: coord.TierEventual}, {Prefix: "/x/in", Tier: coord.TierStrong}}},
+			[]coord.Route{{Prefix: "/x", Tier: coord.TierEventual},
+				{Prefix: "/x/in", Tier: coord.TierStrong}}},
 		{"nested eventual", "/x",
-			[]coord.Route{{Prefix: "/x", Tier: coord.TierEventual}, {Prefix: "/x/in", Tier: coord.TierEventual}},
+			[]coord.Route{{Prefix: "/x", Tier: coord.TierEventual},
+				{Prefix: "/x/in", Tier: coord.TierEventual}},
 			[]coord.Route{{Prefix: "/x", Tier: coord.TierStrong}}},
-		{"watch on an ancestor", "/", []coord.Route{{Prefix: "/x/in", Tier: coord.TierStrong}}, eventualX},
+		{"watch on an ancestor", "/", []coord.Route{{Prefix: "/x/in", Tier: coord.TierStrong}},
+			eventualX},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
