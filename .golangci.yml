@@ -1,7 +1,7 @@
 version: "2"
 
 run:
-  timeout: 20m
+  timeout: 60m
   build-tags: [foreign, long]
 
 linters:
@@ -24,12 +24,12 @@ linters:
     - unused
     - usestdlibvars
     - wastedassign
-  # Not here: errname, as errors are named after what they say; nilerr, as it only found places that answer an error in another way.
+  # Omitted: errname, which conflicts with released names, and nilerr, which found only false positives.
   settings:
     staticcheck:
-      # Without the matters of taste: comments, names, and how a condition or a selector is written.
+      # Without the style checks and the quick fixes.
       checks: ["all", "-ST*", "-QF*"]
-    # The import directions themselves are held by a Go test; these are the habits that a linter sees sooner.
+    # internal/lint enforces the layers. These rules only report common mistakes earlier.
     depguard:
       rules:
         logging:
@@ -44,11 +44,11 @@ linters:
           list-mode: lax
           deny:
             - pkg: github.com/strata-coord/strata/tiers/strong
-              desc: zkcompat speaks to package tiers only
+              desc: zkcompat uses only the interfaces of package tiers
             - pkg: github.com/strata-coord/strata/tiers/readonly
-              desc: zkcompat speaks to package tiers only
+              desc: zkcompat uses only the interfaces of package tiers
             - pkg: github.com/strata-coord/strata/tiers/eventual
-              desc: zkcompat speaks to package tiers only
+              desc: zkcompat uses only the interfaces of package tiers
     errcheck:
       exclude-functions:
         - (io.Closer).Close
@@ -64,7 +64,7 @@ linters:
         - pattern: ^panic$
           msg: return an error
         - pattern: ^os\.Exit$
-          msg: only main ends the process
+          msg: only main exits the process
     govet:
       enable-all: true
       disable:
@@ -76,19 +76,19 @@ linters:
     rules:
       - path: ^(cmd|examples|bench|e2e)/
         linters: [forbidigo]
-      # What is closed on the way out has nothing more to tell. Where it has, after a write, the caller joins the error.
+      # An error from Close matters only after a write, where the caller joins it.
       - text: value of .*[cC]lose. is not checked
         linters: [errcheck]
       # A receive from a channel of errors that only waits.
       - text: ^Error return value is not checked$
         linters: [errcheck]
-      # Tests check what they are about, and give up by a panic where there is no *testing.T.
+      # Tests check only the errors that they are about, and panic where they have no *testing.T.
       - path: _test\.go$
         linters: [bodyclose, errcheck, errorlint, forbidigo]
       - path: _test\.go$
         text: deepequalerrors
         linters: [govet]
-      # Examples are written as programs are.
+      # Examples use package log, as applications do.
       - path: example\w*_test\.go$
         linters: [depguard]
       # msgpack reads the field's tag.

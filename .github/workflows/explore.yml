@@ -1,0 +1,29 @@
+name: Explore
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  explore:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [simulations, fuzz, race, processes]
+    container:
+      image: buildpack-deps:bookworm
+      options: --privileged --init # the tests create network, mount and PID namespaces
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the mixed-version tests build earlier releases
+      - uses: ./.github/actions/setup
+      - if: matrix.part == 'processes'
+        run: .ci/run install
+      - run: .ci/explore ${{ matrix.part }}
