@@ -74,3 +74,32 @@ func TestJoinedWatchSkipsChangeThatWasAlreadyReported(t *testing.T) {
 		t.Errorf("got %d events for two changes, want 2", w.Load())
 	}
 }
+
+// sessionCounter is a SessionWatcher that counts its events and losses.
+type sessionCounter struct {
+	eventCounter
+	lost int
+}
+
+func (*sessionCounter) Session() tiers.SessionID { return 1 }
+func (c *sessionCounter) WatchesLost(error)      { c.lost++ }
+
+// The cache serves a state that the member lacks, after another session has set the same watch.
+func TestSharedWatchReportsNoChangeThatTheCacheHasServed(t *testing.T) {
+	for name, share := range map[string]func(scriptedTable, tiers.Watcher){
+		"merged": func(ws scriptedTable, w tiers.Watcher) { ws.arm(w, tiers.ScopePersistent) },
+		"joined": func(ws scriptedTable, w tiers.Watcher) {
+			ws.join(w, keyOf(w, watchKey{"/a", tiers.ScopePersistent}, nil), nil)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ws, w := newScriptedTable(t, replicated), new(sessionCounter)
+			number := ws.arm(new(sessionCounter), tiers.ScopePersistent)
+			ws.c.WatchStream().Served(5)
+			share(ws, w)
+			if ws.change(5, number); w.Load() != 0 || w.lost != 1 {
+				t.Errorf("got %d events and %d losses, want no event and one loss", w.Load(), w.lost)
+			}
+		})
+	}
+}

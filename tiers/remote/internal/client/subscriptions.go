@@ -267,7 +267,16 @@ func (ws *watchTable) merge(s *subscription) {
 	for _, w := range s.watchers {
 		t.add(w)
 	}
+	t.raiseStart(s.since)
 	ws.drop(s)
+}
+
+// raiseStart records the start of a watch that shares s. Only SessionWatchers need that: others
+// may be waiting for the events that s has missed. The caller must hold watchTable.mu.
+func (s *subscription) raiseStart(z tiers.Zxid) {
+	if s.session {
+		s.since = max(s.since, z)
+	}
 }
 
 // inStep reports whether no change has been reported by one subscription and may still be reported
@@ -297,6 +306,7 @@ func (ws *watchTable) join(w tiers.Watcher, key subscriptionKey, state *watch.St
 		if s.subscriptionKey == key && ws.isLive(s) &&
 			(!key.once() || !s.outdated && s.state.Same(state, key.scope)) {
 			s.add(subscriber{ws.owner(w, &key), ws.tick()})
+			s.raiseStart(ws.startZxid(s))
 			return true
 		}
 	}
