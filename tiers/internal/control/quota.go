@@ -76,20 +76,29 @@ func (r *request) authorizeQuota(op *tiers.Op) error {
 
 // maxQuotaSearch limits the znodes that mayAdministerBelow visits, because any client can make
 // every member run it.
-const maxQuotaSearch = 1000
+const maxQuotaSearch = 10_000
 
-// mayAdministerBelow reports whether the caller has admin permission on a descendant of path, or
-// there are too many descendants to rule that out. The order of the search does not affect that.
+// mayAdministerBelow reports whether the caller has admin permission on one of the nearest
+// descendants of path. It searches whole levels while they fit maxQuotaSearch, so the result does
+// not depend on the order of children.
 func (r *request) mayAdministerBelow(path string) bool {
-	for queue, i := []string{path}, 0; i < len(queue); i++ {
-		for name := range r.state.Children(queue[i]) {
-			child := queue[i] + "/" + name
-			z, ok := r.state.Lookup(child)
-			if len(queue) > maxQuotaSearch || ok && z.ACL.Allows(tiers.PermAdmin, r.caller) {
-				return true
+	top, _ := r.state.Lookup(path)
+	parents, size := []string{path}, int(top.Stat.NumChildren)
+	for len(parents) > 0 && size <= maxQuotaSearch {
+		var next []string
+		for _, parent := range parents {
+			for name := range r.state.Children(parent) {
+				child := parent + "/" + name
+				z, ok := r.state.Lookup(child)
+				if ok && z.ACL.Allows(tiers.PermAdmin, r.caller) {
+					return true
+				}
+				if z.Stat.NumChildren > 0 {
+					next, size = append(next, child), size+int(z.Stat.NumChildren)
+				}
 			}
-			queue = append(queue, child)
 		}
+		parents = next
 	}
 	return false
 }

@@ -73,6 +73,19 @@ func TestQuotaCanBeSetBelowLargeProtectedSubtree(t *testing.T) {
 	d.must(0, putPrivate("/apps/mine", ""),
 		tiers.Op{Kind: tiers.OpSetACL, Path: "/apps", ACL: readOnly, Version: tiers.AnyVersion})
 	d.Raise(NewestLevel)
+	if err := d.submitAs(nil, put(quotaRoot+"/apps", "")); !errors.Is(err, tiers.ErrNoAuth) {
+		t.Fatalf("create the quota directory without permission = %v, want ErrNoAuth", err)
+	}
+	for i := range 10_000 { // a large lower level must not hide the levels above it
+		op := put(fmt.Sprint("/apps/mine/", i), "")
+		op.ACL = readOnly
+		if err := d.submitAs([]tiers.Identity{alice}, op); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := d.submitAs(nil, put(quotaRoot+"/apps", "")); !errors.Is(err, tiers.ErrNoAuth) {
+		t.Fatalf("create the quota directory beyond the search limit = %v, want ErrNoAuth", err)
+	}
 	// Like zkCli.sh, create one znode per request.
 	for _, path := range []string{"/apps", "/apps/mine", "/apps/mine" + limitsName} {
 		if err := d.submitAs([]tiers.Identity{alice}, put(quotaRoot+path, "")); err != nil {
