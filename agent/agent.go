@@ -240,6 +240,13 @@ func (a *Agent) NewSession(
 	return a.own.Open(ctx, timeout)
 }
 
+// Login supplies the password of a digest identity, such as one from config.Digest, until logout is
+// called. Members with coord.Config.RequirePasswords otherwise reject the requests that name the
+// identity as their caller. Login does not add the identity to any request.
+func (a *Agent) Login(who tiers.Identity, password string) (logout func()) {
+	return a.conn.Client.Login(who, password)
+}
+
 // Member returns the name of the connected member, or "" while the agent is disconnected.
 func (a *Agent) Member() string { return a.conn.Client.Member() }
 

@@ -92,6 +92,8 @@ func (a *Agent) serve() error {
 		Routes: client.Prefixes, Changed: client.Rerouted, Alone: client.Alone,
 		Ready: func() error { return nil }, Who: authenticateAgent, Most: maxRelayedAgents,
 		Logger: a.cfg.Logger,
+		// Agents send a relay no passwords, so it accepts no digest identities.
+		RequirePasswords: true,
 		Piece: func(ctx context.Context, path string) (tiers.View, error) {
 			return a.conn.Tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 		},

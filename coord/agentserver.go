@@ -31,6 +31,7 @@ func serveAgents(m *member) *remote.Server {
 		Leads: m.strong.Leads, Quarantined: m.quarantinedMembers,
 		Most: cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
 		TierFor: m.tierForAgent, Logger: m.log.With("for", "agents"),
+		RequirePasswords: m.cfg.RequirePasswords,
 	}
 	return remote.Serve(m.port.Listener(peernet.Agents), h)
 }

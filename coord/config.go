@@ -193,6 +193,10 @@ type Config struct {
 	// SuperUsers lists the agents that bypass all ACLs, by identities such as x509:CN=admin. Use
 	// the same list on all members.
 	SuperUsers []tiers.Identity
+	// RequirePasswords makes agents prove each digest identity with its password; see [Node.Login].
+	// Otherwise the hash in an ACL suffices, which is all that agents up to release 0.3.0 send. Set
+	// it on all members. It does not restrict agents that are trusted like members.
+	RequirePasswords bool
 	// AgentByToken, if not nil, authenticates agents that present a token instead of a certificate.
 	// It returns the agent's name, or false if the token is invalid. In ACLs, the agent has the
 	// identity x509:CN=NAME, as if it had a certificate. AgentByToken requires TLS, and may be

@@ -54,6 +54,7 @@ type backend interface {
 	configuration() string
 	outcomeOf(ctx context.Context, session tiers.SessionID, request tiers.RequestID,
 		sent time.Time, settle bool) (tiers.Outcome, error)
+	login(who tiers.Identity, password string) (logout func())
 	status() Status
 	// addStats fills in the fields of Node.Stats that depend on the role.
 	addStats(*Stats)

@@ -24,6 +24,7 @@ type agentNode interface {
 	discoveryhttp.Node
 	config.Node
 	Sessions() tiers.SafeSessions
+	Login(who tiers.Identity, password string) (logout func())
 	Ready(context.Context) error
 	ReadyErr() error
 	ReadErr(context.Context) error
@@ -115,7 +116,7 @@ func (v *agentBackend) current() agentNode {
 func (v *agentBackend) zkConfig(a agentNode, dir string) zkcompat.Config {
 	cert, ca := a.CertificateExpiry()
 	return zkcompat.Config{
-		Tier: agentChain(a, v.offline), Sessions: v.offline,
+		Tier: agentChain(a, v.offline), Sessions: v.offline, Login: a.Login,
 		SessionsWait: true, AllowX509ACLs: !cert.IsZero() || !ca.IsZero(),
 		OwnershipFile: ownershipFile(dir), WatchesOf: a.WatchesOf, EachDataWatch: a.EachDataWatch,
 		Applied: a.Zxid, ReadOnly: a.QuorumLost, Alone: func() bool { return a.Member() == "" },

@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -85,9 +86,32 @@ func (c *conn) authenticate(proved tiers.Identity) bool {
 // login handles a connection's authentication requests. The resulting identities are stored in
 // output.caller.
 type login struct {
-	// exchange is the state of the SASL authentication, or nil until the client's first SASL token.
-	// It is a pointer to keep idle connections small.
-	exchange *SASLExchange
+	state *loginState // nil until needed, to keep idle connections small
+}
+
+type loginState struct {
+	exchange SASLExchange // nil until the client's first SASL token
+	logouts  []func()     // returned by Config.Login
+}
+
+// addDigest adds the identity of a "USER:PASSWORD" credential to the connection.
+func (l *login) addDigest(c *conn, credential string) bool {
+	cfg := &c.srv.cfg
+	who := cfg.digest.Login(credential)
+	if cfg.Login != nil && !slices.Contains(c.out.caller, who) {
+		l.state = cmp.Or(l.state, new(loginState))
+		l.state.logouts = append(l.state.logouts, cfg.Login(who, identity.Password(credential)))
+	}
+	return c.authenticate(who)
+}
+
+// logout ends the logins of a closed connection.
+func (l *login) logout() {
+	if l.state != nil {
+		for _, logout := range l.state.logouts {
+			logout()
+		}
+	}
 }
 
 // auth handles an addauth request, which adds a credential for the connection's later requests.
@@ -100,7 +124,7 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 	ok := false
 	switch q.Scheme {
 	case "digest":
-		ok = q.Auth != nil && c.authenticate(c.srv.cfg.digest.Login(string(q.Auth)))
+		ok = q.Auth != nil && l.addDigest(c, string(q.Auth))
 	case "tag": // a label that the client chooses; it grants no permissions
 		if tag := string(q.Auth); tag != "" && len(tag) <= maxTag && utf8.ValidString(tag) {
 			ok = c.out.identify(tiers.Tag(tag))
@@ -139,14 +163,12 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	if cfg == nil {
 		return l.refuse(s, failed, "sasl", "SASL is not configured on this server")
 	}
-	if l.exchange == nil {
-		exchange := cfg.begin(token)
-		if exchange == nil {
+	if l.state = cmp.Or(l.state, new(loginState)); l.state.exchange == nil {
+		if l.state.exchange = cfg.begin(token); l.state.exchange == nil {
 			return l.refuse(s, failed, "sasl", "the client did not send a Kerberos ticket, and DIGEST-MD5 is not configured on this server")
 		}
-		l.exchange = &exchange
 	}
-	reply, user, err := (*l.exchange).Step(token)
+	reply, user, err := l.state.exchange.Step(token)
 	if err != nil {
 		return l.refuse(s, failed, "sasl", err.Error())
 	}

@@ -105,6 +105,10 @@ type Config struct {
 	// FourLetterWords lists the enabled four-letter words; "*" enables all of them, and srvr is
 	// always enabled. If nil, all are enabled except stmk, wchc and wchp.
 	FourLetterWords []string
+	// Login is called when a connection adds a digest identity, before any request carries it. The
+	// returned function is called after the connection has closed. If Tier is an agent's, set it to
+	// the agent's Login method. It may be nil.
+	Login func(who tiers.Identity, password string) (logout func())
 	// SessionList returns the member's known sessions, sorted by ID, for the four-letter word
 	// "dump". It may be nil.
 	SessionList func() []SessionInfo

@@ -135,6 +135,7 @@ func (c *conn) closeReason() error {
 // retire removes a closed connection's watches and detaches its session. Watches set by reads that
 // complete later are removed by conn.complete.
 func (c *conn) retire() {
+	defer c.login.logout()
 	c.dropTicket()
 	guardOf(c).stop()
 	c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)

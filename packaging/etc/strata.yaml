@@ -10,6 +10,9 @@ data-dir: /var/lib/strata
 admin-listen: 0.0.0.0:8080
 trust-loopback: false
 
+# Agents and commands must prove a login with its password. Those of release 0.3.0 cannot.
+trust-login-hashes: false
+
 # For three members, uncomment these keys, adjusting name, bind and the file names on each host.
 # Create the cluster key and the certificates with "strata ca".
 #name: one

@@ -95,6 +95,7 @@ spec:
             - --admin-listen=0.0.0.0:8080
             # Sidecars and forwarded ports need a credential. kubectl exec finds one in /data.
             - --trust-loopback=false
+            - --trust-login-hashes=false
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -120,6 +120,12 @@ func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return c.impl().F
 // Sessions returns the session table, which opens and attaches sessions on the connected member.
 func (c *Client) Sessions() tiers.SafeSessions { return c.impl().Sessions() }
 
+// Login supplies the password of a digest identity to members that require it, until logout is
+// called. See coord.Node.Login.
+func (c *Client) Login(who tiers.Identity, password string) (logout func()) {
+	return c.impl().Login(who, password)
+}
+
 // OutcomeOf queries a member for the outcome of a transaction. See coord.Node.OutcomeOf.
 func (c *Client) OutcomeOf(
 	ctx context.Context, session tiers.SessionID, request tiers.RequestID, sent time.Time,

@@ -51,6 +51,9 @@ type Host struct {
 	Ready func() error
 	// Who authenticates the peer of a connection. An error refuses the connection.
 	Who func(net.Conn) (Agent, error)
+	// RequirePasswords rejects the digest identities of an untrusted agent, unless it has supplied
+	// their passwords with [Client.Login].
+	RequirePasswords bool
 	// Members returns the addresses at which members serve agents.
 	Members func() []string
 	// Alone reports whether the member has no quorum. AloneChanged returns a channel that is closed
@@ -83,9 +86,9 @@ type Agent struct {
 	Identities []tiers.Identity
 	// Trusted lets the agent assert any identity and use any session, like a member.
 	//
-	// An untrusted agent may assert only digest identities, whose password hashes are never
-	// revealed to other agents. It receives events only for znodes that it or those identities may
-	// read, and may use only the sessions that it has attached.
+	// An untrusted agent may assert only digest identities; see Host.RequirePasswords. It receives
+	// events only for znodes that it or those identities may read, and may use only the sessions
+	// that it has attached.
 	Trusted bool
 	// Relayed is set if the connection passes through a relay.
 	Relayed bool
@@ -103,7 +106,7 @@ func (h *Host) config() server.Config {
 		FeedsOnly: h.FeedsOnly, Piece: h.Piece, Routes: h.Routes, Changed: h.Changed,
 		Outcome: h.Outcome, Proves: h.Proves, Ready: h.Ready, Members: h.Members, Alone: h.Alone,
 		AloneChanged: h.AloneChanged, Leads: h.Leads, Most: h.Most, MaxTxn: h.MaxTxn,
-		Quarantined: h.Quarantined, Logger: h.Logger,
+		Quarantined: h.Quarantined, Logger: h.Logger, RequirePasswords: h.RequirePasswords,
 		Who: func(c net.Conn) (server.Agent, error) {
 			a, err := h.Who(c)
 			return server.Agent(a), err

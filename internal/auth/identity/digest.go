@@ -64,6 +64,24 @@ func (a Algorithm) Login(credential string) tiers.Identity {
 // Login is [Algorithm.Login] with the default algorithm.
 func Login(credential string) tiers.Identity { return Algorithm{}.Login(credential) }
 
+// Password returns the password of a "USER:PASSWORD" credential.
+func Password(credential string) string {
+	_, password, _ := strings.Cut(credential, ":")
+	return password
+}
+
+// IsPassword reports whether password yields the digest ID with any of the algorithms.
+func IsPassword(id, password string) bool {
+	user, _, _ := strings.Cut(id, ":")
+	for _, a := range AlgorithmsOfSize(HashSize(id)) {
+		// ZooKeeper also accepts a credential without a colon.
+		if a.Login(user+":"+password).ID == id || password == "" && a.Login(user).ID == id {
+			return true
+		}
+	}
+	return false
+}
+
 // HashSize returns the size of the hash in a digest ID of the form USER:BASE64, or 0 if no
 // algorithm yields that ID.
 func HashSize(id string) int {

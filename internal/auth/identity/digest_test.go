@@ -18,3 +18,18 @@ func TestLoginUsesAlgorithm(t *testing.T) {
 		t.Error("ParseAlgorithm(SM3) succeeded, want an error")
 	}
 }
+
+func TestIsPasswordAcceptsEveryAlgorithm(t *testing.T) {
+	for i := range digestHashes {
+		for _, credential := range []string{"ann:secret", "ann:a:b", "ann:", "ann"} {
+			id := Algorithm{i}.Login(credential).ID
+			if !IsPassword(id, Password(credential)) || IsPassword(id, "wrong") {
+				t.Errorf("%v: IsPassword(%q) must accept only the password of %q",
+					Algorithm{i}, id, credential)
+			}
+		}
+	}
+	if IsPassword("ann:x", "") {
+		t.Error("IsPassword() of a redacted ID = true, want false")
+	}
+}

@@ -60,7 +60,7 @@ func (s SuperUsers) Resolve(id tiers.Identity) []tiers.Identity {
 }
 
 // Check returns an error unless every identity can be a super user on all listeners. A digest
-// cannot, because agents send a login's hash, which the configuration would disclose.
+// cannot, because a member may accept a login's hash, which the configuration would disclose.
 func (s SuperUsers) Check() error {
 	for i, id := range s {
 		if id.Scheme == X509 && strings.Contains(id.ID, "=") || id.Scheme == SASL && id.ID != "" {

@@ -31,8 +31,8 @@ func AddHint(err error, cmd *cobra.Command) error {
 func denialHint(f *pflag.FlagSet) string {
 	var names []string
 	if file := flagValue(f, "login"); file != "" {
-		if who, err := ReadLogin(file); err == nil {
-			user, _, _ := strings.Cut(who[0].ID, ":") // omit the password hash
+		if who, _, err := ReadLogin(file); err == nil {
+			user, _, _ := strings.Cut(who.ID, ":") // omit the password hash
 			names = append(names, Quote(identity.Digest+":"+user))
 		}
 	}

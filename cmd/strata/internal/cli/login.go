@@ -29,24 +29,29 @@ func LoginFlag(f *pflag.FlagSet, file *string) {
 }
 
 // ReadLogin reads the USER:PASSWORD file given by --login. Its errors never include the password.
-func ReadLogin(file string) ([]tiers.Identity, error) {
+func ReadLogin(file string) (who tiers.Identity, password string, err error) {
 	text, err := ReadSecret(file)
 	if err == nil {
 		text, err = confparse.NormalizeText(text)
 	}
 	if err != nil {
-		return nil, err
+		return who, "", err
 	}
 	line := strings.TrimSuffix(string(text), "\n")
-	user, _, ok := strings.Cut(line, ":")
+	user, password, ok := strings.Cut(line, ":")
 	if !ok || user == "" || strings.Contains(line, "\n") {
-		return nil, errors.New(file + ": want one line USER:PASSWORD")
+		return who, "", errors.New(file + ": want one line USER:PASSWORD")
 	}
 	algorithm, err := identity.ParseAlgorithm(os.Getenv("STRATA_DIGEST_ALGORITHM"))
 	if err != nil {
-		return nil, fmt.Errorf("STRATA_DIGEST_ALGORITHM: %w", err)
+		return who, "", fmt.Errorf("STRATA_DIGEST_ALGORITHM: %w", err)
 	}
-	return []tiers.Identity{algorithm.Login(line)}, nil
+	return algorithm.Login(line), password, nil
+}
+
+// passwordSender is implemented by every node that sends its requests to a member.
+type passwordSender interface {
+	Login(who tiers.Identity, password string) (logout func())
 }
 
 // LogIn returns a tier that sends requests to t as the user in the given USER:PASSWORD file, and
@@ -57,18 +62,24 @@ func LogIn(
 	if file == "" {
 		return t, nil, nil
 	}
-	who, err := ReadLogin(file)
+	who, _, err := ReadLogin(file)
 	if err != nil {
 		return nil, nil, fmt.Errorf("--login: %w", err)
 	}
 	tier, err := reload.New([]string{file}, func() (tiers.Tier, error) {
-		who, err := ReadLogin(file)
-		return tiers.As(t.Tier(), who...), err
+		who, password, err := ReadLogin(file)
+		if err != nil {
+			return nil, err
+		}
+		if node, ok := t.(passwordSender); ok {
+			node.Login(who, password) // never logged out, because watches keep earlier identities
+		}
+		return tiers.As(t.Tier(), who), nil
 	}, log)
 	if err != nil {
 		return nil, nil, fmt.Errorf("--login: %w", err)
 	}
-	return loggedIn{t, tier}, who, nil
+	return loggedIn{t, tier}, []tiers.Identity{who}, nil
 }
 
 type loggedIn struct {

@@ -49,7 +49,7 @@ func (f *fileSync) open(
 		s, err := again()
 		for i := range s {
 			if login := s[i].Login; err == nil && login != "" {
-				_, err = cli.ReadLogin(login)
+				_, _, err = cli.ReadLogin(login)
 			}
 		}
 		return s, err

@@ -20,6 +20,7 @@ type securitySettings struct {
 	trustLoopback bool
 	superUsers    []string // members only
 	tlsDir        string   // members only
+	trustHashes   bool     // members only
 
 	// trustsByDefault is set for an installation that trusts loopback without having chosen to.
 	trustsByDefault bool
@@ -32,7 +33,9 @@ func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
 
 func (s *securitySettings) registerMember(f *pflag.FlagSet) {
 	f.StringVar(&s.tlsDir, "tls-dir", "",
-		"this member's `DIR` from \"strata ca\": the default for the cluster key and the TLS files of all listeners; implies --trust-loopback=false")
+		"this member's `DIR` from \"strata ca\": the default for the cluster key and the TLS files of all listeners; implies --trust-loopback=false, and by default --trust-login-hashes=false")
+	f.BoolVar(&s.trustHashes, "trust-login-hashes", true,
+		"let agents and commands log in with the hash of a digest password, as those of release 0.3.0 do. If false, they must send the password")
 	f.StringArrayVar(&s.superUsers, "super-user", nil,
 		"`IDENTITY` of an administrator, such as x509:CN=admin or sasl:ops, who bypasses ACLs on every listener and has the admin role change; repeatable; implies --trust-loopback=false")
 }
@@ -75,6 +78,9 @@ func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
 	}
 	if s.security.tlsDir != "" {
 		s.useTLSDir()
+		if !cli.FlagGiven(flags.Lookup("trust-login-hashes")) {
+			s.security.trustHashes = false
+		}
 	}
 	if s.security.tlsDir != "" || len(s.security.superUsers) > 0 {
 		errs.AddIf(s.security.trustLoopback && cli.FlagGiven(flags.Lookup("trust-loopback")),

@@ -68,6 +68,7 @@ type Client struct {
 	watches   watchTable
 	sessions  sessionTable
 	feeds     feedTable
+	logins    loginTable
 	topology  topology
 	connector connector
 	chunks    chunkReader

@@ -41,6 +41,7 @@ func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 		l.Fail(err)
 		return nil, nil, err
 	}
+	c.logins.attach(l, w)
 	return l, w, nil
 }
 

@@ -30,6 +30,7 @@ const (
 	KindFeedClose Kind = 16 // closes a feed; has no response
 	KindFeedAck   Kind = 17 // acknowledges a number of bytes of a feed; no response
 	KindClock     Kind = 18
+	KindLogin     Kind = 19 // has no response; sent only after Welcome.WantsPasswords
 
 	KindResponse    Kind = 64
 	KindEvent       Kind = 65

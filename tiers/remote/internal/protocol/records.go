@@ -110,6 +110,9 @@ type Welcome struct {
 	Quarantined []string // as in Topology
 	Parts       bool     // the member accepts tiers.WantParts; not sent by 0.3.0
 	ExtendedOps bool     // the member knows the op kinds of tiers.Contract.ExtendedOps; likewise
+
+	// WantsPasswords is set if the member accepts a digest identity only after its [Login].
+	WantsPasswords bool
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.

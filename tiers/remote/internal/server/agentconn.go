@@ -125,6 +125,8 @@ func (ac *agentConn) handle(f protocol.Frame, arrival time.Time) error {
 		return ac.outcome(f)
 	case protocol.KindFeed, protocol.KindFeedClose, protocol.KindFeedAck, protocol.KindClock:
 		return ac.handleFeed(f)
+	case protocol.KindLogin:
+		return ac.auth.logins.handle(f)
 	case protocol.KindPing:
 		ac.link.Send(protocol.Message{Kind: protocol.KindResponse, Number: f.Number})
 	default:

@@ -22,7 +22,8 @@ const (
 // authorizer restricts the identities that one agent may assert and the watch events that it may
 // receive. It is safe for concurrent use.
 type authorizer struct {
-	agent Agent // immutable
+	agent  Agent // immutable
+	logins logins
 
 	mu sync.Mutex
 	// claimed holds the digests that an untrusted agent has presented. Guarded by mu.
@@ -40,13 +41,17 @@ var errCallers = fmt.Errorf("%w: a request may have at most %d identities", tier
 // callers checks the identities that an agent claims for a request, and returns two lists. The
 // first has the agent's own identities, the client identities that it may assert, and tags. The
 // second has only the client identities. Both are empty for a request that claims only
-// tiers.Anyone. Too many claims return tiers.ErrBadArguments.
+// tiers.Anyone. Too many claims return tiers.ErrBadArguments, and a digest without its required
+// login tiers.ErrNoAuth.
 func (r *authorizer) callers(
 	claims []protocol.Identity,
 ) (all, clients []tiers.Identity, err error) {
 	if len(claims) == 1 && claims[0].Scheme == tiers.Anyone.Scheme &&
 		claims[0].ID == tiers.Anyone.ID {
 		return nil, nil, nil
+	}
+	if err := r.logins.check(claims); err != nil {
+		return nil, nil, err
 	}
 	if len(claims) > maxCallers {
 		return nil, nil, errCallers
@@ -111,7 +116,7 @@ func (r *authorizer) expandAuthACLs(ops []tiers.Op, all, clients []tiers.Identit
 
 // visibleACL filters a watch event's ACL for an agent. It returns the entries that let the agent's
 // clients read the znode, nil if all clients may read it, or false if none may. Digests that the
-// agent has not presented must stay secret, because knowing a digest suffices to assert it.
+// agent has not presented must stay secret, because a digest can suffice to assert it.
 func (r *authorizer) visibleACL(list []tiers.ACL) ([]tiers.ACL, bool) {
 	if r.agent.Trusted || len(list) == 0 || tiers.IsSuper(r.agent.Identities) {
 		return list, true

@@ -37,6 +37,8 @@ type Config struct {
 	Most         int
 	MaxTxn       int
 	Logger       *slog.Logger
+
+	RequirePasswords bool
 }
 
 // Upstream is the client through which a relay reaches its cluster.

@@ -180,10 +180,11 @@ func (s *Server) serve(c net.Conn) error {
 			tiers.ErrUnavailable,
 			most)
 	}
+	wantsPasswords := s.cfg.RequirePasswords && !who.Trusted
 	var parts bool // set before the answer is sent
 	answer := protocol.Message{Kind: protocol.KindResponse, Number: f.Number, Body: func() []any {
 		w := s.welcome()
-		w.Parts = parts
+		w.Parts, w.WantsPasswords = parts, wantsPasswords
 		w.From, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // empty on error
 		if w.Relayed = who.Relayed; full != nil {
 			w.Err = protocol.EncodeError(full)
@@ -200,6 +201,7 @@ func (s *Server) serve(c net.Conn) error {
 		l.MaxBody = min(l.MaxBody, 2*s.cfg.MaxTxn+maxHello) // allow for encoding overhead
 	}
 	ac := newAgentConn(s, l, who, account)
+	ac.auth.logins.required = wantsPasswords
 	if s.cfg.TierFor != nil {
 		ac.tier = s.cfg.TierFor(c.RemoteAddr(), &who)
 	}
