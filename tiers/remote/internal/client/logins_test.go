@@ -43,7 +43,8 @@ func TestDigestRequiresPassword(t *testing.T) {
 				_, feedErr = feed.Next(t.Context())
 				feed.Close()
 			}
-			for op, err := range map[string]error{"read": readErr, "write": writeErr, "feed": feedErr} {
+			errs := map[string]error{"read": readErr, "write": writeErr, "feed": feedErr}
+			for op, err := range errs {
 				if !errors.Is(err, want) {
 					t.Errorf("%s: %s = %v, want %v", when, op, err, want)
 				}
