@@ -28,7 +28,17 @@ func serveAsDriver(ctx context.Context, name string, args []string) error {
 	case "zk":
 		return zk.Run(ctx, specs[0], out, os.Stdin)
 	case "native":
-		return driveNative(ctx, specs, out)
+		m, err := native.Start(ctx, specs[0].Dir, specs[0].Members)
+		if err != nil {
+			return err
+		}
+		return driveNative(ctx, m, specs, out)
+	case "agent":
+		m, err := native.Connect(ctx, specs[0].Servers)
+		if err != nil {
+			return err
+		}
+		return driveNative(ctx, m, specs, out)
 	case "floor":
 		for _, s := range specs {
 			if err := floor.Run(ctx, s, out); err != nil {
@@ -40,12 +50,8 @@ func serveAsDriver(ctx context.Context, name string, args []string) error {
 	return fmt.Errorf("unknown driver %q", name)
 }
 
-// driveNative runs Go API workloads against members that are embedded in this process.
-func driveNative(ctx context.Context, specs []load.Spec, out *load.Out) (err error) {
-	m, err := native.Start(ctx, specs[0].Dir, specs[0].Members)
-	if err != nil {
-		return err
-	}
+// driveNative runs Go API workloads against m, and then closes it.
+func driveNative(ctx context.Context, m *native.Members, specs []load.Spec, out *load.Out) (err error) {
 	defer func() { err = errors.Join(err, m.Close()) }()
 	for _, s := range specs {
 		if err := m.Run(ctx, s, out); err != nil {

@@ -2,19 +2,17 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os/exec"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/load"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 // measured is a driver's result with the resource use of the processes during the measurement.
@@ -29,45 +27,23 @@ type measured struct {
 // empty, the servers run inside the driver. onKill is called when the driver requests a leader
 // failure, and the driver is notified when it returns. onResult, if not nil, receives each result
 // as it arrives.
-func runDriver(ctx context.Context, cmd *exec.Cmd, pids []int, onKill func() error, onResult func(measured)) (_ []measured, err error) {
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	in, err := cmd.StdinPipe()
+func runDriver(ctx context.Context, cmd *exec.Cmd, pids []int, onKill func() error, onResult func(measured)) ([]measured, error) {
+	driver, err := child.Start(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
+	defer driver.Kill()
+	results, err := readResults(driver.Out, driver.In, driver.PID(), pids, onKill, onResult)
+	if err == nil {
+		err = driver.Close()
 	}
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start the driver: %w", err)
-	}
-	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // fails only if the driver has exited
-	results, err := readResults(out, in, cmd.Process.Pid, pids, onKill, onResult)
-	if err != nil {
-		_ = cmd.Process.Kill() // fails only if the driver has exited
-	}
-	ended := cmd.Wait()
-	if !stop() && ctx.Err() != nil {
+	switch {
+	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
-	}
-	if err == nil && ended != nil {
-		err = errors.New(lastLine(stderr.String(), ended.Error()))
-	}
-	if err == nil && len(results) == 0 {
-		err = errNoResult
+	case err == nil && len(results) == 0:
+		return nil, errNoResult
 	}
 	return results, err
-}
-
-func lastLine(s, fallback string) string {
-	s = strings.TrimSpace(s)
-	if s == "" {
-		return fallback
-	}
-	return s[strings.LastIndexByte(s, '\n')+1:]
 }
 
 // readResults processes the output of a driver until EOF. See runDriver for the arguments.

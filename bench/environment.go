@@ -6,6 +6,8 @@ import (
 	"os"
 	"runtime"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // environment holds the paths and versions that bench/run passes in environment variables.
@@ -28,7 +30,7 @@ func readEnvironment() (environment, error) {
 	}
 	get := func(name string) string { return os.Getenv("STRATA_BENCH_" + name) }
 	e := environment{
-		self: self, strata: get("STRATA"), baseline: get("BASELINE"), etcd: get("ETCD"),
+		self: self, strata: os.Getenv(process.BinaryEnv), baseline: get("BASELINE"), etcd: get("ETCD"),
 		jar: get("ZOOKEEPER"), work: get("WORK"), out: get("OUT"), commit: get("COMMIT"),
 		peers: get("PEERS"),
 	}

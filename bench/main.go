@@ -1,5 +1,6 @@
-// Bench compares Strata with ZooKeeper and etcd, or with another commit of Strata. The script
-// bench/run builds and starts it. docs/benchmarks.md describes the method and the workloads.
+// Bench compares Strata with ZooKeeper and etcd, or with another commit of Strata, and runs the
+// scenarios that measure single features. The script bench/run builds and starts it.
+// docs/benchmarks.md describes the method and the workloads.
 package main
 
 import (
@@ -11,34 +12,54 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
 
-	"github.com/strata-coord/strata/bench/report"
+	"github.com/strata-coord/strata/bench/agents"
+	"github.com/strata-coord/strata/bench/config"
+	"github.com/strata-coord/strata/bench/discovery"
+	"github.com/strata-coord/strata/bench/fair"
+	"github.com/strata-coord/strata/bench/gossip"
+	"github.com/strata-coord/strata/bench/member"
+	"github.com/strata-coord/strata/bench/overload"
+	"github.com/strata-coord/strata/bench/relays"
+	"github.com/strata-coord/strata/bench/shards"
+	"github.com/strata-coord/strata/bench/watchers"
 )
 
 const usage = `Usage:
-  bench/run [flags]                  compare Strata with ZooKeeper and etcd (under 15 minutes)
+  bench/run [flags]                  compare Strata with ZooKeeper and etcd (about 11 minutes)
   bench/run full [flags]             also run the slow workloads (about 30 minutes)
-  bench/run quick [flags]            run one round without failover (about 2 minutes)
+  bench/run quick [flags]            run one round of the throughput workloads (about 2 minutes)
+  bench/run smoke [flags]            run the default workloads at tiny sizes, to test the setup
   bench/run compare COMMIT [flags]   compare the working tree with COMMIT (40 seconds per round)
-  bench/run report FILE              regenerate RESULTS.md from a results.jsonl file
+  bench/run report FILE              regenerate the page, the chart and the README's table
+  bench/run build                    only build the binaries
+  bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,
+                                     overload, relays, shards or watchers
 
-The first two commands write RESULTS.md and results.jsonl to bench/, or to $STRATA_BENCH_OUT.
-The quick and compare commands, and any run with -only, print to standard output instead.
+The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
+and runs with -only but without -update, print to standard output instead.
 
 Flags:
   -only TEXT       run only the workloads whose name contains TEXT; separate alternatives with
                    commas. With compare, a TEXT that matches no default workload selects from
                    the others, such as agent, tls or failover
+  -update          replace the measured workloads in the stored results, and keep all others
   -rounds N        number of rounds (default 3, or 6 with compare)
   -duration TIME   length of each throughput measurement (default 1.2s, or 1.3s with compare)
-  -limit TIME      skip workloads that would not finish within TIME (default 14m for the first
+  -limit TIME      skip workloads that would not finish within TIME (default 11m for the first
                    command, otherwise no limit)
   -port PORT       first of the 20 loopback ports that servers use (default 27000)
 `
+
+// scenarios are the subcommands that measure one feature. Each parses its own flags.
+var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
+	"agents": agents.Run, "config": config.Run, "discovery": discovery.Run, "fair": fair.Run,
+	"gossip": gossip.Run, "overload": overload.Run, "relays": relays.Run, "shards": shards.Run,
+	"watchers": watchers.Run,
+}
 
 func main() {
 	// SIGPIPE cancels the run like the other signals, so that no server is left running when the
@@ -61,8 +82,11 @@ func runCommand(ctx context.Context, args []string) error {
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		name, args = args[0], args[1:]
 	}
+	if run, ok := scenarios[name]; ok {
+		return run(ctx, args, os.Stdout)
+	}
 	switch name {
-	case modeDefault, modeFull, modeQuick:
+	case modeDefault, modeFull, modeQuick, modeSmoke:
 		return runBenchmark(ctx, name, args)
 	case modeCompare:
 		if len(args) == 0 {
@@ -73,12 +97,18 @@ func runCommand(ctx context.Context, args []string) error {
 		if len(args) != 1 {
 			return errors.New("usage: bench/run report FILE")
 		}
-		return regeneratePage(args[0])
+		run, err := readRun(args[0])
+		if err != nil {
+			return err
+		}
+		return writeReports(run, filepath.Dir(args[0]))
 	case "drive":
 		if len(args) < 2 {
 			return errors.New("usage: bench drive DRIVER SPEC [SPEC]")
 		}
 		return serveAsDriver(ctx, args[0], args[1:])
+	case member.Command:
+		return member.Serve(ctx, args, os.Stdin, os.Stdout)
 	case "help":
 		return flag.ErrHelp
 	}
@@ -92,6 +122,7 @@ type options struct {
 	duration time.Duration
 	limit    time.Duration
 	port     int
+	update   bool
 }
 
 func parseOptions(args []string) (options, error) {
@@ -99,6 +130,7 @@ func parseOptions(args []string) (options, error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	flags.StringVar(&o.only, "only", "", "")
+	flags.BoolVar(&o.update, "update", false, "")
 	flags.IntVar(&o.rounds, "rounds", 0, "")
 	flags.DurationVar(&o.duration, "duration", 0, "")
 	flags.DurationVar(&o.limit, "limit", 0, "")
@@ -112,104 +144,4 @@ func parseOptions(args []string) (options, error) {
 		return o, errors.New("-rounds, -duration and -limit must not be negative")
 	}
 	return o, nil
-}
-
-// runBenchmark compares Strata with ZooKeeper and etcd. An interrupted run still reports the
-// samples that it has collected.
-func runBenchmark(ctx context.Context, mode string, args []string) error {
-	o, err := parseOptions(args)
-	if err != nil {
-		return err
-	}
-	env, err := readEnvironment()
-	if err != nil {
-		return err
-	}
-	run, err := execute(ctx, mode, o, env)
-	if run == nil {
-		return err
-	}
-	if o.only != "" || mode == modeQuick {
-		return errors.Join(err, report.WritePage(os.Stdout, run))
-	}
-	return errors.Join(err, writeFile(filepath.Join(env.out, "results.jsonl"), run.Write),
-		writePage(run, env.out))
-}
-
-// runComparison compares the working tree with a commit, which bench/run has already built.
-func runComparison(ctx context.Context, commit string, args []string) error {
-	o, err := parseOptions(args)
-	if err != nil {
-		return err
-	}
-	env, err := readEnvironment()
-	if err != nil {
-		return err
-	}
-	run, err := execute(ctx, modeCompare, o, env)
-	if run == nil {
-		return err
-	}
-	return errors.Join(err, report.WriteComparison(os.Stdout, run, commit))
-}
-
-// execute runs the plan of a mode in a temporary directory. The returned run is nil if the plan
-// could not start, and partial if it was interrupted.
-func execute(ctx context.Context, mode string, o options, env environment) (*report.Run, error) {
-	p, err := newPlan(mode, o)
-	if err != nil {
-		return nil, err
-	}
-	work, err := os.MkdirTemp(env.work, "run-")
-	if err != nil {
-		return nil, err
-	}
-	run := &report.Run{When: time.Now(), Mode: mode, Machine: describeMachine(),
-		Commit: env.commit, Peers: env.peers}
-	r := &runner{plan: p, env: env, work: work, port: o.port, progress: os.Stderr}
-	if err = r.run(ctx); err != nil {
-		r.notes = append(r.notes, fmt.Sprintf("The run was interrupted: %v.", err))
-	}
-	run.Samples, run.Notes, run.Took = r.samples, r.notes, time.Since(r.began)
-	if err == nil && slices.ContainsFunc(run.Samples, failed) {
-		err = errors.New("the results are incomplete because a workload failed")
-	}
-	return run, errors.Join(err, os.RemoveAll(work))
-}
-
-func failed(s report.Sample) bool { return s.Failed != "" }
-
-// regeneratePage reads the samples in the named file and writes RESULTS.md next to it.
-func regeneratePage(name string) error {
-	f, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	run, err := report.Read(f)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", name, err)
-	}
-	return writePage(run, filepath.Dir(name))
-}
-
-func writePage(run *report.Run, dir string) error {
-	return writeFile(filepath.Join(dir, "RESULTS.md"), func(w io.Writer) error {
-		return report.WritePage(w, run)
-	})
-}
-
-func writeFile(name string, write func(io.Writer) error) error {
-	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
-		return err
-	}
-	f, err := os.Create(name)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(write(f), f.Close()); err != nil {
-		return err
-	}
-	fmt.Fprintln(os.Stderr, "wrote", name)
-	return nil
 }

@@ -16,6 +16,7 @@ const (
 	modeDefault = "default"
 	modeFull    = "full"
 	modeQuick   = "quick"
+	modeSmoke   = "smoke"
 	modeCompare = "compare"
 )
 
@@ -30,6 +31,8 @@ const (
 	drive        action = iota // only run the driver
 	measureIdle                // measure CPU use without clients; no driver runs
 	restartAll                 // kill and restart all members, then time the first write
+	populate                   // stop a follower, then create znodes on the other members
+	catchUp                    // restart that follower, then time the first write through it
 	killLeader                 // send SIGKILL to the leader while a client writes
 	freezeLeader               // send SIGSTOP to the leader while a client writes
 )
@@ -40,6 +43,8 @@ type step struct {
 	parts  []string // the names of the results, if the workload has several
 	spec   load.Spec
 	action action
+	// goClient selects a driver that uses agent.Open instead of the ZooKeeper protocol.
+	goClient bool
 	// If overloads is set, the offered load is twice the throughput of that earlier step.
 	overloads string
 }
@@ -58,15 +63,17 @@ func (s step) sampleNames() []string {
 
 // group is a sequence of workloads that run on the same cluster.
 type group struct {
-	name    string
-	members int
-	agents  int // if not zero, clients connect only to the agents
-	tls     bool
-	systems []string
-	steps   func(system string) []step
+	name      string
+	members   int
+	agents    int // if not zero, clients connect only to the agents
+	tls       bool
+	roundTrip time.Duration // latency added between members
+	systems   []string
+	steps     func(system string) []step
 
 	once        bool        // the group runs only in the first round
 	indivisible bool        // the steps depend on each other, so -only selects all or none
+	noWarmup    bool        // the group's results must not depend on earlier load
 	jitWarmup   []load.Spec // additional warm-up workloads for ZooKeeper's JIT compiler
 }
 
@@ -80,17 +87,23 @@ type plan struct {
 
 // newPlan returns the plan of a mode with the command-line options applied.
 func newPlan(mode string, o options) (plan, error) {
-	w := workloads{duration: cmp.Or(o.duration, 1200*time.Millisecond)}
+	w := workloads{duration: cmp.Or(o.duration, 1200*time.Millisecond), znodes: million}
 	p := plan{rounds: 3}
 	var optional []group // groups that run only if -only matches none of p.groups
 	switch mode {
 	case modeDefault:
-		p.groups, p.limit = w.defaultGroups(), 14*time.Minute
+		p.groups, p.limit = w.defaultGroups(), 11*time.Minute
 	case modeFull:
 		p.groups = append(w.defaultGroups(), w.slowGroups()...)
 	case modeQuick:
 		p.rounds = 1
 		p.groups = slices.DeleteFunc(w.defaultGroups(), func(g group) bool { return g.once })
+	case modeSmoke:
+		w = workloads{duration: cmp.Or(o.duration, 200*time.Millisecond), znodes: 2000}
+		p.rounds, p.groups = 1, w.defaultGroups()
+		for i := range p.groups {
+			p.groups[i].noWarmup = true
+		}
 	case modeCompare:
 		w.duration = cmp.Or(o.duration, 1300*time.Millisecond)
 		p.rounds = 6
@@ -168,8 +181,15 @@ func runsInDriver(system string) bool { return system == embedded || system == r
 // ZooKeeper's warm-up is longer because of its JIT compiler. Strata's fills the heap once, because
 // the first access to each page is slow in a virtual machine.
 func (g group) warmup(system string) []load.Spec {
+	if g.noWarmup {
+		return nil
+	}
 	mixed := load.Spec{Kind: "closed", Op: "mixed", Root: strongRoot, Sessions: 16, Depth: 16,
 		Keys: keyCount, Size: valueSize, Duration: time.Second}
+	if g.roundTrip > 0 { // the delay dominates, so a short warm-up is enough
+		mixed.Keys, mixed.Duration = wanKeyCount, 3*time.Second
+		return []load.Spec{mixed}
+	}
 	switch system {
 	case report.ZooKeeper:
 		mixed.Duration = 5 * time.Second
@@ -193,7 +213,9 @@ func (s step) estimate(system string) time.Duration {
 	switch {
 	case s.action == freezeLeader && system == report.ZooKeeper:
 		return 15 * time.Second
-	case s.action == killLeader || s.action == freezeLeader || s.action == restartAll:
+	case s.action == restartAll || s.action == catchUp:
+		return 10 * time.Second
+	case s.action == killLeader || s.action == freezeLeader:
 		return 3500 * time.Millisecond
 	case s.spec.Kind == "populate":
 		return 25 * time.Second

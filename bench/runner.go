@@ -19,6 +19,9 @@ import (
 // stepTimeout is how much longer than its estimate a step may take.
 const stepTimeout = 90 * time.Second
 
+// goClient names the driver that connects to a Strata cluster with agent.Open.
+const goClient = "go-client"
+
 var (
 	errTimeout  = errors.New("workload timed out")
 	errNoResult = errors.New("driver returned no result")
@@ -31,6 +34,8 @@ type runner struct {
 	work     string // the temporary directory of this run
 	port     int
 	progress io.Writer
+	// checkpoint, if not nil, saves the samples after each step.
+	checkpoint func() error
 
 	began   time.Time
 	samples []report.Sample
@@ -80,10 +85,11 @@ func (r *runner) logf(format string, args ...any) {
 // deployment is a running cluster with the addresses that its clients use.
 type deployment struct {
 	*cluster.Cluster
-	system  string
-	servers []string // the agents if there are any, otherwise the members
-	pids    []int    // the processes of servers at startup
-	ca      string   // the CA certificate file, if clients use TLS
+	system   string
+	servers  []string // the agents if there are any, otherwise the members
+	pids     []int    // the processes of servers at startup
+	follower int      // the member that populate has stopped
+	ca       string   // the CA certificate file, if clients use TLS
 }
 
 // deploy starts the cluster that a group needs.
@@ -107,6 +113,7 @@ func (r *runner) deploy(ctx context.Context, g group, system string) (*deploymen
 		}
 		kind, d.ca = kind.WithTLS(certs), certs.CA()
 	}
+	kind = kind.WithRoundTrip(g.roundTrip)
 	c, err := cluster.Start(ctx, kind, g.members+g.agents, r.port, filepath.Join(r.work, "data"))
 	if err != nil {
 		return nil, err
@@ -144,7 +151,10 @@ func (r *runner) runOnCluster(ctx context.Context, g group, system string, round
 	}()
 	warm := false
 	for i, s := range steps {
-		notReady := d.Wait(ctx) // the previous step may have restarted members
+		var notReady error
+		if s.action != catchUp {
+			notReady = d.Wait(ctx) // the previous step may have restarted members
+		}
 		if notReady == nil && !warm && s.action != measureIdle {
 			warm, notReady = true, r.warmUp(ctx, d, g)
 		}
@@ -157,6 +167,10 @@ func (r *runner) runOnCluster(ctx context.Context, g group, system string, round
 			break
 		}
 		r.record(s, system, round, results, err)
+		if err != nil && s.action == populate {
+			r.recordFailures(ctx, steps[i+1:], system, round, fmt.Errorf("%s failed", s.name))
+			break
+		}
 	}
 	return nil
 }
@@ -184,6 +198,8 @@ func (r *runner) driverCommand(system string, specs ...load.Spec) (*exec.Cmd, er
 	switch system {
 	case report.Etcd:
 		program, args = r.env.etcd, []string{"drive"}
+	case goClient:
+		args = []string{"drive", "agent"}
 	case embedded:
 		args = []string{"drive", "native"}
 	case report.Machine:
@@ -211,6 +227,10 @@ func (r *runner) runStep(ctx context.Context, d *deployment, s step) (_ []measur
 			return nil, fmt.Errorf("peak throughput is unknown because %s failed", s.overloads)
 		}
 	}
+	driver, pids := d.system, d.PIDs()
+	if s.goClient {
+		driver, spec.Servers = goClient, d.Members()[:len(pids)-len(d.servers)]
+	}
 	var failLeader func() error
 	switch s.action {
 	case measureIdle:
@@ -220,6 +240,19 @@ func (r *runner) runStep(ctx context.Context, d *deployment, s step) (_ []measur
 		}
 		values := map[string]float64{"idle": share / float64(len(d.pids))}
 		return []measured{{Result: load.Result{Values: values}}}, nil
+	case populate:
+		leader, err := d.Leader(ctx)
+		if err != nil {
+			return nil, err
+		}
+		d.follower = (leader + 1) % len(pids)
+		d.Kill(d.follower)
+		spec.Servers, pids = d.Survivors(d.follower), []int{pids[leader]}
+	case catchUp:
+		spec.Servers, spec.Since = []string{d.Servers()[d.follower]}, time.Now().UnixNano()
+		if err := d.Restart(d.follower); err != nil {
+			return nil, err
+		}
 	case restartAll:
 		for i := range spec.Servers {
 			d.Kill(i)
@@ -248,11 +281,11 @@ func (r *runner) runStep(ctx context.Context, d *deployment, s step) (_ []measur
 			err = errors.Join(err, d.Restart(leader))
 		}()
 	}
-	cmd, err := r.driverCommand(d.system, spec)
+	cmd, err := r.driverCommand(driver, spec)
 	if err != nil {
 		return nil, err
 	}
-	return runDriver(ctx, cmd, d.PIDs(), failLeader, nil)
+	return runDriver(ctx, cmd, pids, failLeader, nil)
 }
 
 // runInDriver runs one round of a group in a single driver process.
@@ -315,6 +348,11 @@ func (r *runner) record(s step, system string, round int, results []measured, er
 		}
 		r.samples = append(r.samples, sample)
 		r.logf("  %-22s %s", name, sample.Summary())
+	}
+	if r.checkpoint != nil {
+		if err := r.checkpoint(); err != nil {
+			r.logf("  cannot save the samples: %v", err)
+		}
 	}
 }
 

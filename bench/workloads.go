@@ -17,6 +17,8 @@ const (
 	keyCount     = 10_000
 	watcherCount = 10_000
 	million      = 1_000_000
+	wanKeyCount  = 4 // few, because each setup request takes several round trips
+	wanRoundTrip = 50 * time.Millisecond
 	offeredLoad  = 4_000 // writes per second: about half of ZooKeeper's maximum on two cores
 
 	rampUp     = 300 * time.Millisecond  // unmeasured time at the start of each workload
@@ -27,19 +29,24 @@ const (
 // workloads builds the steps and groups of the plans.
 type workloads struct {
 	duration time.Duration // of one throughput measurement
+	znodes   int           // the size of the large tree
 }
 
 // defaultGroups returns the groups whose results make up RESULTS.md.
 func (w workloads) defaultGroups() []group {
 	all := []string{report.Strata, report.ZooKeeper, report.Etcd}
+	zk := []string{report.Strata, report.ZooKeeper}
+	mixedWarmup := w.closedLoop("", "mixed-watch", 16, 16).spec
+	mixedWarmup.Duration = 3 * time.Second
 	return []group{
 		{name: "three members", members: 3, systems: all, steps: w.threeMembers,
-			jitWarmup: []load.Spec{lockWarmup()}},
+			jitWarmup: []load.Spec{lockWarmup(), mixedWarmup}},
 		{name: "Go API", members: 3, systems: []string{embedded}, steps: w.goLock},
 		{name: "agent", members: 3, agents: 1, systems: []string{report.Strata}, steps: w.agent},
-		{name: "TLS", members: 3, tls: true, systems: all, steps: w.tls},
-		{name: "one member", members: 1, systems: []string{report.Strata, report.Etcd},
-			steps: func(string) []step { return []step{idle("idle-1")} }},
+		{name: "50 ms between members", members: 3, roundTrip: wanRoundTrip, once: true,
+			systems: zk, steps: w.wan},
+		{name: "one million znodes", members: 3, once: true, indivisible: true, noWarmup: true,
+			systems: zk, steps: w.millionZnodes},
 		{name: "failover", members: 3, once: true, systems: all, steps: failover},
 		{name: "floors", members: 3, once: true, systems: []string{report.Machine},
 			steps: w.floors},
@@ -55,15 +62,17 @@ func (w workloads) slowGroups() []group {
 		{Kind: "crowd", Root: strongRoot, Sessions: 1000, Rounds: 15, Size: valueSize},
 	}
 	return []group{
+		{name: "TLS", members: 3, tls: true, systems: all, steps: w.tls},
+		{name: "one member", members: 1, systems: []string{report.Strata, report.Etcd},
+			steps: func(string) []step { return []step{idle("idle-1")} }},
 		{name: "standalone", members: 1, systems: all, steps: w.standalone},
 		{name: "other operations", members: 3, systems: zk, steps: w.otherOperations,
 			jitWarmup: []load.Spec{connect, lockWarmup()}},
 		{name: "overload", members: 3, indivisible: true, systems: zk, steps: w.overload},
-		{name: "10,000 watchers", members: 3, systems: zk, steps: watchers, jitWarmup: watch},
+		{name: "10,000 watchers", members: 3, systems: zk, steps: tenThousandWatchers, jitWarmup: watch},
 		{name: "Go API operations", members: 3, systems: []string{embedded, report.Etcd},
 			steps: w.goOperations},
-		{name: "one million znodes", members: 1, once: true, indivisible: true, systems: all,
-			steps: w.millionZnodes},
+		{name: "snapshots", members: 1, once: true, systems: all, steps: w.snapshots},
 		{name: "97,500 watchers", members: 5, once: true, systems: zk, steps: manyWatchers,
 			jitWarmup: watch},
 		{name: "local reads", members: 1, once: true, systems: []string{embedded, report.Machine},
@@ -72,11 +81,11 @@ func (w workloads) slowGroups() []group {
 }
 
 // comparisonGroups returns the groups of the compare command: those that run by default, and those
-// that -only can select instead. Go API workloads are excluded, because this program embeds only
-// the working tree.
+// that -only can select instead. Workloads on embedded members are excluded, because this program
+// embeds only the working tree.
 func (w workloads) comparisonGroups() (standard, optional []group) {
 	builds := []string{report.Baseline, report.Strata}
-	for _, g := range w.defaultGroups() {
+	for _, g := range append(w.defaultGroups(), w.slowGroups()...) {
 		if slices.Contains(g.systems, report.Strata) {
 			g.systems, g.once = builds, false
 			optional = append(optional, g)
@@ -117,10 +126,12 @@ func (w workloads) lockRecipe(name string, clients, locks int) step {
 // needs a fresh cluster. Pipelined workloads come first, so that the JVM has compiled its hot paths
 // before single requests are timed.
 func (w workloads) core(system string) []step {
+	single := w.closedLoop("", "set", 1, 1)
+	single.spec.Duration *= 3 // a p99 needs thousands of samples
 	steps := []step{
-		w.closedLoop("", "set", 16, 16), w.closedLoop("", "set", 4, 512),
+		w.closedLoop("", "set", 16, 16),
 		w.closedLoop("", "set", 64, 32), w.closedLoop("", "get", 64, 32),
-		w.closedLoop("", "set", 1, 1), w.closedLoop("", "get", 1, 1),
+		single, w.closedLoop("", "get", 1, 1),
 		w.lockRecipe("lock-recipe", 16, 1),
 	}
 	if system == report.ZooKeeper {
@@ -132,20 +143,40 @@ func (w workloads) core(system string) []step {
 func (w workloads) threeMembers(system string) []step {
 	steps := append(w.core(system), w.closedLoop("", "local", 1, 1))
 	if system == report.Etcd {
-		return steps // the etcd driver has no open loop
+		return steps // the etcd driver has no open loop and no mixed workload
 	}
 	paced := w.closedLoop("", "set", 16, 0)
 	paced.name, paced.spec.Kind = "write-p99", "paced"
 	paced.spec.Rate, paced.spec.Duration = offeredLoad, 2*w.duration
-	return append(steps, paced)
+	return append(steps, paced, w.closedLoop("", "mixed-watch", 64, 32))
 }
 
 func (w workloads) agent(string) []step {
+	goClient := func(op, kind string) step {
+		s := w.closedLoop("", op, 64*32, 1)
+		s.name, s.spec.Kind, s.goClient = "agent-go-"+op, kind, true
+		return s
+	}
 	return []step{
 		idle("agent-idle"),
 		w.closedLoop("agent-", "set", 64, 32), w.closedLoop("agent-", "get", 64, 32),
 		w.closedLoop("agent-", "set", 1, 1), w.closedLoop("agent-", "get", 1, 1),
+		goClient("set", "write"), goClient("get", "read"),
 	}
+}
+
+// wan returns the requests of one client whose member is a follower, far from the other members.
+func (w workloads) wan(string) []step {
+	readonlyLock := w.lockRecipe("wan-lock-readonly", 1, 1)
+	readonlyLock.spec.Root = readonlyRoot
+	steps := []step{
+		w.closedLoop("wan-", "set", 1, 1), w.closedLoop("wan-", "get", 1, 1),
+		w.closedLoop("wan-", "local", 1, 1), w.lockRecipe("wan-lock-strong", 1, 1), readonlyLock,
+	}
+	for i := range steps {
+		steps[i].spec.Keys, steps[i].spec.Duration = wanKeyCount, max(2*w.duration, time.Second)
+	}
+	return steps
 }
 
 func (w workloads) tls(string) []step {
@@ -195,6 +226,7 @@ func (w workloads) standalone(string) []step {
 
 func (w workloads) otherOperations(string) []step {
 	return []step{
+		w.closedLoop("", "set", 4, 512),
 		w.closedLoop("", "create", 16, 16), w.closedLoop("", "mixed", 64, 32),
 		w.closedLoop("", "local", 64, 32), w.lockRecipe("lock-recipe-64x16", 64, 16),
 		{name: "connect", spec: load.Spec{Kind: "connect", Sessions: 64, Warmup: rampUp,
@@ -209,7 +241,7 @@ func (w workloads) overload(string) []step {
 	return []step{peak, over}
 }
 
-func watchers(string) []step {
+func tenThousandWatchers(string) []step {
 	return []step{{name: "watchers", parts: []string{"idle", "fanout"}, spec: load.Spec{
 		Kind: "crowd", Root: strongRoot, Sessions: watcherCount, Rounds: 5, Size: valueSize,
 		Duration: 2 * time.Second,
@@ -237,14 +269,21 @@ func (w workloads) goOperations(system string) []step {
 }
 
 func (w workloads) millionZnodes(string) []step {
-	fill := load.Spec{Kind: "populate", Root: strongRoot, Keys: million, Size: valueSize}
+	fill := load.Spec{Kind: "populate", Root: strongRoot, Keys: w.znodes, Size: valueSize}
 	restart := fill
 	restart.Kind = "recover"
+	return []step{
+		{name: "million-memory", spec: fill, action: populate},
+		{name: "million-catch-up", spec: restart, action: catchUp},
+		{name: "million-restart", spec: restart, action: restartAll},
+	}
+}
+
+func (w workloads) snapshots(string) []step {
 	// The writes last long enough for every system to take a snapshot.
-	write := w.closedLoop("million-", "set", 16, 16)
+	write := w.closedLoop("snapshot-", "set", 16, 16)
 	write.spec.Keys, write.spec.Duration = million, 5*w.duration
-	return []step{{name: "million-memory", spec: fill}, write,
-		{name: "million-restart", spec: restart, action: restartAll}}
+	return []step{write}
 }
 
 func (w workloads) localReads(system string) []step {

@@ -1,4 +1,4 @@
-package main
+package agents
 
 import (
 	"context"
@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/member"
+	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,7 +23,7 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, one.Close()) }()
-	t := &aims.Table{W: w}
+	t := &scenario.Table{W: w}
 	m := &measured{t: t, p: p, member: one}
 	defer m.close()
 	for _, step := range []func(context.Context) error{m.open, m.idle, m.calls, m.fanOut} {
@@ -35,7 +35,7 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 }
 
 type measured struct {
-	t      *aims.Table
+	t      *scenario.Table
 	p      plan
 	member *member.Member
 	agents []*agent.Agent

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 // startLimit is the time that members may take to become ready.
@@ -27,6 +29,8 @@ type Kind struct {
 	state func(ctx context.Context, c *Cluster, i int) (serves, leads bool)
 	// certs enables TLS if it is not empty.
 	certs Certificates
+	// roundTrip is the latency that proxies add between members.
+	roundTrip time.Duration
 }
 
 // Cluster is a set of server processes of one Kind on loopback. It is not safe for concurrent use.
@@ -34,13 +38,8 @@ type Cluster struct {
 	kind    Kind
 	dir     string // holds one directory per member; Stop removes it
 	port    int
-	members []*member
-}
-
-// member is one server process.
-type member struct {
-	cmd  *exec.Cmd
-	gone chan struct{} // closed when the process has exited
+	members []*process.Process
+	proxies []*delayProxy
 }
 
 // portsPerMember is the number of consecutive ports that are reserved for each member.
@@ -53,7 +52,7 @@ func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, erro
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{kind: k, dir: dir, port: port, members: make([]*member, n)}
+	c := &Cluster{kind: k, dir: dir, port: port, members: make([]*process.Process, n)}
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, err
 	}
@@ -63,6 +62,9 @@ func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, erro
 			return nil, fmt.Errorf("port %d is in use; choose another range with -port: %w", p, err)
 		}
 		l.Close()
+	}
+	if err := c.startProxies(); err != nil {
+		return nil, errors.Join(err, c.Stop())
 	}
 	for i := range n {
 		if err := c.run(i); err != nil {
@@ -80,16 +82,40 @@ func (c *Cluster) host(port int) string { return net.JoinHostPort("127.0.0.1", s
 // addr returns the address of member i for a use such as portClients.
 func (c *Cluster) addr(i, use int) string { return c.host(c.portOf(i, use)) }
 
+// peerAddr returns the address at which other members reach a port of member i.
+func (c *Cluster) peerAddr(i, use int) string {
+	if c.kind.roundTrip == 0 {
+		return c.addr(i, use)
+	}
+	return net.JoinHostPort(proxyHost, strconv.Itoa(c.portOf(i, use)))
+}
+
+func (c *Cluster) startProxies() error {
+	if c.kind.roundTrip == 0 {
+		return nil
+	}
+	for i := range c.members {
+		for _, use := range []int{portPeers, portElection} {
+			p, err := startDelayProxy(c.peerAddr(i, use), c.addr(i, use), c.kind.roundTrip/2)
+			if err != nil {
+				return fmt.Errorf("start the delay proxy of member %d: %w", i+1, err)
+			}
+			c.proxies = append(c.proxies, p)
+		}
+	}
+	return nil
+}
+
 func (c *Cluster) portOf(i, use int) int { return c.port + i*portsPerMember + use }
 
 func memberName(i int) string { return "m" + strconv.Itoa(i+1) }
 
-// folder returns the directory of member i.
-func (c *Cluster) folder(i int) string { return filepath.Join(c.dir, strconv.Itoa(i+1)) }
+// memberDir returns the directory of member i.
+func (c *Cluster) memberDir(i int) string { return filepath.Join(c.dir, strconv.Itoa(i+1)) }
 
 // run starts the process of member i, keeping any existing data.
 func (c *Cluster) run(i int) error {
-	dir := c.folder(i)
+	dir := c.memberDir(i)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -97,24 +123,13 @@ func (c *Cluster) run(i int) error {
 	if err != nil {
 		return err
 	}
-	log, err := os.OpenFile(filepath.Join(dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	cmd.Stdout, cmd.Stderr = log, log
 	// A separate process group keeps Ctrl-C from reaching the servers, which Stop kills.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start %s: %w", c.kind.Name, err)
+	p, err := process.Start(cmd, process.Options{Name: c.kind.Name, LogFile: filepath.Join(dir, "log")})
+	if err == nil {
+		c.members[i] = p
 	}
-	m := &member{cmd: cmd, gone: make(chan struct{})}
-	c.members[i] = m
-	go func() {
-		defer close(m.gone)
-		_ = cmd.Wait() // the member's log explains the exit
-	}()
-	return nil
+	return err
 }
 
 // Wait waits until all members serve clients and exactly one is the leader.
@@ -124,10 +139,8 @@ func (c *Cluster) Wait(ctx context.Context) error {
 	for {
 		serving, leading := 0, 0
 		for i, m := range c.members {
-			select {
-			case <-m.gone:
+			if !m.Running() {
 				return fmt.Errorf("member %d of %s exited: %s", i+1, c.kind.Name, c.lastLogLine(i))
-			default:
 			}
 			serves, leads := c.kind.state(ctx, c, i)
 			if serves {
@@ -150,20 +163,14 @@ func (c *Cluster) Wait(ctx context.Context) error {
 
 // lastLogLine returns the last line in the log of member i.
 func (c *Cluster) lastLogLine(i int) string {
-	b, err := os.ReadFile(filepath.Join(c.folder(i), "log"))
-	if err != nil {
-		return err.Error()
-	}
-	s := strings.TrimSpace(string(b))
-	return s[strings.LastIndexByte(s, '\n')+1:]
+	return strings.TrimSpace(process.Tail(c.members[i].Log(), 1))
 }
 
 // SaveLogs copies each member's log to dir, replacing the logs of an earlier cluster.
 func (c *Cluster) SaveLogs(dir string) error {
 	errs := []error{os.MkdirAll(dir, 0o755)}
-	for i := range c.members {
-		log, err := os.ReadFile(filepath.Join(c.folder(i), "log"))
-		errs = append(errs, err, os.WriteFile(filepath.Join(dir, memberName(i)+".log"), log, 0o644))
+	for i, m := range c.members {
+		errs = append(errs, os.WriteFile(filepath.Join(dir, memberName(i)+".log"), []byte(m.Log()), 0o644))
 	}
 	return errors.Join(errs...)
 }
@@ -172,8 +179,8 @@ func (c *Cluster) SaveLogs(dir string) error {
 func (c *Cluster) LastWords() string {
 	var all []string
 	for i := range c.members {
-		if words := c.lastLogLine(i); words != "" {
-			all = append(all, fmt.Sprintf("member %d: %s", i+1, words))
+		if line := c.lastLogLine(i); line != "" {
+			all = append(all, fmt.Sprintf("member %d: %s", i+1, line))
 		}
 	}
 	return strings.Join(all, "\n")
@@ -214,7 +221,7 @@ func (c *Cluster) Survivors(without int) []string {
 func (c *Cluster) PIDs() []int {
 	var all []int
 	for _, m := range c.members {
-		all = append(all, m.cmd.Process.Pid)
+		all = append(all, m.Pid())
 	}
 	return all
 }
@@ -230,14 +237,10 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 }
 
 // Kill sends SIGKILL to member i and waits for it to exit.
-func (c *Cluster) Kill(i int) {
-	m := c.members[i]
-	_ = m.cmd.Process.Kill() // fails only if the process has exited
-	<-m.gone
-}
+func (c *Cluster) Kill(i int) { c.members[i].Kill() }
 
 // Pause sends SIGSTOP to member i, which keeps its connections open but stops responding.
-func (c *Cluster) Pause(i int) error { return c.members[i].cmd.Process.Signal(syscall.SIGSTOP) }
+func (c *Cluster) Pause(i int) error { return c.members[i].Signal(syscall.SIGSTOP) }
 
 // Restart starts member i again with its existing data. Use Wait to wait until it is ready.
 func (c *Cluster) Restart(i int) error { return c.run(i) }
@@ -248,6 +251,9 @@ func (c *Cluster) Stop() error {
 		if m != nil {
 			c.Kill(i)
 		}
+	}
+	for _, p := range c.proxies {
+		p.close()
 	}
 	return os.RemoveAll(c.dir)
 }

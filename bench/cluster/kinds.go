@@ -38,7 +38,7 @@ func StrataWithAgents(binary string, members int) Kind {
 			n := cmp.Or(members, len(c.members))
 			var join []string
 			for k := range n {
-				join = append(join, c.addr(k, portPeers))
+				join = append(join, c.peerAddr(k, portPeers))
 			}
 			if i >= n {
 				return exec.Command(binary, "agent", "--members", strings.Join(join, ","),
@@ -50,6 +50,9 @@ func StrataWithAgents(binary string, members int) Kind {
 			}
 			if n > 1 {
 				args = append(args, "--join", strings.Join(join, ","), "--bootstrap-expect", strconv.Itoa(n))
+			}
+			if c.kind.roundTrip > 0 {
+				args = append(args, "--advertise", c.peerAddr(i, portPeers))
 			}
 			if c.kind.certs != "" {
 				args = append(args, c.strataTLSFlags(i)...)
@@ -82,18 +85,16 @@ func ZooKeeperWithObservers(jar string, heap, voters int) Kind {
 				"4lw.commands.whitelist=srvr\n", data, port, host)
 			if len(c.members) > 1 {
 				for k := range c.members {
-					_, election, err := net.SplitHostPort(c.addr(k, portElection))
-					if err != nil {
-						return nil, err
-					}
 					role := "participant"
 					if k >= cmp.Or(voters, len(c.members)) {
 						role = "observer"
 					}
-					cfg += fmt.Sprintf("server.%d=%s:%s:%s\n", k+1, c.addr(k, portPeers), election, role)
+					addr := c.peerAddr(k, portPeers)
 					if k == i {
+						addr = c.addr(k, portPeers)
 						cfg += "peerType=" + role + "\n"
 					}
+					cfg += fmt.Sprintf("server.%d=%s:%d:%s\n", k+1, addr, c.portOf(k, portElection), role)
 				}
 			}
 			classpath := dir + ":" + jar

@@ -1,4 +1,4 @@
-package main
+package config
 
 import (
 	"context"
@@ -15,6 +15,8 @@ import (
 
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/discovery/driver/values"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 const (
@@ -34,7 +36,7 @@ type compared struct {
 func compare(ctx context.Context, small bool, w io.Writer) error {
 	work := os.Getenv("STRATA_BENCH_WORK")
 	if work == "" {
-		return errors.New("this program must be started by bench/config/run")
+		return errors.New("this program must be started by bench/run")
 	}
 	program := func(name string) string { return filepath.Join(work, "bin", name) }
 	p, rounds := values.Plan{Programs: 1000, Writes: 100, Versions: 100, Size: 1000}, 3
@@ -46,10 +48,10 @@ func compare(ctx context.Context, small bool, w io.Writer) error {
 		return err
 	}
 	self := func(system string, addrs []string, plan string) []string {
-		return []string{program("config"), "drive", system, strings.Join(addrs, ","), plan}
+		return []string{program("bench"), "config", "drive", system, strings.Join(addrs, ","), plan}
 	}
 	systems := []compared{
-		{"Strata", cluster.Strata(program("strata")),
+		{"Strata", cluster.Strata(os.Getenv("STRATA_BIN")),
 			func(c *cluster.Cluster, plan string) []string {
 				return self("strata", c.Members(), plan)
 			}},
@@ -85,13 +87,12 @@ func (s *compared) measure(
 	}
 	defer func() { err = errors.Join(err, c.Stop()) }()
 	command := s.drive(c, plan)
-	driver := exec.CommandContext(ctx, command[0], command[1:]...)
-	driver.Stderr = os.Stderr
-	out, err := driver.Output()
-	if err == nil {
-		err = json.Unmarshal(out, &f)
+	driver, err := child.Start(ctx, exec.Command(command[0], command[1:]...))
+	if err != nil {
+		return f, err
 	}
-	return f, err
+	err = json.NewDecoder(driver.Out).Decode(&f)
+	return f, errors.Join(err, driver.Close())
 }
 
 // quantile is that part of all figures; NaN would be none.

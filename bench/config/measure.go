@@ -1,4 +1,4 @@
-package main
+package config
 
 import (
 	"context"
@@ -16,15 +16,15 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/bench/aims"
+	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // run measures a cluster that it starts by running program.
-func run(ctx context.Context, p plan, program string, w io.Writer) (err error) {
-	m := &measured{plan: p, table: &aims.Table{W: w}, binary: program}
+func run(ctx context.Context, p plan, w io.Writer) (err error) {
+	m := &measured{plan: p, table: &scenario.Table{W: w}}
 	defer func() { err = errors.Join(err, m.close()) }()
 	if err := m.begin(ctx); err != nil {
 		return err
@@ -50,7 +50,7 @@ func (m *measured) begin(ctx context.Context) (err error) {
 	}
 	join := ""
 	for _, name := range []string{"one", "two", "three"} {
-		x, err := start(ctx, m.binary, role{name: name, dir: filepath.Join(m.dir, name),
+		x, err := start(ctx, role{name: name, dir: filepath.Join(m.dir, name),
 			join: join})
 		if err != nil {
 			return err
@@ -58,7 +58,7 @@ func (m *measured) begin(ctx context.Context) (err error) {
 		m.members = append(m.members, x)
 		join = strings.Trim(join+","+x.addr, ",")
 	}
-	if m.smalls, err = start(ctx, m.binary, role{name: "writer", join: join}); err != nil {
+	if m.smalls, err = start(ctx, role{name: "writer", join: join}); err != nil {
 		return err
 	}
 	if m.aside {
@@ -72,17 +72,16 @@ func (m *measured) begin(ctx context.Context) (err error) {
 	m.follower = role{
 		name: "agent", dir: filepath.Join(m.dir, "agent"), join: m.relays[0].Addr().String(),
 	}
-	m.program, err = start(ctx, m.binary, m.follower)
+	m.program, err = start(ctx, m.follower)
 	return err
 }
 
 type measured struct {
 	plan
 
-	table   *aims.Table
+	table   *scenario.Table
 	dir     string // of all that have one; empty: there is none yet
 	members []*process
-	binary  string   // of all processes
 	program *process // an agent that follows the value
 	// follower is what it is started as
 	follower role
@@ -100,12 +99,12 @@ func (m *measured) close() (err error) {
 	}
 	for _, x := range []*process{m.program, m.smalls} {
 		if x != nil {
-			err = errors.Join(err, x.stop())
+			err = errors.Join(err, x.Close())
 		}
 	}
 	var work sync.WaitGroup
 	for _, x := range m.members {
-		work.Go(func() { _ = x.stop() })
+		work.Go(func() { _ = x.Close() })
 	}
 	work.Wait()
 	return errors.Join(err, os.RemoveAll(m.dir))
@@ -309,10 +308,10 @@ func (m *measured) small99() (ms float64, err error) {
 
 // restart starts the agent again that has the value, and tells how much it is sent until it has it.
 func (m *measured) restart(ctx context.Context, size int) (received uint64, err error) {
-	if err := m.program.stop(); err != nil {
+	if err := m.program.Close(); err != nil {
 		return 0, err
 	}
-	if m.program, err = start(ctx, m.binary, m.follower); err != nil {
+	if m.program, err = start(ctx, m.follower); err != nil {
 		return 0, err
 	}
 	for {

@@ -1,4 +1,4 @@
-package main
+package config
 
 import (
 	"bufio"
@@ -9,7 +9,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +22,8 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/data"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 // path has the large value.
@@ -168,9 +169,7 @@ func memory() (now, most uint64, err error) {
 
 // process is a role that another process plays.
 type process struct {
-	cmd  *exec.Cmd
-	ask  io.WriteCloser
-	said *bufio.Reader
+	*child.Process
 	addr string
 }
 
@@ -180,36 +179,20 @@ type state struct {
 	more                         string
 }
 
-func start(ctx context.Context, program string, r role) (*process, error) {
-	p := &process{cmd: exec.CommandContext(ctx, program, "-role", r.name, "-dir", r.dir, "-join",
-		r.join)}
-	p.cmd.Stderr = os.Stderr
-	var err error
-	if p.ask, err = p.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	out, err := p.cmd.StdoutPipe()
+func start(ctx context.Context, r role) (*process, error) {
+	p, err := child.StartSelf(ctx, "config", "role", r.name, r.dir, r.join)
 	if err != nil {
 		return nil, err
 	}
-	if err := p.cmd.Start(); err != nil {
-		return nil, err
+	addr, err := p.ReadLine()
+	if err != nil {
+		return nil, fmt.Errorf("start %s: %w", r.name, err)
 	}
-	p.said = bufio.NewReader(out)
-	p.addr, err = p.said.ReadString('\n')
-	if p.addr = strings.TrimSpace(p.addr); err != nil {
-		return nil, errors.Join(fmt.Errorf("%s failed to start: %w", r.name, err), p.stop())
-	}
-	return p, nil
+	return &process{p, addr}, nil
 }
 
-func (p *process) stop() error { return errors.Join(p.ask.Close(), p.cmd.Wait()) }
-
 func (p *process) state() (s state, err error) {
-	if _, err := fmt.Fprintln(p.ask); err != nil {
-		return s, err
-	}
-	line, err := p.said.ReadString('\n')
+	line, err := p.Request("")
 	if err == nil {
 		_, err = fmt.Sscan(line, &s.sent, &s.received, &s.memory, &s.most, &s.more)
 	}

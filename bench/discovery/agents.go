@@ -1,4 +1,4 @@
-package main
+package discovery
 
 import (
 	"context"
@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/bench/aims"
+	"github.com/strata-coord/strata/bench/scenario"
 )
 
 // agents measures when the last of all agents knows a registration. Each is a program with a
 // connection of its own, to one of three members.
-func (b *bench) agents(ctx context.Context, t *aims.Table) (err error) {
+func (b *bench) agents(ctx context.Context, t *scenario.Table) (err error) {
 	b.say("measuring registration propagation to agents")
 	all := b.systems()
 	r, err := b.start(ctx, &all[1])

@@ -1,7 +1,6 @@
-package main
+package discovery
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -10,16 +9,16 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/cluster"
+	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/coord/discovery"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 const (
@@ -62,13 +61,13 @@ func beInstance(ctx context.Context, members []string, w io.Writer) error {
 }
 
 // crash measures for how long callers call an instance that was killed.
-func (b *bench) crash(ctx context.Context, t *aims.Table) (err error) {
+func (b *bench) crash(ctx context.Context, t *scenario.Table) (err error) {
 	dir, err := os.MkdirTemp(b.work, "discovery-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	servers, err := cluster.Start(ctx, cluster.Strata(b.program("strata")), 3, firstPort,
+	servers, err := cluster.Start(ctx, cluster.Strata(b.strata), 3, b.port,
 		filepath.Join(dir, "servers"))
 	if err != nil {
 		return err
@@ -131,7 +130,7 @@ func (b *bench) crashes(
 		return nil, err
 	}
 	for range b.plan.crashes {
-		t, err := crashOnce(ctx, b.program("discovery"), beside, callers, themselves, members)
+		t, err := crashOnce(ctx, beside, callers, themselves, members)
 		if err != nil {
 			return nil, err
 		}
@@ -174,29 +173,22 @@ func follow(
 
 // crashOnce starts an instance and kills it at any time between two checks.
 func crashOnce(
-	ctx context.Context, program string, beside *agent.Agent, callers []*discovery.Watcher,
+	ctx context.Context, beside *agent.Agent, callers []*discovery.Watcher,
 	themselves bool, members []string,
 ) (_ time.Duration, err error) {
-	args := []string{"instance"}
+	args := []string{"discovery", "instance"}
 	if themselves {
 		args = append(args, members...)
 	}
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
+	instance, err := child.StartSelf(ctx, args...)
 	if err != nil {
 		return 0, err
 	}
-	if err := cmd.Start(); err != nil {
-		return 0, err
-	}
-	defer func() { _ = cmd.Wait() }() // that it was killed is no error
-	defer func() { _ = cmd.Process.Kill() }()
-	addr, err := bufio.NewReader(out).ReadString('\n')
+	defer instance.Kill()
+	addr, err := instance.ReadLine()
 	if err != nil {
 		return 0, fmt.Errorf("start the instance: %w", err)
 	}
-	addr = strings.TrimSpace(addr)
 	if !themselves {
 		r, err := discovery.Register(ctx, beside, crashing,
 			discovery.Instance{Addr: addr, Check: discovery.HTTP("/", checked)})
@@ -224,9 +216,7 @@ func crashOnce(
 	}
 	pause(ctx, checked+rand.N(checked))
 	began := time.Now()
-	if err := cmd.Process.Kill(); err != nil {
-		return 0, err
-	}
+	instance.Kill()
 	err = gets(false)
 	return time.Since(began), err
 }

@@ -1,7 +1,6 @@
-package main
+package discovery
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -17,9 +16,11 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/cluster"
+	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/tiers"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 const (
@@ -53,7 +54,7 @@ func echo(ctx context.Context, w io.Writer) error {
 
 // serving is a process that has written where it listens.
 type serving struct {
-	*exec.Cmd
+	*child.Process
 	addr string
 }
 
@@ -61,38 +62,31 @@ type serving struct {
 func serve(
 	ctx context.Context, addr func(line string) string, program string, args ...string,
 ) (*serving, error) {
-	s := &serving{Cmd: exec.CommandContext(ctx, program, args...)}
-	s.Stderr = os.Stderr
-	out, err := s.StdoutPipe()
+	p, err := child.Start(ctx, exec.Command(program, args...))
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Start(); err != nil {
+	line, err := p.ReadLine()
+	if err != nil {
 		return nil, err
 	}
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if s.addr = addr(strings.TrimSpace(line)); s.addr == "" {
-		s.end()
-		return nil, fmt.Errorf("%s failed to start: %q, %w", program, line, err)
+	if addr(line) == "" {
+		p.Kill()
+		return nil, fmt.Errorf("%s printed %q, want its listen address", program, line)
 	}
-	return s, nil
-}
-
-func (s *serving) end() {
-	_ = s.Process.Kill() // it fails if the process has ended
-	_ = s.Wait()         // that it was killed is no error
+	return &serving{p, addr(line)}, nil
 }
 
 // dns asks an agent's DNS at a moderate rate, and a bare echo in turn with it, as the machine's own
 // pauses count for both. Then it asks as fast as it can.
-func (b *bench) dns(ctx context.Context, t *aims.Table) (err error) {
+func (b *bench) dns(ctx context.Context, t *scenario.Table) (err error) {
 	b.say("DNS")
 	dir, err := os.MkdirTemp(b.work, "discovery-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	members, err := cluster.Start(ctx, cluster.Strata(b.program("strata")), 1, firstPort,
+	members, err := cluster.Start(ctx, cluster.Strata(b.strata), 1, b.port,
 		filepath.Join(dir, "servers"))
 	if err != nil {
 		return err
@@ -101,17 +95,17 @@ func (b *bench) dns(ctx context.Context, t *aims.Table) (err error) {
 	if err := register(ctx, members.Members()); err != nil {
 		return err
 	}
-	server, err := serve(ctx, dnsAddr, b.program("strata"), "agent", "--members",
+	server, err := serve(ctx, dnsAddr, b.strata, "agent", "--members",
 		members.Members()[0], "--dns-listen", "127.0.0.1:0", "--zk-listen=", "--admin-listen=")
 	if err != nil {
 		return err
 	}
-	defer server.end()
-	floor, err := serve(ctx, strings.TrimSpace, b.program("discovery"), "echo")
+	defer server.Kill()
+	floor, err := serve(ctx, strings.TrimSpace, b.program("bench"), "discovery", "echo")
 	if err != nil {
 		return err
 	}
-	defer floor.end()
+	defer floor.Kill()
 	question, err := new(dns.Msg).SetQuestion("api.services.strata.", dns.TypeA).Pack()
 	if err != nil {
 		return err
@@ -126,11 +120,11 @@ func (b *bench) dns(ctx context.Context, t *aims.Table) (err error) {
 	if err != nil {
 		return err
 	}
-	before := cluster.UsageOf([]int{server.Process.Pid})
+	before := cluster.UsageOf([]int{server.PID()})
 	if err := flood(server.addr, question, b.questions); err != nil {
 		return err
 	}
-	cost := cluster.UsageOf([]int{server.Process.Pid}).CPU - before.CPU
+	cost := cluster.UsageOf([]int{server.PID()}).CPU - before.CPU
 	what := fmt.Sprintf("DNS latency at %d queries/s with %d instances", askers*500, named)
 	t.Line(what+", median", milliseconds(at(answers, 50)), 0, "ms")
 	t.Line("  p99", milliseconds(at(answers, 99)), 1, "ms")

@@ -1,65 +1,53 @@
-package main
+package discovery
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 // session is a driver under way: see package driver. It is not safe for concurrent use.
-type session struct {
-	cmd   *exec.Cmd
-	in    io.WriteCloser
-	lines *bufio.Scanner
-}
+type session struct{ *child.Process }
 
 // begin starts a driver in a directory, and returns when its programs are connected.
 func begin(ctx context.Context, dir string, command ...string) (*session, error) {
-	s := &session{cmd: exec.CommandContext(ctx, command[0], command[1:]...)}
-	s.cmd.Dir = dir
-	s.cmd.Stderr = os.Stderr
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a Ctrl-C at the terminal is for us
-	var err error
-	if s.in, err = s.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	out, err := s.cmd.StdoutPipe()
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	p, err := child.Start(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.cmd.Start(); err != nil {
+	line, err := p.ReadLine()
+	if err != nil {
 		return nil, err
 	}
-	s.lines = bufio.NewScanner(out)
-	if !s.lines.Scan() || s.lines.Text() != "ready" {
-		s.end()
-		return nil, fmt.Errorf("%s failed to start", command[0])
+	if line != "ready" {
+		p.Kill()
+		return nil, fmt.Errorf("%s printed %q at startup, want ready", command[0], line)
 	}
-	return s, nil
+	return &session{p}, nil
 }
 
 // ask has the driver carry out commands, and returns the figures of each, by its first word.
 func (s *session) ask(commands ...string) (map[string][]time.Duration, error) {
 	for _, c := range commands {
-		if _, err := fmt.Fprintln(s.in, c); err != nil {
+		if _, err := fmt.Fprintln(s.In, c); err != nil {
 			return nil, err
 		}
 	}
 	answers := make(map[string][]time.Duration)
 	for range commands {
-		if !s.lines.Scan() {
-			return nil, errors.Join(fmt.Errorf("the driver exited during %q", commands),
-				s.lines.Err())
+		line, err := s.ReadLine()
+		if err != nil {
+			return nil, fmt.Errorf("run the driver commands %q: %w", commands, err)
 		}
-		words := strings.Fields(s.lines.Text())
+		words := strings.Fields(line)
 		if len(words) == 0 {
 			return nil, fmt.Errorf("empty driver response to %q", commands)
 		}
@@ -67,7 +55,7 @@ func (s *session) ask(commands ...string) (map[string][]time.Duration, error) {
 		for _, w := range words[1:] {
 			n, err := strconv.ParseInt(w, 10, 64)
 			if err != nil {
-				return nil, fmt.Errorf("parse driver response %q: %w", s.lines.Text(), err)
+				return nil, fmt.Errorf("parse driver response %q: %w", line, err)
 			}
 			figures = append(figures, time.Duration(n))
 		}
@@ -87,10 +75,4 @@ func (s *session) one(command string) (time.Duration, error) {
 		return 0, fmt.Errorf("unexpected driver response to %q: %v", command, answers)
 	}
 	return answers[verb][0], nil
-}
-
-// end ends the driver at once.
-func (s *session) end() {
-	_ = s.cmd.Process.Kill() // it fails if the process has ended
-	_ = s.cmd.Wait()         // that it was killed is no error
 }

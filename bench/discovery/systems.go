@@ -1,4 +1,4 @@
-package main
+package discovery
 
 import (
 	"context"
@@ -33,8 +33,8 @@ const heap = 1024
 
 // systems are all, in the order in which they take turns.
 func (b *bench) systems() []system {
-	self := b.program("discovery")
-	servers, etcd := cluster.Strata(b.program("strata")), cluster.Etcd(b.program("etcd"))
+	self := b.program("bench")
+	servers, etcd := cluster.Strata(b.strata), cluster.Etcd(b.program("etcd"))
 	zookeeper := cluster.ZooKeeper(b.classpath(), heap)
 	defaults := cluster.Eureka(b.classpath())
 	// Nothing is cached, and what callers have heard of is soon dropped from what they are told.
@@ -55,10 +55,10 @@ func (b *bench) systems() []system {
 	}
 	return []system{
 		{name: inMembers, driver: func(*cluster.Cluster) []string {
-			return []string{self, "drive"}
+			return []string{self, "discovery", "drive"}
 		}},
 		{name: inAgents, kind: &servers, driver: func(c *cluster.Cluster) []string {
-			return append([]string{self, "drive"}, c.Members()...)
+			return append([]string{self, "discovery", "drive"}, c.Members()...)
 		}},
 		{name: "ZooKeeper, Curator", kind: &zookeeper, driver: func(c *cluster.Cluster) []string {
 			return java("Curator", strings.Join(c.Servers(), ","))
@@ -91,7 +91,7 @@ func (b *bench) start(ctx context.Context, s *system) (_ *running, err error) {
 		return nil, err
 	}
 	if s.kind != nil {
-		r.cluster, err = cluster.Start(ctx, *s.kind, 3, firstPort, filepath.Join(r.dir, "servers"))
+		r.cluster, err = cluster.Start(ctx, *s.kind, 3, b.port, filepath.Join(r.dir, "servers"))
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +106,7 @@ func (b *bench) start(ctx context.Context, s *system) (_ *running, err error) {
 // stop ends all of it, and removes its data.
 func (r *running) stop() error {
 	if r.session != nil {
-		r.end()
+		r.Kill()
 	}
 	var err error
 	if r.cluster != nil {
@@ -120,6 +120,6 @@ func (r *running) usage() (servers, all cluster.Usage) {
 	if r.cluster != nil {
 		servers = cluster.UsageOf(r.cluster.PIDs())
 	}
-	driver := cluster.UsageOf([]int{r.cmd.Process.Pid})
+	driver := cluster.UsageOf([]int{r.PID()})
 	return servers, cluster.Usage{CPU: servers.CPU + driver.CPU, RSS: servers.RSS + driver.RSS}
 }

@@ -1,4 +1,4 @@
-package main
+package discovery
 
 import (
 	"context"
@@ -66,7 +66,7 @@ func TestSession(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.end()
+	defer s.Kill()
 	answers, err := s.ask("fill 5", "drop 3")
 	if err != nil || len(answers["fill"]) != 2 || answers["fill"][1] != 2 ||
 		len(answers["drop"]) != 1 {

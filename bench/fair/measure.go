@@ -1,20 +1,19 @@
-package main
+package fair
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/exec"
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/load"
+	"github.com/strata-coord/strata/bench/scenario"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 const (
@@ -41,7 +40,7 @@ func run(ctx context.Context, p plan, w io.Writer) error {
 }
 
 func (p *plan) compare(ctx context.Context, c *cluster.Cluster, w io.Writer) error {
-	t := &aims.Table{W: w}
+	t := &scenario.Table{W: w}
 	calm, ratios, noisy := []float64{}, make([][]float64, len(noises)),
 		make([][]float64, len(noises))
 	for range p.rounds {
@@ -101,21 +100,16 @@ type result struct {
 
 // process runs clients in a process of their own.
 func process(ctx context.Context, spec *load.Spec) (r result, err error) {
-	self, err := os.Executable()
-	if err != nil {
-		return r, err
-	}
 	arg, err := spec.Arg()
 	if err != nil {
 		return r, err
 	}
-	cmd := exec.CommandContext(ctx, self, "drive", arg)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
+	driver, err := child.StartSelf(ctx, "drive", "zk", arg)
 	if err != nil {
-		return r, fmt.Errorf("clients: %w", err)
+		return r, err
 	}
-	for lines := json.NewDecoder(bytes.NewReader(out)); ; {
+	defer func() { err = errors.Join(err, driver.Close()) }()
+	for lines := json.NewDecoder(driver.Out); ; {
 		var l load.Line
 		if err := lines.Decode(&l); err != nil {
 			return r, fmt.Errorf("read driver result: %w", err)

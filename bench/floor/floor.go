@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 // Run measures one floor and writes its result. spec.Kind selects the floor:
@@ -115,14 +117,16 @@ func echo(ctx context.Context, spec load.Spec, out *load.Out) error {
 	if err != nil {
 		return err
 	}
-	other := exec.CommandContext(ctx, self, "drive", "floor", arg)
-	other.ExtraFiles, other.Stderr = []*os.File{file}, os.Stderr
-	if err := other.Start(); err != nil {
+	cmd := exec.Command(self, "drive", "floor", arg)
+	cmd.ExtraFiles = []*os.File{file}
+	server, err := child.Start(ctx, cmd)
+	if err != nil {
 		return err
 	}
+	defer server.Kill()
 	conn, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
-		return errors.Join(err, other.Process.Kill())
+		return err
 	}
 	data := make([]byte, spec.Size)
 	measured := load.Call(spec, out, func(int, *rand.Rand) (time.Duration, error) {
@@ -133,7 +137,7 @@ func echo(ctx context.Context, spec load.Spec, out *load.Out) error {
 		}
 		return time.Since(began), err
 	})
-	return errors.Join(measured, conn.Close(), other.Wait())
+	return errors.Join(measured, conn.Close(), server.Close())
 }
 
 // mirror accepts one connection and echoes its data until the connection is closed.

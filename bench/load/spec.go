@@ -9,7 +9,7 @@ import (
 // Spec describes a workload to a driver. Kind determines which other fields apply.
 type Spec struct {
 	Kind    string   // the workload; each driver documents its kinds
-	Op      string   `json:",omitempty"` // set, get, create, mixed (90% get) or local (local get)
+	Op      string   `json:",omitempty"` // set, get, local, create, mixed or mixed-watch
 	Servers []string `json:",omitempty"` // host:port; sessions are assigned round-robin
 	Root    string   `json:",omitempty"` // the parent of all znodes of the workload
 	CA      string   `json:",omitempty"` // a CA certificate file; enables TLS in closed loops

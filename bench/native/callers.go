@@ -44,7 +44,7 @@ func (m *Members) calls(ctx context.Context, spec load.Spec, out *load.Out) erro
 		paths[i] = key(Root, i)
 	}
 	return load.Call(spec, out, func(caller int, rng *rand.Rand) (time.Duration, error) {
-		path, tree := paths[rng.IntN(len(paths))], m.node(caller).Tier()
+		path, tree := paths[rng.IntN(len(paths))], m.tier(caller)
 		began := time.Now()
 		var err error
 		if spec.Kind == "read" {

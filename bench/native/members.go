@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/bench/load"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/tiers"
@@ -20,8 +21,31 @@ const (
 	Local = "/config/bench"
 )
 
-// Members is a cluster in this process. Close stops it.
-type Members struct{ nodes []*coord.Node }
+// Members is a set of embedded members, or one embedded agent. Close stops it.
+type Members struct {
+	nodes []*coord.Node
+	agent *agent.Agent
+}
+
+// Connect opens an embedded agent, which supports the workloads "write" and "read".
+func Connect(ctx context.Context, members []string) (*Members, error) {
+	a, err := agent.Open(ctx, agent.Config{Members: members, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, err
+	}
+	if err := a.Ready(ctx); err != nil {
+		return nil, errors.Join(err, a.Close())
+	}
+	return &Members{agent: a}, nil
+}
+
+// tier returns the tree that caller i uses.
+func (m *Members) tier(i int) tiers.Tier {
+	if m.agent != nil {
+		return m.agent.Tier()
+	}
+	return m.node(i).Tier()
+}
 
 // Start starts n members below dir on free ports and waits until they serve.
 func Start(ctx context.Context, dir string, n int) (_ *Members, err error) {
@@ -53,6 +77,9 @@ func Start(ctx context.Context, dir string, n int) (_ *Members, err error) {
 
 // Close stops all members.
 func (m *Members) Close() error {
+	if m.agent != nil {
+		return m.agent.Close()
+	}
 	var errs []error
 	for _, n := range m.nodes {
 		errs = append(errs, n.Abort())
@@ -74,7 +101,7 @@ const batch = 100
 
 // fill creates n keys below root, if the last one is not there.
 func (m *Members) fill(ctx context.Context, root string, n, size int) error {
-	tree := m.nodes[0].Tier()
+	tree := m.tier(0)
 	if _, err := tree.Read(ctx, tiers.Query{Path: key(root, n-1), Want: tiers.WantStat, Fresh: true}); !errors.Is(err, tiers.ErrNoNode) {
 		return err
 	}
@@ -103,7 +130,7 @@ func (m *Members) fill(ctx context.Context, root string, n, size int) error {
 			for i := from; i < min(from+batch, n); i++ {
 				paths = append(paths, key(root, i))
 			}
-			if err := create(ctx, m.node(c).Tier(), data, paths...); err != nil {
+			if err := create(ctx, m.tier(c), data, paths...); err != nil {
 				return err
 			}
 		}

@@ -1,4 +1,4 @@
-package main
+package relays
 
 import (
 	"context"
@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/member"
+	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,7 +30,7 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	if err := m.open(ctx); err != nil {
 		return err
 	}
-	return m.fanOut(ctx, &aims.Table{W: w})
+	return m.fanOut(ctx, &scenario.Table{W: w})
 }
 
 type measured struct {
@@ -85,7 +85,7 @@ func (f follower) Notify(tiers.Event) { f <- time.Now() }
 
 // fanOut measures when the agents have a new value, and what the member sends for that. The event
 // brings it.
-func (m *measured) fanOut(ctx context.Context, t *aims.Table) error {
+func (m *measured) fanOut(ctx context.Context, t *scenario.Table) error {
 	const path = "/config/value"
 	write := func(op tiers.Op) error {
 		_, err := tiers.Do(ctx, m.writer.Tier(), tiers.Txn{Ops: []tiers.Op{op}})

@@ -24,7 +24,10 @@ func formatMetric(metric string, v float64) string {
 		if v >= 1<<20 {
 			return formatNumber(v/(1<<20)) + " MiB"
 		}
-		return formatNumber(v/(1<<10)) + " KiB"
+		if v >= 1<<10 {
+			return formatNumber(v/(1<<10)) + " KiB"
+		}
+		return formatNumber(math.Round(v)) + " B"
 	}
 	switch { // all other metrics are durations in seconds
 	case v >= 1:
@@ -46,6 +49,8 @@ func formatNumber(v float64) string {
 		return s
 	case v >= 10:
 		return fmt.Sprintf("%.1f", v)
+	case v < 0.01:
+		return fmt.Sprintf("%.4f", v)
 	}
 	return fmt.Sprintf("%.2f", v)
 }
@@ -66,7 +71,7 @@ func formatRatios(ratios []float64) string {
 // metricLabels lists the metrics that progress lines and comparisons show.
 var metricLabels = []struct{ metric, label string }{
 	{"rate", "throughput"}, {"cpu", "CPU/op"}, {"p50", "p50"}, {"p99", "p99"},
-	{"idle", "idle CPU"}, {"gap", "write gap"}, {"last", "fan-out"}, {"write", "restart"},
+	{"idle", "idle CPU"}, {"gap", "write gap"}, {"last", "fan-out"}, {"write", "first write"},
 	{"ns", "lookup"},
 }
 
@@ -87,6 +92,9 @@ func (s *Sample) Summary() string {
 		if v, _ := s.Metric(m.metric); s.reportable(m.metric) {
 			parts = append(parts, m.label+" "+formatMetric(m.metric, v))
 		}
+	}
+	if v, ok := s.Metric("growth"); ok && s.Latency == "" {
+		parts = append(parts, "memory/op "+formatMetric("growth", v))
 	}
 	if len(s.Errors) > 0 {
 		parts = append(parts, fmt.Sprint("errors ", s.Errors))

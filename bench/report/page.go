@@ -23,12 +23,23 @@ median of the rounds, with the range in parentheses.
   mutex in both rows. ` + "`coord/lock`" + ` runs on three members embedded in one process.
 - **Agent** rows send all requests through one Strata agent. ZooKeeper and etcd clients connect
   directly.
-- **TLS** rows encrypt client and peer connections in all three systems.
+- **Go client** rows have 2,048 callers on one ` + "`agent.Open`" + `.
+- **Mixed** is 50% get, 20% get with a watch, 10% list, 10% set and 10% multi.
 - **Idle CPU** is the mean share of one core per process, without clients.
 - **Failover** is the longest gap between acknowledged writes after the leader receives the signal.`
 
 const latencyIntro = `One client sends one request at a time. Each cell shows the median and the 99th percentile. A local
 get uses Strata's readonly tier and etcd's serializable read.`
+
+const largeTreeIntro = `Two members receive one million znodes of 100 bytes while a follower is down. Memory is the growth of
+the leader's resident set, so it includes the garbage collector's headroom and is larger than the live
+data, especially in a JVM. Catch-up lasts from the follower's start until it has served a read and a
+write. Restart measures the same after all three members receive SIGKILL.`
+
+const wanIntro = `Proxies add a round-trip time of 50 ms between members. One client next to a follower sends one
+request at a time, and each cell is the median latency. A lock is an uncontended acquisition with
+ZooKeeper's recipe. ZooKeeper has no routes and always reads locally; see
+[choosing a route](../docs/benchmarks.md#locks-across-regions).`
 
 const floorsIntro = `A floor is the cost of a building block on the same machine, without Strata. Bare Raft is three
 hashicorp/raft members in one process, with no state machine or client connections. Its idle
@@ -51,6 +62,8 @@ func WritePage(w io.Writer, r *Run) error {
 	}
 	const ratioHeader = "| Workload | Strata | ZooKeeper | etcd | vs ZooKeeper | vs etcd | Target | Result |\n|---|--:|--:|--:|--:|--:|---|---|"
 	writeSection(&b, "Summary", summaryIntro, ratioHeader, r.ratioLines(SummaryRows()))
+	writeSection(&b, "One million znodes", largeTreeIntro, zooKeeperHeader, r.zooKeeperLines(LargeTreeRows()))
+	writeSection(&b, "50 ms between members", wanIntro, zooKeeperHeader, r.zooKeeperLines(WANRows()))
 	writeSection(&b, "Single-request latency", latencyIntro,
 		"| Request | Strata | ZooKeeper | etcd |\n|---|--:|--:|--:|", r.latencyLines())
 	writeSection(&b, "CPU per operation", "CPU time is summed over all servers, including the agent.",
@@ -142,6 +155,19 @@ func (r *Run) ratioLines(rows []Row) (lines []string) {
 		lines = append(lines, tableLine(append(r.cells(row),
 			formatRatios(r.advantage(row, ZooKeeper)), formatRatios(r.advantage(row, Etcd)),
 			target, result)...))
+	}
+	return lines
+}
+
+const zooKeeperHeader = "| Workload | Strata | ZooKeeper | vs ZooKeeper |\n|---|--:|--:|--:|"
+
+// zooKeeperLines is like ratioLines, for workloads that do not run on etcd and have no target.
+func (r *Run) zooKeeperLines(rows []Row) (lines []string) {
+	for _, row := range rows {
+		if len(r.samplesOf(row.Workload, Strata)) > 0 {
+			ratio := formatRatios(r.advantage(row, ZooKeeper))
+			lines = append(lines, tableLine(append(r.cells(row)[:3], ratio)...))
+		}
 	}
 	return lines
 }

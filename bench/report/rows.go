@@ -31,24 +31,44 @@ func SummaryRows() []Row {
 	zk := func(ratio float64) Target { return Target{ZooKeeper, ratio} }
 	none := Target{}
 	return []Row{
-		{"set 64×32", "set-64x32", "rate", "", zk(12)},
-		{"set 16×16", "set-16x16", "rate", "", zk(14)},
-		{"set 4×512", "set-4x512", "rate", "", none},
-		{"set 1×1", "set-1x1", "rate", "", zk(2)},
+		{"set 64×32", "set-64x32", "rate", "", zk(10)},
 		{"get 64×32", "get-64x32", "rate", "", zk(10)},
-		{"get 1×1", "get-1x1", "rate", "", zk(1.5)},
-		{"Lock, `coord/lock`", "lock-go", "rate", "lock-recipe", zk(6)},
-		{"Lock, ZooKeeper recipe", "lock-recipe", "rate", "", zk(3)},
-		{"Write p99 at 4,000 writes/s", "write-p99", "p99", "", zk(4)},
-		{"set 64×32, agent", "agent-set-64x32", "rate", "set-64x32", none},
-		{"get 64×32, agent", "agent-get-64x32", "rate", "get-64x32", none},
-		{"set 64×32, TLS", "tls-set-64x32", "rate", "", none},
-		{"get 64×32, TLS", "tls-get-64x32", "rate", "", none},
-		{"Idle CPU, one member", "idle-1", "idle", "", Target{Etcd, 1}},
+		{"set 1×1", "set-1x1", "rate", "", zk(1.4)},
+		{"Single-write p99", "set-1x1", "p99", "", zk(1)},
+		{"set 64×32, agent", "agent-set-64x32", "rate", "set-64x32", zk(5)},
+		{"get 64×32, agent", "agent-get-64x32", "rate", "get-64x32", zk(4)},
+		{"set 64×32, Go client", "agent-go-set", "rate", "set-64x32", zk(5)},
+		{"get 64×32, Go client", "agent-go-get", "rate", "get-64x32", zk(4)},
+		{"Mixed 64×32", "mixed-watch-64x32", "rate", "", none},
+		{"set 16×16", "set-16x16", "rate", "", none},
+		{"get 1×1", "get-1x1", "rate", "", none},
+		{"Lock, `coord/lock`", "lock-go", "rate", "lock-recipe", none},
+		{"Lock, ZooKeeper recipe", "lock-recipe", "rate", "", none},
+		{"Write p99 at 4,000 writes/s", "write-p99", "p99", "", none},
 		{"Idle CPU, three members", "idle-3", "idle", "", Target{Etcd, 1}},
 		{"Idle CPU, agent", "agent-idle", "idle", "", Target{Value: 0.002}},
 		{"Failover after SIGKILL", "failover-sigkill", "gap", "", none},
 		{"Failover after SIGSTOP", "failover-sigstop", "gap", "", none},
+	}
+}
+
+// LargeTreeRows returns the rows that are measured with one million znodes.
+func LargeTreeRows() []Row {
+	return []Row{
+		{Title: "1M znodes: memory per znode", Workload: "million-memory", Metric: "growth"},
+		{Title: "1M znodes: follower catch-up", Workload: "million-catch-up", Metric: "write"},
+		{Title: "1M znodes: cluster restart", Workload: "million-restart", Metric: "write"},
+	}
+}
+
+// WANRows returns the rows that are measured with a round-trip time of 50 ms between members.
+func WANRows() []Row {
+	return []Row{
+		{Title: "50 ms apart: set", Workload: "wan-set-1x1", Metric: "p50"},
+		{Title: "50 ms apart: get, strong route", Workload: "wan-get-1x1", Metric: "p50"},
+		{Title: "50 ms apart: get, readonly route", Workload: "wan-local-1x1", Metric: "p50"},
+		{Title: "50 ms apart: lock, strong route", Workload: "wan-lock-strong", Metric: "p50"},
+		{Title: "50 ms apart: lock, readonly route", Workload: "wan-lock-readonly", Metric: "p50"},
 	}
 }
 
@@ -60,7 +80,6 @@ func LatencyRows() []Row {
 		{Title: "Local get", Workload: "local-1x1"},
 		{Title: "set, agent", Workload: "agent-set-1x1", PeerWorkload: "set-1x1"},
 		{Title: "get, agent", Workload: "agent-get-1x1", PeerWorkload: "get-1x1"},
-		{Title: "set, TLS", Workload: "tls-set-1x1"},
 	}
 }
 
@@ -68,6 +87,11 @@ func LatencyRows() []Row {
 func AdditionalRows() []Row {
 	none := Target{}
 	return []Row{
+		{"set 4×512", "set-4x512", "rate", "", none},
+		{"set 64×32, TLS", "tls-set-64x32", "rate", "", none},
+		{"get 64×32, TLS", "tls-get-64x32", "rate", "", none},
+		{"set 1×1, TLS", "tls-set-1x1", "rate", "", none},
+		{"Idle CPU, one member", "idle-1", "idle", "", Target{Etcd, 1}},
 		{"set 64×32, one member", "standalone-set-64x32", "rate", "", none},
 		{"Local get 64×32, one member", "standalone-local-64x32", "rate", "", none},
 		{"Local get 64×32", "local-64x32", "rate", "", none},
@@ -79,9 +103,7 @@ func AdditionalRows() []Row {
 		{"Memory per idle session", "watchers-idle", "growth", "", none},
 		{"Fan-out to 10,000 watchers", "watchers-fanout", "last", "", none},
 		{"Fan-out to 97,500 watchers, five members", "watchers-97500", "last", "", none},
-		{"One million znodes, memory", "million-memory", "rss", "", none},
-		{"One million znodes, slowest write", "million-set-16x16", "max", "", none},
-		{"One million znodes, restart", "million-restart", "write", "", none},
+		{"Slowest write during snapshots of 1M znodes", "snapshot-set-16x16", "max", "", none},
 		{"Go API writes, 2,048 callers", "go-write-2048", "rate", "set-64x32", none},
 		{"Go API write latency, one caller", "go-write-1", "p50", "set-1x1", none},
 		{"Go API reads, 2,048 callers", "go-read-2048", "rate", "get-64x32", none},

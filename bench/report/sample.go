@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
@@ -40,7 +41,7 @@ type Sample struct {
 // Run holds the description and the samples of a benchmark run.
 type Run struct {
 	When    time.Time
-	Mode    string // default, full, quick or compare
+	Mode    string // default, full, quick, smoke or compare
 	Machine string
 	Commit  string
 	Peers   string   // the versions of ZooKeeper and etcd
@@ -62,6 +63,24 @@ func (r *Run) Write(w io.Writer) error {
 		}
 	}
 	return nil
+}
+
+// UpdatedWith returns a copy of r in which the samples of rerun replace those of the same workloads
+// and systems. A note on the page discloses the replacement.
+func (r *Run) UpdatedWith(rerun *Run) *Run {
+	updated := *r
+	updated.Samples = append(slices.DeleteFunc(slices.Clone(r.Samples), func(s Sample) bool {
+		return len(rerun.samplesOf(s.Row, s.System)) > 0
+	}), rerun.Samples...)
+	workloads := make(map[string]bool)
+	for _, s := range rerun.Samples {
+		workloads[s.Row] = true
+	}
+	note := fmt.Sprintf("A separate run on %s, from commit %s, measured %s.",
+		rerun.When.UTC().Format(time.DateOnly), rerun.Commit,
+		strings.Join(slices.Sorted(maps.Keys(workloads)), ", "))
+	updated.Notes = slices.Concat(r.Notes, []string{note}, rerun.Notes)
+	return &updated
 }
 
 // Read decodes the output of Run.Write.

@@ -1,4 +1,4 @@
-package main
+package shards
 
 import (
 	"context"
@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/member"
+	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/coord/shard"
 )
 
@@ -23,7 +23,7 @@ const path = "/locks/bench"
 
 type bench struct {
 	plan
-	table     *aims.Table
+	table     *scenario.Table
 	member    *member.Member
 	agents    []*agent.Agent // one per instance, and the last for the router
 	joined    []*shard.Instance
@@ -46,7 +46,7 @@ func (b *bench) usage() usage {
 func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	b := &bench{plan: p, table: &aims.Table{W: w}, joined: make([]*shard.Instance, p.instances),
+	b := &bench{plan: p, table: &scenario.Table{W: w}, joined: make([]*shard.Instance, p.instances),
 		primaries: make([]atomic.Int64, p.instances)}
 	if b.member, err = member.Start(ctx); err != nil {
 		return err

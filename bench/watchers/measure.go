@@ -1,4 +1,4 @@
-package main
+package watchers
 
 import (
 	"bytes"
@@ -10,9 +10,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/load"
+	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/bench/zk"
 )
 
@@ -45,11 +45,11 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	binary := filepath.Join(dir, "strata")
-	if err := cluster.Build(ctx, binary); err != nil {
+	binary, err := cluster.Binary(ctx, dir)
+	if err != nil {
 		return err
 	}
-	t := &aims.Table{W: w}
+	t := &scenario.Table{W: w}
 	k := cluster.StrataWithAgents(binary, voters)
 	ours, err := measure(ctx, &p, k, p.agents, "/config/bench", dir)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -35,8 +36,37 @@ func (m *mix) queue(c *Conn) bool {
 		}
 		return len(ops) > 0
 	}
-	c.Queue(m.request())
+	if m.op == "mixed-watch" {
+		m.queueMixedWatch(c)
+	} else {
+		c.Queue(m.request())
+	}
 	return true
+}
+
+// queueMixedWatch queues one request of the mix: 50% get, 20% get with a watch, 10% list, 10% set
+// and 10% multi. The writes trigger the watches of all sessions.
+func (m *mix) queueMixedWatch(c *Conn) {
+	m.next = jute.NodeOp{Op: jute.OpGetData, Path: m.randomKey()}
+	switch m.rng.IntN(10) {
+	case 0, 1:
+		m.next.Watch = true
+	case 2:
+		m.next.Op, m.next.Path = jute.OpGetChildren, path.Dir(m.next.Path)
+	case 3:
+		m.next = m.randomSet()
+	case 4:
+		check := jute.NodeOp{Op: jute.OpCheck, Path: m.next.Path, Version: -1}
+		c.queueMulti([]jute.NodeOp{check, m.randomSet(), m.randomSet()})
+		return
+	}
+	c.Queue(&m.next)
+}
+
+func (m *mix) randomKey() string { return m.keys[m.rng.IntN(len(m.keys))] }
+
+func (m *mix) randomSet() jute.NodeOp {
+	return jute.NodeOp{Op: jute.OpSetData, Path: m.randomKey(), Data: m.value, Version: -1}
 }
 
 // request returns the next single-znode request, which is valid until the next call.
@@ -50,12 +80,12 @@ func (m *mix) request() *jute.NodeOp {
 	}
 	switch op {
 	case "set":
-		m.next = jute.NodeOp{Op: jute.OpSetData, Path: m.keys[m.rng.IntN(len(m.keys))], Data: m.value, Version: -1}
+		m.next = m.randomSet()
 	case "create":
 		m.made++
 		m.next = jute.NodeOp{Op: jute.OpCreate, Path: m.dir + strconv.Itoa(m.made), Data: m.value, ACL: openACL}
 	default:
-		m.next = jute.NodeOp{Op: jute.OpGetData, Path: m.keys[m.rng.IntN(len(m.keys))]}
+		m.next = jute.NodeOp{Op: jute.OpGetData, Path: m.randomKey()}
 	}
 	return &m.next
 }
@@ -77,6 +107,7 @@ func (w window) has(t time.Time) bool { return !t.Before(w.from) && !t.After(w.u
 type tally struct {
 	latency *load.Latency
 	count   int64
+	events  int64 // watch events
 	errors  map[string]int64
 }
 
@@ -87,6 +118,7 @@ func (t *tally) fail(code jute.Code) { t.errors[fmt.Sprintf("code %d", code)]++ 
 func (t *tally) merge(o *tally) {
 	t.latency.Merge(o.latency)
 	t.count += o.count
+	t.events += o.events
 	for k, v := range o.errors {
 		t.errors[k] += v
 	}
@@ -117,15 +149,20 @@ func (s *session) run() error {
 	for range s.sent {
 		s.send(now)
 	}
-	if err := s.c.Flush(); err != nil {
-		return err
-	}
 	for s.count > 0 {
+		if !s.c.Buffered() {
+			if err := s.c.Flush(); err != nil {
+				return err
+			}
+		}
 		r, err := s.c.Receive()
 		if err != nil {
 			return fmt.Errorf("receive with %d requests in flight: %w", s.count, err)
 		}
 		if r.Xid == jute.XidEvent {
+			if s.window.has(now) {
+				s.seen.events++
+			}
 			continue
 		}
 		now = time.Now()
@@ -142,11 +179,6 @@ func (s *session) run() error {
 		}
 		if now.Before(s.window.until) {
 			s.send(now)
-		}
-		if !s.c.Buffered() {
-			if err := s.c.Flush(); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
@@ -248,7 +280,11 @@ func Closed(ctx context.Context, spec load.Spec, out *load.Out) error {
 		return err
 	}
 	closeAll(conns)
-	return out.Result(load.Result{Count: seen.count, Seconds: w.until.Sub(w.from).Seconds(), Errors: seen.errors}, seen.latency)
+	result := load.Result{Count: seen.count, Seconds: spec.Duration.Seconds(), Errors: seen.errors}
+	if seen.events > 0 {
+		result.Values = map[string]float64{"events": float64(seen.events)}
+	}
+	return out.Result(result, seen.latency)
 }
 
 func windowOf(spec load.Spec) window {

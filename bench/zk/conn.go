@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -18,38 +19,30 @@ const (
 	maxFrame       = 64 << 20 // the maximum reply size in bytes
 )
 
-// ErrExpired is returned by Dial if the session to resume has expired.
-var ErrExpired = errors.New("session expired")
-
-// Identity holds the state that a client needs to resume its session on another server. The zero
-// value requests a new session.
-type Identity struct {
-	ID       int64
-	Password []byte
-	Seen     int64 // the largest zxid of a reply
-}
-
 // Conn is a connection with a session. One goroutine may send and another receive.
+//
+// Unlike zkclient.Conn, it sends many requests in one write and reads replies without allocating.
+// That matters because the load generator shares the CPU with the servers.
 type Conn struct {
 	nc net.Conn
 
 	out []byte // frames not yet written; owned by the sender
 	xid int32  // the last request ID; owned by the sender
 
-	in   []byte   // the read buffer; owned by the receiver
-	r, w int      // in[r:w] has been read but not yet parsed
-	id   Identity // owned by the receiver
+	in   []byte           // the read buffer; owned by the receiver
+	r, w int              // in[r:w] has been read but not yet parsed
+	id   zkclient.Session // owned by the receiver
 }
 
 // Dialing holds the options of Dial.
 type Dialing struct {
-	Source net.IP      // the local address; if nil, the system chooses one
-	Buffer int         // the initial read buffer size; the default is 4 KiB
-	Resume Identity    // the session to resume; if zero, a new session is opened
-	TLS    *tls.Config // if nil, the connection is plaintext
+	Source net.IP           // the local address; if nil, the system chooses one
+	Buffer int              // the initial read buffer size; the default is 4 KiB
+	Resume zkclient.Session // the session to resume; if zero, a new session is opened
+	TLS    *tls.Config      // if nil, the connection is plaintext
 }
 
-// Dial connects to a server and opens or resumes a session. It returns ErrExpired if the session
+// Dial connects to a server and opens or resumes a session. It returns zkclient.ErrExpired if the session
 // cannot be resumed.
 func Dial(ctx context.Context, addr string, how Dialing) (*Conn, error) {
 	dialer := net.Dialer{KeepAlive: -1}
@@ -68,7 +61,7 @@ func Dial(ctx context.Context, addr string, how Dialing) (*Conn, error) {
 	if how.Buffer == 0 {
 		c.in = make([]byte, 4<<10)
 	}
-	err = c.greet()
+	err = c.handshake()
 	if !stop() {
 		err = context.Cause(ctx)
 	}
@@ -79,24 +72,16 @@ func Dial(ctx context.Context, addr string, how Dialing) (*Conn, error) {
 	return c, nil
 }
 
-func (c *Conn) greet() error {
-	q := jute.ConnectRequest{LastZxidSeen: c.id.Seen, Timeout: int32(sessionTimeout.Milliseconds()), SessionID: c.id.ID, Password: c.id.Password, HasReadOnly: true}
-	if q.Password == nil {
-		q.Password = make([]byte, jute.PasswordLen)
-	}
-	if _, err := c.nc.Write(jute.EndFrame(q.Append(jute.BeginFrame(nil)), 0)); err != nil {
-		return err
-	}
-	b, err := c.frame()
+func (c *Conn) handshake() error {
+	r, err := zkclient.Handshake(c.nc, jute.ConnectRequest{
+		LastZxidSeen: c.id.Seen, Timeout: int32(sessionTimeout.Milliseconds()), SessionID: c.id.ID,
+		Password: c.id.Password, HasReadOnly: true,
+	})
 	if err != nil {
 		return err
 	}
-	var r jute.ConnectResponse
-	if err := r.Decode(jute.NewDecoder(b)); err != nil {
-		return err
-	}
 	if r.SessionID == 0 || r.Timeout <= 0 {
-		return ErrExpired
+		return zkclient.ErrExpired
 	}
 	c.id.ID, c.id.Password = r.SessionID, append([]byte(nil), r.Password[:]...)
 	return nil
@@ -262,7 +247,7 @@ func (c *Conn) Sync(path string) error {
 }
 
 // Identity returns the session's identity. Only the receiving goroutine may call it.
-func (c *Conn) Identity() Identity { return c.id }
+func (c *Conn) Identity() zkclient.Session { return c.id }
 
 // Within sets a deadline of d from now for all reads and writes. Zero removes the deadline.
 func (c *Conn) Within(d time.Duration) {

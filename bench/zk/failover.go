@@ -9,6 +9,8 @@ import (
 
 	"github.com/strata-coord/strata/bench/load"
 	"github.com/strata-coord/strata/zkcompat/jute"
+
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 )
 
 const (
@@ -76,7 +78,7 @@ type writer struct {
 	spec  load.Spec
 	dir   string
 	conn  *Conn // nil: none
-	id    Identity
+	id    zkclient.Session
 	at    int // the server it is, or will be, connected to
 	acked int // writes; the next one has this number
 	moved int
@@ -89,8 +91,8 @@ func (w *writer) connect(ctx context.Context) error {
 	dialing, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
 	c, err := Dial(dialing, w.spec.Servers[w.at%len(w.spec.Servers)], Dialing{Resume: w.id})
-	if errors.Is(err, ErrExpired) {
-		w.id = Identity{}
+	if errors.Is(err, zkclient.ErrExpired) {
+		w.id = zkclient.Session{}
 	}
 	if err != nil {
 		w.at++

@@ -7,15 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/exec"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
 	"github.com/strata-coord/strata/zkcompat/jute"
+
+	"github.com/strata-coord/strata/bench/child"
 )
 
 // partSize is how many sessions one process has at most, as it may not have more files open.
@@ -86,21 +85,16 @@ func Part(ctx context.Context, spec load.Spec, out *load.Out, told io.Reader) er
 }
 
 // part is a process with a part of a crowd.
-type part struct {
-	cmd   *exec.Cmd
-	in    io.WriteCloser
-	out   *json.Decoder
-	words strings.Builder
-}
+type part struct{ *child.Process }
 
-// next is the next line of the part.
-func (p *part) next() (load.Line, error) {
-	var l load.Line
-	if err := p.out.Decode(&l); err != nil {
-		// What it said is complete when it has ended.
-		return l, fmt.Errorf("client subprocess failed: %w: %s", errors.Join(err, p.cmd.Wait()), strings.TrimSpace(p.words.String()))
+// next returns the next line of the subprocess's output.
+func (p *part) next() (l load.Line, err error) {
+	line, err := p.ReadLine()
+	if err != nil {
+		return l, fmt.Errorf("client subprocess failed: %w", err)
 	}
-	return l, nil
+	err = json.Unmarshal([]byte(line), &l)
+	return l, err
 }
 
 // Multitude is the workload "multitude": the fan-out of Crowd with so many watchers that several
@@ -114,12 +108,10 @@ func Multitude(ctx context.Context, spec load.Spec, out *load.Out) error {
 	if err := errors.Join(mkdir(setter, path), setter.Close()); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
 	var parts []*part
 	defer func() {
-		cancel()
 		for _, p := range parts {
-			_ = p.cmd.Wait() // it was killed
+			p.Kill()
 		}
 	}()
 	size := partSize()
@@ -156,7 +148,7 @@ func Multitude(ctx context.Context, spec load.Spec, out *load.Out) error {
 			}
 		}
 		for _, p := range parts {
-			if _, err := io.WriteString(p.in, "round\n"); err != nil {
+			if _, err := io.WriteString(p.In, "round\n"); err != nil {
 				return err
 			}
 		}
@@ -190,24 +182,11 @@ func Multitude(ctx context.Context, spec load.Spec, out *load.Out) error {
 
 // startPart starts this program again, with n of the watchers. It is killed when ctx ends.
 func startPart(ctx context.Context, spec load.Spec, n int) (*part, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
 	spec.Kind, spec.Sessions = "part", n
 	arg, err := spec.Arg()
 	if err != nil {
 		return nil, err
 	}
-	p := &part{cmd: exec.CommandContext(ctx, self, "drive", "zk", arg)}
-	p.cmd.Stderr = &p.words
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	out, err := p.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	p.out = json.NewDecoder(out)
-	return p, p.cmd.Start()
+	p, err := child.StartSelf(ctx, "drive", "zk", arg)
+	return &part{p}, err
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -224,7 +225,7 @@ func (s *swarm) frame(seat int, b []byte) error {
 			return err
 		}
 		if r.SessionID == 0 || r.Timeout <= 0 {
-			return ErrExpired
+			return zkclient.ErrExpired
 		}
 		p.greeted = true
 		return s.opened(seat)

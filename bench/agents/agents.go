@@ -1,27 +1,22 @@
-// Agents measures the latency of agents and their cost to a member, and prints each result with its
+// Package agents measures the latency of agents and their cost to a member, and prints each result with its
 // target. The member runs in a separate process, and all agents run in this one.
-//
-//	go -C bench run ./agents          # under a minute; needs an idle machine
-//	go -C bench run ./agents -quick   # smoke test
-package main
+package agents
 
 import (
 	"context"
 	"io"
 	"time"
 
-	"github.com/strata-coord/strata/bench/aims"
-	"github.com/strata-coord/strata/bench/member"
+	"github.com/strata-coord/strata/bench/scenario"
 )
 
-func main() {
-	member.Be()
-	aims.Main("agents", func(ctx context.Context, small bool, w io.Writer) error {
-		if small {
-			return run(ctx, quick, w)
-		}
-		return run(ctx, full, w)
-	})
+// Run runs the scenario with the given command-line arguments, and writes its results to w.
+func Run(ctx context.Context, args []string, w io.Writer) error {
+	p, err := scenario.Parse(args, nil, full, quick)
+	if err != nil {
+		return err
+	}
+	return run(ctx, p, w)
 }
 
 // plan sets the size and duration of a run.

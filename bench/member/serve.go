@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -15,25 +14,13 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-// Be is the member, and does not return, if Start has started this process. Otherwise it does
-// nothing.
-func Be() {
-	dir := os.Getenv(dirVariable)
-	if dir == "" {
-		return
+// Serve runs a member until r reaches EOF. The only argument is the data directory. Serve writes
+// the member's address, and then responds to each input line with the result of SentBytes.
+func Serve(ctx context.Context, args []string, r io.Reader, w io.Writer) error {
+	if len(args) != 1 {
+		return errors.New("usage: bench member DIR")
 	}
-	signal.Ignore(os.Interrupt) // a Ctrl-C at the terminal is for who has started it
-	if err := serve(context.Background(), dir, os.Stdin, os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "member:", err)
-		os.Exit(1)
-	}
-	os.Exit(0)
-}
-
-// serve runs a member until the end of r. It writes its address, and then for each line that it
-// reads, how many bytes its connections have sent.
-func serve(ctx context.Context, dir string, r io.Reader, w io.Writer) error {
-	n, err := coord.Open(ctx, coord.Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
+	n, err := coord.Open(ctx, coord.Config{Name: "one", Dir: args[0], Bind: "127.0.0.1:0"})
 	if err != nil {
 		return err
 	}

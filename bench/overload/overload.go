@@ -1,9 +1,6 @@
-// Overload measures the latency of locks, small writes and session closes while other clients write
+// Package overload measures the latency of locks, small writes and session closes while other clients write
 // more than the cluster can commit. The three members run in separate processes.
-//
-//	go -C bench run ./overload          # one minute; needs an idle machine
-//	go -C bench run ./overload -quick   # smoke test
-package main
+package overload
 
 import (
 	"context"
@@ -12,19 +9,19 @@ import (
 	"io"
 	"time"
 
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/cluster"
+	"github.com/strata-coord/strata/bench/scenario"
 )
 
 const port = 27760 // the first port; each member uses four
 
-func main() {
-	aims.Main("overload", func(ctx context.Context, small bool, w io.Writer) error {
-		if small {
-			return run(ctx, quick, w)
-		}
-		return run(ctx, full, w)
-	})
+// Run runs the scenario with the given command-line arguments, and writes its results to w.
+func Run(ctx context.Context, args []string, w io.Writer) error {
+	p, err := scenario.Parse(args, nil, full, quick)
+	if err != nil {
+		return err
+	}
+	return run(ctx, p, w)
 }
 
 // plan sets the size and duration of a run.
@@ -42,7 +39,7 @@ var (
 // run measures latency under each kind of bulk load.
 func run(ctx context.Context, p plan, w io.Writer) error {
 	return cluster.WithThree(ctx, port, func(c *cluster.Cluster) error {
-		t := &aims.Table{W: w}
+		t := &scenario.Table{W: w}
 		for _, x := range crowds {
 			if err := p.measure(ctx, c, &x, t); err != nil {
 				return fmt.Errorf("measure with %s: %w\n%s", x.what, err, c.LastWords())
@@ -53,7 +50,7 @@ func run(ctx context.Context, p plan, w io.Writer) error {
 }
 
 // measure prints the latency of ordinary clients under one kind of bulk load.
-func (p *plan) measure(ctx context.Context, c *cluster.Cluster, x *crowd, t *aims.Table) error {
+func (p *plan) measure(ctx context.Context, c *cluster.Cluster, x *crowd, t *scenario.Table) error {
 	var rate float64
 	ended := make(chan error, 1)
 	go func() {

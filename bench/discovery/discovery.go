@@ -1,7 +1,6 @@
-// Discovery compares Strata's service discovery with ZooKeeper, etcd and Eureka, and measures
-// propagation, crash detection and DNS against their targets. bench/discovery/run builds and starts
-// it.
-package main
+// Package discovery compares Strata's service discovery with ZooKeeper, etcd and Eureka, and measures
+// propagation, crash detection and DNS against their targets.
+package discovery
 
 import (
 	"context"
@@ -10,68 +9,50 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
-	"github.com/strata-coord/strata/bench/aims"
 	"github.com/strata-coord/strata/bench/discovery/strata"
+	"github.com/strata-coord/strata/bench/scenario"
 )
 
-func main() {
-	// Whoever reads the progress may go. What was started must not stay then, so the run goes on.
-	signal.Ignore(syscall.SIGPIPE)
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM,
-		syscall.SIGHUP)
-	err := command(ctx, os.Args[1:])
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "discovery:", err)
-		os.Exit(1)
-	}
-}
-
-// command runs the benchmark, or is one of its processes.
-func command(ctx context.Context, args []string) error {
+// Run runs the scenario with the given command-line arguments, and writes its results to w.
+func Run(ctx context.Context, args []string, w io.Writer) error {
+	// The scenario starts its helper processes with these internal subcommands.
 	if len(args) > 0 {
 		switch args[0] {
 		case "drive":
 			return strata.Drive(ctx, args[1:])
 		case "echo":
-			return echo(ctx, os.Stdout)
+			return echo(ctx, w)
 		case "instance":
-			return beInstance(ctx, args[1:], os.Stdout)
+			return beInstance(ctx, args[1:], w)
 		}
 	}
 	flags := flag.NewFlagSet("discovery", flag.ContinueOnError)
-	small := flags.Bool("quick", false, "run one round with fewer samples")
 	only := flags.String("only", "", "comma-separated `parts` to run: compare, agents, crash, dns")
 	named := flags.String("system", "", "compare only systems whose name contains `TEXT`")
-	flags.IntVar(&firstPort, "port", firstPort, "the first of twelve ports that servers use")
-	if err := flags.Parse(args); err != nil {
-		return err
-	}
-	p := full
-	if *small {
-		p = quick
-	}
-	work := os.Getenv("STRATA_BENCH_WORK")
-	if work == "" {
-		return errors.New("this program must be started by bench/discovery/run")
-	}
-	work, err := filepath.Abs(work) // drivers start in other directories
+	port := flags.Int("port", 27000, "the first of twelve ports that servers use")
+	p, err := scenario.Parse(args, flags, full, quick)
 	if err != nil {
 		return err
 	}
-	b := &bench{plan: p, work: work, system: *named, progress: os.Stderr}
-	t := &aims.Table{W: os.Stdout}
+	work := os.Getenv("STRATA_BENCH_WORK")
+	if work == "" {
+		return errors.New("this program must be started by bench/run")
+	}
+	work, err = filepath.Abs(work) // drivers start in other directories
+	if err != nil {
+		return err
+	}
+	b := &bench{plan: p, work: work, strata: os.Getenv("STRATA_BIN"), port: *port, system: *named, progress: os.Stderr}
+	t := &scenario.Table{W: w}
 	for _, part := range []struct {
 		name string
 		run  func(context.Context) error
 	}{
-		{"compare", func(ctx context.Context) error { return b.compare(ctx, os.Stdout) }},
+		{"compare", func(ctx context.Context) error { return b.compare(ctx, w) }},
 		{"agents", func(ctx context.Context) error { return b.agents(ctx, t) }},
 		{"crash", func(ctx context.Context) error { return b.crash(ctx, t) }},
 		{"dns", func(ctx context.Context) error { return b.dns(ctx, t) }},
@@ -88,9 +69,6 @@ func command(ctx context.Context, args []string) error {
 	}
 	return t.Err
 }
-
-// firstPort is the first that servers use.
-var firstPort = 27000
 
 // plan is how much is done.
 type plan struct {
@@ -117,6 +95,8 @@ type bench struct {
 	plan
 	work     string // where programs and data are
 	system   string // a part of the names of those that are compared
+	strata   string // the server binary
+	port     int    // the first port of the servers
 	progress io.Writer
 	began    time.Time
 }
@@ -130,7 +110,7 @@ func (b *bench) say(format string, args ...any) {
 		fmt.Sprintf(format, args...))
 }
 
-// program is one that bench/discovery/run has built.
+// program is one that bench/run has built.
 func (b *bench) program(name string) string { return filepath.Join(b.work, "bin", name) }
 
 // classpath has the drivers in Java, and all that they need.

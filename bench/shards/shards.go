@@ -1,17 +1,13 @@
-// Shards measures package shard: the initial assignment, idle instances, route lookups and the cost
+// Package shards measures package shard: the initial assignment, idle instances, route lookups and the cost
 // of one change. One member runs in its own process. Each instance is an agent in this process.
-//
-//	go -C bench run ./shards           # under a minute, on an otherwise idle machine
-//	go -C bench run ./shards -quick    # a small group, as a smoke test
-package main
+package shards
 
 import (
 	"context"
 	"io"
 	"time"
 
-	"github.com/strata-coord/strata/bench/aims"
-	"github.com/strata-coord/strata/bench/member"
+	"github.com/strata-coord/strata/bench/scenario"
 )
 
 // plan is the size of a run.
@@ -26,18 +22,19 @@ var (
 	quick = plan{shards: 40, instances: 4, idle: 50 * time.Millisecond, lookups: 1000}
 )
 
-func main() {
-	member.Be()
-	aims.Main("shards", func(ctx context.Context, small bool, w io.Writer) error {
-		if small {
-			return run(ctx, quick, w)
-		}
+// Run runs the scenario with the given command-line arguments, and writes its results to w.
+func Run(ctx context.Context, args []string, w io.Writer) error {
+	p, err := scenario.Parse(args, nil, full, quick)
+	if err != nil {
+		return err
+	}
+	if p == full {
 		// The same change in a smaller group shows whether its cost depends on the group's size.
 		smaller := full
 		smaller.shards, smaller.instances = 1000, 10
 		if err := run(ctx, smaller, w); err != nil {
 			return err
 		}
-		return run(ctx, full, w)
-	})
+	}
+	return run(ctx, p, w)
 }

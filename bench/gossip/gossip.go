@@ -1,9 +1,6 @@
-// Gossip measures the latency and resource use of the eventual tier, and prints each result with
+// Package gossip measures the latency and resource use of the eventual tier, and prints each result with
 // its target. All members run in this process, with separate data directories, over loopback.
-//
-//	go -C bench run ./gossip          # one minute; needs an idle machine
-//	go -C bench run ./gossip -quick   # smoke test
-package main
+package gossip
 
 import (
 	"context"
@@ -13,16 +10,16 @@ import (
 	"os"
 	"time"
 
-	"github.com/strata-coord/strata/bench/aims"
+	"github.com/strata-coord/strata/bench/scenario"
 )
 
-func main() {
-	aims.Main("gossip", func(ctx context.Context, small bool, w io.Writer) error {
-		if small {
-			return run(ctx, quick, w)
-		}
-		return run(ctx, full, w)
-	})
+// Run runs the scenario with the given command-line arguments, and writes its results to w.
+func Run(ctx context.Context, args []string, w io.Writer) error {
+	p, err := scenario.Parse(args, nil, full, quick)
+	if err != nil {
+		return err
+	}
+	return run(ctx, p, w)
 }
 
 // plan sets the size and duration of a run.
@@ -46,7 +43,7 @@ var (
 )
 
 // table runs the measurements and prints their results.
-type table struct{ aims.Table }
+type table struct{ scenario.Table }
 
 // run performs all measurements, with the data in a temporary directory.
 func run(ctx context.Context, p plan, w io.Writer) (err error) {
@@ -55,7 +52,7 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	t := &table{aims.Table{W: w}}
+	t := &table{scenario.Table{W: w}}
 	for _, n := range p.sizes {
 		if err := t.cluster(ctx, p, dir, n); err != nil {
 			return fmt.Errorf("%d members: %w", n, err)

@@ -1,0 +1,70 @@
+// Package config measures how a large value reaches agents through relays, and how it affects concurrent
+// small writes. Three members and one agent run in separate processes; the relays and the other
+// agents run in this one. The flag -compare compares Strata with ZooKeeper and etcd instead.
+package config
+
+import (
+	"context"
+	"flag"
+	"os"
+	"strings"
+
+	"io"
+
+	"github.com/strata-coord/strata/bench/scenario"
+)
+
+// Run runs the scenario with the given command-line arguments, and writes its results to w.
+func Run(ctx context.Context, args []string, w io.Writer) error {
+	// The scenario starts its helper processes with these internal subcommands.
+	switch {
+	case len(args) == 4 && args[0] == "drive":
+		return drive(ctx, args[1], args[2], args[3], w)
+	case len(args) == 4 && args[0] == "role":
+		r := role{name: args[1], dir: args[2], join: args[3]}
+		return r.play(ctx, os.Stdin, w)
+	}
+	flags := flag.NewFlagSet("config", flag.ContinueOnError)
+	withPeers := flags.Bool("compare", false, "compare small values with ZooKeeper and etcd")
+	targets := flags.Bool("targets", false, "print only results with a target, as medians of three runs")
+	nice := flags.Bool("nice", false, "give agents a lower CPU priority than members")
+	p, err := scenario.Parse(args, flags, full, quick)
+	if err != nil {
+		return err
+	}
+	if *withPeers {
+		return compare(ctx, p == quick, w)
+	}
+	if p.aside = *nice; *targets {
+		p.values = 3
+	}
+	return run(ctx, p, w)
+}
+
+// plan is how much is done.
+type plan struct {
+	relays int
+	agents int
+	size   int  // of the value, in bytes
+	rounds int  // of small writes before and after, each for a second
+	values int  // of which only the figures that have an aim are printed; 0: all are
+	aside  bool // agents get what processors others leave
+}
+
+var (
+	full  = plan{relays: 2, agents: 20, size: 50 << 20, rounds: 10}
+	quick = plan{relays: 1, agents: 2, size: 5 << 20, rounds: 1}
+)
+
+// role is what a process of its own does.
+type role struct {
+	name, dir string // of a member; "agent": an agent
+	join      string
+}
+
+func (r *role) members() []string {
+	if r.join == "" {
+		return nil
+	}
+	return strings.Split(r.join, ",")
+}

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/bench/cluster"
+	"github.com/strata-coord/strata/internal/testkit/process"
+)
+
+// TestMain runs the command if a scenario has started the test binary as a helper process.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
+		main()
+		return
+	}
+	os.Exit(m.Run())
+}
+
+func TestQuickScenariosPrintEveryResult(t *testing.T) {
+	binary, err := cluster.Binary(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv(process.BinaryEnv, binary)
+	for name, wantLines := range map[string]int{
+		"agents": 6, "config": 22, "fair": 9, "gossip": 10, "overload": 36, "relays": 4, "shards": 11,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var out strings.Builder
+			if err := scenarios[name](t.Context(), []string{"-quick"}, &out); err != nil {
+				t.Fatalf("%s -quick: %v\n%s", name, err, &out)
+			}
+			if got := strings.Count(out.String(), "\n"); got != wantLines {
+				t.Errorf("%s -quick printed %d lines, want %d:\n%s", name, got, wantLines, &out)
+			}
+		})
+	}
+}
+
+func TestScenariosRejectUnknownArguments(t *testing.T) {
+	for name := range scenarios {
+		err := runCommand(t.Context(), []string{name, "extra"})
+		if err == nil || !strings.Contains(err.Error(), `unexpected argument "extra"`) {
+			t.Errorf("%s extra: error = %v, want an unexpected argument", name, err)
+		}
+	}
+}
