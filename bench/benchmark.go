@@ -120,8 +120,10 @@ func readRun(name string) (*report.Run, error) {
 // with the markers, it also replaces the text between them.
 func writeReports(run *report.Run, dir string) error {
 	err := errors.Join(
-		writeFile(filepath.Join(dir, "RESULTS.md"), func(w io.Writer) error { return report.WritePage(w, run) }),
-		writeFile(filepath.Join(dir, "results.svg"), func(w io.Writer) error { return report.WriteChart(w, run) }))
+		writeFile(filepath.Join(dir, "RESULTS.md"),
+			func(w io.Writer) error { return report.WritePage(w, run) }),
+		writeFile(filepath.Join(dir, "results.svg"),
+			func(w io.Writer) error { return report.WriteChart(w, run) }))
 	if err != nil {
 		return err
 	}

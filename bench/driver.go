@@ -9,10 +9,9 @@ import (
 	"os/exec"
 	"time"
 
+	"github.com/strata-coord/strata/bench/child"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/load"
-
-	"github.com/strata-coord/strata/bench/child"
 )
 
 // measured is a driver's result with the resource use of the processes during the measurement.
@@ -27,7 +26,8 @@ type measured struct {
 // empty, the servers run inside the driver. onKill is called when the driver requests a leader
 // failure, and the driver is notified when it returns. onResult, if not nil, receives each result
 // as it arrives.
-func runDriver(ctx context.Context, cmd *exec.Cmd, pids []int, onKill func() error, onResult func(measured)) ([]measured, error) {
+func runDriver(ctx context.Context, cmd *exec.Cmd, pids []int, onKill func() error,
+	onResult func(measured)) ([]measured, error) {
 	driver, err := child.Start(ctx, cmd)
 	if err != nil {
 		return nil, err
@@ -47,11 +47,15 @@ func runDriver(ctx context.Context, cmd *exec.Cmd, pids []int, onKill func() err
 }
 
 // readResults processes the output of a driver until EOF. See runDriver for the arguments.
-func readResults(out io.Reader, in io.Writer, driver int, pids []int, onKill func() error, onResult func(measured)) ([]measured, error) {
+func readResults(out io.Reader, in io.Writer, driver int, pids []int, onKill func() error,
+	onResult func(measured)) ([]measured, error) {
 	if len(pids) == 0 {
 		pids = []int{driver}
 	}
-	usage := func() (server, client cluster.Usage) { return cluster.UsageOf(pids), cluster.UsageOf([]int{driver}) }
+	usage := func() (server, client cluster.Usage) {
+		return cluster.UsageOf(pids),
+			cluster.UsageOf([]int{driver})
+	}
 	var results []measured
 	var now measured
 	var began time.Time

@@ -10,32 +10,36 @@ import (
 	"github.com/strata-coord/strata/bench/report"
 )
 
-func TestReadResults(t *testing.T) {
-	var told strings.Builder
+func TestReadResultsHandlesMarksAndKillRequests(t *testing.T) {
+	var driverInput strings.Builder
 	killed, seen := 0, 0
 	lines := `{"Mark":"begin"}` + "\n" + `{"Mark":"kill"}` + "\n" + `{"Mark":"end"}` + "\n" + `{"Result":{"Name":"a","Count":5,"Seconds":2}}` + "\n" + `{"Result":{"Name":"b","Count":6,"Seconds":1}}` + "\n"
-	got, err := readResults(strings.NewReader(lines), &told, os.Getpid(), nil, func() error { killed++; return nil }, func(measured) { seen++ })
+	got, err := readResults(strings.NewReader(lines), &driverInput, os.Getpid(), nil,
+		func() error { killed++; return nil }, func(measured) { seen++ })
 	if err != nil || len(got) != 2 {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("readResults = %+v, %v; want two results", got, err)
 	}
-	if killed != 1 || told.String() != "killed\n" || seen != 2 {
-		t.Errorf("killed %d times, told %q, %d results", killed, told.String(), seen)
+	if killed != 1 || driverInput.String() != "killed\n" || seen != 2 {
+		t.Errorf("kills, driver input, callbacks = %d, %q, %d; want 1, a confirmation, 2", killed,
+			driverInput.String(), seen)
 	}
 	if got[0].Count != 5 || got[0].window <= 0 || got[0].rss[0] <= 0 || got[0].rss[1] <= 0 {
-		t.Errorf("%+v", got[0])
+		t.Errorf("first result = %+v, want count 5 with a window and memory samples", got[0])
 	}
 	if got[1].Count != 6 || got[1].window != 0 {
-		t.Errorf("the second has the marks of the first: %+v", got[1])
+		t.Errorf("second result = %+v, want count 6 without a window", got[1])
 	}
 }
 
-func TestReadResultsFails(t *testing.T) {
-	why := errors.New("why")
-	if _, err := readResults(strings.NewReader(`{"Mark":"kill"}`), &strings.Builder{}, os.Getpid(), nil, func() error { return why }, nil); !errors.Is(err, why) {
-		t.Errorf("%v", err)
+func TestReadResultsReportsKillAndParseErrors(t *testing.T) {
+	errKill := errors.New("kill failed")
+	if _, err := readResults(strings.NewReader(`{"Mark":"kill"}`), &strings.Builder{}, os.Getpid(),
+		nil, func() error { return errKill }, nil); !errors.Is(err, errKill) {
+		t.Errorf("readResults error = %v, want %v", err, errKill)
 	}
-	if _, err := readResults(strings.NewReader("panic: no"), &strings.Builder{}, os.Getpid(), nil, nil, nil); err == nil {
-		t.Error("noise is read")
+	if _, err := readResults(strings.NewReader("panic: no"), &strings.Builder{}, os.Getpid(), nil,
+		nil, nil); err == nil {
+		t.Error("readResults of invalid JSON succeeded, want an error")
 	}
 }
 
@@ -43,7 +47,7 @@ func newRecorder() *runner {
 	return &runner{rates: make(map[string]float64), progress: &strings.Builder{}}
 }
 
-func TestRecord(t *testing.T) {
+func TestRecordScalesCPUTimeAndComputesKeptShare(t *testing.T) {
 	r := newRecorder()
 	// The runner's window is twice as long as the driver's, so half of the CPU time counts.
 	r.record(step{name: "peak"}, embedded, 3, []measured{{
@@ -55,11 +59,11 @@ func TestRecord(t *testing.T) {
 	got := r.samples
 	if len(got) != 2 || got[0].System != report.Strata || got[0].Round != 3 || got[0].Server != 2 ||
 		got[0].Client != 1 || got[1].Values["kept"] != 0.9 {
-		t.Errorf("%+v", got)
+		t.Errorf("samples = %+v, want Strata in round 3, CPU times 2 and 1, and kept 0.9", got)
 	}
 }
 
-func TestRecordByName(t *testing.T) {
+func TestRecordMarksMissingPartAsFailed(t *testing.T) {
 	r := newRecorder()
 	r.record(step{name: "w", parts: []string{"idle", "fanout"}}, report.Strata, 1,
 		[]measured{{Result: load.Result{Name: "idle", Count: 10, Seconds: 1}}},
@@ -67,6 +71,6 @@ func TestRecordByName(t *testing.T) {
 	got := r.samples
 	if len(got) != 2 || got[0].Row != "w-idle" || got[0].Count != 10 || got[1].Row != "w-fanout" ||
 		got[1].Failed != "a watcher is missing" {
-		t.Errorf("%+v", got)
+		t.Errorf("samples = %+v, want a successful w-idle and a failed w-fanout", got)
 	}
 }

@@ -219,9 +219,9 @@ func (s step) estimate(system string) time.Duration {
 		return 3500 * time.Millisecond
 	case s.spec.Kind == "populate":
 		return 25 * time.Second
-	case s.spec.Kind == "multitude":
+	case s.spec.Kind == "many-watchers":
 		return time.Minute
-	case s.spec.Kind == "crowd":
+	case s.spec.Kind == "watchers":
 		return d + 8*time.Second
 	case s.spec.Keys == million:
 		return d + 4*time.Second

@@ -36,8 +36,9 @@ func plannedSamples(p plan) map[string]bool {
 
 func TestPlansMeasureEveryRow(t *testing.T) {
 	for mode, rows := range map[string][]report.Row{
-		modeDefault: append(report.SummaryRows(), report.LatencyRows()...),
-		modeFull:    report.AdditionalRows(),
+		modeDefault: slices.Concat(report.SummaryRows(), report.LatencyRows(),
+			report.LargeTreeRows(), report.WANRows()),
+		modeFull: report.AdditionalRows(),
 	} {
 		planned := plannedSamples(mustPlan(t, mode, options{}))
 		for _, row := range rows {
@@ -62,20 +63,20 @@ func TestPlansFitTheirTime(t *testing.T) {
 	p := mustPlan(t, modeDefault, options{})
 	t.Logf("default %v, full %v, quick %v", p.estimate(),
 		mustPlan(t, modeFull, options{}).estimate(), mustPlan(t, modeQuick, options{}).estimate())
-	if p.rounds != 3 || p.estimate() > p.limit*95/100 || p.limit > 15*time.Minute {
-		t.Errorf("%d rounds take %v, with a limit of %v", p.rounds, p.estimate(), p.limit)
+	if p.rounds != 3 || p.estimate() > p.limit || p.limit > 12*time.Minute {
+		t.Errorf("%d rounds take %v with a limit of %v, want 3 rounds within a limit of at most 12m", p.rounds, p.estimate(), p.limit)
 	}
 	g := mustPlan(t, modeCompare, options{}).groups[0]
 	if d := g.estimate(report.Baseline); d > 22*time.Second {
-		t.Errorf("a comparison takes %v per round and binary", d)
+		t.Errorf("a comparison takes %v per round and binary, want at most 22s", d)
 	}
 }
 
 func TestOnlySelectsWorkloads(t *testing.T) {
 	for _, c := range []struct{ mode, only, want string }{
-		{modeDefault, "lock", "lock-go lock-recipe"},
-		{modeDefault, "idle-1,sigstop", "failover-sigstop idle-1"},
-		{modeFull, "million-restart", "million-memory million-restart million-set-16x16"},
+		{modeDefault, "lock", "lock-go lock-recipe wan-lock-readonly wan-lock-strong"},
+		{modeFull, "idle-1,sigstop", "failover-sigstop idle-1"},
+		{modeDefault, "million-restart", "million-catch-up million-memory million-restart"},
 		{modeCompare, "64x32", "get-64x32 set-64x32"},
 		{modeCompare, "tls-set", "tls-set-1x1 tls-set-64x32"},
 	} {
@@ -94,6 +95,6 @@ func TestOrderAlternates(t *testing.T) {
 	got := slices.Concat(g.order(1), g.order(2), g.order(3))
 	const a, b = report.Baseline, report.Strata
 	if !slices.Equal(got, []string{a, b, b, a, a, b}) {
-		t.Errorf("got %v", got)
+		t.Errorf("order of three rounds = %v, want it reversed in each round", got)
 	}
 }

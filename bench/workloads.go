@@ -59,7 +59,7 @@ func (w workloads) slowGroups() []group {
 	zk := []string{report.Strata, report.ZooKeeper}
 	connect := load.Spec{Kind: "connect", Sessions: 64, Duration: 3 * time.Second}
 	watch := []load.Spec{
-		{Kind: "crowd", Root: strongRoot, Sessions: 1000, Rounds: 15, Size: valueSize},
+		{Kind: "watchers", Root: strongRoot, Sessions: 1000, Rounds: 15, Size: valueSize},
 	}
 	return []group{
 		{name: "TLS", members: 3, tls: true, systems: all, steps: w.tls},
@@ -243,14 +243,14 @@ func (w workloads) overload(string) []step {
 
 func tenThousandWatchers(string) []step {
 	return []step{{name: "watchers", parts: []string{"idle", "fanout"}, spec: load.Spec{
-		Kind: "crowd", Root: strongRoot, Sessions: watcherCount, Rounds: 5, Size: valueSize,
+		Kind: "watchers", Root: strongRoot, Sessions: watcherCount, Rounds: 5, Size: valueSize,
 		Duration: 2 * time.Second,
 	}}}
 }
 
 // manyWatchers opens as many sessions as five members can hold with 20,000 open files each.
 func manyWatchers(string) []step {
-	return []step{{name: "watchers-97500", spec: load.Spec{Kind: "multitude", Root: strongRoot,
+	return []step{{name: "watchers-97500", spec: load.Spec{Kind: "many-watchers", Root: strongRoot,
 		Sessions: 97_500, Rounds: 2, Size: valueSize}}}
 }
 

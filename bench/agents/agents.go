@@ -1,5 +1,5 @@
-// Package agents measures the latency of agents and their cost to a member, and prints each result with its
-// target. The member runs in a separate process, and all agents run in this one.
+// Package agents measures the latency of agents and their cost to a member, and prints each result
+// with its target. The member runs in a separate process, and all agents run in this one.
 package agents
 
 import (
@@ -21,13 +21,13 @@ func Run(ctx context.Context, args []string, w io.Writer) error {
 
 // plan sets the size and duration of a run.
 type plan struct {
-	agents  int
-	rest    time.Duration // how long the agents stay idle
-	calls   int           // sequential reads and writes
-	changes int           // writes to a value that all agents watch
+	agents   int
+	idleTime time.Duration // how long the agents stay idle
+	calls    int           // sequential reads and writes
+	changes  int           // writes to a value that all agents watch
 }
 
 var (
-	full  = plan{agents: 2000, rest: 20 * time.Second, calls: 5000, changes: 50}
-	quick = plan{agents: 20, rest: 100 * time.Millisecond, calls: 20, changes: 3}
+	full  = plan{agents: 2000, idleTime: 20 * time.Second, calls: 5000, changes: 50}
+	quick = plan{agents: 20, idleTime: 100 * time.Millisecond, calls: 20, changes: 3}
 )

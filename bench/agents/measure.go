@@ -16,15 +16,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// run measures agents of a member, which it starts.
+// run starts a member and measures its agents.
 func run(ctx context.Context, p plan, w io.Writer) (err error) {
-	one, err := member.Start(ctx)
+	server, err := member.Start(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, one.Close()) }()
+	defer func() { err = errors.Join(err, server.Close()) }()
 	t := &scenario.Table{W: w}
-	m := &measured{t: t, p: p, member: one}
+	m := &benchmark{t: t, p: p, member: server}
 	defer m.close()
 	for _, step := range []func(context.Context) error{m.open, m.idle, m.calls, m.fanOut} {
 		if err := step(ctx); err != nil {
@@ -34,22 +34,22 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	return t.Err
 }
 
-type measured struct {
+type benchmark struct {
 	t      *scenario.Table
 	p      plan
 	member *member.Member
 	agents []*agent.Agent
 }
 
-func (m *measured) close() {
-	var work sync.WaitGroup
+func (m *benchmark) close() {
+	var wg sync.WaitGroup
 	for _, a := range m.agents {
-		work.Go(func() { _ = a.Close() })
+		wg.Go(func() { _ = a.Close() })
 	}
-	work.Wait()
+	wg.Wait()
 }
 
-func (m *measured) connect(ctx context.Context) (*agent.Agent, error) {
+func (m *benchmark) connect(ctx context.Context) (*agent.Agent, error) {
 	a, err := agent.Open(ctx, agent.Config{Members: []string{m.member.Addr}})
 	if err == nil {
 		m.agents = append(m.agents, a)
@@ -57,11 +57,11 @@ func (m *measured) connect(ctx context.Context) (*agent.Agent, error) {
 	return a, err
 }
 
-// open measures the time from nothing to the first answer.
-func (m *measured) open(ctx context.Context) error {
+// open measures the time from agent.Open to the first response.
+func (m *benchmark) open(ctx context.Context) error {
 	var took []time.Duration
 	for range 20 {
-		begun := time.Now()
+		start := time.Now()
 		a, err := m.connect(ctx)
 		if err != nil {
 			return err
@@ -69,14 +69,14 @@ func (m *measured) open(ctx context.Context) error {
 		if _, err := a.Tier().Read(ctx, tiers.Query{Path: "/"}); err != nil {
 			return err
 		}
-		took = append(took, time.Since(begun))
+		took = append(took, time.Since(start))
 	}
 	m.t.Line("time from agent.Open to the first response, median", milliseconds(median(took)), 20, "ms")
 	return nil
 }
 
-// idle measures what agents cost their member while they do nothing. Each has a session.
-func (m *measured) idle(ctx context.Context) error {
+// idle measures the member's memory and CPU time per idle agent. Each agent has a session.
+func (m *benchmark) idle(ctx context.Context) error {
 	before := cluster.UsageOf([]int{m.member.PID()})
 	first := len(m.agents)
 	for len(m.agents) < m.p.agents+first {
@@ -88,9 +88,9 @@ func (m *measured) idle(ctx context.Context) error {
 			return err
 		}
 	}
-	begun, busy := time.Now(), cluster.UsageOf([]int{m.member.PID()})
+	start, busy := time.Now(), cluster.UsageOf([]int{m.member.PID()})
 	select {
-	case <-time.After(m.p.rest):
+	case <-time.After(m.p.idleTime):
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -98,12 +98,12 @@ func (m *measured) idle(ctx context.Context) error {
 	m.t.Line("member memory per idle agent with a session",
 		float64(after.RSS-before.RSS)/n/1000, 15, "kB")
 	m.t.Line("member CPU time per idle agent with a session",
-		float64((after.CPU-busy.CPU).Microseconds())/n/time.Since(begun).Seconds(), 20, "us/s")
+		float64((after.CPU-busy.CPU).Microseconds())/n/time.Since(start).Seconds(), 20, "us/s")
 	return nil
 }
 
-// calls measures reads and writes that one agent makes one after the other.
-func (m *measured) calls(ctx context.Context) error {
+// calls measures the latency of sequential reads and writes from one agent.
+func (m *benchmark) calls(ctx context.Context) error {
 	t := m.agents[0].Tier()
 	set := tiers.Op{Kind: tiers.OpCreate, Path: "/bench", ACL: tiers.OpenACL}
 	if _, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{set}}); err != nil {
@@ -112,7 +112,7 @@ func (m *measured) calls(ctx context.Context) error {
 	set = tiers.Op{Kind: tiers.OpSetData, Path: "/bench", Version: tiers.AnyVersion}
 	var reads, writes []time.Duration
 	for range m.p.calls {
-		begun := time.Now()
+		start := time.Now()
 		if _, err := t.Read(ctx, tiers.Query{Path: "/bench", Want: tiers.WantData}); err != nil {
 			return err
 		}
@@ -120,23 +120,23 @@ func (m *measured) calls(ctx context.Context) error {
 		if _, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{set}}); err != nil {
 			return err
 		}
-		reads, writes = append(reads, between.Sub(begun)), append(writes, time.Since(between))
+		reads, writes = append(reads, between.Sub(start)), append(writes, time.Since(between))
 	}
 	m.t.Line("uncached read latency, median", microseconds(median(reads)), 0, "us")
 	m.t.Line("write latency, median", microseconds(median(writes)), 0, "us")
 	return nil
 }
 
-// follower counts the changes that an agent hears of.
-type follower chan struct{}
+// eventChan is a watcher that signals each event on a channel.
+type eventChan chan struct{}
 
-func (f follower) Notify(tiers.Event) { f <- struct{}{} }
+func (f eventChan) Notify(tiers.Event) { f <- struct{}{} }
 
-// fanOut measures when the last of all agents has a new value of 1 kB. The event brings it.
-func (m *measured) fanOut(ctx context.Context) error {
-	heard := make(follower, len(m.agents))
+// fanOut measures the time until the last agent receives an event with a new 1 kB value.
+func (m *benchmark) fanOut(ctx context.Context) error {
+	events := make(eventChan, len(m.agents))
 	for _, a := range m.agents {
-		if err := a.Tier().AddWatch("/bench", tiers.ScopePersistent, heard); err != nil {
+		if err := a.Tier().AddWatch("/bench", tiers.ScopePersistent, events); err != nil {
 			return err
 		}
 	}
@@ -145,16 +145,16 @@ func (m *measured) fanOut(ctx context.Context) error {
 	}
 	var took []time.Duration
 	for range m.p.changes {
-		begun := time.Now()
+		start := time.Now()
 		pending := m.agents[0].Tier().Submit(ctx, tiers.Txn{Ops: []tiers.Op{set}})
 		for range m.agents {
 			select {
-			case <-heard:
+			case <-events:
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 		}
-		took = append(took, time.Since(begun))
+		took = append(took, time.Since(start))
 		if _, err := pending.Wait(ctx); err != nil {
 			return err
 		}

@@ -155,7 +155,8 @@ func (c *Cluster) Wait(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s: only %d of %d members are ready: %w: %s", c.kind.Name, serving, len(c.members), context.Cause(ctx), c.lastLogLine(0))
+			return fmt.Errorf("%s: only %d of %d members are ready: %w: %s", c.kind.Name, serving,
+				len(c.members), context.Cause(ctx), c.lastLogLine(0))
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -175,8 +176,8 @@ func (c *Cluster) SaveLogs(dir string) error {
 	return errors.Join(errs...)
 }
 
-// LastWords returns the last log line of each member whose log is not empty.
-func (c *Cluster) LastWords() string {
+// LastLogLines returns the last log line of each member whose log is not empty.
+func (c *Cluster) LastLogLines() string {
 	var all []string
 	for i := range c.members {
 		if line := c.lastLogLine(i); line != "" {

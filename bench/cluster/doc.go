@@ -1,3 +1,3 @@
-// Package cluster starts, kills and stops the servers that are measured, Strata and its peers, as
-// processes of this machine, and reads from /proc what they cost. It runs on Linux.
+// Package cluster runs Strata and its peers as local processes, and reads their resource use from
+// /proc. It requires Linux.
 package cluster

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Eureka runs the server of Spring Cloud, by the main class Registry of a classpath. Each member
-// tells the others what it hears. settings are Spring's; without any, there are the defaults.
+// Eureka runs Spring Cloud's Eureka servers, which replicate to each other, with the main class
+// Registry on classpath. settings are optional Spring properties.
 func Eureka(classpath string, settings ...string) Kind {
 	return Kind{
 		Name: "eureka",
@@ -22,7 +22,7 @@ func Eureka(classpath string, settings ...string) Kind {
 				"--server.port=" + strings.TrimPrefix(c.addr(i, portClients), "127.0.0.1:"),
 				"--eureka.client.service-url.defaultZone=" + strings.Join(all, ","),
 				"--eureka.server.my-url=" + all[i],
-				// The servers themselves are no instances.
+				// Do not register the servers as instances.
 				"--eureka.client.register-with-eureka=false", "--eureka.client.fetch-registry=false"}
 			return exec.Command("java", append(args, settings...)...), nil
 		},
@@ -39,7 +39,7 @@ func Eureka(classpath string, settings ...string) Kind {
 				return false, false
 			}
 			r.Body.Close()
-			return r.StatusCode == http.StatusOK, i == 0 // nobody leads, and Wait wants a leader
+			return r.StatusCode == http.StatusOK, i == 0 // Eureka has no leader, but Wait requires one
 		},
 	}
 }

@@ -45,11 +45,13 @@ func StrataWithAgents(binary string, members int) Kind {
 					"--zk-listen", c.addr(i, portClients), "--admin-listen=", "--log-level", "warn"), nil
 			}
 			args := []string{
-				"serve", "--name", memberName(i), "--data-dir", filepath.Join(dir, "data"), "--bind", c.addr(i, portPeers),
+				"serve", "--name", memberName(i), "--data-dir", filepath.Join(dir, "data"),
+				"--bind", c.addr(i, portPeers),
 				"--zk-listen", c.addr(i, portClients), "--admin-listen=", "--log-level", "warn",
 			}
 			if n > 1 {
-				args = append(args, "--join", strings.Join(join, ","), "--bootstrap-expect", strconv.Itoa(n))
+				args = append(args, "--join", strings.Join(join, ","), "--bootstrap-expect",
+					strconv.Itoa(n))
 			}
 			if c.kind.roundTrip > 0 {
 				args = append(args, "--advertise", c.peerAddr(i, portPeers))
@@ -106,12 +108,15 @@ func ZooKeeperWithObservers(jar string, heap, voters int) Kind {
 				cfg, classpath = cfg+lines, classpath+nettyClasspath(jar)
 			}
 			log := "log4j.rootLogger=WARN, F\nlog4j.appender.F=org.apache.log4j.ConsoleAppender\nlog4j.appender.F.layout=org.apache.log4j.SimpleLayout\n"
-			for name, text := range map[string]string{"data/myid": strconv.Itoa(i + 1), "zoo.cfg": cfg, "log4j.properties": log} {
+			for name, text := range map[string]string{"data/myid": strconv.Itoa(i + 1),
+				"zoo.cfg": cfg, "log4j.properties": log} {
 				if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 					return nil, err
 				}
 			}
-			return exec.Command("java", fmt.Sprintf("-Xmx%dm", heap), "-Dzookeeper.admin.enableServer=false", "-Dlog4j.configuration=file:"+filepath.Join(dir, "log4j.properties"),
+			return exec.Command("java", fmt.Sprintf("-Xmx%dm", heap),
+				"-Dzookeeper.admin.enableServer=false",
+				"-Dlog4j.configuration=file:"+filepath.Join(dir, "log4j.properties"),
 				"-cp", classpath, "org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg")), nil
 		},
 		state: srvr,
@@ -156,7 +161,8 @@ func Etcd(binary string) Kind {
 		command: func(c *Cluster, i int, dir string) (*exec.Cmd, error) {
 			var clients, peers []string
 			for k := range c.members {
-				clients, peers = append(clients, c.addr(k, portClients)), append(peers, c.addr(k, portPeers))
+				clients, peers = append(clients, c.addr(k, portClients)),
+					append(peers, c.addr(k, portPeers))
 			}
 			args := []string{"serve", "-member", strconv.Itoa(i), "-dir", filepath.Join(dir, "data"),
 				"-clients", strings.Join(clients, ","), "-peers", strings.Join(peers, ",")}
@@ -169,7 +175,8 @@ func Etcd(binary string) Kind {
 		state: func(ctx context.Context, c *Cluster, i int) (serves, leads bool) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.addr(i, portClients)+"/v3/maintenance/status", bytes.NewReader([]byte("{}")))
+			q, err := http.NewRequestWithContext(ctx, http.MethodPost,
+				"http://"+c.addr(i, portClients)+"/v3/maintenance/status", bytes.NewReader([]byte("{}")))
 			if err != nil {
 				return false, false
 			}

@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-func TestParseStat(t *testing.T) {
-	// The name has blanks and a parenthesis; utime is 1234, stime 66.
+func TestParseStatSumsCPUTime(t *testing.T) {
+	// The name contains spaces and parentheses. utime is 1234 and stime is 66.
 	const stat = "4711 (a) b (c)) S 1 4711 4711 0 -1 4194560 100 0 0 0 1234 66 0 0 20 0 9 0 100 1000000 250 18446744073709551615 1 1 0 0 0 0 0"
 	got, err := parseStat(stat)
 	if err != nil || got != 13*time.Second {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("parseStat = %v, %v; want 13s", got, err)
 	}
 	for _, bad := range []string{"", "1 (x) S 1 2", "1 (x) S 1 2 3 4 5 6 7 8 9 10 many 3 4"} {
 		if got, err := parseStat(bad); err == nil {
-			t.Errorf("%q is read as %v", bad, got)
+			t.Errorf("parseStat(%q) = %v, want an error", bad, got)
 		}
 	}
 }
 
-func TestParseStatus(t *testing.T) {
+func TestParseStatusReturnsResidentBytes(t *testing.T) {
 	for text, want := range map[string]int64{
 		"Name:\tx\nVmPeak:\t  900 kB\nVmRSS:\t  2048 kB\nThreads:\t3\n": 2 << 20,
 		"Name:\tzombie\nState:\tZ\n":                                    0,
@@ -28,23 +28,23 @@ func TestParseStatus(t *testing.T) {
 		"VmRSS:\t 2 MB\n":                                               0,
 	} {
 		if got := parseStatus(text); got != want {
-			t.Errorf("%q: %d, want %d", text, got, want)
+			t.Errorf("parseStatus(%q) = %d, want %d", text, got, want)
 		}
 	}
 }
 
-func TestUsageOf(t *testing.T) {
+func TestUsageOfIgnoresMissingProcesses(t *testing.T) {
 	one := UsageOf([]int{os.Getpid()})
 	if one.RSS <= 0 {
-		t.Errorf("this process has %d bytes", one.RSS)
+		t.Errorf("RSS of this process = %d, want a positive value", one.RSS)
 	}
-	// No process has this number: Linux ends at 2^22.
-	if gone := UsageOf([]int{1 << 23}); gone != (Usage{}) {
-		t.Errorf("a process that is not there costs %v", gone)
+	// Linux process IDs are at most 2^22.
+	if missing := UsageOf([]int{1 << 23}); missing != (Usage{}) {
+		t.Errorf("usage of a missing process = %v, want zero", missing)
 	}
 }
 
-func TestParseSrvr(t *testing.T) {
+func TestParseSrvrDetectsServingAndLeader(t *testing.T) {
 	for text, want := range map[string][2]bool{
 		"Zookeeper version: 3.8.0\nZxid: 0x1\nMode: leader\nNode count: 5\n": {true, true},
 		"Mode: follower\n":   {true, false},
@@ -55,12 +55,12 @@ func TestParseSrvr(t *testing.T) {
 		"": {false, false},
 	} {
 		if serves, leads := parseSrvr(text); serves != want[0] || leads != want[1] {
-			t.Errorf("%q: %v, %v", text, serves, leads)
+			t.Errorf("%q: serves, leads = %v, %v; want %v", text, serves, leads, want)
 		}
 	}
 }
 
-func TestParseStatusReply(t *testing.T) {
+func TestParseStatusReplyDetectsServingAndLeader(t *testing.T) {
 	for text, want := range map[string][2]bool{
 		`{"header":{"member_id":"77","raft_term":"2"},"leader":"77"}`: {true, true},
 		`{"header":{"member_id":"77"},"leader":"78"}`:                 {true, false},
@@ -69,7 +69,7 @@ func TestParseStatusReply(t *testing.T) {
 		`404 page not found`:                                          {false, false},
 	} {
 		if serves, leads := parseStatusReply([]byte(text)); serves != want[0] || leads != want[1] {
-			t.Errorf("%q: %v, %v", text, serves, leads)
+			t.Errorf("%q: serves, leads = %v, %v; want %v", text, serves, leads, want)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func FuzzParseStat(f *testing.F) {
 	f.Add(")")
 	f.Fuzz(func(t *testing.T, s string) {
 		if d, err := parseStat(s); err == nil && d%tick != 0 {
-			t.Errorf("%q: %v", s, d)
+			t.Errorf("parseStat(%q) = %v, want a multiple of %v", s, d, tick)
 		}
 	})
 }

@@ -13,35 +13,35 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/strata-coord/strata/bench/child"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/discovery/driver/values"
-
-	"github.com/strata-coord/strata/bench/child"
 )
 
 const (
-	// firstPort is the first of twelve that servers use, and heap what a ZooKeeper may use, MiB.
+	// firstPort is the first of the servers' twelve ports, and heap is ZooKeeper's heap limit in
+	// MiB.
 	firstPort = 27400
 	heap      = 1024
 )
 
-// compared is a system that is measured beside others.
-type compared struct {
+// comparedSystem is one system of the comparison.
+type comparedSystem struct {
 	name  string
 	kind  cluster.Kind
-	drive func(c *cluster.Cluster, plan string) []string // the program that drives it
+	drive func(c *cluster.Cluster, plan string) []string // returns the driver's command line
 }
 
 // compare measures Strata, ZooKeeper and etcd in turn, three members each, and writes a table.
-func compare(ctx context.Context, small bool, w io.Writer) error {
-	work := os.Getenv("STRATA_BENCH_WORK")
-	if work == "" {
+func compare(ctx context.Context, useQuickPlan bool, w io.Writer) error {
+	wg := os.Getenv("STRATA_BENCH_WORK")
+	if wg == "" {
 		return errors.New("this program must be started by bench/run")
 	}
-	program := func(name string) string { return filepath.Join(work, "bin", name) }
-	p, rounds := values.Plan{Programs: 1000, Writes: 100, Versions: 100, Size: 1000}, 3
-	if small {
-		p, rounds = values.Plan{Programs: 50, Writes: 20, Versions: 20, Size: 1000}, 1
+	program := func(name string) string { return filepath.Join(wg, "bin", name) }
+	p, rounds := values.Plan{Clients: 1000, Writes: 100, Versions: 100, Size: 1000}, 3
+	if useQuickPlan {
+		p, rounds = values.Plan{Clients: 50, Writes: 20, Versions: 20, Size: 1000}, 1
 	}
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -50,7 +50,7 @@ func compare(ctx context.Context, small bool, w io.Writer) error {
 	self := func(system string, addrs []string, plan string) []string {
 		return []string{program("bench"), "config", "drive", system, strings.Join(addrs, ","), plan}
 	}
-	systems := []compared{
+	systems := []comparedSystem{
 		{"Strata", cluster.Strata(os.Getenv("STRATA_BIN")),
 			func(c *cluster.Cluster, plan string) []string {
 				return self("strata", c.Members(), plan)
@@ -63,12 +63,12 @@ func compare(ctx context.Context, small bool, w io.Writer) error {
 			return []string{program("etcd"), "values", strings.Join(c.Servers(), ","), plan}
 		}},
 	}
-	all := make([][]values.Figures, len(systems))
+	all := make([][]values.Results, len(systems))
 	for round := range rounds {
 		for i := range systems {
 			s := &systems[i]
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", round+1, rounds, s.name)
-			f, err := s.measure(ctx, filepath.Join(work, "config"), string(text))
+			f, err := s.measure(ctx, filepath.Join(wg, "config"), string(text))
 			if err != nil {
 				return fmt.Errorf("%s: %w", s.name, err)
 			}
@@ -78,9 +78,9 @@ func compare(ctx context.Context, small bool, w io.Writer) error {
 	return writeTable(w, systems, all, p)
 }
 
-func (s *compared) measure(
+func (s *comparedSystem) measure(
 	ctx context.Context, dir, plan string,
-) (f values.Figures, err error) {
+) (f values.Results, err error) {
 	c, err := cluster.Start(ctx, s.kind, 3, firstPort, dir)
 	if err != nil {
 		return f, err
@@ -95,7 +95,7 @@ func (s *compared) measure(
 	return f, errors.Join(err, driver.Close())
 }
 
-// quantile is that part of all figures; NaN would be none.
+// quantile returns the given quantile of the values, or 0 if there are none.
 func quantile(all []float64, part float64) float64 {
 	if len(all) == 0 {
 		return 0
@@ -104,9 +104,8 @@ func quantile(all []float64, part float64) float64 {
 	return all[min(len(all)-1, int(part*float64(len(all))))]
 }
 
-// writeTable writes the median of all rounds, and how many times as long the others take in the
-// same round.
-func writeTable(w io.Writer, systems []compared, all [][]values.Figures, p values.Plan) error {
+// writeTable writes the median of all rounds, and each peer's ratio to Strata in the same round.
+func writeTable(w io.Writer, systems []comparedSystem, all [][]values.Results, p values.Plan) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	head := ""
 	for _, s := range systems {
@@ -115,19 +114,20 @@ func writeTable(w io.Writer, systems []compared, all [][]values.Figures, p value
 	fmt.Fprintln(t, head)
 	for _, row := range []struct {
 		name string
-		of   func(*values.Figures) float64 // 0: the system has none
+		of   func(*values.Results) float64 // returns 0 if the system lacks the feature
 		unit float64                       // in nanoseconds
 	}{
-		{fmt.Sprintf("time for a write to reach %d clients, median, ms", p.Programs),
-			func(f *values.Figures) float64 { return quantile(f.Last, 0.5) }, 1e6},
-		{"time for a write to reach all clients, p99, ms", func(f *values.Figures) float64 { return quantile(f.Last, 0.99) }, 1e6},
+		{fmt.Sprintf("time for a write to reach %d clients, median, ms", p.Clients),
+			func(f *values.Results) float64 { return quantile(f.Last, 0.5) }, 1e6},
+		{"time for a write to reach all clients, p99, ms",
+			func(f *values.Results) float64 { return quantile(f.Last, 0.99) }, 1e6},
 		{"write latency, ms",
-			func(f *values.Figures) float64 { return quantile(f.Write, 0.5) }, 1e6},
+			func(f *values.Results) float64 { return quantile(f.Write, 0.5) }, 1e6},
 		{fmt.Sprintf("time to read the last %d versions, ms", p.Versions),
-			func(f *values.Figures) float64 { return quantile(f.Versions, 0.5) }, 1e6},
-		{"read latency, µs", func(f *values.Figures) float64 { return f.Read }, 1e3},
+			func(f *values.Results) float64 { return quantile(f.Versions, 0.5) }, 1e6},
+		{"read latency, µs", func(f *values.Results) float64 { return f.Read }, 1e3},
 		{"linearizable read latency, µs",
-			func(f *values.Figures) float64 { return f.ReadLatest }, 1e3},
+			func(f *values.Results) float64 { return f.ReadLatest }, 1e3},
 	} {
 		line := row.name
 		for i := range systems {

@@ -1,6 +1,7 @@
-// Package config measures how a large value reaches agents through relays, and how it affects concurrent
-// small writes. Three members and one agent run in separate processes; the relays and the other
-// agents run in this one. The flag -compare compares Strata with ZooKeeper and etcd instead.
+// Package config measures how a large value reaches agents through relays, and how it affects
+// concurrent small writes. Three members and one agent run in separate processes; the relays and
+// the other agents run in this one. The flag -compare compares Strata with ZooKeeper and etcd
+// instead.
 package config
 
 import (
@@ -22,7 +23,7 @@ func Run(ctx context.Context, args []string, w io.Writer) error {
 		return drive(ctx, args[1], args[2], args[3], w)
 	case len(args) == 4 && args[0] == "role":
 		r := role{name: args[1], dir: args[2], join: args[3]}
-		return r.play(ctx, os.Stdin, w)
+		return r.run(ctx, os.Stdin, w)
 	}
 	flags := flag.NewFlagSet("config", flag.ContinueOnError)
 	withPeers := flags.Bool("compare", false, "compare small values with ZooKeeper and etcd")
@@ -35,20 +36,20 @@ func Run(ctx context.Context, args []string, w io.Writer) error {
 	if *withPeers {
 		return compare(ctx, p == quick, w)
 	}
-	if p.aside = *nice; *targets {
+	if p.nice = *nice; *targets {
 		p.values = 3
 	}
 	return run(ctx, p, w)
 }
 
-// plan is how much is done.
+// plan sets the size and duration of a run.
 type plan struct {
 	relays int
 	agents int
-	size   int  // of the value, in bytes
-	rounds int  // of small writes before and after, each for a second
-	values int  // of which only the figures that have an aim are printed; 0: all are
-	aside  bool // agents get what processors others leave
+	size   int  // the value size in bytes
+	rounds int  // seconds of small writes that establish the baseline
+	values int  // if not 0, the number of values to deliver; only results with a target are printed
+	nice   bool // run agents at the lowest CPU priority
 }
 
 var (
@@ -56,9 +57,9 @@ var (
 	quick = plan{relays: 1, agents: 2, size: 5 << 20, rounds: 1}
 )
 
-// role is what a process of its own does.
+// role describes a helper process.
 type role struct {
-	name, dir string // of a member; "agent": an agent
+	name, dir string // name is "agent", "writer" or the name of a member
 	join      string
 }
 

@@ -22,15 +22,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// run measures a cluster that it starts by running program.
+// run starts a cluster and measures the delivery of large values.
 func run(ctx context.Context, p plan, w io.Writer) (err error) {
-	m := &measured{plan: p, table: &scenario.Table{W: w}}
+	m := &benchmark{plan: p, table: &scenario.Table{W: w}}
 	defer func() { err = errors.Join(err, m.close()) }()
-	if err := m.begin(ctx); err != nil {
+	if err := m.setUp(ctx); err != nil {
 		return err
 	}
 	if p.values > 0 {
-		return m.aims(ctx)
+		return m.measureTargets(ctx)
 	}
 	for _, kind := range []struct {
 		name  string
@@ -43,8 +43,8 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	return m.table.Err
 }
 
-// begin starts all that takes part.
-func (m *measured) begin(ctx context.Context) (err error) {
+// setUp starts the members, relays, agents and helper processes.
+func (m *benchmark) setUp(ctx context.Context) (err error) {
 	if m.dir, err = os.MkdirTemp("", "strata-config-"); err != nil {
 		return err
 	}
@@ -58,60 +58,60 @@ func (m *measured) begin(ctx context.Context) (err error) {
 		m.members = append(m.members, x)
 		join = strings.Trim(join+","+x.addr, ",")
 	}
-	if m.smalls, err = start(ctx, role{name: "writer", join: join}); err != nil {
+	if m.smallWriter, err = start(ctx, role{name: "writer", join: join}); err != nil {
 		return err
 	}
-	if m.aside {
-		if err := yield(); err != nil {
+	if m.nice {
+		if err := lowerPriority(); err != nil {
 			return err
 		}
 	}
 	if err := m.open(ctx, join); err != nil {
 		return err
 	}
-	m.follower = role{
+	m.subscriberRole = role{
 		name: "agent", dir: filepath.Join(m.dir, "agent"), join: m.relays[0].Addr().String(),
 	}
-	m.program, err = start(ctx, m.follower)
+	m.subscriber, err = start(ctx, m.subscriberRole)
 	return err
 }
 
-type measured struct {
+type benchmark struct {
 	plan
 
-	table   *scenario.Table
-	dir     string // of all that have one; empty: there is none yet
-	members []*process
-	program *process // an agent that follows the value
-	// follower is what it is started as
-	follower role
-	smalls   *process // writes small values all the time
-	writer   *agent.Agent
-	relays   []*agent.Agent
-	agents   []*agent.Agent
+	table      *scenario.Table
+	dir        string // the parent of all data directories; empty before setUp
+	members    []*process
+	subscriber *process // an agent process that subscribes to the value
+	// subscriberRole is the role with which subscriber is started.
+	subscriberRole role
+	smallWriter    *process // writes small values continuously
+	writer         *agent.Agent
+	relays         []*agent.Agent
+	agents         []*agent.Agent
 }
 
-func (m *measured) close() (err error) {
+func (m *benchmark) close() (err error) {
 	for _, a := range slices.Concat(m.agents, m.relays, []*agent.Agent{m.writer}) {
 		if a != nil {
 			_ = a.Close()
 		}
 	}
-	for _, x := range []*process{m.program, m.smalls} {
+	for _, x := range []*process{m.subscriber, m.smallWriter} {
 		if x != nil {
 			err = errors.Join(err, x.Close())
 		}
 	}
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, x := range m.members {
-		work.Go(func() { _ = x.Close() })
+		wg.Go(func() { _ = x.Close() })
 	}
-	work.Wait()
+	wg.Wait()
 	return errors.Join(err, os.RemoveAll(m.dir))
 }
 
 // open connects the relays to the members, and the agents to the relays.
-func (m *measured) open(ctx context.Context, members string) (err error) {
+func (m *benchmark) open(ctx context.Context, members string) (err error) {
 	at := strings.Split(members, ",")
 	if m.writer, err = agent.Open(ctx, agent.Config{Members: at}); err != nil {
 		return err
@@ -136,12 +136,12 @@ func (m *measured) open(ctx context.Context, members string) (err error) {
 	return err
 }
 
-// text is JSON as programs have it: much of it repeats.
+// text returns repetitive JSON, which compresses like typical configuration.
 func text(size int) []byte {
 	r := rand.New(rand.NewPCG(1, 1))
 	var b []byte
 	for i := 0; len(b) < size; i++ {
-		line, _ := json.Marshal(map[string]any{ // which never fails
+		line, _ := json.Marshal(map[string]any{ // cannot fail for these types
 			"id": i, "host": fmt.Sprintf("host-%d.example.com", r.IntN(5000)), "weight": r.IntN(100),
 			"enabled": r.IntN(2) == 0, "token": strconv.FormatUint(r.Uint64(), 36),
 		})
@@ -156,30 +156,30 @@ func random(size, seed int) []byte {
 	return b
 }
 
-// delivery is what it takes to write a value, and to have all agents fetch it.
+// delivery holds the results of writing one value and fetching it from all agents.
 type delivery struct {
-	written, everywhere time.Duration // since the beginning
-	// sentWriting and sentReading are what the leader has sent, in values: to have it written by
-	// the other members, and then while agents fetched it.
+	written, delivered time.Duration // measured from the start of the write
+	// sentWriting and sentReading are the leader's traffic during the write and during the fetch,
+	// in multiples of the value size.
 	sentWriting, sentReading float64
-	// alone, writing and reading are what 99 of 100 small writes take at most, in milliseconds.
-	alone, writing, reading float64
-	leader                  state // in the end
+	// baseline, writing and reading are the p99 latencies of small writes in milliseconds.
+	baseline, writing, reading float64
+	leader                     state // after the delivery
 }
 
-// deliver writes a value, and has all agents fetch it, while others write small ones.
-func (m *measured) deliver(ctx context.Context, value []byte) (d delivery, err error) {
-	if d.alone, err = m.small(func() error { return m.rest(ctx) }); err != nil {
+// deliver writes a value and fetches it from all agents, during concurrent small writes.
+func (m *benchmark) deliver(ctx context.Context, value []byte) (d delivery, err error) {
+	if d.baseline, err = m.smallWriteP99(func() error { return m.rest(ctx) }); err != nil {
 		return d, err
 	}
 	before, err := m.leader()
 	if err != nil {
 		return d, err
 	}
-	begun := time.Now()
-	if d.writing, err = m.small(func() error {
+	began := time.Now()
+	if d.writing, err = m.smallWriteP99(func() error {
 		_, err := data.Put(ctx, m.writer, path, value)
-		d.written = time.Since(begun)
+		d.written = time.Since(began)
 		return err
 	}); err != nil {
 		return d, err
@@ -188,18 +188,18 @@ func (m *measured) deliver(ctx context.Context, value []byte) (d delivery, err e
 	if err != nil {
 		return d, err
 	}
-	if d.reading, err = m.small(func() error { return m.fetch(ctx, value) }); err != nil {
+	if d.reading, err = m.smallWriteP99(func() error { return m.fetch(ctx, value) }); err != nil {
 		return d, err
 	}
-	d.everywhere = time.Since(begun)
+	d.delivered = time.Since(began)
 	d.leader, err = m.leader()
 	d.sentWriting = float64(between.sent-before.sent) / float64(len(value))
 	d.sentReading = float64(d.leader.sent-between.sent) / float64(len(value))
 	return d, err
 }
 
-// value writes a value, and a change of it, while others write small ones.
-func (m *measured) value(ctx context.Context, kind string, value []byte) error {
+// value measures the delivery of a value, and then of a 1% change to it.
+func (m *benchmark) value(ctx context.Context, kind string, value []byte) error {
 	d, err := m.deliver(ctx, value)
 	if err != nil {
 		return err
@@ -207,19 +207,19 @@ func (m *measured) value(ctx context.Context, kind string, value []byte) error {
 	size := float64(len(value))
 	t := m.table
 	t.Line(fmt.Sprintf("time to deliver %d MiB (%s) to %d agents via %d relays", len(value)>>20, kind,
-		len(m.agents), len(m.relays)), d.everywhere.Seconds(), 0, "s")
+		len(m.agents), len(m.relays)), d.delivered.Seconds(), 0, "s")
 	t.Line("  write latency", d.written.Seconds(), 0, "s")
 	t.Line("  leader traffic to followers", d.sentWriting, 0, "copies")
 	t.Line("  leader traffic while agents fetch the value", d.sentReading, 2, "copies")
-	t.Line("  p99 of other writes, baseline", d.alone, 0, "ms")
-	t.Line("  p99 of other writes, during the write", d.writing, 2*d.alone, "ms")
-	t.Line("  p99 of other writes, while agents fetch the value", d.reading, 2*d.alone, "ms")
-	t.Line("  peak leader memory", float64(d.leader.most>>20), 0, "MiB")
-	program, err := m.program.state()
+	t.Line("  p99 of other writes, baseline", d.baseline, 0, "ms")
+	t.Line("  p99 of other writes, during the write", d.writing, 2*d.baseline, "ms")
+	t.Line("  p99 of other writes, while agents fetch the value", d.reading, 2*d.baseline, "ms")
+	t.Line("  peak leader memory", float64(d.leader.peak>>20), 0, "MiB")
+	subscriber, err := m.subscriber.state()
 	if err != nil {
 		return err
 	}
-	t.Line("  peak memory of an agent that holds the value", float64(program.most>>20), 0, "MiB")
+	t.Line("  peak memory of an agent that holds the value", float64(subscriber.peak>>20), 0, "MiB")
 
 	changed := slices.Clone(value)
 	at := len(value) / 3
@@ -242,8 +242,8 @@ func (m *measured) value(ctx context.Context, kind string, value []byte) error {
 	return t.Err
 }
 
-// rest waits while small writes alone are made.
-func (m *measured) rest(ctx context.Context) error {
+// rest waits while only small writes run.
+func (m *benchmark) rest(ctx context.Context) error {
 	select {
 	case <-time.After(time.Duration(m.rounds) * time.Second):
 		return nil
@@ -252,22 +252,22 @@ func (m *measured) rest(ctx context.Context) error {
 	}
 }
 
-// leader tells the state of the member that leads.
-func (m *measured) leader() (s state, err error) {
+// leader returns the state of the leader's process.
+func (m *benchmark) leader() (s state, err error) {
 	for i, name := range []string{"one", "two", "three"} {
-		if s, err = m.members[i].state(); err != nil || s.more == name {
+		if s, err = m.members[i].state(); err != nil || s.detail == name {
 			return s, err
 		}
 	}
 	return s, errors.New("the cluster has no leader")
 }
 
-// fetch has all agents read the value, and the program follow it.
-func (m *measured) fetch(ctx context.Context, value []byte) error {
+// fetch reads the value from all agents, and waits until the subscriber has it.
+func (m *benchmark) fetch(ctx context.Context, value []byte) error {
 	errs := make([]error, len(m.agents))
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, a := range m.agents {
-		work.Go(func() {
+		wg.Go(func() {
 			v, err := a.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
 			if err == nil {
 				err = large.Copy(ctx, a.Tier(), path, v.Data, io.Discard, nil, 0)
@@ -275,10 +275,10 @@ func (m *measured) fetch(ctx context.Context, value []byte) error {
 			errs[i] = err
 		})
 	}
-	work.Wait()
+	wg.Wait()
 	for errors.Join(errs...) == nil {
-		s, err := m.program.state()
-		if err != nil || s.more == strconv.Itoa(len(value)) {
+		s, err := m.subscriber.state()
+		if err != nil || s.detail == strconv.Itoa(len(value)) {
 			return err
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -286,37 +286,37 @@ func (m *measured) fetch(ctx context.Context, value []byte) error {
 	return errors.Join(errs...)
 }
 
-// small tells how long 99 of 100 small writes take while f runs, in milliseconds.
-func (m *measured) small(f func() error) (ms float64, err error) {
-	if _, err := m.small99(); err != nil { // those before do not count
+// smallWriteP99 returns the p99 latency of small writes while f runs, in milliseconds.
+func (m *benchmark) smallWriteP99(f func() error) (ms float64, err error) {
+	if _, err := m.takeP99(); err != nil { // discard earlier writes
 		return 0, err
 	}
 	if err := f(); err != nil {
 		return 0, err
 	}
-	return m.small99()
+	return m.takeP99()
 }
 
-func (m *measured) small99() (ms float64, err error) {
-	s, err := m.smalls.state()
+func (m *benchmark) takeP99() (ms float64, err error) {
+	s, err := m.smallWriter.state()
 	if err != nil {
 		return 0, err
 	}
-	us, err := strconv.ParseFloat(s.more, 64)
+	us, err := strconv.ParseFloat(s.detail, 64)
 	return us / 1000, err
 }
 
-// restart starts the agent again that has the value, and tells how much it is sent until it has it.
-func (m *measured) restart(ctx context.Context, size int) (received uint64, err error) {
-	if err := m.program.Close(); err != nil {
+// restart restarts the subscriber, and returns the bytes that it receives until it has the value.
+func (m *benchmark) restart(ctx context.Context, size int) (received uint64, err error) {
+	if err := m.subscriber.Close(); err != nil {
 		return 0, err
 	}
-	if m.program, err = start(ctx, m.follower); err != nil {
+	if m.subscriber, err = start(ctx, m.subscriberRole); err != nil {
 		return 0, err
 	}
 	for {
-		s, err := m.program.state()
-		if err != nil || s.more == strconv.Itoa(size) {
+		s, err := m.subscriber.state()
+		if err != nil || s.detail == strconv.Itoa(size) {
 			return s.received, err
 		}
 		time.Sleep(10 * time.Millisecond)

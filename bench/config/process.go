@@ -18,25 +18,24 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/bench/child"
 	"github.com/strata-coord/strata/bench/member"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/data"
-
-	"github.com/strata-coord/strata/bench/child"
 )
 
-// path has the large value.
+// path is the znode of the large value.
 const path = "/config/large"
 
-// play is a member, or an agent whose program follows the value, until ctx ends or r is closed. It
-// writes its address, and then for each line that it reads what it has sent and takes.
-func (x *role) play(ctx context.Context, r io.Reader, w io.Writer) error {
+// run performs the role until ctx is canceled or r is closed. It writes its address, and then
+// responds to each input line with its statistics.
+func (x *role) run(ctx context.Context, r io.Reader, w io.Writer) error {
 	switch x.name {
 	case "agent":
-		return x.beAgent(ctx, r, w)
+		return x.runAgent(ctx, r, w)
 	case "writer":
-		return x.beWriter(ctx, r, w)
+		return x.runWriter(ctx, r, w)
 	}
 	n, err := coord.Open(ctx, coord.Config{
 		Name: x.name, Dir: x.dir, Bind: "127.0.0.1:0", Join: x.members(), BootstrapExpect: 3,
@@ -46,49 +45,49 @@ func (x *role) play(ctx context.Context, r io.Reader, w io.Writer) error {
 	}
 	_, err = fmt.Fprintln(w, n.Addr())
 	if err == nil {
-		err = tell(r, w, func() string { return n.Status().Leader })
+		err = serveStats(r, w, func() string { return n.Status().Leader })
 	}
 	return errors.Join(err, n.Close())
 }
 
-func (x *role) beAgent(ctx context.Context, r io.Reader, w io.Writer) error {
+func (x *role) runAgent(ctx context.Context, r io.Reader, w io.Writer) error {
 	a, err := agent.Open(ctx, agent.Config{Members: x.members(), Dir: x.dir})
 	if err != nil {
 		return err
 	}
-	v, err := config.Bind(ctx, a, path, plain{}, config.WithDefault([]byte(nil)))
+	v, err := config.Bind(ctx, a, path, rawCodec{}, config.WithDefault([]byte(nil)))
 	if err == nil {
 		_, err = fmt.Fprintln(w, "agent")
 	}
 	if err == nil {
-		err = tell(r, w, func() string { return strconv.Itoa(len(v.Load())) })
+		err = serveStats(r, w, func() string { return strconv.Itoa(len(v.Load())) })
 		v.Close()
 	}
 	return errors.Join(err, a.Close())
 }
 
-// beWriter is a program elsewhere that writes small values all the time. It tells how long 99 of
-// 100 writes have taken since the last line, in microseconds.
-func (x *role) beWriter(ctx context.Context, r io.Reader, w io.Writer) error {
+// runWriter writes small values continuously. It reports the p99 latency since the previous input
+// line, in microseconds.
+func (x *role) runWriter(ctx context.Context, r io.Reader, w io.Writer) error {
 	const writers = 8
 	a, err := agent.Open(ctx, agent.Config{Members: x.members()})
 	if err != nil {
 		return err
 	}
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var took []time.Duration // guarded by mu
 	writing, stop := context.WithCancel(ctx)
 	for i := range writers {
-		work.Go(func() {
+		wg.Go(func() {
 			for writing.Err() == nil {
-				begun := time.Now()
+				began := time.Now()
 				if _, err := data.Put(writing, a, fmt.Sprint("/small/", i),
 					make([]byte, 100)); err != nil {
-					continue // it is over, or takes long enough to be seen
+					continue // the run has finished, or the delay shows in other writes
 				}
 				mu.Lock()
-				took = append(took, time.Since(begun))
+				took = append(took, time.Since(began))
 				mu.Unlock()
 				time.Sleep(rand.N(20 * time.Millisecond))
 			}
@@ -96,11 +95,11 @@ func (x *role) beWriter(ctx context.Context, r io.Reader, w io.Writer) error {
 	}
 	_, err = fmt.Fprintln(w, "writer")
 	if err == nil {
-		err = tell(r, w, func() string {
+		err = serveStats(r, w, func() string {
 			mu.Lock()
 			defer mu.Unlock()
 			slices.Sort(took)
-			slowest := time.Duration(0) // nothing was written since
+			slowest := time.Duration(0) // if no write has completed
 			if len(took) > 0 {
 				slowest = took[len(took)*99/100]
 			}
@@ -109,12 +108,12 @@ func (x *role) beWriter(ctx context.Context, r io.Reader, w io.Writer) error {
 		})
 	}
 	stop()
-	work.Wait()
+	wg.Wait()
 	return errors.Join(err, a.Close())
 }
 
-// yield has all threads of this process give way to others, and those that they start.
-func yield() error {
+// lowerPriority gives the lowest CPU priority to all current and future threads of this process.
+func lowerPriority() error {
 	threads, err := os.ReadDir("/proc/self/task")
 	for _, t := range threads {
 		id, _ := strconv.Atoi(t.Name())
@@ -123,36 +122,36 @@ func yield() error {
 	return err
 }
 
-// plain is the codec of a document that is no more than its bytes.
-type plain struct{}
+// rawCodec is a codec that passes bytes through unchanged.
+type rawCodec struct{}
 
-func (plain) Encode(v any) ([]byte, error) { return v.([]byte), nil }
-func (plain) Decode(data []byte, into any) error {
-	*into.(*[]byte) = data // which nobody changes
+func (rawCodec) Encode(v any) ([]byte, error) { return v.([]byte), nil }
+func (rawCodec) Decode(data []byte, into any) error {
+	*into.(*[]byte) = data // the benchmark never modifies the slice
 	return nil
 }
 
-// tell writes a line for each that it reads: the bytes that the connections have sent and received,
-// the memory that the process takes and has taken at most, and what more says.
-func tell(r io.Reader, w io.Writer, more func() string) error {
+// serveStats responds to each input line with the bytes sent and received, the current and peak
+// resident memory, and the result of detail.
+func serveStats(r io.Reader, w io.Writer, detail func() string) error {
 	for lines := bufio.NewScanner(r); lines.Scan(); {
 		sent, received, err := member.Traffic()
 		if err != nil {
 			return err
 		}
-		now, most, err := memory()
+		now, peak, err := memory()
 		if err != nil {
 			return err
 		}
-		if _, err := fmt.Fprintln(w, sent, received, now, most, more()); err != nil {
+		if _, err := fmt.Fprintln(w, sent, received, now, peak, detail()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// memory is the resident memory of this process, in bytes.
-func memory() (now, most uint64, err error) {
+// memory returns the current and peak resident memory of this process in bytes.
+func memory() (now, peak uint64, err error) {
 	status, err := os.ReadFile("/proc/self/status")
 	for line := range bytes.Lines(status) {
 		name, rest, _ := strings.Cut(string(line), ":")
@@ -161,22 +160,22 @@ func memory() (now, most uint64, err error) {
 		case "VmRSS":
 			now = n << 10
 		case "VmHWM":
-			most = n << 10
+			peak = n << 10
 		}
 	}
-	return now, most, err
+	return now, peak, err
 }
 
-// process is a role that another process plays.
+// process is a running helper process.
 type process struct {
 	*child.Process
 	addr string
 }
 
-// state is what a process tells.
+// state is one response of serveStats.
 type state struct {
-	sent, received, memory, most uint64
-	more                         string
+	sent, received, memory, peak uint64
+	detail                       string
 }
 
 func start(ctx context.Context, r role) (*process, error) {
@@ -194,7 +193,7 @@ func start(ctx context.Context, r role) (*process, error) {
 func (p *process) state() (s state, err error) {
 	line, err := p.Request("")
 	if err == nil {
-		_, err = fmt.Sscan(line, &s.sent, &s.received, &s.memory, &s.most, &s.more)
+		_, err = fmt.Sscan(line, &s.sent, &s.received, &s.memory, &s.peak, &s.detail)
 	}
 	return s, err
 }

@@ -19,21 +19,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// comparedPath has the value in Strata and ZooKeeper.
+// comparedPath is the znode of the value in Strata and ZooKeeper.
 const comparedPath = "/config/value"
 
-// programs has Strata do what package values asks for. Each program is an agent, and has the value
-// as package config gives it.
-type programs struct {
+// strataClients implements values.System for Strata. Each client is an agent that uses config.Bind.
+type strataClients struct {
 	members []string
 
 	mu     sync.Mutex
 	agents []*agent.Agent // guarded by mu
-	// bound are the values of the programs; guarded by mu
+	// bound holds each client's value; guarded by mu
 	bound []*config.Value[[]byte]
 }
 
-func (p *programs) connect(ctx context.Context, server int) (*agent.Agent, error) {
+func (p *strataClients) connect(ctx context.Context, server int) (*agent.Agent, error) {
 	a, err := agent.Open(ctx, agent.Config{Members: []string{p.members[server%len(p.members)]}})
 	if err == nil {
 		p.mu.Lock()
@@ -43,7 +42,7 @@ func (p *programs) connect(ctx context.Context, server int) (*agent.Agent, error
 	return a, err
 }
 
-func (p *programs) close() {
+func (p *strataClients) close() {
 	var all sync.WaitGroup
 	for _, v := range p.bound {
 		all.Go(v.Close)
@@ -55,29 +54,29 @@ func (p *programs) close() {
 	all.Wait()
 }
 
-func (p *programs) Put(ctx context.Context, value []byte) error {
+func (p *strataClients) Put(ctx context.Context, value []byte) error {
 	_, err := data.Put(ctx, p.agents[0], comparedPath, value)
 	return err
 }
 
-func (p *programs) Follow(ctx context.Context, program int, heard func([]byte)) error {
-	a, err := p.connect(ctx, program)
+func (p *strataClients) Follow(ctx context.Context, client int, onValue func([]byte)) error {
+	a, err := p.connect(ctx, client)
 	if err != nil {
 		return err
 	}
-	v, err := config.Bind[[]byte](ctx, a, comparedPath, plain{})
+	v, err := config.Bind[[]byte](ctx, a, comparedPath, rawCodec{})
 	if err != nil {
 		return err
 	}
-	v.OnChange(heard)
-	heard(v.Load())
+	v.OnChange(onValue)
+	onValue(v.Load())
 	p.mu.Lock()
 	p.bound = append(p.bound, v)
 	p.mu.Unlock()
 	return nil
 }
 
-func (p *programs) Read(_ context.Context, times int) error {
+func (p *strataClients) Read(_ context.Context, times int) error {
 	v := p.bound[0]
 	for range times {
 		if len(v.Load()) == 0 {
@@ -87,7 +86,7 @@ func (p *programs) Read(_ context.Context, times int) error {
 	return nil
 }
 
-func (p *programs) ReadLatest(ctx context.Context, times int) error {
+func (p *strataClients) ReadLatest(ctx context.Context, times int) error {
 	q := tiers.Query{Path: comparedPath, Want: tiers.WantData, Fresh: true}
 	for range times {
 		if _, err := p.agents[0].Tier().Read(ctx, q); err != nil {
@@ -97,7 +96,7 @@ func (p *programs) ReadLatest(ctx context.Context, times int) error {
 	return nil
 }
 
-func (p *programs) Versions(ctx context.Context, n int) error {
+func (p *strataClients) Versions(ctx context.Context, n int) error {
 	log, err := config.Log(ctx, p.agents[0], comparedPath)
 	if err != nil {
 		return err
@@ -114,16 +113,16 @@ func (p *programs) Versions(ctx context.Context, n int) error {
 	return errors.Join(errs...)
 }
 
-// sessions has ZooKeeper do it. Each program has a session, and reads the value again with a new
-// watch when it hears of a change.
-type sessions struct {
+// zooKeeperClients implements values.System for ZooKeeper. Each client has a session, and rereads
+// the value with a new watch after each event.
+type zooKeeperClients struct {
 	servers []string
 	first   *zk.Conn
 	mu      sync.Mutex
 	all     []*zk.Conn // guarded by mu
 }
 
-func (s *sessions) connect(server int) (*zk.Conn, error) {
+func (s *zooKeeperClients) connect(server int) (*zk.Conn, error) {
 	c, events, err := zk.Connect([]string{s.servers[server%len(s.servers)]}, 20*time.Second,
 		zk.WithLogInfo(false))
 	if err != nil {
@@ -140,13 +139,13 @@ func (s *sessions) connect(server int) (*zk.Conn, error) {
 	return nil, errors.New("no session")
 }
 
-func (s *sessions) close() {
+func (s *zooKeeperClients) close() {
 	for _, c := range s.all {
 		c.Close()
 	}
 }
 
-func (s *sessions) Put(_ context.Context, value []byte) error {
+func (s *zooKeeperClients) Put(_ context.Context, value []byte) error {
 	_, err := s.first.Set(comparedPath, value, -1)
 	if errors.Is(err, zk.ErrNoNode) {
 		_, err = s.first.Create("/config", nil, 0, zk.WorldACL(zk.PermAll))
@@ -157,8 +156,8 @@ func (s *sessions) Put(_ context.Context, value []byte) error {
 	return err
 }
 
-func (s *sessions) Follow(ctx context.Context, program int, heard func([]byte)) error {
-	c, err := s.connect(program)
+func (s *zooKeeperClients) Follow(ctx context.Context, client int, onValue func([]byte)) error {
+	c, err := s.connect(client)
 	if err != nil {
 		return err
 	}
@@ -166,20 +165,20 @@ func (s *sessions) Follow(ctx context.Context, program int, heard func([]byte)) 
 	if err != nil {
 		return err
 	}
-	heard(value)
+	onValue(value)
 	go func() {
 		for ctx.Err() == nil {
 			<-changed
 			if value, _, changed, err = c.GetW(comparedPath); err != nil {
-				return // it is over
+				return // the connection was closed
 			}
-			heard(value)
+			onValue(value)
 		}
 	}()
 	return nil
 }
 
-func (s *sessions) Read(_ context.Context, times int) error {
+func (s *zooKeeperClients) Read(_ context.Context, times int) error {
 	for range times {
 		if _, _, err := s.first.Get(comparedPath); err != nil {
 			return err
@@ -188,8 +187,8 @@ func (s *sessions) Read(_ context.Context, times int) error {
 	return nil
 }
 
-// ReadLatest asks the leader first, as a ZooKeeper program has to.
-func (s *sessions) ReadLatest(ctx context.Context, times int) error {
+// ReadLatest calls sync before each read, as a ZooKeeper client must.
+func (s *zooKeeperClients) ReadLatest(ctx context.Context, times int) error {
 	for range times {
 		if _, err := s.first.Sync(comparedPath); err != nil {
 			return err
@@ -201,9 +200,9 @@ func (s *sessions) ReadLatest(ctx context.Context, times int) error {
 	return nil
 }
 
-func (s *sessions) Versions(context.Context, int) error { return values.ErrNone }
+func (s *zooKeeperClients) Versions(context.Context, int) error { return values.ErrNoHistory }
 
-// drive is a process of its own: it measures a system at some servers.
+// drive runs in a driver process. It measures the system at the given servers.
 func drive(ctx context.Context, system, servers, plan string, w io.Writer) error {
 	var p values.Plan
 	if err := json.Unmarshal([]byte(plan), &p); err != nil {
@@ -211,7 +210,7 @@ func drive(ctx context.Context, system, servers, plan string, w io.Writer) error
 	}
 	addrs := strings.Split(servers, ",")
 	if system == "zookeeper" {
-		s := &sessions{servers: addrs}
+		s := &zooKeeperClients{servers: addrs}
 		defer s.close()
 		var err error
 		if s.first, err = s.connect(0); err != nil {
@@ -219,7 +218,7 @@ func drive(ctx context.Context, system, servers, plan string, w io.Writer) error
 		}
 		return values.Run(ctx, s, p, w)
 	}
-	s := &programs{members: addrs}
+	s := &strataClients{members: addrs}
 	defer s.close()
 	if _, err := s.connect(ctx, 0); err != nil {
 		return err

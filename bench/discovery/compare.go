@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// compare measures all systems in turn, so many times, and writes a table. It goes on without those
-// that fail.
+// compare measures every system in each round, and writes a table. It continues if a system fails.
 func (b *bench) compare(ctx context.Context, w io.Writer) error {
 	all := b.systems()
 	seen := make(results)
@@ -22,8 +21,8 @@ func (b *bench) compare(ctx context.Context, w io.Writer) error {
 			if s.slow && round > 0 || !strings.Contains(s.name, b.system) {
 				continue
 			}
-			b.say("round %d of %d: %s", round+1, b.rounds, s.name)
-			f := make(figures) // what was measured before a failure counts
+			b.logf("round %d of %d: %s", round+1, b.rounds, s.name)
+			f := make(roundResults) // results from before a failure are kept
 			seen[s.name] = append(seen[s.name], f)
 			err := b.measure(ctx, s, f)
 			if ctx.Err() != nil {
@@ -31,28 +30,28 @@ func (b *bench) compare(ctx context.Context, w io.Writer) error {
 			}
 			if err != nil {
 				failed = errors.Join(failed, fmt.Errorf("%s: %w", s.name, err))
-				b.say("%s failed: %v", s.name, err)
+				b.logf("%s failed: %v", s.name, err)
 			}
 		}
 	}
-	b.say("done")
+	b.logf("done")
 	return errors.Join(seen.table(w, all), failed)
 }
 
-// measure starts a system, and takes its figures.
-func (b *bench) measure(ctx context.Context, s *system, f figures) (err error) {
+// measure starts a system and stores its results in f.
+func (b *bench) measure(ctx context.Context, s *system, f roundResults) (err error) {
 	r, err := b.start(ctx, s)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.stop()) }()
-	if _, err := r.ask(fmt.Sprintf("open %d %d", b.callers, b.instances)); err != nil {
+	if _, err := r.request(fmt.Sprintf("open %d %d", b.callers, b.instances)); err != nil {
 		return err
 	}
 	if s.slow {
 		return b.changes(r, f, 0, s.polls)
 	}
-	if err := b.changes(r, make(figures), b.warm, s.polls); err != nil {
+	if err := b.changes(r, make(roundResults), b.warm, s.polls); err != nil {
 		return err
 	}
 	if err := b.changes(r, f, b.time, s.polls); err != nil {
@@ -61,23 +60,24 @@ func (b *bench) measure(ctx context.Context, s *system, f figures) (err error) {
 	if err := b.lookups(r, f); err != nil {
 		return err
 	}
-	if _, err := r.ask("close"); err != nil {
+	if _, err := r.request("close"); err != nil {
 		return err
 	}
-	if err := b.registrations(r, make(figures), b.warm); err != nil {
+	if err := b.registrations(r, make(roundResults), b.warm); err != nil {
 		return err
 	}
 	return b.registrations(r, f, b.time)
 }
 
-// changes has callers learn of changes, one after the other, until the time is over.
-func (b *bench) changes(r *running, f figures, d time.Duration, atOnce bool) error {
+// changes measures the propagation of changes for the duration d. If atOnce is set, each addition,
+// update and removal run concurrently.
+func (b *bench) changes(r *running, f roundResults, d time.Duration, atOnce bool) error {
 	var added, changed, dropped []time.Duration
 	for began, n := time.Now(), 0; n == 0 || time.Since(began) < d; n++ {
-		answers := make(map[string][]time.Duration)
-		if atOnce { // each with an instance of its own
+		responses := make(map[string][]time.Duration)
+		if atOnce { // each command uses a different instance
 			var err error
-			answers, err = r.ask(fmt.Sprint("add ", b.instances+r.turns),
+			responses, err = r.request(fmt.Sprint("add ", b.instances+r.turns),
 				fmt.Sprint("change ", r.turns), fmt.Sprint("drop ", b.instances-1-r.turns))
 			if err != nil {
 				return err
@@ -85,65 +85,67 @@ func (b *bench) changes(r *running, f figures, d time.Duration, atOnce bool) err
 			r.turns++
 		} else {
 			for _, verb := range []string{"add", "change", "drop"} {
-				took, err := r.one(fmt.Sprint(verb, " ", b.instances))
+				took, err := r.requestOne(fmt.Sprint(verb, " ", b.instances))
 				if err != nil {
 					return err
 				}
-				answers[verb] = []time.Duration{took}
+				responses[verb] = []time.Duration{took}
 			}
 		}
-		added = append(added, answers["add"]...)
-		changed = append(changed, answers["change"]...)
-		dropped = append(dropped, answers["drop"]...)
+		added = append(added, responses["add"]...)
+		changed = append(changed, responses["change"]...)
+		dropped = append(dropped, responses["drop"]...)
 	}
-	f[heardAdded], f[heardAdded99] = milliseconds(at(added, 50)), milliseconds(at(added, 99))
-	f[heardChanged], f[heardDropped] = milliseconds(at(changed, 50)), milliseconds(at(dropped, 50))
+	f[addLatency], f[addLatencyP99] = milliseconds(percentile(added, 50)),
+		milliseconds(percentile(added, 99))
+	f[changeLatency], f[dropLatency] = milliseconds(percentile(changed, 50)),
+		milliseconds(percentile(dropped, 50))
 	return nil
 }
 
-// lookupsAtOnce are timed together. The first batches are for warming up.
+// Lookups are timed in batches. The first half of the batches is the warm-up.
 const (
-	lookupsAtOnce = 100_000
-	lookupBatches = 10
+	lookupBatchSize = 100_000
+	lookupBatches   = 10
 )
 
-func (b *bench) lookups(r *running, f figures) error {
+func (b *bench) lookups(r *running, f roundResults) error {
 	var took []time.Duration
 	for range lookupBatches {
-		t, err := r.one(fmt.Sprint("lookup ", lookupsAtOnce))
+		t, err := r.requestOne(fmt.Sprint("lookup ", lookupBatchSize))
 		if err != nil {
 			return err
 		}
 		took = append(took, t)
 	}
-	f[looked] = float64(at(took[lookupBatches/2:], 50)) / lookupsAtOnce
+	f[lookupTime] = float64(percentile(took[lookupBatches/2:], 50)) / lookupBatchSize
 	return nil
 }
 
-// registrations fills a service again and again, until the time is over.
-func (b *bench) registrations(r *running, f figures, d time.Duration) error {
-	var answered, known, servers, all time.Duration
+// registrations repeatedly fills and clears a service for the duration d.
+func (b *bench) registrations(r *running, f roundResults, d time.Duration) error {
+	var acknowledgedTime, known, servers, all time.Duration
 	n := 0
-	for began := time.Now(); n == 0 || time.Since(began) < d; n += b.many {
+	for began := time.Now(); n == 0 || time.Since(began) < d; n += b.bulkInstances {
 		serversBefore, allBefore := r.usage()
-		answers, err := r.ask(fmt.Sprint("fill ", b.many))
+		responses, err := r.request(fmt.Sprint("fill ", b.bulkInstances))
 		if err != nil {
 			return err
 		}
 		serversAfter, allAfter := r.usage()
-		took := answers["fill"]
+		took := responses["fill"]
 		if len(took) != 2 {
 			return fmt.Errorf("unexpected driver response to fill: %v", took)
 		}
-		answered, known = answered+took[0], known+took[1]
+		acknowledgedTime, known = acknowledgedTime+took[0], known+took[1]
 		servers += serversAfter.CPU - serversBefore.CPU
 		all += allAfter.CPU - allBefore.CPU
-		if _, err := r.ask("clear"); err != nil {
+		if _, err := r.request("clear"); err != nil {
 			return err
 		}
 	}
 	count := float64(n)
-	f[registered], f[acknowledged] = count/known.Seconds(), count/answered.Seconds()
+	f[registered], f[acknowledged] = count/known.Seconds(), count/acknowledgedTime.Seconds()
 	f[allCPU] = float64(all.Microseconds()) / count
 	if r.cluster != nil {
 		f[serversCPU] = float64(servers.Microseconds()) / count
@@ -151,8 +153,8 @@ func (b *bench) registrations(r *running, f figures, d time.Duration) error {
 	return nil
 }
 
-// at is a percentile; 0 if there are none.
-func at(ds []time.Duration, percent int) time.Duration {
+// percentile returns a percentile of ds, or 0 if ds is empty.
+func percentile(ds []time.Duration, percent int) time.Duration {
 	if len(ds) == 0 {
 		return 0
 	}

@@ -14,24 +14,23 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/bench/child"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/coord/discovery"
-
-	"github.com/strata-coord/strata/bench/child"
 )
 
 const (
-	// checked is how often an instance is.
-	checked = time.Second
-	// neighbours are instances of the service that never crash.
-	neighbours = 9
-	crashing   = "/services/crashing"
+	// checkInterval is the interval between health checks.
+	checkInterval = time.Second
+	// healthyInstances is the number of instances that never crash.
+	healthyInstances = 9
+	crashService     = "/services/crashing"
 )
 
-// beInstance is a service until ctx ends. It writes its address, and registers itself if it gets
-// those of members.
-func beInstance(ctx context.Context, members []string, w io.Writer) error {
+// runInstance serves HTTP until ctx is canceled, and writes its address. If members is not empty,
+// it also registers itself.
+func runInstance(ctx context.Context, members []string, w io.Writer) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -45,7 +44,7 @@ func beInstance(ctx context.Context, members []string, w io.Writer) error {
 			return err
 		}
 		defer a.Close()
-		r, err := discovery.Register(ctx, a, crashing, discovery.Instance{Addr: l.Addr().String()})
+		r, err := discovery.Register(ctx, a, crashService, discovery.Instance{Addr: l.Addr().String()})
 		if err != nil {
 			return err
 		}
@@ -60,7 +59,7 @@ func beInstance(ctx context.Context, members []string, w io.Writer) error {
 	return nil
 }
 
-// crash measures for how long callers call an instance that was killed.
+// crash measures how long callers keep routing to a killed instance.
 func (b *bench) crash(ctx context.Context, t *scenario.Table) (err error) {
 	dir, err := os.MkdirTemp(b.work, "discovery-")
 	if err != nil {
@@ -73,36 +72,36 @@ func (b *bench) crash(ctx context.Context, t *scenario.Table) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, servers.Stop()) }()
-	b.say("measuring crash detection by a sidecar health check")
-	beside, err := b.crashes(ctx, servers.Members(), false)
+	b.logf("measuring crash detection by a sidecar health check")
+	sidecar, err := b.crashes(ctx, servers.Members(), false)
 	if err != nil {
 		return err
 	}
-	b.say("measuring crash detection by caller health checks")
+	b.logf("measuring crash detection by caller health checks")
 	confirmed, err := b.crashes(ctx, servers.Members(), true,
-		discovery.Confirm(discovery.TCP("", checked)))
+		discovery.Confirm(discovery.TCP("", checkInterval)))
 	if err != nil {
 		return err
 	}
 	what := fmt.Sprintf("time until %d agents avoid a killed instance, maximum (%v checks)",
-		b.callers, checked)
-	aim := milliseconds(checked + 200*time.Millisecond)
-	t.Line(what, milliseconds(at(beside, 100)), aim, "ms")
-	t.Line("  with health checks by the callers", milliseconds(at(confirmed, 100)), aim, "ms")
+		b.callers, checkInterval)
+	target := milliseconds(checkInterval + 200*time.Millisecond)
+	t.Line(what, milliseconds(percentile(sidecar, 100)), target, "ms")
+	t.Line("  with health checks by the callers", milliseconds(percentile(confirmed, 100)), target, "ms")
 	return nil
 }
 
-// crashes kills instances, one after the other, and returns when the last caller knew each time.
-// Either they register themselves, or this program does so while they are well.
+// crashes kills instances one at a time, and returns the time until the last caller avoided each.
+// Unless they register themselves, a sidecar registers them with a health check.
 func (b *bench) crashes(
-	ctx context.Context, members []string, themselves bool, opts ...discovery.Option,
+	ctx context.Context, members []string, selfRegistered bool, opts ...discovery.Option,
 ) (took []time.Duration, err error) {
-	beside, err := agent.Open(ctx, agent.Config{Members: members})
+	sidecar, err := agent.Open(ctx, agent.Config{Members: members})
 	if err != nil {
 		return nil, err
 	}
-	defer beside.Close()
-	for range neighbours {
+	defer sidecar.Close()
+	for range healthyInstances {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return nil, err
@@ -117,20 +116,20 @@ func (b *bench) crashes(
 				c.Close()
 			}
 		}()
-		r, err := discovery.Register(ctx, beside, crashing,
+		r, err := discovery.Register(ctx, sidecar, crashService,
 			discovery.Instance{Addr: l.Addr().String()})
 		if err != nil {
 			return nil, err
 		}
 		defer r.Close()
 	}
-	callers, leave, err := follow(ctx, b.callers, members, opts...)
-	defer leave()
+	callers, closeAll, err := follow(ctx, b.callers, members, opts...)
+	defer closeAll()
 	if err != nil {
 		return nil, err
 	}
 	for range b.plan.crashes {
-		t, err := crashOnce(ctx, beside, callers, themselves, members)
+		t, err := crashOnce(ctx, sidecar, callers, selfRegistered, members)
 		if err != nil {
 			return nil, err
 		}
@@ -139,12 +138,12 @@ func (b *bench) crashes(
 	return took, nil
 }
 
-// follow has so many agents follow the service. leave ends them.
+// follow starts n agents that watch the service. closeAll stops them.
 func follow(
 	ctx context.Context, n int, members []string, opts ...discovery.Option,
-) (all []*discovery.Watcher, leave func(), err error) {
+) (all []*discovery.Watcher, closeAll func(), err error) {
 	var agents []*agent.Agent
-	leave = func() {
+	closeAll = func() {
 		var work sync.WaitGroup
 		for _, w := range all {
 			work.Go(w.Close)
@@ -159,25 +158,26 @@ func follow(
 		k := i % len(members)
 		a, err := agent.Open(ctx, agent.Config{Members: members[k : k+1]})
 		if err != nil {
-			return all, leave, err
+			return all, closeAll, err
 		}
 		agents = append(agents, a)
-		w, err := discovery.Follow(ctx, a, crashing, opts...)
+		w, err := discovery.Follow(ctx, a, crashService, opts...)
 		if err != nil {
-			return all, leave, err
+			return all, closeAll, err
 		}
 		all = append(all, w)
 	}
-	return all, leave, nil
+	return all, closeAll, nil
 }
 
-// crashOnce starts an instance and kills it at any time between two checks.
+// crashOnce starts an instance, kills it at a random time between two health checks, and returns
+// the time until all callers avoid it.
 func crashOnce(
-	ctx context.Context, beside *agent.Agent, callers []*discovery.Watcher,
-	themselves bool, members []string,
+	ctx context.Context, sidecar *agent.Agent, callers []*discovery.Watcher,
+	selfRegistered bool, members []string,
 ) (_ time.Duration, err error) {
 	args := []string{"discovery", "instance"}
-	if themselves {
+	if selfRegistered {
 		args = append(args, members...)
 	}
 	instance, err := child.StartSelf(ctx, args...)
@@ -189,15 +189,15 @@ func crashOnce(
 	if err != nil {
 		return 0, fmt.Errorf("start the instance: %w", err)
 	}
-	if !themselves {
-		r, err := discovery.Register(ctx, beside, crashing,
-			discovery.Instance{Addr: addr, Check: discovery.HTTP("/", checked)})
+	if !selfRegistered {
+		r, err := discovery.Register(ctx, sidecar, crashService,
+			discovery.Instance{Addr: addr, Check: discovery.HTTP("/", checkInterval)})
 		if err != nil {
 			return 0, err
 		}
 		defer r.Close()
 	}
-	gets := func(calls bool) error { // until all callers call it, or none does
+	awaitRouting := func(calls bool) error { // waits until all callers use, or avoid, the instance
 		for _, w := range callers {
 			for {
 				i := w.Set().Get(addr)
@@ -211,17 +211,17 @@ func crashOnce(
 		}
 		return nil
 	}
-	if err := gets(true); err != nil {
+	if err := awaitRouting(true); err != nil {
 		return 0, err
 	}
-	pause(ctx, checked+rand.N(checked))
+	pause(ctx, checkInterval+rand.N(checkInterval))
 	began := time.Now()
 	instance.Kill()
-	err = gets(false)
+	err = awaitRouting(false)
 	return time.Since(began), err
 }
 
-// pause waits; false if ctx has ended.
+// pause waits for d. It returns false if ctx is canceled first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

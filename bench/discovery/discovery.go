@@ -1,5 +1,5 @@
-// Package discovery compares Strata's service discovery with ZooKeeper, etcd and Eureka, and measures
-// propagation, crash detection and DNS against their targets.
+// Package discovery compares Strata's service discovery with ZooKeeper, etcd and Eureka, and
+// measures propagation, crash detection and DNS against their targets.
 package discovery
 
 import (
@@ -27,7 +27,7 @@ func Run(ctx context.Context, args []string, w io.Writer) error {
 		case "echo":
 			return echo(ctx, w)
 		case "instance":
-			return beInstance(ctx, args[1:], w)
+			return runInstance(ctx, args[1:], w)
 		}
 	}
 	flags := flag.NewFlagSet("discovery", flag.ContinueOnError)
@@ -46,7 +46,8 @@ func Run(ctx context.Context, args []string, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	b := &bench{plan: p, work: work, strata: os.Getenv("STRATA_BIN"), port: *port, system: *named, progress: os.Stderr}
+	b := &bench{plan: p, work: work, strata: os.Getenv("STRATA_BIN"), port: *port, system: *named,
+		progress: os.Stderr}
 	t := &scenario.Table{W: w}
 	for _, part := range []struct {
 		name string
@@ -70,39 +71,39 @@ func Run(ctx context.Context, args []string, w io.Writer) error {
 	return t.Err
 }
 
-// plan is how much is done.
+// plan sets the size and duration of a run.
 type plan struct {
-	rounds    int           // in which the systems take turns
-	callers   int           // that follow a service
-	instances int           // of that service
-	warm      time.Duration // before each measurement of a system
-	time      time.Duration // that one takes
-	many      int           // instances that are registered at once
-	changes   int           // that agents hear of, one after the other
-	crashes   int
-	questions int // for DNS
+	rounds        int           // each round measures every system
+	callers       int           // clients that watch the service
+	instances     int           // instances of that service
+	warm          time.Duration // the warm-up before each measurement
+	time          time.Duration // the length of each measurement
+	bulkInstances int           // instances of a bulk registration
+	changes       int           // sequential registrations in the agents part
+	crashes       int
+	queries       int // DNS queries
 }
 
 var (
 	full = plan{rounds: 3, callers: 100, instances: 100, warm: 3 * time.Second,
-		time: 3 * time.Second, many: 1024, changes: 1000, crashes: 20, questions: 20_000}
+		time: 3 * time.Second, bulkInstances: 1024, changes: 1000, crashes: 20, queries: 20_000}
 	quick = plan{rounds: 1, callers: 100, instances: 100, warm: 2 * time.Second,
-		time: 2 * time.Second, many: 1024, changes: 300, crashes: 5, questions: 5000}
+		time: 2 * time.Second, bulkInstances: 1024, changes: 300, crashes: 5, queries: 5000}
 )
 
-// bench is one run.
+// bench holds the state of one run.
 type bench struct {
 	plan
-	work     string // where programs and data are
-	system   string // a part of the names of those that are compared
+	work     string // the directory of binaries and data
+	system   string // only systems whose name contains this text are compared
 	strata   string // the server binary
 	port     int    // the first port of the servers
 	progress io.Writer
 	began    time.Time
 }
 
-// say tells what is done now.
-func (b *bench) say(format string, args ...any) {
+// logf prints a progress line that starts with the elapsed time.
+func (b *bench) logf(format string, args ...any) {
 	if b.began.IsZero() {
 		b.began = time.Now()
 	}
@@ -110,10 +111,10 @@ func (b *bench) say(format string, args ...any) {
 		fmt.Sprintf(format, args...))
 }
 
-// program is one that bench/run has built.
+// program returns the path of a binary that bench/run has built.
 func (b *bench) program(name string) string { return filepath.Join(b.work, "bin", name) }
 
-// classpath has the drivers in Java, and all that they need.
+// classpath returns the classpath of the Java drivers.
 func (b *bench) classpath() string {
 	java := filepath.Join(b.work, "java")
 	return filepath.Join(java, "classes") + ":" + filepath.Join(java, "lib", "*")

@@ -16,23 +16,22 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/bench/child"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/scenario"
 	"github.com/strata-coord/strata/tiers"
-
-	"github.com/strata-coord/strata/bench/child"
 )
 
 const (
-	// named is how many instances the service has that DNS is asked for.
-	named = 10_000
-	// askers ask once a millisecond, DNS and the echo in turn.
-	askers = 4
-	// packetSize is more than any answer has.
+	// dnsInstances is the number of instances of the queried service.
+	dnsInstances = 10_000
+	// dnsClients each send one packet per millisecond, alternating between DNS and the echo server.
+	dnsClients = 4
+	// packetSize exceeds the size of every response.
 	packetSize = 4096
 )
 
-// echo sends UDP packets back as they are until ctx ends. It writes its address.
+// echo writes its address, and then echoes UDP packets until ctx is canceled.
 func echo(ctx context.Context, w io.Writer) error {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -48,20 +47,20 @@ func echo(ctx context.Context, w io.Writer) error {
 		if err != nil {
 			return nil
 		}
-		_, _ = conn.WriteTo(packet[:n], from) // who asked would say so
+		_, _ = conn.WriteTo(packet[:n], from) // the client detects a missing response
 	}
 }
 
-// serving is a process that has written where it listens.
-type serving struct {
+// listener is a helper process with its listen address.
+type listener struct {
 	*child.Process
 	addr string
 }
 
-// serve starts a program. addr finds the address in the first line that it writes.
+// serve starts a process. addr extracts the listen address from its first line of output.
 func serve(
 	ctx context.Context, addr func(line string) string, program string, args ...string,
-) (*serving, error) {
+) (*listener, error) {
 	p, err := child.Start(ctx, exec.Command(program, args...))
 	if err != nil {
 		return nil, err
@@ -74,13 +73,13 @@ func serve(
 		p.Kill()
 		return nil, fmt.Errorf("%s printed %q, want its listen address", program, line)
 	}
-	return &serving{p, addr(line)}, nil
+	return &listener{p, addr(line)}, nil
 }
 
-// dns asks an agent's DNS at a moderate rate, and a bare echo in turn with it, as the machine's own
-// pauses count for both. Then it asks as fast as it can.
+// dns measures an agent's DNS latency at a moderate rate, and then its CPU time at full load.
+// Interleaved UDP echoes show which delays the machine itself causes.
 func (b *bench) dns(ctx context.Context, t *scenario.Table) (err error) {
-	b.say("DNS")
+	b.logf("DNS")
 	dir, err := os.MkdirTemp(b.work, "discovery-")
 	if err != nil {
 		return err
@@ -106,55 +105,55 @@ func (b *bench) dns(ctx context.Context, t *scenario.Table) (err error) {
 		return err
 	}
 	defer floor.Kill()
-	question, err := new(dns.Msg).SetQuestion("api.services.strata.", dns.TypeA).Pack()
+	query, err := new(dns.Msg).SetQuestion("api.services.strata.", dns.TypeA).Pack()
 	if err != nil {
 		return err
 	}
-	if err := complete(ctx, server.addr, question); err != nil {
+	if err := awaitFullResponse(ctx, server.addr, query); err != nil {
 		return err
 	}
-	if _, _, err := b.turns(ctx, server.addr, floor.addr, question, b.questions/10); err != nil {
+	if _, _, err := b.alternate(ctx, server.addr, floor.addr, query, b.queries/10); err != nil {
 		return err
 	}
-	answers, echoes, err := b.turns(ctx, server.addr, floor.addr, question, b.questions)
+	responses, echoes, err := b.alternate(ctx, server.addr, floor.addr, query, b.queries)
 	if err != nil {
 		return err
 	}
 	before := cluster.UsageOf([]int{server.PID()})
-	if err := flood(server.addr, question, b.questions); err != nil {
+	if err := flood(server.addr, query, b.queries); err != nil {
 		return err
 	}
 	cost := cluster.UsageOf([]int{server.PID()}).CPU - before.CPU
-	what := fmt.Sprintf("DNS latency at %d queries/s with %d instances", askers*500, named)
-	t.Line(what+", median", milliseconds(at(answers, 50)), 0, "ms")
-	t.Line("  p99", milliseconds(at(answers, 99)), 1, "ms")
-	calm := between(answers, echoes)
+	what := fmt.Sprintf("DNS latency at %d queries/s with %d instances", dnsClients*500, dnsInstances)
+	t.Line(what+", median", milliseconds(percentile(responses, 50)), 0, "ms")
+	t.Line("  p99", milliseconds(percentile(responses, 99)), 1, "ms")
+	undisturbed := betweenFastEchoes(responses, echoes)
 	t.Line(fmt.Sprintf("  p99 of the %d%% of queries between two fast echoes",
-		100*len(calm)/len(answers)), milliseconds(at(calm, 99)), 1, "ms")
-	t.Line("  interleaved UDP echo, median", milliseconds(at(echoes, 50)), 0, "ms")
-	t.Line("  p99", milliseconds(at(echoes, 99)), 0, "ms")
+		100*len(undisturbed)/len(responses)), milliseconds(percentile(undisturbed, 99)), 1, "ms")
+	t.Line("  interleaved UDP echo, median", milliseconds(percentile(echoes, 50)), 0, "ms")
+	t.Line("  p99", milliseconds(percentile(echoes, 99)), 0, "ms")
 	t.Line("  DNS p99 relative to echo p99",
-		float64(at(answers, 99))/float64(at(echoes, 99)), 0, "")
+		float64(percentile(responses, 99))/float64(percentile(echoes, 99)), 0, "")
 	t.Line("  agent CPU time per query at full load",
-		float64(cost.Microseconds())/float64(b.questions), 50, "µs")
+		float64(cost.Microseconds())/float64(b.queries), 50, "µs")
 	return nil
 }
 
-// quickEcho is what an echo takes at most while the machine has time.
-const quickEcho = 250 * time.Microsecond
+// fastEcho is the maximum echo latency while the machine is not busy.
+const fastEcho = 250 * time.Microsecond
 
-// between returns the answers that came while the machine had time: the echoes before and after
-// them were quick. So other programs that run here don't count.
-func between(answers, echoes []time.Duration) (some []time.Duration) {
-	for n := 1; n < len(answers); n++ {
-		if max(echoes[n-1], echoes[n]) <= quickEcho {
-			some = append(some, answers[n])
+// betweenFastEchoes returns the DNS latencies whose preceding and following echoes were fast. That
+// excludes interference from other processes.
+func betweenFastEchoes(responses, echoes []time.Duration) (selected []time.Duration) {
+	for n := 1; n < len(responses); n++ {
+		if max(echoes[n-1], echoes[n]) <= fastEcho {
+			selected = append(selected, responses[n])
 		}
 	}
-	return some
+	return selected
 }
 
-// dnsAddr finds the address of DNS in what an agent says when it is ready.
+// dnsAddr extracts the DNS address from an agent's ready line.
 func dnsAddr(line string) string {
 	for _, word := range strings.Fields(line) {
 		if addr, ok := strings.CutPrefix(word, "dns="); ok {
@@ -164,7 +163,7 @@ func dnsAddr(line string) string {
 	return ""
 }
 
-// register makes the instances, as a client of ZooKeeper would.
+// register creates the instances as plain znodes, as a ZooKeeper client would.
 func register(ctx context.Context, members []string) error {
 	a, err := agent.Open(ctx, agent.Config{Members: members})
 	if err != nil {
@@ -179,7 +178,7 @@ func register(ctx context.Context, members []string) error {
 		return err
 	}
 	var all []*tiers.Pending
-	for n := range named {
+	for n := range dnsInstances {
 		all = append(all, create(fmt.Sprintf("/services/api/127.1.%d.%d:80", n>>8, n&255)))
 	}
 	for _, p := range all {
@@ -190,46 +189,46 @@ func register(ctx context.Context, members []string) error {
 	return nil
 }
 
-// complete waits until the answer has as many addresses as one can have.
-func complete(ctx context.Context, addr string, question []byte) error {
+// awaitFullResponse waits until a response has the maximum number of addresses.
+func awaitFullResponse(ctx context.Context, addr string, query []byte) error {
 	conn, err := net.Dial("udp", addr)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	packet, answer := make([]byte, packetSize), new(dns.Msg)
-	for len(answer.Answer) < 16 {
+	packet, response := make([]byte, packetSize), new(dns.Msg)
+	for len(response.Answer) < 16 {
 		if !pause(ctx, 10*time.Millisecond) {
 			return context.Cause(ctx)
 		}
-		n, err := ask(conn, question, packet)
+		n, err := roundTrip(conn, query, packet)
 		if err != nil {
 			return err
 		}
-		if err := answer.Unpack(packet[:n]); err != nil {
+		if err := response.Unpack(packet[:n]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ask returns the length of the answer.
-func ask(conn net.Conn, question, answer []byte) (int, error) {
+// roundTrip sends a query and returns the length of the response.
+func roundTrip(conn net.Conn, query, response []byte) (int, error) {
 	if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return 0, err
 	}
-	if _, err := conn.Write(question); err != nil {
+	if _, err := conn.Write(query); err != nil {
 		return 0, err
 	}
-	return conn.Read(answer)
+	return conn.Read(response)
 }
 
-// turns asks both servers so often, in turn, and returns how long each answer took.
-func (b *bench) turns(
-	ctx context.Context, one, other string, question []byte, n int,
-) (ones, others []time.Duration, err error) {
-	var mu sync.Mutex // of what is returned
-	err = atOnce(askers, func() error {
+// alternate sends n queries to each of two servers in alternation, and returns their latencies.
+func (b *bench) alternate(
+	ctx context.Context, one, other string, query []byte, n int,
+) (firstTimes, secondTimes []time.Duration, err error) {
+	var mu sync.Mutex // guards the results
+	err = runConcurrently(dnsClients, func() error {
 		conns := make([]net.Conn, 2)
 		for k, addr := range []string{one, other} {
 			c, err := net.Dial("udp", addr)
@@ -242,7 +241,7 @@ func (b *bench) turns(
 		took, packet := make([][]time.Duration, 2), make([]byte, packetSize)
 		tick := time.NewTicker(time.Millisecond)
 		defer tick.Stop()
-		for range n / askers {
+		for range n / dnsClients {
 			for k, c := range conns {
 				select {
 				case <-tick.C:
@@ -250,7 +249,7 @@ func (b *bench) turns(
 					return context.Cause(ctx)
 				}
 				began := time.Now()
-				if _, err := ask(c, question, packet); err != nil {
+				if _, err := roundTrip(c, query, packet); err != nil {
 					return err
 				}
 				took[k] = append(took[k], time.Since(began))
@@ -258,15 +257,15 @@ func (b *bench) turns(
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		ones, others = append(ones, took[0]...), append(others, took[1]...)
+		firstTimes, secondTimes = append(firstTimes, took[0]...), append(secondTimes, took[1]...)
 		return nil
 	})
-	return ones, others, err
+	return firstTimes, secondTimes, err
 }
 
-// flood asks so often, each of four askers one question after the other.
-func flood(addr string, question []byte, n int) error {
-	return atOnce(4, func() error {
+// flood sends n queries from four closed-loop clients.
+func flood(addr string, query []byte, n int) error {
+	return runConcurrently(4, func() error {
 		conn, err := net.Dial("udp", addr)
 		if err != nil {
 			return err
@@ -274,7 +273,7 @@ func flood(addr string, question []byte, n int) error {
 		defer conn.Close()
 		packet := make([]byte, packetSize)
 		for range n / 4 {
-			if _, err := ask(conn, question, packet); err != nil {
+			if _, err := roundTrip(conn, query, packet); err != nil {
 				return err
 			}
 		}
@@ -282,8 +281,8 @@ func flood(addr string, question []byte, n int) error {
 	})
 }
 
-// atOnce runs f so many times, and returns the errors.
-func atOnce(times int, f func() error) error {
+// runConcurrently runs f in the given number of goroutines and joins their errors.
+func runConcurrently(times int, f func() error) error {
 	errs := make([]error, times)
 	var work sync.WaitGroup
 	for n := range errs {

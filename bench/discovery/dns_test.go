@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-func TestBetween(t *testing.T) {
-	answers := []time.Duration{1, 2, 3, 4, 5}
-	echoes := []time.Duration{1, quickEcho, quickEcho + 1, 1, 1}
-	if got := between(answers, echoes); !slices.Equal(got, []time.Duration{2, 5}) {
-		t.Errorf("%v", got)
+func TestBetweenFastEchoesDropsDisturbedQueries(t *testing.T) {
+	responses := []time.Duration{1, 2, 3, 4, 5}
+	echoes := []time.Duration{1, fastEcho, fastEcho + 1, 1, 1}
+	if got := betweenFastEchoes(responses, echoes); !slices.Equal(got, []time.Duration{2, 5}) {
+		t.Errorf("betweenFastEchoes = %v, want [2ns 5ns]", got)
 	}
 }

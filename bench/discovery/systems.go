@@ -11,34 +11,35 @@ import (
 	"github.com/strata-coord/strata/bench/cluster"
 )
 
-// system is one of those that are compared. Each has three members.
+// system is one system of the comparison. Each has three members.
 type system struct {
 	name string
-	kind *cluster.Kind // of the servers; nil: the driver has the members itself
-	// driver is the program that drives it, and its arguments.
+	kind *cluster.Kind // nil if the driver embeds the members
+	// driver returns the driver's command line.
 	driver func(*cluster.Cluster) []string
-	// polls: callers ask for changes at fixed times. So several are made at once.
+	// polls is set if callers poll at a fixed interval. Changes are then measured concurrently.
 	polls bool
-	// slow: callers learn of changes after a minute. Only that is measured, in one round.
+	// slow is set if propagation takes about a minute. Only propagation is then measured, in one
+	// round.
 	slow bool
 }
 
 const (
-	inMembers = "Strata, members"
-	inAgents  = "Strata, agents"
+	strataMembers = "Strata, members"
+	strataAgents  = "Strata, agents"
 )
 
-// heap is what a ZooKeeper may use, MiB.
+// heap is the heap limit of one ZooKeeper server in MiB.
 const heap = 1024
 
-// systems are all, in the order in which they take turns.
+// systems returns all systems in the order of measurement.
 func (b *bench) systems() []system {
 	self := b.program("bench")
 	servers, etcd := cluster.Strata(b.strata), cluster.Etcd(b.program("etcd"))
 	zookeeper := cluster.ZooKeeper(b.classpath(), heap)
 	defaults := cluster.Eureka(b.classpath())
-	// Nothing is cached, and what callers have heard of is soon dropped from what they are told.
-	quickest := cluster.Eureka(b.classpath(), "--eureka.server.useReadOnlyResponseCache=false",
+	// Disable the response cache, and keep the delta queue short.
+	tuned := cluster.Eureka(b.classpath(), "--eureka.server.useReadOnlyResponseCache=false",
 		"--eureka.server.retentionTimeInMSInDeltaQueue=10000",
 		"--eureka.server.deltaRetentionTimerIntervalInMs=1000")
 	java := func(main string, args ...string) []string {
@@ -54,10 +55,10 @@ func (b *bench) systems() []system {
 		}
 	}
 	return []system{
-		{name: inMembers, driver: func(*cluster.Cluster) []string {
+		{name: strataMembers, driver: func(*cluster.Cluster) []string {
 			return []string{self, "discovery", "drive"}
 		}},
-		{name: inAgents, kind: &servers, driver: func(c *cluster.Cluster) []string {
+		{name: strataAgents, kind: &servers, driver: func(c *cluster.Cluster) []string {
 			return append([]string{self, "discovery", "drive"}, c.Members()...)
 		}},
 		{name: "ZooKeeper, Curator", kind: &zookeeper, driver: func(c *cluster.Cluster) []string {
@@ -66,17 +67,17 @@ func (b *bench) systems() []system {
 		{name: "etcd", kind: &etcd, driver: func(c *cluster.Cluster) []string {
 			return []string{b.program("etcd"), "discover", strings.Join(c.Servers(), ",")}
 		}},
-		{name: "Eureka, 1 s polling", kind: &quickest, driver: eureka("1"), polls: true},
+		{name: "Eureka, 1 s polling", kind: &tuned, driver: eureka("1"), polls: true},
 		{name: "Eureka, defaults", kind: &defaults, driver: eureka("30"), polls: true, slow: true},
 	}
 }
 
 // running is a system with its driver.
 type running struct {
-	*session
-	cluster *cluster.Cluster // nil: there is none
+	*driverProcess
+	cluster *cluster.Cluster // nil if the driver embeds the members
 	dir     string
-	turns   int // that changes at once have taken
+	turns   int // the number of concurrent change rounds so far
 }
 
 // start starts the members of a system and its driver.
@@ -97,15 +98,15 @@ func (b *bench) start(ctx context.Context, s *system) (_ *running, err error) {
 		}
 	}
 	command := s.driver(r.cluster)
-	if r.session, err = begin(ctx, r.dir, command...); err != nil {
+	if r.driverProcess, err = startDriver(ctx, r.dir, command...); err != nil {
 		return nil, fmt.Errorf("start the driver: %w", err)
 	}
 	return r, nil
 }
 
-// stop ends all of it, and removes its data.
+// stop kills the driver and the servers, and removes their data.
 func (r *running) stop() error {
-	if r.session != nil {
+	if r.driverProcess != nil {
 		r.Kill()
 	}
 	var err error
@@ -115,7 +116,7 @@ func (r *running) stop() error {
 	return errors.Join(err, os.RemoveAll(r.dir))
 }
 
-// usage is what servers and driver have cost so far.
+// usage returns the resource use of the servers, and of the servers and the driver together.
 func (r *running) usage() (servers, all cluster.Usage) {
 	if r.cluster != nil {
 		servers = cluster.UsageOf(r.cluster.PIDs())

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// metric is a figure of a system in one round.
+// metric identifies one result of a system in one round.
 type metric int
 
 const (
@@ -15,36 +15,36 @@ const (
 	acknowledged
 	allCPU
 	serversCPU
-	heardAdded
-	heardAdded99
-	heardChanged
-	heardDropped
-	looked
+	addLatency
+	addLatencyP99
+	changeLatency
+	dropLatency
+	lookupTime
 )
 
 var metrics = []struct {
 	metric
-	name string
-	more bool // more is better
+	name           string
+	higherIsBetter bool
 }{
 	{registered, "registrations/s, visible at every member", true},
 	{acknowledged, "registrations/s, acknowledged", true},
 	{allCPU, "total CPU time per registration, µs", false},
 	{serversCPU, "server CPU time per registration, µs", false},
-	{heardAdded, "registration propagation, median, ms", false},
-	{heardAdded99, "registration propagation, p99, ms", false},
-	{heardChanged, "update propagation, ms", false},
-	{heardDropped, "removal propagation, ms", false},
-	{looked, "lookup, ns", false},
+	{addLatency, "registration propagation, median, ms", false},
+	{addLatencyP99, "registration propagation, p99, ms", false},
+	{changeLatency, "update propagation, ms", false},
+	{dropLatency, "removal propagation, ms", false},
+	{lookupTime, "lookup, ns", false},
 }
 
-// figures are those of a system in one round. What it has no figure for is missing.
-type figures map[metric]float64
+// roundResults holds the results of one system in one round. Unmeasured metrics are absent.
+type roundResults map[metric]float64
 
-// results are those of each round, by system.
-type results map[string][]figures
+// results holds the rounds of each system, by system name.
+type results map[string][]roundResults
 
-// median is that of all rounds; ok is false if there are none.
+// median returns the median over all rounds, and false if no round has the metric.
 func (r results) median(system string, m metric) (_ float64, ok bool) {
 	var all []float64
 	for _, f := range r[system] {
@@ -52,11 +52,12 @@ func (r results) median(system string, m metric) (_ float64, ok bool) {
 			all = append(all, x)
 		}
 	}
-	return middle(all)
+	return medianOf(all)
 }
 
-// ratio is how many times better one is than the other: the median of what it was in each round.
-func (r results) ratio(one, other string, m metric, more bool) (_ float64, ok bool) {
+// ratio returns the factor by which one system is better than the other, as the median of the
+// rounds.
+func (r results) ratio(one, other string, m metric, higherIsBetter bool) (_ float64, ok bool) {
 	var all []float64
 	for n := range min(len(r[one]), len(r[other])) {
 		a, known := r[one][n][m]
@@ -64,15 +65,15 @@ func (r results) ratio(one, other string, m metric, more bool) (_ float64, ok bo
 		if !known || !both || a == 0 || b == 0 {
 			continue
 		}
-		if more {
+		if higherIsBetter {
 			a, b = b, a
 		}
 		all = append(all, b/a)
 	}
-	return middle(all)
+	return medianOf(all)
 }
 
-func middle(all []float64) (_ float64, ok bool) {
+func medianOf(all []float64) (_ float64, ok bool) {
 	if len(all) == 0 {
 		return 0, false
 	}
@@ -80,8 +81,8 @@ func middle(all []float64) (_ float64, ok bool) {
 	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2, true
 }
 
-// table writes the medians as Markdown. Behind those of the peers, it says how many times better
-// Strata is, in members and in agents.
+// table writes the medians as Markdown. Each peer's cell also shows the factors by which Strata's
+// members and agents are better.
 func (r results) table(w io.Writer, all []system) error {
 	var text strings.Builder
 	text.WriteString("| |")
@@ -97,16 +98,16 @@ func (r results) table(w io.Writer, all []system) error {
 				text.WriteString(" |")
 				continue
 			}
-			fmt.Fprintf(&text, " %s", number(x))
-			members, inOne := r.ratio(inMembers, s.name, m.metric, m.more)
-			agents, inOther := r.ratio(inAgents, s.name, m.metric, m.more)
-			if s.name != inMembers && s.name != inAgents {
+			fmt.Fprintf(&text, " %s", formatNumber(x))
+			members, hasMembers := r.ratio(strataMembers, s.name, m.metric, m.higherIsBetter)
+			agents, hasAgents := r.ratio(strataAgents, s.name, m.metric, m.higherIsBetter)
+			if s.name != strataMembers && s.name != strataAgents {
 				var times []string
-				if inOne {
-					times = append(times, number(members))
+				if hasMembers {
+					times = append(times, formatNumber(members))
 				}
-				if inOther {
-					times = append(times, number(agents))
+				if hasAgents {
+					times = append(times, formatNumber(agents))
 				}
 				fmt.Fprintf(&text, " (%s×)", strings.Join(times, ", "))
 			}
@@ -118,21 +119,21 @@ func (r results) table(w io.Writer, all []system) error {
 	return err
 }
 
-// number has three digits.
-func number(x float64) string {
+// formatNumber formats x with at least three digits.
+func formatNumber(x float64) string {
 	switch {
 	case x >= 100:
-		return grouped(int(x + 0.5))
+		return groupThousands(int(x + 0.5))
 	case x >= 10:
 		return fmt.Sprintf("%.1f", x)
 	}
 	return fmt.Sprintf("%.2f", x)
 }
 
-// grouped has a comma at each thousand.
-func grouped(n int) string {
+// groupThousands formats n with thousands separators.
+func groupThousands(n int) string {
 	if n < 1000 {
 		return fmt.Sprint(n)
 	}
-	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+	return fmt.Sprintf("%s,%03d", groupThousands(n/1000), n%1000)
 }

@@ -21,13 +21,13 @@ import (
 	"github.com/strata-coord/strata/bench/discovery/driver"
 )
 
-// discover has etcd do what package driver asks for, by its client's package naming: instances are
-// endpoints with a lease.
+// discover runs the discovery driver against etcd. Instances are endpoints with a lease, managed by
+// the client's naming package.
 func discover(ctx context.Context, servers string) error {
 	return driver.Run(ctx, members(strings.Split(servers, ",")), os.Stdin, os.Stdout)
 }
 
-// members are the addresses of servers.
+// members holds the server addresses and implements driver.System.
 type members []string
 
 func (m members) Servers() int { return len(m) }
@@ -37,10 +37,10 @@ func (m members) connect(ctx context.Context, server int) (*clientv3.Client, err
 		DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 }
 
-// leaseTime is like that of Strata's sessions, in seconds.
+// leaseTime is the lease TTL in seconds, equal to Strata's default session timeout.
 const leaseTime = 10
 
-func (m members) Program(ctx context.Context, server int) (driver.Program, error) {
+func (m members) Registrar(ctx context.Context, server int) (driver.Registrar, error) {
 	client, err := m.connect(ctx, server)
 	if err != nil {
 		return nil, err
@@ -53,19 +53,19 @@ func (m members) Program(ctx context.Context, server int) (driver.Program, error
 	if err != nil {
 		return nil, err
 	}
-	go func() { // until ctx ends
+	go func() { // exits when ctx is canceled
 		for range alive {
 		}
 	}()
-	return &program{client, lease.ID}, nil
+	return &registrar{client, lease.ID}, nil
 }
 
-type program struct {
+type registrar struct {
 	client *clientv3.Client
 	lease  clientv3.LeaseID
 }
 
-func (p *program) Register(ctx context.Context, i driver.Instance) error {
+func (p *registrar) Register(ctx context.Context, i driver.Instance) error {
 	m, err := endpoints.NewManager(p.client, i.Service)
 	if err != nil {
 		return err
@@ -74,9 +74,9 @@ func (p *program) Register(ctx context.Context, i driver.Instance) error {
 		clientv3.WithLease(p.lease))
 }
 
-func (p *program) Change(ctx context.Context, i driver.Instance) error { return p.Register(ctx, i) }
+func (p *registrar) Change(ctx context.Context, i driver.Instance) error { return p.Register(ctx, i) }
 
-func (p *program) Remove(ctx context.Context, i driver.Instance) error {
+func (p *registrar) Remove(ctx context.Context, i driver.Instance) error {
 	m, err := endpoints.NewManager(p.client, i.Service)
 	if err != nil {
 		return err
@@ -84,19 +84,19 @@ func (p *program) Remove(ctx context.Context, i driver.Instance) error {
 	return m.DeleteEndpoint(ctx, i.Service+"/"+i.ID())
 }
 
-// caller follows a service as etcd's resolver does.
+// caller watches a service in the same way as etcd's resolver.
 type caller struct {
 	client  *clientv3.Client
 	service string
 
 	mu    sync.Mutex
-	addrs map[string]string // by id. Guarded by mu
-	conn  *grpc.ClientConn  // of Lookup; nil: none yet
+	addrs map[string]string // by instance ID; guarded by mu
+	conn  *grpc.ClientConn  // created by the first Lookup
 	picks atomic.Pointer[balancer.Picker]
 }
 
 func (m members) Caller(
-	ctx context.Context, server int, service string, heard func(),
+	ctx context.Context, server int, service string, onChange func(),
 ) (driver.Caller, error) {
 	client, err := m.connect(ctx, server)
 	if err != nil {
@@ -112,9 +112,9 @@ func (m members) Caller(
 	}
 	c := &caller{client: client, service: service, addrs: make(map[string]string)}
 	go func() { // until the client is closed
-		for some := range changes {
+		for updates := range changes {
 			c.mu.Lock()
-			for _, u := range some {
+			for _, u := range updates {
 				id := strings.TrimPrefix(u.Key, service+"/")
 				if u.Op == endpoints.Add {
 					c.addrs[id] = u.Endpoint.Addr
@@ -123,7 +123,7 @@ func (m members) Caller(
 				}
 			}
 			c.mu.Unlock()
-			heard()
+			onChange()
 		}
 	}()
 	return c, nil
@@ -148,8 +148,8 @@ func (c *caller) Close() error {
 	return c.client.Close()
 }
 
-// Lookup has gRPC's balancer choose, as for a call. It gets the instances from etcd's resolver, and
-// chooses among those that it is connected to: so here they have to listen.
+// Lookup calls gRPC's picker, as an RPC does. The picker chooses only among connected instances, so
+// dial starts a listener for each.
 func (c *caller) Lookup(ctx context.Context, times int) error {
 	if c.conn == nil {
 		if err := c.dial(ctx); err != nil {
@@ -180,15 +180,15 @@ func (c *caller) dial(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		go func() { _ = server.Serve(l) }() // until the process ends
+		go func() { _ = server.Serve(l) }() // runs until the process exits
 	}
 	builder, err := resolver.NewBuilder(c.client)
 	if err != nil {
 		return err
 	}
-	balancer.Register(seen{balancer.Get("round_robin"), &c.picks})
+	balancer.Register(pickerBuilder{balancer.Get("round_robin"), &c.picks})
 	c.conn, err = grpc.NewClient("etcd:///"+c.service, grpc.WithResolvers(builder),
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"`+seenName+`":{}}]}`),
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"`+balancerName+`":{}}]}`),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
@@ -210,26 +210,26 @@ func (c *caller) dial(ctx context.Context) error {
 	return errors.New("gRPC did not connect to all instances within a minute")
 }
 
-// seen is gRPC's balancer, which shows how it chooses.
-type seen struct {
+// pickerBuilder wraps a gRPC balancer to expose its current picker.
+type pickerBuilder struct {
 	balancer.Builder
 	picks *atomic.Pointer[balancer.Picker]
 }
 
-const seenName = "seen_round_robin"
+const balancerName = "seen_round_robin"
 
-func (seen) Name() string { return seenName }
+func (pickerBuilder) Name() string { return balancerName }
 
-func (s seen) Build(cc balancer.ClientConn, o balancer.BuildOptions) balancer.Balancer {
-	return s.Builder.Build(&seenConn{cc, s.picks}, o)
+func (s pickerBuilder) Build(cc balancer.ClientConn, o balancer.BuildOptions) balancer.Balancer {
+	return s.Builder.Build(&pickerConn{cc, s.picks}, o)
 }
 
-type seenConn struct {
+type pickerConn struct {
 	balancer.ClientConn
 	picks *atomic.Pointer[balancer.Picker]
 }
 
-func (c *seenConn) UpdateState(s balancer.State) {
+func (c *pickerConn) UpdateState(s balancer.State) {
 	c.picks.Store(&s.Picker)
 	c.ClientConn.UpdateState(s)
 }

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 )
 
-func drive(ctx context.Context, spec Spec, out *output, told io.Reader) error {
+func drive(ctx context.Context, spec Spec, out *output, input io.Reader) error {
 	switch spec.Kind {
 	case "closed":
 		return closed(ctx, spec, out)
@@ -27,9 +27,9 @@ func drive(ctx context.Context, spec Spec, out *output, told io.Reader) error {
 	case "populate":
 		return populate(ctx, spec, out)
 	case "recover":
-		return restarted(ctx, spec, out)
+		return awaitRestart(ctx, spec, out)
 	case "failover":
-		return failover(ctx, spec, out, told)
+		return failover(ctx, spec, out, input)
 	}
 	return fmt.Errorf("unknown workload %q", spec.Kind)
 }
@@ -74,9 +74,10 @@ func each(n int, f func(i int) error) error {
 	return nil
 }
 
-// measured invokes call in a loop from each of the callers until the measurement ends, then writes
-// the result.
-func measured(spec Spec, out *output, callers int, call func(caller int, rng *rand.Rand) (time.Duration, error)) error {
+// runCallers invokes call in a loop from each of the callers until the measurement ends, then
+// writes the result.
+func runCallers(spec Spec, out *output, callers int,
+	call func(caller int, rng *rand.Rand) (time.Duration, error)) error {
 	from := time.Now().Add(spec.Warmup)
 	until := from.Add(spec.Duration)
 	marks := make(chan error, 1)
@@ -126,22 +127,23 @@ func closed(ctx context.Context, spec Spec, out *output) error {
 		return err
 	}
 	text := value(spec.Size)
-	return measured(spec, out, spec.Sessions*spec.Depth, func(i int, rng *rand.Rand) (time.Duration, error) {
-		c, k := clients[i%len(clients)], key(rng.IntN(spec.Keys))
-		began := time.Now()
-		var err error
-		switch spec.Op {
-		case "set":
-			_, err = c.Put(ctx, k, text)
-		case "get":
-			_, err = c.Get(ctx, k)
-		case "local":
-			_, err = c.Get(ctx, k, clientv3.WithSerializable())
-		default:
-			err = fmt.Errorf("unknown operation %q", spec.Op)
-		}
-		return time.Since(began), err
-	})
+	return runCallers(spec, out, spec.Sessions*spec.Depth,
+		func(i int, rng *rand.Rand) (time.Duration, error) {
+			c, k := clients[i%len(clients)], key(rng.IntN(spec.Keys))
+			began := time.Now()
+			var err error
+			switch spec.Op {
+			case "set":
+				_, err = c.Put(ctx, k, text)
+			case "get":
+				_, err = c.Get(ctx, k)
+			case "local":
+				_, err = c.Get(ctx, k, clientv3.WithSerializable())
+			default:
+				err = fmt.Errorf("unknown operation %q", spec.Op)
+			}
+			return time.Since(began), err
+		})
 }
 
 // batch is the number of keys per transaction in fill. etcd allows at most 128.
@@ -200,7 +202,7 @@ func locks(ctx context.Context, spec Spec, out *output) error {
 		defer s.Close()
 		mutexes[i] = concurrency.NewMutex(s, fmt.Sprintf("/bench/locks/%d", i%spec.Locks))
 	}
-	return measured(spec, out, spec.Sessions, func(i int, _ *rand.Rand) (time.Duration, error) {
+	return runCallers(spec, out, spec.Sessions, func(i int, _ *rand.Rand) (time.Duration, error) {
 		began := time.Now()
 		if err := mutexes[i].Lock(ctx); err != nil {
 			return 0, err

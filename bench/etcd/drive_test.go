@@ -12,7 +12,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// freePort is an address that nobody listened at a moment ago.
+// freePort returns a loopback address that was unused at the time of the call.
 func freePort(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -23,8 +23,7 @@ func freePort(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// TestWorkloads runs every workload for a moment against one member.
-func TestWorkloads(t *testing.T) {
+func TestEveryWorkloadProducesResult(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	clients := freePort(t)
@@ -36,12 +35,15 @@ func TestWorkloads(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	for _, kind := range []string{"closed set", "closed get", "closed local", "locks", "watch", "populate", "recover", "failover"} {
+	for _, kind := range []string{"closed set", "closed get", "closed local", "locks", "watch",
+		"populate", "recover", "failover"} {
 		var b bytes.Buffer
-		spec := Spec{Servers: []string{clients}, Sessions: 3, Depth: 2, Keys: 210, Size: 10, Locks: 2, Rounds: 2, Duration: 100 * time.Millisecond, Since: time.Now().UnixNano()}
+		spec := Spec{Servers: []string{clients}, Sessions: 3, Depth: 2, Keys: 210, Size: 10,
+			Locks: 2, Rounds: 2, Duration: 100 * time.Millisecond, Since: time.Now().UnixNano()}
 		spec.Kind, spec.Op, _ = strings.Cut(kind, " ")
-		// The line that a failover waits for is there at once: nobody is killed.
-		if err := drive(ctx, spec, &output{enc: json.NewEncoder(&b)}, strings.NewReader("killed\n")); err != nil {
+		// Confirm the failover's leader failure immediately, without killing a server.
+		if err := drive(ctx, spec, &output{enc: json.NewEncoder(&b)},
+			strings.NewReader("killed\n")); err != nil {
 			t.Fatalf("%s: %v", kind, err)
 		}
 		var last line
@@ -52,16 +54,17 @@ func TestWorkloads(t *testing.T) {
 			}
 		}
 		if last.Result == nil || last.Result.Count == 0 || last.Result.Seconds <= 0 {
-			t.Errorf("%s: %+v", kind, last.Result)
+			t.Errorf("%s: result = %+v, want completed operations", kind, last.Result)
 			continue
 		}
 		if s := last.Result.Latency; s != "" {
 			if h, err := hdrhistogram.Decode([]byte(s)); err != nil || h.TotalCount() == 0 {
-				t.Errorf("%s: latency: %v", kind, err)
+				t.Errorf("%s: decode latency: error %v, want a non-empty histogram", kind, err)
 			}
 		}
 	}
-	if err := drive(ctx, Spec{Kind: "none"}, &output{enc: json.NewEncoder(&bytes.Buffer{})}, nil); err == nil {
-		t.Error("a workload that there is not")
+	if err := drive(ctx, Spec{Kind: "none"}, &output{enc: json.NewEncoder(&bytes.Buffer{})},
+		nil); err == nil {
+		t.Error("drive of an unknown workload = nil, want an error")
 	}
 }

@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	steady    = 500 * time.Millisecond // of writes before the kill
-	calm      = 700 * time.Millisecond // of writes after it without a longer gap
-	callLimit = 500 * time.Millisecond // for one write
-	patience  = 60 * time.Second
+	writeBeforeKill    = 500 * time.Millisecond // writes run this long before the leader fails
+	writeAfterRecovery = 700 * time.Millisecond // and this long after they have resumed
+	requestTimeout     = 500 * time.Millisecond // for one write
+	recoveryTimeout    = 60 * time.Second
 )
 
-// failover is the workload of the same name of package zk: one client writes to the survivors, one
-// request at a time.
-func failover(ctx context.Context, spec Spec, out *output, told io.Reader) error {
-	c, err := clientv3.New(clientv3.Config{Context: ctx, Endpoints: spec.Servers, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+// failover is the equivalent of zk.Failover: one client writes sequentially to the surviving
+// members.
+func failover(ctx context.Context, spec Spec, out *output, input io.Reader) error {
+	c, err := clientv3.New(clientv3.Config{Context: ctx, Endpoints: spec.Servers,
+		DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 	if err != nil {
 		return err
 	}
@@ -29,15 +30,15 @@ func failover(ctx context.Context, spec Spec, out *output, told io.Reader) error
 	dir := fmt.Sprintf("/bench/failover-%x/", time.Now().UnixNano())
 	killed := make(chan time.Time, 1)
 	go func() {
-		// It ends with the runner's line, or with the runner.
-		if _, err := told.Read(make([]byte, 16)); err == nil {
+		// The read returns when the runner confirms the failure or exits.
+		if _, err := input.Read(make([]byte, 16)); err == nil {
 			killed <- time.Now()
 		}
 	}()
 	var acked int
 	var gap time.Duration
 	var at time.Time
-	began, last, asked := time.Now(), time.Now(), false
+	began, last, killRequested := time.Now(), time.Now(), false
 	for {
 		select {
 		case <-ctx.Done():
@@ -45,23 +46,23 @@ func failover(ctx context.Context, spec Spec, out *output, told io.Reader) error
 		case at = <-killed:
 		default:
 		}
-		if !asked && acked > 0 && time.Since(began) > steady {
-			asked, gap, began = true, 0, time.Now()
+		if !killRequested && acked > 0 && time.Since(began) > writeBeforeKill {
+			killRequested, gap, began = true, 0, time.Now()
 			if err := out.mark("kill"); err != nil {
 				return err
 			}
 		}
-		if !at.IsZero() && last.After(at) && time.Since(at) > calm+gap {
+		if !at.IsZero() && last.After(at) && time.Since(at) > writeAfterRecovery+gap {
 			break
 		}
-		if time.Since(began) > patience {
-			return fmt.Errorf("writes did not resume within %v of the leader failure", patience)
+		if time.Since(began) > recoveryTimeout {
+			return fmt.Errorf("writes did not resume within %v of the leader failure", recoveryTimeout)
 		}
-		call, cancel := context.WithTimeout(ctx, callLimit)
+		call, cancel := context.WithTimeout(ctx, requestTimeout)
 		_, err := c.Put(call, fmt.Sprintf("%s%08d", dir, acked), "x")
 		cancel()
 		if err != nil {
-			continue // the same one is tried again
+			continue // retry the same write
 		}
 		now := time.Now()
 		gap, last = max(gap, now.Sub(last)), now
@@ -74,14 +75,15 @@ func failover(ctx context.Context, spec Spec, out *output, told io.Reader) error
 	if int(r.Count) < acked {
 		return fmt.Errorf("%d of %d acknowledged writes were lost", acked-int(r.Count), acked)
 	}
-	return out.result(Result{Count: int64(acked), Seconds: time.Since(began).Seconds(), Values: map[string]float64{"gap": gap.Seconds()}}, nil)
+	return out.result(Result{Count: int64(acked), Seconds: time.Since(began).Seconds(),
+		Values: map[string]float64{"gap": gap.Seconds()}}, nil)
 }
 
-// restarted waits for servers that were started at spec.Since: the first read of a key, and the
-// first write.
-func restarted(ctx context.Context, spec Spec, out *output) error {
+// awaitRestart measures the time from spec.Since to the first successful read and write.
+func awaitRestart(ctx context.Context, spec Spec, out *output) error {
 	since := time.Unix(0, spec.Since)
-	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute, errors.New("timed out waiting for the servers to restart"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute,
+		errors.New("timed out waiting for the servers to restart"))
 	defer cancel()
 	last := key(spec.Keys - 1)
 	var read time.Duration
@@ -91,7 +93,7 @@ func restarted(ctx context.Context, spec Spec, out *output) error {
 			return err
 		}
 		for range 10 {
-			call, cancel := context.WithTimeout(ctx, callLimit)
+			call, cancel := context.WithTimeout(ctx, requestTimeout)
 			r, err := clients[0].Get(call, last)
 			if err == nil && len(r.Kvs) == 0 {
 				cancel()
@@ -106,11 +108,12 @@ func restarted(ctx context.Context, spec Spec, out *output) error {
 			cancel()
 			if err == nil {
 				wrote := time.Since(since)
-				return out.result(Result{Count: 1, Seconds: wrote.Seconds(), Values: map[string]float64{"read": read.Seconds(), "write": wrote.Seconds()}}, nil)
+				return out.result(Result{Count: 1, Seconds: wrote.Seconds(),
+					Values: map[string]float64{"read": read.Seconds(), "write": wrote.Seconds()}}, nil)
 			}
 			time.Sleep(2 * time.Millisecond)
 		}
-		clients[0].Close() // its connection may wait too long to be tried again
+		clients[0].Close() // a new client avoids gRPC's reconnect backoff
 	}
 	return context.Cause(ctx)
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/strata-coord/strata/bench/discovery/driver/values"
 )
 
-// compareValues has etcd do what package values asks for.
+// compareValues runs the configuration workload of package values against etcd.
 func compareValues(ctx context.Context, servers, plan string) error {
 	var p values.Plan
 	if err := json.Unmarshal([]byte(plan), &p); err != nil {
 		return err
 	}
-	v := &kept{members: strings.Split(servers, ",")}
+	v := &valueStore{members: strings.Split(servers, ",")}
 	var err error
 	if v.first, err = v.members.connect(ctx, 0); err != nil {
 		return err
@@ -28,72 +28,72 @@ func compareValues(ctx context.Context, servers, plan string) error {
 	return values.Run(ctx, v, p, os.Stdout)
 }
 
-// kept is a value of etcd. Its connections end with the process.
-type kept struct {
+// valueStore implements values.System. Its connections close when the process exits.
+type valueStore struct {
 	members members
 	first   *clientv3.Client
 }
 
-const keptKey = "/config/value"
+const valueKey = "/config/value"
 
-func (k *kept) Put(ctx context.Context, value []byte) error {
-	_, err := k.first.Put(ctx, keptKey, string(value))
+func (k *valueStore) Put(ctx context.Context, value []byte) error {
+	_, err := k.first.Put(ctx, valueKey, string(value))
 	return err
 }
 
-// Follow has a connection for each program, as they are on different machines.
-func (k *kept) Follow(ctx context.Context, program int, heard func([]byte)) error {
-	client, err := k.members.connect(ctx, program%k.members.Servers())
+// Follow opens one connection per client, as clients on separate machines would.
+func (k *valueStore) Follow(ctx context.Context, registrar int, onChange func([]byte)) error {
+	client, err := k.members.connect(ctx, registrar%k.members.Servers())
 	if err != nil {
 		return err
 	}
-	got, err := client.Get(ctx, keptKey)
+	got, err := client.Get(ctx, valueKey)
 	if err != nil {
 		return err
 	}
-	heard(got.Kvs[0].Value)
-	changes := client.Watch(ctx, keptKey, clientv3.WithRev(got.Header.Revision+1),
+	onChange(got.Kvs[0].Value)
+	changes := client.Watch(ctx, valueKey, clientv3.WithRev(got.Header.Revision+1),
 		clientv3.WithCreatedNotify())
 	if r := <-changes; !r.Created {
 		return fmt.Errorf("create watch: %w", r.Err())
 	}
-	go func() { // until ctx ends
+	go func() { // exits when ctx is canceled
 		for r := range changes {
 			for _, e := range r.Events {
-				heard(e.Kv.Value)
+				onChange(e.Kv.Value)
 			}
 		}
 	}()
 	return nil
 }
 
-func (k *kept) get(ctx context.Context, times int, how ...clientv3.OpOption) error {
+func (k *valueStore) get(ctx context.Context, times int, opts ...clientv3.OpOption) error {
 	for range times {
-		if _, err := k.first.Get(ctx, keptKey, how...); err != nil {
+		if _, err := k.first.Get(ctx, valueKey, opts...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (k *kept) Read(ctx context.Context, times int) error {
+func (k *valueStore) Read(ctx context.Context, times int) error {
 	return k.get(ctx, times, clientv3.WithSerializable())
 }
 
-func (k *kept) ReadLatest(ctx context.Context, times int) error { return k.get(ctx, times) }
+func (k *valueStore) ReadLatest(ctx context.Context, times int) error { return k.get(ctx, times) }
 
-// Versions asks for all at once. A watch could tell the past too, but takes a tenth of a second to
-// begin.
-func (k *kept) Versions(ctx context.Context, n int) error {
-	now, err := k.first.Get(ctx, keptKey)
+// Versions reads all revisions concurrently. A watch could also replay them, but takes 100 ms to
+// start.
+func (k *valueStore) Versions(ctx context.Context, n int) error {
+	now, err := k.first.Get(ctx, valueKey)
 	if err != nil {
 		return err
 	}
 	errs := make([]error, n)
 	var all sync.WaitGroup
 	for i := range n {
-		all.Go(func() { // nothing else was written
-			_, errs[i] = k.first.Get(ctx, keptKey, clientv3.WithRev(now.Header.Revision-int64(i)),
+		all.Go(func() { // revisions are consecutive, because no other key is written
+			_, errs[i] = k.first.Get(ctx, valueKey, clientv3.WithRev(now.Header.Revision-int64(i)),
 				clientv3.WithSerializable())
 		})
 	}

@@ -13,11 +13,11 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// connections is how many connections the watchers share: no more are of use to them.
+// connections is the number of connections that the watchers share. More would not be faster.
 const connections = 100
 
-// watch: spec.Sessions watchers of one key, each with a stream of its own as separate clients would
-// have, are told of spec.Rounds changes. Latency is from the put to the event.
+// watch delivers spec.Rounds changes of one key to spec.Sessions watchers. Each has its own stream,
+// as separate clients would. Latency lasts from the put to the event.
 func watch(ctx context.Context, spec Spec, out *output) error {
 	const path = "/bench/watched"
 	clients, err := connect(ctx, spec, connections)
@@ -58,7 +58,7 @@ func watch(ctx context.Context, spec Spec, out *output) error {
 	var busy time.Duration
 	text := value(spec.Size)
 	for r := range spec.Rounds + 1 {
-		if r == 1 { // the first is the warm-up
+		if r == 1 { // round 0 is the warm-up
 			if err := out.mark("begin"); err != nil {
 				return err
 			}
@@ -87,7 +87,8 @@ func watch(ctx context.Context, spec Spec, out *output) error {
 		return err
 	}
 	slices.Sort(last)
-	return out.result(Result{Count: latency.TotalCount(), Seconds: busy.Seconds(), Values: map[string]float64{"last": last[len(last)/2]}}, latency)
+	return out.result(Result{Count: latency.TotalCount(), Seconds: busy.Seconds(),
+		Values: map[string]float64{"last": last[len(last)/2]}}, latency)
 }
 
 func await(ctx context.Context, done <-chan struct{}, missing *atomic.Int64) error {

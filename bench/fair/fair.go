@@ -1,5 +1,5 @@
-// Package fair measures how one noisy ZooKeeper client affects the latency of 100 quiet clients, without
-// configured rate limits. The members and both kinds of client run in separate processes.
+// Package fair measures how one noisy ZooKeeper client affects the latency of 100 quiet clients,
+// without configured rate limits. The members and both kinds of client run in separate processes.
 package fair
 
 import (

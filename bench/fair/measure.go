@@ -9,21 +9,20 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/bench/child"
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/load"
 	"github.com/strata-coord/strata/bench/scenario"
-
-	"github.com/strata-coord/strata/bench/child"
 )
 
 const (
-	port = 27700 // the first of those that are used: four for each member
-	aim  = 1.5   // times the latency of a calm cluster
+	port   = 27700 // the first port; each member uses four
+	target = 1.5   // the maximum p99, relative to the baseline
 )
 
-// noises are what the noisy client does: it has so many requests under way.
+// noises are the workloads of the noisy client, which keeps depth requests in flight.
 var noises = []struct {
-	what, op string
+	name, op string
 	depth    int
 }{
 	{"one client reading in a tight loop", "get", 1},
@@ -32,7 +31,7 @@ var noises = []struct {
 	{"one client with 1,000 writes in flight", "set", 1000},
 }
 
-// run measures a calm cluster before each noise.
+// run measures each noisy workload, directly after a baseline without it.
 func run(ctx context.Context, p plan, w io.Writer) error {
 	return cluster.WithThree(ctx, port, func(c *cluster.Cluster) error {
 		return p.compare(ctx, c, w)
@@ -41,7 +40,7 @@ func run(ctx context.Context, p plan, w io.Writer) error {
 
 func (p *plan) compare(ctx context.Context, c *cluster.Cluster, w io.Writer) error {
 	t := &scenario.Table{W: w}
-	calm, ratios, noisy := []float64{}, make([][]float64, len(noises)),
+	baseline, ratios, noisy := []float64{}, make([][]float64, len(noises)),
 		make([][]float64, len(noises))
 	for range p.rounds {
 		for i, n := range noises {
@@ -53,20 +52,20 @@ func (p *plan) compare(ctx context.Context, c *cluster.Cluster, w io.Writer) err
 			if err != nil {
 				return err
 			}
-			calm = append(calm, before)
+			baseline = append(baseline, before)
 			ratios[i], noisy[i] = append(ratios[i], with/before), append(noisy[i], rate)
 		}
 	}
-	t.Line(fmt.Sprintf("baseline p99 latency of %d quiet clients", p.quiet), median(calm), 0, "ms")
+	t.Line(fmt.Sprintf("baseline p99 latency of %d quiet clients", p.quiet), median(baseline), 0, "ms")
 	for i, n := range noises {
-		t.Line("  relative p99 with "+n.what, median(ratios[i]), aim, "times")
+		t.Line("  relative p99 with "+n.name, median(ratios[i]), target, "times")
 		t.Line("    throughput of that client", median(noisy[i]), 0, "ops/s")
 	}
 	return t.Err
 }
 
-// measure returns the p99 of the quiet clients in ms, beside one that keeps depth requests under
-// way, and the rate of that one; depth 0: there is none.
+// measure returns the quiet clients' p99 latency in ms, and the throughput of a noisy client with
+// depth requests in flight. If depth is 0, there is no noisy client.
 func (p *plan) measure(
 	ctx context.Context, c *cluster.Cluster, op string, depth int,
 ) (p99, rate float64, err error) {
@@ -79,16 +78,16 @@ func (p *plan) measure(
 		spec := quiet
 		spec.Kind, spec.Op, spec.Root, spec.Sessions, spec.Depth = "closed", op, "/noisy", 1, depth
 		go func() {
-			r, err := process(ctx, &spec)
+			r, err := runClients(ctx, &spec)
 			if err == nil {
 				rate = float64(r.Count) / r.Seconds
 			}
 			noisy <- err
 		}()
 	}
-	r, err := process(ctx, &quiet)
+	r, err := runClients(ctx, &quiet)
 	if err = errors.Join(err, <-noisy); err != nil {
-		return 0, 0, fmt.Errorf("%w\n%s", err, c.LastWords())
+		return 0, 0, fmt.Errorf("%w\n%s", err, c.LastLogLines())
 	}
 	return r.p99, rate, nil
 }
@@ -98,8 +97,8 @@ type result struct {
 	p99 float64 // ms
 }
 
-// process runs clients in a process of their own.
-func process(ctx context.Context, spec *load.Spec) (r result, err error) {
+// runClients runs a workload in a driver process.
+func runClients(ctx context.Context, spec *load.Spec) (r result, err error) {
 	arg, err := spec.Arg()
 	if err != nil {
 		return r, err

@@ -15,9 +15,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/strata-coord/strata/bench/load"
-
 	"github.com/strata-coord/strata/bench/child"
+	"github.com/strata-coord/strata/bench/load"
 )
 
 // Run measures one floor and writes its result. spec.Kind selects the floor:
@@ -63,7 +62,7 @@ func flush(spec load.Spec, out *load.Out) (err error) {
 		return err
 	}
 	data, at := make([]byte, spec.Size), int64(0)
-	return load.Call(spec, out, func(int, *rand.Rand) (time.Duration, error) {
+	return load.RunCallers(spec, out, func(int, *rand.Rand) (time.Duration, error) {
 		began := time.Now()
 		_, err := f.WriteAt(data, at)
 		if err == nil {
@@ -95,7 +94,8 @@ func lookUp(spec load.Spec, out *load.Out) error {
 	if err := out.Mark(load.MarkEnd); err != nil {
 		return err
 	}
-	return out.Result(load.Result{Count: int64(n), Seconds: took.Seconds(), Values: map[string]float64{"ns": float64(took) / float64(n), "sum": float64(sum)}}, nil)
+	return out.Result(load.Result{Count: int64(n), Seconds: took.Seconds(),
+		Values: map[string]float64{"ns": float64(took) / float64(n), "sum": float64(sum)}}, nil)
 }
 
 func echo(ctx context.Context, spec load.Spec, out *load.Out) error {
@@ -129,7 +129,7 @@ func echo(ctx context.Context, spec load.Spec, out *load.Out) error {
 		return err
 	}
 	data := make([]byte, spec.Size)
-	measured := load.Call(spec, out, func(int, *rand.Rand) (time.Duration, error) {
+	measured := load.RunCallers(spec, out, func(int, *rand.Rand) (time.Duration, error) {
 		began := time.Now()
 		_, err := conn.Write(data)
 		if err == nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/bench/load"
 )
 
-// TestMain is the other process of an echo, too.
+// TestMain runs the echo server if the test binary was started as a helper process.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "drive" {
 		if err := mirror(); err != nil {
@@ -23,10 +23,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestFloors(t *testing.T) {
+func TestEveryFloorProducesResult(t *testing.T) {
 	for _, kind := range []string{"flush", "echo", "raft", "raft-idle", "map"} {
 		var b bytes.Buffer
-		spec := load.Spec{Kind: kind, Sessions: 4, Members: 3, Keys: 100, Size: 100, Duration: 100 * time.Millisecond, Dir: t.TempDir()}
+		spec := load.Spec{Kind: kind, Sessions: 4, Members: 3, Keys: 100, Size: 100,
+			Duration: 100 * time.Millisecond, Dir: t.TempDir()}
 		if kind == "echo" {
 			spec.Sessions = 1
 		}
@@ -43,10 +44,10 @@ func TestFloors(t *testing.T) {
 			result = l.Result
 		}
 		if result == nil || result.Count == 0 {
-			t.Errorf("%s: %+v", kind, result)
+			t.Errorf("%s: result = %+v, want completed operations", kind, result)
 		}
 	}
 	if err := Run(t.Context(), load.Spec{Kind: "none"}, load.NewOut(&bytes.Buffer{})); err == nil {
-		t.Error("a workload that there is not")
+		t.Error("Run of an unknown workload = nil, want an error")
 	}
 }

@@ -69,7 +69,7 @@ func commit(ctx context.Context, spec load.Spec, out *load.Out) (err error) {
 	work.Go(func() { b.propose(proposing, leader, spec.Size) })
 	defer work.Wait()
 	defer stop()
-	return load.Call(spec, out, func(int, *rand.Rand) (time.Duration, error) {
+	return load.RunCallers(spec, out, func(int, *rand.Rand) (time.Duration, error) {
 		began, done := time.Now(), make(chan error, 1)
 		b.mu.Lock()
 		b.waiting = append(b.waiting, done)
@@ -116,7 +116,8 @@ func (b *bare) start(ctx context.Context, dir string, n int) (*raft.Raft, error)
 			c.HeartbeatTimeout, c.ElectionTimeout = strataHeartbeatTimeout, strataHeartbeatTimeout
 			c.LeaderLeaseTimeout, c.CommitTimeout = strataHeartbeatTimeout, strataCommitTimeout
 		}
-		member, err := raft.NewRaft(c, nothing{}, cache, raft.NewInmemStore(), raft.NewDiscardSnapshotStore(), transport)
+		member, err := raft.NewRaft(c, noopFSM{}, cache, raft.NewInmemStore(),
+			raft.NewDiscardSnapshotStore(), transport)
 		if err != nil {
 			return nil, err
 		}
@@ -187,11 +188,11 @@ func (b *bare) propose(ctx context.Context, leader *raft.Raft, size int) {
 	}
 }
 
-// nothing is a state machine that ignores every entry.
-type nothing struct{}
+// noopFSM is a state machine that ignores every entry.
+type noopFSM struct{}
 
-func (nothing) Apply(*raft.Log) any { return nil }
-func (nothing) Snapshot() (raft.FSMSnapshot, error) {
+func (noopFSM) Apply(*raft.Log) any { return nil }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) {
 	return nil, errors.New("snapshots are not supported")
 }
-func (nothing) Restore(r io.ReadCloser) error { return r.Close() }
+func (noopFSM) Restore(r io.ReadCloser) error { return r.Close() }

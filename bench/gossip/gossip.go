@@ -1,5 +1,5 @@
-// Package gossip measures the latency and resource use of the eventual tier, and prints each result with
-// its target. All members run in this process, with separate data directories, over loopback.
+// Package gossip measures the latency and resource use of the eventual tier, and prints each result
+// with its target. All members run in this process, with separate data directories, over loopback.
 package gossip
 
 import (
@@ -24,9 +24,9 @@ func Run(ctx context.Context, args []string, w io.Writer) error {
 
 // plan sets the size and duration of a run.
 type plan struct {
-	sizes []int         // the cluster sizes to measure
-	busy  int           // the cluster size that also receives writes
-	hold  time.Duration // how long each cluster stays idle
+	sizes    []int         // the cluster sizes to measure
+	busy     int           // the cluster size that also receives writes
+	idleTime time.Duration // how long each cluster stays idle
 	// writes is the number of sequential writes, and pause is the time between them.
 	writes int
 	pause  time.Duration
@@ -36,9 +36,9 @@ type plan struct {
 }
 
 var (
-	full = plan{sizes: []int{10, 30, 50}, busy: 30, hold: 10 * time.Second, writes: 400,
+	full = plan{sizes: []int{10, 30, 50}, busy: 30, idleTime: 10 * time.Second, writes: 400,
 		pause: 20 * time.Millisecond, services: 1000, instances: 100, batches: 3000}
-	quick = plan{sizes: []int{3, 5}, busy: 5, hold: 200 * time.Millisecond, writes: 20,
+	quick = plan{sizes: []int{3, 5}, busy: 5, idleTime: 200 * time.Millisecond, writes: 20,
 		pause: time.Millisecond, services: 10, instances: 10, batches: 2}
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// cpu is the time that this process has had of all processors.
-func cpu() (time.Duration, error) {
+// processCPU returns the total CPU time of this process.
+func processCPU() (time.Duration, error) {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		return 0, fmt.Errorf("read the process's CPU time: %w", err)
@@ -28,8 +28,8 @@ func cpu() (time.Duration, error) {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), nil
 }
 
-// cluster forms a cluster of n, leaves it alone for a while, and registers at it if it is the one
-// for that.
+// cluster forms a cluster of n members and measures it while idle. If n is p.busy, it also measures
+// registrations.
 func (t *table) cluster(ctx context.Context, p plan, dir string, n int) (err error) {
 	began := time.Now()
 	ms, err := start(ctx, filepath.Join(dir, fmt.Sprint(n)), n)
@@ -38,7 +38,7 @@ func (t *table) cluster(ctx context.Context, p plan, dir string, n int) (err err
 	}
 	defer func() { err = errors.Join(err, ms.close()) }()
 	formed := time.Since(began)
-	if err := pause(ctx, p.hold/5); err != nil { // what the start leaves to do
+	if err := pause(ctx, p.idleTime/5); err != nil { // let startup work finish
 		return err
 	}
 	for _, m := range ms {
@@ -48,14 +48,14 @@ func (t *table) cluster(ctx context.Context, p plan, dir string, n int) (err err
 		}
 	}
 	runtime.GC()
-	before, err := cpu()
+	before, err := processCPU()
 	if err != nil {
 		return err
 	}
-	if err := pause(ctx, p.hold); err != nil {
+	if err := pause(ctx, p.idleTime); err != nil {
 		return err
 	}
-	after, err := cpu()
+	after, err := processCPU()
 	if err != nil {
 		return err
 	}
@@ -74,13 +74,13 @@ func (t *table) cluster(ctx context.Context, p plan, dir string, n int) (err err
 	if n != p.busy {
 		return nil
 	}
-	rest := float64(after-before) / float64(p.hold)
-	t.Line(fmt.Sprintf("idle CPU per member, %d members", n), 100*rest/float64(n), 0.2,
+	idleCores := float64(after-before) / float64(p.idleTime)
+	t.Line(fmt.Sprintf("idle CPU per member, %d members", n), 100*idleCores/float64(n), 0.2,
 		"% of a core")
-	return t.registrations(ctx, p, ms, rest)
+	return t.registrations(ctx, p, ms, idleCores)
 }
 
-// arrivals waits until all members have heard of a registration. It is a watcher at each of them.
+// arrivals is a watcher on every member. It reports when the last member receives a registration.
 type arrivals struct {
 	missing atomic.Int64
 	last    chan time.Time
@@ -92,65 +92,66 @@ func (a *arrivals) Notify(e tiers.Event) {
 	}
 }
 
-// registered is the service that gets the registrations.
-const registered = "/api"
+// servicePath is the service under which instances register.
+const servicePath = "/api"
 
-// registrations are made one by one, and then many at once; rest is how many cores the members
-// take without them.
-func (t *table) registrations(ctx context.Context, p plan, ms members, rest float64) error {
-	if err := ms[0].create(ctx, registered); err != nil {
+// registrations measures sequential and then concurrent registrations. idleCores is the members'
+// CPU use without them.
+func (t *table) registrations(ctx context.Context, p plan, ms members, idleCores float64) error {
+	if err := ms[0].create(ctx, servicePath); err != nil {
 		return err
 	}
 	a := &arrivals{last: make(chan time.Time, 1)}
 	for _, m := range ms {
-		has := func() bool { return m.has(ctx, registered) }
-		if err := until(ctx, "all members have the service", has); err != nil {
+		has := func() bool { return m.has(ctx, servicePath) }
+		if err := waitUntil(ctx, "all members have the service", has); err != nil {
 			return err
 		}
-		if err := m.AddWatch(registered, tiers.ScopeRecursive, a); err != nil {
+		if err := m.AddWatch(servicePath, tiers.ScopeRecursive, a); err != nil {
 			return err
 		}
 	}
 	latency := load.NewLatency()
-	alone, err := a.cost(ctx, p, ms, 0, 1, rest, latency)
+	sequential, err := a.cost(ctx, p, ms, 0, 1, idleCores, latency)
 	if err != nil {
 		return err
 	}
-	together, err := a.cost(ctx, p, ms, p.writes, atOnce, rest, load.NewLatency())
+	concurrent, err := a.cost(ctx, p, ms, p.writes, concurrency, idleCores, load.NewLatency())
 	if err != nil {
 		return err
 	}
 	t.Line(fmt.Sprintf("time for a registration to reach %d members, p99", len(ms)),
 		float64(latency.At(0.99))/1e6, 50, "ms")
-	t.Line("CPU time per registration and member", alone, 50, "µs")
-	t.Line(fmt.Sprintf("CPU time per registration and member, %d concurrent", atOnce), together, 50, "µs")
+	t.Line("CPU time per registration and member", sequential, 50, "µs")
+	t.Line(fmt.Sprintf("CPU time per registration and member, %d concurrent", concurrency),
+		concurrent, 50, "µs")
 	return nil
 }
 
-// atOnce is how many registrations are made together, each at another member.
-const atOnce = 16
+// concurrency is the number of concurrent registrations, each on a different member.
+const concurrency = 16
 
-// cost makes p.writes registrations, so many at a time. It returns the CPU time in µs that one
-// takes at each member, less what that takes at rest, and adds how long it was until all knew them.
+// cost makes p.writes registrations in concurrent batches. It returns the CPU time per registration
+// and member in µs, excluding idle CPU use, and adds each batch's propagation time to latency.
 func (a *arrivals) cost(
-	ctx context.Context, p plan, ms members, first, together int, rest float64,
+	ctx context.Context, p plan, ms members, first, concurrent int, idleCores float64,
 	latency *load.Latency,
 ) (float64, error) {
 	began := time.Now()
-	before, err := cpu()
+	before, err := processCPU()
 	if err != nil {
 		return 0, err
 	}
 	done := 0
-	for ; done < p.writes; done += together {
-		a.missing.Store(int64(len(ms) * together))
+	for ; done < p.writes; done += concurrent {
+		a.missing.Store(int64(len(ms) * concurrent))
 		written := time.Now()
-		all, inTurn := errgroup.WithContext(ctx)
-		for n := range together {
+		all, groupCtx := errgroup.WithContext(ctx)
+		for n := range concurrent {
 			i := first + done + n
-			path := fmt.Sprintf("%s/10.0.%d.%d:8080", registered, i>>8, i&255)
+			path := fmt.Sprintf("%s/10.0.%d.%d:8080", servicePath, i>>8, i&255)
 			all.Go(func() error {
-				return ms[i%len(ms)].register(inTurn, uint32(i+1), path, make([]byte, size))
+				return ms[i%len(ms)].register(groupCtx, uint32(i+1), path, make([]byte, instanceSize))
 			})
 		}
 		if err := all.Wait(); err != nil {
@@ -166,18 +167,18 @@ func (a *arrivals) cost(
 			return 0, err
 		}
 	}
-	after, err := cpu()
+	after, err := processCPU()
 	if err != nil {
 		return 0, err
 	}
-	took := float64(after-before) - rest*float64(time.Since(began))
+	took := float64(after-before) - idleCores*float64(time.Since(began))
 	return took / float64(done*len(ms)) / 1e3, nil
 }
 
-// size is of an instance's data.
-const size = 100
+// instanceSize is the size of an instance's data in bytes.
+const instanceSize = 100
 
-// join has a member join three others that have many records.
+// join measures a new member that joins three members with many records.
 func (t *table) join(ctx context.Context, p plan, dir string) (err error) {
 	dir = filepath.Join(dir, "join")
 	ms, err := start(ctx, dir, 3)
@@ -193,7 +194,7 @@ func (t *table) join(ctx context.Context, p plan, dir string) (err error) {
 		for i := range p.instances {
 			n++
 			path := fmt.Sprintf("%s/10.0.%d.%d:8080", service(s), s&255, i)
-			if err := ms[0].register(ctx, n, path, make([]byte, size)); err != nil {
+			if err := ms[0].register(ctx, n, path, make([]byte, instanceSize)); err != nil {
 				return err
 			}
 		}
@@ -203,46 +204,46 @@ func (t *table) join(ctx context.Context, p plan, dir string) (err error) {
 		return func() bool { return m.Stats().Records == records }
 	}
 	for _, m := range ms {
-		if err := until(ctx, "all members have all records", has(m)); err != nil {
+		if err := waitUntil(ctx, "all members have all records", has(m)); err != nil {
 			return err
 		}
 	}
 	var in atomic.Int64
 	before := heap()
-	joins, err := open(dir, "joins", ms[0].Addr(), counted{peernet.System(), &in})
+	joiner, err := open(dir, "joins", ms[0].Addr(), countingNetwork{peernet.System(), &in})
 	if err != nil {
 		return err
 	}
 	closed := false
 	defer func() {
 		if !closed {
-			err = errors.Join(err, joins.close())
+			err = errors.Join(err, joiner.close())
 		}
 	}()
 	began := time.Now()
-	if err := until(ctx, "the new member has all records", has(joins)); err != nil {
+	if err := waitUntil(ctx, "the new member has all records", has(joiner)); err != nil {
 		return err
 	}
 	took := time.Since(began)
-	if err := pause(ctx, p.hold/5); err != nil { // the others are compared with, too
+	if err := pause(ctx, p.idleTime/5); err != nil { // include synchronization with the other members
 		return err
 	}
 	t.Line(fmt.Sprintf("memory per record, %d records", records),
 		float64(heap()-before)/float64(records), 600, "bytes")
-	if err := t.resolve(ctx, p, joins); err != nil {
+	if err := t.resolve(ctx, p, joiner); err != nil {
 		return err
 	}
 	closed = true
-	if err := joins.close(); err != nil {
+	if err := joiner.close(); err != nil {
 		return err
 	}
-	kept, err := sizeOf(joins.dir)
+	stored, err := sizeOf(joiner.dir)
 	if err != nil {
 		return err
 	}
 	t.Line(fmt.Sprintf("join traffic relative to stored data (joined in %v)",
 		took.Round(time.Millisecond)),
-		float64(in.Load())/float64(kept), 1.5, "")
+		float64(in.Load())/float64(stored), 1.5, "")
 	return nil
 }
 
@@ -251,12 +252,12 @@ func service(n int) string { return fmt.Sprintf("/service-%d", n) }
 func heap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // what a finalizer held
+	runtime.GC() // collect objects that finalizers have released
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
 
-// sizeOf is how many bytes the files of a directory have.
+// sizeOf returns the total size of the files below dir.
 func sizeOf(dir string) (n int64, err error) {
 	return n, filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -270,14 +271,14 @@ func sizeOf(dir string) (n int64, err error) {
 	})
 }
 
-// program is a discovery.Reader.
-type program struct{ *member }
+// reader implements discovery.Reader.
+type reader struct{ *member }
 
-func (p program) Tier() tiers.Tier { return p.member }
+func (p reader) Tier() tiers.Tier { return p.member }
 
-// resolve looks services up, as a program does before each of its requests.
+// resolve measures the service lookup that an application performs before each request.
 func (t *table) resolve(ctx context.Context, p plan, m *member) error {
-	w, err := discovery.Watch(ctx, program{m}, service(0))
+	w, err := discovery.Watch(ctx, reader{m}, service(0))
 	if err != nil {
 		return err
 	}
@@ -286,13 +287,14 @@ func (t *table) resolve(ctx context.Context, p plan, m *member) error {
 		return fmt.Errorf("the watcher has %d instances, want %d", n, p.instances)
 	}
 	found := 0
-	t.Line("service lookup with discovery.Watcher", p.each(func(int) { found += len(w.Instances()) }),
+	t.Line("service lookup with discovery.Watcher",
+		p.medianReadTime(func(int) { found += len(w.Instances()) }),
 		50, "ns")
-	queries := make([]tiers.Query, min(p.services, 16)) // a program uses a few, again and again
+	queries := make([]tiers.Query, min(p.services, 16)) // applications use a few services repeatedly
 	for s := range queries {
 		queries[s] = tiers.Query{Path: service(s), Want: tiers.WantChildren}
 	}
-	t.Line("service lookup with a tier read", p.each(func(i int) {
+	t.Line("service lookup with a tier read", p.medianReadTime(func(i int) {
 		v, e := m.Read(ctx, queries[i%len(queries)])
 		found, err = found+len(v.Children), errors.Join(err, e)
 	}), 50, "ns")
@@ -302,12 +304,12 @@ func (t *table) resolve(ctx context.Context, p plan, m *member) error {
 	return err
 }
 
-// batch is how many reads are timed together.
+// batch is the number of reads that are timed together.
 const batch = 1000
 
-// each is how many nanoseconds a read takes: the median of batches, as others want the processor
-// too.
-func (p plan) each(read func(i int)) float64 {
+// medianReadTime returns the nanoseconds per read. It uses the median batch, to exclude scheduling
+// delays.
+func (p plan) medianReadTime(read func(i int)) float64 {
 	took := load.NewLatency()
 	for b := range p.batches {
 		began := time.Now()

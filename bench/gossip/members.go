@@ -14,14 +14,14 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual"
 )
 
-// member is one part of the gossip tier, and the port that it speaks over.
+// member is one replica of the eventual tier, with its peer port.
 type member struct {
 	*eventual.Tier
 	port *peernet.Port
 	dir  string
 }
 
-// open starts a member that finds the others by one address; empty: it is the first.
+// open starts a member that joins through seed. If seed is empty, it is the first member.
 func open(dir, name, seed string, network peernet.Network) (*member, error) {
 	port, err := peernet.Open(network, "127.0.0.1:0", peernet.Options{})
 	if err != nil {
@@ -41,10 +41,10 @@ func open(dir, name, seed string, network peernet.Network) (*member, error) {
 
 func (m *member) close() error { return errors.Join(m.Close(), m.port.Close()) }
 
-// members are a cluster.
+// members is a cluster.
 type members []*member
 
-// start starts a cluster of n, and returns when each of them knows all.
+// start starts n members and waits until they all know each other.
 func start(ctx context.Context, dir string, n int) (ms members, err error) {
 	defer func() {
 		if err != nil {
@@ -60,7 +60,7 @@ func start(ctx context.Context, dir string, n int) (ms members, err error) {
 		ms = append(ms, m)
 		seed = ms[0].Addr()
 	}
-	return ms, until(ctx, "all members know each other", func() bool { return ms.all(n) })
+	return ms, waitUntil(ctx, "all members know each other", func() bool { return ms.all(n) })
 }
 
 func (ms members) close() error {
@@ -75,7 +75,7 @@ func (ms members) close() error {
 	return err
 }
 
-// all tells whether each member has the records of the others, and sees n that are alive.
+// all reports whether every member is synchronized and sees n live members.
 func (ms members) all(n int) bool {
 	for _, m := range ms {
 		if m.alive() != n || !m.Complete() {
@@ -94,8 +94,8 @@ func (m *member) alive() (n int) {
 	return n
 }
 
-// until waits for something that comes about by itself.
-func until(ctx context.Context, what string, is func() bool) error {
+// waitUntil polls a condition for up to one minute.
+func waitUntil(ctx context.Context, what string, is func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for !is() {
@@ -115,7 +115,7 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// register makes an ephemeral znode, with a session of its own, as an instance of a service does.
+// register creates an ephemeral znode in a new session, as a service instance does.
 func (m *member) register(ctx context.Context, n uint32, path string, data []byte) error {
 	id, _ := tiers.NewSessionID(1, 1, n)
 	if err := m.do(ctx, id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Hour}); err != nil {
@@ -139,44 +139,44 @@ func (m *member) has(ctx context.Context, path string) bool {
 	return err == nil
 }
 
-// counted is a network that counts the bytes which come in over streams.
-type counted struct {
+// countingNetwork counts the bytes received over stream connections.
+type countingNetwork struct {
 	peernet.Network
 	n *atomic.Int64
 }
 
-func (c counted) Listen(addr string) (net.Listener, error) {
+func (c countingNetwork) Listen(addr string) (net.Listener, error) {
 	l, err := c.Network.Listen(addr)
-	return countedListener{l, c.n}, err
+	return countingListener{l, c.n}, err
 }
 
-func (c counted) Dial(ctx context.Context, addr string) (net.Conn, error) {
+func (c countingNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	conn, err := c.Network.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	return countedConn{conn, c.n}, nil
+	return countingConn{conn, c.n}, nil
 }
 
-type countedListener struct {
+type countingListener struct {
 	net.Listener
 	n *atomic.Int64
 }
 
-func (l countedListener) Accept() (net.Conn, error) {
+func (l countingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return countedConn{c, l.n}, nil
+	return countingConn{c, l.n}, nil
 }
 
-type countedConn struct {
+type countingConn struct {
 	net.Conn
 	n *atomic.Int64
 }
 
-func (c countedConn) Read(b []byte) (int, error) {
+func (c countingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.n.Add(int64(n))
 	return n, err

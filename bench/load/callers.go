@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Each runs f(0) to f(n-1) at the same time and returns their first error.
+// Each runs f(0) to f(n-1) concurrently and returns the first error.
 func Each(n int, f func(i int) error) error {
 	errs := make([]error, n)
 	var wg sync.WaitGroup
@@ -23,14 +23,14 @@ func Each(n int, f func(i int) error) error {
 	return nil
 }
 
-// window is the time of a measurement.
+// window is the time interval of a measurement.
 type window struct{ from, until time.Time }
 
 func (w window) has(t time.Time) bool { return !t.Before(w.from) && !t.After(w.until) }
 
-// Call runs call again and again by spec.Sessions callers, until the window is over, and writes the
-// result. call returns the latency.
-func Call(spec Spec, out *Out, call func(caller int, rng *rand.Rand) (time.Duration, error)) error {
+// RunCallers invokes call in a loop from spec.Sessions goroutines until the measurement ends, and
+// writes the result. call returns the latency of its operation.
+func RunCallers(spec Spec, out *Out, call func(caller int, rng *rand.Rand) (time.Duration, error)) error {
 	from := time.Now().Add(spec.Warmup)
 	w := window{from, from.Add(spec.Duration)}
 	marks := make(chan error, 1)

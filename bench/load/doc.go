@@ -1,5 +1,5 @@
-// Package load is what the runner and its drivers say to each other. A driver is a process that
-// puts one workload on servers: it gets a Spec as its argument and writes Lines to its standard
-// output. The runner reads the servers' CPU time and memory when a line marks the beginning or the
-// end of a measurement, so that a driver needs to know nothing about the servers' processes.
+// Package load defines the protocol between the runner and its drivers. A driver is a process that
+// runs one workload: it receives a Spec as its argument and writes Lines to standard output. The
+// runner samples the servers' CPU time and memory at the begin and end marks, so drivers need no
+// access to the server processes.
 package load

@@ -7,12 +7,12 @@ import (
 	"sync"
 )
 
-// What a line can mark.
+// These are the values of Line.Mark.
 const (
 	MarkBegin = "begin" // the measurement begins
-	MarkEnd   = "end"   // it ends
-	MarkKill  = "kill"  // failover: the driver wants a server to be killed now
-	MarkReady = "ready" // a part of a crowd, to the driver that has started it: it waits
+	MarkEnd   = "end"   // the measurement ends
+	MarkKill  = "kill"  // the driver requests a leader failure
+	MarkReady = "ready" // a watcher subprocess is ready for the next round
 )
 
 // Line is one line of a driver's output: a mark or a result.
@@ -21,15 +21,15 @@ type Line struct {
 	Result *Result `json:",omitempty"`
 }
 
-// Result is what came of a measurement.
+// Result is the outcome of a measurement.
 type Result struct {
-	Name    string             `json:",omitempty"` // which, if the workload has several
-	Count   int64              // requests that were answered with success within the measurement
-	Seconds float64            // how long it took
+	Name    string             `json:",omitempty"` // set if the workload has several results
+	Count   int64              // requests that succeeded during the measurement
+	Seconds float64            // the length of the measurement
 	Latency string             `json:",omitempty"` // see Latency.Encode
-	Values  map[string]float64 `json:",omitempty"` // other figures, by name
+	Values  map[string]float64 `json:",omitempty"` // workload-specific metrics
 	Errors  map[string]int64   `json:",omitempty"` // requests that failed, by reason
-	Failed  string             `json:",omitempty"` // why there is no result
+	Failed  string             `json:",omitempty"` // the error, if the workload failed
 }
 
 // Out writes lines. Its methods may be called concurrently.
@@ -38,7 +38,7 @@ type Out struct {
 	enc *json.Encoder // guarded by mu
 }
 
-// NewOut writes to w.
+// NewOut returns an Out that writes to w.
 func NewOut(w io.Writer) *Out { return &Out{enc: json.NewEncoder(w)} }
 
 // Mark writes a mark.

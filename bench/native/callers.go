@@ -14,13 +14,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Run puts one workload on the members and writes its result:
+// Run runs one workload and writes its result. spec.Kind selects the workload:
 //
-//	write   spec.Sessions callers set values, each waits for its answer
-//	read    the same with linearizable reads
-//	local   one caller reads from local memory; the values "ns" and "allocs" are for one read
-//	lock    spec.Sessions callers take and release spec.Locks locks, by coord/lock
-//	watch   spec.Sessions watchers of one znode are told of spec.Rounds changes
+//	write   spec.Sessions callers set values, one request at a time each
+//	read    the same callers perform linearizable reads
+//	local   one caller reads the readonly tier; the values "ns" and "allocs" are per read
+//	lock    spec.Sessions callers acquire and release spec.Locks mutexes of coord/lock
+//	watch   spec.Sessions watchers of one znode receive spec.Rounds changes
 func (m *Members) Run(ctx context.Context, spec load.Spec, out *load.Out) error {
 	switch spec.Kind {
 	case "write", "read":
@@ -43,14 +43,15 @@ func (m *Members) calls(ctx context.Context, spec load.Spec, out *load.Out) erro
 	for i := range paths {
 		paths[i] = key(Root, i)
 	}
-	return load.Call(spec, out, func(caller int, rng *rand.Rand) (time.Duration, error) {
+	return load.RunCallers(spec, out, func(caller int, rng *rand.Rand) (time.Duration, error) {
 		path, tree := paths[rng.IntN(len(paths))], m.tier(caller)
 		began := time.Now()
 		var err error
 		if spec.Kind == "read" {
 			_, err = tree.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 		} else {
-			_, err = tiers.Do(ctx, tree, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: path, Data: data, Version: tiers.AnyVersion}}})
+			_, err = tiers.Do(ctx, tree, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData,
+				Path: path, Data: data, Version: tiers.AnyVersion}}})
 		}
 		return time.Since(began), err
 	})
@@ -66,7 +67,7 @@ func (m *Members) local(ctx context.Context, spec load.Spec, out *load.Out) erro
 	}
 	rng, tree := rand.New(rand.NewPCG(1, 8)), m.nodes[0].Tier()
 	rng.Shuffle(len(paths), func(i, j int) { paths[i], paths[j] = paths[j], paths[i] })
-	// The other members may still be applying: what they do is not the reads' cost.
+	// Wait until all members have applied the writes, so that their CPU use is not measured.
 	for _, n := range m.nodes {
 		if err := tiers.Sync(ctx, n.Tier(), Local); err != nil {
 			return err
@@ -81,7 +82,8 @@ func (m *Members) local(ctx context.Context, spec load.Spec, out *load.Out) erro
 	began, n := time.Now(), 0
 	for ; time.Since(began) < spec.Duration; n += 1000 {
 		for i := range 1000 {
-			if _, err := tree.Read(ctx, tiers.Query{Path: paths[(n+i)%len(paths)], Want: tiers.WantData}); err != nil {
+			if _, err := tree.Read(ctx, tiers.Query{Path: paths[(n+i)%len(paths)],
+				Want: tiers.WantData}); err != nil {
 				return err
 			}
 		}
@@ -101,7 +103,7 @@ func (m *Members) locks(ctx context.Context, spec load.Spec, out *load.Out) erro
 	for i := range mutexes {
 		mutexes[i] = lock.New(m.node(i), fmt.Sprintf("/locks/bench/%d", i%spec.Locks))
 	}
-	return load.Call(spec, out, func(i int, _ *rand.Rand) (time.Duration, error) {
+	return load.RunCallers(spec, out, func(i int, _ *rand.Rand) (time.Duration, error) {
 		began := time.Now()
 		held, err := mutexes[i].Acquire(ctx)
 		if err != nil {

@@ -1,3 +1,3 @@
-// Package native puts load on Strata's Go API: three members in one process, each with a data
-// directory of its own, and callers beside them. Its figures include the callers' own costs.
+// Package native generates load through Strata's Go API, on embedded members or an embedded agent.
+// Its results include the CPU time of the callers.
 package native

@@ -14,8 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Root and Local are where the workloads keep their keys: in the strong tier, and in the one that
-// reads local memory.
+// Root and Local are the parents of the keys in the strong tier and in the readonly tier.
 const (
 	Root  = "/bench"
 	Local = "/config/bench"
@@ -47,7 +46,7 @@ func (m *Members) tier(i int) tiers.Tier {
 	return m.node(i).Tier()
 }
 
-// Start starts n members below dir on free ports and waits until they serve.
+// Start starts n members on free ports, with their data below dir, and waits until they are ready.
 func Start(ctx context.Context, dir string, n int) (_ *Members, err error) {
 	m := &Members{}
 	defer func() {
@@ -59,7 +58,8 @@ func Start(ctx context.Context, dir string, n int) (_ *Members, err error) {
 	for i := range n {
 		name := fmt.Sprintf("m%d", i+1)
 		node, err := coord.Open(ctx, coord.Config{
-			Name: name, Dir: filepath.Join(dir, name), Bind: "127.0.0.1:0", Join: join, BootstrapExpect: n, Logger: slog.New(slog.DiscardHandler),
+			Name: name, Dir: filepath.Join(dir, name), Bind: "127.0.0.1:0", Join: join,
+			BootstrapExpect: n, Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
 			return nil, err
@@ -88,21 +88,22 @@ func (m *Members) Close() error {
 	return errors.Join(errs...)
 }
 
-// node is the i'th caller's member.
+// node returns the member that caller i uses.
 func (m *Members) node(i int) *coord.Node { return m.nodes[i%len(m.nodes)] }
 
-// folders is over how many znodes the keys are spread.
-const folders = 256
+// parentCount is the number of parent znodes that share the keys.
+const parentCount = 256
 
-func key(root string, i int) string { return fmt.Sprintf("%s/%d/%d", root, i%folders, i) }
+func key(root string, i int) string { return fmt.Sprintf("%s/%d/%d", root, i%parentCount, i) }
 
-// batch is how many keys one txn of fill creates.
+// batch is the number of keys per transaction in fill.
 const batch = 100
 
-// fill creates n keys below root, if the last one is not there.
+// fill creates n keys below root, unless the last key already exists.
 func (m *Members) fill(ctx context.Context, root string, n, size int) error {
 	tree := m.tier(0)
-	if _, err := tree.Read(ctx, tiers.Query{Path: key(root, n-1), Want: tiers.WantStat, Fresh: true}); !errors.Is(err, tiers.ErrNoNode) {
+	if _, err := tree.Read(ctx, tiers.Query{Path: key(root, n-1), Want: tiers.WantStat,
+		Fresh: true}); !errors.Is(err, tiers.ErrNoNode) {
 		return err
 	}
 	for end := 1; end <= len(root); end++ {
@@ -113,8 +114,9 @@ func (m *Members) fill(ctx context.Context, root string, n, size int) error {
 			return err
 		}
 	}
-	for i := range min(n, folders) {
-		if err := create(ctx, tree, nil, fmt.Sprintf("%s/%d", root, i)); err != nil && !errors.Is(err, tiers.ErrNodeExists) {
+	for i := range min(n, parentCount) {
+		if err := create(ctx, tree, nil, fmt.Sprintf("%s/%d", root, i)); err != nil &&
+			!errors.Is(err, tiers.ErrNodeExists) {
 			return err
 		}
 	}
@@ -137,7 +139,7 @@ func (m *Members) fill(ctx context.Context, root string, n, size int) error {
 	})
 }
 
-// create creates all paths, or none.
+// create creates all paths atomically.
 func create(ctx context.Context, tree tiers.Tier, data []byte, paths ...string) error {
 	ops := make([]tiers.Op, len(paths))
 	for i, p := range paths {

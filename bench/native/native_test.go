@@ -9,8 +9,7 @@ import (
 	"github.com/strata-coord/strata/bench/load"
 )
 
-// TestWorkloads runs every workload for a moment, on three members.
-func TestWorkloads(t *testing.T) {
+func TestEveryWorkloadProducesResult(t *testing.T) {
 	m, err := Start(t.Context(), t.TempDir(), 3)
 	if err != nil {
 		t.Fatal(err)
@@ -21,24 +20,24 @@ func TestWorkloads(t *testing.T) {
 		}
 	}()
 	for _, kind := range []string{"write", "read", "lock", "watch", "local"} {
-		// A busy machine may do nothing in a moment.
+		// On a busy machine, a short measurement may complete no operation.
 		for d := 100 * time.Millisecond; ; d *= 10 {
 			result, err := run(t, m, kind, d)
 			if err == nil && result != nil && result.Count > 0 && result.Seconds > 0 {
 				break
 			}
 			if err != nil || d > 10*time.Second {
-				t.Errorf("%s for %v: %+v, %v", kind, d, result, err)
+				t.Errorf("%s for %v = %+v, %v; want completed operations", kind, d, result, err)
 				break
 			}
 		}
 	}
 	if err := m.Run(t.Context(), load.Spec{Kind: "none"}, load.NewOut(&bytes.Buffer{})); err == nil {
-		t.Error("a workload that there is not")
+		t.Error("Run of an unknown workload = nil, want an error")
 	}
 }
 
-// run runs a workload for that long.
+// run runs a workload for the duration d.
 func run(t *testing.T, m *Members, kind string, d time.Duration) (result *load.Result, err error) {
 	var b bytes.Buffer
 	spec := load.Spec{Kind: kind, Sessions: 6, Keys: 350, Size: 100, Locks: 2, Rounds: 3, Duration: d}

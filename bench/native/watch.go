@@ -14,25 +14,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// watcher is told of every change of one znode and takes the new value, in a goroutine of its own
-// as a program's would be.
+// watcher receives each change of one znode in its own goroutine, as an application would.
 type watcher struct {
-	events  chan tiers.Event // room for one: the next change comes when all have taken this one
-	value   []byte           // the last one; read when missing has come to zero, as is seen
-	seen    time.Time        // when it had that
+	events  chan tiers.Event // capacity 1, because the next change waits for all watchers
+	value   []byte           // the latest value; value and seen may be read once missing is 0
+	seen    time.Time        // the arrival time of value
 	missing *atomic.Int64
-	all     chan struct{} // gets one when missing comes to zero
+	all     chan struct{} // signaled when missing reaches 0
 }
 
-// Notify is tiers.Watcher's.
+// Notify implements tiers.Watcher.
 func (w *watcher) Notify(e tiers.Event) {
 	select {
 	case w.events <- e:
-	default: // it has ended
+	default: // the goroutine has exited
 	}
 }
 
-// run takes the value from each event, until ctx ends.
+// run records the value of each event until ctx is canceled.
 func (w *watcher) run(ctx context.Context) {
 	for {
 		select {
@@ -50,7 +49,8 @@ func (w *watcher) run(ctx context.Context) {
 func (m *Members) watch(ctx context.Context, spec load.Spec, out *load.Out) error {
 	const path = "/config/watched"
 	for _, p := range []string{"/config", path} {
-		if err := create(ctx, m.nodes[0].Tier(), nil, p); err != nil && !errors.Is(err, tiers.ErrNodeExists) {
+		if err := create(ctx, m.nodes[0].Tier(), nil, p); err != nil &&
+			!errors.Is(err, tiers.ErrNodeExists) {
 			return err
 		}
 	}
@@ -78,7 +78,7 @@ func (m *Members) watch(ctx context.Context, spec load.Spec, out *load.Out) erro
 	latency, last := load.NewLatency(), []float64{}
 	var busy time.Duration
 	for r := range spec.Rounds + 1 {
-		if r == 1 { // the first is the warm-up
+		if r == 1 { // round 0 is the warm-up
 			if err := out.Mark(load.MarkBegin); err != nil {
 				return err
 			}
@@ -119,5 +119,6 @@ func (m *Members) watch(ctx context.Context, spec load.Spec, out *load.Out) erro
 		return err
 	}
 	slices.Sort(last)
-	return out.Result(load.Result{Count: latency.Count(), Seconds: busy.Seconds(), Values: map[string]float64{"last": last[len(last)/2]}}, latency)
+	return out.Result(load.Result{Count: latency.Count(), Seconds: busy.Seconds(),
+		Values: map[string]float64{"last": last[len(last)/2]}}, latency)
 }

@@ -15,17 +15,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// valueSize is that of the value, in bytes.
+// valueSize is the size of the watched value in bytes.
 const valueSize = 1000
 
-// run measures relays of a member, which it starts.
+// run starts a member and measures delivery through its relays.
 func run(ctx context.Context, p plan, w io.Writer) (err error) {
-	one, err := member.Start(ctx)
+	server, err := member.Start(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, one.Close()) }()
-	m := &measured{p: p, member: one}
+	defer func() { err = errors.Join(err, server.Close()) }()
+	m := &benchmark{p: p, member: server}
 	defer m.close()
 	if err := m.open(ctx); err != nil {
 		return err
@@ -33,7 +33,7 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	return m.fanOut(ctx, &scenario.Table{W: w})
 }
 
-type measured struct {
+type benchmark struct {
 	p      plan
 	member *member.Member
 	writer *agent.Agent
@@ -41,22 +41,22 @@ type measured struct {
 	agents []*agent.Agent
 }
 
-func (m *measured) close() {
+func (m *benchmark) close() {
 	for _, group := range [][]*agent.Agent{m.agents, m.relays, {m.writer}} {
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		for _, a := range group {
-			work.Go(func() {
+			wg.Go(func() {
 				if a != nil {
 					_ = a.Close()
 				}
 			})
 		}
-		work.Wait()
+		wg.Wait()
 	}
 }
 
 // open connects the relays to the member, and the agents to the relays.
-func (m *measured) open(ctx context.Context) (err error) {
+func (m *benchmark) open(ctx context.Context) (err error) {
 	if m.writer, err = agent.Open(ctx, agent.Config{Members: []string{m.member.Addr}}); err != nil {
 		return err
 	}
@@ -78,14 +78,14 @@ func (m *measured) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// follower gets the time at which an agent hears of a change.
-type follower chan time.Time
+// eventTimes is a watcher that sends the arrival time of each event on a channel.
+type eventTimes chan time.Time
 
-func (f follower) Notify(tiers.Event) { f <- time.Now() }
+func (f eventTimes) Notify(tiers.Event) { f <- time.Now() }
 
-// fanOut measures when the agents have a new value, and what the member sends for that. The event
-// brings it.
-func (m *measured) fanOut(ctx context.Context, t *scenario.Table) error {
+// fanOut measures the time until the agents receive a new value, and the member's traffic per
+// change.
+func (m *benchmark) fanOut(ctx context.Context, t *scenario.Table) error {
 	const path = "/config/value"
 	write := func(op tiers.Op) error {
 		_, err := tiers.Do(ctx, m.writer.Tier(), tiers.Txn{Ops: []tiers.Op{op}})
@@ -97,9 +97,9 @@ func (m *measured) fanOut(ctx context.Context, t *scenario.Table) error {
 			return err
 		}
 	}
-	heard := make(follower, len(m.agents))
+	events := make(eventTimes, len(m.agents))
 	for _, a := range m.agents {
-		if err := a.Tier().AddWatch(path, tiers.ScopePersistent, heard); err != nil {
+		if err := a.Tier().AddWatch(path, tiers.ScopePersistent, events); err != nil {
 			return err
 		}
 	}
@@ -107,7 +107,7 @@ func (m *measured) fanOut(ctx context.Context, t *scenario.Table) error {
 	if err != nil {
 		return err
 	}
-	var each, last []time.Duration // from the answer to the write
+	var each, last []time.Duration // measured from the write's acknowledgement
 	for range m.p.changes {
 		err := write(tiers.Op{
 			Kind: tiers.OpSetData, Path: path, Version: tiers.AnyVersion,
@@ -119,7 +119,7 @@ func (m *measured) fanOut(ctx context.Context, t *scenario.Table) error {
 		acknowledged, latest := time.Now(), time.Duration(0)
 		for range m.agents {
 			select {
-			case at := <-heard:
+			case at := <-events:
 				took := max(at.Sub(acknowledged), 0)
 				each, latest = append(each, took), max(latest, took)
 			case <-ctx.Done():
@@ -133,16 +133,16 @@ func (m *measured) fanOut(ctx context.Context, t *scenario.Table) error {
 		return err
 	}
 	what := fmt.Sprintf("time to deliver 1 kB to %d agents via %d relays", m.p.agents, m.p.relays)
-	t.Line(what+", median", at(each, 50), 0, "ms")
-	t.Line("  slowest agent, median", at(last, 50), 20, "ms")
-	t.Line("  slowest agent, p99", at(last, 99), 100, "ms")
+	t.Line(what+", median", percentile(each, 50), 0, "ms")
+	t.Line("  slowest agent, median", percentile(last, 50), 20, "ms")
+	t.Line("  slowest agent, p99", percentile(last, 99), 100, "ms")
 	t.Line("  member traffic per change, relative to the value size",
 		float64(after-before)/float64(m.p.changes)/valueSize, 35, "copies")
 	return t.Err
 }
 
-// at is a percentile in milliseconds.
-func at(ds []time.Duration, percent int) float64 {
+// percentile returns a percentile of ds in milliseconds.
+func percentile(ds []time.Duration, percent int) float64 {
 	slices.Sort(ds)
 	return float64(ds[(len(ds)-1)*percent/100].Microseconds()) / 1000
 }

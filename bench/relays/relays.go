@@ -1,5 +1,5 @@
-// Package relays measures how quickly a change reaches many agents through relays, and prints each result
-// with its target. The member runs in a separate process; relays and agents run in this one.
+// Package relays measures how quickly a change reaches many agents through relays, and prints each
+// result with its target. The member runs in a separate process; relays and agents run in this one.
 package relays
 
 import (

@@ -62,7 +62,8 @@ func WritePage(w io.Writer, r *Run) error {
 	}
 	const ratioHeader = "| Workload | Strata | ZooKeeper | etcd | vs ZooKeeper | vs etcd | Target | Result |\n|---|--:|--:|--:|--:|--:|---|---|"
 	writeSection(&b, "Summary", summaryIntro, ratioHeader, r.ratioLines(SummaryRows()))
-	writeSection(&b, "One million znodes", largeTreeIntro, zooKeeperHeader, r.zooKeeperLines(LargeTreeRows()))
+	writeSection(&b, "One million znodes", largeTreeIntro, zooKeeperHeader,
+		r.zooKeeperLines(LargeTreeRows()))
 	writeSection(&b, "50 ms between members", wanIntro, zooKeeperHeader, r.zooKeeperLines(WANRows()))
 	writeSection(&b, "Single-request latency", latencyIntro,
 		"| Request | Strata | ZooKeeper | etcd |\n|---|--:|--:|--:|", r.latencyLines())

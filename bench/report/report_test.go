@@ -13,7 +13,7 @@ import (
 
 func near(a, b float64) bool { return math.Abs(a-b) <= 0.02*math.Abs(b) }
 
-// sample has so many operations in two seconds, all of them as slow as the latency.
+// sample returns a two-second measurement of count operations with a constant latency.
 func sample(t *testing.T, row, system string, round int, count int64, latency time.Duration) Sample {
 	t.Helper()
 	l := load.NewLatency()
@@ -24,34 +24,36 @@ func sample(t *testing.T, row, system string, round int, count int64, latency ti
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Sample{Row: row, System: system, Round: round, Count: count, Seconds: 2, Server: 3, Client: 1, RSS: [2]int64{100, 100 + 10*count}, Latency: text}
+	return Sample{Row: row, System: system, Round: round, Count: count, Seconds: 2, Server: 3,
+		Client: 1, RSS: [2]int64{100, 100 + 10*count}, Latency: text}
 }
 
-func TestMetric(t *testing.T) {
+func TestMetricDerivesValuesFromSample(t *testing.T) {
 	s := sample(t, "x", "strata", 1, 1000, 20*time.Millisecond)
 	s.Values = map[string]float64{"gap": 0.25}
-	for name, want := range map[string]float64{"rate": 500, "cpu": 3000, "p50": 0.02, "p999": 0.02, "max": 0.02, "rss": 10100, "growth": 10, "gap": 0.25} {
+	for name, want := range map[string]float64{"rate": 500, "cpu": 3000, "p50": 0.02, "p999": 0.02,
+		"max": 0.02, "rss": 10100, "growth": 10, "gap": 0.25} {
 		if got, ok := s.Metric(name); !ok || !near(got, want) {
 			t.Errorf("%s: %v, %v; want %v", name, got, ok, want)
 		}
 	}
 	if got, ok := s.Metric("nothing"); ok {
-		t.Errorf("a metric that is not there: %v", got)
+		t.Errorf("unknown metric = %v, want no value", got)
 	}
 	if got, ok := (&Sample{}).Metric("rate"); ok {
-		t.Errorf("the rate of no time: %v", got)
+		t.Errorf("rate of an empty sample = %v, want no value", got)
 	}
 	s.RSS[0] = s.RSS[1] + 1
 	if got, ok := s.Metric("growth"); ok {
-		t.Errorf("memory that shrinks has grown by %v", got)
+		t.Errorf("growth of shrinking memory = %v, want no value", got)
 	}
-	s.Failed = "why"
+	s.Failed = "timeout"
 	if got, ok := s.Metric("rate"); ok {
-		t.Errorf("the rate of a failure: %v", got)
+		t.Errorf("rate of a failed sample = %v, want no value", got)
 	}
 }
 
-func TestSummarize(t *testing.T) {
+func TestSummarizeReturnsMedianAndRange(t *testing.T) {
 	for _, c := range []struct {
 		all  []float64
 		want spread
@@ -65,14 +67,14 @@ func TestSummarize(t *testing.T) {
 		}
 	}
 	if got, ok := summarize(nil); ok {
-		t.Errorf("no values: got %v", got)
+		t.Errorf("summarize(nil) = %v, want no value", got)
 	}
 }
 
 func TestRatiosPairRounds(t *testing.T) {
 	a, b := map[int]float64{1: 10, 2: 30, 3: 5, 5: 1}, map[int]float64{1: 5, 2: 3, 4: 1, 5: 0}
 	if got := ratios(a, b); !reflect.DeepEqual(got, []float64{2, 10}) {
-		t.Errorf("got %v", got)
+		t.Errorf("ratios = %v, want [2 10]", got)
 	}
 }
 
@@ -91,23 +93,23 @@ func run(t *testing.T) *Run {
 			sample(t, "set-64x32", ZooKeeper, 1, 1000, ms), sample(t, "set-64x32", ZooKeeper, 2, 2000, ms),
 			sample(t, "set-64x32", Etcd, 1, 500, ms), sample(t, "agent-set-64x32", Strata, 1, 8000, ms),
 			sample(t, "set-1x1", Strata, 1, 300, ms), sample(t, "set-1x1", ZooKeeper, 1, 200, 2*ms),
-			sample(t, "get-1x1", Strata, 1, 300, ms), sample(t, "floor-raft-2048", Machine, 1, 60000, ms),
+			sample(t, "get-64x32", Strata, 1, 300, ms), sample(t, "floor-raft-2048", Machine, 1, 60000, ms),
 			value("idle-3", Strata, "idle", 0.02), value("idle-3", Etcd, "idle", 0.01),
 			value("agent-idle", Strata, "idle", 0.001),
 			{Row: "failover-sigstop", System: Strata, Round: 1, Failed: "no leader"}, stopped,
 		}}
 }
 
-func TestWritePage(t *testing.T) {
+func TestPageShowsRatiosTargetsAndFailures(t *testing.T) {
 	var b strings.Builder
 	if err := WritePage(&b, run(t)); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"| set 64×32 | 9,000/s | 750/s | 250/s | 13× (10–16) | 32× | ≥ 12× ZooKeeper | met |",
-		"| set 1×1 | 150/s | 100/s |  | 1.50× |  | ≥ 2× ZooKeeper | **missed** |",
-		"| get 1×1 | 150/s |  |  |  |  | ≥ 1.5× ZooKeeper | not measured |",
-		"| set 64×32, agent | 4,000/s | 750/s | 250/s | 8× | 16× |  |  |",
+		"| set 64×32 | 9,000/s | 750/s | 250/s | 13× (10–16) | 32× | ≥ 10× ZooKeeper | met |",
+		"| set 1×1 | 150/s | 100/s |  | 1.50× |  | ≥ 1.4× ZooKeeper | met |",
+		"| get 64×32 | 150/s |  |  |  |  | ≥ 10× ZooKeeper | not measured |",
+		"| set 64×32, agent | 4,000/s | 750/s | 250/s | 8× | 16× | ≥ 5× ZooKeeper | met |",
 		"| Idle CPU, three members | 2% |  | 1% |  | 0.50× | ≥ 1× etcd | **missed** |",
 		"| Idle CPU, agent | 0.10% |  |  |  |  | ≤ 0.20% | met |",
 		"| Failover after SIGSTOP | failed | 10 s |",
@@ -127,7 +129,7 @@ func TestWritePage(t *testing.T) {
 	}
 }
 
-func TestWriteComparison(t *testing.T) {
+func TestComparisonShowsRatiosToBaseline(t *testing.T) {
 	const ms = time.Millisecond
 	r := &Run{Samples: []Sample{
 		sample(t, "set-1x1", Baseline, 1, 1000, 2*ms), sample(t, "set-1x1", Strata, 1, 2000, ms),
@@ -152,7 +154,7 @@ func TestWriteComparison(t *testing.T) {
 	}
 }
 
-func TestRunIsReadAsWritten(t *testing.T) {
+func TestRunSurvivesEncoding(t *testing.T) {
 	want := run(t)
 	var b bytes.Buffer
 	if err := want.Write(&b); err != nil {
@@ -162,15 +164,16 @@ func TestRunIsReadAsWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !got.When.Equal(want.When) || got.Commit != want.Commit || !reflect.DeepEqual(got.Samples, want.Samples) {
-		t.Errorf("%+v", got)
+	if !got.When.Equal(want.When) || got.Commit != want.Commit ||
+		!reflect.DeepEqual(got.Samples, want.Samples) {
+		t.Errorf("Read = %+v, want %+v", got, want)
 	}
 	if _, err := Read(strings.NewReader("{}\n{")); err == nil {
-		t.Error("a torn file is read")
+		t.Error("Read of a truncated file succeeded, want an error")
 	}
 }
 
-func TestFormatMetric(t *testing.T) {
+func TestFormatMetricChoosesUnits(t *testing.T) {
 	for _, c := range []struct {
 		metric string
 		v      float64
@@ -196,7 +199,47 @@ func FuzzRead(f *testing.F) {
 		}
 		var out bytes.Buffer
 		if err := WritePage(&out, r); err != nil || out.Len() == 0 {
-			t.Errorf("%v", err)
+			t.Errorf("WritePage wrote %d bytes, error %v; want a page", out.Len(), err)
 		}
 	})
+}
+
+func TestUpdatedWithReplacesOnlyRerunWorkloads(t *testing.T) {
+	kept := value("wan-set-1x1", Strata, "p50", 0.1)
+	stored := &Run{Samples: []Sample{{Row: "million-restart", System: Strata, Failed: "timeout"}, kept}}
+	rerun := value("million-restart", Strata, "write", 2)
+	got := stored.UpdatedWith(&Run{Commit: "abc", Samples: []Sample{rerun}})
+	if want := []Sample{kept, rerun}; !reflect.DeepEqual(got.Samples, want) {
+		t.Errorf("samples = %+v, want %+v", got.Samples, want)
+	}
+	if len(got.Notes) != 1 || !strings.Contains(got.Notes[0], "abc, measured million-restart") {
+		t.Errorf("notes = %q, want one that names the commit and the workload", got.Notes)
+	}
+	if stored.Samples[0].Failed == "" {
+		t.Errorf("stored samples = %+v, want them unchanged", stored.Samples)
+	}
+}
+
+func TestReadmeAndChartShowLostRows(t *testing.T) {
+	r := run(t)
+	r.Samples = append(r.Samples,
+		value("wan-get-1x1", Strata, "p50", 0.05), value("wan-get-1x1", ZooKeeper, "p50", 0.001),
+		value("wan-set-1x1", Strata, "p50", 0.05), value("wan-set-1x1", ZooKeeper, "p50", 0.1))
+	readme, _ := UpdateReadme("before\n"+readmeBegin+"obsolete\n"+readmeEnd+"\nafter", r)
+	for text, want := range map[string]bool{
+		"before": true, "after": true, "obsolete": false, "50 ms apart: set": false,
+		"| 50 ms apart: get, strong route | 50 ms | 1 ms |  | **0.02×** |": true,
+		"| Idle CPU, three members | 2% |  | 1% |  | **0.50×** |":          true,
+	} {
+		if got := strings.Contains(readme, text); got != want {
+			t.Errorf("README contains %q = %v, want %v:\n%s", text, got, want, readme)
+		}
+	}
+	if got, ok := UpdateReadme(readmeEnd, r); ok {
+		t.Errorf("UpdateReadme without the first marker = %q, want no update", got)
+	}
+	var chart strings.Builder
+	if err := WriteChart(&chart, r); err != nil || !strings.Contains(chart.String(), ">0.02×<") {
+		t.Errorf("WriteChart = %s, %v; want a bar for the lost row", &chart, err)
+	}
 }

@@ -1,5 +1,6 @@
-// Package shards measures package shard: the initial assignment, idle instances, route lookups and the cost
-// of one change. One member runs in its own process. Each instance is an agent in this process.
+// Package shards measures package shard: the initial assignment, idle instances, route lookups and
+// the cost of one change. One member runs in its own process. Each instance is an agent in this
+// process.
 package shards
 
 import (

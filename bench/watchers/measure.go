@@ -18,24 +18,25 @@ import (
 
 const (
 	voters    = 3
-	port      = 27200 // the first of those that are used: four for each server
+	port      = 27200 // the first port; each server uses four
 	valueSize = 100
-	// heap is what one ZooKeeper may use, MiB.
+	// heap is the heap limit of one ZooKeeper server in MiB.
 	heap = 768
-	jar  = "/usr/share/java/zookeeper.jar" // of Debian's package
+	jar  = "/usr/share/java/zookeeper.jar" // from Debian's package
 )
 
 // run measures both systems, one after the other.
 func run(ctx context.Context, p plan, w io.Writer) (err error) {
-	room, err := roomHere()
+	capacity, err := machineCapacity()
 	if err != nil {
 		return err
 	}
-	switch n, why := room.clients(&p); {
+	switch n, reason := capacity.clients(&p); {
 	case n == 0:
-		return fmt.Errorf("insufficient resources for any client: %s", why)
+		return fmt.Errorf("insufficient resources for any client: %s", reason)
 	case n < p.clients:
-		if _, err := fmt.Fprintf(w, "using %d clients instead of %d: %s\n", n, p.clients, why); err != nil {
+		if _, err := fmt.Fprintf(w, "using %d clients instead of %d: %s\n", n, p.clients,
+			reason); err != nil {
 			return err
 		}
 		p.clients = n
@@ -51,28 +52,28 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	}
 	t := &scenario.Table{W: w}
 	k := cluster.StrataWithAgents(binary, voters)
-	ours, err := measure(ctx, &p, k, p.agents, "/config/bench", dir)
+	strataTime, err := measure(ctx, &p, k, p.agents, "/config/bench", dir)
 	if err != nil {
 		return fmt.Errorf("strata: %w", err)
 	}
 	t.Line(fmt.Sprintf("time for %d clients on %d agents to read a change", p.clients,
-		p.agents), ours, 2, "s")
+		p.agents), strataTime, 2, "s")
 	if _, err := os.Stat(jar); err != nil {
 		_, err = fmt.Fprintln(w, "comparison skipped: install Debian's zookeeper package")
 		return errors.Join(t.Err, err)
 	}
 	k = cluster.ZooKeeperWithObservers(jar, heap, voters)
-	theirs, err := measure(ctx, &p, k, p.observers, "/bench", dir)
+	zooKeeperTime, err := measure(ctx, &p, k, p.observers, "/bench", dir)
 	if err != nil {
 		return fmt.Errorf("zookeeper: %w", err)
 	}
-	t.Line(fmt.Sprintf("  ZooKeeper with %d observers", p.observers), theirs, 0, "s")
-	t.Line("  Strata's time relative to ZooKeeper's", ours/theirs, 0.2, "")
+	t.Line(fmt.Sprintf("  ZooKeeper with %d observers", p.observers), zooKeeperTime, 0, "s")
+	t.Line("  Strata's time relative to ZooKeeper's", strataTime/zooKeeperTime, 0.2, "")
 	return t.Err
 }
 
-// measure starts voters, and so many servers for the clients beside them. It returns how long it
-// takes until the last client has read a change, in seconds: the median of the rounds.
+// measure starts the voters, and the given number of agents or observers for the clients. It
+// returns the median time until the last client has read a change, in seconds.
 func measure(
 	ctx context.Context, p *plan, k cluster.Kind, servers int, root, dir string,
 ) (seconds float64, err error) {
@@ -82,12 +83,12 @@ func measure(
 	}
 	defer func() { err = errors.Join(err, c.Stop()) }()
 	var out bytes.Buffer
-	err = zk.Multitude(ctx, load.Spec{
-		Kind: "multitude", Servers: c.Servers()[voters:], Root: root, Sessions: p.clients,
+	err = zk.MultiProcessWatchers(ctx, load.Spec{
+		Kind: "many-watchers", Servers: c.Servers()[voters:], Root: root, Sessions: p.clients,
 		Rounds: p.rounds, Size: valueSize,
 	}, load.NewOut(&out))
 	if err != nil {
-		return 0, fmt.Errorf("%w\n%s", err, c.LastWords())
+		return 0, fmt.Errorf("%w\n%s", err, c.LastLogLines())
 	}
 	for lines := json.NewDecoder(&out); ; {
 		var l load.Line

@@ -17,14 +17,14 @@ import (
 
 // mix generates the requests of one session.
 type mix struct {
-	op    string
-	keys  []string
-	dir   string // the path prefix of created znodes
-	made  int
-	value []byte
-	rng   *rand.Rand
-	next  jute.NodeOp
-	batch func() []jute.NodeOp // if set, returns the next multi request, or nil when done
+	op      string
+	keys    []string
+	dir     string // the path prefix of created znodes
+	created int
+	value   []byte
+	rng     *rand.Rand
+	next    jute.NodeOp
+	batch   func() []jute.NodeOp // if set, returns the next multi request, or nil when done
 }
 
 // queue adds the next request to the send buffer of c. It returns false if no request is left.
@@ -82,8 +82,9 @@ func (m *mix) request() *jute.NodeOp {
 	case "set":
 		m.next = m.randomSet()
 	case "create":
-		m.made++
-		m.next = jute.NodeOp{Op: jute.OpCreate, Path: m.dir + strconv.Itoa(m.made), Data: m.value, ACL: openACL}
+		m.created++
+		m.next = jute.NodeOp{Op: jute.OpCreate, Path: m.dir + strconv.Itoa(m.created),
+			Data: m.value, ACL: openACL}
 	default:
 		m.next = jute.NodeOp{Op: jute.OpGetData, Path: m.randomKey()}
 	}
@@ -103,19 +104,19 @@ type window struct{ from, until time.Time }
 
 func (w window) has(t time.Time) bool { return !t.Before(w.from) && !t.After(w.until) }
 
-// tally holds the latencies, successes and errors of one or more sessions.
-type tally struct {
+// stats holds the latencies, successes and errors of one or more sessions.
+type stats struct {
 	latency *load.Latency
 	count   int64
 	events  int64 // watch events
 	errors  map[string]int64
 }
 
-func newTally() *tally { return &tally{latency: load.NewLatency(), errors: make(map[string]int64)} }
+func newStats() *stats { return &stats{latency: load.NewLatency(), errors: make(map[string]int64)} }
 
-func (t *tally) fail(code jute.Code) { t.errors[fmt.Sprintf("code %d", code)]++ }
+func (t *stats) fail(code jute.Code) { t.errors[fmt.Sprintf("code %d", code)]++ }
 
-func (t *tally) merge(o *tally) {
+func (t *stats) merge(o *stats) {
 	t.latency.Merge(o.latency)
 	t.count += o.count
 	t.events += o.events
@@ -129,7 +130,7 @@ type session struct {
 	c      *Conn
 	mix    *mix
 	window window
-	seen   *tally
+	seen   *stats
 	sent   []time.Time // a ring buffer with the send times of the requests in flight
 	first  int
 	count  int
@@ -191,8 +192,8 @@ func prepare(ctx context.Context, spec load.Spec) error {
 		return err
 	}
 	c := conns[0]
-	defer c.Cut()
-	defer context.AfterFunc(ctx, c.Cut)()
+	defer c.Disconnect()
+	defer context.AfterFunc(ctx, c.Disconnect)()
 	if spec.Op == "create" {
 		return errors.Join(mkdir(c, spec.Root+"/new"), c.Close())
 	}
@@ -212,9 +213,9 @@ func fill(ctx context.Context, spec load.Spec) error {
 	if err != nil {
 		return err
 	}
-	defer cut(conns)
-	defer context.AfterFunc(ctx, func() { cut(conns) })()
-	for i := range min(folders, spec.Keys) {
+	defer disconnectAll(conns)
+	defer context.AfterFunc(ctx, func() { disconnectAll(conns) })()
+	for i := range min(parentCount, spec.Keys) {
 		if err := mkdir(conns[0], spec.Root+"/keys/"+strconv.Itoa(i)); err != nil {
 			return err
 		}
@@ -227,7 +228,8 @@ func fill(ctx context.Context, spec load.Spec) error {
 			var ops []jute.NodeOp
 			from := int(next.Add(batch)) - batch
 			for i := from; i < min(from+batch, spec.Keys); i++ {
-				ops = append(ops, jute.NodeOp{Op: jute.OpCreate, Path: key(spec.Root, i), Data: body, ACL: openACL})
+				ops = append(ops, jute.NodeOp{Op: jute.OpCreate, Path: key(spec.Root, i),
+					Data: body, ACL: openACL})
 			}
 			return ops
 		}}
@@ -241,21 +243,21 @@ func fill(ctx context.Context, spec load.Spec) error {
 
 // drive runs a closed loop on each connection. It returns the merged tallies and the error of the
 // first session that failed.
-func drive(conns []*Conn, depth int, w window, mixOf func(i int) *mix) (*tally, error) {
-	errs, tallies := make([]error, len(conns)), make([]*tally, len(conns))
+func drive(conns []*Conn, depth int, w window, mixOf func(i int) *mix) (*stats, error) {
+	errs, sessionStats := make([]error, len(conns)), make([]*stats, len(conns))
 	var wg sync.WaitGroup
 	for i, c := range conns {
 		wg.Go(func() {
-			s := &session{c: c, mix: mixOf(i), window: w, seen: newTally(), sent: make([]time.Time, depth)}
-			errs[i], tallies[i] = s.run(), s.seen
+			s := &session{c: c, mix: mixOf(i), window: w, seen: newStats(), sent: make([]time.Time, depth)}
+			errs[i], sessionStats[i] = s.run(), s.seen
 		})
 	}
 	wg.Wait()
-	all := newTally()
-	for _, t := range tallies {
+	all := newStats()
+	for _, t := range sessionStats {
 		all.merge(t)
 	}
-	return all, firstOf(errs)
+	return all, firstError(errs)
 }
 
 // Closed runs the "closed" workload, in which each of spec.Sessions sessions keeps spec.Depth
@@ -268,13 +270,15 @@ func Closed(ctx context.Context, spec load.Spec, out *load.Out) error {
 	if err != nil {
 		return err
 	}
-	defer cut(conns)
-	defer context.AfterFunc(ctx, func() { cut(conns) })()
+	defer disconnectAll(conns)
+	defer context.AfterFunc(ctx, func() { disconnectAll(conns) })()
 	w := windowOf(spec)
 	marks := markWindow(w, out)
-	paths, body, run := keys(spec.Root, spec.Keys), value(spec.Size), strconv.FormatInt(time.Now().UnixMilli(), 36)
+	paths, body, run := keys(spec.Root, spec.Keys), value(spec.Size),
+		strconv.FormatInt(time.Now().UnixMilli(), 36)
 	seen, err := drive(conns, spec.Depth, w, func(i int) *mix {
-		return &mix{op: spec.Op, keys: paths, value: body, rng: rand.New(rand.NewPCG(uint64(i), 5)), dir: fmt.Sprintf("%s/new/%s-%d-", spec.Root, run, i)}
+		return &mix{op: spec.Op, keys: paths, value: body, rng: rand.New(rand.NewPCG(uint64(i), 5)),
+			dir: fmt.Sprintf("%s/new/%s-%d-", spec.Root, run, i)}
 	})
 	if err := errors.Join(<-marks, err); err != nil {
 		return err

@@ -34,31 +34,31 @@ type Conn struct {
 	id   zkclient.Session // owned by the receiver
 }
 
-// Dialing holds the options of Dial.
-type Dialing struct {
+// DialOptions holds the options of Dial.
+type DialOptions struct {
 	Source net.IP           // the local address; if nil, the system chooses one
 	Buffer int              // the initial read buffer size; the default is 4 KiB
 	Resume zkclient.Session // the session to resume; if zero, a new session is opened
 	TLS    *tls.Config      // if nil, the connection is plaintext
 }
 
-// Dial connects to a server and opens or resumes a session. It returns zkclient.ErrExpired if the session
-// cannot be resumed.
-func Dial(ctx context.Context, addr string, how Dialing) (*Conn, error) {
+// Dial connects to a server and opens or resumes a session. It returns zkclient.ErrExpired if the
+// session cannot be resumed.
+func Dial(ctx context.Context, addr string, opts DialOptions) (*Conn, error) {
 	dialer := net.Dialer{KeepAlive: -1}
-	if how.Source != nil {
-		dialer.LocalAddr = &net.TCPAddr{IP: how.Source}
+	if opts.Source != nil {
+		dialer.LocalAddr = &net.TCPAddr{IP: opts.Source}
 	}
 	nc, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	if how.TLS != nil {
-		nc = tls.Client(nc, how.TLS)
+	if opts.TLS != nil {
+		nc = tls.Client(nc, opts.TLS)
 	}
 	stop := context.AfterFunc(ctx, func() { nc.Close() })
-	c := &Conn{nc: nc, in: make([]byte, max(how.Buffer, 256)), id: how.Resume}
-	if how.Buffer == 0 {
+	c := &Conn{nc: nc, in: make([]byte, max(opts.Buffer, 256)), id: opts.Resume}
+	if opts.Buffer == 0 {
 		c.in = make([]byte, 4<<10)
 	}
 	err = c.handshake()
@@ -160,7 +160,8 @@ func parseReply(b []byte) (Reply, error) {
 	if len(b) < 16 {
 		return Reply{}, fmt.Errorf("reply too short (%d bytes)", len(b))
 	}
-	return Reply{Xid: int32(binary.BigEndian.Uint32(b)), Code: jute.Code(binary.BigEndian.Uint32(b[12:])), Body: b[16:]}, nil
+	return Reply{Xid: int32(binary.BigEndian.Uint32(b)),
+		Code: jute.Code(binary.BigEndian.Uint32(b[12:])), Body: b[16:]}, nil
 }
 
 // Buffered reports whether a complete frame is buffered, so that Receive need not read.
@@ -249,8 +250,8 @@ func (c *Conn) Sync(path string) error {
 // Identity returns the session's identity. Only the receiving goroutine may call it.
 func (c *Conn) Identity() zkclient.Session { return c.id }
 
-// Within sets a deadline of d from now for all reads and writes. Zero removes the deadline.
-func (c *Conn) Within(d time.Duration) {
+// SetTimeout sets a deadline of d from now for all reads and writes. Zero removes the deadline.
+func (c *Conn) SetTimeout(d time.Duration) {
 	var t time.Time
 	if d > 0 {
 		t = time.Now().Add(d)
@@ -269,5 +270,5 @@ func (c *Conn) Close() error {
 	return errors.Join(err, c.nc.Close())
 }
 
-// Cut closes the connection and lets the session expire. Any goroutine may call it.
-func (c *Conn) Cut() { c.nc.Close() }
+// Disconnect closes the connection and lets the session expire. Any goroutine may call it.
+func (c *Conn) Disconnect() { c.nc.Close() }

@@ -10,77 +10,79 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Connect is the workload "connect": spec.Sessions workers, each of which connects, opens a session
-// and closes it, again and again. Latency is that of the three together.
+// Connect runs the "connect" workload, in which spec.Sessions workers repeatedly connect, open a
+// session and close it. Latency covers all three steps.
 func Connect(ctx context.Context, spec load.Spec, out *load.Out) error {
 	w := windowOf(spec)
 	marks := markWindow(w, out)
-	all, err := swarms(spec.Sessions)
+	all, err := eventLoops(spec.Sessions)
 	if err != nil {
 		return err
 	}
-	errs, tallies := make([]error, len(all)), make([]*tally, len(all))
+	errs, sessionStats := make([]error, len(all)), make([]*stats, len(all))
 	var wg sync.WaitGroup
 	for i, s := range all {
-		tallies[i] = newTally()
+		sessionStats[i] = newStats()
 		wg.Go(func() {
 			defer s.close()
-			errs[i] = visit(ctx, s, spec, w, tallies[i], i, len(all))
+			errs[i] = churnSessions(ctx, s, spec, w, sessionStats[i], i, len(all))
 		})
 	}
 	wg.Wait()
-	if err := errors.Join(<-marks, firstOf(errs), context.Cause(ctx)); err != nil {
+	if err := errors.Join(<-marks, firstError(errs), context.Cause(ctx)); err != nil {
 		return err
 	}
-	sum := newTally()
-	for _, t := range tallies {
+	sum := newStats()
+	for _, t := range sessionStats {
 		sum.merge(t)
 	}
-	return out.Result(load.Result{Count: sum.count, Seconds: w.until.Sub(w.from).Seconds(), Errors: sum.errors}, sum.latency)
+	return out.Result(load.Result{Count: sum.count, Seconds: w.until.Sub(w.from).Seconds(),
+		Errors: sum.errors}, sum.latency)
 }
 
-// visit has the seats of s, which are workers first, first+step and so on, come and go until the
-// window ends.
-func visit(ctx context.Context, s *swarm, spec load.Spec, w window, t *tally, first, step int) error {
-	began := make([]time.Time, len(s.peers))
-	visits := make([]int, len(s.peers))
-	under := 0 // way
-	next := func(seat int) error {
-		s.hangUp(seat)
-		if began[seat] = time.Now(); !began[seat].Before(w.until) {
-			under--
+// churnSessions opens and closes sessions on every slot of s until the window ends. The slots are
+// the workers first, first+step, and so on.
+func churnSessions(ctx context.Context, s *eventLoop, spec load.Spec, w window, t *stats, first,
+	step int) error {
+	began := make([]time.Time, len(s.sockets))
+	connects := make([]int, len(s.sockets))
+	inFlight := 0
+	next := func(slot int) error {
+		s.disconnect(slot)
+		if began[slot] = time.Now(); !began[slot].Before(w.until) {
+			inFlight--
 			return nil
 		}
-		worker := first + seat*step
-		visits[seat]++
-		return s.dial(seat, spec.Servers[(worker+visits[seat])%len(spec.Servers)], worker)
+		worker := first + slot*step
+		connects[slot]++
+		return s.dial(slot, spec.Servers[(worker+connects[slot])%len(spec.Servers)], worker)
 	}
-	s.opened = func(seat int) error {
-		s.peers[seat].closing = true
-		return s.write(seat, closing)
+	s.onOpen = func(slot int) error {
+		s.sockets[slot].closing = true
+		return s.write(slot, closeFrame)
 	}
-	s.heard = func(seat int, r Reply) error {
+	s.onReply = func(slot int, r Reply) error {
 		switch now := time.Now(); {
 		case !w.has(now):
 		case r.Code != jute.CodeOK:
 			t.fail(r.Code)
 		default:
 			t.count++
-			t.latency.Add(now.Sub(began[seat]))
+			t.latency.Add(now.Sub(began[slot]))
 		}
-		return next(seat)
+		return next(slot)
 	}
-	s.lost = func(seat int, why error) error {
+	s.onLost = func(slot int, cause error) error {
 		if w.has(time.Now()) {
-			t.errors[why.Error()]++
+			t.errors[cause.Error()]++
 		}
-		return next(seat)
+		return next(slot)
 	}
-	for seat := range s.peers {
-		under++
-		if err := next(seat); err != nil {
+	for slot := range s.sockets {
+		inFlight++
+		if err := next(slot); err != nil {
 			return err
 		}
 	}
-	return s.run(func() bool { return under > 0 && ctx.Err() == nil })
+	return s.run(func() bool { return inFlight > 0 && ctx.Err() == nil })
 }

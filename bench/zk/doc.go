@@ -1,8 +1,8 @@
-// Package zk puts load on anything that speaks ZooKeeper's client protocol. Its sessions are bare
-// TCP connections: no pings, no reconnects, no queues between goroutines. A session's goroutine
-// reads replies and sends the next requests, all that it can in one write, so that the generator
-// costs little beside the servers on a small machine.
+// Package zk generates load for any server of ZooKeeper's client protocol. Its sessions are plain
+// TCP connections without pings, reconnects or queues between goroutines. Each session's goroutine
+// reads replies and sends the next requests in one write, so that the generator takes little CPU
+// time from the servers.
 //
-// A session asks for a timeout of 40 seconds, and no workload leaves one silent for as long: that
-// is why there are no pings.
+// Sessions request a timeout of 40 seconds. Only the watcher workloads stay idle long enough to
+// need pings.
 package zk

@@ -14,19 +14,19 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// createSequential is an ephemeral, sequential znode.
+// createSequential is the create flag for an ephemeral sequential znode.
 const createSequential = 3
 
-// Locks is the workload "locks": spec.Sessions clients take and release spec.Locks locks by
-// ZooKeeper's recipe. A cycle is one of each; latency is that of taking. It fails if two clients
-// ever hold the same lock.
+// Locks runs the "locks" workload, in which spec.Sessions clients acquire and release spec.Locks
+// locks with ZooKeeper's recipe. Latency covers only the acquisition. The workload fails if two
+// clients hold the same lock.
 func Locks(ctx context.Context, spec load.Spec, out *load.Out) error {
 	conns, err := open(ctx, spec, spec.Sessions, 4<<10)
 	if err != nil {
 		return err
 	}
-	defer cut(conns)
-	defer context.AfterFunc(ctx, func() { cut(conns) })()
+	defer disconnectAll(conns)
+	defer context.AfterFunc(ctx, func() { disconnectAll(conns) })()
 	base := spec.Root + "/locks-" + strconv.FormatInt(time.Now().UnixMilli(), 36)
 	for i := range spec.Locks {
 		if err := mkdir(conns[0], base+"/"+strconv.Itoa(i)); err != nil {
@@ -36,36 +36,37 @@ func Locks(ctx context.Context, spec load.Spec, out *load.Out) error {
 	w := windowOf(spec)
 	marks := markWindow(w, out)
 	holders := make([]atomic.Int32, spec.Locks)
-	tallies, errs := make([]*tally, len(conns)), make([]error, len(conns))
+	sessionStats, errs := make([]*stats, len(conns)), make([]error, len(conns))
 	var wg sync.WaitGroup
 	for i, c := range conns {
-		l := &locker{c: c, dir: base + "/" + strconv.Itoa(i%spec.Locks), holders: &holders[i%spec.Locks], seen: newTally()}
-		tallies[i] = l.seen
+		l := &locker{c: c, dir: base + "/" + strconv.Itoa(i%spec.Locks),
+			holders: &holders[i%spec.Locks], seen: newStats()}
+		sessionStats[i] = l.seen
 		wg.Go(func() {
 			if errs[i] = l.run(w); errs[i] != nil {
-				c.Cut() // or the others would wait for it
+				c.Disconnect() // let the session expire, so that it stops blocking other clients
 			}
 		})
 	}
 	wg.Wait()
-	if err := errors.Join(<-marks, firstOf(errs)); err != nil {
+	if err := errors.Join(<-marks, firstError(errs)); err != nil {
 		return err
 	}
-	all := newTally()
-	for _, t := range tallies {
+	all := newStats()
+	for _, t := range sessionStats {
 		all.merge(t)
 	}
 	closeAll(conns)
 	return out.Result(load.Result{Count: all.count, Seconds: w.until.Sub(w.from).Seconds()}, all.latency)
 }
 
-// locker is one client; its connection is its own goroutine's.
+// locker is one lock client. Only its goroutine uses the connection.
 type locker struct {
 	c       *Conn
 	dir     string
-	holders *atomic.Int32 // of the lock, over all clients of this process
-	seen    *tally
-	gone    map[string]bool // znodes whose watches have fired in this cycle
+	holders *atomic.Int32 // the number of clients that hold the lock
+	seen    *stats
+	deleted map[string]bool // znodes whose watches have fired in this cycle
 }
 
 func (l *locker) run(w window) error {
@@ -74,7 +75,7 @@ func (l *locker) run(w window) error {
 		if !began.Before(w.until) {
 			return nil
 		}
-		node, err := l.take()
+		node, err := l.acquire()
 		if err != nil {
 			return fmt.Errorf("acquire the lock: %w", err)
 		}
@@ -85,7 +86,7 @@ func (l *locker) run(w window) error {
 			return errors.New("mutual exclusion violated: two clients hold the lock")
 		}
 		l.holders.Add(-1)
-		if _, err := l.ask(jute.NodeOp{Op: jute.OpDelete, Path: node, Version: -1}); err != nil {
+		if _, err := l.mustSucceed(jute.NodeOp{Op: jute.OpDelete, Path: node, Version: -1}); err != nil {
 			return fmt.Errorf("release the lock: %w", err)
 		}
 		if w.has(time.Now()) {
@@ -94,8 +95,8 @@ func (l *locker) run(w window) error {
 	}
 }
 
-// ask is for requests that are not expected to fail.
-func (l *locker) ask(op jute.NodeOp) (*jute.Decoder, error) {
+// mustSucceed sends a request, and converts an error code to an error.
+func (l *locker) mustSucceed(op jute.NodeOp) (*jute.Decoder, error) {
 	r, err := l.c.Do(&op, l.event)
 	if err == nil && r.Code != jute.CodeOK {
 		err = fmt.Errorf("%s %s: code %d", op.Op, op.Path, r.Code)
@@ -103,18 +104,19 @@ func (l *locker) ask(op jute.NodeOp) (*jute.Decoder, error) {
 	return jute.NewDecoder(r.Body), err
 }
 
-func (l *locker) event(e jute.WatcherEvent) { l.gone[e.Path] = true }
+func (l *locker) event(e jute.WatcherEvent) { l.deleted[e.Path] = true }
 
-// take returns the znode that holds the lock.
-func (l *locker) take() (string, error) {
-	l.gone = make(map[string]bool)
-	d, err := l.ask(jute.NodeOp{Op: jute.OpCreate, Path: l.dir + "/lock-", ACL: openACL, Flags: createSequential})
+// acquire waits for the lock, and returns the client's lock znode.
+func (l *locker) acquire() (string, error) {
+	l.deleted = make(map[string]bool)
+	d, err := l.mustSucceed(jute.NodeOp{Op: jute.OpCreate, Path: l.dir + "/lock-", ACL: openACL,
+		Flags: createSequential})
 	if err != nil {
 		return "", err
 	}
 	node := d.String()
 	for d.Err() == nil {
-		if d, err = l.ask(jute.NodeOp{Op: jute.OpGetChildren, Path: l.dir}); err != nil {
+		if d, err = l.mustSucceed(jute.NodeOp{Op: jute.OpGetChildren, Path: l.dir}); err != nil {
 			return "", err
 		}
 		names := d.Strings()
@@ -131,7 +133,7 @@ func (l *locker) take() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		for r.Code == jute.CodeOK && !l.gone[before] {
+		for r.Code == jute.CodeOK && !l.deleted[before] {
 			if err := l.waitEvent(); err != nil {
 				return "", err
 			}

@@ -12,20 +12,19 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// pacedRoom is how many requests a session may have under way in an open loop. What would come on
-// top is shed by the generator.
-const pacedRoom = 1024
+// maxPacedInFlight limits the requests in flight per session of an open loop. The generator drops
+// requests above the limit.
+const maxPacedInFlight = 1024
 
-// arrival is a request under way in an open loop.
+// arrival is a request in flight in an open loop.
 type arrival struct{ due time.Time }
 
-// Paced is the workload "paced": an open loop. Requests come at spec.Rate, whether or not earlier
-// ones are answered, and latency counts from when a request was due, so that a server's pause is
-// seen by all who would have come in it. Depth is of no use here.
+// Paced runs the "paced" workload, an open loop. It sends spec.Rate requests per second without
+// waiting for replies. Latency counts from the time when a request was due, so a stall affects
+// every request that falls into it.
 //
-// With a rate beyond what the servers carry it is the workload "overload": then latency counts from
-// when the request was given to the connection, and the value "shed" is the share that found
-// pacedRoom requests of its session under way.
+// The "overload" workload uses a rate that the servers cannot sustain. Its latency counts from the
+// time when a request was queued, and the value "shed" is the share of dropped requests.
 func Paced(ctx context.Context, spec load.Spec, out *load.Out) error {
 	if err := prepare(ctx, spec); err != nil {
 		return err
@@ -34,28 +33,29 @@ func Paced(ctx context.Context, spec load.Spec, out *load.Out) error {
 	if err != nil {
 		return err
 	}
-	defer cut(conns)
-	defer context.AfterFunc(ctx, func() { cut(conns) })()
+	defer disconnectAll(conns)
+	defer context.AfterFunc(ctx, func() { disconnectAll(conns) })()
 	w := windowOf(spec)
 	marks := markWindow(w, out)
 	paths, body := keys(spec.Root, spec.Keys), value(spec.Size)
 	sessions, errs := make([]*paced, len(conns)), make([]error, len(conns))
 	var wg sync.WaitGroup
-	start, every := time.Now(), time.Duration(float64(len(conns))/spec.Rate*1e9)
+	start, interval := time.Now(), time.Duration(float64(len(conns))/spec.Rate*1e9)
 	for i, c := range conns {
 		s := &paced{
-			c: c, window: w, seen: newTally(), under: make(chan arrival, pacedRoom), every: every, asDue: spec.Kind != "overload",
-			due: start.Add(every * time.Duration(i) / time.Duration(len(conns))),
+			c: c, window: w, seen: newStats(), inFlight: make(chan arrival, maxPacedInFlight),
+			interval: interval, fromDueTime: spec.Kind != "overload",
+			due: start.Add(interval * time.Duration(i) / time.Duration(len(conns))),
 			mix: &mix{op: spec.Op, keys: paths, value: body, rng: rand.New(rand.NewPCG(uint64(i), 6))},
 		}
 		sessions[i] = s
 		wg.Go(func() { errs[i] = s.run() })
 	}
 	wg.Wait()
-	if err := errors.Join(<-marks, firstOf(errs)); err != nil {
+	if err := errors.Join(<-marks, firstError(errs)); err != nil {
 		return err
 	}
-	all, shed := newTally(), int64(0)
+	all, shed := newStats(), int64(0)
 	for _, s := range sessions {
 		all.merge(s.seen)
 		shed += s.shed
@@ -64,56 +64,57 @@ func Paced(ctx context.Context, spec load.Spec, out *load.Out) error {
 	closeAll(conns)
 	return out.Result(load.Result{
 		Count: all.count, Seconds: seconds, Errors: all.errors,
-		Values: map[string]float64{"offered": spec.Rate, "shed": float64(shed) / (spec.Rate * (spec.Warmup + spec.Duration).Seconds())},
+		Values: map[string]float64{"offered": spec.Rate,
+			"shed": float64(shed) / (spec.Rate * (spec.Warmup + spec.Duration).Seconds())},
 	}, all.latency)
 }
 
 // paced is one session of an open loop.
 type paced struct {
-	c      *Conn
-	mix    *mix
-	window window
-	seen   *tally // of the receiver
-	under  chan arrival
-	every  time.Duration
-	due    time.Time // of the sender: when the next request is due
-	asDue  bool      // latency counts from then
-	shed   int64     // of the sender
+	c           *Conn
+	mix         *mix
+	window      window
+	seen        *stats // owned by the receiver
+	inFlight    chan arrival
+	interval    time.Duration
+	due         time.Time // the due time of the next request; owned by the sender
+	fromDueTime bool      // latency counts from the due time
+	shed        int64     // owned by the sender
 }
 
 func (s *paced) run() error {
 	var sending error
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		defer close(s.under)
+		defer close(s.inFlight)
 		if sending = s.send(); sending != nil {
-			s.c.Cut() // or the receiver would wait for replies to what was not sent
+			s.c.Disconnect() // unblock the receiver, which waits for replies to unsent requests
 		}
 	})
 	err := s.receive()
 	if err != nil {
-		s.c.Cut()
-		for range s.under { // lets the sender end
+		s.c.Disconnect()
+		for range s.inFlight { // drain until the sender exits
 		}
 	}
 	wg.Wait()
 	return errors.Join(err, sending)
 }
 
-// send queues what is due, about once in a millisecond.
+// send sends all due requests, at most once per millisecond.
 func (s *paced) send() error {
 	for {
 		now := time.Now()
 		if !now.Before(s.window.until) {
 			return nil
 		}
-		for ; !s.due.After(now); s.due = s.due.Add(s.every) {
+		for ; !s.due.After(now); s.due = s.due.Add(s.interval) {
 			a := arrival{now}
-			if s.asDue {
+			if s.fromDueTime {
 				a.due = s.due
 			}
 			select {
-			case s.under <- a:
+			case s.inFlight <- a:
 				s.mix.queue(s.c)
 			default:
 				s.shed++
@@ -126,9 +127,9 @@ func (s *paced) send() error {
 	}
 }
 
-// receive reads a reply for each arrival, until there are no more.
+// receive reads one reply per arrival, until the sender exits.
 func (s *paced) receive() error {
-	for a := range s.under {
+	for a := range s.inFlight {
 		r, err := s.c.Receive()
 		if err != nil {
 			return fmt.Errorf("open loop: %w", err)

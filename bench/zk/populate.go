@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Populate is the workload "populate": it creates spec.Keys znodes, many with one request. The
-// marks tell the servers' memory.
+// Populate runs the "populate" workload, which creates spec.Keys znodes in batches. The runner
+// samples the servers' memory at its marks.
 func Populate(ctx context.Context, spec load.Spec, out *load.Out) error {
 	began := time.Now()
 	if err := out.Mark(load.MarkBegin); err != nil {
@@ -26,16 +26,17 @@ func Populate(ctx context.Context, spec load.Spec, out *load.Out) error {
 	return out.Result(load.Result{Count: int64(spec.Keys), Seconds: time.Since(began).Seconds()}, nil)
 }
 
-// attempt is how long Recover waits for one answer: a server that starts may take a connection and
-// leave it alone.
-const attempt = 150 * time.Millisecond
+// attemptTimeout limits each attempt of Recover, because a starting server may accept a connection
+// without responding.
+const attemptTimeout = 150 * time.Millisecond
 
-// Recover is the workload "recover": it waits for servers that were started at spec.Since with
-// spec.Keys keys. The value "write" is the time to the first acknowledged write, "read" that to the
-// first read of a key, in seconds.
+// Recover runs the "recover" workload, which waits for servers that were restarted at spec.Since
+// with spec.Keys keys. The values "read" and "write" are the seconds until the first successful
+// read and write.
 func Recover(ctx context.Context, spec load.Spec, out *load.Out) error {
 	since := time.Unix(0, spec.Since)
-	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute, errors.New("timed out waiting for the servers to restart"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute,
+		errors.New("timed out waiting for the servers to restart"))
 	defer cancel()
 	last := key(spec.Root, spec.Keys-1)
 	var read time.Duration
@@ -43,13 +44,13 @@ func Recover(ctx context.Context, spec load.Spec, out *load.Out) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		err := try(ctx, spec.Servers[n%len(spec.Servers)], func(c *Conn) error {
+		err := withSession(ctx, spec.Servers[n%len(spec.Servers)], func(c *Conn) error {
 			r, err := c.Do(&jute.NodeOp{Op: jute.OpGetData, Path: last}, nil)
 			if err != nil {
 				return err
 			}
 			if r.Code == jute.CodeNoNode {
-				return fmt.Errorf("%w: %s", errGone, last)
+				return fmt.Errorf("%w: %s", errLost, last)
 			}
 			if r.Code != jute.CodeOK {
 				return fmt.Errorf("code %d", r.Code)
@@ -57,33 +58,35 @@ func Recover(ctx context.Context, spec load.Spec, out *load.Out) error {
 			if read == 0 {
 				read = time.Since(since)
 			}
-			c.Within(2 * time.Second)
-			if r, err = c.Do(&jute.NodeOp{Op: jute.OpSetData, Path: last, Data: []byte("back"), Version: -1}, nil); err == nil && r.Code != jute.CodeOK {
+			c.SetTimeout(2 * time.Second)
+			if r, err = c.Do(&jute.NodeOp{Op: jute.OpSetData, Path: last, Data: []byte("back"),
+				Version: -1}, nil); err == nil && r.Code != jute.CodeOK {
 				err = fmt.Errorf("code %d", r.Code)
 			}
 			return err
 		})
-		if errors.Is(err, errGone) {
+		if errors.Is(err, errLost) {
 			return err
 		}
 		if err == nil {
 			wrote := time.Since(since)
-			return out.Result(load.Result{Count: 1, Seconds: wrote.Seconds(), Values: map[string]float64{"read": read.Seconds(), "write": wrote.Seconds()}}, nil)
+			return out.Result(load.Result{Count: 1, Seconds: wrote.Seconds(),
+				Values: map[string]float64{"read": read.Seconds(), "write": wrote.Seconds()}}, nil)
 		}
 		time.Sleep(2 * time.Millisecond)
 	}
 }
 
-var errGone = errors.New("znode lost")
+var errLost = errors.New("znode lost")
 
-func try(ctx context.Context, addr string, f func(*Conn) error) error {
-	dialing, cancel := context.WithTimeout(ctx, attempt)
+func withSession(ctx context.Context, addr string, f func(*Conn) error) error {
+	dialing, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	c, err := Dial(dialing, addr, Dialing{})
+	c, err := Dial(dialing, addr, DialOptions{})
 	if err != nil {
 		return err
 	}
-	defer c.Cut()
-	c.Within(attempt)
+	defer c.Disconnect()
+	c.SetTimeout(attemptTimeout)
 	return f(c)
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/strata-coord/strata/bench/load"
 )
 
-// Run puts the workload spec.Kind on the servers and writes its results. told is for Failover and
-// Part.
-func Run(ctx context.Context, spec load.Spec, out *load.Out, told io.Reader) error {
+// Run runs the workload spec.Kind and writes its results. Only Failover and WatcherProcess read
+// input.
+func Run(ctx context.Context, spec load.Spec, out *load.Out, input io.Reader) error {
 	switch spec.Kind {
 	case "closed":
 		return Closed(ctx, spec, out)
@@ -20,18 +20,18 @@ func Run(ctx context.Context, spec load.Spec, out *load.Out, told io.Reader) err
 		return Connect(ctx, spec, out)
 	case "locks":
 		return Locks(ctx, spec, out)
-	case "crowd":
-		return Crowd(ctx, spec, out)
-	case "multitude":
-		return Multitude(ctx, spec, out)
-	case "part":
-		return Part(ctx, spec, out, told)
+	case "watchers":
+		return Watchers(ctx, spec, out)
+	case "many-watchers":
+		return MultiProcessWatchers(ctx, spec, out)
+	case "watcher-process":
+		return WatcherProcess(ctx, spec, out, input)
 	case "populate":
 		return Populate(ctx, spec, out)
 	case "recover":
 		return Recover(ctx, spec, out)
 	case "failover":
-		return Failover(ctx, spec, out, told)
+		return Failover(ctx, spec, out, input)
 	}
 	return fmt.Errorf("unknown workload %q", spec.Kind)
 }

@@ -13,14 +13,14 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// folders is the number of parent znodes that share the keys, which keeps child lists short.
-const folders = 256
+// parentCount is the number of parent znodes that share the keys, which keeps child lists short.
+const parentCount = 256
 
 var openACL = []jute.ACL{{Perms: 31, Scheme: jute.NullString{S: "world", Valid: true}, ID: "anyone"}}
 
 // key returns the path of key i below root.
 func key(root string, i int) string {
-	return root + "/keys/" + strconv.Itoa(i%folders) + "/" + strconv.Itoa(i)
+	return root + "/keys/" + strconv.Itoa(i%parentCount) + "/" + strconv.Itoa(i)
 }
 
 func keys(root string, n int) []string {
@@ -65,25 +65,25 @@ func open(ctx context.Context, spec load.Spec, n, buffer int) ([]*Conn, error) {
 	}
 	conns, errs := make([]*Conn, n), make([]error, n)
 	var wg sync.WaitGroup
-	const atATime = 64
-	for w := range min(atATime, n) {
+	const concurrency = 64
+	for w := range min(concurrency, n) {
 		wg.Go(func() {
-			for i := w; i < n; i += atATime {
+			for i := w; i < n; i += concurrency {
 				addr := spec.Servers[i%len(spec.Servers)]
 				conns[i], errs[i] = Dial(ctx, addr,
-					Dialing{Source: sourceOf(addr, i), Buffer: buffer, TLS: secure})
+					DialOptions{Source: sourceOf(addr, i), Buffer: buffer, TLS: secure})
 			}
 		})
 	}
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
-		cut(conns)
-		return nil, fmt.Errorf("open %d sessions: %w", n, firstOf(errs))
+		disconnectAll(conns)
+		return nil, fmt.Errorf("open %d sessions: %w", n, firstError(errs))
 	}
 	return conns, nil
 }
 
-func firstOf(errs []error) error {
+func firstError(errs []error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err
@@ -92,10 +92,10 @@ func firstOf(errs []error) error {
 	return nil
 }
 
-func cut(conns []*Conn) {
+func disconnectAll(conns []*Conn) {
 	for _, c := range conns {
 		if c != nil {
-			c.Cut()
+			c.Disconnect()
 		}
 	}
 }
@@ -103,11 +103,11 @@ func cut(conns []*Conn) {
 // closeAll closes the sessions concurrently. A session that cannot be closed expires later.
 func closeAll(conns []*Conn) {
 	var wg sync.WaitGroup
-	const atATime = 64
-	for w := range min(atATime, len(conns)) {
+	const concurrency = 64
+	for w := range min(concurrency, len(conns)) {
 		wg.Go(func() {
-			for i := w; i < len(conns); i += atATime {
-				conns[i].Within(sessionTimeout)
+			for i := w; i < len(conns); i += concurrency {
+				conns[i].SetTimeout(sessionTimeout)
 				_ = conns[i].Close() // errors after the measurement do not matter
 			}
 		})

@@ -18,10 +18,11 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// serve runs one member of Strata with a listener and returns its address.
+// serve starts one member with a ZooKeeper listener, and returns the listener's address.
 func serve(t *testing.T) string {
 	t.Helper()
-	node, err := coord.Open(t.Context(), coord.Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)})
+	node, err := coord.Open(t.Context(), coord.Config{Name: "one", Dir: t.TempDir(),
+		Bind: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +38,8 @@ func serve(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server, err := zkcompat.Listen(zkcompat.Config{Listen: l, Tier: node.Tier(), Sessions: node.Sessions(), Logger: slog.New(slog.DiscardHandler)})
+	server, err := zkcompat.Listen(zkcompat.Config{Listen: l, Tier: node.Tier(),
+		Sessions: node.Sessions(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,11 +53,11 @@ func serve(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// drive runs a workload and returns its results and how many marks came before each.
+// drive runs a workload, and returns its results and the number of marks before each.
 func drive(t *testing.T, spec load.Spec) (results []load.Result, marks []int) {
 	t.Helper()
 	var b bytes.Buffer
-	// The line that a failover waits for is there at once: nobody is killed.
+	// Confirm the failover's leader failure immediately, without killing a server.
 	if err := zk.Run(t.Context(), spec, load.NewOut(&b), bytes.NewReader([]byte("killed\n"))); err != nil {
 		t.Fatalf("%s: %v", spec.Kind, err)
 	}
@@ -75,109 +77,113 @@ func drive(t *testing.T, spec load.Spec) (results []load.Result, marks []int) {
 	}
 }
 
-// TestWorkloads runs every workload for a moment, against a member of Strata in this process.
-func TestWorkloads(t *testing.T) {
+func TestEveryWorkloadProducesResult(t *testing.T) {
 	addr := serve(t)
-	base := load.Spec{Servers: []string{addr}, Root: "/bench", Sessions: 3, Depth: 4, Keys: 300, Size: 100, Duration: 100 * time.Millisecond, Rate: 2000}
+	base := load.Spec{Servers: []string{addr}, Root: "/bench", Sessions: 3, Depth: 4, Keys: 300,
+		Size: 100, Duration: 100 * time.Millisecond, Rate: 2000}
 	for _, c := range []struct {
 		kind, op string
 		marks    int
 	}{
-		{"closed", "set", 2}, {"closed", "create", 2}, {"closed", "get", 2}, {"closed", "mixed", 2}, {"paced", "set", 2}, {"overload", "set", 2},
+		{"closed", "set", 2}, {"closed", "create", 2}, {"closed", "get", 2}, {"closed", "mixed", 2},
+		{"closed", "mixed-watch", 2}, {"paced", "set", 2}, {"overload", "set", 2},
 		{"connect", "", 2}, {"locks", "", 2}, {"failover", "", 1}, {"recover", "", 0},
 	} {
 		spec := base
 		spec.Kind, spec.Op, spec.Locks, spec.Since = c.kind, c.op, 2, time.Now().UnixNano()
 		results, marks := drive(t, spec)
 		if len(results) != 1 || marks[0] != c.marks {
-			t.Fatalf("%s %s: %d results, marks %v", c.kind, c.op, len(results), marks)
+			t.Fatalf("%s %s: %d results with marks %v, want one with %d", c.kind, c.op,
+				len(results), marks, c.marks)
 		}
 		r := results[0]
 		if r.Count == 0 || r.Seconds <= 0 || len(r.Errors) > 0 {
-			t.Errorf("%s %s: %d operations in %v s, errors %v", c.kind, c.op, r.Count, r.Seconds, r.Errors)
+			t.Errorf("%s %s: %d operations in %v s, errors %v; want some operations and no errors",
+				c.kind, c.op, r.Count, r.Seconds, r.Errors)
 		}
 		if c.marks == 2 {
 			l, err := load.DecodeLatency(r.Latency)
 			if err != nil || l.Count() == 0 || l.At(1) <= 0 {
-				t.Errorf("%s %s: latency: %v", c.kind, c.op, err)
+				t.Errorf("%s %s: decode latency: error %v, want a non-empty histogram", c.kind, c.op, err)
 			}
 		}
 	}
 }
 
-func TestCrowd(t *testing.T) {
-	spec := load.Spec{Kind: "crowd", Servers: []string{serve(t)}, Root: "/bench", Sessions: 20, Rounds: 3, Size: 10}
+func TestWatchersReportIdleAndFanOut(t *testing.T) {
+	spec := load.Spec{Kind: "watchers", Servers: []string{serve(t)}, Root: "/bench", Sessions: 20,
+		Rounds: 3, Size: 10}
 	results, marks := drive(t, spec)
 	if len(results) != 2 || marks[0] != 2 || marks[1] != 2 {
-		t.Fatalf("%+v, marks %v", results, marks)
+		t.Fatalf("results = %+v with marks %v, want two with two marks each", results, marks)
 	}
 	if results[0].Name != "idle" || results[0].Count != 20 {
-		t.Errorf("%+v", results[0])
+		t.Errorf("first result = %+v, want 20 idle sessions", results[0])
 	}
 	if results[1].Name != "fanout" || results[1].Count != 60 || results[1].Values["last"] <= 0 {
-		t.Errorf("%+v", results[1])
+		t.Errorf("second result = %+v, want a fan-out with 60 reads", results[1])
 	}
 }
 
-// TestPart: part of a crowd arms its watches, says so, and tells of one round.
-func TestPart(t *testing.T) {
+func TestWatcherProcessReportsEachRound(t *testing.T) {
 	addr := serve(t)
-	// The crowd makes the znode that is watched.
-	drive(t, load.Spec{Kind: "crowd", Servers: []string{addr}, Root: "/bench", Sessions: 1})
-	in, tell := io.Pipe()
-	say, out := io.Pipe()
+	// The watchers workload creates the watched znode.
+	drive(t, load.Spec{Kind: "watchers", Servers: []string{addr}, Root: "/bench", Sessions: 1})
+	in, inputWriter := io.Pipe()
+	outputReader, out := io.Pipe()
 	ended := make(chan error, 1)
 	go func() {
-		err := zk.Run(t.Context(), load.Spec{Kind: "part", Servers: []string{addr}, Root: "/bench", Sessions: 5}, load.NewOut(out), in)
+		err := zk.Run(t.Context(), load.Spec{Kind: "watcher-process", Servers: []string{addr},
+			Root: "/bench", Sessions: 5}, load.NewOut(out), in)
 		ended <- errors.Join(err, out.Close())
 	}()
-	lines := json.NewDecoder(say)
+	lines := json.NewDecoder(outputReader)
 	ready := func() {
 		var l load.Line
 		if err := lines.Decode(&l); err != nil || l.Mark != load.MarkReady {
-			t.Fatalf("%+v, %v", l, err)
+			t.Fatalf("line = %+v, %v; want a ready mark", l, err)
 		}
 	}
 	ready()
-	if _, err := io.WriteString(tell, "round\n"); err != nil {
+	if _, err := io.WriteString(inputWriter, "round\n"); err != nil {
 		t.Fatal(err)
 	}
 	ready()
 	before := time.Now()
-	c, err := zk.Dial(t.Context(), addr, zk.Dialing{})
+	c, err := zk.Dial(t.Context(), addr, zk.DialOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := c.Do(&jute.NodeOp{Op: jute.OpSetData, Path: "/bench/watched", Version: -1}, nil); err != nil || r.Code != jute.CodeOK {
-		t.Fatalf("%+v, %v", r, err)
+	if r, err := c.Do(&jute.NodeOp{Op: jute.OpSetData, Path: "/bench/watched", Version: -1},
+		nil); err != nil || r.Code != jute.CodeOK {
+		t.Fatalf("set = %+v, %v; want success", r, err)
 	}
 	var l load.Line
 	if err := lines.Decode(&l); err != nil || l.Result == nil || l.Result.Count != 5 {
-		t.Fatalf("%+v, %v", l, err)
+		t.Fatalf("line = %+v, %v; want a result for 5 watchers", l, err)
 	}
 	if last := time.UnixMicro(int64(l.Result.Values["last"] * 1e6)); last.Before(before.Truncate(time.Millisecond)) {
-		t.Errorf("the last one had read at %v, the set came at %v", last, before)
+		t.Errorf("last read at %v, want it after the write at %v", last, before)
 	}
-	if err := errors.Join(c.Close(), tell.Close(), <-ended); err != nil {
+	if err := errors.Join(c.Close(), inputWriter.Close(), <-ended); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestPopulate(t *testing.T) {
+func TestPopulateCreatesAllKeys(t *testing.T) {
 	addr := serve(t)
 	spec := load.Spec{Kind: "populate", Servers: []string{addr}, Root: "/bench", Keys: 1030, Size: 10}
 	if results, _ := drive(t, spec); results[0].Count != 1030 {
-		t.Errorf("%+v", results)
+		t.Errorf("populate = %+v, want 1030 keys", results)
 	}
-	// What is there is found: a closed loop of reads has no misses, and nothing is created again.
+	// Reads must find every key.
 	spec.Kind, spec.Op, spec.Sessions, spec.Depth, spec.Duration = "closed", "get", 2, 8, 50*time.Millisecond
 	if results, _ := drive(t, spec); results[0].Count == 0 || len(results[0].Errors) > 0 {
-		t.Errorf("%+v", results)
+		t.Errorf("reads = %+v, want some reads and no errors", results)
 	}
 }
 
-// TestNobodyListens: a workload without servers is an error, not a result.
-func TestNobodyListens(t *testing.T) {
+func TestWorkloadsFailWithoutServers(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -186,11 +192,12 @@ func TestNobodyListens(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, kind := range []string{"closed", "paced", "locks", "crowd", "populate", "none"} {
-		spec := load.Spec{Kind: kind, Op: "set", Servers: []string{addr}, Root: "/bench", Sessions: 1, Depth: 1, Keys: 1, Locks: 1, Rate: 1}
+	for _, kind := range []string{"closed", "paced", "locks", "watchers", "populate", "none"} {
+		spec := load.Spec{Kind: kind, Op: "set", Servers: []string{addr}, Root: "/bench",
+			Sessions: 1, Depth: 1, Keys: 1, Locks: 1, Rate: 1}
 		var b bytes.Buffer
 		if err := zk.Run(t.Context(), spec, load.NewOut(&b), nil); err == nil {
-			t.Errorf("%s: no error; it wrote %q", kind, b.String())
+			t.Errorf("%s succeeded with output %q, want an error", kind, b.String())
 		}
 	}
 }

@@ -1,17 +1,15 @@
-// Package driver has a system for service discovery do what bench/discovery asks for. It reads one
-// command a line, and answers each with its first word and the figures that it asks for, which are
-// times in nanoseconds:
+// Package driver runs the commands of the discovery scenario against one system. It reads one
+// command per line. Each response consists of the command's name and its durations in nanoseconds:
 //
-//	open CALLERS INSTANCES   instances 0 to INSTANCES-1 of a service are there, and so many callers
-//	                         follow it
-//	add N, change N, drop N  until all callers know that instance N is there, is at another address,
-//	                         or does not take calls any more
-//	lookup TIMES             one caller looks for an instance, so many times
-//	close                    the callers end
-//	fill N                   N instances of another service: until the last program has its answer,
-//	                         and until a caller at each server knows all of them
-//	clear                    they are gone again
+//	open CALLERS INSTANCES   register instances 0 to INSTANCES-1, and start CALLERS watchers
+//	add N, change N, drop N  register, move or remove instance N; returns the time until all
+//	                         callers have received the change
+//	lookup TIMES             pick an instance TIMES times in one caller; returns the total time
+//	close                    close the callers
+//	fill N                   register N instances of another service; returns the times until all
+//	                         are acknowledged, and until they are visible at every server
+//	clear                    remove those instances
 //
-// Programs in Java do the same: see bench/discovery/java/Driver.java. This is a module of its own,
-// without dependencies, as those of Strata and those of its peers use it.
+// bench/discovery/java/Driver.java implements the same protocol. This package is a separate module
+// without dependencies, because the drivers of both Strata and etcd import it.
 package driver

@@ -14,21 +14,22 @@ import (
 )
 
 const (
-	// programs register instances. Each makes one request at a time.
-	programs = 64
-	// followed is the service of the callers, and many the one that is filled.
-	followed, many = "api", "many"
-	// FirstPort is that of instances that were never changed.
+	// registrars is the number of clients that register instances. Each sends one request at a
+	// time.
+	registrars = 64
+	// Callers watch watchedService, and the fill command registers instances of bulkService.
+	watchedService, bulkService = "api", "many"
+	// FirstPort is the initial port of every instance.
 	FirstPort = 27100
-	// patience bounds how long callers may take to learn of anything.
-	patience = 3 * time.Minute
+	// propagationTimeout limits the time until all callers receive a change.
+	propagationTimeout = 3 * time.Minute
 )
 
-// Run carries out commands until in ends. What is registered then is left as it is.
+// Run executes commands until in reaches EOF. It does not remove the remaining registrations.
 func Run(ctx context.Context, s System, in io.Reader, out io.Writer) error {
 	d := &driver{system: s, ports: make(map[int]int)}
-	err := each(programs, func(n int) (err error) {
-		d.programs[n], err = s.Program(ctx, n%s.Servers())
+	err := each(registrars, func(n int) (err error) {
+		d.registrars[n], err = s.Registrar(ctx, n%s.Servers())
 		return err
 	})
 	if err != nil {
@@ -39,41 +40,42 @@ func Run(ctx context.Context, s System, in io.Reader, out io.Writer) error {
 	}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		words := strings.Fields(lines.Text())
-		took, err := d.carryOut(ctx, words)
+		took, err := d.execute(ctx, words)
 		if err != nil {
 			return fmt.Errorf("%s: %w", lines.Text(), err)
 		}
-		answer := words[0]
+		response := words[0]
 		for _, t := range took {
-			answer += " " + strconv.FormatInt(int64(t), 10)
+			response += " " + strconv.FormatInt(int64(t), 10)
 		}
-		if _, err := fmt.Fprintln(out, answer); err != nil {
+		if _, err := fmt.Fprintln(out, response); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// driver has the programs and callers of a system. All but heard belongs to Run.
+// driver holds the clients of a system. Only the goroutine of Run may call methods other than
+// onChange.
 type driver struct {
-	system   System
-	programs [programs]Program
-	callers  []Caller    // of followed
-	counters []Caller    // of many, one at each server
-	ports    map[int]int // of the changed instances, by number
-	filled   int
-	awaited  atomic.Pointer[awaited] // what the callers are to learn
+	system        System
+	registrars    [registrars]Registrar
+	callers       []Caller    // watchers of watchedService
+	counters      []Caller    // watchers of bulkService, one per server
+	ports         map[int]int // port offsets of changed instances, by instance number
+	filled        int
+	pendingChange atomic.Pointer[pendingChange] // the change that is being measured
 }
 
-// awaited is a change that each caller is to learn of.
-type awaited struct {
-	id, addr string        // addr as of Caller.Addr
-	knows    []atomic.Bool // by caller
+// pendingChange is a change that every caller must receive.
+type pendingChange struct {
+	id, addr string        // addr is the expected result of Caller.Addr
+	received []atomic.Bool // by caller
 	missing  atomic.Int64
-	last     chan time.Time // gets the time when none is missing
+	last     chan time.Time // receives the time at which missing reaches 0
 }
 
-func (d *driver) carryOut(ctx context.Context, words []string) ([]time.Duration, error) {
+func (d *driver) execute(ctx context.Context, words []string) ([]time.Duration, error) {
 	var ns []int
 	for _, w := range words[min(1, len(words)):] {
 		n, err := strconv.Atoi(w)
@@ -90,7 +92,7 @@ func (d *driver) carryOut(ctx context.Context, words []string) ([]time.Duration,
 	case "open2":
 		return nil, d.open(ctx, ns[0], ns[1])
 	case "add1", "change1", "drop1":
-		return d.tell(ctx, words[0], ns[0])
+		return d.propagate(ctx, words[0], ns[0])
 	case "lookup1":
 		began := time.Now()
 		err := d.callers[0].Lookup(ctx, ns[0])
@@ -107,7 +109,7 @@ func (d *driver) carryOut(ctx context.Context, words []string) ([]time.Duration,
 	return nil, errors.New("unknown command")
 }
 
-func (d *driver) instance(n int) Instance { return Instance{followed, n, FirstPort + d.ports[n]} }
+func (d *driver) instance(n int) Instance { return Instance{watchedService, n, FirstPort + d.ports[n]} }
 
 func (d *driver) open(ctx context.Context, callers, instances int) error {
 	if err := d.register(ctx, instances, d.instance); err != nil {
@@ -115,21 +117,21 @@ func (d *driver) open(ctx context.Context, callers, instances int) error {
 	}
 	all := make([]Caller, callers)
 	err := each(callers, func(n int) (err error) {
-		all[n], err = d.system.Caller(ctx, n%d.system.Servers(), followed, func() { d.heard(n) })
+		all[n], err = d.system.Caller(ctx, n%d.system.Servers(), watchedService, func() { d.onChange(n) })
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	d.callers = all
-	return until(ctx, all, instances)
+	return awaitInstances(ctx, all, instances)
 }
 
-// heard is called when a caller has learnt of something.
-func (d *driver) heard(n int) {
-	a := d.awaited.Load()
-	if a == nil || a.knows[n].Load() || d.callers[n].Addr(a.id) != a.addr ||
-		a.knows[n].Swap(true) {
+// onChange is called when caller n has received a change.
+func (d *driver) onChange(n int) {
+	a := d.pendingChange.Load()
+	if a == nil || a.received[n].Load() || d.callers[n].Addr(a.id) != a.addr ||
+		a.received[n].Swap(true) {
 		return
 	}
 	if a.missing.Add(-1) == 0 {
@@ -137,35 +139,35 @@ func (d *driver) heard(n int) {
 	}
 }
 
-// tell changes an instance, and returns how long it took until all callers knew.
-func (d *driver) tell(ctx context.Context, what string, n int) ([]time.Duration, error) {
-	act := d.programs[n%programs].Register
+// propagate changes an instance, and returns the time until all callers have received the change.
+func (d *driver) propagate(ctx context.Context, what string, n int) ([]time.Duration, error) {
+	act := d.registrars[n%registrars].Register
 	switch what {
 	case "change":
-		act = d.programs[n%programs].Change
+		act = d.registrars[n%registrars].Change
 		d.ports[n]++
 	case "drop":
-		act = d.programs[n%programs].Remove
+		act = d.registrars[n%registrars].Remove
 	}
 	i := d.instance(n)
-	a := &awaited{id: i.ID(), addr: i.Addr(), knows: make([]atomic.Bool, len(d.callers)),
+	a := &pendingChange{id: i.ID(), addr: i.Addr(), received: make([]atomic.Bool, len(d.callers)),
 		last: make(chan time.Time, 1)}
 	if what == "drop" {
 		a.addr = ""
 	}
 	a.missing.Store(int64(len(d.callers)))
-	d.awaited.Store(a)
+	d.pendingChange.Store(a)
 	began := time.Now()
 	acted := make(chan error, 1)
 	go func() { acted <- act(ctx, i) }()
-	late := time.NewTimer(patience)
-	defer late.Stop()
+	timeout := time.NewTimer(propagationTimeout)
+	defer timeout.Stop()
 	select {
 	case last := <-a.last:
 		return []time.Duration{last.Sub(began)}, <-acted
-	case <-late.C:
+	case <-timeout.C:
 		return nil, fmt.Errorf("%d callers were not notified within %v", a.missing.Load(),
-			patience)
+			propagationTimeout)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -176,28 +178,28 @@ func (d *driver) fill(ctx context.Context, n int) ([]time.Duration, error) {
 		d.counters = make([]Caller, d.system.Servers())
 		for s := range d.counters {
 			var err error
-			if d.counters[s], err = d.system.Caller(ctx, s, many, func() {}); err != nil {
+			if d.counters[s], err = d.system.Caller(ctx, s, bulkService, func() {}); err != nil {
 				return nil, err
 			}
 		}
 	}
 	began := time.Now()
 	if err := d.register(ctx, n, func(k int) Instance {
-		return Instance{many, k, FirstPort}
+		return Instance{bulkService, k, FirstPort}
 	}); err != nil {
 		return nil, err
 	}
-	answered := time.Since(began)
+	acknowledged := time.Since(began)
 	d.filled = n
-	err := until(ctx, d.counters, n)
-	return []time.Duration{answered, time.Since(began)}, err
+	err := awaitInstances(ctx, d.counters, n)
+	return []time.Duration{acknowledged, time.Since(began)}, err
 }
 
-// register has the programs register so many instances, each one after the other.
+// register registers n instances, spread over the registrars.
 func (d *driver) register(ctx context.Context, n int, instance func(int) Instance) error {
-	return each(programs, func(p int) error {
-		for k := p; k < n; k += programs {
-			if err := d.programs[p].Register(ctx, instance(k)); err != nil {
+	return each(registrars, func(p int) error {
+		for k := p; k < n; k += registrars {
+			if err := d.registrars[p].Register(ctx, instance(k)); err != nil {
 				return err
 			}
 		}
@@ -205,15 +207,15 @@ func (d *driver) register(ctx context.Context, n int, instance func(int) Instanc
 	})
 }
 
-// removals is how many are made at once: Strata's programs let callers finish before an instance is
-// gone, and one by one that would take long.
+// removals is the number of concurrent removals. Strata drains an instance before deleting it, so
+// sequential removal would be slow.
 const removals = 512
 
 func (d *driver) clear(ctx context.Context) error {
 	err := each(removals, func(first int) error {
 		for n := first; n < d.filled; n += removals {
-			i := Instance{many, n, FirstPort}
-			if err := d.programs[n%programs].Remove(ctx, i); err != nil {
+			i := Instance{bulkService, n, FirstPort}
+			if err := d.registrars[n%registrars].Remove(ctx, i); err != nil {
 				return err
 			}
 		}
@@ -222,12 +224,12 @@ func (d *driver) clear(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return until(ctx, d.counters, 0)
+	return awaitInstances(ctx, d.counters, 0)
 }
 
-// until returns when all callers know n instances.
-func until(ctx context.Context, callers []Caller, n int) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// awaitInstances waits until every caller has n instances.
+func awaitInstances(ctx context.Context, callers []Caller, n int) error {
+	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	for _, c := range callers {
 		for c.Len() != n {
@@ -242,7 +244,7 @@ func until(ctx context.Context, callers []Caller, n int) error {
 	return nil
 }
 
-// each runs f(0) to f(n-1) at the same time and returns their errors.
+// each runs f(0) to f(n-1) concurrently and joins their errors.
 func each(n int, f func(n int) error) error {
 	errs := make([]error, n)
 	var work sync.WaitGroup

@@ -5,45 +5,45 @@ import (
 	"fmt"
 )
 
-// Instance is one place where a service is offered. Nothing listens there.
+// Instance is one registration of a service. No server listens at its address.
 type Instance struct {
 	Service string
 	Number  int
-	Port    int // it changes with each change
+	Port    int // incremented by each change
 }
 
-// ID is unique, as Curator wants it.
+// ID returns an ID that is unique across services, as Curator requires.
 func (i Instance) ID() string { return fmt.Sprint(i.Service, i.Number) }
 
-// Addr is on loopback.
+// Addr returns the instance's loopback address.
 func (i Instance) Addr() string {
 	return fmt.Sprintf("127.1.%d.%d:%d", i.Number>>8&255, i.Number&255, i.Port)
 }
 
-// System is what is measured. Its methods may be called concurrently.
+// System is a discovery system under test. Its methods may be called concurrently.
 type System interface {
-	// Servers is how many there are to connect to.
+	// Servers returns the number of servers.
 	Servers() int
-	// Program connects a program that registers instances to a server, from 0.
-	Program(ctx context.Context, server int) (Program, error)
-	// Caller has a program follow a service. It calls heard after each change.
-	Caller(ctx context.Context, server int, service string, heard func()) (Caller, error)
+	// Registrar connects a registering client to the server with the given index.
+	Registrar(ctx context.Context, server int) (Registrar, error)
+	// Caller connects a client that watches a service, and calls onChange after each change.
+	Caller(ctx context.Context, server int, service string, onChange func()) (Caller, error)
 }
 
-// Program registers instances. Each method returns when the system has acknowledged it.
-type Program interface {
+// Registrar registers instances. Each method returns once the system has acknowledged the change.
+type Registrar interface {
 	Register(ctx context.Context, i Instance) error
 	Change(ctx context.Context, i Instance) error
 	Remove(ctx context.Context, i Instance) error
 }
 
-// Caller knows the instances of a service. Its methods may be called concurrently.
+// Caller is a client's view of a service. Its methods may be called concurrently.
 type Caller interface {
-	// Addr is where a call to that instance would go; empty: none would.
+	// Addr returns the address of an instance, or "" if the instance receives no calls.
 	Addr(id string) string
-	// Len is how many instances there are.
+	// Len returns the number of instances.
 	Len() int
-	// Lookup looks for an instance, so many times.
+	// Lookup picks an instance the given number of times.
 	Lookup(ctx context.Context, times int) error
 	Close() error
 }

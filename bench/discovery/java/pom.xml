@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- The systems of the JVM and their clients: ZooKeeper with Curator, and Eureka as Spring Cloud runs it.
-     bench/discovery/run copies the jars. -->
+     bench/run copies the jars. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <parent>

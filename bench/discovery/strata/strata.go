@@ -1,5 +1,5 @@
-// Package strata has Strata do what package driver asks for, by the Go API: in programs that are
-// members, or in agents of members elsewhere.
+// Package strata implements the discovery driver with Strata's Go API, on embedded members or on
+// agents.
 package strata
 
 import (
@@ -17,10 +17,10 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// Members are members in this process.
+// Members is a cluster that is embedded in this process.
 type Members struct{ nodes []*coord.Node }
 
-// Open starts n members with their data below dir, and returns when they serve.
+// Open starts n members with their data below dir, and waits until they are ready.
 func Open(ctx context.Context, dir string, n int) (_ *Members, err error) {
 	m := new(Members)
 	defer func() {
@@ -49,7 +49,7 @@ func Open(ctx context.Context, dir string, n int) (_ *Members, err error) {
 	return m, nil
 }
 
-// Close stops the members, and removes nothing.
+// Close stops the members and keeps their data.
 func (m *Members) Close() error {
 	var errs []error
 	for _, n := range m.nodes {
@@ -61,64 +61,64 @@ func (m *Members) Close() error {
 // Servers implements driver.System.
 func (m *Members) Servers() int { return len(m.nodes) }
 
-// Program implements driver.System.
-func (m *Members) Program(_ context.Context, server int) (driver.Program, error) {
-	return newProgram(m.nodes[server]), nil
+// Registrar implements driver.System.
+func (m *Members) Registrar(_ context.Context, server int) (driver.Registrar, error) {
+	return newRegistrar(m.nodes[server]), nil
 }
 
 // Caller implements driver.System.
 func (m *Members) Caller(
-	ctx context.Context, server int, service string, heard func(),
+	ctx context.Context, server int, service string, onChange func(),
 ) (driver.Caller, error) {
-	return follow(ctx, m.nodes[server], service, heard, func() error { return nil })
+	return follow(ctx, m.nodes[server], service, onChange, func() error { return nil })
 }
 
-// Agents are programs that use members elsewhere, at these addresses.
+// Agents holds the addresses of remote members. Each client is an agent of one of them.
 type Agents []string
 
 // Servers implements driver.System.
 func (a Agents) Servers() int { return len(a) }
 
-// Program implements driver.System.
-func (a Agents) Program(ctx context.Context, server int) (driver.Program, error) {
+// Registrar implements driver.System.
+func (a Agents) Registrar(ctx context.Context, server int) (driver.Registrar, error) {
 	node, err := agent.Open(ctx, agent.Config{Members: a[server : server+1]})
 	if err != nil {
 		return nil, err
 	}
-	return newProgram(node), nil
+	return newRegistrar(node), nil
 }
 
 // Caller implements driver.System.
 func (a Agents) Caller(
-	ctx context.Context, server int, service string, heard func(),
+	ctx context.Context, server int, service string, onChange func(),
 ) (driver.Caller, error) {
 	node, err := agent.Open(ctx, agent.Config{Members: a[server : server+1]})
 	if err != nil {
 		return nil, err
 	}
-	return follow(ctx, node, service, heard, node.Close)
+	return follow(ctx, node, service, onChange, node.Close)
 }
 
 func path(service string) string { return "/services/" + service }
 
-type program struct {
+type registrar struct {
 	node discovery.Node
 
 	mu         sync.Mutex
-	registered map[driver.Instance]*discovery.Registration // with port 0. Guarded by mu
+	registered map[driver.Instance]*discovery.Registration // by registrationKey; guarded by mu
 }
 
-func newProgram(node discovery.Node) *program {
-	return &program{node: node, registered: make(map[driver.Instance]*discovery.Registration)}
+func newRegistrar(node discovery.Node) *registrar {
+	return &registrar{node: node, registered: make(map[driver.Instance]*discovery.Registration)}
 }
 
-// of is an instance as it is found again when its port has changed.
-func of(i driver.Instance) driver.Instance {
+// registrationKey returns the instance without its port, which changes.
+func registrationKey(i driver.Instance) driver.Instance {
 	i.Port = 0
 	return i
 }
 
-func (p *program) Register(ctx context.Context, i driver.Instance) error {
+func (p *registrar) Register(ctx context.Context, i driver.Instance) error {
 	r, err := discovery.Register(ctx, p.node, path(i.Service),
 		discovery.Instance{ID: i.ID(), Addr: i.Addr()})
 	if err != nil {
@@ -126,48 +126,48 @@ func (p *program) Register(ctx context.Context, i driver.Instance) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.registered[of(i)] = r
+	p.registered[registrationKey(i)] = r
 	return nil
 }
 
-func (p *program) registration(i driver.Instance) *discovery.Registration {
+func (p *registrar) registration(i driver.Instance) *discovery.Registration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.registered[of(i)]
+	return p.registered[registrationKey(i)]
 }
 
-func (p *program) Change(ctx context.Context, i driver.Instance) error {
+func (p *registrar) Change(ctx context.Context, i driver.Instance) error {
 	return p.registration(i).Update(ctx, func(is *discovery.Instance) { is.Addr = i.Addr() })
 }
 
-func (p *program) Remove(_ context.Context, i driver.Instance) error {
+func (p *registrar) Remove(_ context.Context, i driver.Instance) error {
 	r := p.registration(i)
 	p.mu.Lock()
-	delete(p.registered, of(i))
+	delete(p.registered, registrationKey(i))
 	p.mu.Unlock()
 	return r.Close()
 }
 
 type caller struct {
 	*discovery.Watcher
-	stop  context.CancelFunc
-	over  chan struct{} // closed when heard is not called any more
-	leave func() error
+	stop       context.CancelFunc
+	done       chan struct{} // closed after the last call of onChange
+	disconnect func() error
 }
 
 func follow(
-	ctx context.Context, node discovery.Reader, service string, heard func(), leave func() error,
+	ctx context.Context, node discovery.Reader, service string, onChange func(), disconnect func() error,
 ) (driver.Caller, error) {
 	w, err := discovery.Follow(ctx, node, path(service))
 	if err != nil {
-		return nil, errors.Join(err, leave())
+		return nil, errors.Join(err, disconnect())
 	}
 	following, stop := context.WithCancel(context.Background())
-	c := &caller{w, stop, make(chan struct{}), leave}
+	c := &caller{w, stop, make(chan struct{}), disconnect}
 	go func() {
-		defer close(c.over)
+		defer close(c.done)
 		for range w.Changes(following) {
-			heard()
+			onChange()
 		}
 	}()
 	return c, nil
@@ -185,7 +185,7 @@ func (c *caller) Len() int {
 	if s := c.Set(); s.Rule() == discovery.Live {
 		return s.Len()
 	}
-	return len(c.Instances()) // without those that it keeps
+	return len(c.Instances()) // excludes instances that mass-loss protection retains
 }
 
 func (c *caller) Lookup(_ context.Context, times int) error {
@@ -199,13 +199,13 @@ func (c *caller) Lookup(_ context.Context, times int) error {
 
 func (c *caller) Close() error {
 	c.stop()
-	<-c.over
+	<-c.done
 	c.Watcher.Close()
-	return c.leave()
+	return c.disconnect()
 }
 
-// Drive does what package driver asks for, until stdin ends. servers are members' addresses; none:
-// three members start here, with their data in the working directory.
+// Drive executes driver commands until stdin is closed. servers are the members' addresses. If
+// there are none, it embeds three members, with their data in the working directory.
 func Drive(ctx context.Context, servers []string) error {
 	if len(servers) > 0 {
 		return driver.Run(ctx, Agents(servers), os.Stdin, os.Stdout)

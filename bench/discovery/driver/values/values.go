@@ -1,5 +1,5 @@
-// Package values has a system for configuration do what bench/config compares: programs follow one
-// value, which changes. It is here, and not beside bench/config, as the systems are in two modules.
+// Package values is the workload of the config comparison, in which clients subscribe to one
+// changing value. It is in this module because both the Strata and the etcd driver import it.
 package values
 
 import (
@@ -14,65 +14,65 @@ import (
 	"time"
 )
 
-// System is what is measured. Its methods may be called concurrently.
+// System is a configuration store under test. Its methods may be called concurrently.
 type System interface {
-	// Put gives the value another content.
+	// Put replaces the value.
 	Put(ctx context.Context, value []byte) error
-	// Follow connects a program that always has the latest content until ctx ends, and calls heard
-	// with each. It returns when the program has the first one.
-	Follow(ctx context.Context, program int, heard func(value []byte)) error
-	// Read reads the value so many times, as a program does that needs it often.
+	// Follow connects a client that calls onValue with each version until ctx is canceled. It
+	// returns once the client has the current version.
+	Follow(ctx context.Context, client int, onValue func(value []byte)) error
+	// Read reads the value the given number of times, in the fastest way that the system offers.
 	Read(ctx context.Context, times int) error
-	// ReadLatest does so with all that was acknowledged before.
+	// ReadLatest is like Read, but linearizable.
 	ReadLatest(ctx context.Context, times int) error
-	// Versions reads the last n contents. Error: ErrNone.
+	// Versions reads the last n versions, or returns ErrNoHistory.
 	Versions(ctx context.Context, n int) error
 }
 
-// ErrNone says that a system keeps no former contents.
-var ErrNone = errors.New("the system keeps no version history")
+// ErrNoHistory means that the system does not keep previous versions.
+var ErrNoHistory = errors.New("the system keeps no version history")
 
-// Plan is how much is done.
+// Plan sets the size of a run.
 type Plan struct {
-	Programs int // that follow the value
-	Writes   int // that are measured, after a tenth as many
+	Clients  int // the number of subscribers
+	Writes   int // measured writes; a tenth as many warm up the system
 	Versions int
-	Size     int // of the value, in bytes
+	Size     int // the value size in bytes
 }
 
-// Figures are times in nanoseconds.
-type Figures struct {
-	Last       []float64 // from each write to the moment when the last program has it
+// Results holds durations in nanoseconds.
+type Results struct {
+	Last       []float64 // from each write until the last client has received it
 	Write      []float64 // until each write is acknowledged
 	Read       float64
 	ReadLatest float64
-	Versions   []float64 // empty: none are kept
+	Versions   []float64 // empty if the system keeps no history
 }
 
-// patience bounds how long programs may take to hear of a write.
-const patience = time.Minute
+// deliveryTimeout limits the time until all clients receive a write.
+const deliveryTimeout = time.Minute
 
-// Run measures s and writes its Figures to w, as a line of JSON.
+// Run measures s and writes its Results to w as one line of JSON.
 func Run(ctx context.Context, s System, p Plan, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	f := new(Figures)
+	f := new(Results)
 	if err := f.changes(ctx, s, p); err != nil {
 		return err
 	}
 	for range 5 {
-		begun := time.Now()
+		start := time.Now()
 		err := s.Versions(ctx, p.Versions)
-		if errors.Is(err, ErrNone) {
+		if errors.Is(err, ErrNoHistory) {
 			break
 		} else if err != nil {
 			return fmt.Errorf("read %d versions: %w", p.Versions, err)
 		}
-		f.Versions = append(f.Versions, float64(time.Since(begun)))
+		f.Versions = append(f.Versions, float64(time.Since(start)))
 	}
 	var err error
-	if f.Read, err = each(ctx, s.Read); err == nil {
-		f.ReadLatest, err = each(ctx, s.ReadLatest)
+	if f.Read, err = timePerRead(ctx, s.Read); err == nil {
+		f.ReadLatest, err = timePerRead(ctx, s.ReadLatest)
 	}
 	if err != nil {
 		return fmt.Errorf("read: %w", err)
@@ -80,30 +80,30 @@ func Run(ctx context.Context, s System, p Plan, w io.Writer) error {
 	return json.NewEncoder(w).Encode(f)
 }
 
-// content is that of write number n.
+// content returns the value of write number n.
 func content(n, size int) []byte {
 	b := make([]byte, size)
 	binary.BigEndian.PutUint64(b, uint64(n))
 	return b
 }
 
-func (f *Figures) changes(ctx context.Context, s System, p Plan) error {
+func (f *Results) changes(ctx context.Context, s System, p Plan) error {
 	if err := s.Put(ctx, content(0, p.Size)); err != nil {
 		return fmt.Errorf("write the initial value: %w", err)
 	}
-	// has is the number of the latest write that a program has.
-	has := make([]atomic.Int64, p.Programs)
+	// latest holds the number of the latest write that each client has received.
+	latest := make([]atomic.Int64, p.Clients)
 	var awaited, missing atomic.Int64
 	last := make(chan time.Time, 1)
-	errs := make([]error, p.Programs)
-	const atOnce = 50
-	for from := 0; from < p.Programs; from += atOnce {
+	errs := make([]error, p.Clients)
+	const concurrency = 50
+	for from := 0; from < p.Clients; from += concurrency {
 		var all sync.WaitGroup
-		for i := from; i < min(p.Programs, from+atOnce); i++ {
+		for i := from; i < min(p.Clients, from+concurrency); i++ {
 			all.Go(func() {
 				errs[i] = s.Follow(ctx, i, func(value []byte) {
 					n := int64(binary.BigEndian.Uint64(value))
-					if n > has[i].Swap(n) && n == awaited.Load() && missing.Add(-1) == 0 {
+					if n > latest[i].Swap(n) && n == awaited.Load() && missing.Add(-1) == 0 {
 						last <- time.Now()
 					}
 				})
@@ -116,39 +116,39 @@ func (f *Figures) changes(ctx context.Context, s System, p Plan) error {
 	}
 	warm := p.Writes / 10
 	for n := 1; n <= warm+p.Writes; n++ {
-		missing.Store(int64(p.Programs))
+		missing.Store(int64(p.Clients))
 		awaited.Store(int64(n))
-		begun := time.Now()
+		start := time.Now()
 		if err := s.Put(ctx, content(n, p.Size)); err != nil {
 			return fmt.Errorf("write: %w", err)
 		}
-		acknowledged := time.Since(begun)
-		late := time.NewTimer(patience)
+		acknowledged := time.Since(start)
+		timeout := time.NewTimer(deliveryTimeout)
 		select {
 		case at := <-last:
 			if n > warm {
 				f.Write = append(f.Write, float64(acknowledged))
-				f.Last = append(f.Last, float64(at.Sub(begun)))
+				f.Last = append(f.Last, float64(at.Sub(start)))
 			}
-		case <-late.C:
+		case <-timeout.C:
 			return fmt.Errorf("%d clients did not receive a write within %v", missing.Load(),
-				patience)
+				deliveryTimeout)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		late.Stop()
+		timeout.Stop()
 	}
 	return nil
 }
 
-// each returns what one of many reads takes.
-func each(ctx context.Context, read func(context.Context, int) error) (float64, error) {
+// timePerRead returns the mean duration of a read in nanoseconds.
+func timePerRead(ctx context.Context, read func(context.Context, int) error) (float64, error) {
 	for times := 1; ; times *= 4 {
-		begun := time.Now()
+		start := time.Now()
 		if err := read(ctx, times); err != nil {
 			return 0, err
 		}
-		if took := time.Since(begun); took > 300*time.Millisecond {
+		if took := time.Since(start); took > 300*time.Millisecond {
 			return float64(took) / float64(times), nil
 		}
 	}

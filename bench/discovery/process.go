@@ -12,11 +12,12 @@ import (
 	"github.com/strata-coord/strata/bench/child"
 )
 
-// session is a driver under way: see package driver. It is not safe for concurrent use.
-type session struct{ *child.Process }
+// driverProcess is a running driver; package driver defines its protocol. It is not safe for
+// concurrent use.
+type driverProcess struct{ *child.Process }
 
-// begin starts a driver in a directory, and returns when its programs are connected.
-func begin(ctx context.Context, dir string, command ...string) (*session, error) {
+// startDriver starts a driver in dir, and waits until its clients are connected.
+func startDriver(ctx context.Context, dir string, command ...string) (*driverProcess, error) {
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
 	p, err := child.Start(ctx, cmd)
@@ -31,17 +32,17 @@ func begin(ctx context.Context, dir string, command ...string) (*session, error)
 		p.Kill()
 		return nil, fmt.Errorf("%s printed %q at startup, want ready", command[0], line)
 	}
-	return &session{p}, nil
+	return &driverProcess{p}, nil
 }
 
-// ask has the driver carry out commands, and returns the figures of each, by its first word.
-func (s *session) ask(commands ...string) (map[string][]time.Duration, error) {
+// request sends commands to the driver, and returns the durations of each response by command name.
+func (s *driverProcess) request(commands ...string) (map[string][]time.Duration, error) {
 	for _, c := range commands {
 		if _, err := fmt.Fprintln(s.In, c); err != nil {
 			return nil, err
 		}
 	}
-	answers := make(map[string][]time.Duration)
+	responses := make(map[string][]time.Duration)
 	for range commands {
 		line, err := s.ReadLine()
 		if err != nil {
@@ -51,28 +52,28 @@ func (s *session) ask(commands ...string) (map[string][]time.Duration, error) {
 		if len(words) == 0 {
 			return nil, fmt.Errorf("empty driver response to %q", commands)
 		}
-		figures := []time.Duration{}
+		roundResults := []time.Duration{}
 		for _, w := range words[1:] {
 			n, err := strconv.ParseInt(w, 10, 64)
 			if err != nil {
 				return nil, fmt.Errorf("parse driver response %q: %w", line, err)
 			}
-			figures = append(figures, time.Duration(n))
+			roundResults = append(roundResults, time.Duration(n))
 		}
-		answers[words[0]] = figures
+		responses[words[0]] = roundResults
 	}
-	return answers, nil
+	return responses, nil
 }
 
-// one asks a command that has one figure.
-func (s *session) one(command string) (time.Duration, error) {
-	answers, err := s.ask(command)
+// requestOne sends a command whose response has exactly one duration.
+func (s *driverProcess) requestOne(command string) (time.Duration, error) {
+	responses, err := s.request(command)
 	if err != nil {
 		return 0, err
 	}
 	verb, _, _ := strings.Cut(command, " ")
-	if len(answers[verb]) != 1 {
-		return 0, fmt.Errorf("unexpected driver response to %q: %v", command, answers)
+	if len(responses[verb]) != 1 {
+		return 0, fmt.Errorf("unexpected driver response to %q: %v", command, responses)
 	}
-	return answers[verb][0], nil
+	return responses[verb][0], nil
 }

@@ -13,57 +13,57 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// steps are what the others do, again and again, each time in a new session.
+// steps are the operations that each probe client repeats, each time in a new session.
 var steps = [4]string{"acquire a lock", "release the lock", "write 100 bytes", "close the session"}
 
-// watch has the others do their steps, and returns how long each took.
-func (p *plan) watch(
+// probe runs the probe clients, and returns the latencies of each step.
+func (p *plan) probe(
 	ctx context.Context, c *cluster.Cluster,
-) (waits [len(steps)]*load.Latency, err error) {
-	for i := range waits {
-		waits[i] = load.NewLatency()
+) (latencies [len(steps)]*load.Latency, err error) {
+	for i := range latencies {
+		latencies[i] = load.NewLatency()
 	}
 	var mu sync.Mutex
 	from := time.Now().Add(p.length / 3)
 	until := from.Add(p.length)
-	return waits, load.Each(p.others, func(i int) error {
-		for begun := time.Now(); begun.Before(until); begun = time.Now() {
-			took, err := visit(ctx, c.Servers()[i%len(c.Servers())], fmt.Sprintf("/other-%d", i))
+	return latencies, load.Each(p.probes, func(i int) error {
+		for start := time.Now(); start.Before(until); start = time.Now() {
+			took, err := probeOnce(ctx, c.Servers()[i%len(c.Servers())], fmt.Sprintf("/other-%d", i))
 			if err != nil {
 				return err
 			}
-			if begun.After(from) {
+			if start.After(from) {
 				mu.Lock()
 				for k, d := range took {
-					waits[k].Add(d)
+					latencies[k].Add(d)
 				}
 				mu.Unlock()
 			}
-			time.Sleep(rand.N(20 * time.Millisecond)) // they don't come all at once
+			time.Sleep(rand.N(20 * time.Millisecond)) // desynchronize the clients
 		}
 		return nil
 	})
 }
 
-// visit does each of steps once, and writes to own.
-func visit(
+// probeOnce performs each step once. own is the znode that it writes.
+func probeOnce(
 	ctx context.Context, server, own string,
 ) (took [len(steps)]time.Duration, err error) {
-	conn, err := zk.Dial(ctx, server, zk.Dialing{})
+	conn, err := zk.Dial(ctx, server, zk.DialOptions{})
 	if err != nil {
 		return took, err
 	}
-	defer conn.Cut()
+	defer conn.Disconnect()
 	open := []jute.ACL{{
 		Perms: 31, Scheme: jute.NullString{S: "world", Valid: true}, ID: "anyone",
 	}}
 	do := func(took *time.Duration, op jute.NodeOp) (zk.Reply, error) {
-		begun := time.Now()
+		start := time.Now()
 		r, err := conn.Do(&op, nil)
 		if err == nil && r.Code != jute.CodeOK && r.Code != jute.CodeNodeExists {
 			err = fmt.Errorf("%s %s: code %d", op.Op, op.Path, r.Code)
 		}
-		*took = time.Since(begun)
+		*took = time.Since(start)
 		return r, err
 	}
 	lock := jute.NodeOp{Op: jute.OpCreate, Path: "/lock-", ACL: open, Flags: 3}
@@ -85,11 +85,11 @@ func visit(
 	}); err != nil {
 		return took, err
 	}
-	if _, err = do(new(time.Duration), lock); err != nil { // so that there is something to end
+	if _, err = do(new(time.Duration), lock); err != nil { // give the session an ephemeral znode to delete
 		return took, err
 	}
-	begun := time.Now()
+	start := time.Now()
 	err = conn.Close()
-	took[3] = time.Since(begun)
+	took[3] = time.Since(start)
 	return took, err
 }

@@ -16,21 +16,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// crowd is a way to write too much. write returns the writes that were answered in a second.
-type crowd struct {
-	what  string
+// bulkLoad is one kind of excessive write load. write returns the acknowledged writes per second.
+type bulkLoad struct {
+	name  string
 	write func(ctx context.Context, c *cluster.Cluster, p *plan) (rate float64, err error)
 }
 
-var crowds = []crowd{
+var bulkLoads = []bulkLoad{
 	{"no bulk writers", func(context.Context, *cluster.Cluster, *plan) (float64, error) { return 0, nil }},
-	{"clients with four 256 KiB writes in flight", clients(4, 256<<10)},
-	{"clients with 1,000 100-byte writes in flight", clients(1000, 100)},
-	{"Go agents with 50 64 KiB writes in flight", programs(50, 64<<10)},
+	{"clients with four 256 KiB writes in flight", zooKeeperWriters(4, 256<<10)},
+	{"clients with 1,000 100-byte writes in flight", zooKeeperWriters(1000, 100)},
+	{"Go agents with 50 64 KiB writes in flight", goWriters(50, 64<<10)},
 }
 
-// clients has ZooKeeper clients set so many values at a time.
-func clients(depth, size int) func(context.Context, *cluster.Cluster, *plan) (float64, error) {
+// zooKeeperWriters returns a load of ZooKeeper clients with depth writes in flight each.
+func zooKeeperWriters(depth, size int) func(context.Context, *cluster.Cluster, *plan) (float64, error) {
 	return func(ctx context.Context, c *cluster.Cluster, p *plan) (float64, error) {
 		spec := load.Spec{
 			Op: "set", Servers: c.Servers(), Root: fmt.Sprint("/bulk-", size),
@@ -57,13 +57,13 @@ func clients(depth, size int) func(context.Context, *cluster.Cluster, *plan) (fl
 	}
 }
 
-// programs has Go programs write so many values at a time, without a session. They are told when to
-// come again if there are too many: that is no failure, but counts as no write either.
-func programs(depth, size int) func(context.Context, *cluster.Cluster, *plan) (float64, error) {
+// goWriters returns a load of sessionless agents with depth writes in flight each. A throttled
+// write counts as neither a failure nor a success.
+func goWriters(depth, size int) func(context.Context, *cluster.Cluster, *plan) (float64, error) {
 	return func(ctx context.Context, c *cluster.Cluster, p *plan) (float64, error) {
 		var written atomic.Int64
-		begun := time.Now()
-		until := begun.Add(p.length + p.length/3)
+		start := time.Now()
+		until := start.Add(p.length + p.length/3)
 		err := load.Each(max(1, p.writers/10), func(i int) (err error) {
 			a, err := agent.Open(ctx, agent.Config{Members: c.Members()})
 			if err != nil {
@@ -91,6 +91,6 @@ func programs(depth, size int) func(context.Context, *cluster.Cluster, *plan) (f
 				return nil
 			})
 		})
-		return float64(written.Load()) / time.Since(begun).Seconds(), err
+		return float64(written.Load()) / time.Since(start).Seconds(), err
 	}
 }
