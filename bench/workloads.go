@@ -155,6 +155,7 @@ func (w workloads) agent(string) []step {
 	goClient := func(op, kind string) step {
 		s := w.closedLoop("", op, 64*32, 1)
 		s.name, s.spec.Kind, s.goClient = "agent-go-"+op, kind, true
+		s.spec.Warmup = time.Second // the agent starts with the driver
 		return s
 	}
 	return []step{

@@ -215,10 +215,8 @@ func fill(ctx context.Context, spec load.Spec) error {
 	}
 	defer disconnectAll(conns)
 	defer context.AfterFunc(ctx, func() { disconnectAll(conns) })()
-	for i := range min(parentCount, spec.Keys) {
-		if err := mkdir(conns[0], spec.Root+"/keys/"+strconv.Itoa(i)); err != nil {
-			return err
-		}
+	if err := createParents(conns[0], spec.Root, min(parentCount, spec.Keys)); err != nil {
+		return err
 	}
 	var next atomic.Int64
 	all := window{until: time.Now().Add(time.Hour)}

@@ -48,6 +48,30 @@ func mkdir(c *Conn, path string) error {
 	return nil
 }
 
+// createParents creates the first n parents of the keys. It pipelines the requests, because other
+// sessions wait for it without sending pings.
+func createParents(c *Conn, root string, n int) error {
+	if err := mkdir(c, root+"/keys"); err != nil {
+		return err
+	}
+	for i := range n {
+		c.Queue(&jute.NodeOp{Op: jute.OpCreate, Path: root + "/keys/" + strconv.Itoa(i), ACL: openACL})
+	}
+	if err := c.Flush(); err != nil {
+		return err
+	}
+	for i := range n {
+		r, err := c.Receive()
+		if err != nil {
+			return fmt.Errorf("create %s/keys/%d: %w", root, i, err)
+		}
+		if r.Code != jute.CodeOK && r.Code != jute.CodeNodeExists {
+			return fmt.Errorf("create %s/keys/%d: code %d", root, i, r.Code)
+		}
+	}
+	return nil
+}
+
 // sourceOf returns the local address for connection i to a loopback server. A single address has
 // too few ports for the largest workloads.
 func sourceOf(server string, i int) net.IP {
