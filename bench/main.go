@@ -33,7 +33,7 @@ const usage = `Usage:
   bench/run full [flags]             also run the slow workloads (about 30 minutes)
   bench/run quick [flags]            run one round of the throughput workloads (about 2 minutes)
   bench/run smoke [flags]            run the default workloads at tiny sizes, to test the setup
-  bench/run compare COMMIT [flags]   compare the working tree with COMMIT (40 seconds per round)
+  bench/run compare COMMIT [flags]   compare the working tree with COMMIT (45 seconds per round)
   bench/run report FILE              regenerate the page, the chart and the README's table
   bench/run build                    only build the binaries
   bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,
@@ -49,8 +49,8 @@ Flags:
   -update          replace the measured workloads in the stored results, and keep all others
   -rounds N        number of rounds (default 3, or 6 with compare)
   -duration TIME   length of each throughput measurement (default 1.2s, or 1.3s with compare)
-  -limit TIME      skip workloads that would not finish within TIME (default 11m for the first
-                   command, otherwise no limit)
+  -limit TIME      skip workloads that would not finish within TIME (default 11m40s for the
+                   first command, otherwise no limit)
   -port PORT       first of the 20 loopback ports that servers use (default 27000)
 `
 

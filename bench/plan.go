@@ -92,7 +92,7 @@ func newPlan(mode string, o options) (plan, error) {
 	var optional []group // groups that run only if -only matches none of p.groups
 	switch mode {
 	case modeDefault:
-		p.groups, p.limit = w.defaultGroups(), 11*time.Minute
+		p.groups, p.limit = w.defaultGroups(), 11*time.Minute+40*time.Second
 	case modeFull:
 		p.groups = append(w.defaultGroups(), w.slowGroups()...)
 	case modeQuick:

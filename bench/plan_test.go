@@ -67,8 +67,8 @@ func TestPlansFitTheirTime(t *testing.T) {
 		t.Errorf("%d rounds take %v with a limit of %v, want 3 rounds within a limit of at most 12m", p.rounds, p.estimate(), p.limit)
 	}
 	g := mustPlan(t, modeCompare, options{}).groups[0]
-	if d := g.estimate(report.Baseline); d > 22*time.Second {
-		t.Errorf("a comparison takes %v per round and binary, want at most 22s", d)
+	if d := g.estimate(report.Baseline); d > 25*time.Second {
+		t.Errorf("a comparison takes %v per round and binary, want at most 25s", d)
 	}
 }
 

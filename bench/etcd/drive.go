@@ -24,10 +24,6 @@ func drive(ctx context.Context, spec Spec, out *output, input io.Reader) error {
 		return locks(ctx, spec, out)
 	case "watch":
 		return watch(ctx, spec, out)
-	case "populate":
-		return populate(ctx, spec, out)
-	case "recover":
-		return awaitRestart(ctx, spec, out)
 	case "failover":
 		return failover(ctx, spec, out, input)
 	}
@@ -172,18 +168,6 @@ func fill(ctx context.Context, c *clientv3.Client, spec Spec) error {
 			}
 		}
 	})
-}
-
-func populate(ctx context.Context, spec Spec, out *output) error {
-	clients, err := connect(ctx, spec, 1)
-	if err != nil {
-		return err
-	}
-	began := time.Now()
-	if err := errors.Join(out.mark("begin"), fill(ctx, clients[0], spec), out.mark("end")); err != nil {
-		return err
-	}
-	return out.result(Result{Count: int64(spec.Keys), Seconds: time.Since(began).Seconds()}, nil)
 }
 
 // locks makes spec.Sessions clients, each with its own session, acquire and release spec.Locks

@@ -36,21 +36,15 @@ func TestEveryWorkloadProducesResult(t *testing.T) {
 		}
 	}()
 	for _, kind := range []string{"closed set", "closed get", "closed local", "locks", "watch",
-		"populate", "recover", "failover"} {
-		var b bytes.Buffer
+		"failover"} {
 		spec := Spec{Servers: []string{clients}, Sessions: 3, Depth: 2, Keys: 210, Size: 10,
-			Locks: 2, Rounds: 2, Duration: 100 * time.Millisecond, Since: time.Now().UnixNano()}
+			Locks: 2, Rounds: 2, Duration: 100 * time.Millisecond}
 		spec.Kind, spec.Op, _ = strings.Cut(kind, " ")
-		// Confirm the failover's leader failure immediately, without killing a server.
-		if err := drive(ctx, spec, &output{enc: json.NewEncoder(&b)},
-			strings.NewReader("killed\n")); err != nil {
-			t.Fatalf("%s: %v", kind, err)
-		}
 		var last line
-		for dec := json.NewDecoder(&b); dec.More(); {
-			last = line{}
-			if err := dec.Decode(&last); err != nil {
-				t.Fatal(err)
+		// On a busy machine, a short measurement may complete no operation.
+		for ; spec.Duration < 30*time.Second; spec.Duration *= 4 {
+			if last = lastLine(ctx, t, spec); last.Result == nil || last.Result.Count > 0 {
+				break
 			}
 		}
 		if last.Result == nil || last.Result.Count == 0 || last.Result.Seconds <= 0 {
@@ -67,4 +61,21 @@ func TestEveryWorkloadProducesResult(t *testing.T) {
 		nil); err == nil {
 		t.Error("drive of an unknown workload = nil, want an error")
 	}
+}
+
+// lastLine runs a workload and returns its last line of output.
+func lastLine(ctx context.Context, t *testing.T, spec Spec) (last line) {
+	t.Helper()
+	var b bytes.Buffer
+	// Confirm the failover's leader failure immediately, without killing a server.
+	err := drive(ctx, spec, &output{enc: json.NewEncoder(&b)}, strings.NewReader("killed\n"))
+	if err != nil {
+		t.Fatalf("%s %s: %v", spec.Kind, spec.Op, err)
+	}
+	for dec := json.NewDecoder(&b); dec.More(); {
+		if err := dec.Decode(&last); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return last
 }

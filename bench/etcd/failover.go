@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -77,43 +76,4 @@ func failover(ctx context.Context, spec Spec, out *output, input io.Reader) erro
 	}
 	return out.result(Result{Count: int64(acked), Seconds: time.Since(began).Seconds(),
 		Values: map[string]float64{"gap": gap.Seconds()}}, nil)
-}
-
-// awaitRestart measures the time from spec.Since to the first successful read and write.
-func awaitRestart(ctx context.Context, spec Spec, out *output) error {
-	since := time.Unix(0, spec.Since)
-	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute,
-		errors.New("timed out waiting for the servers to restart"))
-	defer cancel()
-	last := key(spec.Keys - 1)
-	var read time.Duration
-	for ctx.Err() == nil {
-		clients, err := connect(ctx, spec, 1)
-		if err != nil {
-			return err
-		}
-		for range 10 {
-			call, cancel := context.WithTimeout(ctx, requestTimeout)
-			r, err := clients[0].Get(call, last)
-			if err == nil && len(r.Kvs) == 0 {
-				cancel()
-				return fmt.Errorf("key %s was lost in the restart", last)
-			}
-			if err == nil {
-				if read == 0 {
-					read = time.Since(since)
-				}
-				_, err = clients[0].Put(call, last, "back")
-			}
-			cancel()
-			if err == nil {
-				wrote := time.Since(since)
-				return out.result(Result{Count: 1, Seconds: wrote.Seconds(),
-					Values: map[string]float64{"read": read.Seconds(), "write": wrote.Seconds()}}, nil)
-			}
-			time.Sleep(2 * time.Millisecond)
-		}
-		clients[0].Close() // a new client avoids gRPC's reconnect backoff
-	}
-	return context.Cause(ctx)
 }

@@ -14,7 +14,6 @@ type Spec struct {
 	Servers                                    []string
 	Sessions, Depth, Keys, Size, Locks, Rounds int
 	Warmup, Duration                           time.Duration
-	Since                                      int64
 }
 
 // Result mirrors load.Result.

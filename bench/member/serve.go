@@ -36,19 +36,19 @@ func Serve(ctx context.Context, args []string, r io.Reader, w io.Writer) error {
 	return errors.Join(err, n.Close())
 }
 
-// SentBytes is what the open TCP connections of this process have sent, without what was sent
-// again.
+// SentBytes returns the bytes that this process's open TCP connections have sent, excluding
+// retransmissions.
 func SentBytes() (sum uint64, err error) {
 	sum, _, err = Traffic()
 	return sum, err
 }
 
-// Traffic is SentBytes, and what these connections have received.
+// Traffic is like SentBytes, but also returns the bytes received.
 func Traffic() (sent, received uint64, err error) {
 	files, err := os.ReadDir("/proc/self/fd")
 	for _, f := range files {
 		fd, _ := strconv.Atoi(f.Name())
-		// An error says that it is no connection, or is closed by now.
+		// An error means that the descriptor is not a TCP socket, or has been closed.
 		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 			sent += info.Bytes_sent - info.Bytes_retrans
 			received += info.Bytes_received

@@ -46,7 +46,7 @@ func churnSessions(ctx context.Context, s *eventLoop, spec load.Spec, w window, 
 	step int) error {
 	began := make([]time.Time, len(s.sockets))
 	connects := make([]int, len(s.sockets))
-	inFlight := 0
+	inFlight := 0 // slots that are still connecting or closing
 	next := func(slot int) error {
 		s.disconnect(slot)
 		if began[slot] = time.Now(); !began[slot].Before(w.until) {

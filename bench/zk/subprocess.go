@@ -18,12 +18,12 @@ import (
 
 // maxSessionsPerProcess returns the number of sessions that fit within the open file limit.
 func maxSessionsPerProcess() int {
-	maximum, spare := 15_000, 100
+	limit, spare := 15_000, 100
 	var files syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil && files.Cur < uint64(maximum+spare) {
-		maximum = max(int(files.Cur)-spare, 1)
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil && files.Cur < uint64(limit+spare) {
+		limit = max(int(files.Cur)-spare, 1)
 	}
-	return maximum
+	return limit
 }
 
 // pingEvery is the ping interval of idle watchers.

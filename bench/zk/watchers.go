@@ -264,8 +264,8 @@ func (c *watcherGroup) fanout(setter *Conn, spec load.Spec, out *load.Out) error
 }
 
 // await waits until missing reaches 0, or the timeout expires.
-func (c *watcherGroup) await(maximum time.Duration) error {
-	limit := time.NewTimer(maximum)
+func (c *watcherGroup) await(timeout time.Duration) error {
+	limit := time.NewTimer(timeout)
 	defer limit.Stop()
 	select {
 	case <-c.ready:
@@ -273,6 +273,6 @@ func (c *watcherGroup) await(maximum time.Duration) error {
 	case err := <-c.failed:
 		return err
 	case <-limit.C:
-		return fmt.Errorf("%d watchers were not notified within %v", c.missing.Load(), maximum)
+		return fmt.Errorf("%d watchers were not notified within %v", c.missing.Load(), timeout)
 	}
 }

@@ -73,6 +73,11 @@ func drive(t *testing.T, spec load.Spec) (results []load.Result, marks []int) {
 			n++
 			continue
 		}
+		// On a busy machine, a short measurement may complete no operation.
+		if l.Result.Count == 0 && spec.Duration > 0 && spec.Duration < 10*time.Second {
+			spec.Duration *= 4
+			return drive(t, spec)
+		}
 		results, marks, n = append(results, *l.Result), append(marks, n), 0
 	}
 }
