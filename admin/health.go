@@ -116,6 +116,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 		lines = append(lines,
 			fmt.Sprintf("member %s has no quorum: requests to strong paths fail", s.Member))
 	}
+	lines = append(lines, s.MemoryBudget.warnings()...)
 	for _, c := range s.Certificates {
 		if text := c.warning(now); text != "" {
 			lines = append(lines, text)

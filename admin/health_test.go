@@ -96,6 +96,7 @@ func TestHealthMetrics(t *testing.T) {
 	status := leaderStatus()
 	status.Quorum = admin.NewQuorum(5, []admin.UnavailableVoter{{Name: "two", Wiped: true}})
 	status.Certificates = []admin.Certificate{{Use: "member", Expires: time.Unix(1000, 0)}}
+	status.MemoryBudget = &admin.MemoryBudget{Data: 30, Budget: 20, Exempt: true}
 	_, known := get(t, serve(t, admin.Config{
 		Status: func() admin.Status { return status },
 		Disk: func() *admin.Disk { // a full disk
@@ -110,6 +111,7 @@ func TestHealthMetrics(t *testing.T) {
 	for series, value := range map[string]int{
 		"voters": 5, "voters_available": 4, "voters_wiped": 1, "failure_tolerance": 1,
 		`certificate_expiry_timestamp_seconds{use="member"}`: 1000,
+		"memory_data_bytes": 30, "memory_budget_bytes": 20, "memory_budget_exempt": 1,
 		"disk_free_bytes": 0, "disk_reserve_bytes": 64, "fsync_duration_seconds_count": 3,
 		`fsync_duration_seconds_bucket{le="0.001"}`: 2, "fsync_duration_seconds_sum": 1,
 	} {
@@ -118,6 +120,21 @@ func TestHealthMetrics(t *testing.T) {
 		}
 		if strings.Contains(unknown, "strata_"+series) {
 			t.Errorf("strata_%s is exported while it is unknown", series)
+		}
+	}
+}
+
+func TestNearlyFullMemoryBudgetIsReported(t *testing.T) {
+	for budget, want := range map[admin.MemoryBudget]string{
+		{Data: 79, Budget: 100}:                   "",
+		{Data: 80, Budget: 100, LimitedBy: "two"}: "raise the memory limit of member two",
+		{Data: 200, Budget: 100, Exempt: true}:    "not enforced",
+	} {
+		status := leaderStatus()
+		status.MemoryBudget = &budget
+		_, body := get(t, serve(t, admin.Config{Status: func() admin.Status { return status }}), "/v1/status")
+		if strings.Contains(body, "memory budget") != (want != "") || !strings.Contains(body, want) {
+			t.Errorf("status with %+v = %s, want the warning %q", budget, body, want)
 		}
 	}
 }

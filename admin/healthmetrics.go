@@ -8,13 +8,14 @@ import (
 	"github.com/strata-coord/strata/internal/api/divergence"
 )
 
-// healthMetrics exports the quorum, the checksums, the certificates and the disk. A series is
-// absent while its value is unknown, so that it does not trigger alerts.
+// healthMetrics exports the quorum, the checksums, the certificates, the disk and the memory
+// budget. A series is absent while its value is unknown, so that it does not trigger alerts.
 type healthMetrics struct {
-	voters, available, wiped, tolerance *prometheus.Desc
-	expiry                              *prometheus.Desc
-	free, reserve, fsync                *prometheus.Desc
-	diverged, conflict, verified        *prometheus.Desc
+	voters, available, wiped, tolerance    *prometheus.Desc
+	expiry                                 *prometheus.Desc
+	free, reserve, fsync                   *prometheus.Desc
+	memoryData, memoryBudget, memoryExempt *prometheus.Desc
+	diverged, conflict, verified           *prometheus.Desc
 }
 
 func newHealthMetrics() *healthMetrics {
@@ -32,6 +33,12 @@ func newHealthMetrics() *healthMetrics {
 		reserve: desc("disk_reserve_bytes",
 			"Free disk space below which this member stops accepting writes."),
 		fsync: desc("fsync_duration_seconds", "Latency of durable writes to the Raft log."),
+		memoryData: desc("memory_data_bytes",
+			"Estimated memory of the znodes on all tiers, including version history."),
+		memoryBudget: desc("memory_budget_bytes",
+			"Size of the data above which writes that add data are rejected. Absent without a memory limit."),
+		memoryExempt: desc("memory_budget_exempt",
+			"1 if this member's memory limit is not enforced because its existing data is too large, otherwise 0."),
 		diverged: desc("diverged",
 			"1 if this member is quarantined because its replica differs from the majority, otherwise 0."),
 		conflict: desc("checksum_conflict",
@@ -44,7 +51,7 @@ func newHealthMetrics() *healthMetrics {
 func (m *healthMetrics) describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.voters, m.available, m.wiped, m.tolerance, m.expiry, m.free, m.reserve, m.fsync,
-		m.diverged, m.conflict, m.verified,
+		m.memoryData, m.memoryBudget, m.memoryExempt, m.diverged, m.conflict, m.verified,
 	} {
 		ch <- d
 	}
@@ -69,6 +76,13 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 	}
 	for _, c := range s.Certificates {
 		gauge(m.expiry, float64(c.Expires.Unix()), c.Use)
+	}
+	if b := s.MemoryBudget; b != nil {
+		gauge(m.memoryData, float64(b.Data))
+		if b.Budget > 0 {
+			gauge(m.memoryBudget, float64(b.Budget))
+			gauge(m.memoryExempt, boolToFloat(b.Exempt))
+		}
 	}
 	d := s.Storage
 	if d != nil && d.Reserve > 0 {

@@ -39,8 +39,9 @@ type Status struct {
 	// Checksum reports whether this member's replica matches those of the other members. It is nil
 	// on agents.
 	Checksum *ChecksumStatus `json:"checksum,omitempty"`
-	// Warnings describe replicas that differ, this member's lag, unavailable voters and
-	// certificates that expire within 30 days. The handler derives them from the other fields.
+	// Warnings describe replicas that differ, this member's lag, unavailable voters, a nearly full
+	// memory budget and certificates that expire within 30 days. The handler derives them from the
+	// other fields.
 	Warnings []string `json:"warnings,omitempty"`
 	// Quorum describes the availability of the voters. It is nil on agents and on members that are
 	// not part of a cluster.
@@ -49,6 +50,8 @@ type Status struct {
 	// Storage describes the disk that holds the data directory, as reported by Config.Disk. It is
 	// nil on agents.
 	Storage *Disk `json:"storage,omitempty"`
+	// MemoryBudget describes how much data the member may hold. It is nil on agents.
+	MemoryBudget *MemoryBudget `json:"memory_budget,omitempty"`
 
 	RaftState     string `json:"raft_state"`     // leader, follower, candidate, shutdown
 	Leader        string `json:"leader"`         // the leader's name, or empty if there is none

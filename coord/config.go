@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -143,6 +144,11 @@ type Config struct {
 	// session closes. The default is 64 MiB, or as little as 40 MiB on a small disk. One eighth of
 	// the tree's size is reserved in addition.
 	DiskReserve uint64
+	// MemoryLimit is the memory in bytes that the member may use: at least 64 MiB, or
+	// [AutoMemoryLimit]. Writes that would take the data above about 40% of the lowest limit of
+	// this member and the voters fail with tiers.ErrNoSpace. The default is no limit. The garbage
+	// collector belongs to the application, which should also set GOMEMLIMIT.
+	MemoryLimit int64
 
 	// ContainerCheckInterval is how often the leader deletes empty container znodes and expired TTL
 	// znodes. It can be as short as tens of milliseconds, and the default is 60s. The leader's
@@ -340,6 +346,8 @@ func (c *Config) checkMember() error {
 	case c.DiskDeadline < 0 || c.DiskDeadline > 0 &&
 		c.DiskDeadline < max(c.Heartbeat, minHeartbeat):
 		return fmt.Errorf("coord: Config.DiskDeadline is %v: want at least Heartbeat, or 0 for the default", c.DiskDeadline)
+	case c.MemoryLimit != 0 && c.MemoryLimit != AutoMemoryLimit && c.MemoryLimit < membudget.MinLimit:
+		return fmt.Errorf("coord: Config.MemoryLimit is %d: want at least 64 MiB, AutoMemoryLimit, or 0 for no limit", c.MemoryLimit)
 	case c.MaxHeartbeat < 0 || c.MaxHeartbeat > 0 && c.MaxHeartbeat < c.Heartbeat:
 		return fmt.Errorf("coord: Config.MaxHeartbeat is %v: want at least Heartbeat, %v, or 0 for the default", c.MaxHeartbeat, c.Heartbeat)
 	case c.invalidCheckPrefix() != "":

@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -34,6 +35,7 @@ type member struct {
 	port *peernet.Port
 
 	opened   time.Time // when openMember was called
+	memory   *membudget.Budget
 	strong   *strong.Tier
 	eventual *eventual.Tier
 	peers    *sessions.Network
@@ -205,6 +207,7 @@ func (m *member) openTiers(
 	if err != nil {
 		return err
 	}
+	m.memory = m.cfg.memoryBudget()
 	log := m.strongConfig()
 	if disk, ok := m.cfg.Network.(simulatedDisk); ok {
 		log.Stores = func() (*strong.Stores, error) { return disk.RaftStores(log.Dir) }
@@ -243,7 +246,7 @@ func (m *member) openTiers(
 		Mounts: routing.EventualMounts(settings.Routes), Meta: meta,
 		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.VetAddress,
 		Accept: m.greeter.AcceptMember, Register: register,
-		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve,
+		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve, Memory: m.memory,
 		ReapInterval: m.cfg.ContainerCheckInterval, MountParents: m.agreement.MountParents,
 	}
 	if m.cfg.gossipParts != nil {
@@ -304,7 +307,7 @@ func (m *member) strongConfig() strong.Config {
 		TouchInterval: min(250*time.Millisecond, heartbeat),
 		ReapInterval:  c.ContainerCheckInterval, EnforceQuota: c.EnforceQuota,
 		MaxTxn: c.MaxTxn, Heartbeat: c.Heartbeat, MaxHeartbeat: c.MaxHeartbeat,
-		DiskDeadline: c.DiskDeadline, DiskReserve: c.DiskReserve,
+		DiskDeadline: c.DiskDeadline, DiskReserve: c.DiskReserve, Memory: m.memory,
 	}
 }
 

@@ -108,6 +108,9 @@ func (v *memberBackend) status() admin.Status {
 		v.ownWatches.countClients(node)
 	s.Znodes, s.Ephemerals, s.DataBytes = n.Tree.Znodes, n.Tree.Ephemerals, n.Tree.DataBytes
 	s.VersionBytes, s.Writes = n.Tree.VersionBytes, admin.Writes(n.Writes)
+	if m := node.Memory(); m != (coord.MemoryStatus{}) {
+		s.MemoryBudget = new(admin.MemoryBudget(m))
+	}
 	d := n.Discovery
 	s.EventualZnodes, s.EventualEphemerals, s.EventualDataBytes = d.Znodes, d.Ephemerals,
 		d.DataBytes

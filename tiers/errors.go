@@ -34,8 +34,8 @@ var (
 	// because there is no quorum. The request had no effect and can be retried.
 	ErrUnavailable = errors.New("temporarily unavailable")
 	// ErrNoSpace means that a write was rejected because the disks of a majority of the voters are
-	// nearly full. Reads, and writes that free space, still work. The error also matches
-	// ErrUnavailable: the write had no effect.
+	// nearly full, or because the data has reached the memory budget. Reads, and writes that free
+	// space, still work. The error also matches ErrUnavailable: the write had no effect.
 	ErrNoSpace = errors.New("no space left on disk")
 	// ErrUnknownOutcome means that no result arrived in time, so the transaction may or may not be
 	// applied. See [UnknownOutcomeError].

@@ -136,7 +136,7 @@ func (n *logLimiter) failure(op jute.Opcode, err error, from string, session tie
 	case err == nil:
 	case errors.Is(err, tiers.ErrNoSpace):
 		if n.allow("no space", "") {
-			n.log.Warn("rejected a write because disk space is low",
+			n.log.Warn("rejected a write because disk space or memory is low",
 				"request", op.String(), "err", err, "client", from, "session", session.String())
 		}
 	case errors.As(err, &value): // the client receives only BadArguments, without the reason

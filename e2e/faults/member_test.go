@@ -68,6 +68,19 @@ type cluster struct {
 // directory. If it is nil, temporary directories are used.
 func newCluster(t *testing.T, size int, dir func(i int) string, flags ...string) *cluster {
 	t.Helper()
+	c := newStoppedCluster(t, size, dir, flags...)
+	for _, m := range c.members {
+		if err := m.start(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.ready()
+	return c
+}
+
+// newStoppedCluster is like newCluster, but does not start the members.
+func newStoppedCluster(t *testing.T, size int, dir func(i int) string, flags ...string) *cluster {
+	t.Helper()
 	c := &cluster{t: t, net: newNetwork(t, size)}
 	var join []string
 	for i := range size {
@@ -104,12 +117,6 @@ func newCluster(t *testing.T, size int, dir func(i int) string, flags ...string)
 		c.members = append(c.members, m)
 		t.Cleanup(m.cleanup)
 	}
-	for _, m := range c.members {
-		if err := m.start(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	c.ready()
 	return c
 }
 

@@ -155,6 +155,22 @@ groups:
           summary: "{{ $labels.instance }} has less free disk space than its reserve"
           description: The cluster rejects writes, except deletes, once a majority of the voters are below their reserve. Free some space or enlarge the volume.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadiskfull
+      - alert: StrataMemoryLow
+        expr: strata_memory_data_bytes / strata_memory_budget_bytes > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the data of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget"
+          description: Writes that add data are rejected once the budget is full. Raise the memory limit of the members, or delete znodes.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemorylow
+      - alert: StrataMemoryFull
+        expr: strata_memory_data_bytes / strata_memory_budget_bytes > 0.95
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the data of {{ $labels.instance }} fills its memory budget"
+          description: Writes that add data are rejected or, if the budget is not enforced, the member may run out of memory. Raise the memory limit of the members, or delete znodes.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemoryfull
       # A member resets the timestamp when it restarts, so the rule considers past samples too. The
       # second condition gives a new cluster time for its first backup.
       - alert: StrataBackupOld

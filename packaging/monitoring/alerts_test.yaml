@@ -450,6 +450,30 @@ tests:
               summary: 'one:8080 has less free disk space than its reserve'
               description: 'The cluster rejects writes, except deletes, once a majority of the voters are below their reserve. Free some space or enlarge the volume.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadiskfull'
+  - name: memory budget
+    interval: 1m
+    input_series:
+      - {series: 'strata_memory_data_bytes{job="strata", instance="one:8080"}', values: '850x8 990x10'}
+      - {series: 'strata_memory_budget_bytes{job="strata", instance="one:8080"}', values: '1000x20'}
+      - {series: 'strata_memory_data_bytes{job="strata", instance="two:8080"}', values: '990x20'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataMemoryLow
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
+            exp_annotations:
+              summary: 'the data of one:8080 uses 85% of its memory budget'
+              description: 'Writes that add data are rejected once the budget is full. Raise the memory limit of the members, or delete znodes.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemorylow'
+      - {eval_time: 8m, alertname: StrataMemoryFull}
+      - eval_time: 12m
+        alertname: StrataMemoryFull
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
+            exp_annotations:
+              summary: 'the data of one:8080 fills its memory budget'
+              description: 'Writes that add data are rejected or, if the budget is not enforced, the member may run out of memory. Raise the memory limit of the members, or delete znodes.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemoryfull'
   - name: StrataSlowFsync
     interval: 1m
     input_series:

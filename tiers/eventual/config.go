@@ -50,6 +50,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
@@ -116,6 +117,9 @@ type Config struct {
 	// Space returns the free and total space of the disk, in bytes. By default, the file system
 	// that holds Dir is queried.
 	Space func() (free, total uint64, err error)
+	// Memory is the budget that the tiers of a member share. Applications set it through
+	// coord.Config.MemoryLimit. If it is nil, this member has no memory limit.
+	Memory *membudget.Budget
 
 	ProbeInterval time.Duration // interval between memberlist probes; default 500ms
 	ProbeTimeout  time.Duration // timeout of a memberlist probe; default 200ms
@@ -155,6 +159,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Zxid == nil {
 		c.Zxid = func() tiers.Zxid { return 0 }
+	}
+	if c.Memory == nil {
+		c.Memory = membudget.New(c.Name, 0)
 	}
 	if c.Space == nil {
 		c.Space = func() (free, total uint64, err error) { return freespace.Of(c.Dir) }

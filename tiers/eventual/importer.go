@@ -46,8 +46,11 @@ func (z *Imported) Check() error {
 	return nil
 }
 
-// CheckSpace returns tiers.ErrNoSpace if the disk cannot take size more bytes.
+// CheckSpace returns tiers.ErrNoSpace if the disk or the memory budget cannot take size more bytes.
 func (m Importer) CheckSpace(size uint64) error {
+	if err := m.t.cfg.Memory.Admit(int64(size), false); err != nil {
+		return err
+	}
 	if m.t.disk == nil {
 		return nil
 	}

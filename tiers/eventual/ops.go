@@ -2,6 +2,7 @@ package eventual
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -35,7 +36,7 @@ func (w *writer) applyOp(
 	if len(op.Data) > maxData {
 		return nil, &tiers.TooLargeError{Size: len(op.Data), Limit: maxData}
 	}
-	if err := w.t.checkDiskSpace(op); err != nil {
+	if err := cmp.Or(w.t.checkDiskSpace(op), w.t.checkMemory(op)); err != nil {
 		return nil, err
 	}
 	path := op.Path

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
@@ -91,6 +92,8 @@ func start(cfg Config) (_ *Tier, err error) {
 	}
 	t.view = newView(records, cfg.Mounts, cfg.Zxid)
 	t.view.clocks = t.clocks
+	cfg.Memory.Track(membudget.Eventual, records.Footprint)
+	cfg.Memory.Loaded(membudget.Eventual)
 	t.view.closer, _ = cfg.Register.(closeReporter)
 	if t.writer, err = newWriter(t); err != nil {
 		return nil, errors.Join(err, t.disk.close())

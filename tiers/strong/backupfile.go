@@ -83,14 +83,15 @@ func encodeBackupHeader(info *BackupInfo, attachment []byte) ([]byte, error) {
 // memory as the tree in the backup. It returns ErrBackup if the backup is invalid, or an error from
 // r.
 func ReadBackup(r io.Reader) (BackupInfo, error) {
-	info, _, err := readBackup(r)
+	info, _, err := readBackup(r, 0)
 	return info, err
 }
 
-// readBackup is like ReadBackup but also returns the decoded tree.
-func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
+// readBackup is like ReadBackup but also returns the decoded tree. See tree.ReadImageWithin for
+// maxFootprint.
+func readBackup(r io.Reader, maxFootprint int64) (BackupInfo, *tree.Image, error) {
 	source := &backupSource{r: r}
-	info, im, err := decodeBackup(source)
+	info, im, err := decodeBackup(source, maxFootprint)
 	if source.err != nil {
 		return BackupInfo{}, nil, fmt.Errorf("transfer the backup: %w", source.err)
 	}
@@ -111,7 +112,7 @@ func (s *backupSource) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func decodeBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
+func decodeBackup(r io.Reader, maxFootprint int64) (BackupInfo, *tree.Image, error) {
 	b := bufio.NewReaderSize(r, 1<<16)
 	sum := &checksumWriter{sum: sha256.New()}
 	summed := io.TeeReader(b, sum)
@@ -119,7 +120,7 @@ func decodeBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	if err != nil {
 		return BackupInfo{}, nil, err
 	}
-	im, err := tree.ReadImage(summed)
+	im, err := tree.ReadImageWithin(summed, maxFootprint)
 	if err != nil {
 		return BackupInfo{}, nil, fmt.Errorf("%w: %w", ErrBackup, err)
 	}

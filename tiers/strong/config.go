@@ -8,9 +8,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
+	"github.com/strata-coord/strata/tiers/strong/internal/order"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
@@ -84,6 +86,9 @@ type Config struct {
 	// Space returns the free and total space of the disk in bytes. By default it queries the file
 	// system of Dir. If Dir is empty too, free space is not monitored.
 	Space func() (free, total uint64, err error)
+	// Memory is the budget that the tiers of a member share. Applications set it through
+	// coord.Config.MemoryLimit. If it is nil, this member has no memory limit.
+	Memory *membudget.Budget
 
 	// Guard keeps a member with an empty data directory out of Raft until Bootstrap or Admit is
 	// called, or until the leader has verified its Identity. Without Guard, a member that lost its
@@ -154,6 +159,9 @@ func (c *Config) setDefaults() error {
 			return freespace.Of(c.Dir)
 		}
 	}
+	if c.Memory == nil {
+		c.Memory = membudget.New(c.Name, 0)
+	}
 	if c.sleepClock == nil {
 		c.sleepClock = sleepclock.System()
 	}
@@ -198,6 +206,9 @@ func (c *Config) raft() *raft.Config {
 	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout
 	rc.CommitTimeout = 250 * time.Millisecond // fallback if a commit notification is lost
 	rc.MaxAppendEntries = transport.EntriesAtOnce(c.MaxTxn)
+	if limit := c.Memory.Limit(); limit > 0 { // the leader reads this many for each lagging member
+		rc.MaxAppendEntries = min(rc.MaxAppendEntries, max(4, int(limit/16/order.MaxBatchBytes)))
+	}
 	rc.SnapshotInterval = 30 * time.Second
 	rc.SnapshotThreshold = 16384
 	rc.TrailingLogs = 8192

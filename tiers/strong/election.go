@@ -33,12 +33,13 @@ type elections struct {
 	*engine
 	detector  *detector
 	space     *spaceMonitor
+	memory    *memoryMonitor
 	transport *transport.Transport // set before Raft starts
 }
 
-func newElections(e *engine, s *spaceMonitor) *elections {
+func newElections(e *engine, s *spaceMonitor, m *memoryMonitor) *elections {
 	d := newDetector(e.cfg.Heartbeat, e.cfg.MaxHeartbeat, time.Now())
-	return &elections{engine: e, detector: d, space: s}
+	return &elections{engine: e, detector: d, space: s, memory: m}
 }
 
 // preVote is a voter's response to a pre-vote request.
@@ -205,10 +206,10 @@ func (el *elections) checkLeader() {
 // probeLeader asynchronously asks the leader whether it still leads. It records the result in the
 // failure detector and then runs the callback.
 func (el *elections) probeLeader(e epoch, sent time.Time, then func()) {
-	el.peers.Get(e.leader).Go(methodProbe, el.space.report(), func(b []byte, err error) {
+	el.peers.Get(e.leader).Go(methodProbe, el.encodeProbe(), func(b []byte, err error) {
 		leads := len(b) >= 8 && binary.BigEndian.Uint64(b) == e.term
 		if leads {
-			el.space.setRefusal(string(b[8:]))
+			el.adoptResources(b[8:])
 		}
 		el.detector.recordProbe(
 			e, el.epoch(), sent, time.Now(), leads, errors.Is(err, syscall.ECONNREFUSED), err,
@@ -255,20 +256,6 @@ func (el *elections) handleLongPoll(ctx context.Context, _ []byte) ([]byte, erro
 			return nil, nil
 		}
 	}
-}
-
-// handleProbe answers a follower's liveness probe, which carries the follower's free disk space.
-// The response is the term in which this member leads, or 0, in 8 bytes. If writes are being
-// rejected for lack of disk space, the reason follows.
-func (el *elections) handleProbe(report []byte) ([]byte, error) {
-	if err := el.space.handleReport(report); err != nil {
-		return nil, err
-	}
-	var term uint64
-	if el.raft.State() == raft.Leader {
-		term = el.raft.CurrentTerm()
-	}
-	return append(binary.BigEndian.AppendUint64(nil, term), el.space.refusalReason()...), nil
 }
 
 // runPreVote asks all other voters except the leader whether the leader of e has failed. If a

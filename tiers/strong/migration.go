@@ -83,7 +83,7 @@ func ExportDir(dir string) (*migration.Export, error) {
 
 // ExportBackup is like ExportDir for a backup. It returns ErrBackup if the backup is invalid.
 func ExportBackup(r io.Reader) (*migration.Export, error) {
-	_, im, err := readBackup(r)
+	_, im, err := readBackup(r, 0)
 	if err != nil {
 		return nil, err
 	}

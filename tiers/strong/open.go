@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/buildinfo"
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
@@ -54,7 +55,14 @@ func Open(cfg Config) (*Tier, error) {
 	t.outbox, t.queue = order.NewOutbox(), order.NewQueue()
 	t.fresh = new(freshness)
 	t.tree.Hub().AwaitCatchUp(func() bool { return t.fresh.at.Load() != nil })
+	if t.memory, err = newMemoryMonitor(t); err != nil {
+		return nil, errors.Join(err, stores.close())
+	}
 	makeChecksums(t)
+	t.fresh.onFirst = func() {
+		t.memory.budget.Loaded(membudget.Replicated)
+		t.checksums.wake.Set()
+	}
 	if err := t.quarantine.load(); err != nil {
 		return nil, errors.Join(err, stores.close())
 	}
@@ -85,7 +93,7 @@ func Open(cfg Config) (*Tier, error) {
 		t.backlog.Run, t.sender.run, t.proposer.run, t.timeouts.run,
 		t.rounds.run, t.rounds.stayFresh, t.mode.run,
 		t.heartbeats.run, t.expiry.run, t.expiry.detectPauses, t.cleaner.run, t.reaper.run,
-		t.watchDisk, t.space.run, t.recorder.run, t.snapshotter.run,
+		t.watchDisk, t.space.run, t.memory.run, t.recorder.run, t.snapshotter.run,
 		t.checksums.run, t.quarantine.run,
 	} {
 		t.work.Go(func() { run(ctx) })
@@ -97,14 +105,13 @@ func makeChecksums(t *Tier) {
 	t.diverged = t.tree.Quarantined
 	t.quarantine = &quarantine{t: t, begun: make(chan struct{})}
 	t.checksums = newChecksums(t.engine, t.tree, &t.applied, t.fresh, t.quarantine)
-	t.fresh.onFirst = t.checksums.wake.Set
 	t.listings = &listings{
 		engine: t.engine, tree: t.tree, applied: &t.applied, open: make(map[string]*openListing),
 	}
 }
 
 func makeLeading(t *Tier) {
-	t.elections = newElections(t.engine, t.space)
+	t.elections = newElections(t.engine, t.space, t.memory)
 	t.notifier = newNotifier(t.engine, &t.stored)
 	t.members = newMembers(t.engine)
 	t.terms = &terms{
@@ -221,7 +228,7 @@ func startRaft(t *Tier) (err error) {
 	t.recorder = &indexRecorder{engine: t.engine, stable: stable, applied: &t.applied}
 	t.snapshotter = &snapshotter{
 		engine: t.engine, tree: t.tree, space: t.space, raftLog: t.raftLog, store: snapshots,
-		applied: &t.applied,
+		applied: &t.applied, memory: t.memory,
 	}
 	t.fsm = &fsm{
 		engine: t.engine, tree: t.tree, zxid: &t.zxid, applied: &t.applied, self: t.self,

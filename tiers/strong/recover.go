@@ -234,7 +234,7 @@ type Seed struct {
 // ReadSeed reads and verifies a backup. It returns ErrBackup if the backup is invalid, or an error
 // from r.
 func ReadSeed(r io.Reader) (*Seed, error) {
-	info, im, err := readBackup(r)
+	info, im, err := readBackup(r, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -2,8 +2,11 @@ package strong
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+
+	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // RestoreBackup replaces the cluster's tree with the tree in a backup. The backup is replicated
@@ -16,15 +19,15 @@ import (
 // versions and sequence numbers continue above the values in both the old and the restored tree.
 //
 // RestoreBackup returns ErrBackup, ErrRestoring, ErrNotRestored or an error from r if the tree is
-// unchanged. It returns a *tiers.UnknownOutcomeError if the leader was lost or ctx was canceled
-// during the final step.
+// unchanged, for example because the backup exceeds the memory budget. It returns a
+// *tiers.UnknownOutcomeError if the leader was lost or ctx was canceled during the final step.
 func (t *Tier) RestoreBackup(ctx context.Context, r io.ReadSeeker) (Restored, error) {
 	steps, err := t.restores.begin()
 	if err != nil {
 		return Restored{}, err
 	}
 	defer t.restores.end()
-	info, err := ReadBackup(r)
+	info, err := t.verifyBackup(r)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -42,7 +45,7 @@ func (t *Tier) RestoreStream(
 	}
 	defer t.restores.end()
 	kept := &errWriter{w: spool}
-	info, err := ReadBackup(io.TeeReader(r, kept))
+	info, err := t.verifyBackup(io.TeeReader(r, kept))
 	switch {
 	case kept.err != nil:
 		return Restored{}, fmt.Errorf(
@@ -52,4 +55,15 @@ func (t *Tier) RestoreStream(
 		return Restored{}, err
 	}
 	return t.restores.restore(ctx, steps, info, spool)
+}
+
+// verifyBackup is like ReadBackup, but also rejects a backup that exceeds the memory budget.
+func (t *Tier) verifyBackup(r io.Reader) (BackupInfo, error) {
+	info, _, err := readBackup(r, t.memory.maxRestore())
+	if errors.Is(err, tree.ErrImageTooLarge) {
+		c := t.memory.budget.Cap()
+		err = fmt.Errorf("strong: restore a backup: its data exceeds the %d MiB that the memory limit of member %s allows: raise that limit: %w",
+			c.Bytes>>20, c.Member, ErrNotRestored)
+	}
+	return info, err
 }

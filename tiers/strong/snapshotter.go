@@ -35,6 +35,7 @@ type snapshotter struct {
 	*engine
 	tree    *tree.Tree
 	space   *spaceMonitor
+	memory  *memoryMonitor
 	raftLog *disk.Log
 	store   *disk.Snapshots
 	applied *watermark
@@ -201,8 +202,8 @@ func (s *snapshotter) run(ctx context.Context) {
 			continue
 		}
 		rests := idleness.observe(now, s.unsaved.total().work, restTime)
-		if now.Before(next) ||
-			!s.store.Needed() && !worthSnapshot(left, s.tree.Stats(), s.cfg.Name, rests) {
+		if now.Before(next) || !s.store.Needed() && !s.memory.replayTooLarge(left) &&
+			!worthSnapshot(left, s.tree.Stats(), s.cfg.Name, rests) {
 			continue
 		}
 		if s.backup.requestRelease() {

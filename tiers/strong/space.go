@@ -10,7 +10,6 @@ import (
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/sys/freespace"
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
@@ -50,6 +49,7 @@ func newSpace(e *engine, m *metrics, holds func() uint64) *spaceMonitor {
 	return &spaceMonitor{
 		engine: e, metrics: m,
 		free:      freespace.Watch{Space: cfg.Space, Reserve: cfg.DiskReserve, Holds: holds},
+		own:       diskSpace{Member: cfg.Name},
 		remeasure: notify.NewSignal(), members: make(map[string]spaceReport),
 	}
 }
@@ -100,31 +100,18 @@ func (s *spaceMonitor) wrote(n int) {
 	}
 }
 
-// report encodes this member's free disk space for a leader probe.
-func (s *spaceMonitor) report() []byte {
+// report returns this member's free disk space for a leader probe.
+func (s *spaceMonitor) report() diskSpace {
 	s.mu.Lock()
-	own := s.own
-	s.mu.Unlock()
-	b, err := wire.Marshal(&own)
-	if err != nil { // encoding this struct cannot fail
-		return nil
-	}
-	return b
+	defer s.mu.Unlock()
+	return s.own
 }
 
 // handleReport records the free disk space that another member has reported.
-func (s *spaceMonitor) handleReport(body []byte) error {
-	var r diskSpace
-	if len(body) == 0 {
-		return nil
-	}
-	if err := wire.Unmarshal(body, &r); err != nil {
-		return fmt.Errorf("malformed disk space report: %w", err)
-	}
+func (s *spaceMonitor) handleReport(r diskSpace) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.members[r.Member] = spaceReport{r, time.Now()}
-	s.mu.Unlock()
-	return nil
 }
 
 // setRefusal records the leader's reason for rejecting writes. An empty reason means that writes

@@ -67,6 +67,9 @@ func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 func (t *Tier) submitChecked(
 	ctx context.Context, txn tiers.Txn, size int, now time.Time,
 ) *tiers.Pending {
+	if err := t.memory.checkWrite(&txn); err != nil {
+		return t.refused(largestPath(&txn), err)
+	}
 	if !t.backlog.Pass(size) {
 		return t.submitInTurn(ctx, txn, size)
 	}
@@ -91,6 +94,9 @@ func (t *Tier) enter(
 // log is overloaded (see order.Backlog).
 func (t *Tier) submitInTurn(ctx context.Context, txn tiers.Txn, size int) *tiers.Pending {
 	enter := func() *tiers.Pending {
+		if err := t.memory.checkWrite(&txn); err != nil { // earlier writes may have used the budget
+			return t.refused(largestPath(&txn), err)
+		}
 		t.backlog.Count(size)
 		return t.enter(ctx, txn, size, time.Now())
 	}

@@ -66,6 +66,7 @@ type Tier struct {
 	snapshotter *snapshotter
 	recorder    *indexRecorder
 	space       *spaceMonitor
+	memory      *memoryMonitor
 	metrics     *metrics
 	traces      *traces // nil if tracing is disabled
 

@@ -4,16 +4,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// maxHistoryBytes limits the total memory that a member uses for previous versions of znodes. ADR
-// 44 describes the eviction order.
-const maxHistoryBytes = 128 << 20
-
 // HistoryRules returns the version retention rules of routes.
 func HistoryRules(routes []Route) *strong.History {
-	h := &strong.History{Room: maxHistoryBytes}
+	h := &strong.History{Room: membudget.MaxHistoryBytes}
 	for _, r := range routes {
 		h.Rules = append(h.Rules, strong.HistoryRule{
 			Prefix: r.Prefix, Versions: r.History, Age: r.HistoryAge,

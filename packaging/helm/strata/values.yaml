@@ -45,6 +45,8 @@ members:
   #   backup: {role: backup, certificate: "CN=backup"}
   adminUsersSecret: ""
   extraArgs: []
+  # Members reject writes above about 40% of the memory limit. 2Gi holds 800 MiB of data, or about
+  # three million small znodes. Request as much as the limit to avoid evictions.
   resources:
     requests: {cpu: 500m, memory: 512Mi}
     limits: {memory: 2Gi}
@@ -58,6 +60,7 @@ agents:
   # Access to HTTP service discovery without credentials: none, read or register.
   openDiscovery: none
   extraArgs: []
+  # Agents fit their cache and buffers to the memory limit.
   resources:
     requests: {cpu: 50m, memory: 64Mi}
     limits: {memory: 512Mi}

@@ -17,6 +17,7 @@ package crdt
 import (
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -46,7 +47,8 @@ type Map struct {
 	// have one record per owning session, and others holds the remaining ones.
 	records   map[string]*Record
 	others    map[string][]*Record
-	numOthers int // total number of records in others
+	numOthers int          // total number of records in others
+	footprint atomic.Int64 // see Footprint
 
 	children   map[string]*children // child list change counters, by parent path
 	tombstones map[*Record]uint64   // arrival time of each tombstone; see At
@@ -242,6 +244,7 @@ func (m *Map) Cleared(r *Record) (rs []*Record) {
 // place stores r in place of old, the same owner's previous record, or adds it to the path's
 // records if old is nil.
 func (m *Map) place(r, old *Record) {
+	m.footprint.Add(r.Footprint() - old.Footprint())
 	if r.Deleted {
 		m.tombstones[r] = m.arrivalTime(r)
 	}
@@ -272,6 +275,7 @@ func (m *Map) promoteGreatest(path string) {
 
 // remove deletes r from the records of its path.
 func (m *Map) remove(r *Record) {
+	m.footprint.Add(-r.Footprint())
 	delete(m.tombstones, r)
 	others := m.others[r.Path]
 	if m.records[r.Path] == r {

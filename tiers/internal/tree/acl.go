@@ -29,6 +29,7 @@ func isOpen(list []tiers.ACL) bool { return len(list) == 1 && list[0] == tiers.O
 type acls struct {
 	used    map[string]*acl // by encoded ACL
 	open    *acl            // tiers.OpenACL; present even if no znode uses it
+	bytes   int64           // estimated memory of the ACLs in use
 	scratch []byte          // encoding buffer, used only by the apply goroutine
 }
 
@@ -75,6 +76,7 @@ func (s *acls) get(key []byte) *acl {
 func (s *acls) acquire(a *acl) {
 	if a.refs++; a.refs == 1 {
 		s.used[a.key] = a // add it back if a rolled-back change had removed it
+		s.bytes += a.footprint()
 	}
 }
 
@@ -82,5 +84,6 @@ func (s *acls) acquire(a *acl) {
 func (s *acls) release(a *acl) {
 	if a.refs--; a.refs == 0 && s.used[a.key] == a {
 		delete(s.used, a.key)
+		s.bytes -= a.footprint()
 	}
 }

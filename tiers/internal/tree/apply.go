@@ -78,12 +78,12 @@ func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
 // session expiry.
 func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
-	t.summary.update(&t.content)
 	t.changes.recordFeedChanges(&t.history, z)
 	if by != nil {
 		t.losses.update(&t.changes, by)
 	}
 	t.changes.recordVersions(from, by)
+	t.summary.update(&t.content)
 	if t.Quarantined() == nil {
 		for _, ev := range t.changes.events {
 			t.hub.Fire(ev)

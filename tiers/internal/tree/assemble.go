@@ -46,7 +46,7 @@ func (l *loader) assemble() *assembly {
 		a.spare <- &part{decoded: make(chan struct{}, 1)}
 	}
 	for range n {
-		d := &decoder{znodes: l.znodes}
+		d := &decoder{znodes: l.znodes, base: l.own.base}
 		a.all.Go(func() {
 			for p := range a.decode {
 				p.znodes, p.only = d.decodeChunk(p.payload.Bytes(), p.znodes[:0])
@@ -59,6 +59,9 @@ func (l *loader) assemble() *assembly {
 			<-p.decoded
 			if a.failed == nil {
 				a.failed = l.loadPart(p)
+			}
+			if a.failed == nil && l.maxFootprint > 0 && l.footprint() > l.maxFootprint {
+				a.failed = ErrImageTooLarge
 			}
 			clear(p.znodes)
 			a.spare <- p
@@ -115,6 +118,7 @@ func (l *loader) add(z *decodedZnode) error {
 	l.znodeSum += z.sum
 	l.acls.acquire(l.acls.get(z.state.list()))
 	l.dataBytes += int64(z.state.size())
+	l.znodeBytes += znodeFootprint(z.path, z.state)
 	if strings.HasPrefix(z.path, quotaRoot) {
 		l.quotas.update(z.path, true)
 	}

@@ -148,6 +148,7 @@ func (t *Tree) Checkpoint(index uint64) {
 	if len(t.checkpoints) == 2*minCheckpoints {
 		t.checkpoints = slices.Delete(t.checkpoints, 0, minCheckpoints)
 	}
+	t.summary.update(&t.content) // sessions and histories also change without a commit
 	sum := t.checksum()
 	t.checkpoints = append(t.checkpoints, checkpoint{index, sum.Sum()})
 	for _, j := range t.journals {

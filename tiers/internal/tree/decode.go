@@ -25,8 +25,11 @@ type decodedZnode struct {
 // decoder decodes the znode records of a snapshot. Each goroutine needs its own.
 type decoder struct {
 	znodes *table[string, packed] // the destination table, used only for its hash seed
-	list   []byte                 // encoding of the last ACL that passed validation
-	paths  []byte                 // reused buffer
+	// base, if not nil, holds the znodes that the snapshot replaces, and must not change during a
+	// call. Equal znodes share their memory, so that a member rarely holds its data twice.
+	base  *table[string, packed]
+	list  []byte // encoding of the last ACL that passed validation
+	paths []byte // reused buffer
 }
 
 // decodeChunk appends the znodes in a chunk to zs. ok is false if the chunk is malformed or
@@ -90,12 +93,22 @@ func (d *decoder) validate(path string, p packed) decodedZnode {
 		return decodedZnode{path: path}
 	}
 	slash := strings.LastIndexByte(path, '/')
-	p = newPacked(nil, p)
+	p = d.retain(path, p)
 	return decodedZnode{
 		path: path, state: p, sum: p.hash(xxhash.Sum64String(path)),
 		hash: hashString(path), mark: d.znodes.mark(path),
 		slash: slash, name: markOf(d.znodes.seed, path[slash+1:]),
 	}
+}
+
+// retain returns a packed state that equals p but does not alias the snapshot.
+func (d *decoder) retain(path string, p packed) packed {
+	if d.base != nil {
+		if old, _ := d.base.get(path); bytes.Equal(old, p) {
+			return old
+		}
+	}
+	return newPacked(nil, p)
 }
 
 // isACL reports whether list is the canonical encoding of an ACL other than the open one. It caches

@@ -38,6 +38,13 @@ func (t *Tree) SetHistory(h *History) {
 	}
 }
 
+// HistoryConfig returns the last value passed to SetHistory, or nil. The caller must not modify it.
+func (t *Tree) HistoryConfig() *History {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.pasts.history
+}
+
 // setRules installs history rules, sorted by descending prefix length. It does not prune existing
 // versions.
 func (s *historyStore) setRules(h *History) {

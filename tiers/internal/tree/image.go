@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"errors"
 	"io"
 
 	"github.com/strata-coord/strata/tiers"
@@ -11,8 +12,16 @@ type Image struct{ l *loader }
 
 // ReadImage decodes a snapshot from r and reads no further than its end. It returns ErrCorrupt,
 // which also wraps ErrChecksum after a checksum mismatch, ErrVersion, or an error from r.
-func ReadImage(r io.Reader) (*Image, error) {
+func ReadImage(r io.Reader) (*Image, error) { return ReadImageWithin(r, 0) }
+
+// ErrImageTooLarge indicates that a snapshot needs more memory than the caller allows.
+var ErrImageTooLarge = errors.New("the snapshot does not fit in memory")
+
+// ReadImageWithin is like ReadImage, but stops decoding and returns ErrImageTooLarge once the state
+// exceeds maxFootprint bytes, unless that is 0. See Tree.Footprint.
+func ReadImageWithin(r io.Reader, maxFootprint int64) (*Image, error) {
 	l := newLoader()
+	l.maxFootprint = maxFootprint
 	if err := l.load(r); err != nil {
 		return nil, err
 	}

@@ -173,8 +173,11 @@ func (c *content) updateAll(f func(path string, z *state)) {
 		c.unpack(path, p, &z)
 		f(path, &z)
 		now := z.pack(c.acls.keyOf(z.acl))
-		c.znodes.put(path, now)
-		c.updateChecksum(path, p, now)
+		if !bytes.Equal(now, p) { // otherwise keep p, which may be shared; see decoder.base
+			c.znodes.put(path, now)
+			c.updateChecksum(path, p, now)
+			c.znodeBytes += znodeFootprint(path, now) - znodeFootprint(path, p)
+		}
 		return true
 	})
 }

@@ -23,7 +23,9 @@ var ErrCorrupt = errors.New("snapshot is corrupt")
 // r.
 func (t *Tree) Restore(r io.Reader) error {
 	b := bufio.NewReaderSize(r, chunkBytes)
-	fresh, err := ReadImage(b)
+	l := newLoader()
+	l.own.base = t.znodes // no lock needed: only this goroutine writes it
+	err := l.load(b)
 	if err == nil {
 		err = atEnd(b)
 	}
@@ -31,7 +33,7 @@ func (t *Tree) Restore(r io.Reader) error {
 		return fmt.Errorf("tree: restore: %w", err)
 	}
 	t.staging.drop()
-	now := &fresh.l.content
+	now := &l.content
 	t.changes.bugs.corruptRestore(&t.content, now)
 	t.replaceContent(now)
 	return nil
@@ -41,14 +43,15 @@ func (t *Tree) Restore(r io.Reader) error {
 // complete.
 type loader struct {
 	content
-	headed    bool // the head record has been read
-	begun     bool // the snapshot's magic number has been read
-	done      bool // the end record has been read
-	tally     tally
-	buf       bytes.Buffer // buffer for the current chunk
-	owned     []string     // paths of the ephemeral znodes
-	own       decoder      // decodes znodes in chunks with mixed records
-	histories historyLoader
+	headed       bool // the head record has been read
+	begun        bool // the snapshot's magic number has been read
+	done         bool // the end record has been read
+	tally        tally
+	buf          bytes.Buffer // buffer for the current chunk
+	owned        []string     // paths of the ephemeral znodes
+	own          decoder      // decodes znodes in chunks with mixed records
+	histories    historyLoader
+	maxFootprint int64 // see ReadImageWithin
 }
 
 func newLoader() *loader {

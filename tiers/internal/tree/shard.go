@@ -82,6 +82,9 @@ func (s *shard[K, V]) resize(n int) {
 	}
 }
 
+// minShrinkSlots is the size above which a shard shrinks after deletes, so that they free memory.
+const minShrinkSlots = 64
+
 // remove frees a slot of the hash table. It shifts later entries back where necessary, so that
 // linear probing still finds them.
 func (s *shard[K, V]) remove(gap int) {
@@ -99,7 +102,9 @@ func (s *shard[K, V]) remove(gap int) {
 		}
 	}
 	s.marks[gap], s.entries[gap] = 0, entry[K, V]{}
-	s.size--
+	if s.size--; n > minShrinkSlots && s.size < n/4 {
+		s.rehash(2 * s.size)
+	}
 }
 
 // names is a hash set of child names.

@@ -54,8 +54,8 @@ func (x *staging) drop() {
 
 // applyStep loads the part of a backup that one log entry carries. It returns the complete state
 // after the last part, and nil before. On error, it discards what was loaded for that restore. It
-// returns the same errors as Tree.Stage.
-func (x *staging) applyStep(s *Stage) (*content, error) {
+// returns the same errors as Tree.Stage. base holds the tree's current znodes.
+func (x *staging) applyStep(s *Stage, base *table[string, packed]) (*content, error) {
 	if s.Step == 0 {
 		x.id, x.next, x.loader = s.ID, 0, newLoader()
 		x.on.Store(true)
@@ -73,6 +73,7 @@ func (x *staging) applyStep(s *Stage) (*content, error) {
 		return nil, nil
 	}
 	l := x.loader
+	l.own.base = base
 	if err := l.step(s); err != nil {
 		x.drop()
 		return nil, fmt.Errorf("tree: stage: %w", err)
@@ -100,7 +101,7 @@ func (t *Tree) StartTerm() { t.staging.drop() }
 // returns ErrNotStaged, ErrVersion, or ErrCorrupt, which also wraps ErrChecksum after a checksum
 // mismatch.
 func (t *Tree) Stage(at int64, s *Stage) error {
-	staged, err := t.staging.applyStep(s)
+	staged, err := t.staging.applyStep(s, t.znodes)
 	if err != nil || staged == nil {
 		return err
 	}

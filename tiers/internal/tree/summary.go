@@ -5,13 +5,16 @@ import "sync/atomic"
 // summary copies the parts of the state that every write consults before it is submitted. Reading
 // them under Tree.mu would make submissions wait for the goroutine that applies the log.
 type summary struct {
-	level    atomic.Uint32
-	hasRules atomic.Bool
+	level     atomic.Uint32
+	hasRules  atomic.Bool
+	footprint atomic.Int64
 }
 
-// update refreshes the lock-free copies of the feature level and of whether validation rules exist.
-// The caller must hold Tree.mu exclusively.
+// update refreshes the summary. The caller must hold Tree.mu exclusively.
 func (s *summary) update(c *content) {
+	if n := c.footprint(); n != s.footprint.Load() {
+		s.footprint.Store(n)
+	}
 	if s.level.Load() != uint32(c.level) {
 		s.level.Store(uint32(c.level))
 	}

@@ -77,6 +77,7 @@ type content struct {
 	quotas      quotas
 	ruled       ruleIndex
 	dataBytes   int64
+	znodeBytes  int64 // see znodeFootprint
 	ephemerals  int
 	znodeSum    uint64 // see checksum
 	clusterHash uint64 // see rehashCluster

@@ -101,6 +101,7 @@ func (c *content) put(path string, now packed) (old packed) {
 func (c *content) updateDerived(path string, old, now packed) {
 	c.updateChecksum(path, old, now)
 	c.indexImplicit(path, old, now)
+	c.znodeBytes += znodeFootprint(path, now) - znodeFootprint(path, old)
 	if now != nil {
 		c.acls.acquire(c.acls.get(now.list()))
 		c.dataBytes += int64(now.size())

@@ -34,6 +34,10 @@ func healthLines(s *admin.Status) string {
 		fmt.Fprintf(&b, "storage   %s; fsync latency %.2f ms recent, %.2f ms max\n", free,
 			time.Duration(d.RecentMS).Seconds()*1000, time.Duration(d.MaxMS).Seconds()*1000)
 	}
+	if m := s.MemoryBudget; m != nil && m.Budget > 0 {
+		fmt.Fprintf(&b, "memory    %s of data, with a budget of %s\n", cli.FormatBytes(m.Data),
+			cli.FormatBytes(m.Budget))
+	}
 	label := "expiry"
 	for _, c := range s.Certificates {
 		fmt.Fprintf(&b, "%-9s %s  %s certificate\n", label, c.Expires.Local().Format(time.DateTime),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/gcpacer"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -65,6 +66,7 @@ func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer
 	if err != nil {
 		return err
 	}
+	defer gcpacer.Limit(s.MemoryLimit())()
 	open := func(ctx context.Context, p *process) (line string, err error) {
 		if cfg.Tracer, err = p.traces.open(s.TraceTo, "agent", p.log); err != nil {
 			return "", err

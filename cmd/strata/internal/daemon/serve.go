@@ -97,7 +97,9 @@ func serve(
 	if err := cutover.Dir(s.DataDir).CheckUnfenced(); err != nil {
 		return err
 	}
-	gc := gcpacer.Start(freespace.UsedBy(s.DataDir))
+	limit := s.MemoryLimit()
+	defer gcpacer.Limit(limit)()
+	gc := gcpacer.Start(freespace.UsedBy(s.DataDir), limit)
 	defer gc.Stop()
 	open := func(ctx context.Context, p *process) (string, error) {
 		node, err := p.openMember(ctx, s, routes)

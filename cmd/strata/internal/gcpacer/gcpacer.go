@@ -1,4 +1,4 @@
-// Package gcpacer tunes the garbage collector of a member process.
+// Package gcpacer tunes the garbage collector of a member or agent process.
 package gcpacer
 
 import (
@@ -12,11 +12,15 @@ import (
 // Pacer adapts GOGC to the live heap. With Go's default, a busy server with a small tree spends a
 // sixth of its CPU time on collections, and one with a large tree uses twice the memory that it
 // needs. Pacer lets the heap grow by 40% of its live size between collections, and by at least
-// minHeadroom.
+// defaultHeadroom, or an eighth of the memory limit if that is less.
 type Pacer struct {
 	originalPercent int // the GOGC to restore, or -1 if pacing is disabled
 	// startupHeap is how many bytes may be allocated during startup before the first collection.
 	startupHeap uint64
+	minHeadroom uint64
+	// hugePages is false under a memory limit, because Go does not account for the unused parts of
+	// huge pages.
+	hugePages bool
 
 	mu       sync.Mutex
 	starting bool             // true until the member is ready; guarded by mu
@@ -26,21 +30,30 @@ type Pacer struct {
 }
 
 const (
-	minHeadroom    = 96 << 20
-	maxStartupHeap = 512 << 20 // above this, loading the tree costs far more than collecting
-	minHeap        = 4 << 20   // the heap size to which GOGC applies before the first collection
+	defaultHeadroom = 96 << 20
+	maxStartupHeap  = 512 << 20 // above this, loading the tree costs far more than collecting
+	minHeap         = 4 << 20   // the heap size to which GOGC applies before the first collection
 )
 
 // Start begins adjusting GOGC, unless it is set in the environment. data is the size of the
-// member's data directory in bytes, which predicts how much it allocates during startup.
-func Start(data int64) *Pacer {
-	c := &Pacer{originalPercent: -1, starting: true,
-		startupHeap: min(maxStartupHeap, max(2*minHeadroom, 2*uint64(max(0, data)))),
-		sample:      []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}
+// member's data directory in bytes, which predicts how much it allocates during startup. limit is
+// the memory limit of the process in bytes, or 0.
+func Start(data, limit int64) *Pacer {
+	c := &Pacer{
+		originalPercent: -1, starting: true, minHeadroom: defaultHeadroom, hugePages: limit == 0,
+		startupHeap: min(maxStartupHeap, max(2*defaultHeadroom, 2*uint64(max(0, data)))),
+		sample:      []metrics.Sample{{Name: "/gc/heap/live:bytes"}},
+	}
+	if limit > 0 {
+		c.minHeadroom = min(c.minHeadroom, uint64(limit)/8)
+		c.startupHeap = min(c.startupHeap, uint64(limit)/8)
+	}
 	if os.Getenv("GOGC") == "" {
 		c.percent = c.percentFor(minHeap)
 		c.originalPercent = debug.SetGCPercent(c.percent)
-		mapHeap()
+		if c.hugePages {
+			mapHeap()
+		}
 		c.watch()
 	}
 	return c
@@ -67,7 +80,9 @@ func (c *Pacer) Stop() {
 // watch arranges for the collected method to run after the next garbage collection.
 func (c *Pacer) watch() {
 	sentinel := new([16]byte)
-	adviseHugePages()
+	if c.hugePages {
+		adviseHugePages()
+	}
 	runtime.AddCleanup(sentinel, func(c *Pacer) { c.collected() }, c)
 }
 
@@ -97,7 +112,7 @@ func (c *Pacer) adjust() {
 // percentFor returns GOGC for a live heap size. The caller holds mu, or has not shared c yet.
 func (c *Pacer) percentFor(live uint64) int {
 	if c.starting {
-		return int(max(100, 100*c.startupHeap/live))
+		return int(max(40, 100*c.startupHeap/live))
 	}
-	return int(min(1000, max(40, 100*minHeadroom/live)))
+	return int(min(1000, max(40, 100*c.minHeadroom/live)))
 }

@@ -13,12 +13,12 @@ func TestPercentDependsOnHeapAndDataSize(t *testing.T) {
 		starting, running int
 	}{
 		{4 << 20, 0, 4800, 1000}, {24 << 20, 1 << 20, 800, 400}, {96 << 20, 0, 200, 100},
-		{192 << 20, 0, 100, 50}, {4 << 30, 1 << 40, 100, 40},
+		{192 << 20, 0, 100, 50}, {4 << 30, 1 << 40, 40, 40},
 		{4 << 20, 150 << 20, 7500, 1000}, {4 << 20, 1 << 40, 12800, 1000},
 	} {
 		t.Run("", func(t *testing.T) {
 			t.Setenv("GOGC", "100")
-			c := Start(row.data)
+			c := Start(row.data, 0)
 			starting := c.percentFor(row.live)
 			c.Started()
 			if running := c.percentFor(row.live); starting != row.starting || running != row.running {
@@ -29,13 +29,23 @@ func TestPercentDependsOnHeapAndDataSize(t *testing.T) {
 	}
 }
 
+func TestHeadroomFitsMemoryLimit(t *testing.T) {
+	t.Setenv("GOGC", "100")
+	c := Start(1<<30, 128<<20)
+	starting := c.percentFor(8 << 20)
+	c.Started()
+	if running := c.percentFor(8 << 20); starting != 200 || running != 200 {
+		t.Errorf("GOGC = %d while starting and %d afterwards, want 200", starting, running)
+	}
+}
+
 var held []byte // keeps the test's allocation reachable
 
 func TestPacerAdaptsToLiveHeapAndRestoresGOGC(t *testing.T) {
 	t.Setenv("GOGC", "")
 	before := debug.SetGCPercent(100)
 	defer debug.SetGCPercent(before)
-	c := Start(0)
+	c := Start(0, 0)
 	held = make([]byte, 300<<20)
 	c.Started()
 	now := func() int {

@@ -17,7 +17,7 @@ const heapSpan = 1 << 30
 // mapHeap makes the runtime map the address range that a small heap grows into, without touching
 // it, so that adviseHugePages can cover the range before its first page fault.
 func mapHeap() {
-	runtime.KeepAlive(make([]byte, minHeadroom*3/2))
+	runtime.KeepAlive(make([]byte, defaultHeadroom*3/2))
 	runtime.GC()
 }
 

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 )
 
@@ -66,33 +66,20 @@ func checkMemory(size uint64) error {
 }
 
 // availableMemory returns how much more memory the process can use, according to Linux and the
-// limits of its cgroups (version 2). root is the root of the file system.
+// limits of its cgroups. root is the root of the file system.
 func availableMemory(root fs.FS) (available uint64, ok bool) {
-	// read returns the text after prefix on the first line of a file that starts with it.
-	read := func(file, prefix string) string {
-		b, _ := fs.ReadFile(root, file) // a missing file imposes no limit
-		for line := range strings.Lines(string(b)) {
-			if rest, ok := strings.CutPrefix(line, prefix); ok {
-				return strings.TrimSpace(rest)
-			}
-		}
-		return ""
-	}
-	kib, err := strconv.ParseUint(strings.TrimSuffix(read("proc/meminfo", "MemAvailable:"), " kB"), 10, 50)
+	info, _ := fs.ReadFile(root, "proc/meminfo") // the file exists only on Linux
+	_, rest, _ := strings.Cut(string(info), "MemAvailable:")
+	number, _, _ := strings.Cut(rest, " kB")
+	kib, err := strconv.ParseUint(strings.TrimSpace(number), 10, 50)
 	if err != nil {
 		return 0, false
 	}
 	available = kib << 10
-	for group := path.Clean("/" + read("proc/self/cgroup", "0::")); ; group = path.Dir(group) {
-		dir := path.Join("sys/fs/cgroup", group)
-		if limit, err := strconv.ParseUint(read(dir+"/memory.max", ""), 10, 64); err == nil {
-			used, _ := strconv.ParseUint(read(dir+"/memory.stat", "anon "), 10, 64) // 0 if unknown
-			available = min(available, limit-min(limit, used))
-		}
-		if group == "/" {
-			return available, true
-		}
+	for _, g := range membudget.Cgroups(root) {
+		available = min(available, uint64(max(0, g.Limit-g.Used)))
 	}
+	return available, true
 }
 
 // snapshotSize returns the size of the most recently written ZooKeeper snapshot in dir, or 0.

@@ -47,7 +47,7 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 		"comma-separated `PATHS` whose subtrees are preloaded into the cache")
 	s.mirrorBytes = 64 << 20
 	f.Var(confparse.BytesFlag{Value: &s.mirrorBytes, Max: math.MaxInt64}, "mirror-bytes",
-		"memory in `BYTES` for subtrees that are cached on demand; 0 caches only --mirror")
+		"memory in `BYTES` for subtrees that are cached on demand; 0 caches only --mirror; the default is at most a quarter of --memory-limit")
 	f.DurationVar(&s.sessionTimeout, "session-timeout", 10*time.Second, "timeout of the agent's own session, which holds its HTTP service registrations, as a `DURATION`")
 	f.DurationVar(&s.failoverTimeout, "failover-timeout", 10*time.Second,
 		"fail requests after no member has been reachable for `DURATION`")
@@ -85,6 +85,8 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 	errs.AddIf(s.sessionTimeout <= 0, "--session-timeout %v: must be positive", s.sessionTimeout)
 	errs.AddIf(s.failoverTimeout <= 0, "--failover-timeout %v: must be positive", s.failoverTimeout)
 	errs.Add(s.completeTrust(flags, s.Dir))
+	s.fitClientMemory(flags)
+	s.mirrorBytes = s.fitMemory(flags, "mirror-bytes", s.mirrorBytes, 4)
 	errs.Add(s.complete())
 	return errs.Err()
 }

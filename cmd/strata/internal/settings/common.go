@@ -17,14 +17,15 @@ import (
 
 // Common holds the settings that "strata serve" and "strata agent" share.
 type Common struct {
-	listeners server.Config // holds the raw flag values; see ServerConfig
-	kerberos  kerberosSettings
-	security  securitySettings
-	stores    keyStores
-	logLevel  slog.Level
-	logFormat string
-	TraceTo   string // empty disables tracing
-	Sync      FileSets
+	listeners   server.Config // holds the raw flag values; see ServerConfig
+	kerberos    kerberosSettings
+	security    securitySettings
+	stores      keyStores
+	memoryLimit memoryLimit
+	logLevel    slog.Level
+	logFormat   string
+	TraceTo     string // empty disables tracing
+	Sync        FileSets
 
 	// SyncFile is the configuration file that lists the files to sync, and SyncAgain rereads that
 	// list. Both are zero if there is no configuration file, or if --sync overrides it.
@@ -58,7 +59,8 @@ func (s *Common) registerLimits(f *pflag.FlagSet) {
 		"allow at most `N` ZooKeeper connections in total (maxCnxns) (default and maximum: the open file limit, minus a reserve for the log, members and the admin API)")
 	s.listeners.ZK.ClientMemory = 256 << 20
 	f.Var(confparse.BytesFlag{Value: &s.listeners.ZK.ClientMemory, Max: math.MaxInt64}, "client-memory",
-		"total memory in `BYTES` for large in-flight requests and for responses that clients have not read yet")
+		"total memory in `BYTES` for large in-flight requests and for responses that clients have not read yet; the default is at most an eighth of --memory-limit")
+	s.registerMemory(f)
 	s.registerZKAuth(f)
 	f.StringSliceVar(&s.listeners.ZK.FourLetterWords, "four-letter-words", nil,
 		"`LIST` of enabled ZooKeeper four-letter commands, or * for all; srvr is always enabled (default: all but stmk, wchc, wchp)")

@@ -253,6 +253,7 @@ func (s *Member) NodeConfig(routes []coord.Route) coord.Config {
 		EnforceQuota: s.enforceQuota, AutoUpgrade: s.autoUpgrade, ClientAddress: s.zkAdvertise,
 		MaxTxn: int(s.maxTxn), MaxAgents: s.maxAgents, SessionTimeout: s.sessionTimeout,
 		Tag: "strata", ServerSpec: s.zkServerSpec, RequirePasswords: !s.security.trustHashes,
+		MemoryLimit: int64(s.memoryLimit),
 	}
 	s.protectPeerPort(&c)
 	if s.timeoutsGiven {

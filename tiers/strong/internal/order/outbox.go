@@ -21,6 +21,8 @@ const (
 // Outbox holds a member's pending transactions, numbered in submission order, and the reads that
 // are ordered between them. It is safe for concurrent use.
 type Outbox struct {
+	growth atomic.Int64 // see Growth
+
 	mu   sync.Mutex
 	txns []Txn  // pending transactions, numbered consecutively; guarded by mu
 	buf  []Txn  // empty slice over the backing array of txns; guarded by mu
@@ -56,7 +58,8 @@ type Outbox struct {
 // Txn is a transaction in the outbox that has not been applied yet.
 type Txn struct {
 	number  uint64
-	size    int // estimated size in bytes
+	size    int   // estimated size in bytes
+	growth  int64 // see tree.MaxGrowth
 	Txn     tiers.Txn
 	Pending *tiers.Pending
 
@@ -99,7 +102,9 @@ func (o *Outbox) Add(txn tiers.Txn, size int, now time.Time, from tree.Origin) *
 	}
 	p := tiers.NewPending(id)
 	p.SetPlace(o.placeAt(n, placeTxn))
-	o.push(Txn{number: n, size: size, Txn: txn, Pending: p, queuedAt: now})
+	growth := tree.MaxGrowth(&txn)
+	o.growth.Add(growth)
+	o.push(Txn{number: n, size: size, growth: growth, Txn: txn, Pending: p, queuedAt: now})
 	o.last[txn.Session] = n
 	o.mu.Unlock()
 	o.Signal()
@@ -128,10 +133,14 @@ func (o *Outbox) push(x Txn) {
 // each.
 func (o *Outbox) inFlightCost() int64 { return o.given.Load() - o.done.Load() }
 
+// Growth estimates how many bytes the pending transactions can add to the tree's memory.
+func (o *Outbox) Growth() int64 { return o.growth.Load() }
+
 // leave updates the accounting for a transaction that is removed from the outbox. The caller must
 // hold o.mu.
 func (o *Outbox) leave(x *Txn) {
 	o.done.Add(costOf(x.size))
+	o.growth.Add(-x.growth)
 	o.length.Add(-1)
 	if o.last[x.Txn.Session] == x.number {
 		delete(o.last, x.Txn.Session)

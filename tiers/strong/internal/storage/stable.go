@@ -23,6 +23,7 @@ var (
 	JoinIndexKey   = []byte("strata/joinindex")   // log index at which the member joined, 8 bytes
 	DivergedKey    = []byte("strata/diverged")    // log index of a quarantine, 8 bytes
 	ConflictKey    = []byte("strata/conflict")    // names of the members in a checksum conflict, in msgpack
+	MemoryLimitKey = []byte("strata/memorylimit") // the last memory limit that was enforced, 8 bytes
 )
 
 // These are the keys that hashicorp/raft uses in the stable store.

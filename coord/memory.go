@@ -1,0 +1,38 @@
+package coord
+
+import "github.com/strata-coord/strata/internal/membudget"
+
+// AutoMemoryLimit is the value of Config.MemoryLimit that derives the limit from the cgroups of the
+// process and from GOMEMLIMIT, whichever is lowest.
+const AutoMemoryLimit = -1
+
+// MemoryStatus describes a member's memory budget. Sizes are in bytes.
+type MemoryStatus struct {
+	Limit int64 // this member's memory limit, or 0 if it has none
+	Data  int64 // estimated memory of the znodes on all built-in tiers, including version history
+	// Budget is the size of Data above which writes are rejected, and LimitedBy is the member whose
+	// limit determines it. Budget is 0 if neither this member nor a voter has a limit.
+	Budget    int64
+	LimitedBy string
+	// Exempt reports that this member's limit is not enforced, because it was derived from the
+	// environment and the existing data is too large for it.
+	Exempt bool
+}
+
+// Memory returns the status of the member's memory budget. On an agent, it returns the zero value.
+func (n *Node) Memory() MemoryStatus {
+	return fromMember(n, func(m *member) MemoryStatus {
+		s := m.memory.Status()
+		return MemoryStatus{
+			Limit: s.Limit, Data: s.Used, Budget: s.Cap.Bytes, LimitedBy: s.Cap.Member,
+			Exempt: s.Exempt,
+		}
+	})
+}
+
+func (c *Config) memoryBudget() *membudget.Budget {
+	if c.MemoryLimit == AutoMemoryLimit {
+		return membudget.NewDerived(c.Name, membudget.Detect())
+	}
+	return membudget.New(c.Name, c.MemoryLimit)
+}

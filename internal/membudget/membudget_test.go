@@ -1,0 +1,73 @@
+package membudget
+
+import (
+	"errors"
+	"testing"
+	"testing/fstest"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestDetectReturnsLowestLimit(t *testing.T) {
+	const v1, v2 = "sys/fs/cgroup/memory/", "sys/fs/cgroup/"
+	for name, x := range map[string]struct {
+		cgroups, env string
+		files        map[string]string
+		want         int64
+	}{
+		"no cgroups":     {},
+		"GOMEMLIMIT":     {env: "256MiB", want: 256 << 20},
+		"GOMEMLIMIT off": {"0::/", "off", map[string]string{v2 + "memory.max": "500"}, 500},
+		"cgroup is less": {"0::/", "1GiB", map[string]string{v2 + "memory.max": "500"}, 500},
+		"v2 unlimited":   {"0::/a", "", map[string]string{v2 + "a/memory.max": "max\n"}, 0},
+		"v2 ancestor": {"0::/a/b\n", "",
+			map[string]string{v2 + "a/b/memory.max": "900\n", v2 + "a/memory.max": "700\n"}, 700},
+		"v1 unlimited": {"4:memory:/\n", "",
+			map[string]string{v1 + "memory.limit_in_bytes": "9223372036854771712\n"}, 0},
+		"v1 container": {"5:cpu:/other\n4:blkio,memory:/docker/1\n0::/\n", "",
+			map[string]string{v1 + "memory.limit_in_bytes": "800\n"}, 800},
+	} {
+		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(x.cgroups)}}
+		for file, text := range x.files {
+			root[file] = &fstest.MapFile{Data: []byte(text)}
+		}
+		if got := detect(root, x.env); got != x.want {
+			t.Errorf("%s: detect = %d, want %d", name, got, x.want)
+		}
+	}
+}
+
+func TestExistingDataExemptsOnlyNewDerivedLimit(t *testing.T) {
+	const limit = 256 << 20
+	full := capacityOf(limit)
+	for name, x := range map[string]struct {
+		open             func(string, int64) *Budget
+		used             int64
+		previous, voters int64
+		exempt           bool
+	}{
+		"configured":          {open: New, used: 2 * full},
+		"fits":                {open: NewDerived, used: full / 2},
+		"upgrade":             {open: NewDerived, used: 2 * full, exempt: true},
+		"upgrade, barely fit": {open: NewDerived, used: full - 1, exempt: true},
+		"restart":             {open: NewDerived, used: full, previous: limit},
+		"lowered limit":       {open: NewDerived, used: full, previous: 2 * limit, exempt: true},
+		"joins equal voters":  {open: NewDerived, used: full, voters: full},
+	} {
+		b, used := x.open("one", limit), x.used
+		b.Resume(x.previous)
+		b.SetCluster(Cap{"two", x.voters})
+		b.Loaded(Replicated) // the data of the other tier is still unknown
+		b.Track(Eventual, func() int64 { return used })
+		b.Loaded(Eventual)
+		err := b.Admit(full, false)
+		if b.Status().Exempt != x.exempt || errors.Is(err, tiers.ErrNoSpace) == x.exempt {
+			t.Errorf("%s: status = %+v, Admit = %v; want exempt %v", name, b.Status(), err, x.exempt)
+		}
+		used = 0
+		b.Review()
+		if err := b.Admit(full+1, false); !errors.Is(err, tiers.ErrNoSpace) {
+			t.Errorf("%s: Admit after deletes = %v, want ErrNoSpace", name, err)
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package tree
+
+import "github.com/strata-coord/strata/tiers"
+
+// These constants estimate the heap memory of the tree's structures in bytes. They affect only
+// which writes a member submits, never how the log is applied.
+const (
+	slotBytes      = 112 // a znode's slots in the table and in its parent's child set and list
+	headerBytes    = 24  // the typical size of a packed znode without data or ACL
+	indexBytes     = 64  // the index entry of an ephemeral, container or TTL znode
+	childSetBytes  = 384
+	sessionBytes   = 448
+	aclBytes       = 256 // an interned ACL, apart from its entries
+	aclEntryFactor = 5   // memory per byte of an interned ACL's encoding
+)
+
+// allocated estimates how much heap an allocation of n bytes takes. Go rounds small allocations up
+// to a size class, and large ones to whole pages.
+func allocated(n int) int64 {
+	const maxSmall, page = 32 << 10, 8 << 10
+	if n > maxSmall {
+		return int64(n+page-1) / page * page
+	}
+	return int64(n + n/16 + 8)
+}
+
+// znodeFootprint estimates the memory of a znode. It is 0 if p is nil.
+func znodeFootprint(path string, p packed) int64 {
+	if p == nil {
+		return 0
+	}
+	n := slotBytes + allocated(len(path)) + allocated(len(p))
+	if p.kind() != plain {
+		n += indexBytes
+	}
+	return n
+}
+
+func (a *acl) footprint() int64 { return aclBytes + aclEntryFactor*int64(len(a.key)) }
+
+func (c *content) footprint() int64 {
+	return c.znodeBytes + c.acls.bytes + c.pasts.bytes + childSetBytes*int64(len(c.lists)) +
+		sessionBytes*int64(c.sessions.live.size)
+}
+
+// Footprint estimates the memory of the znodes, sessions and version histories in bytes. It takes
+// no lock.
+func (t *Tree) Footprint() int64 { return t.summary.footprint.Load() }
+
+// MaxGrowth estimates how many bytes txn adds to Footprint if it replaces and deletes nothing.
+func MaxGrowth(txn *tiers.Txn) (n int64) {
+	for i := range txn.Ops {
+		n += opFootprint(&txn.Ops[i])
+	}
+	return n
+}
+
+// opFootprint estimates the memory of the znode that op writes, counting only the parts that op
+// supplies.
+func opFootprint(op *tiers.Op) int64 {
+	if op.Kind != tiers.OpCreate && op.Kind != tiers.OpSetData && op.Kind != tiers.OpSetACL {
+		return 0
+	}
+	return slotBytes + allocated(len(op.Path)) +
+		allocated(headerBytes+len(op.Data)+encodedACLSize(op.ACL))
+}
+
+// encodedACLSize estimates the size of an ACL in a packed znode.
+func encodedACLSize(list []tiers.ACL) (n int) {
+	if isOpen(list) {
+		return 0
+	}
+	for _, e := range list {
+		n += len(e.Who.Scheme) + len(e.Who.ID) + 4
+	}
+	return n
+}
+
+// Growth estimates how many bytes txn would add to Footprint if it were applied now. The result is
+// not positive if txn frees at least as much as it stores. A delete counts as freeing its znode
+// even if that becomes a previous version, because History.Room bounds those.
+func (t *Tree) Growth(txn *tiers.Txn) (n int64) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	seen := make(map[string]bool) // only the first op on a path replaces the stored znode
+	for i := range txn.Ops {
+		op := &txn.Ops[i]
+		if op.Kind.IsReadOnly() {
+			continue
+		}
+		old, _ := t.znodes.get(op.Path)
+		if old == nil || seen[op.Path] || op.Kind == tiers.OpCreate && op.Mode.IsSequential() {
+			n += opFootprint(op)
+			continue
+		}
+		seen[op.Path] = true
+		switch op.Kind {
+		case tiers.OpDelete:
+			n -= znodeFootprint(op.Path, old)
+		case tiers.OpCreate, tiers.OpSetData: // a create succeeds if a delete is in flight
+			n += int64(len(op.Data) - old.size())
+			if old.kind() != ephemeral && t.pasts.rule(op.Path) != nil {
+				n += int64(old.size()) + formerBytes
+			}
+		case tiers.OpSetACL:
+			n += int64(encodedACLSize(op.ACL) - len(old.list()))
+		default:
+		}
+	}
+	return n
+}

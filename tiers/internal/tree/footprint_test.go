@@ -1,0 +1,92 @@
+package tree
+
+import (
+	"bytes"
+	"fmt"
+	"runtime"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func liveHeap() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+// applyInBatches applies the ops of each index in transactions of about a hundred, which keeps the
+// window of outcomes small.
+func (d *driver) applyInBatches(n int, opsOf func(i int) []tiers.Op) {
+	var ops []tiers.Op
+	for i := range n {
+		if ops = append(ops, opsOf(i)...); len(ops) >= 100 || i == n-1 {
+			d.must(0, ops...)
+			ops = nil
+		}
+	}
+}
+
+func createSized(path string, size int) tiers.Op {
+	op := createWithPath(path, tiers.Persistent)
+	op.Data = make([]byte, size)
+	return op
+}
+
+func TestFootprintMatchesHeap(t *testing.T) {
+	for name, x := range map[string]struct {
+		n     int
+		opsOf func(path string) []tiers.Op
+	}{
+		"empty": {40_000, func(p string) []tiers.Op { return []tiers.Op{createSized(p, 0)} }},
+		"1 kB":  {8000, func(p string) []tiers.Op { return []tiers.Op{createSized(p, 1000)} }},
+		"33 kB": {200, func(p string) []tiers.Op { return []tiers.Op{createSized(p, 33_000)} }},
+		"parents": {10_000, func(p string) []tiers.Op {
+			return []tiers.Op{createSized(p, 0), createSized(p+"/child", 0)}
+		}},
+		"distinct ACLs": {10_000, func(p string) []tiers.Op {
+			op := createSized(p, 0)
+			op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: p + ":hash"}}}
+			return []tiers.Op{op}
+		}},
+	} {
+		before := liveHeap()
+		d := newDriver(t)
+		d.applyInBatches(x.n, func(i int) []tiers.Op { return x.opsOf(fmt.Sprintf("/znode-%08d", i)) })
+		heap, footprint := liveHeap()-before, d.Footprint()
+		if footprint < heap*85/100 || footprint > heap*3/2 {
+			t.Errorf("%s: Footprint = %d, want about the %d bytes of heap", name, footprint, heap)
+		}
+		if got := restored(t, d.Tree).Footprint(); got != footprint {
+			t.Errorf("%s: Footprint after a restore = %d, want %d", name, got, footprint)
+		}
+	}
+}
+
+func TestDeletesFreeMemory(t *testing.T) {
+	const n = 50_000
+	before := liveHeap()
+	d := newDriver(t)
+	d.applyInBatches(n, func(i int) []tiers.Op { return []tiers.Op{createSized(fmt.Sprint("/", i), 0)} })
+	full := liveHeap() - before
+	d.applyInBatches(n, func(i int) []tiers.Op { return []tiers.Op{deleteAny(fmt.Sprint("/", i))} })
+	if left := liveHeap() - before; left > full/4 || d.Footprint() > 4<<10 {
+		t.Errorf("after the deletes, heap = %d of %d bytes and Footprint = %d, want little of both",
+			left, full, d.Footprint())
+	}
+}
+
+func TestRestoreSharesUnchangedZnodes(t *testing.T) {
+	d := newDriver(t)
+	d.must(0, createSized("/a", 10_000))
+	raw := snapshotOf(t, d.Tree)
+	before, _ := d.znodes.get("/a")
+	if err := d.Restore(bytes.NewReader(raw)); err != nil {
+		t.Fatal(err)
+	}
+	if after, _ := d.znodes.get("/a"); &after[0] != &before[0] {
+		t.Error("Restore copied a znode that the tree already held")
+	}
+}

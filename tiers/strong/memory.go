@@ -1,0 +1,174 @@
+package strong
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"sync"
+
+	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/disk"
+	"github.com/strata-coord/strata/tiers/strong/internal/order"
+	"github.com/strata-coord/strata/tiers/strong/internal/storage"
+)
+
+// historyShare limits version history to 1/historyShare of the memory budget. Deleting znodes does
+// not free their history, which could otherwise keep the budget full.
+const historyShare = 4
+
+// memoryMonitor applies Config.Memory to the tree.
+//
+// Every member holds all data, so the voter with the lowest memory limit caps it. Followers report
+// their caps in leader probes, and the response carries the lowest. The member that receives a
+// write checks it before it enters the log, so replicas cannot differ.
+type memoryMonitor struct {
+	*engine
+	budget *membudget.Budget
+	tree   *tree.Tree
+	outbox *order.Outbox
+	stable disk.Stable
+
+	// historyMu serializes the log entries that replace the version history configuration.
+	historyMu sync.Mutex
+
+	mu sync.Mutex
+	// caps holds the latest cap of each member. It outlasts the member's downtime, so that the
+	// member can catch up within its limit. It is guarded by mu.
+	caps map[string]int64
+}
+
+func newMemoryMonitor(t *Tier) (*memoryMonitor, error) {
+	m := &memoryMonitor{
+		engine: t.engine, budget: t.cfg.Memory, tree: t.tree, outbox: t.outbox,
+		stable: disk.Stable{StableStore: t.stores.Stable, Disk: t.disk},
+		caps:   make(map[string]int64),
+	}
+	m.budget.Track(membudget.Replicated, t.tree.Footprint)
+	b, err := m.stable.Get(storage.MemoryLimitKey)
+	if err != nil && !disk.IsNotFound(err) {
+		return nil, fmt.Errorf("strong: read the enforced memory limit in %s: %w", t.cfg.Dir, err)
+	}
+	if len(b) == 8 {
+		m.budget.Resume(int64(binary.BigEndian.Uint64(b)))
+	}
+	return m, nil
+}
+
+// checkWrite returns ErrNoSpace if txn adds data that does not fit in the budget, together with
+// this member's writes in flight.
+func (m *memoryMonitor) checkWrite(txn *tiers.Txn) error {
+	if m.budget.Cap().Bytes == 0 {
+		return nil
+	}
+	inFlight := m.outbox.Growth()
+	if m.budget.Admit(inFlight+tree.MaxGrowth(txn), false) == nil {
+		return nil // the usual case needs no lock
+	}
+	growth := m.tree.Growth(txn)
+	if growth <= 0 {
+		return nil
+	}
+	return m.budget.Admit(inFlight+growth, urgent(m.tree, txn))
+}
+
+// handleReport records the cap that another member enforces.
+func (m *memoryMonitor) handleReport(c membudget.Cap) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.caps[c.Member] = c.Bytes
+}
+
+// adopt records the lowest cap of the voters, as reported by the leader. It also applies if this
+// member becomes the leader while that voter is down.
+func (m *memoryMonitor) adopt(c membudget.Cap) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	clear(m.caps)
+	m.caps[c.Member] = c.Bytes
+	m.budget.SetCluster(c)
+}
+
+// evaluate determines the lowest cap of the voters on the leader.
+func (m *memoryMonitor) evaluate() {
+	others, _ := m.voters()
+	lowest := m.budget.Own()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, name := range others {
+		if bytes := m.caps[name]; bytes > 0 {
+			lowest = lowest.Min(membudget.Cap{Member: name, Bytes: bytes})
+		}
+	}
+	m.budget.SetCluster(lowest)
+}
+
+// resizeHistory fits the room for version history to the cap. The room is replicated, so that all
+// members evict the same versions. resizeHistory must be called on the leader.
+func (m *memoryMonitor) resizeHistory(term uint64) error {
+	room := min(membudget.MaxHistoryBytes, m.budget.Cluster().Bytes/historyShare)
+	if h := m.tree.HistoryConfig(); room == 0 || h == nil || h.Room == room {
+		return nil
+	}
+	m.historyMu.Lock()
+	defer m.historyMu.Unlock()
+	// The entry repeats the rules, so first wait for earlier entries, which may change them.
+	if err := m.commit(new(tree.Entry)); err != nil || m.leaderTerm() != term {
+		return err
+	}
+	return m.commit(&tree.Entry{History: &History{Room: room, Rules: m.tree.HistoryConfig().Rules}})
+}
+
+// run updates the budget every heartbeat until ctx is canceled.
+func (m *memoryMonitor) run(ctx context.Context) {
+	tick := align.NewTicker(m.cfg.Heartbeat)
+	defer tick.Stop()
+	saved, warned := false, false
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		m.budget.Review()
+		if term := m.leaderTerm(); term != 0 {
+			m.evaluate()
+			if err := m.resizeHistory(term); err != nil {
+				m.log.Debug("failed to fit the version history to the memory budget", "err", err)
+			}
+		}
+		switch s := m.budget.Status(); {
+		case s.Exempt && !warned:
+			warned = true
+			m.log.Warn("the memory limit is not enforced, because the existing data is too large for it; raise the limit or delete znodes, or this member may run out of memory",
+				"limit", s.Limit, "budget", s.Cap.Bytes, "data", s.Used)
+		case !saved && m.budget.Own().Bytes > 0:
+			saved = m.saveLimit() == nil // a disk error is reported elsewhere
+		}
+	}
+}
+
+// saveLimit records that this member enforces its limit; see membudget.Budget.Resume.
+func (m *memoryMonitor) saveLimit() error {
+	limit := binary.BigEndian.AppendUint64(nil, uint64(m.budget.Limit()))
+	return m.stable.Set(storage.MemoryLimitKey, limit)
+}
+
+// replayTooLarge reports whether a snapshot is needed to keep a restart within the memory limit.
+// Raft may read all entries since the last snapshot into memory before they are applied.
+func (m *memoryMonitor) replayTooLarge(replay replayCost) bool {
+	limit := m.budget.Limit()
+	return limit > 0 && int64(replay.bytes) > max(limit/8, m.tree.Footprint()/2)
+}
+
+// maxRestore returns the largest footprint that a restored tree may have, or 0 if there is no
+// limit. It leaves a margin, because a cluster can slightly exceed its own cap.
+func (m *memoryMonitor) maxRestore() int64 {
+	c := m.budget.Cap().Bytes
+	if c == 0 {
+		return 0
+	}
+	return max(1, c+c/8-(m.budget.Used()-m.tree.Footprint()))
+}

@@ -1,0 +1,69 @@
+package strong
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/wire"
+)
+
+// A leader probe carries the follower's diskSpace, the value true, and its memory cap in bytes. The
+// response starts with the term in which the receiver leads, or 0, in 8 bytes. It continues with
+// resourcesMarker, the reason why writes are rejected for lack of disk space, and the member and
+// size of the lowest memory cap. compatprobe.go describes the format of release 0.3.0.
+const resourcesMarker = 0
+
+// encodeProbe returns the body of a leader probe.
+func (el *elections) encodeProbe() []byte {
+	b, err := wire.Marshal(new(el.space.report()), true, el.memory.budget.Own().Bytes)
+	if err != nil { // encoding these values cannot fail
+		return nil
+	}
+	return b
+}
+
+// handleProbe records the resources that a follower reports in a probe, and responds.
+func (el *elections) handleProbe(body []byte) ([]byte, error) {
+	var (
+		space    diskSpace
+		knowsCap bool
+		capBytes int64
+	)
+	if len(body) > 0 {
+		if err := wire.Unmarshal(body, &space, &knowsCap, &capBytes); err != nil {
+			return nil, fmt.Errorf("malformed disk space report: %w", err)
+		}
+		el.space.handleReport(space)
+		el.memory.handleReport(membudget.Cap{Member: space.Member, Bytes: capBytes})
+	}
+	var term uint64
+	if el.raft.State() == raft.Leader {
+		term = el.raft.CurrentTerm()
+	}
+	b := binary.BigEndian.AppendUint64(nil, term)
+	if !knowsCap {
+		return el.appendOldRefusal(b), nil
+	}
+	lowest := el.memory.budget.Cluster()
+	return wire.Append(
+		append(b, resourcesMarker), el.space.refusalReason(), lowest.Member, lowest.Bytes)
+}
+
+// adoptResources applies the part of the leader's response to a probe that follows the term.
+func (el *elections) adoptResources(b []byte) {
+	var (
+		refusal string
+		lowest  membudget.Cap
+	)
+	if len(b) == 0 || b[0] != resourcesMarker {
+		refusal = string(b) // from release 0.3.0
+	} else if err := wire.Unmarshal(b[1:], &refusal, &lowest.Member, &lowest.Bytes); err != nil {
+		el.log.Debug("ignoring a malformed response to a leader probe", "err", err)
+		return
+	}
+	el.space.setRefusal(refusal)
+	el.memory.adopt(lowest)
+}
