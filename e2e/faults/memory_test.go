@@ -66,7 +66,6 @@ func (m *member) pipeline(op jute.Opcode, first, n int) int {
 		succeeded atomic.Int64
 		window    = make(chan struct{}, maxInFlight)
 	)
-	open := []jute.ACL{{Perms: 31, Scheme: "world", ID: "anyone"}}
 	for i := range n {
 		request := jute.NodeOp{Op: op, Path: fmt.Sprint("/v", first+i), Version: -1, ACL: open}
 		request.Data = make([]byte, valueBytes)
@@ -133,6 +132,9 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	}
 	start(other)
+	if !strings.Contains(strings.ToLower(other.proc.Log()), "installed remote snapshot") {
+		t.Errorf("%s caught up without a snapshot", other.name)
+	}
 
 	kill(c.members...)
 	start(c.members...)

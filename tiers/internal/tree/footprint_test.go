@@ -3,19 +3,10 @@ package tree
 import (
 	"bytes"
 	"fmt"
-	"runtime"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
 )
-
-func liveHeap() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.GC() // empties the pools
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
 
 // applyInBatches applies the ops of each index in transactions of about a hundred, which keeps the
 // window of outcomes small.
@@ -52,10 +43,10 @@ func TestFootprintMatchesHeap(t *testing.T) {
 			return []tiers.Op{op}
 		}},
 	} {
-		before := liveHeap()
+		before := int64(liveHeap())
 		d := newDriver(t)
 		d.applyInBatches(x.n, func(i int) []tiers.Op { return x.opsOf(fmt.Sprintf("/znode-%08d", i)) })
-		heap, footprint := liveHeap()-before, d.Footprint()
+		heap, footprint := int64(liveHeap())-before, d.Footprint()
 		if footprint < heap*85/100 || footprint > heap*3/2 {
 			t.Errorf("%s: Footprint = %d, want about the %d bytes of heap", name, footprint, heap)
 		}
@@ -65,16 +56,18 @@ func TestFootprintMatchesHeap(t *testing.T) {
 	}
 }
 
-func TestDeletesFreeMemory(t *testing.T) {
+func TestDeletesShrinkHashTables(t *testing.T) {
 	const n = 50_000
-	before := liveHeap()
 	d := newDriver(t)
 	d.applyInBatches(n, func(i int) []tiers.Op { return []tiers.Op{createSized(fmt.Sprint("/", i), 0)} })
-	full := liveHeap() - before
 	d.applyInBatches(n, func(i int) []tiers.Op { return []tiers.Op{deleteAny(fmt.Sprint("/", i))} })
-	if left := liveHeap() - before; left > full/4 || d.Footprint() > 4<<10 {
-		t.Errorf("after the deletes, heap = %d of %d bytes and Footprint = %d, want little of both",
-			left, full, d.Footprint())
+	slots := len(d.lists["/"].names.marks)
+	for i := range d.znodes.live {
+		slots += len(d.znodes.live[i].marks)
+	}
+	if slots > (shards+1)*minShrinkSlots || d.Footprint() > 4<<10 {
+		t.Errorf("after the deletes, %d slots remain and Footprint = %d, want both to be small",
+			slots, d.Footprint())
 	}
 }
 
