@@ -18,9 +18,6 @@ type Pacer struct {
 	// startupHeap is how many bytes may be allocated during startup before the first collection.
 	startupHeap uint64
 	minHeadroom uint64
-	// hugePages is false under a memory limit, because Go does not account for the unused parts of
-	// huge pages.
-	hugePages bool
 
 	mu       sync.Mutex
 	starting bool             // true until the member is ready; guarded by mu
@@ -40,7 +37,7 @@ const (
 // the memory limit of the process in bytes, or 0.
 func Start(data, limit int64) *Pacer {
 	c := &Pacer{
-		originalPercent: -1, starting: true, minHeadroom: defaultHeadroom, hugePages: limit == 0,
+		originalPercent: -1, starting: true, minHeadroom: defaultHeadroom,
 		startupHeap: min(maxStartupHeap, max(2*defaultHeadroom, 2*uint64(max(0, data)))),
 		sample:      []metrics.Sample{{Name: "/gc/heap/live:bytes"}},
 	}
@@ -51,9 +48,6 @@ func Start(data, limit int64) *Pacer {
 	if os.Getenv("GOGC") == "" {
 		c.percent = c.percentFor(minHeap)
 		c.originalPercent = debug.SetGCPercent(c.percent)
-		if c.hugePages {
-			mapHeap()
-		}
 		c.watch()
 	}
 	return c
@@ -80,9 +74,6 @@ func (c *Pacer) Stop() {
 // watch arranges for the collected method to run after the next garbage collection.
 func (c *Pacer) watch() {
 	sentinel := new([16]byte)
-	if c.hugePages {
-		adviseHugePages()
-	}
 	runtime.AddCleanup(sentinel, func(c *Pacer) { c.collected() }, c)
 }
 

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package gcpacer
-
-func mapHeap()         {}
-func adviseHugePages() {}
