@@ -11,7 +11,7 @@ import (
 )
 
 // TestImportsLeaveGlobalStateAlone imports every public package into an application. The only
-// changes allowed are those of the dependencies listed in docs/dependencies.md.
+// changes allowed are those of the dependencies listed in docs/embedding.md.
 func TestImportsLeaveGlobalStateAlone(t *testing.T) {
 	t.Parallel()
 	var public []string
