@@ -18,6 +18,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/process"
@@ -25,10 +26,7 @@ import (
 
 const waitTimeout = 2 * time.Minute
 
-var jvm = []string{
-	"-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-	"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-}
+var jvm = zktest.JVMOptions()
 
 func check(t *testing.T, err error) {
 	t.Helper()
@@ -109,17 +107,9 @@ func (s *server) serves() bool { return s.system() != "" }
 
 // system returns "zookeeper" or "strata", whichever serves clients, or "".
 func (s *server) system() string {
-	conn, err := net.DialTimeout("tcp", s.client, time.Second)
-	if err != nil {
+	if status := zktest.Status(s.client); status == nil {
 		return ""
-	}
-	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(time.Second))
-	io.WriteString(conn, "srvr")
-	text, _ := io.ReadAll(conn)
-	if version, rest, _ := strings.Cut(string(text), "\n"); !strings.Contains(rest, "Mode: ") {
-		return ""
-	} else if strings.Contains(version, "strata") {
+	} else if strings.Contains(status["Zookeeper version"], "strata") {
 		return "strata"
 	}
 	return "zookeeper"
@@ -137,8 +127,8 @@ func newServer(t *testing.T, jars string, id int, lines string, jvm []string) *s
 		"zoo.cfg": fmt.Sprintf("tickTime=2000\ninitLimit=30\nsyncLimit=10\ndataDir=%s\n"+
 			"dataLogDir=%[1]s/log\nclientPortAddress=127.0.0.1\nclientPort=%s\n"+
 			"%s", s.dir, portOf(s.client), strings.ReplaceAll(lines, "ADMIN_PORT", portOf(s.admin))),
-		"start": fmt.Sprintf("cd %s\njava %s -cp '%s/*' org.apache.zookeeper.server.quorum.QuorumPeerMain %[1]s/zoo.cfg >>out 2>&1 &\necho $! >pid\n",
-			s.dir, strings.Join(jvm, " "), jars),
+		"start": fmt.Sprintf("cd %s\njava %s -cp '%s/*' %s %[1]s/zoo.cfg >>out 2>&1 &\necho $! >pid\n",
+			s.dir, strings.Join(jvm, " "), jars, zktest.ServerClass),
 		// The check of the command line keeps a reused process ID from being killed.
 		"stop": fmt.Sprintf("cd %s\npid=$(cat pid)\n"+
 			"if grep -qs %[1]s/zoo.cfg /proc/$pid/cmdline; then kill -9 $pid; fi\n", s.dir),

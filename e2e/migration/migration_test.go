@@ -14,6 +14,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
@@ -32,23 +33,15 @@ func strataBinary(t *testing.T) string {
 	return binary
 }
 
-// fetch returns a directory with the jars of a Maven project and its compiled source file.
-func fetch(t *testing.T, pom, source string, properties ...string) string {
-	dir := fetchJars(t, pom, properties...)
+// compile compiles a Java source file into the directory of its jars, and returns the directory.
+func compile(t *testing.T, dir, source string) string {
 	run(t, "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none",
 		"-Xlint:all,-path,-options,-classfile", "-Werror", "-d", dir, "-cp", dir+"/*", source)
 	return dir
 }
 
-func fetchJars(t *testing.T, pom string, properties ...string) string {
-	dir := t.TempDir()
-	run(t, "mvn", append(properties, "-q", "-B", "-f", pom, "-Dlib="+dir,
-		"dependency:copy-dependencies")...)
-	return dir
-}
-
 func serverJars(t *testing.T) string {
-	return fetchJars(t, "pom.xml", "-Dzookeeper="+*version, "-Dcurator=5.9.0")
+	return zktest.ZooKeeperJars(t, *version, "5.9.0")
 }
 
 func java(t *testing.T, jars string, args ...string) *child {
@@ -61,11 +54,11 @@ func java(t *testing.T, jars string, args ...string) *child {
 // lock, "violation" if a lock has two holders, and "lost" if a session expires. Each also holds one
 // lock throughout, for which another session waits.
 func TestRoundTrips(t *testing.T) {
-	jars := fetch(t, "pom.xml", "Load.java", "-Dzookeeper="+*version, "-Dcurator=5.9.0")
+	jars := compile(t, serverJars(t), "Load.java")
 	clientJars, parents := jars, "containers"
 	if strings.HasPrefix(*version, "3.4.") {
 		// Curator 5 needs a newer server, and the 3.4 client does not work on Java 14 and later.
-		clientJars = fetch(t, "pom.xml", "Load.java", "-Dzookeeper=3.5.10", "-Dcurator=2.13.0")
+		clientJars = compile(t, zktest.ZooKeeperJars(t, "3.5.10", "2.13.0"), "Load.java")
 		parents = "persistent"
 	}
 	e := newEnsemble(t, strataBinary(t), jars, layout{voters: 3})
@@ -203,7 +196,8 @@ func fill(t *testing.T, e *ensemble, n int) {
 }
 
 func startKafka(t *testing.T, e *ensemble) (broker, producer *child) {
-	jars, dir, addr := fetch(t, "../kafka/pom.xml", "../kafka/Records.java"), t.TempDir(), freeAddr(t)
+	jars := compile(t, zktest.Jars(t, "../kafka/pom.xml"), "../kafka/Records.java")
+	dir, addr := t.TempDir(), freeAddr(t)
 	config := filepath.Join(dir, "server.properties")
 	check(t, os.WriteFile(config, fmt.Appendf(nil, "broker.id=1\nlisteners=PLAINTEXT://%s\n"+
 		"log.dirs=%s/logs\nzookeeper.connect=%s\nzookeeper.session.timeout.ms=30000\n"+

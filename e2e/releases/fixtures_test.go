@@ -1,0 +1,171 @@
+//go:build foreign && linux
+
+package releases
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/process"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
+)
+
+// fixture is a cluster that a release wrote. See testdata/README.md.
+type fixture struct {
+	version string
+	cluster string // the folder in the archive, and the name of the JSON file
+	// treeOnly means that the fixture has only znodes and sessions, and that its members do not
+	// use TLS among themselves. Other fixtures also have configuration history, rules, limits,
+	// routes and configuration releases, a backup, an agent's cache and a Role: Auto directory.
+	treeOnly bool
+	// staged means that the configuration releases PART-staged are in their first stage.
+	staged bool
+	// shards means that the Role: Auto directory has a shard layout.
+	shards bool
+	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
+	notInBackup []string
+	// surfaces lists the releases whose runtime surface is probed on this cluster.
+	surfaces []string
+	// probes lists the commands that run after commandProbes.
+	probes []string
+
+	want expected
+}
+
+var fixtures = []*fixture{
+	{version: "0.1.0", cluster: "one", treeOnly: true},
+	{version: "0.1.0", cluster: "three", treeOnly: true},
+	{
+		version: "0.2.0", cluster: "three", staged: true,
+		notInBackup: []string{"services"},
+		surfaces:    []string{"0.1.0", "0.2.0"},
+		probes:      []string{"config release pause late-staged", "config release resume late-staged"},
+	},
+	{
+		version: "0.3.0", cluster: "three", shards: true,
+		notInBackup: []string{
+			"services shop", "services drains", "config release status", "config release log",
+		},
+		surfaces: []string{"0.3.0"},
+		probes: []string{
+			"config release resume late-paused", "config release pause late-paused",
+			"services drains shop-late", "services policy primary-late", "acl get /config/app",
+			"locks", "shards", "routes set /app=eventual --move --dry-run",
+		},
+	},
+}
+
+// parts names the two uses of each feature: before the snapshot, and in the log after it.
+var parts = []string{"early", "late"}
+
+// expected is the state that the release reported before it stopped.
+type expected struct {
+	Members     []string        `json:"members"`
+	Addresses   []string        `json:"addresses"` // of the members at the time
+	Sessions    []storedSession `json:"sessions"`
+	Znodes      tree            `json:"znodes"`
+	Answers     map[string]any  `json:"answers"` // by command line; see workspace.answer
+	AgentZnodes tree            `json:"agent_znodes"`
+	AutoAddress string          `json:"auto_address"`
+}
+
+type storedSession struct {
+	ID         int64    `json:"id"`
+	Password   []byte   `json:"password"`
+	Ephemerals []string `json:"ephemerals"`
+}
+
+func (s storedSession) credentials() zkclient.Session {
+	return zkclient.Session{ID: s.ID, Password: s.Password, Timeout: time.Hour}
+}
+
+// binary is the strata binary under test.
+var binary string
+
+func TestMain(m *testing.M) {
+	// The tests mostly wait, so by default more of them run at a time than there are CPUs.
+	flag.Set("test.parallel", "6")
+	flag.Parse()
+	if err := loadFixtures(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(process.WithBinary(func(path string) int {
+		binary = path
+		return m.Run()
+	}))
+}
+
+func loadFixtures() error {
+	reserved := map[string]bool{"": true}
+	for _, f := range fixtures {
+		if f.version == *record {
+			continue
+		}
+		file, err := os.Open(filepath.Join("testdata", f.version, f.cluster+".json"))
+		if err != nil {
+			return err
+		}
+		decoder := json.NewDecoder(file)
+		decoder.UseNumber()
+		decoder.DisallowUnknownFields()
+		err = decoder.Decode(&f.want)
+		file.Close()
+		if err != nil {
+			return fmt.Errorf("read %s: %w", file.Name(), err)
+		}
+		for _, addr := range append([]string{f.want.AutoAddress}, f.want.Addresses...) {
+			if !reserved[addr] {
+				if err := reserve(addr); err != nil {
+					return fmt.Errorf("reserve %s, which is stored in %s: %w", addr, f.version, err)
+				}
+				reserved[addr] = true
+			}
+		}
+	}
+	return nil
+}
+
+// reserve binds a TCP address until the process exits, and does not listen on it. Servers dial the
+// addresses that their directories contain, and must not reach another test's server there.
+func reserve(addr string) error {
+	parsed, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		return err
+	}
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	// A port stays in use for a minute after its last connection has closed.
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(pollInterval) {
+		err := syscall.Bind(socket, &syscall.SockaddrInet4{Addr: parsed.Addr().As4(), Port: int(parsed.Port())})
+		if err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
+
+// forEachFixture runs test in parallel on a copy of each fixture that applies.
+func forEachFixture(t *testing.T, applies func(*fixture) bool, test func(*testing.T, *workspace)) {
+	t.Parallel()
+	for _, f := range fixtures {
+		if applies(f) {
+			t.Run(f.version+"-"+f.cluster, func(t *testing.T) {
+				t.Parallel()
+				test(t, newWorkspace(t, f))
+			})
+		}
+	}
+}
+
+func anyFixture(*fixture) bool { return true }
+
+func hasAllFeatures(f *fixture) bool { return !f.treeOnly }

@@ -1,0 +1,293 @@
+//go:build foreign && linux
+
+package releases
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/e2e/internal/zktest"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// The probes run in order, and some depend on earlier ones. SESSION stands for a session ID.
+var (
+	// commonRoutes exist on members and agents.
+	commonRoutes = []string{
+		"GET /", "GET /healthz", "GET /readyz", "GET /readyz?for=discovery", "GET /readyz?for=quorum",
+		"GET /readyz?for=reads", "GET /metrics", "GET /v1/access", "GET /v1/status", "GET /v1/debug",
+		"GET /debug/pprof/", "GET /debug/pprof/heap", "GET /v1/traffic?last=1h", "GET /v1/limits",
+		"GET /v1/limits/trial?tag=probe&rate=1&during=1s", "GET /commands",
+		"GET /v1/tree?path=/config/late", "GET /v1/tree/find?below=/config&like=doc",
+		"GET /v1/tree/value?path=/config/late/doc", "GET /v1/locks", "GET /v1/shards",
+		"GET /v1/config/log?path=/config/late/doc",
+		"GET /v1/config/value?path=/config/late/doc&version=1",
+		"GET /v1/config/diff?path=/config/late/doc&from=0&to=1",
+		"PUT /v1/config/value?path=/config/probe&message=why",
+		"PUT /v1/config/rollback?path=/config/late/doc&version=0",
+		"DELETE /v1/tree?path=/config/probe&version=0",
+		"GET /v1/config/releases", "GET /v1/config/releases/late-sale", "GET /v1/config/openapi.yaml",
+		"PUT /v1/services/probe/i1", "GET /v1/services", "GET /v1/services?counts=true",
+		"PUT /v1/services/probe/i1/drain?why=test", "GET /v1/services/probe", "GET /v1/services/probe/i1",
+		"DELETE /v1/services/probe/i1/drain", "GET /v1/http_sd?service=probe",
+		"DELETE /v1/services/probe/i1", "GET /v1/openapi.yaml",
+	}
+	memberRoutes = []string{
+		"GET /v1/disk", "GET /v1/backup", "GET /v1/backup?stale=true", "GET /v1/routes", "GET /v1/members",
+		"POST /v1/routes?set=/app=eventual&hide=true&dry=true",
+		"GET /v1/outcome?session=SESSION&xid=2", "POST /v1/outcome?session=SESSION&xid=2",
+		"POST /v1/upgrade", "PUT /v1/config/releases/early-sale/rollback",
+		"PUT /v1/limits?tag=probe&rate=100&for=1h", "DELETE /v1/limits?tag=probe",
+	}
+	// adminServerCommands are the routes below /commands.
+	adminServerCommands = []string{
+		"configuration", "connections", "dirs", "dump", "environment", "get_trace_mask", "hash",
+		"initial_configuration", "is_read_only", "last_snapshot", "leader", "mntr", "monitor",
+		"observers", "ruok", "server_stats", "snapshot", "stats", "system_properties", "voting_view",
+		"watch_summary", "watches", "watches_by_path", "zabstate",
+	}
+	commandProbes = []string{
+		"status", "status --debug", "members", "routes", "top --last 1h --rows 50",
+		"outcome --session SESSION --xid 2", "limit --tag probe --rate 9 --for 1h", "limit list",
+		"limit --tag probe --rate 9 --dry-run --during 1s", "limit rm --tag probe",
+		"set /config/probe 1", "get /config/probe", "get /binary", "stat /tail/eph", "ls /config",
+		"config set /config/probe 2 -m why", "config get /config/probe",
+		"config get /config/late/doc --version 3", "config log /config/late/doc",
+		"config show /config/late/doc 1", "config diff /config/late/doc 0 1",
+		"config rollback /config/probe 0", "config rule set /config/app --check false --keep",
+		"config rule get /config/late/pool", "config rule ls", "rm /config/probe",
+		"config release apply probe.yaml --dry-run", "config release apply probe.yaml",
+		"config release log", "config release status late-sale", "config release status late-oops",
+		"config release status late-staged", "config release rollback probe",
+		"services", "services shop-late",
+	}
+	// streamProbes are commands that run until they are stopped.
+	streamProbes = []string{"watch -r /config/app", "services shop-late -w", "traffic --tag probe"}
+)
+
+const instanceJSON = `{"address": "192.0.2.1:80", "ttl": "30s", "zone": "b", "version": "1.2",
+	"weight": 0.5, "ports": {"admin": 81}, "metadata": {"team": "x"}, "load": 0.7}`
+
+func TestServersKeepReleasedSurface(t *testing.T) {
+	hasSurface := func(f *fixture) bool { return len(f.surfaces) > 0 }
+	forEachFixture(t, hasSurface, func(t *testing.T, w *workspace) {
+		// Some fields appear only while the cluster is healthy, and an election on a busy machine
+		// can hide them. A line is missing only if no cluster shows it.
+		got := surface{}
+		var missing []string
+		for attempt := 1; ; attempt++ {
+			(&prober{workspace: w, got: got}).probeCluster()
+			missing = nil
+			for _, version := range w.surfaces {
+				for _, line := range got.missing(t, version, false) {
+					missing = append(missing, version+": "+line)
+				}
+			}
+			if len(missing) == 0 || attempt == 3 {
+				break
+			}
+			t.Logf("cluster %d did not show %d lines", attempt, len(missing))
+			w = newWorkspace(t, w.fixture)
+		}
+		for _, line := range missing {
+			t.Errorf("missing from the surface of %s", line)
+		}
+	})
+}
+
+// prober collects the surface of a running cluster. It only logs a probe that fails, because the
+// release may not have had that route or command.
+type prober struct {
+	*workspace
+	got     surface
+	session int64 // replaces SESSION
+}
+
+func (p *prober) probeCluster() {
+	members := p.startCluster("--dns-listen", "127.0.0.1:0", "--four-letter-words", "*")
+	agent := p.awaitReady(p.startServer("agent",
+		"agent", "--dns-listen", "127.0.0.1:0", "--sync", "/config/app="+p.path("app")))
+	leader, follower := p.findLeader(members)
+	p.target = leader
+	for _, stored := range p.want.Sessions {
+		zktest.Open(p.t, leader.zk, stored.credentials())
+	}
+	streams := map[string]*child{}
+	for _, line := range streamProbes {
+		streams[line] = p.start(line, strings.Fields(line+" -o json"))
+	}
+	p.generateTraffic(agent)
+	c := p.generateTraffic(leader)
+	p.session = c.Session().ID
+	c.Must(zktest.Create("/binary", "\xff", zktest.Persistent))
+	for line, stream := range streams {
+		p.until("strata "+line+" prints", func() bool {
+			c.Must(zktest.Get("/config/app"))
+			return stream.stdout.String() != ""
+		})
+	}
+	p.got.add("route member GET /v1/traffic/requests") // the source of "strata traffic"
+	for _, s := range []*server{leader, agent} {
+		p.until(s.String()+" reports its traffic", func() bool {
+			return strings.Contains(p.get(s, "/metrics"), "\nstrata_traffic_path_requests_per_second{")
+		})
+	}
+
+	routes := slices.Concat(commonRoutes, memberRoutes)
+	for _, name := range adminServerCommands {
+		routes = append(routes, "GET /commands/"+name)
+	}
+	p.probeServer("member", leader, routes)
+	p.probeServer("agent", agent, commonRoutes)
+
+	p.write("probe.yaml", "name: probe\nmessage: why\nvalues: {/config/probe: 5}\n")
+	for _, line := range slices.Concat(commandProbes, p.probes) {
+		r := p.try(p.expand(line) + " -o json")
+		if r.stdout == "" {
+			p.t.Logf("strata %s printed nothing: %v", line, r.err)
+		}
+		p.addFields("json strata "+line+":", r.stdout)
+	}
+	for line, stream := range streams {
+		_, err := stream.Stop(syscall.SIGTERM, waitTimeout)
+		check(p.t, err)
+		p.addFields("json strata "+line+":", stream.stdout.String())
+	}
+
+	// These requests come last, because they dismantle the cluster.
+	name := follower.String()
+	p.probeRoute("member", leader, "POST /v1/restore", "restore", p.read("backup.strata"))
+	p.probeRoute("member", leader, "POST /v1/members/NAME?change=demote", "members", "", "NAME", name)
+	p.probeRoute("member", follower, "POST /v1/leave", "leave "+name, "")
+	for _, s := range append(members, agent) {
+		s.Kill()
+	}
+}
+
+// expand replaces SESSION, and other placeholders that are given as pairs with their values.
+func (p *prober) expand(probe string, pairs ...string) string {
+	return strings.NewReplacer(append(pairs, "SESSION", fmt.Sprintf("%#x", p.session))...).Replace(probe)
+}
+
+func (p *prober) findLeader(members []*server) (leader, follower *server) {
+	p.until("a member is the leader", func() bool {
+		leader = nil
+		for _, member := range members {
+			var status struct{ Leader string }
+			check(p.t, json.Unmarshal([]byte(p.get(member, "/v1/status")), &status))
+			if status.Leader == member.String() {
+				leader = member
+			} else {
+				follower = member
+			}
+		}
+		return leader != nil
+	})
+	return leader, follower
+}
+
+// generateTraffic makes a server report a tag, an identity, writes, a lock, a watch and errors.
+func (p *prober) generateTraffic(s *server) *zktest.Client {
+	// The outcome probes ask about xid 2, which must be a write.
+	c := zktest.Open(p.t, s.zk, zkclient.Session{Timeout: time.Hour})
+	c.Must(zktest.Create("/seq/probe-", "", zktest.Sequential),
+		zktest.Create("/locks/a/lock-", "", zktest.Ephemeral|zktest.Sequential))
+	c.Auth("tag", "probe").Auth("digest", "joe:secret")
+	c.Must(zktest.Create("/seq/probe-", "", zktest.Sequential),
+		jute.NodeOp{Op: jute.OpGetData, Path: "/config/app", Watch: true})
+	c.Exists("/missing")
+	c.Try(zktest.Delete("/app"))
+	return c
+}
+
+var (
+	readyPattern  = regexp.MustCompile(`(?m)^ready .*`)
+	keyPattern    = regexp.MustCompile(`(\w+)=`)
+	metricPattern = regexp.MustCompile(`(?m)^# TYPE (strata_\w+ \w+)`)
+	samplePattern = regexp.MustCompile(`(?m)^(strata_\w+)\{(.*)\}`)
+	labelPattern  = regexp.MustCompile(`(?:^|",)(\w+)="`)
+	fieldPattern  = regexp.MustCompile(`^[A-Za-z_][\w.-]*$`)
+)
+
+// probeServer adds the keys of a server's ready line, its routes and its metrics.
+func (p *prober) probeServer(role string, s *server, routes []string) {
+	for _, key := range keyPattern.FindAllStringSubmatch(readyPattern.FindString(s.stdout.String()), -1) {
+		p.got.add("ready %s %s", role, key[1])
+	}
+	for _, route := range routes {
+		withoutQuery, _, _ := strings.Cut(route, "?")
+		confirm, body := path.Base(withoutQuery), ""
+		if strings.HasPrefix(route, http.MethodDelete) {
+			confirm = "delete"
+		}
+		if withoutQuery == "PUT /v1/services/probe/i1" || withoutQuery == "PUT /v1/config/value" {
+			body = instanceJSON
+		}
+		p.probeRoute(role, s, route, confirm, body)
+	}
+	metrics := p.get(s, "/metrics")
+	for _, metric := range metricPattern.FindAllStringSubmatch(metrics, -1) {
+		p.got.add("metric %s %s", role, metric[1])
+	}
+	for _, sample := range samplePattern.FindAllStringSubmatch(metrics, -1) {
+		for _, label := range labelPattern.FindAllStringSubmatch(sample[2], -1) {
+			p.got.add("label %s %s %s", role, sample[1], label[1])
+		}
+	}
+}
+
+func (p *prober) probeRoute(role string, s *server, route, confirm, body string, placeholders ...string) {
+	method, target, _ := strings.Cut(p.expand(route, placeholders...), " ")
+	response, err := s.request(method, target, confirm, body)
+	if err != nil {
+		p.t.Log(err)
+		return
+	}
+	p.got.add("route %s %s", role, route)
+	withoutQuery, _, _ := strings.Cut(route, "?")
+	p.addFields("field "+role+" "+withoutQuery, response)
+}
+
+// addFields adds the name and type of each field in text, if it is JSON.
+func (p *prober) addFields(prefix, text string) {
+	values, _ := decodeJSON(text)
+	for _, value := range values {
+		p.addField(prefix, "", value)
+	}
+}
+
+func (p *prober) addField(prefix, name string, value any) {
+	kind := "null"
+	switch value := value.(type) {
+	case map[string]any:
+		for key, field := range value {
+			if !fieldPattern.MatchString(key) {
+				key = "*" // The key is data, such as a path.
+			}
+			p.addField(prefix, name+"."+key, field)
+		}
+		return
+	case []any:
+		for _, element := range value {
+			p.addField(prefix, name+"[]", element)
+		}
+		name, kind = cmp.Or(name, "."), "list"
+	case string:
+		kind = "string"
+	case bool:
+		kind = "boolean"
+	case json.Number:
+		kind = "number"
+	}
+	p.got.add("%s %s %s", prefix, name, kind)
+}

@@ -1,0 +1,262 @@
+//go:build foreign && linux
+
+package releases
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/e2e/internal/zktest"
+	"github.com/strata-coord/strata/e2e/ports"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/process"
+)
+
+const (
+	pollInterval = 100 * time.Millisecond
+	waitTimeout  = 90 * time.Second
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func freeAddr(t *testing.T) string {
+	t.Helper()
+	addr, err := ports.Free()
+	check(t, err)
+	return addr
+}
+
+// workspace is a directory with a copy of a fixture. All processes run in it.
+type workspace struct {
+	*fixture
+	t      *testing.T
+	dir    string
+	target *server // the member to which commands connect; may be nil
+}
+
+func newWorkspace(t *testing.T, f *fixture) *workspace {
+	w := &workspace{fixture: f, t: t, dir: t.TempDir()}
+	archive := filepath.Join("testdata", f.version, "data.tar.xz")
+	if out, err := exec.Command("tar", "-xpf", archive, "--no-same-owner", "-C", w.dir).CombinedOutput(); err != nil {
+		t.Fatalf("extract %s: %v\n%s", archive, err, out)
+	}
+	// The files have the same age in every run.
+	modified := time.Now().AddDate(0, 0, -400)
+	check(t, filepath.WalkDir(w.dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		return os.Chtimes(path, modified, modified)
+	}))
+	return w
+}
+
+func (w *workspace) path(name string) string { return filepath.Join(w.dir, name) }
+
+// read returns the content of a file, or "" if it does not exist.
+func (w *workspace) read(name string) string {
+	content, _ := os.ReadFile(w.path(name))
+	return string(content)
+}
+
+// write creates a file and returns its name.
+func (w *workspace) write(name, content string) string {
+	w.t.Helper()
+	check(w.t, os.WriteFile(w.path(name), []byte(content), 0o600))
+	return name
+}
+
+func (w *workspace) until(description string, condition func() bool) {
+	w.t.Helper()
+	polltest.Until(w.t, description, pollInterval, waitTimeout, condition)
+}
+
+func (w *workspace) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd.Dir = w.dir
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "STRATA_") })
+	cmd.Env = append(cmd.Env, "TZ=UTC")
+	if !w.treeOnly {
+		cmd.Env = append(cmd.Env, "STRATA_MEMBER_TLS_CERT=ca/web/cert.pem")
+	}
+	if w.target != nil {
+		cmd.Env = append(cmd.Env, "STRATA_MEMBERS="+w.target.bind, "STRATA_ADMIN="+w.target.admin)
+	}
+	return cmd
+}
+
+// result is the outcome of a command.
+type result struct {
+	stdout, stderr string
+	err            error
+}
+
+// try runs a command that may fail. The arguments in line are separated by spaces.
+func (w *workspace) try(line string) (r result) {
+	ctx, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
+	defer cancel()
+	// On a busy machine, a command can time out before it has sent any request.
+	for range 3 {
+		var stdout, stderr strings.Builder
+		cmd := w.command(ctx, strings.Fields(line)...)
+		cmd.Stdout, cmd.Stderr = &stdout, &stderr
+		if r.err = cmd.Run(); r.err != nil {
+			r.err = fmt.Errorf("strata %s: %w: %s", line, r.err, &stderr)
+		}
+		r.stdout, r.stderr = stdout.String(), stderr.String()
+		if !strings.Contains(r.stderr, "no member could be reached yet") {
+			break
+		}
+	}
+	return r
+}
+
+// run runs a command that must succeed, and returns its output.
+func (w *workspace) run(format string, args ...any) string {
+	w.t.Helper()
+	r := w.try(fmt.Sprintf(format, args...))
+	check(w.t, r.err)
+	return r.stdout
+}
+
+// child is a background process.
+type child struct {
+	*process.Process
+	stdout process.Buffer
+}
+
+func (w *workspace) start(name string, args []string, env ...string) *child {
+	w.t.Helper()
+	c, cmd := new(child), w.command(context.Background(), args...)
+	cmd.Stdout, cmd.Env = &c.stdout, append(cmd.Env, env...)
+	c.Process = process.StartForTest(w.t, cmd, process.Options{Name: name})
+	return c
+}
+
+// server is a member or an agent.
+type server struct {
+	*child
+	zk, admin string
+	bind      string // empty for an agent
+}
+
+func (w *workspace) startServer(name string, args ...string) *server {
+	s := &server{zk: freeAddr(w.t), admin: freeAddr(w.t)}
+	s.child = w.start(name, append(args, "--zk-listen", s.zk, "--admin-listen", s.admin))
+	return s
+}
+
+func (w *workspace) awaitReady(s *server) *server {
+	w.t.Helper()
+	w.until(s.String()+" is ready", func() bool {
+		if !s.Running() {
+			w.t.Fatalf("%s did not start: %v", s, s.State())
+		}
+		return strings.Contains(s.stdout.String(), "ready ")
+	})
+	return s
+}
+
+// startCluster starts the fixture's members on new addresses.
+func (w *workspace) startCluster(flags ...string) []*server {
+	w.t.Helper()
+	var binds []string
+	for range w.want.Members {
+		binds = append(binds, freeAddr(w.t))
+	}
+	return w.startMembers(w.cluster, w.want.Members, binds, flags...)
+}
+
+// startMembers starts members whose directories are in folder, and makes the first one the target.
+func (w *workspace) startMembers(folder string, names, binds []string, flags ...string) (members []*server) {
+	w.t.Helper()
+	users := w.write("users.yaml", "bob: a good password\n")
+	for i, name := range names {
+		args := []string{
+			"serve", "--name", name, "--data-dir", folder + "/" + name, "--bind", binds[i],
+			"--super-digest", zktest.SuperDigest, "--enforce-quota", "--sasl-users", users,
+			"--zk-tls-listen", freeAddr(w.t),
+		}
+		join := []string{"--join", strings.Join(binds, ","), "--bootstrap-expect", strconv.Itoa(len(names))}
+		if w.treeOnly {
+			args = append(args, "--heartbeat", "1s", "--max-session-timeout", "1h",
+				"--tls-cert", "keys/server.pem", "--tls-key", "keys/server.key", "--tls-ca", "keys/ca.pem")
+			if len(names) > 1 {
+				args = append(append(args, join...), "--key-file", "keys/strata.key")
+			}
+		} else {
+			keys := "ca/" + name + "/"
+			args = append(append(args, join...), "--heartbeat", "2s",
+				"--member-tls-cert", keys+"cert.pem", "--key-file", keys+"strata.key",
+				"--tls-cert", keys+"cert.pem", "--tls-key", keys+"key.pem", "--tls-ca", keys+"ca.pem")
+		}
+		member := w.startServer(name, append(args, flags...)...)
+		member.bind = binds[i]
+		members = append(members, member)
+	}
+	for _, member := range members {
+		w.awaitReady(member)
+	}
+	w.target = members[0]
+	return members
+}
+
+// stop terminates the servers together. Each must exit with code 0.
+func (w *workspace) stop(servers ...*server) {
+	w.t.Helper()
+	for _, s := range servers {
+		check(w.t, s.Signal(syscall.SIGTERM))
+	}
+	for _, s := range servers {
+		if code, err := s.Wait(waitTimeout); code != 0 || err != nil {
+			w.t.Fatalf("exit code of %s = %d, %v, want 0", s, code, err)
+		}
+	}
+	w.target = nil
+}
+
+// request sends a request to the admin listener. A status other than 2xx is an error.
+func (s *server) request(method, target, confirm, body string) (string, error) {
+	request, err := http.NewRequest(method, "http://"+s.admin+target, strings.NewReader(body))
+	if err != nil {
+		return "", err
+	}
+	request.Header.Set("Strata-Confirm", confirm)
+	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Do(request)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	content, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode/100 != 2 {
+		err = fmt.Errorf("%s %s on %s: %s: %.200s", method, target, s, response.Status, bytes.TrimSpace(content))
+	}
+	return string(content), err
+}
+
+func (w *workspace) get(s *server, target string) string {
+	w.t.Helper()
+	body, err := s.request(http.MethodGet, target, "", "")
+	check(w.t, err)
+	return body
+}
