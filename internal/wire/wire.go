@@ -7,7 +7,8 @@
 //
 // and is encoded as an array of its exported fields, except those tagged "-". When decoding, extra
 // trailing fields are ignored and missing ones are set to zero. To extend a record, append a field.
-// To extend a message, append a value.
+// To extend a message, append a value. Frequent records implement [Record], which avoids
+// reflection.
 //
 // Release 0.1.0 rejects records with an unexpected number of fields, but ignores extra values.
 // While the cluster is at feature level 0, the records that 0.1.0 knows must therefore not grow.
@@ -48,7 +49,11 @@ func Append(b []byte, values ...any) ([]byte, error) {
 	a.b = b
 	var err error
 	for _, v := range values {
-		if err = a.enc.Encode(v); err != nil {
+		if r, ok := v.(Record); ok {
+			c := Encoder(a.b)
+			r.Code(&c)
+			a.b = c.b
+		} else if err = a.enc.Encode(v); err != nil {
 			err = fmt.Errorf("encode %T: %w", v, err)
 			break
 		}
@@ -82,18 +87,20 @@ func (a *appender) WriteByte(c byte) error {
 
 // Unmarshal decodes the values of a message into the given pointers. The first value is required.
 // Later values are set to zero if they are missing, and extra values are ignored.
-func Unmarshal(b []byte, first any, more ...any) error { return unmarshal(b, nil, first, more) }
+func Unmarshal(b []byte, first any, more ...any) error { return unmarshal(b, false, first, more) }
 
 // UnmarshalKept is like Unmarshal, but a byte slice that makes up most of the message aliases b
 // instead of being copied. The caller must not modify b afterwards.
-func UnmarshalKept(b []byte, first any, more ...any) error { return unmarshal(b, b, first, more) }
+func UnmarshalKept(b []byte, first any, more ...any) error {
+	return unmarshal(b, true, first, more)
+}
 
-func unmarshal(b, kept []byte, first any, more []any) error {
+func unmarshal(b []byte, kept bool, first any, more []any) error {
 	dec := msgpack.GetDecoder()
 	defer msgpack.PutDecoder(dec)
 	r := bytes.NewReader(b)
 	dec.Reset(r)
-	src := &source{dec, r, kept}
+	src := &source{dec, r, b, kept}
 	if err := decode(src, first); err != nil {
 		return err
 	}
@@ -112,7 +119,19 @@ type source struct {
 	*msgpack.Decoder
 
 	left *bytes.Reader // the input that the Decoder has not read yet
-	kept []byte        // the whole message if decoded slices may alias it, otherwise nil
+	all  []byte        // the whole message
+	kept bool          // decoded slices may alias the message
+}
+
+// record decodes a Record, which must be zero.
+func (s *source) record(r Record) error {
+	c := Decoder(s.all)
+	c.at, c.kept = len(s.all)-s.left.Len(), s.kept
+	if r.Code(&c); c.err != nil {
+		return c.err
+	}
+	_, err := s.left.Seek(int64(c.at), io.SeekStart)
+	return err
 }
 
 // bytes decodes a byte slice. For UnmarshalKept, a large result may share memory with the input
@@ -128,9 +147,9 @@ func (s *source) bytes(to reflect.Value) error {
 	case n > s.left.Len():
 		return io.ErrUnexpectedEOF
 	}
-	at := len(s.kept) - s.left.Len()
-	b := s.kept[at : at+n : at+n]
-	if n < len(s.kept)/4*3 { // copy a smaller slice, so that it does not pin the whole message
+	at := len(s.all) - s.left.Len()
+	b := s.all[at : at+n : at+n]
+	if n < len(s.all)/4*3 { // copy a smaller slice, so that it does not pin the whole message
 		b = append(make([]byte, 0, n), b...)
 	}
 	to.SetBytes(b)
@@ -155,14 +174,25 @@ func decode(dec *source, to any) error {
 	if v.Kind() != reflect.Pointer || v.IsNil() {
 		return fmt.Errorf("decode into %T: want a pointer", to)
 	}
-	err := shapeOf(v.Type().Elem()).decode(dec, v.Elem())
-	if errors.Is(err, io.EOF) {
-		err = io.ErrUnexpectedEOF
+	var err error
+	if r, ok := to.(Record); ok {
+		v.Elem().SetZero()
+		err = dec.record(r)
+	} else {
+		err = shapeOf(v.Type().Elem()).decode(dec, v.Elem())
 	}
 	if err != nil {
-		return fmt.Errorf("decode %T: %w", to, err)
+		return fmt.Errorf("decode %T: %w", to, truncated(err))
 	}
 	return nil
+}
+
+// truncated converts io.EOF, which callers would mistake for the end of their stream.
+func truncated(err error) error {
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
 }
 
 // shape is the cached decoding plan for a type.
@@ -208,7 +238,7 @@ func shapeOf(t reflect.Type) *shape {
 
 func (s *shape) decode(dec *source, v reflect.Value) error {
 	switch {
-	case s.bytes && dec.kept != nil:
+	case s.bytes && dec.kept:
 		return dec.bytes(v)
 	case !s.record && s.elem == nil:
 		return dec.Decode(v.Addr().Interface())
@@ -240,7 +270,7 @@ func (s *shape) decode(dec *source, v reflect.Value) error {
 func (s *shape) decodeFields(dec *source, v reflect.Value, n int) error {
 	for i := range n {
 		if i >= len(s.fields) {
-			return skip(dec, n-i)
+			return skip(dec.Decoder, n-i)
 		}
 		if err := s.fields[i].shape.decode(dec, v.Field(s.fields[i].index)); err != nil {
 			return err
@@ -250,7 +280,7 @@ func (s *shape) decodeFields(dec *source, v reflect.Value, n int) error {
 }
 
 // skip discards n values. It is iterative, so deep nesting cannot overflow the stack.
-func skip(dec *source, n int) error {
+func skip(dec *msgpack.Decoder, n int) error {
 	for ; n > 0; n-- {
 		c, err := dec.PeekCode()
 		if err != nil {

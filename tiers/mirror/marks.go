@@ -18,9 +18,9 @@ type marks struct {
 	allFresh  atomic.Pointer[freshness] // applies to all sessions; written under mu
 
 	mu     sync.Mutex
-	recent map[tiers.SessionID]mark // guarded by mu
-	older  map[tiers.SessionID]mark // marks from the previous generation; guarded by mu
-	turned time.Time                // when the current generation began; guarded by mu
+	recent map[tiers.SessionID]*mark // guarded by mu
+	older  map[tiers.SessionID]*mark // marks from the previous generation; guarded by mu
+	turned time.Time                 // when the current generation began; guarded by mu
 	// anyFresh is the strictest freshness requirement of any session. It applies to sessions that
 	// are not tracked individually. Guarded by mu.
 	anyFresh freshness
@@ -120,10 +120,9 @@ func (m *marks) forget() {
 	defer m.mu.Unlock()
 	m.all.Store(0)
 	m.free.Store(0)
-	for _, some := range []map[tiers.SessionID]mark{m.recent, m.older} {
-		for id, x := range some {
+	for _, some := range []map[tiers.SessionID]*mark{m.recent, m.older} {
+		for _, x := range some {
 			x.zxid = 0
-			some[id] = x
 		}
 	}
 }
@@ -174,19 +173,19 @@ func (m *marks) change(id tiers.SessionID, f func(*mark)) mark {
 			m.rotate(now)
 		}
 		if x, ok = m.older[id]; !ok {
-			x.zxid, x.fresh = tiers.Zxid(m.all.Load()), m.anyFresh
+			x = &mark{zxid: tiers.Zxid(m.all.Load()), fresh: m.anyFresh}
 		}
+		m.recent[id] = x
 	}
-	f(&x)
-	m.recent[id] = x
-	return x
+	f(x)
+	return *x
 }
 
 // rotate bounds memory use by forgetting the sessions that have been idle since the previous
 // rotation, unless they have transactions in flight. The caller must hold m.mu.
 func (m *marks) rotate(now time.Time) {
 	last := m.older
-	m.older, m.recent, m.turned = m.recent, make(map[tiers.SessionID]mark), now
+	m.older, m.recent, m.turned = m.recent, make(map[tiers.SessionID]*mark), now
 	for id, x := range last {
 		if _, later := m.older[id]; !later && x.open > 0 {
 			m.recent[id] = x

@@ -170,13 +170,18 @@ func (m *Mirror) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 // Shown records that this process has seen zxid z, and so that z was committed before now. A cached
 // subtree that is later confirmed to be up to date can then serve readers that have seen z, even if
 // that commit did not change the subtree.
-func (m *Mirror) Shown(z tiers.Zxid) { m.shown.note(time.Now(), z) }
+func (m *Mirror) Shown(z tiers.Zxid) {
+	if int64(z) > m.shown.highest.Load() {
+		m.shown.note(time.Now(), z)
+	}
+}
 
 // timeline records when this process first saw each zxid. It converts the time at which a cache was
 // last known to be current into the zxid that the cache must include.
 type timeline struct {
 	mu      sync.Mutex
-	moments []instant // ascending by time and by zxid; guarded by mu
+	moments []instant    // ascending by time and by zxid; guarded by mu
+	highest atomic.Int64 // the zxid of the last moment; written under mu
 }
 
 type instant struct {
@@ -196,6 +201,7 @@ const (
 func (t *timeline) note(now time.Time, z tiers.Zxid) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	raise(&t.highest, z)
 	n := len(t.moments)
 	switch {
 	case n > 0 && z <= t.moments[n-1].zxid:
@@ -214,6 +220,7 @@ func (t *timeline) forget() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.moments = nil
+	t.highest.Store(0)
 }
 
 // by returns the highest zxid that is known to have been committed before the given time.

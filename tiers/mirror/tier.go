@@ -161,6 +161,30 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	t.chunks.invalidateOnFreshRead(&q)
 	c := t.up.Contract(q.Path)
+	if !bypassesCache(&q, &c) {
+		return t.readThrough(ctx, q, c)
+	}
+	v, err := t.up.Read(ctx, q)
+	return v, t.finishBypass(&q, &c, &v, err)
+}
+
+// bypassesCache reports whether q can neither be served by the cache nor involve its watches.
+func bypassesCache(q *tiers.Query, c *tiers.Contract) bool {
+	return c.Linearizable && q.Watch == nil
+}
+
+// finishBypass records the result of a read that has bypassed the cache, and returns its error.
+func (t *Tier) finishBypass(q *tiers.Query, c *tiers.Contract, v *tiers.View, err error) error {
+	if t.recordRead(q, c, v, err); err == nil && v.Staleness == 0 {
+		return nil
+	}
+	return t.finishRead(q, c, v, err, time.Now(), false)
+}
+
+// readThrough implements Read for a query that involves the cache.
+func (t *Tier) readThrough(
+	ctx context.Context, q tiers.Query, c tiers.Contract,
+) (tiers.View, error) {
 	seen := t.marks.of(q.Session)
 	v, ok, err := t.read(&q, &c, &seen)
 	if !ok && !c.Linearizable && (q.Watch != nil && !t.armsAtMember(&q) || t.up.FeedsOnly()) {
@@ -232,13 +256,30 @@ func (t *Tier) finishRead(
 // newest returns the zxid of the last change to a znode's data or children, or of its creation.
 func newest(s *tiers.Stat) tiers.Zxid { return max(s.Czxid, s.Mzxid, s.Pzxid) }
 
-// observeRead records the result of a read from the member, so that later cached reads are not
-// older. It calls done with the read's error once the cache has delivered the events for the
-// changes that the result shows. If those events do not arrive in time, the read fails.
+// recordRead records the result of a read from the member, so that later cached reads are not older.
+func (t *Tier) recordRead(q *tiers.Query, c *tiers.Contract, v *tiers.View, err error) {
+	t.mirror.Shown(t.up.Zxid())
+	missing, shown := errors.Is(err, tiers.ErrNoNode), tiers.Zxid(0)
+	switch {
+	case err != nil && !missing:
+	case !c.ReplicatedZxids:
+		if q.Want > tiers.WantLosses { // the result may show any number of znodes
+			t.marks.requireFresh(q.Session, false)
+		}
+	case missing || q.Fresh || q.Want >= tiers.WantNothing:
+		shown = v.Zxid
+	default:
+		shown = newest(&v.Stat)
+	}
+	t.marks.observe(q.Session, shown)
+}
+
+// observeRead records the result of a read from the member, and calls done with the read's error
+// once the cache has delivered the events for the changes that the result shows. If those events do
+// not arrive in time, the read fails.
 func (t *Tier) observeRead(
 	q *tiers.Query, c *tiers.Contract, v *tiers.View, err error, done func(error),
 ) {
-	t.mirror.Shown(t.up.Zxid())
 	if w := q.Watch; w != nil && v.Armed {
 		if !watch.OneShot(w.Scope) {
 			t.observeArmed(w.Watcher, q.Path, w.Scope)
@@ -256,19 +297,7 @@ func (t *Tier) observeRead(
 		}
 	}
 	missing := errors.Is(err, tiers.ErrNoNode)
-	failed, shown := err != nil && !missing, tiers.Zxid(0)
-	switch {
-	case failed:
-	case !c.ReplicatedZxids:
-		if q.Want > tiers.WantLosses { // the result may show any number of znodes
-			t.marks.requireFresh(q.Session, false)
-		}
-	case missing || q.Fresh || q.Want >= tiers.WantNothing:
-		shown = v.Zxid
-	default:
-		shown = newest(&v.Stat)
-	}
-	if t.marks.observe(q.Session, shown); failed {
+	if t.recordRead(q, c, v, err); err != nil && !missing {
 		done(err)
 		return
 	}
@@ -300,6 +329,9 @@ func (t *Tier) observeRead(
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	c := t.up.Contract(q.Path)
 	after = t.herds.resolve(after)
+	if bypassesCache(&q, &c) {
+		return t.followBypass(ctx, q, c, after)
+	}
 	first := after == nil || after.Answered() // before the mark, which must include that result
 	if seen := t.marks.of(q.Session); first && seen.open == 0 {
 		if v, ok, err := t.read(&q, &c, &seen); ok {
@@ -312,6 +344,21 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 		t.prefetch(q.Path)
 	}
 	return t.followMember(ctx, q, after)
+}
+
+// followBypass sends a Follow that bypasses the cache. The result must be recorded before the
+// caller can see it, so the upstream's Pending cannot be returned.
+func (t *Tier) followBypass(
+	ctx context.Context, q tiers.Query, c tiers.Contract, after *tiers.Pending,
+) *tiers.Pending {
+	in := t.up.Follow(ctx, q, after)
+	p := tiers.Relay(in)
+	in.Then(func(r tiers.Receipt, err error) {
+		q, c := q, c // copies, so that the closure captures them by value
+		err = t.finishBypass(&q, &c, &r.View, err)
+		p.Complete(r, err)
+	})
+	return p
 }
 
 // followMember sends a Follow to the member, and falls back to the cache if that is unavailable.
@@ -370,20 +417,22 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		if len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids {
 			t.marks.observe(txn.Session, r.Zxid)
 		}
-		if errors.Is(err, tiers.ErrUnknownOutcome) {
+		copies := t.copiesOf(txn.Ops)
+		if len(copies) == 0 || errors.Is(err, tiers.ErrUnknownOutcome) {
 			p.Complete(r, err)
 			return
 		}
-		t.afterEvents(t.copiesOf(&txn), reflectsWrite(&txn, &r, err), false,
-			func() { p.Complete(r, err) })
+		txn, result := txn, r // only a write to a cached subtree moves them to the heap
+		t.afterEvents(copies, reflectsWrite(&txn, &result, err), false,
+			func() { p.Complete(result, err) })
 	})
 	return p
 }
 
-// copiesOf returns the cached subtrees that contain the paths of txn.
-func (t *Tier) copiesOf(txn *tiers.Txn) (all []*Copy) {
-	for i := range txn.Ops {
-		if c := t.mirror.Find(txn.Ops[i].Path); c != nil && !slices.Contains(all, c) {
+// copiesOf returns the cached subtrees that contain the paths of ops.
+func (t *Tier) copiesOf(ops []tiers.Op) (all []*Copy) {
+	for i := range ops {
+		if c := t.mirror.Find(ops[i].Path); c != nil && !slices.Contains(all, c) {
 			all = append(all, c)
 		}
 	}

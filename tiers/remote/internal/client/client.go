@@ -292,7 +292,7 @@ func (c *Client) receive(l *protocol.Link) error {
 			case x.urgent:
 				x.done(f.Body, nil)
 			default:
-				c.inbox.put(func() { x.done(f.Body, nil) })
+				c.inbox.putResponse(x, f.Body)
 			}
 		case protocol.KindEvent:
 			var ev protocol.Event
@@ -305,7 +305,8 @@ func (c *Client) receive(l *protocol.Link) error {
 			if err := wire.Unmarshal(f.Body, &why); err != nil {
 				return err
 			}
-			c.inbox.put(func() { c.sessions.handleLoss(f.Number, why.Decode()) })
+			attachment := f.Number
+			c.inbox.put(func() { c.sessions.handleLoss(attachment, why.Decode()) })
 		case protocol.KindBatch, protocol.KindFeedEnded:
 			if err := c.feeds.handleFrame(f); err != nil {
 				return err

@@ -109,15 +109,17 @@ func (d *dispatcher) transmit(l *protocol.Link, n uint64, x *call) {
 	if x.write != nil {
 		if err := d.c.sessions.checkOrder(x.write, n); err != nil {
 			delete(d.calls, n)
-			_, err = refused(&x.write.txn, err)
+			_, err := refused(&x.write.txn, err)
 			d.c.inbox.put(func() { x.abandon(err) })
 			return
 		}
 		d.c.sessions.claim(&x.write.txn)
 		record = x.write.prepare(d, l)
 	}
-	if record != nil {
-		m.Body = func() []any { return []any{record} }
+	if r, ok := record.(wire.Record); ok {
+		m.Record = r
+	} else if record != nil {
+		m.Body = func() []any { return []any{x.record} }
 	}
 	if !x.sent.IsZero() {
 		x.resent = true

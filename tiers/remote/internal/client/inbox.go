@@ -11,32 +11,59 @@ import (
 // wait for an urgent call, whose response another goroutine delivers.
 type inbox struct {
 	mu    sync.Mutex
-	queue []func() // guarded by mu
+	queue []delivery // guarded by mu
+	spare []delivery // the previous queue, for reuse; guarded by mu
 	wake  notify.Signal
 }
 
+// delivery is a function to run, or else the response to a call.
+type delivery struct {
+	run  func()
+	call *call
+	body []byte
+}
+
+// maxSpare is the capacity above which the inbox does not reuse its queue.
+const maxSpare = 4096
+
 func (b *inbox) init() { b.wake = make(chan struct{}, 1) }
 
-func (b *inbox) put(f func()) {
+func (b *inbox) put(f func()) { b.add(delivery{run: f}) }
+
+func (b *inbox) putResponse(x *call, body []byte) { b.add(delivery{call: x, body: body}) }
+
+func (b *inbox) add(d delivery) {
 	b.mu.Lock()
-	b.queue = append(b.queue, f)
+	b.queue = append(b.queue, d)
+	first := len(b.queue) == 1
 	b.mu.Unlock()
-	b.wake.Set()
+	if first {
+		b.wake.Set()
+	}
 }
 
 // drain runs callbacks until the queue is empty.
 func (b *inbox) drain() {
+	var done []delivery
 	for {
 		b.mu.Lock()
-		queue := b.queue
-		b.queue = nil
-		b.mu.Unlock()
-		if len(queue) == 0 {
+		if cap(done) > 0 && cap(done) <= maxSpare {
+			b.spare = done[:0]
+		}
+		if len(b.queue) == 0 {
+			b.mu.Unlock()
 			return
 		}
-		for _, f := range queue {
-			f()
+		done, b.queue, b.spare = b.queue, b.spare, nil
+		b.mu.Unlock()
+		for _, d := range done {
+			if d.run != nil {
+				d.run()
+			} else {
+				d.call.done(d.body, nil)
+			}
 		}
+		clear(done)
 	}
 }
 

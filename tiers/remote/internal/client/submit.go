@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -68,7 +67,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 		}
 		var got protocol.Response
 		if err == nil {
-			err = wire.Unmarshal(body, &got)
+			err = decodeResponse(body, &got)
 		}
 		if err != nil {
 			c.sessions.markLost(w, x.number)

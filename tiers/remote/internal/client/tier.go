@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -71,11 +72,18 @@ func (c *Client) readOnce(ctx context.Context, q tiers.Query) (tiers.View, error
 	return r.View, err
 }
 
-// pendingRead is the result of a read. Either the response or the caller's cancellation claims it,
-// so that a read never reports a cancellation and also adds a watch.
+// pendingRead is a read in flight. Either the response or the caller's cancellation claims its
+// result, so that a read never reports a cancellation and also adds a watch.
 type pendingRead struct {
 	tiers.Pending
 	claimed atomic.Bool
+
+	// The remaining fields are set by sendQuery, so that a read needs only one allocation.
+	c            *Client
+	call         call
+	record       protocol.Query
+	watches      bool          // the query has a watch
+	subscription *subscription // nil unless the read sets a new watch on the member
 }
 
 // claim reports whether the caller is the first to claim the result, and must complete it.
@@ -101,63 +109,80 @@ func (c *Client) sendQuery(
 		p.fail(readError(q, err))
 		return 0
 	}
-	record := protocol.EncodeQuery(q)
-	record.After, record.Trace = after, trace
+	p.c, p.record = c, protocol.EncodeQuery(q)
+	p.record.After, p.record.Trace = after, trace
 	if at := c.Contract(q.Path); at.ReplicatedZxids && !at.Linearizable {
 		// This member may lag behind the previous one, so require the zxid seen before the
 		// failover.
-		record.AtLeast = max(record.AtLeast, c.floor.Load())
+		p.record.AtLeast = max(p.record.AtLeast, c.floor.Load())
 	}
-	var s *subscription
-	if q.Watch != nil {
-		s = c.watches.subscribe(q, &record.Watch)
+	if p.watches = q.Watch != nil; p.watches {
+		p.subscription = c.watches.subscribe(q, &p.record.Watch)
 	}
-	x := &call{
-		kind: k, record: &record, pending: &p.Pending,
+	p.call = call{
+		kind: k, record: &p.record, pending: &p.Pending, done: p.receive,
 		relayable: k == protocol.KindRead && q.IsPiece(),
 	}
-	x.done = func(body []byte, err error) {
-		var got protocol.Response
-		if err == nil {
-			err = wire.UnmarshalKept(body, &got)
-		}
-		if x.link != nil { // the request went to a relay
-			if err != nil || got.Err.Decode() != nil {
-				x = &call{kind: k, record: &record, done: x.done} // retry at the member
-				c.rpc.start(x)
-				return
-			}
-			got.View.Zxid, got.Zxid, got.View.Seq, got.Seq = 0, 0, 0, 0
-		}
-		if err != nil {
-			c.watches.confirm(s, new(tiers.View), err, false)
-			p.fail(readError(q, err))
+	return c.rpc.start(&p.call)
+}
+
+// receive handles the response to the read.
+func (p *pendingRead) receive(body []byte, err error) { p.receiveFor(&p.call, body, err) }
+
+// receiveFor handles the response to x, which is the read's first call or its retry.
+func (p *pendingRead) receiveFor(x *call, body []byte, err error) {
+	c, s := p.c, p.subscription
+	var got protocol.Response
+	if err == nil {
+		err = decodeResponse(body, &got)
+	}
+	if x.link != nil { // the request went to a relay
+		if err != nil || got.Err.Decode() != nil {
+			retry := &call{kind: x.kind, record: x.record} // at the member
+			retry.done = func(body []byte, err error) { p.receiveFor(retry, body, err) }
+			c.rpc.start(retry)
 			return
 		}
-		if x.link == nil { // a relay's response has no zxid and is handled outside the inbox
-			c.advanceZxid(got.View.Zxid)
-		}
-		r, memberErr := c.decodeResult(&got)
-		if q.Watch != nil && s == nil { // the watch was already set
-			r.View.Armed = memberErr == nil
-		}
-		err = c.addTransitTime(q, x.sent, &r.View, memberErr)
-		stale := errors.Is(err, tiers.ErrStale)
-		abandoned := !p.claim()
-		c.watches.confirm(s, &r.View, memberErr, !stale && !abandoned)
-		if stale {
-			r.View = tiers.View{}
-		}
-		if !abandoned {
-			p.Complete(r, err)
-		}
+		got.View.Zxid, got.Zxid, got.View.Seq, got.Seq = 0, 0, 0, 0
 	}
-	return c.rpc.start(x)
+	if err != nil {
+		c.watches.confirm(s, new(tiers.View), err, false)
+		p.fail(&tiers.OpError{Op: "read", Path: p.record.Path, Err: err})
+		return
+	}
+	if x.link == nil { // a relay's response has no zxid and is handled outside the inbox
+		c.advanceZxid(got.View.Zxid)
+	}
+	r, memberErr := c.decodeResult(&got)
+	if p.watches && s == nil { // the watch was already set
+		r.View.Armed = memberErr == nil
+	}
+	err = c.addTransitTime(&p.record, x.sent, &r.View, memberErr)
+	stale := errors.Is(err, tiers.ErrStale)
+	abandoned := !p.claim()
+	c.watches.confirm(s, &r.View, memberErr, !stale && !abandoned)
+	if stale {
+		r.View = tiers.View{}
+	}
+	if !abandoned {
+		p.Complete(r, err)
+	}
+}
+
+// decodeResponse decodes the response to a read or a transaction. Its data may alias body.
+func decodeResponse(body []byte, to *protocol.Response) error {
+	dec := wire.KeptDecoder(body)
+	if to.Code(&dec); dec.Err() != nil {
+		return fmt.Errorf("decode a response: %w", dec.Err())
+	}
+	return nil
 }
 
 // addTransitTime adds the round-trip time to the staleness that the member reported. It returns a
 // *tiers.StaleError if v then exceeds the bound of its route, and otherwise err.
-func (c *Client) addTransitTime(q *tiers.Query, asked time.Time, v *tiers.View, err error) error {
+func (c *Client) addTransitTime(
+	q *protocol.Query, asked time.Time, v *tiers.View, err error,
+) error {
 	at := c.Contract(q.Path)
 	if v.Staleness == 0 && (at.Linearizable || q.Fresh) {
 		return err

@@ -90,7 +90,8 @@ func (a *Response) Decode() (tiers.Receipt, error) {
 			Path: x.Path, Stat: x.Stat.Decode(), Err: x.Err.Decode(),
 		})
 		if x.HasData {
-			r.Results[i].Data = &x.Data
+			data := x.Data
+			r.Results[i].Data = &data
 		}
 	}
 	return r, a.Err.Decode()

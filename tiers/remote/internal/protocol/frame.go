@@ -61,6 +61,8 @@ type Message struct {
 	Number uint64
 	Body   func() []any // called by the writer; nil if there are no records
 	Size   int          // estimated size in bytes, for the queue limit
+	// Record is an alternative to Body for frequent messages, which needs no allocations.
+	Record wire.Record
 	// Encoded holds records that are already encoded. They are written to the frame before the
 	// records that Body returns.
 	Encoded []byte
@@ -69,9 +71,19 @@ type Message struct {
 // AppendMessage appends the frame of m to b. A response that exceeds MaxFrame is replaced by a
 // *tiers.TooLargeError; any other such message returns ErrFrame.
 func AppendMessage(b []byte, m *Message) ([]byte, error) {
+	return appendMessage(b, m, new(wire.Codec))
+}
+
+// appendMessage implements AppendMessage. It overwrites c, which the caller can reuse.
+func appendMessage(b []byte, m *Message, c *wire.Codec) ([]byte, error) {
 	begin := len(b)
 	b = append(binary.BigEndian.AppendUint32(b, 0), byte(m.Kind))
 	b = append(binary.BigEndian.AppendUint64(b, m.Number), m.Encoded...)
+	if m.Record != nil {
+		*c = wire.Encoder(b)
+		m.Record.Code(c)
+		b = c.Encoded()
+	}
 	var err error
 	if m.Body != nil {
 		if b, err = wire.Append(b, m.Body()...); err != nil {

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
 )
 
 const (
@@ -25,8 +28,8 @@ const (
 	writeSize = 256 << 10
 	// coalesceDelay is how long SendSoon waits for further messages.
 	coalesceDelay = 5 * time.Millisecond
-	// maxPooledOutput is the capacity above which a write buffer is not reused.
-	maxPooledOutput = 64 << 10
+	// maxPooledOutput and maxPooledMessages are the capacities above which a batch is not reused.
+	maxPooledOutput, maxPooledMessages = 2 * writeSize, 4096
 )
 
 var (
@@ -38,17 +41,20 @@ var (
 // Link is a framed connection with a send queue. Its methods are safe for concurrent use, except
 // for Read and Flush.
 type Link struct {
-	conn       net.Conn
-	Addr       string  // the dialed address; empty for an accepted connection
-	in         *reader // owned by the reading goroutine
-	MaxBody    int     // longest body that Read returns; owned by the reading goroutine
+	conn net.Conn
+	Addr string  // the dialed address; empty for an accepted connection
+	in   *reader // owned by the reading goroutine
+	// Borrow lets Read return a body that is valid only until the next Read. It is owned by the
+	// reading goroutine.
+	Borrow     bool
+	MaxBody    int // longest body that Read returns; owned by the reading goroutine
 	framesRead atomic.Uint64
 
 	writing       sync.WaitGroup // counts running calls of write
 	writeDeadline time.Time      // owned by write
 
 	mu           sync.Mutex
-	queue        []Message     // guarded by mu
+	queue        *batch        // nil if no message is queued; guarded by mu
 	size         int           // bytes in queue; guarded by mu
 	writerActive bool          // guarded by mu
 	flushPending bool          // writeDelayed is scheduled; guarded by mu
@@ -93,7 +99,10 @@ func (l *Link) enqueue(m Message, mayWait bool) (writes bool) {
 		l.mu.Unlock()
 		return false
 	}
-	l.queue = append(l.queue, m)
+	if l.queue == nil {
+		l.queue = batches.Get().(*batch)
+	}
+	l.queue.messages = append(l.queue.messages, m)
 	l.size += m.Size + HeaderSize
 	slow := l.size > maxQueued
 	if !mayWait {
@@ -124,7 +133,7 @@ func (l *Link) claimWriter() bool {
 func (l *Link) writeDelayed() {
 	l.mu.Lock()
 	l.flushPending = false
-	writes := len(l.queue) > 0 && l.claimWriter()
+	writes := l.queue != nil && l.claimWriter()
 	l.mu.Unlock()
 	if writes {
 		l.write()
@@ -152,42 +161,51 @@ func (l *Link) Err() error {
 	return l.err
 }
 
-var writeBuffers = sync.Pool{New: func() any { return new([]byte) }}
+// batch holds the messages that are written together. Batches are pooled, so that an idle link has
+// no buffers and a busy one allocates none.
+type batch struct {
+	messages []Message
+	out      []byte
+	codec    wire.Codec
+}
+
+var batches = sync.Pool{New: func() any { return new(batch) }}
 
 // write drains the queue and returns, so that an idle link has no writer goroutine.
 func (l *Link) write() {
 	defer l.writing.Done()
-	out := writeBuffers.Get().(*[]byte)
-	b := (*out)[:0]
-	defer func() {
-		if cap(b) <= maxPooledOutput {
-			*out = b[:0]
-			writeBuffers.Put(out)
-		}
-	}()
 	for {
 		l.mu.Lock()
-		queue := l.queue
-		l.queue, l.size = nil, 0
-		l.writerActive = len(queue) > 0
+		b := l.queue
+		l.queue, l.size, l.writerActive = nil, 0, b != nil
 		l.mu.Unlock()
-		if len(queue) == 0 {
+		if b == nil {
 			return
 		}
-		for i := range queue {
-			var err error
-			if b, err = AppendMessage(b, &queue[i]); err == nil &&
-				(i == len(queue)-1 || len(b) >= writeSize) {
-				if err, b = l.Flush(b), b[:0]; cap(b) > 4*writeSize {
-					b = nil
-				}
-			}
-			if err != nil {
-				l.Fail(err)
-				break
-			}
+		if err := l.writeBatch(b); err != nil {
+			l.Fail(err)
+		}
+		if cap(b.out) <= maxPooledOutput && cap(b.messages) <= maxPooledMessages {
+			clear(b.messages)
+			*b = batch{messages: b.messages[:0], out: b.out[:0]}
+			batches.Put(b)
 		}
 	}
+}
+
+func (l *Link) writeBatch(b *batch) (err error) {
+	for i := range b.messages {
+		if b.out, err = appendMessage(b.out, &b.messages[i], &b.codec); err != nil {
+			return err
+		}
+		if i == len(b.messages)-1 || len(b.out) >= writeSize {
+			if err = l.Flush(b.out); err != nil {
+				return err
+			}
+			b.out = b.out[:0]
+		}
+	}
+	return nil
 }
 
 // Wait blocks until the writer has exited.
@@ -221,11 +239,16 @@ func (l *Link) Read() (Frame, error) {
 		return Frame{}, fmt.Errorf("%w: invalid length %d", ErrFrame, n)
 	}
 	f := Frame{Kind: Kind(head[4]), Number: binary.BigEndian.Uint64(head[5:])}
-	if size := int(n) - HeaderSize; size <= l.MaxBody {
-		f.Body, err = readBody(l.in, size)
-	} else {
+	switch size := int(n) - HeaderSize; {
+	case size > l.MaxBody:
 		f.Oversize = size
 		_, err = io.CopyN(io.Discard, l.in, int64(size))
+	case size > len(l.in.left):
+		f.Body, err = readBody(l.in, size)
+	default:
+		if f.Body, err = l.in.next(size); !l.Borrow {
+			f.Body = bytes.Clone(f.Body)
+		}
 	}
 	l.framesRead.Add(1)
 	return f, err

@@ -44,8 +44,8 @@ func TestPartResultsSurviveEncoding(t *testing.T) {
 func TestOversizePartResultsAreNotEncoded(t *testing.T) {
 	one := tiers.PartResult{View: tiers.View{Data: make([]byte, 1<<20)}}
 	parts := slices.Repeat([]tiers.PartResult{one}, 200)
-	if size := ViewSize(&tiers.View{Parts: parts}); size > MaxFrame {
-		t.Fatalf("ViewSize = %d, want at most MaxFrame", size)
+	if size := ResponseSize(&tiers.Receipt{View: tiers.View{Parts: parts}}); size > MaxFrame {
+		t.Fatalf("ResponseSize = %d, want at most MaxFrame", size)
 	}
 	for _, p := range transferParts(t, parts) {
 		if !errors.Is(p.Err, tiers.ErrTooLarge) {

@@ -6,11 +6,18 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ViewSize estimates the encoded size of v in bytes.
-func ViewSize(v *tiers.View) int {
-	parts, _ := partsSize(v.Parts)
-	return 200 + len(v.Data) + 24*len(v.Children) + 200*len(v.History) + lossesSize(v.Losses) +
-		parts
+// ResponseSize estimates the encoded size of the response with the result r, in bytes.
+func ResponseSize(r *tiers.Receipt) int {
+	v := &r.View
+	size, _ := partsSize(v.Parts)
+	size += 200*(1+len(r.Results)+len(v.History)) + len(v.Data) + 24*len(v.Children) +
+		lossesSize(v.Losses)
+	for i := range r.Results {
+		if data := r.Results[i].Data; data != nil {
+			size += len(*data)
+		}
+	}
+	return size
 }
 
 func encodeView(v *tiers.View) View {

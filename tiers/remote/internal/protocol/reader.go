@@ -31,9 +31,9 @@ func newReader(from io.Reader, size int) *reader {
 	return &reader{from: from, idle: make([]byte, size)}
 }
 
-// next returns the next n bytes, which are valid until the next call. n must be less than
-// len(idle). It returns io.EOF at the end of the stream, or io.ErrUnexpectedEOF if fewer than n
-// bytes remain.
+// next returns the next n bytes, which are valid until the next call. Unless they are already
+// buffered, n must be less than len(idle). It returns io.EOF at the end of the stream, or
+// io.ErrUnexpectedEOF if fewer than n bytes remain.
 func (in *reader) next(n int) ([]byte, error) {
 	for len(in.left) < n {
 		if err := in.fill(); err != nil {

@@ -1,7 +1,7 @@
 package protocol
 
 // Records are encoded as msgpack arrays, so field order is part of the wire format. Add fields only
-// at the end of a record; see internal/wire.
+// at the end of a record; see internal/wire and codec.go.
 
 // Identity is the wire form of tiers.Identity.
 type Identity struct {

@@ -52,17 +52,6 @@ func (t *Txn) Decode(caller []tiers.Identity) tiers.Txn {
 	return x
 }
 
-// ResultsSize estimates the encoded size of a transaction's response in bytes.
-func ResultsSize(results []tiers.Result) int {
-	size := 200 * (1 + len(results))
-	for i := range results {
-		if data := results[i].Data; data != nil {
-			size += len(*data)
-		}
-	}
-	return size
-}
-
 // Txn is the wire form of tiers.Txn.
 type Txn struct {
 	_msgpack struct{} `msgpack:",as_array"`

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -21,14 +20,16 @@ type agentConn struct {
 	quota  *quota
 	ctx    context.Context // canceled when the connection closes
 	cancel context.CancelFunc
-	work   sync.WaitGroup
-	feeds  feedTable
+	// detached is the context of writes and ordered reads, which always run to completion.
+	detached context.Context
+	work     sync.WaitGroup
+	feeds    feedTable
 
 	pending inFlight
 
 	mu sync.Mutex
-	// cancels holds the cancel functions of the reads in flight, by request number. It is allocated
-	// on first use. Guarded by mu.
+	// cancels holds the cancel functions of the KindRead requests in flight, by request number. It
+	// is allocated on first use. Guarded by mu.
 	cancels map[uint64]context.CancelFunc
 	watches map[uint64]*agentWatch     // by number; guarded by mu
 	live    int                        // number of confirmed watches; guarded by mu
@@ -44,17 +45,19 @@ func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 		held: make(map[tiers.SessionID]uint64),
 	}
 	ac.ctx, ac.cancel = context.WithCancel(s.ctx)
+	ac.detached = context.WithoutCancel(ac.ctx)
 	return ac
 }
 
 // run handles requests until the connection closes, releases the agent's watches and sessions, and
 // returns the cause.
 func (ac *agentConn) run() error {
+	ac.link.Borrow = true // handle decodes each body before it returns
 	var err error
 	for err == nil {
 		var f protocol.Frame
 		if f, err = ac.link.Read(); err == nil {
-			err = ac.handle(f, time.Now())
+			err = ac.handle(f)
 		}
 	}
 	ac.link.Fail(err)
@@ -78,9 +81,8 @@ func (ac *agentConn) run() error {
 	return ac.link.Err()
 }
 
-// handle dispatches a request that arrived at the given time. It does not wait for the tier. An
-// error closes the connection.
-func (ac *agentConn) handle(f protocol.Frame, arrival time.Time) error {
+// handle dispatches a request. It does not wait for the tier. An error closes the connection.
+func (ac *agentConn) handle(f protocol.Frame) error {
 	if f.Oversize > 0 {
 		return ac.rejectOversize(f)
 	}
@@ -99,7 +101,7 @@ func (ac *agentConn) handle(f protocol.Frame, arrival time.Time) error {
 	case protocol.KindRead, protocol.KindFollow:
 		return ac.read(f)
 	case protocol.KindSubmit:
-		return ac.submit(f, arrival)
+		return ac.submit(f, time.Now())
 	case protocol.KindCancel:
 		ac.mu.Lock()
 		cancel := ac.cancels[f.Number]
@@ -112,9 +114,9 @@ func (ac *agentConn) handle(f protocol.Frame, arrival time.Time) error {
 	case protocol.KindUnwatch:
 		ac.removeWatch(f.Number)
 	case protocol.KindOpen, protocol.KindAttach:
-		return ac.attach(f, arrival)
+		return ac.attach(f, time.Now())
 	case protocol.KindTouch:
-		return ac.touch(f, arrival)
+		return ac.touch(f, time.Now())
 	case protocol.KindDetach:
 		if l, ok := ac.removeAttachment(f.Number); ok {
 			ac.detach(l)
@@ -182,98 +184,6 @@ func (ac *agentConn) admit(f *protocol.Frame) error {
 
 // finish releases the quota that admit acquired for the request.
 func (ac *agentConn) finish(f *protocol.Frame) { ac.quota.release(len(f.Body)) }
-
-func (ac *agentConn) read(f protocol.Frame) error {
-	var q protocol.Query
-	if err := wire.Unmarshal(f.Body, &q); err != nil {
-		return err
-	}
-	who, _, err := ac.auth.callers(q.Caller)
-	asked := q.Decode(who)
-	if err == nil {
-		err = ac.checkSession(asked.Session)
-	}
-	if err == nil && asked.Want == tiers.WantParts && !tiers.ReadsParts(ac.tier) {
-		err = fmt.Errorf("%w: this member does not accept queries with parts", tiers.ErrBadArguments)
-	}
-	if err != nil {
-		ac.respondError(f.Number, err)
-		return nil
-	}
-	if err := ac.admit(&f); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(withTrace(ac.ctx, q.Trace))
-	w, err := ac.registerWatch(&q.Watch)
-	if err != nil {
-		cancel()
-		ac.finish(&f)
-		return ac.reject(f.Number, err)
-	}
-	if w != nil {
-		asked.Watch = w.spec(&q.Watch)
-	}
-	done := func(r tiers.Receipt, err error) {
-		cancel()
-		ac.confirmWatch(w, &q.Watch, r.View.Armed)
-		ac.respond(f.Number, protocol.ViewSize(&r.View), func() any {
-			a := protocol.EncodeResponse(&r, err)
-			return &a
-		})
-		ac.finish(&f)
-	}
-	ac.mu.Lock()
-	if ac.cancels == nil {
-		ac.cancels = make(map[uint64]context.CancelFunc)
-	}
-	ac.cancels[f.Number] = cancel
-	ac.mu.Unlock()
-	forget := func() {
-		ac.mu.Lock()
-		delete(ac.cancels, f.Number)
-		ac.mu.Unlock()
-	}
-	if f.Kind == protocol.KindRead {
-		ac.work.Go(func() {
-			v, err := ac.tier.Read(ctx, asked)
-			forget()
-			done(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
-		})
-		return nil
-	}
-	p := ac.tier.Follow(ctx, asked, ac.pending.predecessor(asked.Session, q.After))
-	ac.pending.add(asked.Session, f.Number, p)
-	p.Then(func(r tiers.Receipt, err error) {
-		ac.pending.remove(asked.Session, f.Number)
-		forget()
-		done(r, err)
-	})
-	return nil
-}
-
-// readChunk handles a read at a relay, which serves only chunks of large values.
-func (ac *agentConn) readChunk(f protocol.Frame) error {
-	var q protocol.Query
-	if err := wire.Unmarshal(f.Body, &q); err != nil {
-		return err
-	}
-	if asked := q.Decode(nil); ac.cfg.Piece == nil || !asked.IsPiece() {
-		ac.respondError(f.Number, errFeedsOnly)
-		return nil
-	}
-	if err := ac.admit(&f); err != nil {
-		return err
-	}
-	ac.work.Go(func() {
-		defer ac.finish(&f)
-		v, err := ac.cfg.Piece(ac.ctx, q.Path)
-		ac.respond(f.Number, protocol.ViewSize(&v), func() any {
-			a := protocol.EncodeResponse(&tiers.Receipt{View: v}, err)
-			return &a
-		})
-	})
-	return nil
-}
 
 // withTrace adds the request's parent span, if any, to ctx.
 func withTrace(ctx context.Context, parent string) context.Context {

@@ -56,12 +56,20 @@ func (r *authorizer) callers(
 	if len(claims) > maxCallers {
 		return nil, nil, errCallers
 	}
-	var tags []tiers.Identity // tags grant no permissions
+	own, tagScheme := len(r.agent.Identities), tiers.Tag("").Scheme
+	if own+len(claims) == 0 {
+		return nil, nil, nil
+	}
+	all = append(make([]tiers.Identity, 0, own+len(claims)), r.agent.Identities...)
 	for _, id := range claims {
-		if id.Scheme == tiers.Tag("").Scheme {
-			tags = append(tags, tiers.Tag(id.ID))
-		} else if r.agent.Trusted || id.Scheme == "digest" {
-			clients = append(clients, tiers.Identity{Scheme: id.Scheme, ID: id.ID})
+		if id.Scheme != tagScheme && (r.agent.Trusted || id.Scheme == "digest") {
+			all = append(all, tiers.Identity{Scheme: id.Scheme, ID: id.ID})
+		}
+	}
+	clients = slices.Clip(all[own:])
+	for _, id := range claims {
+		if id.Scheme == tagScheme { // tags grant no permissions
+			all = append(all, tiers.Tag(id.ID))
 		}
 	}
 	if !r.agent.Trusted && len(clients) > 0 {
@@ -78,7 +86,7 @@ func (r *authorizer) callers(
 		}
 		r.mu.Unlock()
 	}
-	return slices.Concat(r.agent.Identities, clients, tags), clients, nil
+	return all, clients, nil
 }
 
 // expandAuthACLs replaces "auth" entries in the ACLs of ops with authenticated identities. It uses

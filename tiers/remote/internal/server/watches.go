@@ -89,12 +89,12 @@ func (w *agentWatch) spec(s *protocol.WatchSpec) *tiers.WatchSpec {
 }
 
 // confirmWatch marks a registered watch as active if the tier has set it, and removes it otherwise.
-// On success, it also removes the watch that s.Replaces names. w may be nil.
-func (ac *agentConn) confirmWatch(w *agentWatch, s *protocol.WatchSpec, ok bool) {
+// On success, it also removes the watch with the number replaces. w may be nil.
+func (ac *agentConn) confirmWatch(w *agentWatch, replaces uint64, ok bool) {
 	switch {
 	case w == nil:
 	case !ok:
-		ac.removeWatch(s.Number)
+		ac.removeWatch(w.number)
 	default:
 		ac.mu.Lock()
 		registered := ac.watches[w.number] == w
@@ -106,7 +106,7 @@ func (ac *agentConn) confirmWatch(w *agentWatch, s *protocol.WatchSpec, ok bool)
 		if !registered { // it has fired, or was removed before the tier set it
 			ac.tier.Unwatch(w, "", tiers.ScopeAny)
 		}
-		ac.removeWatch(s.Replaces)
+		ac.removeWatch(replaces)
 	}
 }
 
@@ -133,7 +133,7 @@ func (ac *agentConn) addWatch(f protocol.Frame) error {
 	if err == nil {
 		err = ac.tier.AddWatch(q.Path, tiers.Scope(q.Watch.Scope), w)
 	}
-	ac.confirmWatch(w, &q.Watch, err == nil)
+	ac.confirmWatch(w, q.Watch.Replaces, err == nil)
 	ac.respondError(f.Number, err)
 	return nil
 }

@@ -1,7 +1,7 @@
 package server
 
 import (
-	"context"
+	"fmt"
 	"time"
 
 	"github.com/strata-coord/strata/internal/requestid"
@@ -13,8 +13,9 @@ import (
 
 func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 	var t protocol.Txn
-	if err := wire.Unmarshal(f.Body, &t); err != nil {
-		return err
+	dec := wire.Decoder(f.Body)
+	if t.Code(&dec); dec.Err() != nil {
+		return fmt.Errorf("decode a transaction: %w", dec.Err())
 	}
 	who, clients, err := ac.auth.callers(t.Caller)
 	asked := t.Decode(who)
@@ -40,33 +41,23 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 	}
 	if err != nil {
 		r := tiers.Receipt{Results: tiers.FailedResults(len(asked.Ops), 0, err)}
-		ac.respond(f.Number, 100, func() any {
-			a := protocol.EncodeResponse(&r, err)
-			return &a
-		})
+		response := protocol.EncodeResponse(&r, err)
+		ac.respond(f.Number, 100, func() any { return &response })
 		return nil
 	}
 	if err := ac.admit(&f); err != nil {
 		return err
 	}
-	ctx := withTrace(context.WithoutCancel(ac.ctx), t.Trace)
+	ctx := withTrace(ac.detached, t.Trace)
 	if requestid.IsPlain(asked.Request) {
 		// Have the cluster record this write's outcome even if it fails. After a failover, agents
 		// of release 0.2.0 resend every write without a recorded outcome, even if a later write of
 		// its session was applied, which would reorder the two.
 		ctx = requestid.WithRecord(ctx)
 	}
-	p := writeorder.Submit(ctx, ac.tier, asked)
-	ac.pending.add(asked.Session, f.Number, p)
-	p.Then(func(r tiers.Receipt, err error) {
-		ac.pending.remove(asked.Session, f.Number)
-		ac.respond(f.Number, protocol.ResultsSize(r.Results), func() any {
-			a := protocol.EncodeResponse(&r, err)
-			a.Safe = ac.leaseReport(asked.Session, arrival)
-			return &a
-		})
-		ac.finish(&f)
-	})
+	r := ac.newRequest(&f, asked.Session)
+	r.arrival = arrival
+	r.await(writeorder.Submit(ctx, ac.tier, asked))
 	return nil
 }
 

@@ -1,0 +1,91 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// read handles KindRead and KindFollow.
+func (ac *agentConn) read(f protocol.Frame) error {
+	var record protocol.Query
+	dec := wire.Decoder(f.Body)
+	if record.Code(&dec); dec.Err() != nil {
+		return fmt.Errorf("decode a query: %w", dec.Err())
+	}
+	who, _, err := ac.auth.callers(record.Caller)
+	q := record.Decode(who)
+	if err == nil {
+		err = ac.checkSession(q.Session)
+	}
+	if err == nil && q.Want == tiers.WantParts && !tiers.ReadsParts(ac.tier) {
+		err = fmt.Errorf("%w: this member does not accept queries with parts", tiers.ErrBadArguments)
+	}
+	if err != nil {
+		ac.respondError(f.Number, err)
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	r := ac.newRequest(&f, q.Session)
+	if r.watch, err = ac.registerWatch(&record.Watch); err != nil {
+		ac.finish(&f)
+		return ac.reject(f.Number, err)
+	}
+	if r.watch != nil {
+		q.Watch, r.replaces = r.watch.spec(&record.Watch), record.Watch.Replaces
+	}
+	if f.Kind == protocol.KindRead {
+		ac.startRead(withTrace(ac.ctx, record.Trace), r, q)
+		return nil
+	}
+	// An ordered read occupies no goroutine, and cancellation would cost more than the read. If the
+	// agent has abandoned it, its watch is removed afterwards.
+	after := ac.pending.predecessor(q.Session, record.After)
+	r.await(ac.tier.Follow(withTrace(ac.detached, record.Trace), q, after))
+	return nil
+}
+
+// startRead runs a blocking read, which the agent can cancel, on another goroutine.
+func (ac *agentConn) startRead(ctx context.Context, r *request, q tiers.Query) {
+	ctx, cancel := context.WithCancel(ctx)
+	ac.mu.Lock()
+	if ac.cancels == nil {
+		ac.cancels = make(map[uint64]context.CancelFunc)
+	}
+	ac.cancels[r.number] = cancel
+	ac.mu.Unlock()
+	ac.work.Go(func() {
+		v, err := ac.tier.Read(ctx, q)
+		ac.mu.Lock()
+		delete(ac.cancels, r.number)
+		ac.mu.Unlock()
+		cancel()
+		r.respondView(&v, err)
+	})
+}
+
+// readChunk handles a read at a relay, which serves only chunks of large values.
+func (ac *agentConn) readChunk(f protocol.Frame) error {
+	var q protocol.Query
+	if err := wire.Unmarshal(f.Body, &q); err != nil {
+		return err
+	}
+	if asked := q.Decode(nil); ac.cfg.Piece == nil || !asked.IsPiece() {
+		ac.respondError(f.Number, errFeedsOnly)
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	r := ac.newRequest(&f, 0)
+	ac.work.Go(func() {
+		v, err := ac.cfg.Piece(ac.ctx, q.Path)
+		r.respondView(&v, err)
+	})
+	return nil
+}

@@ -1,0 +1,66 @@
+package server
+
+import (
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// request is an admitted read or transaction. Once it has completed, it is also the record of its
+// response, so that the link's writer encodes the result directly from the tier's Pending.
+type request struct {
+	conn    *agentConn
+	number  uint64
+	size    int // bytes charged to the agent's quota
+	session tiers.SessionID
+	result  *tiers.Pending
+
+	arrival time.Time // set only for a transaction, whose response reports the session's lease
+
+	watch    *agentWatch // the watch that a read sets, or nil
+	replaces uint64      // see protocol.WatchSpec.Replaces
+}
+
+// newRequest returns the request for a frame that admit has accepted.
+func (ac *agentConn) newRequest(f *protocol.Frame, session tiers.SessionID) *request {
+	return &request{conn: ac, number: f.Number, size: len(f.Body), session: session}
+}
+
+// await responds when p completes. Until then, later reads can be ordered after the request.
+func (r *request) await(p *tiers.Pending) {
+	r.result = p
+	r.conn.pending.add(r.session, r.number, p)
+	p.Then(func(receipt tiers.Receipt, _ error) {
+		r.conn.pending.remove(r.session, r.number)
+		r.respond(&receipt)
+	})
+}
+
+// respondView responds with the result of a blocking read.
+func (r *request) respondView(v *tiers.View, err error) {
+	receipt := tiers.Receipt{Zxid: v.Zxid, View: *v}
+	r.result = tiers.Completed(receipt, err)
+	r.respond(&receipt)
+}
+
+// respond queues the response, and releases the request's quota.
+func (r *request) respond(receipt *tiers.Receipt) {
+	r.conn.confirmWatch(r.watch, r.replaces, receipt.View.Armed)
+	r.conn.link.Send(protocol.Message{
+		Kind: protocol.KindResponse, Number: r.number, Size: protocol.ResponseSize(receipt),
+		Record: r,
+	})
+	r.conn.quota.release(r.size)
+}
+
+// Code encodes the response. It implements wire.Record.
+func (r *request) Code(c *wire.Codec) {
+	receipt, err, _ := r.result.Result()
+	response := protocol.EncodeResponse(&receipt, err)
+	if !r.arrival.IsZero() {
+		response.Safe = r.conn.leaseReport(r.session, r.arrival)
+	}
+	response.Code(c)
+}
