@@ -29,7 +29,7 @@ type route struct {
 // ordered after it. It does nothing if the request has completed.
 func (p *Pending) track(by route) {
 	p.mu.Lock()
-	if !p.done {
+	if !p.done.Load() {
 		p.route = by
 	}
 	p.mu.Unlock()
@@ -112,7 +112,7 @@ func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending
 func (p *Pending) chainTo(by route, in *Pending, merge func(*View)) {
 	at := in.Place()
 	p.mu.Lock()
-	if !p.done {
+	if !p.done.Load() {
 		p.place, p.route = at, by
 	}
 	p.mu.Unlock()

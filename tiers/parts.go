@@ -233,7 +233,7 @@ func followGroups(
 func (p *Pending) takePlaceOf(in *Pending) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.done {
+	if in.done.Load() {
 		return false
 	}
 	p.place, p.route = in.place, in.route

@@ -3,6 +3,7 @@ package tiers
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 )
 
 // Pending is a future for the result of [Tier.Submit] or [Tier.Follow]. It completes exactly once.
@@ -11,7 +12,7 @@ type Pending struct {
 	write WriteID // immutable
 
 	mu      sync.Mutex
-	done    bool
+	done    atomic.Bool // set under mu, after which receipt and err are immutable
 	receipt Receipt
 	err     error
 	first   func(Receipt, error)   // first completion callback; avoids a slice in the common case
@@ -23,7 +24,9 @@ type Pending struct {
 
 // Completed returns a Pending that has already completed with the given result.
 func Completed(r Receipt, err error) *Pending {
-	return &Pending{done: true, receipt: r, err: err}
+	p := &Pending{receipt: r, err: err}
+	p.done.Store(true)
+	return p
 }
 
 // NewPending returns an incomplete Pending for the transaction with ID w. It is intended for tier
@@ -67,11 +70,12 @@ func (p *Pending) Unknown(cause error) error {
 // nothing and returns false. It is intended for tier implementations.
 func (p *Pending) Complete(r Receipt, err error) bool {
 	p.mu.Lock()
-	if p.done {
+	if p.done.Load() {
 		p.mu.Unlock()
 		return false
 	}
-	p.done, p.receipt, p.err = true, r, err
+	p.receipt, p.err = r, err
+	p.done.Store(true)
 	first, then, ch := p.first, p.then, p.ch
 	p.first, p.then = nil, nil
 	p.mu.Unlock()
@@ -112,7 +116,7 @@ func (p *Pending) EndWith(ctx context.Context) {
 func (p *Pending) Then(f func(Receipt, error)) {
 	p.mu.Lock()
 	switch {
-	case p.done:
+	case p.done.Load():
 		p.mu.Unlock()
 		f(p.receipt, p.err)
 		return
@@ -130,7 +134,7 @@ func (p *Pending) Done() <-chan struct{} {
 	defer p.mu.Unlock()
 	if p.ch == nil {
 		p.ch = make(chan struct{})
-		if p.done {
+		if p.done.Load() {
 			close(p.ch)
 		}
 	}
@@ -150,14 +154,11 @@ func (p *Pending) Wait(ctx context.Context) (Receipt, error) {
 
 // Result returns the result without blocking. done is false if p has not completed yet.
 func (p *Pending) Result() (r Receipt, err error, done bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.receipt, p.err, p.done
+	if !p.done.Load() {
+		return Receipt{}, nil, false
+	}
+	return p.receipt, p.err, true
 }
 
 // Answered reports whether p has completed.
-func (p *Pending) Answered() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.done
-}
+func (p *Pending) Answered() bool { return p.done.Load() }

@@ -6,6 +6,7 @@ import "time"
 // appends them to batch in sending order, up to about batchBytes. Callers hold mu.
 func (o *output) collectBatch(batch []item) []item {
 	now, delayed := time.Now(), o.eventsDelayed()
+	defer o.reuseSlots(o.slots)
 	for size := 0; size < batchBytes; {
 		ready := len(o.slots) > 0 && o.slots[0].filled
 		if !o.events.empty() && (ready || !delayed) { // a reply never overtakes a delayed event
@@ -53,4 +54,16 @@ func (o *output) collectBatch(batch []item) []item {
 		batch = append(batch, item{slot: s})
 	}
 	return batch
+}
+
+// keptSlots is the largest capacity of a reply queue that is reused for later requests.
+const keptSlots = 64
+
+// reuseSlots moves the unsent replies to the front of before, which is the reply queue before a
+// batch was removed, so that later requests need not reallocate the queue. Callers hold mu.
+func (o *output) reuseSlots(before []*slot) {
+	if len(o.slots) < len(before) && cap(before) <= keptSlots {
+		o.slots = append(before[:0], o.slots...)
+		clear(before[len(o.slots):])
+	}
 }

@@ -120,6 +120,9 @@ func (l *writeQueues) flush(id tiers.SessionID) {
 	}
 }
 
+// Throttles reports whether a limit exists or a transaction is still queued.
+func (p *limitedTier) Throttles() bool { return p.gate.Any() || p.queues.any.Load() }
+
 // LetGo implements remote.Holder. It sends the session's throttled transactions immediately,
 // ignoring the limits.
 func (p *limitedTier) LetGo(id tiers.SessionID) {

@@ -16,7 +16,7 @@ const (
 	KindRead      Kind = 2
 	KindFollow    Kind = 3
 	KindSubmit    Kind = 4
-	KindCancel    Kind = 5 // cancels the read with this request number; has no response
+	KindCancel    Kind = 5 // lets the member abandon the read with this number; has no response
 	KindAddWatch  Kind = 6
 	KindUnwatch   Kind = 7 // removes a watch; has no response
 	KindOpen      Kind = 8

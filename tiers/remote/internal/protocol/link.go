@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,8 @@ const (
 	writeSize = 256 << 10
 	// coalesceDelay is how long SendSoon waits for further messages.
 	coalesceDelay = 5 * time.Millisecond
+	// busyInterval is the time between two writes below which the writer tries to batch messages.
+	busyInterval = 50 * time.Microsecond
 	// maxPooledOutput and maxPooledMessages are the capacities above which a batch is not reused.
 	maxPooledOutput, maxPooledMessages = 2 * writeSize, 4096
 )
@@ -52,6 +55,7 @@ type Link struct {
 
 	writing       sync.WaitGroup // counts running calls of write
 	writeDeadline time.Time      // owned by write
+	lastWrite     time.Time      // when the previous write began; owned by write
 
 	mu           sync.Mutex
 	queue        *batch        // nil if no message is queued; guarded by mu
@@ -174,6 +178,11 @@ var batches = sync.Pool{New: func() any { return new(batch) }}
 // write drains the queue and returns, so that an idle link has no writer goroutine.
 func (l *Link) write() {
 	defer l.writing.Done()
+	if time.Since(l.lastWrite) < busyInterval {
+		// A new goroutine runs before those that are already waiting. Let them add their messages,
+		// or each would need its own system call.
+		runtime.Gosched()
+	}
 	for {
 		l.mu.Lock()
 		b := l.queue
@@ -218,8 +227,8 @@ func (l *Link) Flush(b []byte) error {
 	}
 	// Setting a deadline costs about as much as encoding a response, so extend it only
 	// occasionally.
-	if now := time.Now(); l.writeDeadline.Sub(now) < writeTimeout/2 {
-		l.writeDeadline = now.Add(writeTimeout)
+	if l.lastWrite = time.Now(); l.writeDeadline.Sub(l.lastWrite) < writeTimeout/2 {
+		l.writeDeadline = l.lastWrite.Add(writeTimeout)
 		if err := l.conn.SetWriteDeadline(l.writeDeadline); err != nil {
 			return err
 		}

@@ -39,7 +39,7 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	if r.watch != nil {
 		q.Watch, r.replaces = r.watch.spec(&record.Watch), record.Watch.Replaces
 	}
-	if f.Kind == protocol.KindRead {
+	if f.Kind == protocol.KindRead && !ac.readsLikeFollow(&q) {
 		ac.startRead(withTrace(ac.ctx, record.Trace), r, q)
 		return nil
 	}
@@ -48,6 +48,22 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	after := ac.pending.predecessor(q.Session, record.After)
 	r.await(ac.tier.Follow(withTrace(ac.detached, record.Trace), q, after))
 	return nil
+}
+
+// readsLikeFollow reports whether Follow can replace Read for q. That holds for a plain
+// linearizable read of the replicated tree, unless rate limits apply, which Follow ignores.
+func (ac *agentConn) readsLikeFollow(q *tiers.Query) bool {
+	if q.Want > tiers.WantData || q.Session != 0 || q.Watch != nil || q.Prefix || q.Local ||
+		q.AtLeast != 0 {
+		return false
+	}
+	if _, limited := ac.tier.(Throttler); limited {
+		if t, ok := ac.tier.(interface{ Throttles() bool }); !ok || t.Throttles() {
+			return false
+		}
+	}
+	c := ac.tier.Contract(q.Path)
+	return c.Linearizable && c.ReplicatedZxids
 }
 
 // startRead runs a blocking read, which the agent can cancel, on another goroutine.
