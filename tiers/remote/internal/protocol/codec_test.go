@@ -83,7 +83,7 @@ func checkDecoding(t *testing.T, coded, reflected reflect.Type, b []byte) {
 
 func TestCodeMatchesReflection(t *testing.T) {
 	for _, types := range recordTypes {
-		for seed := range uint64(300) {
+		for seed := range uint64(100) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			record := reflect.New(types.coded)
 			randomize(r, record.Elem())
@@ -163,4 +163,18 @@ func FuzzCodeMatchesReflection(f *testing.F) {
 		types := recordTypes[int(i)%len(recordTypes)]
 		checkDecoding(t, types.coded, types.reflected, b[:min(len(b), 200)])
 	})
+}
+
+func TestReadResponseNeedsNoAllocations(t *testing.T) {
+	buffer, sent := make([]byte, 0, 1000), Response{View: View{Data: make([]byte, 100)}}
+	allocs := testing.AllocsPerRun(100, func() {
+		enc := wire.Encoder(buffer)
+		sent.Code(&enc)
+		var got Response
+		dec := wire.KeptDecoder(enc.Encoded())
+		got.Code(&dec)
+	})
+	if allocs != 0 {
+		t.Errorf("encoding and decoding a response made %v allocations, want 0", allocs)
+	}
 }

@@ -54,7 +54,7 @@ func (ac *agentConn) read(f protocol.Frame) error {
 // linearizable read of the replicated tree, unless rate limits apply, which Follow ignores.
 func (ac *agentConn) readsLikeFollow(q *tiers.Query) bool {
 	if q.Want > tiers.WantData || q.Session != 0 || q.Watch != nil || q.Prefix || q.Local ||
-		q.AtLeast != 0 {
+		q.AtLeast != 0 || q.IsPiece() {
 		return false
 	}
 	if _, limited := ac.tier.(Throttler); limited {
