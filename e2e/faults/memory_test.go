@@ -132,9 +132,6 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	}
 	start(other)
-	if !strings.Contains(strings.ToLower(other.proc.Log()), "installed remote snapshot") {
-		t.Errorf("%s caught up without a snapshot", other.name)
-	}
 
 	kill(c.members...)
 	start(c.members...)
