@@ -62,18 +62,17 @@ func (v *view) listChanged(path string, z *znode, r *crdt.Record) {
 	m.sorted.Store(nil)
 }
 
-// hides reports whether any child of path is a hidden ephemeral znode. The caller must hold v.mu.
-func (v *view) hides(path string) bool {
+// parentsOfHidden returns the paths that have a hidden ephemeral child. The caller must hold v.mu.
+func (v *view) parentsOfHidden() map[string]bool {
+	parents := make(map[string]bool)
 	for _, sessions := range v.hidden {
 		for session := range sessions {
 			for child := range v.owned.by(session) {
-				if tiers.ParentPath(child) == path {
-					return true
-				}
+				parents[tiers.ParentPath(child)] = true
 			}
 		}
 	}
-	return false
+	return parents
 }
 
 // publishListChanges returns placeholder tombstones that replicate the child list changes that only
@@ -83,11 +82,15 @@ func (v *view) hides(path string) bool {
 // returned records.
 func (w *writer) publishListChanges(rank int, now time.Time) (rs []*crdt.Record) {
 	v := w.t.view
+	var hides map[string]bool
 	for path, since := range v.unpublished {
 		if now.Sub(since) < publishChangesAfter+time.Duration(rank)*rankDelay {
 			continue
 		}
-		if v.hides(path) { // the hidden child's tombstone may yet account for the change
+		if hides == nil {
+			hides = v.parentsOfHidden()
+		}
+		if hides[path] { // the hidden child's tombstone may yet account for the change
 			v.unpublished[path] = now
 			continue
 		}

@@ -208,6 +208,21 @@ func fromWireVector(known []wireKnown) (crdt.Vector, error) {
 	return v, nil
 }
 
+// checkVersion returns errVersion if the message b has an unsupported format.
+func checkVersion(b []byte) error {
+	var head struct {
+		_msgpack struct{} `msgpack:",as_array"`
+		Version  int
+	}
+	if err := wire.Unmarshal(b, &head); err != nil {
+		return fmt.Errorf("malformed records: %w", err)
+	}
+	if head.Version != version {
+		return fmt.Errorf("%w: %d", errVersion, head.Version)
+	}
+	return nil
+}
+
 // decode parses a message. It rejects the whole message if any part of it is malformed.
 func decode(b []byte) (*message, error) {
 	var m wireMessage

@@ -48,6 +48,26 @@ func hasGarbagePrefix(b []byte) bool {
 
 // readFrame decodes the first journal frame in b, and returns its length in bytes as n.
 func readFrame(b []byte) (p *message, n int, err error) {
+	body, n, err := frameBody(b)
+	if err != nil {
+		return nil, 0, err
+	}
+	p, err = decode(body)
+	return p, n, err
+}
+
+// verifyFrame checks the checksum and format version of the first journal frame in b, without
+// decoding its records. It returns the frame's length in bytes.
+func verifyFrame(b []byte) (int, error) {
+	body, n, err := frameBody(b)
+	if err != nil {
+		return 0, err
+	}
+	return n, checkVersion(body)
+}
+
+// frameBody returns the body of the first journal frame in b, and the frame's length in bytes.
+func frameBody(b []byte) (body []byte, n int, err error) {
 	if len(b) < frameHead {
 		return nil, 0, errors.New("an entry in the eventual tier's journal is truncated")
 	}
@@ -61,14 +81,11 @@ func readFrame(b []byte) (p *message, n int, err error) {
 		return nil, 0, errors.New("an entry in the eventual tier's journal is truncated")
 	}
 	n = frameHead + int(size)
-	body := b[frameHead:n]
+	body = b[frameHead:n]
 	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[8:]) {
 		return nil, 0, errors.New("an entry in the eventual tier's journal has a checksum mismatch")
 	}
-	if p, err = decode(body); err != nil {
-		return nil, 0, err
-	}
-	return p, n, nil
+	return body, n, nil
 }
 
 func appendFrame(b []byte, p *message) ([]byte, error) {

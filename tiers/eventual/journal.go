@@ -138,8 +138,8 @@ func (j *journal) start(all func() []*crdt.Record, known func() *message) {
 	}
 }
 
-// Check verifies the tier's files in dir without modifying them. It returns an error if they are
-// corrupt or unreadable, so that [Open] would fail.
+// Check verifies the tier's files in dir without modifying them or loading their records. It
+// returns an error if they are corrupt or unreadable, so that [Open] would fail.
 func Check(dir string, log *slog.Logger) error {
 	if _, err := lastIncarnation(filepath.Join(dir, incarnationFile)); err != nil {
 		return err
@@ -151,7 +151,7 @@ func Check(dir string, log *slog.Logger) error {
 		return err
 	}
 	j := &journal{path: filepath.Join(dir, journalFile), log: log}
-	_, err := j.replay(crdt.New())
+	_, err := j.scan(verifyFrame)
 	return err
 }
 
@@ -195,6 +195,20 @@ func replaceFile(path string, b []byte) error {
 // replay merges all frames of the journal into the given map. It returns the size of the file,
 // excluding a torn final frame.
 func (j *journal) replay(into *crdt.Map) (size int64, err error) {
+	now := j.clocks.wall(time.Now())
+	into.Limit(millisToClock(now.Add(maxAhead).UnixMilli()))
+	return j.scan(func(b []byte) (int, error) {
+		p, n, err := readFrame(b)
+		if err == nil {
+			j.merge(into, p, now)
+		}
+		return n, err
+	})
+}
+
+// scan calls read at the start of each frame of the journal; read returns the frame's length. scan
+// returns the size of the file, excluding a torn final frame.
+func (j *journal) scan(read func([]byte) (int, error)) (size int64, err error) {
 	b, err := os.ReadFile(j.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
@@ -203,10 +217,8 @@ func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 		return 0, fmt.Errorf("eventual: read %s: %w", j.path, err)
 	}
 	at := 0
-	now := j.clocks.wall(time.Now())
-	into.Limit(millisToClock(now.Add(maxAhead).UnixMilli()))
 	for at < len(b) {
-		p, n, err := readFrame(b[at:])
+		n, err := read(b[at:])
 		if errors.Is(err, errVersion) {
 			return 0, fmt.Errorf("eventual: %s at byte %d: %w: written by a newer release: start that release instead",
 				j.path, at, err)
@@ -219,7 +231,6 @@ func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 				"file", j.path, "bytes", len(b)-at, "err", err)
 			break
 		}
-		j.merge(into, p, now)
 		at += n
 	}
 	return int64(at), nil

@@ -76,7 +76,10 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 	records.All(func(r *crdt.Record) bool {
 		if v.records.Of(r.Path, r.Owner()) == r {
 			v.index(r, 1)
+		}
+		if v.records.Get(r.Path) == r { // once per path, however many owners it has
 			v.refresh(r.Path)
+			v.events = v.events[:0]
 		}
 		return true
 	})

@@ -156,7 +156,7 @@ func TestChildChangeCountSurvivesTombstoneExpiry(t *testing.T) {
 	check("after a restart", read)
 	a.m.ForgetHidden(1000, func(string) (*Record, bool) { return nil, false })
 	if c := a.m.Children("/s"); c.Count != 0 ||
-		len(a.m.written[a.origin].entries) != a.m.written[a.origin].vacant {
+		!a.m.written[a.origin].empty() {
 		t.Errorf("Children() of a deleted parent = %+v, want no retained state", c)
 	}
 }

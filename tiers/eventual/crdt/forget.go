@@ -55,11 +55,11 @@ func (m *Map) forgetIncarnations(before uint64) {
 	}
 	for _, v := range []Vector{m.known, m.relayed} {
 		for o := range v {
-			newest, j := m.newest[o.Name], m.written[o]
+			newest, x := m.newest[o.Name], m.written[o]
 			if o.Incarnation == 0 || o.Incarnation == newest.incarnation || newest.at >= before {
 				continue
 			}
-			if j != nil && len(j.entries) > j.vacant {
+			if x != nil && !x.empty() {
 				continue
 			}
 			delete(v, o)

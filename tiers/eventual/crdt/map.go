@@ -54,7 +54,7 @@ type Map struct {
 	tombstones map[*Record]uint64   // arrival time of each tombstone; see At
 	known      Vector
 	relayed    Vector // version vector of records relayed by release 0.1.0; see MergeRelayed
-	written    map[Origin]*journal
+	written    map[Origin]*seqIndex
 	newest     map[string]latestIncarnation // by member name, as of the last Forget
 	clock      uint64                       // highest clock seen, ignoring those beyond limit
 	limit      uint64                       // see Limit; 0 means no limit
@@ -70,7 +70,7 @@ type Map struct {
 func New() *Map {
 	return &Map{records: make(map[string]*Record), others: make(map[string][]*Record),
 		children: make(map[string]*children), tombstones: make(map[*Record]uint64),
-		known: make(Vector), relayed: make(Vector), written: make(map[Origin]*journal),
+		known: make(Vector), relayed: make(Vector), written: make(map[Origin]*seqIndex),
 		newest: make(map[string]latestIncarnation)}
 }
 
@@ -308,15 +308,16 @@ func (m *Map) reindex(r *Record) {
 			*last = held
 		}
 	}
-	j := m.written[r.Origin]
-	if j == nil {
-		if held == nil {
-			return
+	switch x := m.written[r.Origin]; {
+	case held != nil:
+		if x == nil {
+			x = new(seqIndex)
+			m.written[r.Origin] = x
 		}
-		j = new(journal)
-		m.written[r.Origin] = j
+		x.set(held)
+	case x != nil:
+		x.remove(r.Seq)
 	}
-	j.set(r.Seq, held)
 }
 
 // Known returns a copy of the version vector, to send to another member.
@@ -359,24 +360,22 @@ func (m *Map) DeltaRelayed(v, relayed Vector, limit int) (rs []*Record, upTo Vec
 	upTo = m.Known()
 	origins := slices.SortedFunc(maps.Keys(m.written), Origin.Compare)
 	for n, o := range origins {
-		j := m.written[o]
 		if _, listed := v[o]; !listed && v.Covers(o, 1) {
 			continue
 		}
-		i, _ := j.find(v[o] + 1)
-		for _, e := range j.entries[i:] {
-			if e.r == nil || !e.r.Whole && e.seq <= relayed[o] {
+		for r := range m.written[o].after(v[o]) {
+			if !r.Whole && r.Seq <= relayed[o] {
 				continue
 			}
 			if limit <= 0 && len(rs) > 0 {
-				upTo[o] = min(upTo[o], e.seq-1)
+				upTo[o] = min(upTo[o], r.Seq-1)
 				for _, later := range origins[n+1:] {
 					delete(upTo, later)
 				}
 				return rs, upTo, true
 			}
-			limit -= e.r.Size()
-			rs = append(rs, e.r)
+			limit -= r.Size()
+			rs = append(rs, r)
 		}
 	}
 	return rs, upTo, false
