@@ -62,7 +62,7 @@ type Handler struct {
 	directory *discovery.Directory
 	registrar *registrar
 	waiting   chan struct{} // semaphore for long polls and event streams
-	bodies    bodies
+	bodies    bodyCache
 	indexes   indexCache
 
 	running context.Context // canceled by Close to end long polls and streams

@@ -78,6 +78,7 @@ paths:
             text/event-stream:
               schema: {type: string}
         "400": {$ref: "#/components/responses/Bad"}
+        "403": {$ref: "#/components/responses/Forbidden"}
         "503": {$ref: "#/components/responses/Later"}
     delete:
       summary: Remove a service that has no registered instances
@@ -119,6 +120,7 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/Instance"}
         "400": {$ref: "#/components/responses/Bad"}
+        "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/None"}
         "503": {$ref: "#/components/responses/Later"}
     put:

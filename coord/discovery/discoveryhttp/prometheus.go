@@ -48,7 +48,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	found, errs := make([][]target, len(names)), make([]error, len(names))
+	found, errs := make([][]byte, len(names)), make([]error, len(names))
 	slots := make(chan struct{}, servicesAtOnce)
 	var work sync.WaitGroup
 	for n, name := range names {
@@ -58,7 +58,9 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 			var watcher *discovery.Watcher
 			var release func()
 			if watcher, release, errs[n] = h.directory.Use(ctx, name); errs[n] == nil {
-				found[n] = targetsOf(name, port, watcher.Set())
+				set := watcher.Set()
+				found[n] = h.bodies.get(bodyKey{service: name, targets: true, port: port}, set,
+					func() []byte { return encodeTargets(targetsOf(name, port, set)) })
 				release()
 			}
 		})
@@ -73,12 +75,27 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	all := slices.Concat(found...)
-	if all == nil {
-		all = []target{}
-	}
 	w.Header().Set("Strata-Hidden", strconv.Itoa(hidden))
-	sendJSON(w, all)
+	parts := [][]byte{[]byte("[")}
+	for _, elements := range found {
+		if len(elements) == 0 {
+			continue
+		}
+		if len(parts) > 1 {
+			parts = append(parts, []byte(","))
+		}
+		parts = append(parts, elements)
+	}
+	send(w, "application/json", slices.Concat(append(parts, []byte("]\n"))...))
+}
+
+// encodeTargets encodes targets as the elements of a JSON array, without its brackets.
+func encodeTargets(all []target) []byte {
+	if len(all) == 0 {
+		return nil
+	}
+	b := encode(all)
+	return b[len("[") : len(b)-len("]\n")]
 }
 
 // invalidLabelChars matches the characters that Prometheus does not allow in label names.

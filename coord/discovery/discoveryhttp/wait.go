@@ -102,9 +102,8 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 	if x.wait > 0 {
 		set = h.poll(ctx, at.service, watcher, x)
 	}
-	body, done := h.bodies.acquire(at.service, set)
-	defer done()
-	send(w, "application/json", body)
+	send(w, "application/json", h.bodies.get(bodyKey{service: at.service}, set,
+		func() []byte { return encodeService(Tell(at.service, set)) }))
 }
 
 // poll serves a long poll. It waits until the service's content hash differs from the one that the
@@ -172,41 +171,6 @@ func stream(
 		}
 		if write(w, part) != nil {
 			return
-		}
-	}
-}
-
-// bodies shares encoded responses, so that a change that wakes many long polls is encoded only
-// once.
-type bodies struct {
-	mu  sync.Mutex
-	all map[*discovery.Set]*body // guarded by mu
-}
-
-type body struct {
-	text  func() []byte
-	users int // guarded by bodies.mu
-}
-
-// acquire returns the encoded response for a set of instances. It stays cached until every caller
-// has called done.
-func (b *bodies) acquire(service string, s *discovery.Set) (text []byte, done func()) {
-	b.mu.Lock()
-	x := b.all[s]
-	if x == nil {
-		x = &body{text: sync.OnceValue(func() []byte { return encodeService(Tell(service, s)) })}
-		if b.all == nil {
-			b.all = make(map[*discovery.Set]*body)
-		}
-		b.all[s] = x
-	}
-	x.users++
-	b.mu.Unlock()
-	return x.text(), func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		if x.users--; x.users == 0 {
-			delete(b.all, s)
 		}
 	}
 }
