@@ -89,6 +89,7 @@ type Status struct {
 	EventualZnodes     int   `json:"eventual_znodes"`
 	EventualEphemerals int   `json:"eventual_ephemerals"`
 	EventualDataBytes  int64 `json:"eventual_data_bytes"`
+	EventualTombstones int   `json:"eventual_tombstones"`
 	// EventualKept counts, per unreachable member, the ephemeral znodes that are retained because
 	// no quorum can confirm that their sessions have expired. EventualEphemerals includes them.
 	EventualKept []Kept `json:"eventual_kept,omitempty"`

@@ -248,6 +248,7 @@ func (m *member) openTiers(
 		Accept: m.greeter.AcceptMember, Register: register,
 		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve, Memory: m.memory,
 		ReapInterval: m.cfg.ContainerCheckInterval, MountParents: m.agreement.MountParents,
+		DropTombstones: func() bool { return m.strong.Level() >= 3 },
 	}
 	if m.cfg.gossipParts != nil {
 		m.cfg.gossipParts(&gossip)

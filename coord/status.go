@@ -125,6 +125,8 @@ type TreeStatus struct {
 	DataBytes  int64 `json:"data_bytes"`
 	// VersionBytes is the approximate memory used by previous versions of znodes.
 	VersionBytes int64 `json:"version_bytes,omitempty"`
+	// Tombstones is the number of deletion records. Only the eventual tier has them.
+	Tombstones int `json:"tombstones,omitempty"`
 }
 
 func (m *member) addStats(s *Stats) {
@@ -157,7 +159,7 @@ func (m *member) status() Status {
 		Writes: WritesStatus{r.Waiting.Writes, r.Waiting.Refused},
 		// The root znode is not counted.
 		Discovery: TreeStatus{Znodes: gossip.Znodes - 1, Ephemerals: gossip.Ephemerals,
-			DataBytes: gossip.DataBytes},
+			DataBytes: gossip.DataBytes, Tombstones: gossip.Tombstones},
 	}
 	s.Migration = string(m.agreement.Migration().Phase)
 	s.CertificateExpiry, s.CAExpiry = m.port.Certificates().Expiry()

@@ -75,9 +75,11 @@ type wireTrailer struct {
 	Time     int64 // in the journal only: the write time, in Unix milliseconds
 	Limit    uint32
 	Away     bool
+	Dropped  []wireKnown // since format 2
+	Hold     uint64      // since format 2
 }
 
-const trailerFormat = 1
+const trailerFormat = 2
 
 type wireMessage struct {
 	_msgpack struct{} `msgpack:",as_array"`
@@ -109,6 +111,13 @@ type message struct {
 	// longAbsent means that the sender was down for so long that it may still hold records that
 	// were deleted. See replicator.longAbsent.
 	longAbsent bool
+	// dropped covers the tombstones that the sender has dropped; see [crdt.Map.Dropped]. It
+	// accompanies every vector that the receiver may adopt.
+	dropped crdt.Vector
+	// hold is the sender's Tier.hold in a sync response, and Tier.evicted in the journal.
+	hold uint64
+	// ignoresDropped means that the sender runs release 0.2.0 or 0.3.0.
+	ignoresDropped bool
 }
 
 // maxNumber is the maximum clock value or sequence number accepted from another member, so that
@@ -174,7 +183,7 @@ func encode(p *message) ([]byte, error) {
 		Records: make([]wireRecord, len(p.records))}
 	more := wireTrailer{Format: trailerFormat, Extras: make([]wireExtra, len(p.records)),
 		Time:  p.time,
-		Limit: p.limit, Away: p.longAbsent}
+		Limit: p.limit, Away: p.longAbsent, Dropped: toWireVector(p.dropped), Hold: p.hold}
 	for i, r := range p.records {
 		m.Records[i], more.Extras[i] = toWire(r)
 	}
@@ -235,7 +244,7 @@ func decode(b []byte) (*message, error) {
 	}
 	p := &message{label: m.Label, from: m.From, more: m.More, legacy: more.Format == 0,
 		time:  more.Time,
-		limit: more.Limit, longAbsent: more.Away,
+		limit: more.Limit, longAbsent: more.Away, hold: more.Hold, ignoresDropped: more.Format == 1,
 		records: make([]*crdt.Record, len(m.Records))}
 	if p.legacy {
 		more.Extras = make([]wireExtra, len(m.Records))
@@ -255,6 +264,11 @@ func decode(b []byte) (*message, error) {
 	var err error
 	if p.known, err = fromWireVector(m.Known); err != nil {
 		return nil, err
+	}
+	if len(more.Dropped) > 0 {
+		if p.dropped, err = fromWireVector(more.Dropped); err != nil {
+			return nil, err
+		}
 	}
 	p.relayed, err = fromWireVector(more.Relayed)
 	return p, err

@@ -131,10 +131,14 @@ type Config struct {
 	// MountParents returns the paths that have a child in another tree. They are not deleted as
 	// empty containers or expired TTL znodes. It may be nil.
 	MountParents func() []string
-	// TombstoneAge is how long tombstones and unreachable members are remembered. A member that has
-	// been absent for longer performs a full reconciliation when it returns, so that deleted znodes
-	// do not reappear. The default is 24h.
+	// TombstoneAge is the longest time for which tombstones and unreachable members are remembered.
+	// A member that has been absent for longer performs a full reconciliation when it returns, so
+	// that deleted znodes do not reappear. The default is 24h.
 	TombstoneAge time.Duration
+	// DropTombstones reports whether tombstones may be dropped as soon as every member has them,
+	// before TombstoneAge. It must return false while members of release 0.3.0 or earlier may join.
+	// It must not block or call the Tier. If nil, tombstones are retained for TombstoneAge.
+	DropTombstones func() bool
 }
 
 // ErrStranger is returned by Config.Vet, or by the verifier of Config.Port, for a member of another
@@ -162,6 +166,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Memory == nil {
 		c.Memory = membudget.New(c.Name, 0)
+	}
+	if c.DropTombstones == nil {
+		c.DropTombstones = func() bool { return false }
 	}
 	if c.Space == nil {
 		c.Space = func() (free, total uint64, err error) { return freespace.Of(c.Dir) }

@@ -75,6 +75,9 @@ func (j *journal) rewriteIfItFits(must bool) error {
 		known = j.known()
 	}
 	rs := j.all()
+	if known != nil {
+		known.dropped = j.known().dropped // must cover every tombstone that rs lacks
+	}
 	size := sizeOf(rs)
 	j.rewriteCheckedAt = time.Now()
 	switch {

@@ -281,8 +281,12 @@ func (g *gossip) notifyChanged() {
 func (g *gossip) forget(name string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if m, ok := g.known[name]; !ok || m.State == Alive {
+	m, ok := g.known[name]
+	if !ok || m.State == Alive {
 		return false
+	}
+	if m.State == Dead {
+		g.t.recordEviction(m)
 	}
 	delete(g.known, name)
 	delete(g.departed, name)

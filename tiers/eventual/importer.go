@@ -87,6 +87,7 @@ func (m Importer) Write(znodes []Imported) error {
 			r.ACL = z.ACL
 		}
 		if r.Session = int64(z.Stat.EphemeralOwner); r.Session != 0 {
+			r.Epoch = r.Clock // supersedes the session's tombstones that only other members retain
 			r.Timeout = z.Timeout.Milliseconds()
 			r.Host = crdt.Origin{Name: t.cfg.Name, Incarnation: 1}
 		}
@@ -126,7 +127,7 @@ func (m Importer) Clear(within func(path string) bool) {
 // must hold v.mu.
 func (v *view) liveRecords(within func(path string) bool) (rs []*crdt.Record) {
 	v.records.All(func(r *crdt.Record) bool {
-		if (!r.Deleted || suspended(r)) && within(r.Path) {
+		if mayBeVisible(r) && within(r.Path) {
 			rs = append(rs, r)
 		}
 		return true

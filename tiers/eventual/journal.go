@@ -49,9 +49,9 @@ const (
 // Each frame consists of the magic bytes, the length and the CRC-32C of the body (4 bytes each,
 // big-endian), and the body, an encoded message. Writes are flushed in the background; records lost
 // in a crash are recovered from the other members. Each frame is synced before the next is written,
-// so only the last frame can be torn. Superseded records are compacted away at startup and whenever
-// the file has grown enough (see rewriteAt), provided that the disk has space for both the old and
-// the new file.
+// so only the last frame can be torn. Superseded records are compacted away at startup if they are
+// more than a fifth of all, and whenever the file has grown enough (see rewriteAt), provided that
+// the disk has space for both the old and the new file.
 //
 // The version vector is saved periodically and at shutdown, so that after a restart the other
 // members need to send only newer records.
@@ -69,9 +69,11 @@ type journal struct {
 	// all returns every record to persist, and known returns the version vectors. The start method
 	// sets both functions. Call known before all, so that every record that the vectors cover is
 	// either already queued or included in the records.
-	all   func() []*crdt.Record
-	known func() *message
-	last  time.Time // the last time the previous incarnation is known to have run; zero if none
+	all      func() []*crdt.Record
+	known    func() *message
+	replayed int       // the number of records read at startup
+	evicted  uint64    // the previous incarnation's Tier.evicted
+	last     time.Time // the last time the previous incarnation is known to have run; zero if none
 
 	// file and the following fields are owned by the caller of openJournal until start, and then by
 	// the background goroutine.
@@ -112,8 +114,9 @@ func openJournal(
 		return nil, err
 	}
 	rs := recordsOf(into)
-	if size == 0 || fits(sizeOf(rs), j.space.Now()) {
-		known := &message{known: into.Known(), relayed: into.Relayed(), time: j.last.UnixMilli()}
+	if size == 0 || j.replayed > len(rs)+len(rs)/4 && fits(sizeOf(rs), j.space.Now()) {
+		known := &message{known: into.Known(), relayed: into.Relayed(), dropped: into.Dropped(),
+			hold: j.evicted, time: j.last.UnixMilli()}
 		if err = j.rewrite(rs, known); err == nil || size == 0 {
 			return j, err
 		}
@@ -240,6 +243,7 @@ func (j *journal) scan(read func([]byte) (int, error)) (size int64, err error) {
 // written, or from now if that time is in the future.
 func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 	last := p.time
+	j.replayed += len(p.records)
 	for _, r := range p.records {
 		into.At(min(r.Clock, millisToClock(now.UnixMilli())))
 		if p.legacy {
@@ -251,6 +255,8 @@ func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 	}
 	into.Learn(p.known)
 	into.LearnRelayed(p.relayed)
+	into.LearnDropped(p.dropped)
+	j.evicted = max(j.evicted, p.hold)
 	if t := time.UnixMilli(last); last > 0 && t.After(j.last) {
 		j.last = t
 	}

@@ -116,7 +116,7 @@ func (w *writer) endAll(path string, now time.Time) (rs []*crdt.Record) {
 	shown := w.t.view.znodes[path].record
 	end := func(old *crdt.Record) {
 		r := w.next(path, now)
-		r.Deleted, r.Ended, r.Version = true, old.Session, old.Version
+		r.Deleted, r.Ended, r.Version, r.Attached = true, old.Session, old.Version, old.Attached
 		if old.Whole {
 			r.Created, r.Changed = old.Created, old.Changed
 		}

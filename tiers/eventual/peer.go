@@ -49,6 +49,8 @@ type peer struct {
 	// than fit in one message. It is zero otherwise. Only the peer's goroutine uses it.
 	laggingSince time.Time
 
+	receipt *receipt // from the last completed sync, or nil; guarded by s.mu
+
 	sent uint64 // outbox position of the next record to send; guarded by s.mu
 	// upToDate means that the whole outbox has been sent, so replicator.broadcastLoop sends new
 	// records. Guarded by s.mu.
@@ -190,55 +192,44 @@ func (p *peer) deliver(l *outboxBatch) error {
 // then pushes those that the peer is missing.
 func (p *peer) syncRecords() error {
 	began := p.s.t.clock.Now()
-	theirs, err := p.pull(nil)
+	theirs, err := p.pull()
 	if err != nil {
 		return err
 	}
-	if !theirs.legacy && p.s.needsReconcile(p, began) {
-		if err := p.reconcile(theirs); err != nil {
+	if err := p.s.checkOldPeer(theirs); err != nil {
+		return err
+	}
+	if !theirs.legacy && (p.s.missedTombstones(theirs) || p.s.outOfContact(p, began)) {
+		if err := p.reconcile(theirs, began); err != nil {
+			return err
+		}
+		if theirs, err = p.pull(); err != nil {
 			return err
 		}
 	}
-	p.s.recordSync(p, began)
+	if theirs.more || p.s.missedTombstones(theirs) {
+		return errPeerChanged
+	}
+	p.s.recordSync(p, began, theirs)
 	return p.push(theirs)
 }
 
-// recordID identifies a record by its origin and sequence number.
-type recordID struct {
-	origin crdt.Origin
-	seq    uint64
-}
-
 // pull fetches missing records from the peer and returns the last response, which has the peer's
-// version vector. If the caller passes a non-nil set, pull instead fetches all of the peer's
-// records and adds their IDs to the set.
+// version vector. It stops early if this member must reconcile, which fetches all records anyway.
 //
 // Only one pull at a time may continue beyond its short first response. A joining member therefore
 // downloads most records once rather than from every peer.
-func (p *peer) pull(received map[recordID]bool) (*message, error) {
-	cursor, relayed := p.begin(received == nil)
+func (p *peer) pull() (*message, error) {
+	cursor, relayed := p.begin()
 	limit := uint32(firstResponseBytes)
 	for {
-		b, err := p.call(methodSync, &message{known: cursor.At(), relayed: relayed, limit: limit})
+		x, err := p.fetch(&message{known: cursor.At(), relayed: relayed, limit: limit})
 		if err != nil {
 			return nil, err
-		}
-		x, err := decode(b)
-		if err != nil {
-			return nil, err
-		}
-		p.legacy.Store(x.legacy)
-		for _, r := range x.records {
-			if received != nil {
-				received[recordID{r.Origin, r.Seq}] = true
-			}
 		}
 		p.s.receive(x, cursor.Pass(x.records, x.known))
-		switch {
-		case !x.more:
+		if !x.more || p.s.missedTombstones(x) {
 			return x, nil
-		case len(x.records) == 0:
-			return nil, errors.New("a member's anti-entropy response is marked as partial but contains no records")
 		}
 		if limit == 0 {
 			continue
@@ -250,18 +241,29 @@ func (p *peer) pull(received map[recordID]bool) (*message, error) {
 		case <-p.ctx.Done():
 			return nil, p.ctx.Err()
 		}
-		if received == nil { // other pulls have fetched some of the records meanwhile
-			cursor, relayed = p.begin(true)
-		}
+		cursor, relayed = p.begin() // other pulls have fetched some of the records meanwhile
 	}
 }
 
-// begin returns the starting cursor for fetching records from the peer. The cursor skips the
-// records that this member already has if the argument is true, and otherwise covers all records.
-func (p *peer) begin(needSync bool) (c *crdt.Cursor, relayed crdt.Vector) {
-	if !needSync {
-		return crdt.NewCursor(nil), nil
+// fetch sends a sync request and returns one page of records.
+func (p *peer) fetch(request *message) (*message, error) {
+	b, err := p.call(methodSync, request)
+	if err != nil {
+		return nil, err
 	}
+	x, err := decode(b)
+	if err != nil {
+		return nil, err
+	}
+	p.legacy.Store(x.legacy)
+	if x.more && len(x.records) == 0 {
+		return nil, errors.New("a member's anti-entropy response is marked as partial but contains no records")
+	}
+	return x, nil
+}
+
+// begin returns a cursor that skips the records that this member already has.
+func (p *peer) begin() (c *crdt.Cursor, relayed crdt.Vector) {
 	v := p.s.t.view
 	v.mu.RLock()
 	defer v.mu.RUnlock()
@@ -270,20 +272,6 @@ func (p *peer) begin(needSync bool) (c *crdt.Cursor, relayed crdt.Vector) {
 		known = known.Join(relayed)
 	}
 	return crdt.NewCursor(known), relayed
-}
-
-// reconcile deletes the local records whose deletion this member missed because the peer has
-// already discarded the tombstones. These are the records that the peer's version vector covers but
-// that the peer no longer has.
-func (p *peer) reconcile(theirs *message) error {
-	received := make(map[recordID]bool)
-	if _, err := p.pull(received); err != nil {
-		return err
-	}
-	n := p.s.t.writer.deleteForgotten(theirs.known, received)
-	p.s.t.log.Info("reconciled all records with a member that was out of contact for longer than tombstones are retained", "with", p.name, "ended", n)
-	p.s.reconciled(theirs.longAbsent)
-	return nil
 }
 
 // push sends the peer the records that it is missing. If they do not fit in one message, push first
@@ -296,6 +284,7 @@ func (p *peer) push(theirs *message) error {
 		x := new(message)
 		v.mu.RLock()
 		rs, upTo, more := v.records.DeltaRelayed(cursor.At(), theirs.relayed, maxBatchBytes)
+		x.dropped = v.records.Dropped()
 		if !more {
 			x.relayed = v.records.Relayed()
 		}

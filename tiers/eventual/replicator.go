@@ -115,14 +115,18 @@ func (s *replicator) handleDelta(p *message) ([]byte, error) {
 // handleSync serves an anti-entropy request. It returns the records that the requester's version
 // vector does not cover.
 func (s *replicator) handleSync(p *message) ([]byte, error) {
+	if err := s.checkOldPeer(p); err != nil {
+		return nil, err
+	}
 	v := s.t.view
-	a := new(message)
+	a := &message{hold: s.t.hold(s.t.membership())}
 	v.mu.RLock()
 	limit := maxBatchBytes
 	if p.limit > 0 {
 		limit = min(limit, int(p.limit))
 	}
 	a.records, a.known, a.more = v.records.DeltaRelayed(p.known, p.relayed, limit)
+	a.dropped = v.records.Dropped()
 	if !a.more {
 		a.relayed = v.records.Relayed()
 	}
@@ -150,8 +154,12 @@ func (s *replicator) encode(p *message) ([]byte, error) {
 }
 
 // receive merges the records in a peer's message, and then marks everything that the given version
-// vector covers as received.
+// vector covers as received. It ignores the vector if this member must reconcile first.
 func (s *replicator) receive(p *message, learn crdt.Vector) {
+	if s.missedTombstones(p) {
+		s.mergeAndLearn(tombstonesLast(p.records), nil)
+		return
+	}
 	if !p.legacy {
 		s.mergeAndLearn(p.records, learn)
 		if learn = p.relayed; len(learn) == 0 {
@@ -282,31 +290,12 @@ func (s *replicator) syncNextPeers() {
 }
 
 // recordSync records that this member has all the records that p had when their sync started. Read
-// staleness is computed from that start time.
-func (s *replicator) recordSync(p *peer, began time.Time) {
+// staleness is computed from that start time. theirs is the last response of p.
+func (s *replicator) recordSync(p *peer, began time.Time, theirs *message) {
 	s.mu.Lock()
+	p.receipt = receiptOf(theirs)
 	s.synced[p.name] = began
 	s.updateStaleness()
-	s.mu.Unlock()
-}
-
-// needsReconcile reports whether this member and p have been out of contact for so long that either
-// may have discarded tombstones that the other never received.
-func (s *replicator) needsReconcile(p *peer, now time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if last, ok := s.synced[p.name]; ok {
-		return now.Sub(last) > s.t.tombstoneHorizon()
-	}
-	return s.longAbsent
-}
-
-// reconciled records that this member has compared all its records with a peer's, to find deletions
-// that it missed during a long absence. If the peer had been absent too, this member must still do
-// so with another.
-func (s *replicator) reconciled(away bool) {
-	s.mu.Lock()
-	s.longAbsent = s.longAbsent && away
 	s.mu.Unlock()
 }
 

@@ -38,6 +38,8 @@ type Tier struct {
 
 	clocks   *clocks
 	complete completeness
+	// evicted is the hybrid clock of the last contact with a member that was forgotten while dead.
+	evicted atomic.Uint64
 
 	started time.Time
 	clock   *sleepclock.Clock
@@ -89,6 +91,7 @@ func start(cfg Config) (_ *Tier, err error) {
 			return nil, err
 		}
 		t.origin.Incarnation = t.disk.incarnation
+		t.evicted.Store(t.disk.evicted)
 	}
 	t.view = newView(records, cfg.Mounts, cfg.Zxid)
 	t.view.clocks = t.clocks
@@ -218,6 +221,7 @@ func (t *Tier) Unwatch(w tiers.Watcher, path string, s tiers.Scope) bool {
 type Stats struct {
 	Znodes     int   `json:"znodes"`
 	Records    int   `json:"records"` // including tombstones
+	Tombstones int   `json:"tombstones"`
 	Watches    int   `json:"watches"`
 	Ephemerals int   `json:"ephemerals"`
 	DataBytes  int64 `json:"data_bytes"` // total size of the znodes' data
@@ -229,7 +233,8 @@ func (t *Tier) Stats() Stats {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
 	return Stats{Znodes: len(t.view.znodes), Records: t.view.records.Len(), Watches: watches,
-		Ephemerals: t.view.totals.ephemerals, DataBytes: t.view.totals.bytes}
+		Ephemerals: t.view.totals.ephemerals, DataBytes: t.view.totals.bytes,
+		Tombstones: t.view.records.Tombstones()}
 }
 
 // durable returns all records, for writing to the journal.
@@ -244,8 +249,8 @@ func (t *Tier) known() *message {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
 	r := t.view.records
-	return &message{known: r.Known(), relayed: r.Relayed(),
-		time: t.clocks.wall(time.Now()).UnixMilli()}
+	return &message{known: r.Known(), relayed: r.Relayed(), dropped: r.Dropped(),
+		hold: t.evicted.Load(), time: t.clocks.wall(time.Now()).UnixMilli()}
 }
 
 // followMembers keeps the replicator's peers in step with the live members until ctx is done.
@@ -265,7 +270,7 @@ func (t *Tier) followMembers(ctx context.Context) {
 func (t *Tier) antiEntropyLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	forgotten := t.started
+	forgotten, dropped := t.started, t.started
 	for {
 		select {
 		case <-ctx.Done():
@@ -276,41 +281,14 @@ func (t *Tier) antiEntropyLoop(ctx context.Context) {
 				forgotten = now
 				t.forget(now)
 			}
+			if now.Sub(dropped) > dropInterval {
+				dropped = now
+				t.dropTombstones()
+			}
 			timer.Reset(t.cfg.SyncInterval/2 + rand.N(t.cfg.SyncInterval))
 		}
 	}
 }
-
-// forget discards tombstones older than TombstoneAge, and members that have been unreachable for
-// that long.
-func (t *Tier) forget(now time.Time) {
-	before := now.Add(-t.cfg.TombstoneAge)
-	v := t.view
-	v.mu.Lock()
-	came := t.clocks.at() - millisToClock(t.cfg.TombstoneAge.Milliseconds())
-	v.records.ForgetHidden(came, func(path string) (*crdt.Record, bool) {
-		z := v.znodes[path]
-		if z == nil {
-			return nil, false
-		}
-		return z.record, true
-	})
-	v.mu.Unlock()
-	t.replicator.prune(t.clock.Now().Add(-100 * t.cfg.TombstoneAge))
-	for _, m := range t.Members() {
-		last := m.LastAlive
-		if last.IsZero() {
-			last = t.started
-		}
-		if last.Before(before) {
-			t.Forget(m.Name)
-		}
-	}
-}
-
-// tombstoneHorizon returns how long other members can be relied on to retain a tombstone:
-// TombstoneAge less a 10% margin.
-func (t *Tier) tombstoneHorizon() time.Duration { return t.cfg.TombstoneAge / 10 * 9 }
 
 // Join contacts the member at addr and exchanges membership lists with it. It returns when that
 // exchange is complete; records are synchronized afterwards. Join fails after Leave or Close.

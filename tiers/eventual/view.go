@@ -28,6 +28,7 @@ type view struct {
 	mu      sync.RWMutex
 	records *crdt.Map         // guarded by mu
 	znodes  map[string]*znode // the visible znodes, by path; guarded by mu
+	peak    int               // the largest size of znodes since shrink rebuilt it; guarded by mu
 	mounts  map[string]bool   // guarded by mu; see SetMounts
 	// hosted counts the live ephemeral records by host and session. hidden marks the sessions whose
 	// records are not visible, because the session has ended or its host has been unreachable for
@@ -310,6 +311,7 @@ func (v *view) ensureZnode(path string, data []byte) *znode {
 	v.setRecord(z, now)
 	v.recount(path, z)
 	v.znodes[path] = z
+	v.peak = max(v.peak, len(v.znodes))
 	v.trackReapable(path)
 	if path == "/" {
 		return z
@@ -347,7 +349,9 @@ func (v *view) prune(path string) {
 	up, name := tiers.SplitPath(path)
 	parent := v.znodes[up]
 	v.recordFeedChange(up, parent)
-	delete(parent.ext.kids, name)
+	if delete(parent.ext.kids, name); len(parent.ext.kids) == 0 {
+		parent.ext.kids = nil // releases its memory
+	}
 	v.listChanged(up, parent, v.records.Get(path))
 	if parent.record != nil && parent.record.Container {
 		v.trackReapable(up)

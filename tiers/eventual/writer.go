@@ -214,34 +214,6 @@ func (w *writer) claim(old *crdt.Record, s *hosted, now time.Time) *crdt.Record 
 // members writing in the same millisecond get different values.
 func (w *writer) clock(millis int64) uint64 { return millisToClock(millis) + uint64(w.salt) }
 
-// deleteForgotten deletes the local records that a peer's version vector covers but that the peer no
-// longer has. The peer must have deleted them and discarded the tombstones. Records of sessions
-// that are attached here are rewritten instead. It returns the number of records deleted.
-func (w *writer) deleteForgotten(known crdt.Vector, received map[recordID]bool) (n int) {
-	v, now := w.t.view, time.Now()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	var wrote []*crdt.Record
-	for _, r := range recordsOf(v.records) {
-		if r.Deleted || received[recordID{r.Origin, r.Seq}] || !known.Covers(r.Origin, r.Seq) {
-			continue
-		}
-		if s := w.sessions[tiers.SessionID(r.Session)]; s != nil {
-			wrote = append(wrote, w.claim(r, s, now))
-			continue
-		}
-		x := w.tombstone(r, now)
-		x.Session, x.Ended, x.Data = 0, r.Session, nil
-		wrote = append(wrote, x)
-		n++
-	}
-	for _, r := range wrote {
-		w.commit(r)
-	}
-	w.t.publish(wrote)
-	return n
-}
-
 // publish queues locally written records for the journal and for replication to the peers. The
 // caller must hold view.mu.
 func (t *Tier) publish(rs []*crdt.Record) {

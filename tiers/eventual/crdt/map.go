@@ -54,6 +54,8 @@ type Map struct {
 	tombstones map[*Record]uint64   // arrival time of each tombstone; see At
 	known      Vector
 	relayed    Vector // version vector of records relayed by release 0.1.0; see MergeRelayed
+	dropped    Vector // see Dropped
+	peak       int    // the largest size of records since shrink last rebuilt it
 	written    map[Origin]*seqIndex
 	newest     map[string]latestIncarnation // by member name, as of the last Forget
 	clock      uint64                       // highest clock seen, ignoring those beyond limit
@@ -70,8 +72,9 @@ type Map struct {
 func New() *Map {
 	return &Map{records: make(map[string]*Record), others: make(map[string][]*Record),
 		children: make(map[string]*children), tombstones: make(map[*Record]uint64),
-		known: make(Vector), relayed: make(Vector), written: make(map[Origin]*seqIndex),
-		newest: make(map[string]latestIncarnation)}
+		known: make(Vector), relayed: make(Vector), dropped: make(Vector),
+		written: make(map[Origin]*seqIndex),
+		newest:  make(map[string]latestIncarnation)}
 }
 
 // Get returns the record of a path that sorts highest by [Record.Compare], among all owners, or nil
@@ -104,6 +107,9 @@ func (m *Map) On(path string) (rs []*Record) {
 
 // Len returns the number of records, including tombstones.
 func (m *Map) Len() int { return len(m.records) + m.numOthers }
+
+// Tombstones returns the number of tombstones.
+func (m *Map) Tombstones() int { return len(m.tombstones) }
 
 // All calls f for every record until f returns false. It includes superseded records that are
 // retained only for their child list change count.
@@ -253,6 +259,7 @@ func (m *Map) place(r, old *Record) {
 	switch {
 	case top == old:
 		m.records[r.Path] = r
+		m.peak = max(m.peak, len(m.records))
 	case old == nil:
 		m.others[r.Path] = append(others, r)
 		m.numOthers++

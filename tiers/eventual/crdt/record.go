@@ -61,7 +61,8 @@ type Record struct {
 	Mtime int64
 
 	// Session and the next three fields are set in ephemeral znodes, and in the tombstones written
-	// when their session ends or their host is lost. Session is 0 in all other records.
+	// when their session ends or their host is lost. Session is 0 in all other records. The tombstone
+	// of a client's delete keeps only Attached.
 	Session  int64
 	Timeout  int64  // the session timeout, in milliseconds
 	Host     Origin // the member to which the session is attached

@@ -1,0 +1,131 @@
+package eventual
+
+import (
+	"errors"
+	"maps"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
+)
+
+// errPeerChanged ends a sync that must be repeated.
+var errPeerChanged = errors.New("a member dropped tombstones or received older records while its records were being fetched")
+
+// recordID identifies a record by its origin and sequence number.
+type recordID struct {
+	origin crdt.Origin
+	seq    uint64
+}
+
+// missedTombstones reports whether the sender of p has dropped tombstones that this member may not
+// have received. If so, this member must reconcile before it adopts the sender's version vector.
+// Its own vector thus keeps showing that it has missed them, even after a crash.
+func (s *replicator) missedTombstones(p *message) bool {
+	if len(p.dropped) == 0 {
+		return false
+	}
+	v := s.t.view
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	return !covers(v.records.Known(), p.dropped)
+}
+
+// outOfContact reports whether this member and p have been out of contact for so long that either
+// may have discarded tombstones after TombstoneAge that the other never received.
+func (s *replicator) outOfContact(p *peer, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if last, ok := s.synced[p.name]; ok {
+		return now.Sub(last) > s.t.tombstoneHorizon()
+	}
+	return s.longAbsent
+}
+
+// reconciled records that this member has compared all its records with a peer's, to find deletions
+// that it missed during a long absence. If the peer had been absent too, this member must still do
+// so with another.
+func (s *replicator) reconciled(away bool) {
+	s.mu.Lock()
+	s.longAbsent = s.longAbsent && away
+	s.mu.Unlock()
+}
+
+// reconcile fetches all records of the peer, and applies the deletions that this member has missed
+// and for which the peer no longer has tombstones. first is the peer's latest response.
+func (p *peer) reconcile(first *message, now time.Time) error {
+	select {
+	case p.s.fetching <- struct{}{}:
+		defer func() { <-p.s.fetching }()
+	case <-p.ctx.Done():
+		return p.ctx.Err()
+	}
+	if !p.s.missedTombstones(first) && !p.s.outOfContact(p, now) {
+		return nil // this member has reconciled with another peer meanwhile
+	}
+	live, cursor := make(map[recordID]bool), crdt.NewCursor(nil)
+	var fetched crdt.Vector
+	for {
+		x, err := p.fetch(&message{known: cursor.At()})
+		if err != nil {
+			return err
+		}
+		for _, r := range x.records {
+			// A deleted record that still carries a child list change count arrives as a tombstone
+			// with the ID of the live one.
+			if mayBeVisible(r) {
+				live[recordID{r.Origin, r.Seq}] = true
+			}
+		}
+		fetched = fetched.Join(cursor.Pass(x.records, x.known))
+		p.s.mergeAndLearn(tombstonesLast(x.records), nil)
+		if x.more {
+			continue
+		}
+		if !maps.Equal(x.dropped, first.dropped) || !covers(fetched, x.known) {
+			return errPeerChanged
+		}
+		n := p.s.t.writer.adoptDeletions(x, live)
+		p.s.t.log.Info("compared all records with those of a member that no longer has some tombstones", "with", p.name, "deleted", n)
+		p.s.reconciled(x.longAbsent)
+		return nil
+	}
+}
+
+// mayBeVisible reports whether r is a znode, or a provisional deletion that can restore one.
+func mayBeVisible(r *crdt.Record) bool { return !r.Deleted || suspended(r) }
+
+// adoptDeletions deletes the local records that a peer has received but that are not among its live
+// records, and then adopts the vectors in its last response. Records of sessions that are attached
+// here are rewritten instead. It returns the number of records deleted.
+func (w *writer) adoptDeletions(theirs *message, live map[recordID]bool) (n int) {
+	v, now := w.t.view, time.Now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	var wrote []*crdt.Record
+	for _, r := range recordsOf(v.records) {
+		received := theirs.known.Covers(r.Origin, r.Seq) || !r.Whole && r.Seq <= theirs.relayed[r.Origin]
+		if !received || !mayBeVisible(r) || live[recordID{r.Origin, r.Seq}] {
+			continue
+		}
+		if s := w.sessions[tiers.SessionID(r.Session)]; s != nil {
+			x := w.claim(r, s, now)
+			w.commit(x)
+			wrote = append(wrote, x)
+			continue
+		}
+		// The tombstone supersedes only r, and not a znode that is created at its path meanwhile.
+		// It therefore bypasses commit, which would advance its clock.
+		x := w.tombstone(r, now)
+		x.Session, x.Ended, x.Data = 0, r.Session, nil
+		x.Epoch, x.Clock = r.Epoch, r.Clock+1
+		v.put(x, false)
+		wrote = append(wrote, x)
+		n++
+	}
+	w.t.publish(wrote)
+	v.records.Learn(theirs.known)
+	v.records.LearnRelayed(theirs.relayed)
+	v.records.LearnDropped(theirs.dropped)
+	return n
+}
