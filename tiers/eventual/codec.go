@@ -223,7 +223,10 @@ func checkVersion(b []byte) error {
 		_msgpack struct{} `msgpack:",as_array"`
 		Version  int
 	}
-	if err := wire.Unmarshal(b, &head); err != nil {
+	// Present the first field as an array of its own, so that the records need not be skipped.
+	const arrayOfOne, maxIntSize = 0x91, 9
+	first := append([]byte{arrayOfOne}, b[min(len(b), 1):min(len(b), 1+maxIntSize)]...)
+	if err := wire.Unmarshal(first, &head); err != nil {
 		return fmt.Errorf("malformed records: %w", err)
 	}
 	if head.Version != version {

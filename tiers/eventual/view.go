@@ -62,7 +62,8 @@ type totals struct {
 }
 
 func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
-	v := &view{seq: 1, hub: watch.New(), zxid: zxid, records: records, znodes: make(map[string]*znode),
+	v := &view{seq: 1, hub: watch.New(), zxid: zxid, records: records,
+		znodes: make(map[string]*znode, records.Len()-records.Tombstones()),
 		mounts: make(map[string]bool), hosted: make(map[crdt.Origin]map[int64]int),
 		hidden: make(map[crdt.Origin]map[int64]bool), owned: newOwned(),
 		due:      make(map[crdt.Origin]time.Time),
@@ -91,8 +92,8 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 		}
 	}
 	for path, z := range v.znodes { // count each child written by release 0.1.0 as one change
-		if parent := v.znodes[tiers.ParentPath(path)]; z.record != nil && !z.record.Whole && parent != z {
-			parent.ensureExtra().uncounted++
+		if z.record != nil && !z.record.Whole && path != "/" {
+			v.znodes[tiers.ParentPath(path)].ensureExtra().uncounted++
 		}
 	}
 	v.restoreLosses()
