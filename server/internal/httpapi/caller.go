@@ -112,7 +112,7 @@ func (x *exchange) record(to traffic.Sink) {
 	r := traffic.Request{
 		For: stands, Whole: whole, At: x.begun, Held: x.held, Op: x.request.Op.String(),
 		Path: x.request.Path, Client: x.from.Client, Tag: x.from.Tag, In: x.request.Bytes,
-		Out: x.bytes,
+		Out:   x.bytes,
 		Watch: x.waits,
 	}
 	if !x.waits {
