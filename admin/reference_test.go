@@ -29,7 +29,7 @@ Members and agents serve these endpoints on the admin listener ('--admin-listen'
   unless '--trust-loopback=false' is set. See [security](../security.md).
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
   services. A request that is still throttled after one second fails with status 429 and a 'Retry-After' header. See
-  [rate limiting](../rate-limiting.md).
+  [rate limiting](../traffic.md#rate-limits).
 - **Errors** have one line of plain text as their body. Status 501 means that the process does not provide the endpoint, for
   example because it is an agent. Status 503 means that the cluster is unavailable or the outcome of a write is unknown.
 - **JSON responses** may gain fields in later releases. Existing fields keep their names and meanings.

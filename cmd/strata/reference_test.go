@@ -139,7 +139,7 @@ const settingsIntro = `# Settings reference
 
 This page lists every setting of ''strata serve'' and ''strata agent''. Each flag except ''--config''
 and ''--check'' is also a key in the YAML configuration file, without the leading dashes. Names in
-parentheses are the equivalent ZooKeeper settings. [Server setup](../server-setup.md) explains
+parentheses are the equivalent ZooKeeper settings. [Deployment](../deployment.md#settings) explains
 precedence, reloading, and which settings must match across members.
 `
 
