@@ -63,7 +63,7 @@ func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority 
 		}
 	}
 	if founders == nil {
-		founders = e.chooseFounders(seeds, promised)
+		founders = chooseFounders(e.cfg.Voters, seeds, promised)
 	}
 	if _, err := e.poll(ctx, seeds, majority,
 		&paxosRequest{Ballot: ballot, Founders: founders}); err != nil {
@@ -125,12 +125,12 @@ func (e *exchange) poll(
 		len(yes), majority))...)
 }
 
-// chooseFounders selects up to Config.Voters first voters, spread over the zones, from the
-// instances that answered the first phase of Paxos.
-func (e *exchange) chooseFounders(
-	seeds map[string]seed, promised map[string]Acceptor,
+// chooseFounders selects up to want first voters, spread over the zones, from the instances that
+// answered the first phase of Paxos.
+func chooseFounders(
+	want int, seeds map[string]seed, promised map[string]Acceptor,
 ) (founders []Founder) {
-	v := &View{Want: e.cfg.Voters}
+	v := &View{Want: want}
 	for _, name := range slices.Sorted(maps.Keys(promised)) {
 		v.Candidates = append(v.Candidates, Candidate{Name: name, Zone: seeds[name].Zone})
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -68,11 +67,7 @@ func (e *exchange) tryBootstrap(ctx context.Context) {
 	if e.instance.dir.State().Cluster != "" || e.instance.handover.stopping() {
 		return
 	}
-	total := max(len(e.cfg.Join), len(seeds), e.cfg.BootstrapExpect)
-	if e.cfg.BootstrapExpect > 0 { // otherwise each name is one host, which may be multihomed
-		total = max(total, hosts)
-	}
-	majority := total/2 + 1
+	majority := e.cfg.seedMajority(len(seeds), hosts)
 	if !e.checkBootstrap(set, majority-len(seeds)) {
 		f.eligibleSince = time.Time{}
 		return
@@ -82,8 +77,8 @@ func (e *exchange) tryBootstrap(ctx context.Context) {
 	}
 	turn := slices.Index(slices.Sorted(maps.Keys(seeds)), e.instance.name)
 	delay := BootstrapDelay + time.Duration(turn)*time.Second
-	if _, port, _ := net.SplitHostPort(e.cfg.Bind); port == "0" && len(e.cfg.Join) == 0 {
-		delay = 0 // no existing cluster knows this address
+	if len(e.cfg.Join) == 0 {
+		delay = membership.DiscoveryDelay(e.cfg.Bind, delay)
 	}
 	if turn < 0 || time.Since(f.eligibleSince) < delay {
 		return
@@ -91,6 +86,16 @@ func (e *exchange) tryBootstrap(ctx context.Context) {
 	if err := e.propose(ctx, seeds, majority); err != nil {
 		e.instance.log.Info("cluster bootstrap failed; retrying", "err", err)
 	}
+}
+
+// seedMajority returns how many seeds must agree to a bootstrap, given how many have responded and
+// how many hosts the Join addresses resolve to.
+func (c *Config) seedMajority(seeds, hosts int) int {
+	total := max(len(c.Join), seeds, c.BootstrapExpect)
+	if c.BootstrapExpect > 0 { // otherwise each name is one host, which may be multihomed
+		total = max(total, hosts)
+	}
+	return total/2 + 1
 }
 
 // checkBootstrap reports whether it is safe to bootstrap a cluster, and records the reason if it is

@@ -108,7 +108,7 @@ type observation struct {
 	missing []string
 }
 
-// observe probes the members, and combines the result with the status that each instance last sent.
+// observe probes the members and classifies the result.
 func (ap *autopilot) observe(ctx context.Context) *observation {
 	gossip := make(map[string]string) // state by name
 	var alive []string                // probing only these avoids waiting for dead members
@@ -118,7 +118,13 @@ func (ap *autopilot) observe(ctx context.Context) *observation {
 		}
 	}
 	seats := ap.member.Roster().Seats()
-	reachable := ap.member.Raft().Reachable(ctx, alive)
+	return ap.classify(seats, ap.member.Raft().Reachable(ctx, alive), gossip)
+}
+
+// classify combines the members' state with the status that each instance last sent, without I/O.
+func (ap *autopilot) classify(
+	seats []membership.Seat, reachable map[string]bool, gossip map[string]string,
+) *observation {
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
 	o := &observation{View: View{Want: ap.instance.cfg.Voters}}

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -38,7 +37,7 @@ func NewBootstrapper(c *Config) *Bootstrapper {
 	return &Bootstrapper{
 		cfg: c, log: c.Logger, raft: c.Raft, roster: c.Greeter.roster, greeter: c.Greeter,
 		affiliation: c.Greeter.affiliation, settings: c.Settings,
-		notBefore: earliestBootstrap(c.Bind),
+		notBefore: time.Now().Add(DiscoveryDelay(c.Bind, bootstrapDelay)),
 	}
 }
 
@@ -153,12 +152,13 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 		b.awaited.Store(0)
 		return err
 	}
-	voters := []strong.Server{b.server()}
-	level := b.greeter.release.Newest // lowered to what all members support
+	f := founding{
+		voters: []strong.Server{b.server()}, level: b.greeter.release.Newest, objection: objection,
+	}
 	var addrs []string
 	for _, m := range b.roster.Members() {
 		if m.State == StateAlive && m.WantedRole != "" {
-			level = min(level, m.release.Newest)
+			f.level = min(f.level, m.release.Newest)
 		}
 		if m.Name != b.cfg.Name && m.State == StateAlive && m.WantedRole == Voter {
 			addrs = append(addrs, m.Address)
@@ -169,30 +169,16 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 	}
 	greetings := b.greeter.greetAll(ctx, addrs, b.greeter.Greeting())
 	for _, addr := range addrs {
-		x, ok := greetings[addr]
-		if !ok || slices.ContainsFunc(voters, func(v strong.Server) bool { return v.Name == x.Name }) {
-			continue // gossip can list two members at a reused address
+		if x, ok := greetings[addr]; ok {
+			if err := f.add(addr, &x); err != nil {
+				return err
+			}
 		}
-		if objection == nil && x.objection != "" {
-			objection = fmt.Errorf("member %s refuses to bootstrap: %s", x.Name, x.objection)
-		}
-		if !x.Fresh || x.Cluster != "" {
-			return fmt.Errorf("member %s already belongs to a cluster: waiting to join it", x.Name)
-		}
-		level = min(level, x.release.Newest)
-		voters = append(voters, strong.Server{Name: x.Name, Address: addr, Voter: true})
 	}
-	b.awaited.Store(int64(b.cfg.BootstrapExpect - len(voters)))
-	if len(voters) < b.cfg.BootstrapExpect {
-		return fmt.Errorf("cannot bootstrap the cluster yet: %d of %d voters are reachable", len(voters), b.cfg.BootstrapExpect)
-	}
-	if objection != nil {
-		return objection
-	}
-	slices.SortFunc(voters, func(a, b strong.Server) int { return strings.Compare(a.Name, b.Name) })
-	voters = voters[:b.cfg.BootstrapExpect]
-	if voters[0].Name != b.cfg.Name {
-		return fmt.Errorf("waiting for member %s to bootstrap the cluster", voters[0].Name)
+	b.awaited.Store(int64(b.cfg.BootstrapExpect - len(f.voters)))
+	voters, err := f.choose(b.cfg.BootstrapExpect)
+	if err != nil {
+		return err
 	}
 	if err := b.promise(b.cfg.Name); err != nil {
 		return err
@@ -208,6 +194,11 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 			return fmt.Errorf("member %s did not agree to bootstrap: %w", v.Name, err)
 		}
 	}
+	return b.bootstrap(voters, f.level)
+}
+
+// bootstrap writes the Raft configuration of a new cluster.
+func (b *Bootstrapper) bootstrap(voters []strong.Server, level strong.Level) error {
 	b.setInitialState(level)
 	if err := b.raft.Bootstrap(voters); err != nil {
 		return err
@@ -271,10 +262,7 @@ func (b *Bootstrapper) bootstrapFounders(founders []Founder) {
 		voters = append(voters, strong.Server{Name: x.Name, Address: x.Address, Voter: true})
 	}
 	b.affiliation.promise()
-	b.setInitialState(level)
-	if err := b.raft.Bootstrap(voters); err != nil {
+	if err := b.bootstrap(voters, level); err != nil {
 		b.log.Error("failed to bootstrap a cluster", "err", err)
-		return
 	}
-	b.log.Info("bootstrapped a cluster", "voters", len(voters), "level", level)
 }

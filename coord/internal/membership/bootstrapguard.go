@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // bootstrapDelay is how long an empty member waits to be dialed by an existing cluster before it
@@ -58,31 +61,75 @@ func (b *Bootstrapper) checkKnownCluster() error {
 	return nil
 }
 
-// checkJoinAddresses returns an error unless an empty member responds at every Join address. A
-// majority is not enough: after a scale-up, empty members can outnumber those that have data.
+// checkJoinAddresses greets the Join addresses, and returns an error if a cluster may be there.
 func (b *Bootstrapper) checkJoinAddresses(ctx context.Context) error {
 	greetings := b.greeter.greetAll(ctx, b.cfg.Join, b.greeter.Greeting())
 	b.affiliation.RecordJoinGreetings(greetings)
 	if err := b.affiliation.JoinConflict(); err != nil {
 		return err
 	}
-	for _, addr := range b.cfg.Join {
+	return checkAllEmpty(b.cfg.Join, greetings)
+}
+
+// checkAllEmpty returns an error unless an empty member has responded at every Join address. A
+// majority is not enough: after a scale-up, empty members can outnumber those that have data.
+func checkAllEmpty(join []string, greetings map[string]Greeting) error {
+	for _, addr := range join {
 		switch x, ok := greetings[addr]; {
 		case !ok:
 			return fmt.Errorf("join address %s is unreachable and may belong to an existing cluster: start that member, or remove it from --join", addr)
-		case !x.Fresh || x.Cluster != "":
+		case x.inCluster():
 			return fmt.Errorf("member %s at %s already belongs to a cluster", x.Name, addr)
 		}
 	}
 	return nil
 }
 
-// earliestBootstrap returns the earliest time at which a member that has just started listening may
-// bootstrap a cluster. There is no delay if it binds port 0, because no existing cluster knows a
-// port that the kernel has just chosen.
-func earliestBootstrap(bind string) time.Time {
-	if _, port, err := net.SplitHostPort(bind); err == nil && port == "0" {
-		return time.Now()
+// DiscoveryDelay returns how long a process that listens at bind must wait to be contacted by an
+// existing cluster before it bootstraps one. That is delay, unless it binds port 0: no existing
+// cluster knows a port that the kernel has just chosen.
+func DiscoveryDelay(bind string, delay time.Duration) time.Duration {
+	if _, port, _ := net.SplitHostPort(bind); port == "0" {
+		return 0
 	}
-	return time.Now().Add(bootstrapDelay)
+	return delay
+}
+
+// founding collects the responses of the voters that could bootstrap a cluster together.
+type founding struct {
+	voters    []strong.Server // the local member comes first
+	level     strong.Level    // the highest feature level that all members support
+	objection error           // the first reason of any voter not to bootstrap
+}
+
+// add records the response of the voter at addr. It returns an error if that voter has a cluster.
+func (f *founding) add(addr string, x *Greeting) error {
+	if slices.ContainsFunc(f.voters, func(v strong.Server) bool { return v.Name == x.Name }) {
+		return nil // gossip can list two members at a reused address
+	}
+	if x.inCluster() {
+		return fmt.Errorf("member %s already belongs to a cluster: waiting to join it", x.Name)
+	}
+	if f.objection == nil && x.objection != "" {
+		f.objection = fmt.Errorf("member %s refuses to bootstrap: %s", x.Name, x.objection)
+	}
+	f.level = min(f.level, x.release.Newest)
+	f.voters = append(f.voters, strong.Server{Name: x.Name, Address: addr, Voter: true})
+	return nil
+}
+
+// choose returns the first expect voters by name, or the reason why the local member must not
+// bootstrap a cluster with them.
+func (f *founding) choose(expect int) ([]strong.Server, error) {
+	voters := slices.SortedFunc(slices.Values(f.voters),
+		func(a, b strong.Server) int { return strings.Compare(a.Name, b.Name) })
+	switch {
+	case len(voters) < expect:
+		return nil, fmt.Errorf("cannot bootstrap the cluster yet: %d of %d voters are reachable", len(voters), expect)
+	case f.objection != nil:
+		return nil, f.objection
+	case voters[0].Name != f.voters[0].Name:
+		return nil, fmt.Errorf("waiting for member %s to bootstrap the cluster", voters[0].Name)
+	}
+	return voters[:expect], nil
 }

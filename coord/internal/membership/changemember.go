@@ -48,50 +48,56 @@ func (ms *Manager) ChangeMember(ctx context.Context, call *ChangeRequest) *peerr
 	return &peerrpc.Reply{Again: again}
 }
 
+// check validates the request, and returns the seat of its member and the other voters.
+func (c *ChangeRequest) check(seats []Seat, probe prober) (s Seat, voters []string, err error) {
+	var names []string
+	for _, x := range seats {
+		names = append(names, x.Name)
+		if x.Name == c.Name {
+			s = x
+		} else if x.Votes {
+			voters = append(voters, x.Name)
+		}
+	}
+	switch {
+	case s.Name == "":
+		err = fmt.Errorf("%w: unknown member %q: the members are %s", tiers.ErrBadArguments,
+			c.Name, strings.Join(names, ", "))
+	case c.Change == PromoteMember:
+	case c.Change != RemoveMember && c.Change != LeaveCluster && c.Change != DemoteMember:
+		err = fmt.Errorf("%w: unknown membership change %q", tiers.ErrBadArguments, c.Change)
+	case s.Votes && len(voters) == 0:
+		err = fmt.Errorf("%w: %s is the last voter: to dismantle the cluster, stop it and delete its data directory", tiers.ErrBadArguments, s.Name)
+	case c.Change == RemoveMember && !c.Force && probe([]string{s.Name})[s.Name]:
+		err = fmt.Errorf("%w: member %s is alive: stop it first, run \"strata leave\" on it, or use --force",
+			tiers.ErrBadArguments, s.Name)
+	}
+	return s, voters, err
+}
+
 // applyChange validates and applies a request. If again is true, this member has transferred
 // leadership and the next leader must apply it.
 func (ms *Manager) applyChange(ctx context.Context, call *ChangeRequest) (again bool, err error) {
-	var s Seat
-	var rest plan // the other members
-	var names []string
-	for _, x := range ms.roster.Seats() {
-		names = append(names, x.Name)
-		if x.Name == call.Name {
-			s = x
-		} else {
-			rest.stay = append(rest.stay, x)
-		}
+	s, voters, err := call.check(ms.roster.Seats(), ms.prober(ctx))
+	removed := func(r strong.Registered) bool {
+		return r.Name == call.Name && r.Rank == strong.RankRemoved
 	}
-	leaves := call.Change == LeaveCluster
-	removes := leaves || call.Change == RemoveMember
 	switch {
-	case s.Name == "" && leaves && slices.ContainsFunc(ms.raft.Registered(),
-		func(r strong.Registered) bool {
-			return r.Name == call.Name &&
-				r.Rank == strong.RankRemoved
-		}):
+	case s.Name == "" && call.Change == LeaveCluster &&
+		slices.ContainsFunc(ms.raft.Registered(), removed):
 		return false, nil // a retry after a lost reply
-	case s.Name == "":
-		return false, fmt.Errorf("%w: unknown member %q: the members are %s", tiers.ErrBadArguments,
-			call.Name, strings.Join(names, ", "))
+	case err != nil:
+		return false, err
 	case call.Change == PromoteMember:
 		s.wantVote, s.explicit = true, true
 		return false, ms.add(ctx, &s)
-	case !removes && call.Change != DemoteMember:
-		return false, fmt.Errorf("%w: unknown membership change %q",
-			tiers.ErrBadArguments, call.Change)
-	case s.Votes && len(rest.voters()) == 0:
-		return false, fmt.Errorf("%w: %s is the last voter: to dismantle the cluster, stop it and delete its data directory", tiers.ErrBadArguments, s.Name)
-	case removes && !leaves && !call.Force && ms.raft.Reachable(ctx, []string{s.Name})[s.Name]:
-		return false, fmt.Errorf("%w: member %s is alive: stop it first, run \"strata leave\" on it, or use --force",
-			tiers.ErrBadArguments, s.Name)
 	case s.Name == ms.self:
-		return ms.transferLeadership(ctx, rest.voters(), call.Force)
+		return ms.transferLeadership(ctx, voters, call.Force)
 	}
-	s.wantVote, s.explicit = false, !removes
+	s.wantVote, s.explicit = false, call.Change == DemoteMember
 	if call.Force {
 		s.Votes = false // skips the quorum check
-	} else if !removes && !s.Votes {
+	} else if s.explicit && !s.Votes {
 		return false, nil
 	}
 	return false, ms.removeOrDemote(ctx, &s)

@@ -34,6 +34,10 @@ func (x *Greeting) peerIdentity() peernet.Identity {
 	return peernet.Identity{Cluster: x.Cluster, Name: x.Name, Dir: x.Identity, Fresh: x.Fresh}
 }
 
+// inCluster reports whether the sender belongs to a cluster or is joining one. Such a member rules
+// out a bootstrap, by members and by instances with Role Auto alike.
+func (x *Greeting) inCluster() bool { return !x.Fresh || x.Cluster != "" }
+
 // knownMember is a member that the sender of a greeting considers alive.
 type knownMember struct {
 	_msgpack struct{} `msgpack:",as_array"`
@@ -81,5 +85,5 @@ func Probe(
 	if err != nil {
 		return "", false, err
 	}
-	return x.Name, !x.Fresh || x.Cluster != "", nil
+	return x.Name, x.inCluster(), nil
 }

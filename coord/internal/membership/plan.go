@@ -41,6 +41,80 @@ func (p *plan) voters() (names []string) {
 	return names
 }
 
+// prober returns those of the named members that respond.
+type prober func(names []string) map[string]bool
+
+// checkQuorum returns tiers.ErrNewConfigNoQuorum unless a majority of the resulting voters respond.
+// Voters that are being added count as reachable, because planning has just found them alive.
+func (p *plan) checkQuorum(probe prober) error {
+	var known []string
+	for _, s := range p.stay {
+		if s.wantVote && s.inConfig {
+			known = append(known, s.Name)
+		}
+	}
+	voters := len(p.voters())
+	if there := len(probe(known)) + voters - len(known); 2*there <= voters {
+		return fmt.Errorf("%w: cannot reconfigure the cluster: only %d of %d voters respond",
+			tiers.ErrNewConfigNoQuorum, there, voters)
+	}
+	return nil
+}
+
+// additions returns the members that join, or whose requested role is not a demotion.
+func (p *plan) additions() (seats []Seat) {
+	for _, s := range p.stay {
+		if !s.inConfig || s.explicit && (s.wantVote || !s.Votes) {
+			seats = append(seats, s)
+		}
+	}
+	return seats
+}
+
+// departures returns the members to demote (with explicit set) or remove, in the order that
+// preserves the quorum longest: unreachable members, then reachable ones, then the leader self.
+func (p *plan) departures(self string, probe prober) (seats []Seat) {
+	var names []string
+	for i, s := range slices.Concat(p.stay, p.leave) {
+		if stays := i < len(p.stay); s.inConfig && (!stays || s.Votes && !s.wantVote) {
+			s.wantVote, s.explicit = false, stays
+			seats, names = append(seats, s), append(names, s.Name)
+		}
+	}
+	reachable := probe(names)
+	order := func(s Seat) int {
+		switch {
+		case s.Name == self:
+			return 2
+		case reachable[s.Name]:
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(seats, func(a, b Seat) int { return order(a) - order(b) })
+	return seats
+}
+
+// unfinishedPlan returns the removals and demotions that the registry records but the Raft
+// configuration does not reflect. It returns nil if there are none, or if no voter would remain.
+func unfinishedPlan(seats []Seat) *plan {
+	p, demotes := new(plan), false
+	for _, s := range seats {
+		if s.Rank == strong.RankRemoved {
+			p.leave = append(p.leave, s)
+			continue
+		}
+		if s.Rank == strong.RankReplica && s.Votes {
+			s.wantVote, demotes = false, true
+		}
+		p.stay = append(p.stay, s)
+	}
+	if !demotes && len(p.leave) == 0 || len(p.voters()) == 0 {
+		return nil
+	}
+	return p
+}
+
 // planner turns a reconfiguration request into a plan.
 type planner struct {
 	seats      []Seat // the Raft configuration, with wantVote equal to Votes

@@ -189,24 +189,10 @@ func (ms *Manager) replaceDataDir(
 	return nil
 }
 
-// resumeChanges finishes the removals and demotions that the registry records but the Raft
-// configuration does not reflect, because a previous leader failed in between.
+// resumeChanges finishes the removals and demotions that a previous leader started.
 func (ms *Manager) resumeChanges(ctx context.Context) {
-	p := new(plan)
-	todo := false
-	for _, s := range ms.roster.Seats() {
-		switch {
-		case s.Rank == strong.RankRemoved:
-			p.leave = append(p.leave, s)
-			todo = true
-			continue
-		case s.Rank == strong.RankReplica && s.Votes:
-			s.wantVote = false
-			todo = true
-		}
-		p.stay = append(p.stay, s)
-	}
-	if !todo || len(p.voters()) == 0 {
+	p := unfinishedPlan(ms.roster.Seats())
+	if p == nil {
 		return
 	}
 	if _, err := ms.execute(ctx, p); err != nil && ctx.Err() == nil {

@@ -95,20 +95,8 @@ func (ms *Manager) planFor(ctx context.Context, call *ReconfigRequest) (*plan, e
 	if err != nil {
 		return nil, err
 	}
-	voters := p.voters()
-	var known []string
-	for _, s := range p.stay {
-		if s.wantVote && s.inConfig {
-			known = append(known, s.Name)
-		}
-	}
-	// Count the voters that are being added as reachable, because planning has just found them
-	// alive.
-	if there := len(ms.raft.Reachable(ctx, known)) +
-		len(voters) - len(known); 2*there <= len(voters) {
-		return nil, fmt.Errorf("%w: cannot reconfigure the cluster: only %d of %d voters respond",
-			tiers.ErrNewConfigNoQuorum, there,
-			len(voters))
+	if err := p.checkQuorum(ms.prober(ctx)); err != nil {
+		return nil, err
 	}
 	if !authorized {
 		return nil, tiers.ErrNoAuth
@@ -162,43 +150,21 @@ func (ms *Manager) findByAddress(
 		tiers.ErrNewConfigNoQuorum, s.ID, s.Peers[0].Addr())
 }
 
-// execute applies a plan. Additions come first. Demotions and removals follow: unreachable members,
-// then reachable ones, then this member. If again is true, this member has transferred leadership
-// and the next leader must continue. Any error other than tiers.ErrNewConfigNoQuorum may leave the
-// outcome unknown.
+// prober returns a prober whose probes end when ctx is done.
+func (ms *Manager) prober(ctx context.Context) prober {
+	return func(names []string) map[string]bool { return ms.raft.Reachable(ctx, names) }
+}
+
+// execute applies a plan's additions, and then its departures. If again is true, this member has
+// transferred leadership and the next leader must continue. Any error other than
+// tiers.ErrNewConfigNoQuorum may leave the outcome unknown.
 func (ms *Manager) execute(ctx context.Context, p *plan) (again bool, err error) {
-	for _, s := range p.stay {
-		if !s.inConfig || s.explicit && (s.wantVote || !s.Votes) {
-			if err := ms.add(ctx, &s); err != nil {
-				return false, err
-			}
+	for _, s := range p.additions() {
+		if err := ms.add(ctx, &s); err != nil {
+			return false, err
 		}
 	}
-	var going []Seat
-	for _, s := range append(slices.Clone(p.stay), p.leave...) {
-		stays := slices.ContainsFunc(p.stay, func(o Seat) bool { return o.Name == s.Name })
-		if s.inConfig && (!stays || s.Votes && !s.wantVote) {
-			s.wantVote = false
-			s.explicit = stays
-			going = append(going, s)
-		}
-	}
-	names := make([]string, len(going))
-	for i, s := range going {
-		names[i] = s.Name
-	}
-	reachable := ms.raft.Reachable(ctx, names)
-	order := func(s Seat) int {
-		switch {
-		case s.Name == ms.self:
-			return 2
-		case reachable[s.Name]:
-			return 1
-		}
-		return 0
-	}
-	slices.SortStableFunc(going, func(a, b Seat) int { return order(a) - order(b) })
-	for _, s := range going {
+	for _, s := range p.departures(ms.self, ms.prober(ctx)) {
 		if s.Name == ms.self {
 			return ms.transferLeadership(ctx, p.voters(), false)
 		}

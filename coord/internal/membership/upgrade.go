@@ -58,32 +58,42 @@ func (u *Upgrader) Outlook() Upgrade { return u.outlook(nil) }
 // outlook is like Outlook, but uses the members' direct responses, keyed by address, where they are
 // available. They are more current than gossip.
 func (u *Upgrader) outlook(greetings map[string]Greeting) Upgrade {
+	registered := u.raft.Registered()
+	self := Peer{Member: Member{Name: u.roster.self}, release: u.greeter.release}
+	return planUpgrade(u.raft.Level(), &self, u.roster.Members(), registered, greetings)
+}
+
+// planUpgrade determines the newest feature level of any member, and the members that lack it.
+// Members outside the Raft configuration count only if they are about to be added.
+func planUpgrade(
+	level strong.Level, self *Peer, members []Peer, registered []strong.Registered,
+	greetings map[string]Greeting,
+) Upgrade {
 	type known struct {
 		name string
 		Release
 		heard, alive bool
 	}
-	registered := u.raft.Registered()
-	newest := max(u.greeter.release.Newest, u.raft.Level())
-	var others []known
-	for _, m := range u.roster.Members() {
-		if m.Name == u.roster.self || m.Role == "" && (m.State != StateAlive ||
-			RankOf(registered, m) == strong.RankRemoved) {
+	newest := max(self.release.Newest, level)
+	var all []known
+	for _, m := range members {
+		alive := m.State == StateAlive
+		if m.Name == self.Name ||
+			m.Role == "" && (!alive || RankOf(registered, m) == strong.RankRemoved) {
 			continue
 		}
-		k := known{name: m.Name, Release: m.release, heard: m.WantedRole != "",
-			alive: m.State == StateAlive}
+		k := known{name: m.Name, Release: m.release, heard: m.WantedRole != "", alive: alive}
 		if x, answered := greetings[m.Address]; answered && x.Name == m.Name {
 			k.Release, k.heard = x.release, true
 		}
 		newest = max(newest, k.Newest)
-		others = append(others, k)
+		all = append(all, k)
 	}
-	up := Upgrade{Level: int(u.raft.Level()), Newest: int(newest)}
-	for _, k := range append(others, known{name: u.roster.self, Release: u.greeter.release,
-		heard: true, alive: true}) {
+	all = append(all, known{name: self.Name, Release: self.release, heard: true, alive: true})
+	up := Upgrade{Level: int(level), Newest: int(newest)}
+	for _, k := range all {
 		switch {
-		case newest == u.raft.Level(), k.heard && k.Newest >= newest:
+		case newest == level, k.heard && k.Newest >= newest:
 		case !k.heard:
 			up.Waits = append(up.Waits, fmt.Sprintf("%s is unreachable and its version is unknown: start it, or remove it from the cluster", k.name))
 		case k.alive:

@@ -61,11 +61,8 @@ func (p *MovePlan) refusal() error {
 		strings.Join(p.Obstacles, "; "))
 }
 
-// planMove reports which znodes m would move to the eventual tier, and anything that prevents it.
-func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error) {
-	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
-		return nil, err
-	}
+// draft returns the affected prefixes, and the obstacles that follow from only the routes.
+func (m *Move) draft() *ChangeResult {
 	plan := new(MovePlan)
 	result := &ChangeResult{Move: plan}
 	for _, d := range differences(m.From, m.To, sameTree) {
@@ -77,8 +74,20 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	}
 	if m.has("/") {
 		plan.addObstacle("the root cannot move: move the prefixes below it")
+	}
+	return result
+}
+
+// planMove reports which znodes m would move to the eventual tier, and anything that prevents it.
+func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error) {
+	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
+		return nil, err
+	}
+	result := m.draft()
+	if m.has("/") {
 		return result, nil
 	}
+	plan := result.Move
 	r.collect(m, plan)
 	if level := r.raft.Level(); level < moveLevel {
 		plan.addObstacle("the cluster is at feature level %d, so members may be too old to move znodes: upgrade all members, then run \"strata upgrade\"", level)
@@ -121,7 +130,7 @@ func (r *Rerouter) collect(m *Move, plan *MovePlan) (znodes []eventual.Imported)
 			x.Timeout, owners[id] = owner.Timeout, true
 			plan.Ephemerals++
 		}
-		if why := r.obstacleOf(&x, mount); why != "" {
+		if why := obstacleOf(&x, mount, r.exists); why != "" {
 			plan.addObstacle("%q %s", z.Path, why)
 		}
 		znodes = append(znodes, x)
@@ -138,8 +147,14 @@ func (r *Rerouter) collect(m *Move, plan *MovePlan) (znodes []eventual.Imported)
 	return znodes
 }
 
+// exists reports whether the local replicated tree has a znode at path.
+func (r *Rerouter) exists(path string) bool {
+	_, err := r.raft.ReadLocal(tiers.Query{Path: path, Caller: []tiers.Identity{{Scheme: "super"}}})
+	return err == nil
+}
+
 // obstacleOf returns the reason why the znode z cannot move to the eventual tier, or "".
-func (r *Rerouter) obstacleOf(z *eventual.Imported, mount bool) string {
+func obstacleOf(z *eventual.Imported, mount bool, exists func(path string) bool) string {
 	owner := z.Stat.EphemeralOwner
 	switch err := z.Check(); {
 	case err != nil:
@@ -148,7 +163,7 @@ func (r *Rerouter) obstacleOf(z *eventual.Imported, mount bool) string {
 		return "holds a large value, which the eventual tier cannot store"
 	case owner != 0 && mount:
 		return "is ephemeral, but the prefix of an eventual route cannot be deleted"
-	case owner != 0 && r.isLock(z.Path):
+	case owner != 0 && isLock(z.Path, exists):
 		return fmt.Sprintf("is a lock or election znode of session %v: stop that client, or keep the lock's path on a strong route", owner)
 	}
 	return ""
@@ -162,7 +177,7 @@ var lockMarkers = []string{
 
 // isLock reports whether the ephemeral znode at path belongs to a well-known recipe that needs
 // mutual exclusion.
-func (r *Rerouter) isLock(path string) bool {
+func isLock(path string, exists func(path string) bool) bool {
 	const sequenceDigits = 10
 	marker := strings.TrimRight(path, "0123456789")
 	if len(path)-len(marker) == sequenceDigits && slices.ContainsFunc(lockMarkers,
@@ -171,9 +186,7 @@ func (r *Rerouter) isLock(path string) bool {
 	}
 	// Recognize the leases of kazoo's semaphore, which have no telltale names, by the lock znode
 	// beside their parent.
-	_, err := r.raft.ReadLocal(tiers.Query{Path: tiers.ParentPath(path) + "-__lock__",
-		Caller: []tiers.Identity{{Scheme: "super"}}})
-	return err == nil
+	return exists(tiers.ParentPath(path) + "-__lock__")
 }
 
 // addTraffic adds one member's traffic report, which is nil if it records no traffic.
