@@ -96,10 +96,6 @@ func (s *backupStream) writeChunk(b []byte) (int, error) {
 // local replica without contacting a quorum.
 type Backup func(ctx context.Context, w io.Writer, stale bool) error
 
-// confirmHeader is required on destructive requests and must name the operation. It guards against
-// mistakes and against requests forged by web pages.
-const confirmHeader = "Strata-Confirm"
-
 // Restored is the response of POST /v1/restore. Fields may be added.
 type Restored struct {
 	Zxid          string `json:"zxid"`           // zxid of the tree after the restore, in hex
@@ -119,10 +115,7 @@ func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	case h.cfg.Restore == nil:
 		h.notImplemented(w, "this member does not allow restores through the admin API")
 		return
-	case r.Header.Get(confirmHeader) != "restore":
-		httpjson.Text(w, http.StatusBadRequest,
-			"a restore replaces the data of the entire cluster: confirm it with the header "+
-				confirmHeader+": restore")
+	case !confirmed(w, r, "restore", "a restore replaces the data of the entire cluster"):
 		return
 	}
 	done, err := h.cfg.Restore(r.Context(), r.Body)

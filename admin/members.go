@@ -35,24 +35,6 @@ func (h handler) members(w http.ResponseWriter, r *http.Request) {
 	httpjson.WriteIndented(w, list)
 }
 
-// changeMember serves POST /v1/members/NAME?change=remove|promote|demote, which requires the header
-// "Strata-Confirm: members".
-func (h handler) changeMember(w http.ResponseWriter, r *http.Request) {
-	switch {
-	case h.cfg.ChangeMember == nil:
-		h.notImplemented(w, "membership changes are not supported by this server")
-		return
-	case r.Header.Get(confirmHeader) != "members":
-		httpjson.Text(w, http.StatusBadRequest,
-			"this request changes the cluster membership: confirm it with the header "+
-				confirmHeader+": members")
-		return
-	}
-	q := r.URL.Query()
-	if err := h.cfg.ChangeMember(r.Context(), r.PathValue("name"), q.Get("change"),
-		q.Get("force") == "true"); err != nil {
-		httpjson.Text(w, http.StatusConflict, err.Error())
-		return
-	}
-	httpjson.Text(w, http.StatusOK, "done")
-}
+// Leave permanently removes the local member from its cluster, after which its process should stop.
+// See coord.Node.Leave for the meaning of force.
+type Leave func(ctx context.Context, force bool) error

@@ -85,10 +85,35 @@ func (h handler) paths(metrics http.Handler) []path {
 		operators("GET /v1/routes", always(Reads), h.routes),
 		operators("POST /v1/routes", always(Changes), h.changeRoutes),
 		operators("GET /v1/members", always(Reads), h.members),
-		operators("POST /v1/members/{name}", always(Changes), h.changeMember),
-		operators("POST /v1/leave", always(Changes), h.leave),
-		operators("POST /v1/upgrade", always(Changes), h.upgrade),
-		operators("POST /v1/finalize", always(Changes), h.finalize),
+		h.operation("POST /v1/members/{name}", operation{
+			confirm: "members", effect: "this request changes the cluster membership",
+			enabled: h.cfg.ChangeMember != nil, done: "done",
+			lacking: "membership changes are not supported by this server",
+			run: func(r *http.Request) error {
+				change := r.URL.Query().Get("change") // remove, promote or demote
+				return h.cfg.ChangeMember(r.Context(), r.PathValue("name"), change, forced(r))
+			},
+		}),
+		h.operation("POST /v1/leave", operation{
+			confirm: "leave", confirmMember: true,
+			effect:  "leaving permanently removes this member from its cluster and stops it",
+			enabled: h.cfg.Leave != nil, done: "left",
+			lacking: "this member is embedded: only its application can make it leave the cluster",
+			run:     func(r *http.Request) error { return h.cfg.Leave(r.Context(), forced(r)) },
+		}),
+		h.operation("POST /v1/upgrade", operation{
+			confirm: "upgrade",
+			effect:  "after this upgrade, members that run earlier releases can no longer join the cluster",
+			enabled: h.cfg.Upgrade != nil, done: "done",
+			lacking: "feature level upgrades are not supported by this server",
+			run:     func(r *http.Request) error { return h.cfg.Upgrade(r.Context()) },
+		}),
+		h.operation("POST /v1/finalize", operation{
+			confirm: "finalize", effect: "a finalized migration cannot be rolled back to ZooKeeper",
+			enabled: h.cfg.Finalize != nil, done: "done",
+			lacking: "migrations are not supported by this server",
+			run:     func(r *http.Request) error { return h.cfg.Finalize(r.Context()) },
+		}),
 		operators("GET /v1/traffic", always(Reads), traffic),
 		operators("GET /v1/traffic/", always(Reads), traffic),
 		operators("/v1/limits", byMethod(Reads, Changes), limits),

@@ -97,10 +97,7 @@ func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 		httpjson.Text(w, http.StatusBadRequest,
 			"no route change specified: use ?set=PREFIX=TIER or ?remove=PREFIX")
 		return
-	case !c.Dry && r.Header.Get(confirmHeader) != "routes":
-		httpjson.Text(w, http.StatusBadRequest,
-			"a route change can hide znodes from clients: confirm it with the header "+
-				confirmHeader+": routes")
+	case !c.Dry && !confirmed(w, r, "routes", "a route change can hide znodes from clients"):
 		return
 	}
 	a, err := h.cfg.ChangeRoutes(r.Context(), c)

@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestOperationsRunOnlyIfEnabledAndConfirmed(t *testing.T) {
+	var ran string
+	var result error
+	run := func(args ...any) error {
+		ran = strings.TrimSpace(fmt.Sprintln(args...))
+		return result
+	}
+	disabled := Config{Status: func() Status { return Status{Member: "one"} }}
+	enabled := disabled
+	enabled.Upgrade = func(context.Context) error { return run("upgrade") }
+	enabled.Finalize = func(context.Context) error { return run("finalize") }
+	enabled.Leave = func(_ context.Context, force bool) error { return run("leave", force) }
+	enabled.ChangeMember = func(_ context.Context, name, change string, force bool) error {
+		return run(change, name, force)
+	}
+	for _, op := range []struct{ url, confirm, call, done string }{
+		{"/v1/upgrade", "upgrade", "upgrade", "done"},
+		{"/v1/finalize", "finalize", "finalize", "done"},
+		{"/v1/leave", "leave one", "leave false", "left"},
+		{"/v1/members/two?change=remove&force=true", "members", "remove two true", "done"},
+	} {
+		for _, c := range []struct {
+			cfg                Config
+			confirm            string
+			result             error
+			wantCode           int
+			wantCall, wantText string
+		}{
+			{enabled, op.confirm, nil, http.StatusOK, op.call, op.done},
+			{enabled, op.confirm, errors.New("no quorum"), http.StatusConflict, op.call, "no quorum"},
+			{enabled, "", nil, http.StatusBadRequest, "", "Strata-Confirm: " + op.confirm},
+			{enabled, "leave two", nil, http.StatusBadRequest, "", "Strata-Confirm: " + op.confirm},
+			{disabled, op.confirm, nil, http.StatusNotImplemented, "", ""},
+		} {
+			h, err := Handler(c.cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ran, result = "", c.result
+			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, op.url, nil)
+			r.Header.Set(confirmHeader, c.confirm)
+			h.ServeHTTP(w, r)
+			if w.Code != c.wantCode || ran != c.wantCall ||
+				!strings.Contains(w.Body.String(), c.wantText) {
+				t.Errorf("POST %s confirmed with %q = %d %q and ran %q, want %d %q and %q",
+					op.url, c.confirm, w.Code, w.Body, ran, c.wantCode, c.wantText, c.wantCall)
+			}
+		}
+	}
+}
