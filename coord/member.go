@@ -76,6 +76,14 @@ var _ backend = (*member)(nil)
 
 // openMember applies defaults to cfg and starts a member. The caller must call shutdown on the
 // result even if there is an error.
+//
+// Constructors receive their dependencies, except in three cycles, which one later call closes:
+//
+//   - The port verifies peers with the greeter, which dials through the port: Greeter.Attach.
+//   - The tiers find and verify peers with the roster and the affiliation, which read the tiers:
+//     Roster.Bind and Affiliation.Load.
+//   - The session table writes through the routes and the eventual tier, which query it:
+//     Table.SetSessions and sessionRegistry.
 func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	m := &member{opened: time.Now()}
 	explicit, err := cfg.explicitSettings()
@@ -94,11 +102,12 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 			return m, err
 		}
 	}
-	if m.agreement, err = m.newAgreement(explicit); err != nil {
-		return m, err
-	}
 	keys, err := cfg.keys()
 	if err != nil {
+		return m, err
+	}
+	m.createGreeter(keys)
+	if m.agreement, err = m.newAgreement(explicit); err != nil {
 		return m, err
 	}
 	certificates, err := cfg.TLS.open(true, m.log)
@@ -134,8 +143,8 @@ func (m *member) replicated() replicated {
 	return replicated{Tier: m.strong, affiliation: m.affiliation, opened: m.opened}
 }
 
-// openPort listens for other members, and creates the components that verify them.
-func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err error) {
+// createGreeter creates the components that identify and verify peers. They do no I/O yet.
+func (m *member) createGreeter(keys peernet.Keys) {
 	m.affiliation = membership.NewAffiliation(m.dir, m.log)
 	m.roster = membership.NewRoster(m.cfg.Name, m.log)
 	release := membership.CurrentRelease()
@@ -147,7 +156,10 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 		Name: m.cfg.Name, Release: release, HasKeys: len(keys) > 0, Affiliation: m.affiliation,
 		Roster: m.roster, Logger: m.log,
 	})
-	m.agreement.Attach(m.affiliation, m.greeter, m.greeter.Notices)
+}
+
+// openPort listens for other members.
+func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err error) {
 	options := peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
 		Verifier: m.greeter.Verifier(), AgentByToken: m.cfg.AgentByToken, Logger: m.log,
@@ -218,7 +230,6 @@ func (m *member) openTiers(
 	if m.strong, err = strong.Open(log); err != nil {
 		return err
 	}
-	m.roster.SetRaft(m.strong)
 	if m.dir.Meta().Promised != "" {
 		m.strong.Admit()
 	}
@@ -256,7 +267,7 @@ func (m *member) openTiers(
 	if m.eventual, err = eventual.Open(gossip); err != nil {
 		return err
 	}
-	m.roster.SetGossip(m.eventual)
+	m.roster.Bind(m.strong, m.eventual)
 	restoreACLs := func(acls []byte) error { return m.restoreEventualACLs(ctx, acls) }
 	if err := m.dir.ApplyPendingACLs(restoreACLs); err != nil {
 		return err

@@ -41,22 +41,22 @@ type Peer struct {
 }
 
 // Roster merges the member lists of gossip and of the Raft configuration. Address may be called at
-// any time; the other queries need both SetRaft and SetGossip.
+// any time; the other queries need Bind.
 type Roster struct {
 	self   string
 	log    *slog.Logger
-	raft   *strong.Tier                  // constant after SetRaft
-	gossip atomic.Pointer[eventual.Tier] // nil until SetGossip
+	raft   *strong.Tier                  // constant after Bind
+	gossip atomic.Pointer[eventual.Tier] // nil until Bind
 }
 
 // NewRoster returns the roster of the named member.
 func NewRoster(self string, log *slog.Logger) *Roster { return &Roster{self: self, log: log} }
 
-// SetRaft supplies the strong tier once it is open.
-func (r *Roster) SetRaft(t *strong.Tier) { r.raft = t }
-
-// SetGossip supplies the eventual tier once it is open.
-func (r *Roster) SetGossip(t *eventual.Tier) { r.gossip.Store(t) }
+// Bind supplies the tiers, which use the roster while they open.
+func (r *Roster) Bind(raft *strong.Tier, gossip *eventual.Tier) {
+	r.raft = raft
+	r.gossip.Store(gossip)
+}
 
 // Members returns all known members, sorted by name.
 func (r *Roster) Members() []Peer {

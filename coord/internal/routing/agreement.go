@@ -31,6 +31,11 @@ type AgreementConfig struct {
 	// It must return any other error, and nil, unchanged.
 	PublicError func(error) error
 	Logger      *slog.Logger
+
+	// The remaining fields serve the exchange of settings with other members.
+	Cluster Cluster
+	Peers   Caller
+	Notices Notices
 }
 
 // Cluster reports which cluster the local member belongs to, and whether it has Raft state.
@@ -65,11 +70,9 @@ type Agreement struct {
 	publicError func(error) error
 	explicit    Settings // constant
 	initial     Settings // constant
-
-	// These fields are set by Attach.
-	cluster Cluster
-	peers   Caller
-	notices Notices
+	cluster     Cluster
+	peers       Caller
+	notices     Notices
 
 	// established is set if the member belonged to a cluster when it started. It is constant once
 	// the tiers are open.
@@ -92,12 +95,12 @@ type Agreement struct {
 	conflict error
 }
 
-// NewAgreement starts from the stored settings, or else from the initial ones. Call Attach before
-// any method that involves peers.
+// NewAgreement starts from the stored settings, or else from the initial ones.
 func NewAgreement(c AgreementConfig) (*Agreement, error) {
 	a := &Agreement{
 		self: c.Name, log: c.Logger, hasTier: c.HasTier, publicError: c.PublicError,
 		explicit: c.Explicit, initial: c.Initial, established: c.Established,
+		cluster: c.Cluster, peers: c.Peers, notices: c.Notices,
 		changed: notify.NewSignal(), current: c.Initial.clone(),
 	}
 	a.valid, a.invalidate = context.WithCancelCause(context.Background())
@@ -123,11 +126,6 @@ func NewAgreement(c AgreementConfig) (*Agreement, error) {
 		a.current.setTimeouts(stored.timeouts())
 	}
 	return a, nil
-}
-
-// Attach gives the agreement the means to query other members for their settings.
-func (a *Agreement) Attach(cluster Cluster, peers Caller, notices Notices) {
-	a.cluster, a.peers, a.notices = cluster, peers, notices
 }
 
 // MarkEstablished records that the member belonged to a cluster when it started. Call it before the

@@ -26,7 +26,8 @@ func checkRejection(t *testing.T, desc string, err error, want string) {
 	switch {
 	case want == "" && err != nil:
 		t.Errorf("%s: error = %v, want none", desc, err)
-	case want != "" && !(errors.Is(err, tiers.ErrBadArguments) && strings.Contains(err.Error(), want)):
+	case want != "" &&
+		(!errors.Is(err, tiers.ErrBadArguments) || !strings.Contains(err.Error(), want)):
 		t.Errorf("%s: error = %v, want ErrBadArguments with %q", desc, err, want)
 	}
 }
