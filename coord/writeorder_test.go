@@ -452,3 +452,31 @@ func TestEventualWritesArePrefixAfterAgentReconnects(t *testing.T) {
 		})
 	}
 }
+
+// A restarted member applies its log only once there is a quorum. Its earlier writes must follow the
+// rules of the cluster's feature level too.
+func TestAppliedWritesArePrefixBeforeLogReplay(t *testing.T) {
+	t.Parallel()
+	withOrderFixture(t, "member", 3, func(t *testing.T, c *orderFixture) {
+		h := c.open(c.follower.endpoint()).resume(c.other.endpoint())
+		failOnError(t, h.do(setOp("/x", "registers the session")))
+		for _, m := range c.members {
+			c.Kill(m.name, 0)
+		}
+		failOnError(t, c.Start(c.follower.name))
+		time.Sleep(3 * time.Second)
+		if got := c.follower.current().member().strong.Level(); got != 3 {
+			t.Errorf("feature level before the replay = %d, want 3", got)
+		}
+		h = h.resume(c.follower.endpoint())
+		h.submit(createOp("/x/0", ""))
+		failOnError(t, c.Start(c.leader.name))
+		c.read(c.follower, tiers.WantData)
+		h.submit(createOp("/x/1", ""))
+		time.Sleep(10 * time.Second)
+		applied := c.read(c.leader, tiers.WantChildren).Children
+		if !slices.Equal(applied, []string{"0", "1"}[:len(applied)]) {
+			t.Errorf("applied creates = %v, want a prefix of [0 1]", applied)
+		}
+	})
+}

@@ -27,7 +27,11 @@ type Config struct {
 	// Established is set and the state is missing, Open fails with ErrCorrupt instead of starting
 	// as a new member.
 	Established bool
-	Port        *peernet.Port
+	// KnownLevel is a result of Tier.Level from before this member restarted, or 0. It applies until
+	// the log is replayed, which needs a quorum. Earlier writes would otherwise lose the protections
+	// of their feature level.
+	KnownLevel Level
+	Port       *peernet.Port
 	// Advertise is the address at which other members reach Port. The default is Port's address.
 	Advertise string
 	// Resolve returns the current address of the named member. It is called for every dial. If it

@@ -27,7 +27,7 @@ func Open(cfg Config) (*Tier, error) {
 		return nil, err
 	}
 	for _, lib := range buildinfo.UntestedEngines() {
-		cfg.Logger.Warn("Strata was not tested with this version of a library on which its guarantees depend; pin the tested version in go.mod (see docs/dependencies.md)",
+		cfg.Logger.Warn("Strata was not tested with this version of a library on which its guarantees depend; pin the tested version in go.mod (see docs/embedding.md)",
 			"module", lib.Path, "version", lib.Version, "tested", lib.Tested)
 	}
 	open := cfg.Stores

@@ -6,8 +6,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Level returns the cluster's feature level according to the local tree.
-func (t *Tier) Level() Level { return t.tree.Level() }
+// Level returns the highest feature level that this member knows the cluster to have reached.
+func (t *Tier) Level() Level { return max(t.tree.Level(), t.cfg.KnownLevel) }
 
 // BeginAt sets the initial feature level and version history rules of a cluster that this member
 // forms. h may be nil, and applies until SetSettings replaces it. BeginAt must be called before

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -169,6 +170,7 @@ func (m *Manager) sendRegistration(s *session, pipeline *tiers.Pipeline) *tiers.
 				}
 			case errors.Is(err, tiers.ErrSessionMoved) &&
 				(s.asOf > asOf || s.generation != attachment):
+				pipeline.Fail(writeorder.ErrGap) // the log rejects the writes that precede the retry
 				m.enqueue(func() { m.registerNow(s) })
 			case errors.Is(err, tiers.ErrSessionMoved):
 				dropMoved(m, s)
