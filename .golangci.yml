@@ -72,7 +72,6 @@ linters:
         - shadow
   exclusions:
     generated: strict
-    warn-unused: true
     rules:
       - path: ^(cmd|examples|bench|e2e)/
         linters: [forbidigo]

@@ -44,7 +44,7 @@ func WithBinary(run func(binary string) int) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }() // a leftover directory is not a test failure
 	binary, err := Binary(dir)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -2,7 +2,6 @@ package migratecmd
 
 import (
 	"flag"
-	"log"
 	"os"
 	"testing"
 )
@@ -11,7 +10,7 @@ func TestMain(m *testing.M) {
 	// The parallel tests mostly wait for timeouts, so run more of them than there are CPUs. An
 	// explicit -parallel flag is parsed later, and overrides this.
 	if err := flag.Set("test.parallel", "8"); err != nil {
-		log.Fatal(err)
+		panic(err)
 	}
 	os.Exit(m.Run())
 }
