@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // standaloneHost returns the host of a standalone ZooKeeper server that is not running.
@@ -111,6 +112,9 @@ func TestHangingStopCommandSucceedsOnceZooKeeperHasExited(t *testing.T) {
 		}
 	})
 	isRunning()
+	polltest.Until(t, "the host has recorded the command", pollInterval, time.Minute, func() bool {
+		return h.stopping.Load() != nil
+	})
 	status := &cutover.Response{
 		Record: cutover.Record{Promised: 1}, Observed: new(h.Observe(ctx, cutover.ZooKeeper)),
 	}
