@@ -22,7 +22,7 @@ const (
 
 // authorizeServiceSettings checks that the caller has write permission on the service whose
 // settings op changes. The replicated tree cannot do that, because it does not know the ACLs of
-// other tiers (ADR 48).
+// other tiers (ADR 41).
 func (c *validatingTier) authorizeServiceSettings(
 	ctx context.Context, op *tiers.Op, caller []tiers.Identity,
 ) error {

@@ -14,7 +14,7 @@ import (
 const (
 	// MinLimit is the lowest memory limit that can be configured.
 	MinLimit = 64 << 20
-	// MaxHistoryBytes limits the memory for previous versions of znodes. ADR 44 describes the
+	// MaxHistoryBytes limits the memory for previous versions of znodes. ADR 30 describes the
 	// eviction order.
 	MaxHistoryBytes = 128 << 20
 	// baseBytes is the memory that a member needs without any data.

@@ -18,7 +18,7 @@ import (
 const maxLeaseWait = time.Minute
 
 // leaseGate lets a backup restore end all sessions without taking a lock from a client that still
-// believes it holds it (ADR 35). A client believes that during its lease: the period for which a
+// believes it holds it (ADR 13). A client believes that during its lease: the period for which a
 // quorum has confirmed its session.
 //
 // A lease starts or grows in three ways: by a heartbeat that the leader acknowledges, by an entry

@@ -24,7 +24,7 @@ const (
 
 var errSuperseded = errors.New("the leader changed during the route change: check the routes, and retry if necessary")
 
-// Move describes a route change that carries znodes from the strong to the eventual tree. ADR 53
+// Move describes a route change that carries znodes from the strong to the eventual tree. ADR 22
 // lists its steps and invariants. A Move is immutable.
 type Move struct {
 	From []Route `json:"from"` // the complete routes before the change

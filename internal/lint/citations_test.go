@@ -1,6 +1,7 @@
 package lint
 
 import (
+	"fmt"
 	"go/ast"
 	"os"
 	"path/filepath"
@@ -39,5 +40,20 @@ func TestManualCitesExistingTests(t *testing.T) {
 	}
 	if cited < 20 {
 		t.Errorf("found %d citations, want at least 20", cited)
+	}
+}
+
+func TestCommentsCiteExistingDecisionRecords(t *testing.T) {
+	files, err := sources(os.DirFS("."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	citation := regexp.MustCompile(`\bADR[\s/]+(\d+)`)
+	for _, f := range files {
+		for _, m := range citation.FindAllStringSubmatch(readText(t, f.name), -1) {
+			if records, _ := filepath.Glob(fmt.Sprintf("docs/adr/%04s-*.md", m[1])); records == nil {
+				t.Errorf("%s cites %s, which does not exist", f.name, m[0])
+			}
+		}
 	}
 }
