@@ -79,7 +79,7 @@ Scripts should use ''-o json'' and the exit code. Text output is meant for peopl
 | 3 | The znode, release, service or instance does not exist. For ''status'': the process is not ready, is stalled, or has no quorum. |
 | 4 | A validation rule or a concurrent change rejected the operation, or a rollout was paused or rolled back. |
 
-[''strata lock''](#strata-lock) and [''strata outcome''](#strata-outcome) have their own exit codes.
+[''strata lock''](#strata-lock), [''strata outcome''](#strata-outcome) and [''strata verify''](#strata-verify) have their own exit codes.
 
 `
 

@@ -12,8 +12,8 @@ import (
 // A restored state lacks the transactions that were acknowledged after it was saved. The zxids
 // (which serve as fencing tokens), sequence numbers, session IDs and member numbers that those
 // transactions used must never be reused. Their exact number is unknown, but it can be bounded from
-// the time since the state's last entry, using rates that no cluster reaches. Each counter
-// therefore skips ahead:
+// the time since the state's last entry and an assumed maximum rate. That rate is low for sequence
+// numbers, which have only 31 bits. Each counter skips ahead:
 //
 //	zxid              by 2^32 plus one per microsecond, rounded up to a multiple of 2^32
 //	sequence numbers  by 2^16 plus 100 per second, at most 2^26
