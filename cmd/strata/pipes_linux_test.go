@@ -102,3 +102,24 @@ func TestTimeoutInterruptsCredentialPipe(t *testing.T) {
 		r.Close()
 	}
 }
+
+func TestTimeoutInterruptsStandardInput(t *testing.T) {
+	m := startMember(t, "one", t.TempDir())
+	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
+	t.Setenv("STRATA_ADMIN", m.addrs["admin"])
+	defer func(stdin *os.File) { os.Stdin = stdin }(os.Stdin)
+	for _, line := range []string{"set /a -", "config set /config/a -", "restore - --yes"} {
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		os.Stdin = r
+		watchdog := time.AfterFunc(20*time.Second, func() { w.Close() })
+		code, _, errs := runStrata(strings.Fields(line + " --timeout 300ms")...)
+		if !watchdog.Stop() || code != 1 || !strings.Contains(errs, "timed out after 300ms") {
+			t.Errorf("%s: exit code %d, %q, want a timeout while the pipe is open", line, code, errs)
+		}
+		w.Close()
+		r.Close()
+	}
+}

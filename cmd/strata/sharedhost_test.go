@@ -206,3 +206,13 @@ func TestAgentWarnsThatZooKeeperClientsGetItsIdentity(t *testing.T) {
 		stop()
 	}
 }
+
+func TestRejectedCertificateDoesNotFallBackToLocalToken(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	expectCommand(t, "ca --dir "+dir+" --member one=127.0.0.1 --agent web", 0, "")
+	m := startMember(t, "one", t.TempDir(), "--tls-dir", dir+"/one", "--super-user", "x509:CN=admin")
+	backup := "backup " + dir + "/backup --admin https://" + m.addrs["admin"]
+	expectCommand(t, backup+" --admin-cert "+dir+"/web/cert.pem", 1, "authentication")
+	expectCommand(t, backup+" --admin-ca "+dir+"/web/ca.pem", 0, "znodes")
+}

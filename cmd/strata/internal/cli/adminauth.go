@@ -112,11 +112,10 @@ func verifyServer(chain []*x509.Certificate, roots *x509.CertPool, host string) 
 }
 
 // localTokenFor returns the local admin token that a server has named in its response to a request
-// without credentials. It returns nil if the server is not on this host or has no such token.
+// without credentials. It returns nil if the server has no such token.
 func localTokenFor(r *http.Request, response *http.Response) (*localtoken.Token, error) {
 	file := response.Header.Get(localtoken.Header)
-	if response.StatusCode != http.StatusUnauthorized || file == "" ||
-		r.Header.Get("Authorization") != "" || !isLoopbackHost(r.URL.Hostname()) {
+	if response.StatusCode != http.StatusUnauthorized || file == "" {
 		return nil, nil
 	}
 	token, err := localtoken.Read(file)

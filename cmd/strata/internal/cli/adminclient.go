@@ -85,7 +85,7 @@ func (c *AdminClient) request(
 	for k, vs := range header {
 		r.Header[k] = vs
 	}
-	token, err := awaitCredentials(ctx, c.token)
+	token, err := awaitInput(ctx, c.token)
 	switch {
 	case err != nil:
 		return nil, err
@@ -137,10 +137,15 @@ func (c *AdminClient) Do(
 	return nil, fmt.Errorf("the member at %s responded: %s", host, cmp.Or(message, a.Status))
 }
 
-// send sends r. If the server is on this host and requires its local admin token, send adds that.
+// send sends r. If the user has given no credential, and the server is on this host and requires
+// its local admin token, send adds that.
 func (c *AdminClient) send(r *http.Request) (*http.Response, error) {
+	hasCredential := r.Header.Get("Authorization") != "" || r.URL.Scheme == "https" && c.tlsFiles().Cert != ""
+	if hasCredential || !isLoopbackHost(r.URL.Hostname()) {
+		return c.roundTrip(r, nil)
+	}
 	first := r
-	if r.Body != nil && r.Header.Get("Authorization") == "" && isLoopbackHost(r.URL.Hostname()) {
+	if r.Body != nil {
 		// A body cannot be sent twice, so find out beforehand whether a token is needed.
 		var err error
 		first, err = c.request(r.Context(), http.MethodGet, "/v1/access", nil, nil, nil)
@@ -165,7 +170,7 @@ func (c *AdminClient) send(r *http.Request) (*http.Response, error) {
 
 // roundTrip sends r once, with the local admin token if that is not nil.
 func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http.Response, error) {
-	transport, err := awaitCredentials(r.Context(), func() (*http.Transport, error) {
+	transport, err := awaitInput(r.Context(), func() (*http.Transport, error) {
 		return c.transport(r.URL.Hostname())
 	})
 	if err != nil {

@@ -30,10 +30,12 @@ func AddHint(err error, cmd *cobra.Command) error {
 // denialHint names the identities of a command that was denied access, and the remedy.
 func denialHint(f *pflag.FlagSet) string {
 	var names []string
+	remedy := "use other credentials"
 	if file := flagValue(f, "login"); file != "" {
 		if who, _, err := ReadLogin(file); err == nil {
 			user, _, _ := strings.Cut(who.ID, ":") // omit the password hash
 			names = append(names, Quote(identity.Digest+":"+user))
+			remedy = "check the password" // a wrong one yields another identity instead of an error
 		}
 	}
 	if name := agentName(f); name != "" {
@@ -42,8 +44,8 @@ func denialHint(f *pflag.FlagSet) string {
 	if len(names) == 0 {
 		return "use --login to authenticate as a user who has permission"
 	}
-	return fmt.Sprintf(`authenticated as %s: use other credentials, or ask an administrator for access ("strata acl grant")`,
-		strings.Join(names, " and "))
+	return fmt.Sprintf(`authenticated as %s: %s, or ask an administrator for access ("strata acl grant")`,
+		strings.Join(names, " and "), remedy)
 }
 
 // agentName describes the certificate or token with which a command has connected, or returns "".

@@ -71,7 +71,7 @@ func (c *ClusterClient) Config() (agent.Config, error) {
 // load is like Config, but gives up once ctx is done. It also reads the command's --login, so that
 // no later step waits for a pipe.
 func (c *ClusterClient) load(ctx context.Context) (agent.Config, error) {
-	return awaitCredentials(ctx, func() (agent.Config, error) {
+	return awaitInput(ctx, func() (agent.Config, error) {
 		if file := flagValue(c.flags, "login"); file != "" {
 			if _, err := ReadSecret(file); err != nil {
 				return agent.Config{}, fmt.Errorf("--login: %w", err)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -127,24 +126,4 @@ func checkUnread(info fs.FileInfo) error {
 		return errors.New("standard input cannot provide both a credential and a value: pass one of them in a file")
 	}
 	return nil
-}
-
-// awaitCredentials returns the result of read, which reads credentials, or fails once ctx is done.
-// Opening or reading a pipe cannot be interrupted portably, so read is then abandoned: it ends with
-// the pipe or the process.
-func awaitCredentials[T any](ctx context.Context, read func() (T, error)) (T, error) {
-	var value T
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		value, err = read()
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return value, err
-	case <-ctx.Done():
-		var none T
-		return none, fmt.Errorf("read the credentials: %w", ctx.Err())
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"strings"
 	"time"
@@ -31,7 +32,7 @@ func ShowProgress(ctx context.Context, w io.Writer, what string) context.Context
 func readValue(stdin io.Reader) ([]byte, error) {
 	tooLong := fmt.Errorf("the value exceeds %s: store such data elsewhere, and put its location in the znode", FormatSize(large.Most))
 	known := int64(0)
-	if f, ok := stdin.(*os.File); ok {
+	if f, ok := stdin.(fs.File); ok {
 		if info, err := f.Stat(); err == nil {
 			if err := checkUnread(info); err != nil {
 				return nil, err

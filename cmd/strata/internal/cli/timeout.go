@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -41,10 +42,49 @@ func AddTimeouts(cmd *cobra.Command) {
 		ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 		defer cancel()
 		cmd.SetContext(ctx)
+		if stdin, ok := cmd.InOrStdin().(fs.File); ok {
+			cmd.SetIn(timedInput{stdin, ctx})
+		}
 		err := run(cmd, args)
 		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return fmt.Errorf("timed out after %v (--timeout): %w", limit, err)
 		}
 		return err
 	}
+}
+
+// awaitInput returns the result of read, which may read a pipe, or fails once ctx is done.
+// Opening or reading a pipe cannot be interrupted portably, so read is then abandoned: it ends with
+// the pipe or the process.
+func awaitInput[T any](ctx context.Context, read func() (T, error)) (T, error) {
+	var value T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, err = read()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return value, err
+	case <-ctx.Done():
+		var none T
+		return none, fmt.Errorf("wait for input: %w", ctx.Err())
+	}
+}
+
+// timedInput is a stream whose reads fail once ctx is done.
+type timedInput struct {
+	fs.File
+	ctx context.Context
+}
+
+func (in timedInput) Read(p []byte) (int, error) {
+	size := min(len(p), 64<<10)
+	b, err := awaitInput(in.ctx, func() ([]byte, error) {
+		b := make([]byte, size) // an abandoned read must not write to p
+		n, err := in.File.Read(b)
+		return b[:n], err
+	})
+	return copy(p, b), err
 }
