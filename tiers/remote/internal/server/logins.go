@@ -14,7 +14,8 @@ import (
 // logins holds the digest identities whose passwords an agent has sent on one connection. It is
 // safe for concurrent use.
 type logins struct {
-	required bool // immutable; if false, a digest's hash is a sufficient credential
+	required bool   // immutable; if false, a digest's hash is a sufficient credential
+	warn     func() // immutable; reports a denial, whose cause ZooKeeper clients cannot see
 
 	mu     sync.Mutex
 	proved map[loginKey]struct{} // guarded by mu
@@ -55,6 +56,7 @@ func (l *logins) check(claims []protocol.Identity) error {
 	}
 	for _, c := range claims {
 		if c.Scheme == identity.Digest && !l.has(c.ID) {
+			l.warn()
 			return fmt.Errorf("%w: the agent has not sent the password of %.100q, which this member requires: upgrade an agent of release 0.3.0 or older, and in Go call the node's Login method",
 				tiers.ErrNoAuth, tiers.Identity{Scheme: c.Scheme, ID: c.ID}.Name())
 		}
